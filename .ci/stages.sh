@@ -94,8 +94,9 @@ stage_long() {
 }
 
 stage_story() {
+  $IS_FULL || { echo "runs only with: .ci/run full story" && return; }
   install_debian_packages system story s3-clients nbd-clients
-  run_interop_tests -t "$(sampled "one server grows" .)"
+  run_interop_tests
 }
 
 stage_zookeeper() {

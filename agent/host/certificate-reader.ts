@@ -4,8 +4,8 @@
  * A socket unit sends the two files to the user kelp. Root's own command line fixes their paths,
  * and the unit reads no input, so the service cannot use it to read other files (invariant S12).
  */
-import { existsSync, realpathSync, rmSync, statSync } from "node:fs";
-import { dirname, join } from "node:path";
+import { constants, existsSync, lstatSync, readlinkSync, rmSync, statSync } from "node:fs";
+import { dirname, isAbsolute, join } from "node:path";
 import type { CertificatePaths } from "../../cluster/auth/certificate-files.ts";
 import { WORLD_READABLE, writeDurableFile } from "../../cluster/kv/durable-file.ts";
 import { readerSocketOf } from "./certificate-renewal.ts";
@@ -13,7 +13,6 @@ import { formatCommand, run, UNIT_DIRECTORY, USER } from "./systemd.ts";
 
 const SOCKET_UNIT = "kelp-certificate.socket";
 const SERVICE_UNIT = "kelp-certificate@.service";
-const WRITABLE_BY_OTHERS = 0o002;
 
 /** Replaces this host's reader with one for `paths`, or with none. It needs root and --systemd. */
 export async function updateCertificateReader(directory: string, paths?: CertificatePaths) {
@@ -32,18 +31,21 @@ export async function updateCertificateReader(directory: string, paths?: Certifi
 }
 
 export function isInSharedDirectory(path: string): boolean {
-  return (statSync(dirname(path)).mode & WRITABLE_BY_OTHERS) !== 0;
+  return (statSync(dirname(path)).mode & constants.S_IWOTH) !== 0;
 }
 
 /** Whether the user could replace a component of the absolute path with a symbolic link. */
 export function canRedirect(uid: number, path: string): boolean {
   if (path === "/") return false;
-  return [...new Set([path, realpathSync(path)])].some(
-    (each) =>
-      isInSharedDirectory(each) ||
-      statSync(dirname(each)).uid === uid ||
-      canRedirect(uid, dirname(each)),
-  );
+  const parent = dirname(path);
+  const { uid: owner, mode } = statSync(parent);
+  // The group's bits also show write access through an ACL.
+  if (owner === uid || (mode & (constants.S_IWGRP | constants.S_IWOTH)) !== 0) return true;
+  if (canRedirect(uid, parent)) return true;
+  if (!lstatSync(path).isSymbolicLink()) return false;
+  // join() would drop the component before a "..", which may be a link too.
+  const target = readlinkSync(path).replace(/(?<=.)\/$/, "");
+  return canRedirect(uid, isAbsolute(target) ? target : `${parent.replace(/\/$/, "")}/${target}`);
 }
 
 function formatReaderUnits(paths: CertificatePaths) {

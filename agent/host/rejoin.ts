@@ -82,7 +82,7 @@ export async function recoverHost(options: RecoveryOptions): Promise<JoinedLayou
   const { directory, keyring } = options;
   const found = await inspectHost(options);
   const [monitor] = listStores(directory, "mon");
-  if (monitor !== undefined && found.savedSecret === undefined && !options.force) {
+  if (monitor !== undefined && !options.force) {
     const hint = "Start it with kelp agent. To replace it anyway, use --force.";
     throw refusalError(`${monitor} still has a store`, hint);
   }

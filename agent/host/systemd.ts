@@ -1,6 +1,6 @@
 /** `--systemd`: runs a host's daemons as a sandboxed service, and each server under its own user. */
 import { type SpawnSyncOptions, spawnSync } from "node:child_process";
-import { existsSync, readdirSync, readFileSync } from "node:fs";
+import { closeSync, constants, existsSync, openSync, readdirSync, readFileSync } from "node:fs";
 import { isIPv6 } from "node:net";
 import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
@@ -9,16 +9,25 @@ import { SERVICE_ROLES, type ServiceRole } from "../../cluster/coordination/path
 import { WORLD_READABLE, writeDurableFile } from "../../cluster/kv/durable-file.ts";
 import { formatAddress } from "../../cluster/net/tcp.ts";
 import { IDENTITY_FILE } from "../../osd/daemon/data-directory.ts";
+import { isMetadataName } from "../../osd/store/metadata-device.ts";
 import { CLEANUP_FILE, KEEPER_NAME, KEEPER_SOCKET } from "../address/keeper-client.ts";
 import { DISK_HELPER_SOCKET } from "../disks/helper.ts";
 import { portOf } from "../layout/daemons.ts";
-import { readJoinedLayout, withDirectoryErrors } from "../layout/data-directory.ts";
-import { kindOf, type Layout, layoutPath, listMetadataDisks } from "../layout/layout.ts";
+import { withDirectoryErrors } from "../layout/data-directory.ts";
+import {
+  kindOf,
+  type Layout,
+  layoutPath,
+  listMetadataDisks,
+  parseLayout,
+} from "../layout/layout.ts";
 import { holdsOnlyMetadata } from "../layout/preflight.ts";
 import { runnerSocketOf } from "./isolated-server.ts";
 import { findServicePid, kelpProgram, SERVICE_STOP_TIMEOUT_MS } from "./service.ts";
 
 const UNIT = "kelp.service";
+/** Begins the last line of UNIT, which records the layout that root has installed. */
+const LAYOUT_COMMENT = "\n# Layout: ";
 const DASHBOARD_UNIT = "kelp.socket";
 export const UNIT_DIRECTORY = "/etc/systemd/system";
 export const USER = "kelp";
@@ -51,8 +60,9 @@ function readInstalledUnit(): { text: string; directory: string } | undefined {
 export async function refreshUnits(): Promise<void> {
   const unit = readInstalledUnit();
   if (!unit?.text.includes(`\nExecStart=${formatCommand(kelpProgram())} `)) return;
-  const layout = readJoinedLayout(unit.directory);
-  if (layout === undefined) throw usageError(`${layoutPath(unit.directory)} is missing`);
+  // The service can write host.json, so an unattended upgrade must not derive privileges from it.
+  const layout = parseLayout(unit.text.split(LAYOUT_COMMENT)[1] ?? "");
+  if (typeof layout === "string") throw usageError(`cannot use the layout in ${UNIT}: ${layout}`);
   await writeUnits(unit.directory, layout);
   // This starts any new units that the running service wants.
   if (isServiceActive()) run(["systemctl", "start", UNIT]);
@@ -81,7 +91,11 @@ export async function installUnit(directory: string, layout: Layout): Promise<vo
     throw usageError("the daemons are running outside systemd; stop them with kelp down first");
   }
   await writeUnits(directory, layout);
-  if (!isActive) run(["chown", "-R", "--", `${USER}:`, directory, ...listOsdDisks(layout)]);
+  if (!isActive) {
+    const handOver = (path: string) => run(["chown", "-R", "--", `${USER}:`, path]);
+    handOver(directory);
+    forEachOsdDisk(layout, handOver);
+  }
   run(["systemctl", "enable", "--now", UNIT]);
 }
 
@@ -92,7 +106,10 @@ async function writeUnits(directory: string, layout: Layout): Promise<void> {
     ...formatDashboardUnits(layout),
     ...formatDiskHelperUnits(),
     ...(layout.member?.hasClusterKey ? formatKeeperUnits() : []),
-    [UNIT, formatUnit(kelpProgram(), directory, layout)],
+    [
+      UNIT,
+      `${formatUnit(kelpProgram(), directory, layout)}${LAYOUT_COMMENT}${JSON.stringify(layout)}\n`,
+    ],
   ]);
   for (const user of [USER, KEEPER_NAME, ...SERVICE_ROLES.map(serverNameOf)]) {
     if (tryRun(["id", user]) === undefined) continue;
@@ -106,14 +123,35 @@ async function writeUnits(directory: string, layout: Layout): Promise<void> {
   run(["systemctl", "daemon-reload"]);
 }
 
-/** The service can write host.json, so root must not give it a directory only because it is listed. */
-export function listOsdDisks({ daemons }: Layout): string[] {
-  const dataDisks = daemons
-    .flatMap(({ disk }) => disk ?? [])
-    .filter((disk) => existsSync(join(disk, IDENTITY_FILE)));
-  const mounted = daemons.filter(({ metadata }) => metadata && existsSync(metadata));
-  const metadataDisks = listMetadataDisks({ daemons: mounted });
-  return [...dataDisks, ...metadataDisks.filter((disk) => holdsOnlyMetadata(readdirSync(disk)))];
+/**
+ * The service can write host.json, so root must not give it a directory only because it is listed.
+ * `visit` gets a path through the descriptor that was checked, which no symbolic link can redirect.
+ */
+export function forEachOsdDisk({ daemons }: Layout, visit: (path: string) => void): void {
+  const listed = [...daemons.flatMap(({ disk }) => disk ?? []), ...listMetadataDisks({ daemons })];
+  for (const descriptor of listed.flatMap(openIfOsdDisk)) {
+    try {
+      visit(pathThrough(descriptor));
+    } finally {
+      closeSync(descriptor);
+    }
+  }
+}
+
+const pathThrough = (descriptor: number): string => `/proc/${process.pid}/fd/${descriptor}/.`;
+
+function openIfOsdDisk(disk: string): number[] {
+  let descriptor: number | undefined;
+  try {
+    descriptor = openSync(disk, constants.O_DIRECTORY);
+    const names = readdirSync(pathThrough(descriptor));
+    const isMetadataDisk = names.some(isMetadataName) && holdsOnlyMetadata(names);
+    if (isMetadataDisk || names.includes(IDENTITY_FILE)) return [descriptor];
+  } catch {
+    // A missing or failed disk must not keep the other daemons from starting.
+  }
+  if (descriptor !== undefined) closeSync(descriptor);
+  return [];
 }
 
 export function formatUnit(

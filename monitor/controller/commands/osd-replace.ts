@@ -1,7 +1,8 @@
 /** The map changes of `kelp osd replace`. Unlike osd destroy, they cannot give up data (invariant O14). */
 import type { OsdId } from "../../../cluster/base/ids.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
-import { formatPgId } from "../../../cluster/map/pg-id.ts";
+import { formatPgId, type PgId } from "../../../cluster/map/pg-id.ts";
+import { isInState } from "../../../cluster/map/pg-state.ts";
 import type { CommandOf } from "../../../cluster/message/command.ts";
 import { reweightItem, setDeviceClass } from "../../../crush/map/builder.ts";
 import type { CrushMap } from "../../../crush/map/types.ts";
@@ -25,10 +26,13 @@ export function osdReplace(
   if (state.info.lostAt < state.info.downAt) {
     const deferral = deferLoss(pending, destroy, context.stats);
     if (deferral !== undefined) return deferral;
-    const pgs = listPgsAtStake(pending, osd, context.stats).map(formatPgId);
+    const atStake = listPgsAtStake(pending, osd, context.stats);
+    const pgs = [
+      ...new Set([...atStake, ...listDoubtfulPgs(pending, osd, context)].map(formatPgId)),
+    ];
     if (pgs.length > 0) {
       const problem = `cannot replace osd.${osd}: PG ${formatList(pgs)} may need its data`;
-      const hint = `keep its disk, and start the OSDs that are down. To give up the data, run "kelp osd lost ${osd}"`;
+      const hint = `keep its disk, start the OSDs that are down, and repair damaged PGs. To give up the data, run "kelp osd lost ${osd}"`;
       return rejected("UNSAFE", `${problem}; ${hint}`);
     }
   }
@@ -42,6 +46,19 @@ export function osdReplace(
   const change = (crush: CrushMap) =>
     hasLocation(crush, osd) ? withDisk(crush, osd, store, customClassOf(crush, osd)) : crush;
   return editCrush(created.map, change, `replaced the store of osd.${osd}`);
+}
+
+/** Returns the PGs whose remaining copies may be too damaged to rebuild those of the down OSD. */
+function listDoubtfulPgs(map: OsdMap, osd: OsdId, { stats }: CommandContext): PgId[] {
+  const downAt = map.osds.get(osd)?.downAt ?? 0;
+  return [...stats.reports()].flatMap(({ pg, state, acting, unverified, lastClean = 0 }) => {
+    const remaining = acting.filter((each) => map.osds.get(each)?.up);
+    const doubtful =
+      remaining.filter((each) => unverified?.includes(each)).length +
+      Number(isInState(state, "inconsistent"));
+    const needed = map.erasureProfiles.get(pg.pool)?.k ?? 1;
+    return lastClean <= downAt && doubtful > 0 && remaining.length - doubtful < needed ? [pg] : [];
+  });
 }
 
 /** Both weights change in one epoch, so that the host never appears to gain or lose a disk. */

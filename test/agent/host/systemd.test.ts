@@ -1,13 +1,14 @@
 /** Root installs the unit from a host.json that the unprivileged service can write. */
 
 import { randomUUID } from "node:crypto";
+import { realpathSync, symlinkSync } from "node:fs";
 import { mkdir } from "node:fs/promises";
 import { expect, test } from "vitest";
 import {
+  forEachOsdDisk,
   formatDashboardUnits,
   formatServerUnits,
   formatUnit,
-  listOsdDisks,
 } from "../../../agent/host/systemd.ts";
 import { newLayout } from "../../../agent/local/local-layout.ts";
 import { claimDirectory } from "../../../osd/daemon/data-directory.ts";
@@ -22,6 +23,20 @@ const layoutOf = (...disks: string[]) => ({
 test("a disk path cannot add a line to the unit", () => {
   const layout = layoutOf("/home/a\nExecStartPre=+/bin/sh /var/lib/kelp/script\n#");
   expect(() => formatUnit(["kelp"], "/var/lib/kelp", layout)).toThrow(/control character/);
+});
+
+function listOsdDisks(layout: Parameters<typeof forEachOsdDisk>[0]): string[] {
+  const paths: string[] = [];
+  forEachOsdDisk(layout, (path) => paths.push(realpathSync.native(path)));
+  return paths;
+}
+
+test("a symbolic link cannot pass off a system directory as a disk", async () => {
+  const root = temporaryDirectory();
+  await mkdir(`${root}/etc`);
+  await claimDirectory(`${root}/etc`, "cluster");
+  symlinkSync("/usr", `${root}/link`);
+  expect(listOsdDisks(layoutOf(`${root}/link/../etc`))).toEqual([]);
 });
 
 test("only directories that hold an OSD change their owner", async () => {

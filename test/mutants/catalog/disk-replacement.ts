@@ -14,6 +14,14 @@ export const DISK_REPLACEMENT_MUTANTS: readonly Mutant[] = [
     killedBy: { test: COMMANDS, title: "is refused" },
   },
   {
+    name: "disk-replacement/trusts-damaged-copies",
+    invariant: "O14: a replacement never gives up data that a PG may need.",
+    file: "monitor/controller/commands/osd-replace.ts",
+    find: "remaining.length - doubtful < needed",
+    replace: "false",
+    killedBy: { test: COMMANDS, title: "is refused" },
+  },
+  {
     name: "disk-replacement/trusts-old-reports",
     invariant: "O14: every PG must have reported since the OSD went down.",
     file: "monitor/controller/commands/osd-replace.ts",

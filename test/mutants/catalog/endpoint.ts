@@ -55,7 +55,7 @@ export const ENDPOINT_MUTANTS: readonly Mutant[] = [
     name: "endpoint/redirectable-path",
     invariant: "S12: the user kelp cannot choose what root reads.",
     file: "agent/host/certificate-reader.ts",
-    find: "statSync(dirname(each)).uid === uid",
+    find: "owner === uid",
     replace: "false",
     killedBy: { test, title: "no root reader" },
   },

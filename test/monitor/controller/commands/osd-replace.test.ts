@@ -26,6 +26,8 @@ test.each([
   ["a PG waits for it", DOWN, { state: pgState("peering", "down") }, "UNSAFE"],
   ["objects are unfound", DOWN, { state: pgState("active", "recovery_unfound") }, "UNSAFE"],
   ["a PG has fewer than k fragments", CODED, { state: pgState("peered") }, "UNSAFE"],
+  ["the last replica is unverified", DOWN, { acting: [1], unverified: [1] }, "UNSAFE"],
+  ["one of k fragments is damaged", CODED, { state: pgState("active", "inconsistent") }, "UNSAFE"],
   ["the reports predate its failure", DOWN, { epoch: MAP.epoch }, "LATER"],
 ])("O14: a replacement is refused if %s", (_, map, change, code) => {
   for (const command of [REPLACE, { ...REPLACE, store: undefined }])
