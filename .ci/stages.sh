@@ -4,6 +4,8 @@ source .ci/install.sh
 
 GATE=(lint generated unit simulations)
 STAGES=("${GATE[@]}" cluster long story zookeeper cloud vm interop benchmarks browser mutants fuzz damage chaos)
+# These run only with "full", or if they are named.
+SLOW_STAGES=(story)
 
 # These limits end a sampled run that hangs. CONTRIBUTING.md has the times that a run should take.
 MAX_STAGE_SECONDS=$((30 * 60))
@@ -94,7 +96,6 @@ stage_long() {
 }
 
 stage_story() {
-  $IS_FULL || { echo "runs only with: .ci/run full story" && return; }
   install_debian_packages system story s3-clients nbd-clients
   run_interop_tests
 }
