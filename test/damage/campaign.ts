@@ -14,7 +14,7 @@ import { Workload } from "./workload.ts";
 
 /** More exits than this after one fault are a crash loop. */
 const MAX_EXITS = 3;
-const REPLACEMENT_ADVICE = /kelp\s+osd\s+destroy/;
+const REPLACEMENT_ADVICE = /kelp\s+osd\s+replace/;
 
 export interface Outcome {
   /** "restarted" means that the OSD exited and healed. "stopped" means that it asked to be replaced. */
