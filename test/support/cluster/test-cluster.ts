@@ -306,7 +306,7 @@ export class TestCluster {
     return { daemon, url, port: Number(new URL(url).port) };
   }
 
-  /** Creates the gateway's pools. A gateway would create them itself, but with three replicas. */
+  /** Creates the gateway's pools. A gateway would create them itself, but as automatic pools. */
   async createGatewayPools(options: Omit<PoolOptions, "name">): Promise<void> {
     for (const name of Object.values(GATEWAY_POOL_NAMES))
       await this.createPool({ ...options, name });
