@@ -206,6 +206,9 @@ test("an intact cluster has no findings", { timeout: TIMEOUT_MS }, async () => {
   await kelp("config set controller autoscaler off");
   await kelp("volume create w --size 32M");
   const { id: b } = await json("fs create b");
+  // Otherwise the second OSD would get a second replica.
+  for (const pool of ["gateway.index", "gateway.data", "volumes", "filesystems"])
+    await kelp(`pool set ${pool} size 1 ${YES}`);
   await kelp("flag set noin");
   await kelp("osd add");
   await kelp("osd crush-reweight 0 100");
