@@ -105,7 +105,7 @@ const CASES: Record<string, string | [command: string, options: Options]> = {
   "cluster.restart": ["restart --rolling", { stub: { daemons: [] } }],
   "monitor.add": ["monitor add server.2=127.0.0.1:1:2;3", MEMBERS],
   "monitor.remove": ["monitor rm 2", MEMBERS],
-  "token.create": ["token create", { stub: { id: "a", token: SECRET } }],
+  "token.create": ["token create", { stub: { id: "a", token: SECRET, roles: ["osd"] } }],
   "token.remove": [`token rm ${SECRET}`, { stub: { id: "a" } }],
   // These need a cluster of their own. See cluster-key.cluster.test.ts.
   "cluster-key.rotate": "",
