@@ -75,6 +75,7 @@ describe("znodes", () => {
   const NFS_SERVERS = "monitor admin nfs";
   /** For each child of /kelp: its readers, its writers and, if fewer, who can add children. */
   const ACCESS: Record<string, readonly [string, string, string?]> = {
+    address: [OWNERS, OWNERS],
     agent: [OWNERS, OWNERS],
     auth: [EVERYONE, OWNERS],
     backup: [OWNERS, OWNERS],
@@ -85,6 +86,7 @@ describe("znodes", () => {
     controller: [EVERYONE, OWNERS],
     damage: [OWNERS, OWNERS],
     dashboard: [GATEWAYS, OWNERS],
+    endpoint: [EVERYONE, OWNERS],
     event: [OWNERS, OWNERS],
     gateway: [GATEWAYS, GATEWAYS],
     "gateway-pools": [GATEWAYS, GATEWAYS],
