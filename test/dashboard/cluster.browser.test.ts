@@ -50,6 +50,23 @@ describeInBrowser("the dashboard", () => {
     await expectPresentable(page, "doctor");
   });
 
+  test("Hosts replaces a disk", async () => {
+    const readOsd = () => query<{ uuid: string; up: boolean }>("osd", "info", "0");
+    const { uuid } = await readOsd();
+    await cluster.kelp("config", "set", "controller", "down-out-interval", "10m");
+    await cluster.kelp("osd", "stop", "0");
+    const page = await open("#/hosts");
+    await page.getByRole("row", { name: /^osd.0 .* down osd.0/ }).waitFor();
+    await expectPresentable(page, "hosts-disks");
+    await chooseAction(page, "osd.0", "Replace disk");
+    await expectPresentable(page, "hosts-replace");
+    await page.getByRole("dialog").getByRole("button", { name: "Replace" }).click();
+    await page.getByRole("dialog").waitFor({ state: "detached" });
+    expect(await readOsd()).toMatchObject({ up: true, uuid: expect.not.stringMatching(uuid) });
+    await page.getByRole("link", { name: "Cluster", exact: true }).click();
+    await page.getByText("All PGs are clean").waitFor();
+  });
+
   test("Cluster shows a killed OSD's data being restored, and the object survives", async () => {
     const { endpoint, accessKey: accessKeyId, secretKey: secretAccessKey } = cluster.info.s3;
     const credentials = { accessKeyId, secretAccessKey };
@@ -142,20 +159,6 @@ describeInBrowser("the dashboard", () => {
     expect(await query("pool", "ls", "--detail")).toContainEqual(
       expect.objectContaining({ name: "coded", erasure: { k: 2, m: 1 }, failureDomain: "osd" }),
     );
-  });
-
-  test("Hosts replaces a disk", async () => {
-    const readOsd = () => query<{ uuid: string; up: boolean }>("osd", "info", "0");
-    const { uuid } = await readOsd();
-    await cluster.kelp("osd", "stop", "0");
-    const page = await open("#/hosts");
-    await page.getByRole("row", { name: /^osd.0 .* down osd.0/ }).waitFor();
-    await expectPresentable(page, "hosts-disks");
-    await chooseAction(page, "osd.0", "Replace disk");
-    await expectPresentable(page, "hosts-replace");
-    await page.getByRole("dialog").getByRole("button", { name: "Replace" }).click();
-    await page.getByRole("dialog").waitFor({ state: "detached" });
-    expect(await readOsd()).toMatchObject({ up: true, uuid: expect.not.stringMatching(uuid) });
   });
 });
 
