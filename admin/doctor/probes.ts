@@ -13,6 +13,7 @@ import { type Endpoint, floatingIpOf } from "../../cluster/coordination/endpoint
 import type { DaemonSample } from "../../cluster/message/doctor.ts";
 import { readBody } from "../../cluster/net/bounded-fetch.ts";
 import { parseAddress } from "../../cluster/net/tcp.ts";
+import { withDeadline } from "../../cluster/runtime/real-clock.ts";
 
 export const STEP_TIMEOUT_MS = 5_000;
 /** Allows for one retransmitted SYN. */
@@ -26,15 +27,12 @@ export type Attempt<T> =
 
 /** Waits for `work` until the timeout. The work itself is not cancelled. */
 export function attempt<T>(work: Promise<T>, timeoutMs = STEP_TIMEOUT_MS): Promise<Attempt<T>> {
-  let timer: NodeJS.Timeout | undefined;
-  return new Promise<Attempt<T>>((resolve) => {
-    const error = `no response within ${formatDuration(timeoutMs)}`;
-    timer = setTimeout(resolve, timeoutMs, { error });
-    work.then(
-      (value) => resolve({ value }),
-      (cause: NodeJS.ErrnoException) => resolve({ error: messageOf(cause) || `${cause.code}` }),
-    );
-  }).finally(() => clearTimeout(timer));
+  const outcome = work.then(
+    (value) => ({ value }),
+    (cause: NodeJS.ErrnoException) => ({ error: messageOf(cause) || `${cause.code}` }),
+  );
+  const error = `no response within ${formatDuration(timeoutMs)}`;
+  return withDeadline(outcome, timeoutMs).then((result) => result ?? { error });
 }
 
 /** A probe that has not started within STEP_TIMEOUT_MS is skipped, and its result is undefined. */

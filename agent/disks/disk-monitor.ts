@@ -11,12 +11,13 @@ import type { Log } from "../../cluster/base/log.ts";
 import { SerialQueue } from "../../cluster/base/waiters.ts";
 import { writeDurableFile } from "../../cluster/kv/durable-file.ts";
 import { type DiskReport, type DiskState, driveList } from "../../cluster/message/disk.ts";
+import { withDeadline } from "../../cluster/runtime/real-clock.ts";
 import { encode, map, str, tryDecode } from "../../cluster/wire/codec.ts";
 import { IDENTITY_FILE, parseObject } from "../../osd/daemon/data-directory.ts";
 import { findMount, listDrives } from "../../osd/store/block-devices.ts";
 import { GENERATION_FILE } from "../../osd/store/metadata-device.ts";
 import { readSmart } from "./helper.ts";
-import { probeFile, SMART_PASSED, SMART_TIMEOUT_MS, supportsSmart, withDeadline } from "./probe.ts";
+import { probeFile, SMART_PASSED, SMART_TIMEOUT_MS, supportsSmart } from "./probe.ts";
 
 const PROBE_INTERVAL_MS = 4_000;
 const HUNG_AFTER_MS = 15_000;

@@ -62,11 +62,3 @@ export async function runSmartctl(device: string): Promise<string | undefined> {
   if (count > 0) return formatQuantity(count, "unreadable sector");
   return passed === true ? SMART_PASSED : undefined;
 }
-
-/** Resolves with undefined if the work takes longer. The work itself continues. */
-export function withDeadline<T>(work: Promise<T>, timeoutMs: number): Promise<T | undefined> {
-  return new Promise((resolve, reject) => {
-    const timer = setTimeout(() => resolve(undefined), timeoutMs);
-    void work.then(resolve, reject).finally(() => clearTimeout(timer));
-  });
-}

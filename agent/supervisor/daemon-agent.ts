@@ -21,8 +21,8 @@ import {
   createDeferredMessenger,
   type DeferredMessenger,
 } from "../../cluster/runtime/deferred-messenger.ts";
+import { withDeadline } from "../../cluster/runtime/real-clock.ts";
 import { deleteOsdData } from "../../osd/daemon/data-directory.ts";
-import { withDeadline } from "../disks/probe.ts";
 import { HostInspector } from "../doctor/host-inspector.ts";
 import type { Daemon } from "../layout/daemons.ts";
 import { addressOf, listDaemons } from "../layout/daemons.ts";

@@ -44,3 +44,11 @@ function alignDeadline(earliestAtMs: number, slackMs: number): number {
   }
   return earliestAtMs;
 }
+
+/** Resolves with undefined if the work takes longer. The work itself continues. */
+export function withDeadline<T>(work: Promise<T>, timeoutMs: number): Promise<T | undefined> {
+  return new Promise((resolve, reject) => {
+    const timer = setTimeout(() => resolve(undefined), timeoutMs);
+    void work.then(resolve, reject).finally(() => clearTimeout(timer));
+  });
+}
