@@ -23,6 +23,8 @@ interface ManualFix {
 }
 
 const POLLING = { intervalMs: 50 };
+/** Some checks are raised only after a minute. */
+const RAISING = { ...POLLING, timeoutMs: 180_000 };
 
 async function findCheck(kelp: Kelp, code: HealthCode): Promise<HealthCheck | undefined> {
   const { checks }: HealthReport = JSON.parse(await kelp("health", "--json"));
@@ -30,7 +32,7 @@ async function findCheck(kelp: Kelp, code: HealthCode): Promise<HealthCheck | un
 }
 
 export function waitForCheck(kelp: Kelp, code: HealthCode): Promise<HealthCheck> {
-  return waitFor(`${code} is raised`, () => findCheck(kelp, code), POLLING);
+  return waitFor(`${code} is raised`, () => findCheck(kelp, code), RAISING);
 }
 
 /**
@@ -42,19 +44,25 @@ export async function followAdvice(
   code: HealthCode,
   options: AdviceOptions & (ManualFix | { shows?: never; fix?: never }) = {},
 ): Promise<void> {
-  const { values = {}, confirm, pick } = options;
-  const { command, details, explanation } = await waitForCheck(kelp, code);
-  const advice = pick ? pick.exec([...details, explanation].join("\n"))?.[0] : command;
-  const [program, ...words] = advice?.split(" ") ?? [];
-  expect(program, `the advice of ${code}`).toBe("kelp");
-  const args = words.map((word) => values[word] ?? word);
-  const placeholders = args.filter((word) => /^[A-Z]+$/.test(word));
-  expect(placeholders, `placeholders in "${advice}"`).toEqual([]);
-  const output = await kelp(...args, ...(confirm ? ["--yes"] : []));
-  if (options.fix !== undefined) {
-    expect(output, advice).toMatch(options.shows);
-    await options.fix(output);
-  }
+  const { values = {}, confirm, pick, shows = "", fix } = options;
+  let [advice, output] = ["", ""];
+  const runAdvice = async (): Promise<boolean> => {
+    const { command, details, explanation } = await waitForCheck(kelp, code);
+    advice = pick ? (pick.exec([...details, explanation].join("\n"))?.[0] ?? "") : command;
+    const [program, ...words] = advice.split(" ");
+    expect(program, `the advice of ${code}`).toBe("kelp");
+    const args = words.map((word) => values[word] ?? word);
+    const placeholders = args.filter((word) => /^[A-Z]+$/.test(word));
+    expect(placeholders, `placeholders in "${advice}"`).toEqual([]);
+    output = await kelp(...args, ...(confirm ? ["--yes"] : []));
+    return typeof shows === "string" ? output.includes(shows) : shows.test(output);
+  };
+  // A check and the state that its command prints are published independently.
+  await waitFor(`the advice of ${code} shows ${shows}`, runAdvice, {
+    ...POLLING,
+    details: () => `${advice}\n${output}`,
+  });
+  await fix?.(output);
   await waitFor(
     `${code} clears after "${advice}"`,
     async () => !(await findCheck(kelp, code)),

@@ -41,6 +41,7 @@ import { Shutdown } from "../../../cluster/runtime/shutdown.ts";
 import { ensurePath } from "../../../cluster/zookeeper/recipe/ensure-path.ts";
 import { startStubAgent } from "../../agent/local/stub-agent.ts";
 import { CLUSTER_ID, KelpCluster } from "../../cli/kelp-cluster.ts";
+import { waitForCheck } from "../../support/health-advice.ts";
 import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
 
 const DAY_MS = 86_400_000;
@@ -163,6 +164,7 @@ test("finds stopped daemons, bad disks, bad credentials, and missing NTP and sna
   await saveCredential(directoryOf(3), "osd.3", "damaged");
   await kelp.out("config", "set", "controller", "snapshot-pool", "missing");
   await kelp.out("flag", "set", "noout");
+  await waitForCheck((...args) => kelp.out(...args), "OSDMAP_FLAGS");
   const { problems, codes } = await doctor();
   expect(problems).toEqual([
     ...[1, 2, 3].map((id) => `CLOCK_NOT_SYNCHRONIZED h${id}`),
@@ -207,9 +209,7 @@ test("blames the right host for a wrong clock, a blocked port and low resources"
   ]);
 });
 
-test("finishes despite a hung disk, agent and controller, and starts one probe per disk", {
-  timeout: 30_000,
-}, async () => {
+test("finishes despite a hung disk, agent and controller, and starts one probe per disk", async () => {
   const headless = await KelpCluster.start({ withController: false });
   onTestFinished(() => headless.stop());
   const [, , third] = await startHosts();

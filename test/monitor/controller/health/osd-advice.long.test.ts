@@ -7,6 +7,7 @@ import { realClock } from "../../../../cluster/runtime/real-clock.ts";
 import * as health from "../../../../monitor/controller/health/health.ts";
 import { RepairHistory } from "../../../../osd/daemon/repair-history.ts";
 import { ScrubScheduler } from "../../../../osd/pg/scrub/scrub-scheduler.ts";
+import { waitFor } from "../../../support/cluster/wait.ts";
 import { followAdvice, waitForCheck } from "../../../support/health-advice.ts";
 import { FaultyCluster, shareFix, skipTime } from "./faulty-cluster.ts";
 
@@ -21,8 +22,10 @@ async function startWithPool(osds: number, options = "--size 2 --min-size 1", po
     cluster.kelp("object", "put", pool, name, fileURLToPath(import.meta.url));
   await cluster.run(`pool create ${pool} 1 ${options} --yes`);
   await put();
-  await skipTime(2_000);
-  const [{ acting }] = JSON.parse(await cluster.run("pg ls --json"));
+  const { acting } = await waitFor("the PG is reported clean", async () => {
+    await skipTime(2_000);
+    return JSON.parse(await cluster.run("pg ls --state clean --json"))[0];
+  });
   const [primary, replica]: [number, number] = acting;
   return { ...cluster, cluster, put, primary, replica };
 }
