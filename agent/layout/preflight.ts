@@ -1,6 +1,7 @@
 /** Checks that a host's address, ports and disks are usable. Only the owner of an empty disk may change. */
 
 import { randomInt } from "node:crypto";
+import { createSocket } from "node:dgram";
 import { constants } from "node:fs";
 import { access, readdir, realpath, stat } from "node:fs/promises";
 import { createServer } from "node:net";
@@ -24,6 +25,8 @@ const LAST_OSD_PORT = 7_300;
 const MIN_RANDOM_PORT = 20_000;
 const MAX_RANDOM_PORT = 32_767;
 const MAX_ATTEMPTS = 1_000;
+/** Covers the time until a daemon listens. */
+const CLAIM_MS = 60_000;
 
 /** Chooses loopback ports, and lists the preferred ones that were in use with their replacements. */
 export async function assignPorts(
@@ -39,7 +42,7 @@ export async function assignPorts(
     let port = from === 0 ? randomPort() : from;
     for (let attemptsLeft = MAX_ATTEMPTS; ; attemptsLeft--) {
       const isReserved = port === from ? assigned.has(port) : reserved.has(port);
-      if (!isReserved && (await isFree(port))) break;
+      if (!isReserved && (from !== 0 || (await claim(port))) && (await isFree(port))) break;
       if (attemptsLeft === 0) throw new ClusterError("UNREACHABLE", `no free port on ${LOOPBACK}`);
       port = port === MAX_PORT ? MIN_RANDOM_PORT : port + 1;
     }
@@ -49,6 +52,15 @@ export async function assignPorts(
     if (from !== 0 && port !== from) reassignments.push({ listener, from, to: port });
   }
   return { ports, reassignments };
+}
+
+/** Holds the UDP port of the same number, so that a cluster that starts meanwhile chooses another. */
+function claim(port: number): Promise<boolean> {
+  return new Promise((resolve) => {
+    const socket = createSocket("udp4").unref();
+    setTimeout(() => socket.close(), CLAIM_MS).unref();
+    socket.on("error", () => resolve(false)).bind(port, LOOPBACK, () => resolve(true));
+  });
 }
 
 function randomPort(): number {

@@ -28,6 +28,13 @@ test("port 0 picks distinct ports below the ephemeral range", async () => {
   expect(reassignments).toEqual([]);
 });
 
+test("clusters that start together get different ports", async () => {
+  const assignments = await Promise.all(
+    Array.from({ length: 400 }, () => assignPorts({ a: 0 }, isFreeExcept([]))),
+  );
+  expect(new Set(assignments.flatMap(({ ports }) => Object.values(ports))).size).toBe(400);
+});
+
 test("fails if no port is free", async () => {
   await expect(assignPorts({ a: 1 }, async () => false)).rejects.toThrow(/no free port/);
 });
