@@ -19,13 +19,14 @@ import {
 import { issueDaemonCredential } from "../../cluster/coordination/host-osds.ts";
 import { HOST_ROLES, type Hosts, updateHost } from "../../cluster/coordination/host-store.ts";
 import { MapSubscription } from "../../cluster/coordination/map-subscription.ts";
-import { ADDRESS_PATH } from "../../cluster/coordination/paths.ts";
+import { ADDRESS_PATH, CONNECTIONS_PATH } from "../../cluster/coordination/paths.ts";
 import { RegistrationWatch, readRegistrations } from "../../cluster/coordination/registration.ts";
 import type { AgentMessage } from "../../cluster/message/agent.ts";
 import { holdsIp } from "../../cluster/net/floating-ip.ts";
 import { formatAddress, parseAddress } from "../../cluster/net/tcp.ts";
 import { encode } from "../../cluster/wire/codec.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
+import { ensurePath } from "../../cluster/zookeeper/recipe/ensure-path.ts";
 import { MemberList, Registration } from "../../cluster/zookeeper/recipe/service-registry.ts";
 import { DEFAULT_GROUP } from "../../fs/catalog/record.ts";
 import { addressOf, portOf } from "../layout/daemons.ts";
@@ -202,14 +203,18 @@ export class AddressCandidate {
   }
 
   async #startDaemons(): Promise<void> {
-    const { keyring, log, layout, setDashboard } = this.#options;
+    const { client, keyring, log, layout, setDashboard } = this.#options;
     if (!this.#isLoaded || keyring.isRotating) return;
     await setDashboard(this.#address !== undefined);
-    if (!this.needsNfs || findEntry(layout(), `nfs.${this.#name}`)) return;
-    await this.#addNfsStandby().catch((error: unknown) => {
+    if (this.#address === undefined || client.status !== "connected") return;
+    try {
+      // A gateway's credential cannot create it.
+      await ensurePath(client, CONNECTIONS_PATH);
+      if (this.needsNfs && !findEntry(layout(), `nfs.${this.#name}`)) await this.#addNfsStandby();
+    } catch (error) {
       if (!isExpected(error)) throw error;
-      log.warn(`cannot start a standby NFS server: ${error.message}`);
-    });
+      log.warn(`cannot prepare the servers of the floating address: ${error.message}`);
+    }
   }
 
   /** The role is recorded first, so that SERVER_DOWN reports a server that cannot start. */

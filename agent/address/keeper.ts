@@ -163,14 +163,16 @@ class Keeper {
     );
     await exited;
     clearTimeout(timer);
-    await this.removeAddress();
+    await this.removeAddress(plan.ip);
     if (hasClients) await resetConnections(plan.ip);
   }
 
   /** Removes the address that a killed keepalived has left behind. Usually there is none. */
-  async removeAddress(): Promise<void> {
+  async removeAddress(ip?: string): Promise<void> {
     const path = join(this.#directory, CLEANUP_FILE);
-    await run("ip", "-batch", path).catch(() => {});
+    await run("ip", "-batch", path).catch((error: unknown) => {
+      if (holdsIp(ip)) throw error;
+    });
     await rm(path, { force: true });
   }
 

@@ -1,13 +1,24 @@
 /** Which hosts may hold the endpoint's floating address, and what their agents report about it. */
 import type { Log } from "../base/log.ts";
-import type { FloatingIp } from "../net/floating-ip.ts";
+import { type ClientRecord, type FloatingIp, MAX_RECORDED_CLIENTS } from "../net/floating-ip.ts";
 import type { Shutdown } from "../runtime/shutdown.ts";
-import { bool, optional, record, str, type TypeOf, tryDecode } from "../wire/codec.ts";
+import {
+  bool,
+  encode,
+  list,
+  optional,
+  record,
+  str,
+  type TypeOf,
+  tryDecode,
+  u16,
+} from "../wire/codec.ts";
 import { versioned } from "../wire/versioned.ts";
 import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
 import type { Members } from "../zookeeper/recipe/service-registry.ts";
 import { EndpointWatch, floatingIpOf } from "./endpoint.ts";
 import type { Hosts } from "./host-store.ts";
+import { CONNECTIONS_PATH } from "./paths.ts";
 
 export const MAX_CANDIDATES = 16;
 
@@ -55,9 +66,29 @@ export function describeCandidates(
   });
 }
 
+/** The znode /kelp/connections. */
+const recordedClients = versioned(
+  1,
+  list(record({ host: str, port: u16 }), { max: MAX_RECORDED_CLIENTS }),
+);
+
+/** A damaged record counts as empty, because its clients then only wait for their own timeouts. */
+export function openClientRecord(client: ZooKeeperClient): ClientRecord {
+  return {
+    read: async () =>
+      tryDecode(recordedClients, (await client.getData(CONNECTIONS_PATH)).data) ?? [],
+    write: (clients) => client.setData(CONNECTIONS_PATH, encode(recordedClients, clients)),
+  };
+}
+
 /** The last known floating IP. It outlasts the session from which it was read. */
 export class FloatingIpWatch implements FloatingIp {
+  readonly clients: ClientRecord | undefined;
   current: string | undefined;
+
+  constructor(clients?: ClientRecord) {
+    this.clients = clients;
+  }
 
   follow(
     client: ZooKeeperClient,

@@ -20,6 +20,7 @@ import { isZooKeeperError } from "../zookeeper/protocol/errors.ts";
 import { childPath } from "../zookeeper/protocol/path.ts";
 import { ignoreError, withRetries } from "../zookeeper/recipe/retry.ts";
 import {
+  CONNECTIONS_PATH,
   CREDENTIALS_PATH,
   DASHBOARDS_PATH,
   damagePath,
@@ -79,6 +80,7 @@ const GRANTS = new Map<string, Partial<Record<Account, number>>>([
   [NBD_METRICS_PATH, { nbd: MODIFY }],
   [NFS_METRICS_PATH, { nfs: MODIFY }],
   [NFS_GROUPS_PATH, { nfs: MODIFY }],
+  [CONNECTIONS_PATH, { gateway: READ | WRITE }],
   [VOLUME_WAKEUP_PATH, { nbd: READ | WRITE }],
   ...SERVICE_ROLES.map((role) => [damagePath(role), { [role]: READ | WRITE }] as const),
 ]);

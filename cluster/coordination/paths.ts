@@ -25,6 +25,7 @@
  *   /kelp/oidc                OpenID Connect providers
  *   /kelp/endpoint            the name, floating address and certificates that clients use
  *   /kelp/address/<host>      whether a host holds the floating address, or why it cannot
+ *   /kelp/connections         the S3 clients that are connected to the floating address
  *   /kelp/event/<first>.<n>   cluster log
  *   /kelp/auth/<name>         issued credentials; /kelp/auth holds the revocation list
  *   /kelp/key-rotation        exists while a rotation of the cluster key is unfinished
@@ -78,6 +79,7 @@ export const SIGN_INS_PATH = `${KELP}/sign-in`;
 export const OIDC_PATH = `${KELP}/oidc`;
 export const ENDPOINT_PATH = `${KELP}/endpoint`;
 export const ADDRESS_PATH = `${KELP}/address`;
+export const CONNECTIONS_PATH = `${KELP}/connections`;
 export const RECOVERIES_PATH = `${KELP}/recoveries`;
 export const CREDENTIALS_PATH = `${KELP}/auth`;
 export const KEY_ROTATION_PATH = `${KELP}/key-rotation`;

@@ -1,14 +1,31 @@
 /** Serving on an IP address that moves between hosts. */
-import { createServer, type Server, type ServerOpts } from "node:net";
+import { connect, createServer, isIP, type Server, type ServerOpts, type Socket } from "node:net";
 import { networkInterfaces } from "node:os";
+import { setTimeout as delay, setImmediate } from "node:timers/promises";
 import type { Log } from "../base/log.ts";
 import { isLoopbackHost, LISTEN_BACKLOG } from "./tcp.ts";
 
 export const FLOATING_IP_POLL_MS = 250;
+export const MAX_RECORDED_CLIENTS = 1_024;
+const RECORD_INTERVAL_MS = 1_000;
+/** Long enough for three SYN segments. */
+const TICKLE_TIMEOUT_MS = 4_000;
+
+interface Client {
+  readonly host: string;
+  readonly port: number;
+}
+
+/** The open connections of the address's holder, stored where its successor finds them. */
+export interface ClientRecord {
+  read(): Promise<readonly Client[]>;
+  write(clients: readonly Client[]): Promise<unknown>;
+}
 
 export interface FloatingIp {
   /** Undefined if the cluster has no floating address. */
   readonly current: string | undefined;
+  readonly clients?: ClientRecord | undefined;
 }
 
 /** Lists the addresses of the interfaces that are up, except loopback. */
@@ -37,25 +54,89 @@ export function listenOnFloatingIp(
   const bound = server.address();
   if (floatingIp === undefined || bound === null || typeof bound === "string") return undefined;
   if (["0.0.0.0", "::"].includes(bound.address) || isLoopbackHost(bound.address)) return undefined;
-  let host: string | undefined;
-  let lastError: string | undefined;
   const listener = createServer(socketOptions, (socket) => server.emit("connection", socket));
-  listener.on("error", ({ code, message }: NodeJS.ErrnoException) => {
-    // Without ip_nonlocal_bind, binding fails until the address first arrives.
-    if (code !== "EADDRNOTAVAIL" && message !== lastError)
-      log.warn(`cannot serve the floating address: ${message}`);
-    lastError = message;
-  });
-  const update = (): void => {
-    if (listener.listening && host !== floatingIp.current) listener.close();
-    host = floatingIp.current;
-    if (host !== undefined && !listener.listening)
-      listener.listen({ host, port: bound.port, backlog: LISTEN_BACKLOG });
+  return new FloatingPort(listener, bound.port, floatingIp, log).close;
+}
+
+class FloatingPort {
+  readonly #listener: Server;
+  readonly #port: number;
+  readonly #floatingIp: FloatingIp;
+  readonly #timer = setInterval(() => this.#listen(), FLOATING_IP_POLL_MS).unref();
+  #host: string | undefined;
+  #isClosed = false;
+
+  constructor(listener: Server, port: number, floatingIp: FloatingIp, log: Log) {
+    this.#listener = listener;
+    this.#port = port;
+    this.#floatingIp = floatingIp;
+    let lastError: string | undefined;
+    listener.on("error", ({ code, message }: NodeJS.ErrnoException) => {
+      // Without ip_nonlocal_bind, binding fails until the address first arrives.
+      if (code !== "EADDRNOTAVAIL" && message !== lastError)
+        log.warn(`cannot serve the floating address: ${message}`);
+      lastError = message;
+    });
+    this.#listen();
+    if (floatingIp.clients) void this.#trackClients(floatingIp.clients, log);
+  }
+
+  readonly close = (): Promise<void> => {
+    this.#isClosed = true;
+    clearInterval(this.#timer);
+    return new Promise((resolve) => this.#listener.close(() => resolve()));
   };
-  const timer = setInterval(update, FLOATING_IP_POLL_MS).unref();
-  update();
-  return () => {
-    clearInterval(timer);
-    return new Promise((resolve) => listener.close(() => resolve()));
-  };
+
+  #listen(): void {
+    const [listener, host] = [this.#listener, this.#floatingIp.current];
+    if (listener.listening && host !== this.#host) listener.close();
+    this.#host = host;
+    if (host !== undefined && !listener.listening && !this.#isClosed)
+      listener.listen({ host, port: this.#port, backlog: LISTEN_BACKLOG });
+  }
+
+  /** When this host gets the address, resets the previous holder's clients, and records its own. */
+  async #trackClients(record: ClientRecord, log: Log): Promise<void> {
+    const clients = new Set<Client>();
+    let [acceptedCount, recordedCount, hasTakenOver] = [0, 0, false];
+    this.#listener.on("connection", (socket: Socket) => {
+      const client = { host: socket.remoteAddress ?? "", port: socket.remotePort ?? 0 };
+      acceptedCount += 1;
+      clients.add(client);
+      socket.once("close", () => clients.delete(client));
+    });
+    while (!this.#isClosed) {
+      try {
+        const [host, count] = [this.#host, acceptedCount];
+        if (host === undefined || !holdsIp(host)) hasTakenOver = false;
+        else if (!hasTakenOver) {
+          await this.#tickle(host, await record.read());
+          hasTakenOver = true;
+        } else if (count > recordedCount && clients.size > 0) {
+          await record.write([...clients].slice(-MAX_RECORDED_CLIENTS));
+          recordedCount = count;
+        }
+      } catch (error) {
+        log.debug("cannot track the clients of the floating address", { error });
+      }
+      await delay(RECORD_INTERVAL_MS, undefined, { ref: false });
+    }
+  }
+
+  /**
+   * A client that waits for a response from a dead host sends nothing, so nothing resets it. A SYN
+   * on its connection makes it send an ACK, which this kernel answers with a reset (RFC 9293, 3.5.1).
+   */
+  async #tickle(localAddress: string, clients: readonly Client[]): Promise<void> {
+    if (clients.length === 0) return;
+    // A port cannot be bound again while it is listening.
+    this.#listener.close();
+    for (const client of clients.filter(({ host }) => isIP(host))) {
+      const socket = connect({ ...client, localAddress, localPort: this.#port }).unref();
+      const destroy = () => socket.destroy();
+      socket.setTimeout(TICKLE_TIMEOUT_MS, destroy).on("connect", destroy).on("error", destroy);
+    }
+    await setImmediate();
+    this.#listen();
+  }
 }

@@ -14,7 +14,7 @@ import { configError } from "../../cluster/base/error.ts";
 import { type PoolId, peerName } from "../../cluster/base/ids.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import { ControllerClient } from "../../cluster/coordination/controller-client.ts";
-import { FloatingIpWatch } from "../../cluster/coordination/floating-address.ts";
+import { FloatingIpWatch, openClientRecord } from "../../cluster/coordination/floating-address.ts";
 import { PATHS } from "../../cluster/coordination/paths.ts";
 import { httpUrlOf, RegistrationWatch } from "../../cluster/coordination/registration.ts";
 import {
@@ -155,7 +155,7 @@ export async function runGateway(options: RunGatewayOptions): Promise<RunningGat
     gateway,
     listen: options.listen,
     floatingIp: options.floatingAddress
-      ? new FloatingIpWatch().follow(zookeeper, options)
+      ? new FloatingIpWatch(openClientRecord(zookeeper)).follow(zookeeper, options)
       : undefined,
     certificate,
     accessLog,

@@ -1,6 +1,8 @@
 /** The life of a small cluster that is installed from the Debian package and runs under systemd. */
 import { copyFileSync, readdirSync, rmSync } from "node:fs";
+import { connect } from "node:net";
 import { basename, join } from "node:path";
+import { setTimeout as delay } from "node:timers/promises";
 import { beforeEach, describe, expect, test, vi } from "vitest";
 import { buildDebs } from "../deploy/debs.ts";
 import { useCleanup } from "../support/cleanup.ts";
@@ -64,8 +66,15 @@ async function resumeAfterOutage(site: Site, event: string): Promise<void> {
 }
 
 async function losePower(site: Site, server: Server): Promise<void> {
+  // Like a client that waits for a response, this one sends nothing.
+  const silent = connect(9_000, site.localize("10.0.0.100"));
+  silent.on("error", () => site.log("a silent client is reset")).resume();
+  const wasHolder = server === (await site.waitForHolder());
+  await delay(3_000);
   site.log(`${server.name} loses power`);
   await Promise.all([resumeAfterOutage(site, "the power loss"), server.cutPower()]);
+  if (wasHolder) await expect.poll(() => silent.errored).toMatchObject({ code: "ECONNRESET" });
+  silent.destroy();
   await server.powerOn();
   await site.waitForHealth();
   await resumeAfterOutage(site, "its return");

@@ -5,7 +5,7 @@ import { existsSync, readFileSync } from "node:fs";
 import { connect } from "node:net";
 import { join } from "node:path";
 import { text } from "node:stream/consumers";
-import { describe, expect, test } from "vitest";
+import { describe, expect, test, vi } from "vitest";
 import { LEASE_MS, OK, SOCKET_FILE } from "../../../agent/address/keeper-client.ts";
 import { useCleanup } from "../../support/cleanup.ts";
 import { checkNamespaceSupport, type NetHost, NetHosts } from "../../support/cluster/net-hosts.ts";
@@ -28,7 +28,8 @@ async function startKeepers(count: number, { version = 4, env = [] as string[] }
     version === 4 ? net.host(1).address.replace(/1$/, `${number}`) : `fd00::${number}`;
   const [ip, prefix] = [ipOf(50), version === 4 ? 24 : 64];
   const candidates = net.hosts.map((_, index) => ipOf(index + 1));
-  const start = async ({ namespace }: NetHost, index: number) => {
+  const start = async (host: NetHost, index: number) => {
+    const { namespace } = host;
     const [directory, source] = [temporaryDirectory(), ipOf(index + 1)];
     const runIp = (line: string) => `${execFileSync("ip", ["-n", namespace, ...line.split(" ")])}`;
     const runNode = (...args: string[]) =>
@@ -41,6 +42,7 @@ async function startKeepers(count: number, { version = 4, env = [] as string[] }
     const settings = { address: `${ip}/${prefix}`, source, candidates, leaseMs: LEASE_MS };
     return {
       keeper,
+      disconnect: () => host.disconnect(),
       runNode,
       sendText,
       send: (type: string, changes = {}) =>
@@ -81,6 +83,38 @@ describe.skipIf(checkNamespaceSupport())("as root", { timeout: 60_000 }, () => {
         if (reset) expect(await reset).toMatchObject([{ code: "ECONNRESET" }]);
       },
     );
+
+    test("the next holder resets a client that waits for a dead host, and keeps listening", async () => {
+      const { ip, hosts } = await startKeepers(2);
+      const record = join(temporaryDirectory(), "clients");
+      const script = `const [ip, path] = process.argv.slice(1);
+        const clients = {
+          read: () => fs.promises.readFile(path).then(JSON.parse, () => []),
+          write: (list) => fs.promises.writeFile(path, JSON.stringify(list)),
+        };
+        const server = net.createServer((socket) => socket.on("error", () => {}).write("hello"));
+        server.listen(9000, os.networkInterfaces().eth0[0].address, async () => {
+          const { listenOnFloatingIp } = await import("./dist/cluster/net/floating-ip.js");
+          listenOnFloatingIp(server, { current: ip, clients }, { log: console });
+          setImmediate(console.log);
+        });`;
+      const renew = () => Promise.all(hosts.map((host) => host.send("renew")));
+      await renew();
+      await Promise.all(
+        hosts.map((host) => once(host.runNode("-e", script, ip, record).stdout, "data")),
+      );
+      await expect.poll(() => hosts.filter((host) => host.holds()), WAIT).toHaveLength(1);
+      const client = connect(9_000, ip);
+      await once(client, "data");
+      await expect.poll(() => readFileSync(record, "utf8"), WAIT).toContain(`${client.localPort}`);
+      await renew();
+      hosts.find((host) => host.holds())?.disconnect();
+      expect(await once(client, "error")).toMatchObject([{ code: "ECONNRESET" }]);
+      await vi.waitFor(
+        async () => expect(await text(connect(9_000, ip).end())).toBe("hello"),
+        WAIT,
+      );
+    });
 
     const faults = ["a hung agent", "a killed keepalived", "a killed keeper", "a hung keepalived"];
     test.each(faults.slice(0, KELP_LONG ? undefined : 2))(

@@ -83,6 +83,7 @@ describe("znodes", () => {
     check: [OWNERS, OWNERS],
     cluster: [EVERYONE, OWNERS],
     config: [EVERYONE, OWNERS],
+    connections: [GATEWAYS, GATEWAYS, OWNERS],
     controller: [EVERYONE, OWNERS],
     damage: [OWNERS, OWNERS],
     dashboard: [GATEWAYS, OWNERS],
