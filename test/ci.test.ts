@@ -61,7 +61,10 @@ describe.runIf(process.platform === "linux")(".ci/run", () => {
     [["full"], ["build ok", "first ok", "second ok"], 0],
     [["first", "secnod"], [], 2],
   ])("selects the stages for %j", (args, results, status) => {
-    expect(runCi(args, "true", "$IS_FULL")).toMatchObject({ results, status });
+    expect(runCi(args, "true", "$IS_FULL && printenv KELP_LONG")).toMatchObject({
+      results,
+      status,
+    });
   });
 
   test("stops after a failed build", () => {

@@ -11,6 +11,7 @@ import {
   withControllerClient,
 } from "../../cluster/coordination/client-messenger.ts";
 import { CredentialStore, readCredential } from "../../cluster/coordination/credential-store.ts";
+import { s3UrlOf, tryReadEndpoint } from "../../cluster/coordination/endpoint.ts";
 import { enrollOsd, issueDaemonCredential } from "../../cluster/coordination/host-osds.ts";
 import {
   createHost,
@@ -53,10 +54,6 @@ export async function handleJoin(
   request: JoinRequest,
   source: string,
 ): Promise<JoinResult> {
-  // A thief of the old key must not obtain the new one (invariant S9).
-  if (context.keyring.isRotating) {
-    return { type: "refused", message: "the cluster key is being rotated; join afterwards" };
-  }
   try {
     const token = await checkToken(context, request, source);
     if (typeof token === "string") return { type: "refused", message: token };
@@ -90,6 +87,9 @@ async function checkToken(
   if (token.expiresAtMs <= client.clock.wallMs()) {
     return `the token expired at ${formatTime(token.expiresAtMs)} UTC; ${advice}`;
   }
+  // A thief of the old key can forge tokens until the new key is the current one (invariant S9).
+  if (keyring.next || (keyring.previous && token.hostId === undefined))
+    return "the cluster key is being rotated; join afterwards";
   const needed: HostRole[] = [...request.roles, ...(request.disks > 0 ? (["osd"] as const) : [])];
   const denied = needed.find((role) => !token.roles.includes(role));
   if (denied !== undefined) return `the token does not grant the ${denied} role`;
@@ -129,18 +129,24 @@ export async function grantHost(
   const { keyring, cluster, coordinator, externalTls } = context;
   const hasKey = host.roles.includes("monitor");
   const credentials = new Map<"agent" | ServiceRole, string>();
-  if (!hasKey)
-    credentials.set("agent", await new CredentialStore(context).issue(`agent.${name}`, "client"));
+  if (!hasKey) {
+    const store = new CredentialStore(context);
+    // Only `reissue` gives a client's credential both generations.
+    const method = keyring.isRotating ? "reissue" : "issue";
+    credentials.set("agent", await store[method](`agent.${name}`, "client", []));
+  }
   for (const role of SERVICE_ROLES.filter((each) => host.roles.includes(each))) {
     credentials.set(role, await issueDaemonCredential(context, role, name, [host.address]));
   }
+  const endpoint = await tryReadEndpoint(context.client);
   return {
+    s3Url: endpoint && s3UrlOf(endpoint),
     cluster,
     id: host.id,
     coordinator,
     externalTls,
-    authority: (await keyring.authority()).certificate.toString(),
-    clusterKey: hasKey ? keyring.clusterKey : undefined,
+    authority: await keyring.exportAuthorities(),
+    clusterKey: hasKey ? keyring.exportClusterKeys() : undefined,
     credentials,
     osds,
     absentOsds,

@@ -15,7 +15,6 @@ import {
 import { SERVICE_ROLES } from "../../cluster/coordination/paths.ts";
 import { MAX_OSD_COUNT, osdIdCodec } from "../../cluster/map/osd-info.ts";
 import {
-  bytes,
   type Codec,
   checked,
   encode,
@@ -62,9 +61,10 @@ const grant = record({
   id: u32,
   coordinator: str,
   externalTls: optional(str),
-  /** The CA's certificate in PEM format. */
+  /** The contents of ca.pem and of the key file. Each has two generations during a key rotation. */
   authority: str,
-  clusterKey: optional(bytes),
+  clusterKey: optional(str),
+  s3Url: optional(str),
   /** The credential files of the host's agent and servers, as far as its roles need them. */
   credentials: map(oneOf("agent", ...SERVICE_ROLES), str, { max: 1 + SERVICE_ROLES.length }),
   /** One for each disk, in order. */
@@ -75,7 +75,7 @@ const grant = record({
 export type Grant = TypeOf<typeof grant>;
 
 export const joinResponse = versioned(
-  2,
+  3,
   record({
     result: union({
       granted: { id: 1, body: grant },

@@ -6,7 +6,9 @@
  * readmits itself to the recovered tree and becomes its only monitor.
  */
 import { randomBytes } from "node:crypto";
+import { once } from "node:events";
 import { existsSync } from "node:fs";
+import { connect } from "node:net";
 import { dirname, join, resolve } from "node:path";
 import type { RecoveredCluster, TreeEdit } from "../../admin/backup/recover.ts";
 import { Keyring } from "../../cluster/auth/keyring.ts";
@@ -17,6 +19,7 @@ import { readCluster } from "../../cluster/coordination/cluster-node.ts";
 import { findOrRestoreHost } from "../../cluster/coordination/host-osds.ts";
 import {
   HOST_ROLES,
+  type HostRecord,
   type HostRole,
   type Hosts,
   MAX_DISKS_PER_JOIN,
@@ -28,9 +31,8 @@ import {
   type JoinToken,
   SECRET_SIZE,
 } from "../../cluster/coordination/join-tokens.ts";
+import { generationIdOf } from "../../cluster/coordination/key-rotation.ts";
 import { readLatestMap } from "../../cluster/coordination/map-reader.ts";
-import { formatAddress } from "../../cluster/net/tcp.ts";
-import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
 import { restoreTree } from "../../monitor/backup/restore.ts";
 import { decodeSnapshot } from "../../monitor/backup/snapshot-file.ts";
 import { readZooCfg } from "../../monitor/daemon/monitor-process.ts";
@@ -102,29 +104,26 @@ export async function recoverHost(options: RecoveryOptions): Promise<JoinedLayou
 
 /** The setup overwrites the host's key file, which may be the only copy of a newer key. */
 async function requireCurrentKey(directory: string, keyring: Keyring): Promise<void> {
-  if (keyring.isRotating) {
-    const hint = "Hosts cannot rejoin then. Recover with --out instead of --disk.";
-    throw refusalError("the key file is from an unfinished key rotation", hint);
-  }
   const own = await Keyring.open(keyPath(directory)).catch(() => keyring);
-  if (own.exportClusterKeys() === keyring.exportClusterKeys()) return;
+  const known = keyring.generations.map(generationIdOf);
+  if (own.generations.every((each) => known.includes(generationIdOf(each)))) return;
   const hint = "Pass it as --key-file, or move it away if it is outdated.";
   throw refusalError(`${keyPath(directory)} holds another key`, hint);
 }
 
 /** Identifies the host by its first disk. The operator has the key, so any host may be the first. */
-async function readmitSelf(access: ControllerAccess, found: HostState, options: SetupOptions) {
+async function readmitSelf(access: ControllerAccess, found: HostState, options: RecoveryOptions) {
   const { client } = access;
   const { uuid, disk } = assertDefined(found.disks[0], "a disk");
   const { osds } = await readLatestMap(client);
   const name = [...osds.values()].find((info) => info.uuid === uuid)?.host;
   const host = name && (await findOrRestoreHost(client, name, HOST_ROLES));
   if (!host) throw refusalError(`${disk} is not a current OSD of any host`, "Omit it from --disk.");
-  await requireStoppedMonitors(await readJoinedHosts(client));
   const roles = HOST_ROLES.filter((role) => role === "monitor" || host.roles.includes(role));
   await updateHost(client, name, (record) => ({ ...record, roles }));
   const { id: cluster } = assertDefined(await readCluster(client), "the recovered cluster");
   const plan = await planRejoin({ cluster, name, address: host.address }, roles, found, options);
+  await requireStoppedMonitors(await readJoinedHosts(client), options.force);
   const admitted = await readmitHost(access, plan.applicant, { hostId: host.id });
   if (typeof admitted === "string") throw refusalError(admitted, "Nothing was changed.");
   const monitor = `mon.${host.id}`;
@@ -134,22 +133,33 @@ async function readmitSelf(access: ControllerAccess, found: HostState, options: 
 }
 
 /** Surviving monitors could keep a quorum of their own, which would split the cluster. */
-async function requireStoppedMonitors(hosts: Hosts): Promise<void> {
+export async function requireStoppedMonitors(hosts: Hosts, force = false): Promise<void> {
   const candidates = [...hosts].filter(([, { roles }]) => roles.includes("monitor"));
-  const probes = candidates.map(async ([name, { id, address }]) => {
-    const target = formatAddress(address, portOf({ ports: {} }, `mon.${id}`));
-    const signal = AbortSignal.timeout(PROBE_TIMEOUT_MS);
-    const stream = await DEFAULT_MACHINE.network.connect(target, signal).catch(() => undefined);
-    stream?.destroy();
-    return stream === undefined ? [] : [name];
-  });
-  const running = (await Promise.all(probes)).flat();
-  if (running.length === 0) return;
-  throw refusalError(
-    `a monitor is still running on ${running.join(", ")}`,
-    "If kelp status works there, rejoin this host with a token from kelp token create --host. " +
-      "Otherwise run kelp down on every host first.",
+  const states = await Promise.all(candidates.map(([, host]) => probeMonitor(host)));
+  const [running, unreachable] = ["running", "unreachable"].map((state) =>
+    candidates.flatMap(([name], index) => (states[index] === state ? name : [])).join(", "),
   );
+  if (running) {
+    const hint =
+      "If kelp status works there, rejoin this host with a token from kelp token create --host. " +
+      "Otherwise run kelp down on every host first.";
+    throw refusalError(`a monitor is still running on ${running}`, hint);
+  }
+  if (!unreachable || force) return;
+  const hint = "Check the network. If you are sure that no monitor runs there, use --force.";
+  throw refusalError(`cannot tell whether a monitor is running on ${unreachable}`, hint);
+}
+
+async function probeMonitor({ id, address }: HostRecord) {
+  const socket = connect(portOf({ ports: {} }, `mon.${id}`), address).on("error", () => {});
+  try {
+    await once(socket, "connect", { signal: AbortSignal.timeout(PROBE_TIMEOUT_MS) });
+    return "running";
+  } catch (error) {
+    return (error as NodeJS.ErrnoException).code === "ECONNREFUSED" ? "stopped" : "unreachable";
+  } finally {
+    socket.destroy();
+  }
 }
 
 type HostState = Awaited<ReturnType<typeof inspectHost>>;

@@ -70,7 +70,8 @@ export async function runService(directory: string, isolatesServers = false): Pr
       case "shutdown":
         return process.kill(process.pid, "SIGTERM");
       default:
-        return await supervisor[call.method](call.name);
+        // A newer agent may call a method that this build lacks, which must not stop the daemons.
+        return await supervisor[call.method]?.(call.name);
     }
   };
   const onSpawn = (name: string, child: ChildProcess): void => {

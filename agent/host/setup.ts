@@ -412,7 +412,7 @@ export async function completeSetup(
       if (isNew) await rmdir(directory);
     });
     const { clusterKey, authority, credentials, osds } = grant;
-    if (clusterKey) await writeDurableFile(keyPath(directory), `${toHex(clusterKey)}\n`);
+    if (clusterKey) await writeDurableFile(keyPath(directory), clusterKey);
     await saveCredential(directory, "ca", authority);
     for (const [kind, pem] of credentials)
       await saveCredential(directory, `${kind}.${applicant.name}`, pem);
@@ -423,6 +423,7 @@ export async function completeSetup(
     }
     await writeLayout(directory, layout);
     await rm(marker);
+    if (grant.s3Url) plan.notify(`clients reach the cluster at ${grant.s3Url}`);
     for (const osd of grant.absentOsds ?? []) {
       plan.notify(`osd.${osd} is on none of these disks; rejoin again with its disk, or run`);
       plan.notify(`  kelp osd replace ${osd} --disk DIR`);

@@ -1,6 +1,7 @@
 /** `--systemd`: runs a host's daemons as a sandboxed service, and each server under its own user. */
 import { type SpawnSyncOptions, spawnSync } from "node:child_process";
-import { closeSync, constants, existsSync, openSync, readdirSync, readFileSync } from "node:fs";
+import { constants, existsSync, readFileSync } from "node:fs";
+import { lstat, open, readdir } from "node:fs/promises";
 import { isIPv6 } from "node:net";
 import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
@@ -33,6 +34,7 @@ export const UNIT_DIRECTORY = "/etc/systemd/system";
 export const USER = "kelp";
 /** Names the user and the units of a server. */
 const serverNameOf = (role: ServiceRole): string => `kelp-${role}`;
+const SERVER_USERS = SERVICE_ROLES.map(serverNameOf);
 const DISK_HELPER = "kelp-disk";
 /** The service's sandbox makes these read-only. Disks elsewhere can come and go while it runs. */
 const PROTECTED_PATH = /^\/(?:usr|boot|efi|etc|home|root)\//;
@@ -94,24 +96,22 @@ export async function installUnit(directory: string, layout: Layout): Promise<vo
   if (!isActive) {
     const handOver = (path: string) => run(["chown", "-R", "--", `${USER}:`, path]);
     handOver(directory);
-    forEachOsdDisk(layout, handOver);
+    for await (const disk of openOsdDisks(layout)) handOver(disk);
   }
   run(["systemctl", "enable", "--now", UNIT]);
 }
 
 /** Creates the units and their users. */
 async function writeUnits(directory: string, layout: Layout): Promise<void> {
+  const unit = formatUnit(kelpProgram(), directory, layout);
   const units = new Map([
     ...SERVICE_ROLES.flatMap((role) => formatServerUnits(role, directory, layout)),
     ...formatDashboardUnits(layout),
     ...formatDiskHelperUnits(),
     ...(layout.member?.hasClusterKey ? formatKeeperUnits() : []),
-    [
-      UNIT,
-      `${formatUnit(kelpProgram(), directory, layout)}${LAYOUT_COMMENT}${JSON.stringify(layout)}\n`,
-    ],
+    [UNIT, `${unit}${LAYOUT_COMMENT}${JSON.stringify(layout)}\n`],
   ]);
-  for (const user of [USER, KEEPER_NAME, ...SERVICE_ROLES.map(serverNameOf)]) {
+  for (const user of [USER, KEEPER_NAME, ...SERVER_USERS]) {
     if (tryRun(["id", user]) === undefined) continue;
     const account = ["--home-dir", directory, "--shell", "/usr/sbin/nologin", user];
     run(["useradd", "--system", "--user-group", "--no-create-home", ...account]);
@@ -123,35 +123,37 @@ async function writeUnits(directory: string, layout: Layout): Promise<void> {
   run(["systemctl", "daemon-reload"]);
 }
 
+function listDisks({ daemons }: Pick<Layout, "daemons">): string[] {
+  return [...daemons.flatMap(({ disk }) => disk ?? []), ...listMetadataDisks({ daemons })];
+}
+
 /**
  * The service can write host.json, so root must not give it a directory only because it is listed.
- * `visit` gets a path through the descriptor that was checked, which no symbolic link can redirect.
+ * Each path leads through the descriptor that was checked, so no symbolic link can redirect it.
  */
-export function forEachOsdDisk({ daemons }: Layout, visit: (path: string) => void): void {
-  const listed = [...daemons.flatMap(({ disk }) => disk ?? []), ...listMetadataDisks({ daemons })];
-  for (const descriptor of listed.flatMap(openIfOsdDisk)) {
+export async function* openOsdDisks(layout: Layout): AsyncGenerator<string> {
+  for (const disk of listDisks(layout)) {
+    // A missing or failed disk must not keep the other daemons from starting.
+    const handle = await open(disk, constants.O_DIRECTORY).catch(() => undefined);
+    if (handle === undefined) continue;
     try {
-      visit(pathThrough(descriptor));
+      const path = `/proc/${process.pid}/fd/${handle.fd}/.`;
+      if (await holdsOsd(path).catch(() => false)) yield path;
     } finally {
-      closeSync(descriptor);
+      await handle.close();
     }
   }
 }
 
-const pathThrough = (descriptor: number): string => `/proc/${process.pid}/fd/${descriptor}/.`;
-
-function openIfOsdDisk(disk: string): number[] {
-  let descriptor: number | undefined;
-  try {
-    descriptor = openSync(disk, constants.O_DIRECTORY);
-    const names = readdirSync(pathThrough(descriptor));
-    const isMetadataDisk = names.some(isMetadataName) && holdsOnlyMetadata(names);
-    if (isMetadataDisk || names.includes(IDENTITY_FILE)) return [descriptor];
-  } catch {
-    // A missing or failed disk must not keep the other daemons from starting.
-  }
-  if (descriptor !== undefined) closeSync(descriptor);
-  return [];
+async function holdsOsd(path: string): Promise<boolean> {
+  const names = await readdir(path);
+  const marker = (holdsOnlyMetadata(names) && names.find(isMetadataName)) || IDENTITY_FILE;
+  if (!names.includes(marker)) return false;
+  // The service could have planted the marker in a directory such as /dev/shm.
+  const { mode, uid } = await lstat(path);
+  return (
+    (mode & constants.S_IWOTH) === 0 || [0, uid].includes((await lstat(join(path, marker))).uid)
+  );
 }
 
 export function formatUnit(
@@ -160,24 +162,20 @@ export function formatUnit(
   { daemons, ports, member }: Layout,
 ): string {
   const command = [...program, "agent", "--dir", directory, "--isolate-servers"];
-  const disks = [...daemons.flatMap(({ disk }) => disk ?? []), ...listMetadataDisks({ daemons })];
+  const disks = listDisks({ daemons }).filter((disk) => PROTECTED_PATH.test(disk));
   // The prefix "-" lets the service start although a disk is missing.
-  const writable = [
-    directory,
-    ...disks.flatMap((disk) => (PROTECTED_PATH.test(disk) ? `-${disk}` : [])),
-  ];
-  const sockets = SERVICE_ROLES.map((role) => `${serverNameOf(role)}.socket`).join(" ");
+  const writable = [directory, ...disks.map((disk) => `-${disk}`)];
+  const helpers = member?.hasClusterKey ? [DISK_HELPER, KEEPER_NAME] : [DISK_HELPER];
+  const sockets = [...SERVER_USERS, ...helpers].map((name) => `${name}.socket`).join(" ");
   return `# Generated by kelp --systemd. Make changes with systemctl edit ${UNIT}.
 [Unit]
 Description=Kelp object store
 Wants=network-online.target ${sockets}
 After=network-online.target local-fs.target time-sync.target ${sockets}
-Wants=${DISK_HELPER}.socket
-After=${DISK_HELPER}.socket
 ConditionPathExists=${layoutPath(directory).replaceAll("%", "%%")}
 # Removing the package keeps this unit.
 AssertFileIsExecutable=${program[0]?.replaceAll("%", "%%")}
-${formatKeeperDependency(member)}${formatDashboardDependency(member)}
+${formatDashboardDependency(member)}
 [Service]
 ExecStart=${formatCommand(command)}
 User=${USER}
@@ -189,9 +187,8 @@ TimeoutStopSec=${SERVICE_STOP_TIMEOUT_MS / 1_000 + 10}
 # Kelp restarts a daemon that the kernel has killed.
 OOMPolicy=continue
 ReadWritePaths=${writable.map(quote).join(" ")}
-${formatSandbox(Object.values(ports))}
-# A disk that is mounted later must be writable without a restart.
-ProtectSystem=full
+# ProtectSystem=full keeps a disk writable that is mounted after the service has started.
+${formatSandbox(capabilityForPorts(Object.values(ports)), { ProtectSystem: "full" })}
 
 [Install]
 WantedBy=multi-user.target
@@ -225,21 +222,10 @@ function formatDashboardDependency(member: Layout["member"]): string {
   return member?.hasClusterKey ? `BindsTo=${DASHBOARD_UNIT}\nAfter=${DASHBOARD_UNIT}\n` : "";
 }
 
-function formatKeeperDependency(member: Layout["member"]): string {
-  return member?.hasClusterKey ? `Wants=${KEEPER_NAME}.socket\nAfter=${KEEPER_NAME}.socket\n` : "";
-}
-
 /** Returns the units of address/keeper.ts. They exist in advance, so setting an address needs no root. */
 function formatKeeperUnits(): [name: string, text: string][] {
-  const socket = `# Generated by kelp --systemd.
-[Unit]
-Description=Kelp floating address requests
-
-[Socket]
-ListenStream=${KEEPER_SOCKET}
-SocketUser=${USER}
-SocketMode=0600
-`;
+  // Gratuitous ARP needs packet sockets.
+  const families = `${SANDBOX.RestrictAddressFamilies} AF_PACKET`;
   const service = `# Generated by kelp --systemd. Make changes with systemctl edit ${KEEPER_NAME}.service.
 [Unit]
 Description=Kelp floating address
@@ -257,15 +243,11 @@ RuntimeDirectory=${KEEPER_NAME}
 RuntimeDirectoryMode=0700
 KillMode=mixed
 TimeoutStopSec=5
-${formatSandbox([])}
-CapabilityBoundingSet=CAP_NET_ADMIN CAP_NET_RAW
-AmbientCapabilities=CAP_NET_ADMIN CAP_NET_RAW
-# For gratuitous ARP.
-RestrictAddressFamilies=AF_PACKET
+${formatSandbox("CAP_NET_ADMIN CAP_NET_RAW", { RestrictAddressFamilies: families })}
 ReadWritePaths=-/proc/sys/net/ipv4/ip_nonlocal_bind -/proc/sys/net/ipv6/ip_nonlocal_bind
 `;
   return [
-    [`${KEEPER_NAME}.socket`, socket],
+    [`${KEEPER_NAME}.socket`, formatPrivateSocket("floating address requests", KEEPER_SOCKET)],
     [`${KEEPER_NAME}.service`, service],
   ];
 }
@@ -282,16 +264,6 @@ export function formatServerUnits(
   const ownPorts = Object.entries(ports).flatMap(([key, port]) =>
     kindOf(key) === role ? port : [],
   );
-  const socket = `# Generated by kelp --systemd.
-[Unit]
-Description=Kelp ${role} launcher
-
-[Socket]
-ListenStream=${runnerSocketOf(role)}
-Accept=yes
-SocketUser=${USER}
-SocketMode=0600
-`;
   const service = `# Generated by kelp --systemd. Make changes with systemctl edit ${name}@.service.
 [Unit]
 Description=Kelp ${role} server
@@ -311,27 +283,25 @@ TimeoutStopSec=2
 TemporaryFileSystem=${quote(`${directory}:mode=0777,size=16M`)}
 LogsDirectory=${name}
 BindPaths=/var/log/${name}:${quote(join(directory, "log"))}
-${formatSandbox(ownPorts)}
+${formatSandbox(capabilityForPorts(ownPorts))}
 `;
   return [
-    [`${name}.socket`, socket],
+    [`${name}.socket`, formatPrivateSocket(`${role} launcher`, runnerSocketOf(role), "Accept=yes")],
     [`${name}@.service`, service],
   ];
 }
 
 /** Returns the units of ../disks/helper.ts. */
 function formatDiskHelperUnits(): [name: string, text: string][] {
-  const socket = `# Generated by kelp --systemd.
-[Unit]
-Description=Kelp disk helper
-
-[Socket]
-ListenStream=${DISK_HELPER_SOCKET}
-Accept=yes
-MaxConnections=8
-SocketUser=${USER}
-SocketMode=0600
-`;
+  // smartctl needs CAP_SYS_RAWIO for SATA and SAS, and CAP_SYS_ADMIN for NVMe.
+  const sandbox = formatSandbox("CAP_CHOWN CAP_SYS_RAWIO CAP_SYS_ADMIN", {
+    AmbientCapabilities: "",
+    ProtectSystem: "full",
+    ProtectHome: "yes",
+    PrivateDevices: "no",
+    RestrictAddressFamilies: "AF_UNIX",
+  });
+  const settings = ["Accept=yes", "MaxConnections=8"];
   const service = `# Generated by kelp --systemd.
 [Unit]
 Description=Kelp disk helper
@@ -342,58 +312,71 @@ ExecStart=${formatCommand([...kelpProgram(), "agent", "--disk-helper", USER])}
 StandardInput=socket
 StandardError=journal
 RuntimeMaxSec=60
-${formatSandbox([])}
-ProtectSystem=full
-ProtectHome=yes
+${sandbox}
 PrivateNetwork=yes
 IPAddressDeny=any
-RestrictAddressFamilies=
-RestrictAddressFamilies=AF_UNIX
-# smartctl needs CAP_SYS_RAWIO for SATA and SAS, and CAP_SYS_ADMIN for NVMe.
-CapabilityBoundingSet=CAP_CHOWN CAP_SYS_RAWIO CAP_SYS_ADMIN
 SystemCallFilter=~@resources
-PrivateDevices=no
 DeviceAllow=block-sd rw
 DeviceAllow=block-blkext r
 `;
   return [
-    [`${DISK_HELPER}.socket`, socket],
+    [`${DISK_HELPER}.socket`, formatPrivateSocket("disk helper", DISK_HELPER_SOCKET, ...settings)],
     [`${DISK_HELPER}@.service`, service],
   ];
 }
 
-function formatSandbox(ports: readonly number[]): string {
-  const isPrivileged = ports.some((port) => port < FIRST_UNPRIVILEGED_PORT);
-  const capability = isPrivileged ? "CAP_NET_BIND_SERVICE" : "";
-  return `LimitNOFILE=1048576
-TasksMax=infinity
-UMask=0077
+/** Returns a socket unit that only the user kelp can connect to. */
+export function formatPrivateSocket(description: string, path: string, ...settings: string[]) {
+  return `# Generated by kelp.
+[Unit]
+Description=Kelp ${description}
 
-ProtectSystem=strict
-ProtectHome=read-only
-PrivateTmp=yes
-PrivateDevices=yes
-NoNewPrivileges=yes
-CapabilityBoundingSet=${capability}
-AmbientCapabilities=${capability}
-ProtectClock=yes
-ProtectControlGroups=yes
-ProtectHostname=yes
-ProtectKernelLogs=yes
-ProtectKernelModules=yes
-ProtectKernelTunables=yes
-ProtectProc=invisible
-# Node lists network interfaces through netlink.
-RestrictAddressFamilies=AF_INET AF_INET6 AF_UNIX AF_NETLINK
-RestrictNamespaces=yes
-RestrictRealtime=yes
-RestrictSUIDSGID=yes
-LockPersonality=yes
-RemoveIPC=yes
-SystemCallArchitectures=native
-# V8 uses memory protection keys, and its JIT rules out MemoryDenyWriteExecute.
-SystemCallFilter=@system-service @pkey
-SystemCallErrorNumber=EPERM`;
+[Socket]
+ListenStream=${path}
+SocketUser=${USER}
+SocketMode=0600
+${settings.join("\n")}
+`;
+}
+
+const SANDBOX = {
+  LimitNOFILE: "1048576",
+  TasksMax: "infinity",
+  UMask: "0077",
+  ProtectSystem: "strict",
+  ProtectHome: "read-only",
+  PrivateTmp: "yes",
+  PrivateDevices: "yes",
+  NoNewPrivileges: "yes",
+  AmbientCapabilities: "",
+  ProtectClock: "yes",
+  ProtectControlGroups: "yes",
+  ProtectHostname: "yes",
+  ProtectKernelLogs: "yes",
+  ProtectKernelModules: "yes",
+  ProtectKernelTunables: "yes",
+  ProtectProc: "invisible",
+  // Node lists network interfaces through netlink.
+  RestrictAddressFamilies: "AF_INET AF_INET6 AF_UNIX AF_NETLINK",
+  RestrictNamespaces: "yes",
+  RestrictRealtime: "yes",
+  RestrictSUIDSGID: "yes",
+  LockPersonality: "yes",
+  RemoveIPC: "yes",
+  SystemCallArchitectures: "native",
+  // V8 uses memory protection keys, and its JIT rules out MemoryDenyWriteExecute.
+  SystemCallFilter: "@system-service @pkey",
+  SystemCallErrorNumber: "EPERM",
+};
+
+function formatSandbox(capabilities: string, exceptions: Partial<typeof SANDBOX> = {}): string {
+  const granted = { CapabilityBoundingSet: capabilities, AmbientCapabilities: capabilities };
+  const settings = Object.entries({ ...SANDBOX, ...granted, ...exceptions });
+  return settings.map(([name, value]) => `${name}=${value}`).join("\n");
+}
+
+function capabilityForPorts(ports: readonly number[]): string {
+  return ports.some((port) => port < FIRST_UNPRIVILEGED_PORT) ? "CAP_NET_BIND_SERVICE" : "";
 }
 
 export function formatCommand(words: readonly string[]): string {

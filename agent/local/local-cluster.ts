@@ -13,6 +13,7 @@ import {
   type ControllerAccess,
   withControllerClient,
 } from "../../cluster/coordination/client-messenger.ts";
+import { advertiseUrl, tryReadEndpoint } from "../../cluster/coordination/endpoint.ts";
 import { openCoordinator } from "../../cluster/coordination/identity.ts";
 import { formatPgState, isInState } from "../../cluster/map/pg-state.ts";
 import { GATEWAY_POOL_NAMES } from "../../cluster/map/pool-info.ts";
@@ -95,7 +96,10 @@ export async function createConnectionInfo(
   layout: Layout,
   { user, accessKey, secretKey }: KeyHolder,
 ): Promise<ConnectionInfo> {
-  const { s3: endpoint = "", nbd, nfs } = endpointsOf(layout);
+  const { s3, nbd, nfs } = endpointsOf(layout);
+  const caFile = layout.tls ? caPath(directory) : undefined;
+  const named = await tryReadEndpoint(client);
+  const endpoint = s3 ? advertiseUrl({ origin: s3, caFile }, named).origin : "";
   const dashboard = urlOf(
     layout,
     `${daemonsOf(layout, "controller")[0]?.name ?? "mon.1"} dashboard`,
@@ -103,7 +107,7 @@ export async function createConnectionInfo(
   const signIn = { user, method: "link", source: "" } as const;
   const token = await new SignIns(client, keyring).create("link", signIn);
   return {
-    dashboard: formatSignInLink(dashboard, token),
+    dashboard: formatSignInLink(named?.dashboardUrl ?? dashboard, token),
     s3: { endpoint, accessKey, secretKey: secretKey.reveal() },
     swift: { authUrl: endpoint + AUTH_PATH, user: accessKey, key: secretKey.reveal() },
     ...(nbd && { nbd }),
@@ -111,7 +115,7 @@ export async function createConnectionInfo(
     zookeeper: connectStringOf(layout),
     admin: layout.tls ? dashboard : urlOf(layout, "gateway.1 admin"),
     dir: directory,
-    ...(layout.tls && { caFile: caPath(directory) }),
+    ...(caFile && { caFile }),
   };
 }
 

@@ -10,7 +10,12 @@ import { findDefaultUser } from "../../agent/local/bootstrap.ts";
 import { DEFAULT_REGION } from "../../client/s3/protocol/signing.ts";
 import type { S3Endpoint } from "../../client/s3/s3-client.ts";
 import { errorWithHint, usageError } from "../../cluster/base/operation-error.ts";
-import { type Endpoint, s3UrlOf, tryReadEndpoint } from "../../cluster/coordination/endpoint.ts";
+import {
+  type AdvertisedUrl,
+  advertiseUrl,
+  type Endpoint,
+  tryReadEndpoint,
+} from "../../cluster/coordination/endpoint.ts";
 import { findUnscopedKey } from "../../gateway/users/user.ts";
 import { UserSeal } from "../../gateway/users/user-seal.ts";
 import { UserStore } from "../../gateway/users/user-store.ts";
@@ -53,12 +58,6 @@ export function withEndpointVariable(flags: EndpointFlags): EndpointFlags {
   return { ...flags, endpoint: parseEndpointUrl(text, `'${text}' is not valid for ${name}. `) };
 }
 
-/** How other clients reach the server. `caFile` is undefined if they need no additional CA. */
-export interface AdvertisedUrl {
-  readonly origin: string;
-  readonly caFile: string | undefined;
-}
-
 /** The AWS_* keys apply only with an endpoint, since they may be meant for another server. */
 export async function resolveEndpoint(
   flags: EndpointFlags,
@@ -83,15 +82,6 @@ export async function resolveEndpoint(
     { host, port, isTls, ca, region, ...credentials },
     advertiseUrl({ origin: url.origin, caFile: ca?.file }, named),
   ];
-}
-
-function advertiseUrl(direct: AdvertisedUrl, endpoint: Endpoint | undefined): AdvertisedUrl {
-  if (endpoint === undefined) return direct;
-  const origin = s3UrlOf(endpoint);
-  if (endpoint.operatorCertificate || endpoint.proxies.length > 0)
-    return { origin, caFile: undefined };
-  // A local cluster without --tls has no CA file.
-  return direct.caFile === undefined ? direct : { ...direct, origin };
 }
 
 async function readCaBundle(file: string): Promise<S3Endpoint["ca"]> {

@@ -135,6 +135,13 @@ export class Keyring {
     return this.next ?? this;
   }
 
+  /** Returns a keyring in which the next cluster key, if there is one, is the current key. */
+  withNextKey(): Keyring {
+    if (this.next === undefined) return this;
+    const previous = new Keyring(this.clusterKey, this.tls);
+    return new Keyring(this.next.clusterKey, this.tls, { previous });
+  }
+
   /** Undefined if the process was given the cluster key. */
   get credential(): Credential | undefined {
     return this.#file?.credential;

@@ -65,6 +65,21 @@ export function s3UrlOf({ name, port }: Pick<Endpoint, "name" | "port">): string
   return port === 443 ? `https://${name}` : `https://${name}:${port}`;
 }
 
+/** How clients reach S3. `caFile` is undefined if they need no additional CA. */
+export interface AdvertisedUrl {
+  readonly origin: string;
+  readonly caFile: string | undefined;
+}
+
+export function advertiseUrl(direct: AdvertisedUrl, endpoint: Endpoint | undefined): AdvertisedUrl {
+  if (endpoint === undefined) return direct;
+  const origin = s3UrlOf(endpoint);
+  if (endpoint.operatorCertificate || endpoint.proxies.length > 0)
+    return { origin, caFile: undefined };
+  // A local cluster without --tls has no CA file.
+  return direct.caFile === undefined ? direct : { ...direct, origin };
+}
+
 /** Returns undefined if no endpoint is set. Throws CONFIG_INVALID if the record is damaged. */
 export async function readEndpoint(client: ZooKeeperClient): Promise<Endpoint | undefined> {
   return (await withRetries(client, () => readVersioned(client)))?.endpoint;

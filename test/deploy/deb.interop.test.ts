@@ -58,18 +58,32 @@ describe.runIf(KELP_LONG && !checkNamespaceSupport())("as root", { timeout: TIME
     });
 
     test("an upgrade refreshes the units and leaves the daemons on the old release", async () => {
-      const pids = await listPids("1.0.0");
+      const listDaemons = () => shell("pgrep -f '^/usr/.*main.js (osd|monitor|gateway) run'");
+      const pids = await listDaemons();
       await shell("sed -i /^ProtectClock/d /etc/systemd/system/kelp.service");
       await install("1.0.1");
       expect(await shell("systemctl show -P ProtectClock kelp")).toBe("yes");
-      expect(await listPids("1.0.0")).toBe(pids);
+      expect(await listDaemons()).toBe(pids);
       await shell(`curl -fsS --cacert /var/lib/kelp/tls/ca.pem https://${ADDRESS}:9080/`);
-      expect(await listPids("1.0.1")).toBe("");
+      // The disk helper runs briefly, and always from the current release.
+      await expect.poll(() => listPids("1.0.1"), WAIT).toBe("");
+    });
+
+    test("further upgrades ignore host.json, and keep the release that is in use", async () => {
+      const readUnits = () => shell("cat /etc/systemd/system/kelp*");
+      const units = await readUnits();
+      await shell(`cd /var/lib/kelp; sed -i.saved 's/9000\\b/22/; s|/mnt/disk1|/etc/ssh|' host.json
+        grep /etc/ssh host.json; for each in 1 2; do dpkg --force-unsafe-io -i /kelp_1.0.1_*.deb; done
+        mv host.json.saved host.json`);
+      expect(await readUnits()).toBe(units);
+      const releases = await shell("ls /usr/lib/kelp/releases");
+      expect(releases.match(/1\.0\.\d/g)).toEqual(["1.0.0", "1.0.1", "1.0.1"]);
     });
 
     test("a rolling restart moves all but the supervisor to the new Node and code", async () => {
       await shell("kelp restart --rolling --force");
-      expect(await listPids("1.0.0")).toBe(await shell("cat /var/lib/kelp/agent.pid"));
+      const supervisor = await shell("cat /var/lib/kelp/agent.pid");
+      await expect.poll(() => listPids("1.0.0"), WAIT).toBe(supervisor);
       await expect.poll(() => shell("kelp versions"), WAIT).not.toContain("1.0.0");
     });
 

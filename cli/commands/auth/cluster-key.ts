@@ -78,8 +78,7 @@ async function rotate(file: string, flags: Flags): Promise<void> {
   const oldFile = `${file}.old`;
   if (keyring.next !== undefined) {
     await runStage(keyring, flags);
-    const previous = new Keyring(keyring.clusterKey, keyring.tls);
-    keyring = new Keyring(keyring.next.clusterKey, keyring.tls, { previous });
+    keyring = keyring.withNextKey();
     await writeDurableFile(file, keyring.exportClusterKeys());
   }
   if (keyring.previous !== undefined) {

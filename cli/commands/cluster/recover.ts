@@ -96,7 +96,8 @@ async function recoverJoinedHost(sources: readonly string[], flags: RecoverFlags
     if (!existsSync(keyFile)) {
       throw usageError(`${keyFile} does not exist; pass a backup of the key with --key-file`);
     }
-    const keyring = await openKeyring(keyFile);
+    // During a rotation, hosts can rejoin only under the new key (invariant S9).
+    const keyring = (await openKeyring(keyFile)).withNextKey();
     const rebuildAndReport = async (edit: TreeEdit) => {
       const recovered = await withExtracts(sources, (all) => rebuild(all, keyring, flags, edit));
       await print(flags, recovered.report, (report) => formatRecovery(report, next));

@@ -1,11 +1,12 @@
 /** The options and the client that the `kelp s3` subcommands share. */
+
 import type { Command } from "@commander-js/extra-typings";
 import type { S3Url } from "../../../client/s3/protocol/uri.ts";
 import { S3Client } from "../../../client/s3/s3-client.ts";
 import { usageError } from "../../../cluster/base/operation-error.ts";
+import type { AdvertisedUrl } from "../../../cluster/coordination/endpoint.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import {
-  type AdvertisedUrl,
   addEndpointOptions,
   type EndpointFlags,
   resolveEndpoint,

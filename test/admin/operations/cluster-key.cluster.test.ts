@@ -216,6 +216,27 @@ test("a join token that the old key has stored does not yield the new key", asyn
   expect(await handleJoin(context, request, request.address)).toMatchObject({ type: "refused" });
 });
 
+test("during a rotation, a host rejoins only with a token from the new key", async () => {
+  const request = { ...APPLICANT, roles: ["gateway"], token: randomBytes(16) } as const;
+  const host = await admitHost(admission(), request);
+  assert(host.type === "granted", "the host must be admitted");
+  const grant = { ...request, hostId: host.id, expiresAtMs: Date.now() + 600_000 };
+  const { accept, switched } = rotationStages(cluster.owner.keyring);
+  const rejoin = (keyring: Keyring, token: Uint8Array) =>
+    handleJoin({ ...admission(), keyring }, { ...request, token }, request.address);
+  await storeToken(cluster.owner, request.token, grant);
+  for (const keyring of [accept, switched])
+    expect((await rejoin(keyring, request.token)).type).toBe("refused");
+
+  await restartWith(switched);
+  const token = randomBytes(16);
+  await storeToken(cluster.owner, token, grant);
+  const result = await rejoin(cluster.owner.keyring, token);
+  assert(result.type === "granted", JSON.stringify(result));
+  const stages = [...result.credentials].map(([name, pem]) => stageIdOf(Keyring.parse(name, pem)));
+  expect(stages).toEqual([stageIdOf(switched), stageIdOf(switched)]);
+});
+
 test("the new password is not sent to a server that has only proved the old key", async () => {
   await restartWith(rotationStages(cluster.owner.keyring).accept);
   const { client } = cluster.owner;

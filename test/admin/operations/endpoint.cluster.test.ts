@@ -52,7 +52,7 @@ test("serves the name and its subdomains with the cluster's CA", async () => {
     AWS_CA_BUNDLE: cluster.info.caFile,
   });
   expect(new URL((await json("dashboard")).dashboard).hostname).toBe(NAME);
-  expect(await get(`${dashboardUrl}/v1/session`)).toMatch(/^200/);
+  await expect.poll(() => get(`${dashboardUrl}/v1/session`)).toMatch(/^200/);
   expect(await get(`${dashboardUrl.replace("//", "//photos.")}/v1/session`)).toMatch(/^403/);
 });
 
@@ -64,8 +64,8 @@ test("health reports an expiring certificate, and its advice replaces it", async
     .endpoint;
   writeFileSync(file, await ca.issue("CN=new", { names: [NAME] }));
   await followAdvice(kelp, "ENDPOINT_CERTIFICATE", { values: { CERT: file, KEY: file } });
-  expect(await get(`${s3Url}/photos/a`, { ca: ca.pem })).toBe("200 hello");
-  expect(await get(`${dashboardUrl}/v1/session`, { ca: ca.pem })).toMatch(/^200/);
+  await expect.poll(() => get(`${s3Url}/photos/a`, { ca: ca.pem })).toBe("200 hello");
+  await expect.poll(() => get(`${dashboardUrl}/v1/session`, { ca: ca.pem })).toMatch(/^200/);
   expect(await get(`${cluster.info.s3.endpoint}/photos/a`)).toBe("200 hello");
   expect(await json("env")).not.toHaveProperty("AWS_CA_BUNDLE");
 });

@@ -1,7 +1,8 @@
 /** The endpoint's record, its certificates, and the ports that serve them (invariant S12). */
+import { execFileSync } from "node:child_process";
 import { X509Certificate } from "node:crypto";
 import { once } from "node:events";
-import { rmSync, writeFileSync } from "node:fs";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { createServer } from "node:http";
 import { type AddressInfo, connect as connectTcp } from "node:net";
 import { join } from "node:path";
@@ -188,6 +189,19 @@ describe("the agent", () => {
     expect(canRedirect(12_345, "/etc/passwd")).toBe(false);
     expect(canRedirect(0, "/etc/passwd")).toBe(true);
     expect(canRedirect(12_345, file)).toBe(true);
+  });
+
+  test.runIf(process.getuid?.() === 0)("gets none for a link through a group's directory", () => {
+    // Every path below /tmp counts as redirectable.
+    const cwd = mkdtempSync("/run/kelp-test-");
+    onTestFinished(() => rmSync(cwd, { recursive: true }));
+    const script = `mkdir -m 755 archive live; mkdir -m 770 group; touch archive/key group/key
+      ln -s ../archive group/link; ln -s group/link hop; cd live
+      ln -s ../archive/key safe; ln -s ../hop/key chain; ln -s ../hop//key slashes
+      ln -s ../hop/../archive/key parent`;
+    execFileSync("sh", ["-ec", script], { cwd });
+    const paths = ["group/key", "live/safe", "live/chain", "live/slashes", "live/parent"];
+    expect(paths.filter((path) => !canRedirect(12_345, join(cwd, path)))).toEqual(["live/safe"]);
   });
 });
 

@@ -11,7 +11,7 @@ import { findOwnAddress, requestJoin } from "../../../agent/host/join-client.ts"
 import type { Applicant, Grant, JoinResult } from "../../../agent/host/join-protocol.ts";
 import { JOIN_PORT } from "../../../agent/host/join-protocol.ts";
 import { JoinServer, MAX_CONNECTIONS_PER_WINDOW } from "../../../agent/host/join-server.ts";
-import { rejoinHost } from "../../../agent/host/rejoin.ts";
+import { rejoinHost, requireStoppedMonitors } from "../../../agent/host/rejoin.ts";
 import { joinHost } from "../../../agent/host/setup.ts";
 import { parseCredential } from "../../../cluster/auth/credential.ts";
 import { Keyring } from "../../../cluster/auth/keyring.ts";
@@ -29,6 +29,7 @@ import { CredentialStore } from "../../../cluster/coordination/credential-store.
 import {
   HOST_ROLES,
   type HostRole,
+  type Hosts,
   readJoinedHosts,
   updateHost,
 } from "../../../cluster/coordination/host-store.ts";
@@ -492,4 +493,12 @@ test("the join port limits the connections of each address", async () => {
   await expect(findOwnAddress(token, localAddress)).rejects.toThrow(/cannot reach/);
   const other = newAddress();
   expect(await findOwnAddress(token, other)).toBe(other);
+});
+
+test("S14: recovery needs --force while a monitor's host is unreachable", async () => {
+  // The kernel fails a TCP connection to a multicast address without sending a packet.
+  const host = { id: 2, address: "224.0.0.1", secretHash: "", stores: [], isLeaving: false };
+  const hosts: Hosts = new Map([["host2", { ...host, roles: ["monitor"] }]]);
+  await expect(requireStoppedMonitors(hosts)).rejects.toMatchObject({ code: "REJECTED" });
+  await requireStoppedMonitors(hosts, true);
 });

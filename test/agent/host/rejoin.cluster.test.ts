@@ -18,6 +18,7 @@ const TIMEOUT_MS = 900_000;
 const WAIT = { intervalMs: 2_000, timeoutMs: 90_000 };
 const DISK = "--disk /mnt/disk1";
 const RECOVER = `kelp cluster recover --key-file /mnt/kelp.key ${DISK}`;
+const ROTATE = "kelp auth rotate-cluster-key --force";
 const root = useTemporaryDirectory(beforeEach);
 const onCleanup = useCleanup();
 /** Hosts use fixed ports, so each gets a loopback address that no other test has. */
@@ -96,9 +97,33 @@ describe.skipIf(checkNamespaceSupport())("returning hosts", { timeout: TIMEOUT_M
 
     await takeSnapshot(host, 7);
     await host.run("kelp down");
+    // A failed rejoin leaves this marker behind, which must not stand in for --force.
+    await host.run("head -c 16 /dev/urandom > /var/lib/kelp/join.pending");
     expect((await host.try(RECOVER)).isSuccess).toBe(false);
     await host.run(`rm -r /var/lib/kelp; ${RECOVER}`);
     await waitForObject(host);
+  });
+
+  test.runIf(KELP_LONG)("hosts that are lost during a key rotation complete it", async () => {
+    const [first, second] = [await bootstrap(), createHost(2)];
+    const token = async (options: string) =>
+      (await first.run(`kelp token create ${options}`)).trim();
+    await second.run(`kelp join ${await token("--roles gateway")} --address ${addressOf(2)}`);
+    await first.run("kelp endpoint set --name s3.kelp.test");
+    // The second host is not confirmed, so the rotation stops in its first stage.
+    expect((await first.try(`${ROTATE} /mnt/new.key`)).isSuccess).toBe(false);
+    await takeSnapshot(first, 7);
+    for (const host of [second, first]) await host.run("kelp down; rm -r /var/lib/kelp");
+
+    await first.run(`kelp cluster recover --key-file /mnt/new.key ${DISK} --no-nfs`);
+    const joined = await second.run(`kelp join ${await token("--host host2")} 2>&1`);
+    expect(joined).toContain("https://s3.kelp.test:9000");
+    await waitForObject(first);
+    await first.run(`${ROTATE} /mnt/resumed.key --retire --yes`);
+    await first.run("tail -n 1 /mnt/new.key | cmp - /var/lib/kelp/key");
+    const url = (await first.run("kelp s3 share s3://photos/file")).trim();
+    const get = `curl -fsS --cacert /var/lib/kelp/tls/ca.pem --connect-to ::${addressOf(2)}: '${url}'`;
+    await waitForOutput(second, get, (out) => out === "kept\n");
   });
 
   test.runIf(KELP_LONG)("hosts rejoin after losing all monitors, one, or credentials", async () => {

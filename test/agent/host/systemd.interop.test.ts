@@ -159,7 +159,7 @@ client.start(60); print(client.create("/app", sequence=True)); client.stop()'`);
         vi.waitFor(() => get(`https://${FLOATING_IP}/healthcheck`), WAIT);
       await kelp(`endpoint set --name s3.example.test --address ${FLOATING_IP}/24`);
       await waitForAddress();
-      await get(`https://${FLOATING_IP}:9080/`);
+      await vi.waitFor(() => get(`https://${FLOATING_IP}:9080/`), WAIT);
       for (const port of [443, 9080])
         await expect(get(`-k https://198.19.0.1:${port}/healthcheck`)).rejects.toThrow(
           /curl: \((?:7|35)\)/,
@@ -189,10 +189,23 @@ client.start(60); print(client.create("/app", sequence=True)); client.stop()'`);
       await waitForAddress();
     });
 
-    test.runIf(KELP_LONG)("the servers follow a rotation of the cluster key", async () => {
-      const rotate = "kelp auth rotate-cluster-key /mnt/new.key --force";
-      await run(`${rotate}; ${rotate} --retire --yes`);
+    test.runIf(KELP_LONG)("the servers and the endpoint follow a key rotation", async () => {
+      const [name, ca] = ["s3.example.test", await createThirdPartyCa("Operator CA")];
+      await run(`cd /mnt; echo '${ca.pem}' > ca.pem
+        echo '${await ca.issue("CN=operator", { names: [name] })}' > own.pem
+        kelp endpoint set --cert own.pem --key own.pem; rm own.pem`);
+      const get = `curl -fsS -m 20 --connect-to ::${FLOATING_IP}: --cacert`;
+      // Only the cluster's CA covers the address. After --retire, ca.pem has only the new CA.
+      const check = `${get} /mnt/ca.pem https://${name}/healthcheck
+        ${get} /mnt/ca.pem https://${name}:9080/
+        ${get} /var/lib/kelp/tls/ca.pem https://${FLOATING_IP}/healthcheck`;
+      for (const options of ["", "--retire --yes"]) {
+        await run(`kelp auth rotate-cluster-key /mnt/new.key --force ${options}`);
+        await vi.waitFor(() => run(check), WAIT);
+      }
       await expect.poll(() => run("kelp s3 ls s3://photos"), WAIT).toContain("passwd");
+      const { s3, dashboard } = JSON.parse(await run(`kelp bootstrap --address ${ADDRESS} --json`));
+      expect([s3.endpoint, new URL(dashboard).hostname]).toEqual([`https://${name}`, name]);
     });
 
     test("S8: a server cannot take the dashboard's port from a stopped monitor", async () => {

@@ -2,13 +2,13 @@
 
 import { randomUUID } from "node:crypto";
 import { realpathSync, symlinkSync } from "node:fs";
-import { mkdir } from "node:fs/promises";
+import { chmod, chown, mkdir } from "node:fs/promises";
 import { expect, test } from "vitest";
 import {
-  forEachOsdDisk,
   formatDashboardUnits,
   formatServerUnits,
   formatUnit,
+  openOsdDisks,
 } from "../../../agent/host/systemd.ts";
 import { newLayout } from "../../../agent/local/local-layout.ts";
 import { claimDirectory } from "../../../osd/daemon/data-directory.ts";
@@ -25,9 +25,9 @@ test("a disk path cannot add a line to the unit", () => {
   expect(() => formatUnit(["kelp"], "/var/lib/kelp", layout)).toThrow(/control character/);
 });
 
-function listOsdDisks(layout: Parameters<typeof forEachOsdDisk>[0]): string[] {
+async function listOsdDisks(layout: Parameters<typeof openOsdDisks>[0]): Promise<string[]> {
   const paths: string[] = [];
-  forEachOsdDisk(layout, (path) => paths.push(realpathSync.native(path)));
+  for await (const path of openOsdDisks(layout)) paths.push(realpathSync.native(path));
   return paths;
 }
 
@@ -36,14 +36,26 @@ test("a symbolic link cannot pass off a system directory as a disk", async () =>
   await mkdir(`${root}/etc`);
   await claimDirectory(`${root}/etc`, "cluster");
   symlinkSync("/usr", `${root}/link`);
-  expect(listOsdDisks(layoutOf(`${root}/link/../etc`))).toEqual([]);
+  expect(await listOsdDisks(layoutOf(`${root}/link/../etc`))).toEqual([]);
 });
 
 test("only directories that hold an OSD change their owner", async () => {
   const disk = temporaryDirectory();
   await claimDirectory(disk, "cluster");
-  expect(listOsdDisks(layoutOf("/etc", `${disk}/missing`, disk))).toEqual([disk]);
+  expect(await listOsdDisks(layoutOf("/etc", `${disk}/missing`, disk))).toEqual([disk]);
 });
+
+test.runIf(process.getuid?.() === 0)(
+  "a planted file does not make a shared directory a disk",
+  async () => {
+    const disk = temporaryDirectory();
+    await claimDirectory(disk, "cluster");
+    await chmod(disk, 0o1777);
+    expect(await listOsdDisks(layoutOf(disk))).toEqual([disk]);
+    await chown(`${disk}/osd.json`, 12_345, 0);
+    expect(await listOsdDisks(layoutOf(disk))).toEqual([]);
+  },
+);
 
 test("S8: a host that may get a monitor later holds the dashboard's port for it", () => {
   const unitsOf = (hasClusterKey: boolean) => {
@@ -60,11 +72,11 @@ test("a metadata disk changes its owner only if it holds nothing else", async ()
   const mount = temporaryDirectory();
   const metadata = metadataPathOf(mount, randomUUID());
   const layout = { ...layoutOf(), daemons: [{ name: "osd.0", metadata }] };
-  expect(listOsdDisks(layout)).toEqual([]);
+  expect(await listOsdDisks(layout)).toEqual([]);
   await mkdir(metadata);
-  expect(listOsdDisks(layout)).toEqual([mount]);
+  expect(await listOsdDisks(layout)).toEqual([mount]);
   await mkdir(`${mount}/other`);
-  expect(listOsdDisks(layout)).toEqual([]);
+  expect(await listOsdDisks(layout)).toEqual([]);
 });
 
 test("the unit names only the disks that its sandbox would make read-only", () => {

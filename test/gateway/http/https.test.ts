@@ -1,6 +1,6 @@
 import { randomBytes, X509Certificate } from "node:crypto";
 import { once } from "node:events";
-import { writeFileSync } from "node:fs";
+import { renameSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { connect, type TLSSocket } from "node:tls";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from "vitest";
@@ -122,7 +122,8 @@ describe("certificate files", () => {
     const clock = vi.spyOn(performance, "now").mockImplementation(() => now() + skippedMs);
     onTestFinished(() => clock.mockRestore());
     const [first, second] = [await certificate.current(), await (await issue()).current()];
-    const directory = temporaryDirectory();
+    const directory = join(temporaryDirectory(), "..data");
+    symlinkSync(temporaryDirectory(), directory);
     const warn = vi.fn();
     const paths = writeFiles({ ...first, cert: first.cert + ca }, directory);
     const files = await CertificateFiles.open(paths, { ...SILENT_LOG, warn });
@@ -142,6 +143,11 @@ describe("certificate files", () => {
     expect(warn.mock.calls).toEqual([[expect.stringContaining("is not the key of")]]);
     writeFiles(second, directory);
     await expectServed(second);
+    // Kubernetes updates a mounted Secret by replacing the link to its directory.
+    symlinkSync(temporaryDirectory(), `${directory}_tmp`);
+    writeFiles(first, `${directory}_tmp`);
+    renameSync(`${directory}_tmp`, directory);
+    await expectServed(first);
   });
 
   test("take precedence over a fallback, unless they are unusable", async () => {

@@ -50,8 +50,8 @@ export const JOIN_MUTANTS: readonly Mutant[] = [
     name: "join/cluster-key-for-every-host",
     invariant: "Only a host with the monitor role receives the cluster key.",
     file: ADMISSION,
-    find: "hasKey ? keyring.clusterKey : undefined",
-    replace: "keyring.clusterKey",
+    find: "hasKey ? keyring.exportClusterKeys() : undefined",
+    replace: "keyring.exportClusterKeys()",
     killedBy: { test: JOIN, title: "no way to the cluster key" },
   },
   {
@@ -117,5 +117,13 @@ export const JOIN_MUTANTS: readonly Mutant[] = [
     find: "stores.has(uuid)",
     replace: "stores.has(uuid.slice(1))",
     killedBy: { test: JOIN, title: "invalidates the secret" },
+  },
+  {
+    name: "rejoin/unreachable-monitor",
+    invariant: "S14: recovery does not take an unreachable monitor for a stopped one.",
+    file: "agent/host/rejoin.ts",
+    find: '? "stopped" : "unreachable"',
+    replace: '? "stopped" : "stopped"',
+    killedBy: { test: JOIN, title: "recovery needs --force" },
   },
 ];

@@ -23,11 +23,19 @@ export const KEY_ROTATION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "key-rotation/join-during-rotation",
-    invariant: "S9: no host joins during a rotation.",
+    invariant: "S9: no new host joins during a rotation.",
     file: "agent/host/admission.ts",
-    find: "if (context.keyring.isRotating) {",
-    replace: "if (context.keyring.next) {",
+    find: "keyring.previous && token.hostId === undefined",
+    replace: "false",
     killedBy: { test: STAGES, title: "nothing renews, joins" },
+  },
+  {
+    name: "key-rotation/rejoin-before-switch",
+    invariant: "S9: no host rejoins while the old key can forge its token.",
+    file: "agent/host/admission.ts",
+    find: "keyring.next ||",
+    replace: "",
+    killedBy: { test: STAGES, title: "a host rejoins only" },
   },
   {
     name: "key-rotation/renewal-during-rotation",
