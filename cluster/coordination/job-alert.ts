@@ -1,10 +1,10 @@
-/** Publishes one health alert as an ephemeral job report, for as long as it is raised. */
+/** Publishes one health alert as an ephemeral znode while it is raised. Needs the cluster key. */
 import type { Log } from "../base/log.ts";
 import { type JobAlert, jobReport } from "../message/job-report.ts";
 import { encode } from "../wire/codec.ts";
 import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
 import { Registration } from "../zookeeper/recipe/service-registry.ts";
-import { JOB_REPORTS_PATH } from "./paths.ts";
+import { ALERTS_PATH } from "./paths.ts";
 
 export interface AlertReporterOptions {
   readonly client: ZooKeeperClient;
@@ -24,15 +24,8 @@ export class AlertReporter {
   raise(alert: JobAlert): void {
     const { client, name, log } = this.#options;
     const data = encode(jobReport, { alerts: [alert] });
-    // Gateways can write job reports too, so a conflict must not end the controller.
     const onFailure = (error: unknown) => log.warn(`cannot raise ${alert.code}`, { error });
-    this.#registration ??= new Registration({
-      client,
-      path: JOB_REPORTS_PATH,
-      name,
-      data,
-      onFailure,
-    });
+    this.#registration ??= new Registration({ client, path: ALERTS_PATH, name, data, onFailure });
     this.#registration.update(data);
   }
 

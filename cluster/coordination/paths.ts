@@ -17,7 +17,8 @@
  *   /kelp/controller/...      controller election
  *   /kelp/build/<id>          the build of each controller
  *   /kelp/janitor/...         the gateways that share the background jobs
- *   /kelp/job/<name>          outcome of the background jobs of a gateway or controller
+ *   /kelp/job/<name>          outcome of the background jobs of a gateway
+ *   /kelp/alert/<name>        a health alert of a controller or an agent
  *   /kelp/gateway-pools       ids of the pools that hold S3 data
  *   /kelp/gc/...              reports of reads in flight, for `kelp gateway gc --now`
  *   /kelp/config/<who>/<key>  central configuration
@@ -69,6 +70,7 @@ export const PATHS = {
 export const JANITOR_PATH = `${KELP}/janitor`;
 /** The job reports of gateways. Created on first use. */
 export const JOB_REPORTS_PATH = `${KELP}/job`;
+export const ALERTS_PATH = `${KELP}/alert`;
 /** Created on first use. */
 export const DASHBOARDS_PATH = `${KELP}/dashboard`;
 export const NBD_PATH = `${KELP}/nbd`;

@@ -28,6 +28,17 @@ export const JOB_HEALTH_CODES = [
 ] as const;
 export type JobHealthCode = (typeof JOB_HEALTH_CODES)[number];
 
+/** The controller ignores other codes in a gateway's report (invariant S2). */
+export const GATEWAY_HEALTH_CODES: readonly JobHealthCode[] = [
+  "GC_FAILED",
+  "LIFECYCLE_FAILED",
+  "GATEWAY_CLOCK_SKEW",
+  "NOTIFICATIONS_DELAYED",
+  "CATALOG_UPDATE_FAILED",
+  "USAGE_UPDATE_FAILED",
+  "TRANSITION_FAILED",
+];
+
 const MAX_ALERTS = 64;
 
 const jobAlert = record({

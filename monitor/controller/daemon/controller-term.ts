@@ -19,14 +19,14 @@ import {
   readUndo,
 } from "../../../cluster/coordination/map-reader.ts";
 import { trimMap } from "../../../cluster/coordination/map-trimmer.ts";
-import { JOB_REPORTS_PATH, PATHS } from "../../../cluster/coordination/paths.ts";
+import { ALERTS_PATH, JOB_REPORTS_PATH, PATHS } from "../../../cluster/coordination/paths.ts";
 import {
   type RegistrationChange,
   RegistrationWatch,
 } from "../../../cluster/coordination/registration.ts";
 import type { UndoRecord } from "../../../cluster/map/epoch-record.ts";
 import { outdatedDataError, predatesBaseline } from "../../../cluster/map/features.ts";
-import { type JobAlert, jobReport } from "../../../cluster/message/job-report.ts";
+import { GATEWAY_HEALTH_CODES, type JobAlert, jobReport } from "../../../cluster/message/job-report.ts";
 import { decode } from "../../../cluster/wire/codec.ts";
 import { CodecError } from "../../../cluster/wire/codec-error.ts";
 import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
@@ -56,8 +56,7 @@ interface TermResources {
   readonly publisher: MapPublisher;
   readonly events: ClusterLogWriter;
   readonly registrations: RegistrationWatch;
-  readonly servers: readonly RegistrationWatch[];
-  readonly jobReports: MemberList;
+  readonly watches: readonly (RegistrationWatch | MemberList)[];
 }
 
 export class ControllerTerm {
@@ -83,8 +82,7 @@ export class ControllerTerm {
   end(): void {
     this.#abort.abort();
     void this.#resources?.registrations.stop();
-    for (const watch of this.#resources?.servers ?? []) void watch.stop();
-    void this.#resources?.jobReports.stop();
+    for (const watch of this.#resources?.watches ?? []) void watch.stop();
   }
 
   perform(effect: CoordinatorEffect): void {
@@ -149,8 +147,7 @@ export class ControllerTerm {
       publisher,
       events: new ClusterLogWriter({ ...this.#fence, acl: client.aclFor(PATHS.event), log }),
       registrations: this.#watchRegistrations(),
-      servers: this.#watchServers(),
-      jobReports: this.#watchJobReports(),
+      watches: [...this.#watchServers(), ...this.#watchAlerts()],
     };
   }
 
@@ -210,9 +207,9 @@ export class ControllerTerm {
     return watches;
   }
 
-  #watchJobReports(): MemberList {
+  #watchAlerts(): MemberList[] {
     const { client, log } = this.#options;
-    const decodeAlerts = ([gateway, data]: [string, Uint8Array]): readonly JobAlert[] => {
+    const decodeAlerts = ([name, data]: [string, Uint8Array]): readonly JobAlert[] => {
       try {
         return decode(jobReport, data).alerts.map((alert) => ({
           ...alert,
@@ -220,17 +217,19 @@ export class ControllerTerm {
         }));
       } catch (error) {
         if (!(error instanceof CodecError)) throw error;
-        log.warn(`cannot decode the job report of gateway.${gateway}`, { error });
+        log.warn(`cannot decode the alerts of ${name}`, { error });
         return [];
       }
     };
-    return new MemberList({
-      client,
-      path: JOB_REPORTS_PATH,
-      onChange: (reports) =>
-        this.#submit({ type: "jobAlertsChanged", alerts: [...reports].flatMap(decodeAlerts) }),
-      onFailure: (error) => this.#handleError(error),
-    });
+    const read = ({ members }: MemberList) => [...members].flatMap(decodeAlerts);
+    const onChange = (): void => {
+      const permitted = read(gateways).filter(({ code }) => GATEWAY_HEALTH_CODES.includes(code));
+      this.#submit({ type: "jobAlertsChanged", alerts: [...read(trusted), ...permitted] });
+    };
+    const onFailure = (error: unknown): void => this.#handleError(error);
+    const trusted = new MemberList({ client, path: ALERTS_PATH, onChange, onFailure });
+    const gateways = new MemberList({ client, path: JOB_REPORTS_PATH, onChange, onFailure });
+    return [trusted, gateways];
   }
 
   async #publish(

@@ -9,7 +9,7 @@ export type DiskCode = (typeof DISK_CODES)[number];
 export const isDiskCode = (code: string): code is DiskCode =>
   DISK_CODES.some((each) => each === code);
 
-/** Gateways can write alerts too, so nothing but this number may reach a suggested command. */
+/** Agents supply the rest of a detail, so only this number may reach a suggested command. */
 const osdOf = (detail: string): string | undefined => /^osd\.(\d{1,5}) /.exec(detail)?.[1];
 
 export function* diskChecks({ jobAlerts }: HealthInput): Generator<HealthCheck> {

@@ -12,7 +12,7 @@ import { createHost, readHostTotals } from "../../../cluster/coordination/host-s
 import {
   ADDRESS_PATH,
   HOSTS_PATH,
-  JOB_REPORTS_PATH,
+  ALERTS_PATH,
   type ServiceRole,
 } from "../../../cluster/coordination/paths.ts";
 import { readChildNodes } from "../../../cluster/coordination/read-many.ts";
@@ -54,7 +54,7 @@ async function setUp({ poolName: name, application }: Service) {
       checks.update(undefined);
     }
     await pass(500);
-    const reports = await fixture.until(readChildNodes(client, JOB_REPORTS_PATH));
+    const reports = await fixture.until(readChildNodes(client, ALERTS_PATH));
     return [...reports.values()].flatMap((data) =>
       decode(jobReport, data).alerts.map(({ code }) => code),
     );

@@ -28,7 +28,7 @@ import {
   unsealCertificate,
 } from "../../../cluster/coordination/endpoint-certificates.ts";
 import { digestOf } from "../../../cluster/coordination/identity.ts";
-import { ENDPOINT_PATH, JOB_REPORTS_PATH } from "../../../cluster/coordination/paths.ts";
+import { ENDPOINT_PATH, ALERTS_PATH } from "../../../cluster/coordination/paths.ts";
 import { PERMS } from "../../../cluster/zookeeper/protocol/acl.ts";
 import { acceptHttps } from "../../../gateway/http/https.ts";
 import { ServedEndpoint } from "../../../gateway/http/served-endpoint.ts";
@@ -177,7 +177,7 @@ describe("the agent", () => {
       isStopped = true;
       return watching;
     });
-    const findAlert = () => cluster.client.exists(`${JOB_REPORTS_PATH}/agent.h1.certificate`);
+    const findAlert = () => cluster.client.exists(`${ALERTS_PATH}/agent.h1.certificate`);
     await expect.poll(findAlert, POLL).toBeDefined();
     const renewed = await issue();
     writeFileSync(file, renewed);

@@ -61,4 +61,12 @@ export const DISK_REPLACEMENT_MUTANTS: readonly Mutant[] = [
     replace: "names.some(",
     killedBy: { test: DISKS, title: "hands over" },
   },
+  {
+    name: "disk-replacement/gateway-forges-alert",
+    invariant: "S2: a gateway raises only the health checks of its own jobs.",
+    file: "monitor/controller/daemon/controller-term.ts",
+    find: "GATEWAY_HEALTH_CODES.includes(code)",
+    replace: "true",
+    killedBy: { test: "test/monitor/controller/daemon/controller-term.test.ts", title: "disk alert" },
+  },
 ];

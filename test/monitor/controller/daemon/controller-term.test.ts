@@ -1,4 +1,7 @@
 import { beforeEach, describe, expect, test } from "vitest";
+import { AlertReporter } from "../../../../cluster/coordination/job-alert.ts";
+import { jobReport } from "../../../../cluster/message/job-report.ts";
+import { encode } from "../../../../cluster/wire/codec.ts";
 import { assertDefined } from "../../../../cluster/base/assert.ts";
 import { utf8 } from "../../../../cluster/base/bytes.ts";
 import { epoch, osdId } from "../../../../cluster/base/ids.ts";
@@ -281,6 +284,18 @@ test("a corrupt map history is fatal", async () => {
   const running = await startTerm(elected);
   await fixture.untilTrue(() => running.failures.length > 0);
   expect(running.failures).toMatchObject([{ code: "MAP_CORRUPT" }]);
+});
+
+test("S2: ignores a disk alert in a gateway's report", async () => {
+  const running = await startLoadedTerm();
+  const { client } = running.elected;
+  const alert = { code: "DISK_FAILED", count: 1, details: ["osd.1"] } as const;
+  const forged = encode(jobReport, { alerts: [{ ...alert, details: ["osd.2"] }] });
+  await fixture.until(client.create("/kelp/job"));
+  await fixture.until(client.create("/kelp/job/controller.a", forged));
+  new AlertReporter({ client, name: "controller.b", log: fixture.log }).raise(alert);
+  await fixture.advanceClock(1_000);
+  expect(eventsOf(running, "jobAlertsChanged").at(-1)?.alerts).toEqual([alert]);
 });
 
 test("reports a failing gateway job until a retry succeeds", async () => {
