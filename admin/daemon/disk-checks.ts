@@ -8,7 +8,7 @@ import { AGENT_PORT, hostRecord } from "../../cluster/coordination/host-store.ts
 import { AlertReporter } from "../../cluster/coordination/job-alert.ts";
 import { HOSTS_PATH } from "../../cluster/coordination/paths.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
-import type { DiskReport, DiskState } from "../../cluster/message/disk.ts";
+import { type DiskReport, type DiskState, describeDisk } from "../../cluster/message/disk.ts";
 import { MAX_HEALTH_DETAILS } from "../../cluster/message/query.ts";
 import { formatAddress } from "../../cluster/net/tcp.ts";
 import { tryDecode } from "../../cluster/wire/codec.ts";
@@ -16,11 +16,9 @@ import { MemberList } from "../../cluster/zookeeper/recipe/service-registry.ts";
 import type { LeaderJobContext } from "../../monitor/controller/daemon/controller-process.ts";
 import { DISK_CODES, type DiskCode } from "../../monitor/controller/health/health-disk.ts";
 import { OperationContext } from "../operations/context.ts";
-import { describeDrives, queryDisks, selectOwnDisks } from "../operations/disks.ts";
+import { queryDisks, selectOwnDisks } from "../operations/disks.ts";
 import { finishReplacements } from "../operations/replace-osd.ts";
 
-/** A host that has a disk problem or a down OSD is polled at every update instead. */
-const POLL_INTERVAL_MS = 8_000;
 /** A report outlasts a restart of its agent, but must not hide for long that the host is down. */
 const REPORT_LIFETIME_MS = 20_000;
 const MAX_DETAIL_LENGTH = 300;
@@ -62,23 +60,12 @@ export class DiskChecks {
   update(): void {
     const map = this.#context.map();
     if (map === undefined) return;
-    const nowMs = this.#context.client.clock.nowMs();
-    for (const [host, { atMs }] of this.#reports)
-      if (nowMs - atMs > REPORT_LIFETIME_MS) this.#reports.delete(host);
-    for (const [host, data] of this.#hosts.members) {
-      const last = this.#reports.get(host);
-      const isHealthy = last?.disks.every(
-        ({ osd, state }) => state === "ok" && map.osds.get(osd)?.up,
-      );
-      if (last && isHealthy && nowMs - last.atMs < POLL_INTERVAL_MS) continue;
-      this.#start(`query the disks of ${host}`, () => this.#poll(host, data, nowMs));
-    }
+    this.#start("check the disks", () => this.#check(map));
     this.#start("finish a disk replacement", () => finishReplacements(this.#operations, map));
-    this.#raiseAlerts(map);
   }
 
   stop(): void {
-    for (const [, alert] of this.#alerts) alert.clear();
+    for (const [, alert] of this.#alerts.splice(0)) alert.clear();
     for (const close of [...this.#closers, () => this.#hosts.stop()]) close().catch(() => {});
   }
 
@@ -90,15 +77,19 @@ export class DiskChecks {
       .finally(() => this.#running.delete(name));
   }
 
-  async #poll(host: string, data: Uint8Array, atMs: number): Promise<void> {
-    const record = tryDecode(hostRecord, data);
-    if (record === undefined) return;
-    const address = formatAddress(record.address, AGENT_PORT);
-    const disks = await queryDisks({ keyring: this.#context.keyring, uuid: host, address });
-    if (disks !== undefined) this.#reports.set(host, { atMs, disks });
-  }
-
-  #raiseAlerts(map: OsdMap): void {
+  async #check(map: OsdMap): Promise<void> {
+    const { client, keyring } = this.#context;
+    const nowMs = client.clock.nowMs();
+    const queries = [...this.#hosts.members].map(async ([host, data]) => {
+      const record = tryDecode(hostRecord, data);
+      if (record === undefined) return;
+      const address = formatAddress(record.address, AGENT_PORT);
+      const disks = await queryDisks({ keyring, uuid: host, address });
+      if (disks !== undefined) this.#reports.set(host, { atMs: nowMs, disks });
+    });
+    await Promise.allSettled(queries);
+    for (const [host, { atMs }] of this.#reports)
+      if (nowMs - atMs > REPORT_LIFETIME_MS) this.#reports.delete(host);
     const all = [...this.#reports].flatMap(([host, { disks }]) => selectOwnDisks(map, host, disks));
     for (const [code, alert] of this.#alerts) {
       const affected = all.filter(({ state }) => PROBLEMS[state]?.[0] === code);
@@ -110,11 +101,8 @@ export class DiskChecks {
 }
 
 function describeProblem(disk: DiskReport & { readonly host: string }): string {
-  const { osd, host, role, path, state, smart, drives } = disk;
-  const subject = `osd.${osd} on ${host}: ${role === "metadata" ? "metadata disk " : ""}${path}`;
-  const reason = state === "failing" ? `: ${smart}` : "";
-  return truncate(
-    `${subject} ${PROBLEMS[state]?.[1]}${reason}${describeDrives(drives)}`,
-    MAX_DETAIL_LENGTH,
-  );
+  const { osd, host, role, state, smart } = disk;
+  const subject = `${role === "metadata" ? "metadata disk " : ""}${describeDisk(disk)}`;
+  const problem = `${PROBLEMS[state]?.[1]}${state === "failing" ? `: ${smart}` : ""}`;
+  return truncate(`osd.${osd} on ${host}: ${subject} ${problem}`, MAX_DETAIL_LENGTH);
 }

@@ -22,6 +22,7 @@ import { SnapshotScheduler } from "../backup/snapshot-scheduler.ts";
 const PAUSE_FACTOR = 10;
 const MIN_PAUSE_MS = 2_000;
 const MAX_PAUSE_MS = 10_000;
+const DISK_POLL_MS = 4_000;
 /** Failures that last this long raise CATALOG_BACKUP_STALE. */
 const MAX_OVERDUE_MS = 5 * 60_000;
 
@@ -139,7 +140,7 @@ export class LeaderJobs {
     const { DiskChecks } = await import("./disk-checks.ts");
     if (this.#isStopped) return;
     const checks = new DiskChecks(this.#context);
-    for (; !this.#isStopped; await this.#pause(MIN_PAUSE_MS)) checks.update();
+    for (; !this.#isStopped; await this.#pause(DISK_POLL_MS)) checks.update();
     checks.stop();
   }
 

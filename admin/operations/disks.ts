@@ -1,5 +1,4 @@
 /** Lists the disks of all hosts, as their agents report them. */
-import { sanitize, truncate } from "../../cluster/base/format.ts";
 import type { OsdId } from "../../cluster/base/ids.ts";
 import {
   type AgentEndpoint,
@@ -7,13 +6,12 @@ import {
   requestAgent,
 } from "../../cluster/coordination/agent-requests.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
-import type { DiskReport, Drive } from "../../cluster/message/disk.ts";
+import { cleanDiskText, type DiskReport } from "../../cluster/message/disk.ts";
 import { json } from "../view/json-schema.ts";
 import { type DiskView, diskView } from "../view/schemas.ts";
 import { defineOperation } from "./operation.ts";
 
 const QUERY_TIMEOUT_MS = 3_000;
-const MAX_FIELD_LENGTH = 1_024;
 
 export const listDisks = defineOperation({
   name: "disk.list",
@@ -45,15 +43,14 @@ export async function queryDisks(
   const timeoutMs = osd === undefined ? QUERY_TIMEOUT_MS : undefined;
   const response = await requestAgent(agent, { type: "queryDisks", osd }, timeoutMs);
   if (response?.type !== "disks") return undefined;
-  const clean = (text: string) => sanitize(truncate(text, MAX_FIELD_LENGTH));
   return response.disks.map((disk) => ({
     ...disk,
-    path: clean(disk.path),
-    smart: disk.smart && clean(disk.smart),
+    path: cleanDiskText(disk.path),
+    smart: disk.smart && cleanDiskText(disk.smart),
     drives: disk.drives.map(({ device, model, serial }) => ({
-      device: clean(device),
-      model: clean(model),
-      serial: clean(serial),
+      device: cleanDiskText(device),
+      model: cleanDiskText(model),
+      serial: cleanDiskText(serial),
     })),
   }));
 }
@@ -61,12 +58,4 @@ export async function queryDisks(
 /** Drops the reports about purged OSDs and about those of other hosts. */
 export function selectOwnDisks(map: OsdMap, host: string, disks: readonly DiskReport[]) {
   return disks.flatMap((disk) => (map.osds.get(disk.osd)?.host === host ? { host, ...disk } : []));
-}
-
-/** Returns a suffix such as " (/dev/sdb, ST8000NM, serial ZA1)", or "". */
-export function describeDrives(drives: readonly Drive[]): string {
-  const texts = drives.map(({ device, model, serial }) =>
-    [device, model, serial && `serial ${serial}`].filter(Boolean).join(", "),
-  );
-  return texts.length === 0 ? "" : ` (${texts.join("; ")})`;
 }

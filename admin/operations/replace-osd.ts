@@ -11,10 +11,15 @@
  */
 import { createHash, randomUUID } from "node:crypto";
 import { resolve } from "node:path";
+import { formatBytes, formatPercent } from "../../cluster/base/format.ts";
 import type { OsdId } from "../../cluster/base/ids.ts";
-import { errorWithHint, OperationError, usageError } from "../../cluster/base/operation-error.ts";
 import {
-  type AgentEndpoint,
+  errorWithHint,
+  isOperationError,
+  OperationError,
+  usageError,
+} from "../../cluster/base/operation-error.ts";
+import {
   agentFailure,
   readAgents,
   requestAgent,
@@ -24,17 +29,21 @@ import { CredentialStore } from "../../cluster/coordination/credential-store.ts"
 import { enrollOsd, issueDaemonCredential } from "../../cluster/coordination/host-osds.ts";
 import { readJoinedHosts } from "../../cluster/coordination/host-store.ts";
 import { requireNoRotation } from "../../cluster/coordination/key-rotation.ts";
+import { REPLACE_LOCK_PATH } from "../../cluster/coordination/paths.ts";
 import { DEFAULT_REWEIGHT, type OsdInfo } from "../../cluster/map/osd-info.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
-import { type DiskReport, isWorking } from "../../cluster/message/disk.ts";
+import { type DiskReport, describeDisk, isWorking } from "../../cluster/message/disk.ts";
+import { tryWithLock } from "../../cluster/zookeeper/recipe/protected-node.ts";
 import { itemNameOf, parentsOf } from "../../monitor/controller/edit/crush-ancestry.ts";
+import { crushWeightForSize } from "../../monitor/controller/edit/crush-location.ts";
 import { findOsdByUuid } from "../../monitor/controller/membership/boot.ts";
+import { deviceWeights } from "../../monitor/controller/stats/osd-df.ts";
 import { count, json, optionalFlag, type Shape } from "../view/json-schema.ts";
 import { type ReplacementView, replacementView } from "../view/schemas.ts";
 import { type OperationContext, waitUntil } from "./context.ts";
-import { describeDrives, queryDisks } from "./disks.ts";
+import { queryDisks } from "./disks.ts";
 import { defineOperation } from "./operation.ts";
-import { countUndersizedWithout, destroyOsd, locateOsd, requireOsd, whyRejected } from "./osds.ts";
+import { countUndersizedWithout, destroyOsd, requireOsd, whyRejected } from "./osds.ts";
 
 const REPORT_TIMEOUT_MS = 30_000;
 
@@ -44,19 +53,15 @@ const newPath = json.optional(
 export const replacementOptions = {
   disk: newPath,
   metadataDisk: newPath,
-  /** Accept a directory that is not the mount point of a separate disk. */
+  /** Accept a new disk that is too small, or that is not a separate mount point. */
   force: optionalFlag,
-  /** Allow a working disk to be taken out of service before it has a successor. */
+  /** Allow a disk that may still work to be taken out of service before it has a successor. */
   confirm: optionalFlag,
 };
 
-interface Target extends Shape<typeof replacementOptions> {
-  readonly context: OperationContext;
-  readonly map: OsdMap;
-  readonly osd: OsdId;
-  readonly info: OsdInfo;
-}
-type HostTarget = Target & { readonly agent: AgentEndpoint; readonly disk: string };
+type Input = Shape<typeof replacementOptions> & { readonly osd: number };
+type Target = Awaited<ReturnType<typeof inspectOsd>>;
+type NewDisk = NonNullable<Awaited<ReturnType<typeof checkNewDisk>>>;
 
 export const replaceOsd = defineOperation({
   name: "osd.replace",
@@ -65,104 +70,121 @@ export const replaceOsd = defineOperation({
   input: { osd: count, ...replacementOptions },
   output: replacementView,
   async run(context, input): Promise<ReplacementView> {
-    const { client, keyring } = context.session;
-    const map = await context.map();
-    const { osd, info } = requireOsd(map, input.osd);
-    const target = { ...input, context, map, osd, info };
-    const location = (await readAgents(client)).get(info.host);
-    const agent = location && { ...location, keyring };
-    const disks = agent ? await queryDisks(agent, osd) : [];
-    if (disks === undefined) {
-      const hint = "Start it with kelp agent. If the host is dead, see kelp host rm.";
-      throw errorWithHint("TIMEOUT", `no response from the agent of ${info.host}`, hint);
-    }
-    if (agent && (await readJoinedHosts(client)).has(info.host))
-      return await replaceOnHost(target, agent, disks);
-    if ((input.disk ?? input.metadataDisk) !== undefined)
-      throw usageError(`osd.${osd} is not on a joined host; omit the disk`);
-    return await (agent && disks[0] ? replaceLocal(target, agent) : replaceUnmanaged(target));
+    // Concurrent steps could each rely on the OSD that the other one is about to stop.
+    const lock = { directory: REPLACE_LOCK_PATH, id: randomUUID() };
+    const result = await tryWithLock(context.session.client, lock, () => runStep(context, input));
+    if (result !== undefined) return result;
+    throw new OperationError("BUSY", "another command is replacing a disk; try again in a minute");
   },
   async dryRun(context, input) {
-    const { osd, info } = requireOsd(await context.map(), input.osd);
+    const target = await inspectOsd(context, input);
+    const { osd, info } = target;
     const check = info.up ? [] : [{ type: "osdReplace", osd } as const];
-    return await context.preview({ commands: [...check, { type: "osdOut", osds: [osd] }] });
+    const impact = await context.preview({ commands: [...check, { type: "osdOut", osds: [osd] }] });
+    return (await checkNewDisk(target))?.impact ?? impact;
   },
   audit: ({ osd }, { step }) => `replacement of osd.${osd}: ${step}`,
 });
 
-async function replaceOnHost(
-  request: Target,
-  agent: AgentEndpoint,
-  disks: readonly DiskReport[],
-): Promise<ReplacementView> {
-  const { context, map, osd, info } = request;
-  await requireNoRotation(context.session, "replace a disk");
-  const successor = findSuccessor(map, osd);
-  if (successor !== undefined && (await queryDisks(agent, successor))?.length)
-    return await handOver(request, successor);
-  const [old, metadata] = disks;
-  const { disk = old?.path, metadataDisk = metadata?.path } = request;
-  if (disk === undefined || (old === undefined && info.up))
-    throw usageError(
-      `the agent of ${info.host} does not run osd.${osd}; stop it if it runs, and specify --disk`,
-    );
-  const target = { ...request, agent, disk, metadataDisk };
-  const isInService = info.up && disks.every(isWorking);
-  // A working disk whose store has never booted is the new one of an interrupted replacement.
-  const isOccupied =
-    old?.path === resolve("/", disk) &&
-    old.state !== "unmounted" &&
-    !(info.born === 0 && isWorking(old));
-  if (isOccupied) {
-    const copying = isInService ? await drain(target) : undefined;
-    if (copying) return copying;
-    await takeOutOfService(target, agent);
-    const broken = isWorking(old) && metadata && !isWorking(metadata) ? metadata : old;
-    const format = broken === old ? "" : ` Format ${old.path} too.`;
-    const swap = `On ${info.host}, unmount ${broken.path}${describeDrives(broken.drives)}, and mount an empty disk there.${format}`;
-    return awaitSwap(osd, `osd.${osd} is stopped, and no PG needs it. ${swap}`);
+async function inspectOsd(context: OperationContext, input: Input) {
+  const { client, keyring } = context.session;
+  const map = await context.map();
+  const { osd, info } = requireOsd(map, input.osd);
+  const location = (await readAgents(client)).get(info.host);
+  const agent = location && { ...location, keyring };
+  const disks = agent ? await queryDisks(agent, osd) : [];
+  if (disks === undefined) {
+    const hint = "Start it with kelp agent. If the host is dead, see kelp host rm.";
+    throw errorWithHint("TIMEOUT", `no response from the agent of ${info.host}`, hint);
   }
-  if (isInService) return await addSuccessor(target);
-  // Reusing a UUID only where it already is ensures that no two stores get the same one.
-  const found = await checkNewDisk(target, info.born === 0 ? info.uuid : "", false);
-  const { uuid = randomUUID(), bytes, deviceClass } = found;
-  await takeOutOfService(target, old && agent);
-  await context.execute({ type: "osdReplace", osd, store: { uuid, bytes, deviceClass } });
-  const credential = await issueDaemonCredential(context.session, "osd", `${osd}`);
-  await runAgentCommand(agent, { type: "replaceDisk", osd, uuid, credential, disk, metadataDisk });
-  return rebuilding(osd, `${disk} on ${info.host}`);
+  const isJoined = (await readJoinedHosts(client)).has(info.host);
+  if (!isJoined && (input.disk ?? input.metadataDisk) !== undefined)
+    throw usageError(`osd.${osd} is not on a joined host; omit the disk`);
+  const isInService = info.up && disks.every(isWorking);
+  return { ...input, context, map, osd, info, agent, disks, isJoined, isInService };
 }
 
-/** An OSD of `kelp up` has a directory instead of a disk, so there is nothing to swap. */
-async function replaceLocal(target: Target, agent: AgentEndpoint): Promise<ReplacementView> {
-  const { context, osd, info } = target;
-  const copying = info.up ? await drain(target) : undefined;
-  if (copying) return copying;
-  await takeOutOfService(target, agent);
+async function runStep(context: OperationContext, input: Input): Promise<ReplacementView> {
+  const target = await inspectOsd(context, input);
+  const { map, osd, info, agent, disks, isJoined, isInService } = target;
+  if (isJoined) await requireNoRotation(context.session, "replace a disk");
+  const successor = findOsdByUuid(map, successorUuidOf(info));
+  if (agent && successor !== undefined && (await queryDisks(agent, successor))?.length)
+    return await handOver(target, successor);
+  const newDisk = await checkNewDisk(target);
+  if (newDisk) return await (isInService ? addSuccessor : rebuild)(target, newDisk);
+  const draining = isInService ? await drain(target) : undefined;
+  if (draining) return draining;
+  await takeOutOfService(target);
+  const [data, metadata] = disks;
+  if (agent === undefined || data === undefined) return await retireUnmanaged(target);
+  if (isJoined) return awaitSwap(osd, describeSwap(info.host, data, metadata));
+  // An OSD of `kelp up` has a directory instead of a disk, so there is nothing to swap.
   const uuid = randomUUID();
   await context.execute({ type: "osdReplace", osd, store: { uuid } });
   await runAgentCommand(agent, { type: "resetOsd", osd, uuid });
   return rebuilding(osd, "a new directory");
 }
 
-/** Without an agent, as on Kubernetes, the operator starts a new OSD, and this retires the old one. */
-async function replaceUnmanaged(target: Target): Promise<ReplacementView> {
-  const { context, osd, info } = target;
-  const swap = "Start its process on an empty disk; on Kubernetes, delete its claims and its pod.";
-  if (info.up) {
-    const copying = await drain(target);
-    if (copying) return copying;
-    return awaitSwap(
-      osd,
-      `${(await context.execute({ type: "osdOkToStop", osds: [osd] })).text}. ${swap}`,
-    );
+/** Returns undefined unless the OSD is on a joined host, and the old disk is out of the way. */
+async function checkNewDisk(target: Target) {
+  const { context, map, osd, info, agent, isInService: keepsOld, force = false } = target;
+  if (agent === undefined || !target.isJoined) return undefined;
+  const [old, metadata] = target.disks;
+  const { disk = old?.path, metadataDisk = metadata?.path } = target;
+  if (disk === undefined || (old === undefined && info.up))
+    throw usageError(`the agent of ${info.host} does not run osd.${osd}; stop it, and add --disk`);
+  // A working disk whose store has never booted is the new one of an interrupted replacement.
+  const isResumed = info.born === 0 && old !== undefined && isWorking(old);
+  if (old?.path === resolve("/", disk) && old.state !== "unmounted" && !isResumed) return undefined;
+  const expected = keepsOld ? successorUuidOf(info) : info.born === 0 ? info.uuid : "";
+  const request = { osd, disk, metadataDisk, uuid: expected, keepsOld, force };
+  const response = await requestAgent(agent, { type: "checkReplacement", ...request });
+  if (response?.type !== "newDisk") throw agentFailure(response, agent);
+  // Reusing a UUID only where it already is ensures that no two stores get the same one.
+  const { uuid = keepsOld ? expected : randomUUID(), bytes, deviceClass } = response;
+  const impact = await context.preview({ commands: [], newDisk: { osd, bytes } });
+  const { osd: fullest, utilization = 0 } = impact.fullest ?? {};
+  // A cluster that is nearly full must still be able to replace a disk with an equal one.
+  const isSmaller = crushWeightForSize(bytes) < (deviceWeights(map.crush).get(osd) || Infinity);
+  if (isSmaller && utilization >= map.ratios.backfillfull && !force) {
+    const problem = `${disk} has only ${formatBytes(bytes)}, so osd.${fullest} would be ${formatPercent(utilization)} full`;
+    throw errorWithHint("REJECTED", problem, "Use a larger disk, or add --force.");
   }
-  await context.execute({ type: "osdReplace", osd });
-  await context.execute({ type: "osdOut", osds: [osd] });
-  if (!(await isDrained(context, osd)))
-    return awaitSwap(osd, `osd.${osd} is out, and no PG needs it. ${swap} Wait for recovery.`);
+  return { agent, paths: { disk, metadataDisk }, store: { uuid, bytes, deviceClass }, impact };
+}
+
+async function rebuild(target: Target, { agent, paths, store }: NewDisk): Promise<ReplacementView> {
+  const { context, osd, info, force } = target;
+  await takeOutOfService(target);
+  await context.execute({ type: "osdReplace", osd, store }, { force });
+  const credential = await issueDaemonCredential(context.session, "osd", `${osd}`);
+  const { uuid } = store;
+  await runAgentCommand(agent, { type: "replaceDisk", osd, uuid, credential, ...paths });
+  return rebuilding(osd, `${paths.disk} on ${info.host}`);
+}
+
+/** A metadata disk that only lacks this OSD's files may be new, and already serve other OSDs. */
+function describeSwap(host: string, data: DiskReport, metadata: DiskReport | undefined): string {
+  const swap = `osd.${data.osd} is stopped, and no PG needs it. On ${host}, unmount ${describeDisk(data)}, and mount an empty file system there.`;
+  if (metadata === undefined || isWorking(metadata) || metadata.state === "unmounted") return swap;
+  return `${swap} Swap its metadata disk ${describeDisk(metadata)} once this command has stopped every OSD that shares it.`;
+}
+
+/** Without an agent, as on Kubernetes, this frees the ID for an OSD that the operator starts. */
+async function retireUnmanaged({ context, osd, info, confirm }: Target): Promise<ReplacementView> {
+  const swap = "Start its process on an empty disk; on Kubernetes, delete its claims and its pod.";
+  if (info.up) return awaitSwap(osd, `Stop osd.${osd}. ${swap}`);
+  if (!confirm && !(await isDrained(context, osd)))
+    throw new OperationError("UNCONFIRMED", `osd.${osd} would be purged, even if its disk works`);
+  // Unlike the purge, this gives up the store atomically with the check.
+  await context.execute({ type: "osdReplace", osd, store: { uuid: randomUUID() } });
   await destroyOsd(context, osd, info, undefined);
-  return { osd, step: "done", text: `osd.${osd} is purged. An empty disk joins as a new OSD.` };
+  return {
+    osd,
+    step: "done",
+    text: `osd.${osd} is purged. An OSD on an empty disk can take its place.`,
+  };
 }
 
 function awaitSwap(osd: OsdId, instructions: string): ReplacementView {
@@ -200,12 +222,12 @@ async function drain({ context, map, osd, confirm }: Target): Promise<Replacemen
   return { osd, step: "draining", text };
 }
 
-/** Stops the OSD for good. Throws if a PG needs it, and then leaves it as it was. */
-async function takeOutOfService({ context, osd, info }: Target, agent: AgentEndpoint | undefined) {
+/** Stops the OSD if an agent runs it. Throws if a PG needs it, and then leaves it as it was. */
+async function takeOutOfService({ context, osd, info, agent, disks }: Target): Promise<void> {
   const check = { type: "osdReplace", osd } as const;
   const { text } = await context.execute(info.up ? { type: "osdOkToStop", osds: [osd] } : check);
   if (info.up) context.caller.progress?.printLine(text);
-  if (agent === undefined) return;
+  if (agent === undefined || disks.length === 0) return;
   await runAgentCommand(agent, { type: "killOsd", osd });
   await context.execute({ type: "osdDown", osds: [osd] });
   await context.execute(check).catch(async (error: unknown) => {
@@ -214,42 +236,27 @@ async function takeOutOfService({ context, osd, info }: Target, agent: AgentEndp
   });
 }
 
-async function checkNewDisk(target: HostTarget, uuid: string, keepsOld: boolean) {
-  const { agent, osd, disk, metadataDisk, force = false } = target;
-  const request = { osd, disk, metadataDisk, uuid, keepsOld, force };
-  const response = await requestAgent(agent, { type: "checkReplacement", ...request });
-  if (response?.type === "newDisk") return response;
-  throw agentFailure(response, agent);
-}
-
 /** A successor's UUID is derived from the old one, so that the map itself records the pair. */
 function successorUuidOf({ uuid }: OsdInfo): string {
   const hex = createHash("sha256").update(`successor of ${uuid}`).digest("hex");
   return hex.slice(0, 32).replace(/^(.{8})(.{4})(.{4})(.{4})/, "$1-$2-$3-$4-");
 }
 
-function findSuccessor(map: OsdMap, osd: OsdId): OsdId | undefined {
-  const info = map.osds.get(osd);
-  return info && findOsdByUuid(map, successorUuidOf(info));
-}
-
-async function addSuccessor(target: HostTarget): Promise<ReplacementView> {
-  const { context, map, osd, info, agent, disk, metadataDisk } = target;
-  const earlier = findSuccessor(map, osd);
+async function addSuccessor(target: Target, { agent, paths, store }: NewDisk) {
+  const { context, map, osd, info } = target;
+  const earlier = findOsdByUuid(map, store.uuid);
   if (earlier !== undefined && map.osds.get(earlier)?.born !== 0)
-    throw usageError(
-      `osd.${earlier} already replaces osd.${osd}, but its agent does not report it`,
-    );
-  await checkNewDisk(target, successorUuidOf(info), true);
-  const enrolled = await enrollOsd(context.session, info.host, successorUuidOf(info));
+    throw usageError(`osd.${earlier} already replaces osd.${osd}, but no agent reports it`);
+  const enrolled = await enrollOsd(context.session, info.host, store.uuid);
   const [bucket] = parentsOf(map.crush, osd);
   const parent = bucket === undefined ? info.host : itemNameOf(map.crush, bucket);
   await context.execute({ type: "crushAdd", osd: enrolled.osd, weight: 0, parent });
-  await runAgentCommand(agent, { type: "addDisk", disk, metadataDisk, ...enrolled });
+  await runAgentCommand(agent, { type: "addDisk", ...paths, ...enrolled });
   return await handOver(target, enrolled.osd);
 }
 
-async function handOver({ context, osd }: Target, successor: OsdId): Promise<ReplacementView> {
+async function handOver(target: Target, successor: OsdId): Promise<ReplacementView> {
+  const { context, osd, force } = target;
   let bytes = 0;
   const readSize = async () => {
     const { df } = await context.request({ type: "queryOsdDf" }, "osdDf");
@@ -258,7 +265,7 @@ async function handOver({ context, osd }: Target, successor: OsdId): Promise<Rep
   };
   const hint = `Start it, or remove it with kelp osd rm ${successor}, and repeat this command.`;
   await waitUntil(readSize, { ...context.caller, timeoutMs: REPORT_TIMEOUT_MS, hint });
-  await context.execute({ type: "osdHandOver", osd, successor, bytes });
+  await context.execute({ type: "osdHandOver", osd, successor, bytes }, { force });
   const text = `Copying osd.${osd} to osd.${successor} in the background. osd.${osd} is removed afterwards.`;
   return { osd, step: "copying", successor, text };
 }
@@ -266,20 +273,22 @@ async function handOver({ context, osd }: Target, successor: OsdId): Promise<Rep
 /** Purges the drained OSDs that have a successor. The active controller calls this periodically. */
 export async function finishReplacements(context: OperationContext, map: OsdMap): Promise<void> {
   for (const [osd, info] of map.osds) {
-    const successor = map.reweights.get(osd)?.weight === 0 ? findSuccessor(map, osd) : undefined;
+    if (map.reweights.get(osd)?.weight !== 0) continue;
+    const successor = findOsdByUuid(map, successorUuidOf(info));
     if (successor === undefined || map.osds.get(successor)?.host !== info.host) continue;
     if (!(await isDrained(context, osd))) continue;
-    const { agent } = await locateOsd(context, osd);
-    const disks = await queryDisks(agent, osd);
-    if (disks === undefined) continue;
-    await takeOutOfService({ context, map, osd, info }, disks[0] && agent);
+    // An unreachable agent must not delay the replacements on other hosts.
+    const target = await inspectOsd(context, { osd }).catch((error: unknown) => {
+      if (!isOperationError(error, "TIMEOUT")) throw error;
+    });
+    if (!target?.agent || target.info.uuid !== info.uuid) continue;
+    const { agent, disks } = target;
+    await takeOutOfService(target);
     await runAgentCommand(agent, { type: "forgetOsd", osd });
     await new CredentialStore(context.session).revoke(`osd.${osd}`);
     // The purge comes last, because it removes the record of the replacement.
     await context.execute({ type: "osdPurge", osd, confirm: true });
-    const old = disks[0] ? `${disks[0].path}${describeDrives(disks[0].drives)}` : "its disk";
-    await context.audit(
-      `osd.${successor} has replaced osd.${osd}; remove ${old} from ${info.host}`,
-    );
+    const old = disks[0] ? describeDisk(disks[0]) : "its disk";
+    await context.audit(`osd.${successor} replaced osd.${osd}; remove ${old} from ${info.host}`);
   }
 }

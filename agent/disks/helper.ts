@@ -9,6 +9,7 @@ import { execFileSync } from "node:child_process";
 import { constants, existsSync } from "node:fs";
 import { open, readdir, readFile, readlink } from "node:fs/promises";
 import { connect } from "node:net";
+import type { Readable } from "node:stream";
 import { messageOf } from "../../cluster/base/error.ts";
 import { LOST_AND_FOUND, parseObject } from "../../osd/daemon/data-directory.ts";
 import { type Mount, readMounts } from "../../osd/store/block-devices.ts";
@@ -38,19 +39,17 @@ export function readSmart(device: string): Promise<string | undefined> {
   return existsSync(DISK_HELPER_SOCKET) ? requestHelper({ smart: device }) : runSmartctl(device);
 }
 
-/** The helper's side. Its standard input and output are the connection. */
-export async function runDiskHelper(user: string): Promise<void> {
+/** The helper's side. Reads one request, and returns the response. */
+export async function runDiskHelper(input: Readable, user: string): Promise<string> {
   let request = "";
-  for await (const chunk of process.stdin.setEncoding("utf8")) {
+  for await (const chunk of input.setEncoding("utf8")) {
     request += chunk;
-    if (request.length > MAX_REQUEST_LENGTH) return;
+    if (request.length > MAX_REQUEST_LENGTH) return "";
   }
   const { claim, smart } = parseObject(request);
-  const response =
-    typeof claim === "string"
-      ? await transferOwnership(claim, user).catch(messageOf)
-      : typeof smart === "string" && (await runSmartctl(smart));
-  process.stdout.write(response || "");
+  if (typeof smart === "string") return (await runSmartctl(smart)) ?? "";
+  if (typeof claim !== "string") return "";
+  return (await transferOwnership(claim, user).catch(messageOf)) ?? "";
 }
 
 /** Every step uses one descriptor, so that the path cannot be redirected after it was checked. */

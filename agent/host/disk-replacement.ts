@@ -1,17 +1,12 @@
 /** An agent's checks of new disks. admin/operations/replace-osd.ts describes a whole replacement. */
-import { realpath, rm, statfs } from "node:fs/promises";
+import { realpath, statfs } from "node:fs/promises";
 import { usageError } from "../../cluster/base/operation-error.ts";
 import type { AgentMessage } from "../../cluster/message/agent.ts";
 import { type DiskReport, isWorking } from "../../cluster/message/disk.ts";
 import { readIdentity } from "../../osd/daemon/data-directory.ts";
 import { findMount } from "../../osd/store/block-devices.ts";
 import { detectDeviceClass } from "../../osd/store/device-class.ts";
-import {
-  type DaemonEntry,
-  type Layout,
-  listMetadataDisks,
-  withoutDaemon,
-} from "../layout/layout.ts";
+import { type Layout, listMetadataDisks, withoutDaemon } from "../layout/layout.ts";
 import { checkDisk } from "../layout/preflight.ts";
 
 export interface OsdDisks {
@@ -63,13 +58,4 @@ async function requireOwnFileSystem(disk: string): Promise<void> {
   throw usageError(
     `no disk is mounted at ${disk}; mount one, or add --force to store the data on ${place}`,
   );
-}
-
-/** Frees a replaced OSD's space on a metadata disk. Leftovers are harmless, so errors are ignored. */
-export async function deleteMetadata(
-  { metadata }: DaemonEntry,
-  current: readonly DiskReport[],
-): Promise<void> {
-  if (metadata && current.some((disk) => disk.role === "metadata" && isWorking(disk)))
-    await rm(metadata, { recursive: true, force: true }).catch(() => {});
 }

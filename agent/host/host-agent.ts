@@ -24,6 +24,7 @@ import { AlertReporter } from "../../cluster/coordination/job-alert.ts";
 import { HOSTS_PATH, type ServiceRole } from "../../cluster/coordination/paths.ts";
 import { RegistrationWatch, registerDaemon } from "../../cluster/coordination/registration.ts";
 import type { AgentMessage } from "../../cluster/message/agent.ts";
+import { isWorking } from "../../cluster/message/disk.ts";
 import { parseAddress } from "../../cluster/net/tcp.ts";
 import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
 import { Shutdown } from "../../cluster/runtime/shutdown.ts";
@@ -72,12 +73,7 @@ import {
 } from "../supervisor/daemon-agent.ts";
 import { handleJoin } from "./admission.ts";
 import { watchCertificateFiles } from "./certificate-renewal.ts";
-import {
-  checkOsdDisks,
-  checkReplacement,
-  deleteMetadata,
-  type OsdDisks,
-} from "./disk-replacement.ts";
+import { checkOsdDisks, checkReplacement, type OsdDisks } from "./disk-replacement.ts";
 import { describeShortfall, planMonitors, removeLegacyPoolSize } from "./growth.ts";
 import { JOIN_PORT } from "./join-protocol.ts";
 import { JoinServer } from "./join-server.ts";
@@ -234,17 +230,22 @@ export class HostAgent extends DaemonAgent<JoinedLayout> {
 
   async #retireDisk(message: Extract<AgentMessage, { type: "replaceDisk" | "forgetOsd" }>) {
     const { osd } = message;
+    const { log } = this.#options;
     const [name, entry] = [`osd.${osd}`, this.findOsd(osd)];
     if (entry && (!entry.isStopped || (await this.options.supervisor.isRunning(name))))
       return stillRunning(osd);
-    const isResumed = message.type === "replaceDisk" && entry?.metadata?.endsWith(message.uuid);
-    const current = this.#disks.list().filter((disk) => disk.osd === osd);
-    if (entry && !isResumed) await deleteMetadata(entry, current);
+    const metadataDisk = this.#disks.list().findLast((disk) => disk.osd === osd);
     const layout = withoutDaemon(this.layout, name);
-    if (message.type === "replaceDisk") return await this.#addDisk(message, layout);
-    await rm(credentialPath(this.options.directory, name), DELETE);
-    await this.saveLayout(layout);
-    return done(`${name} removed`, osd);
+    const start = message.type === "replaceDisk" ? await this.#addDisk(message, layout) : undefined;
+    if (start === undefined) {
+      await rm(credentialPath(this.options.directory, name), DELETE);
+      await this.saveLayout(layout);
+    }
+    // The old store needs its metadata, so that is deleted last. A hung disk would block the agent.
+    const old = entry?.metadata;
+    if (old && old !== this.findOsd(osd)?.metadata && metadataDisk && isWorking(metadataDisk))
+      await rm(old, DELETE).catch((error: unknown) => log.warn(`cannot delete ${old}`, { error }));
+    return start ?? done(`${name} removed`, osd);
   }
 
   /** Returns the layout with the server. Throws if the server could not listen. */

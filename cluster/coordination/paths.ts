@@ -37,6 +37,7 @@
  *   /kelp/backup/<pool>.<object>/<n>    backups of the catalogs and the key store
  *   /kelp/check               progress of an unfinished `kelp check`
  *   /kelp/repair              lock of `kelp check --repair`
+ *   /kelp/replace/...         lock of `kelp osd replace`
  *   /kelp/mutes               muted health checks
  *   /kelp/recoveries          the runs of `kelp cluster recover`, if there were any
  */
@@ -93,6 +94,7 @@ export const VOLUME_WAKEUP_PATH = `${KELP}/volume-wakeup`;
 export const BACKUPS_PATH = `${KELP}/backup`;
 export const CHECK_PATH = `${KELP}/check`;
 export const REPAIR_LOCK_PATH = `${KELP}/repair`;
+export const REPLACE_LOCK_PATH = `${KELP}/replace`;
 export const GC_PATH = `${KELP}/gc`;
 export const GC_REQUESTS_PATH = `${GC_PATH}/request`;
 export const GC_ROSTER_PATH = `${GC_PATH}/gateway`;

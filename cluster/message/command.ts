@@ -264,6 +264,8 @@ export const COMMAND_MESSAGES = {
       force: optional(bool),
       /** Also adds an OSD like the existing ones, by default to the host with the fewest OSDs. */
       addOsd: optional(record({ host: optional(str) })),
+      /** Also starts an OSD on an empty disk of this size. */
+      newDisk: optional(record({ osd: osdIdCodec, bytes: u53 })),
       /** The data movement of each command finishes before the next one, as in a drain. */
       isStaged: optional(bool),
     }),

@@ -1,8 +1,10 @@
 /** What an agent reports about the disks of its OSDs. */
+import { sanitize, truncate } from "../base/format.ts";
 import { osdIdCodec } from "../map/osd-info.ts";
 import { bool, list, oneOf, optional, record, str, type TypeOf } from "../wire/codec.ts";
 
 export const MAX_DRIVES_PER_DISK = 32;
+const MAX_TEXT_LENGTH = 1_024;
 
 /** A physical drive, such as "/dev/sdb". The model and serial number are empty if unknown. */
 const drive = record({ device: str, model: str, serial: str });
@@ -26,3 +28,12 @@ export type DiskState = DiskReport["state"];
 
 export const isWorking = ({ state }: Pick<DiskReport, "state">): boolean =>
   state === "ok" || state === "failing";
+
+export const cleanDiskText = (text: string): string => sanitize(truncate(text, MAX_TEXT_LENGTH));
+
+const describeDrive = ({ device, model, serial }: Drive): string =>
+  [device, model, serial && `serial ${serial}`].filter(Boolean).join(", ");
+
+/** For example, "/mnt/disk1 (/dev/sdb, ST8000NM, serial ZA1)". */
+export const describeDisk = ({ path, drives }: Pick<DiskReport, "path" | "drives">): string =>
+  drives.length === 0 ? path : `${path} (${drives.map(describeDrive).join("; ")})`;

@@ -53,7 +53,7 @@ const pgStat = record({
   scrubErrors: u32,
   /** Outstanding recovery and backfill. Each member of the up and acting sets can be a target. */
   transfers: list(transfer, { max: 2 * MAX_OSDS_PER_PG }),
-  /** The current and past members of a PG that is waiting for OSDs. Absent if there are too many. */
+  /** The current and past members of a PG that may need a down OSD. Absent if there are too many. */
   holders: optional(osdList),
   /** In an unverified PG, the members of the acting set whose copies need a deep scrub. */
   unverified: optional(osdList),
@@ -89,8 +89,10 @@ const osdStat = record({
   commitMs: f64,
   /** The OSD's wall clock when it sent the report. */
   wallMs: f64,
-  /** The number of recent repairs, if there were any, and the path of the OSD's directory. */
-  repairs: optional(record({ count: u53, disk: optional(str) })),
+  /** The number of recent repairs. */
+  repairs: optional(u53),
+  /** The machine, path and drives of the store. Without an agent, nothing else identifies them. */
+  diskName: optional(str),
 });
 export type OsdStat = TypeOf<typeof osdStat>;
 

@@ -327,9 +327,8 @@ export class Osd {
     const untilFullBytes = space.totalBytes * map.ratios.full - space.usedBytes;
     if (untilFullBytes > 0)
       this.#bytesUntilReport = Math.max(MIN_EARLY_REPORT_BYTES, untilFullBytes / 2);
-    const { count } = this.#repairs;
-    const repairs = count === 0 ? undefined : { count, disk: this.#options.diskName };
-    const stat = { ...this.activity.report(), ...space, wallMs: clock.wallMs(), repairs };
+    const disk = { repairs: this.#repairs.count, diskName: this.#options.diskName };
+    const stat = { ...this.activity.report(), ...space, ...disk, wallMs: clock.wallMs() };
     const pgs = this.#pgStats(isFullReport);
     try {
       const response = await this.membership.controller.request(

@@ -52,8 +52,18 @@ function listUnverified({ local, primary }: PrimaryPg): PgStat["unverified"] {
   );
 }
 
-function listHolders({ local, primary }: PrimaryPg): PgStat["holders"] {
-  if (primary.blocker === undefined && primary.unfound.length === 0) return undefined;
+/** Objects count as unfound only once recovery has tried them, which may be much later (invariant O14). */
+function mayHaveUnfound({ local, primary }: PrimaryPg): boolean {
+  if (primary.phase === "peering" || primary.phase === "activating") return false;
+  const { acting, erasure } = primary.interval.mapping;
+  const members = [local, ...primary.peers.filter(({ osd }) => membersOf(acting).includes(osd))];
+  const completeCount = members.filter(({ missing }) => missing.size === 0).length;
+  return completeCount < Math.min(erasure?.k ?? 1, members.length);
+}
+
+function listHolders(pg: PrimaryPg): PgStat["holders"] {
+  const { local, primary } = pg;
+  if (!primary.blocker && primary.unfound.length === 0 && !mayHaveUnfound(pg)) return undefined;
   const { up, acting } = primary.interval.mapping;
   const past = local.info.pastIntervals.flatMap((interval) => interval.acting);
   const osds = new Set([...past, ...membersOf(up), ...membersOf(acting)]);

@@ -46,7 +46,8 @@ function declareAgent(program: Command) {
 }
 
 async function run(flags: Flags, version: string): Promise<void> {
-  if (flags.diskHelper) return await runDiskHelper(flags.diskHelper);
+  if (flags.diskHelper)
+    return void process.stdout.write(await runDiskHelper(process.stdin, flags.diskHelper));
   if (flags.addressKeeper !== undefined) {
     const { runKeeper } = await import("../../../agent/address/keeper.ts");
     return await runKeeper(flags.addressKeeper);

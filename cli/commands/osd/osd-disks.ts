@@ -1,12 +1,13 @@
 /** `kelp osd disks` and `kelp osd replace`. */
 import type { Command } from "@commander-js/extra-typings";
 import { type OperationContext, waitUntil } from "../../../admin/operations/context.ts";
-import { describeDrives, listDisks } from "../../../admin/operations/disks.ts";
+import { listDisks } from "../../../admin/operations/disks.ts";
 import { runOperation } from "../../../admin/operations/operation.ts";
 import { waitUntilDrained } from "../../../admin/operations/osds.ts";
 import { replaceOsd } from "../../../admin/operations/replace-osd.ts";
 import type { DiskView } from "../../../admin/view/schemas.ts";
 import type { OsdId } from "../../../cluster/base/ids.ts";
+import { describeDisk } from "../../../cluster/message/disk.ts";
 import { parseOsd } from "../../args/parsers.ts";
 import { addConfirmOption, subcommand } from "../../args/subcommand.ts";
 import {
@@ -25,8 +26,7 @@ const REMOVAL_TIMEOUT_MS = 120_000;
 const REPLACE_HELP = `
 Mount an empty disk in place of a failed one, then run this command. If the old
 disk still works, its data is copied first: to --disk, or else to other OSDs.
-The command never gives up the last copy of any data, and can be repeated.
---dry-run shows the effect of retiring the old disk, and ignores the new one.`;
+The command never gives up the last copy of any data, and can be repeated.`;
 
 export function registerOsdDisks(osd: Command): void {
   addQueryOptions(
@@ -36,7 +36,7 @@ export function registerOsdDisks(osd: Command): void {
     .argument("<osd>", "OSD ID, e.g. 3 or osd.3", parseOsd)
     .option("--disk <path>", "mount point of the new disk (default: that of the old one)")
     .option("--metadata-disk <path>", "directory for its metadata (default: as before)")
-    .option("--force", "accept a directory that is not the mount point of a separate disk")
+    .option("--force", "accept a new disk that is too small, or not a separate mount point")
     .addHelpText("after", REPLACE_HELP)
     .action(async (id, { disk, metadataDisk, force, ...flags }) => {
       const input = { osd: id, disk, metadataDisk, force, confirm: flags.yes };
@@ -70,7 +70,7 @@ async function waitForRemoval(context: OperationContext, osd: OsdId): Promise<st
   });
   const hint = "The controller keeps trying. Check that the host's agent is running.";
   await waitUntil(whyNotRemoved, { ...context.caller, timeoutMs: REMOVAL_TIMEOUT_MS, hint });
-  const name = old?.path ? `${old.path}${describeDrives(old.drives)}` : "the old disk";
+  const name = old?.path ? describeDisk(old) : "the old disk";
   return `You can remove ${name}. It has not been erased.`;
 }
 

@@ -1,6 +1,8 @@
 /** `kelp osd run`: runs an OSD in the foreground. */
 
+import { realpath } from "node:fs/promises";
 import { hostname } from "node:os";
+import { resolve } from "node:path";
 import { type Command, InvalidArgumentError, Option } from "@commander-js/extra-typings";
 import { DIRECTORY_VARIABLE } from "../../../agent/layout/data-directory.ts";
 import {
@@ -12,6 +14,7 @@ import { formatBytes } from "../../../cluster/base/format.ts";
 import { errorWithHint, withUsageErrors } from "../../../cluster/base/operation-error.ts";
 import { loadConfig } from "../../../cluster/config/config.ts";
 import { keyToName } from "../../../cluster/config/config-reader.ts";
+import { describeDisk } from "../../../cluster/message/disk.ts";
 import { formatAddress, parseAddress } from "../../../cluster/net/tcp.ts";
 import { tuneGarbageCollector } from "../../../cluster/runtime/gc-tuning.ts";
 import { osdConfig } from "../../../osd/config/osd-config.ts";
@@ -19,6 +22,7 @@ import { MIN_OSD_MEMORY, memoryBudget } from "../../../osd/config/osd-memory.ts"
 import { readIdentity } from "../../../osd/daemon/data-directory.ts";
 import { directoryDisk } from "../../../osd/daemon/osd-disk.ts";
 import { OSD_SESSION_TIMEOUT_MS, runOsd } from "../../../osd/daemon/osd-process.ts";
+import { listDrives } from "../../../osd/store/block-devices.ts";
 import { detectDeviceClass } from "../../../osd/store/device-class.ts";
 import { blobStoreOption } from "../../args/blob-store-option.ts";
 import { parseOsd, parseSize } from "../../args/parsers.ts";
@@ -121,6 +125,9 @@ async function startOsd(flags: Flags, version: string, runDaemon: DaemonRunner):
     await rejectLoopback({ ...location, flag: "--heartbeat-listen", address: heartbeatListen });
   }
   const deviceClass = flags.class ?? (await detectDeviceClass(dir)) ?? "none";
+  const path = await realpath(dir).catch(() => resolve(dir));
+  // On Kubernetes, the machine's name is that of the pod.
+  const name = `${hostname()}:${describeDisk({ path, drives: await listDrives(path) })}`;
   const keyring = await openKeyring(location.keyFile);
   await runDaemon(
     { name: "osd", label: "the OSD", level: logLevel },
@@ -130,7 +137,7 @@ async function startOsd(flags: Flags, version: string, runDaemon: DaemonRunner):
       tuneGarbageCollector(memory);
       const osd = await runOsd({
         ...foreground,
-        disk: directoryDisk(dir, memory, flags.blobStore, flags.metadataDir),
+        disk: { ...directoryDisk(dir, memory, flags.blobStore, flags.metadataDir), name },
         coordinator: location.coordinator,
         keyring,
         listen,

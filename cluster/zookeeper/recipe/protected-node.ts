@@ -10,6 +10,7 @@ import { isClusterError } from "../../base/error.ts";
 import type { ZooKeeperClient } from "../client/client.ts";
 import { isZooKeeperError } from "../protocol/errors.ts";
 import { childPath, sequenceOf } from "../protocol/path.ts";
+import { ensurePath } from "./ensure-path.ts";
 import { delayRetry, ignoreError, isTransient, withRetries } from "./retry.ts";
 
 const SEQUENCE_PATTERN = /^(?:\d{10}|-\d{9,10})$/;
@@ -93,5 +94,21 @@ export async function deleteProtectedNode(
       if (!isTransient(error) && !isUnreachable) throw error;
       await delayRetry(client, error);
     }
+  }
+}
+
+/** Runs `task` while holding a lock. Returns undefined without running it if the lock is taken. */
+export async function tryWithLock<T>(
+  client: ZooKeeperClient,
+  lock: Omit<ProtectedNode, "data">,
+  task: () => Promise<T>,
+): Promise<T | undefined> {
+  try {
+    await ensurePath(client, lock.directory);
+    const path = await createProtectedNode(client, { ...lock, data: new Uint8Array() });
+    const [first] = sortBySequence((await client.getChildren(lock.directory)).children);
+    return path.endsWith(`/${first}`) ? await task() : undefined;
+  } finally {
+    await deleteProtectedNode(client, lock);
   }
 }

@@ -1,7 +1,7 @@
 /** The dialog for `kelp osd replace`. */
 import { useState } from "preact/hooks";
 import type { ReplacementView } from "../../../admin/view/schemas.ts";
-import { request, session } from "../../client/api.ts";
+import { type RequestError, request, session } from "../../client/api.ts";
 import { live } from "../../client/live.ts";
 import { useStore } from "../../client/store.ts";
 import { Checkbox, Field, useInput } from "../../ui/controls.tsx";
@@ -10,11 +10,16 @@ import { Dialog, FormDialog, openDialog, showToast } from "../../ui/overlays.tsx
 export function ReplaceDialog({ osd, onClose }: { osd: number; onClose: () => void }) {
   const row = useStore(live.osds)?.rows.find((each) => each.osd === osd);
   const disk = useInput();
+  const [isWarned, setWarned] = useState(false);
   const [confirm, setConfirm] = useState(false);
   const title = `Replace the disk of osd.${osd}`;
   const submit = async () => {
     const body = { disk: disk.value.trim() || undefined, confirm };
-    const { step, text } = await request<ReplacementView>("POST", `/osds/${osd}/replace`, body);
+    const replacing = request<ReplacementView>("POST", `/osds/${osd}/replace`, body);
+    const { step, text } = await replacing.catch((error: RequestError) => {
+      if (error.code === "UNCONFIRMED") setWarned(true);
+      throw error;
+    });
     const [outcome = ""] = text.split("\n");
     if (step === "done" || step === "copying") return showToast(outcome);
     openDialog((close) => (
@@ -38,14 +43,7 @@ export function ReplaceDialog({ osd, onClose }: { osd: number; onClose: () => vo
           <input spellcheck={false} {...disk} />
         </Field>
       )}
-      {row?.isUp && (
-        <Checkbox
-          label="Stop this OSD before the new disk is filled"
-          hint="If no other OSD can take its data, redundancy is reduced until then."
-          checked={confirm}
-          onChange={setConfirm}
-        />
-      )}
+      {isWarned && <Checkbox label="Continue anyway" checked={confirm} onChange={setConfirm} />}
     </FormDialog>
   );
 }

@@ -1,4 +1,6 @@
 /** The map changes of `kelp osd replace`. Unlike osd destroy, they cannot give up data (invariant O14). */
+
+import { formatBytes } from "../../../cluster/base/format.ts";
 import type { OsdId } from "../../../cluster/base/ids.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { formatPgId, type PgId } from "../../../cluster/map/pg-id.ts";
@@ -8,11 +10,12 @@ import { reweightItem, setDeviceClass } from "../../../crush/map/builder.ts";
 import type { CrushMap } from "../../../crush/map/types.ts";
 import { crushWeightForSize, hasLocation } from "../edit/crush-location.ts";
 import { edit, rejected } from "../edit/edit.ts";
+import { withOsds } from "../edit/osd-edits.ts";
 import type { CommandContext, CommandResult } from "./command-context.ts";
 import { editCrush } from "./crush-tree.ts";
 import { formatList, isRejection } from "./format.ts";
 import { findDownOsd, osdDestroy, osdNew } from "./osd-lifecycle.ts";
-import { osdOut } from "./osd-marks.ts";
+import { osdIn, osdOut } from "./osd-marks.ts";
 import { deferLoss, listPgsAtStake } from "./osd-safety.ts";
 
 export function osdReplace(
@@ -43,8 +46,7 @@ export function osdReplace(
   const map = { ...destroyed.map, lostPgs: pending.lostPgs };
   const created = osdNew(map, { type: "osdNew", osd, uuid: store.uuid });
   if (isRejection(created)) return created;
-  const change = (crush: CrushMap) =>
-    hasLocation(crush, osd) ? withDisk(crush, osd, store, customClassOf(crush, osd)) : crush;
+  const change = (crush: CrushMap) => withDisk(crush, osd, store, customClassOf(crush, osd));
   return editCrush(created.map, change, `replaced the store of osd.${osd}`);
 }
 
@@ -67,11 +69,8 @@ export function osdHandOver(
   { osd, successor, bytes }: CommandOf<"osdHandOver">,
   context: CommandContext,
 ): CommandResult {
-  if (
-    successor === osd ||
-    !pending.osds.get(successor)?.up ||
-    !pending.reweights.get(successor)?.weight
-  )
+  const isReady = pending.osds.get(successor)?.up && pending.reweights.get(successor)?.weight;
+  if (successor === osd || !isReady || !hasLocation(pending.crush, successor))
     return rejected("UNSAFE", `osd.${successor} must be up and in to take over from osd.${osd}`);
   const out = osdOut(pending, { type: "osdOut", osds: [osd] }, context);
   if (isRejection(out)) return out;
@@ -80,6 +79,16 @@ export function osdHandOver(
     return withDisk(emptied, successor, { bytes }, customClassOf(crush, osd));
   };
   return editCrush(out.map, change, `moving the data of osd.${osd} to osd.${successor}`);
+}
+
+/** Returns the map in which the OSD runs on the new disk. */
+export function previewNewDisk(map: OsdMap, disk: { osd: OsdId; bytes: number }): CommandResult {
+  const { osd, bytes } = disk;
+  const marked = osdIn(map, { type: "osdIn", osds: [osd] });
+  if (isRejection(marked)) return marked;
+  const booted = withOsds(marked.map, [[osd, { up: true }]]);
+  const description = `replace the disk of osd.${osd} with one of ${formatBytes(bytes)}`;
+  return editCrush(booted, (crush) => withDisk(crush, osd, disk), description);
 }
 
 /** A class that an operator has named passes to the new disk. A detected one does not. */
@@ -94,7 +103,7 @@ function withDisk(
   disk: { readonly bytes?: number | undefined; readonly deviceClass?: string | undefined },
   deviceClass = disk.deviceClass,
 ): CrushMap {
-  if (disk.bytes === undefined) return crush;
+  if (disk.bytes === undefined || !hasLocation(crush, osd)) return crush;
   const device = `osd.${osd}`;
   const weighted = reweightItem(crush, { item: device, weight: crushWeightForSize(disk.bytes) });
   return deviceClass ? setDeviceClass(weighted, { device, deviceClass }) : weighted;

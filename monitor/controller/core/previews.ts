@@ -17,6 +17,7 @@ import type { ControllerMessageOf } from "../../../cluster/message/controller.ts
 import { applyCommand } from "../commands/apply-command.ts";
 import type { CommandContext } from "../commands/command-context.ts";
 import { isRejection } from "../commands/format.ts";
+import { previewNewDisk } from "../commands/osd-replace.ts";
 import { type Edit, type Rejection, rejected } from "../edit/edit.ts";
 import { movePgs, splitPgs } from "../edit/pg-split.ts";
 import { previewFirstBoot } from "../membership/boot.ts";
@@ -60,9 +61,9 @@ export function advancePreview(state: ControllerState, { previews }: LeaderState
 function* computePreview(
   state: ControllerState,
   leader: LeaderState,
-  { message: { commands, addOsd, isStaged }, context }: PreviewRequest,
+  { message: { commands, addOsd, newDisk, isStaged }, context }: PreviewRequest,
 ): Generator<void, Impact | Rejection> {
-  if (commands.length === 0 && addOsd === undefined) {
+  if (commands.length === 0 && addOsd === undefined && newDisk === undefined) {
     return rejected("INVALID", "no change specified");
   }
   const before = pendingMapOf(leader.pipeline);
@@ -78,11 +79,14 @@ function* computePreview(
     edits.push(result);
     yield;
   }
+  const replacement = newDisk && previewNewDisk(latest(), newDisk);
+  if (replacement !== undefined && isRejection(replacement)) return replacement;
+  if (replacement !== undefined) edits.push(replacement);
   const addition = addOsd && addLocalOsd(state, leader, latest(), addOsd.host, context);
   if (addition !== undefined && isRejection(addition)) return addition;
   if (addition !== undefined) edits.push(addition);
   const stages = (isStaged === true ? edits : edits.slice(-1)).map(({ map }) => map);
-  const change = withSplits({ before, stages, added: addition });
+  const change = withSplits({ before, stages, added: addition, newDisk });
   const { isRemapped, ...prediction } = yield* predictImpact(change, leader);
   return {
     ...prediction,

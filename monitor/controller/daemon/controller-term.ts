@@ -26,7 +26,11 @@ import {
 } from "../../../cluster/coordination/registration.ts";
 import type { UndoRecord } from "../../../cluster/map/epoch-record.ts";
 import { outdatedDataError, predatesBaseline } from "../../../cluster/map/features.ts";
-import { GATEWAY_HEALTH_CODES, type JobAlert, jobReport } from "../../../cluster/message/job-report.ts";
+import {
+  GATEWAY_HEALTH_CODES,
+  type JobAlert,
+  jobReport,
+} from "../../../cluster/message/job-report.ts";
 import { decode } from "../../../cluster/wire/codec.ts";
 import { CodecError } from "../../../cluster/wire/codec-error.ts";
 import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";

@@ -7,6 +7,7 @@ import type { OsdId } from "../../../cluster/base/ids.ts";
 import { isInMaintenance } from "../../../cluster/map/osd-hosts.ts";
 import type { Fullness } from "../../../cluster/map/osd-info.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
+import { cleanDiskText } from "../../../cluster/message/disk.ts";
 import { peakUtilization } from "../../../cluster/message/osd-report.ts";
 import { type HealthCheck, MAX_HEALTH_DETAILS } from "../../../cluster/message/query.ts";
 import { bucketOf, type CrushMap } from "../../../crush/map/types.ts";
@@ -59,7 +60,7 @@ function* downChecks(input: HealthInput): Generator<HealthCheck> {
   yield healthCheck("OSD_DOWN", {
     summary: `${formatQuantity(down.length, "osd")} down`,
     count: down.length,
-    details: listedOsds.map((osd) => `osd.${osd}${locationSuffix(map, osd)} is down`),
+    details: listedOsds.map((osd) => describeDiskProblem(input, osd, "is down")),
     detailCount: down.length,
   });
   const diskless = findDisklessOsds(input);
@@ -96,6 +97,12 @@ function* subtreeCheck(
     return `${name}${locationSuffix(map, bucket)} (${formatQuantity(osds.length, "osd")}) is down`;
   });
   yield healthCheck(code, { summary: parts.join(", "), count: subtrees.length, details });
+}
+
+function describeDiskProblem({ map, osdStats }: HealthInput, osd: OsdId, problem: string): string {
+  const name = osdStats.entries.get(osd)?.stat.diskName;
+  const disk = name ? `; its disk is ${cleanDiskText(name)}` : "";
+  return `osd.${osd}${locationSuffix(map, osd)} ${problem}${disk}`;
 }
 
 function locationSuffix({ crush }: OsdMap, item: number): string {
@@ -170,19 +177,16 @@ function suggestMarkOut({ flags }: OsdMap, osds: readonly OsdId[]): string | und
 /** The default of Ceph's mon_osd_warn_num_repaired. */
 const TOO_MANY_REPAIRS = 10;
 
-function* repairChecks({ map, osdStats }: HealthInput): Generator<HealthCheck> {
+function* repairChecks(input: HealthInput): Generator<HealthCheck> {
   const details: string[] = [];
   let count = 0;
   let command: string | undefined;
-  for (const [osd, { stat }] of osdStats.entries) {
-    const { repairs } = stat;
-    if (repairs === undefined || repairs.count < TOO_MANY_REPAIRS) continue;
-    count += repairs.count;
+  for (const [osd, { stat }] of input.osdStats.entries) {
+    const { repairs = 0 } = stat;
+    if (repairs < TOO_MANY_REPAIRS) continue;
+    count += repairs;
     command ??= `kelp osd replace ${osd}`;
-    const disk = repairs.disk === undefined ? "its disk" : `the disk that holds ${repairs.disk}`;
-    details.push(
-      `osd.${osd}${locationSuffix(map, osd)} needed ${repairs.count} repairs; check ${disk}`,
-    );
+    details.push(describeDiskProblem(input, osd, `needed ${repairs} repairs`));
   }
   if (count === 0) return;
   const summary = `Too many repairs on ${formatQuantity(details.length, "osd")}`;

@@ -12,9 +12,10 @@ import { isOsd } from "../../../cluster/map/placement.ts";
 import { hashBitsOf, stableMod } from "../../../cluster/map/pool.ts";
 import { fragmentShare } from "../../../cluster/map/pool-info.ts";
 import { type Impact, MAX_LISTED_UNAVAILABLE_PGS } from "../../../cluster/message/command.ts";
+import type { OsdStat } from "../../../cluster/message/osd-report.ts";
 import { hasSameMappings, mappedOsdsIn } from "./mapping-cache.ts";
 import { ratio } from "./osd-df.ts";
-import { groupByDisk, isOsdIn, type OsdStatsTable } from "./osd-stats.ts";
+import { type Capacity, groupByDisk, isOsdIn, type OsdStatsTable } from "./osd-stats.ts";
 import type { PgStatsTable } from "./pg-stats.ts";
 
 /** Mappings computed between two yields. Each takes about 10 us. */
@@ -26,6 +27,8 @@ export interface MapChange {
   readonly stages: readonly OsdMap[];
   /** An OSD that the change adds, and an existing OSD whose disk it will be on. */
   readonly added?: { readonly osd: OsdId; readonly beside: OsdId } | undefined;
+  /** An OSD that gets an empty disk, and the size of that disk. */
+  readonly newDisk?: { readonly osd: OsdId; readonly bytes: number } | undefined;
 }
 
 export interface Statistics {
@@ -85,7 +88,7 @@ class ImpactTally {
   }
 
   addPg(pg: PgId): void {
-    const { before, stages } = this.#change;
+    const { before, stages, newDisk } = this.#change;
     const { cache, pools } = this.#stats.pgs;
     const current = mappedOsdsIn(cache, before, pg);
     const holders = pgEntry(before.pgTemp, pg)?.filter(isOsd) ?? current;
@@ -98,10 +101,10 @@ class ImpactTally {
       const isNewPg = !last.map.pools.has(pg.pool);
       const targets = mapped.filter((osd) => !isNewPg && !last.mapped.includes(osd));
       this.#isRemapped ||= targets.length > 0;
-      copies += countUp(
-        map,
-        targets.filter((osd) => !last.holders.includes(osd)),
+      const receivers = mapped.filter(
+        (osd) => osd === newDisk?.osd || (targets.includes(osd) && !last.holders.includes(osd)),
       );
+      copies += countUp(map, receivers);
       isBlocked ||= isBelowMinSize({ map, mapped, holders: isNewPg ? mapped : last.holders }, pg);
       last = { map, mapped, holders: mapped };
     }
@@ -137,21 +140,24 @@ class ImpactTally {
 
   /** OSDs that share a disk have the same utilization, so the one with the most data is chosen. */
   #findFullest(): Impact["fullest"] {
-    const { before, stages, added } = this.#change;
+    const { before, stages, added, newDisk } = this.#change;
     const after = stages.at(-1) ?? before;
     const bytesAfter = (osd: OsdId): number => this.#bytesAfter.get(osd) ?? 0;
-    const disks = groupByDisk(this.#stats.osds, before.osds.keys());
+    const kept = [...before.osds.keys()].filter((osd) => osd !== newDisk?.osd);
+    const disks: { osds: OsdId[]; stat: Capacity & Pick<OsdStat, "diskId"> }[] = [];
+    for (const { osds, newest } of groupByDisk(this.#stats.osds, kept))
+      disks.push({ osds, stat: newest.stat });
+    const addEmptyDisk = (osd: OsdId, totalBytes: number): void => {
+      this.#bytesBefore.delete(osd);
+      disks.push({ osds: [osd], stat: { totalBytes, usedBytes: 0 } });
+    };
+    if (newDisk !== undefined) addEmptyDisk(newDisk.osd, newDisk.bytes);
     const beside = added && disks.find(({ osds }) => osds.includes(added.beside));
     if (added !== undefined && beside !== undefined) {
-      const { newest } = beside;
-      if (newest.stat.diskId !== undefined) beside.osds.push(added.osd);
-      else
-        disks.push({
-          osds: [added.osd],
-          newest: { ...newest, stat: { ...newest.stat, usedBytes: 0 } },
-        });
+      if (beside.stat.diskId !== undefined) beside.osds.push(added.osd);
+      else addEmptyDisk(added.osd, beside.stat.totalBytes);
     }
-    const candidates = disks.flatMap(({ osds, newest: { stat } }) => {
+    const candidates = disks.flatMap(({ osds, stat }) => {
       // A down OSD neither receives nor deletes data.
       const running = osds.filter((osd) => isUp(after, osd));
       let usedBytes = stat.usedBytes;

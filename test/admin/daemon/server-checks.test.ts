@@ -11,8 +11,8 @@ import { addressReport } from "../../../cluster/coordination/floating-address.ts
 import { createHost, readHostTotals } from "../../../cluster/coordination/host-store.ts";
 import {
   ADDRESS_PATH,
-  HOSTS_PATH,
   ALERTS_PATH,
+  HOSTS_PATH,
   type ServiceRole,
 } from "../../../cluster/coordination/paths.ts";
 import { readChildNodes } from "../../../cluster/coordination/read-many.ts";

@@ -28,7 +28,7 @@ import {
   unsealCertificate,
 } from "../../../cluster/coordination/endpoint-certificates.ts";
 import { digestOf } from "../../../cluster/coordination/identity.ts";
-import { ENDPOINT_PATH, ALERTS_PATH } from "../../../cluster/coordination/paths.ts";
+import { ALERTS_PATH, ENDPOINT_PATH } from "../../../cluster/coordination/paths.ts";
 import { PERMS } from "../../../cluster/zookeeper/protocol/acl.ts";
 import { acceptHttps } from "../../../gateway/http/https.ts";
 import { ServedEndpoint } from "../../../gateway/http/served-endpoint.ts";

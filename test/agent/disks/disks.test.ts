@@ -67,7 +67,7 @@ test("a disk that blocks is hung until it responds again", async () => {
   const { shell, start } = createHost();
   await start();
   shell("mv disk/osd.json .; mkfifo disk/osd.json");
-  const inspect = await start(100);
+  const inspect = await start(300);
   expect((await inspect())[0]).toMatchObject({ state: "hung", drives: DRIVES });
   shell("mv osd.json disk");
   await expect.poll(inspect).toMatchObject([{ state: "ok" }, { state: "ok" }]);

@@ -7,6 +7,7 @@ import { beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
 import { DiskChecks } from "../../../admin/daemon/disk-checks.ts";
 import { OperationContext } from "../../../admin/operations/context.ts";
 import { DiskMonitor } from "../../../agent/disks/disk-monitor.ts";
+import * as replacement from "../../../agent/host/disk-replacement.ts";
 import { HostAgent } from "../../../agent/host/host-agent.ts";
 import { listDaemons } from "../../../agent/layout/daemons.ts";
 import { readLayout } from "../../../agent/layout/data-directory.ts";
@@ -22,9 +23,10 @@ import {
   readHostTotals,
   readJoinedHosts,
 } from "../../../cluster/coordination/host-store.ts";
-import { HOSTS_PATH } from "../../../cluster/coordination/paths.ts";
+import { HOSTS_PATH, REPLACE_LOCK_PATH } from "../../../cluster/coordination/paths.ts";
 import { CONFIG_PATH } from "../../../cluster/zookeeper/client/ensemble-config.ts";
 import { ensurePath } from "../../../cluster/zookeeper/recipe/ensure-path.ts";
+import { tryWithLock } from "../../../cluster/zookeeper/recipe/protected-node.ts";
 import {
   claimDirectory,
   readIdentity,
@@ -278,6 +280,20 @@ test("osd replace restores an OSD that its agent no longer knows", async () => {
   expect(readLayout(root)?.daemons).toMatchObject([{ name: "osd.3", disk: diskOf(3) }]);
 });
 
+test("O14: osd replace does not advise swapping a metadata disk that other OSDs use", async () => {
+  await addHost("h3", ["osd"]);
+  await startAgent([3]);
+  const ssd = join(root, "ssd");
+  for (const directory of [diskOf(4), ssd]) await mkdir(directory);
+  await kelp.out("osd", "add", "--host", "h3", "--disk", diskOf(4), "--metadata-disk", ssd);
+  await recordOsd(diskOf(4), await claimDirectory(diskOf(4), CLUSTER_ID), osdId(4));
+  await kelp.bootOsd(osdId(4), undefined, "h3");
+  await kelp.out("osd", "down", "4");
+  // The OSD has never run, so the metadata disk lacks its files, as a new one does.
+  const { text } = await kelp.json("osd", "replace", "4");
+  expect([text.includes(diskOf(4)), text.includes(ssd)]).toEqual([true, false]);
+});
+
 describe("osd replace", () => {
   /** Temporary directories are not mount points. */
   const forcing = (...args: string[]) =>
@@ -372,17 +388,17 @@ describe("osd replace", () => {
     reportState("failing");
     await mkdir(diskOf(4));
     const replacing = followAdvice(forcing, "DISK_FAILING", { values: { DIR: diskOf(4) } });
-    await expect.poll(() => readLayout(root)?.daemons.length, { timeout: 10_000 }).toBe(2);
-    await kelp.bootOsd(osdId(4), undefined, "h3");
+    await expect.poll(() => readLayout(root)?.daemons.length).toBe(2);
     isReporting = false;
     const execute = vi.spyOn(OperationContext.prototype, "execute");
     onTestFinished(() => execute.mockRestore());
+    await kelp.bootOsd(osdId(4), undefined, "h3");
     await kelp.reportStats();
     const listAfterHandOver = () => {
       const types = execute.mock.calls.map(([{ type }]) => type);
       return types.slice(types.indexOf("osdHandOver") + 1);
     };
-    await expect.poll(() => listAfterHandOver().length, { timeout: 10_000 }).toBeGreaterThan(3);
+    await expect.poll(() => listAfterHandOver().length).toBeGreaterThan(3);
     expect(new Set(listAfterHandOver())).toEqual(new Set(["osdSafeToDestroy"]));
     isReporting = true;
     await replacing;
@@ -390,12 +406,49 @@ describe("osd replace", () => {
     expect([uuidInMap(), readdirSync(diskOf(3))]).toEqual([undefined, ["osd.json", "store"]]);
   });
 
+  test("refuses a disk that is too small, and previews one that is not", async () => {
+    const check = vi.spyOn(replacement, "checkReplacement");
+    onTestFinished(() => check.mockRestore());
+    await mkdir(diskOf(4));
+    for (const osd of [0, 1, 2, 3]) await kelp.out("osd", "crush-reweight", `${osd}`, "0.0002");
+    await kelp.out("osd", "down", "3");
+    await expect.poll(() => replace("--dry-run")).toMatchObject({ exitCode: 0 });
+    check.mockResolvedValue({ type: "newDisk", bytes: 8 << 20 });
+    for (const option of ["--dry-run", "--yes"])
+      expect(await replace("--disk", diskOf(4), option)).toMatchObject({ exitCode: 3 });
+    check.mockResolvedValue({ type: "newDisk", bytes: 16 << 20 });
+    expect(await kelp.json("osd", "replace", "3", "--disk", diskOf(4), "--dry-run")).toMatchObject({
+      bytes: 8 << 20,
+      fullest: { osd: 3, utilization: 0.5 },
+    });
+    expect([uuidInMap(), isStopped()]).toEqual([uuidOf(3), false]);
+    check.mockResolvedValue({ type: "newDisk", bytes: 8 << 20 });
+    expect(await replace("--disk", diskOf(4), "--force")).toMatchObject({ exitCode: 0 });
+  });
+
+  test("O14: does nothing during another replacement's step", async () => {
+    const lock = { directory: REPLACE_LOCK_PATH, id: "other" };
+    const result = await tryWithLock(kelp.client, lock, () => replace("--yes"));
+    expect([result?.exitCode === 0, isStopped()]).toEqual([false, false]);
+    expect([(await replace("--yes")).exitCode, isStopped()]).toEqual([0, true]);
+  });
+
+  test("S2: ignores what an agent reports about another host's disk", async () => {
+    const { list } = DiskMonitor.prototype;
+    const spy = vi.spyOn(DiskMonitor.prototype, "list");
+    onTestFinished(() => spy.mockRestore());
+    spy.mockImplementation(function (this: DiskMonitor) {
+      const failed = list.call(this).map((disk) => ({ ...disk, state: "failed" as const }));
+      return failed.flatMap((disk) => [{ ...disk, osd: osdId(0) }, disk]);
+    });
+    expect(await waitForCheck(forcing, "DISK_FAILED")).toMatchObject({ count: 1 });
+  });
+
   test("retires an OSD without an agent", async () => {
     expect(await kelp.json("osd", "replace", "0", "--yes")).toMatchObject({ step: "swap" });
     await kelp.out("osd", "down", "0");
-    await expect
-      .poll(() => kelp.json("osd", "replace", "0"), { timeout: 10_000 })
-      .toMatchObject({ step: "done" });
-    expect(kelp.map.osds.has(osdId(0))).toBe(false);
+    expect(await kelp.run("osd", "replace", "0")).toMatchObject({ exitCode: 3 });
+    expect(await kelp.json("osd", "replace", "0", "--yes")).toMatchObject({ step: "done" });
+    await expect.poll(() => kelp.map.osds.has(osdId(0))).toBe(false);
   });
 });

@@ -77,6 +77,7 @@ describe("znodes", () => {
   const ACCESS: Record<string, readonly [string, string, string?]> = {
     address: [OWNERS, OWNERS],
     agent: [OWNERS, OWNERS],
+    alert: [OWNERS, OWNERS],
     auth: [EVERYONE, OWNERS],
     backup: [OWNERS, OWNERS],
     build: [OWNERS, OWNERS],
@@ -112,6 +113,7 @@ describe("znodes", () => {
     osd: [OSDS, OSDS],
     recoveries: [EVERYONE, OWNERS],
     repair: [OWNERS, OWNERS],
+    replace: [OWNERS, OWNERS],
     "sign-in": [OWNERS, OWNERS],
     token: [OWNERS, OWNERS],
     user: [GATEWAYS, OWNERS],

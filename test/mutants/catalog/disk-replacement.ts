@@ -67,6 +67,28 @@ export const DISK_REPLACEMENT_MUTANTS: readonly Mutant[] = [
     file: "monitor/controller/daemon/controller-term.ts",
     find: "GATEWAY_HEALTH_CODES.includes(code)",
     replace: "true",
-    killedBy: { test: "test/monitor/controller/daemon/controller-term.test.ts", title: "disk alert" },
+    killedBy: {
+      test: "test/monitor/controller/daemon/controller-term.test.ts",
+      title: "disk alert",
+    },
+  },
+  {
+    name: "disk-replacement/ignores-pending-recovery",
+    invariant: "O14: a replacement never gives up data that a PG may need.",
+    file: "osd/daemon/pg-status.ts",
+    find: " && !mayHaveUnfound(pg)",
+    replace: "",
+    killedBy: {
+      test: "test/monitor/controller/health/osd-advice.long.test.ts",
+      title: "yet to recover",
+    },
+  },
+  {
+    name: "disk-replacement/runs-concurrently",
+    invariant: "O14: only one command at a time stops an OSD for a replacement.",
+    file: "admin/operations/replace-osd.ts",
+    find: "tryWithLock(context.session.client, lock, () => runStep(context, input))",
+    replace: "runStep(context, input)",
+    killedBy: { test: AGENT, title: "another replacement" },
   },
 ];

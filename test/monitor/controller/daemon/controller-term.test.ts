@@ -1,11 +1,11 @@
 import { beforeEach, describe, expect, test } from "vitest";
-import { AlertReporter } from "../../../../cluster/coordination/job-alert.ts";
-import { jobReport } from "../../../../cluster/message/job-report.ts";
-import { encode } from "../../../../cluster/wire/codec.ts";
 import { assertDefined } from "../../../../cluster/base/assert.ts";
 import { utf8 } from "../../../../cluster/base/bytes.ts";
 import { epoch, osdId } from "../../../../cluster/base/ids.ts";
+import { AlertReporter } from "../../../../cluster/coordination/job-alert.ts";
 import { registerDaemon } from "../../../../cluster/coordination/registration.ts";
+import { jobReport } from "../../../../cluster/message/job-report.ts";
+import { encode } from "../../../../cluster/wire/codec.ts";
 import { JobRunner } from "../../../../gateway/jobs/job-runner.ts";
 import type { ControllerEvent } from "../../../../monitor/controller/core/controller-state.ts";
 import { ControllerTerm } from "../../../../monitor/controller/daemon/controller-term.ts";

@@ -53,7 +53,7 @@ export async function skipTime(durationMs: number): Promise<void> {
 class FaultyOsd {
   readonly toMonitors = new GatedNetwork(tcpNetwork);
   readonly toDataPorts = new GatedNetwork(tcpNetwork);
-  readonly disk = memoryDisk("disk");
+  disk = memoryDisk("/mnt/disk");
   usedPercent = 0;
   clockSkewMs = 0;
   fileRepairCount = 0;

@@ -79,7 +79,7 @@ const INPUT_BY_CODE: Readonly<Record<HealthCode, GivenHealth>> = {
     membership: { ...MEMBERSHIP, blockedMarkOuts: [{ osd: osdId(1), reason: "noout is set" }] },
   },
   OSD_NO_STATS: { silent: [3], nowMs: 60_000 },
-  OSD_TOO_MANY_REPAIRS: { osdReports: { 0: { repairs: { count: 10 } } } },
+  OSD_TOO_MANY_REPAIRS: { osdReports: { 0: { repairs: 10 } } },
   OSD_SCRUB_ERRORS: { pgStat: () => ({ scrubErrors: 1 }) },
   OSDMAP_FLAGS: { map: { ...MAP, flags: new Set(["noout"]) } },
   CLOCK_SKEW: { osdReports: { 2: { wallMs: 61_000 } } },

@@ -5,6 +5,7 @@ import { assertDefined } from "../../../../cluster/base/assert.ts";
 import { withControllerClient } from "../../../../cluster/coordination/client-messenger.ts";
 import { realClock } from "../../../../cluster/runtime/real-clock.ts";
 import * as health from "../../../../monitor/controller/health/health.ts";
+import { memoryDisk } from "../../../../osd/daemon/osd-disk.ts";
 import { RepairHistory } from "../../../../osd/daemon/repair-history.ts";
 import { ScrubScheduler } from "../../../../osd/pg/scrub/scrub-scheduler.ts";
 import { waitFor } from "../../../support/cluster/wait.ts";
@@ -177,6 +178,37 @@ describe("OSDs", () => {
     const writing = cluster.operate("data", "b", [{ type: "create", isExclusive: true }]);
     await followAdvice(kelp, "SLOW_OPS", { shows: `host=h${primary}`, fix: resume });
     await writing;
+  });
+
+  test.each([
+    ["replicated", 2, "--size 2 --min-size 1"],
+    ["erasure-coded", 4, "--erasure 2+2"],
+  ])("O14: a disk is kept while a %s PG has yet to recover from it", async (_, count, options) => {
+    const { kelp, run, osd, osds, put } = await startWithPool(count, options);
+    await osd(0).kill();
+    await skipTime(20_000);
+    await put("b");
+    await run("flag set norecover");
+    await osd(0).start();
+    await skipTime(5_000);
+    const failed = osds.slice(1, 3);
+    for (const each of failed) await each.kill();
+    await skipTime(20_000);
+    await expect(run("osd replace 1 --yes")).rejects.toThrow("1.0");
+
+    for (const each of failed) await each.start();
+    await run("flag unset norecover");
+    await skipTime(20_000);
+    await osd(1).kill();
+    await skipTime(20_000);
+    expect((await waitForCheck(kelp, "OSD_DOWN")).details.join()).toContain("/mnt/disk");
+    await run("osd replace 1 --yes");
+    osd(1).disk = memoryDisk("/mnt/new");
+    await osd(1).start();
+    await skipTime(20_000);
+    for (const each of [osd(0), ...osds.slice(3)]) await each.kill();
+    await skipTime(20_000);
+    expect(await run("object get data b -")).toContain("startWithPool");
   });
 
   test("a disk has needed many repairs", async () => {
