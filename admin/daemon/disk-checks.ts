@@ -101,7 +101,9 @@ export class DiskChecks {
 }
 
 function describeProblem(disk: DiskReport & { readonly host: string }): string {
-  const { osd, host, role, state, smart } = disk;
+  const { osd, host, role, path, state, smart, otherOsd } = disk;
+  if (otherOsd !== undefined)
+    return `osd.${osd} on ${host}: the disk of osd.${otherOsd} is mounted at ${path}; correct the mounts, and do not format it`;
   const subject = `${role === "metadata" ? "metadata disk " : ""}${describeDisk(disk)}`;
   const problem = `${PROBLEMS[state]?.[1]}${state === "failing" ? `: ${smart}` : ""}`;
   return truncate(`osd.${osd} on ${host}: ${subject} ${problem}`, MAX_DETAIL_LENGTH);

@@ -136,12 +136,12 @@ export class DiskMonitor {
     if (result === undefined) return disk.report.state;
     const isNew = this.#disks.some((each) => each.report.osd === osd && each.isNew);
     if (result.state === "unmounted" && role === "metadata" && isNew) return "ok";
+    const { cluster: foundCluster = cluster, osd: foundOsd } = parseObject(result.text);
+    const other = this.#disks.find(({ report }) => report.osd === foundOsd && foundOsd !== osd);
+    disk.report = { ...disk.report, otherOsd: other?.report.osd };
     if (result.state !== "ok") return result.state;
-    if (role === "data") {
-      const { cluster: foundCluster = cluster, osd: foundOsd } = parseObject(result.text);
-      if (foundCluster !== cluster || (foundOsd ?? osd) !== osd) return "unmounted";
-      disk.isNew = foundOsd === undefined;
-    }
+    if (foundCluster !== cluster || (foundOsd ?? osd) !== osd) return "unmounted";
+    disk.isNew = role === "data" && foundOsd === undefined;
     const drives = await listDrives(path, root);
     if (mount?.id === (await findMount(path, root))?.id) this.#recordDrives(disk, drives);
     disk.report = { ...disk.report, isSystemDisk: mount?.isSystemDisk === true };

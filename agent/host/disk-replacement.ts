@@ -38,6 +38,8 @@ export async function checkReplacement(
   for (const path of [request.disk, request.metadataDisk ?? []].flat()) {
     const old = current.find((each) => each.path === path);
     if (old !== undefined && isWorking(old)) continue;
+    if (old?.otherOsd !== undefined)
+      throw usageError(`the disk of osd.${old.otherOsd} is mounted at ${path}; do not format it`);
     if (old !== undefined && old.state !== "unmounted")
       throw usageError(`cannot use disk ${path} (${old.state}); mount a new disk there first`);
     if (!request.force) await requireOwnFileSystem(path);

@@ -17,6 +17,8 @@ export const diskReport = record({
   path: str,
   /** A "failing" disk still works, but SMART predicts its failure. */
   state: oneOf("ok", "failing", "failed", "hung", "read-only", "unmounted"),
+  /** The OSD whose disk is mounted at `path` instead. */
+  otherOsd: optional(osdIdCodec),
   /** "passed", or the problem. Absent without smartctl, or if the drive has no SMART. */
   smart: optional(str),
   isSystemDisk: bool,

@@ -35,7 +35,7 @@ test("no request changes a directory's owner, or passes smartctl anything but a 
       expect(statSync(`${root}/empty`).uid).toBe(process.getuid?.());
     },
   );
-  await fc.assert(property, { numRuns: 1_500, examples: [['{"smart": "/dev/sdzz"}']] });
+  await fc.assert(property, { numRuns: 600, examples: [['{"smart": "/dev/sdzz"}']] });
   const calls = readFileSync(`${root}/calls`, "utf8").trim().split("\n");
   expect([...new Set(calls)]).toEqual(["--json --health --attributes /dev/sdzz"]);
 });

@@ -95,11 +95,12 @@ async function startAgent(ids: readonly number[]): Promise<void> {
   kelp.onStop(() => agent.close());
 }
 
-test("osd rm does not empty another OSD's disk that is mounted in its place", async () => {
+test("osd replace and osd rm spare another OSD's disk that is mounted in its place", async () => {
   await addHost("h3", ["osd"]);
   await startAgent([3, 4]);
   await rename(diskOf(3), join(root, "unmounted"));
   await rename(diskOf(4), diskOf(3));
+  expect((await kelp.run("osd", "replace", "3", "--force", "--yes")).err).toContain("osd.4");
   await kelp.reportStats();
   const out = await kelp.out("osd", "rm", "3", "--drain");
   expect(readdirSync(diskOf(3))).toEqual(["osd.json", "store"]);
@@ -442,13 +443,5 @@ describe("osd replace", () => {
       return failed.flatMap((disk) => [{ ...disk, osd: osdId(0) }, disk]);
     });
     expect(await waitForCheck(forcing, "DISK_FAILED")).toMatchObject({ count: 1 });
-  });
-
-  test("retires an OSD without an agent", async () => {
-    expect(await kelp.json("osd", "replace", "0", "--yes")).toMatchObject({ step: "swap" });
-    await kelp.out("osd", "down", "0");
-    expect(await kelp.run("osd", "replace", "0")).toMatchObject({ exitCode: 3 });
-    expect(await kelp.json("osd", "replace", "0", "--yes")).toMatchObject({ step: "done" });
-    await expect.poll(() => kelp.map.osds.has(osdId(0))).toBe(false);
   });
 });

@@ -9,6 +9,7 @@ import { memoryDisk } from "../../../../osd/daemon/osd-disk.ts";
 import { RepairHistory } from "../../../../osd/daemon/repair-history.ts";
 import { ScrubScheduler } from "../../../../osd/pg/scrub/scrub-scheduler.ts";
 import { waitFor } from "../../../support/cluster/wait.ts";
+import { runInProcess } from "../../../cli/kelp-command.ts";
 import { followAdvice, waitForCheck } from "../../../support/health-advice.ts";
 import { FaultyCluster, shareFix, skipTime } from "./faulty-cluster.ts";
 
@@ -183,7 +184,7 @@ describe("OSDs", () => {
   test.each([
     ["replicated", 2, "--size 2 --min-size 1"],
     ["erasure-coded", 4, "--erasure 2+2"],
-  ])("O14: a disk is kept while a %s PG has yet to recover from it", async (_, count, options) => {
+  ])("O14: a disk is kept if %s PGs have yet to recover from it", async (_, count, options) => {
     const { kelp, run, osd, osds, put } = await startWithPool(count, options);
     await osd(0).kill();
     await skipTime(20_000);
@@ -194,7 +195,7 @@ describe("OSDs", () => {
     const failed = osds.slice(1, 3);
     for (const each of failed) await each.kill();
     await skipTime(20_000);
-    await expect(run("osd replace 1 --yes")).rejects.toThrow("1.0");
+    expect((await runInProcess(["osd", "replace", "1", "--yes"])).err).toContain("PG 1.0");
 
     for (const each of failed) await each.start();
     await run("flag unset norecover");
@@ -202,6 +203,7 @@ describe("OSDs", () => {
     await osd(1).kill();
     await skipTime(20_000);
     expect((await waitForCheck(kelp, "OSD_DOWN")).details.join()).toContain("/mnt/disk");
+    expect(await runInProcess(["osd", "replace", "1"])).toMatchObject({ exitCode: 3 });
     await run("osd replace 1 --yes");
     osd(1).disk = memoryDisk("/mnt/new");
     await osd(1).start();
