@@ -25,7 +25,9 @@ export const listDisks = defineOperation({
     const queries = [...agents].map(async ([host, agent]) =>
       selectOwnDisks(map, host, (await queryDisks({ ...agent, keyring })) ?? []),
     );
-    const disks: DiskView[] = (await Promise.all(queries)).flat().map(({ otherOsd, ...rest }) => rest);
+    const disks: DiskView[] = (await Promise.all(queries))
+      .flat()
+      .map(({ otherOsd, ...rest }) => rest);
     const reported = new Set(disks.map(({ osd }) => osd));
     const unknown = { role: "data", path: "", state: "unknown", isSystemDisk: false, drives: [] };
     for (const [osd, { host }] of map.osds)
