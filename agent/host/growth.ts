@@ -1,14 +1,7 @@
 /** How the monitors follow the number of hosts. */
 
 import { formatQuantity } from "../../cluster/base/format.ts";
-import { listCentralConfig, removeCentral } from "../../cluster/coordination/central-config.ts";
-import {
-  type HostRecord,
-  type Hosts,
-  readHostTotals,
-  writeHostTotals,
-} from "../../cluster/coordination/host-store.ts";
-import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
+import type { HostRecord, Hosts } from "../../cluster/coordination/host-store.ts";
 
 /** The number of monitors that a cluster grows to. */
 const MONITOR_COUNT = 3;
@@ -39,20 +32,6 @@ export function planMonitors(
   const target = stayingCount + candidates.length >= MONITOR_COUNT ? MONITOR_COUNT : 1;
   const joining = candidates.slice(0, Math.max(0, target - stayingCount));
   return { joining, leaving: stayingCount + joining.length > 0 ? leaving : [] };
-}
-
-/**
- * Earlier builds kept pool-default-size at the number of hosts until there were three. Removes that
- * setting once, because the controller would take it for the operator's choice.
- */
-export async function removeLegacyPoolSize(client: ZooKeeperClient): Promise<void> {
-  const totals = await readHostTotals(client);
-  if (totals.replicas !== 1 && totals.replicas !== 2) return;
-  const setting = (await listCentralConfig(client)).find(
-    ({ who, name }) => who === "controller" && name === "pool-default-size",
-  );
-  if (setting?.text === `${totals.replicas}`) await removeCentral(client, setting);
-  await writeHostTotals(client, { ...totals, replicas: 0 });
 }
 
 /** The details of TOO_FEW_HOSTS. A single server is complete with one monitor. */

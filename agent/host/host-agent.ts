@@ -74,7 +74,7 @@ import {
 import { handleJoin } from "./admission.ts";
 import { watchCertificateFiles } from "./certificate-renewal.ts";
 import { checkOsdDisks, checkReplacement, type OsdDisks } from "./disk-replacement.ts";
-import { describeShortfall, planMonitors, removeLegacyPoolSize } from "./growth.ts";
+import { describeShortfall, planMonitors } from "./growth.ts";
 import { JOIN_PORT } from "./join-protocol.ts";
 import { JoinServer } from "./join-server.ts";
 import { kelpProgram } from "./service.ts";
@@ -102,7 +102,6 @@ export class HostAgent extends DaemonAgent<JoinedLayout> {
   /** Both are undefined until they are first read, and on a host without the cluster key. */
   #hosts: Hosts | undefined;
   #running: ReadonlySet<string> | undefined;
-  #hasCheckedPoolSize = false;
   #isClosing = false;
 
   constructor(options: HostAgentOptions) {
@@ -430,8 +429,6 @@ export class HostAgent extends DaemonAgent<JoinedLayout> {
     if (hosts === undefined || running === undefined) return;
     const ids = [...hosts].flatMap(([name, { id }]) => (running.has(name) ? [id] : []));
     if (Math.min(...ids) !== this.layout.member.id) return this.#alert.clear();
-    if (!this.#hasCheckedPoolSize) await removeLegacyPoolSize(this.#client);
-    this.#hasCheckedPoolSize = true;
     const details = monitors === undefined ? [] : describeShortfall(hosts, monitors);
     if (details.length === 0) this.#alert.clear();
     else this.#alert.raise({ code: "TOO_FEW_HOSTS", count: details.length, details });

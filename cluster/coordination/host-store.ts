@@ -45,7 +45,7 @@ const hostTotals = versioned(
   1,
   record({
     lastId: u32,
-    /** The pool-default-size that an earlier build has set, or 0. */
+    /** Unused. Kept so that the records of earlier builds decode. */
     replicas: u32,
   }),
 );
@@ -72,11 +72,6 @@ export async function readHostTotals(client: ZooKeeperClient): Promise<StoredTot
   const { data, stat } = await client.getData(HOSTS_PATH);
   const totals = data.byteLength === 0 ? { lastId: 0, replicas: 0 } : decode(hostTotals, data);
   return { ...totals, version: stat.version };
-}
-
-/** Throws BADVERSION if the totals have changed since they were read. */
-export async function writeHostTotals(client: ZooKeeperClient, totals: StoredTotals) {
-  await client.setData(HOSTS_PATH, encode(hostTotals, totals), totals.version);
 }
 
 /** Returns undefined, and changes nothing, if the totals have changed since they were read. */

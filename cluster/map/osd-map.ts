@@ -80,10 +80,7 @@ export interface OsdMap {
   readonly checkedLostPgs: OsdMap["lostPgs"];
   /** Metadata and erasure-coded pools whose rule an operator has chosen, and the controller keeps. */
   readonly pinnedPools: ReadonlySet<PoolId>;
-  /**
-   * True for a replicated pool whose size, min_size and rule follow the hardware (invariant C21).
-   * A built-in pool has no entry only if an earlier build created it.
-   */
+  /** True for a replicated pool whose size, min_size and rule follow the hardware (invariant C21). */
   readonly automaticPools: ReadonlyMap<PoolId, boolean>;
   /** Blocklisted client addresses, with their wall-clock expiry times. */
   readonly blocklist: ReadonlyMap<string, number>;

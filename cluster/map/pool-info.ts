@@ -36,12 +36,6 @@ export const APPLICATION_BY_ROLE: Partial<Record<Role, string>> = {
 export const BLOCK_POOL_NAME = "volumes";
 /** The pool that holds the catalog and metadata of file systems and, by default, their data. */
 export const FS_POOL_NAME = "filesystems";
-/** The pools that Kelp creates by itself. */
-export const BUILT_IN_POOL_NAMES = [
-  ...Object.values(GATEWAY_POOL_NAMES),
-  BLOCK_POOL_NAME,
-  FS_POOL_NAME,
-];
 /** Maximum file systems per cluster. An NFS server has a client for each, and polls them all. */
 export const MAX_FILE_SYSTEMS = 64;
 /** Object names with this prefix are reserved for snapshots of the znode tree (invariant S2). */

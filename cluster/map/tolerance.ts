@@ -6,11 +6,6 @@ export interface Tolerance {
   readonly disks: number;
 }
 
-/** Compares hosts first. */
-export function compareTolerance(left: Tolerance, right: Tolerance): number {
-  return left.hosts - right.hosts || left.disks - right.disks;
-}
-
 /** The worst-case number of hosts that hold at most `spareCount` copies. `loads` is copies per host. */
 export function countSpareHosts(loads: readonly number[], spareCount: number): number {
   let lost = 0;
@@ -23,19 +18,17 @@ export function countSpareHosts(loads: readonly number[], spareCount: number): n
   return index < 0 ? loads.length : index;
 }
 
-/** Returns a second phrase if the data survives more failures than the service does. */
+/** Mentions failures that only the data survives up to one host or two disks, to fit in a line. */
 export function describeTolerance(
   tolerance: Readonly<Record<"service" | "data", Tolerance>> | undefined,
-): string[] {
-  if (tolerance === undefined) return ["unknown until all PGs are active"];
+): string {
+  if (tolerance === undefined) return "unknown until all PGs are active";
   const { service, data } = tolerance;
-  const format = ({ hosts, disks }: Tolerance) =>
-    `any ${hosts > 0 ? `${formatQuantity(hosts, "host")} or ` : ""}${formatQuantity(disks, "disk")}`;
-  if (data.disks === 0) return ["the loss of 1 disk can lose data"];
-  const first =
-    service.disks === 0
-      ? "the loss of 1 disk can stop I/O"
-      : `survives the loss of ${format(service)}`;
-  if (compareTolerance(service, data) === 0) return [first];
-  return [first, `keeps its data without ${format(data)}, but I/O may stop`];
+  if (data.disks === 0) return "the loss of 1 disk can lose data";
+  const hosts = Math.max(service.hosts, Math.min(data.hosts, 1));
+  const disks = Math.max(service.disks, Math.min(data.disks, 2));
+  const hostPart = hosts > 0 ? `${formatQuantity(hosts, "host")} or ` : "";
+  const claim = `survives the loss of any ${hostPart}${formatQuantity(disks, "disk")}`;
+  if (service.hosts < hosts || service.disks === 0) return `data ${claim}, but I/O may stop`;
+  return service.disks < disks ? `${claim} (I/O may pause if ${disks} fail)` : claim;
 }

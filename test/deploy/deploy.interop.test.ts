@@ -269,7 +269,9 @@ function describeChart(directory: string): void {
       "root=default zone=b host=node1",
       "root=default zone=c host=node2",
     ]);
-    expect(await kelp(admin, "pool get gateway.index")).toContain("replicated_zone");
+    await expect
+      .poll(() => kelp(admin, "pool get gateway.index"), { timeout: 60_000 })
+      .toContain("replicated_zone");
     expect(JSON.parse(await kelp(admin, "pool get gateway.data --json"))).toMatchObject({
       erasure: { k: 2, m: 1 },
       failureDomain: "zone",

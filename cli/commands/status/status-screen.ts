@@ -40,7 +40,7 @@ import {
   tabulate,
   textColumn,
 } from "../../output/table.ts";
-import { type Paint, plain, type Style } from "../../output/text.ts";
+import { type Paint, plain, type Style, wrapText } from "../../output/text.ts";
 import { formatHealthSummary, HEALTH_STYLE } from "./health.ts";
 
 const PROGRESS_BAR_WIDTH = 24;
@@ -209,7 +209,7 @@ export function formatStatus(
       ["data", [formatData(status, paint)]],
       ["free", status.usable ? [`${formatBytes(status.usable.bytes)} usable`] : []],
       ["erasure", formatErasurePools(status, columns - NAME_WIDTH, paint)],
-      ["tolerance", status.pgCount > 0 ? describeTolerance(status.tolerance) : []],
+      ["tolerance", status.pgCount > 0 ? [describeTolerance(status.tolerance)] : []],
       ["client", [formatClientIo(status)]],
       ["pgs", formatPgBar(countPgKinds(status.pgStates), barWidth(columns), paint)],
       ["progress", formatRecovery(status, osds, columns - NAME_WIDTH, paint)],
@@ -261,7 +261,7 @@ function formatOsds({ osds, usedBytes, totalBytes }: ClusterStatus, paint: Paint
 function formatServers(addresses: readonly string[], width: number): string[] {
   if (addresses.length === 0) return [];
   const text = `${formatQuantity(addresses.length, "server")}: ${addresses.join(", ")}`;
-  return [truncate(sanitize(text), width)];
+  return wrapText(truncate(sanitize(text), 2 * width), width);
 }
 
 function describeNfsServer({ address, host, isActive }: NfsServerEntry): string {

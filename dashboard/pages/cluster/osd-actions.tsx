@@ -12,13 +12,14 @@ import {
   Zap,
 } from "lucide";
 import type { ComponentType } from "preact";
+import { useState } from "preact/hooks";
 import type { OsdAction } from "../../../admin/view/schemas.ts";
 import type { OsdId } from "../../../cluster/base/ids.ts";
 import type { Command } from "../../../cluster/message/command.ts";
 import type { OsdDfRow } from "../../../cluster/message/query.ts";
 import { request, session } from "../../client/api.ts";
 import { live } from "../../client/live.ts";
-import { Field, Menu, useInput } from "../../ui/controls.tsx";
+import { Checkbox, Field, Menu, useInput } from "../../ui/controls.tsx";
 import { CommandDialog, ImpactPreview, usePreview } from "../../ui/map-change.tsx";
 import { FormDialog, openDialog, showError, showToast } from "../../ui/overlays.tsx";
 import { ReplaceDialog } from "./replace-dialog.tsx";
@@ -75,10 +76,16 @@ function findOsd(osd: OsdId): OsdDfRow | undefined {
 }
 
 export function OutDialog({ osd, onClose }: OsdDialogProps) {
-  const command: Command = { type: "osdOut", osds: [osd] };
+  const [reduceRedundancy, setReduced] = useState(false);
+  const command: Command = { type: "osdOut", osds: [osd], reduceRedundancy };
   return (
     <CommandDialog title={`Mark osd.${osd} out`} submitLabel="Mark out" {...{ command, onClose }}>
       <p>Its PGs move to other OSDs. It stays out until you mark it in.</p>
+      <Checkbox
+        label="Reduce redundancy if too few hosts or disks remain"
+        checked={reduceRedundancy}
+        onChange={setReduced}
+      />
     </CommandDialog>
   );
 }

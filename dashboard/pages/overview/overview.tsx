@@ -182,7 +182,7 @@ function HealthCard() {
         <div>
           <h2>{isStale ? `Last known health: ${label}` : label}</h2>
           <p class="muted">{summarize(health)}</p>
-          <p class="muted">Failure tolerance: {describeTolerance(tolerance).join("; ")}.</p>
+          <p class="muted">Failure tolerance: {describeTolerance(tolerance)}.</p>
         </div>
         <a class="button" href={linkTo("cluster")}>
           View cluster

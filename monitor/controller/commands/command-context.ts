@@ -38,6 +38,7 @@ export interface PgReports {
 export interface CommandSettings {
   readonly poolDefaultSize?: number | undefined;
   readonly poolDefaultRule?: string | undefined;
+  readonly expectedOsds?: number | undefined;
   readonly gatewayDataErasure?: ErasureProfile | undefined;
   readonly poolDeleteAllowed: boolean;
   readonly pgsPerOsdMax: number;

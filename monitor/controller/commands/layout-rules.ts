@@ -10,10 +10,9 @@ import {
   MAX_PARITY_FRAGMENTS,
 } from "../../../cluster/erasure/profile.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
-import { osdCount, placementOf } from "../../../cluster/map/osd-map-placement.ts";
+import { osdCount } from "../../../cluster/map/osd-map-placement.ts";
 import type { PgId } from "../../../cluster/map/pg-id.ts";
 import { withoutPgEntries } from "../../../cluster/map/pg-table.ts";
-import { isOsd } from "../../../cluster/map/placement.ts";
 import { isGeneratedReplicatedRule } from "../../../cluster/map/pool.ts";
 import type { PoolSettings } from "../../../cluster/map/pool-info.ts";
 import {
@@ -35,7 +34,7 @@ import { type Rejection, rejected } from "../edit/edit.ts";
 import { SSD_RULE_SUFFIX } from "../edit/pool-overrides.ts";
 import { editCrush } from "./crush-tree.ts";
 import { formatChoices, isRejection } from "./format.ts";
-import { MAX_SAMPLED_PGS } from "./pool-hazards.ts";
+import { countOsds, samplePgs } from "./pool-hazards.ts";
 
 export type LayoutRequest = Pick<CommandOf<"poolSet">, "failureDomain" | "fragmentsPerDomain">;
 
@@ -172,25 +171,25 @@ export function withRule(map: OsdMap, pool: PoolId, settings: PoolSettings): Osd
   });
 }
 
-/** Maps the pool's PGs to check that every fragment gets an OSD, whether it is up or not. */
+/** The fewest OSDs, up or not, that the pool's rule gives to any sampled PG. */
+export function countPlaced(map: OsdMap, pool: PoolId): number {
+  return Math.min(...samplePgs(map, pool).map((pg) => countOsds(map, pg)));
+}
+
 export function checkFilled(
   map: OsdMap,
   pool: PoolId,
   profile: ErasureProfile,
 ): Rejection | undefined {
   const size = profile.k + profile.m;
-  const sampled = Math.min(map.pools.get(pool)?.pgNum ?? 0, MAX_SAMPLED_PGS);
-  for (let seed = 0; seed < sampled; seed++) {
-    const { length } = placementOf(map).pgToRaw({ pool, seed }).osds.filter(isOsd);
-    if (length === size) continue;
-    const { failureDomain, fragmentsPerDomain } = layoutSettingsOf(map, pool);
-    const limit = failureDomain
-      ? `with at most ${fragmentsPerDomain} per ${failureDomain}`
-      : "with this rule";
-    return rejected(
-      "INVALID",
-      `${formatProfile(profile)} needs ${size} OSDs, but only ${formatQuantity(length, "OSD")} can be used ${limit}; add OSDs or hosts, or choose another profile or placement`,
-    );
-  }
-  return undefined;
+  const placed = countPlaced(map, pool);
+  if (placed >= size) return undefined;
+  const { failureDomain, fragmentsPerDomain } = layoutSettingsOf(map, pool);
+  const limit = failureDomain
+    ? `with at most ${fragmentsPerDomain} per ${failureDomain}`
+    : "with this rule";
+  return rejected(
+    "INVALID",
+    `${formatProfile(profile)} needs ${size} OSDs, but only ${formatQuantity(placed, "OSD")} can be used ${limit}; add OSDs or hosts, or choose another profile or placement`,
+  );
 }

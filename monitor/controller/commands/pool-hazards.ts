@@ -19,7 +19,7 @@ import {
 import type { PgReports } from "./command-context.ts";
 
 /** PGs checked per pool. Placement is pseudo-random, so the first seeds are a fair sample. */
-export const MAX_SAMPLED_PGS = 256;
+const MAX_SAMPLED_PGS = 256;
 
 export const CATALOG_SERVICES = new Map([
   [BLOCK_APPLICATION, { contents: "volumes", protocol: "NBD", poolName: BLOCK_POOL_NAME }],
@@ -33,6 +33,7 @@ export function findPoolHazards(before: OsdMap, after: OsdMap, stats: PgReports)
       checkGatewayPool(before, after, pool) ??
       checkCatalogPool(before, after, pool) ??
       checkPlacement(before, after, pool) ??
+      checkPrimaries(before, after, pool) ??
       checkReplicas(before, after, pool, stats) ??
       [],
   );
@@ -74,16 +75,24 @@ function checkPlacement(before: OsdMap, after: OsdMap, pool: PoolId): string | u
   if (after.crush === before.crush && settings === before.poolSettings.get(pool)) return undefined;
   const { name, minSize } = settings;
   const oldMinSize = before.poolSettings.get(pool)?.minSize ?? 0;
-  const sampled = Math.min(after.pools.get(pool)?.pgNum ?? 0, MAX_SAMPLED_PGS);
-  for (let seed = 0; seed < sampled; seed++) {
-    const count = countOsds(after, { pool, seed });
+  for (const pg of samplePgs(after, pool)) {
+    const count = countOsds(after, pg);
     if (count >= minSize) continue;
-    const oldCount = countOsds(before, { pool, seed });
+    const oldCount = countOsds(before, pg);
     if (oldCount < oldMinSize && count >= oldCount) continue;
     const osds = formatQuantity(count, "OSD");
     return `pool "${name}" would have PGs mapped to ${osds} (min_size is ${minSize})`;
   }
   return undefined;
+}
+
+/** OSDs that are marked out keep serving a PG through pg_temp, but only a primary can request that. */
+function checkPrimaries(before: OsdMap, after: OsdMap, pool: PoolId): string | undefined {
+  if (after.crush === before.crush && after.reweights === before.reweights) return undefined;
+  const hasPrimary = (map: OsdMap, pg: PgId) => placementOf(map).pgToActing(pg).osds.some(isOsd);
+  return samplePgs(after, pool).some((pg) => !hasPrimary(after, pg) && hasPrimary(before, pg))
+    ? `pool "${after.poolSettings.get(pool)?.name}" would have PGs with no running OSD`
+    : undefined;
 }
 
 /** A higher min_size blocks a PG until that many replicas have been backfilled (invariant C22). */
@@ -107,7 +116,12 @@ function checkReplicas(
   return undefined;
 }
 
+export function samplePgs({ pools }: OsdMap, pool: PoolId): PgId[] {
+  const length = Math.min(pools.get(pool)?.pgNum ?? 0, MAX_SAMPLED_PGS);
+  return Array.from({ length }, (_, seed) => ({ pool, seed }));
+}
+
 /** Counts down OSDs too: a temporary failure must not change the result. */
-function countOsds(map: OsdMap, pg: PgId): number {
+export function countOsds(map: OsdMap, pg: PgId): number {
   return placementOf(map).pgToRaw(pg).osds.filter(isOsd).length;
 }

@@ -54,7 +54,7 @@ import {
   DEFAULT_SIZE,
   fitPool,
   minSizeOf,
-  planReplication,
+  planNewPool,
   releasePool,
   surveyHardware,
 } from "./replication.ts";
@@ -150,7 +150,7 @@ export function poolCreate(
   { settings: config, force }: CommandContext,
 ): CommandResult {
   const { name, application, confirm, pgNum = DEFAULT_PG_NUM } = command;
-  const { erasure, size, minSize, hardware } = chooseRedundancy(pending, command, config);
+  const { erasure, size, minSize, hardware, plan } = chooseRedundancy(pending, command, config);
   const placedSize = erasure ? Math.min(size, countInOsds(pending)) : size;
   const error =
     checkPoolName(pending, name) ??
@@ -192,7 +192,8 @@ export function poolCreate(
   const placement = { ...command, rule: command.rule ?? AUTOMATIC_RULE };
   // A new cluster creates the configured pool before its hosts have joined.
   const context = { settings: config, force: force || command.erasure === undefined };
-  const fitted = hardware && fitPool(withAutomatic(unplaced, id, true), id, settings, hardware);
+  const fitted =
+    hardware && fitPool(withAutomatic(unplaced, id, true), id, settings, hardware, plan);
   if (fitted?.type === "rejected") return fitted;
   const map = fitted?.map ?? placePool(unplaced, { id, info, settings }, placement, context);
   if (isRejection(map)) return map;
@@ -205,21 +206,15 @@ export function poolCreate(
   };
 }
 
-/** `hardware` is set if the pool is automatic. */
+/** `hardware` and `plan` are set if the pool is automatic. */
 function chooseRedundancy(map: OsdMap, command: CommandOf<"poolCreate">, config: CommandSettings) {
   const isConfigured = command.name === GATEWAY_POOL_NAMES.data && command.size === undefined;
   const erasure = command.erasure ?? (isConfigured ? config.gatewayDataErasure : undefined);
   const rule = command.rule === AUTOMATIC_RULE ? undefined : command.rule;
-  const choice =
-    erasure ??
-    command.size ??
-    command.minSize ??
-    rule ??
-    config.poolDefaultSize ??
-    config.poolDefaultRule;
+  const choice = erasure ?? command.size ?? command.minSize ?? rule ?? config.poolDefaultSize;
   const hardware = choice === undefined ? surveyHardware(map, config) : undefined;
-  const plan = hardware && planReplication(hardware, command.name);
-  if (plan) return { size: plan.size, minSize: minSizeOf(plan), hardware };
+  const plan = hardware && planNewPool(map, hardware, command.name, config.expectedOsds);
+  if (plan) return { size: plan.size, minSize: minSizeOf(plan), hardware, plan };
   const size =
     command.size ?? (erasure ? erasure.k + erasure.m : (config.poolDefaultSize ?? DEFAULT_SIZE));
   const minSize = command.minSize ?? (erasure ? erasure.k + 1 : defaultMinSize(size));

@@ -19,13 +19,10 @@ import {
   type PoolLayout,
   readLayout,
 } from "../../../cluster/map/pool-layout.ts";
-import {
-  compareTolerance,
-  countSpareHosts,
-  type Tolerance,
-} from "../../../cluster/map/tolerance.ts";
+import { countSpareHosts, type Tolerance } from "../../../cluster/map/tolerance.ts";
 import { findIdByName } from "../../../crush/map/map-draft.ts";
 import { isChooseStep, RULE_TYPE, type Rule } from "../../../crush/map/types.ts";
+import { hasLocation } from "../edit/crush-location.ts";
 import { type Edit, edit, type Rejection, rejected } from "../edit/edit.ts";
 import { SSD_RULE_SUFFIX } from "../edit/pool-overrides.ts";
 import type { CommandSettings } from "./command-context.ts";
@@ -79,7 +76,7 @@ function sum(values: readonly number[]): number {
   return values.reduce((total, value) => total + value, 0);
 }
 
-export function planReplication({ base, osdCounts, parity }: Hardware, name: string): Replication {
+function planReplication({ base, osdCounts, parity }: Hardware, name: string): Replication {
   const hosts = osdCounts.length;
   // The bucket index outlives as many disks as the objects do. If that leaves a spare host, one more
   // replica also keeps it available without those disks.
@@ -93,6 +90,22 @@ export function planReplication({ base, osdCounts, parity }: Hardware, name: str
   return { ...base, perDomain, size: Math.min(size, countPlaces(osdCounts, perDomain)) };
 }
 
+/** Also counts OSDs that have yet to start, so that the first writes do not go to a single disk. */
+export function planNewPool(
+  map: OsdMap,
+  hardware: Hardware,
+  name: string,
+  expectedOsds = 0,
+): Replication {
+  const plan = planReplication(hardware, name);
+  const starting = [...map.osds].filter(
+    ([osd, { isNew }]) => isNew && !hasLocation(map.crush, osd),
+  );
+  const osdCount = Math.max(expectedOsds, sum(hardware.osdCounts) + starting.length);
+  const size = Math.min(DEFAULT_SIZE, osdCount);
+  return plan.size >= size ? plan : { ...hardware.base, domainType: 0, size };
+}
+
 /** The layouts that survive more failures than `current`: the planned one, then smaller ones. */
 export function listImprovements(
   hardware: Hardware,
@@ -100,6 +113,7 @@ export function listImprovements(
   current: Replication,
 ): Replication[] {
   const target = planReplication(hardware, name);
+  if (target.size < Math.min(current.size, DEFAULT_SIZE)) return [];
   const candidates = [target];
   for (let size = target.size - 1; size >= current.size; size--) {
     const perDomain = Math.min(target.perDomain, findMinPerDomain(hardware.osdCounts, size));
@@ -145,28 +159,38 @@ function compareReplication(
       disks,
     };
   };
-  return compareTolerance(toleranceOf(left), toleranceOf(right));
+  const [first, second] = [toleranceOf(left), toleranceOf(right)];
+  // With fewer replicas per host, more of them remain after the loss of one.
+  return (
+    first.hosts - second.hosts || first.disks - second.disks || right.perDomain - left.perDomain
+  );
 }
 
-/** Stores the pool's settings with the planned replication. Never raises min_size (invariant C22). */
+/** Whether the default rule can place these replicas. */
+export function suitsTemplate(
+  { template, base, hostWeights }: Hardware,
+  { size, domainType, perDomain }: Replication,
+): boolean {
+  return (
+    domainType === base.domainType &&
+    perDomain === 1 &&
+    size >= template.minSize &&
+    size <= template.maxSize &&
+    sum(hostWeights.slice(size - 1)) >= MIN_REMAINING_WEIGHT * sum(hostWeights)
+  );
+}
+
+/** Stores the pool's settings with the target's size and rule. Keeps min_size (invariants C21, C22). */
 export function fitPool(
   map: OsdMap,
   pool: PoolId,
   current: PoolSettings,
   hardware: Hardware,
-  target = planReplication(hardware, current.name),
+  target: Replication,
 ): Edit | Rejection {
-  const { template, base, hostWeights } = hardware;
-  const { size, domainType, perDomain } = target;
-  const settings = { ...current, size, minSize: Math.min(current.minSize, minSizeOf(target)) };
-  const suitsTemplate =
-    domainType === base.domainType &&
-    perDomain === 1 &&
-    size >= template.minSize &&
-    size <= template.maxSize &&
-    sum(hostWeights.slice(size - 1)) >= MIN_REMAINING_WEIGHT * sum(hostWeights);
-  const fitted = suitsTemplate
-    ? withRule(map, pool, { ...settings, rule: template.ruleset })
+  const settings = { ...current, size: target.size };
+  const fitted = suitsTemplate(hardware, target)
+    ? withRule(map, pool, { ...settings, rule: hardware.template.ruleset })
     : withLayout(map, pool, settings, target);
   if (isRejection(fitted)) return fitted;
   return edit(fitted, `moving pool "${current.name}" to ${describeReplication(map, target)}`);
@@ -189,15 +213,15 @@ export function releasePool(
   const gain = current
     ? compareReplication(hardware, target, current)
     : target.size - settings.size;
-  if (current && gain >= 0) {
-    const minSize = Math.min(settings.minSize, minSizeOf(current));
-    return withRule(map, pool, { ...settings, minSize });
-  }
   if (gain < 0 && !confirm) {
     const result = describeReplication(map, target);
     return rejected("UNCONFIRMED", `pool "${settings.name}" would be reduced to ${result}`);
   }
-  const fitted = fitPool(map, pool, settings, hardware);
+  const minSize = Math.min(settings.minSize, minSizeOf(target));
+  if (minSize < Math.min(settings.minSize, SAFE_MIN_SIZE) && !confirm)
+    return rejected("UNCONFIRMED", `pool "${settings.name}" would accept single-copy writes`);
+  if (current && gain >= 0) return withRule(map, pool, { ...settings, minSize });
+  const fitted = fitPool(map, pool, { ...settings, minSize }, hardware, target);
   return isRejection(fitted) ? fitted : fitted.map;
 }
 
@@ -212,7 +236,9 @@ export function shrinkPools(change: Edit, config: CommandSettings): Edit | Rejec
     if (!current) continue;
     const limit = current.domainType === 0 ? undefined : current.perDomain;
     if (countPlaces(hardware.osdCounts, limit) >= current.size) continue;
-    const fitted = fitPool(result.map, pool, settings, hardware);
+    const target = planReplication(hardware, settings.name);
+    const minSize = Math.min(settings.minSize, minSizeOf(target));
+    const fitted = fitPool(result.map, pool, { ...settings, minSize }, hardware, target);
     if (isRejection(fitted)) return fitted;
     result = edit(fitted.map, `${result.description}; ${fitted.description}`);
   }

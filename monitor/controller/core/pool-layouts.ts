@@ -11,23 +11,21 @@ import type { OsdId, PoolId } from "../../../cluster/base/ids.ts";
 import type { ErasureProfile } from "../../../cluster/erasure/profile.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { isInState, pgState } from "../../../cluster/map/pg-state.ts";
-import { BUILT_IN_POOL_NAMES, type PoolSettings } from "../../../cluster/map/pool-info.ts";
+import type { PoolSettings } from "../../../cluster/map/pool-info.ts";
 import { countPlaces, findMinPerDomain, layoutOf } from "../../../cluster/map/pool-layout.ts";
-import type { CommandSettings } from "../commands/command-context.ts";
 import { isRejection } from "../commands/format.ts";
-import { surveyDomains, withLayout } from "../commands/layout-rules.ts";
-import { defaultMinSize, withSettings } from "../commands/pool.ts";
+import { countPlaced, surveyDomains, withLayout } from "../commands/layout-rules.ts";
+import { withSettings } from "../commands/pool.ts";
 import {
-  DEFAULT_SIZE,
   fitPool,
   type Hardware,
   listImprovements,
   minSizeOf,
   readReplication,
+  suitsTemplate,
   surveyHardware,
 } from "../commands/replication.ts";
 import { type Edit, edit } from "../edit/edit.ts";
-import { withAutomatic } from "../edit/pool-overrides.ts";
 import { computeOsdLoads } from "../stats/osd-df.ts";
 import { groupByDisk } from "../stats/osd-stats.ts";
 import type { PgSummary } from "../stats/pg-stats.ts";
@@ -74,31 +72,11 @@ export function updateLayouts(
     const isSettled = nowMs >= check.changedAtMs + SETTLE_MS;
     const move = profile
       ? planFragmentMove(context, profile, isSettled)
-      : hardware &&
-        (planAdoption(context, hardware, state.settings) ??
-          planGrowth(context, hardware, isSettled || !isJoining));
+      : hardware && planGrowth(context, hardware, isSettled || !isJoining);
     if (move === undefined) continue;
     proposeEdit(state, leader, () => move, { author: state.name }, nowMs);
     if (profile) check.changedAtMs = nowMs;
   }
-}
-
-/** A built-in pool from an earlier build becomes automatic if it has the settings that it was given. */
-function planAdoption(
-  { map, pool, settings }: PoolContext,
-  hardware: Hardware,
-  config: CommandSettings,
-): Edit | undefined {
-  const { name, size, minSize } = settings;
-  if (map.automaticPools.has(pool) || !BUILT_IN_POOL_NAMES.includes(name)) return undefined;
-  if ((config.poolDefaultSize ?? config.poolDefaultRule) !== undefined) return undefined;
-  const isUntouched =
-    !map.pinnedPools.has(pool) &&
-    readReplication(map, pool, hardware) !== undefined &&
-    size === Math.min(DEFAULT_SIZE, surveyDomains(map, hardware.base, "all").length) &&
-    minSize === defaultMinSize(size);
-  const outcome = isUntouched ? "now follows the hardware" : "keeps its custom redundancy";
-  return edit(withAutomatic(map, pool, isUntouched), `pool "${name}" ${outcome}`);
 }
 
 function planGrowth(context: PoolContext, hardware: Hardware, mayMove: boolean): Edit | undefined {
@@ -106,7 +84,15 @@ function planGrowth(context: PoolContext, hardware: Hardware, mayMove: boolean):
   const current = map.automaticPools.get(pool) && readReplication(map, pool, hardware);
   if (!current) return undefined;
   const isPaused = !mayMove || map.flags.has("norebalance");
-  for (const target of isPaused ? [] : listImprovements(hardware, settings.name, current)) {
+  const targets = listImprovements(hardware, settings.name, current);
+  // The default rule leaves some PGs undersized once the hosts have become very uneven.
+  const hasOutgrownRule =
+    settings.rule === hardware.template.ruleset &&
+    hardware.osdCounts.length >= current.size &&
+    !suitsTemplate(hardware, current) &&
+    countPlaced(map, pool) < current.size;
+  if (hasOutgrownRule) targets.push(current);
+  for (const target of isPaused ? [] : targets) {
     const move = fitPool(map, pool, settings, hardware, target);
     if (!isRejection(move) && checkRoom(context, move.map)) return move;
   }

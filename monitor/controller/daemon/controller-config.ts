@@ -123,7 +123,13 @@ export const controllerConfig = defineConfig({
   }),
   poolDefaultRule: identifier({
     about:
-      "A fixed CRUSH rule for new pools. If unset, it is derived from the first matching rule.",
+      "The CRUSH rule that gives new pools their root and failure domain. If unset, the first matching rule.",
+    runtime: true,
+  }),
+  expectedOsds: integer({
+    about: "New pools get replicas for this many OSDs, even if fewer have started.",
+    min: 1,
+    max: 16_384,
     runtime: true,
   }),
   gatewayDataErasure: setting(

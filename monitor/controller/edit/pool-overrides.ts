@@ -2,7 +2,6 @@
 import type { PoolId } from "../../../cluster/base/ids.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import {
-  BUILT_IN_POOL_NAMES,
   FS_APPLICATION,
   FS_POOL_NAME,
   GATEWAY_POOL_NAMES,
@@ -40,16 +39,15 @@ export function recordOverrides(before: OsdMap, after: OsdMap, command: Command)
   if (command.type === "osdOut") return after;
   let map = pinChosenRules(before, after, command);
   for (const [id, settings] of after.poolSettings) {
-    if (after.erasureProfiles.has(id)) continue;
     const old = before.poolSettings.get(id);
+    if (old === undefined || after.erasureProfiles.has(id)) continue;
     const choice =
       command.type === "poolSet" && command.name === settings.name ? command : undefined;
-    const isChosen = old
-      ? REDUNDANCY_FIELDS.some((key) => choice?.[key] !== undefined || old[key] !== settings[key])
-      : !after.automaticPools.has(id);
-    const needsEntry = after.automaticPools.has(id) || BUILT_IN_POOL_NAMES.includes(settings.name);
+    const isChosen = REDUNDANCY_FIELDS.some(
+      (key) => choice?.[key] !== undefined || old[key] !== settings[key],
+    );
     if (choice && isRelease(choice)) map = withAutomatic(map, id, true);
-    else if (isChosen && needsEntry) map = withAutomatic(map, id, false);
+    else if (isChosen && after.automaticPools.has(id)) map = withAutomatic(map, id, false);
   }
   return map;
 }

@@ -219,6 +219,12 @@ export const HEALTH_CODES = {
       "During a failure, these pools acknowledge writes that are on one disk only. This ends once they have spread over three disks of a single host, two disks in each of two hosts, or three hosts.",
     command: "kelp osd add --host HOST --disk DIR",
   },
+  POOL_UNEVEN_HOSTS: {
+    severity: WARN,
+    explanation:
+      "These pools have a single replica outside their largest host, so they keep their data without that host, but stop I/O. Add a disk to the other host, or add a host.",
+    command: "kelp osd add --host HOST --disk DIR",
+  },
   POOL_GROWTH_BLOCKED: {
     severity: WARN,
     explanation:

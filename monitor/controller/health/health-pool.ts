@@ -4,8 +4,9 @@ import { findKeys } from "../../../cluster/base/find-keys.ts";
 import { formatQuantity } from "../../../cluster/base/format.ts";
 import type { PoolId } from "../../../cluster/base/ids.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
+import { poolRuleIdOf } from "../../../cluster/map/osd-map-placement.ts";
 import { erasureProfileOf, type PoolSettings } from "../../../cluster/map/pool-info.ts";
-import { layoutSettingsOf } from "../../../cluster/map/pool-layout.ts";
+import { layoutSettingsOf, readLayout } from "../../../cluster/map/pool-layout.ts";
 import type { HealthCheck } from "../../../cluster/message/query.ts";
 import { ratio } from "../stats/osd-df.ts";
 import type { PgNumRecommendation } from "../stats/pg-num-recommendation.ts";
@@ -53,6 +54,11 @@ export function* poolChecks(input: HealthInput): Generator<HealthCheck> {
 function* redundancyChecks(input: HealthInput): Generator<HealthCheck> {
   const { map, blockedPools } = input;
   const isAutomatic = (id: PoolId) => map.automaticPools.get(id) === true;
+  const suggestDisk = (id: PoolId) => {
+    const hosts = listHosts(map, id);
+    const host = hosts.find((each) => hosts.indexOf(each) === hosts.lastIndexOf(each));
+    return host && `kelp osd add --host ${host} --disk DIR`;
+  };
   const [, fixed] =
     [...map.poolSettings].find(([id, { size }]) => size <= 1 && !isAutomatic(id)) ?? [];
   yield* perPoolCheck(
@@ -70,6 +76,20 @@ function* redundancyChecks(input: HealthInput): Generator<HealthCheck> {
       isAutomatic(id) && size > 1 && minSize === 1
         ? `pool '${name}' has size ${size} and min_size 1`
         : undefined,
+    suggestDisk,
+  );
+  yield* perPoolCheck(
+    input,
+    "POOL_UNEVEN_HOSTS",
+    "would stop I/O without one host",
+    (id, { name, size, minSize }) => {
+      const steps = map.crush.rules[poolRuleIdOf(map, id) ?? -1]?.steps ?? [];
+      const perDomain = readLayout(steps)?.perDomain ?? 1;
+      return isAutomatic(id) && perDomain > 1 && size - perDomain < minSize
+        ? `pool '${name}' has ${perDomain} of ${size} replicas on one host, and min_size ${minSize}`
+        : undefined;
+    },
+    suggestDisk,
   );
   const [fullOsd] = blockedPools?.values() ?? [];
   const host = fullOsd === undefined ? undefined : map.osds.get(fullOsd)?.host;
@@ -83,6 +103,11 @@ function* redundancyChecks(input: HealthInput): Generator<HealthCheck> {
         : undefined,
     () => host && `kelp osd add --host ${host} --disk DIR`,
   );
+}
+
+/** The host of each OSD that the pool can use. */
+function listHosts(map: OsdMap, id: PoolId) {
+  return Array.from(osdFractions(map, id).keys(), (osd) => map.osds.get(osd)?.host);
 }
 
 /** A placement that the operator has chosen raises no warning, as long as it has enough OSDs. */
@@ -99,8 +124,7 @@ function describeCrowding(
     return `pool '${name}' has ${osdCount} of ${size} OSDs, and needs ${minSize} to accept writes`;
   if (fragmentsPerDomain <= profile.m || map.pinnedPools.has(id)) return undefined;
   // A single server is not expected to survive its own loss.
-  const hosts = Array.from(osdFractions(map, id).keys(), (osd) => map.osds.get(osd)?.host);
-  if (new Set(hosts).size === 1) return undefined;
+  if (new Set(listHosts(map, id)).size === 1) return undefined;
   return `pool '${name}' has up to ${fragmentsPerDomain} fragments per ${failureDomain}, but survives the loss of only ${profile.m}`;
 }
 

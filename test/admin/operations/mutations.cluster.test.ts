@@ -99,7 +99,7 @@ const CASES: Record<string, string | [command: string, options: Options]> = {
   "osd.replace": ["osd replace 0", { stub: { step: "done", text: "replaced" }, isRefused: true }],
   "osd.remove": ["osd rm 0", { stub: { text: "removed" } }],
   "host.drain": ["host drain HOST", { stub: { osds: [9] }, isRefused: true }],
-  "host.drain.cancel": ["host drain HOST --cancel", { undo: "osd out 0" }],
+  "host.drain.cancel": ["host drain HOST --cancel", { undo: "osd out 0 --force" }],
   "host.set": ["host set HOST --nbd", { stub: { changes: ["started nbd"] } }],
   "host.remove": ["host rm HOST", { stub: { osds: [] } }],
   "cluster.restart": ["restart --rolling", { stub: { daemons: [] } }],
@@ -193,7 +193,7 @@ test.each(Object.entries(CASES))(
     const run = vi.spyOn(operation, "run");
     onTestFinished(() => run.mockRestore());
     if (options.stub) run.mockResolvedValue(options.stub);
-    if (name === "host.drain.cancel") await kelp("osd out 0");
+    if (name === "host.drain.cancel") await kelp("osd out 0 --force");
     const after = (await readLog()).at(-1)?.number ?? 0;
     let { input } = options;
     let record = "";

@@ -1,10 +1,5 @@
 import { beforeEach, expect, test } from "vitest";
-import { removeLegacyPoolSize } from "../../../agent/host/growth.ts";
 import { osdId } from "../../../cluster/base/ids.ts";
-import { listCentralConfig } from "../../../cluster/coordination/central-config.ts";
-import { readHostTotals, writeHostTotals } from "../../../cluster/coordination/host-store.ts";
-import { HOSTS_PATH } from "../../../cluster/coordination/paths.ts";
-import { ensurePath } from "../../../cluster/zookeeper/recipe/ensure-path.ts";
 import { KelpCluster } from "../../cli/kelp-cluster.ts";
 import { followAdvice } from "../../support/health-advice.ts";
 import { uuidOf } from "../../support/uuid-of.ts";
@@ -18,17 +13,6 @@ async function addHosts(): Promise<void> {
     await kelp.bootOsd(osdId(id));
   }
 }
-
-test("removes the pool-default-size of an earlier build, but not the operator's", async () => {
-  const { client } = kelp;
-  await ensurePath(client, HOSTS_PATH);
-  await writeHostTotals(client, { ...(await readHostTotals(client)), replicas: 2 });
-  for (const remaining of [0, 1]) {
-    await kelp.out("config", "set", "controller", "pool-default-size", "2");
-    await removeLegacyPoolSize(client);
-    expect(await listCentralConfig(client)).toHaveLength(remaining);
-  }
-});
 
 test.each(["host drain h2", "osd rm 2 --drain"])(
   "%s needs --reduce-redundancy on three hosts",

@@ -272,6 +272,29 @@ test("a disk on the host that health names lets a pool grow", async () => {
     .toEqual({ size: 3 });
 });
 
+test("a disk on the host that health names evens out two hosts", async () => {
+  const run = (...args: string[]) => kelp.out(...args);
+  await addHost("h3", ["osd"]);
+  await startAgent([3]);
+  await run("osd", "out", "1", "2", "3");
+  for (const id of [4, 5]) {
+    await run("osd", "new", uuidOf(id));
+    await kelp.bootOsd(osdId(id), undefined, "h0");
+  }
+  await run("pool", "create", "images", "8");
+  await run("osd", "in", "3");
+  await kelp.reportStats();
+  await mkdir(diskOf(6));
+  await followAdvice(run, "POOL_UNEVEN_HOSTS", {
+    values: { DIR: diskOf(6) },
+    shows: /osd.6.*h3/,
+    fix: async () => {
+      await kelp.bootOsd(osdId(6), undefined, "h3");
+      await kelp.reportStats();
+    },
+  });
+});
+
 test("osd replace restores an OSD that its agent no longer knows", async () => {
   await addHost("h3", ["osd"]);
   await startAgent([]);

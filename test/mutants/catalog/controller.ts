@@ -104,6 +104,28 @@ export const CONTROLLER_MUTANTS: readonly Mutant[] = [
     killedBy: { test: "test/monitor/controller/core/redundancy.test.ts", title: "shrinks only" },
   },
   {
+    name: "controller/lowers-min-size",
+    invariant: "C21: growth never lowers min_size.",
+    file: "monitor/controller/commands/replication.ts",
+    find: "size: target.size }",
+    replace: "size: target.size, minSize: minSizeOf(target) }",
+    killedBy: {
+      test: "test/monitor/controller/core/redundancy.test.ts",
+      title: "keeps min_size 2",
+    },
+  },
+  {
+    name: "controller/marks-last-osd-out",
+    invariant: "C22: a weight that would stop I/O is refused.",
+    file: "monitor/controller/commands/pool-hazards.ts",
+    find: "checkPrimaries(before, after, pool) ??",
+    replace: "",
+    killedBy: {
+      test: "test/monitor/controller/core/redundancy.test.ts",
+      title: "last running OSDs",
+    },
+  },
+  {
     name: "controller/resizes-fixed-pool",
     invariant: "C21: the controller keeps an operator's size.",
     file: "monitor/controller/edit/pool-overrides.ts",

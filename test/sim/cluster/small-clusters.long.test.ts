@@ -8,7 +8,7 @@ import { controllerConfig } from "../../../monitor/controller/daemon/controller-
 import { monitorName } from "../../../monitor/daemon/monitor.ts";
 import { monitorRegistry } from "../../../monitor/message/registry.ts";
 import { osdConfig } from "../../../osd/config/osd-config.ts";
-import { connectZooKeeper, osdName, runController, startMonitors } from "../controller/daemons.ts";
+import { connectZooKeeper, osdName, runController, sendCommand, startMonitors } from "../controller/daemons.ts";
 import { type SimEnv, type SimNode, sleep } from "../engine/process.ts";
 import { IS_LONG_RUN, runSeeds } from "../engine/seeds.ts";
 import type { Simulation } from "../engine/simulation.ts";
@@ -102,6 +102,16 @@ class SmallCluster {
     const settings = { name: "data", pgNum: PG_NUM, application: "", confirm: false };
     await createPools(this.#env, this.#coordinator, [{ type: "poolCreate", ...settings }]);
     await waitForPool(this.#env, this.#client, "data");
+  }
+
+  async waitForSize(size: number): Promise<void> {
+    while (this.#client.map?.poolSettings.get(pool)?.size !== size) await sleep(this.#env, 10);
+  }
+
+  async markOut(...ids: number[]): Promise<void> {
+    const client = connectZooKeeper(this.#env, this.#coordinator);
+    const response = await sendCommand(this.#env, client, { type: "osdOut", osds: ids.map(osdId) });
+    expect(response.type).toBe("commandDone");
   }
 
   /** Writes new objects, each of which contains its name. */
@@ -198,7 +208,7 @@ function simulate(monitors: number[], story: Story) {
 
 test.each([
   { disks: [4, 2, 2], sizes: [3, 4, 3], minSizes: [2, 2, 2] },
-  { disks: [4, 1, 1], sizes: [3, 3, 3], minSizes: [2, 1, 2] },
+  { disks: [4, 1, 1], sizes: [3, 3, 3], minSizes: [2, 2, 2] },
   { disks: [1, 1, 1], sizes: [1, 2, 3], minSizes: [1, 1, 2] },
 ])("grows under writes as hosts with $disks disks join", async ({ disks, sizes, minSizes }) => {
   await simulate([1], async (cluster) => {
@@ -211,6 +221,39 @@ test.each([
     }
   });
 });
+
+test("OSDs that are marked out keep serving while their data has nowhere to go", async () => {
+  await simulate([1], async (cluster) => {
+    cluster.addController(1);
+    cluster.addDisks(1, 3);
+    await cluster.createPool();
+    await cluster.write(4 * PG_NUM);
+    await cluster.markOut(0, 1);
+    for (let round = 0; round < 3; round++) await cluster.write();
+  });
+});
+
+test.runIf(IS_LONG_RUN).each([1, 2, 3])(
+  "host %i loses power twice while a pool spreads to a third host",
+  async (host) => {
+    await simulate([1, 2, 3], async (cluster) => {
+      cluster.addController(host);
+      for (const each of [1, 2]) cluster.addDisks(each, 2);
+      await cluster.createPool();
+      cluster.addController((host % 3) + 1);
+      await cluster.write(16 * PG_NUM);
+      cluster.addDisks(3, 1);
+      await cluster.waitForSize(3);
+      for (let round = 0; round < 2; round++) {
+        const powerOn = cluster.powerOff(host);
+        await cluster.write();
+        powerOn();
+        await cluster.write();
+      }
+      await cluster.writeUntil(3, 2, 3);
+    });
+  },
+);
 
 /** Host 3 is the witness. Runs the story between two clean states. */
 function simulatePair(first: number, second: number, controllerHost: number, story: Story) {

@@ -215,6 +215,9 @@ the reason why the daemon's own container does not need the cluster key.
     {{- if ne $.Values.failureDomain "host" }}
     - --set=controller/pool-default-rule=replicated_{{ $.Values.failureDomain }}
     {{- end }}
+    {{- if ge (int $.Values.osd.replicas) 3 }}
+    - --set=controller/expected-osds=3
+    {{- end }}
     {{- with $.Values.erasure }}
     - --set=controller/gateway-data-erasure={{ . }}
     {{- end }}

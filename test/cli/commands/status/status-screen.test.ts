@@ -174,8 +174,7 @@ describe("the status screen", () => {
       monitors  2 of 3 in quorum, missing mon.3; controller.a active for 1m 1s
       osds      4: 3 up (for 51s), 3 in (for 31s); 34.2% of 406 GiB used
       data      179 objects, 704 MiB in 2 pools; 93 replicas missing; 10 misplaced
-      tolerance the loss of 1 disk can stop I/O
-                keeps its data without any 1 host or 1 disk, but I/O may stop
+      tolerance data survives the loss of any 1 host or 1 disk, but I/O may stop
       client    0 B/s read (0 op/s), 4.8 MiB/s written (2.5 op/s)
       pgs       [###############################################~~~~ddddddddddddddddd]
                 # 44 clean  ~ 4 misplaced  d 16 degraded

@@ -132,6 +132,20 @@ export class ControllerHarness {
     return this.send(OPERATOR, { type: "command", requestId: id, author: "ops", command });
   }
 
+  /** Publishes a command even if it endangers a pool. */
+  force(command: Command): void {
+    const requestId = `r${++this.#lastRequest}`;
+    const callId = this.send(OPERATOR, {
+      type: "command",
+      requestId,
+      author: "ops",
+      command,
+      force: true,
+    });
+    this.publishAll();
+    assert(this.responseTo(callId)?.type === "commandDone", `${command.type} was rejected`);
+  }
+
   /** Sends a command and returns its immediate response, if there is one. */
   execute(command: Command, requestId?: string): ControllerMessage | undefined {
     return this.responseTo(this.sendCommand(command, requestId));

@@ -1,91 +1,13 @@
 import { describe, expect, test } from "vitest";
 import { osdId } from "../../../../cluster/base/ids.ts";
-import type { OsdMap } from "../../../../cluster/map/osd-map.ts";
-import { placementOf } from "../../../../cluster/map/osd-map-placement.ts";
-import { membersOf } from "../../../../cluster/map/pg-interval.ts";
 import { pgState } from "../../../../cluster/map/pg-state.ts";
-import { GATEWAY_POOL_NAMES } from "../../../../cluster/map/pool-info.ts";
-import type { Command, CommandOf } from "../../../../cluster/message/command.ts";
-import type { OsdStat, PgStat } from "../../../../cluster/message/osd-report.ts";
-import type { ControllerSettings } from "../../../../monitor/controller/core/controller-state.ts";
+import { describeTolerance } from "../../../../cluster/map/tolerance.ts";
+import type { PgStat } from "../../../../cluster/message/osd-report.ts";
 import { SETTLE_MS } from "../../../../monitor/controller/core/ssd-placement.ts";
 import { published } from "../../../cluster/map/osd-map-fixture.ts";
-import {
-  buildHosts,
-  create,
-  listMappings,
-  measureSpread,
-  POOL,
-  SLOTS_PER_HOST,
-} from "../commands/erasure-fixture.ts";
+import { buildHosts, create, listMappings, POOL } from "../commands/erasure-fixture.ts";
 import { osds, runCommand } from "../commands/fixture.ts";
-import { fullReports, osdStat, report } from "../stats/stats-fixture.ts";
-import { ControllerHarness, OPERATOR } from "./controller-harness.ts";
-
-const name = GATEWAY_POOL_NAMES.index;
-const CREATE = { type: "poolCreate", name, application: "s3", confirm: true } as const;
-const set = (given: Partial<CommandOf<"poolSet">>): Command => ({
-  type: "poolSet",
-  name,
-  confirm: false,
-  ...given,
-});
-
-/** Each disk has 10,000 bytes, and each pool 32 PGs. */
-class Cluster extends ControllerHarness {
-  pgStat: Partial<PgStat> = {};
-  osdStat: Partial<OsdStat> = {};
-
-  constructor(hosts: readonly number[] | OsdMap, settings: Partial<ControllerSettings> = {}) {
-    super({
-      settings: { balancer: "off", autoscaler: "off", poolDefaultSize: undefined, ...settings },
-      elected: { map: "crush" in hosts ? hosts : buildHosts(hosts) },
-    });
-    if (this.map.pools.size === 0) this.apply(CREATE);
-    this.check();
-  }
-
-  apply(command: Command): void {
-    const callId = this.sendCommand(command);
-    this.publishAll();
-    expect(this.responseTo(callId)).toMatchObject({ type: "commandDone" });
-  }
-
-  addHost(host: number, osdCount: number, weight = 1): void {
-    for (let slot = 0; slot < osdCount; slot++)
-      this.apply({ type: "crushReweight", item: `osd.${host * SLOTS_PER_HOST + slot}`, weight });
-  }
-
-  /** Runs one check. Returns the replicas placed, min_size, and the most replicas on one host. */
-  check({ isReported = true, afterMs = 10_000 } = {}): number[] {
-    this.nowMs += afterMs;
-    const reports = fullReports(this.map, (pg) => {
-      const acting = membersOf(placementOf(this.map).pgToActing(pg));
-      return { acting, objects: 1, bytes: 1, sequence: this.nowMs, ...this.pgStat };
-    });
-    const stat = osdStat({ totalBytes: 10_000, usedBytes: 500, ...this.osdStat });
-    for (const osd of isReported ? this.map.osds.keys() : []) {
-      const pgs = reports.find((each) => each.osd === osd)?.pgs ?? [];
-      this.send(`osd.${osd}`, { type: "stats", ...report(this.map, osd, { pgs, stat }) });
-    }
-    this.runFor(1);
-    const [placed, perHost] = measureSpread(this.map);
-    return [placed, this.map.poolSettings.get(POOL)?.minSize ?? 0, perHost];
-  }
-
-  /** The hosts and disks for the service, and then for the data. */
-  get tolerance(): number[] | undefined {
-    const response = this.responseTo(this.send(OPERATOR, { type: "queryStatus" }));
-    const { service, data } = (response?.type === "status" && response.status.tolerance) || {};
-    return service && data && [service.hosts, service.disks, data.hosts, data.disks];
-  }
-
-  get poolWarnings(): string[] {
-    return this.term.health.checks
-      .map(({ code }) => code)
-      .filter((code) => code.startsWith("POOL_"));
-  }
-}
+import { Cluster, CREATE, set } from "./redundancy-harness.ts";
 
 test.each([
   [[1], [1, 1, 1], [0, 0, 0, 0], ["POOL_NO_REDUNDANCY"]],
@@ -105,6 +27,7 @@ test.each([
 });
 
 test.each([
+  ["2+1", [3], [3, 2, 3]],
   ["3+3", [6], [4, 2, 4]],
   ["4+2", [2, 2, 2], [3, 2, 1]],
   ["3+3", [2, 2, 2], [5, 2, 2]],
@@ -115,7 +38,63 @@ test.each([
   expect([cluster.check(), cluster.poolWarnings]).toEqual([layout, []]);
 });
 
+describe("a new pool counts OSDs that have yet to start", () => {
+  test("if they are registered", () => {
+    const base = buildHosts([1]);
+    const map = ["a", "b"].reduce(
+      (last, uuid) => runCommand(last, { type: "osdNew", uuid }).map,
+      base,
+    );
+    expect(new Cluster(published(base, map)).check()).toEqual([1, 2, 1]);
+  });
+
+  test("if they are expected", () => {
+    const cluster = new Cluster([0, 0, 0], { expectedOsds: 3 });
+    for (const host of [0, 1, 2]) {
+      cluster.addHost(host, 1);
+      expect(cluster.check()).toEqual([host + 1, 2, 1]);
+      expect(cluster.map.poolSettings.get(POOL)?.size).toBe(3);
+    }
+    cluster.addHost(0, 2);
+    expect(cluster.check()).toEqual([3, 2, 1]);
+  });
+});
+
+test("refuses to mark out the last running OSDs of a PG", () => {
+  const cluster = new Cluster([1, 1, 1]);
+  cluster.apply({ type: "osdDown", osds: osds(12) });
+  expect(cluster.execute({ type: "osdOut", osds: osds(0, 6) })).toMatchObject({ code: "UNSAFE" });
+  cluster.apply({ type: "osdOut", osds: osds(0, 12) });
+});
+
 describe("growth", () => {
+  test("keeps min_size 2 until the operator accepts single-copy writes", () => {
+    const cluster = new Cluster([4, 0]);
+    cluster.addHost(1, 1);
+    cluster.check();
+    expect([cluster.check(), cluster.poolWarnings]).toEqual([[3, 2, 2], ["POOL_UNEVEN_HOSTS"]]);
+    expect(cluster.execute(set({ rule: "auto" }))).toMatchObject({ code: "UNCONFIRMED" });
+    cluster.apply(set({ rule: "auto", confirm: true }));
+    expect([cluster.check(), cluster.poolWarnings]).toEqual([
+      [3, 1, 2],
+      ["POOL_SINGLE_COPY_WRITES"],
+    ]);
+  });
+
+  test("places every replica after two of three hosts have grown", () => {
+    const cluster = new Cluster([1, 1, 1]);
+    for (const host of [0, 1]) cluster.addHost(host, 6, 4);
+    expect(cluster.check()).toEqual([3, 2, 1]);
+  });
+
+  test("evens out the four replicas of an index when the smaller host gains a disk", () => {
+    const cluster = new Cluster([5, 1], { gatewayDataErasure: { k: 3, m: 3 } });
+    expect(cluster.check()).toEqual([4, 1, 3]);
+    cluster.addHost(1, 2);
+    cluster.check();
+    expect(cluster.check()).toEqual([4, 2, 2]);
+  });
+
   test("places every replica although the new hosts are tiny", () => {
     const cluster = new Cluster([4, 0, 0]);
     cluster.addHost(1, 2, 0.01);
@@ -140,7 +119,7 @@ describe("growth", () => {
     cluster.apply({ type: "osdNew", uuid: "starting" });
     cluster.addHost(1, 1);
     expect(cluster.check()).toEqual([3, 2, 3]);
-    expect(cluster.check({ afterMs: SETTLE_MS })).toEqual([3, 1, 2]);
+    expect(cluster.check({ afterMs: SETTLE_MS })).toEqual([3, 2, 2]);
   });
 
   test("does not promise the same free space to two pools", () => {
@@ -149,7 +128,7 @@ describe("growth", () => {
     cluster.pgStat = { bytes: 150 };
     cluster.addHost(1, 1);
     for (let round = 0; round < 2; round++) cluster.check();
-    expect([...cluster.map.poolSettings.values()].map(({ minSize }) => minSize)).toEqual([1, 2]);
+    expect([...cluster.term.blockedPools.keys()]).toEqual([2]);
     expect(cluster.poolWarnings).toContain("POOL_GROWTH_BLOCKED");
   });
 
@@ -202,15 +181,20 @@ describe("overrides", () => {
     expect(cluster.check()).toEqual([1, 1, 1]);
   });
 
-  test.each([
-    [[4], 1, 3],
-    [[2, 2], 2, 4],
-    [[2, 2, 2], 2, 2],
-  ])("on %j, an earlier build's pool of size %i gets %i replicas", (hosts, size, expected) => {
-    const base = buildHosts(hosts);
-    const { map } = runCommand(base, { ...CREATE, size });
-    const cluster = new Cluster(published(base, { ...map, automaticPools: new Map() }));
-    expect(cluster.check()[0]).toBe(expected);
+  test("follows the hardware with the failure domain of pool-default-rule", () => {
+    const base = buildHosts([2, 0]);
+    const rule = {
+      name: "flat",
+      ruleType: "replicated",
+      root: "default",
+      failureDomain: "osd",
+    } as const;
+    const { map } = runCommand(base, { type: "crushCreateRule", ...rule });
+    const cluster = new Cluster(published(base, map), { poolDefaultRule: "flat" });
+    expect(cluster.check()).toEqual([2, 1, 2]);
+    cluster.addHost(1, 6);
+    cluster.check();
+    expect(cluster.check()).toEqual([3, 2, 3]);
   });
 
   test.each([
@@ -236,6 +220,15 @@ describe("the tolerance in the status", () => {
     cluster.pgStat = stat;
     cluster.check();
     expect(cluster.tolerance).toEqual(expected);
+  });
+
+  test.each([
+    [1, 2, /any 1 host or 2 disks$/],
+    [1, 1, /^survives .* 1 host or 2 disks .*I\/O/],
+    [0, 2, /^data .*I\/O/],
+  ])("is qualified unless I/O continues: %i hosts, %i disks", (hosts, disks, expected) => {
+    const tolerance = { service: { hosts, disks }, data: { hosts: 2, disks: 2 } };
+    expect(describeTolerance(tolerance)).toMatch(expected);
   });
 
   test("includes a host only if the monitors would keep their quorum", () => {

@@ -102,7 +102,7 @@ test("restores redundancy when an SSD is out, and returns only a day later", () 
 test("leaves SSDs that are all out without waiting for the next periodic check", () => {
   const cluster = new MixedCluster();
   expect(cluster.after(SETTLE_MS)).toBe(true);
-  cluster.apply({ type: "osdOut", osds: [0, 2, 4].map(osdId) });
+  cluster.force({ type: "osdOut", osds: [0, 2, 4].map(osdId) });
   cluster.runFor(2_000);
   cluster.publishAll();
   expect(cluster.isOnSsds).toBe(false);

@@ -23,6 +23,7 @@ import {
 import { noRates } from "../../../../monitor/controller/stats/osd-stats.ts";
 import type { PgNumRecommendation } from "../../../../monitor/controller/stats/pg-num-recommendation.ts";
 import { buildErasureMap } from "../commands/erasure-fixture.ts";
+import { Cluster } from "../core/redundancy-harness.ts";
 import { withDown, withOsd, withOut, withPool } from "../stats/stats-fixture.ts";
 import { checkOf, codesOf, type GivenHealth, healthInput, MAP } from "./health-fixture.ts";
 
@@ -97,6 +98,7 @@ const INPUT_BY_CODE: Readonly<Record<HealthCode, GivenHealth>> = {
   POOL_SINGLE_COPY_WRITES: {
     map: { ...withPool(MAP, 1, { minSize: 1 }), automaticPools: new Map([[poolId(1), true]]) },
   },
+  POOL_UNEVEN_HOSTS: { map: withPool(new Cluster([2, 1]).map, 1, { minSize: 2 }) },
   POOL_GROWTH_BLOCKED: { blockedPools: new Map([[poolId(1), osdId(0)]]) },
   POOL_APP_NOT_ENABLED: {
     map: withPool(MAP, 1, { application: "" }),
