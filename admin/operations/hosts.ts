@@ -32,8 +32,6 @@ import { ADDRESS_PATH, SERVICE_ROLES, type ServiceRole } from "../../cluster/coo
 import { readChildNodes } from "../../cluster/coordination/read-many.ts";
 import { readRegistrations } from "../../cluster/coordination/registration.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
-import { placementOf } from "../../cluster/map/osd-map-placement.ts";
-import { isOsd } from "../../cluster/map/placement.ts";
 import type { AgentMessage } from "../../cluster/message/agent.ts";
 import type { Command, Impact } from "../../cluster/message/command.ts";
 import { peakUtilization } from "../../cluster/message/osd-report.ts";
@@ -47,7 +45,7 @@ import { count, json, optionalFlag, type Shape, text } from "../view/json-schema
 import { hostView } from "../view/schemas.ts";
 import type { OperationContext, Session } from "./context.ts";
 import { defineOperation } from "./operation.ts";
-import { omitAutomaticPools, REDUCTION_HINT, storeUsage } from "./osds.ts";
+import { countUndrainablePgs, REDUCTION_HINT, storeUsage } from "./osds.ts";
 
 const AGENT_PROBE_TIMEOUT_MS = 3_000;
 const PROBE_TIMEOUT_MS = 2_000;
@@ -407,10 +405,7 @@ export async function previewDrain(
   const refuse = (problem: string, hint: string) =>
     errorWithHint("REJECTED", `cannot drain host ${name}: ${problem}`, hint);
   const map = await context.map();
-  const undersizedCount = countUndersizedPgs(
-    reduceRedundancy ? omitAutomaticPools(map) : map,
-    osds,
-  );
+  const undersizedCount = countUndrainablePgs(map, osds, reduceRedundancy);
   if (undersizedCount > 0) {
     const problem = `${formatQuantity(undersizedCount, "PG")} would have too few hosts for all replicas or fragments`;
     const coded =
@@ -424,22 +419,6 @@ export async function previewDrain(
     throw refuse(problem, "Add OSDs or delete data first.");
   }
   return impact;
-}
-
-/** Counts the PGs that CRUSH could not fill without `drained`, even with all other OSDs up. */
-function countUndersizedPgs(map: OsdMap, drained: readonly OsdId[]): number {
-  const osds = new Map([...map.osds].map(([osd, info]) => [osd, { ...info, up: !info.destroyed }]));
-  const reweights = new Map(map.reweights);
-  for (const osd of drained) reweights.set(osd, { weight: 0, primaryAffinity: 0 });
-  const placement = placementOf({ ...map, osds, reweights });
-  let count = 0;
-  for (const [pool, { pgNum }] of map.pools) {
-    const size = map.poolSettings.get(pool)?.size ?? 0;
-    for (let seed = 0; seed < pgNum; seed++) {
-      if (placement.pgToUp({ pool, seed }).osds.filter(isOsd).length < size) count += 1;
-    }
-  }
-  return count;
 }
 
 /** Returns the reason that stopping the host's monitors would end the quorum, or undefined. */

@@ -24,7 +24,7 @@ import { CredentialStore, readCredential } from "../../cluster/coordination/cred
 import { addDisk } from "../../cluster/coordination/host-osds.ts";
 import { readJoinedHosts } from "../../cluster/coordination/host-store.ts";
 import type { OsdInfo } from "../../cluster/map/osd-info.ts";
-import { osdIdCodec } from "../../cluster/map/osd-info.ts";
+import { DEFAULT_REWEIGHT, osdIdCodec } from "../../cluster/map/osd-info.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { placementOf } from "../../cluster/map/osd-map-placement.ts";
 import { countPgKinds } from "../../cluster/map/pg-state.ts";
@@ -146,7 +146,7 @@ async function previewRemoval(
 ): Promise<Impact> {
   const map = await context.map();
   if (!map.osds.has(osd)) throw unknownOsdError(osd);
-  if (drain === true) requireDrainable(reduceRedundancy ? omitAutomaticPools(map) : map, osd);
+  if (drain === true) requireDrainable(map, osd, reduceRedundancy);
   else await requireSafeToDestroy(context, osd);
   const commands: ControllerCommand[] = [
     ...(drain === true ? [{ type: "osdOut", osds: [osd], reduceRedundancy } as const] : []),
@@ -159,13 +159,15 @@ async function previewRemoval(
 export const REDUCTION_HINT =
   "To continue with less redundancy, lower any fixed pool sizes and add --reduce-redundancy.";
 
-/** Leaves only the pools that `reduceRedundancy` does not fit to the remaining OSDs. */
-export function omitAutomaticPools(map: OsdMap): OsdMap {
-  return { ...map, pools: new Map([...map.pools].filter(([id]) => !map.automaticPools.get(id))) };
+/** Ignores temporary failures, and the pools that `reduceRedundancy` fits to the remaining OSDs. */
+export function countUndrainablePgs(map: OsdMap, drained: readonly OsdId[], reduces = false) {
+  const osds = new Map([...map.osds].map(([osd, info]) => [osd, { ...info, up: !info.destroyed }]));
+  const pools = new Map([...map.pools].filter(([id]) => !(reduces && map.automaticPools.get(id))));
+  return countUndersizedWithout({ ...map, osds, pools }, ...drained);
 }
 
-function requireDrainable(map: OsdMap, osd: OsdId): void {
-  const undersizedCount = countUndersizedWithout(map, osd);
+function requireDrainable(map: OsdMap, osd: OsdId, reduceRedundancy?: boolean): void {
+  const undersizedCount = countUndrainablePgs(map, [osd], reduceRedundancy);
   if (undersizedCount === 0) return;
   const problem = `cannot drain osd.${osd}: ${formatQuantity(undersizedCount, "PG")} would become undersized`;
   const hint = `Add an OSD first, on a new host if necessary: kelp osd add --host NAME. ${REDUCTION_HINT}`;
@@ -203,7 +205,7 @@ async function remove(
     throw unknownOsdError(osd);
   }
   if (drain === true) {
-    requireDrainable(reduceRedundancy ? omitAutomaticPools(map) : map, osd);
+    requireDrainable(map, osd, reduceRedundancy);
     await context.execute({ type: "osdOut", osds: [osd], reduceRedundancy });
     context.caller.progress?.printLine(
       `marked osd.${osd} out and draining it; to cancel, run kelp osd in ${osd}`,
@@ -317,18 +319,18 @@ function findAgent(
 }
 
 /**
- * Counts the PGs that would lose a replica if the OSD were marked out, because CRUSH finds no
+ * Counts the PGs that have fewer replicas with these OSDs out than in, because CRUSH finds no
  * replacement. This happens, for example, when there are only as many hosts as replicas.
  */
-export function countUndersizedWithout(map: OsdMap, osd: OsdId): number {
-  const weights = map.reweights.get(osd);
-  if (weights === undefined) return 0;
-  const reweights = new Map(map.reweights).set(osd, { ...weights, weight: 0 });
-  const [withOsd, withoutOsd] = [placementOf(map), placementOf({ ...map, reweights })];
+export function countUndersizedWithout(map: OsdMap, ...osds: OsdId[]): number {
+  const placements = [DEFAULT_REWEIGHT.weight, 0].map((weight) => {
+    const changes = osds.map((osd) => [osd, { ...DEFAULT_REWEIGHT, weight }] as const);
+    return placementOf({ ...map, reweights: new Map([...map.reweights, ...changes]) });
+  });
   let count = 0;
   for (const [pool, { pgNum }] of map.pools) {
     for (let seed = 0; seed < pgNum; seed++) {
-      const [before, after] = [withOsd, withoutOsd].map(
+      const [before, after] = placements.map(
         (placement) => placement.pgToUp({ pool, seed }).osds.filter(isOsd).length,
       );
       if ((after ?? 0) < (before ?? 0)) count += 1;

@@ -30,7 +30,7 @@ import { enrollOsd, issueDaemonCredential } from "../../cluster/coordination/hos
 import { readJoinedHosts } from "../../cluster/coordination/host-store.ts";
 import { requireNoRotation } from "../../cluster/coordination/key-rotation.ts";
 import { REPLACE_LOCK_PATH } from "../../cluster/coordination/paths.ts";
-import { DEFAULT_REWEIGHT, type OsdInfo } from "../../cluster/map/osd-info.ts";
+import type { OsdInfo } from "../../cluster/map/osd-info.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { type DiskReport, describeDisk, isWorking } from "../../cluster/message/disk.ts";
 import { tryWithLock } from "../../cluster/zookeeper/recipe/protected-node.ts";
@@ -205,10 +205,9 @@ async function drain({ context, map, osd, confirm }: Target): Promise<Replacemen
   const isOut = map.reweights.get(osd)?.weight === 0;
   if (isOut && (await isDrained(context, osd))) return undefined;
   const out = { type: "osdOut", osds: [osd] } as const;
-  const { fullest, bytes } = await context.preview({ commands: [out] });
-  const reweights = new Map(map.reweights).set(osd, DEFAULT_REWEIGHT);
+  const { fullest, bytes } = await context.preview({ commands: [out], force: true });
   const hasRoom =
-    countUndersizedWithout({ ...map, reweights }, osd) === 0 &&
+    countUndersizedWithout(map, osd) === 0 &&
     (bytes === 0 || (fullest?.utilization ?? 0) < map.ratios.backfillfull);
   if (!confirm && !(isOut && hasRoom)) {
     const effect = hasRoom

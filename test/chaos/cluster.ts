@@ -266,7 +266,7 @@ export class ChaosCluster {
   /** Marks an OSD out, waits until it is safe to destroy, then purges it. */
   async removeOsd(id: number): Promise<void> {
     const osd = osdId(id);
-    await this.sendCommand({ type: "osdOut", osds: [osd] });
+    await this.#retryCommand({ type: "osdOut", osds: [osd] });
     await this.#retryCommand({ type: "osdSafeToDestroy", osds: [osd] });
     await this.supervisor.kill(`osd.${id}`);
     await this.#retryCommand({ type: "osdPurge", osd, confirm: true });

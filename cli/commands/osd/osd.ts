@@ -127,7 +127,7 @@ const DESTRUCTIVE_COMMANDS = [
 
 function registerStateAndWeightCommands(osd: Command): void {
   for (const [name, type, summary] of OSD_LIST_COMMANDS) {
-    addChangeOptions(subcommand(osd, name, summary))
+    (type === "osdDown" ? addChangeOptions : addForceOptions)(subcommand(osd, name, summary))
       .argument("<osds...>", OSDS, parseOsdList)
       .action((osds, flags) => runControllerCommand(flags, { type, osds }));
   }
@@ -136,7 +136,7 @@ function registerStateAndWeightCommands(osd: Command): void {
       .argument("<osds...>", OSDS, parseOsdList)
       .action((osds, flags) => runControllerCommand(flags, { type, osds }));
   }
-  addChangeOptions(subcommand(osd, "reweight", "set an OSD's reweight factor"))
+  addForceOptions(subcommand(osd, "reweight", "set an OSD's reweight factor"))
     .argument("<osd>", OSD, parseOsd)
     .argument("<number>", "value from 0 to 1", parseNumber)
     .action((osd, weight, flags) =>

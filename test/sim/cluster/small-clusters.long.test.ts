@@ -8,7 +8,13 @@ import { controllerConfig } from "../../../monitor/controller/daemon/controller-
 import { monitorName } from "../../../monitor/daemon/monitor.ts";
 import { monitorRegistry } from "../../../monitor/message/registry.ts";
 import { osdConfig } from "../../../osd/config/osd-config.ts";
-import { connectZooKeeper, osdName, runController, sendCommand, startMonitors } from "../controller/daemons.ts";
+import {
+  connectZooKeeper,
+  osdName,
+  runController,
+  sendCommand,
+  startMonitors,
+} from "../controller/daemons.ts";
 import { type SimEnv, type SimNode, sleep } from "../engine/process.ts";
 import { IS_LONG_RUN, runSeeds } from "../engine/seeds.ts";
 import type { Simulation } from "../engine/simulation.ts";

@@ -82,7 +82,6 @@ test("PGs become undersized only if no other host or OSD can take the replica", 
   expect(countUndersizedWithout(mapWith(3, 2), osdId(0))).toBe(0);
 });
 
-test("removing an out or unknown OSD leaves no PG undersized", () => {
-  expect(countUndersizedWithout(withOut(mapWith(3, 1), 0), osdId(0))).toBe(0);
-  expect(countUndersizedWithout(mapWith(3, 1), osdId(9))).toBe(0);
+test("an OSD that is already out cannot be drained without a replacement either", () => {
+  expect(countUndersizedWithout(withOut(mapWith(3, 1), 0), osdId(0))).toBe(8);
 });

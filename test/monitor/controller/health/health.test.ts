@@ -27,6 +27,13 @@ import { Cluster } from "../core/redundancy-harness.ts";
 import { withDown, withOsd, withOut, withPool } from "../stats/stats-fixture.ts";
 import { checkOf, codesOf, type GivenHealth, healthInput, MAP } from "./health-fixture.ts";
 
+function buildUnevenMap() {
+  const cluster = new Cluster([3, 0]);
+  cluster.addHost(1, 1);
+  cluster.check();
+  return cluster.map;
+}
+
 const computeHealth = (input: HealthInput, mutes: readonly Mute[]) =>
   buildHealthReport(healthChecks(input), mutes);
 
@@ -98,7 +105,7 @@ const INPUT_BY_CODE: Readonly<Record<HealthCode, GivenHealth>> = {
   POOL_SINGLE_COPY_WRITES: {
     map: { ...withPool(MAP, 1, { minSize: 1 }), automaticPools: new Map([[poolId(1), true]]) },
   },
-  POOL_UNEVEN_HOSTS: { map: withPool(new Cluster([2, 1]).map, 1, { minSize: 2 }) },
+  POOL_UNEVEN_HOSTS: { map: buildUnevenMap() },
   POOL_GROWTH_BLOCKED: { blockedPools: new Map([[poolId(1), osdId(0)]]) },
   POOL_APP_NOT_ENABLED: {
     map: withPool(MAP, 1, { application: "" }),
