@@ -23,8 +23,7 @@ import {
 import { CredentialStore, readCredential } from "../../cluster/coordination/credential-store.ts";
 import { addDisk } from "../../cluster/coordination/host-osds.ts";
 import { readJoinedHosts } from "../../cluster/coordination/host-store.ts";
-import type { OsdInfo } from "../../cluster/map/osd-info.ts";
-import { DEFAULT_REWEIGHT, osdIdCodec } from "../../cluster/map/osd-info.ts";
+import { DEFAULT_REWEIGHT, type OsdInfo, osdIdCodec } from "../../cluster/map/osd-info.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { placementOf } from "../../cluster/map/osd-map-placement.ts";
 import { countPgKinds } from "../../cluster/map/pg-state.ts";

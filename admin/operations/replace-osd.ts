@@ -80,7 +80,8 @@ export const replaceOsd = defineOperation({
     const target = await inspectOsd(context, input);
     const { osd, info } = target;
     const check = info.up ? [] : [{ type: "osdReplace", osd } as const];
-    const impact = await context.preview({ commands: [...check, { type: "osdOut", osds: [osd] }] });
+    const commands = [...check, { type: "osdOut", osds: [osd] } as const];
+    const impact = await context.preview({ commands, force: true });
     return (await checkNewDisk(target))?.impact ?? impact;
   },
   audit: ({ osd }, { step }) => `replacement of osd.${osd}: ${step}`,
