@@ -32,6 +32,7 @@ const STOP_TIMEOUT_MS = 2_000;
 const STABLE_MS = 5_000;
 /** Long enough for two ARP requests. */
 const PROBE_MS = 1_200;
+const WATCHDOG_PING_MS = 5_000;
 const DISCARD_PORT = 9;
 /** CAP_NET_ADMIN and CAP_NET_RAW. */
 const NETWORK_CAPABILITIES = 0x3000n;
@@ -46,7 +47,7 @@ interface Instance {
 }
 
 export async function runKeeper(directory: string): Promise<void> {
-  const { LISTEN_PID } = process.env;
+  const { LISTEN_PID, WATCHDOG_USEC } = process.env;
   const isActivated = LISTEN_PID === `${process.pid}`;
   if (!isActivated && !(await lockDirectory(directory))) return;
   const path = join(directory, SOCKET_FILE);
@@ -58,6 +59,8 @@ export async function runKeeper(directory: string): Promise<void> {
   await once(server.listen(isActivated ? { fd: SYSTEMD_SOCKET_FD } : { path }), "listening");
   server.on("error", () => {});
   process.on("SIGTERM", keeper.exit);
+  const ping = () => void run("systemd-notify", "WATCHDOG=1").catch(logError);
+  if (isActivated && WATCHDOG_USEC) setInterval(ping, WATCHDOG_PING_MS);
 }
 
 class Keeper {
@@ -137,6 +140,8 @@ class Keeper {
     // If the keeper is killed, the kernel signals keepalived, which releases the address.
     const child = spawn("setpriv", ["--pdeathsig", "TERM", "keepalived", ...args], {
       detached: true,
+      // With NOTIFY_SOCKET, keepalived would report its own state as that of the unit.
+      env: { ...process.env, NOTIFY_SOCKET: undefined },
       stdio: ["ignore", "ignore", "pipe"],
     });
     createInterface({ input: child.stderr }).on("error", logError).on("line", this.#log);

@@ -243,6 +243,10 @@ RuntimeDirectory=${KEEPER_NAME}
 RuntimeDirectoryMode=0700
 KillMode=mixed
 TimeoutStopSec=5
+# A hung keeper could not end its lease.
+WatchdogSec=20
+WatchdogSignal=SIGKILL
+NotifyAccess=all
 ${formatSandbox("CAP_NET_ADMIN CAP_NET_RAW", { RestrictAddressFamilies: families })}
 ReadWritePaths=-/proc/sys/net/ipv4/ip_nonlocal_bind -/proc/sys/net/ipv6/ip_nonlocal_bind
 `;

@@ -171,7 +171,8 @@ export async function waitForSession(client: ZooKeeperClient, options: WaitOptio
       ),
     );
     if (!isLate && !members.every(({ problem }) => isTlsFailure(problem))) continue;
-    throw new OperationError("FAILED", await diagnose(members, client.lastFailure, options));
+    const problem = await diagnose(members, client.lastFailure, options);
+    if (client.status !== "connected") throw new OperationError("FAILED", problem);
   }
 }
 

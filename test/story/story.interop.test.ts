@@ -138,6 +138,15 @@ async function partitionStorageHosts(site: Site): Promise<void> {
   await site.waitForHealth();
 }
 
+async function freezeKeeper(site: Site): Promise<void> {
+  const holder = await site.waitForHolder();
+  await holder.run("systemctl kill --signal=STOP kelp-address");
+  site.log(`the keeper and keepalived of ${holder.name} hang`);
+  await expect.poll(async () => (await site.waitForHolder()).name, WAIT).not.toBe(holder.name);
+  await site.waitForHealth();
+  await resumeAfterOutage(site, "the hang");
+}
+
 describe.skipIf(checkNamespaceSupport())("as root", { timeout: TIMEOUT_MS }, () => {
   interopTool({ command: "linux.uml", debianPackage: "user-mode-linux" })("real hosts", () => {
     test("one server grows to three, and outlives failures and an upgrade", async () => {
@@ -162,6 +171,7 @@ describe.skipIf(checkNamespaceSupport())("as root", { timeout: TIMEOUT_MS }, () 
       await site.follow(site.servers[2], "kelp join TOKEN --witness");
       await waitForTolerance(site, { service: { hosts: 1, disks: 2 } });
       await partitionStorageHosts(site);
+      await freezeKeeper(site);
       for (const server of site.servers) await losePower(site, server);
       site.log(await site.clients.verify());
     });
