@@ -126,6 +126,8 @@ class Keeper {
 
   async #start(plan: VrrpPlan): Promise<void> {
     await requireUsable(plan);
+    // An NFS client keeps its port. A socket from an earlier term would answer it instead of resetting it.
+    await killSockets(plan.ip).catch(logError);
     const pathOf = (name: string) => join(this.#directory, name);
     await writeFile(pathOf(CLEANUP_FILE), `address delete ${plan.address} dev ${plan.device}\n`);
     await writeFile(pathOf(CONFIG_FILE), plan.config);
@@ -221,11 +223,15 @@ async function resetConnections(ip: string): Promise<void> {
   const target = [`${ip}/${isIP(ip) === 4 ? 32 : 128}`, "dev", "lo"];
   try {
     await run("ip", "address", "replace", ...target, "valid_lft", "2", "preferred_lft", "0");
-    await run("ss", "--kill", "--tcp", "--numeric", "src", `[${ip}]`);
+    await killSockets(ip);
     await run("ip", "address", "delete", ...target);
   } catch (error) {
     logError(error);
   }
+}
+
+function killSockets(ip: string): Promise<string> {
+  return run("ss", "--kill", "--tcp", "--numeric", "src", `[${ip}]`);
 }
 
 async function run(file: string, ...args: string[]): Promise<string> {

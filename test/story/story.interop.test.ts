@@ -1,4 +1,5 @@
 /** The life of a small cluster that is installed from the Debian package and runs under systemd. */
+import { once } from "node:events";
 import { copyFileSync, readdirSync, rmSync } from "node:fs";
 import { connect } from "node:net";
 import { basename, join } from "node:path";
@@ -69,6 +70,7 @@ async function losePower(site: Site, server: Server): Promise<void> {
   // Like a client that waits for a response, this one sends nothing.
   const silent = connect(9_000, site.localize("10.0.0.100"));
   silent.on("error", () => site.log("a silent client is reset")).resume();
+  await once(silent, "connect");
   const wasHolder = server === (await site.waitForHolder());
   await delay(3_000);
   site.log(`${server.name} loses power`);

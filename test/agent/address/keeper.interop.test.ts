@@ -43,6 +43,7 @@ async function startKeepers(count: number, { version = 4, env = [] as string[] }
     return {
       keeper,
       disconnect: () => host.disconnect(),
+      runIp,
       runNode,
       sendText,
       send: (type: string, changes = {}) =>
@@ -114,6 +115,28 @@ describe.skipIf(checkNamespaceSupport())("as root", { timeout: 60_000 }, () => {
         async () => expect(await text(connect(9_000, ip).end())).toBe("hello"),
         WAIT,
       );
+    });
+
+    test("removes the sockets that an earlier keeper left on the address", async () => {
+      const {
+        ip,
+        hosts: [host],
+      } = await startKeepers(1);
+      host.runIp(`address add ${ip}/24 dev eth0`);
+      const server = host.runNode(
+        "-e",
+        `net.createServer((socket) => socket.on("error", ({ code }) => console.log(code)).write("hello"))
+          .listen(9000, console.error)`,
+      );
+      await once(server.stderr, "data");
+      const client = connect(9_000, ip).on("error", () => {});
+      onCleanup(() => void client.destroy());
+      await once(client, "data");
+      host.runIp(`address delete ${ip}/24 dev eth0`);
+      expect(await host.send("renew")).toBe(OK);
+      expect(`${await once(server.stdout, "data")}`).toContain("ECONNABORTED");
+      // The end of the lease would also have removed them.
+      await expect.poll(host.holds, WAIT).toBe(true);
     });
 
     const faults = ["a hung agent", "a killed keepalived", "a killed keeper", "a hung keepalived"];

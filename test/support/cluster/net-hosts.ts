@@ -8,6 +8,8 @@ import { assertDefined } from "../../../cluster/base/assert.ts";
 const DEVICE = "eth0";
 /** An unused MAC address; packets sent to it are dropped. */
 const BLACKHOLE_MAC = "02:00:00:00:00:01";
+/** Otherwise the bridge borrows the address of a port, and changes it when that host disconnects. */
+const BRIDGE_MAC = "02:00:00:00:00:02";
 
 export class NetHost {
   readonly namespace: string;
@@ -65,7 +67,7 @@ export class NetHosts {
   constructor(count: number) {
     process.once("exit", this.remove);
     try {
-      ip("link", "add", this.#bridge, "type", "bridge");
+      ip("link", "add", this.#bridge, "address", BRIDGE_MAC, "type", "bridge");
       ip("address", "add", `${this.#subnet}.254/24`, "dev", this.#bridge);
       ip("link", "set", this.#bridge, "up");
       this.hosts = Array.from({ length: count }, (_, index) => this.#add(index + 1));
