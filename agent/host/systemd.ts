@@ -41,14 +41,18 @@ const PROTECTED_PATH = /^\/(?:usr|boot|efi|etc|home|root)\//;
 const NOBODY = 65_534;
 const FIRST_UNPRIVILEGED_PORT = 1_024;
 
-/** True if root runs a package with its own Node, and systemd can take the host in `directory`. */
+const canManageUnits = () => process.getuid?.() === 0 && existsSync("/run/systemd/system");
+
+/** If true, daemons that this process started itself would run as root, outside their sandbox. */
+export function mustUseSystemd(directory: string): boolean {
+  return canManageUnits() && readInstalledUnit()?.directory === directory;
+}
+
+/** A package with its own Node uses systemd, unless the unit belongs to another directory. */
 export function usesSystemdByDefault(directory: string): boolean {
-  return (
-    process.execPath === fileURLToPath(new URL("../../../libexec/node", import.meta.url)) &&
-    process.getuid?.() === 0 &&
-    existsSync("/run/systemd/system") &&
-    (readInstalledUnit()?.directory ?? directory) === directory
-  );
+  const bundledNode = fileURLToPath(new URL("../../../libexec/node", import.meta.url));
+  if (readInstalledUnit() !== undefined) return mustUseSystemd(directory);
+  return canManageUnits() && process.execPath === bundledNode;
 }
 
 function readInstalledUnit(): { text: string; directory: string } | undefined {
@@ -67,9 +71,10 @@ export async function refreshUnits(): Promise<void> {
   if (typeof layout === "string") throw usageError(`cannot use the layout in ${UNIT}: ${layout}`);
   await writeUnits(unit.directory, layout);
   // This starts any new units that the running service wants.
-  if (isServiceActive()) run(["systemctl", "start", UNIT]);
+  if (isServiceActive()) startUnit();
 }
 
+export const startUnit = () => run(["systemctl", "start", UNIT]);
 const isServiceActive = () => tryRun(["systemctl", "is-active", "--quiet", UNIT]) === undefined;
 
 /** Throws if the unit could not be installed or would not start. */

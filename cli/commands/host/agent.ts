@@ -8,7 +8,13 @@ import {
   ParentSupervisor,
   runService,
 } from "../../../agent/host/service.ts";
-import { installUnit, refreshUnits, requireSystemd } from "../../../agent/host/systemd.ts";
+import {
+  installUnit,
+  mustUseSystemd,
+  refreshUnits,
+  requireSystemd,
+  startUnit,
+} from "../../../agent/host/systemd.ts";
 import {
   DEFAULT_HOST_DIRECTORY,
   HOST_DIRECTORY_HELP,
@@ -66,7 +72,8 @@ async function run(flags: Flags, version: string): Promise<void> {
   if (flags.systemd) {
     requireSystemd();
     await installUnit(directory, layout);
-  } else if (!flags.detach) {
+  } else if (!flags.isolateServers && mustUseSystemd(directory)) startUnit();
+  else if (!flags.detach) {
     await withDirectoryErrors(directory, () => runService(directory, flags.isolateServers));
     sendToParent({ type: "ready", ready: {} });
   } else if ((await findServicePid(directory)) === undefined) await startService(directory);

@@ -8,7 +8,12 @@ import { listPools } from "../../../admin/view/pools.ts";
 import { DEFAULT_TOKEN_LIFETIME_MS } from "../../../agent/host/admission.ts";
 import { findServicePid } from "../../../agent/host/service.ts";
 import { bootstrapHost, joinHost, waitForDaemons } from "../../../agent/host/setup.ts";
-import { installUnit, requireSystemd, usesSystemdByDefault } from "../../../agent/host/systemd.ts";
+import {
+  installUnit,
+  mustUseSystemd,
+  requireSystemd,
+  usesSystemdByDefault,
+} from "../../../agent/host/systemd.ts";
 import { endpointsOf, S3_PORT } from "../../../agent/layout/daemons.ts";
 import {
   DEFAULT_HOST_DIRECTORY,
@@ -179,6 +184,8 @@ export async function startHost(
   const directory = resolveDirectory(flags.dir, DEFAULT_HOST_DIRECTORY);
   flags.systemd ??= usesSystemdByDefault(directory);
   if (flags.systemd) requireSystemd();
+  else if (mustUseSystemd(directory))
+    throw usageError("this host runs as kelp.service; omit --no-systemd");
   const layout = await withDirectoryErrors(directory, () => setUp(directory));
   const disks = layout.daemons.flatMap(({ disk }) => disk ?? []);
   for (const warning of await listSystemDiskWarnings(disks)) notify(warning);

@@ -90,6 +90,13 @@ describe.skipIf(checkNamespaceSupport())("as root", { timeout: TIMEOUT_MS }, () 
       await run(`${analyze} --threshold=24 ./kelp-address.service`);
     });
 
+    test("S8: kelp agent starts the service instead of running the daemons as root", async () => {
+      await run("kelp down; kelp agent --detach");
+      await waitForService();
+      expect(await run("stat -c %U /proc/$(cat /var/lib/kelp/agent.pid)/")).toBe("kelp");
+      for (const role of SERVICE_ROLES) await vi.waitFor(() => pidOf(role), WAIT);
+    });
+
     test.each(SERVICE_ROLES)("S8: the %s user reaches only its own credential", async (role) => {
       const pid = await pidOf(role);
       const visible = await run(
