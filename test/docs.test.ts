@@ -68,11 +68,14 @@ test("docs/invariants.md defines every invariant that the code cites", () => {
 });
 
 test("a test follows the advice of every health check", () => {
-  const calls = [...readTree()].flatMap(([path, text]) =>
-    path.endsWith(".test.ts") ? [...text.matchAll(/followAdvice\(\s*[\w.]+,\s*"(\w+)"/g)] : [],
-  );
-  const tested = new Set(calls.map(([, code]) => code));
-  expect(Object.keys(HEALTH_CODES).filter((code) => !tested.has(code))).toEqual([]);
+  const tests = [...readTree()].filter(([path]) => path.endsWith(".test.ts"));
+  const calls = tests.flatMap(([, text]) => text.split(/followAdvice\(\s*[\w.]+,\s*/).slice(1));
+  for (const [code, { explanation }] of Object.entries(HEALTH_CODES)) {
+    const own = calls.filter((call) => call.startsWith(`"${code}"`)).join();
+    expect(own, code).not.toBe("");
+    for (const [repair] of explanation.matchAll(/"kelp [^"]+"/g))
+      expect(own, code).toContain(`fix: ${repair}`);
+  }
 });
 
 describe("troubleshooting.md", () => {

@@ -7,9 +7,10 @@
 import { gzipSync } from "node:zlib";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { decodeUtf8Lossy } from "../../cluster/base/bytes.ts";
+import { agentFailure, requestAgent } from "../../cluster/coordination/agent-requests.ts";
 import { type HostFile, MAX_HOST_FILE_BYTES } from "../../cluster/message/doctor.ts";
 import { REDACTED } from "../../cluster/runtime/log-fields.ts";
-import { connectAgents, type NamedAgent } from "./survey.ts";
+import { type NamedAgent, REQUEST_TIMEOUT_MS } from "./survey.ts";
 
 const MAX_TOTAL_FILE_BYTES = 96 << 20;
 const BLOCK_SIZE = 512;
@@ -17,11 +18,13 @@ const ROOT = "kelp-report";
 
 const PEM_BLOCK = /-----BEGIN [A-Z ]{1,40}-----[^"-]{0,16384}/g;
 const URL_USER = /(:\/\/)[^\s"/]{1,256}@/g;
+/** The path and query of a webhook's URL or a presigned URL grant access. */
+const URL_PATH = /(https?:\/\/[^\s"/?#]{1,256}[/?#])[^\s"\\]{1,4096}/g;
 /** A secret-like name and its value, in JSON, a header, a query or the environment. */
 const NAMED_VALUE =
   /((?:secret|password|passphrase|token|signature|_sig|authorization|cookie|(?:api|auth|customer|private|url)[_-]?key)[\w-]{0,16}\\?["']?[=:] ?\\?["']?)(?:\\[^\n]|[^\n"\\]){1,4096}/gi;
 const OPTION_VALUE =
-  /(--[a-z-]{0,16}(?:secret|password|token)[a-z-]{0,16} |Bearer )[^\s"]{1,4096}/g;
+  /(--[a-z-]{0,16}(?:secret|password|token)[a-z-]{0,16} |Bearer |secret key {2})[^\s"]{1,4096}/g;
 const UUID = /[\da-f]{8}(?:-[\da-f]{4}){3}-[\da-f]{12}/g;
 /** Every secret that Kelp generates is at least this long in hexadecimal, base32 or base64. */
 const MIN_TOKEN_LENGTH = 32;
@@ -37,6 +40,7 @@ export function redact(text: string): string {
   return text
     .replaceAll(PEM_BLOCK, REDACTED)
     .replaceAll(URL_USER, `$1${REDACTED}@`)
+    .replaceAll(URL_PATH, `$1${REDACTED}`)
     .replaceAll(NAMED_VALUE, `$1${REDACTED}`)
     .replaceAll(OPTION_VALUE, `$1${REDACTED}`)
     .replaceAll(/[\w+/-]+/g, (token) => (isRandomToken(token) ? REDACTED : token));
@@ -44,16 +48,15 @@ export function redact(text: string): string {
 
 /** Returns each host's files, or the reason that they are missing. */
 export async function fetchHostFiles(keyring: Keyring, hosts: readonly NamedAgent[]) {
-  const { request, close } = connectAgents(keyring);
   const maxBytes = Math.min(MAX_HOST_FILE_BYTES, Math.floor(MAX_TOTAL_FILE_BYTES / hosts.length));
   const fetches = hosts.map(async (host) => {
-    const files = await request(host, { type: "readHostFiles", maxBytes }, "hostFiles").then(
-      (response) => response.files,
-      (error: Error) => error.message,
-    );
+    const message = { type: "readHostFiles", maxBytes } as const;
+    const response = await requestAgent({ ...host, keyring }, message, REQUEST_TIMEOUT_MS);
+    const files =
+      response?.type === "hostFiles" ? response.files : agentFailure(response, host).message;
     return [host.name, files] as const;
   });
-  return new Map(await Promise.all(fetches).finally(close));
+  return new Map(await Promise.all(fetches));
 }
 
 /** Each of `documents` becomes a JSON file. */

@@ -12,27 +12,21 @@ import {
   truncate,
 } from "../../cluster/base/format.ts";
 import type { Diagnosis, Finding } from "../view/diagnosis.ts";
-import type { EndpointSample } from "./probes.ts";
 import { addressOn, type HostSurvey, LOCAL_HOST, type Survey } from "./survey.ts";
 
 /** Far below MAX_CLOCK_SKEW_MS, but far above the error of a working NTP client. */
 const MAX_OFFSET_MS = 2_000;
 const MIN_OPEN_FILES = 8_192;
-const MAX_OPEN_FILES_RATIO = 0.8;
 const MIN_MEMORY_BYTES = 256 << 20;
 const MIN_FREE_BYTES = 1 << 30;
 /** An idle hard disk needs 10 to 40 ms. */
 const MAX_SYNC_MS = 100;
-const MIN_VALIDITY_MS = 7 * 86_400_000;
-const SNAPSHOT_GRACE_MS = 5 * 60_000;
 const MAX_FINDINGS = 50;
 const MAX_TEXT_LENGTH = 500;
 
 const RETRY = "Fix the other problems, and run kelp doctor again.";
 const ENABLE_NTP =
   "Install an NTP client on that host, such as chrony, and run timedatectl set-ntp true.";
-const RENEW =
-  "Renew it, and install it with kelp endpoint set --cert FILE --key FILE, or in your proxy.";
 
 /** Yields the findings of one check, and returns a summary of what was measured. */
 type Check = Generator<Finding, string>;
@@ -67,8 +61,13 @@ const HEALTH_TOPICS: Readonly<Record<string, keyof typeof CHECKS>> = {
   CLOCK_SKEW: "clocks",
   GATEWAY_CLOCK_SKEW: "clocks",
   OSD_UNREACHABLE: "ports",
+  DISK_FAILED: "disks",
+  DISK_UNMOUNTED: "disks",
+  DISK_FAILING: "disks",
   CERTIFICATE_EXPIRING: "certificates",
   ENDPOINT_CERTIFICATE: "endpoint",
+  ADDRESS_UNAVAILABLE: "endpoint",
+  ADDRESS_DEGRADED: "endpoint",
   SNAPSHOT_STALE: "backups",
   CATALOG_BACKUP_STALE: "backups",
 };
@@ -99,10 +98,8 @@ function* listUnreported({ hosts, hostListError }: Survey): Generator<Finding> {
   for (const { name, report } of hosts)
     if (!report) yield unchecked(name, "no report from its agent");
   if (hostListError) yield unchecked("cluster", "the list of hosts is unknown");
-}
-
-function listDaemons({ hosts, daemons }: Survey) {
-  return [...hosts.flatMap(({ report }) => report?.daemons ?? []), ...daemons];
+  else if (hosts.length === 0)
+    yield unchecked("cluster", "this needs host agents", "Rely on kelp health and the metrics.");
 }
 
 function* checkCluster({ cluster, hosts, hostListError }: Survey): Check {
@@ -129,30 +126,27 @@ function* checkCluster({ cluster, hosts, hostListError }: Survey): Check {
     : `${count} of ${formatQuantity(hosts.length, "host")} responded`;
 }
 
-const OWN_CLOCK = { name: "this machine", offsetMs: 0, errorMs: 0 };
+const OWN_CLOCK = { name: "this machine", offsetMs: 0, errorMs: 0, hasNtp: false };
 type NamedClock = typeof OWN_CLOCK;
 
 /**
- * Returns the median clock of the hosts with NTP, or else of all hosts, or else of the daemons.
- * This machine breaks a tie, and wins against a single clock without NTP.
+ * Returns the median clock of the hosts with NTP, or else of all hosts. This machine breaks a tie,
+ * and wins against a single clock without NTP.
  */
-function chooseReference(clocks: readonly NamedClock[], hosts: readonly HostSurvey[]): NamedClock {
-  const reports = new Map(hosts.map(({ name, report }) => [name, report]));
-  const all = clocks.filter(({ name }) => hosts.length === 0 || reports.has(name));
-  const withNtp = all.filter(({ name }) => reports.get(name)?.isClockSynchronized);
-  const voters = withNtp.length > 0 || all.length === 1 ? withNtp : all;
+function chooseReference(clocks: readonly NamedClock[]): NamedClock {
+  const withNtp = clocks.filter(({ hasNtp }) => hasNtp);
+  const voters = withNtp.length > 0 || clocks.length === 1 ? withNtp : [...clocks];
   if (voters.length % 2 === 0) voters.push(OWN_CLOCK);
   voters.sort((left, right) => left.offsetMs - right.offsetMs);
   return voters[voters.length >> 1] ?? OWN_CLOCK;
 }
 
 function* checkClocks(survey: Survey): Check {
-  const samples = [];
-  for (const { name, clock } of [...survey.hosts, ...survey.daemons]) {
-    if (clock && Number.isFinite(clock.offsetMs)) samples.push({ name, ...clock });
-    else if (survey.hosts.length === 0) yield unchecked(name, "cannot read its clock");
-  }
-  const median = chooseReference(samples, survey.hosts);
+  const samples = survey.hosts.flatMap(({ name, clock, report }) => {
+    const hasNtp = report?.isClockSynchronized === true;
+    return clock && Number.isFinite(clock.offsetMs) ? { name, hasNtp, ...clock } : [];
+  });
+  const median = chooseReference(samples);
   for (const { name, offsetMs, errorMs } of [...samples, OWN_CLOCK]) {
     const skewMs = offsetMs - median.offsetMs;
     if (Math.abs(skewMs) <= MAX_OFFSET_MS + errorMs + median.errorMs) continue;
@@ -166,8 +160,6 @@ function* checkClocks(survey: Survey): Check {
       : unchecked(name, "timedatectl reports no NTP status", "Check that an NTP client runs.");
   }
   yield* listUnreported(survey);
-  if (survey.hosts.length + survey.daemons.length === 0)
-    yield unchecked("cluster", "no daemon was found");
   return `${formatQuantity(samples.length, "clock")} read`;
 }
 
@@ -181,8 +173,6 @@ function* checkPorts(survey: Survey): Check {
     count += host.ports.size - skipped;
   }
   yield* listUnreported(survey);
-  if (hosts.length === 0)
-    yield unchecked("cluster", "this needs host agents", "Watch kelp health for OSD_UNREACHABLE.");
   return `${formatQuantity(count, "connection")} tried`;
 }
 
@@ -212,11 +202,9 @@ function* checkListeners(host: HostSurvey, hosts: readonly HostSurvey[]): Genera
 }
 
 function* checkLimits(survey: Survey): Check {
-  const daemons = listDaemons(survey);
   for (const { name, report } of survey.hosts) {
     if (report === undefined) continue;
     const { availableMemoryBytes = MIN_MEMORY_BYTES, freeBytes, maxOpenFiles } = report;
-    daemons.push({ name: `agent.${name}`, maxOpenFiles });
     if (availableMemoryBytes < MIN_MEMORY_BYTES) {
       const text = `only ${formatBytes(availableMemoryBytes)} of memory is available`;
       yield problem("MEMORY_LOW", name, text, "Stop other programs, or add memory.");
@@ -225,194 +213,101 @@ function* checkLimits(survey: Survey): Check {
       const text = `only ${formatBytes(freeBytes)} is free in Kelp's directory`;
       yield problem("SPACE_LOW", name, text, "Free some space. A monitor stops on a full disk.");
     }
-  }
-  for (const { name, error = "not reported", openFiles = 0, maxOpenFiles } of daemons) {
-    if (maxOpenFiles === undefined) yield unchecked(name, `cannot read its limits: ${error}`);
-    else if (maxOpenFiles < Math.max(MIN_OPEN_FILES, openFiles / MAX_OPEN_FILES_RATIO)) {
-      const used = openFiles > 0 ? `, and has ${formatCount(openFiles)} open` : "";
+    if (maxOpenFiles === undefined) {
+      yield unchecked(name, "cannot read its limit of open files", "Check ulimit -Hn.");
+    } else if (maxOpenFiles < MIN_OPEN_FILES) {
+      const text = `a daemon may open only ${formatCount(maxOpenFiles)} files`;
       const fix =
         "Raise the hard limit to 1048576 (LimitNOFILE under systemd, otherwise ulimit -Hn). Then stop and start Kelp on that host.";
-      yield problem(
-        "OPEN_FILES_LOW",
-        name,
-        `it may open ${formatCount(maxOpenFiles)} files${used}`,
-        fix,
-      );
+      yield problem("OPEN_FILES_LOW", name, text, fix);
     }
   }
   yield* listUnreported(survey);
-  if (listDaemons(survey).length === 0)
-    yield unchecked("cluster", "the daemons' metrics ports are unknown");
-  const count = daemons.filter(({ maxOpenFiles }) => maxOpenFiles).length;
-  return `${formatQuantity(count, "process", "processes")} checked`;
+  return "memory, free space and open files";
 }
 
 function* checkDisks(survey: Survey): Check {
-  let slowest: { name: string; medianMs: number } | undefined;
+  const fix =
+    "Check that the disk is mounted and has space. Look for errors with dmesg, and for overload with iostat -x. Replace a failing or SMR disk with kelp osd replace.";
+  let slowestMs: number | undefined;
   for (const host of survey.hosts) {
     for (const { name, path, medianMs, error } of host.report?.syncs ?? []) {
-      const where = `${path} on ${host.name}`;
-      const replace = name.startsWith("osd.")
-        ? ` with kelp osd replace ${name.slice("osd.".length)}`
-        : "";
-      const fix = `Look for disk errors with dmesg. Replace a failing disk${replace}.`;
-      if (error !== undefined) {
-        yield problem(
-          "SYNC_FAILED",
-          name,
-          `cannot write to ${where}: ${error}`,
-          `Check that the disk is mounted and has space. ${fix}`,
-        );
-      } else if (medianMs === undefined) {
-        yield problem("SYNC_HUNG", name, `a write to ${where} has not finished`, fix);
-      } else {
-        if (medianMs >= (slowest?.medianMs ?? 0)) slowest = { name, medianMs };
-        if (medianMs <= MAX_SYNC_MS) continue;
-        yield problem(
-          "SYNC_SLOW",
-          name,
-          `a sync of ${where} takes ${formatDuration(medianMs)}`,
-          `Check its load with iostat -x, and avoid SMR disks. ${fix}`,
-        );
-      }
+      const write = `a write to ${path} on ${host.name}`;
+      if (error !== undefined) yield problem("SYNC_FAILED", name, `${write} failed: ${error}`, fix);
+      else if (medianMs === undefined) yield problem("SYNC_HUNG", name, `${write} hangs`, fix);
+      else if (medianMs > MAX_SYNC_MS)
+        yield problem("SYNC_SLOW", name, `${write} takes ${formatDuration(medianMs)}`, fix);
+      if (medianMs !== undefined) slowestMs = Math.max(slowestMs ?? 0, medianMs);
     }
   }
   yield* listUnreported(survey);
-  if (survey.hosts.length === 0)
-    yield unchecked("cluster", "this needs host agents", "Watch kelp_osd_commit_seconds_total.");
-  return slowest
-    ? `slowest sync ${formatCount(slowest.medianMs)} ms (${slowest.name})`
-    : "no sync measured";
+  return slowestMs === undefined ? "no sync measured" : `slowest sync ${formatCount(slowestMs)} ms`;
 }
 
-function describeExpiry(expiresMs: number, wallMs: number): string {
-  return `${expiresMs < wallMs ? "expired" : "expires"} at ${formatTime(expiresMs)} UTC`;
-}
-
+/** Health warns before a credential expires, but expired credentials can take the controller down. */
 function* checkCertificates(survey: Survey, wallMs: number): Check {
   let count = 0;
   for (const host of survey.hosts) {
-    const reissue =
+    const fix =
       host.name === LOCAL_HOST
         ? "Run kelp down and kelp up."
         : `Run kelp token create --host ${host.name}. On that host, run kelp down and kelp join TOKEN.`;
-    for (const { name, error, validity } of host.report?.credentials ?? host.credentials ?? []) {
+    for (const { name, error, expiresMs } of host.report?.credentials ?? host.credentials ?? []) {
       count += 1;
-      if (validity === undefined) {
-        yield problem(
-          "CREDENTIAL_UNUSABLE",
-          name,
-          `${error}`,
-          `If you cannot repair the file, reissue it. ${reissue}`,
-        );
-        continue;
-      }
-      const { renewalMs, expiresMs } = validity;
-      const text = `its certificate ${describeExpiry(expiresMs, wallMs)}`;
-      const fix = `Look for "cannot renew" in the logs on ${host.name}.`;
-      if (expiresMs < wallMs) yield problem("CREDENTIAL_EXPIRED", name, text, reissue);
-      else if ((renewalMs + expiresMs) / 2 < wallMs)
-        yield problem("CREDENTIAL_NOT_RENEWED", name, text, fix);
+      if (expiresMs === undefined) yield problem("CREDENTIAL_UNUSABLE", name, `${error}`, fix);
+      else if (expiresMs < wallMs)
+        yield problem("CREDENTIAL_EXPIRED", name, `expired at ${formatTime(expiresMs)} UTC`, fix);
     }
-  }
-  for (const { name, expiresMs, error } of listDaemons(survey)) {
-    if (error && name.startsWith("gateway.")) yield unchecked(name, "cannot read its metrics");
-    if (expiresMs === undefined) continue;
-    count += 1;
-    if (expiresMs - wallMs >= MIN_VALIDITY_MS) continue;
-    const text = `its HTTPS certificate ${describeExpiry(expiresMs, wallMs)}`;
-    yield problem(
-      "HTTPS_EXPIRING",
-      name,
-      text,
-      "Renew the gateway's --tls-cert, or its credential.",
-    );
   }
   yield* listUnreported(survey);
   if (!survey.cluster.value?.health.value)
-    yield unchecked("cluster", "client credentials need the controller");
+    yield unchecked("cluster", "renewals and client credentials need the controller");
   return `${formatQuantity(count, "certificate")} read`;
 }
 
-function* checkEndpoint({ cluster }: Survey, wallMs: number): Check {
+function* checkEndpoint({ cluster }: Survey): Check {
   const { value, error } = cluster.value?.endpoint ?? { error: "this needs a quorum" };
   if (error !== undefined) yield unchecked("cluster", error);
   if (value === undefined) return error === undefined ? "none is set" : "unknown";
-  const { name, port, addresses, expectedIp, subdomain } = value;
-  const fix = `Point the DNS records ${name} and *.${name} at ${expectedIp ?? "the gateways or your proxy"}.`;
-  if (addresses.error !== undefined) yield problem("NAME_UNRESOLVED", name, addresses.error, fix);
-  else if (expectedIp !== undefined && !addresses.value.includes(expectedIp)) {
-    yield problem("NAME_MISDIRECTED", name, `it resolves to ${addresses.value.join(", ")}`, fix);
-  } else {
+  const { name, port, addresses, expectedIp, subdomain, verification } = value;
+  const fixDns = `Point the DNS records ${name} and *.${name} at ${expectedIp ?? "the gateways or your proxy"}.`;
+  if (addresses.error !== undefined) {
+    yield problem("NAME_UNRESOLVED", name, addresses.error, fixDns);
+  } else if (expectedIp !== undefined && !addresses.value.includes(expectedIp)) {
+    yield problem("NAME_MISDIRECTED", name, `it resolves to ${addresses.value.join(", ")}`, fixDns);
+  } else if (verification.error !== undefined) {
+    const fix = `Check kelp endpoint info, and that the firewall allows port ${port}.`;
+    yield problem("ENDPOINT_UNREACHABLE", name, verification.error, fix);
+  } else if (verification.value !== "valid") {
+    const text = `the certificate ${describeVerifyError(verification.value)}`;
+    const fix =
+      "Install a valid certificate with its full chain, in your proxy or with kelp endpoint set --cert FILE --key FILE.";
+    yield /SELF_SIGNED|^UNABLE_TO_/.test(verification.value)
+      ? note("ENDPOINT_UNTRUSTED", name, text, `${fix} Ignore this if you use a private CA.`)
+      : problem("ENDPOINT_INVALID", name, text, fix);
+  }
+  if (addresses.value && subdomain.error !== undefined) {
     const text = "bucket subdomains do not resolve, so clients must use path-style requests";
-    if (subdomain.error !== undefined) yield note("SUBDOMAINS_UNRESOLVED", name, text, fix);
-    yield* checkServedCertificate(value, wallMs);
+    yield note("SUBDOMAINS_UNRESOLVED", name, text, fixDns);
   }
   return `${name}:${port}`;
 }
 
-function* checkServedCertificate(
-  { name, port, certificate }: EndpointSample,
-  wallMs: number,
-): Generator<Finding> {
-  if (certificate.error !== undefined) {
-    const fix = `Check kelp endpoint show, and that the firewall allows port ${port}.`;
-    yield problem("ENDPOINT_UNREACHABLE", name, certificate.error, fix);
-    return;
-  }
-  const { coversName, issuedMs, expiresMs, verifyError } = certificate.value;
-  if (!coversName) {
-    const fix = "Check that the name leads to this cluster, and your proxy's certificate.";
-    yield problem("ENDPOINT_WRONG_NAME", name, "the certificate is for another name", fix);
-  } else if (expiresMs - wallMs < Math.min(MIN_VALIDITY_MS, (expiresMs - issuedMs) / 4)) {
-    yield problem(
-      "ENDPOINT_EXPIRING",
-      name,
-      `the certificate ${describeExpiry(expiresMs, wallMs)}`,
-      RENEW,
-    );
-  } else if (verifyError !== undefined) {
-    const fix = "Unless your clients trust a private CA, install the full chain (fullchain.pem).";
-    yield note(
-      "ENDPOINT_UNTRUSTED",
-      name,
-      `the certificate ${describeVerifyError(verifyError)}`,
-      fix,
-    );
-  }
-}
-
-function* checkBackups({ cluster }: Survey, wallMs: number): Check {
+function* checkBackups({ cluster }: Survey): Check {
   yield note(
     "EXTERNAL_BACKUPS",
     "cluster",
     "Kelp cannot see your own copies of the data and the cluster key",
     "Keep both elsewhere. Test the key with kelp status --key-file COPY.",
   );
-  const { value, error = "this needs a quorum" } = cluster.value?.snapshots ?? {};
-  if (value === undefined) yield unchecked("cluster", `cannot list the snapshots: ${error}`);
-  else if (value === "external") {
-    yield unchecked(
-      "cluster",
-      "the coordinator is not Kelp's monitors",
-      "Back up ZooKeeper itself.",
-    );
-  } else if (value === "off") {
-    const text = "snapshots are off, so users and settings would be lost with the monitors";
-    yield problem(
-      "SNAPSHOTS_OFF",
-      "cluster",
-      text,
-      "Run kelp config set controller snapshot-pool gateway.index.",
-    );
-  } else {
-    const { pool, intervalMs, newestMs } = value;
-    if (wallMs - (newestMs ?? 0) > intervalMs + SNAPSHOT_GRACE_MS) {
-      const fix =
-        'Check that the pool exists and is writable, and look for "cannot store a snapshot" in the monitors\' logs.';
-      yield problem("SNAPSHOT_OVERDUE", "cluster", `pool ${pool} has no recent snapshot`, fix);
-    }
-    if (newestMs !== undefined) return `last monitor snapshot at ${formatTime(newestMs)} UTC`;
+  const state = cluster.value?.health.value && cluster.value.snapshots.value;
+  if (state === undefined) yield unchecked("cluster", "this needs the controller");
+  if (state === "external")
+    yield unchecked("cluster", "the coordinator is not Kelp's monitors", "Back up ZooKeeper.");
+  if (state === "off") {
+    const text = "users and settings would be lost with the monitors";
+    const fix = "Run kelp config set controller snapshot-pool gateway.index.";
+    yield problem("SNAPSHOTS_OFF", "cluster", text, fix);
   }
-  return "no monitor snapshot found";
+  return `monitor snapshots: ${state ?? "unknown"}`;
 }

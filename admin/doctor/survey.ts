@@ -5,31 +5,22 @@
  * Hosts are asked in parallel, so dead or hung ones add one timeout in total.
  */
 import type { Keyring } from "../../cluster/auth/keyring.ts";
-import { type AgentLocation, agentName } from "../../cluster/coordination/agent-requests.ts";
-import { createClientMessenger } from "../../cluster/coordination/client-messenger.ts";
-import type { MetricsTarget } from "../../cluster/coordination/metrics-targets.ts";
-import { type AgentMessage, agentRegistry } from "../../cluster/message/agent.ts";
+import {
+  type AgentLocation,
+  agentFailure,
+  connectAgents,
+} from "../../cluster/coordination/agent-requests.ts";
 import {
   type CredentialSample,
   type HostReport,
-  MAX_HOST_ITEMS,
   MAX_PORT_PROBES,
 } from "../../cluster/message/doctor.ts";
 import type { HealthReport } from "../../cluster/message/query.ts";
 import { formatAddress, parseAddress } from "../../cluster/net/tcp.ts";
-import {
-  type Attempt,
-  attempt,
-  type ClockSample,
-  compareClock,
-  type EndpointSample,
-  type ScrapedDaemon,
-  STEP_TIMEOUT_MS,
-  scrapeDaemons,
-} from "./probes.ts";
+import { type Attempt, type EndpointSample, STEP_TIMEOUT_MS } from "./probes.ts";
 
 /** Longer than the timeouts of an agent's own probes. */
-const REQUEST_TIMEOUT_MS = 2 * STEP_TIMEOUT_MS;
+export const REQUEST_TIMEOUT_MS = 2 * STEP_TIMEOUT_MS;
 /** Each host probes this many hosts, starting with itself. */
 const MAX_PROBED_HOSTS = 32;
 /** The name under which the agent of `kelp up` appears. */
@@ -42,7 +33,8 @@ export interface NamedAgent extends AgentLocation {
 export interface HostSurvey extends NamedAgent {
   /** The reason that there is no report. */
   error?: string | undefined;
-  clock?: ClockSample;
+  /** The host's wall clock minus this machine's, and the largest possible measurement error. */
+  clock?: { readonly offsetMs: number; readonly errorMs: number };
   report?: HostReport;
   /** Read by the command itself, if the agent of its own host is down. */
   credentials?: readonly CredentialSample[];
@@ -50,49 +42,18 @@ export interface HostSurvey extends NamedAgent {
   readonly ports: Map<string, string | undefined>;
 }
 
-export interface SnapshotState {
-  readonly pool: string;
-  readonly intervalMs: number;
-  readonly newestMs: number | undefined;
-}
-
-export interface ClusterSurvey {
+interface ClusterSurvey {
   readonly health: Attempt<HealthReport>;
   /** "external" if the coordinator is Apache ZooKeeper. */
-  readonly snapshots: Attempt<SnapshotState | "off" | "external">;
+  readonly snapshots: Attempt<"on" | "off" | "external">;
   readonly endpoint: Attempt<EndpointSample | undefined>;
 }
 
 export interface Survey {
   readonly cluster: Attempt<ClusterSurvey>;
   readonly hosts: readonly HostSurvey[];
-  /** The daemons that no agent reported on, such as Kubernetes pods. */
-  readonly daemons: readonly ScrapedDaemon[];
   /** Set if `hosts` may be incomplete. */
   readonly hostListError?: string | undefined;
-}
-
-/** Unlike `requestAgent`, this reuses connections and keeps the reason for a failure. */
-export function connectAgents(keyring: Keyring) {
-  const messenger = createClientMessenger<AgentMessage>(keyring, {
-    registry: agentRegistry,
-    handler: {
-      receive: () => {},
-      handleRequest: async () => ({ message: { type: "agentError", message: "not an agent" } }),
-    },
-  });
-  async function request<Type extends AgentMessage["type"]>(
-    { uuid, address }: AgentLocation,
-    message: AgentMessage,
-    type: Type,
-    timeoutMs = REQUEST_TIMEOUT_MS,
-  ) {
-    messenger.route(agentName(uuid), address);
-    const response = (await messenger.request(agentName(uuid), { message }, { timeoutMs })).message;
-    if (response.type === type) return response as Extract<AgentMessage, { type: Type }>;
-    throw new Error(response.type === "agentError" ? response.message : "unexpected response");
-  }
-  return { request, close: () => messenger.close(0) };
 }
 
 export function addressOn({ address }: AgentLocation, port: number): string {
@@ -102,24 +63,21 @@ export function addressOn({ address }: AgentLocation, port: number): string {
 export async function surveyHosts(
   keyring: Keyring,
   agents: readonly NamedAgent[],
-  targets: readonly MetricsTarget[] = [],
-): Promise<Pick<Survey, "hosts" | "daemons">> {
+): Promise<HostSurvey[]> {
   const { request, close } = connectAgents(keyring);
   const hosts = agents.map((agent): HostSurvey => ({ ...agent, ports: new Map() }));
-  const unreported = new Set(targets);
   const inspect = async (host: HostSurvey): Promise<void> => {
     // The first round trip includes the handshake.
     for (let round = 0; round < 2; round++) {
       const sentMs = performance.now();
-      const { wallMs } = await request(host, { type: "queryClock" }, "hostClock", STEP_TIMEOUT_MS);
-      host.clock = compareClock(wallMs, sentMs);
+      const response = await request(host, { type: "queryClock" }, STEP_TIMEOUT_MS);
+      if (response.type !== "hostClock") throw agentFailure(response, host);
+      const errorMs = (performance.now() - sentMs) / 2;
+      host.clock = { offsetMs: response.wallMs + errorMs - Date.now(), errorMs };
     }
-    const prefix = host.address.slice(0, host.address.lastIndexOf(":") + 1);
-    const metrics = targets
-      .filter(({ address }) => address.startsWith(prefix))
-      .slice(0, MAX_HOST_ITEMS);
-    host.report = (await request(host, { type: "inspectHost", metrics }, "hostReport")).report;
-    for (const target of metrics) unreported.delete(target);
+    const response = await request(host, { type: "inspectHost" }, REQUEST_TIMEOUT_MS);
+    if (response.type !== "hostReport") throw agentFailure(response, host);
+    host.report = response.report;
   };
   const probe = async (host: HostSurvey, index: number): Promise<void> => {
     if (host.report === undefined) return;
@@ -129,15 +87,16 @@ export async function surveyHosts(
         (peer) => peer.report?.listeners.map(({ port }) => addressOn(peer, port)) ?? peer.address,
       );
     const message = { type: "probePorts", addresses: all.slice(0, MAX_PORT_PROBES) } as const;
-    const { value } = await attempt(request(host, message, "portOutcomes"), REQUEST_TIMEOUT_MS);
-    for (const [at, address] of all.entries()) host.ports.set(address, value?.outcomes[at]);
+    const response = await request(host, message, REQUEST_TIMEOUT_MS).catch(() => undefined);
+    const outcomes = response?.type === "portOutcomes" ? response.outcomes : [];
+    for (const [at, address] of all.entries()) host.ports.set(address, outcomes[at]);
   };
   try {
     await Promise.all(
       hosts.map((host) => inspect(host).catch((error: Error) => (host.error = error.message))),
     );
-    const [daemons] = await Promise.all([scrapeDaemons([...unreported]), ...hosts.map(probe)]);
-    return { hosts, daemons };
+    await Promise.all(hosts.map(probe));
+    return hosts;
   } finally {
     await close();
   }

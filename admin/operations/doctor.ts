@@ -4,17 +4,13 @@ import { readAgents } from "../../cluster/coordination/agent-requests.ts";
 import { listCentralConfig } from "../../cluster/coordination/central-config.ts";
 import { readClusterLog } from "../../cluster/coordination/cluster-log.ts";
 import { readEndpoint } from "../../cluster/coordination/endpoint.ts";
-import { readMetricsTargets } from "../../cluster/coordination/metrics-targets.ts";
 import { MAX_PG_PAGE_SIZE } from "../../cluster/message/query.ts";
-import { readEnsembleConfig } from "../../cluster/zookeeper/client/ensemble-config.ts";
-import { ignoreError } from "../../cluster/zookeeper/recipe/retry.ts";
 import { controllerConfig } from "../../monitor/controller/daemon/controller-config.ts";
-import { findSnapshotPool, SnapshotPool } from "../backup/snapshot-pool.ts";
 import { attempt, probeEndpoint, STEP_TIMEOUT_MS } from "../doctor/probes.ts";
 import { LOCAL_HOST, type NamedAgent, type Survey, surveyHosts } from "../doctor/survey.ts";
 import { listPools } from "../view/pools.ts";
 import { resolveSettings } from "../view/settings.ts";
-import { type OperationContext, openOsds } from "./context.ts";
+import type { OperationContext } from "./context.ts";
 import { defineOperation } from "./operation.ts";
 
 const MAX_BUNDLED_EVENTS = 2_000;
@@ -26,10 +22,10 @@ export const surveyCluster = defineOperation({
   allow: ["apiAdmin"],
   input: {},
   async run(context): Promise<Survey> {
-    const { value, error } = await attempt(listTargets(context));
+    const { value, error } = await attempt(listHosts(context));
     if (value === undefined) throw new OperationError("FAILED", `cannot list the hosts: ${error}`);
     const [hosts, health, snapshots, endpoint] = await Promise.all([
-      surveyHosts(context.session.keyring, value.agents, value.metrics),
+      surveyHosts(context.session.keyring, value),
       attempt(
         context
           .request({ type: "queryHealth" }, "health", STEP_TIMEOUT_MS)
@@ -38,7 +34,7 @@ export const surveyCluster = defineOperation({
       attempt(readSnapshotState(context)),
       attempt(sampleEndpoint(context), 2 * STEP_TIMEOUT_MS),
     ]);
-    return { ...hosts, cluster: { value: { health, snapshots, endpoint } } };
+    return { hosts, cluster: { value: { health, snapshots, endpoint } } };
   },
   audit: "read-only",
 });
@@ -75,39 +71,22 @@ export const readBundleState = defineOperation({
   audit: "read-only",
 });
 
-async function listTargets(context: OperationContext) {
-  const { client } = context.session;
+async function listHosts({ session: { client } }: OperationContext): Promise<NamedAgent[]> {
   // The agent of `kelp up` registers once for each simulated host.
   const agents = new Map<string, NamedAgent>();
   for (const [name, { uuid, address }] of await readAgents(client)) {
     agents.set(uuid, { name: name === uuid ? name : LOCAL_HOST, uuid, address });
   }
-  const config = await ignoreError("NOAUTH", ignoreError("NONODE", client.getConfig()));
-  const ensemble = readEnsembleConfig(config ?? new Uint8Array());
-  // The hosts can be checked even if the map is unreadable.
-  const { value: map } = await attempt(context.map());
-  const metrics = map && (await readMetricsTargets(client, { map, ensemble }));
-  return { agents: [...agents.values()], metrics };
+  return [...agents.values()];
 }
 
+/** Snapshots that are on but fail raise the health check SNAPSHOT_STALE. */
 async function readSnapshotState(context: OperationContext) {
-  const { client } = context.session;
-  const osds = await openOsds(context);
-  const settings = resolveSettings(controllerConfig, await listCentralConfig(client), "controller");
-  const read = (setting: string) => settings.find(({ name }) => name === setting)?.value ?? "";
-  const pool = read("snapshot-pool");
-  if (pool === "") {
-    const { monitors } = await context.request({ type: "queryQuorum" }, "quorum", STEP_TIMEOUT_MS);
-    return monitors.length > 0 ? "off" : "external";
-  }
-  const { snapshotInterval } = controllerConfig;
-  const intervalMs = snapshotInterval.parse(read("snapshot-interval")) ?? snapshotInterval.default;
-  const map = await context.map();
-  if (!listPools(map).some(({ name }) => name === pool))
-    return { pool, intervalMs, newestMs: undefined };
-  await osds.ready();
-  const [newest] = await new SnapshotPool(osds, findSnapshotPool(map, pool)).list();
-  return { pool, intervalMs, newestMs: newest?.createdMs };
+  const central = await listCentralConfig(context.session.client);
+  const settings = resolveSettings(controllerConfig, central, "controller");
+  if (settings.some(({ name, value }) => name === "snapshot-pool" && value)) return "on";
+  const { monitors } = await context.request({ type: "queryQuorum" }, "quorum", STEP_TIMEOUT_MS);
+  return monitors.length > 0 ? "off" : "external";
 }
 
 async function sampleEndpoint({ session: { client, keyring } }: OperationContext) {

@@ -4,8 +4,8 @@ import { constants, open, statfs } from "node:fs/promises";
 import { freemem, release } from "node:os";
 import { basename, join } from "node:path";
 import { promisify } from "node:util";
-import { attempt, probePorts, STEP_TIMEOUT_MS, scrapeDaemons } from "../../admin/doctor/probes.ts";
-import { expiryOf, renewalTimeOf } from "../../cluster/auth/certificate.ts";
+import { attempt, probePorts, STEP_TIMEOUT_MS } from "../../admin/doctor/probes.ts";
+import { expiryOf } from "../../cluster/auth/certificate.ts";
 import { Keyring } from "../../cluster/auth/keyring.ts";
 import { utf8 } from "../../cluster/base/bytes.ts";
 import { RELEASE } from "../../cluster/map/build.ts";
@@ -47,17 +47,13 @@ export class HostInspector {
           files: await readHostFiles(directory, layout, message.maxBytes),
         };
       case "inspectHost": {
-        const [system, daemons, syncs, credentials] = await Promise.all([
+        const [system, syncs, credentials] = await Promise.all([
           describeSystem(directory, layout),
-          scrapeDaemons(message.metrics),
           this.#syncProbe.measure(listStores(directory, layout)),
           readCredentials(directory, layout),
         ]);
         const listeners = listPorts(layout, this.#extraPorts);
-        return {
-          type: "hostReport",
-          report: { ...system, listeners, daemons, syncs, credentials },
-        };
+        return { type: "hostReport", report: { ...system, listeners, syncs, credentials } };
       }
       default:
         return undefined;
@@ -120,10 +116,7 @@ export function readCredentials(
     const { value, error } = await attempt(Keyring.open(credentialPath(directory, name)));
     const certificate = value?.credential?.certificate;
     if (certificate === undefined) return { name, error: error ?? "its file is not a credential" };
-    return {
-      name,
-      validity: { renewalMs: renewalTimeOf(certificate), expiresMs: expiryOf(certificate) },
-    };
+    return { name, expiresMs: expiryOf(certificate) };
   });
   return Promise.all(samples);
 }

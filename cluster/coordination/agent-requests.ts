@@ -26,12 +26,8 @@ export interface AgentEndpoint extends AgentLocation {
 
 export const agentName = (uuid: string) => peerName(`agent.${uuid}`);
 
-/** Returns undefined if the agent is unreachable or does not respond in time. */
-export async function requestAgent(
-  { keyring, uuid, address }: AgentEndpoint,
-  message: AgentMessage,
-  timeoutMs = AGENT_TIMEOUT_MS,
-): Promise<AgentMessage | undefined> {
+/** Opens connections to agents on demand, and reuses them until `close` is called. */
+export function connectAgents(keyring: Keyring) {
   const messenger = createClientMessenger<AgentMessage>(keyring, {
     registry: agentRegistry,
     handler: {
@@ -39,15 +35,29 @@ export async function requestAgent(
       handleRequest: async () => ({ message: { type: "agentError", message: "not an agent" } }),
     },
   });
-  const agent = agentName(uuid);
+  return {
+    async request({ uuid, address }: AgentLocation, message: AgentMessage, timeoutMs: number) {
+      messenger.route(agentName(uuid), address);
+      return (await messenger.request(agentName(uuid), { message }, { timeoutMs })).message;
+    },
+    close: () => messenger.close(0),
+  };
+}
+
+/** Returns undefined if the agent is unreachable or does not respond in time. */
+export async function requestAgent(
+  agent: AgentEndpoint,
+  message: AgentMessage,
+  timeoutMs = AGENT_TIMEOUT_MS,
+): Promise<AgentMessage | undefined> {
+  const { request, close } = connectAgents(agent.keyring);
   try {
-    messenger.route(agent, address);
-    return (await messenger.request(agent, { message }, { timeoutMs })).message;
+    return await request(agent, message, timeoutMs);
   } catch (error) {
     if (isClusterError(error)) return undefined;
     throw error;
   } finally {
-    await messenger.close(0);
+    await close();
   }
 }
 

@@ -14,7 +14,7 @@ import {
 } from "../wire/codec.ts";
 import { messageBody } from "../wire/registry.ts";
 
-/** Maximum daemons, ports, disks, certificates or files of one host. */
+/** Maximum ports, disks, certificates or files of one host. */
 export const MAX_HOST_ITEMS = 1_024;
 export const MAX_PORT_PROBES = 8_192;
 /** Maximum total size of one host's files, which must fit in a message. */
@@ -24,25 +24,11 @@ const perHost = { max: MAX_HOST_ITEMS };
 /** Names appear in suggested commands and in archive paths, and an agent may be compromised. */
 const name = checked(str, (text) => (/^[a-z][a-z0-9.-]{0,99}$/.test(text) ? text : undefined));
 
-const daemonSample = record({
-  name: str,
-  error: optional(str),
-  openFiles: optional(f64),
-  maxOpenFiles: optional(f64),
-  /** When the certificate of a gateway's HTTPS port expires. */
-  expiresMs: optional(f64),
-});
-export type DaemonSample = TypeOf<typeof daemonSample>;
-
 /** With neither a latency nor an error, the syncs did not finish in time. */
 const syncSample = record({ name, path: str, medianMs: optional(f64), error: optional(str) });
 export type SyncSample = TypeOf<typeof syncSample>;
 
-const credentialSample = record({
-  name,
-  error: optional(str),
-  validity: optional(record({ renewalMs: f64, expiresMs: f64 })),
-});
+const credentialSample = record({ name, error: optional(str), expiresMs: optional(f64) });
 export type CredentialSample = TypeOf<typeof credentialSample>;
 
 const hostReport = record({
@@ -54,11 +40,10 @@ const hostReport = record({
   availableMemoryBytes: optional(f64),
   /** Free space in the host's directory. */
   freeBytes: f64,
-  /** The agent's limit. Monitors and OSDs inherit the same one from the supervisor. */
+  /** The agent's limit. Daemons get the same one from the supervisor or from their systemd units. */
   maxOpenFiles: optional(f64),
   /** Ports on the agent's own IP address. A report cannot name another address (invariant S15). */
   listeners: list(record({ name, port: u16, mayBeClosed: bool }), perHost),
-  daemons: list(daemonSample, perHost),
   syncs: list(syncSample, perHost),
   credentials: list(credentialSample, perHost),
 });
@@ -70,11 +55,7 @@ export type HostFile = TypeOf<typeof hostFile>;
 
 export const DOCTOR_MESSAGES = {
   queryClock: { id: 0x06d0, body: messageBody({}) },
-  /** `metrics` lists the HTTP ports of the host's daemons, which may be closed to other hosts. */
-  inspectHost: {
-    id: 0x06d1,
-    body: messageBody({ metrics: list(record({ name: str, address: str }), perHost) }),
-  },
+  inspectHost: { id: 0x06d1, body: messageBody({}) },
   probePorts: { id: 0x06d2, body: messageBody({ addresses: list(str, { max: MAX_PORT_PROBES }) }) },
   readHostFiles: { id: 0x06d3, body: messageBody({ maxBytes: u32 }) },
 

@@ -10,16 +10,15 @@ export type Kelp = (...args: string[]) => string | Promise<string>;
 interface AdviceOptions {
   /** Replaces placeholders that only the operator can fill in, such as DIR. */
   readonly values?: Readonly<Record<string, string>>;
-  /** Answers the command's confirmation prompt. */
+  /** Answers the confirmation prompt of the last command. */
   readonly confirm?: boolean;
-  /** Selects a command in the check's details or explanation, instead of its main command. */
-  readonly pick?: RegExp;
 }
 
 /** A command that cannot fix the problem by itself must print the culprit, or what the fix needs. */
-interface ManualFix {
+interface SecondStep {
   readonly shows: string | RegExp;
-  readonly fix: (output: string) => unknown;
+  /** A command from the check's explanation or details, or else the operator's manual work. */
+  readonly fix: string | ((output: string) => unknown);
 }
 
 const POLLING = { intervalMs: 50 };
@@ -42,19 +41,22 @@ export function waitForCheck(kelp: Kelp, code: HealthCode): Promise<HealthCheck>
 export async function followAdvice(
   kelp: Kelp,
   code: HealthCode,
-  options: AdviceOptions & (ManualFix | { shows?: never; fix?: never }) = {},
+  options: AdviceOptions & (SecondStep | { shows?: never; fix?: never }) = {},
 ): Promise<void> {
-  const { values = {}, confirm, pick, shows = "", fix } = options;
+  const { values = {}, confirm, shows = "", fix } = options;
   let [advice, output] = ["", ""];
+  const run = (command: string, isLast: boolean) => {
+    advice = command;
+    const [program, ...args] = command.split(" ").map((word) => values[word] ?? word);
+    expect(program, `the advice of ${code}`).toBe("kelp");
+    const placeholders = args.filter((word) => /^[A-Z]+$/.test(word));
+    expect(placeholders, `placeholders in "${command}"`).toEqual([]);
+    return kelp(...args, ...(confirm && isLast ? ["--yes"] : []));
+  };
   const runAdvice = async (): Promise<boolean> => {
     const { command, details, explanation } = await waitForCheck(kelp, code);
-    advice = pick ? (pick.exec([...details, explanation].join("\n"))?.[0] ?? "") : command;
-    const [program, ...words] = advice.split(" ");
-    expect(program, `the advice of ${code}`).toBe("kelp");
-    const args = words.map((word) => values[word] ?? word);
-    const placeholders = args.filter((word) => /^[A-Z]+$/.test(word));
-    expect(placeholders, `placeholders in "${advice}"`).toEqual([]);
-    output = await kelp(...args, ...(confirm ? ["--yes"] : []));
+    if (typeof fix === "string") expect([...details, explanation].join("\n")).toContain(fix);
+    output = await run(command, typeof fix !== "string");
     return typeof shows === "string" ? output.includes(shows) : shows.test(output);
   };
   // A check and the state that its command prints are published independently.
@@ -62,7 +64,7 @@ export async function followAdvice(
     ...POLLING,
     details: () => `${advice}\n${output}`,
   });
-  await fix?.(output);
+  await (typeof fix === "string" ? run(fix, true) : fix?.(output));
   await waitFor(
     `${code} clears after "${advice}"`,
     async () => !(await findCheck(kelp, code)),

@@ -105,18 +105,18 @@ async function collect(flags: Flags, local: LocalHost) {
 
 /** The agents authorize each request themselves, so this gives a lesser role no access. */
 async function surveyOffline(keyring: Keyring, local: LocalHost): Promise<Omit<Survey, "cluster">> {
-  if (!local) return { hosts: [], daemons: [], hostListError: "this machine has no host list" };
+  if (!local) return { hosts: [], hostListError: "this machine has no host list" };
   const { name, directory, layout } = local;
   const own = {
     name,
     uuid: layout.member?.name ?? layout.cluster,
     address: addressOf(layout, "agent"),
   };
-  if (layout.member === undefined) return await surveyHosts(keyring, [own]);
+  if (layout.member === undefined) return { hosts: await surveyHosts(keyring, [own]) };
   const { value, error } = await attempt(readPeerCache(directory));
   keyring.revocations = () => value?.revocations;
   const hostListError = error && `cannot read the saved host list: ${error}`;
-  return { ...(await surveyHosts(keyring, value?.agents ?? [own])), hostListError };
+  return { hosts: await surveyHosts(keyring, value?.agents ?? [own]), hostListError };
 }
 
 function* formatDiagnosis({ checks }: Diagnosis, paint: Paint): Generator<string> {

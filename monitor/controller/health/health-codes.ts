@@ -10,6 +10,7 @@ import {
 
 interface HealthCodeInfo {
   readonly severity: Exclude<HealthStatus, "HEALTH_OK">;
+  /** If `command` only locates the fault, this quotes the command that repairs it, if any. */
   readonly explanation: string;
   readonly command: string;
 }
@@ -34,7 +35,7 @@ export const HEALTH_CODES = {
   DATA_DAMAGED: {
     severity: ERR,
     explanation:
-      "Part of a bucket, volume or file system is missing or corrupt, and requests for that part fail. A check lists it, and clears this error once it is repaired, overwritten or deleted.",
+      'Part of a bucket, volume or file system is missing or corrupt, and requests for that part fail. A check lists it, and clears this error once it is overwritten or deleted. To salvage what survived, run "kelp check --repair".',
     command: "kelp check",
   },
   PG_LOST: {
@@ -88,7 +89,8 @@ export const HEALTH_CODES = {
   },
   OSD_DOWN: {
     severity: WARN,
-    explanation: "One or more OSDs are marked down: the daemon has stopped or cannot be reached.",
+    explanation:
+      'One or more OSDs are marked down: the daemon has stopped or cannot be reached. If you stopped or killed one, run "kelp osd start OSD".',
     command: "kelp osd tree down",
   },
   OSD_HOST_DOWN: {
@@ -145,7 +147,7 @@ export const HEALTH_CODES = {
   },
   OSD_SCRUB_ERRORS: {
     severity: ERR,
-    explanation: "Scrubbing found inconsistent replicas.",
+    explanation: 'Scrubbing found inconsistent replicas. For each PG, run "kelp pg repair PG".',
     command: "kelp pg ls --state inconsistent",
   },
   OSD_TOO_MANY_REPAIRS: {
@@ -174,13 +176,14 @@ export const HEALTH_CODES = {
   },
   TOO_FEW_OSDS: {
     severity: WARN,
-    explanation: "There are fewer OSDs than the default pool size, so PGs will be undersized.",
+    explanation:
+      'There are fewer OSDs than the default pool size, so PGs will be undersized. Add one with "kelp osd add".',
     command: "kelp osd tree",
   },
   TOO_MANY_PGS: {
     severity: WARN,
     explanation:
-      "There are too many PGs per OSD, which costs memory and slows recovery. Add OSDs or delete pools.",
+      'There are too many PGs per OSD, which costs memory and slows recovery. Delete pools, or add OSDs with "kelp osd add".',
     command: "kelp pool ls --detail",
   },
   POOL_TOO_FEW_PGS: {
@@ -256,7 +259,8 @@ export const HEALTH_CODES = {
   },
   PG_DAMAGED: {
     severity: ERR,
-    explanation: "Some objects have corrupt or missing replicas and need repair.",
+    explanation:
+      'Some objects have corrupt or missing replicas. For each inconsistent PG, run "kelp pg repair PG".',
     command: "kelp pg ls --state inconsistent",
   },
   PG_UNVERIFIED: {
@@ -268,7 +272,7 @@ export const HEALTH_CODES = {
   PG_NOT_DEEP_SCRUBBED: {
     severity: WARN,
     explanation:
-      "Some data has not been checked for disk errors for over twice the deep-scrub-interval. Resolve any other warnings first, then raise that interval, scrub-bandwidth-max or, if clients keep the disks busy, recovery-bandwidth-min.",
+      'Some data has not been checked for disk errors for over twice the deep-scrub-interval. Resolve any other warnings first, then raise that interval or run "kelp config set osd scrub-bandwidth-max SIZE". If clients keep the disks busy, raise recovery-bandwidth-min.',
     command: "kelp config info osd",
   },
   PG_RECOVERY_FULL: {
@@ -309,7 +313,7 @@ export const HEALTH_CODES = {
   DAEMON_OLD_VERSION: {
     severity: WARN,
     explanation:
-      "Daemons have been running different builds for a long time. Finish the upgrade, or roll it back.",
+      'Daemons have been running different builds for a long time. Install the same build on every host, and run "kelp restart --rolling".',
     command: "kelp versions",
   },
   CATALOG_UPDATE_FAILED: {
@@ -351,7 +355,7 @@ export const HEALTH_CODES = {
   NOTIFICATIONS_DELAYED: {
     severity: WARN,
     explanation:
-      "Bucket notifications are not reaching a webhook in time. They are kept and retried, but writes are refused once a webhook has 100,000 undelivered events.",
+      'Bucket notifications are not reaching a webhook in time. They are kept and retried, but writes are refused once a webhook has 100,000 undelivered events. Repair the receiver, or discard its events with "kelp webhook rm NAME".',
     command: "kelp webhook ls",
   },
   SERVER_DOWN: {
@@ -399,7 +403,7 @@ export const HEALTH_CODES = {
   CERTIFICATE_EXPIRING: {
     severity: WARN,
     explanation:
-      "A credential has less than a quarter of its lifetime left. After it expires, its holder cannot connect.",
+      'A credential has less than a quarter of its lifetime left. After it expires, its holder cannot connect. Using it renews it. If it is no longer needed, run "kelp auth revoke NAME".',
     command: "kelp auth ls",
   },
   CATALOG_BACKUP_STALE: {
@@ -411,7 +415,7 @@ export const HEALTH_CODES = {
   SNAPSHOT_STALE: {
     severity: WARN,
     explanation:
-      "Snapshots of the znode tree cannot be stored. If all monitors are lost now, so are recent changes to users and settings.",
+      'Snapshots of the znode tree cannot be stored. If all monitors are lost now, so are recent changes to users and settings. If their pool is gone, run "kelp config set controller snapshot-pool POOL".',
     command: "kelp config get controller snapshot-pool",
   },
 } as const satisfies Readonly<Record<string, HealthCodeInfo>>;

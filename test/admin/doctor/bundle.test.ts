@@ -57,6 +57,10 @@ test("redacts every kind of secret in logs and in documents", async () => {
     "GET /b/k?X-Amz-Signature=hunter2",
     "GET /v1/a/c/o?temp_url_sig=hunter2",
     "https://ann:hunter2@hooks.example/",
+    "POST https://hooks.example/hunter2 failed",
+    "https://hooks.example?code=hunter2",
+    "KELP_SECRET_KEY=hunter2",
+    "  secret key  hunter2",
     "kelp user create ann --secret-key hunter2",
   ];
   write("log/gateway.1.log", [...lines, ...lines.map((msg) => JSON.stringify({ msg }))].join("\n"));

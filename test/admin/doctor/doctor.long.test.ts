@@ -3,7 +3,6 @@ import { randomBytes } from "node:crypto";
 import dns from "node:dns/promises";
 import { once } from "node:events";
 import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { createServer as createHttpServer } from "node:http";
 import { syncBuiltinESMExports } from "node:module";
 import { type AddressInfo, createServer, type Server } from "node:net";
 import { join } from "node:path";
@@ -26,7 +25,6 @@ import { generateKeyPair } from "../../../cluster/auth/authority.ts";
 import { formatCredential, formatPrivateKey } from "../../../cluster/auth/credential.ts";
 import { Keyring } from "../../../cluster/auth/keyring.ts";
 import { assert } from "../../../cluster/base/assert.ts";
-import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import { type Endpoint, updateEndpoint } from "../../../cluster/coordination/endpoint.ts";
 import {
   AGENT_PORT,
@@ -34,10 +32,8 @@ import {
   readHostTotals,
   readJoinedHosts,
 } from "../../../cluster/coordination/host-store.ts";
-import { advertiseMetrics } from "../../../cluster/coordination/metrics-targets.ts";
-import { GATEWAY_METRICS_PATH, HOSTS_PATH } from "../../../cluster/coordination/paths.ts";
+import { HOSTS_PATH } from "../../../cluster/coordination/paths.ts";
 import type { AgentMessage } from "../../../cluster/message/agent.ts";
-import { Shutdown } from "../../../cluster/runtime/shutdown.ts";
 import { ensurePath } from "../../../cluster/zookeeper/recipe/ensure-path.ts";
 import { startStubAgent } from "../../agent/local/stub-agent.ts";
 import { CLUSTER_ID, KelpCluster } from "../../cli/kelp-cluster.ts";
@@ -153,16 +149,14 @@ test("passes healthy hosts, and leaves no file on their disks", async () => {
   expect(readdirSync(storeOf(1))).toEqual([]);
 });
 
-test("finds stopped daemons, bad disks, bad credentials, and missing NTP and snapshots", async () => {
+test("finds stopped daemons, bad disks, bad credentials, and missing NTP", async () => {
   const [first] = await startHosts();
   first.osd.close();
   setNtpStatus("no");
   setSyncDelay(120);
   rmSync(storeOf(2), { recursive: true });
   await installCredential(1, -1);
-  await installCredential(2, 20);
   await saveCredential(directoryOf(3), "osd.3", "damaged");
-  await kelp.out("config", "set", "controller", "snapshot-pool", "missing");
   await kelp.out("flag", "set", "noout");
   await waitForCheck((...args) => kelp.out(...args), "OSDMAP_FLAGS");
   const { problems, codes } = await doctor();
@@ -172,9 +166,7 @@ test("finds stopped daemons, bad disks, bad credentials, and missing NTP and sna
     "SYNC_SLOW osd.1",
     "SYNC_FAILED osd.2",
     "CREDENTIAL_EXPIRED osd.1",
-    "CREDENTIAL_NOT_RENEWED osd.2",
     "CREDENTIAL_UNUSABLE osd.3",
-    "SNAPSHOT_OVERDUE cluster",
   ]);
   expect(codes).toContain("OSDMAP_FLAGS");
   expect(readdirSync(join(root, "disk2"))).toEqual([]);
@@ -205,7 +197,7 @@ test("blames the right host for a wrong clock, a blocked port and low resources"
     "PORT_BLOCKED h3",
     "MEMORY_LOW h1",
     "SPACE_LOW h1",
-    "OPEN_FILES_LOW agent.h1",
+    "OPEN_FILES_LOW h1",
   ]);
 });
 
@@ -269,29 +261,10 @@ test("uses the saved host list without a quorum, and says if that is missing", a
   for (const id of [1, 2, 3]) expect(archive).toContain(`"host": "h${id}"`);
 });
 
-test("checks a daemon without an agent through its metrics, as on Kubernetes", async () => {
-  const server = createHttpServer((_, response) => {
-    const expiry = `kelp_s3_certificate_expiry_timestamp_seconds ${(Date.now() + DAY_MS) / 1_000}`;
-    response.setHeader("date", new Date(Date.now() + 30_000).toUTCString());
-    response.end(`kelp_process_open_fds 9000\nkelp_process_max_fds 10000\n${expiry}\n`);
-  });
-  const address = `127.0.0.1:${await listen(server, "127.0.0.1")}`;
-  const shutdown = new Shutdown(SILENT_LOG);
-  kelp.onStop(() => shutdown.close());
-  await ensurePath(kelp.client, GATEWAY_METRICS_PATH);
-  const addresses = { httpAddress: address, serviceAddress: address };
-  advertiseMetrics(kelp.client, {
-    kind: "gateway",
-    name: "gateway.a",
-    log: SILENT_LOG,
-    shutdown,
-    ...addresses,
-  });
-  await expect.poll(() => kelp.client.exists(`${GATEWAY_METRICS_PATH}/gateway.a`)).toBeDefined();
-  expect(await doctor()).toMatchObject({
-    problems: ["CLOCK_OFFSET gateway.a", "OPEN_FILES_LOW gateway.a", "HTTPS_EXPIRING gateway.a"],
-    statuses: { ports: "incomplete", disks: "incomplete" },
-  });
+test("does not pass the checks that need agents if there are none, as on Kubernetes", async () => {
+  const { statuses } = await doctor();
+  for (const name of ["clocks", "ports", "limits", "disks", "certificates"])
+    expect(statuses[name], name).toBe("incomplete");
 });
 
 test("checks the endpoint's name, and the certificate that is served there", async () => {
@@ -328,8 +301,8 @@ test("checks the endpoint's name, and the certificate that is served there", asy
   expect(await check({ address: "192.0.2.1/24" })).toEqual(["NAME_MISDIRECTED"]);
   expect(await check({ address: "192.0.2.1/24", proxies: ["127.0.0.1"] })).toEqual([]);
   expect(await check({ port: 1 })).toEqual(["ENDPOINT_UNREACHABLE"]);
-  expect(await check({}, issue(90, "other.example"))).toEqual(["ENDPOINT_WRONG_NAME"]);
-  expect(await check({}, issue(3))).toEqual(["ENDPOINT_EXPIRING"]);
+  expect(await check({}, issue(90, "other.example"))).toEqual(["ENDPOINT_INVALID"]);
+  expect(await check({}, issue(-1))).toEqual(["ENDPOINT_INVALID"]);
   expect(await check({}, issue(90, "localhost", new Keyring(randomBytes(32))))).toEqual([
     "ENDPOINT_UNTRUSTED",
   ]);

@@ -1,5 +1,5 @@
 /** `kelp doctor` on two joined hosts in network namespaces, one of them without the cluster key. */
-import { readFileSync, writeFileSync } from "node:fs";
+import { readFileSync, statSync, writeFileSync } from "node:fs";
 import { beforeAll, expect, onTestFinished, test } from "vitest";
 import type { Diagnosis } from "../../../admin/view/diagnosis.ts";
 import { Machine } from "../../agent/host/machine.ts";
@@ -42,16 +42,14 @@ test.runIf(KELP_LONG && checkNamespaceSupport() === undefined)(
     );
     net.host(1).setFirewall([`INPUT -s ${net.host(2).address} -p tcp --dport 9000 -j DROP`]);
 
-    const ofHost2 = [
-      "CLOCK_OFFSET host2",
-      "CLOCK_NOT_SYNCHRONIZED host2",
-      "OPEN_FILES_LOW agent.host2",
-    ];
-    const found = await doctor();
-    expect(found.filter((each) => !/ cluster$|^SYNC_SLOW/.test(each)).toSorted()).toEqual(
-      [...ofHost2, "OPEN_FILES_LOW osd.1", "PORT_BLOCKED host1"].toSorted(),
-    );
-    expect(found).not.toContain("NOT_CHECKED cluster");
+    const ofHost2 = ["CLOCK_OFFSET host2", "CLOCK_NOT_SYNCHRONIZED host2", "OPEN_FILES_LOW host2"];
+    // Daemons may still be starting, and the speed of the disk is unknown.
+    const isRelevant = (finding: string) =>
+      finding.startsWith("NOT_CHECKED") || !/ cluster$|^SYNC_SLOW/.test(finding);
+    await expect
+      .poll(async () => (await doctor()).filter(isRelevant).toSorted())
+      .toEqual([...ofHost2, "PORT_BLOCKED host1"].toSorted());
+    expect(statSync(host1.pathOf("mnt/report.tgz")).mode & 0o777).toBe(0o600);
     const read = (file: string) => readFileSync(host1.pathOf(`var/lib/kelp/${file}`), "utf8");
     const secrets = [
       token,

@@ -92,11 +92,12 @@ test("certificates in use renew themselves, and health warns of the others", asy
   expect(expiryOf(renewed.certificate)).toBeGreaterThan(expiryOf(first.certificate));
   expect(expiryOf((await unsaved.keyring.certificate()).certificate)).toBeGreaterThan(endMs);
   expect(cluster.warnings).toContain("cannot renew the certificate");
-  const store = new CredentialStore(cluster.owner);
+  await new CredentialStore(cluster.owner).revoke("unsaved");
   const kelp = async (...args: string[]) => (await cluster.kelp("key", ...args)).out;
   await followAdvice(kelp, "CERTIFICATE_EXPIRING", {
     shows: /^unused /m,
-    fix: () => Promise.all([store.revoke("unsaved"), store.revoke("unused")]),
+    fix: "kelp auth revoke NAME",
+    values: { NAME: "unused" },
   });
 });
 

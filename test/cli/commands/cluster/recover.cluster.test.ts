@@ -157,7 +157,8 @@ test("SNAPSHOT_STALE is raised while snapshots fail, and old snapshots are remov
   expect(check.details[0]).toContain('snapshot-pool is "missing"');
   await followAdvice(kelp, "SNAPSHOT_STALE", {
     shows: "missing",
-    fix: () => set("snapshot-pool", "gateway.index"),
+    fix: "kelp config set controller snapshot-pool POOL",
+    values: { POOL: "gateway.index" },
   });
   expect(await listZxids()).not.toContain(first);
 });

@@ -8,6 +8,7 @@ import { join } from "node:path";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { expect, onTestFinished, vi } from "vitest";
 import { LeaderJobs } from "../../../../admin/daemon/leader-jobs.ts";
+import { newLayout } from "../../../../agent/local/local-layout.ts";
 import { KillableMachine } from "../../../../agent/testing/killable-machine.ts";
 import { createMemoryStorage } from "../../../../agent/testing/storage.ts";
 import { requirePool } from "../../../../cli/commands/pool/pool-list.ts";
@@ -17,6 +18,7 @@ import { assertDefined } from "../../../../cluster/base/assert.ts";
 import { osdId } from "../../../../cluster/base/ids.ts";
 import { SILENT_LOG } from "../../../../cluster/base/log.ts";
 import { loadConfig } from "../../../../cluster/config/config.ts";
+import { readAgents } from "../../../../cluster/coordination/agent-requests.ts";
 import { initCluster } from "../../../../cluster/coordination/cluster-node.ts";
 import { openCoordinator } from "../../../../cluster/coordination/identity.ts";
 import { MemoryStore } from "../../../../cluster/kv/memory-store.ts";
@@ -33,9 +35,12 @@ import { osdConfig } from "../../../../osd/config/osd-config.ts";
 import { memoryDisk } from "../../../../osd/daemon/osd-disk.ts";
 import { runOsd } from "../../../../osd/daemon/osd-process.ts";
 import type { ObjectStore } from "../../../../osd/store/object-store.ts";
+import { startStubAgent } from "../../../agent/local/stub-agent.ts";
 import { runInProcess } from "../../../cli/kelp-command.ts";
 import { waitFor } from "../../../support/cluster/wait.ts";
+import { freePorts } from "../../../support/free-ports.ts";
 import { GatedNetwork } from "../../../support/gated-network.ts";
+import { temporaryDirectory } from "../../../support/temporary-directory.ts";
 
 export const ANY_PORT = "127.0.0.1:0";
 const DISK_BYTES = 100 * 2 ** 30;
@@ -222,6 +227,25 @@ export class FaultyCluster {
     const osd = new FaultyOsd(this.osds.length, this);
     this.osds.push(osd);
     return osd.start();
+  };
+
+  /** Starts a real agent, which runs the OSDs in this process. */
+  readonly startAgent = async (): Promise<void> => {
+    const [port = 0] = await freePorts(1);
+    const counts = { monitors: 0, gateways: 0, osds: this.osds.length, nbd: false, nfs: false };
+    const layout = { ...newLayout("one", counts), ports: { agent: port } };
+    const find = (name: string) => this.osds[Number(name.slice("osd.".length))];
+    const agent = await startStubAgent(
+      { directory: temporaryDirectory(), layout, keyring: this.keyring },
+      {
+        stop: async (name) => await find(name)?.kill(),
+        waitForStartup: async (name) => void (await (find(name)?.start() ?? this.addOsd())),
+      },
+    );
+    const { shutdown } = this.daemonOptions();
+    shutdown.register({ name: "agent", phase: "drain", close: () => agent.close() });
+    agent.register(this.client);
+    await waitFor("the agent registers", async () => (await readAgents(this.client)).size > 0);
   };
 
   readonly osd = (id: number): FaultyOsd => assertDefined(this.osds[id], `osd.${id}`);

@@ -111,8 +111,20 @@ describe("OSDs", () => {
       followAdvice(kelp, "OSD_RACK_DOWN", { shows: "east-rack", fix: start() }),
       followAdvice(kelp, "OSD_SUBTREE_DOWN", { shows: "east-room", fix: start() }),
       followAdvice(kelp, "OSD_HOST_DOWN", { shows: "host h2", fix: start() }),
-      followAdvice(kelp, "OSD_DOWN", { shows: /osd\.2 +down/, fix: start() }),
     ]);
+  });
+
+  test("one is stopped, and there are too few", async () => {
+    const { kelp, run, startAgent } = await FaultyCluster.start(3);
+    await startAgent();
+    await run("osd stop 2");
+    await followAdvice(kelp, "OSD_DOWN", {
+      shows: /osd\.2 +down/,
+      fix: "kelp osd start OSD",
+      values: { OSD: "2" },
+    });
+    await run("config set controller pool-default-size 4");
+    await followAdvice(kelp, "TOO_FEW_OSDS", { shows: "osd.2", fix: "kelp osd add" });
   });
 
   test("a dead one is not marked out", async () => {
@@ -162,7 +174,7 @@ describe("OSDs", () => {
   });
 
   test("one has a wrong clock, and an old build", async () => {
-    const { kelp, run, osd } = await FaultyCluster.start(3);
+    const { kelp, run, osd, startAgent } = await FaultyCluster.start(3);
     osd(1).clockSkewMs = 5 * MINUTE_MS;
     await followAdvice(kelp, "CLOCK_SKEW", {
       shows: "host=h1",
@@ -170,7 +182,11 @@ describe("OSDs", () => {
     });
     await run("config set controller mixed-versions-delay 0s");
     await osd(1).restart("0.0.9");
-    await followAdvice(kelp, "DAEMON_OLD_VERSION", { shows: "0.0.9", fix: () => osd(1).restart() });
+    await startAgent();
+    await followAdvice(kelp, "DAEMON_OLD_VERSION", {
+      shows: "0.0.9",
+      fix: "kelp restart --rolling",
+    });
   });
 
   test("a disk is slow", async () => {
@@ -295,15 +311,16 @@ describe("PGs", () => {
 
   test("a replica is corrupt", async () => {
     const { kelp, run, osd, replica } = await startWithPool(2);
-    vi.spyOn(osd(replica).store, "readStored")
-      .mockResolvedValueOnce("corrupt")
-      .mockResolvedValueOnce("corrupt");
-    await run("pg deep-scrub 1.0 --no-repair");
-    const repair = shareFix(() => run("pg repair 1.0"));
-    await Promise.all([
-      followAdvice(kelp, "PG_DAMAGED", { shows: PG_ROW, fix: repair() }),
-      followAdvice(kelp, "OSD_SCRUB_ERRORS", { shows: PG_ROW, fix: repair() }),
-    ]);
+    const read = vi.spyOn(osd(replica).store, "readStored");
+    const corrupt = () => {
+      read.mockResolvedValueOnce("corrupt").mockResolvedValueOnce("corrupt");
+      return run("pg deep-scrub 1.0 --no-repair");
+    };
+    const options = { shows: PG_ROW, values: { PG: "1.0" } };
+    await corrupt();
+    await followAdvice(kelp, "PG_DAMAGED", { ...options, fix: "kelp pg repair PG" });
+    await corrupt();
+    await followAdvice(kelp, "OSD_SCRUB_ERRORS", { ...options, fix: "kelp pg repair PG" });
   });
 
   test("a store was repaired while scrubs are suspended", async () => {
@@ -331,7 +348,8 @@ describe("PGs", () => {
     await run("config set osd deep-scrub-interval 5s");
     await followAdvice(kelp, "PG_NOT_DEEP_SCRUBBED", {
       shows: /scrub-bandwidth-max +3 ?KiB/,
-      fix: () => run("config set osd scrub-bandwidth-max 64MiB"),
+      fix: "kelp config set osd scrub-bandwidth-max SIZE",
+      values: { SIZE: "64MiB" },
     });
   });
 
@@ -379,7 +397,7 @@ describe("PGs", () => {
     const kelp = await startWithLostObject();
     await kelp("volume", "create", "second", "--size", "4M");
     await skipTime(5 * MINUTE_MS);
-    await followAdvice(kelp, "CATALOG_BACKUP_STALE", { pick: /kelp check/ });
+    await followAdvice(kelp, "CATALOG_BACKUP_STALE", { shows: "lost", fix: "kelp check" });
   });
 });
 
@@ -401,13 +419,14 @@ describe("pools", () => {
   });
 
   test("one has too many PGs", async () => {
-    const { kelp, run, addOsd } = await FaultyCluster.start(1);
+    const { kelp, run, startAgent } = await FaultyCluster.start(1);
     await run("pool create wide 128 --size 1 --yes");
     await run("config set controller pgs-per-osd-max 100");
-    const add = shareFix(addOsd);
-    await Promise.all([
-      followAdvice(kelp, "TOO_MANY_PGS", { shows: /wide .* 128 /, fix: add() }),
-      followAdvice(kelp, "POOL_TOO_MANY_PGS", { shows: /wide .* 128 /, fix: add() }),
-    ]);
+    await startAgent();
+    const shows = /wide .* 128 /;
+    await followAdvice(kelp, "POOL_TOO_MANY_PGS", {
+      shows,
+      fix: () => followAdvice(kelp, "TOO_MANY_PGS", { shows, fix: "kelp osd add" }),
+    });
   });
 });

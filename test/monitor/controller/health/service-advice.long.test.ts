@@ -74,7 +74,9 @@ test("a webhook refuses connections", async () => {
   await skipTime(60_000);
   await followAdvice(kelp, "NOTIFICATIONS_DELAYED", {
     shows: /audit: .*ECONNREFUSED/,
-    fix: () => run("webhook rm audit --yes"),
+    fix: "kelp webhook rm NAME",
+    values: { NAME: "audit" },
+    confirm: true,
   });
 });
 
@@ -112,6 +114,7 @@ test("the volume catalog was deleted", async () => {
   await run("object rm volumes catalog");
   await followAdvice(kelp, "DATA_DAMAGED", {
     shows: "catalog of volumes",
-    fix: () => run("check --repair --yes"),
+    fix: "kelp check --repair",
+    confirm: true,
   });
 });
