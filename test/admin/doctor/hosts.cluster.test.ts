@@ -68,7 +68,7 @@ test.runIf(KELP_LONG && checkNamespaceSupport() === undefined)(
       const log = await host1.run(
         `tar -xzOf /mnt/report.tgz kelp-report/hosts/${host}/${name}.log`,
       );
-      expect(log).toContain(`"name":"${name}"`);
+      expect(log).toContain(`"hostname":"${host}"`);
     }
   },
 );
