@@ -116,9 +116,10 @@ function* checkCluster({ cluster, hosts, hostListError }: Survey): Check {
     if (error === undefined) continue;
     const peer = hosts.find(({ ports }) => ports.get(address) === "open");
     const fix = peer
-      ? `${peer.name} can connect to ${address}. Check the firewall, the clock and log/agent.log on ${name}.`
-      : `Check that ${name} is on and that its firewall allows ${address}. Start Kelp there with systemctl start kelp or kelp agent --detach.`;
-    yield problem("AGENT_UNREACHABLE", name, error, name === LOCAL_HOST ? "Run kelp up." : fix);
+      ? `${peer.name} can connect to ${address}. Check the firewall, the clock and log/agent.log on ${name}. If its credential is expired or revoked, rejoin it with kelp token create --host ${name}.`
+      : `Check that ${name} is on and that its firewall allows ${address}. Start Kelp there with kelp agent --detach.`;
+    const text = `its agent does not respond (${error})`;
+    yield problem("AGENT_UNREACHABLE", name, text, name === LOCAL_HOST ? "Run kelp up." : fix);
   }
   const count = hosts.filter(({ report }) => report).length;
   return hosts.length === 0

@@ -7,6 +7,7 @@ import { promisify } from "node:util";
 import { attempt, probePorts, STEP_TIMEOUT_MS } from "../../admin/doctor/probes.ts";
 import { expiryOf } from "../../cluster/auth/certificate.ts";
 import { Keyring } from "../../cluster/auth/keyring.ts";
+import { checkRevocation, type Revocations } from "../../cluster/auth/revocations.ts";
 import { utf8 } from "../../cluster/base/bytes.ts";
 import { RELEASE } from "../../cluster/map/build.ts";
 import type { AgentMessage } from "../../cluster/message/agent.ts";
@@ -26,10 +27,12 @@ import { SyncProbe } from "./sync-probe.ts";
 export class HostInspector {
   readonly #syncProbe = new SyncProbe();
   readonly #directory: string;
+  readonly #keyring: Keyring;
   readonly #extraPorts: readonly number[];
 
-  constructor(directory: string, extraPorts: readonly number[]) {
+  constructor(directory: string, keyring: Keyring, extraPorts: readonly number[]) {
     this.#directory = directory;
+    this.#keyring = keyring;
     this.#extraPorts = extraPorts;
   }
 
@@ -50,7 +53,7 @@ export class HostInspector {
         const [system, syncs, credentials] = await Promise.all([
           describeSystem(directory, layout),
           this.#syncProbe.measure(listStores(directory, layout)),
-          readCredentials(directory, layout),
+          readCredentials(directory, layout, this.#keyring.revocations()),
         ]);
         const listeners = listPorts(layout, this.#extraPorts);
         return { type: "hostReport", report: { ...system, listeners, syncs, credentials } };
@@ -107,16 +110,18 @@ function listStores(directory: string, { daemons }: Layout) {
 export function readCredentials(
   directory: string,
   { tls, daemons, member }: Layout,
+  revocations: Revocations = new Map(),
 ): Promise<CredentialSample[]> {
   const names = daemons.flatMap(({ name, isStopped }) =>
     tls && !isStopped && definitionOf(name).role ? name : [],
   );
   if (member?.hasClusterKey === false) names.push(`agent.${member.name}`);
   const samples = names.slice(0, MAX_HOST_ITEMS).map(async (name) => {
-    const { value, error } = await attempt(Keyring.open(credentialPath(directory, name)));
-    const certificate = value?.credential?.certificate;
-    if (certificate === undefined) return { name, error: error ?? "its file is not a credential" };
-    return { name, expiresMs: expiryOf(certificate) };
+    const path = credentialPath(directory, name);
+    const credential = (await attempt(Keyring.open(path))).value?.credential;
+    if (credential === undefined) return { name, error: `cannot load a credential from ${path}` };
+    const error = checkRevocation(revocations, credential.principal, Date.now());
+    return error ? { name, error } : { name, expiresMs: expiryOf(credential.certificate) };
   });
   return Promise.all(samples);
 }

@@ -119,7 +119,11 @@ export abstract class DaemonAgent<L extends Layout> {
 
   /** Fails if the port is in use, for example by another agent for the same directory. */
   async listen(): Promise<void> {
-    const inspector = new HostInspector(this.options.directory, this.listExtraPorts?.() ?? []);
+    const inspector = new HostInspector(
+      this.options.directory,
+      this.options.keyring,
+      this.listExtraPorts?.() ?? [],
+    );
     await this.#messenger.messenger.listen(addressOf(this.layout, "agent"));
     this.#messenger.attach({
       receive: () => {},

@@ -53,7 +53,7 @@ async function run(flags: Flags, version: string | undefined): Promise<void> {
   const { survey, keyring, state } = await collect(flags, local);
   const own = survey.hosts.find(({ name }) => name === local?.name);
   if (local && own && !own.report)
-    own.credentials = await readCredentials(local.directory, local.layout);
+    own.credentials = await readCredentials(local.directory, local.layout, keyring.revocations());
   const diagnosis = diagnose(survey, Date.now());
   await print(flags, diagnosis, (_, { paint }) => formatDiagnosis(diagnosis, paint));
   if (flags.bundle !== undefined) {

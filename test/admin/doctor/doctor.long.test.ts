@@ -25,6 +25,7 @@ import { generateKeyPair } from "../../../cluster/auth/authority.ts";
 import { formatCredential, formatPrivateKey } from "../../../cluster/auth/credential.ts";
 import { Keyring } from "../../../cluster/auth/keyring.ts";
 import { assert } from "../../../cluster/base/assert.ts";
+import { loadRevocations } from "../../../cluster/coordination/credential-renewal.ts";
 import { type Endpoint, updateEndpoint } from "../../../cluster/coordination/endpoint.ts";
 import {
   AGENT_PORT,
@@ -170,6 +171,14 @@ test("finds stopped daemons, bad disks, bad credentials, and missing NTP", async
   ]);
   expect(codes).toContain("OSDMAP_FLAGS");
   expect(readdirSync(join(root, "disk2"))).toEqual([]);
+});
+
+test("finds revoked credentials", async () => {
+  await startHosts();
+  await kelp.out("auth", "revoke", "osd.0", "--force");
+  await loadRevocations(kelp);
+  // Every host's credential is issued to osd.0.
+  expect((await doctor()).problems).toEqual([1, 2, 3].map((id) => `CREDENTIAL_UNUSABLE osd.${id}`));
 });
 
 test("blames the right host for a wrong clock, a blocked port and low resources", async () => {
