@@ -16,7 +16,7 @@ import { MemberList } from "../../cluster/zookeeper/recipe/service-registry.ts";
 import type { LeaderJobContext } from "../../monitor/controller/daemon/controller-process.ts";
 import { DISK_CODES, type DiskCode } from "../../monitor/controller/health/health-disk.ts";
 import { OperationContext } from "../operations/context.ts";
-import { queryDisks, selectOwnDisks } from "../operations/disks.ts";
+import { queryDisks, selectOwnDisks, whyWrongDisk } from "../operations/disks.ts";
 import { finishReplacements } from "../operations/replace-osd.ts";
 
 /** A report outlasts a restart of its agent, but must not hide for long that the host is down. */
@@ -93,18 +93,17 @@ export class DiskChecks {
     const all = [...this.#reports].flatMap(([host, { disks }]) => selectOwnDisks(map, host, disks));
     for (const [code, alert] of this.#alerts) {
       const affected = all.filter(({ state }) => PROBLEMS[state]?.[0] === code);
-      const details = affected.slice(0, MAX_HEALTH_DETAILS).map(describeProblem);
+      const details = affected.slice(0, MAX_HEALTH_DETAILS).map((disk) => describe(map, disk));
       if (affected.length === 0) alert.clear();
       else alert.raise({ code, count: affected.length, details });
     }
   }
 }
 
-function describeProblem(disk: DiskReport & { readonly host: string }): string {
-  const { osd, host, role, path, state, smart, otherOsd } = disk;
-  if (otherOsd !== undefined)
-    return `osd.${osd} on ${host}: the disk of osd.${otherOsd} is mounted at ${path}; correct the mounts, and do not format it`;
+function describe(map: OsdMap, disk: DiskReport & { readonly host: string }): string {
+  const { osd, host, role, state, smart } = disk;
   const subject = `${role === "metadata" ? "metadata disk " : ""}${describeDisk(disk)}`;
   const problem = `${PROBLEMS[state]?.[1]}${state === "failing" ? `: ${smart}` : ""}`;
-  return truncate(`osd.${osd} on ${host}: ${subject} ${problem}`, MAX_DETAIL_LENGTH);
+  const text = whyWrongDisk(map, disk) ?? `${subject} ${problem}`;
+  return truncate(`osd.${osd} on ${host}: ${text}`, MAX_DETAIL_LENGTH);
 }

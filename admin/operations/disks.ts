@@ -7,8 +7,10 @@ import {
 } from "../../cluster/coordination/agent-requests.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { cleanDiskText, type DiskReport } from "../../cluster/message/disk.ts";
+import { findOsdByUuid } from "../../monitor/controller/membership/boot.ts";
 import { json } from "../view/json-schema.ts";
 import { type DiskView, diskView } from "../view/schemas.ts";
+import type { OperationContext } from "./context.ts";
 import { defineOperation } from "./operation.ts";
 
 const QUERY_TIMEOUT_MS = 3_000;
@@ -20,14 +22,9 @@ export const listDisks = defineOperation({
   input: {},
   output: json.array(diskView),
   async run(context) {
-    const { client, keyring } = context.session;
-    const [map, agents] = [await context.map(), await readAgents(client)];
-    const queries = [...agents].map(async ([host, agent]) =>
-      selectOwnDisks(map, host, (await queryDisks({ ...agent, keyring })) ?? []),
-    );
-    const disks: DiskView[] = (await Promise.all(queries))
-      .flat()
-      .map(({ otherOsd, ...rest }) => rest);
+    const map = await context.map();
+    const reports = await queryAllDisks(context, map);
+    const disks: DiskView[] = reports.map(({ uuid, ...rest }) => rest);
     const reported = new Set(disks.map(({ osd }) => osd));
     const unknown = { role: "data", path: "", state: "unknown", isSystemDisk: false, drives: [] };
     for (const [osd, { host }] of map.osds)
@@ -36,6 +33,13 @@ export const listDisks = defineOperation({
   },
   audit: "read-only",
 });
+
+export async function queryAllDisks({ session }: OperationContext, map: OsdMap) {
+  const queries = [...(await readAgents(session.client))].map(async ([host, agent]) =>
+    selectOwnDisks(map, host, (await queryDisks({ ...agent, keyring: session.keyring })) ?? []),
+  );
+  return (await Promise.all(queries)).flat();
+}
 
 /** With `osd`, the agent probes that OSD's disks first. Returns undefined without a response. */
 export async function queryDisks(
@@ -59,5 +63,14 @@ export async function queryDisks(
 
 /** Drops the reports about purged OSDs and about those of other hosts. */
 export function selectOwnDisks(map: OsdMap, host: string, disks: readonly DiskReport[]) {
-  return disks.flatMap((disk) => (map.osds.get(disk.osd)?.host === host ? { host, ...disk } : []));
+  return disks
+    .filter(({ osd }) => map.osds.get(osd)?.host === host)
+    .map((disk) => ({ ...disk, host, state: whyWrongDisk(map, disk) ? "unmounted" : disk.state }));
+}
+
+export function whyWrongDisk(map: OsdMap, { osd, path, uuid }: DiskReport): string | undefined {
+  if (uuid === undefined || uuid === map.osds.get(osd)?.uuid) return undefined;
+  const owner = findOsdByUuid(map, uuid);
+  const disk = owner === undefined ? "a retired or foreign disk" : `the disk of osd.${owner}`;
+  return `${disk} is mounted at ${path}; check /etc/fstab, and mount the right one`;
 }

@@ -41,7 +41,7 @@ import { deviceWeights } from "../../monitor/controller/stats/osd-df.ts";
 import { count, json, optionalFlag, type Shape } from "../view/json-schema.ts";
 import { type ReplacementView, replacementView } from "../view/schemas.ts";
 import { type OperationContext, waitUntil } from "./context.ts";
-import { queryDisks } from "./disks.ts";
+import { queryAllDisks, queryDisks, whyWrongDisk } from "./disks.ts";
 import { defineOperation } from "./operation.ts";
 import { countUndersizedWithout, destroyOsd, requireOsd, whyRejected } from "./osds.ts";
 
@@ -135,9 +135,12 @@ async function checkNewDisk(target: Target) {
   const { disk = old?.path, metadataDisk = metadata?.path } = target;
   if (disk === undefined || (old === undefined && info.up))
     throw usageError(`the agent of ${info.host} does not run osd.${osd}; stop it, and add --disk`);
-  // A working disk whose store has never booted is the new one of an interrupted replacement.
-  const isResumed = info.born === 0 && old !== undefined && isWorking(old);
-  if (old?.path === resolve("/", disk) && old.state !== "unmounted" && !isResumed) return undefined;
+  if (old?.path === resolve("/", disk)) {
+    const problem = whyWrongDisk(map, old);
+    if (problem !== undefined) throw usageError(problem);
+    // A working disk whose store has never booted is the new one of an interrupted replacement.
+    if (old.state !== "unmounted" && !(info.born === 0 && isWorking(old))) return undefined;
+  }
   const expected = keepsOld ? successorUuidOf(info) : info.born === 0 ? info.uuid : "";
   const request = { osd, disk, metadataDisk, uuid: expected, keepsOld, force };
   const response = await requestAgent(agent, { type: "checkReplacement", ...request });
@@ -150,7 +153,7 @@ async function checkNewDisk(target: Target) {
   const isSmaller = crushWeightForSize(bytes) < (deviceWeights(map.crush).get(osd) || Infinity);
   if (isSmaller && utilization >= map.ratios.backfillfull && !force) {
     const problem = `${disk} has only ${formatBytes(bytes)}, so osd.${fullest} would be ${formatPercent(utilization)} full`;
-    throw errorWithHint("REJECTED", problem, "Use a larger disk, or add --force.");
+    throw errorWithHint("REJECTED", problem, "Use a larger disk, or kelp osd replace --force.");
   }
   return { agent, paths: { disk, metadataDisk }, store: { uuid, bytes, deviceClass }, impact };
 }
@@ -167,7 +170,7 @@ async function rebuild(target: Target, { agent, paths, store }: NewDisk): Promis
 
 /** A metadata disk that only lacks this OSD's files may be new, and already serve other OSDs. */
 function describeSwap(host: string, data: DiskReport, metadata: DiskReport | undefined): string {
-  const swap = `osd.${data.osd} is stopped, and no PG needs it. On ${host}, unmount ${describeDisk(data)}, and mount an empty file system there.`;
+  const swap = `osd.${data.osd} is stopped (kelp osd start ${data.osd} undoes that), and no PG needs it. On ${host}, unmount ${describeDisk(data)}, and mount an empty file system there.`;
   if (metadata === undefined || isWorking(metadata) || metadata.state === "unmounted") return swap;
   return `${swap} Swap its metadata disk ${describeDisk(metadata)} once this command has stopped every OSD that shares it.`;
 }
@@ -223,7 +226,13 @@ async function drain({ context, map, osd, confirm }: Target): Promise<Replacemen
 }
 
 /** Stops the OSD if an agent runs it. Throws if a PG needs it, and then leaves it as it was. */
-async function takeOutOfService({ context, osd, info, agent, disks }: Target): Promise<void> {
+async function takeOutOfService({ context, map, osd, info, agent, disks }: Target): Promise<void> {
+  // An idle OSD outlives its disk for a while, and its PGs still count its copies.
+  for (const disk of await queryAllDisks(context, map)) {
+    if (disk.osd === osd || isWorking(disk) || !map.osds.get(disk.osd)?.up) continue;
+    const hint = `Run kelp osd kill ${disk.osd}, and repeat this command.`;
+    throw errorWithHint("REJECTED", `osd.${disk.osd} is up, but its disk does not work`, hint);
+  }
   const check = { type: "osdReplace", osd } as const;
   const { text } = await context.execute(info.up ? { type: "osdOkToStop", osds: [osd] } : check);
   if (info.up) context.caller.progress?.printLine(text);

@@ -136,9 +136,8 @@ export class DiskMonitor {
     if (result === undefined) return disk.report.state;
     const isNew = this.#disks.some((each) => each.report.osd === osd && each.isNew);
     if (result.state === "unmounted" && role === "metadata" && isNew) return "ok";
-    const { cluster: foundCluster = cluster, osd: foundOsd } = parseObject(result.text);
-    const other = this.#disks.find(({ report }) => report.osd === foundOsd && foundOsd !== osd);
-    disk.report = { ...disk.report, otherOsd: other?.report.osd };
+    const { cluster: foundCluster = cluster, osd: foundOsd, uuid } = parseObject(result.text);
+    disk.report = { ...disk.report, uuid: typeof uuid === "string" ? uuid : undefined };
     if (result.state !== "ok") return result.state;
     if (foundCluster !== cluster || (foundOsd ?? osd) !== osd) return "unmounted";
     disk.isNew = role === "data" && foundOsd === undefined;

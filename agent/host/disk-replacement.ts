@@ -1,11 +1,12 @@
 /** An agent's checks of new disks. admin/operations/replace-osd.ts describes a whole replacement. */
-import { realpath, statfs } from "node:fs/promises";
+import { realpath } from "node:fs/promises";
 import { usageError } from "../../cluster/base/operation-error.ts";
 import type { AgentMessage } from "../../cluster/message/agent.ts";
 import { type DiskReport, isWorking } from "../../cluster/message/disk.ts";
 import { readIdentity } from "../../osd/daemon/data-directory.ts";
 import { findMount } from "../../osd/store/block-devices.ts";
 import { detectDeviceClass } from "../../osd/store/device-class.ts";
+import { DiskSpace } from "../../osd/store/disk-space.ts";
 import { type Layout, listMetadataDisks, withoutDaemon } from "../layout/layout.ts";
 import { checkDisk } from "../layout/preflight.ts";
 
@@ -38,17 +39,15 @@ export async function checkReplacement(
   for (const path of [request.disk, request.metadataDisk ?? []].flat()) {
     const old = current.find((each) => each.path === path);
     if (old !== undefined && isWorking(old)) continue;
-    if (old?.otherOsd !== undefined)
-      throw usageError(`the disk of osd.${old.otherOsd} is mounted at ${path}; do not format it`);
     if (old !== undefined && old.state !== "unmounted")
       throw usageError(`cannot use disk ${path} (${old.state}); mount a new disk there first`);
     if (!request.force) await requireOwnFileSystem(path);
   }
   const remaining = request.keepsOld ? layout : withoutDaemon(layout, `osd.${request.osd}`);
   const { disk } = await checkOsdDisks(directory, remaining, request);
-  const { blocks, bsize } = await statfs(disk);
+  const { totalBytes: bytes } = await new DiskSpace(disk).readUsage();
   const [identity, deviceClass] = [await readIdentity(disk), await detectDeviceClass(disk)];
-  return { type: "newDisk", uuid: identity?.uuid, bytes: blocks * bsize, deviceClass };
+  return { type: "newDisk", uuid: identity?.uuid, bytes, deviceClass };
 }
 
 /** The mount point of an unmounted disk looks like an empty disk (invariant O14). */
@@ -58,6 +57,6 @@ async function requireOwnFileSystem(disk: string): Promise<void> {
   if (mount?.point === path && !mount.isSystemDisk) return;
   const place = mount?.isSystemDisk ? "the system disk" : mount?.point;
   throw usageError(
-    `no disk is mounted at ${disk}; mount one, or add --force to store the data on ${place}`,
+    `no disk is mounted at ${disk}; mount one, or run kelp osd replace --force to use ${place}`,
   );
 }

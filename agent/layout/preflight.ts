@@ -143,12 +143,12 @@ export async function checkDisk(disk: string, context: DiskContext): Promise<str
       throw problem("it is not a directory; mount a file system and pass the mount point");
     }
     const other = context.others.find((each) => contains(each, path) || contains(path, each));
-    if (other !== undefined) throw problem(`it repeats or overlaps disk ${other}`);
+    if (other !== undefined) throw problem(`it repeats or overlaps disk ${other} of an OSD`);
     if (contains(path, context.directory)) throw problem(`it contains ${context.directory}`);
     const requireWritable = () => access(path, constants.W_OK | constants.X_OK);
     await requireWritable().catch(async ({ code }) => {
       const refusal = code === "EACCES" && (await requestOwnership(path));
-      if (refusal) throw problem(`${refusal}; to use it anyway, run chown kelp: ${path}`);
+      if (refusal) throw problem(`${refusal}; it must be empty and writable by the user kelp`);
       await requireWritable();
     });
     if (context.isMetadata) {

@@ -17,8 +17,8 @@ export const diskReport = record({
   path: str,
   /** A "failing" disk still works, but SMART predicts its failure. */
   state: oneOf("ok", "failing", "failed", "hung", "read-only", "unmounted"),
-  /** The OSD whose disk is mounted at `path` instead. */
-  otherOsd: optional(osdIdCodec),
+  /** The store on a data disk, which is not the OSD's own if the wrong disk is mounted. */
+  uuid: optional(str),
   /** "passed", or the problem. Absent without smartctl, or if the drive has no SMART. */
   smart: optional(str),
   isSystemDisk: bool,

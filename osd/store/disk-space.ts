@@ -30,6 +30,7 @@ const BALLAST_STEP_BYTES = 8 << 20;
 export const MAX_PARTITION_BYTES = 64 << 20;
 
 interface DiskUsage {
+  readonly totalBytes: number;
   readonly usedBytes: number;
   readonly freeBytes: number;
   readonly reserveBytes: number;
@@ -48,13 +49,12 @@ export class DiskSpace {
   /** Reports the ballast as unused space, and adjusts it to the size of the store. */
   async measure(storeBytes: number): Promise<StoreSpace> {
     const ballastBytes = await this.#ballastBytes();
-    const usage = await this.#usage();
-    const { usedBytes, freeBytes, reserveBytes } = usage;
+    const usage = await this.readUsage();
+    const { totalBytes, usedBytes, freeBytes, reserveBytes } = usage;
     if (storeBytes >= SMALL_STORE_BYTES || freeBytes < ROOMY_DISK_BYTES) {
       const wantedBytes = BALLAST_BASE_BYTES + storeBytes * BALLAST_STORE_SHARE;
       await this.#grow(Math.min(wantedBytes, reserveBytes / 2) - ballastBytes, usage);
     }
-    const totalBytes = usedBytes + freeBytes - reserveBytes;
     return { totalBytes, usedBytes: Math.max(0, usedBytes - ballastBytes), storeBytes };
   }
 
@@ -67,22 +67,22 @@ export class DiskSpace {
 
   /** Returns the free space, after releasing the ballast if that provides `neededBytes`. */
   async makeRoom(neededBytes: number): Promise<number> {
-    const { freeBytes } = await this.#usage();
+    const { freeBytes } = await this.readUsage();
     const shortfall = neededBytes - freeBytes;
     if (shortfall <= 0 || shortfall > (await this.#ballastBytes())) return freeBytes;
     await this.#release();
-    return (await this.#usage()).freeBytes;
+    return (await this.readUsage()).freeBytes;
   }
 
   /** Returns the size of a partition: small enough that the ballast has room for a copy. */
   async choosePartitionBytes(): Promise<number> {
-    return Math.min(MAX_PARTITION_BYTES, Math.floor((await this.#usage()).reserveBytes / 8));
+    return Math.min(MAX_PARTITION_BYTES, Math.floor((await this.readUsage()).reserveBytes / 8));
   }
 
   /** Call this before opening the store. */
   async releaseBallastIfFull(): Promise<void> {
     if ((await this.#ballastBytes()) === 0) return;
-    const { freeBytes, reserveBytes } = await this.#usage();
+    const { freeBytes, reserveBytes } = await this.readUsage();
     if (freeBytes < reserveBytes / 2) await this.#release();
   }
 
@@ -105,12 +105,13 @@ export class DiskSpace {
     return (await stat(this.#ballastPath).catch(() => undefined))?.size ?? 0;
   }
 
-  async #usage(): Promise<DiskUsage> {
+  async readUsage(): Promise<DiskUsage> {
     const { blocks, bavail, bfree, bsize } = await statfs(this.#directory).catch((cause: Error) => {
       throw new ClusterError("STORE_FAILED", cause.message, { cause });
     });
     const [usedBytes, freeBytes] = [(blocks - bfree) * bsize, bavail * bsize];
     const shareBytes = Math.floor((usedBytes + freeBytes) * MAX_RESERVE_SHARE);
-    return { usedBytes, freeBytes, reserveBytes: Math.min(MAX_RESERVE_BYTES, shareBytes) };
+    const reserveBytes = Math.min(MAX_RESERVE_BYTES, shareBytes);
+    return { totalBytes: usedBytes + freeBytes - reserveBytes, usedBytes, freeBytes, reserveBytes };
   }
 }

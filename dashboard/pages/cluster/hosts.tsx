@@ -133,26 +133,18 @@ function DiskUsage(props: NonNullable<OsdDfRow["metadata"]> & { label: string; p
   );
 }
 
-const GATEWAY_COLUMNS: Column<GatewayView>[] = [
-  { title: "Gateway", cell: ({ name }) => name },
-  {
-    title: "Endpoint",
-    cell: ({ name, url }) => <Copyable text={url} label={`Copy the endpoint of ${name}`} />,
-  },
-];
-
 export function HostsPage() {
-  const version = usePolling(POLL_INTERVAL_MS);
+  const osds = useStore(live.osds)?.rows ?? [];
+  const upCount = osds.filter(({ isUp }) => isUp).length;
+  const version = `${usePolling(POLL_INTERVAL_MS)} ${upCount}`;
   const hosts = useQuery("hosts", () => request<HostView[]>("GET", "/hosts"), version);
   const gateways = useQuery(
     "gateways",
     () => request<GatewayView[]>("GET", "/s3/gateways"),
     version,
   );
-  const osds = useStore(live.osds)?.rows ?? [];
-  const upCount = osds.filter(({ isUp }) => isUp).length;
   const loadDisks = () => request<DiskView[]>("GET", "/disks");
-  const { data: disks = [] } = useQuery("disks", loadDisks, `${version} ${upCount}`);
+  const { data: disks = [] } = useQuery("disks", loadDisks, version);
   return (
     <Page
       title="Hosts"
@@ -182,12 +174,11 @@ export function HostsPage() {
             rows.length === 0 ? (
               <Empty icon={Unplug} title="No gateway is running" />
             ) : (
-              <Table
-                label="Gateways"
-                columns={GATEWAY_COLUMNS}
-                rows={rows}
-                keyOf={({ name }) => name}
-              />
+              <div class="row">
+                {rows.map(({ name, url }) => (
+                  <Copyable key={name} text={url} label={`Copy ${url}`} />
+                ))}
+              </div>
             )
           }
         </Loaded>

@@ -100,6 +100,7 @@ test("osd replace and osd rm spare another OSD's disk that is mounted in its pla
   await startAgent([3, 4]);
   await rename(diskOf(3), join(root, "unmounted"));
   await rename(diskOf(4), diskOf(3));
+  await kelp.out("osd", "new", uuidOf(4), "--id", "4");
   expect((await kelp.run("osd", "replace", "3", "--force", "--yes")).err).toContain("osd.4");
   await kelp.reportStats();
   const out = await kelp.out("osd", "rm", "3", "--drain");
@@ -395,6 +396,10 @@ describe("osd replace", () => {
     expect(new Set([uuidOf(3), abandoned, installed]).size).toBe(3);
     expect(await replace()).toMatchObject({ exitCode: 0 });
     expect([uuidInMap(), isStopped()]).toEqual([installed, false]);
+    await rename(diskOf(3), join(root, "new"));
+    await rename(join(root, "old"), diskOf(3));
+    expect(await replace("--force")).toMatchObject({ exitCode: 3 });
+    expect((await kelp.json("osd", "disks"))[3]).toMatchObject({ state: "unmounted" });
   });
 
   test("O14: stops a working disk only if confirmed, and if I/O continues", async () => {
@@ -457,13 +462,21 @@ describe("osd replace", () => {
     expect([(await replace("--yes")).exitCode, isStopped()]).toEqual([0, true]);
   });
 
+  test("O14: does not count on an OSD that has outlived its disk", async () => {
+    reportState("failed");
+    await kelp.out("osd", "down", "0");
+    expect(await kelp.run("osd", "replace", "0", "--yes")).toMatchObject({ exitCode: 3 });
+    await kelp.out("osd", "down", "3");
+    await expect.poll(() => kelp.run("osd", "replace", "0", "--yes")).toMatchObject({ exitCode: 0 });
+  });
+
   test("S2: ignores what an agent reports about another host's disk", async () => {
     const { list } = DiskMonitor.prototype;
     const spy = vi.spyOn(DiskMonitor.prototype, "list");
     onTestFinished(() => spy.mockRestore());
     spy.mockImplementation(function (this: DiskMonitor) {
       const failed = list.call(this).map((disk) => ({ ...disk, state: "failed" as const }));
-      return failed.flatMap((disk) => [{ ...disk, osd: osdId(0) }, disk]);
+      return failed.flatMap((disk) => [{ ...disk, osd: osdId(0), uuid: uuidOf(0) }, disk]);
     });
     expect(await waitForCheck(forcing, "DISK_FAILED")).toMatchObject({ count: 1 });
   });

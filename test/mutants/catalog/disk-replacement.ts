@@ -91,4 +91,12 @@ export const DISK_REPLACEMENT_MUTANTS: readonly Mutant[] = [
     replace: "runStep(context, input)",
     killedBy: { test: AGENT, title: "another replacement" },
   },
+  {
+    name: "disk-replacement/counts-on-failed-disk",
+    invariant: "O14: copies on a failed disk do not count, even if its OSD is up.",
+    file: "admin/operations/replace-osd.ts",
+    find: "|| isWorking(disk) ||",
+    replace: "|| true ||",
+    killedBy: { test: AGENT, title: "outlived its disk" },
+  },
 ];
