@@ -79,10 +79,10 @@ export const replaceOsd = defineOperation({
   async dryRun(context, input) {
     const target = await inspectOsd(context, input);
     const { osd, info } = target;
-    const check = info.up ? [] : [{ type: "osdReplace", osd } as const];
-    const commands = [...check, { type: "osdOut", osds: [osd] } as const];
-    const impact = await context.preview({ commands, force: true });
-    return (await checkNewDisk(target))?.impact ?? impact;
+    if (!info.up) await context.preview({ commands: [{ type: "osdReplace", osd }] });
+    const commands = [{ type: "osdOut", osds: [osd] }] as const;
+    const newDisk = await checkNewDisk(target);
+    return newDisk?.impact ?? (await context.preview({ commands, force: true }));
   },
   audit: ({ osd }, { step }) => `replacement of osd.${osd}: ${step}`,
 });
@@ -137,7 +137,7 @@ async function checkNewDisk(target: Target) {
     throw usageError(`the agent of ${info.host} does not run osd.${osd}; stop it, and add --disk`);
   if (old?.path === resolve("/", disk)) {
     const problem = whyWrongDisk(map, old);
-    if (problem !== undefined) throw usageError(problem);
+    if (problem !== undefined) throw new OperationError("REJECTED", problem);
     // A working disk whose store has never booted is the new one of an interrupted replacement.
     if (old.state !== "unmounted" && !(info.born === 0 && isWorking(old))) return undefined;
   }

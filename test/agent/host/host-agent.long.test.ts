@@ -467,7 +467,9 @@ describe("osd replace", () => {
     await kelp.out("osd", "down", "0");
     expect(await kelp.run("osd", "replace", "0", "--yes")).toMatchObject({ exitCode: 3 });
     await kelp.out("osd", "down", "3");
-    await expect.poll(() => kelp.run("osd", "replace", "0", "--yes")).toMatchObject({ exitCode: 0 });
+    await expect
+      .poll(() => kelp.run("osd", "replace", "0", "--yes"))
+      .toMatchObject({ exitCode: 0 });
   });
 
   test("S2: ignores what an agent reports about another host's disk", async () => {
