@@ -1,8 +1,10 @@
 /** Publishes one health alert as an ephemeral znode while it is raised. Needs the cluster key. */
+import { isClusterError } from "../base/error.ts";
 import type { Log } from "../base/log.ts";
 import { type JobAlert, jobReport } from "../message/job-report.ts";
 import { encode } from "../wire/codec.ts";
 import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
+import { delayRetry } from "../zookeeper/recipe/retry.ts";
 import { Registration } from "../zookeeper/recipe/service-registry.ts";
 import { ALERTS_PATH } from "./paths.ts";
 
@@ -30,8 +32,16 @@ export class AlertReporter {
   }
 
   clear(): void {
-    // The report is ephemeral, so it disappears with the session if it cannot be deleted.
-    this.#registration?.stop().catch(() => {});
+    if (this.#registration) this.#withdraw(this.#registration);
     this.#registration = undefined;
+  }
+
+  /** A session outlasts a loss of quorum, and so would the report. */
+  #withdraw(registration: Registration): void {
+    registration.stop().catch(async (error: unknown) => {
+      if (!isClusterError(error, "UNREACHABLE")) return;
+      await delayRetry(this.#options.client, error);
+      if (this.#registration === undefined) this.#withdraw(registration);
+    });
   }
 }

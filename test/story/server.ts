@@ -115,8 +115,11 @@ export class Server {
     this.net.disconnect();
     // Servers that lose power together all leave the network before any disk fails.
     await Promise.resolve();
-    this.failDisks(...this.disks.keys(), "/");
-    process.kill(Number(this.#initPid), "SIGKILL");
+    try {
+      this.failDisks(...this.disks.keys(), "/");
+    } finally {
+      process.kill(Number(this.#initPid), "SIGKILL");
+    }
     this.#initPid = "";
     await this.#container?.waitForExit();
   }

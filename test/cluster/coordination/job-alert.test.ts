@@ -1,0 +1,22 @@
+import { expect, test, vi } from "vitest";
+import { ClusterError } from "../../../cluster/base/error.ts";
+import { AlertReporter } from "../../../cluster/coordination/job-alert.ts";
+import { ALERTS_PATH } from "../../../cluster/coordination/paths.ts";
+import { MapFixture } from "./map-fixture.ts";
+
+test("an alert that is cleared while the monitors are unreachable disappears afterwards", async () => {
+  const fixture = await MapFixture.start();
+  const client = fixture.connect();
+  const listAlerts = async () => {
+    await fixture.advanceClock(2_000);
+    return (await fixture.until(client.getChildren(ALERTS_PATH))).children;
+  };
+  const reporter = new AlertReporter({ client, name: "a", log: fixture.log });
+  reporter.raise({ code: "SERVER_DOWN", count: 1, details: [] });
+  expect(await listAlerts()).toEqual(["a"]);
+  const outage = vi.spyOn(client, "delete").mockRejectedValue(new ClusterError("UNREACHABLE", ""));
+  reporter.clear();
+  expect(await listAlerts()).toEqual(["a"]);
+  outage.mockRestore();
+  expect(await listAlerts()).toEqual([]);
+});
