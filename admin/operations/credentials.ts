@@ -250,6 +250,11 @@ export async function createToken(
     throw errorWithHint("REJECTED", "this cluster has no host that accepts joins", hint);
   }
   const host = hostName === undefined ? undefined : await requireHost(client, hostName, wanted);
+  // A thief of the old key could have added roles to the host's record (invariant S9).
+  if (host && keyring.isRotating && wanted === undefined) {
+    const hint = `If its roles are ${host.roles.join()}, pass them with --roles.`;
+    throw refusalError(`the record of ${host.name} is not trusted during a key rotation`, hint);
+  }
   const [roles, usesLeft] = host ? [host.roles, 1] : [wanted ?? DEFAULT_TOKEN_ROLES, uses];
   const secret = randomBytes(SECRET_SIZE);
   const expiresAtMs = Math.floor(client.clock.wallMs() + lifetimeMs);
@@ -263,7 +268,7 @@ async function requireHost(client: Session["client"], name: string, roles?: read
   const host = await findOrRestoreHost(client, name, roles ?? DEFAULT_TOKEN_ROLES);
   if (!host) throw refusalError(`host ${name} does not exist`, "List the hosts with kelp host ls.");
   if (roles && roles.join() !== host.roles.join()) {
-    throw usageError(`${name} rejoins with its roles ${host.roles.join()}; omit --roles`);
+    throw usageError(`${name} rejoins with its roles ${host.roles.join()}`);
   }
   return { ...host, name, cluster: assertDefined(await readCluster(client), "the cluster").id };
 }

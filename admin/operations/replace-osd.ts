@@ -178,8 +178,14 @@ function describeSwap(host: string, data: DiskReport, metadata: DiskReport | und
 /** Without an agent, as on Kubernetes, this frees the ID for an OSD that the operator starts. */
 async function retireUnmanaged({ context, osd, info, confirm }: Target): Promise<ReplacementView> {
   const swap = "Start its process on an empty disk; on Kubernetes, delete its claims and its pod.";
-  if (info.up) return awaitSwap(osd, `Stop osd.${osd}. ${swap}`);
-  if (!confirm && !(await isDrained(context, osd)))
+  const isEmpty = await isDrained(context, osd);
+  if (info.up && isEmpty) return awaitSwap(osd, `Stop osd.${osd}. ${swap}`);
+  // Only once the OSD is down do its PGs show whether they need it.
+  if (info.up) {
+    const hint = "Add another OSD, or stop this one and keep its disk. Then repeat this command.";
+    throw errorWithHint("REJECTED", `no other OSD can take the data of osd.${osd}`, hint);
+  }
+  if (!confirm && !isEmpty)
     throw new OperationError("UNCONFIRMED", `osd.${osd} would be purged, even if its disk works`);
   // Unlike the purge, this gives up the store atomically with the check.
   await context.execute({ type: "osdReplace", osd, store: { uuid: randomUUID() } });
@@ -187,7 +193,7 @@ async function retireUnmanaged({ context, osd, info, confirm }: Target): Promise
   return {
     osd,
     step: "done",
-    text: `osd.${osd} is purged. An OSD on an empty disk can take its place.`,
+    text: `osd.${osd} is purged. An OSD on an empty disk can take its place and its ID, so do not repeat this command.`,
   };
 }
 

@@ -208,7 +208,7 @@ export class AddressCandidate {
     await setDashboard(this.#address !== undefined);
     if (this.#address === undefined || client.status !== "connected") return;
     try {
-      // A gateway's credential cannot create it.
+      // A gateway's credential cannot create this znode.
       await ensurePath(client, CONNECTIONS_PATH);
       if (this.needsNfs && !findEntry(layout(), `nfs.${this.#name}`)) await this.#addNfsStandby();
     } catch (error) {

@@ -36,7 +36,7 @@ export class AlertReporter {
     this.#registration = undefined;
   }
 
-  /** A session outlasts a loss of quorum, and so would the report. */
+  /** Retries the deletion, because ephemeral znodes survive a loss of quorum. */
   #withdraw(registration: Registration): void {
     registration.stop().catch(async (error: unknown) => {
       if (!isClusterError(error, "UNREACHABLE")) return;

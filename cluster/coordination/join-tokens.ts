@@ -51,9 +51,10 @@ export function hashSecret(secret: Uint8Array): Uint8Array {
   return createHash("sha256").update(secret).digest();
 }
 
-/** Keyed, so that a token which an earlier cluster key has stored is invalid (invariant S9). */
-function signSecret(keyring: Keyring, secret: Uint8Array): Uint8Array {
-  return createHmac("sha256", keyring.secret("joinTokens")).update(secret).digest();
+/** Keyed, so that a token which an earlier cluster key has stored or widened is invalid (invariant S9). */
+function signSecret(keyring: Keyring, secret: Uint8Array, grant: TokenGrant): Uint8Array {
+  const scope = JSON.stringify([grant.roles, grant.expiresAtMs, grant.hostId]);
+  return createHmac("sha256", keyring.secret("joinTokens")).update(secret).update(scope).digest();
 }
 
 export function tokenIdOf(secret: Uint8Array): string {
@@ -81,7 +82,7 @@ export async function storeToken(
     const message = `the limit of ${MAX_TOKENS} join tokens is reached; revoke one first`;
     throw new ClusterError("OVERLOADED", message);
   }
-  const data = encode(tokenRecord, { ...grant, hash: signSecret(keyring, secret) });
+  const data = encode(tokenRecord, { ...grant, hash: signSecret(keyring, secret, grant) });
   await withRetries(client, async () => {
     await ensurePath(client, TOKENS_PATH);
     await ignoreError("NODEEXISTS", client.create(childPath(TOKENS_PATH, tokenIdOf(secret)), data));
@@ -103,7 +104,7 @@ export async function findToken(
     return await ignoreError("NONODE", client.getData(childPath(TOKENS_PATH, tokenIdOf(secret))));
   });
   const token = node && decode(tokenRecord, node.data);
-  return token && timingSafeEqual(token.hash, signSecret(keyring, secret)) ? token : undefined;
+  return token && timingSafeEqual(token.hash, signSecret(keyring, secret, token)) ? token : undefined;
 }
 
 /**

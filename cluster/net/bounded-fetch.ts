@@ -31,15 +31,13 @@ export async function fetchBounded(
   return new Response(await readBody(response), { status: response.statusCode ?? 0, headers });
 }
 
-export async function readBody(
-  response: IncomingMessage,
-  maxBytes = MAX_RESPONSE_BYTES,
-): Promise<string> {
+export async function readBody(response: IncomingMessage): Promise<string> {
   const chunks: Buffer[] = [];
   let size = 0;
   for await (const chunk of response) {
     size += chunk.byteLength;
-    if (size > maxBytes) throw new Error(`the response exceeds ${maxBytes} bytes`);
+    if (size > MAX_RESPONSE_BYTES)
+      throw new Error(`the response exceeds ${MAX_RESPONSE_BYTES} bytes`);
     chunks.push(chunk);
   }
   return Buffer.concat(chunks).toString();

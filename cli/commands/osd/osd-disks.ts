@@ -26,7 +26,8 @@ const REMOVAL_TIMEOUT_MS = 120_000;
 const REPLACE_HELP = `
 Mount an empty disk in place of a failed one, then run this command. If the old
 disk still works, its data is copied first: to --disk, or else to other OSDs.
-The command never gives up the last copy of any data, and can be repeated.`;
+The command never gives up the last copy of any data. If it is interrupted,
+repeat it.`;
 
 export function registerOsdDisks(osd: Command): void {
   addQueryOptions(

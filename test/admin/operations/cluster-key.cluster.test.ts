@@ -26,7 +26,7 @@ import {
 } from "../../../cluster/coordination/credential-store.ts";
 import { enrollOsd } from "../../../cluster/coordination/host-osds.ts";
 import { AGENT_PORT } from "../../../cluster/coordination/host-store.ts";
-import { storeToken } from "../../../cluster/coordination/join-tokens.ts";
+import { findToken, storeToken, tokenIdOf, tokenRecord } from "../../../cluster/coordination/join-tokens.ts";
 import {
   fingerprintOf,
   readRotation,
@@ -214,6 +214,17 @@ test("a join token that the old key has stored does not yield the new key", asyn
   await storeToken(cluster.owner, request.token, { ...request, expiresAtMs: Date.now() + 600_000 });
   const context = { ...admission(), keyring: rotationStages(cluster.owner.keyring).retire };
   expect(await handleJoin(context, request, request.address)).toMatchObject({ type: "refused" });
+});
+
+test("a join token is invalid once its record is widened", async () => {
+  const secret = randomBytes(16);
+  await storeToken(cluster.owner, secret, { roles: ["osd"], expiresAtMs: 1, usesLeft: 1 });
+  const token = assertDefined(await findToken(cluster.owner, secret), "the token");
+  for (const change of [{ roles: ["monitor"] }, { expiresAtMs: 2 }, { hostId: 1 }] as const) {
+    const data = encode(tokenRecord, { ...token, ...change });
+    await cluster.owner.client.setData(`/kelp/token/${tokenIdOf(secret)}`, data);
+    expect(await findToken(cluster.owner, secret)).toBeUndefined();
+  }
 });
 
 test("during a rotation, a host rejoins only with a token from the new key", async () => {

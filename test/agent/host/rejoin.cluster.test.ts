@@ -116,7 +116,8 @@ describe.skipIf(checkNamespaceSupport())("returning hosts", { timeout: TIMEOUT_M
     for (const host of [second, first]) await host.run("kelp down; rm -r /var/lib/kelp");
 
     await first.run(`kelp cluster recover --key-file /mnt/new.key ${DISK} --no-nfs`);
-    const joined = await second.run(`kelp join ${await token("--host host2")} 2>&1`);
+    expect((await first.try("kelp token create --host host2")).isSuccess).toBe(false);
+    const joined = await second.run(`kelp join ${await token("--host host2 --roles gateway")} 2>&1`);
     expect(joined).toContain("https://s3.kelp.test:9000");
     await waitForObject(first);
     await first.run(`${ROTATE} /mnt/resumed.key --retire --yes`);

@@ -54,6 +54,14 @@ export const KEY_ROTATION_MUTANTS: readonly Mutant[] = [
     killedBy: { test: STAGES, title: "a join token that the old key" },
   },
   {
+    name: "key-rotation/widened-token",
+    invariant: "S9: the old key cannot add roles to a token.",
+    file: "cluster/coordination/join-tokens.ts",
+    find: ".update(secret).update(scope)",
+    replace: ".update(secret)",
+    killedBy: { test: STAGES, title: "once its record is widened" },
+  },
+  {
     name: "key-rotation/password-sent-early",
     invariant: "S9: new passwords go only to servers with the new key.",
     file: "cluster/coordination/identity.ts",

@@ -216,6 +216,8 @@ describe("OSDs", () => {
     for (const each of failed) await each.start();
     await run("flag unset norecover");
     await skipTime(20_000);
+    // While it runs and holds data, nothing may suggest that its disk can be deleted.
+    expect(await runInProcess(["osd", "replace", "1", "--yes"])).toMatchObject({ exitCode: 3 });
     await osd(1).kill();
     await skipTime(20_000);
     expect((await waitForCheck(kelp, "OSD_DOWN")).details.join()).toContain("/mnt/disk");
