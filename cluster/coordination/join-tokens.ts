@@ -104,7 +104,9 @@ export async function findToken(
     return await ignoreError("NONODE", client.getData(childPath(TOKENS_PATH, tokenIdOf(secret))));
   });
   const token = node && decode(tokenRecord, node.data);
-  return token && timingSafeEqual(token.hash, signSecret(keyring, secret, token)) ? token : undefined;
+  return token && timingSafeEqual(token.hash, signSecret(keyring, secret, token))
+    ? token
+    : undefined;
 }
 
 /**

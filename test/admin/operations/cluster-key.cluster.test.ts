@@ -26,7 +26,12 @@ import {
 } from "../../../cluster/coordination/credential-store.ts";
 import { enrollOsd } from "../../../cluster/coordination/host-osds.ts";
 import { AGENT_PORT } from "../../../cluster/coordination/host-store.ts";
-import { findToken, storeToken, tokenIdOf, tokenRecord } from "../../../cluster/coordination/join-tokens.ts";
+import {
+  findToken,
+  storeToken,
+  tokenIdOf,
+  tokenRecord,
+} from "../../../cluster/coordination/join-tokens.ts";
 import {
   fingerprintOf,
   readRotation,

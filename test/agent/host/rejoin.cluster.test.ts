@@ -117,7 +117,9 @@ describe.skipIf(checkNamespaceSupport())("returning hosts", { timeout: TIMEOUT_M
 
     await first.run(`kelp cluster recover --key-file /mnt/new.key ${DISK} --no-nfs`);
     expect((await first.try("kelp token create --host host2")).isSuccess).toBe(false);
-    const joined = await second.run(`kelp join ${await token("--host host2 --roles gateway")} 2>&1`);
+    const joined = await second.run(
+      `kelp join ${await token("--host host2 --roles gateway")} 2>&1`,
+    );
     expect(joined).toContain("https://s3.kelp.test:9000");
     await waitForObject(first);
     await first.run(`${ROTATE} /mnt/resumed.key --retire --yes`);

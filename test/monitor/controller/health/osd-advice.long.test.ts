@@ -8,8 +8,8 @@ import * as health from "../../../../monitor/controller/health/health.ts";
 import { memoryDisk } from "../../../../osd/daemon/osd-disk.ts";
 import { RepairHistory } from "../../../../osd/daemon/repair-history.ts";
 import { ScrubScheduler } from "../../../../osd/pg/scrub/scrub-scheduler.ts";
-import { waitFor } from "../../../support/cluster/wait.ts";
 import { runInProcess } from "../../../cli/kelp-command.ts";
+import { waitFor } from "../../../support/cluster/wait.ts";
 import { followAdvice, waitForCheck } from "../../../support/health-advice.ts";
 import { FaultyCluster, shareFix, skipTime } from "./faulty-cluster.ts";
 
