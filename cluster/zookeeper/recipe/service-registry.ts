@@ -123,6 +123,10 @@ export class MemberList {
     });
   }
 
+  get isLoaded(): boolean {
+    return this.#reportedMembers !== undefined;
+  }
+
   /** The last known members. May be stale while disconnected. */
   get members(): Members {
     return this.#reportedMembers ?? new Map();

@@ -227,6 +227,7 @@ export class ControllerTerm {
     };
     const read = ({ members }: MemberList) => [...members].flatMap(decodeAlerts);
     const onChange = (): void => {
+      if (!trusted.isLoaded || !gateways.isLoaded) return;
       const permitted = read(gateways).filter(({ code }) => GATEWAY_HEALTH_CODES.includes(code));
       this.#submit({ type: "jobAlertsChanged", alerts: [...read(trusted), ...permitted] });
     };

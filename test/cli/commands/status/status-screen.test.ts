@@ -364,7 +364,7 @@ describe("health output", () => {
     "HEALTH_WARN
     OSD_DOWN: 1 osd down
         One or more OSDs are marked down: the daemon has stopped or cannot be
-        reached.
+        reached. If you stopped or killed one, run "kelp osd start OSD".
         - osd.3 is down
         > kelp osd tree down
     "

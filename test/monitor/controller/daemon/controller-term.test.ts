@@ -130,8 +130,8 @@ describe("a new controller term", () => {
     await fixture.untilTrue(() => eventsOf(running, "sessionChanged").length === 2);
     expect(running.events.map(({ type }) => type)).toEqual([
       "elected",
-      "jobAlertsChanged",
       "registrationsListed",
+      "jobAlertsChanged",
       "sessionChanged",
       "sessionChanged",
     ]);
