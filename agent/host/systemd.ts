@@ -253,6 +253,7 @@ WatchdogSec=20
 WatchdogSignal=SIGKILL
 NotifyAccess=all
 ${formatSandbox("CAP_NET_ADMIN CAP_NET_RAW", { RestrictAddressFamilies: families })}
+SystemCallFilter=~@resources
 ReadWritePaths=-/proc/sys/net/ipv4/ip_nonlocal_bind -/proc/sys/net/ipv6/ip_nonlocal_bind
 `;
   return [

@@ -503,8 +503,9 @@ describeInBrowser("the Buckets page", () => {
     const { settings } = JSON.parse(await cluster.kelp("bucket", "info", "alices", "--json"));
     expect(settings).toMatchObject({ quota: { bytesMax: 1_024 }, tags: [{ key: "team" }] });
     await page.getByRole("link", { name: "Hosts" }).click();
-    for (const name of [/^osd.2 /, / up 127.0.0.1 /, /http:/])
+    for (const name of [/^osd.2 /, / up 127.0.0.1 /])
       await page.getByRole("row", { name }).first().waitFor();
+    await page.getByRole("button", { name: /^Copy http:/ }).waitFor();
     await expectPresentable(page, "hosts");
     await page.getByRole("link", { name: "Overview" }).click();
     await page.getByText(/objects? in \d+ buckets/).waitFor();

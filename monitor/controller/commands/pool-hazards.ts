@@ -88,7 +88,10 @@ function checkPlacement(before: OsdMap, after: OsdMap, pool: PoolId): string | u
 
 /** OSDs that are marked out keep serving a PG through pg_temp, but only a primary can request that. */
 function checkPrimaries(before: OsdMap, after: OsdMap, pool: PoolId): string | undefined {
-  if (after.crush === before.crush && after.reweights === before.reweights) return undefined;
+  const isReweighted = [...after.reweights].some(
+    ([osd, { weight }]) => weight !== before.reweights.get(osd)?.weight,
+  );
+  if (after.crush === before.crush && !isReweighted) return undefined;
   const hasPrimary = (map: OsdMap, pg: PgId) => placementOf(map).pgToActing(pg).osds.some(isOsd);
   return samplePgs(after, pool).some((pg) => !hasPrimary(after, pg) && hasPrimary(before, pg))
     ? `pool "${after.poolSettings.get(pool)?.name}" would have PGs with no running OSD`
