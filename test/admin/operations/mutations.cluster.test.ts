@@ -160,8 +160,6 @@ beforeAll(async () => {
     writeFileSync(join(directory, name), text);
   await createUser(cluster, "root", "--admin");
   for (const name of ["bot-one", "bot-two"]) await createUser(cluster, name);
-  // An OSD without data, for which the stubbed drain need not wait.
-  await kelp(`osd new ${randomUUID()} --id 9`);
   host = JSON.parse(await kelp("host ls")).find(({ osds }: { osds: [] }) => osds.length > 0).name;
   const { text } = await apiClient(cluster.info.dashboard, "root").get("/v1/openapi.json");
   routes = Object.entries<object>(JSON.parse(text).paths).flatMap(([path, methods]) =>
@@ -193,6 +191,8 @@ test.each(Object.entries(CASES))(
     const run = vi.spyOn(operation, "run");
     onTestFinished(() => run.mockRestore());
     if (options.stub) run.mockResolvedValue(options.stub);
+    // An OSD without data, for which the stubbed drain need not wait. New pools would count it.
+    if (name === "host.drain") await kelp(`osd new ${randomUUID()} --id 9`);
     if (name === "host.drain.cancel") await kelp("osd out 0 --force");
     const after = (await readLog()).at(-1)?.number ?? 0;
     let { input } = options;
