@@ -126,7 +126,7 @@ class Keeper {
 
   async #start(plan: VrrpPlan): Promise<void> {
     await requireUsable(plan);
-    // An NFS client keeps its port. A socket from an earlier term would answer it instead of resetting it.
+    // An NFS client keeps its port. A stale socket would answer it instead of resetting it.
     await killSockets(plan.ip).catch(logError);
     const pathOf = (name: string) => join(this.#directory, name);
     await writeFile(pathOf(CLEANUP_FILE), `address delete ${plan.address} dev ${plan.device}\n`);

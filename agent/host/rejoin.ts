@@ -6,12 +6,11 @@
  * readmits itself to the recovered tree and becomes its only monitor.
  */
 import { randomBytes } from "node:crypto";
-import { once } from "node:events";
 import { existsSync } from "node:fs";
-import { connect } from "node:net";
 import { networkInterfaces } from "node:os";
 import { dirname, join, resolve } from "node:path";
 import type { RecoveredCluster, TreeEdit } from "../../admin/backup/recover.ts";
+import { probePorts } from "../../admin/doctor/probes.ts";
 import { Keyring } from "../../cluster/auth/keyring.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import { errorWithHint, refusalError, usageError } from "../../cluster/base/operation-error.ts";
@@ -20,7 +19,6 @@ import { readCluster } from "../../cluster/coordination/cluster-node.ts";
 import { findOrRestoreHost } from "../../cluster/coordination/host-osds.ts";
 import {
   HOST_ROLES,
-  type HostRecord,
   type HostRole,
   type Hosts,
   MAX_DISKS_PER_JOIN,
@@ -34,7 +32,7 @@ import {
 } from "../../cluster/coordination/join-tokens.ts";
 import { generationIdOf } from "../../cluster/coordination/key-rotation.ts";
 import { readLatestMap } from "../../cluster/coordination/map-reader.ts";
-import { isLoopbackHost } from "../../cluster/net/tcp.ts";
+import { formatAddress, isLoopbackHost } from "../../cluster/net/tcp.ts";
 import { restoreTree } from "../../monitor/backup/restore.ts";
 import { decodeSnapshot } from "../../monitor/backup/snapshot-file.ts";
 import { readZooCfg } from "../../monitor/daemon/monitor-process.ts";
@@ -59,8 +57,6 @@ import {
   type SetupPlan,
   withMembership,
 } from "./setup.ts";
-
-const PROBE_TIMEOUT_MS = 2_000;
 
 export async function rejoinHost(token: JoinToken, options: SetupOptions): Promise<JoinedLayout> {
   const host = assertDefined(token.host, "the token's host");
@@ -137,7 +133,14 @@ async function readmitSelf(access: ControllerAccess, found: HostState, options: 
 /** Surviving monitors could keep a quorum of their own, which would split the cluster. */
 export async function requireStoppedMonitors(hosts: Hosts, force = false): Promise<void> {
   const candidates = [...hosts].filter(([, { roles }]) => roles.includes("monitor"));
-  const states = await Promise.all(candidates.map(([, host]) => probeMonitor(host)));
+  const outcomes = await probePorts(
+    candidates.map(([, { id, address }]) =>
+      formatAddress(address, portOf({ ports: {} }, `mon.${id}`)),
+    ),
+  );
+  const states = outcomes.map((outcome) =>
+    outcome === "open" ? "running" : outcome === "ECONNREFUSED" ? "stopped" : "unreachable",
+  );
   const [running, unreachable] = ["running", "unreachable"].map((state) =>
     candidates.flatMap(([name], index) => (states[index] === state ? name : [])).join(", "),
   );
@@ -150,18 +153,6 @@ export async function requireStoppedMonitors(hosts: Hosts, force = false): Promi
   if (!unreachable || force) return;
   const hint = "Check the network. If you are sure that no monitor runs there, use --force.";
   throw refusalError(`cannot tell whether a monitor is running on ${unreachable}`, hint);
-}
-
-async function probeMonitor({ id, address }: HostRecord) {
-  const socket = connect(portOf({ ports: {} }, `mon.${id}`), address).on("error", () => {});
-  try {
-    await once(socket, "connect", { signal: AbortSignal.timeout(PROBE_TIMEOUT_MS) });
-    return "running";
-  } catch (error) {
-    return (error as NodeJS.ErrnoException).code === "ECONNREFUSED" ? "stopped" : "unreachable";
-  } finally {
-    socket.destroy();
-  }
 }
 
 type HostState = Awaited<ReturnType<typeof inspectHost>>;

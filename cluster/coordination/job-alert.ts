@@ -4,7 +4,7 @@ import type { Log } from "../base/log.ts";
 import { type JobAlert, jobReport } from "../message/job-report.ts";
 import { encode } from "../wire/codec.ts";
 import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
-import { delayRetry } from "../zookeeper/recipe/retry.ts";
+import { delayRetry, ignoreError } from "../zookeeper/recipe/retry.ts";
 import { Registration } from "../zookeeper/recipe/service-registry.ts";
 import { ALERTS_PATH } from "./paths.ts";
 
@@ -38,9 +38,11 @@ export class AlertReporter {
 
   /** Retries the deletion, because ephemeral znodes survive a loss of quorum. */
   #withdraw(registration: Registration): void {
-    registration.stop().catch(async (error: unknown) => {
-      if (!isClusterError(error, "UNREACHABLE")) return;
-      await delayRetry(this.#options.client, error);
+    const { client, name, log } = this.#options;
+    ignoreError("SESSIONEXPIRED", registration.stop()).catch(async (error: unknown) => {
+      if (!isClusterError(error, "UNREACHABLE"))
+        return log.warn(`cannot clear alert ${name}`, { error });
+      await delayRetry(client, error);
       if (this.#registration === undefined) this.#withdraw(registration);
     });
   }

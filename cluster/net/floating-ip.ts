@@ -9,7 +9,7 @@ export const FLOATING_IP_POLL_MS = 250;
 export const MAX_RECORDED_CLIENTS = 1_024;
 const RECORD_INTERVAL_MS = 1_000;
 /** Long enough for three SYN segments. */
-const TICKLE_TIMEOUT_MS = 4_000;
+const RESET_TIMEOUT_MS = 4_000;
 
 interface Client {
   readonly host: string;
@@ -110,7 +110,7 @@ class FloatingPort {
         const [host, count] = [this.#host, acceptedCount];
         if (host === undefined || !holdsIp(host)) hasTakenOver = false;
         else if (!hasTakenOver) {
-          await this.#tickle(host, await record.read());
+          await this.#resetClients(host, await record.read());
           hasTakenOver = true;
         } else if (count > recordedCount && clients.size > 0) {
           await record.write([...clients].slice(-MAX_RECORDED_CLIENTS));
@@ -127,14 +127,14 @@ class FloatingPort {
    * A client that waits for a response from a dead host sends nothing, so nothing resets it. A SYN
    * on its connection makes it send an ACK, which this kernel answers with a reset (RFC 9293, 3.5.1).
    */
-  async #tickle(localAddress: string, clients: readonly Client[]): Promise<void> {
+  async #resetClients(localAddress: string, clients: readonly Client[]): Promise<void> {
     if (clients.length === 0) return;
     // A port cannot be bound again while it is listening.
     this.#listener.close();
     for (const client of clients.filter(({ host }) => isIP(host))) {
       const socket = connect({ ...client, localAddress, localPort: this.#port }).unref();
       const destroy = () => socket.destroy();
-      socket.setTimeout(TICKLE_TIMEOUT_MS, destroy).on("connect", destroy).on("error", destroy);
+      socket.setTimeout(RESET_TIMEOUT_MS, destroy).on("connect", destroy).on("error", destroy);
     }
     await setImmediate();
     this.#listen();

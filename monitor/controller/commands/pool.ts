@@ -132,7 +132,7 @@ export function findFirstRuleset(
 }
 
 /** Half the size, rounded up, as in Ceph. */
-export function defaultMinSize(size: number): number {
+function defaultMinSize(size: number): number {
   return size - Math.floor(size / 2);
 }
 
