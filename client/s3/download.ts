@@ -1,12 +1,12 @@
 /** Downloads that resume after a broken connection and verify the object's checksum. */
 import { createHash, hash } from "node:crypto";
-import type { IncomingMessage } from "node:http";
 import { OperationError } from "../../cluster/base/operation-error.ts";
 import { CHECKSUM_ALGORITHMS, checksumHeaderName, startHash } from "./checksums.ts";
 import { S3ClientError } from "./client-error.ts";
 import { formatS3Url, type S3Url } from "./protocol/uri.ts";
 import { childrenNamed, optionalChild } from "./protocol/xml-reader.ts";
 import { type Headers, type S3Client, type S3Request, textOf } from "./s3-client.ts";
+import type { HttpResponse } from "./transport.ts";
 
 interface Verifier {
   update(chunk: Uint8Array): unknown;
@@ -51,7 +51,7 @@ export async function* downloadObject(
         ? { "x-amz-checksum-mode": "ENABLED" }
         : { range: `bytes=${offset}-`, "if-match": etag };
     const request: S3Request = { method: "GET", ...object, headers };
-    let response: IncomingMessage | undefined;
+    let response: HttpResponse | undefined;
     try {
       response = await client.open(request);
       if (offset === 0) {

@@ -1,16 +1,23 @@
 /** The HTTP layer of the S3 client: signs and sends requests, retries them and parses errors. */
 import { createHash } from "node:crypto";
 import { setMaxListeners } from "node:events";
-import http, { type IncomingHttpHeaders, type IncomingMessage } from "node:http";
-import https from "node:https";
-import { setTimeout as sleep } from "node:timers/promises";
+import type { IncomingHttpHeaders } from "node:http";
 import { sizeOf } from "../../cluster/base/bytes.ts";
+import type { Clock } from "../../cluster/base/clock.ts";
 import { errorWithHint, OperationError } from "../../cluster/base/operation-error.ts";
+import { Waiters } from "../../cluster/base/waiters.ts";
+import { realClock } from "../../cluster/runtime/real-clock.ts";
 import { type Hints, S3ClientError } from "./client-error.ts";
 import { S3Error } from "./protocol/s3-error.ts";
-import { presignUrl, signRequest } from "./protocol/signing.ts";
+import { presignUrl, signRequest, UNSIGNED_PAYLOAD } from "./protocol/signing.ts";
 import { formatS3Url, type S3Url } from "./protocol/uri.ts";
 import { MAX_XML_BYTES, optionalChild, readXml, type XmlElement } from "./protocol/xml-reader.ts";
+import {
+  createHttpTransport,
+  type HttpResponse,
+  type HttpServer,
+  type S3Transport,
+} from "./transport.ts";
 
 const TOKEN_HEADER = "x-amz-security-token";
 const MAX_ATTEMPTS = 8;
@@ -18,21 +25,29 @@ const FIRST_BACKOFF_MS = 100;
 const MAX_BACKOFF_MS = 5_000;
 /** `onRetry` is called after this many failures of one request. */
 const FAILURES_BEFORE_WARNING = 2;
-/** A request fails if its connection is silent for this long. */
-const IDLE_TIMEOUT_MS = 60_000;
 /** How long the requests that clean up after an interrupt may take. */
 const CLEANUP_TIMEOUT_MS = 5_000;
 
-export interface S3Endpoint {
-  readonly host: string;
-  readonly port: number;
-  readonly isTls?: boolean;
-  /** The CAs to trust instead of Node's default ones. */
-  readonly ca?: { readonly file: string; readonly pem: string } | undefined;
+export interface S3Endpoint extends HttpServer {
   readonly region?: string;
   readonly accessKey: string;
   readonly secretKey: string;
   readonly sessionToken?: string | undefined;
+}
+
+export interface S3ClientOptions {
+  readonly transport?: S3Transport;
+  readonly clock?: Clock;
+  /** Returns a number in [0, 1), for the jitter of retries. */
+  readonly random?: () => number;
+  readonly maxAttempts?: number;
+}
+
+/** A body that is not held in memory. It is unsigned, so send a Content-MD5 header with it. */
+export interface StreamedBody {
+  readonly size: number;
+  /** Called for each attempt. Its errors fail the request unchanged. */
+  open(): AsyncIterable<Uint8Array>;
 }
 
 export type Headers = Readonly<Record<string, string>>;
@@ -42,7 +57,9 @@ export interface S3Request extends Partial<S3Url> {
   readonly method: "GET" | "HEAD" | "PUT" | "POST" | "DELETE";
   readonly query?: Readonly<Record<string, string>>;
   readonly headers?: Headers;
-  readonly body?: readonly Uint8Array[];
+  readonly body?: readonly Uint8Array[] | StreamedBody;
+  /** Overrides the client's limit, for a request that is not idempotent. */
+  readonly maxAttempts?: number;
   /** Lets the request run for a short time after `interrupt`. */
   readonly isNeededForCleanup?: boolean;
 }
@@ -59,20 +76,25 @@ export class S3Client {
   /** Called at most once, when a request keeps failing and is being retried. */
   onRetry: (error: S3ClientError) => void = () => {};
   readonly #endpoint: Required<S3Endpoint>;
-  readonly #agent: http.Agent;
+  readonly #options: Required<S3ClientOptions>;
   readonly #interrupt = new AbortController();
   readonly #cleanup = new AbortController();
   #hasConnected = false;
   #hasWarned = false;
 
-  constructor(url: URL, endpoint: Required<S3Endpoint>, hints: Hints) {
+  constructor(
+    url: URL,
+    endpoint: Required<S3Endpoint>,
+    hints: Hints,
+    options: S3ClientOptions = {},
+  ) {
     this.hints = hints;
     this.url = url;
     this.region = endpoint.region;
     this.#endpoint = endpoint;
-    this.#agent = endpoint.isTls
-      ? new https.Agent({ keepAlive: true, ca: endpoint.ca?.pem })
-      : new http.Agent({ keepAlive: true });
+    const { clock = realClock, random = Math.random, maxAttempts = MAX_ATTEMPTS } = options;
+    const { transport = createHttpTransport(endpoint) } = options;
+    this.#options = { transport, clock, random, maxAttempts };
     setMaxListeners(0, this.#interrupt.signal, this.#cleanup.signal);
   }
 
@@ -90,7 +112,7 @@ export class S3Client {
   close(): void {
     this.#interrupt.abort();
     this.#cleanup.abort();
-    this.#agent.destroy();
+    this.#options.transport.close();
   }
 
   presign(
@@ -136,10 +158,8 @@ export class S3Client {
   }
 
   /** Makes one attempt. The caller must consume the response with `readBody`, or destroy it. */
-  async open(request: S3Request): Promise<IncomingMessage> {
-    const response = await this.#transmit(request).catch((error: unknown) => {
-      throw this.#toNetworkError(error);
-    });
+  async open(request: S3Request): Promise<HttpResponse> {
+    const response = await this.#transmit(request);
     this.#hasConnected = true;
     const { statusCode: status = 0, statusMessage } = response;
     if (status >= 200 && status < 300) return response;
@@ -152,7 +172,7 @@ export class S3Client {
   }
 
   /** Throws a transient S3ClientError if the connection breaks before the end of the body. */
-  async *readBody(response: IncomingMessage): AsyncGenerator<Buffer> {
+  async *readBody(response: HttpResponse): AsyncGenerator<Buffer> {
     try {
       yield* response;
     } catch (error) {
@@ -166,21 +186,26 @@ export class S3Client {
     signal.throwIfAborted();
     // A server that has never responded is more likely misconfigured than restarting.
     const isTransient = error instanceof S3ClientError && error.isTransient && this.#hasConnected;
-    if (!isTransient || failures >= MAX_ATTEMPTS) throw error;
+    const { clock, random, maxAttempts } = this.#options;
+    if (!isTransient || failures >= (request.maxAttempts ?? maxAttempts)) throw error;
     if (failures >= FAILURES_BEFORE_WARNING && !this.#hasWarned) {
       this.#hasWarned = true;
       this.onRetry(error);
     }
     const delayMs = Math.min(FIRST_BACKOFF_MS * 2 ** (failures - 1), MAX_BACKOFF_MS);
-    await sleep(delayMs * (0.5 + Math.random() / 2), undefined, { signal });
+    const delay = new Waiters();
+    const timer = clock.after(delayMs * (0.5 + random() / 2), () => delay.wakeAll());
+    await delay.wait(signal);
+    timer.cancel();
+    signal.throwIfAborted();
   }
 
-  #transmit(request: S3Request): Promise<IncomingMessage> {
+  async #transmit(request: S3Request): Promise<HttpResponse> {
     const { method, bucket, key, query, body = [] } = request;
-    const { host, port, isTls, region, sessionToken } = this.#endpoint;
+    const { region, sessionToken } = this.#endpoint;
+    const { transport, clock } = this.#options;
     const signal = this.#signalFor(request);
-    const sha256 = createHash("sha256");
-    for (const chunk of body) sha256.update(chunk);
+    const isStreamed = "open" in body;
     const unsigned = {
       endpoint: this.url.origin,
       method,
@@ -189,35 +214,36 @@ export class S3Client {
       query,
       region,
       headers: { ...request.headers, ...(sessionToken && { [TOKEN_HEADER]: sessionToken }) },
-      payload: sha256.digest("hex"),
-      nowMs: Date.now(),
+      payload: isStreamed ? UNSIGNED_PAYLOAD : sha256Of(body),
+      nowMs: clock.wallMs(),
     };
     const { path, headers } = signRequest(unsigned, this.#endpoint);
     const hasBody = method === "PUT" || method === "POST";
-    return new Promise((resolve, reject) => {
+    const size = isStreamed ? body.size : sizeOf(body);
+    let bodyError: unknown;
+    async function* stream(streamed: StreamedBody) {
+      try {
+        for await (const chunk of streamed.open()) yield chunk;
+      } catch (error) {
+        bodyError = error;
+        throw error;
+      }
+    }
+    try {
       signal.throwIfAborted();
-      const outgoing = (isTls ? https : http).request({
-        host,
-        port,
+      return await transport.send({
         method,
         path,
         signal,
-        agent: this.#agent,
-        timeout: IDLE_TIMEOUT_MS,
-        headers: { ...headers, ...(hasBody && { "content-length": sizeOf(body) }) },
+        headers: hasBody ? { "content-length": String(size), ...headers } : headers,
+        body: isStreamed ? stream(body) : body,
       });
-      outgoing.on("error", reject);
-      // `readBody` reports the errors of the response.
-      outgoing.on("response", (response) => resolve(response.on("error", () => {})));
-      outgoing.on("timeout", () => {
-        outgoing.destroy(new Error(`no response within ${IDLE_TIMEOUT_MS / 1_000} s`));
-      });
-      for (const chunk of body) outgoing.write(chunk);
-      outgoing.end();
-    });
+    } catch (error) {
+      throw bodyError ?? this.#toNetworkError(error);
+    }
   }
 
-  async #buffer(response: IncomingMessage): Promise<Buffer> {
+  async #buffer(response: HttpResponse): Promise<Buffer> {
     const chunks: Buffer[] = [];
     let size = 0;
     for await (const chunk of this.readBody(response)) {
@@ -247,6 +273,12 @@ export class S3Client {
       this.hints,
     );
   }
+}
+
+function sha256Of(chunks: readonly Uint8Array[]): string {
+  const sha256 = createHash("sha256");
+  for (const chunk of chunks) sha256.update(chunk);
+  return sha256.digest("hex");
 }
 
 /** Returns "" if there is no such child. Unlike `optionalText`, it allows long, encoded keys. */

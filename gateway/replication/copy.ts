@@ -1,0 +1,111 @@
+/** The steps that replication, verification and import share: comparing listings, and copying. */
+import { compareBytes, utf8 } from "../../cluster/base/bytes.ts";
+import { OperationError } from "../../cluster/base/operation-error.ts";
+import { Semaphore } from "../../cluster/base/waiters.ts";
+import {
+  type DescribedVersion,
+  type ListedVersion,
+  UncopyableError,
+  type VersionListing,
+  type VersionSource,
+  type VersionTarget,
+} from "./versions.ts";
+
+/** Keys in flight. Small objects need this many to fill a link with a long round trip. */
+export const MAX_CONCURRENT_KEYS = 64;
+/** Each transfer of more than LARGE_BYTES buffers a few MiB, so fewer of them run at once. */
+const MAX_LARGE_TRANSFERS = 6;
+const LARGE_BYTES = 256 << 10;
+/** A comparison holds the listed versions of one key in memory. */
+export const MAX_VERSIONS_PER_KEY = 200_000;
+
+export class Copier<Listed = ListedVersion, Described extends DescribedVersion = DescribedVersion> {
+  readonly #source: VersionSource<Listed, Described>;
+  readonly #target: VersionTarget<Described>;
+  readonly #largeSlots = new Semaphore(MAX_LARGE_TRANSFERS);
+
+  constructor(source: VersionSource<Listed, Described>, target: VersionTarget<Described>) {
+    this.#source = source;
+    this.#target = target;
+  }
+
+  /**
+   * Copies a version, or only its tags and lock if the target has it as `targetId`. Returns its ID
+   * at the target, or undefined if the source no longer has it.
+   */
+  async copy(listed: Listed, targetId?: string): Promise<string | undefined> {
+    const version = await this.#source.describe(listed);
+    if (version === undefined) return undefined;
+    if (version.encryption === "SSE-C")
+      throw new UncopyableError("it is encrypted with a customer key (SSE-C)");
+    if (targetId !== undefined && (await this.#target.update(version, targetId))) return targetId;
+    const slots = version.size > LARGE_BYTES ? this.#largeSlots : undefined;
+    await slots?.acquire();
+    try {
+      return await this.#target.put(version, (range) => this.#source.read(version, range));
+    } finally {
+      slots?.release();
+    }
+  }
+}
+
+/** The versions of one key on both sides, oldest first. */
+export interface KeyVersions<Source = ListedVersion, Target = ListedVersion> {
+  readonly key: string;
+  readonly source: readonly Source[];
+  readonly target: readonly Target[];
+  /** Whether a side has more than MAX_VERSIONS_PER_KEY versions. The oldest are then omitted. */
+  readonly isTruncated: boolean;
+}
+
+/** Yields each key that either side has, in order. */
+export async function* mergeListings<Source extends ListedVersion, Target extends ListedVersion>(
+  source: VersionListing<Source>,
+  target: VersionListing<Target>,
+): AsyncGenerator<KeyVersions<Source, Target>> {
+  const [sources, targets] = [groupByKey(source), groupByKey(target)];
+  let [{ value: left }, { value: right }] = await Promise.all([sources.next(), targets.next()]);
+  for (;;) {
+    const first = left && right && isBefore(right.key, left.key) ? right : (left ?? right);
+    if (first === undefined) return;
+    const { key } = first;
+    const ours = left?.key === key ? left : undefined;
+    const theirs = right?.key === key ? right : undefined;
+    yield {
+      key,
+      source: ours?.versions.reverse() ?? [],
+      target: theirs?.versions.reverse() ?? [],
+      isTruncated: Boolean(ours?.isTruncated || theirs?.isTruncated),
+    };
+    if (ours) left = (await sources.next()).value;
+    if (theirs) right = (await targets.next()).value;
+  }
+}
+
+async function* groupByKey<Listed extends ListedVersion>(listing: VersionListing<Listed>) {
+  let group: { key: string; versions: Listed[]; isTruncated: boolean } | undefined;
+  for await (const page of listing.list()) {
+    for (const version of page) {
+      const { key } = version;
+      if (group?.key !== key) {
+        checkOrder(group?.key, key);
+        if (group) yield group;
+        group = { key, versions: [], isTruncated: false };
+      }
+      if (group.versions.length < MAX_VERSIONS_PER_KEY) group.versions.push(version);
+      else group.isTruncated = true;
+    }
+  }
+  if (group) yield group;
+  return undefined;
+}
+
+function checkOrder(previous: string | undefined, key: string): void {
+  if (previous === undefined || isBefore(previous, key)) return;
+  const keys = `${JSON.stringify(key)} follows ${JSON.stringify(previous)}`;
+  throw new OperationError("FAILED", `the server's listing is not sorted: ${keys}`);
+}
+
+function isBefore(left: string, right: string): boolean {
+  return left !== right && compareBytes(utf8(left), utf8(right)) < 0;
+}
