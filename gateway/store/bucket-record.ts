@@ -75,6 +75,8 @@ export const BUCKET_SETTINGS = [
   "policy",
   "publicAccessBlock",
   "quota",
+  "replication",
+  "site",
   "storageClass",
   "swift",
   "tags",
