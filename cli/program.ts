@@ -51,6 +51,7 @@ const COMMANDS: Readonly<Record<string, Readonly<Record<string, CommandLoader>>>
     kms: async () => (await import("./commands/gateway/kms.ts")).registerKms,
     oidc: async () => (await import("./commands/gateway/oidc.ts")).registerOidc,
     webhook: async () => (await import("./commands/gateway/webhook.ts")).registerWebhook,
+    remote: async () => (await import("./commands/gateway/remote.ts")).registerRemote,
     check: async () => (await import("./commands/cluster/check.ts")).registerCheck,
   },
   Daemons: {

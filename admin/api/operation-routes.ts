@@ -40,6 +40,7 @@ import {
   unbindIdentity,
 } from "../operations/oidc.ts";
 import type { Operation } from "../operations/operation.ts";
+import { createRemote, listRemotes, removeRemote, updateRemote } from "../operations/remotes.ts";
 import {
   createAccessKey,
   createApiKey,
@@ -109,6 +110,10 @@ export function addOperationRoutes(routes: RouteContext): void {
   add("POST /v1/kms/keys/:name/versions", rotateMasterKey);
   add("GET /v1/webhooks", listWebhooks);
   add("DELETE /v1/webhooks/:name", removeWebhook, 204);
+  add("GET /v1/remotes", listRemotes);
+  add("POST /v1/remotes", createRemote, 201);
+  add("PATCH /v1/remotes/:name", updateRemote);
+  add("DELETE /v1/remotes/:name", removeRemote, 204);
   add("PUT /v1/config/:who/:name", setSetting, 204);
   add("DELETE /v1/config/:who/:name", removeSetting, 204);
   add("PUT /v1/health/mutes/:code", muteHealthCheck);

@@ -2,6 +2,7 @@
  * Lists, configures and shares the buckets of any owner, directly in the index pool. An ordinary
  * user can change only its own buckets, and cannot change their quotas (invariant G22).
  */
+
 import { S3Error } from "../../client/s3/protocol/s3-error.ts";
 import { encodeXml } from "../../client/s3/protocol/xml-writer.ts";
 import { EMPTY_BYTES, equalBytes } from "../../cluster/base/bytes.ts";
@@ -30,18 +31,15 @@ import { isServiceError, retryOnConflict } from "../../gateway/service-error.ts"
 import { readProgress } from "../../gateway/store/bucket-class.ts";
 import {
   type BucketGrant,
-  groupGranteeId,
   MAX_GRANTS_PER_BUCKET,
   readGrants,
   selectGrants,
   storedGrants,
-  userGranteeId,
 } from "../../gateway/store/bucket-grants.ts";
 import { getBucketQuota, storedQuota } from "../../gateway/store/bucket-quota.ts";
 import { type BucketSetting, bucketObjectName } from "../../gateway/store/bucket-record.ts";
 import { type Bucket, type Buckets, readSetting } from "../../gateway/store/buckets.ts";
 import { withPublicContainerGrant } from "../../gateway/swift/container-acl.ts";
-import { isGroupName } from "../../gateway/users/user.ts";
 import {
   type BucketEntry,
   type BucketSettingsView,
@@ -62,7 +60,7 @@ import { readClasses } from "./config.ts";
 import type { OperationContext } from "./context.ts";
 import { openIndex } from "./gateway.ts";
 import { defineOperation } from "./operation.ts";
-import { checkPrefix, mergeQuota, openUsers } from "./users.ts";
+import { checkPrefix, findGrantee, mergeQuota, openUsers } from "./users.ts";
 
 const PAGE_SIZE = 20;
 
@@ -450,16 +448,6 @@ function editBucket(
     const { buckets, bucket } = await openManagedBucket(context, name);
     await edit(buckets, bucket);
   });
-}
-
-/** The error suggests no similar names, because ordinary users must not be able to list users. */
-async function findGrantee(context: OperationContext, { type, name }: Shape<typeof granteeFields>) {
-  if (type === "user") {
-    const user = await openUsers(context).get(name);
-    return { type, name: user.name, granteeId: userGranteeId(user) };
-  }
-  if (!isGroupName(name)) throw usageError(`${JSON.stringify(name)} is not a valid group name`);
-  return { type, name, granteeId: groupGranteeId(name) };
 }
 
 function withoutGrants(

@@ -4,6 +4,7 @@
  * A new secret does not compile until it is listed here. If it protects stored data, its readers
  * must try each of `Keyring.secrets`, and its entry must encrypt that data again.
  */
+
 import type { GatewaySecretName, SecretName } from "../../cluster/auth/secrets.ts";
 import { isOperationError } from "../../cluster/base/operation-error.ts";
 import { resealEndpoint } from "../../cluster/coordination/endpoint-certificates.ts";
@@ -15,6 +16,7 @@ import {
 import { MAX_KEY_VERSIONS } from "../../gateway/store/key-store.ts";
 import type { Session } from "./context.ts";
 import { openMasterKeys, openWebhooks } from "./gateway.ts";
+import { openRemotes } from "./remotes.ts";
 import { openUsers } from "./users.ts";
 
 type Treatment =
@@ -33,6 +35,7 @@ export const SECRET_REGISTRY: Readonly<Record<SecretName | GatewaySecretName, Tr
   endpointKeys: resealEndpoint,
   keyStore: rewrapMasterKeys,
   webhooks: async (session) => await (await openWebhooks({ session })).reseal(),
+  remotes: async (session) => await (await openRemotes({ session })).reseal(),
   certificateAuthority: "replaced",
   snapshots: "replaced",
   snapshotKeyId: "replaced",

@@ -13,10 +13,16 @@ import { tryReadEndpoint } from "../../cluster/coordination/endpoint.ts";
 import { httpUrlOf, readRegistrations } from "../../cluster/coordination/registration.ts";
 import { formatAccessPolicy } from "../../gateway/s3/access/grants.ts";
 import { compactIdentityPolicy } from "../../gateway/s3/access/identity-policy.ts";
-import { MAX_GRANT_PREFIX_BYTES } from "../../gateway/store/bucket-grants.ts";
+import {
+  type BucketGrant,
+  groupGranteeId,
+  MAX_GRANT_PREFIX_BYTES,
+  userGranteeId,
+} from "../../gateway/store/bucket-grants.ts";
 import {
   createKeyPair,
   hashSecretKey,
+  isGroupName,
   MAX_KEY_POLICY_BYTES,
   MAX_USER_POLICY_BYTES,
   newUser,
@@ -251,6 +257,19 @@ export function openSignIns({ session: { client, keyring } }: OperationContext):
 export function openUsers({ session }: Pick<OperationContext, "session">): UserStore {
   const { client, keyring } = session;
   return new UserStore({ client, seal: new UserSeal(keyring), randomBytes });
+}
+
+/** The error suggests no similar names, because ordinary users must not be able to list users. */
+export async function findGrantee(
+  context: OperationContext,
+  { type, name }: Pick<BucketGrant, "type" | "name">,
+) {
+  if (type === "user") {
+    const user = await openUsers(context).get(name);
+    return { type, name: user.name, granteeId: userGranteeId(user) };
+  }
+  if (!isGroupName(name)) throw usageError(`${JSON.stringify(name)} is not a valid group name`);
+  return { type, name, granteeId: groupGranteeId(name) };
 }
 
 async function readUser(context: OperationContext, name: string): Promise<User> {

@@ -103,6 +103,7 @@ export function deriveSharedKey(
 const GATEWAY_SECRET_LABELS = {
   endpointKeys: "kelp endpoint keys 1",
   keyStore: "kelp key store 1",
+  remotes: "kelp remote records 1",
   sessionTokens: "kelp session tokens 1",
   swiftTokens: "kelp swift tokens 1",
   webhooks: "kelp webhook records 1",

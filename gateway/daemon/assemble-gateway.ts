@@ -1,4 +1,5 @@
 /** Builds the services that handle requests, on top of a gateway's connections to the cluster. */
+
 import { randomBytes } from "node:crypto";
 import type { ClusterClient } from "../../client/cluster-client.ts";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
@@ -11,6 +12,7 @@ import type { Shutdown } from "../../cluster/runtime/shutdown.ts";
 import type { Job } from "../jobs/job-runner.ts";
 import { SWEEP_INTERVAL_MS, sweepNotifications } from "../jobs/notification-sweep.ts";
 import { Notifier } from "../jobs/notifier.ts";
+import { RemoteStore } from "../remotes/remote-store.ts";
 import { Authenticator } from "../s3/auth/authenticator.ts";
 import { Signers } from "../s3/auth/signers.ts";
 import type { Gateway } from "../s3/handlers/gateway.ts";
@@ -91,6 +93,7 @@ export function assembleGateway(
     ...shared,
     objects,
     webhooks,
+    remotes: new RemoteStore(index, deriveGatewaySecrets(keyring, "remotes"), randomBytes),
     signers,
     issuers: parts.issuers,
     authenticator: new Authenticator({ findKey: signers.find.bind(signers), publicUrls }),

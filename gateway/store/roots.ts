@@ -2,7 +2,7 @@
  * The objects with fixed names in the index pool, from which all others are recorded (invariant G18):
  *
  *   marker (a znode) -> keystore
- *                    -> webhooks
+ *                    -> webhooks (and remotes; see sealed-records.ts)
  *                    -> buckets -> owners' lists
  *                               -> bucket records -> index shards -> stripes
  *
@@ -33,7 +33,7 @@ export type RootName = (typeof ROOT_OBJECTS)[number];
 
 export const ROOT_TITLES: Readonly<Record<RootName, string>> = {
   keystore: "the key store",
-  webhooks: "the list of webhooks",
+  webhooks: "the list of webhooks and remotes",
   buckets: "the bucket catalog",
 };
 

@@ -76,13 +76,13 @@ export function validateWebhook(settings: WebhookSettings): string | undefined {
   return findUrlProblem(settings) ?? findSettingProblem(settings);
 }
 
-function findUrlProblem({ url, ca }: WebhookSettings): string | undefined {
+export function findUrlProblem({ url, ca }: Pick<Webhook, "url" | "ca">): string | undefined {
   const parsed = url.length <= MAX_URL_LENGTH && URL.canParse(url) ? new URL(url) : undefined;
   if (parsed?.protocol !== "http:" && parsed?.protocol !== "https:") {
     return `the URL must be an http:// or https:// URL of at most ${MAX_URL_LENGTH} characters`;
   }
   if (parsed.username !== "" || parsed.password !== "") {
-    return "the URL must not contain a user name or password; use a bearer token instead";
+    return "the URL must not contain a user name or password; pass credentials separately";
   }
   if (ca === undefined) return undefined;
   if (parsed.protocol !== "https:") return "a CA applies only to an https:// URL";

@@ -3,6 +3,7 @@
 import type { Clock } from "../../../cluster/base/clock.ts";
 import type { Log } from "../../../cluster/base/log.ts";
 import type { Issuers } from "../../oidc/issuers.ts";
+import type { RemoteStore } from "../../remotes/remote-store.ts";
 import type { ObjectService } from "../../service/object-service.ts";
 import type { Bucket, Buckets } from "../../store/buckets.ts";
 import type { Quotas } from "../../store/quotas.ts";
@@ -40,6 +41,7 @@ export interface Gateway {
   readonly objects: ObjectService;
   readonly quotas: Quotas;
   readonly webhooks: WebhookStore;
+  readonly remotes: RemoteStore;
   readonly users: Users;
   readonly authenticator: Authenticator;
   readonly signers: Signers;

@@ -17,10 +17,10 @@ const PERMITTED: Record<Exclude<CallerRole, "apiReadOnly">, RegExp> = {
   admin: /./,
   monitor: /./,
   apiAdmin:
-    /^(?:user\.(?!reveal|sign-in)|volume\.(?!grant|import)|(?:kms|oidc|endpoint|fs|config|diagnosis|health|map|account|bucket)\.|webhook\.(?:list|remove)|host\.(?:list|drain|maintenance)|disk\.list|osd\.(?:add|control|replace))/,
+    /^(?:user\.(?!reveal|sign-in)|volume\.(?!grant|import)|(?:kms|remote|oidc|endpoint|fs|config|diagnosis|health|map|account|bucket)\.|webhook\.(?:list|remove)|host\.(?:list|drain|maintenance)|disk\.list|osd\.(?:add|control|replace))/,
   apiUser: /^(?:account\.|bucket\.(?!usage))/,
   gateway:
-    /^(?:user\.(?:list|get|reveal)|(?:kms|webhook|gateway|map)\.|data\.check|credential\.list)/,
+    /^(?:user\.(?:list|get|reveal)|(?:kms|webhook|remote|gateway|map)\.|data\.check|credential\.list)/,
   nbd: /^(?:volume\.|map\.|data\.check|credential\.list)/,
   nfs: /^(?:fs\.|map\.|data\.check|credential\.list)/,
   osd: /^(?:map\.|credential\.list)/,

@@ -12,6 +12,7 @@ import { Secret } from "../../../cluster/config/config-value.ts";
 import { respond } from "../../../gateway/http/respond.ts";
 import { Notifier, type NotifierOptions } from "../../../gateway/jobs/notifier.ts";
 import { Issuers } from "../../../gateway/oidc/issuers.ts";
+import { RemoteStore } from "../../../gateway/remotes/remote-store.ts";
 import { Authenticator } from "../../../gateway/s3/auth/authenticator.ts";
 import { Signers } from "../../../gateway/s3/auth/signers.ts";
 import type { S3Response } from "../../../gateway/s3/handlers/call.ts";
@@ -128,6 +129,7 @@ export function assembleGateway<Client extends CollectorOptions["client"] & Data
       isEnabled: () => true,
     }),
     webhooks,
+    remotes: new RemoteStore(index, [new Uint8Array(32)], (size) => seededBytes(prng, size)),
     notifier,
     authenticator: new Authenticator({ findKey: signers.find.bind(signers) }),
     signers,

@@ -1,0 +1,175 @@
+/** Operations on remotes. None returns or logs a secret key (invariant S17). */
+
+import { randomBytes } from "node:crypto";
+import { S3ClientError } from "../../client/s3/client-error.ts";
+import { listBuckets } from "../../client/s3/listing.ts";
+import { DEFAULT_REGION } from "../../client/s3/protocol/signing.ts";
+import { deriveGatewaySecrets } from "../../cluster/auth/secrets.ts";
+import { messageOf } from "../../cluster/base/error.ts";
+import { errorWithHint, usageError } from "../../cluster/base/operation-error.ts";
+import { Secret } from "../../cluster/config/config-value.ts";
+import {
+  checkRemote,
+  connectRemote,
+  isRemoteName,
+  MAX_REMOTE_GRANTS,
+  type Remote,
+  type RemoteSettings,
+} from "../../gateway/remotes/remote.ts";
+import { RemoteStore } from "../../gateway/remotes/remote-store.ts";
+import { unknownNameError } from "../view/did-you-mean.ts";
+import { count, json, text } from "../view/json-schema.ts";
+import { type RemoteView, remoteGrantView, remoteView } from "../view/remote-schemas.ts";
+import { type OperationContext, perSession } from "./context.ts";
+import { openIndex } from "./gateway.ts";
+import { defineOperation } from "./operation.ts";
+import { findGrantee } from "./users.ts";
+
+const TEST_TIMEOUT_MS = 10_000;
+
+const allow = ["apiAdmin", "gateway"] as const;
+const requiredFields = { url: text, accessKey: text, secretKey: text };
+const optionalFields = json.partial({
+  region: text,
+  ca: json.string({ description: "PEM certificates. An empty string selects the default CAs." }),
+  grants: json.array(remoteGrantView, { maxItems: MAX_REMOTE_GRANTS }),
+  bytesPerSecond: { ...count, description: "0 for no limit." },
+});
+
+type Connected = Pick<OperationContext, "session">;
+
+export const openRemotes = perSession(async (session) => {
+  const { index } = await openIndex({ session });
+  return new RemoteStore(index, deriveGatewaySecrets(session.keyring, "remotes"), randomBytes);
+});
+
+export function requireRemote(context: Connected, name: string): Promise<Remote> {
+  return accessRemote(context, name, (store) => store.get(name));
+}
+
+export const listRemotes = defineOperation({
+  name: "remote.list",
+  summary: "List remotes",
+  allow,
+  input: {},
+  output: json.array(remoteView),
+  run: async (context) => (await (await openRemotes(context)).list()).map(toRemoteView),
+  audit: "read-only",
+});
+
+export const createRemote = defineOperation({
+  name: "remote.create",
+  summary: "Test a remote S3 server and store its credentials",
+  allow,
+  input: { name: text, ...requiredFields, ...optionalFields },
+  output: remoteView,
+  async run(context, input) {
+    const settings = {
+      ...input,
+      region: input.region ?? DEFAULT_REGION,
+      ca: input.ca || undefined,
+      secretKey: new Secret(input.secretKey),
+      grants: await resolveGrants(context, input.grants ?? []),
+      bytesPerSecond: input.bytesPerSecond || undefined,
+    };
+    checkRemote(settings);
+    await testConnection(settings);
+    const added = await (await openRemotes(context)).add(settings);
+    if (added !== undefined) return toRemoteView(added);
+    const hint = "Change it with kelp remote set.";
+    throw errorWithHint("EXISTS", `remote ${input.name} already exists`, hint);
+  },
+  audit: (_, { name, url }) => `created remote ${name} for ${url}`,
+});
+
+export const updateRemote = defineOperation({
+  name: "remote.update",
+  summary: "Change a remote",
+  allow,
+  input: { name: text, ...json.partial(requiredFields), ...optionalFields },
+  output: remoteView,
+  async run(context, { name, grants, bytesPerSecond, ...connection }) {
+    const { url, region, ca, accessKey, secretKey } = connection;
+    // A signed request lets its recipient guess a weak secret key offline.
+    if (url !== undefined && secretKey === undefined) {
+      throw usageError("to change the URL, give the secret key again");
+    }
+    const change = async (old: Remote): Promise<Remote> => {
+      const remote = {
+        ...old,
+        url: url ?? old.url,
+        region: region ?? old.region,
+        ca: (ca ?? old.ca) || undefined,
+        accessKey: accessKey ?? old.accessKey,
+        secretKey: secretKey === undefined ? old.secretKey : new Secret(secretKey),
+        grants: grants === undefined ? old.grants : await resolveGrants(context, grants),
+        bytesPerSecond: (bytesPerSecond ?? old.bytesPerSecond) || undefined,
+      };
+      checkRemote(remote);
+      // Grants and the bandwidth limit can be changed while the server is down.
+      if (listChanged(connection).length > 0) await testConnection(remote);
+      return remote;
+    };
+    return toRemoteView(await accessRemote(context, name, (store) => store.update(name, change)));
+  },
+  audit: ({ name, ...change }, { url }) =>
+    `changed remote ${name} for ${url}: ${listChanged(change).join(", ")}`,
+});
+
+export const removeRemote = defineOperation({
+  name: "remote.remove",
+  summary: "Remove a remote, but not the data on it",
+  allow,
+  input: { name: text },
+  async run(context, { name }) {
+    context.caller.confirm?.(`removing remote ${name} stops all replication and backups to it`);
+    return { name, removed: await accessRemote(context, name, (store) => store.remove(name)) };
+  },
+  audit: ({ name }) => `removed remote ${name}`,
+});
+
+/** Throws NOT_FOUND if `access` returns undefined or false. */
+async function accessRemote<T>(
+  context: Connected,
+  name: string,
+  access: (store: RemoteStore) => Promise<T | undefined | false>,
+): Promise<T> {
+  const store = await openRemotes(context);
+  const result = isRemoteName(name) && (await access(store));
+  if (result) return result;
+  const names = (await store.list()).map((remote) => remote.name);
+  throw unknownNameError("remote", name, names);
+}
+
+function listChanged(change: object): string[] {
+  return Object.entries(change).flatMap(([field, value]) => (value === undefined ? [] : [field]));
+}
+
+function resolveGrants(context: OperationContext, grants: RemoteView["grants"]) {
+  return Promise.all(
+    grants.map(async (grant) => ({ ...grant, ...(await findGrantee(context, grant)) })),
+  );
+}
+
+async function testConnection(remote: RemoteSettings): Promise<void> {
+  const client = connectRemote(remote);
+  const timer = setTimeout(() => client.close(), TEST_TIMEOUT_MS);
+  try {
+    await listBuckets(client).next();
+  } catch (cause) {
+    // The server has accepted the signature of a key that is limited to certain buckets.
+    if (cause instanceof S3ClientError && cause.s3Code === "AccessDenied") return;
+    const timeout = `${remote.url} did not respond within ${TEST_TIMEOUT_MS / 1_000} s`;
+    const problem = client.signal.aborted ? timeout : messageOf(cause);
+    throw errorWithHint("REJECTED", problem, "Nothing was changed.", cause);
+  } finally {
+    clearTimeout(timer);
+    client.close();
+  }
+}
+
+function toRemoteView(remote: Remote): RemoteView {
+  const { name, url, region, accessKey, ca, bytesPerSecond } = remote;
+  const grants = remote.grants.map(({ granteeId: _, ...grant }) => grant);
+  return { name, url, region, accessKey, hasCa: ca !== undefined, grants, bytesPerSecond };
+}
