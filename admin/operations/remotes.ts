@@ -161,7 +161,7 @@ async function testConnection(remote: RemoteSettings): Promise<void> {
     if (cause instanceof S3ClientError && cause.s3Code === "AccessDenied") return;
     const timeout = `${remote.url} did not respond within ${TEST_TIMEOUT_MS / 1_000} s`;
     const problem = client.signal.aborted ? timeout : messageOf(cause);
-    throw errorWithHint("REJECTED", problem, "Nothing was changed.", cause);
+    throw errorWithHint("REJECTED", problem, "Nothing was changed.", cause as Error);
   } finally {
     clearTimeout(timer);
     client.close();
