@@ -12,6 +12,7 @@ import { S3Error } from "./protocol/s3-error.ts";
 import { presignUrl, signRequest, UNSIGNED_PAYLOAD } from "./protocol/signing.ts";
 import { formatS3Url, type S3Url } from "./protocol/uri.ts";
 import { MAX_XML_BYTES, optionalChild, readXml, type XmlElement } from "./protocol/xml-reader.ts";
+import { createThrottle } from "./throttle.ts";
 import {
   createHttpTransport,
   type HttpResponse,
@@ -41,6 +42,8 @@ export interface S3ClientOptions {
   /** Returns a number in [0, 1), for the jitter of retries. */
   readonly random?: () => number;
   readonly maxAttempts?: number;
+  /** Limits request and response bodies together. */
+  readonly bytesPerSecond?: number | undefined;
 }
 
 /** A body that is not held in memory. It is unsigned, so send a Content-MD5 header with it. */
@@ -58,8 +61,6 @@ export interface S3Request extends Partial<S3Url> {
   readonly query?: Readonly<Record<string, string>>;
   readonly headers?: Headers;
   readonly body?: readonly Uint8Array[] | StreamedBody;
-  /** Overrides the client's limit, for a request that is not idempotent. */
-  readonly maxAttempts?: number;
   /** Lets the request run for a short time after `interrupt`. */
   readonly isNeededForCleanup?: boolean;
 }
@@ -76,7 +77,8 @@ export class S3Client {
   /** Called at most once, when a request keeps failing and is being retried. */
   onRetry: (error: S3ClientError) => void = () => {};
   readonly #endpoint: Required<S3Endpoint>;
-  readonly #options: Required<S3ClientOptions>;
+  readonly #options: Required<Omit<S3ClientOptions, "bytesPerSecond">>;
+  readonly #throttle: ReturnType<typeof createThrottle> | undefined;
   readonly #interrupt = new AbortController();
   readonly #cleanup = new AbortController();
   #hasConnected = false;
@@ -93,7 +95,8 @@ export class S3Client {
     this.region = endpoint.region;
     this.#endpoint = endpoint;
     const { clock = realClock, random = Math.random, maxAttempts = MAX_ATTEMPTS } = options;
-    const { transport = createHttpTransport(endpoint) } = options;
+    const { transport = createHttpTransport(endpoint), bytesPerSecond } = options;
+    this.#throttle = bytesPerSecond ? createThrottle(clock, bytesPerSecond) : undefined;
     this.#options = { transport, clock, random, maxAttempts };
     setMaxListeners(0, this.#interrupt.signal, this.#cleanup.signal);
   }
@@ -174,7 +177,7 @@ export class S3Client {
   /** Throws a transient S3ClientError if the connection breaks before the end of the body. */
   async *readBody(response: HttpResponse): AsyncGenerator<Buffer> {
     try {
-      yield* response;
+      yield* this.#throttle?.(response) ?? response;
     } catch (error) {
       throw this.#toNetworkError(error);
     }
@@ -187,7 +190,7 @@ export class S3Client {
     // A server that has never responded is more likely misconfigured than restarting.
     const isTransient = error instanceof S3ClientError && error.isTransient && this.#hasConnected;
     const { clock, random, maxAttempts } = this.#options;
-    if (!isTransient || failures >= (request.maxAttempts ?? maxAttempts)) throw error;
+    if (!isTransient || failures >= maxAttempts) throw error;
     if (failures >= FAILURES_BEFORE_WARNING && !this.#hasWarned) {
       this.#hasWarned = true;
       this.onRetry(error);
@@ -229,6 +232,7 @@ export class S3Client {
         throw error;
       }
     }
+    const chunks = isStreamed ? stream(body) : body;
     try {
       signal.throwIfAborted();
       return await transport.send({
@@ -236,7 +240,7 @@ export class S3Client {
         path,
         signal,
         headers: hasBody ? { "content-length": String(size), ...headers } : headers,
-        body: isStreamed ? stream(body) : body,
+        body: this.#throttle?.(chunks) ?? chunks,
       });
     } catch (error) {
       throw bodyError ?? this.#toNetworkError(error);

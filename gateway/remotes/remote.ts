@@ -118,5 +118,5 @@ export function connectRemote(remote: RemoteSettings, options?: S3ClientOptions)
     secretKey: remote.secretKey.reveal(),
     sessionToken: undefined,
   };
-  return new S3Client(url, endpoint, HINTS, options);
+  return new S3Client(url, endpoint, HINTS, { bytesPerSecond: remote.bytesPerSecond, ...options });
 }
