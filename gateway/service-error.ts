@@ -27,6 +27,8 @@ const SERVICE_ERRORS = {
   OBJECT_LOCKED: "client",
   LOCK_NEEDS_VERSIONING: "client",
   MANIFEST_NOT_LOCKABLE: "client",
+  /** A version from another server is invalid, or conflicts with one that the bucket has. */
+  COPY_REJECTED: "client",
   UNKNOWN_STORAGE_CLASS: "client",
   MASTER_KEY_NOT_FOUND: "client",
   MASTER_KEY_DISABLED: "client",

@@ -2,6 +2,7 @@
 
 import { indexClass } from "../../client/class/bucket-index/index-class.ts";
 import { stripeCount } from "../../client/class/bucket-index/index-values.ts";
+import { formatVersionId } from "../../client/class/bucket-index/version-id.ts";
 import type { ClusterClient } from "../../client/cluster-client.ts";
 import { locate } from "../../client/routing.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
@@ -10,7 +11,7 @@ import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { formatPgId } from "../../cluster/map/pg-id.ts";
 import { isOsd } from "../../cluster/map/placement.ts";
 import { erasureProfileOf } from "../../cluster/map/pool-info.ts";
-import { formatVersionId, tryParseVersionId } from "../../gateway/s3/protocol/names.ts";
+import { tryParseVersionId } from "../../gateway/s3/protocol/names.ts";
 import { ServiceError } from "../../gateway/service-error.ts";
 import type { Bucket } from "../../gateway/store/buckets.ts";
 import { isIndexError, toServiceError } from "../../gateway/store/operation.ts";

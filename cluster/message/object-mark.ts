@@ -29,6 +29,8 @@ export const MARKS = [
   "uploads",
   // This bucket may have versions to move to another storage class, from this time on.
   "transitions",
+  // An index shard has versions that have awaited replication since this time, or needs a backfill.
+  "pending",
 ] as const;
 export type Mark = (typeof MARKS)[number];
 

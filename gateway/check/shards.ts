@@ -13,6 +13,7 @@ import {
   objectKeyOf,
   omapKey,
 } from "../../client/class/bucket-index/index-keys.ts";
+import { sequenceAtTime } from "../../client/class/bucket-index/version-id.ts";
 import type { Location, Problem } from "../../client/damage.ts";
 import { compareBytes, EMPTY_BYTES, equalBytes } from "../../cluster/base/bytes.ts";
 import { encode } from "../../cluster/wire/codec.ts";
@@ -20,7 +21,8 @@ import { privateAcl } from "../s3/access/acl.ts";
 import { storedAcl } from "../s3/handlers/stored-settings.ts";
 import { isServiceError } from "../service-error.ts";
 import type { BucketIndex } from "../store/bucket-index.ts";
-import type { BucketRecord } from "../store/bucket-record.ts";
+import type { StoredBucket } from "../store/bucket-record.ts";
+import { shardReplicationOf } from "../store/bucket-replication.ts";
 import { NEW_SHARD } from "../store/buckets.ts";
 import { parseIndexObject } from "../store/marks.ts";
 import { callIndex, isIndexError, listObjectNames, type PoolListing } from "../store/operation.ts";
@@ -39,7 +41,7 @@ import { ignoreUnreadable, type Scan, toProblem } from "./scan.ts";
 /** No shard assigns sequence numbers this fast, so the time bounds those of a lost shard. */
 const MAX_SEQUENCES_PER_MS = 1_000;
 /** Added to the highest surviving sequence number, in case the clock is behind. */
-const SEQUENCE_MARGIN = 2 ** 40;
+const SEQUENCE_MARGIN = 2 ** 34;
 
 /** The keys from an unreadable shard up to `successor`, or to the end of the bucket. */
 export interface Gap extends ShardRange {
@@ -216,9 +218,10 @@ async function mergeVersions(
 }
 
 /** Rejects unless the whole index pool can be listed, because any PG may hold a surviving shard. */
-export async function fillGaps(scan: Scan, bucket: BucketRecord): Promise<void> {
+export async function fillGaps(scan: Scan, bucket: StoredBucket): Promise<void> {
   const { client, pool } = scan.writer;
   const { id, generation, versioning, closing } = bucket;
+  const replication = shardReplicationOf(bucket);
   let survivors: readonly Shard[] = [];
   const search = async () => {
     survivors = await searchShards({ ...scan, bucket: id }, scan.listing);
@@ -238,6 +241,7 @@ export async function fillGaps(scan: Scan, bucket: BucketRecord): Promise<void> 
       ...NEW_SHARD,
       bucket: id,
       versioning,
+      replication,
       // A deletion in progress may have closed the lost shard. Its rollback opens the new one.
       ...(closing === undefined
         ? { generation }
@@ -245,7 +249,7 @@ export async function fillGaps(scan: Scan, bucket: BucketRecord): Promise<void> 
       from: gap.from,
       to: gap.successor?.header.from,
       next: gap.successor?.object,
-      sequence: chooseSequence(scan, survivors),
+      sequence: chooseSequence(scan, survivors, replication?.term),
     };
     await callIndex(client, { pool, object: gap.object }, indexClass.create, { header }).catch(
       (error: unknown) => {
@@ -261,10 +265,12 @@ function startsIn({ from, successor }: Gap, { header }: Shard): boolean {
   return compareBytes(header.from, from) > 0 && isBeforeEnd;
 }
 
-/** Version IDs are sequence numbers, and the ID of a lost version must not name a new one. */
-function chooseSequence({ clock }: Scan, survivors: readonly Shard[]): number {
+/** New versions must sort above the lost ones, which a replica may still have. */
+function chooseSequence({ clock }: Scan, survivors: readonly Shard[], term = 0): number {
   const highest = survivors.reduce((max, { header }) => Math.max(max, header.sequence), 0);
-  return Math.max(highest + SEQUENCE_MARGIN, Math.floor(clock.wallMs()) * MAX_SEQUENCES_PER_MS);
+  const wallMs = Math.floor(clock.wallMs());
+  const byTime = term === 0 ? wallMs * MAX_SEQUENCES_PER_MS : sequenceAtTime(term, wallMs);
+  return Math.max(highest + SEQUENCE_MARGIN, byTime);
 }
 
 function ignoreUnreadableShard(error: unknown): undefined {

@@ -18,12 +18,12 @@ import {
   MAX_PAGE_ITEMS,
   objectData,
 } from "../../client/class/bucket-index/index-values.ts";
+import { formatVersionId } from "../../client/class/bucket-index/version-id.ts";
 import type { ObjectAddress } from "../../client/cluster-client.ts";
 import type { Location, Problem } from "../../client/damage.ts";
 import { compareBytes, equalBytes, readU53BE } from "../../cluster/base/bytes.ts";
 import type { OmapEntry } from "../../cluster/message/osd-op.ts";
 import { decode, encode } from "../../cluster/wire/codec.ts";
-import { formatVersionId } from "../s3/protocol/names.ts";
 import { encryptedSize } from "../service/data-key.ts";
 import { type Envelope, objectMetadata } from "../service/object-metadata.ts";
 import { isServiceError } from "../service-error.ts";

@@ -252,6 +252,8 @@ class LifecycleRun {
     if (role === undefined) return false;
     const needsTags = !isDeleteMarker && rules.some(({ filter }) => filter.tags.length > 0);
     const tags = needsTags ? await readTags(bucket, scanned) : undefined;
+    // A backdated copy must not shorten the life of the version that it replaces (invariant G35).
+    const replacedAtMs = Math.max(successor?.modifiedAtMs ?? 0, successor?.receivedAtMs ?? 0);
     const candidate = {
       key,
       size: summary.size,
@@ -259,8 +261,7 @@ class LifecycleRun {
       isDeleteMarker,
       isOnlyVersion: isCurrent && isOldest,
       tags: tags === undefined ? [] : decode(storedTags, tags),
-      ...(!isCurrent &&
-        successor && { noncurrent: { replacedAtMs: successor.modifiedAtMs, newerCount } }),
+      ...(!isCurrent && successor && { noncurrent: { replacedAtMs, newerCount } }),
     };
     const isExpiredNow = await this.#evaluateExpiry((clock) =>
       isVersionExpired(rules, candidate, clock),

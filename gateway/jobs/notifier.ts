@@ -12,13 +12,13 @@
 import { createHash } from "node:crypto";
 import { indexClass } from "../../client/class/bucket-index/index-class.ts";
 import type { StoredEvent, WebhookRef } from "../../client/class/bucket-index/index-values.ts";
+import { formatVersionId } from "../../client/class/bucket-index/version-id.ts";
 import { encodeUri } from "../../client/s3/protocol/uri.ts";
 import { toWellFormed } from "../../cluster/base/bytes.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
 import { messageOf } from "../../cluster/base/error.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import { Semaphore, Waiters } from "../../cluster/base/waiters.ts";
-import { formatVersionId } from "../s3/protocol/names.ts";
 import { ServiceError } from "../service-error.ts";
 import type { EventDelivery, IndexedKey } from "../store/buckets.ts";
 import { isIndexError } from "../store/operation.ts";
@@ -251,7 +251,7 @@ interface EventLocation {
 
 function formatEventMessage(
   { region, bucketId, key }: EventLocation,
-  { event, sequence, timeMs, size, etag, version }: StoredEvent,
+  { event, sequence, timeMs, size, etag, version, versionId }: StoredEvent,
 ): WebhookMessage {
   const { type, tenant, bucketName } = event;
   const [group] = type.split(":", 1);
@@ -279,7 +279,7 @@ function formatEventMessage(
         key: encodeUri(key).replaceAll("%20", "+"),
         size: isCreation ? size : undefined,
         eTag: isRemoval || isExpiration ? undefined : etag,
-        versionId: version && formatVersionId(version),
+        versionId: version && formatVersionId({ id: versionId, ...version }),
         sequencer: sequence.toString(16).toUpperCase().padStart(16, "0"),
       },
     },

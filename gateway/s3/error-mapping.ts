@@ -22,6 +22,7 @@ const SERVICE_ERRORS: Record<ServiceErrorCode, { code: S3ErrorCode; keepsMessage
   QUOTA_EXCEEDED: { code: "QuotaExceeded" },
   OBJECT_LOCKED: { code: "AccessDenied", keepsMessage: true },
   LOCK_NEEDS_VERSIONING: { code: "InvalidBucketState", keepsMessage: true },
+  COPY_REJECTED: { code: "InvalidRequest", keepsMessage: true },
   MANIFEST_NOT_LOCKABLE: { code: "InvalidBucketState", keepsMessage: true },
   UNKNOWN_STORAGE_CLASS: { code: "InvalidStorageClass", keepsMessage: true },
   MASTER_KEY_NOT_FOUND: { code: "KMS.NotFoundException", keepsMessage: true },

@@ -169,3 +169,17 @@ function bindingOf({ id }: Bucket, key: string): Uint8Array {
 function wrappingKey(masterKey: Uint8Array, binding: Uint8Array): Uint8Array {
   return deriveKey(masterKey, "data key", toHex(binding));
 }
+
+export function storedUnencrypted(): ServiceError {
+  const message = "Default encryption was enabled during the upload. Send the object again.";
+  return new ServiceError("WRITE_NOT_ENCRYPTED", message);
+}
+
+export function checkUploadEncrypted(
+  bucket: Bucket,
+  { envelope }: { readonly envelope: Envelope | undefined },
+): void {
+  if (envelope !== undefined || !hasDefaultEncryption(bucket)) return;
+  const message = "Default encryption was enabled after this upload began. Start a new upload.";
+  throw new ServiceError("UPLOAD_NOT_ENCRYPTED", message);
+}

@@ -39,6 +39,12 @@ export function checkNotManifest(
   );
 }
 
+export function checkCopiedLock(bucket: Bucket, lock: ObjectLock | undefined): void {
+  if (hasObjectLock(bucket) || (lock?.retention === undefined && !lock?.hasLegalHold)) return;
+  const message = `The version is locked. Enable object lock on bucket ${bucket.name}.`;
+  throw new ServiceError("COPY_REJECTED", message);
+}
+
 /** Returns the lock of a new version: the requested one, or else the bucket's default retention. */
 export function withDefaultRetention(
   requested: ObjectLock | undefined,

@@ -1,7 +1,12 @@
 /** Stored metadata of objects and multipart uploads. To the index, it is opaque bytes. */
 
-import { MAX_PARTS, objectLock } from "../../client/class/bucket-index/index-values.ts";
+import {
+  MAX_LISTED_TYPE_SIZE,
+  MAX_PARTS,
+  objectLock,
+} from "../../client/class/bucket-index/index-values.ts";
 import { CHECKSUM_ALGORITHMS } from "../../client/s3/checksums.ts";
+import { utf8Size } from "../../cluster/base/bytes.ts";
 import {
   bytes,
   list,
@@ -74,3 +79,16 @@ export const partMetadata = extendedRecord(
   { tag: optional(bytes) },
 );
 export type PartMetadata = TypeOf<typeof partMetadata>;
+
+/** Replaces the envelope, which the caller may have copied from another object. */
+export function withEnvelope(
+  metadata: ObjectMetadata,
+  envelope: Envelope | undefined,
+): ObjectMetadata {
+  return metadata.envelope === envelope ? metadata : { ...metadata, envelope };
+}
+
+export function listedContentType(headers: ObjectMetadata["headers"]): string | undefined {
+  const type = headers.get("content-type");
+  return type !== undefined && utf8Size(type) <= MAX_LISTED_TYPE_SIZE ? type : undefined;
+}

@@ -10,15 +10,16 @@
  */
 
 import {
+  type CopiedVersion,
   type IndexCondition,
   indexClass,
   type SplitNeed,
+  type VersionRef,
   type VersionSelector,
 } from "../../client/class/bucket-index/index-class.ts";
 import {
   type IndexedVersion,
   isExpired,
-  MAX_LISTED_TYPE_SIZE,
   type ObjectData,
   type Segment,
   type StartedUpload,
@@ -26,13 +27,13 @@ import {
   type VersionDetails,
   type VersionExtras,
 } from "../../client/class/bucket-index/index-values.ts";
+import { formatVersionId } from "../../client/class/bucket-index/version-id.ts";
 import type { ReportDamage } from "../../client/damage.ts";
 import type { ByteRange } from "../../client/striping.ts";
-import { utf8Size } from "../../cluster/base/bytes.ts";
 import { MAX_CLOCK_SKEW_MS } from "../../cluster/base/clock.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
 import { decode, encode } from "../../cluster/wire/codec.ts";
-import { retryOnConflict, ServiceError } from "../service-error.ts";
+import { retryOnConflict } from "../service-error.ts";
 import type { Conversion } from "../store/bucket-class.ts";
 import { type BucketName, bucketSubject } from "../store/bucket-record.ts";
 import type { Bucket, Buckets } from "../store/buckets.ts";
@@ -42,17 +43,19 @@ import { isIndexError, toServiceError } from "../store/operation.ts";
 import type { ReadTracker } from "../store/read-tracker.ts";
 import { readSmallRange, type StripePool } from "../store/stripes.ts";
 import { MAX_UNRESERVED_BYTES, MIN_TRANSFER_BYTES, type Ticket } from "../ticket.ts";
+import { applyCopiedState, type CopiedState } from "./copied-state.ts";
 import type { DataKey } from "./data-key.ts";
 import {
   checkBinding,
   checkSize,
+  checkUploadEncrypted,
   createCipher,
   type EncryptionRequest,
-  hasDefaultEncryption,
   masterKeyName,
   openDataKey,
   openWithCustomerKey,
   sealData,
+  storedUnencrypted,
   unsealData,
   withDefaultEncryption,
 } from "./encryption.ts";
@@ -68,13 +71,20 @@ import {
   type UnsealedData,
   withQuota,
 } from "./object-data.ts";
-import { checkNotManifest, hasObjectLock, withDefaultRetention } from "./object-lock.ts";
+import {
+  checkCopiedLock,
+  checkNotManifest,
+  hasObjectLock,
+  withDefaultRetention,
+} from "./object-lock.ts";
 import {
   type Envelope,
+  listedContentType,
   type ObjectMetadata,
   objectMetadata,
   type PartMetadata,
   partMetadata,
+  withEnvelope,
 } from "./object-metadata.ts";
 import { type FindClassPool, getClassSetting, resolveStorageClass } from "./storage-classes.ts";
 
@@ -151,6 +161,7 @@ export interface NewVersion {
   readonly tags: Uint8Array;
   /** The bucket's default retention is added. */
   readonly extras?: Omit<VersionExtras, "contentType"> | undefined;
+  readonly copy?: CopiedVersion | undefined;
   /** Evaluated by the index, atomically with the commit. */
   readonly condition: IndexCondition | undefined;
   /** Called for each commit attempt, because bucket settings affect the ACL. May throw to abort. */
@@ -174,6 +185,8 @@ export interface Deletion {
   readonly owner: string;
   /** The caller must have checked that the requester may bypass governance retention. */
   readonly bypassesGovernance?: true | undefined;
+  /** Adds a delete marker from another server. */
+  readonly copy?: CopiedVersion | undefined;
 }
 
 export class ObjectService {
@@ -307,7 +320,7 @@ export class ObjectService {
       await write.reserve(newVersion.size);
       let envelope: Envelope | undefined;
       let conversion: Conversion | undefined;
-      const { version, modifiedAtMs, splitNeed } = await this.commit(guard, async (current) => {
+      const result = await this.commit(guard, async (current) => {
         conversion = getClassSetting(current).conversion;
         // Default encryption may have been enabled since the write began (invariant G15).
         const late = cipher ? undefined : this.#createCipher(current, target);
@@ -327,6 +340,8 @@ export class ObjectService {
         if (late !== undefined) throw storedUnencrypted();
         return commitData(received);
       });
+      const { version, modifiedAtMs, splitNeed, isExisting } = result;
+      if (isExisting) await this.#updateExisting(guard, key, version, newVersion);
       this.#splitIfNeeded(write.bucket, key, splitNeed);
       if (conversion && conversion.id >= write.bucket.generation)
         await this.#convertLater(write.bucket);
@@ -381,7 +396,7 @@ export class ObjectService {
         checkUploadEncrypted(current, target);
         return options.buckets.mutate(current, indexClass.putPart, key, { upload, number, part });
       });
-      return { newPart, modifiedAtMs };
+      return { newPart, modifiedAtMs, segment: { stripes, size, part: number, tag } };
     });
   }
 
@@ -402,7 +417,7 @@ export class ObjectService {
     const parts = listed.map(({ part, stripes }) => ({ number: part, stripes }));
     let conversion: Conversion | undefined;
     // The upload and its parts already count towards quotas.
-    const { version, splitNeed } = await this.commit(guard, (current) => {
+    const { version, splitNeed, isExisting } = await this.commit(guard, (current) => {
       checkUploadEncrypted(current, target);
       conversion = getClassSetting(current).conversion;
       const input = { upload, parts, ...this.#toIndexEntry(target, newVersion, current, envelope) };
@@ -410,6 +425,7 @@ export class ObjectService {
     }).catch((error: unknown) => {
       throw toServiceError(error, key);
     });
+    if (isExisting) await this.#updateExisting(guard, key, version, newVersion);
     this.#splitIfNeeded(bucket, key, splitNeed);
     if (conversion && target.createdMs < conversion.startedAtMs + MAX_CLOCK_SKEW_MS)
       await this.#convertLater(bucket);
@@ -461,6 +477,20 @@ export class ObjectService {
       .catch((error: unknown) => {
         throw toServiceError(error, key);
       });
+  }
+
+  /** Updates a copied version. Returns false if the bucket lacks it. */
+  updateCopy(guard: CommitGuard, key: string, state: CopiedState): Promise<boolean> {
+    const { buckets } = this.#options;
+    return this.commit(guard, (current) => applyCopiedState(buckets, current, key, state));
+  }
+
+  /** A repeated copy may have newer tags, lock or metadata than the first one. */
+  async #updateExisting(guard: CommitGuard, key: string, existing: VersionRef, sent: NewVersion) {
+    const { copy, etag, tags, extras, metadata } = sent;
+    const swift = { ...metadata, expiresAtMs: extras?.expiresAtMs };
+    const id = formatVersionId(existing);
+    await this.updateCopy(guard, key, { ...copy, id, etag, tags, lock: extras?.lock, swift });
   }
 
   /**
@@ -536,18 +566,23 @@ export class ObjectService {
     current: Bucket,
     envelope: Envelope | undefined,
   ) {
-    const { size, etag, tags, condition, extras } = version;
+    const { size, etag, tags, condition, extras, copy } = version;
     const metadata = withEnvelope(version.metadata, envelope);
     const { clock } = this.#options;
     if (hasObjectLock(current)) checkNotManifest(metadata.headers, extras);
     const { owner, acl } = version.resolveAcl(current);
     const { algorithm, type } = metadata.checksum ?? {};
     const checksum = algorithm === undefined ? "" : `${algorithm} ${type}`;
-    const lock = withDefaultRetention(extras?.lock, current, clock.wallMs());
+    if (copy !== undefined) checkCopiedLock(current, extras?.lock);
+    const isImport = copy !== undefined && copy.sequence === undefined;
+    const lock = isImport
+      ? extras?.lock
+      : withDefaultRetention(extras?.lock, current, clock.wallMs());
     return {
       summary: { size, etag, owner, storageClass, checksum },
       details: { metadata: encode(objectMetadata, metadata), acl, tags },
       condition,
+      copy,
       hasDefaultRetention: lock !== extras?.lock || undefined,
       extras: {
         lock,
@@ -559,31 +594,10 @@ export class ObjectService {
   }
 }
 
-/** Replaces the envelope, which the caller may have copied from another object. */
-function withEnvelope(metadata: ObjectMetadata, envelope: Envelope | undefined): ObjectMetadata {
-  return metadata.envelope === envelope ? metadata : { ...metadata, envelope };
-}
-
 function isSmall([first, second]: readonly Segment[]): boolean {
   return second === undefined && (first?.size ?? 0) <= MAX_UNRESERVED_BYTES;
 }
 
 function needsKeyCheck({ metadata, customerKey }: ReadableContent): boolean {
   return metadata.envelope !== undefined || customerKey !== undefined;
-}
-
-function storedUnencrypted(): ServiceError {
-  const message = "Default encryption was enabled during the upload. Send the object again.";
-  return new ServiceError("WRITE_NOT_ENCRYPTED", message);
-}
-
-function checkUploadEncrypted(bucket: Bucket, { envelope }: UploadTarget): void {
-  if (envelope !== undefined || !hasDefaultEncryption(bucket)) return;
-  const message = "Default encryption was enabled after this upload began. Start a new upload.";
-  throw new ServiceError("UPLOAD_NOT_ENCRYPTED", message);
-}
-
-function listedContentType(headers: ObjectMetadata["headers"]): string | undefined {
-  const type = headers.get("content-type");
-  return type !== undefined && utf8Size(type) <= MAX_LISTED_TYPE_SIZE ? type : undefined;
 }

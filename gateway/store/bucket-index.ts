@@ -16,12 +16,14 @@ import {
   positionOfKey,
   positionOfPrefix,
 } from "../../client/class/bucket-index/index-keys.ts";
-import type { ShardHeader } from "../../client/class/bucket-index/index-values.ts";
+import type { ShardHeader, ShardSettings } from "../../client/class/bucket-index/index-values.ts";
 import type { ClassMethod } from "../../client/class/class-method.ts";
 import { compareBytes } from "../../cluster/base/bytes.ts";
 import { type Clock, sleep } from "../../cluster/base/clock.ts";
 import { Waiters } from "../../cluster/base/waiters.ts";
 import { ServiceError } from "../service-error.ts";
+import type { StoredBucket } from "./bucket-record.ts";
+import { shardReplicationOf } from "./bucket-replication.ts";
 import { callIndex, isIndexError, type OsdClient } from "./operation.ts";
 import { fanOut } from "./shard-fan-out.ts";
 import {
@@ -53,7 +55,12 @@ export interface BucketIndexOptions extends LocatorOptions {
   readonly bypassesDirectory?: boolean;
 }
 
-type ShardSettings = Pick<ShardHeader, "generation" | "versioning">;
+type BucketSettings = Pick<StoredBucket, "generation" | "versioning" | "settings">;
+
+export function shardSettingsOf(bucket: BucketSettings): ShardSettings {
+  const { generation, versioning } = bucket;
+  return { generation, versioning, replication: shardReplicationOf(bucket) };
+}
 
 interface KeyInput {
   readonly bucket: string;
@@ -209,10 +216,11 @@ export class BucketIndex {
    * Sends the settings to every shard (invariant G1). That can outlast a client's timeout, so a
    * retry joins the run in progress, or continues from the checkpoint of another gateway's run.
    */
-  configure({ generation, versioning }: ShardSettings): Promise<void> {
+  configure(settings: BucketSettings): Promise<void> {
+    const { generation } = settings;
     const { client, pool, bucket } = this.#options;
     const { directory } = this.#locator;
-    const input = { bucket, generation, versioning };
+    const input = { bucket, ...shardSettingsOf(settings) };
     const running =
       this.#configuring.get(generation) ??
       fanOut(this.#options, {

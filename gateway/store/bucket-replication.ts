@@ -104,5 +104,6 @@ export function findRule(
 export function shardReplicationOf(bucket: Settings) {
   const term = readSite(bucket)?.term;
   const epoch = readReplication(bucket)?.epoch.toString();
-  return term === undefined && epoch === undefined ? undefined : { term: term ?? 0, epoch };
+  if (term === undefined && epoch === undefined) return undefined;
+  return { term: term ?? 0, epoch, isReplica: readSite(bucket)?.role === "replica" };
 }

@@ -7,6 +7,7 @@
  * shards, which reject mutations that were authorized against older settings (invariant G1).
  */
 
+import { createHash } from "node:crypto";
 import { indexClass, type KeyMutation } from "../../client/class/bucket-index/index-class.ts";
 import { positionOfKey } from "../../client/class/bucket-index/index-keys.ts";
 import {
@@ -45,6 +46,7 @@ import {
   type StoredBucket,
   writeTombstone,
 } from "./bucket-record.ts";
+import { shardReplicationOf } from "./bucket-replication.ts";
 import { markStep } from "./marks.ts";
 import { type EventSource, selectEvent, storedNotification } from "./notification-rules.ts";
 import { callIndex, failureToError, isIndexError } from "./operation.ts";
@@ -70,6 +72,8 @@ export interface BucketsOptions extends RootedPool, UploadListingOptions {
   readonly newId: () => string;
   /** Delivers events at once. If it is omitted, events are still recorded, for the next sweep. */
   readonly delivery?: EventDelivery;
+  /** Called after each mutation that may have queued a version for replication. */
+  readonly onPending?: (bucket: Bucket, key: string) => void;
 }
 
 /** Locates a key's events. The bucket may have been deleted since they were recorded. */
@@ -189,7 +193,18 @@ export class Buckets {
   ): Promise<Output> {
     const { id, generation, versioning, index } = bucket;
     const gatewayTimeMs = Math.floor(this.#options.clock.wallMs());
-    const input = { bucket: id, key, generation, versioning, gatewayTimeMs, ...rest };
+    const replication = shardReplicationOf(bucket);
+    const idSuffix = versioning === "enabled" ? toIdSuffix(id + this.#options.newId()) : undefined;
+    const input = {
+      bucket: id,
+      key,
+      generation,
+      versioning,
+      replication,
+      idSuffix,
+      gatewayTimeMs,
+      ...rest,
+    };
     const { delivery } = this.#options;
     const event = bucket.settings.has("notification")
       ? selectEvent(
@@ -204,6 +219,7 @@ export class Buckets {
     try {
       const output = await index.callAt(method, positionOfKey(key), withEvent as unknown as Input);
       if (event !== undefined) delivery?.deliver(event.webhook, { bucketId: id, index, key });
+      if (replication?.epoch !== undefined) this.#options.onPending?.(bucket, key);
       return output;
     } catch (error) {
       if (!isIndexError(error, "CONFLICT")) throw error;
@@ -260,7 +276,10 @@ export class Buckets {
     }
     if (setting === "objectLock" && bucket.versioning !== "enabled") throw lockNeedsVersioning();
     const isSame = equalBytes(bucket.settings.get(setting) ?? EMPTY_BYTES, value ?? EMPTY_BYTES);
-    const next = nextGeneration(bucket, isSame);
+    const settings = new Map(bucket.settings);
+    if (value === undefined) settings.delete(setting);
+    else settings.set(setting, value);
+    const next = { ...nextGeneration(bucket, isSame), settings };
     const steps = [toSettingStep(setting, value)];
     if (setting === "lifecycle") steps.push(markStep("lifecycle", value !== undefined));
     if (setting === "lifecycle" || setting === "storageClass") steps.push(markStep("transitions"));
@@ -502,6 +521,10 @@ export const NEW_SHARD = {
   sequence: 0,
   counts: NO_COUNTS,
 } as const;
+
+function toIdSuffix(unique: string): string {
+  return createHash("sha256").update(unique).digest("hex").slice(0, 16);
+}
 
 function toSettingStep(setting: BucketSetting, value: Uint8Array | undefined): ObjectStep {
   const key = utf8(setting);

@@ -27,7 +27,7 @@ const MAX_FREEZE_BACKLOG = 1_000;
  * When recovery opens a split target, it skips this many version sequence numbers, which is more
  * than the source shard can have assigned during the split.
  */
-const SEQUENCE_GAP = 1_000_000;
+const SEQUENCE_GAP = 100_000_000;
 
 export interface SplitContext {
   readonly client: OsdClient;
@@ -75,6 +75,7 @@ export async function splitShard(
       token,
       from: at,
       counts: NO_COUNTS,
+      backlog: undefined,
       split: undefined,
     } as const;
     await callShard(target, indexClass.create, { header: { ...header, ...filling } });
@@ -146,8 +147,8 @@ async function commitSplit(context: SplitContext, split: Split, lastChange: numb
   try {
     await copyChanges(callShard, split, { from: lastChange, backlog: 0 });
     const { header } = await callShard(target, indexClass.header, {});
-    const moved = header.counts;
-    const { sequence } = await callShard(object, indexClass.closeSplit, { token, moved });
+    const input = { token, moved: header.counts, movedBacklog: header.backlog };
+    const { sequence } = await callShard(object, indexClass.closeSplit, input);
     await callShard(target, indexClass.openFilled, { token, sequence });
   } catch (error) {
     await abortSplit(context, split);

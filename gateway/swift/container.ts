@@ -2,6 +2,7 @@
 
 import { indexClass } from "../../client/class/bucket-index/index-class.ts";
 import { MAX_PAGE_ITEMS } from "../../client/class/bucket-index/index-values.ts";
+import { formatVersionId } from "../../client/class/bucket-index/version-id.ts";
 import { formatHttpDate } from "../../client/s3/protocol/timestamp.ts";
 import { decodeUri } from "../../client/s3/protocol/uri.ts";
 import { encode } from "../../cluster/wire/codec.ts";
@@ -9,7 +10,6 @@ import { privateAcl } from "../s3/access/acl.ts";
 import { type Headers, NO_CONTENT, type S3Response } from "../s3/handlers/call.ts";
 import { getAccessSettings, storedAcl } from "../s3/handlers/stored-settings.ts";
 import { quoteEtag } from "../s3/protocol/conditions.ts";
-import { formatVersionId } from "../s3/protocol/names.ts";
 import { hasObjectLock } from "../service/object-lock.ts";
 import { isServiceError } from "../service-error.ts";
 import { getBucketQuota, storedSwiftSettings } from "../store/bucket-quota.ts";

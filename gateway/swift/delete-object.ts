@@ -1,8 +1,8 @@
 /** Deletes one object, a static large object with its segments, or a list of objects. */
 
+import { formatVersionId } from "../../client/class/bucket-index/version-id.ts";
 import { decodeUri } from "../../client/s3/protocol/uri.ts";
 import { NO_CONTENT, type S3Response } from "../s3/handlers/call.ts";
-import { formatVersionId } from "../s3/protocol/names.ts";
 import { deleteWithArchive } from "./archive.ts";
 import { BulkReport } from "./bulk-report.ts";
 import type { SwiftCall } from "./call.ts";

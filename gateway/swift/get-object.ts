@@ -1,6 +1,7 @@
 /** GET and HEAD of an object, with conditions and ranges. */
 import { createHash, randomUUID } from "node:crypto";
 import { buffer } from "node:stream/consumers";
+import { formatVersionId } from "../../client/class/bucket-index/version-id.ts";
 import { S3Error } from "../../client/s3/protocol/s3-error.ts";
 import { formatHttpDate } from "../../client/s3/protocol/timestamp.ts";
 import { encodeUri } from "../../client/s3/protocol/uri.ts";
@@ -15,7 +16,6 @@ import {
   quoteEtag,
   readRange,
 } from "../s3/protocol/conditions.ts";
-import { formatVersionId } from "../s3/protocol/names.ts";
 import type { SwiftCall } from "./call.ts";
 import {
   type Content,

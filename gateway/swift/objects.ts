@@ -5,6 +5,10 @@ import type {
   IndexedVersion,
   VersionExtras,
 } from "../../client/class/bucket-index/index-values.ts";
+import {
+  formatVersionId,
+  type VersionIdFields,
+} from "../../client/class/bucket-index/version-id.ts";
 import { REDIRECT_HEADER } from "../../client/s3/protocol/object-headers.ts";
 import type { ByteRange } from "../../client/striping.ts";
 import { decode, encode } from "../../cluster/wire/codec.ts";
@@ -14,7 +18,7 @@ import { ChunkQueue } from "../s3/body/upload-body.ts";
 import { MAX_UPLOAD_BYTES } from "../s3/handlers/put-object.ts";
 import { storedAcl } from "../s3/handlers/stored-settings.ts";
 import { describeEncryption } from "../s3/protocol/encryption.ts";
-import { formatVersionId, parseVersionId, type VersionIdFields } from "../s3/protocol/names.ts";
+import { parseVersionId } from "../s3/protocol/names.ts";
 import { storedTags, tagMap } from "../s3/protocol/tagging.ts";
 import { keyIdOf } from "../service/encryption.ts";
 import type { ByteSource } from "../service/object-data.ts";

@@ -1,5 +1,6 @@
 /** PUT, COPY and POST of an object. */
 
+import { formatVersionId } from "../../client/class/bucket-index/version-id.ts";
 import { DYNAMIC_MANIFEST } from "../../client/s3/protocol/object-headers.ts";
 import { formatHttpDate } from "../../client/s3/protocol/timestamp.ts";
 import { decodeUri, encodeUri } from "../../client/s3/protocol/uri.ts";
@@ -12,7 +13,6 @@ import type { Headers, S3Response } from "../s3/handlers/call.ts";
 import { MAX_UPLOAD_BYTES } from "../s3/handlers/put-object.ts";
 import { getAccessSettings } from "../s3/handlers/stored-settings.ts";
 import { quoteEtag, readRange, unquoteEtag } from "../s3/protocol/conditions.ts";
-import { formatVersionId } from "../s3/protocol/names.ts";
 import { storedTags } from "../s3/protocol/tagging.ts";
 import { MIN_TRANSFER_BYTES } from "../ticket.ts";
 import { putWithArchive } from "./archive.ts";

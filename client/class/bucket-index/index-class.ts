@@ -10,7 +10,6 @@
 import {
   bool,
   bytes,
-  type Codec,
   list,
   map,
   oneOf,
@@ -25,18 +24,22 @@ import {
 } from "../../../cluster/wire/codec.ts";
 import { boundedString, cleanup, declareClass, mutation, query } from "../class-method.ts";
 import {
+  backlog,
   id,
   indexedVersion,
-  indexedVersionV1,
   MAX_PAGE_ITEMS,
   MAX_PARTS,
   newEvent,
   newPart,
   objectData,
+  objectLock,
+  outcomeFields,
+  pendingFields,
   position,
   retention,
   shardCounts,
   shardHeader,
+  shardReplication,
   startedUpload,
   storedDetails,
   storedEvent,
@@ -50,6 +53,7 @@ import {
   webhookRef,
 } from "./index-values.ts";
 import { usage } from "./usage-ledger.ts";
+import { MAX_VERSION_ID_LENGTH } from "./version-id.ts";
 
 const splitFields = { bucket: id, token: id } as const;
 /** An entry that a split copies. `value` is undefined if the entry was deleted. */
@@ -77,6 +81,7 @@ export const SHARD_MARKS = [
   "events",
   "expiry",
   "uploads",
+  "pending",
 ] as const;
 
 /** The methods for shard splits and garbage collection. */
@@ -108,7 +113,10 @@ const maintenanceMethods = {
   /** Blocks writes to the moving range. */
   freeze: mutation(splitFields, {}),
   /** Commits the split. `moved` is what the source subtracts from its counters. */
-  closeSplit: mutation({ ...splitFields, moved: shardCounts }, { sequence: u53 }),
+  closeSplit: mutation(
+    { ...splitFields, moved: shardCounts, movedBacklog: optional(backlog) },
+    { sequence: u53 },
+  ),
   /** Activates the new shard. */
   openFilled: mutation({ ...splitFields, sequence: u53 }, {}),
   /** If this returns `isAborted`, the split can never commit and the new shard was never used. */
@@ -177,6 +185,8 @@ export const RESERVATION_EXPIRY_MS = 10 * 60_000;
 export const MAX_MOVED_SEGMENTS = 64;
 /** Maximum entity tags in one condition. */
 export const MAX_ETAGS = 100;
+/** Maximum outcomes in one call of `settlePending`. */
+export const MAX_OUTCOMES = 200;
 
 /** The error codes of the methods, with their messages. */
 export const INDEX_ERRORS = {
@@ -198,6 +208,7 @@ export const INDEX_ERRORS = {
   CONFLICT: "the bucket settings or the object changed after the request was authorized",
   CLOCK_SKEW: "the OSDs' clocks do not confirm the gateway's time",
   LOCKED: "the version is protected by object lock",
+  BAD_COPY: "cannot store the copied version",
   NOT_EMPTY: "shard is not empty",
   TOO_SMALL: "cannot split a shard with fewer than two keys",
 } as const;
@@ -207,13 +218,19 @@ const key = boundedString(MAX_KEY_SIZE);
 
 const keyFields = { bucket: id, key } as const;
 
+const settingFields = {
+  /** Generation of the bucket settings that the call was authorized against (invariant G1). */
+  generation: u32,
+  versioning: oneOf(...VERSIONING),
+  replication: optional(shardReplication),
+} as const;
+
 /** Fields of every mutation that is visible to S3 clients. */
 const mutationFields = {
   ...keyFields,
-  /** Generation of the bucket settings that the mutation was authorized against (invariant G1). */
-  generation: u32,
-  /** The bucket's versioning state in that generation. */
-  versioning: oneOf(...VERSIONING),
+  ...settingFields,
+  /** Makes the ID of a new version globally unique. Set if versioning is enabled. */
+  idSuffix: optional(id),
   /** The gateway's wall clock when it sent the mutation. */
   gatewayTimeMs: u53,
 } as const;
@@ -236,6 +253,7 @@ const versionSelector = union({
   current: { id: 0, body: record({}) },
   null: { id: 1, body: record({}) },
   sequence: { id: 2, body: record({ sequence: u53 }) },
+  id: { id: 3, body: record({ id: boundedString(MAX_VERSION_ID_LENGTH) }) },
 });
 export type VersionSelector = TypeOf<typeof versionSelector>;
 
@@ -250,14 +268,20 @@ const versionRole = union({
 export type VersionRole = TypeOf<typeof versionRole>;
 
 /** The fields from which the gateway derives an S3 version ID. */
-const versionRef = record({ sequence: u53, isNull: bool, isDeleteMarker: bool });
+const versionRef = record({ sequence: u53, isNull: bool, isDeleteMarker: bool, id: optional(str) });
 export type VersionRef = TypeOf<typeof versionRef>;
 
 /** "due" if the shard is too large, and "overdue" if it is several times too large. */
 const splitNeed = oneOf("none", "due", "overdue");
 export type SplitNeed = TypeOf<typeof splitNeed>;
 
-const writeResult = { version: versionRef, modifiedAtMs: u53, splitNeed } as const;
+/** `isExisting` is set if a copy was not stored, because `version` is the same or supersedes it. */
+const writeResult = {
+  version: versionRef,
+  isExisting: bool,
+  modifiedAtMs: u53,
+  splitNeed,
+} as const;
 
 const pageFields = {
   bucket: id,
@@ -280,10 +304,10 @@ const pageEndFields = {
 } as const;
 
 const commonPrefix = { id: 0, body: record({ prefix: str }) } as const;
-function versionItems<Version>(version: Codec<Version>) {
-  const body = record({ key: str, version, isCurrent: bool });
-  return list(union({ commonPrefix, version: { id: 1, body } }), { max: MAX_PAGE_ITEMS });
-}
+const listedVersion = record({ key: str, version: indexedVersion, isCurrent: bool });
+const versionItems = list(union({ commonPrefix, version: { id: 1, body: listedVersion } }), {
+  max: MAX_PAGE_ITEMS,
+});
 const uploadItems = list(
   union({
     commonPrefix,
@@ -291,6 +315,19 @@ const uploadItems = list(
   }),
   { max: MAX_PAGE_ITEMS },
 );
+
+/** The identity of a version that is copied from another server (invariant G33). */
+const copiedVersion = record({
+  /** The version ID, or "null". */
+  id: str,
+  modifiedAtMs: u53,
+  /** Set by replication between Kelp clusters. An import sends a key's versions oldest first. */
+  sequence: optional(u53),
+  revision: optional(u53),
+  /** Without `sequence`, the copy goes below versions newer than this. Defaults to `modifiedAtMs`. */
+  orderTimeMs: optional(u53),
+});
+export type CopiedVersion = TypeOf<typeof copiedVersion>;
 
 /** The notification to record if the mutation changes anything (invariant G17). */
 const eventFields = { event: optional(newEvent) } as const;
@@ -300,6 +337,7 @@ const newVersionFields = {
   extras: optional(versionExtras),
   /** Set if the retention date was computed from the gateway's clock. */
   hasDefaultRetention: optional(bool),
+  copy: optional(copiedVersion),
   ...eventFields,
 } as const;
 
@@ -344,6 +382,40 @@ const eventMethods = {
   ),
 } as const;
 
+const pendingVersion = record({ key: str, sequence: u53, ...pendingFields });
+export type PendingVersion = TypeOf<typeof pendingVersion>;
+/** `revision` is the one that was sent. An empty receipt removes the stored one. */
+const pendingOutcome = record({ key, sequence: u53, revision: u53, ...outcomeFields });
+export type PendingOutcome = TypeOf<typeof pendingOutcome>;
+
+/** See copies.ts and pending.ts in osd/class/bucket-index. */
+const replicationMethods = {
+  updateCopy: mutation(
+    {
+      ...mutationFields,
+      sequence: u53,
+      revision: optional(u53),
+      tags: bytes,
+      lock: optional(objectLock),
+      swift: optional(
+        record({ metadata: bytes, contentType: optional(str), expiresAtMs: optional(u53) }),
+      ),
+    },
+    {},
+  ),
+  listPending: query(
+    { bucket: id, ...settingFields, from: position, until: optional(position), limit: u32 },
+    { items: list(pendingVersion, { max: MAX_PAGE_ITEMS }), needsBackfill: bool, ...pageEndFields },
+  ),
+  /** Queues a page of versions for the current epoch, or dequeues them if there is none. */
+  backfillPending: cleanup({ bucket: id, ...settingFields, at: position }, {}),
+  /** Applies outcomes until one belongs to another shard. `key` is that of the first. */
+  settlePending: cleanup(
+    { ...keyFields, epoch: id, outcomes: list(pendingOutcome, { max: MAX_OUTCOMES }) },
+    { count: u32 },
+  ),
+} as const;
+
 export const indexClass = declareClass("bucket-index", {
   /** Creates a shard. */
   create: mutation({ header: shardHeader }, {}),
@@ -352,10 +424,7 @@ export const indexClass = declareClass("bucket-index", {
    * Updates the bucket settings that affect writes, and reopens a closing shard. The highest
    * generation wins. A change is acknowledged only once every shard has it (invariant G1).
    */
-  configure: mutation(
-    { bucket: id, generation: u32, versioning: oneOf(...VERSIONING) },
-    { to: optional(position) },
-  ),
+  configure: mutation({ bucket: id, ...settingFields }, { to: optional(position) }),
   /** Closes the shard for DeleteBucket. Fails if it has any version or a newer generation. */
   close: mutation({ bucket: id, generation: u32 }, { to: optional(position) }),
 
@@ -387,6 +456,8 @@ export const indexClass = declareClass("bucket-index", {
       /** Owner of the new delete marker. */
       owner: str,
       bypassesGovernance: optional(bool),
+      /** Adds a copied delete marker, whatever the selector. */
+      copy: optional(copiedVersion),
       ...eventFields,
     },
     { version: optional(versionRef) },
@@ -402,11 +473,11 @@ export const indexClass = declareClass("bucket-index", {
   setLock: cleanup({ ...amendFields, change: lockChange }, {}),
   /** listed-items.ts describes the encoding of `items`. */
   list: query(pageFields, { items: bytes, ...pageEndFields }),
-  listVersions: query(pageFields, { items: versionItems(indexedVersionV1), ...pageEndFields }),
+  listVersions: query(pageFields, { items: versionItems, ...pageEndFields }),
   /** Lists current versions, or all versions if `hasAllVersions` is set, with their extras. */
   listWithExtras: query(
     { ...pageFields, hasAllVersions: bool },
-    { items: versionItems(indexedVersion), ...pageEndFields },
+    { items: versionItems, ...pageEndFields },
   ),
 
   /**
@@ -510,5 +581,6 @@ export const indexClass = declareClass("bucket-index", {
   ),
 
   ...eventMethods,
+  ...replicationMethods,
   ...maintenanceMethods,
 });

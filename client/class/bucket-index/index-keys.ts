@@ -8,6 +8,8 @@
  *   m key, upload ID         multipart upload
  *   p key, upload ID, part   part of a multipart upload
  *   n key, webhook, sequence notification event that awaits delivery
+ *   r key, sequence          pending: a version that awaits replication
+ *   a key, version ID        alias: the sequence number of a version whose ID does not contain it
  *   t key, sequence          time at which a version expires
  *   i key, stripe ID         intent: stripes that are being written
  *   x key, sequence          deferred delete: unreferenced stripes
@@ -28,7 +30,7 @@ import {
 } from "../../../cluster/base/bytes.ts";
 
 /** In sort order. */
-export const ENTRY_KINDS = ["d", "e", "i", "m", "n", "p", "t", "v", "x"] as const;
+export const ENTRY_KINDS = ["a", "d", "e", "i", "m", "n", "p", "r", "t", "v", "x"] as const;
 export type EntryKind = (typeof ENTRY_KINDS)[number];
 
 /** Prefix of a split's change log. Sorts after all entry kinds. */

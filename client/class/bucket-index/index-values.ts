@@ -18,6 +18,12 @@ import {
 import { extended, extendedRecord, versioned } from "../../../cluster/wire/versioned.ts";
 import { boundedString } from "../class-method.ts";
 
+export const MAX_PAGE_ITEMS = 1_000;
+export const MAX_ID_SIZE = 64;
+
+export const id = boundedString(MAX_ID_SIZE);
+export const position = bytes;
+
 /** Data that is not inline is split into stripes (objects in the data pool) of up to this size. */
 export const STRIPE_BYTES = 4 << 20;
 export const STRIPE_UNIT_BYTES = 256 << 10;
@@ -123,6 +129,43 @@ export function isExpired({ extras }: IndexedVersion, nowMs: number): boolean {
   return (extras?.expiresAtMs ?? Infinity) <= nowMs && !isLocked(extras?.lock, nowMs);
 }
 
+export const MAX_DELIVERY_ERROR_SIZE = 200;
+export const MAX_RECEIPT_SIZE = 1_200;
+
+export const outcomeFields = {
+  /** "skipped" means that no rule selects the version. */
+  state: oneOf("pending", "failed", "completed", "skipped"),
+  error: optional(boundedString(MAX_DELIVERY_ERROR_SIZE)),
+  /** The gateway's note of the version's ID at the target. It is kept across epochs. */
+  receipt: optional(boundedString(MAX_RECEIPT_SIZE)),
+} as const;
+/** The progress of a version's replication, which is valid only in `epoch`. */
+const delivery = record({ epoch: id, queuedAtMs: u53, ...outcomeFields });
+export type Delivery = TypeOf<typeof delivery>;
+
+/** Whether the version has a pending entry. */
+export function isQueued(of?: Delivery): of is Delivery & { state: "pending" | "failed" } {
+  return of?.state === "pending" || of?.state === "failed";
+}
+
+/** A version is pending from the start of an epoch, even before a backfill queues it (G34). */
+export function replicationStatus(version: IndexedVersion, epoch: string | undefined) {
+  const state = version.delivery?.epoch === epoch ? version.delivery?.state : "pending";
+  if (epoch === undefined || state === "skipped")
+    return version.receivedAtMs === undefined ? undefined : "REPLICA";
+  if (state === "completed") return "COMPLETED";
+  return state === "failed" ? "FAILED" : "PENDING";
+}
+
+export const pendingFields = {
+  revision: u53,
+  size: u53,
+  isDeleteMarker: bool,
+  queuedAtMs: u53,
+  /** Set if the last attempt failed. */
+  error: optional(str),
+} as const;
+
 const versionFields = {
   summary: versionSummary,
   /** Increases with each version of a key. */
@@ -136,11 +179,26 @@ const versionFields = {
   detailsSize: u32,
 } as const;
 export const indexedVersionV1 = record(versionFields);
-export const indexedVersion = record({ ...versionFields, extras: optional(versionExtras) });
+export const indexedVersionV2 = record({ ...versionFields, extras: optional(versionExtras) });
+export const indexedVersion = record({
+  ...versionFields,
+  extras: optional(versionExtras),
+  /** See version-id.ts. */
+  id: optional(str),
+  /** Orders the changes of the tags, lock and metadata, also across failovers. Undefined means 0. */
+  revision: optional(u53),
+  /** When replication brought the version from another cluster. */
+  receivedAtMs: optional(u53),
+  delivery: optional(delivery),
+});
 export type IndexedVersion = TypeOf<typeof indexedVersion>;
 
 export function hasExtras(version: IndexedVersion): boolean {
   return version.extras !== undefined;
+}
+
+export function hasReplicationFields(version: IndexedVersion): boolean {
+  return (version.id ?? version.revision ?? version.receivedAtMs ?? version.delivery) !== undefined;
 }
 
 const noncurrentFields = {
@@ -149,6 +207,7 @@ const noncurrentFields = {
   nullSequence: optional(u53),
 } as const;
 export const keyEntryV1 = record({ version: indexedVersionV1, ...noncurrentFields });
+export const keyEntryV2 = record({ version: indexedVersionV2, ...noncurrentFields });
 /** The current entry of a key: its current version and a summary of the noncurrent ones. */
 export const keyEntry = record({ version: indexedVersion, ...noncurrentFields });
 export type KeyEntry = TypeOf<typeof keyEntry>;
@@ -230,6 +289,29 @@ export type ShardCounts = TypeOf<typeof shardCounts>;
 
 export const NO_COUNTS: ShardCounts = { keys: 0, objects: 0, bytes: 0, entries: 0, entryBytes: 0 };
 
+/** The totals of pending entries. `versions` includes the failed ones. */
+export const backlog = record({ versions: u53, bytes: u53, failed: u53 });
+export type Backlog = TypeOf<typeof backlog>;
+export const NO_BACKLOG: Backlog = { versions: 0, bytes: 0, failed: 0 };
+
+export function addBacklog(total = NO_BACKLOG, change = NO_BACKLOG, sign: 1 | -1 = 1): Backlog {
+  return {
+    versions: total.versions + sign * change.versions,
+    bytes: total.bytes + sign * change.bytes,
+    failed: total.failed + sign * change.failed,
+  };
+}
+
+/** The part of a bucket's replication settings that its shards need. */
+export const shardReplication = record({
+  term: u16,
+  /** Identifies the configuration, and is never reused. A new epoch makes every version pending. */
+  epoch: optional(id),
+  /** A replica does not queue the copies that it receives. */
+  isReplica: optional(bool),
+});
+export type ShardReplication = TypeOf<typeof shardReplication>;
+
 /** The state of a split in progress, kept by its source shard (invariant G3). */
 const shardSplit = record({
   token: str,
@@ -270,11 +352,21 @@ const headerFields = {
 } as const;
 
 /** Stored in an xattr. It is the only authority on which keys the shard owns (invariant G3). */
-export const shardHeader = extendedRecord(headerFields, {
-  /** Stripes whose IDs were reserved up to this time can no longer commit (invariant G26). */
-  fencedThroughMs: optional(u53),
-});
+export const shardHeader = extendedRecord(
+  headerFields,
+  {
+    /** Stripes whose IDs were reserved up to this time can no longer commit (invariant G26). */
+    fencedThroughMs: optional(u53),
+  },
+  {
+    replication: optional(shardReplication),
+    backlog: optional(backlog),
+    /** The pending entries from this position onwards do not reflect the current epoch yet. */
+    backfillFrom: optional(position),
+  },
+);
 export type ShardHeader = TypeOf<typeof shardHeader>;
+export type ShardSettings = Pick<ShardHeader, "generation" | "versioning" | "replication">;
 
 /**
  * Whether a shard is empty and can be merged into its predecessor, or its merge is unfinished. While
@@ -284,12 +376,6 @@ export function needsMerge({ state, from, counts }: ShardHeader, isBucketDeleted
   const isMergeable = state === (isBucketDeleted ? "closing" : "open") && from.byteLength > 0;
   return state === "sealed" || (isMergeable && counts.entries === 0);
 }
-
-export const MAX_PAGE_ITEMS = 1_000;
-export const MAX_ID_SIZE = 64;
-
-export const id = boundedString(MAX_ID_SIZE);
-export const position = bytes;
 
 export const webhookRef = record({ id, name: id });
 export type WebhookRef = TypeOf<typeof webhookRef>;
@@ -311,14 +397,17 @@ export const newEvent = record({
 });
 export type NewEvent = TypeOf<typeof newEvent>;
 
-export const storedEvent = record({
-  event: newEvent,
-  /** Increases with each event of a key. */
-  sequence: u53,
-  timeMs: u53,
-  size: u53,
-  etag: str,
-  /** Undefined if versioning is off. */
-  version: optional(record({ sequence: u53, isNull: bool })),
-});
+export const storedEvent = extendedRecord(
+  {
+    event: newEvent,
+    /** Increases with each event of a key. */
+    sequence: u53,
+    timeMs: u53,
+    size: u53,
+    etag: str,
+    /** Undefined if versioning is off. */
+    version: optional(record({ sequence: u53, isNull: bool })),
+  },
+  { versionId: optional(str) },
+);
 export type StoredEvent = TypeOf<typeof storedEvent>;

@@ -1,5 +1,6 @@
 /** CopyObject, and the handling of x-amz-copy-source that it shares with UploadPartCopy. */
 
+import { formatVersionId } from "../../../client/class/bucket-index/version-id.ts";
 import { type ChecksumAlgorithm, startHash } from "../../../client/s3/checksums.ts";
 import { DYNAMIC_MANIFEST, REDIRECT_HEADER } from "../../../client/s3/protocol/object-headers.ts";
 import { S3Error } from "../../../client/s3/protocol/s3-error.ts";
@@ -14,7 +15,7 @@ import {
   readCustomerKey,
 } from "../protocol/encryption.ts";
 import { copiedXml } from "../protocol/multipart.ts";
-import { formatVersionId, isReplacing, readCopySource } from "../protocol/names.ts";
+import { isReplacing, readCopySource } from "../protocol/names.ts";
 import { readTaggingHeader, type Tags, tagMap } from "../protocol/tagging.ts";
 import { rejectUnsupportedHeaders } from "../protocol/unimplemented.ts";
 import { type ApiCall, type S3Response, xmlResponse } from "./call.ts";

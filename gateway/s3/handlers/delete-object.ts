@@ -1,5 +1,6 @@
 /** DeleteObject and DeleteObjects. */
 
+import { formatVersionId } from "../../../client/class/bucket-index/version-id.ts";
 import { S3Error } from "../../../client/s3/protocol/s3-error.ts";
 import { toS3Error } from "../error-mapping.ts";
 import { toIndexCondition } from "../protocol/conditions.ts";
@@ -9,7 +10,7 @@ import {
   type ObjectToDelete,
   readDelete,
 } from "../protocol/delete-objects.ts";
-import { checkKey, formatVersionId, parseVersionId, tryParseVersionId } from "../protocol/names.ts";
+import { checkKey, parseVersionId, tryParseVersionId } from "../protocol/names.ts";
 import { type ApiCall, NO_CONTENT, type S3Response, xmlResponse } from "./call.ts";
 import { bypassesGovernance } from "./object-lock.ts";
 

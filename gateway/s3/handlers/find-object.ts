@@ -1,13 +1,17 @@
 /** Looks up an object version and checks the requester's permission on it. */
 
 import type { IndexedVersion } from "../../../client/class/bucket-index/index-values.ts";
+import {
+  formatVersionId,
+  type VersionIdFields,
+} from "../../../client/class/bucket-index/version-id.ts";
 import { S3Error } from "../../../client/s3/protocol/s3-error.ts";
 import { decode } from "../../../cluster/wire/codec.ts";
 import type { VersionContent } from "../../service/object-service.ts";
 import type { Bucket } from "../../store/buckets.ts";
 import type { Acl } from "../access/acl.ts";
 import type { S3Action } from "../access/actions.ts";
-import { formatVersionId, parseVersionId, type VersionIdFields } from "../protocol/names.ts";
+import { parseVersionId } from "../protocol/names.ts";
 import { storedTags, type Tags, tagMap } from "../protocol/tagging.ts";
 import type { AccessDetails, ApiCall, Headers } from "./call.ts";
 import { storedAcl } from "./stored-settings.ts";

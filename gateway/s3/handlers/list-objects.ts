@@ -13,6 +13,7 @@ import {
 } from "../../../client/class/bucket-index/index-keys.ts";
 import type { IndexedVersion } from "../../../client/class/bucket-index/index-values.ts";
 import { decodeListedItems } from "../../../client/class/bucket-index/listed-items.ts";
+import { formatVersionId, sequenceHintOf } from "../../../client/class/bucket-index/version-id.ts";
 import { CHECKSUM_ALGORITHMS } from "../../../client/s3/checksums.ts";
 import { CHECKSUM_TYPES } from "../../service/object-metadata.ts";
 import { collectPages } from "../../store/bucket-index.ts";
@@ -32,7 +33,7 @@ import {
   objectsXml,
   versionsXml,
 } from "../protocol/listing-xml.ts";
-import { formatVersionId, parseVersionId } from "../protocol/names.ts";
+import { parseVersionId } from "../protocol/names.ts";
 import { type ApiCall, type S3Response, xmlResponse } from "./call.ts";
 import type { Users } from "./gateway.ts";
 
@@ -120,18 +121,16 @@ export async function positionAfterVersionCursor(
   if (cursor?.versionId === undefined) return positionAfter(cursor);
   const { key, versionId } = cursor;
   const selector = parseVersionId(versionId);
-  if (selector.type === "sequence") return positionAfterVersion(key, selector.sequence);
-  // Only the index knows the position of the null version. If that version has been deleted,
-  // restart at the key: repeating some versions is better than skipping them.
   const found = await bucket.index
     .callByKey(indexClass.get, key, { selector })
     .catch((error: unknown) => {
       if (!isIndexError(error, "NO_VERSION")) throw error;
       return undefined;
     });
-  return found === undefined
-    ? positionOfKey(key)
-    : positionAfterVersion(key, found.version.sequence);
+  // If the version has been deleted and its ID has no hint, restart at the key: repeating some
+  // versions is better than skipping them.
+  const sequence = found?.version.sequence ?? sequenceHintOf(versionId);
+  return sequence === undefined ? positionOfKey(key) : positionAfterVersion(key, sequence);
 }
 
 type Item =

@@ -13,6 +13,7 @@ import {
   type StartedUpload,
   type UploadedPart,
 } from "../../../client/class/bucket-index/index-values.ts";
+import type { VersionIdFields } from "../../../client/class/bucket-index/version-id.ts";
 import { startHash } from "../../../client/s3/checksums.ts";
 import { REDIRECT_HEADER } from "../../../client/s3/protocol/object-headers.ts";
 import { S3Error } from "../../../client/s3/protocol/s3-error.ts";
@@ -56,7 +57,6 @@ import {
   readPartNumber,
   type StoredObject,
 } from "../protocol/multipart.ts";
-import type { VersionIdFields } from "../protocol/names.ts";
 import { storedTags } from "../protocol/tagging.ts";
 import { rejectUnsupportedHeaders } from "../protocol/unimplemented.ts";
 import { type ApiCall, NO_CONTENT, type S3Response, xmlResponse } from "./call.ts";

@@ -6,10 +6,8 @@
  * harmless.
  */
 
-import type {
-  VersionRef,
-  VersionSelector,
-} from "../../../client/class/bucket-index/index-class.ts";
+import type { VersionSelector } from "../../../client/class/bucket-index/index-class.ts";
+import { isValidVersionId } from "../../../client/class/bucket-index/version-id.ts";
 import { invalidArgument, S3Error } from "../../../client/s3/protocol/s3-error.ts";
 import { decodeForm, decodeUri, invalidUri } from "../../../client/s3/protocol/uri.ts";
 import { utf8Size } from "../../../cluster/base/bytes.ts";
@@ -103,14 +101,6 @@ export function isReplacing(directive: string | undefined): boolean {
   });
 }
 
-const VERSION_ID_LENGTH = 16;
-
-export type VersionIdFields = Omit<VersionRef, "isDeleteMarker">;
-
-export function formatVersionId({ sequence, isNull }: VersionIdFields): string {
-  return isNull ? "null" : sequence.toString(16).padStart(VERSION_ID_LENGTH, "0");
-}
-
 /** Throws InvalidArgument if the ID is malformed. */
 export function parseVersionId(versionId: string | undefined): VersionSelector {
   const selector = tryParseVersionId(versionId);
@@ -122,8 +112,5 @@ export function parseVersionId(versionId: string | undefined): VersionSelector {
 export function tryParseVersionId(versionId: string | undefined): VersionSelector | undefined {
   if (versionId === undefined) return { type: "current" };
   if (versionId === "null") return { type: "null" };
-  const sequence = Number.parseInt(versionId, 16);
-  const isValid = Number.isSafeInteger(sequence) && sequence > 0;
-  if (!isValid || formatVersionId({ sequence, isNull: false }) !== versionId) return undefined;
-  return { type: "sequence", sequence };
+  return isValidVersionId(versionId) ? { type: "id", id: versionId } : undefined;
 }

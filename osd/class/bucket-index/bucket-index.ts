@@ -8,6 +8,7 @@ import { indexClass } from "../../../client/class/bucket-index/index-class.ts";
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import { encode } from "../../../cluster/wire/codec.ts";
 import { implement, type MethodContext, type MethodsOf } from "../object-class.ts";
+import { copyMethods } from "./copies.ts";
 import { eventMethods } from "./events.ts";
 import { expirationMethods } from "./expiration.ts";
 import { gcMethods } from "./gc.ts";
@@ -16,6 +17,7 @@ import { markMethods } from "./mark-methods.ts";
 import { setMark } from "./marks.ts";
 import { mergingMethods } from "./merging.ts";
 import { intentCodec, objectMethods } from "./objects.ts";
+import { pendingMethods } from "./pending.ts";
 import { reservationMethods } from "./reservations.ts";
 import { sealingMethods } from "./sealing.ts";
 import { failWith, openForKey, openShard, readHeader, Shard } from "./shard.ts";
@@ -83,6 +85,8 @@ export const bucketIndexMethods = implement(indexClass, {
   ...listingMethods,
   ...uploadMethods,
   ...eventMethods,
+  ...copyMethods,
+  ...pendingMethods,
   ...gcMethods,
   ...markMethods,
   ...reservationMethods,

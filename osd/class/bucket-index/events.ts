@@ -13,11 +13,8 @@ import {
 } from "../../../client/class/bucket-index/index-values.ts";
 import { prefixEnd, utf8 } from "../../../cluster/base/bytes.ts";
 import { decode, encode } from "../../../cluster/wire/codec.ts";
-import { versioned } from "../../../cluster/wire/versioned.ts";
 import type { MethodsOf } from "../object-class.ts";
 import { type KeyOmap, openEvenIfClosing, openShard, readPage } from "./shard.ts";
-
-export const eventCodec = versioned(1, storedEvent);
 
 /** Records the event of a mutation, if it has one. `version` is the version that was affected. */
 export function recordEvent(
@@ -30,13 +27,14 @@ export function recordEvent(
   const { shard } = omap;
   const { size, etag } = version.summary;
   const sequence = shard.nextSequence();
-  const value = encode(eventCodec, {
+  const value = encode(storedEvent, {
     event,
     sequence,
     timeMs: shard.timestampOf(mutation),
     size,
     etag,
     version: versioning === "off" ? undefined : version,
+    versionId: version.id,
   });
   shard.setOmapValue(
     omap.omapKey("n", webhookSuffix(event.webhook.id), sequenceSuffix(sequence)),
@@ -49,7 +47,7 @@ export const eventMethods = {
   async listEvents(context, { bucket, ...range }) {
     const { entries, cursor } = await readPage(openShard(context, bucket), "n", range);
     const events = entries.map(({ key, value }) => {
-      const { event, timeMs } = decode(eventCodec, value);
+      const { event, timeMs } = decode(storedEvent, value);
       return { key: objectKeyOf(key), webhook: event.webhook, timeMs };
     });
     return { events, cursor };
@@ -59,7 +57,7 @@ export const eventMethods = {
     const from = openEvenIfClosing(context, target).omapKey("n", webhookSuffix(webhook));
     const range = { from, until: prefixEnd(from), limit: Math.min(limit, MAX_PAGE_ITEMS) };
     const { entries, isComplete } = await context.getRange(range);
-    return { events: entries.map(({ value }) => decode(eventCodec, value)), isComplete };
+    return { events: entries.map(({ value }) => decode(storedEvent, value)), isComplete };
   },
 
   async removeEvents(context, { webhook, sequences, ...target }) {

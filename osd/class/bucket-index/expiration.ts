@@ -10,7 +10,11 @@ import type {
   VersionRole,
 } from "../../../client/class/bucket-index/index-class.ts";
 import { objectKeyOf, suffixOfEntry } from "../../../client/class/bucket-index/index-keys.ts";
-import { type IndexedVersion, isExpired } from "../../../client/class/bucket-index/index-values.ts";
+import {
+  type IndexedVersion,
+  isExpired,
+  replicationStatus,
+} from "../../../client/class/bucket-index/index-values.ts";
 import { equalBytes, readU53BE } from "../../../cluster/base/bytes.ts";
 import { decode } from "../../../cluster/wire/codec.ts";
 import type { MethodContext, MethodsOf } from "../object-class.ts";
@@ -23,6 +27,9 @@ export const expirationMethods = {
   async expireVersion(context, { role, tags, owner, ...request }) {
     const { omap, versions, version } = await openForExpiry(context, request);
     if (!(await hasRole(versions, version, role))) failWith(context, "PRECONDITION");
+    // The target does not have this version yet (invariant G35).
+    const status = replicationStatus(version, omap.shard.header.replication?.epoch);
+    if (status === "PENDING" || status === "FAILED") failWith(context, "PRECONDITION");
     if (tags !== undefined) {
       const stored = await versions.details(version);
       const hasSameTags = stored !== undefined && equalBytes(stored.details.tags, tags);
@@ -56,7 +63,7 @@ export const expirationMethods = {
       recordEvent(omap, request, version);
     } else {
       // Like a DELETE without a version ID, expiry only hides the current version.
-      versions.amend(version, { extras: { ...version.extras, expiresAtMs: undefined } });
+      versions.revise(version, { extras: { ...version.extras, expiresAtMs: undefined } });
       if (version.sequence === versions.current?.sequence) {
         const marker = await versions.add(deleteMarkerSummary(owner), undefined, request);
         recordEvent(omap, request, marker);

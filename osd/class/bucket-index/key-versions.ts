@@ -11,15 +11,21 @@ import type {
 } from "../../../client/class/bucket-index/index-class.ts";
 import { noncurrentSuffix, sequenceSuffix } from "../../../client/class/bucket-index/index-keys.ts";
 import {
+  type Delivery,
   deferredDelete,
   detailsCodec,
   hasExtras,
+  hasReplicationFields,
   type IndexedVersion,
   indexedVersion,
   indexedVersionV1,
+  indexedVersionV2,
+  isQueued,
   type KeyEntry,
   keyEntry,
   keyEntryV1,
+  keyEntryV2,
+  pendingFields,
   type Segment,
   STRIPE_BYTES,
   type StoredDetails,
@@ -27,22 +33,44 @@ import {
   stripeCount,
   type VersionSummary,
 } from "../../../client/class/bucket-index/index-values.ts";
+import {
+  createVersionId,
+  formatVersionId,
+  sequenceAtTime,
+  sequenceHintOf,
+} from "../../../client/class/bucket-index/version-id.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
-import { prefixEnd } from "../../../cluster/base/bytes.ts";
-import { decode, encode, record, u53 } from "../../../cluster/wire/codec.ts";
+import { prefixEnd, utf8 } from "../../../cluster/base/bytes.ts";
+import { decode, encode, record, type TypeOf, u53 } from "../../../cluster/wire/codec.ts";
 import { extended, versioned } from "../../../cluster/wire/versioned.ts";
 import { checkDeletable, type LockOverride } from "./object-lock.ts";
-import { checkGatewayClock, type KeyOmap } from "./shard.ts";
+import { checkGatewayClock, type KeyOmap, type Shard } from "./shard.ts";
 
-export const entryCodec = extended(versioned(1, keyEntryV1), keyEntry, ({ version }) =>
-  hasExtras(version),
+export const entryCodec = extended(
+  extended(versioned(1, keyEntryV1), keyEntryV2, ({ version }) => hasExtras(version)),
+  keyEntry,
+  ({ version }) => hasReplicationFields(version),
 );
-export const noncurrentCodec = extended(versioned(1, indexedVersionV1), indexedVersion, hasExtras);
+export const noncurrentCodec = extended(
+  extended(versioned(1, indexedVersionV1), indexedVersionV2, hasExtras),
+  indexedVersion,
+  hasReplicationFields,
+);
+export const aliasCodec = versioned(1, u53);
+export const pendingCodec = versioned(1, record(pendingFields));
+type PendingEntry = TypeOf<typeof pendingCodec>;
 export const expiryCodec = versioned(1, record({ expiresAtMs: u53 }));
 const EXPIRY_ENTRY_SIZE = encode(expiryCodec, { expiresAtMs: 0 }).byteLength;
 export const deferredCodec = versioned(2, deferredDelete);
 
-interface VersionChanges extends Pick<IndexedVersion, "extras"> {
+/** Sequence numbers left free below a client's write, for older versions that are imported later. */
+export const IMPORT_GAP = 1_024;
+
+export interface VersionMutation extends KeyMutation, Pick<IndexedVersion, "extras"> {
+  readonly hasDefaultRetention?: boolean | undefined;
+}
+
+interface VersionChanges extends Pick<IndexedVersion, "extras" | "revision" | "delivery"> {
   readonly stored?: StoredDetails;
   readonly storageClass?: string | undefined;
 }
@@ -81,10 +109,21 @@ export class KeyVersions {
   async find(selector: VersionSelector): Promise<IndexedVersion | undefined> {
     const { current } = this;
     if (selector.type === "current") return current;
+    if (selector.type === "id") return await this.#findById(selector.id);
     const sequence = selector.type === "null" ? this.#nullSequence() : selector.sequence;
     if (sequence === undefined) return undefined;
     if (sequence === current?.sequence) return current;
     return await this.#omap.read(noncurrentCodec, "v", noncurrentSuffix(sequence));
+  }
+
+  async #findById(id: string): Promise<IndexedVersion | undefined> {
+    const findAt = async (sequence: number | undefined) => {
+      const found = sequence !== undefined && (await this.find({ type: "sequence", sequence }));
+      return found && formatVersionId(found) === id ? found : undefined;
+    };
+    if (this.#entry === undefined) return undefined;
+    const hinted = await findAt(sequenceHintOf(id));
+    return hinted ?? (await findAt(await this.#omap.read(aliasCodec, "a", utf8(id))));
   }
 
   details({ isDeleteMarker, sequence }: IndexedVersion): Promise<StoredDetails | undefined> {
@@ -99,8 +138,7 @@ export class KeyVersions {
   async add(
     summary: VersionSummary,
     stored: StoredDetails | undefined,
-    mutation: KeyMutation &
-      Pick<IndexedVersion, "extras"> & { readonly hasDefaultRetention?: boolean | undefined },
+    mutation: VersionMutation,
   ): Promise<IndexedVersion> {
     const { shard } = this.#omap;
     // The gateway may have computed these dates by adding a period to its own clock.
@@ -110,29 +148,62 @@ export class KeyVersions {
     const isNull = shard.header.versioning !== "enabled";
     const replaced = isNull ? await this.find({ type: "null" }) : undefined;
     if (replaced !== undefined) await this.remove(replaced, mutation);
-    const sequence = shard.nextSequence();
+    const suffix = isNull ? undefined : mutation.idSuffix;
+    const sequence = this.nextSequence(suffix === undefined ? 0 : IMPORT_GAP);
+    const id = suffix && createVersionId(sequence, suffix);
+    const modifiedAtMs = shard.timestampOf(mutation);
+    const { extras } = mutation;
+    return this.create({ summary, sequence, modifiedAtMs, isNull, extras, id }, stored);
+  }
+
+  /** Returns a sequence number above `floor` and all versions. Copies do not advance the counter. */
+  nextSequence(floor: number): number {
+    const { shard } = this.#omap;
+    const newest = this.current?.sequence ?? 0;
+    // The target of a split has copied the old sequence number.
+    if (newest > shard.header.sequence) shard.endSplit();
+    shard.header.sequence = Math.max(shard.header.sequence, floor, newest);
+    return shard.nextSequence();
+  }
+
+  /** Adds a version at an unused sequence number, and queues it for replication. */
+  create(
+    fields: Omit<IndexedVersion, "isDeleteMarker" | "isStriped" | "detailsSize" | "delivery">,
+    stored: StoredDetails | undefined,
+  ): IndexedVersion {
+    const queued = this.toQueued(undefined);
+    const isEcho =
+      fields.receivedAtMs !== undefined && this.#omap.shard.header.replication?.isReplica;
     const version: IndexedVersion = {
-      summary,
-      sequence,
-      modifiedAtMs: shard.timestampOf(mutation),
-      isNull,
       isDeleteMarker: stored === undefined,
       isStriped: stored?.data.type === "striped",
-      detailsSize: stored === undefined ? 0 : this.#setDetails(sequence, stored, 0),
-      extras: mutation.extras,
+      detailsSize: stored === undefined ? 0 : this.#setDetails(fields.sequence, stored, 0),
+      delivery: queued && isEcho ? { ...queued, state: "skipped" } : queued,
+      ...fields,
     };
     this.#link(version);
     return version;
   }
 
+  /** Returns the delivery state of a version that must be sent, if the bucket has a target. */
+  toQueued(old: Delivery | undefined): Delivery | undefined {
+    const { header, wallMs } = this.#omap.shard;
+    const epoch = header.replication?.epoch;
+    if (epoch === undefined) return old && { ...old, epoch: "", state: "skipped" };
+    const queuedAtMs = isQueued(old) ? old.queuedAtMs : wallMs;
+    return { epoch, state: "pending", queuedAtMs, receipt: old?.receipt };
+  }
+
   /** Adds an existing version. The key must have neither its sequence nor a second null version. */
   insert(version: IndexedVersion, stored: StoredDetails | undefined): void {
     if (stored !== undefined) this.#setDetails(version.sequence, stored, 0);
-    this.#link(version);
+    this.#link({ ...version, delivery: this.toQueued(version.delivery) });
   }
 
   #link(version: IndexedVersion): void {
     this.#updateExpiry(version.sequence, undefined, version);
+    this.#updatePending(version.sequence, undefined, version);
+    this.#updateAlias(version, true);
     this.#count(version, 1);
     const before = this.#entry;
     if (before !== undefined && before.version.sequence > version.sequence) {
@@ -163,6 +234,8 @@ export class KeyVersions {
   /** Removes a version's entries, but keeps its stripes. */
   async unlink(version: IndexedVersion): Promise<void> {
     this.#updateExpiry(version.sequence, version, undefined);
+    this.#updatePending(version.sequence, version, undefined);
+    this.#updateAlias(version, false);
     this.#removeDetails(version);
     this.#count(version, -1);
     const entry = assertDefined(this.#entry, "the key's current entry");
@@ -185,12 +258,23 @@ export class KeyVersions {
     this.#setEntry({ version: newest, noncurrentCount, nullSequence });
   }
 
+  /** Like `amend`, for a change that must be replicated. */
+  revise(version: IndexedVersion, changes: VersionChanges): void {
+    const { term, wallMs } = this.#omap.shard;
+    // The clock keeps revisions increasing even if the shard has reverted to an older state.
+    const { revision = Math.max((version.revision ?? 0) + 1, sequenceAtTime(term, wallMs)) } =
+      changes;
+    this.amend(version, { ...changes, revision, delivery: this.toQueued(version.delivery) });
+  }
+
   /** Replaces a version's details (such as its ACL or tags), its extras or its storage class. */
   amend(
     version: IndexedVersion,
     {
       stored,
       extras = version.extras,
+      revision = version.revision,
+      delivery = version.delivery,
       storageClass = version.summary.storageClass,
     }: VersionChanges,
   ): void {
@@ -202,8 +286,11 @@ export class KeyVersions {
       summary: { ...version.summary, storageClass },
       detailsSize,
       extras,
+      revision,
+      delivery,
     };
     this.#updateExpiry(sequence, version, amended);
+    this.#updatePending(sequence, version, amended);
     const entry = assertDefined(this.#entry, "the key's current entry");
     if (sequence === entry.version.sequence) this.#setEntry({ ...entry, version: amended });
     else this.#setNoncurrent(amended, encode(noncurrentCodec, version).byteLength);
@@ -217,6 +304,28 @@ export class KeyVersions {
     const oldSize = old === undefined ? 0 : EXPIRY_ENTRY_SIZE;
     if (expiresAtMs === undefined) this.#omap.shard.removeOmapKey(key, oldSize);
     else this.#omap.shard.setOmapValue(key, encode(expiryCodec, { expiresAtMs }), oldSize);
+  }
+
+  #updatePending(sequence: number, before?: IndexedVersion, after?: IndexedVersion): void {
+    const old = before && toPendingEntry(before);
+    const entry = after && toPendingEntry(after);
+    if (old === undefined && entry === undefined) return;
+    const { shard } = this.#omap;
+    const key = this.#omap.omapKey("r", sequenceSuffix(sequence));
+    const oldSize = old === undefined ? 0 : encode(pendingCodec, old).byteLength;
+    if (old !== undefined) countPending(shard, old, -1);
+    if (entry === undefined) shard.removeOmapKey(key, oldSize);
+    else {
+      countPending(shard, entry, 1);
+      shard.setOmapValue(key, encode(pendingCodec, entry), oldSize);
+    }
+  }
+
+  #updateAlias({ id, sequence }: IndexedVersion, isLinked: boolean): void {
+    if (id === undefined || sequenceHintOf(id) === sequence) return;
+    const [key, value] = [this.#omap.omapKey("a", utf8(id)), encode(aliasCodec, sequence)];
+    if (isLinked) this.#omap.shard.setOmapValue(key, value, 0);
+    else this.#omap.shard.removeOmapKey(key, value.byteLength);
   }
 
   #nullSequence(): number | undefined {
@@ -266,6 +375,17 @@ export class KeyVersions {
     if (isDeleteMarker) return;
     this.#omap.shard.count({ objects: by, bytes: by * size });
   }
+}
+
+function toPendingEntry(version: IndexedVersion): PendingEntry | undefined {
+  const { delivery, revision = 0, summary, isDeleteMarker } = version;
+  if (!isQueued(delivery)) return undefined;
+  const error = delivery.state === "failed" ? (delivery.error ?? "") : undefined;
+  return { revision, size: summary.size, isDeleteMarker, queuedAtMs: delivery.queuedAtMs, error };
+}
+
+export function countPending(shard: Shard, { size, error }: PendingEntry, sign: 1 | -1): void {
+  shard.countBacklog({ versions: 1, bytes: size, failed: Number(error !== undefined) }, sign);
 }
 
 /** Queues the stripes of a removed version, or of removed parts, for garbage collection. */

@@ -44,7 +44,7 @@ const STRING_FIELD_COUNT = 4;
  * Returns the fields of a current entry that a listing sends (listed-items.ts), without decoding
  * it. The entry starts with:
  *
- *   | u8 1 or 2 | u53 size | str etag, owner, storageClass, checksum |
+ *   | u8 1 to 3 | u53 size | str etag, owner, storageClass, checksum |
  *   | u53 sequence | u53 modifiedAtMs | bool isNull | bool isDeleteMarker |
  */
 export function sliceListedFields(entry: Uint8Array): Uint8Array {
@@ -56,7 +56,10 @@ export function isDeleteMarker(entry: Uint8Array): boolean {
 }
 
 function findEndOfListedFields(entry: Uint8Array): number {
-  assert(entry[0] === 1 || entry[0] === 2, "unsupported encoding version of an index entry");
+  assert(
+    entry[0] === 1 || entry[0] === 2 || entry[0] === 3,
+    "unsupported encoding version of an index entry",
+  );
   let at = 1 + NUMBER_SIZE;
   for (let field = 0; field < STRING_FIELD_COUNT; field++) {
     const size =

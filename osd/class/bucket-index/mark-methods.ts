@@ -3,12 +3,11 @@
  * clear the mark of work that arrived during its visit (invariant G25).
  */
 import type { indexClass } from "../../../client/class/bucket-index/index-class.ts";
-import { MAX_PAGE_ITEMS } from "../../../client/class/bucket-index/index-values.ts";
+import { MAX_PAGE_ITEMS, storedEvent } from "../../../client/class/bucket-index/index-values.ts";
 import { EMPTY_BYTES, equalBytes } from "../../../cluster/base/bytes.ts";
 import { decode, encode } from "../../../cluster/wire/codec.ts";
 import type { MethodsOf } from "../object-class.ts";
-import { eventCodec } from "./events.ts";
-import { deferredCodec, expiryCodec } from "./key-versions.ts";
+import { deferredCodec, expiryCodec, pendingCodec } from "./key-versions.ts";
 import {
   MARKED_KINDS,
   markUnreportedUsage,
@@ -27,9 +26,10 @@ const MAX_SCANNED_BYTES = 1 << 20;
 const READ_TIME: Record<keyof typeof MARKED_KINDS, (value: Uint8Array) => number> = {
   intents: (value) => decode(intentCodec, value).renewedAtMs,
   deletes: (value) => decode(deferredCodec, value).queuedAtMs,
-  events: (value) => decode(eventCodec, value).timeMs,
+  events: (value) => decode(storedEvent, value).timeMs,
   expiry: (value) => decode(expiryCodec, value).expiresAtMs,
   uploads: () => 0,
+  pending: (value) => decode(pendingCodec, value).queuedAtMs,
 };
 
 export const markMethods = {
@@ -53,6 +53,7 @@ export const markMethods = {
 
 /** Returns undefined if the shard has no entries for this mark. */
 async function findEarliestTime(shard: Shard, mark: keyof typeof MARKED_KINDS) {
+  if (mark === "pending" && shard.header.backfillFrom !== undefined) return 0;
   let earliestMs: number | undefined;
   let from: Uint8Array | undefined;
   for (
@@ -71,5 +72,6 @@ async function findEarliestTime(shard: Shard, mark: keyof typeof MARKED_KINDS) {
     if (cursor === undefined) return earliestMs;
     from = cursor;
   }
-  return 0;
+  // The age of this mark is reported as the replication lag, so an estimate is better than 0.
+  return mark === "pending" ? earliestMs : 0;
 }

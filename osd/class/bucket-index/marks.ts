@@ -29,6 +29,7 @@ export const MARKED_KINDS = {
   events: "n",
   expiry: "t",
   uploads: "m",
+  pending: "r",
 } as const;
 const MARKS_BY_KIND = new Map<number | undefined, Mark>(
   Object.entries(MARKED_KINDS).map(([mark, kind]) => [kind.charCodeAt(0), mark as Mark]),
@@ -62,6 +63,8 @@ export function markHeader(context: MethodContext, before: ShardHeader, header: 
   const isNeeded = needsMaintenance(header);
   if (isNeeded !== hasMark(context, "maintenance"))
     setMark(context, "maintenance", isNeeded ? context.time.wallMs : undefined);
+  if (header.backfillFrom !== undefined && !hasMark(context, "pending"))
+    setMark(context, "pending", 0);
   if (hasMark(context, "usage")) return;
   if (before.state !== header.state || before.to !== header.to) setMark(context, "usage", 0);
   else markUnreportedUsage(context, header);

@@ -63,13 +63,16 @@ export const mergingMethods = {
     shard.header.sequence = Math.max(shard.header.sequence, sequence);
     const versions = await KeyVersions.read(omap);
     const copy = await findCopy(omap, versions, version);
-    if (copy === undefined) await addVersion(shard, versions, { version, stored, isCurrent });
+    if (copy === undefined) await addVersion(versions, { version, stored, isCurrent });
     else if (stored !== undefined) {
       const lock = mergeLocks(version.extras?.lock, copy.extras?.lock);
       // Either shard may have revoked a grant that the other still has.
       const ownAcl = (await versions.details(copy))?.details.acl ?? fallbackAcl;
       const acl = equalBytes(ownAcl, stored.details.acl) ? ownAcl : fallbackAcl;
+      const revision = Math.max(version.revision ?? 0, copy.revision ?? 0);
       versions.amend(copy, {
+        revision: revision || undefined,
+        delivery: versions.toQueued(copy.delivery),
         stored: { ...stored, details: { ...stored.details, acl } },
         storageClass: version.summary.storageClass,
         extras: version.extras && { ...version.extras, lock },
@@ -83,6 +86,7 @@ export const mergingMethods = {
 
 /** Finds the same write, to which an earlier merge may have given a higher sequence number. */
 async function findCopy(omap: KeyOmap, versions: KeyVersions, version: IndexedVersion) {
+  if (version.id !== undefined) return await versions.find({ type: "id", id: version.id });
   const { sequence, modifiedAtMs, summary } = version;
   const isCopy = (other: IndexedVersion | undefined) =>
     other?.modifiedAtMs === modifiedAtMs && other.summary.etag === summary.etag;
@@ -100,7 +104,6 @@ async function findCopy(omap: KeyOmap, versions: KeyVersions, version: IndexedVe
  * current, and which null version remains. A version is renumbered only if necessary.
  */
 async function addVersion(
-  shard: Shard,
   versions: KeyVersions,
   {
     version,
@@ -118,14 +121,14 @@ async function addVersion(
   }
   const { current } = versions;
   const isTaken = await versions.find({ type: "sequence", sequence: version.sequence });
-  const added = isTaken ? { ...version, sequence: shard.nextSequence() } : version;
+  const added = isTaken ? { ...version, sequence: versions.nextSequence(0) } : version;
   versions.insert(added, stored);
   if (current === undefined) return;
   const newest = isCurrent && added.modifiedAtMs >= current.modifiedAtMs ? added : current;
   if (newest.sequence === versions.current?.sequence) return;
   const details = await versions.details(newest);
   await versions.unlink(newest);
-  versions.insert({ ...newest, sequence: shard.nextSequence() }, details);
+  versions.insert({ ...newest, sequence: versions.nextSequence(0) }, details);
 }
 
 /** Either shard may have the later change, so the stricter setting applies (invariant G12). */

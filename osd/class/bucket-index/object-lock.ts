@@ -47,7 +47,7 @@ export function changeLock(
  * Returns the retention, unless it has ended or is bypassed. It ends only when the clocks of both
  * the cluster and the gateway have passed its date, in case one of them runs ahead.
  */
-function findBindingRetention(
+export function findBindingRetention(
   context: MethodContext,
   lock: ObjectLock | undefined,
   { gatewayTimeMs, bypassesGovernance }: Request,

@@ -14,6 +14,7 @@ import {
 import { equalBytes, utf8 } from "../../../cluster/base/bytes.ts";
 import { versioned } from "../../../cluster/wire/versioned.ts";
 import type { MethodContext, MethodsOf } from "../object-class.ts";
+import { commitVersion } from "./copies.ts";
 import { recordEvent } from "./events.ts";
 import { deferMovedSegments, deleteMarkerSummary, KeyVersions } from "./key-versions.ts";
 import { changeLock, checkDeletable } from "./object-lock.ts";
@@ -25,7 +26,6 @@ import {
   type KeyOmap,
   openForKey,
   openForMutation,
-  type Shard,
 } from "./shard.ts";
 
 /**
@@ -102,16 +102,15 @@ export const objectMethods = {
     if (reservedAtMs !== undefined)
       await checkReservation(omap.shard, versions, { data, reservedAtMs });
     else if (data.type === "striped") await consumeIntents(omap, data.segments);
-    const version = await versions.add(summary, { details, data }, request);
-    recordEvent(omap, request, version);
-    omap.shard.save();
-    return toWriteResult(omap.shard, version);
+    return await commitVersion(omap, versions, { summary, stored: { details, data } }, request);
   },
 
   async remove(context, request) {
     const { selector, condition, owner } = request;
     const omap = openForMutation(context, request);
     const versions = await KeyVersions.read(omap);
+    if (request.copy !== undefined)
+      return await commitVersion(omap, versions, { summary: deleteMarkerSummary(owner) }, request);
     const target = await versions.find(selector);
     checkRemoval(context, condition, target);
     const addsMarker = selector.type === "current" && omap.shard.header.versioning !== "off";
@@ -122,24 +121,27 @@ export const objectMethods = {
     else if (target !== undefined) await versions.remove(target, request);
     if (version !== undefined) recordEvent(omap, request, version);
     omap.shard.save();
-    return { version: version && toVersionRef(version) };
+    return { version };
   },
 
   async amend(context, { acl, tags, ...request }) {
     const { omap, versions, version, stored } = await openVersion(context, request);
     const { details } = stored;
     const amended = { ...details, acl: acl ?? details.acl, tags: tags ?? details.tags };
-    versions.amend(version, { stored: { ...stored, details: amended } });
+    const changes = { stored: { ...stored, details: amended } };
+    // ACLs are not replicated.
+    if (tags === undefined) versions.amend(version, changes);
+    else versions.revise(version, changes);
     recordEvent(omap, request, version);
     omap.shard.save();
-    return { version: toVersionRef(version) };
+    return { version };
   },
 
   async setMetadata(context, { metadata, extras, ...request }) {
     const { omap, versions, version, stored } = await openVersion(context, request);
     checkDeletable(context, version, request);
     if (extras.expiresAtMs !== undefined) checkGatewayClock(context, request.gatewayTimeMs);
-    versions.amend(version, {
+    versions.revise(version, {
       stored: { ...stored, details: { ...stored.details, metadata } },
       extras: { ...extras, lock: version.extras?.lock },
     });
@@ -150,7 +152,7 @@ export const objectMethods = {
   async setLock(context, request) {
     const { omap, versions, version } = await openVersion(context, request);
     const lock = changeLock(context, version.extras?.lock, request);
-    versions.amend(version, { extras: { ...version.extras, lock } });
+    versions.revise(version, { extras: { ...version.extras, lock } });
     omap.shard.save();
     return {};
   },
@@ -198,14 +200,6 @@ async function openVersion(context: MethodContext, { sequence, expected, ...requ
     equalBytes(details.acl, expected.acl) && equalBytes(details.tags, expected.tags);
   if (!isUnchanged) failWith(context, "CONFLICT");
   return { omap, versions, version, stored };
-}
-
-export function toWriteResult({ splitNeed }: Shard, version: IndexedVersion) {
-  return { version: toVersionRef(version), modifiedAtMs: version.modifiedAtMs, splitNeed };
-}
-
-function toVersionRef({ sequence, isNull, isDeleteMarker }: IndexedVersion) {
-  return { sequence, isNull, isDeleteMarker };
 }
 
 /**

@@ -66,7 +66,7 @@ export const reservationMethods = {
  * A reserved stripe is always the only stripe of its version. It still counts as referenced after a
  * transition, which has already queued its deletion.
  */
-function firstStripeId(data: ObjectData): string | undefined {
+export function firstStripeId(data: ObjectData): string | undefined {
   const first = data.type === "striped" ? data.segments[0] : undefined;
   return first && originalStripesId(first.stripes);
 }

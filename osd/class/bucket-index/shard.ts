@@ -23,11 +23,15 @@ import {
   sequenceSuffix,
 } from "../../../client/class/bucket-index/index-keys.ts";
 import {
+  addBacklog,
+  type Backlog,
   MAX_PAGE_ITEMS,
   type ShardCounts,
   type ShardHeader,
+  type ShardSettings,
   shardHeader,
 } from "../../../client/class/bucket-index/index-values.ts";
+import { startOfTerm } from "../../../client/class/bucket-index/version-id.ts";
 import { compareBytes, concatBytes, prefixEnd } from "../../../cluster/base/bytes.ts";
 import { MAX_CLOCK_SKEW_MS } from "../../../cluster/base/clock.ts";
 import { MARKS } from "../../../cluster/message/object-mark.ts";
@@ -63,6 +67,10 @@ export class Shard {
     this.header = { ...header, counts: this.#counts };
   }
 
+  get term(): number {
+    return this.header.replication?.term ?? 0;
+  }
+
   get wallMs(): number {
     return this.context.time.wallMs;
   }
@@ -84,11 +92,14 @@ export class Shard {
   }
 
   /** Adopts newer bucket settings, which also reopens the shard. Returns false for older ones. */
-  applySettings({ generation, versioning }: Pick<ShardHeader, "generation" | "versioning">) {
+  applySettings({ generation, versioning, replication }: ShardSettings) {
     const { header } = this;
     if (generation <= header.generation) return false;
     const state = header.state === "closing" ? "open" : header.state;
-    Object.assign(header, { generation, versioning, state });
+    if (replication?.epoch !== header.replication?.epoch)
+      header.backfillFrom = header.counts.keys > 0 ? header.from : undefined;
+    Object.assign(header, { generation, versioning, replication, state });
+    header.sequence = Math.max(header.sequence, startOfTerm(this.term));
     // The target shard of a split copied the old header, so abort the split.
     this.endSplit();
     return true;
@@ -147,6 +158,11 @@ export class Shard {
     counts.bytes += bytes;
     counts.entries += entries;
     counts.entryBytes += entryBytes;
+  }
+
+  countBacklog(change: Backlog | undefined, sign: 1 | -1): void {
+    const backlog = addBacklog(this.header.backlog, change, sign);
+    this.header.backlog = backlog.versions > 0 ? backlog : undefined;
   }
 
   /** Whether the shard should be split. The limits bound the duration of a split or a recovery. */
@@ -251,6 +267,9 @@ export function openForMutation(context: MethodContext, mutation: KeyMutation): 
   const omap = openForKey(context, mutation);
   if (mutation.generation < omap.shard.header.generation) failWith(context, "CONFLICT");
   const { generation, versioning } = mutation;
+  // An interrupted change of the replication settings must not let this write miss the queue.
+  const isReplicated = (mutation.replication ?? omap.shard.header.replication) !== undefined;
+  if (isReplicated && omap.shard.applySettings(mutation)) omap.shard.save();
   // A PutBucketVersioning that failed halfway has changed the bucket record but not every shard.
   // Adopt the new state, or this write would overwrite a version that must be kept. Versioning
   // never returns to "off".
@@ -298,17 +317,25 @@ export class KeyOmap {
   }
 }
 
+interface PageRange {
+  /** An omap key. */
+  readonly from?: Uint8Array | undefined;
+  /** Must not be after the end of the shard. */
+  readonly until?: IndexPosition | undefined;
+  readonly limit: number;
+}
+
 /** Reads a page of the entries of one kind that the shard owns. */
 export async function readPage(
   { context, header }: Shard,
   kind: EntryKind,
-  { from, limit }: { readonly from?: Uint8Array | undefined; readonly limit: number },
+  { from, limit, until = header.to }: PageRange,
 ) {
   // This shard is the target of an unfinished split. The source shard still owns these entries, and
   // only the source knows which intents have committed.
   if (header.state === "filling") failWith(context, "BUSY");
   // Entries past the shard's end are left over from a split and belong to the next shard.
-  const all = rangeOfKind(kind, { from: header.from, until: header.to });
+  const all = rangeOfKind(kind, { from: header.from, until });
   const range = {
     from: from ?? all.from,
     until: all.until,

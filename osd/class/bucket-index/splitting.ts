@@ -29,7 +29,7 @@ import { assertDefined } from "../../../cluster/base/assert.ts";
 import { compareBytes, concatBytes, prefixEnd, toHex } from "../../../cluster/base/bytes.ts";
 import { decode } from "../../../cluster/wire/codec.ts";
 import type { MethodContext, MethodsOf } from "../object-class.ts";
-import { entryCodec, noncurrentCodec } from "./key-versions.ts";
+import { countPending, entryCodec, noncurrentCodec, pendingCodec } from "./key-versions.ts";
 import { failWith, openShard, readHeader, Shard } from "./shard.ts";
 import { countPart, countUpload, partCodec } from "./uploads.ts";
 
@@ -125,7 +125,7 @@ export const splittingMethods = {
     return {};
   },
 
-  closeSplit(context, { bucket, token, moved }) {
+  closeSplit(context, { bucket, token, moved, movedBacklog }) {
     const shard = openShard(context, bucket);
     const { at, target, isFrozen } = requireSplit(shard, token);
     if (!isFrozen) failWith(context, "BUSY");
@@ -138,6 +138,7 @@ export const splittingMethods = {
       entries: -entries,
       entryBytes: -entryBytes,
     });
+    shard.countBacklog(movedBacklog, -1);
     shard.endSplit();
     shard.save();
     return { sequence: shard.header.sequence };
@@ -277,6 +278,7 @@ function countEntry(
   const kind = String.fromCharCode(key[0] ?? 0) as EntryKind;
   if (value === undefined) return;
   if (kind === "m") countUpload(shard, value, by);
+  if (kind === "r") countPending(shard, decode(pendingCodec, value), by);
   if (kind === "p") countPart(shard, decode(partCodec, value), by);
   if (kind !== "e" && kind !== "v") return;
   const version = kind === "e" ? decode(entryCodec, value).version : decode(noncurrentCodec, value);

@@ -25,11 +25,11 @@ import { decodeUtf8, prefixEnd, utf8 } from "../../../cluster/base/bytes.ts";
 import { decode, encode } from "../../../cluster/wire/codec.ts";
 import { extended, versioned } from "../../../cluster/wire/versioned.ts";
 import type { MethodsOf } from "../object-class.ts";
-import { recordEvent } from "./events.ts";
+import { commitVersion } from "./copies.ts";
 import { deferSegments, KeyVersions } from "./key-versions.ts";
 import { uploadCodec } from "./listings.ts";
 import { setMark } from "./marks.ts";
-import { checkWrite, consumeIntent, toWriteResult } from "./objects.ts";
+import { checkWrite, consumeIntent } from "./objects.ts";
 import {
   failWith,
   KeyOmap,
@@ -119,10 +119,8 @@ export const uploadMethods = {
     deferSegments(omap, [...unlisted.values()]);
     const size = segments.reduce((sum, segment) => sum + segment.size, 0);
     const data = { type: "striped", segments } as const;
-    const version = await versions.add({ ...summary, size }, { details, data }, request);
-    recordEvent(omap, request, version);
-    omap.shard.save();
-    return toWriteResult(omap.shard, version);
+    const content = { summary: { ...summary, size }, stored: { details, data } };
+    return await commitVersion(omap, versions, content, request);
   },
 
   async abortUpload(context, { upload, ...request }) {

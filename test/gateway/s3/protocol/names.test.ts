@@ -1,8 +1,8 @@
 import { describe, expect, test } from "vitest";
+import { formatVersionId } from "../../../../client/class/bucket-index/version-id.ts";
 import {
   checkBucketName,
   checkKey,
-  formatVersionId,
   isReplacing,
   parseVersionId,
   readBucketAddress,
@@ -86,7 +86,7 @@ test("parses the COPY and REPLACE directives", () => {
 test("round-trips version IDs", () => {
   for (const sequence of [1, 255, Number.MAX_SAFE_INTEGER]) {
     const versionId = formatVersionId({ sequence, isNull: false });
-    expect(parseVersionId(versionId)).toEqual({ type: "sequence", sequence });
+    expect(parseVersionId(versionId)).toEqual({ type: "id", id: versionId });
   }
   expect(parseVersionId(formatVersionId({ sequence: 7, isNull: true }))).toEqual({ type: "null" });
   expect(parseVersionId(undefined)).toEqual({ type: "current" });
@@ -94,7 +94,7 @@ test("round-trips version IDs", () => {
 
 test("rejects malformed version IDs", () => {
   const id = formatVersionId({ sequence: 10, isNull: false });
-  for (const versionId of ["", "a", "0".repeat(16), "f".repeat(16), id.toUpperCase(), ` ${id}`]) {
+  for (const versionId of ["", "a", "f".repeat(129), ` ${id}`]) {
     expect(() => parseVersionId(versionId)).toThrow("Invalid version id specified");
   }
 });

@@ -1,0 +1,214 @@
+/**
+ * Stores the versions that replication and import copy from another server (invariant G33). Copies
+ * may arrive late, repeatedly and in any order, and their sender is not trusted to destroy anything.
+ */
+
+import { createHash } from "node:crypto";
+import type { CopiedVersion, indexClass } from "../../../client/class/bucket-index/index-class.ts";
+import type {
+  IndexedVersion,
+  NewEvent,
+  Retention,
+  StoredDetails,
+  VersionSummary,
+} from "../../../client/class/bucket-index/index-values.ts";
+import { isValidVersionId, termOfSequence } from "../../../client/class/bucket-index/version-id.ts";
+import { equalBytes } from "../../../cluster/base/bytes.ts";
+import { decode } from "../../../cluster/wire/codec.ts";
+import type { MethodsOf } from "../object-class.ts";
+import { recordEvent } from "./events.ts";
+import {
+  deferSegments,
+  IMPORT_GAP,
+  KeyVersions,
+  noncurrentCodec,
+  type VersionMutation,
+} from "./key-versions.ts";
+import { findBindingRetention } from "./object-lock.ts";
+import { firstStripeId } from "./reservations.ts";
+import { checkGatewayClock, failWith, type KeyOmap, openForMutation, type Shard } from "./shard.ts";
+
+/** The start of the year 10000, which S3's date formats cannot express. */
+const MAX_DATE_MS = 253_402_300_800_000;
+
+interface Write extends VersionMutation {
+  readonly copy?: CopiedVersion | undefined;
+  readonly event?: NewEvent | undefined;
+}
+
+interface Content {
+  readonly summary: VersionSummary;
+  /** Undefined for a delete marker. */
+  readonly stored?: StoredDetails;
+}
+
+/** Commits a client's write or a copy. A copy that is not needed returns the existing version. */
+export async function commitVersion(
+  omap: KeyOmap,
+  versions: KeyVersions,
+  content: Content,
+  write: Write,
+) {
+  const { copy } = write;
+  const { version, isExisting } =
+    copy === undefined
+      ? { version: await versions.add(content.summary, content.stored, write), isExisting: false }
+      : await addCopy(omap, versions, content, { ...write, copy });
+  if (!isExisting) recordEvent(omap, write, version);
+  else if (content.stored?.data.type === "striped") {
+    const { data } = content.stored;
+    const kept = await versions.details(version);
+    // A replayed commit of a reserved stripe names the data of the existing version.
+    if (firstStripeId(data) !== (kept && firstStripeId(kept.data)))
+      deferSegments(omap, data.segments);
+  }
+  const { shard } = omap;
+  shard.save();
+  return { version, isExisting, modifiedAtMs: version.modifiedAtMs, splitNeed: shard.splitNeed };
+}
+
+async function addCopy(
+  omap: KeyOmap,
+  versions: KeyVersions,
+  { summary, stored }: Content,
+  write: Write & { readonly copy: CopiedVersion },
+) {
+  const { shard } = omap;
+  const { copy, extras } = write;
+  const { modifiedAtMs, revision } = copy;
+  checkCopy(shard, copy, write);
+  const hasSameData = (other: IndexedVersion) =>
+    other.isDeleteMarker === (stored === undefined) &&
+    other.summary.etag === summary.etag &&
+    other.summary.size === summary.size;
+  let id: string | undefined = copy.id === "null" ? deriveId(copy, summary) : copy.id;
+  const existing = await versions.find({ type: "id", id });
+  if (existing !== undefined) {
+    if (!hasSameData(existing)) reject(shard, `version ${id} exists with other content`);
+    return { version: existing, isExisting: true };
+  }
+  const rival = copy.id === "null" ? await versions.find({ type: "null" }) : undefined;
+  if (rival?.modifiedAtMs === modifiedAtMs && hasSameData(rival))
+    return { version: rival, isExisting: true };
+  if (rival !== undefined && shard.header.versioning !== "enabled") {
+    if (rival.modifiedAtMs > modifiedAtMs) return { version: rival, isExisting: true };
+    await versions.remove(rival, write);
+    id = undefined;
+  } else if (copy.id === "null" && rival === undefined) id = undefined;
+  const fields = {
+    summary,
+    sequence: await chooseSequence(omap, versions, copy),
+    modifiedAtMs,
+    isNull: id === undefined,
+    extras,
+    id,
+    revision,
+    receivedAtMs: copy.sequence === undefined ? undefined : shard.timestampOf(write),
+  };
+  return { version: versions.create(fields, stored), isExisting: false };
+}
+
+function reject({ context }: Shard, reason: string): never {
+  return failWith(context, "BAD_COPY", reason);
+}
+
+function checkCopy(shard: Shard, copy: CopiedVersion, write: Write): void {
+  const { id, sequence, revision, modifiedAtMs } = copy;
+  const { versioning } = shard.header;
+  if (id !== "null" && !isValidVersionId(id)) reject(shard, "its version ID is invalid");
+  if (sequence === undefined ? id !== "null" && versioning === "off" : versioning !== "enabled")
+    reject(shard, "versioning is not enabled on the bucket");
+  checkTerm(shard, Math.max(sequence ?? 0, revision ?? 0));
+  checkDate(shard, Math.max(modifiedAtMs, write.extras?.lock?.retention?.untilMs ?? 0));
+  if (write.hasDefaultRetention) checkGatewayClock(shard.context, write.gatewayTimeMs);
+}
+
+/** A number from a later term would outrank the writes that follow the next failover. */
+function checkTerm(shard: Shard, sequence = 0): void {
+  const term = termOfSequence(sequence);
+  if (term > shard.term) reject(shard, `its term ${term} is after the bucket's term ${shard.term}`);
+}
+
+function checkDate(shard: Shard, timeMs = 0): void {
+  if (timeMs >= MAX_DATE_MS) reject(shard, `the timestamp ${timeMs} is out of range`);
+}
+
+/** The ID of a copied null version whose key already has another one, which must be kept. */
+function deriveId({ modifiedAtMs }: CopiedVersion, { etag, size }: VersionSummary): string {
+  const digest = createHash("sha256").update(`${modifiedAtMs} ${size} ${etag}`).digest("hex");
+  return `null-${digest.slice(0, 27)}`;
+}
+
+/** Keeps the original sequence number if possible, and otherwise orders the copy by time. */
+async function chooseSequence(
+  omap: KeyOmap,
+  versions: KeyVersions,
+  { sequence, modifiedAtMs, orderTimeMs = modifiedAtMs }: CopiedVersion,
+): Promise<number> {
+  if (sequence !== undefined && !(await versions.find({ type: "sequence", sequence })))
+    return sequence;
+  const isNewer = (other: IndexedVersion) =>
+    other.modifiedAtMs > orderTimeMs ||
+    termOfSequence(other.sequence) > termOfSequence(sequence ?? Infinity);
+  let above = versions.current;
+  if (above === undefined || !isNewer(above)) {
+    if (above !== undefined && sequence !== undefined) return above.sequence + 1;
+    const next = versions.nextSequence(IMPORT_GAP);
+    omap.shard.header.sequence += IMPORT_GAP;
+    return next;
+  }
+  for await (const { value } of omap.list("v")) {
+    const below = decode(noncurrentCodec, value);
+    if (!isNewer(below) && below.sequence + 1 < above.sequence) return below.sequence + 1;
+    above = below;
+  }
+  if (above.sequence <= 1) reject(omap.shard, "it cannot be ordered before the newer versions");
+  return Math.max(1, above.sequence - IMPORT_GAP);
+}
+
+export const copyMethods = {
+  async updateCopy(context, { sequence, revision, tags, lock, swift, ...request }) {
+    const omap = openForMutation(context, request);
+    const { shard } = omap;
+    checkTerm(shard, revision);
+    checkDate(shard, lock?.retention?.untilMs);
+    const versions = await KeyVersions.read(omap);
+    const version = await versions.find({ type: "sequence", sequence });
+    const stored = version && (await versions.details(version));
+    if (version === undefined || stored === undefined) return failWith(context, "CONFLICT");
+    const { extras, revision: oldRevision = 0 } = version;
+    const isStale = revision !== undefined && revision < oldRevision;
+    const old = extras?.lock;
+    const binding = findBindingRetention(context, old, request);
+    const retention = extendRetention(isStale ? old?.retention : binding, lock?.retention);
+    const hasLegalHold = (isStale ? undefined : lock?.hasLegalHold) ?? old?.hasLegalHold;
+    const { metadata = stored.details.metadata, ...listed } = (isStale ? undefined : swift) ?? {};
+    const details = { ...stored.details, metadata, tags: isStale ? stored.details.tags : tags };
+    const hasNewMetadata = !equalBytes(metadata, stored.details.metadata);
+    if (hasNewMetadata && binding !== undefined) failWith(context, "LOCKED");
+    const hasNewLock =
+      hasLegalHold !== old?.hasLegalHold ||
+      retention?.mode !== old?.retention?.mode ||
+      retention?.untilMs !== old?.retention?.untilMs;
+    const isNewer = (revision ?? 0) > oldRevision;
+    if (!isNewer && !hasNewMetadata && !hasNewLock && equalBytes(details.tags, stored.details.tags))
+      return {};
+    const changes = {
+      stored: { ...stored, details },
+      extras: { ...extras, ...listed, lock: hasNewLock ? { retention, hasLegalHold } : old },
+    };
+    // Only a source assigns revisions. It needs one to pass a merged state on to its own target.
+    if (shard.header.replication?.isReplica)
+      versions.amend(version, { ...changes, revision: Math.max(revision ?? 0, oldRevision) });
+    else versions.revise(version, { ...changes, revision: isNewer ? revision : undefined });
+    shard.save();
+    return {};
+  },
+} satisfies Partial<MethodsOf<typeof indexClass>>;
+
+/** A copy can neither shorten a retention period nor weaken its mode (invariant G12). */
+function extendRetention(old: Retention | undefined, copied: Retention | undefined) {
+  if (old === undefined || copied === undefined) return old ?? copied;
+  if (copied.untilMs < old.untilMs) return old;
+  return old.mode === "COMPLIANCE" ? { ...old, untilMs: copied.untilMs } : copied;
+}
