@@ -22,9 +22,10 @@ export async function headObject(
   client: S3Client,
   object: S3Url,
   query: Record<string, string> = {},
+  headers: Headers = {},
 ): Promise<Headers> {
   try {
-    return (await client.send({ method: "HEAD", ...object, query })).headers as Headers;
+    return (await client.send({ method: "HEAD", ...object, query, headers })).headers as Headers;
   } catch (error) {
     if (error instanceof S3ClientError && error.status === 400) {
       await client.send({ method: "GET", ...object, query, headers: { range: "bytes=0-0" } });

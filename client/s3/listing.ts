@@ -28,6 +28,11 @@ export interface ObjectVersion {
   readonly versionId?: string;
 }
 
+export interface VersionEntry extends Omit<ListedObject, "type"> {
+  readonly versionId: string;
+  readonly isDeleteMarker: boolean;
+}
+
 type Query = Readonly<Record<string, string>>;
 
 interface Page<T> {
@@ -65,9 +70,7 @@ export function listEntries(
       (element): ListedObject => ({
         type: "object",
         key: keyOf(element, "Key"),
-        size: Number(textOf(element, "Size")),
-        modified: textOf(element, "LastModified"),
-        etag: textOf(element, "ETag").replaceAll('"', ""),
+        ...readSummary(element),
       }),
     );
     const next = { "continuation-token": textOf(root, "NextContinuationToken") };
@@ -89,14 +92,18 @@ export async function* listObjects(
 export function listVersions(
   client: S3Client,
   bucket: string,
-): AsyncGenerator<readonly ObjectVersion[]> {
+): AsyncGenerator<readonly VersionEntry[]> {
   return paginate(client, listRequest(bucket, { versions: "" }), "ListVersionsResult", (root) => {
     const keyOf = keyReader(root);
-    const versions = [...childrenNamed(root, "Version"), ...childrenNamed(root, "DeleteMarker")];
+    const versions = root.children.filter(
+      ({ name }) => name === "Version" || name === "DeleteMarker",
+    );
     return {
       items: versions.map((element) => ({
         key: keyOf(element, "Key"),
         versionId: textOf(element, "VersionId"),
+        isDeleteMarker: element.name === "DeleteMarker",
+        ...readSummary(element),
       })),
       next: ifTruncated(root, {
         "key-marker": keyOf(root, "NextKeyMarker"),
@@ -124,6 +131,14 @@ export function listUploads(
       }),
     };
   });
+}
+
+function readSummary(element: XmlElement) {
+  return {
+    size: Number(textOf(element, "Size")),
+    modified: textOf(element, "LastModified"),
+    etag: textOf(element, "ETag").replaceAll('"', ""),
+  };
 }
 
 /** Requests URL-encoded keys, because XML cannot represent most control characters. */
