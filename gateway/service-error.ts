@@ -29,6 +29,11 @@ const SERVICE_ERRORS = {
   MANIFEST_NOT_LOCKABLE: "client",
   /** A version from another server is invalid, or conflicts with one that the bucket has. */
   COPY_REJECTED: "client",
+  REPLICA_READ_ONLY: "client",
+  /** The bucket's versioning or role does not allow this change to its replication, or vice versa. */
+  INVALID_REPLICATION_STATE: "client",
+  REPLICATION_REFUSED: "client",
+  STALE_REPLICA_STREAM: "client",
   UNKNOWN_STORAGE_CLASS: "client",
   MASTER_KEY_NOT_FOUND: "client",
   MASTER_KEY_DISABLED: "client",

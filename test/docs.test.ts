@@ -148,8 +148,8 @@ describe("s3-compatibility.md", () => {
 
 function describeResponse(operation: Operation): string {
   try {
-    const { status, ...rest } = assertDefined(stubResponse(operation, new Map()), operation);
-    return "document" in rest ? `${status}, an empty configuration` : `${status}`;
+    assertDefined(stubResponse(operation, new Map()), operation);
+    return "200, an empty configuration";
   } catch (error) {
     if (!(error instanceof S3Error)) throw error;
     return `${error.status} \`${error.code}\``;

@@ -40,6 +40,12 @@ import {
 } from "../operations/buckets.ts";
 import { openIndex, openMasterKeys, openWebhooks } from "../operations/gateway.ts";
 import { runOperation } from "../operations/operation.ts";
+import {
+  failOver,
+  getReplication,
+  startReplication,
+  stopReplication,
+} from "../operations/replication.ts";
 import { getUser } from "../operations/users.ts";
 import type { TotalUsage } from "../view/bucket-schemas.ts";
 import { json } from "../view/json-schema.ts";
@@ -74,6 +80,10 @@ export function addBucketRoutes(routes: RouteContext): void {
   addRoute(routes, "PATCH /v1/buckets/:bucket", updateBucket);
   addRoute(routes, "POST /v1/buckets/:bucket/conversion", convertBucket);
   addRoute(routes, "DELETE /v1/buckets/:bucket/conversion", cancelConversion);
+  addRoute(routes, "GET /v1/buckets/:bucket/replication", getReplication);
+  addRoute(routes, "PUT /v1/buckets/:bucket/replication", startReplication);
+  addRoute(routes, "DELETE /v1/buckets/:bucket/replication", stopReplication);
+  addRoute(routes, "POST /v1/buckets/:bucket/failover", failOver);
   addRoute(routes, "POST /v1/buckets/:bucket/grants", grantAccess);
   addRoute(routes, "POST /v1/buckets/:bucket/revocations", revokeAccess);
   // Every open overview page polls this route, which reads the index of each bucket.

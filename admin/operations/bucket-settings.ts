@@ -49,6 +49,7 @@ import {
   type ConversionView,
   type CorsRuleView,
   corsRuleView,
+  grantedAccess,
   granteeFields,
   tagsView,
   totalUsageView,
@@ -376,9 +377,11 @@ export const grantAccess = defineOperation({
   name: "bucket.grant",
   summary: "Share a bucket or a prefix with a user or a group",
   allow,
-  input: { bucket: fullBucketName, ...granteeFields, ...accessFields },
+  input: { bucket: fullBucketName, ...granteeFields, ...accessFields, access: grantedAccess },
   output: bucketView,
   async run(context, { bucket: name, access, prefix, ...grantee }) {
+    if (access === "replicate" && prefix)
+      throw usageError("a replication grant cannot have a prefix");
     await editBucket(context, name, async (buckets, bucket) => {
       const grant = {
         access,
@@ -439,7 +442,7 @@ export const revokeAccess = defineOperation({
 });
 
 /** Authorizes each attempt, because another user may have created a bucket with the same name. */
-function editBucket(
+export function editBucket(
   context: OperationContext,
   name: string,
   edit: (buckets: Buckets, bucket: Bucket) => Promise<void>,

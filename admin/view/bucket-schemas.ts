@@ -8,7 +8,7 @@ import {
   timeMs,
   type View,
 } from "./json-schema.ts";
-import { accessFields, quota, share, usageView } from "./schemas.ts";
+import { quota, share, usageView } from "./schemas.ts";
 
 const listedFields = { tenant: text, name: text, owner: text, createdMs: timeMs };
 
@@ -24,9 +24,14 @@ export const granteeFields = {
   name: json.string({ minLength: 1, maxLength: 128 }),
 };
 
+export const grantedAccess = json.enum(["read", "write", "replicate"], {
+  description:
+    "Each includes read access. `replicate` lets another cluster replicate to the bucket.",
+});
+
 const grantView = json.object({
   ...granteeFields,
-  access: accessFields.access,
+  access: grantedAccess,
   prefix: text,
   isOrphaned: json.boolean({ description: "The user was removed, so the grant has no effect." }),
 });
@@ -78,7 +83,7 @@ export const bucketView = share(
     ...listedFields,
     versioning: text,
     isPublic: json.boolean({ description: "Whether the bucket's policy or ACL is public." }),
-    callerGrants: json.array(json.object({ access: accessFields.access, prefix: text })),
+    callerGrants: json.array(json.object({ access: grantedAccess, prefix: text })),
     usage: json.optional(
       json.object(usageView.properties, {
         description: "Omitted if the index is unavailable, or the caller may list only a prefix.",

@@ -96,6 +96,7 @@ export function assembleGateway(
     remotes: new RemoteStore(index, deriveGatewaySecrets(keyring, "remotes"), randomBytes),
     signers,
     issuers: parts.issuers,
+    randomBytes,
     authenticator: new Authenticator({ findKey: signers.find.bind(signers), publicUrls }),
     swift: createSwiftServices(shared, {
       index,

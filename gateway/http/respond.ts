@@ -166,7 +166,7 @@ async function dispatch(
   if (hasAction(operation)) await authorizeUnimplemented(call, route);
   const stub = stubResponse(operation, route.query);
   if (stub === undefined) throw new S3Error("NotImplemented");
-  return "document" in stub ? xmlResponse(stub.document) : stub;
+  return xmlResponse(stub);
 }
 
 /** Ignores credentials and all S3 request headers. */

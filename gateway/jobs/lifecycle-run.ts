@@ -26,6 +26,7 @@ import { storedTags } from "../s3/protocol/tagging.ts";
 import { isServiceError, retryOnConflict } from "../service-error.ts";
 import type { PageQuery, ShardPage } from "../store/bucket-index.ts";
 import { annotateBucket, bucketObjectName, parseBucketObjectName } from "../store/bucket-record.ts";
+import { isReplica } from "../store/bucket-replication.ts";
 import type { Bucket, Buckets } from "../store/buckets.ts";
 import type { JobAlerts } from "../store/job-alerts.ts";
 import {
@@ -201,7 +202,8 @@ class LifecycleRun {
       from = cursor;
       if (due.length === 0) continue;
       const bucket = await gateway.buckets.findById(shard.bucket);
-      if (bucket === undefined || !(await this.#evaluateExpiry(() => true))) return;
+      if (bucket === undefined || isReplica(bucket) || !(await this.#evaluateExpiry(() => true)))
+        return;
       await forEachConcurrently(due, new Semaphore(EXPIRY_CONCURRENCY), ({ key, sequence }) =>
         this.#withCurrentRules(bucket, (current) =>
           gateway.buckets.mutate(current, indexClass.removeExpired, key, {
@@ -249,7 +251,7 @@ class LifecycleRun {
       key.startsWith(filter.prefix ?? ""),
     );
     const role = classifyVersion(scanned, neighbors, rules);
-    if (role === undefined) return false;
+    if (role === undefined || (role.type === "current" && isReplica(bucket))) return false;
     const needsTags = !isDeleteMarker && rules.some(({ filter }) => filter.tags.length > 0);
     const tags = needsTags ? await readTags(bucket, scanned) : undefined;
     // A backdated copy must not shorten the life of the version that it replaces (invariant G35).

@@ -14,7 +14,6 @@ import { boundedString } from "../../client/class/class-method.ts";
 import { CHECKSUM_ALGORITHMS } from "../../client/s3/checksums.ts";
 import type { S3Client } from "../../client/s3/s3-client.ts";
 import {
-  bool,
   encode,
   list,
   map,
@@ -41,8 +40,8 @@ export const replicaHandshake = versioned(
   record({
     senderId: id,
     site: storedSite,
-    /** Ends a failback: the target becomes the source. */
-    handsOver: optional(bool),
+    /** Ends a failback: the target, which must have this ID, becomes the source. */
+    successorId: optional(id),
   }),
 );
 export type ReplicaHandshake = TypeOf<typeof replicaHandshake>;

@@ -44,9 +44,9 @@ import {
   rootSubject,
 } from "./roots.ts";
 
-/** Larger settings are not copied, unless they control access. Those have limits of their own. */
+/** Larger settings are not copied, unless they protect data. Those have limits of their own. */
 const MAX_COPIED_SETTING_SIZE = 4 << 10;
-const ACCESS_SETTINGS: readonly BucketSetting[] = ["acl", "grants", "policy"];
+const ESSENTIAL_SETTINGS: readonly BucketSetting[] = ["acl", "grants", "policy", "replication"];
 const NO_LIST = {
   type: "failed",
   failure: { code: "NOT_FOUND", step: 0, detail: "the user has no buckets" },
@@ -85,7 +85,7 @@ function shareKeysOf(bucket: StoredBucket | undefined): string[] {
 export function toBucketEntry(bucket: StoredBucket): OmapEntry {
   const copied = [...bucket.settings].filter(
     ([name, value]) =>
-      value.byteLength <= MAX_COPIED_SETTING_SIZE || ACCESS_SETTINGS.includes(name),
+      value.byteLength <= MAX_COPIED_SETTING_SIZE || ESSENTIAL_SETTINGS.includes(name),
   );
   const value = encode(catalogEntry, { type: "bucket", record: bucket, settings: new Map(copied) });
   return { key: utf8(bucketObjectName(bucket)), value };

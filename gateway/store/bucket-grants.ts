@@ -12,7 +12,7 @@ const bucketGrant = record({
   name: str,
   /** The result of `userGranteeId` or `groupGranteeId`. Only this decides who has the grant. */
   granteeId: str,
-  access: oneOf("read", "write"),
+  access: oneOf("read", "write", "replicate"),
   /** Empty for the whole bucket. */
   prefix: str,
 });

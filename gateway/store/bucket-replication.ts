@@ -17,6 +17,7 @@ import {
   u32,
 } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
+import { ServiceError } from "../service-error.ts";
 import type { BucketSetting, StoredBucket } from "./bucket-record.ts";
 
 export const MAX_REPLICATION_RULES = 100;
@@ -84,6 +85,31 @@ export const readSite = createReader("site", storedSite);
 
 export function isReplica(bucket: Settings): boolean {
   return (readSite(bucket)?.role ?? "source") !== "source";
+}
+
+export function checkWritable(bucket: Pick<StoredBucket, "name" | "settings">): void {
+  if (!isReplica(bucket)) return;
+  const message = `Bucket ${bucket.name} is a read-only replica. An operator can run kelp bucket failover.`;
+  throw new ServiceError("REPLICA_READ_ONLY", message);
+}
+
+/** The fields that some index methods have. */
+interface MutationInput {
+  readonly key: string;
+  readonly copy?: { readonly sequence?: number };
+  readonly revision?: number;
+  readonly selector?: { readonly type: string };
+  readonly role?: { readonly type: string };
+}
+
+const STORAGE_METHODS = ["beginUpload", "putPart", "abortUpload", "expireUpload", "transition"];
+
+/** A replica may delete and move versions, but only its source adds or changes any (invariant G36). */
+export function isAllowedOnReplica(method: string, input: MutationInput): boolean {
+  if (input.copy?.sequence !== undefined || STORAGE_METHODS.includes(method)) return true;
+  if (method === "updateCopy") return input.revision !== undefined;
+  const isRemoval = method === "remove" || method === "expireVersion";
+  return isRemoval && (input.selector ?? input.role)?.type !== "current";
 }
 
 /** Returns the rule that replicates a version, if any. `tags` is undefined for a delete marker. */

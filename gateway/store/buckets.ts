@@ -46,7 +46,7 @@ import {
   type StoredBucket,
   writeTombstone,
 } from "./bucket-record.ts";
-import { shardReplicationOf } from "./bucket-replication.ts";
+import { checkWritable, isAllowedOnReplica, shardReplicationOf } from "./bucket-replication.ts";
 import { markStep } from "./marks.ts";
 import { type EventSource, selectEvent, storedNotification } from "./notification-rules.ts";
 import { callIndex, failureToError, isIndexError } from "./operation.ts";
@@ -205,6 +205,7 @@ export class Buckets {
       gatewayTimeMs,
       ...rest,
     };
+    if (!isAllowedOnReplica(method.method, input)) checkWritable(bucket);
     const { delivery } = this.#options;
     const event = bucket.settings.has("notification")
       ? selectEvent(
@@ -308,6 +309,10 @@ export class Buckets {
   /** Once this returns, every shard applies the new versioning state (invariant G1). */
   async setVersioning(bucket: Bucket, versioning: IndexVersioning): Promise<void> {
     if (bucket.settings.has("objectLock") && versioning !== "enabled") throw lockNeedsVersioning();
+    if (bucket.settings.has("replication") && versioning !== "enabled") {
+      const message = `Bucket ${bucket.name} needs versioning until its replication is stopped.`;
+      throw new ServiceError("INVALID_REPLICATION_STATE", message);
+    }
     const next = { ...nextGeneration(bucket, versioning === bucket.versioning), versioning };
     await this.#updateRecord(bucket, next);
     await bucket.index.configure(next);
@@ -529,8 +534,8 @@ function toIdSuffix(unique: string): string {
 function toSettingStep(setting: BucketSetting, value: Uint8Array | undefined): ObjectStep {
   const key = utf8(setting);
   if (value === undefined) return { type: "removeOmapKeys", keys: [key] };
-  // Grants and quotas must be writable on a full cluster, to stop the user who is filling it.
-  if (setting === "grants" || setting === "quota")
+  // On a full cluster, an operator must be able to stop the user who is filling it, or move away.
+  if (["grants", "quota", "replication", "site"].includes(setting))
     return call(indexClass.setRowEvenIfFull, { key, value });
   return { type: "setOmapValues", entries: [{ key, value }] };
 }

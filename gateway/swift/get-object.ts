@@ -2,6 +2,7 @@
 import { createHash, randomUUID } from "node:crypto";
 import { buffer } from "node:stream/consumers";
 import { formatVersionId } from "../../client/class/bucket-index/version-id.ts";
+import { STATIC_MANIFEST } from "../../client/s3/protocol/object-headers.ts";
 import { S3Error } from "../../client/s3/protocol/s3-error.ts";
 import { formatHttpDate } from "../../client/s3/protocol/timestamp.ts";
 import { encodeUri } from "../../client/s3/protocol/uri.ts";
@@ -26,7 +27,7 @@ import {
 } from "./large-objects.ts";
 import { formatTimestamp } from "./listing.ts";
 import { toRequestFormat } from "./manifest.ts";
-import { DEFAULT_CONTENT_TYPE, STATIC_MANIFEST, toResponseHeaders } from "./object-headers.ts";
+import { DEFAULT_CONTENT_TYPE, toResponseHeaders } from "./object-headers.ts";
 import { type FoundObject, findObject } from "./objects.ts";
 import { SwiftError } from "./swift-error.ts";
 import { adaptTempUrlHeaders } from "./temp-url.ts";

@@ -18,8 +18,6 @@ export type StoredHeaders = ReadonlyMap<string, string>;
 
 export const DEFAULT_CONTENT_TYPE = "application/octet-stream";
 export const DELETE_MARKER_TYPE = "application/x-deleted;swift_versions_deleted=1";
-/** Stored only so that S3 clients can recognize a manifest. The index entry is authoritative. */
-export const STATIC_MANIFEST = "x-static-large-object";
 
 const SWIFT_PREFIX = "x-object-meta-";
 /** The headers other than metadata and Content-Type that a PUT or POST replaces. */

@@ -16,7 +16,7 @@ import { privateAcl } from "../s3/access/acl.ts";
 import type { OperationParameters } from "../s3/access/operation-parameters.ts";
 import { ChunkQueue } from "../s3/body/upload-body.ts";
 import { MAX_UPLOAD_BYTES } from "../s3/handlers/put-object.ts";
-import { storedAcl } from "../s3/handlers/stored-settings.ts";
+import { readObjectAcl, storedAcl } from "../s3/handlers/stored-settings.ts";
 import { describeEncryption } from "../s3/protocol/encryption.ts";
 import { parseVersionId } from "../s3/protocol/names.ts";
 import { storedTags, tagMap } from "../s3/protocol/tagging.ts";
@@ -73,7 +73,7 @@ export async function findObject(
   const { version, content } = found;
   call.authorize(bucket, action, {
     key,
-    objectAcl: decode(storedAcl, content.details.acl),
+    objectAcl: readObjectAcl(bucket, content.details.acl),
     objectTags: () => tagMap(decode(storedTags, content.details.tags)),
     parameters,
     writeTo,

@@ -1,7 +1,7 @@
 /** PUT, COPY and POST of an object. */
 
 import { formatVersionId } from "../../client/class/bucket-index/version-id.ts";
-import { DYNAMIC_MANIFEST } from "../../client/s3/protocol/object-headers.ts";
+import { DYNAMIC_MANIFEST, STATIC_MANIFEST } from "../../client/s3/protocol/object-headers.ts";
 import { formatHttpDate } from "../../client/s3/protocol/timestamp.ts";
 import { decodeUri, encodeUri } from "../../client/s3/protocol/uri.ts";
 import { utf8 } from "../../cluster/base/bytes.ts";
@@ -26,7 +26,6 @@ import {
   readDynamicManifest,
   readExpiry,
   readStoredHeaders,
-  STATIC_MANIFEST,
   type StoredHeaders,
   toResponseHeaders,
   withoutReplaced,

@@ -1,5 +1,5 @@
 /** `kelp bucket`: lists, configures and shares the buckets of all owners. */
-import { type Command, InvalidArgumentError } from "@commander-js/extra-typings";
+import { type Command, InvalidArgumentError, Option } from "@commander-js/extra-typings";
 import {
   getBucket,
   grantAccess,
@@ -35,6 +35,7 @@ import {
   textColumn,
 } from "../../output/table.ts";
 import { registerConvert } from "./bucket-convert.ts";
+import { registerReplication } from "./bucket-replicate.ts";
 import { formatS3Quota } from "./user.ts";
 
 /** Has no details if the bucket's record is unavailable. */
@@ -58,6 +59,7 @@ export function registerBucket(program: Command): void {
   registerSet(group);
   registerConvert(group);
   registerGrants(group);
+  registerReplication(group);
 }
 
 function addBucketCommand(group: Command, name: string, summary: string) {
@@ -114,11 +116,14 @@ function registerGrants(group: Command): void {
       .option("--group <name>", "group name; see kelp user set --groups");
   addCommand("grant", "let a user or a group read or write a bucket")
     .option("--write", "also allow uploads and deletions")
+    .addOption(
+      new Option("--replicate", "also allow replication from another cluster").conflicts("write"),
+    )
     .option("--prefix <text>", "cover only the keys that start with this, e.g. reports/")
-    .action(async (bucket, { write, prefix, ...flags }) => {
+    .action(async (bucket, { write, replicate, prefix, ...flags }) => {
       const input = {
         bucket,
-        access: write ? "write" : "read",
+        access: replicate ? "replicate" : write ? "write" : "read",
         prefix,
         ...readGrantee(flags),
       } as const;

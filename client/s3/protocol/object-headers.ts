@@ -16,6 +16,8 @@ const DEFAULT_CONTENT_TYPE = "binary/octet-stream";
 export const REDIRECT_HEADER = "x-amz-website-redirect-location";
 /** Marks a Swift dynamic large object. Only the Swift API sets it. */
 export const DYNAMIC_MANIFEST = "x-object-manifest";
+/** Stored only so that S3 clients can recognize a manifest. The index entry is authoritative. */
+export const STATIC_MANIFEST = "x-static-large-object";
 
 const STORED_HEADERS: readonly string[] = [
   "cache-control",
@@ -52,6 +54,18 @@ export function selectStoredHeaders(headers: Partial<ObjectHeaders>): ObjectHead
   checkRedirect(stored[REDIRECT_HEADER]);
   checkStoredSize(Object.entries(stored));
   return stored;
+}
+
+/** Whether an S3 or Swift request can store a header of this name. */
+export function isStoredHeader(name: string): boolean {
+  const others = [
+    "content-type",
+    "content-encoding",
+    "x-robots-tag",
+    STATIC_MANIFEST,
+    DYNAMIC_MANIFEST,
+  ];
+  return name.startsWith(METADATA_PREFIX) || STORED_HEADERS.includes(name) || others.includes(name);
 }
 
 export function checkStoredSize(headers: Iterable<readonly [string, string]>): void {

@@ -125,6 +125,7 @@ export const S3_ERRORS = {
   PreconditionFailed: [412, "At least one of the preconditions that you specified did not hold."],
   QuotaExceeded: [403, "The storage quota of the bucket owner has been exceeded."],
   ReplicationConfigurationNotFoundError: [404, "The replication configuration was not found."],
+  ReplicationRefused: [409, "The bucket does not accept replication from this source."],
   RequestTimeTooSkewed: [
     403,
     "The difference between the request time and the server's time is too large.",
@@ -143,6 +144,7 @@ export const S3_ERRORS = {
     "The request signature we calculated does not match the signature you provided. Check your key and signing method.",
   ],
   SlowDown: [503, "Please reduce your request rate."],
+  StaleReplicaStream: [409, "The replication handshake must be repeated."],
   TooManyBuckets: [400, "You have attempted to create more buckets than allowed."],
   UnexpectedContent: [400, "This request does not support content."],
   UnresolvableGrantByEmailAddress: [

@@ -62,7 +62,7 @@ export interface Bucket {
   /** `TENANT:NAME` if the bucket is not in the tenant of `owner`. */
   readonly name: string;
   /** Set if `owner` does not own the bucket: what its grants allow in the current folder. */
-  readonly granted?: "read" | "write" | "none" | undefined;
+  readonly granted?: "read" | "write" | "replicate" | "none" | undefined;
 }
 
 type Target = Omit<PresignRequest, "user" | "bucket">;

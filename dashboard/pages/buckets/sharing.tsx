@@ -89,7 +89,10 @@ function GrantsCard(props: SettingsProps) {
         </div>
       ),
     },
-    { title: "Permission", cell: ({ access }) => ACCESS_LABELS[access] },
+    {
+      title: "Permission",
+      cell: ({ access }) => (access === "replicate" ? "Replicate" : ACCESS_LABELS[access]),
+    },
     {
       title: "Prefix",
       cell: ({ prefix }) =>

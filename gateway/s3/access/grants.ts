@@ -30,6 +30,18 @@ const WRITE_ACTIONS: readonly S3Action[] = [
   "s3:AbortMultipartUpload",
   "s3:ListMultipartUploadParts",
 ];
+/** Includes reads, for `kelp bucket replicate --verify`. */
+const REPLICATE_ACTIONS: readonly S3Action[] = [
+  ...READ_ACTIONS,
+  "s3:GetObjectRetention",
+  "s3:GetObjectLegalHold",
+  "s3:ReplicateObject",
+  "s3:ReplicateDelete",
+  "s3:ReplicateTags",
+  "s3:AbortMultipartUpload",
+  "s3:ListMultipartUploadParts",
+];
+const OBJECT_ACTIONS = { read: READ_ACTIONS, write: WRITE_ACTIONS, replicate: REPLICATE_ACTIONS };
 
 /** Returns the text of an identity policy. */
 export function formatAccessPolicy(
@@ -39,13 +51,13 @@ export function formatAccessPolicy(
   const arn = `arn:aws:s3::${tenant}:${escapePattern(name)}`;
   const keys = `${escapePattern(prefix)}*`;
   const inPrefix = prefix === "" ? undefined : { StringLike: { "s3:prefix": keys } };
-  const objectActions = access === "write" ? WRITE_ACTIONS : READ_ACTIONS;
+  const extra = access === "replicate" ? ["s3:GetBucketObjectLockConfiguration"] : [];
   return JSON.stringify({
     Version: "2012-10-17",
     Statement: [
-      { Effect: "Allow", Action: BUCKET_ACTIONS, Resource: arn },
+      { Effect: "Allow", Action: [...BUCKET_ACTIONS, ...extra], Resource: arn },
       { Effect: "Allow", Action: LIST_ACTIONS, Resource: arn, Condition: inPrefix },
-      { Effect: "Allow", Action: objectActions, Resource: `${arn}/${keys}` },
+      { Effect: "Allow", Action: OBJECT_ACTIONS[access], Resource: `${arn}/${keys}` },
     ],
   });
 }

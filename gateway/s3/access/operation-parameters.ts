@@ -105,6 +105,12 @@ const READERS: Partial<Record<Operation, readonly Reader[]>> = {
   HeadObject: [version, customerKey],
   GetObjectAttributes: [version, customerKey],
   PutObject: [newObject, tags, conditionalWrite],
+  PutReplica: [
+    (routed, defaultClass) => {
+      const { encryption, storageClass = defaultClass } = newObject(routed, defaultClass);
+      return { encryption, storageClass };
+    },
+  ],
   PostObject: [newObject, () => ({ createsObject: true })],
   CopyObject: [newObject, copySource, conditionalWrite],
   DeleteObject: [version, ({ request }) => ({ condition: readDeleteCondition(request) })],

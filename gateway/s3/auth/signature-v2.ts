@@ -25,6 +25,7 @@ export interface AuthorizationV2 {
 const SUBRESOURCES = new Set([
   ...["accelerate", "acl", "analytics", "attributes", "cors", "defaultObjectAcl", "delete"],
   ...["encryption", "intelligent-tiering", "inventory", "legal-hold", "lifecycle", "location"],
+  "kelp-replica",
   ...["logging", "metrics", "notification", "object-lock", "ownershipControls", "partNumber"],
   ...["policy", "policyStatus", "publicAccessBlock", "replication", "requestPayment", "restore"],
   ...["response-cache-control", "response-content-disposition", "response-content-encoding"],

@@ -31,6 +31,8 @@ export interface UploadBodyOptions {
   /** The decoded length, or undefined if the client did not declare it. */
   readonly length: number | undefined;
   readonly declared: DeclaredDigests;
+  /** The size of a prefix that is not object data, and that the MD5 therefore omits. */
+  readonly prefixBytes?: number;
   /** A longer body fails with EntityTooLarge. */
   readonly maxBytes: number;
   readonly clock: Clock;
@@ -127,13 +129,13 @@ export class UploadBody {
   };
 
   #add(chunk: Uint8Array): void {
-    const { length, maxBytes } = this.#options;
+    const { length, maxBytes, prefixBytes = 0 } = this.#options;
     this.#size += chunk.byteLength;
     if (this.#size > maxBytes) throw tooLarge(this.#size, maxBytes);
     if (length !== undefined && this.#size > length) {
       throw incompleteBody(`Received more than the declared ${length} bytes.`);
     }
-    this.#digests.update(chunk);
+    this.#digests.update(chunk, prefixBytes - (this.#size - chunk.byteLength));
     this.#queue.add(chunk);
   }
 
@@ -219,8 +221,9 @@ export class BodyDigests {
     }
   }
 
-  update(bytes: Uint8Array): void {
-    for (const hash of this.#hashes.values()) hash.update(bytes);
+  update(bytes: Uint8Array, md5Offset = 0): void {
+    for (const [name, hash] of this.#hashes)
+      hash.update(md5Offset > 0 && name === "MD5" ? bytes.subarray(md5Offset) : bytes);
   }
 
   /** Call at the end of the body. Throws if a digest differs from the headers or the trailer. */

@@ -4,6 +4,7 @@ import { S3Error } from "../../../client/s3/protocol/s3-error.ts";
 import { equalBytes } from "../../../cluster/base/bytes.ts";
 import { encode } from "../../../cluster/wire/codec.ts";
 import { hasObjectLock, lockConfiguration } from "../../service/object-lock.ts";
+import { REPLICA_HEADER } from "../../service/replica-protocol.ts";
 import { isServiceError } from "../../service-error.ts";
 import { type BucketSetting, bucketObjectName } from "../../store/bucket-record.ts";
 import { DEFAULT_MAX_BUCKETS } from "../../users/user.ts";
@@ -143,7 +144,7 @@ export async function getBucketLocation(call: ApiCall): Promise<S3Response> {
 export async function getBucketVersioning(call: ApiCall): Promise<S3Response> {
   const { versioning } = await call.authorizeBucket();
   const status = { off: undefined, enabled: "Enabled", suspended: "Suspended" } as const;
-  return xmlResponse(versioningXml(status[versioning]));
+  return xmlResponse(versioningXml(status[versioning]), { [REPLICA_HEADER]: "1" });
 }
 
 export async function putBucketVersioning(call: ApiCall): Promise<S3Response> {

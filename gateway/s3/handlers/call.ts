@@ -16,7 +16,10 @@ import { encodeXml, type XmlNode } from "../../../client/s3/protocol/xml-writer.
 import { assert } from "../../../cluster/base/assert.ts";
 import { isLoopbackHost } from "../../../cluster/net/tcp.ts";
 import type { CommitGuard } from "../../service/object-service.ts";
+import { REPLICA_HEADER } from "../../service/replica-protocol.ts";
+import { checkStream } from "../../service/sites.ts";
 import { getClassSetting, STANDARD } from "../../service/storage-classes.ts";
+import { checkWritable } from "../../store/bucket-replication.ts";
 import type { Bucket } from "../../store/buckets.ts";
 import type { RequestDetails } from "../../store/notification-rules.ts";
 import type { Ticket } from "../../ticket.ts";
@@ -67,6 +70,12 @@ const EVENT_SUBTYPES: Partial<Record<Route["operation"], RequestDetails["subtype
   DeleteObjectTagging: "Delete",
 };
 
+const REPLICA_WRITES: readonly Route["operation"][] = [
+  "PutReplica",
+  "CreateMultipartUpload",
+  "UploadPart",
+];
+
 /** Details for the access log, filled in as the request is processed. */
 export interface RequestTrace {
   route: (Omit<Route, "operation"> & { readonly operation: string }) | undefined;
@@ -115,7 +124,9 @@ export class ApiCall implements CommitGuard {
    */
   #bucket: Bucket | undefined;
   /** The last check that `authorizeBucket` passed, for `reauthorize` to repeat. */
-  #lastAuthorization: { readonly bucket: Bucket; readonly details: AccessDetails } | undefined;
+  #lastAuthorization:
+    | { readonly bucket: Bucket; readonly check: (bucket: Bucket) => void }
+    | undefined;
   #parameters: OperationParameters | undefined;
   #lastYield: Promise<void> | undefined;
 
@@ -189,10 +200,15 @@ export class ApiCall implements CommitGuard {
   }
 
   /** Returns the request's bucket. Throws AccessDenied unless the operation is allowed on it. */
-  async authorizeBucket(details: AccessDetails = {}): Promise<Bucket> {
+  async authorizeBucket(details: AccessDetails = {}, actions = [this.action]): Promise<Bucket> {
     const bucket = await this.bucket();
-    this.authorize(bucket, this.action, details);
-    this.#lastAuthorization = { bucket, details };
+    const check = (current: Bucket): void => {
+      for (const action of actions) this.authorize(current, action, details);
+      if (this.#isReplicaWrite) checkStream(current, this.headers[REPLICA_HEADER]);
+      else if (actions[0] === "s3:PutObject") checkWritable(current);
+    };
+    check(bucket);
+    this.#lastAuthorization = { bucket, check };
     return bucket;
   }
 
@@ -207,7 +223,7 @@ export class ApiCall implements CommitGuard {
     const allowed = this.#lastAuthorization;
     // A grant depends on the user's groups, which can change without a reload of the bucket.
     if (allowed !== undefined && (allowed.bucket !== current || current.settings.has("grants"))) {
-      this.authorize(current, this.action, allowed.details);
+      allowed.check(current);
     }
   }
 
@@ -239,7 +255,13 @@ export class ApiCall implements CommitGuard {
     return this.gateway.signers.find(accessKey, this.headers[SESSION_TOKEN]);
   }
 
+  get #isReplicaWrite(): boolean {
+    const { operation } = this.options.route;
+    return this.headers[REPLICA_HEADER] !== undefined && REPLICA_WRITES.includes(operation);
+  }
+
   get action(): S3Action {
+    if (this.#isReplicaWrite) return "s3:ReplicateObject";
     return actionOf(this.options.route.operation as AuthorizedOperation, this.versionId);
   }
 

@@ -14,7 +14,7 @@ import type { S3Action } from "../access/actions.ts";
 import { parseVersionId } from "../protocol/names.ts";
 import { storedTags, type Tags, tagMap } from "../protocol/tagging.ts";
 import type { AccessDetails, ApiCall, Headers } from "./call.ts";
-import { storedAcl } from "./stored-settings.ts";
+import { readObjectAcl } from "./stored-settings.ts";
 
 export interface ObjectRef {
   readonly bucket: Bucket;
@@ -61,7 +61,7 @@ export async function findObject(
     data,
     metadata,
     details,
-    acl: decode(storedAcl, details.acl),
+    acl: readObjectAcl(bucket, details.acl),
     tags: decode(storedTags, details.tags),
   };
   const objectTags = () => tagMap(object.tags);

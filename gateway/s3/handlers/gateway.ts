@@ -50,6 +50,7 @@ export interface Gateway {
   readonly log: Log;
   /** Returns an ID that is unique across all gateways. */
   readonly newId: () => string;
+  readonly randomBytes: (size: number) => Uint8Array;
   readonly region: string;
   /** Domains for virtual-hosted-style requests (`bucket.domain`). */
   readonly domains: readonly string[];

@@ -23,6 +23,7 @@ import {
 import { readPartNumber } from "../protocol/multipart.ts";
 import { attributesXml, readAttributesRequest } from "../protocol/object-attributes.ts";
 import { rejectUnsupportedHeaders } from "../protocol/unimplemented.ts";
+import { replicationHeader } from "./bucket-replication.ts";
 import { type ApiCall, type Headers, type S3Response, xmlResponse } from "./call.ts";
 import { type FoundObject, findTarget, versionHeader } from "./find-object.ts";
 import { visibleLockHeaders } from "./object-lock.ts";
@@ -106,6 +107,7 @@ function addObjectHeaders(headers: Record<string, string>, object: FoundObject):
     headers,
     { etag: quoteEtag(etag) },
     versionHeader(bucket, version),
+    replicationHeader(object),
     isCurrent && expirationHeaders(bucket, { key, size, tags, modifiedAtMs }),
   );
 }
@@ -117,7 +119,7 @@ interface PartRange {
 
 /** Resolves the partNumber parameter. An object that was not a multipart upload has one part. */
 function findPart(call: ApiCall, object: FoundObject): PartRange | undefined {
-  const { data, version } = object;
+  const { version } = object;
   const { range: rangeHeader } = call.headers;
   const number = readPartNumber(call.query);
   if (number === undefined) return undefined;
@@ -127,7 +129,7 @@ function findPart(call: ApiCall, object: FoundObject): PartRange | undefined {
       "Cannot specify both Range header and partNumber query parameter",
     );
   }
-  const parts = partsOf(data);
+  const parts = partsOf(object);
   const size = version.summary.size;
   if (parts.length === 0) {
     if (number !== 1) throw new S3Error("InvalidPart");
@@ -153,8 +155,10 @@ function checksumOfPart({ metadata: { checksum, upload } }: FoundObject, index: 
 }
 
 /** Empty unless a multipart upload created the object. Reads number the parts from 1, without gaps. */
-function partsOf(data: FoundObject["data"]): readonly Segment[] {
-  return data.type === "striped" ? data.segments.filter(({ part }) => part > 0) : [];
+function partsOf({ data, metadata }: FoundObject): readonly Segment[] {
+  return metadata.upload && data.type === "striped"
+    ? data.segments.filter(({ part }) => part > 0)
+    : [];
 }
 
 export async function getObjectAttributes(call: ApiCall): Promise<S3Response> {
@@ -163,7 +167,7 @@ export async function getObjectAttributes(call: ApiCall): Promise<S3Response> {
   call.gateway.objects.checkCustomerKey({ customerKey: readCustomerKey(call), ...object });
   const { summary, modifiedAtMs } = object.version;
   const { checksum, upload } = object.metadata;
-  const parts = partsOf(object.data);
+  const parts = partsOf(object);
   const listed = parts
     .map(({ size }, index) => {
       const value = upload?.checksums[index];

@@ -70,7 +70,7 @@ import { getAccessSettings, storedAcl } from "./stored-settings.ts";
 /** Minimum size of every part except the last. */
 const MIN_PART_BYTES = 5 << 20;
 
-interface FoundUpload {
+export interface FoundUpload {
   readonly bucket: Bucket;
   readonly id: string;
   readonly record: StartedUpload;
@@ -114,9 +114,11 @@ export async function createMultipartUpload(call: ApiCall): Promise<S3Response> 
   });
 }
 
-async function findUpload(call: ApiCall): Promise<FoundUpload> {
+export async function findUpload(
+  call: ApiCall,
+  id = call.query.get("uploadId") ?? "",
+): Promise<FoundUpload> {
   const bucket = await call.bucket();
-  const id = call.query.get("uploadId") ?? "";
   if (utf8Size(id) > MAX_ID_SIZE) {
     call.authorize(bucket, call.action);
     throw new ServiceError("UPLOAD_NOT_FOUND", "The upload ID is too long.");
@@ -141,7 +143,7 @@ async function findUpload(call: ApiCall): Promise<FoundUpload> {
   return { bucket, id, record, metadata };
 }
 
-function toTarget(
+export function toTarget(
   call: ApiCall,
   { id, record, metadata: { envelope } }: FoundUpload,
 ): UploadTarget {
@@ -321,12 +323,7 @@ export async function completeMultipartUpload(call: ApiCall): Promise<S3Response
   checkObjectChecksum(call.headers, checksum);
   const etag = multipartEtag(parts.map(({ part }) => part.etag));
   const acl = decode(storedAcl, record.details.acl);
-  const manifest = parts.map(({ number, part }) => ({
-    part: number,
-    stripes: part.stripes,
-    size: part.size,
-    tag: decode(partMetadata, part.checksum).tag,
-  }));
+  const manifest = toManifest(parts);
   const target = toTarget(call, found);
   const version = await call.gateway.objects.completeUpload(call, target, manifest, {
     size,
@@ -388,7 +385,7 @@ interface StoredPart {
   readonly part: UploadedPart["part"];
 }
 
-async function listAllParts(
+export async function listAllParts(
   call: ApiCall,
   { bucket, id }: FoundUpload,
 ): Promise<readonly StoredPart[]> {
@@ -403,9 +400,10 @@ async function listAllParts(
 }
 
 /** Like RGW and unlike AWS, this does not require part checksums for a composite checksum. */
-function matchParts(
+export function matchParts(
   requested: readonly CompletedPart[],
   stored: readonly StoredPart[],
+  minBytes = MIN_PART_BYTES,
 ): readonly StoredPart[] {
   const byNumber = new Map(stored.map((part) => [part.number, part]));
   return requested.map(({ number, etag, checksums }, index) => {
@@ -420,10 +418,10 @@ function matchParts(
       const details = { PartNumber: String(number), ETag: etag };
       throw new S3Error("InvalidPart", undefined, { details });
     }
-    if (found.part.size < MIN_PART_BYTES && index < requested.length - 1) {
+    if (found.part.size < minBytes && index < requested.length - 1) {
       const details = {
         ProposedSize: String(found.part.size),
-        MinSizeAllowed: String(MIN_PART_BYTES),
+        MinSizeAllowed: String(minBytes),
         PartNumber: String(number),
         ETag: etag,
       };
@@ -431,6 +429,15 @@ function matchParts(
     }
     return found;
   });
+}
+
+export function toManifest(parts: readonly StoredPart[]) {
+  return parts.map(({ number, part }) => ({
+    part: number,
+    stripes: part.stripes,
+    size: part.size,
+    tag: decode(partMetadata, part.checksum).tag,
+  }));
 }
 
 /** The multipart ETag: the MD5 of the parts' MD5s, followed by the number of parts. */

@@ -11,6 +11,11 @@ import {
   putBucketVersioning,
 } from "./bucket-operations.ts";
 import {
+  deleteBucketReplication,
+  getBucketReplication,
+  putBucketReplication,
+} from "./bucket-replication.ts";
+import {
   bucketCors,
   bucketEncryption,
   bucketLifecycle,
@@ -55,6 +60,7 @@ import {
 } from "./object-settings.ts";
 import { postObject } from "./post-object.ts";
 import { putObject } from "./put-object.ts";
+import { openReplica, putReplica } from "./replica.ts";
 
 export const HANDLERS: Partial<Record<Operation, (call: ApiCall) => Promise<S3Response>>> = {
   ListBuckets: listBuckets,
@@ -86,6 +92,9 @@ export const HANDLERS: Partial<Record<Operation, (call: ApiCall) => Promise<S3Re
   PutBucketPolicy: bucketPolicy.put,
   DeleteBucketPolicy: bucketPolicy.remove,
   GetBucketPolicyStatus: getBucketPolicyStatus,
+  GetBucketReplication: getBucketReplication,
+  PutBucketReplication: putBucketReplication,
+  DeleteBucketReplication: deleteBucketReplication,
   GetBucketTagging: bucketTagging.get,
   PutBucketTagging: bucketTagging.put,
   DeleteBucketTagging: bucketTagging.remove,
@@ -127,4 +136,7 @@ export const HANDLERS: Partial<Record<Operation, (call: ApiCall) => Promise<S3Re
   ListMultipartUploads: listMultipartUploads,
   CompleteMultipartUpload: completeMultipartUpload,
   AbortMultipartUpload: abortMultipartUpload,
+
+  OpenReplica: openReplica,
+  PutReplica: putReplica,
 };

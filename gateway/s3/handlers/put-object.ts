@@ -57,14 +57,19 @@ export async function putObject(call: ApiCall): Promise<S3Response> {
 }
 
 /** Opens the request body. For a part, `uploadChecksum` is the checksum type of its upload. */
-export function openBody({ headers, options, gateway }: ApiCall, uploadChecksum?: UploadChecksum) {
+export function openBody(
+  { headers, options, gateway }: ApiCall,
+  uploadChecksum?: UploadChecksum,
+  prefixBytes = 0,
+) {
   const payload = options.identity.body;
   const length = uploadLength(headers, payload);
   const source = new UploadBody(options.body, {
     payload,
     length,
     declared: partDigests(readDeclaredDigests(headers, payload), uploadChecksum),
-    maxBytes: MAX_UPLOAD_BYTES,
+    prefixBytes,
+    maxBytes: prefixBytes + MAX_UPLOAD_BYTES,
     clock: gateway.clock,
   });
   return { source, size: length };

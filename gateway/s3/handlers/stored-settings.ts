@@ -1,11 +1,12 @@
 /** Decodes a bucket's stored settings. Results are cached per Bucket object. */
 import { assert } from "../../../cluster/base/assert.ts";
-import { decodeUtf8 } from "../../../cluster/base/bytes.ts";
+import { decodeUtf8, equalBytes } from "../../../cluster/base/bytes.ts";
+import { decode, encode } from "../../../cluster/wire/codec.ts";
 import { versioned } from "../../../cluster/wire/versioned.ts";
 import { readGrants } from "../../store/bucket-grants.ts";
 
 import { type Bucket, cachePerBucket, readSetting } from "../../store/buckets.ts";
-import { aclRecord } from "../access/acl.ts";
+import { type Acl, aclRecord, privateAcl } from "../access/acl.ts";
 import type { BucketAccessSettings } from "../access/authorize.ts";
 import { ownershipRecord, publicAccessBlockRecord } from "../access/bucket-controls.ts";
 import { parseBucketPolicy } from "../access/policy.ts";
@@ -17,6 +18,13 @@ import {
 } from "../protocol/lifecycle.ts";
 
 export const storedAcl = versioned(1, aclRecord);
+
+/** The ACL of a replicated version: private to the bucket's owner, whom a restore can change. */
+export const BUCKET_OWNER_ACL = encode(storedAcl, { owner: "", grants: [] });
+
+export function readObjectAcl({ owner }: Pick<Bucket, "owner">, stored: Uint8Array): Acl {
+  return equalBytes(stored, BUCKET_OWNER_ACL) ? privateAcl(owner) : decode(storedAcl, stored);
+}
 
 export const storedCors = versioned(1, corsRules);
 

@@ -91,7 +91,7 @@ function readRule(rule: XmlElement, id: string): LifecycleRule {
  * AWS requires multiple conditions to be inside an <And> element. Like RGW, this also accepts them
  * directly under <Filter>.
  */
-function readFilter(filter: XmlElement): LifecycleFilter {
+export function readFilter(filter: XmlElement): LifecycleFilter {
   const conditions = ["Prefix", "Tag", "ObjectSizeGreaterThan", "ObjectSizeLessThan"];
   checkChildren(filter, ...conditions, "And");
   const and = optionalChild(filter, "And");

@@ -49,6 +49,7 @@ const BUCKET = {
     PUT: "PutBucketInventoryConfiguration",
     DELETE: "DeleteBucketInventoryConfiguration",
   },
+  "kelp-replica": { POST: "OpenReplica" },
   lifecycle: {
     GET: "GetBucketLifecycleConfiguration",
     PUT: "PutBucketLifecycleConfiguration",
@@ -111,6 +112,7 @@ const OBJECT = {
   append: { PUT: "AppendObject" },
   attributes: { GET: "GetObjectAttributes" },
   encryption: { PUT: "UpdateObjectEncryption" },
+  "kelp-replica": { PUT: "PutReplica" },
   "legal-hold": { GET: "GetObjectLegalHold", PUT: "PutObjectLegalHold" },
   renameObject: { PUT: "RenameObject" },
   restore: { POST: "RestoreObject" },

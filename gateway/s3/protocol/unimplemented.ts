@@ -23,7 +23,6 @@ const ERRORS: Partial<Record<Operation, FixedError>> = {
   DeleteBucketMetadataTableConfiguration: NOT_IMPLEMENTED,
   GetBucketMetadataConfiguration: NOT_IMPLEMENTED,
   GetBucketMetadataTableConfiguration: NOT_IMPLEMENTED,
-  GetBucketReplication: ["ReplicationConfigurationNotFoundError"],
   GetObjectTorrent: ["NoSuchKey", "The specified key does not have a torrent."],
   PostBucketLogging: NOT_IMPLEMENTED,
   PutBucketAbac: NOT_IMPLEMENTED,
@@ -33,7 +32,6 @@ const ERRORS: Partial<Record<Operation, FixedError>> = {
   PutBucketInventoryConfiguration: NOT_IMPLEMENTED,
   PutBucketLogging: NOT_IMPLEMENTED,
   PutBucketMetricsConfiguration: NOT_IMPLEMENTED,
-  PutBucketReplication: NOT_IMPLEMENTED,
   PutBucketRequestPayment: NOT_IMPLEMENTED,
   RenameObject: NOT_IMPLEMENTED,
   RestoreObject: [
@@ -66,27 +64,18 @@ const DELETIONS_BY_ID: readonly Operation[] = [
   "DeleteBucketMetricsConfiguration",
 ];
 
-/** As on AWS, deleting these configurations succeeds even though they do not exist. */
-const DELETIONS: readonly Operation[] = ["DeleteBucketReplication"];
-
-export type StubResponse =
-  | { readonly status: 200; readonly document: XmlNode }
-  | { readonly status: 204 };
-
 /**
  * Returns undefined if the operation is implemented. The caller must already have checked that the
  * bucket exists and that the request is authorized.
  */
-export function stubResponse(operation: Operation, query: Query): StubResponse | undefined {
+export function stubResponse(operation: Operation, query: Query): XmlNode | undefined {
   const error = ERRORS[operation];
   if (error !== undefined) throw new S3Error(...error);
-  if (DELETIONS.includes(operation)) return { status: 204 };
   const list = LISTS[operation];
   if (DELETIONS_BY_ID.includes(operation) || (list !== undefined && query.get("id"))) {
     throw new S3Error("NoSuchConfiguration");
   }
-  const document = list === undefined ? DOCUMENTS[operation] : emptyList(list);
-  return document === undefined ? undefined : { status: 200, document };
+  return list === undefined ? DOCUMENTS[operation] : emptyList(list);
 }
 
 function emptyList(root: string): XmlNode {

@@ -131,6 +131,7 @@ export function assembleGateway<Client extends CollectorOptions["client"] & Data
     webhooks,
     remotes: new RemoteStore(index, [new Uint8Array(32)], (size) => seededBytes(prng, size)),
     notifier,
+    randomBytes,
     authenticator: new Authenticator({ findKey: signers.find.bind(signers) }),
     signers,
     issuers: new Issuers({ clock, log, readProviders: async () => [] }),

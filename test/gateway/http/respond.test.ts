@@ -52,11 +52,8 @@ test("returns SlowDown for timeouts, and logs but does not disclose other errors
 test("authorizes unimplemented operations before responding to them", async () => {
   const fixture = await startBucket("key");
   const [alice, bob] = [fixture.caller(), fixture.caller("bob")];
-  expect((await alice.put("/bucket?replication", "<x/>")).outcome).toBe("501 NotImplemented");
-  expect((await alice.get("/bucket?replication")).outcome).toBe(
-    "404 ReplicationConfigurationNotFoundError",
-  );
-  expect((await bob.get("/bucket?replication")).outcome).toBe("403 AccessDenied");
+  expect((await alice.put("/bucket?logging", "<x/>")).outcome).toBe("501 NotImplemented");
+  expect((await bob.get("/bucket?logging")).outcome).toBe("403 AccessDenied");
   expect((await alice.get("/bucket?logging")).outcome).toBe("200");
   expect(fixture.errors).toEqual([]);
 });

@@ -15,7 +15,7 @@ const ALL = Object.values(OPERATIONS).flatMap((table) =>
 /** Returns the status or error code of the stub, or undefined if the operation is implemented. */
 function stubOutcome(operation: Operation, query = ""): string | number | undefined {
   try {
-    return stubResponse(operation, readQuery(query))?.status;
+    return stubResponse(operation, readQuery(query)) && 200;
   } catch (error) {
     return (error as { code: string }).code;
   }
@@ -58,8 +58,8 @@ test.each<readonly [Operation, root: string, content: string]>([
   ["GetBucketRequestPayment", "RequestPaymentConfiguration", "<Payer>BucketOwner</Payer>"],
 ])("%s returns the document %s (%s)", (operation, root, content) => {
   const response = stubResponse(operation, readQuery(""));
-  if (response?.status !== 200) throw new Error("expected a document");
-  expectXml(response.document, `<${root} xmlns>${content}</${root}>`);
+  if (response === undefined) throw new Error("expected a document");
+  expectXml(response, `<${root} xmlns>${content}</${root}>`);
 });
 
 test.each([

@@ -1,0 +1,293 @@
+/** Starts, stops and reverses a bucket's replication. The gateways copy the data. */
+import { randomBytes } from "node:crypto";
+import { setTimeout as sleep } from "node:timers/promises";
+import { ignoreStatus } from "../../client/s3/client-error.ts";
+import { DEFAULT_REGION } from "../../client/s3/protocol/signing.ts";
+import { encodeXml } from "../../client/s3/protocol/xml-writer.ts";
+import { type S3Client, textOf } from "../../client/s3/s3-client.ts";
+import { formatBytes, formatQuantity } from "../../cluster/base/format.ts";
+import { errorWithHint, usageError } from "../../cluster/base/operation-error.ts";
+import { connectRemote, parseRemotePath, type Remote } from "../../gateway/remotes/remote.ts";
+import { versioningXml } from "../../gateway/s3/protocol/bucket-xml.ts";
+import { encodeReplicationXml } from "../../gateway/s3/protocol/replication-xml.ts";
+import { hasObjectLock } from "../../gateway/service/object-lock.ts";
+import { REPLICA_HEADER, sendHandshake } from "../../gateway/service/replica-protocol.ts";
+import {
+  configureReplication,
+  ensureSource,
+  handOver,
+  removeReplication,
+  roleOf,
+  type SiteOptions,
+  startTerm,
+} from "../../gateway/service/sites.ts";
+import {
+  checkWritable,
+  type ReplicationRule,
+  readReplication,
+  readSite,
+} from "../../gateway/store/bucket-replication.ts";
+import type { Bucket } from "../../gateway/store/buckets.ts";
+import { readBacklog } from "../../gateway/store/pending-versions.ts";
+import { ReplicationBoard, STALE_STATUS_MS } from "../../gateway/store/replication-status.ts";
+import { formatBucketName } from "../view/buckets.ts";
+import { json } from "../view/json-schema.ts";
+import { type ReplicationView, replicationView } from "../view/replication-schemas.ts";
+import { fullBucketName } from "../view/schemas.ts";
+import { editBucket, openManagedBucket } from "./bucket-settings.ts";
+import type { OperationContext } from "./context.ts";
+import { defineOperation } from "./operation.ts";
+import { requireRemote } from "./remotes.ts";
+import { checkPrefix } from "./users.ts";
+
+const POLL_INTERVAL_MS = 500;
+/** A failback stops writes once the backlog is this small, which keeps the outage short. */
+const HANDOVER_BACKLOG = { versions: 1_000, bytes: 64 << 20 };
+
+const target = json.string({ maxLength: 400, description: "REMOTE/BUCKET" });
+const common = {
+  allow: ["apiAdmin"],
+  input: { bucket: fullBucketName },
+  output: replicationView,
+} as const;
+
+export const getReplication = defineOperation({
+  ...common,
+  name: "bucket.replication.get",
+  summary: "Get a bucket's role, target and backlog",
+  run: (context, { bucket }) => describeReplication(context, bucket),
+  audit: "read-only",
+});
+
+export const startReplication = defineOperation({
+  ...common,
+  name: "bucket.replication.start",
+  summary: "Prepare a bucket on a remote, and replicate to it",
+  input: {
+    bucket: fullBucketName,
+    target,
+    ...json.partial({ prefix: json.string(), copiesDeleteMarkers: json.boolean() }),
+  },
+  async run(context, { bucket, target, prefix, copiesDeleteMarkers = true }) {
+    const rule = { prefix: checkPrefix(prefix), tags: [], copiesDeleteMarkers };
+    await withTarget(context, target, (opened) => replicateTo(context, bucket, opened, rule));
+    return await describeReplication(context, bucket);
+  },
+  audit: (_, { bucket, target }) => `started replicating bucket ${bucket} to ${target}`,
+});
+
+export const stopReplication = defineOperation({
+  ...common,
+  name: "bucket.replication.stop",
+  summary: "Stop replicating a bucket, and keep its copy",
+  async run(context, { bucket }) {
+    await editSite(context, bucket, removeReplication);
+    return await describeReplication(context, bucket);
+  },
+  audit: (_, { bucket }) => `stopped replicating bucket ${bucket}`,
+});
+
+export const failOver = defineOperation({
+  ...common,
+  name: "bucket.failover",
+  summary: "Make a replica writable, and refuse further changes from its source",
+  async run(context, { bucket: name }) {
+    await editSite(context, name, (options, bucket) => startTerm(options, bucket, "source"));
+    return await describeReplication(context, name);
+  },
+  audit: (_, { bucket, term }) => `failed over bucket ${bucket}, which is now in term ${term}`,
+});
+
+/** Stores no progress: the bucket's role and configuration determine the next step. */
+export const failBack = defineOperation({
+  name: "bucket.failback",
+  summary: "Copy a bucket to another Kelp cluster, and make that cluster its source",
+  allow: [],
+  input: { bucket: fullBucketName, target },
+  async run(context, { bucket: name, target }) {
+    const { role, target: oldTarget = target } = await describeReplication(context, name);
+    if (role === "replica") {
+      const hint = "Run kelp bucket failback on the cluster that accepts its writes.";
+      throw errorWithHint("REJECTED", `bucket ${name} is already a replica`, hint);
+    }
+    if (oldTarget !== target) {
+      const hint = "Name that target, or first run kelp bucket replicate --stop.";
+      throw errorWithHint("REJECTED", `bucket ${name} replicates to ${oldTarget}`, hint);
+    }
+    await withTarget(context, target, async (opened) => {
+      if (role !== "retiring") {
+        const rule = { prefix: "", tags: [], copiesDeleteMarkers: true };
+        await replicateTo(context, name, { ...opened, mustBeKelp: true }, rule);
+        await context.audit(`started failing back bucket ${name} to ${target}`);
+        await waitForBacklog(context, name, HANDOVER_BACKLOG);
+      }
+      await editSite(context, name, (options, bucket) => startTerm(options, bucket, "retiring"));
+      context.caller.progress?.printLine(
+        `Bucket ${name} is now read-only here. If this command fails, repeat it, or undo it with kelp bucket failover.`,
+      );
+      const drain = () => waitForBacklog(context, name, { versions: 0, bytes: 0 });
+      await editSite(context, name, (options, bucket) =>
+        handOver(options, bucket, opened.client, drain),
+      );
+    });
+    return await describeReplication(context, name);
+  },
+  audit: ({ target }, { bucket }) => `failed back bucket ${bucket} to ${target}`,
+});
+
+async function waitForBacklog(
+  context: OperationContext,
+  name: string,
+  max: typeof HANDOVER_BACKLOG,
+) {
+  const { progress, signal } = context.caller;
+  let [total, lastProblem] = [1, ""];
+  for (;;) {
+    signal?.throwIfAborted();
+    const startedAtMs = performance.now();
+    const view = await describeReplication(context, name);
+    const { pendingVersions, pendingBytes, failedVersions, problem = "" } = view;
+    if (view.target === undefined || (failedVersions > 0 && failedVersions === pendingVersions)) {
+      const hint = `See kelp bucket replicate ${name}, and then repeat this command.`;
+      throw errorWithHint("FAILED", `some versions of bucket ${name} were not copied`, hint);
+    }
+    const isSmall = pendingVersions <= max.versions && pendingBytes <= max.bytes;
+    const isFlowing = failedVersions === 0 && (problem === "" || pendingVersions === 0);
+    if (isSmall && isFlowing && !view.isCounting) return;
+    if (problem !== "" && problem !== lastProblem) progress?.printLine(`Waiting: ${problem}`);
+    [total, lastProblem] = [Math.max(total, pendingBytes), problem];
+    const label = `${formatQuantity(pendingVersions, "version")}, ${formatBytes(pendingBytes)} left`;
+    progress?.showFraction("Copying", 1 - pendingBytes / total, label);
+    // Each poll reads every shard, so a large bucket is polled less often.
+    await sleep(POLL_INTERVAL_MS + 4 * (performance.now() - startedAtMs));
+  }
+}
+
+interface Target {
+  readonly remote: Remote;
+  readonly client: S3Client;
+  readonly bucket: string;
+  readonly mustBeKelp?: boolean;
+}
+
+async function withTarget(
+  context: OperationContext,
+  path: string,
+  use: (target: Target) => Promise<void>,
+) {
+  const { remote: name, bucket, prefix } = parseRemotePath(path);
+  if (bucket === "" || prefix !== "") throw usageError(`the target ${path} must be REMOTE/BUCKET`);
+  const remote = await requireRemote(context, name);
+  const client = connectRemote(remote);
+  await use({ remote, client, bucket }).finally(() => client.close());
+}
+
+async function replicateTo(
+  context: OperationContext,
+  name: string,
+  target: Target,
+  rule: ReplicationRule,
+) {
+  const { remote, client, bucket: targetName } = target;
+  let targetId: string | undefined;
+  await editSite(context, name, async (options, bucket) => {
+    checkWritable(bucket);
+    if (!(await prepareTarget(target, hasObjectLock(bucket)))) return;
+    const site = await ensureSource(options, bucket);
+    targetId = await sendHandshake(client, targetName, { senderId: bucket.id, site });
+  });
+  await editBucket(context, name, async (buckets, bucket) => {
+    if (bucket.versioning === "enabled") return;
+    await buckets.setVersioning(bucket, "enabled");
+    context.caller.progress?.printLine(
+      `Enabled versioning on ${name}. Old versions take space until a lifecycle rule expires them.`,
+    );
+  });
+  const document = encodeReplicationXml({ remote: remote.name, bucket: targetName }, rule);
+  const replication = { remote, bucket: targetName, targetId, rules: [rule], document };
+  await editSite(context, name, (options, bucket) =>
+    configureReplication(options, bucket, { isByOperator: true, ...replication }),
+  );
+}
+
+/** Creates the target and enables its versioning if necessary. Returns whether Kelp serves it. */
+async function prepareTarget(target: Target, needsLock: boolean): Promise<boolean> {
+  const { remote, client, bucket } = target;
+  const refuse = (problem: string, hint: string) =>
+    errorWithHint("REJECTED", `${remote.name}/${bucket} ${problem}`, hint);
+  const get = (setting: string) => ({ method: "GET", bucket, query: { [setting]: "" } }) as const;
+  const versioning = get("versioning");
+  if ((await ignoreStatus(client.send(versioning), 404)) === undefined) {
+    const location = encodeXml([
+      "CreateBucketConfiguration",
+      [["LocationConstraint", client.region]],
+    ]);
+    const body = client.region === DEFAULT_REGION ? [] : [location];
+    const headers = needsLock ? { "x-amz-bucket-object-lock-enabled": "true" } : {};
+    await client.send({ method: "PUT", bucket, headers, body });
+  }
+  const isKelp = REPLICA_HEADER in (await client.send(versioning)).headers;
+  if (target.mustBeKelp && !isKelp)
+    throw refuse("is not on a Kelp cluster", "Copy to it with kelp bucket replicate.");
+  if (needsLock && (await ignoreStatus(client.send(get("object-lock")), 404)) === undefined)
+    throw refuse("cannot store locked objects", "Enable its object lock, or choose a new bucket.");
+  const status = await client.sendForXml(versioning, "VersioningConfiguration", (root) =>
+    textOf(root, "Status"),
+  );
+  if (status === "Enabled") return isKelp;
+  const request = {
+    ...versioning,
+    method: "PUT",
+    body: [encodeXml(versioningXml("Enabled"))],
+  } as const;
+  if (await ignoreStatus(client.send(request), 403)) return isKelp;
+  throw refuse("needs versioning", "Enable it there; the remote's credential may not.");
+}
+
+async function editSite(
+  context: OperationContext,
+  name: string,
+  edit: (options: SiteOptions, bucket: Bucket) => Promise<void>,
+): Promise<void> {
+  await editBucket(context, name, (buckets, bucket) => edit({ buckets, randomBytes }, bucket));
+  const { index, bucket } = await openManagedBucket(context, name);
+  await new ReplicationBoard(index).wake(bucket);
+}
+
+/** The counts come from the shards, so they include every write that has been acknowledged. */
+async function describeReplication(
+  context: OperationContext,
+  name: string,
+): Promise<ReplicationView> {
+  const { index, bucket } = await openManagedBucket(context, name);
+  const replication = readReplication(bucket);
+  const backlog = replication && (await readBacklog(bucket));
+  const report =
+    replication && (await new ReplicationBoard(index).read(bucket.id, replication.epoch));
+  const nowMs = Date.now();
+  const isStale = report !== undefined && nowMs - report.checkedAtMs > STALE_STATUS_MS;
+  const { rules = [] } = replication ?? {};
+  return {
+    bucket: formatBucketName(bucket),
+    role: roleOf(bucket),
+    term: readSite(bucket)?.term ?? 0,
+    target: replication && `${replication.remote.name}/${replication.bucket}`,
+    rules: rules.map(describeRule),
+    copiesDeleteMarkers: rules.some((rule) => rule.copiesDeleteMarkers),
+    pendingVersions: backlog?.versions ?? 0,
+    pendingBytes: backlog?.bytes ?? 0,
+    failedVersions: backlog?.failed ?? 0,
+    isCounting: backlog?.isBackfilling ?? false,
+    lagMs: backlog?.versions && report?.oldestMs && Math.max(0, nowMs - report.oldestMs),
+    problem: isStale ? "no gateway is replicating; see kelp health" : report?.problem?.message,
+    failures: (report?.failures ?? []).map(({ key, reason }) => ({ key, error: reason })),
+  };
+}
+
+function describeRule({ prefix, tags, copiesDeleteMarkers }: ReplicationRule): string {
+  return [
+    prefix === "" ? "all objects" : `objects under ${prefix}`,
+    ...tags.map(({ key, value }) => `tagged ${key}=${value}`),
+    `${copiesDeleteMarkers ? "with" : "without"} delete markers`,
+  ].join(", ");
+}

@@ -1,0 +1,173 @@
+/** The receiving side of replication between Kelp clusters (service/replica-protocol.ts). */
+import { termOfSequence } from "../../../client/class/bucket-index/version-id.ts";
+import { checkStoredSize, isStoredHeader } from "../../../client/s3/protocol/object-headers.ts";
+import { S3Error } from "../../../client/s3/protocol/s3-error.ts";
+import { concatBytes } from "../../../cluster/base/bytes.ts";
+import { type Codec, encode, tryDecode } from "../../../cluster/wire/codec.ts";
+import type { ObjectMetadata } from "../../service/object-metadata.ts";
+import type { NewVersion } from "../../service/object-service.ts";
+import {
+  DESCRIPTOR_HEADER,
+  descriptorHeader,
+  REPLICA_HEADER,
+  type ReplicaVersion,
+  replicaHandshake,
+  replicaVersion,
+} from "../../service/replica-protocol.ts";
+import { acceptHandshake, checkStream } from "../../service/sites.ts";
+import { STANDARD } from "../../service/storage-classes.ts";
+import { isServiceError } from "../../service-error.ts";
+import { MAX_UNRESERVED_BYTES, MIN_TRANSFER_BYTES } from "../../ticket.ts";
+import { DOCUMENT_TIMEOUT_MS, type UploadBody } from "../body/upload-body.ts";
+import { readEncryption } from "../protocol/encryption.ts";
+import { MAX_OBJECT_TAGS, storedTags, validateTags } from "../protocol/tagging.ts";
+import { type ApiCall, OK, type S3Response } from "./call.ts";
+import { findUpload, listAllParts, matchParts, toManifest, toTarget } from "./multipart.ts";
+import { openBody } from "./put-object.ts";
+import { BUCKET_OWNER_ACL } from "./stored-settings.ts";
+
+const MAX_HANDSHAKE_BYTES = 4 << 10;
+/** Enough for 10,000 parts with their checksums. */
+const MAX_DESCRIPTOR_BYTES = 2 << 20;
+/** Later times have no RFC 3339 form. */
+const MAX_TIME_MS = Date.UTC(10_000, 0) - 1;
+
+type Content<Type> = Extract<ReplicaVersion["content"], { type: Type }>;
+
+export async function openReplica(call: ApiCall): Promise<S3Response> {
+  // The role affects the whole bucket. A permission for a prefix does not cover the empty key.
+  const { id } = await call.authorizeBucket({ key: "" });
+  const { gateway } = call;
+  const handshake = decodeMessage(replicaHandshake, await call.readDocument(MAX_HANDSHAKE_BYTES));
+  await gateway.objects.commit(call, (bucket) => acceptHandshake(gateway, bucket, handshake));
+  return { status: 200, headers: { [REPLICA_HEADER]: id } };
+}
+
+export async function putReplica(call: ApiCall): Promise<S3Response> {
+  const site = checkStream(await call.bucket(), call.headers[REPLICA_HEADER]);
+  const { version, body } = await readDescriptor(call);
+  const { content, tags, lock, sequence, revision } = version;
+  const upload = content.type === "upload" ? await findPendingUpload(call, content) : undefined;
+  call.addParameters({ tags, lock });
+  const implied = content.type === "deleteMarker" ? "s3:ReplicateDelete" : "s3:ReplicateTags";
+  await call.authorizeBucket({}, [call.action, implied]);
+  // A source takes only the late writes of earlier terms. It made those of its own term itself.
+  if (site.role === "source" && termOfSequence(Math.max(sequence, revision)) >= site.term)
+    return OK;
+  if (content.type === "data") await storeData(call, version, content, body);
+  else if (content.type === "deleteMarker") await storeDeleteMarker(call, version);
+  else if (upload !== undefined) await completeUpload(call, version, upload);
+  else if (!(await updateCopy(call, version)))
+    throw new S3Error(content.type === "upload" ? "NoSuchUpload" : "NoSuchVersion");
+  return OK;
+}
+
+async function readDescriptor(call: ApiCall) {
+  const header = call.headers[DESCRIPTOR_HEADER] ?? "";
+  const size = Number.parseInt(header, 10);
+  if (!(size > 0 && size <= MAX_DESCRIPTOR_BYTES)) throw invalid(`${DESCRIPTOR_HEADER} header`);
+  if (size > MAX_UNRESERVED_BYTES) await call.ticket.reserve(size, MIN_TRANSFER_BYTES);
+  const { source: body, size: bodySize } = openBody(call, undefined, size);
+  const expire = () => body.abandon(new S3Error("RequestTimeout"));
+  const timer = call.gateway.clock.after(DOCUMENT_TIMEOUT_MS, expire);
+  const descriptor = concatBytes(...(await body.next(size).finally(() => timer.cancel())));
+  if (descriptorHeader(descriptor) !== header) throw new S3Error("BadDigest");
+  const version = decodeMessage(replicaVersion, descriptor);
+  const hasData = version.content.type === "data";
+  if (bodySize !== size + (hasData ? version.size : 0)) throw invalid("length");
+  if (!hasData) await body.finish();
+  checkVersion(version);
+  return { version: { ...version, tags: validateTags(version.tags, MAX_OBJECT_TAGS) }, body };
+}
+
+/** These fields appear in response headers and listings, and the sender may be hostile. */
+function checkVersion(version: ReplicaVersion): void {
+  const { headers, content, modifiedAtMs, updatedAtMs, expiresAtMs, lock } = version;
+  checkStoredSize(headers);
+  if (![...headers.keys()].every(isStoredHeader)) throw invalid("object header");
+  const times = [modifiedAtMs, updatedAtMs, expiresAtMs, lock?.retention?.untilMs];
+  if (times.some((timeMs = 0) => timeMs > MAX_TIME_MS)) throw invalid("time");
+  const parts = content.type === "upload" ? content.parts : [];
+  if (parts.some(({ number }, index) => number <= (parts[index - 1]?.number ?? 0)))
+    throw new S3Error("InvalidPartOrder");
+  const digests = [version.etag, version.checksum?.value, version.largeObject?.etag];
+  if (/[^!#-~]/.test([...digests, ...parts.map(({ checksum }) => checksum)].join()))
+    throw invalid("ETag or checksum");
+}
+
+function storeData(
+  call: ApiCall,
+  version: ReplicaVersion,
+  { md5 }: Content<"data">,
+  source: UploadBody,
+) {
+  const { storageClass = STANDARD } = call.parameters;
+  const target = { key: call.key, storageClass, encryption: readEncryption(call) };
+  return call.gateway.objects.put(call, target, { source, size: version.size }, async () => {
+    const received = await source.finish();
+    if (md5 !== undefined && received.md5 !== md5) throw new S3Error("BadDigest");
+    return toNewVersion(version);
+  });
+}
+
+function storeDeleteMarker(call: ApiCall, copy: ReplicaVersion) {
+  const deletion = { selector: { type: "current" }, condition: undefined, copy } as const;
+  return call.gateway.objects.delete(call, call.key, ({ owner }) => ({ owner, ...deletion }));
+}
+
+/** Returns undefined if the upload is gone, for example because an earlier attempt completed it. */
+async function findPendingUpload(call: ApiCall, { uploadId, parts }: Content<"upload">) {
+  try {
+    return { parts, ...(await findUpload(call, uploadId)) };
+  } catch (error) {
+    if (!isServiceError(error, "UPLOAD_NOT_FOUND")) throw error;
+    return undefined;
+  }
+}
+
+async function completeUpload(
+  call: ApiCall,
+  version: ReplicaVersion,
+  upload: NonNullable<Awaited<ReturnType<typeof findPendingUpload>>>,
+): Promise<void> {
+  const requested = upload.parts.map(({ number, etag }) => ({ number, etag, checksums: [] }));
+  const parts = toManifest(matchParts(requested, await listAllParts(call, upload), 0));
+  if (parts.length === 0 || parts.reduce((sum, { size }) => sum + size, 0) !== version.size)
+    throw invalid("size");
+  const checksums = upload.parts.map(({ checksum = "" }) => checksum);
+  // A large single-part object also arrives in parts, so that its transfer can resume.
+  const layout = version.etag.includes("-") ? { id: upload.id, checksums } : undefined;
+  const newVersion = toNewVersion(version, layout);
+  await call.gateway.objects.completeUpload(call, toTarget(call, upload), parts, newVersion);
+}
+
+function updateCopy(call: ApiCall, version: ReplicaVersion): Promise<boolean> {
+  const { headers, updatedAtMs, expiresAtMs } = version;
+  const tags = encode(storedTags, version.tags);
+  const swift = { headers, updatedAtMs, expiresAtMs };
+  return call.gateway.objects.updateCopy(call, call.key, { ...version, tags, swift });
+}
+
+function toNewVersion(copy: ReplicaVersion, upload?: ObjectMetadata["upload"]): NewVersion {
+  const { size, etag, headers, checksum, updatedAtMs, lock, expiresAtMs, largeObject } = copy;
+  return {
+    copy,
+    size,
+    etag,
+    metadata: { headers, checksum, upload, updatedAtMs },
+    tags: encode(storedTags, copy.tags),
+    extras: { lock, expiresAtMs, largeObject },
+    condition: undefined,
+    resolveAcl: ({ owner }) => ({ owner, acl: BUCKET_OWNER_ACL }),
+  };
+}
+
+function decodeMessage<T>(codec: Codec<T>, bytes: Uint8Array): T {
+  const message = tryDecode(codec, bytes);
+  if (message === undefined) throw invalid("encoding, or is from a newer release of Kelp");
+  return message;
+}
+
+function invalid(subject: string): S3Error {
+  return new S3Error("InvalidRequest", `The replication request has an invalid ${subject}.`);
+}
