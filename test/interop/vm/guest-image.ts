@@ -79,8 +79,11 @@ export async function extractRootPartition(image: string, target: string): Promi
   await execute("qemu-img", ["convert", "--image-opts", source, target]);
 }
 
-/** Creates `directory` for the intermediate files, and returns the path of the image in it. */
-export async function buildGuestImage(directory: string): Promise<string> {
+/**
+ * Creates `directory` for the intermediate files, and returns the path of the image in it.
+ * `programs` are paths on the host, which are copied with their shared libraries.
+ */
+export async function buildGuestImage(directory: string, ...programs: string[]): Promise<string> {
   const image = join(directory, "guest.raw");
   const initramfs = join(directory, "initramfs");
   const root = join(directory, "root");
@@ -88,6 +91,11 @@ export async function buildGuestImage(directory: string): Promise<string> {
   await copyModules(MODULES, initramfs);
   await createTree(root, ROOT_SCRIPTS);
   await copyModules(NFS_MODULES, root);
+  for (const program of programs) {
+    const libraries = (await execute("ldd", [program])).stdout.match(/\/\S+/g) ?? [];
+    for (const path of [program, ...libraries])
+      await cp(path, join(root, path), { dereference: true });
+  }
   await writeFile(join(root, "etc/inittab"), INITTAB);
   await writeFile(join(directory, "syslinux.cfg"), SYSLINUX_CONFIG);
   await writePartitionTable(image);

@@ -18,6 +18,7 @@ vi.setConfig({ testTimeout: 600_000 });
 const run = promisify(execFile);
 /** QEMU's user network maps this address to the host's loopback. */
 const HOST = "10.0.2.2";
+const RESTIC = "/usr/bin/restic";
 const WAIT = { timeoutMs: GUEST_TIMEOUT_MS, intervalMs: 250 };
 /** The calls that the client must make before and after each failure. */
 const CALLS_PER_PHASE = 300;
@@ -41,8 +42,8 @@ async function createArchive(): Promise<string> {
 }
 
 /** Boots a guest that has the archive as /dev/vdb. */
-async function bootClient(): Promise<Guest> {
-  const disks = [await buildGuestImage(temporaryDirectory()), await createArchive()];
+async function bootClient(...programs: string[]): Promise<Guest> {
+  const disks = [await buildGuestImage(temporaryDirectory(), ...programs), await createArchive()];
   const { guest } = await bootGuest(
     ...disks.flatMap((disk) => ["-drive", `file=${disk},format=raw,if=virtio,cache=unsafe`]),
     ...["-netdev", "user,id=net", "-device", "virtio-net-pci,netdev=net,romfile="],
@@ -103,15 +104,45 @@ async function stopExtracting(guest: Guest): Promise<number> {
 }
 
 describeWithGuest("Linux's NFS client", () => {
-  interopTool({ command: "nfs-cp", debianPackage: "libnfs-utils" })("with libnfs", () => {
-    // With three OSDs, each one has a replica of every object.
-    const cluster = useLocalCluster("--osds", "3", "--hosts", "3", "--monitors", "1", "--no-nbd");
+  // With three OSDs, each one has a replica of every object.
+  const cluster = useLocalCluster("--osds", "3", "--hosts", "3", "--monitors", "1", "--no-nbd");
 
+  /** Returns the command that mounts the new file system at /mnt in a guest. */
+  async function createFileSystem(name: string): Promise<string> {
+    await cluster.kelp("fs", "create", name);
+    const printed = await cluster.kelp("fs", "mount-command", name, "/mnt");
+    return printed.trim().replace("sudo ", "").replace(parseAddress(cluster.info.nfs ?? "").host, HOST);
+  }
+
+  interopTool({ command: RESTIC, debianPackage: "restic" })("with restic", () => {
+    test("backs up only changed files after a server restart, and restores all of them", async () => {
+      const [guest, mount] = await Promise.all([bootClient(RESTIC), createFileSystem("original")]);
+      const { endpoint, accessKey, secretKey } = cluster.info.s3;
+      const restic = [
+        `AWS_ACCESS_KEY_ID=${accessKey} AWS_SECRET_ACCESS_KEY=${secretKey} RESTIC_PASSWORD=secret`,
+        `${RESTIC} --no-cache --repo s3:http://${HOST}:${new URL(endpoint).port}/files`,
+      ].join(" ");
+      await guest.run(`${mount} && mkdir /mnt/tree && tar -xf /dev/vdb -C /mnt/tree`);
+      await guest.run(`${restic} init && cd /mnt && ${restic} backup --quiet .`);
+
+      // restic reads a file again if its inode number or ctime has changed.
+      process.kill(await cluster.pidOf("nfs.1"), "SIGKILL");
+      await guest.run(`echo more >> /mnt/tree/a/1 && umount /mnt && ${mount}`);
+      const summary = await guest.run(`cd /mnt && ${restic} backup --json . | grep summary`);
+      expect(JSON.parse(summary)).toMatchObject({ files_new: 0, files_changed: 1 });
+      const expected = await guest.run(`cd /mnt/tree && ${DESCRIBE_TREE}`);
+      expect(expected).toContain("./link0 regular file 640 1234 5678 2");
+
+      const mountCopy = `umount /mnt && ${await createFileSystem("restored")}`;
+      await guest.run(`${mountCopy} && ${restic} restore latest --target /mnt && ${mountCopy}`);
+      expect(await guest.run(`cd /mnt/tree && ${DESCRIBE_TREE}`)).toBe(expected);
+    });
+  });
+
+  interopTool({ command: "nfs-cp", debianPackage: "libnfs-utils" })("with libnfs", () => {
     test("shares files, and extracts an archive while the server and an OSD are killed", async () => {
-      const [guest] = await Promise.all([bootClient(), cluster.kelp("fs", "create", "shared")]);
+      const [guest, mount] = await Promise.all([bootClient(), createFileSystem("shared")]);
       const { host, port } = parseAddress(cluster.info.nfs ?? "");
-      const printed = await cluster.kelp("fs", "mount-command", "shared", "/mnt");
-      const mount = printed.trim().replace("sudo ", "").replace(host, HOST);
       await guest.run(mount);
       await exchangeFiles(
         guest,
