@@ -52,12 +52,12 @@ const firstSettings = {
   maxFiles: u53,
 };
 /** Records before version 4 lack the added fields, which then count as false. */
-const settings = record({
+export const settingsRecord = record({
   ...firstSettings,
   requiresPrivilegedPort: optional(bool),
   trustsLoopback: optional(bool),
 });
-export type Settings = TypeOf<typeof settings>;
+export type Settings = TypeOf<typeof settingsRecord>;
 
 export const DEFAULT_GROUP = "default";
 export const DEFAULT_SETTINGS: Settings = {
@@ -119,7 +119,7 @@ const version3 = extended(
 /** A record is also the file system's `Layout`. */
 export const fileSystemRecord = extended(
   version3,
-  record({ ...recordFields, settings, isInitialized, generation }),
+  record({ ...recordFields, settings: settingsRecord, isInitialized, generation }),
   ({ settings }) => (settings.requiresPrivilegedPort ?? settings.trustsLoopback) !== undefined,
 );
 export type FileSystemRecord = TypeOf<typeof fileSystemRecord>;

@@ -29,7 +29,7 @@ const MAX_TOTAL_BYTES = 512 << 10;
 const texts = list(str, { max: 256 });
 
 /** admin/view/oidc-schemas.ts describes the fields. */
-const provider = record({
+export const providerRecord = record({
   name: str,
   issuer: str,
   ca: optional(str),
@@ -44,9 +44,9 @@ const provider = record({
   readOnlyGroups: texts,
   userGroups: texts,
 });
-export type Provider = TypeOf<typeof provider>;
+export type Provider = TypeOf<typeof providerRecord>;
 
-export const providerList = versioned(1, list(provider, { max: MAX_PROVIDERS }));
+export const providerList = versioned(1, list(providerRecord, { max: MAX_PROVIDERS }));
 
 export async function readProviders(client: ZooKeeperClient): Promise<readonly Provider[]> {
   return (await withRetries(client, () => readNode(client))).providers;

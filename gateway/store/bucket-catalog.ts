@@ -179,8 +179,9 @@ export class BucketCatalog {
     const steps: ObjectStep[] = keys.length === 0 ? [] : [{ type: "removeOmapKeys", keys }];
     if (after === undefined || wanted.length === 0) return steps;
     const found = await this.#root.getOmapValues(...wanted.map(utf8));
-    const existing = new Set(found.map(({ key }) => decodeUtf8(key)));
     const value = encode(catalogEntry, { type: "share", ...after });
+    const current = found.filter((entry) => equalBytes(entry.value, value));
+    const existing = new Set(current.map(({ key }) => decodeUtf8(key)));
     for (const key of wanted) {
       if (!existing.has(key))
         steps.push(call(indexClass.setRowEvenIfFull, { key: utf8(key), value }));

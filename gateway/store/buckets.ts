@@ -44,6 +44,7 @@ import {
   RECORD_ATTRIBUTE,
   readBucket,
   type StoredBucket,
+  settingMarkSteps,
   writeTombstone,
 } from "./bucket-record.ts";
 import { checkWritable, isAllowedOnReplica, shardReplicationOf } from "./bucket-replication.ts";
@@ -229,11 +230,15 @@ export class Buckets {
     }
   }
 
-  async create({ tenant, name, owner, settings, bucketsMax }: NewBucket): Promise<void> {
+  /** `restored` has the values of the original, if the bucket is created from a backup. */
+  async create(
+    { tenant, name, owner, settings, bucketsMax }: NewBucket,
+    restored?: Pick<Bucket, "createdMs" | "versioning">,
+  ): Promise<void> {
     const { client, clock, pool, newId } = this.#options;
     const id = newId();
-    const createdMs = Math.floor(clock.wallMs());
-    const versioning: IndexVersioning = settings.has("objectLock") ? "enabled" : "off";
+    const createdMs = restored?.createdMs ?? Math.floor(clock.wallMs());
+    const versioning = restored?.versioning ?? (settings.has("objectLock") ? "enabled" : "off");
     const record = { id, owner, createdMs, versioning, generation: 0 };
     // Otherwise any user could take the name of a lost bucket.
     await this.#checkNotLost({ tenant, name });
@@ -288,6 +293,26 @@ export class Buckets {
     // Update the shards even if the value is unchanged: an earlier attempt may have reached only
     // some of them.
     if (!UNFENCED_SETTINGS.includes(setting)) await bucket.index.configure(next);
+    await this.#updateCatalog(bucket);
+  }
+
+  /** Changes the owner and replaces the given settings, atomically. They must include the ACL. */
+  async transfer(
+    bucket: Bucket,
+    change: Pick<Bucket, "owner" | "createdMs" | "settings">,
+  ): Promise<void> {
+    const settings = new Map([...bucket.settings, ...change.settings]);
+    if (settings.has("objectLock") && bucket.versioning !== "enabled") throw lockNeedsVersioning();
+    const next = { ...nextGeneration(bucket, false), ...change, settings };
+    for (const each of [bucket, next]) await this.#owned.markPending(each.owner, each.name, each);
+    const steps = Array.from(change.settings, ([name, value]) => toSettingStep(name, value));
+    await this.#updateRecord(bucket, next, [
+      ...steps,
+      ...settingMarkSteps(next),
+      markStep("usage"),
+    ]);
+    await bucket.index.configure(next);
+    for (const { owner } of [bucket, next]) await this.#reconcileOwner(owner, bucket);
     await this.#updateCatalog(bucket);
   }
 

@@ -18,7 +18,14 @@ import {
   wrapKey,
 } from "../../cluster/auth/secrets.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
-import { decodeUtf8, decodeUtf8Lossy, equalBytes, toHex, utf8 } from "../../cluster/base/bytes.ts";
+import {
+  decodeUtf8,
+  decodeUtf8Lossy,
+  EMPTY_BYTES,
+  equalBytes,
+  toHex,
+  utf8,
+} from "../../cluster/base/bytes.ts";
 import { PromiseCache } from "../../cluster/base/cache.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
 import { OperationError, usageError } from "../../cluster/base/operation-error.ts";
@@ -59,6 +66,14 @@ export const masterKeyRecord = versioned(
 );
 type KeyRecord = TypeOf<typeof masterKeyRecord>;
 type KeyVersion = KeyRecord["versions"][number];
+
+/** A master key with its key material in plaintext, for an off-site backup. */
+export const exportedKey = record({
+  name: str,
+  isEnabled: bool,
+  versions: list(record({ id: str, createdMs: u53, material: bytes }), { max: MAX_KEY_VERSIONS }),
+});
+type ExportedKey = TypeOf<typeof exportedKey>;
 
 /** A master key without its key material, as the CLI and the admin API show it. */
 export interface KeySummary {
@@ -190,6 +205,32 @@ export class KeyStore {
         call(indexClass.setRowEvenIfFull, entry),
       );
     }
+  }
+
+  /** Also exports a disabled key. Throws if any version is damaged. */
+  async export(name: string): Promise<ExportedKey> {
+    const key = decode(masterKeyRecord, (await this.#readEntry(name)) ?? EMPTY_BYTES);
+    if (key.versions.length === 0) throw new OperationError("IO", `key ${name} has no versions`);
+    const versions = key.versions.map(({ id, createdMs }) => {
+      const { material } = this.#unwrap(name, { ...key, isEnabled: true }, id);
+      return { id, createdMs, material };
+    });
+    return { name, isEnabled: key.isEnabled, versions };
+  }
+
+  /** Adds the missing versions as the oldest. An existing key keeps its state and its versions. */
+  async import({ name, isEnabled, versions }: ExportedKey): Promise<void> {
+    await this.#update(name, (old = { isEnabled, versions: [] }) => {
+      const added = versions
+        .filter(({ id }) => !old.versions.some((version) => version.id === id))
+        .map(({ id, createdMs, material }) => {
+          const wrapped = wrapKey(wrappingKey(this.#secrets[0], name, id), material);
+          return { id, createdMs, wrapped };
+        });
+      if (added.length + old.versions.length > MAX_KEY_VERSIONS)
+        throw usageError(`key ${name} would exceed the limit of ${MAX_KEY_VERSIONS} versions`);
+      return { ...old, versions: [...added, ...old.versions] };
+    });
   }
 
   async create(name: string): Promise<KeySummary> {

@@ -108,8 +108,7 @@ export class UserStore {
    */
   async create(user: User, { reuseId }: { readonly reuseId?: boolean } = {}): Promise<User> {
     await this.#commit(async () => {
-      const hasTombstone =
-        (await this.#options.client.exists(this.#tombstonePath(user))) !== undefined;
+      const hasTombstone = await this.isRetired(user);
       if (hasTombstone && reuseId !== true) {
         throw new OperationError(
           "ID_RETIRED",
@@ -120,6 +119,11 @@ export class UserStore {
       return { before: undefined, after: user, hasTombstone };
     });
     return user;
+  }
+
+  /** Whether the user's ID belonged to a removed user. */
+  async isRetired(user: User): Promise<boolean> {
+    return (await this.#options.client.exists(this.#tombstonePath(user))) !== undefined;
   }
 
   /** Returns the updated user. `edit` is called again after a conflict, and may throw to abort. */

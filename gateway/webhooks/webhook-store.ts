@@ -38,7 +38,7 @@ export interface WebhookState {
 
 export class WebhookStore {
   readonly #root: RootObject;
-  readonly #records: SealedRecords<Webhook>;
+  readonly records: SealedRecords<Webhook>;
   readonly #randomBytes: RandomBytes;
 
   /** `secrets` encrypt the webhooks. */
@@ -46,17 +46,17 @@ export class WebhookStore {
     this.#randomBytes = randomBytes;
     this.#root = new RootObject(index, WEBHOOKS_OBJECT);
     const kind = { prefix: "w", noun: "webhook", codec: webhookRecord };
-    this.#records = new SealedRecords(index, kind, secrets, randomBytes);
+    this.records = new SealedRecords(index, kind, secrets, randomBytes);
   }
 
   async get(name: string): Promise<WebhookState | undefined> {
-    const [webhook, backlogs] = await Promise.all([this.#records.get(name), this.#readBacklogs()]);
+    const [webhook, backlogs] = await Promise.all([this.records.get(name), this.#readBacklogs()]);
     return webhook && { webhook, backlog: backlogs?.get(webhook.id) };
   }
 
   /** Returns the webhooks in name order, or undefined if the cluster has never had one. */
   async list(): Promise<readonly WebhookState[] | undefined> {
-    const webhooks = await this.#records.list();
+    const webhooks = await this.records.list();
     const backlogs = await this.#readBacklogs();
     if (webhooks.length === 0 && backlogs === undefined) return undefined;
     return webhooks.map((webhook) => ({ webhook, backlog: backlogs?.get(webhook.id) }));
@@ -69,18 +69,18 @@ export class WebhookStore {
       throw configError(`a cluster can have at most ${MAX_WEBHOOKS} webhooks; remove one first`);
     }
     const webhook = { ...settings, id: toHex(this.#randomBytes(8)) };
-    return (await this.#records.create(webhook)) ? webhook : undefined;
+    return (await this.records.create(webhook)) ? webhook : undefined;
   }
 
   /** Keeps the webhook's events and the rules that use it. Returns undefined if it is missing. */
   async replace(settings: WebhookSettings): Promise<Webhook | undefined> {
     checkWebhook(settings);
-    return await this.#records.update(settings.name, ({ id }) => ({ ...settings, id }));
+    return await this.records.update(settings.name, ({ id }) => ({ ...settings, id }));
   }
 
   /** Encrypts every webhook with the current secret. */
   async reseal(): Promise<void> {
-    await this.#records.reseal();
+    await this.records.reseal();
   }
 
   /** The gateways then discard the webhook's events. Returns false if it is missing. */
@@ -89,7 +89,7 @@ export class WebhookStore {
       { type: "compareOmapValue", key: BACKLOGS_KEY, value: undefined },
       call(indexClass.setRowEvenIfFull, NO_BACKLOGS),
     );
-    return await this.#records.remove(name);
+    return await this.records.remove(name);
   }
 
   /** Works on a full cluster too, where a stale backlog would otherwise block deletes. */

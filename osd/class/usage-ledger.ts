@@ -77,7 +77,8 @@ async function recordOwner(
 ): Promise<void> {
   const scope = { type: "bucket", name: bucket } as const;
   const { total = ZERO, owner: recorded } = (await readEntry(context, scope)) ?? {};
-  if (recorded !== undefined) return;
+  if (recorded === owner) return;
+  await addToOwner(context, recorded, add(ZERO, total, -1));
   context.setOmapValue(scopeKey(scope), encode(ledgerEntry, { total, owner, object }));
   await addToOwner(context, owner, total);
 }

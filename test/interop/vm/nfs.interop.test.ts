@@ -111,7 +111,10 @@ describeWithGuest("Linux's NFS client", () => {
   async function createFileSystem(name: string): Promise<string> {
     await cluster.kelp("fs", "create", name);
     const printed = await cluster.kelp("fs", "mount-command", name, "/mnt");
-    return printed.trim().replace("sudo ", "").replace(parseAddress(cluster.info.nfs ?? "").host, HOST);
+    return printed
+      .trim()
+      .replace("sudo ", "")
+      .replace(parseAddress(cluster.info.nfs ?? "").host, HOST);
   }
 
   interopTool({ command: RESTIC, debianPackage: "restic" })("with restic", () => {

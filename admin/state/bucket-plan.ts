@@ -1,0 +1,293 @@
+/**
+ * Decides what a restore does with each bucket of a backup (invariant A7).
+ *
+ * A missing bucket is created empty. A replica is transferred to the original owner, and gains the
+ * settings that it lacks. Both get the original's creation time, which marks them as restored, so
+ * that a second restore does not bring back a grant that was revoked in between.
+ */
+import { S3Error } from "../../client/s3/protocol/s3-error.ts";
+import { decodeUtf8, EMPTY_BYTES, equalBytes } from "../../cluster/base/bytes.ts";
+import { type Codec, encode } from "../../cluster/wire/codec.ts";
+import { grantTo, privateAcl } from "../../gateway/s3/access/acl.ts";
+import { parseBucketPolicy } from "../../gateway/s3/access/policy.ts";
+import { storedAcl } from "../../gateway/s3/handlers/stored-settings.ts";
+import { storedLifecycle } from "../../gateway/s3/protocol/lifecycle.ts";
+import { lockConfiguration } from "../../gateway/service/object-lock.ts";
+import { STANDARD } from "../../gateway/service/storage-classes.ts";
+import { storedClass } from "../../gateway/store/bucket-class.ts";
+import {
+  type BucketGrant,
+  MAX_GRANTS_PER_BUCKET,
+  readGrants,
+  storedGrants,
+  userGranteeId,
+} from "../../gateway/store/bucket-grants.ts";
+import { storedSwiftSettings } from "../../gateway/store/bucket-quota.ts";
+import type { BucketSetting } from "../../gateway/store/bucket-record.ts";
+import { readReplication, readSite } from "../../gateway/store/bucket-replication.ts";
+import { readSetting } from "../../gateway/store/buckets.ts";
+import { storedNotification } from "../../gateway/store/notification-rules.ts";
+import { isIdOrWildcard, isProjectOwner, parseAccount } from "../../gateway/swift/names.ts";
+import { READ_ACL, WRITE_ACL } from "../../gateway/swift/settings.ts";
+import { formatBucketName } from "../view/buckets.ts";
+import type { ClusterState, RestoredItem, SavedBucket } from "./archive.ts";
+import type { Identities } from "./identities.ts";
+
+export interface BucketPlan extends Pick<RestoredItem, "outcome" | "notes"> {
+  /** Creates the bucket, or transfers `replica`. */
+  readonly change?: Pick<SavedBucket, "settings"> & {
+    readonly owner: string;
+    readonly replica: SavedBucket | undefined;
+  };
+}
+
+/** The restoring cluster. */
+interface Destination extends Pick<ClusterState, "buckets" | "users"> {
+  readonly identities: Identities;
+  readonly webhookIds: readonly string[];
+  readonly storageClasses: readonly string[];
+}
+
+/** A bucket's settings while they are adapted to the destination. */
+class Draft {
+  readonly settings: Map<BucketSetting, Uint8Array>;
+  readonly notes: string[] = [];
+
+  constructor(saved: SavedBucket) {
+    this.settings = new Map(saved.settings);
+  }
+
+  /** Does nothing if the bucket lacks the setting. Adds the note if the value changes. */
+  edit<T>(name: BucketSetting, codec: Codec<T>, change: (value: T) => T, note?: string): void {
+    const value = readSetting(this, name, codec);
+    if (value === undefined) return;
+    const changed = encode(codec, change(value));
+    if (note && !equalBytes(changed, encode(codec, value))) this.notes.push(note);
+    this.settings.set(name, changed);
+  }
+}
+
+export class BucketPlanner {
+  readonly #destination: Destination;
+  readonly #byName = new Map<string, SavedBucket>();
+  readonly #byLineage = new Map<string, SavedBucket[]>();
+
+  constructor(destination: Destination) {
+    this.#destination = destination;
+    for (const bucket of destination.buckets) {
+      this.#byName.set(formatBucketName(bucket), bucket);
+      const lineage = readSite(bucket)?.lineage;
+      if (lineage) this.#byLineage.set(lineage, [...(this.#byLineage.get(lineage) ?? []), bucket]);
+    }
+  }
+
+  plan(saved: SavedBucket): BucketPlan {
+    const refuse = (note: string): BucketPlan => ({ outcome: "conflict", notes: [note] });
+    if (readSite(saved)?.role === "replica")
+      return { outcome: "skipped", notes: ["it was a replica; restore the state of its source"] };
+    const owner = this.#destination.identities.mapId(saved.record.owner);
+    if (owner === undefined) return refuse(`its owner ${saved.record.owner} is not in the backup`);
+    const replica = this.#findReplica(saved);
+    const local = replica ?? this.#byName.get(formatBucketName(saved));
+    const draft = this.#adapt(saved, owner, local ?? saved);
+    const { settings, notes } = draft;
+    if (local === undefined) {
+      return {
+        outcome: "restored",
+        notes: ["created without objects", ...notes],
+        change: { owner, settings, replica },
+      };
+    }
+    if (local.tenant !== saved.tenant)
+      return refuse(`its replica ${formatBucketName(local)} is in another tenant`);
+    const isOriginal = local.record.id === readSite(local)?.lineage;
+    if (replica && !isOriginal && replica.record.createdMs !== saved.record.createdMs) {
+      this.#mergeInto(draft, replica, owner);
+      return { outcome: "restored", notes, change: { owner, settings, replica } };
+    }
+    if (local.record.owner !== owner)
+      return refuse(`the name belongs to a bucket of user ${local.record.owner}`);
+    if (replica) disableLifecycle(draft);
+    const different = listDifferences(draft, local).filter((name) => !hasSame(saved, local, name));
+    return different.length === 0
+      ? { outcome: "unchanged", notes: [] }
+      : refuse(describeKept(different));
+  }
+
+  /**
+   * A user can give its own bucket any lineage, so a match needs the ID of the first source, which
+   * no user chooses, or a token, which only the bucket's sites know.
+   */
+  #findReplica(saved: SavedBucket): SavedBucket | undefined {
+    const { lineage = saved.record.id, tokens = [] } = readSite(saved) ?? {};
+    const matches = (this.#byLineage.get(lineage) ?? []).filter((local) =>
+      tokens.length === 0
+        ? lineage === saved.record.id
+        : readSite(local)?.tokens.some((token) => tokens.includes(token)),
+    );
+    const name = readReplication(saved)?.bucket ?? saved.name;
+    return (
+      matches.find(({ record }) => record.id === saved.record.id) ??
+      matches.find((local) => local.name === name) ??
+      matches[0]
+    );
+  }
+
+  #adapt(saved: SavedBucket, owner: string, target: SavedBucket): Draft {
+    const { identities, webhookIds, storageClasses } = this.#destination;
+    const draft = new Draft(saved);
+    const replication = readReplication(saved);
+    if (replication)
+      draft.notes.push(
+        `replication to ${replication.remote.name}/${replication.bucket} is not restored`,
+      );
+    draft.settings.delete("replication");
+    draft.settings.delete("site");
+    draft.edit("grants", storedGrants, (grants) => identities.mapGrants(grants));
+    draft.edit("acl", storedAcl, ({ grants }) => ({
+      owner,
+      grants: grants.flatMap((grant) => {
+        if (grant.grantee.type === "group") return grant;
+        const id = identities.mapId(grant.grantee.id);
+        return id === undefined ? [] : grantTo(id, grant.permission);
+      }),
+    }));
+    draft.edit(
+      "notification",
+      storedNotification,
+      (rules) => rules.filter(({ webhook }) => webhookIds.includes(webhook.id)),
+      "dropped the notification rules whose webhook is missing",
+    );
+    draft.edit("storageClass", storedClass, ({ name }) => {
+      if (storageClasses.includes(name)) return { name };
+      draft.notes.push(`storage class ${name} is not defined here`);
+      return { name: STANDARD };
+    });
+    const keepsEntry = (entry: string) => {
+      const [first = ""] = entry.split(":");
+      const isGlobal = entry.startsWith(".") || (entry.includes(":") && isIdOrWildcard(first));
+      const id = parseAccount(entry) ?? (isGlobal || isProjectOwner(owner) ? undefined : first);
+      return id === undefined || identities.keepsMeaning(id);
+    };
+    filterContainerAcls(
+      draft,
+      keepsEntry,
+      "dropped the Swift ACL entries of renamed or missing users",
+    );
+    const policy = saved.settings.get("policy");
+    const isDisplaced = target.settings.has("policy") && !hasSame(saved, target, "policy");
+    if (policy && (isDisplaced || !this.#keepsMeaning(decodeUtf8(policy), target))) {
+      // The policy may deny what the other settings allow, so they must not apply without it.
+      draft.settings.delete("policy");
+      draft.settings.delete("grants");
+      draft.settings.set("acl", encode(storedAcl, privateAcl(owner)));
+      filterContainerAcls(draft, () => false);
+      const grants = readGrants(saved).map(
+        ({ type, name, access, prefix }) => `${type} ${name} ${access} ${prefix}*`,
+      );
+      draft.notes.push(
+        "its policy would mean something else here, so its policy, ACLs and grants are not restored",
+        `the policy was ${JSON.stringify(JSON.parse(decodeUtf8(policy)))}`,
+        `the grants were ${grants.join(", ") || "empty"}`,
+      );
+    }
+    return draft;
+  }
+
+  /** Conditions and variables can match users by a pattern, so a policy is never rewritten. */
+  #keepsMeaning(policy: string, target: SavedBucket): boolean {
+    const { identities } = this.#destination;
+    const unescaped = JSON.stringify(JSON.parse(policy));
+    const testsIdentity = /aws:(?:userid|username|principalarn|principalaccount)/i.test(unescaped);
+    if (testsIdentity && identities.strangers.length > 0) return false;
+    try {
+      return parseBucketPolicy(policy, target)
+        .statements.flatMap(({ principals: { value } }) => [...value.userIds, ...value.accounts])
+        .every((account) => identities.keepsMeaning(account));
+    } catch (error) {
+      // The policy's resources are invalid for a replica with another name.
+      if (error instanceof S3Error) return false;
+      throw error;
+    }
+  }
+
+  #mergeInto(draft: Draft, replica: SavedBucket, owner: string): void {
+    const { settings, notes } = draft;
+    const hasRetention = readSetting(replica, "objectLock", lockConfiguration)?.defaultRetention;
+    const merged = ["acl", "grants", !hasRetention && "objectLock"];
+    const kept = listDifferences(draft, replica).filter(
+      (name) => replica.settings.has(name) && !merged.includes(name),
+    );
+    for (const name of kept) settings.delete(name);
+    if (kept.length > 0) notes.push(describeKept(kept));
+    if (!replica.settings.has("lifecycle")) disableLifecycle(draft);
+
+    // The old site may still have writes to send with the previous owner's key.
+    const previous = this.#destination.users.find(({ id }) => id === replica.record.owner);
+    const grants = [...readGrants(replica), ...readGrants(draft)];
+    if (previous && previous.id !== owner)
+      grants.unshift({
+        type: "user",
+        name: previous.name,
+        granteeId: userGranteeId(previous),
+        access: "replicate",
+        prefix: "",
+      });
+    const unique = [...new Map(grants.map((grant) => [keyOf(grant), grant])).values()];
+    for (const { name } of unique.splice(MAX_GRANTS_PER_BUCKET))
+      notes.push(`no room for the grant of ${name}`);
+    settings.set("grants", encode(storedGrants, unique));
+    const name = formatBucketName(replica);
+    notes.unshift(`the replica ${name} now belongs to ${owner}`);
+    if (readSite(replica)?.role === "replica")
+      notes.push(`it is read-only until kelp bucket failover ${name}`);
+  }
+}
+
+/** Otherwise, a rule that was set with a stolen key on the lost cluster would erase the replica. */
+function disableLifecycle(draft: Draft): void {
+  draft.edit(
+    "lifecycle",
+    storedLifecycle,
+    (rules) =>
+      rules.map((rule) =>
+        rule.noncurrentDays === undefined ? rule : { ...rule, isEnabled: false },
+      ),
+    "lifecycle rules that delete old versions are disabled until you enable them",
+  );
+}
+
+function filterContainerAcls(draft: Draft, keeps: (entry: string) => boolean, note?: string): void {
+  const filter = ([name, value]: [string, string]) =>
+    [
+      name,
+      name === READ_ACL || name === WRITE_ACL ? value.split(",").filter(keeps).join() : value,
+    ] as const;
+  draft.edit("swift", storedSwiftSettings, (settings) => new Map([...settings].map(filter)), note);
+}
+
+function keyOf({ granteeId, access, prefix }: BucketGrant): string {
+  return `${granteeId}|${access}|${prefix}`;
+}
+
+function hasSame(
+  wanted: Pick<SavedBucket, "settings">,
+  local: SavedBucket,
+  name: BucketSetting,
+): boolean {
+  if (name !== "grants")
+    return equalBytes(
+      wanted.settings.get(name) ?? EMPTY_BYTES,
+      local.settings.get(name) ?? EMPTY_BYTES,
+    );
+  const present = new Set(readGrants(local).map(keyOf));
+  return readGrants(wanted).every((grant) => present.has(keyOf(grant)));
+}
+
+function listDifferences(draft: Draft, local: SavedBucket): BucketSetting[] {
+  return [...draft.settings.keys()].filter((name) => !hasSame(draft, local, name));
+}
+
+function describeKept(settings: readonly string[]): string {
+  return `kept this cluster's ${settings.join(", ")}`;
+}

@@ -1,0 +1,132 @@
+/**
+ * Maps the users and groups of a backup to those of the cluster that restores it (invariant A7).
+ *
+ * Equal names prove nothing: every cluster has a user "default". A local user that is not in the
+ * backup is a *stranger*. A user or group whose name a stranger has is restored under a new name,
+ * so that neither side gains the other's rights.
+ */
+import { groupGranteeId, readGrants, userGranteeId } from "../../gateway/store/bucket-grants.ts";
+import { isProjectOwner } from "../../gateway/swift/names.ts";
+import { formatIdentity, isScopedKey, type User } from "../../gateway/users/user.ts";
+import type { ClusterState } from "./archive.ts";
+
+/** Leaves room for the suffix within the 128 characters of a name. */
+const MAX_STEM_LENGTH = 112;
+
+const stemOf = (name: string) => name.replace(/-restored\d{0,6}$/, "").slice(0, MAX_STEM_LENGTH);
+
+/** Returns an unused variant of the name, and adds it to `taken`. */
+function rename(name: string, taken: Set<string>): string {
+  for (let count = 1; ; count++) {
+    const candidate = `${stemOf(name)}-restored${count === 1 ? "" : count}`;
+    if (taken.has(candidate)) continue;
+    taken.add(candidate);
+    return candidate;
+  }
+}
+
+/** Two users are the same person if they share one of these values. */
+function proofsOf({ id, createdMs, oidc, keys }: User): [string, ...string[]] {
+  return [
+    `created ${stemOf(id)} ${createdMs}`,
+    ...(oidc ? [`oidc ${formatIdentity(oidc)}`] : []),
+    ...keys
+      .filter((key) => !isScopedKey(key))
+      .map((key) => `key ${key.accessKey} ${key.secretKey.reveal()}`),
+  ];
+}
+
+export interface Person {
+  readonly saved: User;
+  /** The saved user with its local name, ID and groups. */
+  readonly user: User;
+  readonly existing: User | undefined;
+}
+
+export class Identities {
+  /** Keyed by the ID in the backup. */
+  readonly people = new Map<string, Person>();
+  readonly strangers: readonly User[];
+  /** The local groups that have members or grants, none of which came from the backup. */
+  readonly foreignGroups: ReadonlySet<string>;
+  readonly #renamedGroups = new Map<string, string>();
+  readonly #grantees = new Map<string, User>();
+
+  /** `retiredIds` belonged to removed local users, whose buckets and permissions may remain. */
+  constructor(backup: ClusterState, local: ClusterState, retiredIds: ReadonlySet<string>) {
+    const byProof = new Map(
+      local.users.flatMap((user) => proofsOf(user).map((proof) => [proof, user])),
+    );
+    const find = (saved: User) => proofsOf(saved).flatMap((proof) => byProof.get(proof) ?? [])[0];
+    const known = new Set(backup.users.flatMap((saved) => find(saved) ?? []));
+    this.strangers = local.users.filter((user) => !known.has(user));
+
+    const restored = backup.users.flatMap((saved) => byProof.get(proofsOf(saved)[0]) ?? []);
+    const foreignGroups = findForeignGroups(local, restored);
+    this.foreignGroups = foreignGroups;
+    const savedGroups = listGroups(backup);
+    const takenGroups = new Set([...foreignGroups, ...savedGroups]);
+    for (const group of savedGroups) {
+      if (foreignGroups.has(group)) this.#renamedGroups.set(group, rename(group, takenGroups));
+    }
+
+    const namesOf = ({ users }: ClusterState) => users.flatMap(({ name, id }) => [name, id]);
+    const localNames = new Set([...namesOf(local), ...retiredIds]);
+    const taken = new Set([...localNames, ...namesOf(backup)]);
+    const choose = (name: string) => (localNames.has(name) ? rename(name, taken) : name);
+    for (const saved of backup.users) {
+      const existing = find(saved);
+      const id = existing?.id ?? choose(saved.id);
+      const name = existing?.name ?? (saved.name === saved.id ? id : choose(saved.name));
+      const groups = saved.groups.map((group) => this.#renamedGroups.get(group) ?? group);
+      // The removed user may be this person, whose keys must not start working again unnoticed.
+      const isSuspended = existing?.isSuspended ?? (saved.isSuspended || retiredIds.has(saved.id));
+      const { createdMs } = existing ?? saved;
+      const user = { ...saved, id, name, groups, isSuspended, createdMs };
+      this.people.set(saved.id, { saved, user, existing });
+      this.#grantees.set(userGranteeId(saved), user);
+    }
+  }
+
+  /** Returns undefined for a user that the backup lacks. Keystone's project IDs are global. */
+  mapId(id: string): string | undefined {
+    return this.people.get(id)?.user.id ?? (isProjectOwner(id) ? id : undefined);
+  }
+
+  /** Whether a user ID or a tenant means the same people on both clusters. */
+  keepsMeaning(account: string): boolean {
+    if (this.strangers.some(({ id, tenant }) => account === id || account === tenant)) return false;
+    if (this.people.has(account) || isProjectOwner(account)) return this.mapId(account) === account;
+    return [...this.people.values()].some(({ user }) => user.tenant === account);
+  }
+
+  /** Drops the grants of users that the backup lacks. */
+  mapGrants<T extends { type: string; name: string; granteeId: string }>(
+    grants: readonly T[],
+  ): T[] {
+    return grants.flatMap((grant) => {
+      if (grant.type === "group") {
+        const name = this.#renamedGroups.get(grant.name) ?? grant.name;
+        return { ...grant, name, granteeId: groupGranteeId(name) };
+      }
+      const user = this.#grantees.get(grant.granteeId);
+      return user ? { ...grant, name: user.name, granteeId: userGranteeId(user) } : [];
+    });
+  }
+}
+
+/** `restored` are the local users that an earlier restore has created, with their groups. */
+function findForeignGroups(local: ClusterState, restored: readonly User[]): Set<string> {
+  const ids = new Set(restored.map(({ id }) => id));
+  const buckets = local.buckets.filter(({ record }) => !ids.has(record.owner));
+  const foreign = listGroups({ ...local, buckets });
+  const own = new Set(restored.flatMap(({ groups }) => groups));
+  for (const group of own) if (!own.has(`${group}-restored`)) foreign.delete(group);
+  return foreign;
+}
+
+function listGroups({ users, buckets, remotes }: ClusterState): Set<string> {
+  const grants = [...buckets.flatMap(readGrants), ...remotes.flatMap((remote) => remote.grants)];
+  const granted = grants.filter(({ type }) => type === "group").map(({ name }) => name);
+  return new Set([...users.flatMap(({ groups }) => groups), ...granted].sort());
+}
