@@ -32,10 +32,12 @@ import { webhookRecord } from "../../gateway/webhooks/webhook.ts";
 import { batch } from "../../monitor/tree/batch.ts";
 import { metaRecord } from "../../monitor/tree/snapshot.ts";
 import {
+  aliasCodec,
   deferredCodec,
   expiryCodec,
   entryCodec as indexEntryCodec,
   noncurrentCodec,
+  pendingCodec,
 } from "../../osd/class/bucket-index/key-versions.ts";
 import { uploadCodec } from "../../osd/class/bucket-index/listings.ts";
 import { intentCodec } from "../../osd/class/bucket-index/objects.ts";
@@ -47,6 +49,7 @@ import { entryCodec } from "../../osd/pg/state/pg-log.ts";
 const MAX_VARIANT_ID = 99;
 
 const RECORDS: Record<string, Codec<unknown>> = {
+  aliasCodec,
   batch,
   bucketRecord,
   checkpointHeader,
@@ -72,6 +75,7 @@ const RECORDS: Record<string, Codec<unknown>> = {
   osdInfo,
   ownedBucket,
   partCodec,
+  pendingCodec,
   poolInfo,
   poolScaling,
   poolSettings,

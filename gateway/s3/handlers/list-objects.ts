@@ -1,6 +1,9 @@
 /** ListObjects, ListObjectsV2 and ListObjectVersions. */
 
-import { indexClass } from "../../../client/class/bucket-index/index-class.ts";
+import {
+  indexClass,
+  type VersionSelector,
+} from "../../../client/class/bucket-index/index-class.ts";
 import {
   type IndexPosition,
   objectKeyOf,
@@ -120,17 +123,19 @@ export async function positionAfterVersionCursor(
 ): Promise<IndexPosition | undefined> {
   if (cursor?.versionId === undefined) return positionAfter(cursor);
   const { key, versionId } = cursor;
-  const selector = parseVersionId(versionId);
-  const found = await bucket.index
-    .callByKey(indexClass.get, key, { selector })
-    .catch((error: unknown) => {
-      if (!isIndexError(error, "NO_VERSION")) throw error;
+  const find = (selector: VersionSelector) =>
+    bucket.index.callByKey(indexClass.get, key, { selector }).catch((error: unknown) => {
+      if (!isIndexError(error, "NO_VERSION", "NO_KEY")) throw error;
       return undefined;
     });
-  // If the version has been deleted and its ID has no hint, restart at the key: repeating some
-  // versions is better than skipping them.
-  const sequence = found?.version.sequence ?? sequenceHintOf(versionId);
-  return sequence === undefined ? positionOfKey(key) : positionAfterVersion(key, sequence);
+  const found = await find(parseVersionId(versionId));
+  if (found !== undefined) return positionAfterVersion(key, found.version.sequence);
+  // The version has been deleted. If its ID has no hint, or the key was imported and its hints are
+  // wrong, restart at the key: repeating some versions is better than skipping them.
+  const { id, sequence } = (await find({ type: "current" }))?.version ?? {};
+  const isImported = id !== undefined && sequenceHintOf(id) !== sequence;
+  const hint = isImported ? undefined : sequenceHintOf(versionId);
+  return hint === undefined ? positionOfKey(key) : positionAfterVersion(key, hint);
 }
 
 type Item =

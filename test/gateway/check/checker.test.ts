@@ -1,6 +1,7 @@
 import { createHash, randomBytes } from "node:crypto";
 import { describe, expect, test, vi } from "vitest";
 import { LAST_POSITION, positionOfKey } from "../../../client/class/bucket-index/index-keys.ts";
+import { sequenceHintOf } from "../../../client/class/bucket-index/version-id.ts";
 import type { CheckContext, Finding, ObjectBackup } from "../../../client/damage.ts";
 import { RESTORING } from "../../../client/required-object.ts";
 import { ClusterError } from "../../../cluster/base/error.ts";
@@ -249,12 +250,12 @@ describe("index shards", () => {
     expect([listed.outcome, listed.all("Key")]).toEqual(["200", ["c/1"]]);
   });
 
-  test("a new shard keeps versioning and reuses no version ID", async () => {
+  test("a new shard keeps versioning and reuses no sequence number", async () => {
     const { alice, shard, lose, repair } = await start();
     await alice.put("/bucket?versioning", ENABLE_VERSIONING);
     const ids = new Set();
     for (let round = 1; round <= 3; round++) {
-      ids.add((await alice.put("/bucket/a", "x")).versionId);
+      ids.add(sequenceHintOf((await alice.put("/bucket/a", "x")).versionId));
       expect(ids.size).toBe(round);
       await lose(shard(0));
       await repair();

@@ -45,12 +45,12 @@ export const S3_DAMAGE_MUTANTS: readonly Mutant[] = [
     killedBy: { test: TESTS, title: "keeps the target of a split" },
   },
   {
-    name: "s3-damage/version-id-reused",
-    invariant: "A new shard reuses no version ID (G19).",
+    name: "s3-damage/sequence-reused",
+    invariant: "A new shard reuses no sequence number (G19).",
     file: "gateway/check/shards.ts",
-    find: "chooseSequence(scan, survivors),",
-    replace: "0 * chooseSequence(scan, survivors),",
-    killedBy: { test: TESTS, title: "reuses no version ID" },
+    find: "chooseSequence(scan, survivors,",
+    replace: "0 * chooseSequence(scan, survivors,",
+    killedBy: { test: TESTS, title: "reuses no sequence number" },
   },
   {
     name: "s3-damage/backup-replaces-keys",
