@@ -47,6 +47,7 @@ const COMMANDS: Readonly<Record<string, Readonly<Record<string, CommandLoader>>>
   Data: {
     bucket: async () => (await import("./commands/gateway/bucket.ts")).registerBucket,
     pool: async () => (await import("./commands/pool/pool.ts")).registerPool,
+    backup: async () => (await import("./commands/backup/backup.ts")).registerBackup,
     object: async () => (await import("./commands/object/object.ts")).registerObject,
     kms: async () => (await import("./commands/gateway/kms.ts")).registerKms,
     oidc: async () => (await import("./commands/gateway/oidc.ts")).registerOidc,

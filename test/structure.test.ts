@@ -57,6 +57,7 @@ const LAYERS: Layers = {
 
 const PRODUCT_ENTRY_POINTS = [
   "admin/daemon/main.ts",
+  "admin/daemon/backup-main.ts",
   "cli/main.ts",
   "agent/testing/index.ts",
   "dashboard/main.tsx",

@@ -5,6 +5,7 @@ import { OperationError } from "../../cluster/base/operation-error.ts";
 import { readRegistrations } from "../../cluster/coordination/registration.ts";
 import type { FileSystemRecord } from "../../fs/catalog/record.ts";
 import { createOwnKey, getAccount, removeOwnKey } from "../operations/account.ts";
+import { disableBackups, enableBackups, getBackupStatus } from "../operations/backups.ts";
 import { muteHealthCheck, unmuteHealthCheck } from "../operations/cluster.ts";
 import { removeSetting, setSetting } from "../operations/config.ts";
 import { listDisks } from "../operations/disks.ts";
@@ -104,6 +105,9 @@ export function addOperationRoutes(routes: RouteContext): void {
   add("GET /v1/endpoint", getEndpoint);
   add("PATCH /v1/endpoint", setEndpoint);
   add("DELETE /v1/endpoint", removeEndpoint, 204);
+  add("GET /v1/backups", getBackupStatus);
+  add("PUT /v1/backups", enableBackups);
+  add("DELETE /v1/backups", disableBackups, 204);
   add("GET /v1/kms/keys", listMasterKeys);
   add("POST /v1/kms/keys", createMasterKey, 201);
   add("PATCH /v1/kms/keys/:name", updateMasterKey);

@@ -12,6 +12,7 @@ import type { PoolId } from "../../cluster/base/ids.ts";
 import { Waiters } from "../../cluster/base/waiters.ts";
 import { AlertReporter } from "../../cluster/coordination/job-alert.ts";
 import {
+  BACKUP_PLAN_PATH,
   CREDENTIALS_PATH,
   ENDPOINT_PATH,
   HOSTS_PATH,
@@ -117,6 +118,7 @@ export class SnapshotScheduler {
     this.#changedZxid ??= Promise.all([
       this.#watchChanges(HOSTS_PATH, 0),
       this.#watchChanges(ENDPOINT_PATH, 0),
+      this.#watchChanges(BACKUP_PLAN_PATH, 0),
       this.#watchChanges(PATHS.user, 0),
       this.#watchChanges(PATHS.config, 2),
       this.#watchChanges(CREDENTIALS_PATH, 0),

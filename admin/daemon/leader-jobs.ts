@@ -17,6 +17,7 @@ import { clientRegistry } from "../../cluster/message/osd-op.ts";
 import type { LeaderJobContext } from "../../monitor/controller/daemon/controller-process.ts";
 import type { CatalogCopier } from "../backup/catalog-copier.ts";
 import { SnapshotScheduler } from "../backup/snapshot-scheduler.ts";
+import { BackupScheduler } from "./backup-scheduler.ts";
 
 /** The pause between copies of a catalog is ten times the last one's duration, within these bounds. */
 const PAUSE_FACTOR = 10;
@@ -29,6 +30,7 @@ const MAX_OVERDUE_MS = 5 * 60_000;
 export class LeaderJobs {
   readonly #context: LeaderJobContext;
   readonly #snapshots: SnapshotScheduler;
+  readonly #backups: BackupScheduler;
   readonly #stopWaiters = new Waiters();
   #isStopped = false;
   #osds: ClusterClient | undefined;
@@ -36,13 +38,19 @@ export class LeaderJobs {
   constructor(context: LeaderJobContext) {
     this.#context = context;
     this.#snapshots = new SnapshotScheduler(context, this.#openOsds);
+    this.#backups = new BackupScheduler(context);
     this.#runLoops().catch(context.fail);
+  }
+
+  get backupTimeMs(): number | undefined {
+    return this.#backups.protectedMs;
   }
 
   stop(): void {
     this.#isStopped = true;
     this.#stopWaiters.wakeAll();
     this.#snapshots.stop();
+    this.#backups.stop();
     this.#osds?.close().catch(this.#context.fail);
   }
 
@@ -64,6 +72,7 @@ export class LeaderJobs {
     await Promise.all([
       ...loops,
       this.#checkDisks(),
+      this.#scheduleBackups(),
       this.#report("KEY_ROTATION_UNFINISHED", () => this.#describeKeyRotation()),
       this.#report("ENDPOINT_CERTIFICATE", () => this.#maintainEndpoint()),
     ]);
@@ -142,6 +151,10 @@ export class LeaderJobs {
     const checks = new DiskChecks(this.#context);
     for (; !this.#isStopped; await this.#pause(DISK_POLL_MS)) checks.update();
     checks.stop();
+  }
+
+  async #scheduleBackups(): Promise<void> {
+    for (; !this.#isStopped; await this.#pause(MIN_PAUSE_MS)) await this.#backups.update();
   }
 
   async #pause(durationMs: number): Promise<void> {

@@ -14,6 +14,7 @@ import {
   updateProviders,
 } from "../../gateway/oidc/provider.ts";
 import { MAX_KEY_VERSIONS } from "../../gateway/store/key-store.ts";
+import { resealBackupKey } from "../off-site/plan.ts";
 import type { Session } from "./context.ts";
 import { openMasterKeys, openWebhooks } from "./gateway.ts";
 import { openRemotes } from "./remotes.ts";
@@ -33,6 +34,7 @@ export const SECRET_REGISTRY: Readonly<Record<SecretName | GatewaySecretName, Tr
   userRecords: resealUsers,
   oidcSecrets: resealClientSecrets,
   endpointKeys: resealEndpoint,
+  backupKey: resealBackupKey,
   keyStore: rewrapMasterKeys,
   webhooks: async (session) => await (await openWebhooks({ session })).reseal(),
   remotes: async (session) => await (await openRemotes({ session })).reseal(),

@@ -1,5 +1,5 @@
 /**
- * One process's attempt at an import, of a raw image or of a diff.
+ * One process's attempt at an import, of a raw image, a diff or a backup.
  *
  * `VolumeRecord.transfer` keeps the volume unusable until the import is complete. Only a process
  * with the same input may continue an import. It becomes the owner and ends the previous owner's
@@ -24,8 +24,8 @@ export interface ImportStep {
 
 export interface ImportContext extends TransferOptions {
   readonly volumes: Volumes;
-  readonly input: Input;
-  readonly format: "raw" | "diff";
+  readonly input: Pick<Input, "size" | "fingerprint">;
+  readonly format: "raw" | "diff" | "backup";
 }
 
 /** Returns the value for `transfer.source`. */

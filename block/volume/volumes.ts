@@ -32,6 +32,7 @@ import {
   ObjectMap,
   PAGE_OBJECTS,
 } from "./object-map.ts";
+import { VolumeReader } from "./reader.ts";
 import {
   checkComplete,
   checkName,
@@ -97,6 +98,16 @@ export class Volumes {
   attach(spec: VolumeSpec, options: AttachOptions = {}): Promise<Attachment> {
     const open = () => Attachment.open(this.#environment, this.#context, spec, options);
     return this.#retryAfterProbe(open, options.signal);
+  }
+
+  /**
+   * Reads a snapshot without attaching it. A read fails if the snapshot's data has been deleted
+   * (invariant B3).
+   */
+  readSnapshot(volume: VolumeRecord, snapshot: string): VolumeReader {
+    const { name, id, objectSize } = volume;
+    const ref = { name, id, layer: requireSnapshot(volume, snapshot).layer };
+    return new VolumeReader(this.#context, ref, objectSize);
   }
 
   /** Removes the attachments of crashed processes. It takes several seconds. */

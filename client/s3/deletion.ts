@@ -23,6 +23,8 @@ export interface DeleteOptions {
   onDeleted(count: number): void;
 }
 
+type Pages<T> = AsyncIterable<readonly T[]> | Iterable<readonly T[]>;
+
 interface Refusal extends ObjectVersion {
   readonly code: string;
   readonly message: string;
@@ -32,7 +34,7 @@ interface Refusal extends ObjectVersion {
 export async function deleteObjects(
   client: S3Client,
   bucket: string,
-  pages: AsyncIterable<readonly ObjectVersion[]>,
+  pages: Pages<ObjectVersion>,
   { headers, onDeleted }: DeleteOptions,
 ): Promise<void> {
   let lockedCount = 0;
@@ -65,7 +67,7 @@ function fitsInXml({ key }: ObjectVersion): boolean {
 }
 
 /** Stays one page behind the listing, so that a version marker still exists when it is used. */
-async function* toBatches<T>(pages: AsyncIterable<readonly T[]>): AsyncGenerator<readonly T[]> {
+async function* toBatches<T>(pages: Pages<T>): AsyncGenerator<readonly T[]> {
   function* split(page: readonly T[]) {
     for (let at = 0; at < page.length; at += MAX_BATCH_KEYS) {
       yield page.slice(at, at + MAX_BATCH_KEYS);

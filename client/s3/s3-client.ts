@@ -255,7 +255,7 @@ export class S3Client {
       size += chunk.byteLength;
       if (size <= MAX_XML_BYTES) continue;
       const message = `${this.url.origin} sent a response of more than ${MAX_XML_BYTES} bytes`;
-      throw new OperationError("FAILED", message);
+      throw new OperationError("FAILED", message, { reason: "ResponseTooLarge" });
     }
     return Buffer.concat(chunks);
   }

@@ -21,6 +21,7 @@ const SECRETS = {
   joinTokens: { label: "kelp join tokens 1", roles: [] },
   signIns: { label: "kelp sign-ins 1", roles: [] },
   oidcSecrets: { label: "kelp oidc client secrets 1", roles: [] },
+  backupKey: { label: "kelp backup key 1", roles: [] },
   credentialRights: { label: "kelp credential rights 1", roles: [] },
   userRecords: { label: "kelp user records 1", roles: ["gateway"] },
   userClaims: { label: "kelp user claims 1", roles: ["gateway"] },

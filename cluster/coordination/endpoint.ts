@@ -20,9 +20,9 @@ import {
 } from "../wire/codec.ts";
 import { versioned } from "../wire/versioned.ts";
 import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
-import { isZooKeeperError } from "../zookeeper/protocol/errors.ts";
 import { Reconciler } from "../zookeeper/recipe/reconciler.ts";
-import { ignoreError, withRetries } from "../zookeeper/recipe/retry.ts";
+import { ignoreError } from "../zookeeper/recipe/retry.ts";
+import { readNode, updateNode } from "../zookeeper/recipe/update-node.ts";
 import { ENDPOINT_PATH } from "./paths.ts";
 
 export const MAX_PROXIES = 32;
@@ -82,7 +82,7 @@ export function advertiseUrl(direct: AdvertisedUrl, endpoint: Endpoint | undefin
 
 /** Returns undefined if no endpoint is set. Throws CONFIG_INVALID if the record is damaged. */
 export async function readEndpoint(client: ZooKeeperClient): Promise<Endpoint | undefined> {
-  return (await withRetries(client, () => readVersioned(client)))?.endpoint;
+  return decodeEndpoint((await readNode(client, ENDPOINT_PATH))?.data);
 }
 
 /** For callers that can fall back to the hosts' own addresses. Health reports a damaged record. */
@@ -93,39 +93,27 @@ export function tryReadEndpoint(client: ZooKeeperClient): Promise<Endpoint | und
   });
 }
 
-async function readVersioned(client: ZooKeeperClient) {
-  await client.sync(ENDPOINT_PATH);
-  const node = await ignoreError("NONODE", client.getData(ENDPOINT_PATH));
-  if (node === undefined) return undefined;
-  const endpoint = tryDecode(endpointRecord, node.data);
-  if (endpoint === undefined) throw configError(DAMAGED);
-  return { endpoint, version: node.stat.version };
+function decodeEndpoint(data: Uint8Array | undefined): Endpoint | undefined {
+  const endpoint = data && tryDecode(endpointRecord, data);
+  if (data !== undefined && endpoint === undefined) throw configError(DAMAGED);
+  return endpoint;
 }
 
 /**
  * Stores the result of `change`, unless that is undefined or its argument. `change` runs again
  * after a concurrent or unconfirmed write.
  */
-export function updateEndpoint<T extends Endpoint | undefined>(
+export async function updateEndpoint<T extends Endpoint | undefined>(
   client: ZooKeeperClient,
   change: (current: Endpoint | undefined) => T | Promise<T>,
 ): Promise<T> {
-  return withRetries(client, async () => {
-    for (;;) {
-      const stored = await readVersioned(client);
-      const next = await change(stored?.endpoint);
-      if (next === undefined || next === stored?.endpoint) return next;
-      const data = encode(endpointRecord, next);
-      try {
-        if (stored === undefined) await client.create(ENDPOINT_PATH, data);
-        else await client.setData(ENDPOINT_PATH, data, stored.version);
-        return next;
-      } catch (error) {
-        const conflicts = ["BADVERSION", "NODEEXISTS", "NONODE"] as const;
-        if (!conflicts.some((code) => isZooKeeperError(error, code))) throw error;
-      }
-    }
+  let next: T | undefined;
+  await updateNode(client, ENDPOINT_PATH, async (data) => {
+    const current = decodeEndpoint(data);
+    next = await change(current);
+    return next === undefined || next === current ? undefined : encode(endpointRecord, next);
   });
+  return next as T;
 }
 
 export interface EndpointWatchOptions {

@@ -35,6 +35,9 @@
  *   /kelp/volume-wakeup       the name of the last volume whose servers should reread the catalog
  *   /kelp/damage/<role>       damaged buckets, volumes and file systems
  *   /kelp/backup/<pool>.<object>/<n>    backups of the catalogs and the key store
+ *   /kelp/off-site            the schedule and encrypted key of off-site backups
+ *   /kelp/off-site-results/<id>    the newest off-site backup of each volume and of the state
+ *   /kelp/off-site-lock/...   lock of a backup run
  *   /kelp/check               progress of an unfinished `kelp check`
  *   /kelp/repair              lock of `kelp check --repair`
  *   /kelp/replace/...         lock of `kelp osd replace`
@@ -92,6 +95,9 @@ export const HOSTS_PATH = `${KELP}/host`;
 export const TOKENS_PATH = `${KELP}/token`;
 export const VOLUME_WAKEUP_PATH = `${KELP}/volume-wakeup`;
 export const BACKUPS_PATH = `${KELP}/backup`;
+export const BACKUP_PLAN_PATH = `${KELP}/off-site`;
+export const BACKUP_RESULTS_PATH = `${KELP}/off-site-results`;
+export const BACKUP_LOCK_PATH = `${KELP}/off-site-lock`;
 export const CHECK_PATH = `${KELP}/check`;
 export const REPAIR_LOCK_PATH = `${KELP}/repair`;
 export const REPLACE_LOCK_PATH = `${KELP}/replace`;

@@ -25,6 +25,8 @@ export const JOB_HEALTH_CODES = [
   "DISK_FAILING",
   "ADDRESS_UNAVAILABLE",
   "ADDRESS_DEGRADED",
+  "BACKUP_STALE",
+  "BACKUP_KEY_UNSAVED",
 ] as const;
 export type JobHealthCode = (typeof JOB_HEALTH_CODES)[number];
 

@@ -44,12 +44,14 @@ export type RemoteSettings = Omit<Remote, "id">;
  */
 export function allowsTarget({ grants }: Remote, user: GrantRecipient, bucket: string): boolean {
   const ids = granteeIdsOf(user);
-  const matches = (buckets: string) =>
-    buckets.endsWith("*") ? bucket.startsWith(buckets.slice(0, -1)) : bucket === buckets;
   return (
     isRemoteBucketName(bucket) &&
-    grants.some(({ granteeId, buckets }) => ids.includes(granteeId) && matches(buckets))
+    grants.some((grant) => ids.includes(grant.granteeId) && coversBucket(grant, bucket))
   );
+}
+
+export function coversBucket({ buckets }: TypeOf<typeof remoteGrant>, bucket: string): boolean {
+  return buckets.endsWith("*") ? bucket.startsWith(buckets.slice(0, -1)) : bucket === buckets;
 }
 
 export function isRemoteName(name: string): boolean {

@@ -3,6 +3,7 @@ import { ADDRESS_MUTANTS } from "./catalog/address.ts";
 import { ADMIN_MUTANTS } from "./catalog/admin.ts";
 import { ADMISSION_MUTANTS } from "./catalog/admission.ts";
 import { AUTH_MUTANTS } from "./catalog/auth.ts";
+import { BACKUP_MUTANTS } from "./catalog/backups.ts";
 import { BUCKET_INDEX_MUTANTS } from "./catalog/bucket-index.ts";
 import { CHECKSUMMED_STORE_MUTANTS } from "./catalog/checksummed-store.ts";
 import { COLLECTOR_MUTANTS } from "./catalog/collector.ts";
@@ -90,6 +91,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...SHARING_MUTANTS,
   ...SWIFT_MUTANTS,
   ...TRANSFER_MUTANTS,
+  ...BACKUP_MUTANTS,
   ...VOLUME_MUTANTS,
   ...FILE_SYSTEM_MUTANTS,
   ...ZOOKEEPER_MUTANTS,

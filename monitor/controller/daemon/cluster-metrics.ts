@@ -23,6 +23,7 @@ export interface MetricsSnapshot {
   readonly osds: readonly OsdDfRow[];
   readonly pools: readonly PoolDfRow[];
   readonly credentials: readonly CredentialRecord[];
+  readonly backupTimeMs?: number | undefined;
 }
 
 /** An undefined value omits the series. */
@@ -131,6 +132,12 @@ export const CLUSTER_GAUGES: readonly ClusterGauge[] = [
   perPool("available_bytes", "Bytes that fit before an OSD is full", (row) => row.maxAvailBytes),
   perPool("quota_used_ratio", "Used fraction of the pool's quota, if any", (row) => row.quotaRatio),
   {
+    name: "cluster_backup_timestamp_seconds",
+    help: "Unix time of the newest complete off-site backup, or 0; absent while backups are disabled",
+    labels: [],
+    read: ({ backupTimeMs }) => [[backupTimeMs && backupTimeMs / 1_000, {}]],
+  },
+  {
     name: "cluster_credential_expiry_timestamp_seconds",
     help: "Unix time at which the first credential of the role expires",
     labels: ["role"],
@@ -147,7 +154,10 @@ export const IS_ACTIVE = gauge({
   help: "1 while this process runs the active controller, else 0",
 });
 
-export type MetricsSource = Pick<RunningController, "controller" | "client" | "listCredentials">;
+export type MetricsSource = Pick<
+  RunningController,
+  "controller" | "client" | "listCredentials" | "backupTimeMs"
+>;
 
 /** `source` returns undefined while this process has no controller. */
 export function addClusterMetrics(metrics: Metrics, source: () => MetricsSource | undefined): void {
@@ -177,7 +187,13 @@ async function takeSnapshot(source: MetricsSource): Promise<MetricsSnapshot | un
     if (status.type !== "status" || osds.type !== "osdDf" || pools.type !== "poolDf")
       return undefined;
     const credentials = source.listCredentials();
-    return { status: status.status, osds: osds.df.rows, pools: pools.rows, credentials };
+    return {
+      status: status.status,
+      osds: osds.df.rows,
+      pools: pools.rows,
+      credentials,
+      backupTimeMs: source.backupTimeMs(),
+    };
   } catch (error) {
     // The metrics of the monitor in this process must remain available.
     if (isClusterError(error, "OVERLOADED")) return undefined;

@@ -60,7 +60,13 @@ export interface RunControllerOptions {
   /** Called on a fatal error. Must end the process. */
   readonly fail: (error: unknown) => void;
   /** Starts background work that runs for as long as this controller is the active one. */
-  readonly startLeaderJob?: (context: LeaderJobContext) => { stop(): void };
+  readonly startLeaderJob?: (context: LeaderJobContext) => LeaderJob;
+}
+
+interface LeaderJob {
+  /** The time of the newest complete off-site backup, if this job schedules them. */
+  readonly backupTimeMs?: number | undefined;
+  stop(): void;
 }
 
 export interface LeaderJobContext
@@ -78,6 +84,7 @@ export interface RunningController {
   readonly client: ZooKeeperClient;
   /** Returns the issued credentials. Only the active controller knows them. */
   readonly listCredentials: () => readonly CredentialRecord[];
+  readonly backupTimeMs: () => number | undefined;
 }
 
 export async function runController(options: RunControllerOptions): Promise<RunningController> {
@@ -107,7 +114,7 @@ async function start(
   });
   const boundAddress = await messenger.listen(options.listen);
   const address = options.advertise ?? boundAddress;
-  let leaderJobs: readonly { stop(): void }[] = [];
+  let leaderJobs: readonly LeaderJob[] = [];
   const context = { ...options, name, client, settings: () => config.values };
   const id = options.id ?? randomBytes(ID_SIZE).toString("hex");
   const build = registerControllerBuild(client, id, fail);
@@ -150,13 +157,14 @@ async function start(
     },
   });
   const listCredentials = () => leaderJobs.find((job) => job instanceof ExpiryWatch)?.records ?? [];
-  return { controller, address, client, listCredentials };
+  const backupTimeMs = () => leaderJobs.flatMap((job) => job.backupTimeMs ?? [])[0];
+  return { controller, address, client, listCredentials, backupTimeMs };
 }
 
 function startLeaderJobs(
   controller: Controller,
   context: Omit<LeaderJobContext, "map"> & Pick<RunControllerOptions, "machine" | "startLeaderJob">,
-): { stop(): void }[] {
+): LeaderJob[] {
   const { machine = DEFAULT_MACHINE, client, coordinator, keyring, startLeaderJob } = context;
   controller.submit({ type: "monitorPollStarted" });
   const quorum = new QuorumWatch({

@@ -412,6 +412,18 @@ export const HEALTH_CODES = {
       "A catalog or the key store cannot be copied to the znode tree. If its PG is lost now, so are its recent changes.",
     command: "kelp health --detail",
   },
+  BACKUP_STALE: {
+    severity: WARN,
+    explanation:
+      "The last off-site backup failed, or the newest is more than two intervals old. If the cluster is lost now, so are the changes since then. Fix the cause in the details, then retry.",
+    command: "kelp backup run",
+  },
+  BACKUP_KEY_UNSAVED: {
+    severity: WARN,
+    explanation:
+      'The backups cannot be restored without their key, which would be lost with the cluster. Print it with "kelp backup key", store it away from these servers, and check your copy.',
+    command: "kelp backup key --check FILE",
+  },
   SNAPSHOT_STALE: {
     severity: WARN,
     explanation:

@@ -127,6 +127,8 @@ const JOB_SUMMARIES: Readonly<Record<Exclude<JobHealthCode, DiskCode>, string>> 
   LIFECYCLE_FAILED: "the last lifecycle pass had errors",
   NOTIFICATIONS_DELAYED: "bucket notifications are delayed",
   SNAPSHOT_STALE: "the snapshot for disaster recovery is overdue",
+  BACKUP_STALE: "off-site backups have failed or are overdue",
+  BACKUP_KEY_UNSAVED: "the key of the off-site backups has not been saved",
   CATALOG_BACKUP_STALE: "a catalog or the key store cannot be backed up",
   USAGE_UPDATE_FAILED: "the last update of S3 usage had errors",
   CATALOG_UPDATE_FAILED: "the last update of the bucket catalog had errors",

@@ -5,7 +5,9 @@ import type { Fields } from "../../../admin/view/json-schema.ts";
 
 const directory = new URL("../../../admin/operations/", import.meta.url);
 const modules: object[] = await Promise.all(
-  readdirSync(directory).map((file) => import(new URL(file, directory).pathname)),
+  readdirSync(directory, { recursive: true, encoding: "utf8" })
+    .filter((file) => file.endsWith(".ts"))
+    .map((file) => import(new URL(file, directory).pathname)),
 );
 
 export const ALL_OPERATIONS: readonly Operation<Fields, unknown>[] = modules

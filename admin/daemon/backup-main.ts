@@ -1,0 +1,57 @@
+/** The process of one scheduled run of the off-site backups. backup-scheduler.ts starts it. */
+import { once } from "node:events";
+import { hostname } from "node:os";
+import { Keyring } from "../../cluster/auth/keyring.ts";
+import { OperationError } from "../../cluster/base/operation-error.ts";
+import { startCredentialRenewal } from "../../cluster/coordination/credential-renewal.ts";
+import { openCoordinator } from "../../cluster/coordination/identity.ts";
+import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
+import { createLog } from "../../cluster/runtime/pino-log.ts";
+import { EXIT_FAILED, Shutdown } from "../../cluster/runtime/shutdown.ts";
+import { runBackups } from "../operations/backup/run.ts";
+import { OperationContext } from "../operations/context.ts";
+import { runOperation } from "../operations/operation.ts";
+import { CHILD_DRAIN_MS } from "./admin-port.ts";
+import type { RunnerSettings } from "./backup-scheduler.ts";
+
+const SESSION_TIMEOUT_MS = 10_000;
+
+async function run(settings: RunnerSettings, signal: AbortSignal): Promise<void> {
+  const { coordinator } = settings;
+  const log = createLog({ name: `${settings.name}.backup`, level: "info" });
+  const keyring = Keyring.parse("the cluster key", settings.clusterKeys, settings.tls);
+  const fail = (error: unknown): void => {
+    log.warn("the backup run ended early", { error });
+    process.exit(EXIT_FAILED);
+  };
+  const client = openCoordinator({
+    ...DEFAULT_MACHINE,
+    coordinator,
+    keyring,
+    log,
+    sessionTimeoutMs: SESSION_TIMEOUT_MS,
+  });
+  client.followEnsemble();
+  const label = `backup on ${hostname()}`;
+  const session = { coordinator, client, keyring, label, log, fail, onClose: () => {} };
+  const context = new OperationContext(session, { role: "monitor", author: settings.name, signal });
+  try {
+    await startCredentialRenewal(client, { keyring, log, fail, shutdown: new Shutdown(log) });
+    const { problems } = await runOperation(context, runBackups, { onlyIfDue: true });
+    for (const problem of problems) log.warn("a backup failed", { problem });
+    await client.close();
+  } catch (error) {
+    fail(error);
+  }
+}
+
+const stop = new AbortController();
+for (const event of ["disconnect", "SIGTERM", "SIGINT"]) {
+  process.on(event, () => {
+    // The run gets some time to remove its snapshot and release its locks.
+    setTimeout(() => process.exit(), CHILD_DRAIN_MS);
+    stop.abort(new OperationError("INTERRUPTED", "the controller has stopped the backup"));
+  });
+}
+if (process.connected) await run((await once(process, "message"))[0], stop.signal);
+process.exit();

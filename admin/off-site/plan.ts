@@ -1,0 +1,161 @@
+/** The znodes of off-site backups: the plan with its key, and the results of the runs. */
+import { randomBytes } from "node:crypto";
+import { NONCE_SIZE, openRecord, sealRecord } from "../../cluster/auth/gcm.ts";
+import type { Keyring } from "../../cluster/auth/keyring.ts";
+import { utf8 } from "../../cluster/base/bytes.ts";
+import { configError } from "../../cluster/base/error.ts";
+import { formatDuration } from "../../cluster/base/format.ts";
+import { BACKUP_PLAN_PATH, BACKUP_RESULTS_PATH } from "../../cluster/coordination/paths.ts";
+import { readChildNodes } from "../../cluster/coordination/read-many.ts";
+import { MAX_HEALTH_DETAILS } from "../../cluster/message/query.ts";
+import {
+  bool,
+  bytes,
+  encode,
+  list,
+  optional,
+  record,
+  str,
+  type TypeOf,
+  tryDecode,
+  u53,
+} from "../../cluster/wire/codec.ts";
+import { versioned } from "../../cluster/wire/versioned.ts";
+import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
+import { readNode, updateNode } from "../../cluster/zookeeper/recipe/update-node.ts";
+
+export const MAX_EXCLUDED = 1_000;
+const KEY_CONTEXT = utf8("backup key");
+const DAMAGED = `${BACKUP_PLAN_PATH} is damaged; run kelp backup disable, and enable backups again`;
+
+export const backupPlan = versioned(
+  1,
+  record({
+    /** A disabled plan remains, so that the key does. */
+    isEnabled: bool,
+    /** When the settings last changed. */
+    changedMs: u53,
+    /** REMOTE/BUCKET[/PREFIX]. */
+    target: str,
+    /** Random, and replaced with the target or the key. Results for other values do not count. */
+    repositoryId: str,
+    intervalMs: u53,
+    keepMs: u53,
+    excluded: list(str, { max: MAX_EXCLUDED }),
+    sealedKey: bytes,
+    isKeySaved: bool,
+  }),
+);
+export type Plan = TypeOf<typeof backupPlan>;
+
+export const backupProgress = versioned(
+  1,
+  record({
+    /** The last backup ID that was issued. */
+    lastId: u53,
+    /** What the holder of the lock is doing, if there is one. */
+    activity: optional(str),
+    /** The `changedMs` of the plan that the last finished run followed. */
+    planMs: optional(u53),
+    /** The state and all volumes have a backup from this time or later. */
+    protectedMs: optional(u53),
+    problems: list(str, { max: MAX_HEALTH_DETAILS }),
+  }),
+);
+export type Progress = TypeOf<typeof backupProgress>;
+
+/** The outcome for the state or one volume. Its znode is named after the volume's ID. */
+export const backupResult = versioned(
+  1,
+  record({ repositoryId: str, newestMs: optional(u53), error: optional(str) }),
+);
+export type Result = TypeOf<typeof backupResult>;
+
+/** Returns undefined if backups were never enabled. Throws CONFIG_INVALID if the plan is damaged. */
+export async function readPlan(client: ZooKeeperClient): Promise<Plan | undefined> {
+  return decodePlan((await readNode(client, BACKUP_PLAN_PATH))?.data);
+}
+
+export function updatePlan(
+  client: ZooKeeperClient,
+  change: (plan: Plan | undefined) => Plan | undefined,
+) {
+  return updateNode(client, BACKUP_PLAN_PATH, (data) => {
+    const plan = change(decodePlan(data));
+    return plan && encode(backupPlan, plan);
+  });
+}
+
+function decodePlan(data: Uint8Array | undefined): Plan | undefined {
+  const plan = data && tryDecode(backupPlan, data);
+  if (data !== undefined && plan === undefined) throw configError(DAMAGED);
+  return plan;
+}
+
+export function sealBackupKey(keyring: Keyring, backupKey: Uint8Array): Uint8Array {
+  const [key, nonce] = [keyring.secret("backupKey"), randomBytes(NONCE_SIZE)];
+  return sealRecord({ key, nonce, additionalData: KEY_CONTEXT }, backupKey);
+}
+
+export function openBackupKey(keyring: Keyring, { sealedKey }: Plan): Uint8Array {
+  const key = openRecord(keyring.secrets("backupKey"), KEY_CONTEXT, sealedKey);
+  if (key === undefined) throw configError(DAMAGED);
+  return key;
+}
+
+export function resealBackupKey({
+  client,
+  keyring,
+}: {
+  client: ZooKeeperClient;
+  keyring: Keyring;
+}) {
+  return updatePlan(
+    client,
+    (plan) => plan && { ...plan, sealedKey: sealBackupKey(keyring, openBackupKey(keyring, plan)) },
+  );
+}
+
+export async function readProgress(client: ZooKeeperClient): Promise<Progress> {
+  return decodeProgress((await readNode(client, BACKUP_RESULTS_PATH))?.data);
+}
+
+export function updateProgress(
+  client: ZooKeeperClient,
+  change: (progress: Progress) => Partial<Progress>,
+) {
+  return updateNode(client, BACKUP_RESULTS_PATH, (data) => {
+    const progress = decodeProgress(data);
+    return encode(backupProgress, { ...progress, ...change(progress) });
+  });
+}
+
+/** A missing or damaged record makes a run due, which replaces it. */
+function decodeProgress(data: Uint8Array | undefined): Progress {
+  return (data && tryDecode(backupProgress, data)) ?? { lastId: 0, problems: [] };
+}
+
+/** A result is undefined if it is damaged, or is about another repository. */
+export async function readResults(client: ZooKeeperClient, plan: Plan | undefined) {
+  const results = new Map<string, Result | undefined>();
+  for (const [id, data] of await readChildNodes(client, BACKUP_RESULTS_PATH)) {
+    const result = tryDecode(backupResult, data);
+    results.set(id, result?.repositoryId === plan?.repositoryId ? result : undefined);
+  }
+  return results;
+}
+
+/** A time in the future counts as old too, so that a wrong clock cannot suspend the backups. */
+export function ageOf(timeMs: number | undefined, wallMs: number): number {
+  return timeMs === undefined ? Number.POSITIVE_INFINITY : Math.abs(wallMs - timeMs);
+}
+
+export function listProblems(
+  plan: Plan,
+  { problems, protectedMs }: Progress,
+  wallMs: number,
+): readonly string[] {
+  const ageMs = ageOf(protectedMs ?? plan.changedMs, wallMs);
+  if (problems.length > 0 || ageMs < 2 * plan.intervalMs) return problems;
+  return [`the changes of the last ${formatDuration(ageMs)} have no complete backup`];
+}

@@ -1,0 +1,94 @@
+/**
+ * A directory of compressed, encrypted objects on a server that is not trusted.
+ *
+ * Each object is sealed under a key that is derived from its name, so an object that was altered or
+ * swapped with another fails authentication (invariant B11). The directory's name is derived from
+ * the backup key. Every cluster generates its own key, and so never writes to another's backups.
+ */
+import { createHmac, randomBytes } from "node:crypto";
+import { promisify } from "node:util";
+import { constants, deflateRaw, deflateRawSync, inflateRaw } from "node:zlib";
+import { NONCE_SIZE, openRecord, sealRecord } from "../../cluster/auth/gcm.ts";
+import { fromHex, toHex, utf8 } from "../../cluster/base/bytes.ts";
+import { usageError } from "../../cluster/base/operation-error.ts";
+import { type Codec, decode } from "../../cluster/wire/codec.ts";
+
+export const BACKUP_KEY_SIZE = 32;
+const KEY_PREFIX = "kelp-backup-";
+const FORMAT = utf8("kelp backup 1");
+const DIGEST_SIZE = 16;
+/** A prime, so that the sample does not align with the blocks of the data. */
+const SAMPLE_STRIDE = 251;
+
+export interface StoredObject {
+  readonly name: string;
+  readonly etag: string;
+}
+
+export interface ObjectStore {
+  /** Returns the object's ETag. */
+  put(name: string, data: Uint8Array): Promise<string>;
+  /** Returns undefined if the object is missing, or too large to belong to a backup. */
+  get(name: string): Promise<Uint8Array | undefined>;
+  /** Names are relative to `directory`. Those of subdirectories end with a slash. */
+  list(directory: string): Promise<StoredObject[]>;
+  remove(names: readonly string[]): Promise<void>;
+}
+
+export function formatBackupKey(key: Uint8Array): string {
+  return KEY_PREFIX + toHex(key);
+}
+
+export function parseBackupKey(text: string): Uint8Array {
+  const key = fromHex(text.trim().replace(KEY_PREFIX, ""));
+  if (key?.byteLength === BACKUP_KEY_SIZE) return key;
+  throw usageError(`invalid backup key: expected ${KEY_PREFIX} and 64 hexadecimal digits`);
+}
+
+export class Repository {
+  readonly directory: string;
+  readonly store: ObjectStore;
+  readonly #key: Uint8Array;
+
+  constructor(store: ObjectStore, key: Uint8Array) {
+    this.store = store;
+    this.#key = key;
+    this.directory = `kelp-${toHex(this.#derive("directory", "").subarray(0, 8))}/`;
+  }
+
+  /** A keyed hash, which does not let the server test for known data. */
+  digest(data: Uint8Array | string): string {
+    return toHex(this.#derive("digest", data).subarray(0, DIGEST_SIZE));
+  }
+
+  /** Returns the object's ETag. */
+  async write(name: string, data: Uint8Array): Promise<string> {
+    const level = isCompressible(data) ? constants.Z_BEST_SPEED : constants.Z_NO_COMPRESSION;
+    const packed = await promisify(deflateRaw)(data, { level, chunkSize: 1 << 17 });
+    const [key, nonce] = [this.#derive("object", name), randomBytes(NONCE_SIZE)];
+    return await this.store.put(name, sealRecord({ key, nonce, additionalData: FORMAT }, packed));
+  }
+
+  /** Returns undefined if the object is missing or not authentic. */
+  async read(name: string): Promise<Uint8Array | undefined> {
+    const sealed = await this.store.get(name);
+    const packed = sealed && openRecord([this.#derive("object", name)], FORMAT, sealed);
+    return packed && (await promisify(inflateRaw)(packed, { chunkSize: 1 << 17 }));
+  }
+
+  async readRecord<T>(name: string, codec: Codec<T>): Promise<T | undefined> {
+    const data = await this.read(name);
+    return data && decode(codec, data);
+  }
+
+  #derive(purpose: string, input: Uint8Array | string): Uint8Array {
+    return createHmac("sha256", this.#key).update(`${purpose}\0`).update(input).digest();
+  }
+}
+
+/** Deflate is slow on encrypted or compressed data, so a sample decides whether to use it. */
+function isCompressible(data: Uint8Array): boolean {
+  const length = Math.ceil(data.byteLength / SAMPLE_STRIDE);
+  const sample = new Uint8Array(length).map((_, at) => data[at * SAMPLE_STRIDE] as number);
+  return deflateRawSync(sample).byteLength < 0.95 * length;
+}

@@ -1,0 +1,177 @@
+/**
+ * The backups of one volume, or of the cluster state.
+ *
+ *   SERIES/manifest/ID           the indexes of backup ID, and the list of kept backups
+ *   SERIES/PAGE/ID-index-HASH    the chunks of one page, which covers 1 GiB
+ *   SERIES/PAGE/ID-chunk-HASH    1 MiB of data; chunks of zeros are not stored
+ *
+ * An object's name has the ID of the backup that uploaded it. The manifest is written last and
+ * describes the whole image, so there is no chain of increments to replay.
+ */
+import { readAhead } from "../../block/transfer/changes.ts";
+import { MAX_GRANTS, MAX_VOLUME_SIZE } from "../../block/volume/record.ts";
+import { OperationError } from "../../cluster/base/operation-error.ts";
+import {
+  list,
+  map,
+  oneOf,
+  optional,
+  record,
+  str,
+  type TypeOf,
+  u32,
+  u53,
+} from "../../cluster/wire/codec.ts";
+import { versioned } from "../../cluster/wire/versioned.ts";
+import type { Repository } from "./repository.ts";
+
+export const CHUNK_SIZE = 1 << 20;
+export const PAGE_CHUNKS = 1_024;
+export const PAGE_SIZE = PAGE_CHUNKS * CHUNK_SIZE;
+export const MAX_BACKUPS = 500;
+/** The name of the cluster state's series, which is not a valid name for a volume. */
+export const STATE = "@state";
+
+const backupSummary = record({
+  id: u53,
+  createdMs: u53,
+  size: u53,
+  /** "partial" lacks damaged records. "absent" stands for a removed or excluded volume. */
+  kind: oneOf("complete", "partial", "absent"),
+});
+export type BackupSummary = TypeOf<typeof backupSummary>;
+
+export const backupManifest = versioned(
+  1,
+  record({
+    name: str,
+    backup: backupSummary,
+    /** The earlier backups that are kept, oldest first. */
+    earlier: list(backupSummary, { max: MAX_BACKUPS }),
+    volume: optional(
+      record({ objectSize: u32, grants: map(str, oneOf("read", "write"), { max: MAX_GRANTS }) }),
+    ),
+    /** The name of each page's index. */
+    pages: map(u32, str, { max: MAX_VOLUME_SIZE / PAGE_SIZE }),
+  }),
+);
+export type Manifest = TypeOf<typeof backupManifest>;
+
+const indexEntry = record({
+  /** The chunk's position in the image, in units of CHUNK_SIZE. */
+  position: u32,
+  /** See `SourceChunk.origin`. */
+  origin: optional(str),
+  /** Undefined for zeros. */
+  object: optional(record({ name: str, etag: str })),
+});
+export type IndexEntry = TypeOf<typeof indexEntry>;
+export const backupIndex = versioned(1, record({ chunks: list(indexEntry, { max: PAGE_CHUNKS }) }));
+
+/** Returns the number at the start of a name. For a foreign name it is NaN, which no comparison matches. */
+export function numberOf(name: string): number {
+  return Number(/^\d{1,15}\b/.exec(name)?.[0]);
+}
+
+export class Series {
+  readonly repository: Repository;
+  readonly directory: string;
+
+  static named(repository: Repository, name: string): Series {
+    return new Series(repository, `${repository.digest(name)}/`);
+  }
+
+  static async list(repository: Repository): Promise<Series[]> {
+    const entries = await repository.store.list(repository.directory);
+    return entries.flatMap(({ name }) => (name.endsWith("/") ? new Series(repository, name) : []));
+  }
+
+  private constructor(repository: Repository, subdirectory: string) {
+    this.repository = repository;
+    this.directory = repository.directory + subdirectory;
+  }
+
+  pathOf(page: number | "manifest", name: string | number = ""): string {
+    return `${this.directory}${page}/${name}`;
+  }
+
+  /** Returns the newest readable manifest, and the IDs of any newer ones. */
+  async readNewest(): Promise<{ newest?: Manifest; damaged: number[] }> {
+    const objects = await this.repository.store.list(this.pathOf("manifest"));
+    const ids = objects.map(({ name }) => numberOf(name)).filter((id) => id > 0);
+    const damaged: number[] = [];
+    for (const id of ids.sort((left, right) => right - left)) {
+      const newest = await this.readManifest(id);
+      if (newest !== undefined) return { newest, damaged };
+      damaged.push(id);
+    }
+    return { damaged };
+  }
+
+  readManifest(id: number): Promise<Manifest | undefined> {
+    return this.repository.readRecord(this.pathOf("manifest", id), backupManifest);
+  }
+
+  /** A page without an index has no chunks. Returns undefined if the index is missing or damaged. */
+  async readIndex(
+    page: number,
+    name: string | undefined,
+  ): Promise<readonly IndexEntry[] | undefined> {
+    if (name === undefined) return [];
+    return (await this.repository.readRecord(this.pathOf(page, name), backupIndex))?.chunks;
+  }
+
+  /** Yields the chunks at or after offset `from`. Without `onDamage`, a damaged one is an error. */
+  async *readChunks({ backup, pages }: Manifest, from = 0, onDamage?: (problem: string) => void) {
+    const report = (offset: number, length: number): void => {
+      const last = Math.min(offset + length, backup.size) - 1;
+      const problem = `bytes ${offset} to ${last} of backup ${backup.id} are missing or damaged`;
+      if (onDamage === undefined)
+        throw new OperationError("IO", problem, { reason: "DamagedBackup" });
+      onDamage(problem);
+    };
+    for (const [page, name] of [...pages].sort(([left], [right]) => left - right)) {
+      if ((page + 1) * PAGE_SIZE <= from) continue;
+      const entries = await this.readIndex(page, name);
+      if (entries === undefined) report(page * PAGE_SIZE, PAGE_SIZE);
+      const results = readAhead(entries ?? [], async ({ position, object }) => {
+        const offset = position * CHUNK_SIZE;
+        if (object === undefined || offset < from) return [];
+        const data = await this.repository.read(this.pathOf(page, object.name));
+        if (data === undefined) report(offset, CHUNK_SIZE);
+        return data === undefined ? [] : [{ offset, data }];
+      });
+      for await (const chunks of results) yield* chunks;
+    }
+  }
+
+  /**
+   * Deletes what only the backups before `id` need. A backup never refers to an older object that
+   * its predecessor has dropped, so manifest `id` alone decides this, and a deletion is harmless
+   * however late it arrives (invariant B12). Data behind a damaged record stays until a later call.
+   */
+  async prune(id: number): Promise<void> {
+    const manifest = await this.readManifest(id);
+    if (manifest === undefined) return;
+    for (const { name } of await this.repository.store.list(this.directory)) {
+      const page = numberOf(name);
+      const index = manifest.pages.get(page);
+      const entries = await this.readIndex(page, index);
+      if (Number.isNaN(page) || entries === undefined) continue;
+      await this.removeUpTo(id, page, [index, ...entries.map(({ object }) => object?.name)]);
+    }
+    await this.removeUpTo(id - 1, "manifest");
+  }
+
+  async removeUpTo(
+    id: number,
+    page: number | "manifest",
+    except: readonly (string | undefined)[] = [],
+  ): Promise<void> {
+    const { store } = this.repository;
+    const needed = new Set(except);
+    const objects = await store.list(this.pathOf(page));
+    const garbage = objects.filter(({ name }) => numberOf(name) <= id && !needed.has(name));
+    await store.remove(garbage.map(({ name }) => this.pathOf(page, name)));
+  }
+}

@@ -1,0 +1,134 @@
+/**
+ * Volumes as the source of a backup, and as the destination of a restore.
+ *
+ * A backup reads a temporary snapshot. No snapshot stays as the base for the next backup: objects of
+ * frozen layers never change, so their names, which the index records, tell which chunks are new.
+ */
+import { createHash, type Hash } from "node:crypto";
+import { ImportRun, identifySource } from "../../block/transfer/import-run.ts";
+import type { TransferOptions } from "../../block/transfer/transfer.ts";
+import { RESTORED_LAYER_GAP } from "../../block/volume/layers.ts";
+import { requireSnapshot, type VolumeRecord } from "../../block/volume/record.ts";
+import type { Volumes } from "../../block/volume/volumes.ts";
+import { findNonZero } from "../../block/volume/writer.ts";
+import { splitRange } from "../../client/striping.ts";
+import type { PoolId } from "../../cluster/base/ids.ts";
+import { isOperationError } from "../../cluster/base/operation-error.ts";
+import { CHUNK_SIZE, type Manifest, PAGE_SIZE, type Series } from "./series.ts";
+import type { Source } from "./writer.ts";
+
+/** The snapshot is not attached, so users can still remove it or its volume, which fails `body`. */
+export async function withVolumeSource<T>(
+  volumes: Volumes,
+  { name, id, signal }: { name: string; id: number; signal?: AbortSignal | undefined },
+  body: (source: Source) => Promise<T>,
+): Promise<T> {
+  const snapshot = `kelp-backup-${id}.tmp`;
+  const volume = await volumes.snapshot(name, snapshot, signal);
+  try {
+    return await body(openSource(volumes, volume, snapshot));
+  } finally {
+    await removeBackupSnapshots(volumes, volume, signal);
+  }
+}
+
+/** Removes the temporary snapshots in the record, unless a user has cloned or attached them. */
+export async function removeBackupSnapshots(
+  volumes: Volumes,
+  volume: VolumeRecord,
+  signal?: AbortSignal,
+): Promise<void> {
+  for (const { name } of volume.snapshots) {
+    if (!/^kelp-backup-\d+\.tmp$/.test(name)) continue;
+    try {
+      await volumes.removeSnapshot(volume.name, name);
+      await volumes.finishPendingWork(volume, signal && { signal });
+    } catch (error) {
+      if (!isOperationError(error, "NOT_FOUND") && !isOperationError(error, "BUSY")) throw error;
+    }
+  }
+}
+
+function openSource(volumes: Volumes, volume: VolumeRecord, snapshot: string): Source {
+  const { name, objectSize, grants, branches } = volume;
+  const { size, createdMs } = requireSnapshot(volume, snapshot);
+  const reader = volumes.readSnapshot(volume, snapshot);
+  // Before its repair, a reverted catalog may have allowed writes to a layer that had been frozen.
+  const repair = branches.findLast(({ layer, base }) => layer - base > RESTORED_LAYER_GAP);
+  const rangeOf = (index: number, unit: number) => ({
+    offset: index * unit,
+    length: Math.min(unit, size - index * unit),
+  });
+  const read = async (position: number) => {
+    const parts = await reader.read(rangeOf(position, CHUNK_SIZE));
+    return Buffer.concat(
+      parts.map((part) => (typeof part === "number" ? Buffer.alloc(part) : part)),
+    );
+  };
+  const listChunks = async (page: number) => {
+    const origins = new Map<number, Hash>();
+    for await (const { address, index, length } of reader.listAllocated(rangeOf(page, PAGE_SIZE))) {
+      for (const part of splitRange({ offset: index * objectSize, length }, CHUNK_SIZE)) {
+        const origin =
+          origins.get(part.index) ??
+          createHash("sha256").update(
+            JSON.stringify([repair?.layer, rangeOf(part.index, CHUNK_SIZE)]),
+          );
+        origins.set(part.index, origin.update(`${address.object}\n`));
+      }
+    }
+    return [...origins].map(([position, origin]) => ({
+      position,
+      origin: origin.digest().toString("base64", 0, 18),
+      read: () => read(position),
+    }));
+  };
+  return { name, size, createdMs, kind: "complete", volume: { objectSize, grants }, listChunks };
+}
+
+export interface RestoreOptions extends TransferOptions {
+  readonly name: string;
+  readonly pool?: PoolId | undefined;
+  /** If given, damaged ranges are reported and left as zeros. */
+  readonly onDamage?: ((problem: string) => void) | undefined;
+}
+
+/** Creates a volume from a backup. Like any import, it is unusable until complete, and resumes. */
+export async function restoreVolume(
+  volumes: Volumes,
+  series: Series,
+  manifest: Manifest,
+  options: RestoreOptions,
+): Promise<void> {
+  const { name, pool, onDamage } = options;
+  const { id, size } = manifest.backup;
+  const input = { size, fingerprint: async () => series.directory + id };
+  const context = { ...options, volumes, input, format: "backup" } as const;
+  const source = await identifySource(context);
+  const layout = {
+    size,
+    pool,
+    objectSize: manifest.volume?.objectSize,
+    transfer: { source, offset: 0 },
+  };
+  const run =
+    (await ImportRun.resume(context, name, source)) ??
+    new ImportRun(context, await volumes.create(name, layout));
+  async function* readSteps() {
+    for await (const { offset: start, data } of series.readChunks(
+      manifest,
+      run.position,
+      onDamage,
+    )) {
+      const extents = findNonZero(data).map(({ offset, length }) => {
+        return { offset: start + offset, length, data: data.subarray(offset, offset + length) };
+      });
+      yield { extents, position: start + data.byteLength };
+    }
+  }
+  await run.store(readSteps());
+  // A copy under another name does not get grants that may have been revoked on the original.
+  const grants = name === manifest.name ? manifest.volume?.grants : undefined;
+  for (const [client, access] of grants ?? []) await volumes.setGrant(name, client, access);
+  await run.complete();
+}

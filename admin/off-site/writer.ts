@@ -1,0 +1,212 @@
+/**
+ * Adds a backup to a series, and applies the retention.
+ *
+ * The writer keeps no state in the cluster. For each page, it compares the source with the previous
+ * index and with the remote's listing. That one step finds the changes, resumes an interrupted
+ * backup, and replaces objects that have disappeared or changed on the remote.
+ */
+import { readAhead } from "../../block/transfer/changes.ts";
+import { findNonZero } from "../../block/volume/writer.ts";
+import { encode } from "../../cluster/wire/codec.ts";
+import type { StoredObject } from "./repository.ts";
+import {
+  type BackupSummary,
+  backupIndex,
+  backupManifest,
+  CHUNK_SIZE,
+  type IndexEntry,
+  MAX_BACKUPS,
+  type Manifest,
+  numberOf,
+  PAGE_CHUNKS,
+  PAGE_SIZE,
+  type Series,
+} from "./series.ts";
+
+export interface SourceChunk {
+  readonly position: number;
+  /** Identifies immutable data. A chunk whose origin is unchanged is not read again. */
+  readonly origin?: string;
+  read(): Promise<Uint8Array>;
+}
+
+export interface Source extends Omit<BackupSummary, "id">, Pick<Manifest, "name" | "volume"> {
+  /** In ascending order. The gaps are zeros. */
+  listChunks(page: number): Promise<SourceChunk[]>;
+}
+
+export function sourceFromBytes(
+  details: Pick<Source, "name" | "kind" | "createdMs">,
+  data: Uint8Array,
+): Source {
+  const chunks = Array.from({ length: Math.ceil(data.byteLength / CHUNK_SIZE) }, (_, position) => ({
+    position,
+    read: async () => data.subarray(position * CHUNK_SIZE, (position + 1) * CHUNK_SIZE),
+  }));
+  const listChunks = async (page: number) =>
+    chunks.slice(page * PAGE_CHUNKS, (page + 1) * PAGE_CHUNKS);
+  return { ...details, size: data.byteLength, listChunks };
+}
+
+export interface WriteOptions {
+  /** Greater than the ID of `base`, and never used by another writer. */
+  readonly id: number;
+  /** The newest manifest, as read while holding the lock. */
+  readonly base: Manifest | undefined;
+  readonly retention: { readonly intervalMs: number; readonly keepMs: number };
+  /** "source" ignores the origins of chunks. "all" also downloads each object that is reused. */
+  readonly verify?: "source" | "all" | undefined;
+  /** Throws if another writer may have started. */
+  checkLock(): Promise<void>;
+  onProgress?(fraction: number): void;
+  /** Called after each page, with no request in flight. */
+  onPage?(fraction: number): Promise<void>;
+}
+
+export class BackupWriter {
+  /** `newBytes` is measured before compression. */
+  readonly counts = { newBytes: 0, repairedObjects: 0 };
+  readonly #series: Series;
+  readonly #options: WriteOptions;
+
+  constructor(series: Series, options: WriteOptions) {
+    this.#series = series;
+    this.#options = options;
+  }
+
+  async write(source: Source): Promise<Manifest> {
+    const { id, base, retention, checkLock, onPage } = this.#options;
+    const { name, volume, size, kind, createdMs } = source;
+    const pages = new Map<number, string>();
+    for (let page = 0; page * PAGE_SIZE < size; page++) {
+      const chunks = await source.listChunks(page);
+      if (chunks.length === 0) continue;
+      pages.set(page, await this.#writePage(page, chunks, size));
+      if ((page + 1) * PAGE_SIZE < size) await onPage?.(((page + 1) * PAGE_SIZE) / size);
+    }
+    const backup = { id, createdMs, size, kind };
+    const earlier = selectKept(base ? [...base.earlier, base.backup] : [], backup, retention);
+    const manifest = { name, backup, earlier, volume, pages };
+    await checkLock();
+    await this.#series.repository.write(
+      this.#series.pathOf("manifest", id),
+      encode(backupManifest, manifest),
+    );
+    // Every later writer must see this manifest before it counts, or is used to prune (invariant B12).
+    await checkLock();
+    return manifest;
+  }
+
+  /** Deletes the backups that the result of `write` no longer lists. */
+  async prune({ backup, earlier }: Manifest): Promise<void> {
+    const { base } = this.#options;
+    // Without a base, the series may have backups that were only unreadable for a while.
+    if (base === undefined) return;
+    const { id } = earlier[0] ?? backup;
+    if (id > (base.earlier[0] ?? base.backup).id) await this.#series.prune(id);
+    if (earlier.length === 0 && backup.kind === "absent")
+      await this.#series.removeUpTo(id, "manifest");
+  }
+
+  /** Returns the name of the page's index. */
+  async #writePage(page: number, chunks: readonly SourceChunk[], size: number): Promise<string> {
+    const { id, verify, onProgress } = this.#options;
+    const { repository } = this.#series;
+    const { listed, known, reusable, indexes } = await this.#surveyPage(page);
+    const byOrigin = new Map(known.map((entry) => [entry.origin, entry]));
+    const recordedEtags = new Map(known.map(({ object }) => [object?.name, object?.etag]));
+    const isUnchanged = ({ name, etag }: StoredObject) => listed.get(name) === etag;
+
+    const store = async (suffix: string, data: Uint8Array): Promise<StoredObject> => {
+      const name = reusable.get(suffix) ?? id + suffix;
+      const [path, etag] = [this.#series.pathOf(page, name), listed.get(name)];
+      const isTrusted = verify !== "all" && etag === recordedEtags.get(name);
+      if (etag !== undefined && (isTrusted || (await repository.read(path)))) return { name, etag };
+      // A repair keeps the object's name, and so also repairs the earlier backups.
+      if (reusable.has(suffix)) this.counts.repairedObjects++;
+      this.counts.newBytes += data.byteLength;
+      return { name, etag: await repository.write(path, data) };
+    };
+    const stored = new Map<string, Promise<StoredObject>>();
+    const results = readAhead(chunks, async ({ position, origin, read }): Promise<IndexEntry> => {
+      const previous = origin === undefined || verify ? undefined : byOrigin.get(origin);
+      if (previous && (previous.object === undefined || isUnchanged(previous.object)))
+        return { position, origin, object: previous.object };
+      const data = await read();
+      if (findNonZero(data).length === 0) return { position, origin };
+      const suffix = `-chunk-${repository.digest(data)}`;
+      if (!stored.has(suffix)) stored.set(suffix, store(suffix, data));
+      return { position, origin, object: await stored.get(suffix) };
+    });
+    const entries: IndexEntry[] = [];
+    for await (const entry of results) {
+      entries.push(entry);
+      onProgress?.((entry.position * CHUNK_SIZE) / size);
+    }
+
+    const index = encode(backupIndex, { chunks: entries });
+    const suffix = `-index-${repository.digest(index)}`;
+    const existing = indexes.find((name) => name.endsWith(suffix));
+    if (existing === undefined)
+      await repository.write(this.#series.pathOf(page, id + suffix), index);
+    return existing ?? id + suffix;
+  }
+
+  /**
+   * Finds the objects that the base refers to, and those of interrupted backups since. No other
+   * object may be reused, because a previous writer may be about to delete it (invariant B12).
+   */
+  async #surveyPage(page: number) {
+    const { base } = this.#options;
+    const series = this.#series;
+    const baseIndex = base?.pages.get(page);
+    const [objects, baseEntries] = await Promise.all([
+      series.repository.store.list(series.pathOf(page)),
+      series.readIndex(page, baseIndex),
+    ]);
+    if (baseEntries === undefined) this.counts.repairedObjects++;
+    const unfinished = objects
+      .map(({ name }) => name)
+      .filter((name) => numberOf(name) > (base?.backup.id ?? 0))
+      .sort((left, right) => numberOf(left) - numberOf(right));
+    const lastIndex = unfinished.findLast((name) => name.includes("-index-"));
+    const lastEntries = await series.readIndex(page, lastIndex);
+    const names = new Set([
+      ...unfinished,
+      ...(baseEntries ?? []).flatMap(({ object }) => object?.name ?? []),
+    ]);
+    const entries = [...(baseEntries ?? []), ...(lastEntries ?? [])];
+    return {
+      listed: new Map(objects.map(({ name, etag }) => [name, etag])),
+      known: entries.filter(({ object }) => object === undefined || names.has(object.name)),
+      /** The reusable names, by the part after the ID. */
+      reusable: new Map([...names].map((name) => [name.slice(name.indexOf("-")), name])),
+      /** The reusable indexes, which have just been read. */
+      indexes: [baseEntries && baseIndex, lastEntries && lastIndex].flatMap((name) => name ?? []),
+    };
+  }
+}
+
+/**
+ * A backup expires once it is older than `keepMs` and also has as many successors as the schedule
+ * makes in that time. Neither a wrong clock, an outage nor extra backups alone shorten the history.
+ */
+function selectKept(
+  history: readonly BackupSummary[],
+  added: BackupSummary,
+  { intervalMs, keepMs }: WriteOptions["retention"],
+): BackupSummary[] {
+  const earlier = history.filter(({ kind }) => kind !== "partial");
+  if (added.kind === "partial") return earlier;
+  const first = earlier.findIndex(({ createdMs, kind }, position) => {
+    const successors = earlier.length - position;
+    // The age is negative if one of the two clocks was wrong.
+    const isRecent = Math.abs(added.createdMs - createdMs) <= keepMs;
+    return (
+      kind !== "absent" &&
+      successors < MAX_BACKUPS &&
+      (isRecent || successors <= keepMs / intervalMs)
+    );
+  });
+  return first < 0 ? [] : earlier.slice(first);
+}

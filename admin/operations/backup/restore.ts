@@ -1,0 +1,199 @@
+/** Lists and restores off-site backups. Neither writes to the remote. */
+import { checkName } from "../../../block/volume/record.ts";
+import {
+  errorWithHint,
+  isOperationError,
+  OperationError,
+  usageError,
+} from "../../../cluster/base/operation-error.ts";
+import { openBackupKey, readPlan } from "../../off-site/plan.ts";
+import { parseBackupKey, Repository } from "../../off-site/repository.ts";
+import { type BackupSummary, type Manifest, Series, STATE } from "../../off-site/series.ts";
+import { restoreVolume } from "../../off-site/volumes.ts";
+import type { RestoreReport } from "../../state/archive.ts";
+import { restoreState } from "../../state/restore.ts";
+import { count, json, optionalFlag, optionalText, type Shape } from "../../view/json-schema.ts";
+import { checkTarget, describeSeries, withStore } from "../backups.ts";
+import { isExpected, type OperationContext } from "../context.ts";
+import { defineOperation } from "../operation.ts";
+import { openVolumes } from "../volumes.ts";
+
+/** `from` and `key` default to this cluster's. Without `state` and `volume`, everything is selected. */
+const selection = {
+  from: optionalText,
+  key: optionalText,
+  state: optionalFlag,
+  volume: optionalText,
+};
+const restoreInput = {
+  ...selection,
+  id: json.optional(count),
+  as: optionalText,
+  pool: optionalText,
+  allowDamage: optionalFlag,
+};
+type RestoreInput = Shape<typeof restoreInput>;
+
+interface History {
+  readonly series: Series;
+  readonly name: string;
+  /** Oldest first. */
+  readonly backups: readonly BackupSummary[];
+  /** The IDs of newer backups whose manifests are damaged. */
+  readonly damaged: readonly number[];
+}
+
+export const listBackups = defineOperation({
+  name: "backup.list",
+  summary: "List the backups on the remote",
+  allow: [],
+  input: selection,
+  run: (context, input) =>
+    withHistories(context, input, async (histories) => ({
+      backups: histories.flatMap(({ name, backups }) =>
+        backups.flatMap((backup) => (backup.kind === "absent" ? [] : { name, ...backup })),
+      ),
+      problems: histories.flatMap(({ name, damaged }) =>
+        damaged.map((id) => `${describeSeries(name)}: backup ${id} is damaged`),
+      ),
+    })),
+  audit: "read-only",
+});
+
+export const restoreBackup = defineOperation({
+  name: "backup.restore",
+  summary: "Merge the cluster state and create volumes from backups",
+  allow: [],
+  input: restoreInput,
+  run: (context, input) => restore(context, input, false),
+  dryRun: (context, input) => restore(context, input, true),
+  audit: (_, { restored }) => `finished restoring ${restored.length} off-site backups`,
+});
+
+async function restore(context: OperationContext, input: RestoreInput, isDryRun: boolean) {
+  if (input.as !== undefined && input.volume === undefined) throw usageError("--as needs --volume");
+  if (input.as !== undefined) checkName("volume", input.as);
+  const restored: (BackupSummary & { name: string })[] = [];
+  const [existing, problems]: [string[], string[]] = [[], []];
+  let state: RestoreReport | undefined;
+
+  const restoreOne = async (history: History): Promise<void> => {
+    const { series } = history;
+    const manifest = await selectBackup(history, input);
+    if (manifest === undefined) return;
+    const name = history.name === STATE ? STATE : (input.as ?? history.name);
+    if (name === STATE) {
+      const data = new Uint8Array(manifest.backup.size);
+      for await (const chunk of series.readChunks(manifest)) data.set(chunk.data, chunk.offset);
+      state = await restoreState(context, data, { isDryRun });
+    } else {
+      const current = await (await openVolumes(context)).volumes.catalog.read(name);
+      if (current !== undefined && current.transfer === undefined) {
+        if (input.volume === undefined) return void existing.push(name);
+        throw new OperationError("EXISTS", `${name} already exists; choose a new name with --as`);
+      }
+      if (!isDryRun) await createVolume(context, series, manifest, { ...input, name });
+    }
+    restored.push({ name, ...manifest.backup });
+  };
+
+  await withHistories(context, input, async (histories) => {
+    if (!isDryRun) await context.audit("started restoring off-site backups");
+    for (const history of histories) {
+      await restoreOne(history).catch((error: unknown) => {
+        if (context.caller.signal?.aborted || !isExpected(error)) throw error;
+        problems.push(`${describeSeries(history.name)}: ${error.message}`);
+      });
+    }
+  });
+  return { state, restored, existing, problems };
+}
+
+async function createVolume(
+  context: OperationContext,
+  series: Series,
+  manifest: Manifest,
+  { name, pool, allowDamage }: RestoreInput & { name: string },
+): Promise<void> {
+  const { author, progress, signal } = context.caller;
+  const { client, log } = context.session;
+  const connection = await openVolumes(context);
+  await restoreVolume(connection.volumes, series, manifest, {
+    name,
+    signal,
+    clock: client.clock,
+    pool: await connection.ensurePools(author, pool),
+    onProgress: (done) => progress?.showFraction(`Restoring ${name}`, done / manifest.backup.size),
+    onDamage: allowDamage ? (problem) => log.warn(`volume ${name}: ${problem}`) : undefined,
+  }).catch((error: unknown) => {
+    if (!isOperationError(error) || error.reason !== "DamagedBackup") throw error;
+    const hint =
+      "Add --allow-damage to fill them with zeros, or remove the volume and try an earlier --id.";
+    throw errorWithHint("IO", error.message, hint);
+  });
+}
+
+/** Returns undefined for a volume that did not exist at the time, unless the caller has named it. */
+async function selectBackup(
+  { series, name, backups, damaged }: History,
+  { id = Number.POSITIVE_INFINITY, volume }: RestoreInput,
+): Promise<Manifest | undefined> {
+  const damageError = (damagedId: number) =>
+    new OperationError("IO", `backup ${damagedId} is missing or damaged; try an earlier --id`);
+  for (const each of damaged) if (each <= id) throw damageError(each);
+  const candidates = backups.filter((each) => each.id <= id);
+  const last = candidates.at(-1);
+  if (name !== STATE && volume === undefined && last?.kind !== "complete") return undefined;
+  const isChosen = (each: BackupSummary) =>
+    each.kind === "complete" || (each.kind === "partial" && each.id === id);
+  const backup = candidates.findLast(isChosen);
+  if (backup === undefined)
+    throw new OperationError(
+      "NOT_FOUND",
+      "no complete backup matches; choose an --id from kelp backup ls",
+    );
+  const manifest = await series.readManifest(backup.id);
+  if (manifest === undefined) throw damageError(backup.id);
+  return manifest;
+}
+
+async function withHistories<T>(
+  context: OperationContext,
+  input: Shape<typeof selection>,
+  body: (histories: readonly History[]) => Promise<T>,
+): Promise<T> {
+  const { client, keyring } = context.session;
+  const plan = input.from && input.key ? undefined : await readPlan(client);
+  const from = input.from ?? plan?.target;
+  const key =
+    input.key === undefined ? plan && openBackupKey(keyring, plan) : parseBackupKey(input.key);
+  if (from === undefined || key === undefined)
+    throw usageError("this cluster has no backups; add --from REMOTE/BUCKET and --backup-key FILE");
+  const names = input.volume === undefined ? [] : [checkName("volume", input.volume)];
+  if (input.state || names.length === 0) names.unshift(STATE);
+  return await withStore(context, checkTarget(from), async (store) => {
+    const repository = new Repository(store, key);
+    const all = await Series.list(repository);
+    if (all.length === 0) {
+      const hint = "Check the bucket and prefix. Another cluster's backups need its --backup-key.";
+      throw errorWithHint("NOT_FOUND", `${from} has no backups for this key`, hint);
+    }
+    const histories = new Map<string, History>();
+    const add = async (series: Series, fallbackName: string): Promise<void> => {
+      const { newest, damaged } = await series.readNewest();
+      const backups = newest ? [...newest.earlier, newest.backup] : [];
+      histories.set(series.directory, {
+        series,
+        name: newest?.name ?? fallbackName,
+        backups,
+        damaged,
+      });
+    };
+    for (const name of names) await add(Series.named(repository, name), name);
+    for (const series of input.state || input.volume ? [] : all)
+      if (!histories.has(series.directory)) await add(series, series.directory);
+    return await body(
+      [...histories.values()].sort((left, right) => left.name.localeCompare(right.name)),
+    );
+  });
+}

@@ -1,0 +1,237 @@
+/** The schedule, key and status of off-site backups. */
+import { randomBytes, randomUUID } from "node:crypto";
+import { checkName } from "../../block/volume/record.ts";
+import { EMPTY_BYTES, equalBytes, trimTrailing } from "../../cluster/base/bytes.ts";
+import { isClusterError } from "../../cluster/base/error.ts";
+import { formatDuration } from "../../cluster/base/format.ts";
+import { errorWithHint, refusalError, usageError } from "../../cluster/base/operation-error.ts";
+import { DURATION_UNITS } from "../../cluster/base/units.ts";
+import { BACKUP_LOCK_PATH, BACKUP_PLAN_PATH } from "../../cluster/coordination/paths.ts";
+import { currentLeader } from "../../cluster/zookeeper/recipe/leader-election.ts";
+import { deleteIfExists } from "../../cluster/zookeeper/recipe/protected-node.ts";
+import { coversBucket, parseRemotePath } from "../../gateway/remotes/remote.ts";
+import {
+  listProblems,
+  MAX_EXCLUDED,
+  openBackupKey,
+  type Plan,
+  readPlan,
+  readProgress,
+  readResults,
+  sealBackupKey,
+  updatePlan,
+  updateProgress,
+} from "../off-site/plan.ts";
+import { BACKUP_KEY_SIZE, formatBackupKey, parseBackupKey } from "../off-site/repository.ts";
+import { S3Store } from "../off-site/s3-store.ts";
+import { MAX_BACKUPS, STATE } from "../off-site/series.ts";
+import { backupScheduleView, backupStatusView } from "../view/backup-schemas.ts";
+import { count, json, text } from "../view/json-schema.ts";
+import type { OperationContext } from "./context.ts";
+import { defineOperation } from "./operation.ts";
+import { requireRemote } from "./remotes.ts";
+import { openVolumes } from "./volumes.ts";
+
+const DEFAULTS = {
+  target: "",
+  intervalMs: DURATION_UNITS.d,
+  keepMs: 30 * DURATION_UNITS.d,
+  excluded: [],
+};
+const MIN_INTERVAL_MS = 1_000;
+
+export const enableBackups = defineOperation({
+  name: "backup.enable",
+  summary: "Schedule off-site backups, or change the given settings",
+  allow: ["apiAdmin"],
+  input: json.partial({
+    target: json.string({ maxLength: 512, description: "REMOTE/BUCKET[/PREFIX]" }),
+    intervalMs: count,
+    keepMs: count,
+    isNewKey: json.boolean({ description: "Only in the CLI, which can reveal the new key." }),
+    excluded: json.array(text, { maxItems: MAX_EXCLUDED, description: "Names of volumes." }),
+  }),
+  output: backupScheduleView,
+  async run(context, { isNewKey, ...input }) {
+    const { client, keyring } = context.session;
+    const old = (await readPlan(client)) ?? DEFAULTS;
+    const { intervalMs = old.intervalMs, keepMs = old.keepMs, excluded = old.excluded } = input;
+    const target = checkTarget(input.target ?? old.target);
+    for (const name of excluded) checkName("volume", name);
+    if (intervalMs < MIN_INTERVAL_MS) throw usageError("the interval must be at least 1s");
+    if (keepMs < intervalMs || keepMs / intervalMs >= MAX_BACKUPS) {
+      const problem = `cannot keep a backup of every ${formatDuration(intervalMs)} for ${formatDuration(keepMs)}`;
+      throw usageError(`${problem}: keep them for 1 to ${MAX_BACKUPS - 1} intervals`);
+    }
+    if (isNewKey) {
+      const { confirm } = context.caller;
+      if (confirm === undefined) throw usageError("only kelp backup enable can replace the key");
+      confirm(
+        "a new key uploads everything again, and only your copy of the old key opens the earlier backups",
+      );
+    }
+    await checkUnshared(context, target);
+    await withStore(context, target, async (store) => {
+      const probe = `kelp-probe-${randomUUID()}`;
+      await store.ensureBucket();
+      await store.put(probe, EMPTY_BYTES);
+      await store.get(probe).finally(() => store.remove([probe]));
+    });
+    const settings = { isEnabled: true, target, intervalMs, keepMs, excluded };
+    const sealedKey = sealBackupKey(keyring, randomBytes(BACKUP_KEY_SIZE));
+    await updatePlan(client, (plan) => {
+      const kept = isNewKey ? undefined : plan;
+      return {
+        ...(kept ?? { sealedKey, isKeySaved: false }),
+        ...settings,
+        repositoryId: kept?.target === target ? kept.repositoryId : randomUUID(),
+        changedMs: Math.floor(client.clock.wallMs()),
+      };
+    });
+    if (isNewKey || target !== old.target)
+      await updateProgress(client, () => ({ protectedMs: undefined, problems: [] }));
+    return toScheduleView(await requirePlan(context));
+  },
+  audit: ({ isNewKey }, { target, intervalMs, keepMs }) =>
+    `scheduled backups to ${target} every ${formatDuration(intervalMs)}, kept for ${formatDuration(keepMs)}${isNewKey ? ", with a new key" : ""}`,
+});
+
+export const disableBackups = defineOperation({
+  name: "backup.disable",
+  summary: "Stop off-site backups, but keep the key and the stored backups",
+  allow: ["apiAdmin"],
+  input: {},
+  async run({ session: { client, keyring } }) {
+    try {
+      await updatePlan(client, (plan) => {
+        if (plan === undefined) throw notEnabledError();
+        openBackupKey(keyring, plan);
+        return { ...plan, isEnabled: false, changedMs: Math.floor(client.clock.wallMs()) };
+      });
+    } catch (error) {
+      if (!isClusterError(error, "CONFIG_INVALID")) throw error;
+      await deleteIfExists(client, BACKUP_PLAN_PATH);
+    }
+  },
+  audit: () => "disabled off-site backups",
+});
+
+/** Not for API admins: the key opens the data of volumes, and the users' and master keys. */
+export const exportBackupKey = defineOperation({
+  name: "backup.key.export",
+  summary: "Reveal the backup key",
+  allow: [],
+  input: {},
+  run: async (context) => ({
+    key: formatBackupKey(openBackupKey(context.session.keyring, await requirePlan(context))),
+  }),
+  audit: () => "exported the backup key",
+});
+
+export const checkBackupKey = defineOperation({
+  name: "backup.key.check",
+  summary: "Check a saved copy of the backup key",
+  allow: [],
+  input: { key: text },
+  run: ({ session: { client, keyring } }, { key }) =>
+    updatePlan(client, (plan) => {
+      if (plan === undefined) throw notEnabledError();
+      if (equalBytes(parseBackupKey(key), openBackupKey(keyring, plan)))
+        return { ...plan, isKeySaved: true };
+      throw usageError("this is not the cluster's backup key; save the output of kelp backup key");
+    }),
+  audit: () => "confirmed that the backup key is saved",
+});
+
+export const getBackupStatus = defineOperation({
+  name: "backup.status",
+  summary: "Show the schedule and the newest backups, without contacting the remote",
+  allow: ["apiAdmin"],
+  input: {},
+  output: backupStatusView,
+  async run(context) {
+    const { client } = context.session;
+    const [plan, progress] = await Promise.all([readPlan(client), readProgress(client)]);
+    const results = await readResults(client, plan);
+    const outcomeOf = (id: string) => ({
+      newestMs: results.get(id)?.newestMs,
+      error: results.get(id)?.error,
+    });
+    const volumes = [];
+    for await (const { id, name, size, isRemoving } of (
+      await openVolumes(context)
+    ).volumes.catalog.list()) {
+      const isExcluded = plan?.excluded.includes(name) ?? false;
+      if (!isRemoving) volumes.push({ name, size, isExcluded, ...outcomeOf(id) });
+    }
+    return {
+      schedule: plan?.isEnabled ? toScheduleView(plan) : undefined,
+      running: (await currentLeader(client, BACKUP_LOCK_PATH)) && progress.activity,
+      problems: plan?.isEnabled ? listProblems(plan, progress, client.clock.wallMs()) : [],
+      state: outcomeOf(STATE),
+      volumes,
+    };
+  },
+  audit: "read-only",
+});
+
+function toScheduleView({ target, intervalMs, keepMs, excluded, isKeySaved }: Plan) {
+  return { target, intervalMs, keepMs, excluded, isKeySaved };
+}
+
+export function describeSeries(name: string): string {
+  return name === STATE ? "cluster state" : `volume ${name}`;
+}
+
+export function notEnabledError(): Error {
+  return errorWithHint(
+    "NOT_FOUND",
+    "backups are not enabled",
+    "Run kelp backup enable REMOTE/BUCKET.",
+  );
+}
+
+async function requirePlan({ session }: OperationContext): Promise<Plan> {
+  const plan = await readPlan(session.client);
+  if (plan === undefined) throw notEnabledError();
+  return plan;
+}
+
+/** Returns the target without trailing slashes. */
+export function checkTarget(target: string): string {
+  if (target !== "" && parseRemotePath(target).bucket !== "") return trimTrailing(target, "/");
+  throw usageError("give the location of the backups as REMOTE/BUCKET; see kelp remote ls");
+}
+
+/** A user who may replicate to the bucket could overwrite the backups. */
+export async function checkUnshared(context: OperationContext, target: string): Promise<void> {
+  const { remote, bucket } = parseRemotePath(target);
+  const grant = (await requireRemote(context, remote)).grants.find((each) =>
+    coversBucket(each, bucket),
+  );
+  if (grant === undefined) return;
+  const problem = `${grant.type} ${grant.name} may write to ${remote}/${bucket}`;
+  throw refusalError(
+    problem,
+    "Use another bucket for backups, or change the grant with kelp remote set.",
+  );
+}
+
+export async function withStore<T>(
+  context: OperationContext,
+  target: string,
+  body: (store: S3Store) => Promise<T>,
+): Promise<T> {
+  const { signal } = context.caller;
+  const store = new S3Store(await requireRemote(context, parseRemotePath(target).remote), target);
+  const close = () => store.client.close();
+  signal?.addEventListener("abort", close);
+  try {
+    return await body(store);
+  } catch (error) {
+    throw signal?.aborted ? signal.reason : error;
+  } finally {
+    signal?.removeEventListener("abort", close);
+    close();
+  }
+}

@@ -1,0 +1,167 @@
+/** `kelp backup`: encrypted off-site backups of the volumes and the cluster state. */
+import { readFileSync } from "node:fs";
+import type { Command } from "@commander-js/extra-typings";
+import { STATE } from "../../../admin/off-site/series.ts";
+import { listBackups, restoreBackup } from "../../../admin/operations/backup/restore.ts";
+import { runBackups } from "../../../admin/operations/backup/run.ts";
+import {
+  checkBackupKey,
+  disableBackups,
+  enableBackups,
+  exportBackupKey,
+} from "../../../admin/operations/backups.ts";
+import { previewOperation, runOperation } from "../../../admin/operations/operation.ts";
+import { formatBytes, formatDuration, formatTime } from "../../../cluster/base/format.ts";
+import { OperationError } from "../../../cluster/base/operation-error.ts";
+import { withFile } from "../../args/map-file.ts";
+import { parseCount, parseDuration } from "../../args/parsers.ts";
+import { addConfirmOption, type FlagsOf, optionGroup, subcommand } from "../../args/subcommand.ts";
+import { perform, withInterrupt } from "../../connect/controller.ts";
+import { addQueryOptions } from "../../connect/coordinator.ts";
+import { print, printLine } from "../../output/output.ts";
+import { formatRestoreReport } from "../../output/state-report.ts";
+import { numberColumn, tabulate, textColumn } from "../../output/table.ts";
+
+const SAVE_KEY = `
+The backups cannot be restored without their key. Save it now:
+  1. Run kelp backup key, and store its output away from these servers,
+     together with the remote's URL and credentials.
+  2. Run kelp backup key --check FILE with your stored copy.
+`;
+
+const COLUMNS = [
+  textColumn<{ name: string }>("NAME", ({ name }) => (name === STATE ? "cluster state" : name)),
+  numberColumn<{ id: number }>("ID", ({ id }) => id),
+  numberColumn<{ size: number }>("SIZE", ({ size }) => formatBytes(size)),
+];
+const TAKEN = textColumn<{ createdMs: number; kind: string }>(
+  "TAKEN (UTC)",
+  ({ createdMs, kind }) => formatTime(createdMs) + (kind === "partial" ? " (partial)" : ""),
+);
+
+const addSourceOptions = optionGroup((command) =>
+  addQueryOptions(command)
+    .option("--from <remote/bucket>", "location of the backups (default: this cluster's)")
+    .option("--backup-key <file>", "key of another cluster's backups, or - for standard input"),
+);
+
+export function registerBackup(program: Command): void {
+  const backup = subcommand(program, "backup", "back up volumes and cluster state to a remote");
+  declareEnable(backup).action(runEnable);
+  addQueryOptions(
+    subcommand(backup, "disable", "stop making backups, and keep the stored ones"),
+  ).action(async (flags) => {
+    await perform(flags, disableBackups, {});
+    await printLine(flags, {}, "Backups are disabled. The stored backups and their key remain.");
+  });
+  addQueryOptions(subcommand(backup, "key", "print the key that a restore needs"))
+    .option("--check <file>", "confirm that you have saved the key; - for standard input")
+    .action(async (flags) => {
+      if (flags.check === undefined) {
+        const result = await perform(flags, exportBackupKey, {});
+        return await printLine(flags, result, result.key);
+      }
+      await perform(flags, checkBackupKey, { key: readKey(flags.check) });
+      await printLine(flags, {}, "The key is correct. Keep it away from these servers.");
+    });
+  addQueryOptions(subcommand(backup, "run", "make a backup now"))
+    .option("--verify", "also read the unchanged data on both sides, and repair the remote's")
+    .action(async (flags) => {
+      const report = await withInterrupt(flags, (context) =>
+        runOperation(context, runBackups, { verify: flags.verify }),
+      );
+      await print(flags, report, ({ backups }, options) =>
+        tabulate(backups, { ...options, omitHeader: backups.length === 0 }, [
+          ...COLUMNS,
+          numberColumn("NEW", ({ newBytes }) => formatBytes(newBytes)),
+          numberColumn("REPAIRED", ({ repairedObjects }) => repairedObjects),
+        ]),
+      );
+      failOnProblems(report);
+    });
+  addSourceOptions(subcommand(backup, "ls", "list the backups on the remote"))
+    .argument("[volume]", "list only this volume's")
+    .action(async (volume, flags) => {
+      const report = await perform(flags, listBackups, { ...readSource(flags), volume });
+      await print(flags, report, ({ backups }, options) =>
+        tabulate(backups, options, [...COLUMNS, TAKEN]),
+      );
+      failOnProblems(report);
+    });
+  declareRestore(backup).action(runRestore);
+}
+
+function declareEnable(backup: Command) {
+  const enable = subcommand(backup, "enable", "schedule backups, or change their settings");
+  return addConfirmOption(addQueryOptions(enable))
+    .argument("[remote/bucket]", "where to store them, optionally followed by /PREFIX")
+    .option("--every <duration>", "time between backups (default: 1d)", parseDuration)
+    .option("--keep <duration>", "how long to keep each backup (default: 30d)", parseDuration)
+    .option("--exclude <volume...>", "back up all volumes but these")
+    .option("--no-exclude", "back up all volumes")
+    .option("--new-key", "replace the key, and start a new set of backups")
+    .addHelpText("after", "\nSettings that you omit keep their values.");
+}
+
+async function runEnable(target: string | undefined, flags: FlagsOf<typeof declareEnable>) {
+  const excluded = flags.exclude === false ? [] : flags.exclude;
+  const input = {
+    target,
+    intervalMs: flags.every,
+    keepMs: flags.keep,
+    excluded,
+    isNewKey: flags.newKey,
+  };
+  await print(flags, await perform(flags, enableBackups, input), (schedule) => [
+    `Backing up to ${schedule.target} every ${formatDuration(schedule.intervalMs)}.\n`,
+    `Backups are kept for ${formatDuration(schedule.keepMs)}. To follow them, run kelp backup status.\n`,
+    schedule.isKeySaved ? "" : SAVE_KEY,
+  ]);
+}
+
+function declareRestore(backup: Command) {
+  return addSourceOptions(subcommand(backup, "restore", "restore the cluster state and volumes"))
+    .option("--state", "restore only the cluster state")
+    .option("--volume <name>", "restore only this volume")
+    .option("--as <name>", "name of the restored volume")
+    .option("--pool <pool>", "existing pool for the data of volumes")
+    .option("--id <id>", "ignore the backups after this one; see kelp backup ls", parseCount)
+    .option("--allow-damage", "list the damaged parts of a volume, and fill them with zeros")
+    .option("--dry-run", "show what would be restored, without changing anything")
+    .addHelpText("after", "\nA restore never overwrites a volume. Repeat it to resume.");
+}
+
+async function runRestore(flags: FlagsOf<typeof declareRestore>): Promise<void> {
+  const { state, volume, as, pool, id, allowDamage, dryRun } = flags;
+  const input = { ...readSource(flags), state, volume, as, pool, id, allowDamage };
+  const report = await withInterrupt(flags, (context) =>
+    dryRun
+      ? previewOperation(context, restoreBackup, input)
+      : runOperation(context, restoreBackup, input),
+  );
+  await print(flags, report, ({ restored, existing }, options) => [
+    ...(report.state ? formatRestoreReport(report.state) : []),
+    ...existing.map((name) => `Skipped volume ${name}, which already exists.\n`),
+    ...(restored.length === 0
+      ? []
+      : [
+          dryRun ? "Would restore:\n" : "Restored:\n",
+          ...tabulate(restored, options, [...COLUMNS, TAKEN]),
+        ]),
+  ]);
+  failOnProblems(report);
+}
+
+function readSource({ from, backupKey }: FlagsOf<typeof addSourceOptions>) {
+  return { from, key: backupKey === undefined ? undefined : readKey(backupKey) };
+}
+
+function readKey(file: string): string {
+  if (file === "-" && process.stdin.isTTY)
+    process.stderr.write("Paste the key, then press Enter and Ctrl-D.\n");
+  return withFile(file, () => readFileSync(file === "-" ? 0 : file, "utf8"));
+}
+
+function failOnProblems({ problems }: { readonly problems: readonly string[] }): void {
+  if (problems.length > 0) throw new OperationError("FAILED", problems.join("\n  "));
+}

@@ -1,0 +1,40 @@
+/** Linearizable reads and read-modify-writes of one znode. */
+import type { ZooKeeperClient } from "../client/client.ts";
+import { isZooKeeperError } from "../protocol/errors.ts";
+import { ignoreError, withRetries } from "./retry.ts";
+
+/** Returns undefined if the znode does not exist. */
+export function readNode(client: ZooKeeperClient, path: string) {
+  return withRetries(client, async () => {
+    await client.sync(path);
+    return await ignoreError("NONODE", client.getData(path));
+  });
+}
+
+/**
+ * Stores the result of `change`, unless that is undefined. `change` runs again after a concurrent
+ * or unconfirmed write.
+ */
+export function updateNode(
+  client: ZooKeeperClient,
+  path: string,
+  change: (
+    data: Uint8Array | undefined,
+  ) => Uint8Array | undefined | Promise<Uint8Array | undefined>,
+): Promise<void> {
+  return withRetries(client, async () => {
+    for (;;) {
+      const node = await readNode(client, path);
+      const data = await change(node?.data);
+      if (data === undefined) return;
+      try {
+        if (node === undefined) await client.create(path, data);
+        else await client.setData(path, data, node.stat.version);
+        return;
+      } catch (error) {
+        const conflicts = node ? (["BADVERSION", "NONODE"] as const) : (["NODEEXISTS"] as const);
+        if (!conflicts.some((code) => isZooKeeperError(error, code))) throw error;
+      }
+    }
+  });
+}

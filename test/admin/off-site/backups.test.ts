@@ -1,0 +1,319 @@
+import { hash, randomBytes } from "node:crypto";
+import { describe, expect, test } from "vitest";
+import { type ObjectStore, Repository } from "../../../admin/off-site/repository.ts";
+import { CHUNK_SIZE, type Manifest, PAGE_SIZE, Series } from "../../../admin/off-site/series.ts";
+import { restoreVolume, withVolumeSource } from "../../../admin/off-site/volumes.ts";
+import { BackupWriter, type Source, type WriteOptions } from "../../../admin/off-site/writer.ts";
+import { assertDefined } from "../../../cluster/base/assert.ts";
+import { createPrng, randomInt, randomPick } from "../../../cluster/base/prng.ts";
+import { digest, TransferFixture } from "../../block/transfer/fixture.ts";
+import { createHistory } from "../../block/transfer/history.ts";
+
+const DAY = 86_400_000;
+const { KELP_LONG } = process.env;
+
+class MemoryStore implements ObjectStore {
+  readonly objects = new Map<string, { data: Uint8Array; etag: string }>();
+  /** May delay or fail a request that changes the store. */
+  deliver = (_kind: "put" | "remove", apply: () => void): void => apply();
+
+  async put(name: string, data: Uint8Array): Promise<string> {
+    const etag = hash("md5", data);
+    this.deliver("put", () => this.objects.set(name, { data, etag }));
+    return etag;
+  }
+
+  async get(name: string) {
+    return this.objects.get(name)?.data;
+  }
+
+  async list(directory: string) {
+    const paths = [...this.objects.keys()].filter((path) => path.startsWith(directory));
+    const names = paths.map((path) =>
+      path.slice(directory.length, path.indexOf("/", directory.length) + 1 || undefined),
+    );
+    return [...new Set(names)].map((name) => ({
+      name,
+      etag: this.objects.get(directory + name)?.etag ?? "",
+    }));
+  }
+
+  async remove(names: readonly string[]): Promise<void> {
+    for (const name of names) this.deliver("remove", () => this.objects.delete(name));
+  }
+
+  find(part: string): string[] {
+    return [...this.objects.keys()].filter((name) => name.includes(part));
+  }
+}
+
+class Backups {
+  readonly store = new MemoryStore();
+  readonly series = Series.named(new Repository(this.store, randomBytes(32)), "a");
+  readonly reads: string[] = [];
+  lastId = 0;
+
+  async write(source: Source, options: Partial<WriteOptions> = {}) {
+    const writer = new BackupWriter(this.series, {
+      id: ++this.lastId,
+      base: (await this.series.readNewest()).newest,
+      retention: { intervalMs: DAY, keepMs: 2 * DAY },
+      checkLock: async () => {},
+      ...options,
+    });
+    const manifest = await writer.write(source);
+    await writer.prune(manifest);
+    return { manifest, ...writer.counts };
+  }
+
+  /** Each word is a page, and each letter a chunk. By default, backups are one day apart. */
+  add(text: string, options: Partial<WriteOptions & Pick<Source, "kind" | "createdMs">> = {}) {
+    const { kind = "complete", createdMs = this.lastId * DAY } = options;
+    const pages = text.split(" ");
+    const listChunks = async (page: number) =>
+      [...(pages[page] ?? "")].map((letter, slot) => ({
+        position: (page * PAGE_SIZE) / CHUNK_SIZE + slot,
+        origin: letter,
+        read: async () => {
+          this.reads.push(letter);
+          return Buffer.from(letter);
+        },
+      }));
+    return this.write(
+      { name: "a", kind, createdMs, size: pages.length * PAGE_SIZE, listChunks },
+      options,
+    );
+  }
+
+  async listIds(): Promise<number[]> {
+    const { newest } = await this.series.readNewest();
+    return newest ? [...newest.earlier, newest.backup].map(({ id }) => id) : [];
+  }
+
+  async read(id: number): Promise<string> {
+    let text = "";
+    const manifest = assertDefined(await this.series.readManifest(id), `manifest ${id}`);
+    for await (const { data } of this.series.readChunks(manifest)) text += Buffer.from(data);
+    return text;
+  }
+
+  async readAll(): Promise<string[]> {
+    return await Promise.all((await this.listIds()).map((id) => this.read(id)));
+  }
+}
+
+const crash = () => Promise.reject(new Error("crash"));
+
+describe("a series", () => {
+  test("stores only changes, and prunes only what no kept backup needs", async () => {
+    const backups = new Backups();
+    for (const text of ["ab x", "ac x", "ad", "ae", "af"]) await backups.add(text);
+    expect(backups.reads.join("")).toBe("abxcdef");
+    expect(await backups.readAll()).toEqual(["ad", "ae", "af"]);
+    expect(backups.store.objects.size).toBe(4 + 3 + 3);
+  });
+
+  test("resumes without reading or uploading the finished pages again", async () => {
+    const backups = new Backups();
+    await expect(backups.add("ab cd", { onPage: crash })).rejects.toThrow("crash");
+    expect(await backups.listIds()).toEqual([]);
+    expect(await backups.add("aB cd")).toMatchObject({ newBytes: 3, repairedObjects: 0 });
+    expect(backups.reads.join("")).toBe("abBcd");
+    expect(await backups.readAll()).toEqual(["aBcd"]);
+  });
+
+  test("survives deletions that arrive after the next backup", async () => {
+    const backups = new Backups();
+    const late: (() => void)[] = [];
+    backups.store.deliver = (kind, apply) => (kind === "put" ? apply() : void late.push(apply));
+    for (const text of ["a", "b", "b", "b", "a"]) await backups.add(text);
+    for (const apply of late) apply();
+    expect(await backups.readAll()).toEqual(["b", "b", "a"]);
+  });
+
+  test("keeps every listed backup intact while deposed writers continue", async () => {
+    for (let seed = 0; seed < (KELP_LONG ? 100 : 3); seed++) {
+      const [backups, prng] = [new Backups(), createPrng(seed)];
+      const texts = new Map<number, string>();
+      const late: (() => unknown)[] = [];
+      backups.store.deliver = (kind, apply) => (kind === "put" ? apply() : void late.push(apply));
+      const word = () => randomPick(prng, ["", "a", "b", "ab", "cb"]);
+      for (let id = 1; id <= 25; id++) {
+        const text = `${word()} ${word()}`;
+        texts.set(id, text.replace(" ", ""));
+        await new Promise<unknown>((next, fail) => {
+          let stepsLeft = randomInt(prng, 6);
+          const mayPause = async () => {
+            if (stepsLeft-- !== 0) return;
+            await new Promise((resume) => next(late.push(() => Promise.all([resume(0), done]))));
+          };
+          const checkLock = () => (backups.lastId === id ? mayPause() : crash());
+          const done = backups.add(text, { checkLock, onPage: mayPause }).then(next, fail);
+        });
+        while (late.length > 0 && randomInt(prng, 4) > 0)
+          await late.splice(randomInt(prng, late.length), 1)[0]?.();
+        const expected = (await backups.listIds()).map((each) => texts.get(each));
+        expect(await backups.readAll(), `seed ${seed}`).toEqual(expected);
+      }
+    }
+  });
+
+  test.each(["missing", "overwritten", "swapped", "rotten"])(
+    "detects and repairs a chunk that is %s",
+    async (fault) => {
+      const backups = new Backups();
+      const { store } = backups;
+      await backups.add("ab");
+      const [first = "", second = ""] = store.find("-chunk-");
+      if (fault === "missing") await store.remove([first]);
+      if (fault === "overwritten") await store.put(first, Buffer.from("x"));
+      if (fault === "swapped")
+        await store.put(first, assertDefined(await store.get(second), second));
+      if (fault === "rotten") (await store.get(first))?.reverse();
+      await expect(backups.read(1)).rejects.toMatchObject({ code: "IO" });
+      const verify = fault === "rotten" ? "all" : undefined;
+      expect(await backups.add("ab", { verify })).toMatchObject({
+        newBytes: 1,
+        repairedObjects: 1,
+      });
+      expect(await backups.readAll()).toEqual(["ab", "ab"]);
+    },
+  );
+
+  test.each(["/2-index-", "/manifest/2"])(
+    "does not take a damaged %s for an empty one",
+    async (part) => {
+      const backups = new Backups();
+      for (const text of ["ab", "ac", "ad"]) await backups.add(text);
+      for (const name of backups.store.find(part)) await backups.store.put(name, Buffer.from("x"));
+      await backups.add("ae");
+      expect([await backups.read(3), await backups.read(4)]).toEqual(["ad", "ae"]);
+    },
+  );
+
+  test.each(["/2-index-", "/manifest/2"])(
+    "continues after damage to the newest %s",
+    async (part) => {
+      const backups = new Backups();
+      for (const text of ["ab", "ac"]) await backups.add(text);
+      for (const name of backups.store.find(part)) await backups.store.put(name, Buffer.from("x"));
+      await backups.add("ac");
+      expect([await backups.read(1), await backups.read(3)]).toEqual(["ab", "ac"]);
+    },
+  );
+});
+
+describe("retention", () => {
+  test.each([
+    ["a clock that jumps ahead", [100, 101, 102, 9_000], [2, 3, 4]],
+    ["a clock that jumps back", [100, 101, 102, 0], [2, 3, 4]],
+    ["a backup from the future", [9_000, 101, 102, 103], [2, 3, 4]],
+    ["extra backups", [100, 101, 101, 101, 101], [1, 2, 3, 4, 5]],
+  ])("withstands %s", async (_, days, kept) => {
+    const backups = new Backups();
+    for (const day of days) await backups.add("a", { createdMs: day * DAY });
+    expect(await backups.listIds()).toEqual(kept);
+  });
+
+  test("lets no partial backup displace a complete one", async () => {
+    const backups = new Backups();
+    await backups.add("a");
+    for (const text of "bcde") await backups.add(text, { kind: "partial" });
+    expect(await backups.readAll()).toEqual(["a", "e"]);
+  });
+
+  test("keeps a removed volume's backups for the usual time, and then leaves nothing", async () => {
+    const backups = new Backups();
+    await backups.add("a");
+    for (const _ of [1, 2]) await backups.add("", { kind: "absent" });
+    expect(await backups.read(1)).toBe("a");
+    await backups.add("", { kind: "absent" });
+    expect(backups.store.find("")).toEqual([]);
+  });
+});
+
+describe("a volume", () => {
+  function setUp(objectSize = CHUNK_SIZE) {
+    const [fixture, backups] = [new TransferFixture(objectSize), new Backups()];
+    const { volumes, options } = fixture;
+    const backUp = (during?: (source: Source) => Promise<unknown>) =>
+      withVolumeSource(volumes, { name: "a", id: 1 }, async (source) => {
+        await during?.(source);
+        return await backups.write(source);
+      });
+    const restore = async (manifest: Manifest, onDamage?: () => void) => {
+      const name = `copy${manifest.backup.id}`;
+      await restoreVolume(volumes, backups.series, manifest, { ...options, name, onDamage });
+      return digest(await fixture.read(name));
+    };
+    return { fixture, volumes, backups, backUp, restore };
+  }
+
+  test.each(KELP_LONG ? [4_096, 1 << 18, 1 << 21] : [4_096])(
+    "is restored after clones, resizes and rollbacks, with objects of %i bytes",
+    async (objectSize) => {
+      for (let seed = 0; seed < (KELP_LONG ? 4 : 1); seed++) {
+        const { fixture, volumes, backUp, restore } = setUp(objectSize);
+        await fixture.run(async () => {
+          for (const [snapshot, content] of await createHistory(fixture, createPrng(seed), 8)) {
+            await volumes.rollback("a", snapshot);
+            expect(await restore((await backUp()).manifest)).toBe(digest(content));
+          }
+        });
+      }
+    },
+  );
+
+  test.each([1 << 18, 1 << 21])(
+    "needs no base snapshot, with objects of %i bytes",
+    (objectSize) => {
+      const { fixture, volumes, backUp, restore } = setUp(objectSize);
+      return fixture.run(async () => {
+        for (const _ of ["created", "created again"]) {
+          await fixture.create("a", 2.5 * CHUNK_SIZE);
+          await fixture.write("a", 0, randomBytes(2.5 * CHUNK_SIZE));
+          await backUp(() => fixture.write("a", CHUNK_SIZE + 7, randomBytes(9)));
+          expect((await volumes.catalog.require({ name: "a" })).snapshots).toEqual([]);
+          const { manifest, newBytes } = await backUp();
+          expect(newBytes).toBe(CHUNK_SIZE);
+          expect(await restore(manifest)).toBe(digest(await fixture.read("a")));
+          await volumes.finishPendingWork(await volumes.remove("a"));
+        }
+      });
+    },
+  );
+
+  test.each(["snapshot", "volume"])("fails its backup if a user removes the %s", (what) => {
+    const { fixture, volumes, backups, backUp } = setUp();
+    return fixture.run(async () => {
+      await fixture.create("a", 512);
+      await fixture.write("a", 0, randomBytes(512));
+      const interfere = async (source: Source) => {
+        await source.listChunks(0);
+        await fixture.write("a", 0, randomBytes(512));
+        const removal =
+          what === "volume"
+            ? volumes.remove("a")
+            : volumes.removeSnapshot("a", "kelp-backup-1.tmp");
+        await volumes.finishPendingWork(await removal);
+      };
+      await expect(backUp(interfere)).rejects.toMatchObject({ code: "NOT_FOUND" });
+      expect(await backups.listIds()).toEqual([]);
+    });
+  });
+
+  test("stays unusable after a failed restore, which can resume past the damage", () => {
+    const { fixture, backups, backUp, restore } = setUp();
+    return fixture.run(async () => {
+      await fixture.create("a", CHUNK_SIZE + 512);
+      await fixture.write("a", 0, randomBytes(512));
+      const expected = await restore((await backUp()).manifest);
+      await fixture.write("a", CHUNK_SIZE, randomBytes(512));
+      const { manifest } = await backUp();
+      await backups.store.remove(backups.store.find("/2-chunk-"));
+      await expect(restore(manifest)).rejects.toMatchObject({ code: "IO" });
+      await expect(fixture.read("copy2")).rejects.toMatchObject({ code: "BUSY" });
+      expect(await restore(manifest, () => {})).toBe(expected);
+    });
+  });
+});

@@ -1,0 +1,22 @@
+import type { Mutant } from "../mutant.ts";
+
+const test = "test/admin/off-site/backups.test.ts";
+
+export const BACKUP_MUTANTS: readonly Mutant[] = [
+  {
+    name: "backup/changed-object-reused",
+    invariant: "B11: A backup does not reuse an object that has changed on the remote.",
+    file: "admin/off-site/writer.ts",
+    find: "listed.get(name) === etag",
+    replace: "listed.has(name)",
+    killedBy: { test, title: "detects and repairs a chunk" },
+  },
+  {
+    name: "backup/garbage-reused",
+    invariant: "B12: A backup never refers to an object that its predecessor has dropped.",
+    file: "admin/off-site/writer.ts",
+    find: "numberOf(name) > (base?.backup.id ?? 0)",
+    replace: "numberOf(name) > 0",
+    killedBy: { test, title: "survives deletions that arrive after the next backup" },
+  },
+];
