@@ -106,6 +106,13 @@ function adminRequests(name: string): Record<string, Draft> {
       tags: [{ key: "a", value: "b" }],
     }),
     AdminConvert: json(`POST /v1/buckets/${name}/conversion`, { storageClass: "STANDARD_IA" }),
+    AdminReplicate: json(`PUT /v1/buckets/${name}/replication`, {
+      target: `self/${name}-copy`,
+      prefix: "a",
+    }),
+    AdminGetReplication: createDraft(`GET /v1/buckets/${name}/replication`),
+    AdminStopReplication: createDraft(`DELETE /v1/buckets/${name}/replication`),
+    AdminFailOver: json(`POST /v1/buckets/${name}-copy/failover`, {}),
     AdminCancelConversion: createDraft(`DELETE /v1/buckets/${name}/conversion`),
     AdminGrant: json(`POST /v1/buckets/${name}/grants`, {
       type: "group",

@@ -38,6 +38,7 @@ import { RESERVATION_MUTANTS } from "./catalog/reservations.ts";
 import { S3_DAMAGE_MUTANTS } from "./catalog/s3-damage.ts";
 import { SEGMENT_MUTANTS } from "./catalog/segments.ts";
 import { SHARING_MUTANTS } from "./catalog/sharing.ts";
+import { SITE_MUTANTS } from "./catalog/sites.ts";
 import { SPLITTING_MUTANTS } from "./catalog/splitting.ts";
 import { STRIPE_MUTANTS } from "./catalog/stripes.ts";
 import { SWIFT_MUTANTS } from "./catalog/swift.ts";
@@ -89,6 +90,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...CHECKSUMMED_STORE_MUTANTS,
   ...SEGMENT_MUTANTS,
   ...SHARING_MUTANTS,
+  ...SITE_MUTANTS,
   ...SWIFT_MUTANTS,
   ...TRANSFER_MUTANTS,
   ...BACKUP_MUTANTS,

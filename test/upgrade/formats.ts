@@ -24,6 +24,7 @@ import { lockConfiguration } from "../../gateway/service/object-lock.ts";
 import { objectMetadata, uploadMetadata } from "../../gateway/service/object-metadata.ts";
 import { storedClass, transitionProgress } from "../../gateway/store/bucket-class.ts";
 import { bucketRecord, ownedBucket } from "../../gateway/store/bucket-record.ts";
+import { storedReplication, storedSite } from "../../gateway/store/bucket-replication.ts";
 import { masterKeyRecord } from "../../gateway/store/key-store.ts";
 import { reservationRecord } from "../../gateway/store/reservations.ts";
 import { stripeOwner } from "../../gateway/store/stripes.ts";
@@ -84,6 +85,8 @@ const RECORDS: Record<string, Codec<unknown>> = {
   shardHeader,
   storedClass,
   storedLifecycle,
+  storedReplication,
+  storedSite,
   stripeOwner,
   tokenRecord,
   transitionProgress,

@@ -1,6 +1,6 @@
 /** A `kelp up` cluster that the tests of one file share. */
 import { execFile } from "node:child_process";
-import { readFile } from "node:fs/promises";
+import { readFile, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { afterAll, beforeAll } from "vitest";
@@ -20,6 +20,8 @@ export interface LocalCluster {
   kelp(...args: string[]): Promise<string>;
   /** Returns the current process of a daemon, such as "mon.1", or its admin API, "mon.1.admin". */
   pidOf(daemon: string): Promise<number>;
+  /** Stops the cluster and deletes its data. */
+  destroy(): Promise<void>;
 }
 
 /** `options` are added to the command line of `kelp up`. */
@@ -43,6 +45,10 @@ export function useLocalCluster(...options: string[]): LocalCluster {
     async kelp(...args) {
       const env = { ...process.env, KELP_DIR: directory };
       return (await promisify(execFile)(process.execPath, [KELP_SCRIPT, ...args], { env })).stdout;
+    },
+    async destroy() {
+      await stop();
+      await rm(directory, { recursive: true });
     },
     async pidOf(daemon) {
       const log = join(directory, "log", `${daemon.replace(/\.admin$/, "")}.log`);

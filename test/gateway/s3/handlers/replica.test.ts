@@ -1,0 +1,263 @@
+import { describe, expect, test } from "vitest";
+import { MAX_TERM } from "../../../../client/class/bucket-index/version-id.ts";
+import { assertDefined } from "../../../../cluster/base/assert.ts";
+import { encode } from "../../../../cluster/wire/codec.ts";
+import {
+  encodeVersionRequest,
+  REPLICA_HEADER,
+  type ReplicaHandshake,
+  type ReplicaVersion,
+  replicaHandshake,
+  streamHeaders,
+} from "../../../../gateway/service/replica-protocol.ts";
+import { startTerm } from "../../../../gateway/service/sites.ts";
+import { storedGrants, userGranteeId } from "../../../../gateway/store/bucket-grants.ts";
+import { readSite, type Site } from "../../../../gateway/store/bucket-replication.ts";
+import { slowCallerTo } from "../../http/assembled-gateway.ts";
+import { logIn, md5 } from "../../swift/swift-caller.ts";
+import { DAY_MS, ENABLE_VERSIONING, setQuota, startBucket } from "./gateway-fixture.ts";
+
+const SOURCE: Site = { lineage: "first", term: 0, role: "source", tokens: ["secret"] };
+const VERSION: ReplicaVersion = {
+  id: "0123456789abcdef-1",
+  sequence: 1_000,
+  revision: 0,
+  modifiedAtMs: 1_000_000,
+  size: 4,
+  etag: md5("data"),
+  headers: new Map([["x-amz-meta-a", "b"]]),
+  tags: [{ key: "k", value: "v" }],
+  content: { type: "data", md5: md5("data") },
+};
+const LATER = { id: "0123456789abcdef-2", sequence: 2_000 };
+const MARKER = { ...LATER, size: 0, etag: "", content: { type: "deleteMarker" } } as const;
+const [DENIED, REFUSED, STALE] = [
+  "403 AccessDenied",
+  "409 ReplicationRefused",
+  "409 StaleReplicaStream",
+];
+
+/** Alice owns the bucket, and bob has the credential of the source. */
+async function startTarget() {
+  const fixture = await startBucket();
+  const [alice, bob] = [fixture.caller(), fixture.caller("bob")];
+  const load = () => fixture.startGateway().buckets.get({ tenant: "", name: "bucket" });
+  const grant = async (access: "write" | "replicate") => {
+    const granteeId = userGranteeId({ id: "bob" });
+    const grants = encode(storedGrants, [
+      { type: "user", name: "bob", granteeId, access, prefix: "" },
+    ]);
+    await fixture.gateway.buckets.set(await load(), "grants", grants);
+  };
+  await alice.put("/bucket?versioning", ENABLE_VERSIONING);
+  await grant("replicate");
+  const { id } = await load();
+  return {
+    ...{ fixture, alice, bob, id, grant },
+    async open(site: Partial<Site> = {}, fields: Partial<ReplicaHandshake> = {}) {
+      const handshake = { senderId: "other", site: { ...SOURCE, ...site }, ...fields };
+      return (await bob.post("/bucket?kelp-replica", encode(replicaHandshake, handshake))).outcome;
+    },
+    async send(
+      changes: Partial<ReplicaVersion> = {},
+      { site = SOURCE, caller = bob, extra = {} } = {},
+    ) {
+      const version = { ...VERSION, ...changes };
+      const { descriptor, headers } = encodeVersionRequest(version);
+      const body = Buffer.concat([
+        descriptor,
+        Buffer.from(version.content.type === "data" ? "data" : ""),
+      ]);
+      const all = { ...headers, ...streamHeaders(id, site), ...extra };
+      return (await caller.put("/bucket/key?kelp-replica", body, all)).outcome;
+    },
+    async failOver(gateway = fixture.gateway) {
+      await startTerm(gateway, await load(), "source");
+      return assertDefined(readSite(await load()), "the role");
+    },
+    listIds: async () => (await alice.get("/bucket?versions")).all("VersionId"),
+  };
+}
+
+async function startReplica() {
+  const target = await startTarget();
+  expect(await target.open()).toBe("200");
+  return target;
+}
+
+test("stores a version once, with its identity and the target's default encryption", async () => {
+  const { alice, send, listIds } = await startReplica();
+  const rule =
+    "<ApplyServerSideEncryptionByDefault><SSEAlgorithm>AES256</SSEAlgorithm></ApplyServerSideEncryptionByDefault>";
+  await alice.put(
+    "/bucket?encryption",
+    `<ServerSideEncryptionConfiguration><Rule>${rule}</Rule></ServerSideEncryptionConfiguration>`,
+  );
+  const update = { revision: 5, tags: [], content: { type: "update" } } as const;
+  expect([await send(update), await send(), await send()]).toEqual([
+    "404 NoSuchVersion",
+    "200",
+    "200",
+  ]);
+  const { text, headers } = await alice.get("/bucket/key");
+  expect(text).toBe("data");
+  expect(headers).toMatchObject({
+    "last-modified": new Date(VERSION.modifiedAtMs).toUTCString(),
+    "x-amz-meta-a": "b",
+    "x-amz-tagging-count": "1",
+    "x-amz-replication-status": "REPLICA",
+    "x-amz-server-side-encryption": "AES256",
+  });
+  expect((await alice.get("/bucket/key?acl")).all("ID")).toEqual(["alice", "alice"]);
+  expect([await send(update), await send()]).toEqual(["200", "200"]);
+  expect((await alice.get("/bucket/key?tagging")).all("Key")).toEqual([]);
+  expect([await send(MARKER), await send(MARKER)]).toEqual(["200", "200"]);
+  expect(await listIds()).toEqual([LATER.id, VERSION.id]);
+});
+
+test.each([
+  ["abc-2", "da"],
+  ["abc", "data"],
+])("assembles parts with the ETag %s", async (etag, firstPart) => {
+  const { alice, bob, id, send } = await startReplica();
+  const headers = streamHeaders(id, SOURCE);
+  const uploadId = (await bob.post("/bucket/key?uploads", "", headers)).one("UploadId");
+  const parts = ["da", "ta"].map((text, index) => ({ text, number: index + 1, etag: md5(text) }));
+  for (const { text, number } of parts)
+    await bob.put(`/bucket/key?uploadId=${uploadId}&partNumber=${number}`, text, headers);
+  const version = { etag, content: { type: "upload", uploadId, parts } } as const;
+  expect(await send({ ...version, size: 5 })).toBe("400 InvalidRequest");
+  expect([await send(version), await send(version)]).toEqual(["200", "200"]);
+  expect((await alice.get("/bucket/key?partNumber=1")).text).toBe(firstPart);
+});
+
+test.each<[string, Partial<ReplicaVersion>]>([
+  ["corrupt data", { content: { type: "data", md5: md5("date") } }],
+  ["a wrong size", { size: 3 }],
+  ["a header that no client can store", { headers: new Map([["set-cookie", "a"]]) }],
+  ["a line break in the ETag", { etag: "a\r\nb" }],
+  ["an unprintable time", { updatedAtMs: 2 ** 52 }],
+  ["a future term", { sequence: 2 ** 52 }],
+  ["a lock that the bucket cannot enforce", { lock: { hasLegalHold: true } }],
+])("rejects %s", async (_, changes) => {
+  const { send, listIds } = await startReplica();
+  expect(await send(changes)).toMatch(/^40[09] /);
+  expect(await listIds()).toEqual([]);
+});
+
+test("applies grants, policies, quotas and versioning to the stream", async () => {
+  const { fixture, alice, bob, open, send, grant, listIds } = await startReplica();
+  await send();
+  expect((await bob.delete(`/bucket/key?versionId=${VERSION.id}`)).outcome).toBe(DENIED);
+  const deny = (Action: string, Condition?: object) =>
+    alice.put(
+      "/bucket?policy",
+      JSON.stringify({
+        Statement: { Effect: "Deny", Principal: "*", Resource: "*", Action, Condition },
+      }),
+    );
+  await deny("s3:ReplicateObject", { StringEquals: { "s3:RequestObjectTag/k": "v" } });
+  expect(await send(LATER)).toBe(DENIED);
+  await deny("s3:ReplicateDelete");
+  expect(await send(MARKER)).toBe(DENIED);
+  setQuota(fixture, { bytesMax: 5 });
+  expect(await send(LATER)).toBe("403 QuotaExceeded");
+  await grant("write");
+  expect([await open(), await send(LATER)]).toEqual([DENIED, DENIED]);
+  await alice.put("/bucket?versioning", ENABLE_VERSIONING.replace("Enabled", "Suspended"));
+  expect(await send(LATER, { caller: alice })).toBe("409 InvalidBucketState");
+  expect(await listIds()).toEqual([VERSION.id]);
+});
+
+test("a replica is read-only for S3, Swift and lifecycle rules, but can delete versions", async () => {
+  const { fixture, alice, send, listIds } = await startReplica();
+  await send();
+  const swift = await logIn(fixture.gateway, "alice");
+  const responses = [
+    await alice.put("/bucket/key", "new"),
+    await alice.put("/bucket/key", "new", { [REPLICA_HEADER]: "1" }),
+    await alice.post("/bucket/key?uploads"),
+    await alice.delete("/bucket/key"),
+    await alice.delete("/bucket/key?tagging"),
+    await swift.put("/bucket/key", "new"),
+    await swift.post("/bucket/key", "", { "x-object-meta-a": "c" }),
+    await swift.delete("/bucket/key"),
+  ];
+  expect(responses.map(({ status }) => status)).toEqual(responses.map(() => 403));
+  const rule =
+    "<Rule><Filter/><Status>Enabled</Status><Expiration><Days>1</Days></Expiration></Rule>";
+  expect(
+    (
+      await alice.put(
+        "/bucket?lifecycle",
+        `<LifecycleConfiguration>${rule}</LifecycleConfiguration>`,
+      )
+    ).outcome,
+  ).toBe("200");
+  fixture.clock.advance(3 * DAY_MS);
+  expect(await fixture.runLifecycle()).toEqual([]);
+  expect(await listIds()).toEqual([VERSION.id]);
+  await alice.delete(`/bucket/key?versionId=${VERSION.id}`);
+  expect(await listIds()).toEqual([]);
+});
+
+test("a handshake claims only an empty bucket without a role", async () => {
+  const { alice, id, open, send } = await startTarget();
+  const { versionId } = await alice.put("/bucket/own", "data");
+  expect([await open(), await send()]).toEqual([REFUSED, STALE]);
+  await alice.delete(`/bucket/own?versionId=${versionId}`);
+  expect(await open({}, { senderId: id })).toBe(REFUSED);
+  expect(await open({ term: MAX_TERM })).toBe(REFUSED);
+  expect([await open(), await open(), await open({ lineage: "other" })]).toEqual([
+    "200",
+    "200",
+    REFUSED,
+  ]);
+  expect(await send({}, { extra: streamHeaders("predecessor", SOURCE) })).toBe(STALE);
+});
+
+describe("a failover", () => {
+  test("fences a request that is in flight on another gateway", async () => {
+    const { fixture, send, failOver, listIds } = await startReplica();
+    const caller = slowCallerTo(fixture.gateway, "bob", () => failOver(fixture.startGateway()));
+    expect(await send({}, { caller })).toBe(STALE);
+    expect(await listIds()).toEqual([]);
+  });
+
+  test("cannot be undone by the old source", async () => {
+    const { alice, open, send, failOver } = await startReplica();
+    expect(await failOver()).toEqual(await failOver());
+    for (const term of [0, 1, 2, 100])
+      expect(await open({ term, tokens: ["secret", "secret", "secret"] })).toBe(REFUSED);
+    expect([await open({ lineage: "other" }), await send()]).toEqual([REFUSED, STALE]);
+    expect((await alice.put("/bucket/key", "new")).outcome).toBe("200");
+  });
+
+  test("keeps the late writes of the demoted source as older versions", async () => {
+    const { alice, open, send, failOver, listIds } = await startReplica();
+    const site = { ...(await failOver()), role: "replica" } as const;
+    const { versionId } = await alice.put("/bucket/key", "new");
+    expect(await open(site)).toBe("200");
+    await send({}, { site });
+    await send(MARKER, { site });
+    expect(await listIds()).toEqual([versionId, LATER.id, VERSION.id]);
+  });
+
+  test("is reversed by a successor, which can hand the bucket back", async () => {
+    const { alice, id, open, failOver } = await startReplica();
+    const site = {
+      term: 2,
+      role: "retiring",
+      tokens: ["next", ...(await failOver()).tokens],
+    } as const;
+    const write = async () => (await alice.put("/bucket/key", "new")).outcome;
+    expect([await open(site), await write()]).toEqual(["200", DENIED]);
+    expect([await open(site, { successorId: "predecessor" }), await write()]).toEqual([
+      REFUSED,
+      DENIED,
+    ]);
+    expect(await open(site, { successorId: id })).toBe("200");
+    // A delayed handshake of the retiring bucket does not demote the new source.
+    expect([await open(site), await write()]).toEqual(["200", "200"]);
+  });
+});
