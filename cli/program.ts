@@ -53,6 +53,7 @@ const COMMANDS: Readonly<Record<string, Readonly<Record<string, CommandLoader>>>
     oidc: async () => (await import("./commands/gateway/oidc.ts")).registerOidc,
     webhook: async () => (await import("./commands/gateway/webhook.ts")).registerWebhook,
     remote: async () => (await import("./commands/gateway/remote.ts")).registerRemote,
+    import: async () => (await import("./commands/gateway/import.ts")).registerImport,
     check: async () => (await import("./commands/cluster/check.ts")).registerCheck,
   },
   Daemons: {

@@ -40,6 +40,18 @@ export interface Ticket {
   run<T>(kind: WorkKind, work: () => Promise<T>, userId?: string): Promise<T>;
 }
 
+/** For callers that limit their own concurrency. */
+export const UNLIMITED_TICKET: Ticket = {
+  heldBytes: Infinity,
+  spareBytes: Infinity,
+  admit: () => undefined,
+  reserve: async () => {},
+  borrow: (maxBytes) => maxBytes,
+  release: () => {},
+  pace: () => undefined,
+  run: (_kind, work) => work(),
+};
+
 /** Runs an operation on many keys or parts, such as a listing. */
 export async function runBulk<T>(ticket: Ticket, work: () => Promise<T>): Promise<T> {
   await ticket.reserve(0, BULK_BYTES);

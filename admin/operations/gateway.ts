@@ -47,7 +47,7 @@ import { defineOperation } from "./operation.ts";
 
 const allow = ["apiAdmin", "gateway"] as const;
 
-/** Opens the bucket metadata. Operations never touch object data. */
+/** Opens the bucket metadata. */
 export const openIndex = perSession(async (session) => {
   const { client: zookeeper, timeoutMs = CLUSTER_TIMEOUT_MS } = session;
   const pools = await readRecordedPools(zookeeper);
@@ -251,7 +251,7 @@ export const runGarbageCollection = defineOperation({
       const label = `${formatBytes(collectedBytes)} of ${formatBytes(total)}`;
       progress?.showFraction("collecting", collectedBytes / total, label);
     };
-    const gracePeriodMs = await readGracePeriod(context);
+    const gracePeriodMs = (await readGatewayConfig(context)).values.gcGracePeriod;
     const options = { ...collector, alerts, onDeleted, gracePeriodMs };
     // The regular pass comes first: it turns the uploads of deleted buckets into deferred deletes.
     await collectGarbage(options, signal);
@@ -263,14 +263,14 @@ export const runGarbageCollection = defineOperation({
   audit: (_, { collectedBytes }) => `collected ${formatBytes(collectedBytes)} of deleted S3 data`,
 });
 
-async function readGracePeriod({ session }: OperationContext): Promise<number> {
+export async function readGatewayConfig({ session }: Pick<OperationContext, "session">) {
   const entries = await listCentralConfig(session.client);
   const applicable = [GLOBAL, "gateway"].flatMap((target) =>
     entries.filter(({ who }) => who === target),
   );
   const config = loadConfig(gatewayConfig, {});
   config.updateCentral(Object.fromEntries(applicable.map(({ name, text }) => [name, text])));
-  return config.values.gcGracePeriod;
+  return config;
 }
 
 /** S3 data is summed from the indexes: pool statistics include garbage and metadata. */

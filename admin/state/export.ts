@@ -5,6 +5,7 @@
  * secrets in plaintext, and the caller must encrypt it. Records are read one by one, so a change
  * during the export may be only partly included.
  */
+
 import { hash } from "node:crypto";
 import { S3Error } from "../../client/s3/protocol/s3-error.ts";
 import { decodeUtf8, EMPTY_BYTES } from "../../cluster/base/bytes.ts";
@@ -17,6 +18,7 @@ import { readEndpoint, s3UrlOf } from "../../cluster/coordination/endpoint.ts";
 import { type Codec, decode, encode } from "../../cluster/wire/codec.ts";
 import { CodecError } from "../../cluster/wire/codec-error.ts";
 import { FS_SERVICE } from "../../fs/catalog/environment.ts";
+import { storedImport } from "../../gateway/import/settings.ts";
 import { openClientSecret, readProviders } from "../../gateway/oidc/provider.ts";
 import { parseBucketPolicy } from "../../gateway/s3/access/policy.ts";
 import {
@@ -57,6 +59,7 @@ const SETTING_CODECS: Readonly<Record<Exclude<BucketSetting, "policy">, Codec<un
   cors: storedCors,
   encryption: encryptionRule,
   grants: storedGrants,
+  import: storedImport,
   lifecycle: storedLifecycle,
   notification: storedNotification,
   objectLock: lockConfiguration,

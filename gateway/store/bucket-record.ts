@@ -68,6 +68,7 @@ export const BUCKET_SETTINGS = [
   "cors",
   "encryption",
   "grants",
+  "import",
   "lifecycle",
   "notification",
   "objectLock",

@@ -65,7 +65,7 @@ const DELETE_TIMEOUT_MS = 30_000;
 /** Value of `closing.startedAtMs` during a rollback, which any gateway can then finish. */
 const REOPENING = 0;
 /** Settings that are not sent to the shards, because no object mutation depends on them. */
-const UNFENCED_SETTINGS: readonly BucketSetting[] = ["cors", "tags", "website"];
+const UNFENCED_SETTINGS: readonly BucketSetting[] = ["cors", "tags", "website", "import"];
 
 export interface BucketsOptions extends RootedPool, UploadListingOptions {
   readonly clock: Clock;

@@ -6,9 +6,9 @@ import { Keystone } from "../../gateway/swift/keystone.ts";
 import { parseKeystoneConfig } from "../../gateway/swift/keystone-config.ts";
 import { ownerOfProject } from "../../gateway/swift/names.ts";
 import { SwiftError } from "../../gateway/swift/swift-error.ts";
+import { UNLIMITED_TICKET } from "../../gateway/ticket.ts";
 import { UserIndex } from "../../gateway/users/user-directory.ts";
 import { CONFIG_TEXT, FakeKeystone, tokenBody } from "../gateway/swift/fake-keystone.ts";
-import { UNLIMITED_TICKET } from "../gateway/unlimited-ticket.ts";
 import { mutateJson } from "./mutate.ts";
 import type { Target } from "./runner.ts";
 

@@ -189,6 +189,8 @@ export const indexedVersion = record({
   revision: optional(u53),
   /** When replication brought the version from another cluster. */
   receivedAtMs: optional(u53),
+  /** Set while only imports have written the version, its tags and its lock (invariant G40). */
+  isImported: optional(bool),
   delivery: optional(delivery),
 });
 export type IndexedVersion = TypeOf<typeof indexedVersion>;
@@ -198,7 +200,8 @@ export function hasExtras(version: IndexedVersion): boolean {
 }
 
 export function hasReplicationFields(version: IndexedVersion): boolean {
-  return (version.id ?? version.revision ?? version.receivedAtMs ?? version.delivery) !== undefined;
+  const { id, revision, receivedAtMs, isImported, delivery } = version;
+  return (id ?? revision ?? receivedAtMs ?? isImported ?? delivery) !== undefined;
 }
 
 const noncurrentFields = {

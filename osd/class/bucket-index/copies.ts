@@ -91,7 +91,7 @@ async function addCopy(
   if (rival?.modifiedAtMs === modifiedAtMs && hasSameData(rival))
     return { version: rival, isExisting: true };
   if (rival !== undefined && shard.header.versioning !== "enabled") {
-    if (rival.modifiedAtMs > modifiedAtMs) return { version: rival, isExisting: true };
+    if (!rival.isImported) return { version: rival, isExisting: true };
     await versions.remove(rival, write);
     id = undefined;
   } else if (copy.id === "null" && rival === undefined) id = undefined;
@@ -103,6 +103,7 @@ async function addCopy(
     extras,
     id,
     revision,
+    isImported: copy.sequence === undefined || undefined,
     receivedAtMs: copy.sequence === undefined ? undefined : shard.timestampOf(write),
   };
   return { version: versions.create(fields, stored), isExisting: false };
@@ -177,7 +178,8 @@ export const copyMethods = {
     const stored = version && (await versions.details(version));
     if (version === undefined || stored === undefined) return failWith(context, "CONFLICT");
     const { extras, revision: oldRevision = 0 } = version;
-    const isStale = revision !== undefined && revision < oldRevision;
+    // An import has no revision, and must not undo a change that a client has made here.
+    const isStale = revision === undefined ? !version.isImported : revision < oldRevision;
     const old = extras?.lock;
     const binding = findBindingRetention(context, old, request);
     const retention = extendRetention(isStale ? old?.retention : binding, lock?.retention);
@@ -200,7 +202,12 @@ export const copyMethods = {
     // Only a source assigns revisions. It needs one to pass a merged state on to its own target.
     if (shard.header.replication?.isReplica)
       versions.amend(version, { ...changes, revision: Math.max(revision ?? 0, oldRevision) });
-    else versions.revise(version, { ...changes, revision: isNewer ? revision : undefined });
+    else
+      versions.revise(version, {
+        ...changes,
+        revision: isNewer ? revision : undefined,
+        isImport: revision === undefined,
+      });
     shard.save();
     return {};
   },

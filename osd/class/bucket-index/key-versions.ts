@@ -70,7 +70,8 @@ export interface VersionMutation extends KeyMutation, Pick<IndexedVersion, "extr
   readonly hasDefaultRetention?: boolean | undefined;
 }
 
-interface VersionChanges extends Pick<IndexedVersion, "extras" | "revision" | "delivery"> {
+interface VersionChanges
+  extends Pick<IndexedVersion, "extras" | "revision" | "delivery" | "isImported"> {
   readonly stored?: StoredDetails;
   readonly storageClass?: string | undefined;
 }
@@ -259,12 +260,18 @@ export class KeyVersions {
   }
 
   /** Like `amend`, for a change that must be replicated. */
-  revise(version: IndexedVersion, changes: VersionChanges): void {
+  revise(version: IndexedVersion, changes: VersionChanges & { isImport?: boolean }): void {
     const { term, wallMs } = this.#omap.shard;
     // The clock keeps revisions increasing even if the shard has reverted to an older state.
     const { revision = Math.max((version.revision ?? 0) + 1, sequenceAtTime(term, wallMs)) } =
       changes;
-    this.amend(version, { ...changes, revision, delivery: this.toQueued(version.delivery) });
+    const isImported = version.isImported && changes.isImport === true;
+    this.amend(version, {
+      ...changes,
+      isImported,
+      revision,
+      delivery: this.toQueued(version.delivery),
+    });
   }
 
   /** Replaces a version's details (such as its ACL or tags), its extras or its storage class. */
@@ -275,6 +282,7 @@ export class KeyVersions {
       extras = version.extras,
       revision = version.revision,
       delivery = version.delivery,
+      isImported = version.isImported,
       storageClass = version.summary.storageClass,
     }: VersionChanges,
   ): void {
@@ -288,6 +296,7 @@ export class KeyVersions {
       extras,
       revision,
       delivery,
+      isImported,
     };
     this.#updateExpiry(sequence, version, amended);
     this.#updatePending(sequence, version, amended);

@@ -56,8 +56,11 @@ interface PartEntry {
 }
 
 export const uploadMethods = {
-  beginUpload(context, { upload, owner, storageClass, details, ...request }) {
+  async beginUpload(context, { upload, owner, storageClass, details, ...request }) {
     const omap = openForMutation(context, request);
+    // An import repeats the ID of an upload that it did not finish.
+    const existing = await omap.read(uploadCodec, "m", utf8(upload));
+    if (existing !== undefined) return { createdMs: existing.createdMs };
     const createdMs = omap.shard.timestampOf(request);
     const value = encode(uploadCodec, { owner, storageClass, details, createdMs, isCounted: true });
     countUpload(omap.shard, value, 1);

@@ -34,12 +34,12 @@ import {
   type SwiftGateway,
   type SwiftOptions,
 } from "../../../gateway/swift/gateway.ts";
+import { UNLIMITED_TICKET } from "../../../gateway/ticket.ts";
 import { newUser } from "../../../gateway/users/user.ts";
 import { UserIndex } from "../../../gateway/users/user-directory.ts";
 import { WebhookStore } from "../../../gateway/webhooks/webhook-store.ts";
 import { type RawResponse, S3Caller, type Send } from "../s3/handlers/s3-caller.ts";
 import { createMemoryMarker } from "../store/fake-cluster.ts";
-import { UNLIMITED_TICKET } from "../unlimited-ticket.ts";
 
 export const KEYRING = new Keyring(Buffer.alloc(32, "secret"));
 const HOST = "s3.test";

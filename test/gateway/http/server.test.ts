@@ -7,8 +7,8 @@ import { afterAll, beforeAll, expect, test } from "vitest";
 import { parseAddress } from "../../../cluster/net/tcp.ts";
 import { listenAt, toHttpRequest } from "../../../gateway/http/listen.ts";
 import { sendStream } from "../../../gateway/http/server.ts";
+import { UNLIMITED_TICKET } from "../../../gateway/ticket.ts";
 import { chunkedBody, httpRequest, signV4 } from "../s3/auth/signer.ts";
-import { UNLIMITED_TICKET } from "../unlimited-ticket.ts";
 import { HttpFixture, headerText } from "./http-fixture.ts";
 
 const ALICE = { accessKey: "alice", secretKey: "alice" };

@@ -25,9 +25,9 @@ import {
   readBacklog,
   settlePending,
 } from "../../../gateway/store/pending-versions.ts";
+import { UNLIMITED_TICKET } from "../../../gateway/ticket.ts";
 import { DAY_MS, ENABLE_VERSIONING, startFixture } from "../s3/handlers/gateway-fixture.ts";
 import { DATA_POOL } from "../store/fake-cluster.ts";
-import { UNLIMITED_TICKET } from "../unlimited-ticket.ts";
 
 const NAME = { tenant: "", name: "bucket" };
 const REJECTED = { code: "COPY_REJECTED" };
@@ -145,8 +145,9 @@ describe("a copied version", () => {
     expect(await history()).toEqual(["kept"]);
   });
 
-  test("replaces a null version only if that is older and versioning is off", async () => {
+  test("replaces a null version only if that was imported and versioning is off", async () => {
     const { alice, copy, history } = await start({ isVersioned: false });
+    // AWS dates a multipart object by the start of its upload, so a successor can be older.
     for (const modifiedAtMs of [1, 3, 2])
       await copy(`at ${modifiedAtMs}`, { id: "null", modifiedAtMs });
     const remote = { ...replica(9_000), id: "null" };
@@ -154,7 +155,7 @@ describe("a copied version", () => {
     await alice.put("/bucket?versioning", ENABLE_VERSIONING);
     await copy("remote", remote);
     await copy("remote", remote);
-    expect(await history()).toEqual(["remote", "at 3"]);
+    expect(await history()).toEqual(["remote", "at 2"]);
   });
 
   test("from an import keeps its ID through a split, and stays below newer writes", async () => {

@@ -18,11 +18,14 @@ import {
   removeStripes,
   writeStripe,
 } from "../../../gateway/store/stripes.ts";
-import { MAX_UNRESERVED_BYTES, MIN_TRANSFER_BYTES } from "../../../gateway/ticket.ts";
+import {
+  MAX_UNRESERVED_BYTES,
+  MIN_TRANSFER_BYTES,
+  UNLIMITED_TICKET,
+} from "../../../gateway/ticket.ts";
 import { EXTENT_BYTES } from "../../../osd/store/object-data.ts";
 import { setQuota, startBucket } from "../s3/handlers/gateway-fixture.ts";
 import { DATA_POOL, FakeClient, FakeClock, FakeCluster } from "../store/fake-cluster.ts";
-import { UNLIMITED_TICKET } from "../unlimited-ticket.ts";
 
 /** A source of `size` zero bytes. */
 function zeros(size: number): ByteSource {

@@ -22,10 +22,9 @@ import { CopyReader, storeStripes } from "../../../gateway/service/object-data.t
 import { WholeStripes } from "../../../gateway/store/stripe-layout.ts";
 import { writeStripe } from "../../../gateway/store/stripes.ts";
 import { toSwiftError } from "../../../gateway/swift/swift-error.ts";
-import { MIN_TRANSFER_BYTES, type Ticket } from "../../../gateway/ticket.ts";
+import { MIN_TRANSFER_BYTES, type Ticket, UNLIMITED_TICKET } from "../../../gateway/ticket.ts";
 import { DAY_MS, startBucket } from "../s3/handlers/gateway-fixture.ts";
 import { completionXml } from "../s3/handlers/s3-caller.ts";
-import { UNLIMITED_TICKET } from "../unlimited-ticket.ts";
 import { DATA_POOL } from "./fake-cluster.ts";
 
 const DATA = randomBytes(9 * UNIT + 7);

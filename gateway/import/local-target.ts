@@ -1,0 +1,156 @@
+/** Stores the versions of another server's bucket in a local bucket. */
+
+import { hash } from "node:crypto";
+import { type CopiedVersion, indexClass } from "../../client/class/bucket-index/index-class.ts";
+import type { IndexPosition } from "../../client/class/bucket-index/index-keys.ts";
+import {
+  type IndexedVersion,
+  MAX_PAGE_ITEMS,
+} from "../../client/class/bucket-index/index-values.ts";
+import { formatVersionId, isValidVersionId } from "../../client/class/bucket-index/version-id.ts";
+import { assertDefined } from "../../cluster/base/assert.ts";
+import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
+import { encode } from "../../cluster/wire/codec.ts";
+import type { S3Source, S3Version } from "../replication/s3-source.ts";
+import type { ListedVersion, ReadRange, VersionTarget } from "../replication/versions.ts";
+import { privateAcl } from "../s3/access/acl.ts";
+import { storedAcl } from "../s3/handlers/stored-settings.ts";
+import { checkKey } from "../s3/protocol/names.ts";
+import { storedTags } from "../s3/protocol/tagging.ts";
+import type { EncryptionRequest } from "../service/encryption.ts";
+import type { CommitGuard, NewVersion } from "../service/object-service.ts";
+import { putParts } from "../service/put-parts.ts";
+import { getClassSetting } from "../service/storage-classes.ts";
+import type { Bucket } from "../store/buckets.ts";
+import { UNLIMITED_TICKET } from "../ticket.ts";
+import { type ImportJob, importMasterKey } from "./import-job.ts";
+import { VerifiedBody } from "./verified-body.ts";
+
+export type LocalVersion = ListedVersion & Pick<IndexedVersion, "sequence" | "isImported">;
+type ImportedVersion = S3Version & Pick<CopiedVersion, "orderTimeMs">;
+
+/** Replaces an ID that Kelp cannot store, in the same way on every run. */
+export function toLocalId(id: string): string {
+  return id === "null" || isValidVersionId(id) ? id : hash("sha256", id).slice(0, 32);
+}
+
+export class LocalTarget implements VersionTarget<ImportedVersion> {
+  readonly #job: ImportJob;
+  readonly #source: S3Source;
+  readonly #guard: CommitGuard;
+
+  constructor(job: ImportJob, bucket: Bucket, source: S3Source) {
+    this.#job = job;
+    this.#source = source;
+    // Only operators import, and the Copier limits the number of transfers.
+    this.#guard = { boundBucket: bucket, ticket: UNLIMITED_TICKET, reauthorize: () => {} };
+  }
+
+  async *list(): AsyncGenerator<LocalVersion[]> {
+    const { id: bucket, index } = this.#guard.boundBucket;
+    const query = { bucket, prefix: "", delimiter: "", limit: MAX_PAGE_ITEMS };
+    const readPage = (from: IndexPosition) =>
+      index.listPage(indexClass.listVersions, { from, ...query });
+    for (let page = await readPage(EMPTY_BYTES); ; ) {
+      yield page.items.flatMap((item) => {
+        if (item.type !== "version") return [];
+        const {
+          summary: { size, etag },
+          isDeleteMarker,
+          modifiedAtMs,
+          sequence,
+          isImported,
+        } = item.version;
+        const id = formatVersionId(item.version);
+        return {
+          key: item.key,
+          id,
+          size,
+          etag,
+          isDeleteMarker,
+          modifiedAtMs,
+          sequence,
+          isImported,
+        };
+      });
+      const next = page.end ?? page.to;
+      if (next === undefined) return;
+      page = await readPage(next);
+    }
+  }
+
+  async put(version: ImportedVersion, read: ReadRange): Promise<string> {
+    const { key, id, modifiedAtMs, orderTimeMs } = version;
+    checkKey(key);
+    const copy = { id: toLocalId(id), modifiedAtMs, orderTimeMs };
+    if (!version.isDeleteMarker) return formatVersionId(await this.#putData(version, copy, read));
+    const marker = { selector: { type: "current" }, condition: undefined, copy } as const;
+    const added = await this.#job.objects.delete(this.#guard, key, ({ owner }) => ({
+      owner,
+      ...marker,
+    }));
+    return formatVersionId(assertDefined(added.version, "the delete marker"));
+  }
+
+  update({ key, tags, lock }: ImportedVersion, id: string): Promise<boolean> {
+    return this.#job.objects.updateCopy(this.#guard, key, {
+      id,
+      tags: encode(storedTags, tags),
+      lock,
+    });
+  }
+
+  /** Selects by sequence number, which spares a null version that was written after the listing. */
+  async remove({ key, sequence }: LocalVersion): Promise<void> {
+    const removal = { selector: { type: "sequence", sequence }, condition: undefined } as const;
+    await this.#job.objects.delete(this.#guard, key, ({ owner }) => ({ owner, ...removal }));
+  }
+
+  async #putData(version: ImportedVersion, copy: CopiedVersion, read: ReadRange) {
+    const [job, guard] = [this.#job, this.#guard];
+    const { key, size, headers, tags, lock } = version;
+    const storageClass = getClassSetting(guard.boundBucket).name;
+    const target = { key, storageClass, encryption: await this.#chooseEncryption(version) };
+    const parts = await this.#source.readParts(version);
+    const body = new VerifiedBody({ parts, ...version }, read, job.onBytes);
+    // With a fixed ID, the next run reuses an upload that a crash has left behind.
+    const upload = `import.${hash("md5", copy.id)}`;
+    const describe = async (): Promise<NewVersion> => {
+      const { etag, checksum, checksums, isIntact } = await body.verify();
+      if (!isIntact)
+        job.omit(version, "copied, but the source's ETag or checksum is wrong for its data");
+      return {
+        size,
+        etag,
+        copy,
+        metadata: { headers, checksum, upload: parts && { id: upload, checksums } },
+        tags: encode(storedTags, tags),
+        extras: lock && { lock },
+        condition: undefined,
+        resolveAcl: ({ owner }) => ({ owner, acl: encode(storedAcl, privateAcl(owner)) }),
+      };
+    };
+    try {
+      if (parts === undefined) {
+        const whole = body.open({ offset: 0, length: size });
+        return (await job.objects.put(guard, target, whole, describe)).version;
+      }
+      const layout = parts.map((part) => ({ part: part.number, size: part.size }));
+      const services = { ...job, newId: () => upload };
+      return await putParts(services, guard, target, { parts: layout, open: body.open }, describe);
+    } finally {
+      await body.close();
+    }
+  }
+
+  async #chooseEncryption({
+    encryption,
+    keyId = "",
+  }: S3Version): Promise<EncryptionRequest | undefined> {
+    if (encryption !== "SSE-KMS") return encryption && { mode: "SSE-S3" };
+    return {
+      mode: encryption,
+      keyId: await importMasterKey(this.#job, this.#guard.boundBucket, keyId),
+    };
+  }
+}
