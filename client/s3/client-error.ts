@@ -32,6 +32,8 @@ interface Failure {
 }
 
 export class S3ClientError extends OperationError {
+  /** The message without its subject. */
+  readonly problem: string;
   readonly s3Code: string;
   readonly status: number | undefined;
   readonly isTransient: boolean;
@@ -42,11 +44,9 @@ export class S3ClientError extends OperationError {
     const isLocked = isLockError(code, message);
     const hint = formatHint(hints, isLocked ? "ObjectLocked" : code);
     const isUnavailable = status === undefined || TRANSIENT_STATUSES.includes(status);
-    super(
-      isUnavailable ? "TIMEOUT" : "REJECTED",
-      `${subject}: ${sanitize(truncate(detail, MAX_MESSAGE_LENGTH))}${hint}`,
-      { cause },
-    );
+    const problem = sanitize(truncate(detail, MAX_MESSAGE_LENGTH)) + hint;
+    super(isUnavailable ? "TIMEOUT" : "REJECTED", `${subject}: ${problem}`, { cause });
+    this.problem = problem;
     this.s3Code = code;
     this.status = status;
     this.isLocked = isLocked;

@@ -1,9 +1,12 @@
 /** Listings of buckets, objects, versions and multipart uploads, one page at a time. */
 
 import { OperationError } from "../../cluster/base/operation-error.ts";
+import { MAX_PARTS } from "../class/bucket-index/index-values.ts";
 import { decodeForm, type S3Url } from "./protocol/uri.ts";
 import { childrenNamed, requiredChild, type XmlElement } from "./protocol/xml-reader.ts";
 import { type S3Client, type S3Request, textOf } from "./s3-client.ts";
+
+const MAX_ETAG_LENGTH = 128;
 
 export interface ListedBucket {
   readonly name: string;
@@ -139,6 +142,30 @@ function readSummary(element: XmlElement) {
     modified: textOf(element, "LastModified"),
     etag: textOf(element, "ETag").replaceAll('"', ""),
   };
+}
+
+/** Returns the parts of a multipart upload by number. */
+export async function listParts(
+  client: S3Client,
+  object: Omit<S3Request, "method">,
+  uploadId: string,
+) {
+  const request = { method: "GET", query: { uploadId }, ...object } as const;
+  const pages = paginate(client, request, "ListPartsResult", (root) => ({
+    items: childrenNamed(root, "Part"),
+    next: ifTruncated(root, { "part-number-marker": textOf(root, "NextPartNumberMarker") }),
+  }));
+  const parts = new Map<number, { readonly size: number; readonly etag: string }>();
+  for await (const page of pages) {
+    const count = parts.size;
+    for (const part of page) {
+      const etag = textOf(part, "ETag").replaceAll('"', "");
+      if (etag.length > MAX_ETAG_LENGTH) continue;
+      parts.set(Number(textOf(part, "PartNumber")), { size: Number(textOf(part, "Size")), etag });
+    }
+    if (parts.size === count || parts.size >= MAX_PARTS) break;
+  }
+  return parts;
 }
 
 /** Requests URL-encoded keys, because XML cannot represent most control characters. */

@@ -5,7 +5,7 @@ import type { IncomingHttpHeaders } from "node:http";
 import { sizeOf } from "../../cluster/base/bytes.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
 import { errorWithHint, OperationError } from "../../cluster/base/operation-error.ts";
-import { Waiters } from "../../cluster/base/waiters.ts";
+import { pause } from "../../cluster/base/waiters.ts";
 import { realClock } from "../../cluster/runtime/real-clock.ts";
 import { type Hints, S3ClientError } from "./client-error.ts";
 import { S3Error } from "./protocol/s3-error.ts";
@@ -196,10 +196,7 @@ export class S3Client {
       this.onRetry(error);
     }
     const delayMs = Math.min(FIRST_BACKOFF_MS * 2 ** (failures - 1), MAX_BACKOFF_MS);
-    const delay = new Waiters();
-    const timer = clock.after(delayMs * (0.5 + random() / 2), () => delay.wakeAll());
-    await delay.wait(signal);
-    timer.cancel();
+    await pause(clock, delayMs * (0.5 + random() / 2), signal);
     signal.throwIfAborted();
   }
 

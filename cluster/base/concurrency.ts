@@ -38,3 +38,17 @@ export async function forEachConcurrently<T>(
   }
   if (errors.length > 0) throw errors[0];
 }
+
+/** Runs `work` one call at a time. Callers share the first run that starts after their call. */
+export function coalesce<T>(work: () => Promise<T>): () => Promise<T> {
+  let idle: Promise<unknown> = Promise.resolve();
+  let next: Promise<T> | undefined;
+  return () => {
+    next ??= idle.then(() => {
+      next = undefined;
+      return work();
+    });
+    idle = next.catch(() => {});
+    return next;
+  };
+}

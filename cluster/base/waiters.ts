@@ -87,3 +87,33 @@ export class SerialQueue {
     return result;
   }
 }
+
+/** Sleeps until the time has passed or the signal aborts. */
+export function pause(clock: Clock, durationMs: number, signal: AbortSignal): Promise<void> {
+  return new Wakeup(clock).wait(durationMs, signal);
+}
+
+/** An auto-reset event for one waiter. If it is set between two waits, the next one returns at once. */
+export class Wakeup {
+  readonly #clock: Clock;
+  readonly #waiters = new Waiters();
+  #isSet = false;
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
+
+  set(): void {
+    this.#isSet = true;
+    this.#waiters.wakeAll();
+  }
+
+  async wait(timeoutMs: number, signal: AbortSignal): Promise<void> {
+    if (!this.#isSet) {
+      const timer = this.#clock.after(Math.max(0, timeoutMs), () => this.set());
+      await this.#waiters.wait(signal);
+      timer.cancel();
+    }
+    this.#isSet = false;
+  }
+}

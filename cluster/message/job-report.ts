@@ -27,6 +27,7 @@ export const JOB_HEALTH_CODES = [
   "ADDRESS_DEGRADED",
   "BACKUP_STALE",
   "BACKUP_KEY_UNSAVED",
+  "REPLICATION_DELAYED",
 ] as const;
 export type JobHealthCode = (typeof JOB_HEALTH_CODES)[number];
 
@@ -39,6 +40,7 @@ export const GATEWAY_HEALTH_CODES: readonly JobHealthCode[] = [
   "CATALOG_UPDATE_FAILED",
   "USAGE_UPDATE_FAILED",
   "TRANSITION_FAILED",
+  "REPLICATION_DELAYED",
 ];
 
 const MAX_ALERTS = 64;

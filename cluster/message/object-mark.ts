@@ -31,6 +31,8 @@ export const MARKS = [
   "transitions",
   // An index shard has versions that have awaited replication since this time, or needs a backfill.
   "pending",
+  // This bucket has a replication configuration.
+  "replication",
 ] as const;
 export type Mark = (typeof MARKS)[number];
 

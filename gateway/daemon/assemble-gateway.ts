@@ -12,7 +12,9 @@ import type { Shutdown } from "../../cluster/runtime/shutdown.ts";
 import type { Job } from "../jobs/job-runner.ts";
 import { SWEEP_INTERVAL_MS, sweepNotifications } from "../jobs/notification-sweep.ts";
 import { Notifier } from "../jobs/notifier.ts";
+import { connectRemote } from "../remotes/remote.ts";
 import { RemoteStore } from "../remotes/remote-store.ts";
+import { REPLICATION_INTERVAL_MS, Replicator } from "../replication/replicator.ts";
 import { Authenticator } from "../s3/auth/authenticator.ts";
 import { Signers } from "../s3/auth/signers.ts";
 import type { Gateway } from "../s3/handlers/gateway.ts";
@@ -24,6 +26,7 @@ import { withRequestTimeout } from "../store/operation.ts";
 import type { GatewayPools } from "../store/pools.ts";
 import { Quotas } from "../store/quotas.ts";
 import { ReadTracker } from "../store/read-tracker.ts";
+import { createWaker } from "../store/replication-status.ts";
 import { Reservations } from "../store/reservations.ts";
 import type { RootedPool } from "../store/roots.ts";
 import { createSwiftServices, type SwiftGateway } from "../swift/gateway.ts";
@@ -31,7 +34,11 @@ import type { KeystoneConfig } from "../swift/keystone-config.ts";
 import { WebhookClient } from "../webhooks/webhook-client.ts";
 import { WebhookStore } from "../webhooks/webhook-store.ts";
 import type { GatewayConfig } from "./gateway-config.ts";
-import { addGatewayMetrics, addNotificationMetric } from "./gateway-metrics.ts";
+import {
+  addGatewayMetrics,
+  addNotificationMetric,
+  addReplicationMetrics,
+} from "./gateway-metrics.ts";
 import { findClassPool } from "./watch-config.ts";
 
 export interface AssemblyOptions {
@@ -70,7 +77,15 @@ export function assembleGateway(
   const stripes = { client: index.client, pool: pools.data };
   const webhooks = new WebhookStore(index, deriveGatewaySecrets(keyring, "webhooks"), randomBytes);
   const notifier = startNotifier(options, webhooks, metrics);
-  const buckets = new Buckets({ ...index, lister: client, clock, newId, delivery: notifier });
+  const onPending = createWaker(index, clock);
+  const buckets = new Buckets({
+    ...index,
+    lister: client,
+    clock,
+    newId,
+    delivery: notifier,
+    onPending,
+  });
   const shared = { buckets, quotas: new Quotas(buckets, clock), users, clock, log, newId };
   const readers = new ReadTracker({ client, clock, pool: pools.index, name, log });
   const reservations = new Reservations({ ...index, clock, log, newId });
@@ -129,6 +144,26 @@ export function assembleGateway(
     },
   };
   return { gateway, stripes, readers, storage, sweepJob };
+}
+
+export function createReplicationJob(
+  gateway: Gateway,
+  { client, pools, metrics }: GatewayParts,
+): Job {
+  const replicator: Replicator = new Replicator({
+    ...gateway,
+    client: { ...withRequestTimeout(client), list: client.list.bind(client) },
+    pool: pools.index,
+    // The second attempt covers a stale connection. The replicator retries everything else.
+    connect: (remote) => connectRemote(remote, { maxAttempts: 2 }),
+    onReplicated: addReplicationMetrics(metrics, () => replicator.reports),
+  });
+  return {
+    name: "replication",
+    intervalMs: REPLICATION_INTERVAL_MS,
+    failureCode: "REPLICATION_DELAYED",
+    run: (signal, alerts) => replicator.run(signal, alerts),
+  };
 }
 
 function startNotifier(

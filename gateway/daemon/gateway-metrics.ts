@@ -5,7 +5,9 @@ import { expiryOf } from "../../cluster/auth/certificate.ts";
 import type { CertificateSource } from "../../cluster/auth/https-certificate.ts";
 import { counter, gauge, histogram, type Metrics } from "../../cluster/runtime/metrics.ts";
 import type { NotifierOptions } from "../jobs/notifier.ts";
+import type { Replicator, ReplicatorOptions } from "../replication/replicator.ts";
 import type { Gateway } from "../s3/handlers/gateway.ts";
+import type { ReplicationReport } from "../store/replication-status.ts";
 import { MAX_WEBHOOKS } from "../webhooks/webhook.ts";
 
 export const GATEWAY_METRICS = {
@@ -66,4 +68,49 @@ export const NOTIFICATIONS = counter<"webhook" | "result">({
 export function addNotificationMetric(metrics: Metrics): NotifierOptions["observe"] {
   const { attempts } = metrics.add({ attempts: NOTIFICATIONS });
   return (webhook, result) => attempts.add(1, { webhook, result });
+}
+
+const bucketGauge = (name: string, help: string) =>
+  gauge<"bucket">({ name: `s3_replication_${name}`, help, labels: ["bucket"], maxSeries: 1_000 });
+
+export const REPLICATION_METRICS = {
+  versions: bucketGauge(
+    "pending_versions",
+    "Versions that await replication, including failed ones.",
+  ),
+  bytes: bucketGauge("pending_bytes", "Size of the versions that await replication."),
+  failed: bucketGauge("failed_versions", "Versions whose last replication attempt failed."),
+  lag: bucketGauge("lag_seconds", "Age of the oldest change that has not been replicated."),
+  isStopped: bucketGauge("stopped", "1 if an error stops the replication of the whole bucket."),
+  copiedBytes: counter<"remote">({
+    name: "s3_replication_bytes_total",
+    help: "Size of the versions that were copied to a remote or updated there.",
+    labels: ["remote"],
+  }),
+  delay: histogram<"remote">({
+    name: "s3_replication_delay_seconds",
+    help: "Time from queuing a version until the remote has stored it.",
+    labels: ["remote"],
+    buckets: [0.25, 0.5, 1, 2, 5, 15, 60, 900, 3_600, 86_400],
+  }),
+};
+
+/** Only the gateway that replicates has series. */
+export function addReplicationMetrics(
+  metrics: Metrics,
+  getReports: () => Replicator["reports"],
+): NonNullable<ReplicatorOptions["onReplicated"]> {
+  const { copiedBytes, delay, ...gauges } = metrics.add(REPLICATION_METRICS);
+  const expose = (name: keyof typeof gauges, read: (report: ReplicationReport) => number) =>
+    gauges[name].read((set) => {
+      for (const [bucket, report] of getReports()) set(read(report), { bucket });
+    });
+  for (const name of ["versions", "bytes", "failed"] as const)
+    expose(name, (report) => report[name]);
+  expose("lag", ({ oldestMs = Infinity }) => Math.max(0, Date.now() - oldestMs) / 1_000);
+  expose("isStopped", ({ problem }) => (problem ? 1 : 0));
+  return ({ remote, bytes, lagMs }) => {
+    copiedBytes.add(bytes, { remote });
+    delay.observe(lagMs / 1_000, { remote });
+  };
 }

@@ -60,7 +60,7 @@ import { createRootMarker, openPools } from "../store/pools.ts";
 import type { RootedPool } from "../store/roots.ts";
 import { UserDirectory } from "../users/user-directory.ts";
 import { UserSeal } from "../users/user-seal.ts";
-import { type AssemblyOptions, assembleGateway } from "./assemble-gateway.ts";
+import { type AssemblyOptions, assembleGateway, createReplicationJob } from "./assemble-gateway.ts";
 import type { GatewayConfig } from "./gateway-config.ts";
 import { addCertificateMetric } from "./gateway-metrics.ts";
 import { fileDestination, LogWriter, standardOutput } from "./log-writer.ts";
@@ -140,6 +140,7 @@ export async function runGateway(options: RunGatewayOptions): Promise<RunningGat
     ...createUsageJobs(gateway, { client, pool: pools.index, ...roots }),
     createTransitionJob(storage, { client, pool: pools.index }, gateway.dayMs),
     sweepJob,
+    createReplicationJob(gateway, parts),
     clockCheck(zookeeper, realClock, host),
   ];
   const jobRunner = new JobRunner({ zookeeper, clock: realClock, log, name, fail, jobs });

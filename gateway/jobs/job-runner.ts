@@ -11,6 +11,7 @@ import { isDeepStrictEqual } from "node:util";
 import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
 import type { Log } from "../../cluster/base/log.ts";
+import { pause } from "../../cluster/base/waiters.ts";
 import { JANITOR_PATH, JOB_REPORTS_PATH } from "../../cluster/coordination/paths.ts";
 import { type JobAlert, type JobHealthCode, jobReport } from "../../cluster/message/job-report.ts";
 import { encode } from "../../cluster/wire/codec.ts";
@@ -130,7 +131,7 @@ export class JobRunner {
   }
 
   async #repeat(job: Job, signal: AbortSignal): Promise<void> {
-    const { log } = this.#options;
+    const { clock, log } = this.#options;
     let retryMs = FIRST_RETRY_MS;
     while (!signal.aborted) {
       const alerts = new JobAlerts();
@@ -143,21 +144,8 @@ export class JobRunner {
       this.#report.update(this.#encodeReport());
       const isHealthy = alerts.all.length === 0;
       const intervalMs = typeof job.intervalMs === "number" ? job.intervalMs : job.intervalMs();
-      await this.#pause(isHealthy ? intervalMs : Math.min(retryMs, intervalMs), signal);
+      await pause(clock, isHealthy ? intervalMs : Math.min(retryMs, intervalMs), signal);
       retryMs = isHealthy ? FIRST_RETRY_MS : 2 * retryMs;
     }
-  }
-
-  #pause(durationMs: number, signal: AbortSignal): Promise<void> {
-    if (signal.aborted) return Promise.resolve();
-    return new Promise((resolve) => {
-      const end = (): void => {
-        timer.cancel();
-        signal.removeEventListener("abort", end);
-        resolve();
-      };
-      const timer = this.#options.clock.after(durationMs, end);
-      signal.addEventListener("abort", end);
-    });
   }
 }

@@ -14,17 +14,22 @@ import {
 /** Keys in flight. Small objects need this many to fill a link with a long round trip. */
 export const MAX_CONCURRENT_KEYS = 64;
 /** Each transfer of more than LARGE_BYTES buffers a few MiB, so fewer of them run at once. */
-const MAX_LARGE_TRANSFERS = 6;
-const LARGE_BYTES = 256 << 10;
+export const MAX_LARGE_TRANSFERS = 6;
+export const LARGE_BYTES = 256 << 10;
 /** A comparison holds the listed versions of one key in memory. */
 export const MAX_VERSIONS_PER_KEY = 200_000;
 
 export class Copier<Listed = ListedVersion, Described extends DescribedVersion = DescribedVersion> {
   readonly #source: VersionSource<Listed, Described>;
-  readonly #target: VersionTarget<Described>;
-  readonly #largeSlots = new Semaphore(MAX_LARGE_TRANSFERS);
+  readonly #target: Omit<VersionTarget<Described>, "list">;
+  readonly #largeSlots: Semaphore;
 
-  constructor(source: VersionSource<Listed, Described>, target: VersionTarget<Described>) {
+  constructor(
+    source: VersionSource<Listed, Described>,
+    target: Omit<VersionTarget<Described>, "list">,
+    largeSlots = new Semaphore(MAX_LARGE_TRANSFERS),
+  ) {
+    this.#largeSlots = largeSlots;
     this.#source = source;
     this.#target = target;
   }
@@ -35,7 +40,10 @@ export class Copier<Listed = ListedVersion, Described extends DescribedVersion =
    */
   async copy(listed: Listed, targetId?: string): Promise<string | undefined> {
     const version = await this.#source.describe(listed);
-    if (version === undefined) return undefined;
+    return version && (await this.send(version, targetId));
+  }
+
+  async send(version: Described, targetId?: string): Promise<string> {
     if (version.encryption === "SSE-C")
       throw new UncopyableError("it is encrypted with a customer key (SSE-C)");
     if (targetId !== undefined && (await this.#target.update(version, targetId))) return targetId;

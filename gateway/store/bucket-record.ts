@@ -92,7 +92,7 @@ export interface BucketName {
 }
 
 /** The result is unambiguous because tenant and bucket names contain no slash. */
-function qualifiedName({ tenant, name }: BucketName): string {
+export function qualifiedName({ tenant, name }: BucketName): string {
   return tenant === "" ? name : `${tenant}/${name}`;
 }
 
@@ -156,6 +156,7 @@ export function settingMarkSteps({ settings }: Pick<StoredBucket, "settings">): 
   const hasRules = settings.has("lifecycle");
   return [
     markStep("lifecycle", hasRules),
+    markStep("replication", settings.has("replication")),
     markStep("transitions", hasRules || settings.has("storageClass")),
   ];
 }

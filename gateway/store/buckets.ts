@@ -74,7 +74,7 @@ export interface BucketsOptions extends RootedPool, UploadListingOptions {
   /** Delivers events at once. If it is omitted, events are still recorded, for the next sweep. */
   readonly delivery?: EventDelivery;
   /** Called after each mutation that may have queued a version for replication. */
-  readonly onPending?: (bucket: Bucket, key: string) => void;
+  readonly onPending?: (bucket: Bucket) => void;
 }
 
 /** Locates a key's events. The bucket may have been deleted since they were recorded. */
@@ -221,7 +221,7 @@ export class Buckets {
     try {
       const output = await index.callAt(method, positionOfKey(key), withEvent as unknown as Input);
       if (event !== undefined) delivery?.deliver(event.webhook, { bucketId: id, index, key });
-      if (replication?.epoch !== undefined) this.#options.onPending?.(bucket, key);
+      if (replication?.epoch !== undefined) this.#options.onPending?.(bucket);
       return output;
     } catch (error) {
       if (!isIndexError(error, "CONFLICT")) throw error;
@@ -287,12 +287,14 @@ export class Buckets {
     else settings.set(setting, value);
     const next = { ...nextGeneration(bucket, isSame), settings };
     const steps = [toSettingStep(setting, value)];
-    if (setting === "lifecycle") steps.push(markStep("lifecycle", value !== undefined));
+    if (setting === "lifecycle" || setting === "replication")
+      steps.push(markStep(setting, value !== undefined));
     if (setting === "lifecycle" || setting === "storageClass") steps.push(markStep("transitions"));
     await this.#updateRecord(bucket, next, steps);
     // Update the shards even if the value is unchanged: an earlier attempt may have reached only
     // some of them.
     if (!UNFENCED_SETTINGS.includes(setting)) await bucket.index.configure(next);
+    if (setting === "replication" || setting === "site") this.#options.onPending?.(bucket);
     await this.#updateCatalog(bucket);
   }
 

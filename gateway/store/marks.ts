@@ -41,11 +41,15 @@ export function parseIndexObject(object: string) {
 }
 
 /** Yields the names of the objects that have the mark, with a value that `isDue` accepts. */
-export async function* listMarked(
+export async function* listMarked(...args: Parameters<typeof listMarks>): AsyncGenerator<string> {
+  for await (const { name } of listMarks(...args)) yield name;
+}
+
+async function* listMarks(
   { client, pool, share, onUnavailable }: MarkListing,
   mark: Mark,
   isDue: (markMs: number) => boolean = () => true,
-): AsyncGenerator<string> {
+) {
   const options = share && {
     timeoutMs: PG_TIMEOUT_MS,
     async withPg<Page>({ seed }: PgId, request: () => Promise<Page>) {
@@ -58,16 +62,16 @@ export async function* listMarked(
   let cursor: ListCursor | undefined;
   do {
     const page = await client.list(pool, { mark, ...options, ...(cursor && { cursor }) });
-    for (const { name, markMs = 0 } of page.objects) if (isDue(markMs)) yield name;
+    for (const { name, markMs = 0 } of page.objects) if (isDue(markMs)) yield { name, markMs };
     cursor = page.cursor;
   } while (cursor !== undefined);
 }
 
 /** Like `listMarked`, for shards and tombstones. */
 export async function* listMarkedShards(...args: Parameters<typeof listMarked>) {
-  for await (const object of listMarked(...args)) {
-    const shard = parseIndexObject(object);
-    if (shard !== undefined) yield shard;
+  for await (const { name, markMs } of listMarks(...args)) {
+    const shard = parseIndexObject(name);
+    if (shard !== undefined) yield { markMs, ...shard };
   }
 }
 

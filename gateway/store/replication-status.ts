@@ -60,6 +60,8 @@ export const replicationReport = versioned(
     failures: list(record({ key: str, reason: str }), { max: MAX_LISTED_FAILURES }),
     /** The error that stops the whole bucket. */
     problem: optional(record({ message: str, sinceMs: u53 })),
+    /** A recent copy on a plain S3 target. If it disappears, the bucket may have been replaced. */
+    witness: optional(record({ epoch: u32, key: str, versionId: str })),
   }),
 );
 export type ReplicationReport = TypeOf<typeof replicationReport>;
@@ -110,7 +112,7 @@ export class ReplicationBoard {
   }
 
   /** Returns the sender and the object names of the woken buckets. The sender consumes the wakeups. */
-  async poll(ownId: string) {
+  async poll(ownId?: string) {
     let senderId: string | undefined;
     const wakeups = [];
     for await (const entry of listOmapEntries(this.#client, this.#address, { from: SENDER_KEY })) {
@@ -118,7 +120,8 @@ export class ReplicationBoard {
       else wakeups.push(entry);
       if (wakeups.length === MAX_WAKEUPS_PER_POLL) break;
     }
-    if (senderId === ownId && wakeups.length > 0) await this.#remove(wakeups.map(({ key }) => key));
+    if (ownId && senderId === ownId && wakeups.length > 0)
+      await this.#remove(wakeups.map(({ key }) => key));
     return { senderId, woken: wakeups.map(({ value }) => decodeUtf8(value)) };
   }
 

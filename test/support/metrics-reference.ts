@@ -8,6 +8,7 @@ import {
   CERTIFICATE_EXPIRY,
   GATEWAY_METRICS,
   NOTIFICATIONS,
+  REPLICATION_METRICS,
 } from "../../gateway/daemon/gateway-metrics.ts";
 import { DROPPED_LINES } from "../../gateway/daemon/gateway-process.ts";
 import { CLUSTER_GAUGES, IS_ACTIVE } from "../../monitor/controller/daemon/cluster-metrics.ts";
@@ -40,7 +41,7 @@ ${renderTable(Object.values(OSD_METRICS))}
 
 ## Gateways
 
-${renderTable([...Object.values(GATEWAY_METRICS), NOTIFICATIONS, CERTIFICATE_EXPIRY, DROPPED_LINES])}
+${renderTable([...Object.values(GATEWAY_METRICS), NOTIFICATIONS, ...Object.values(REPLICATION_METRICS), CERTIFICATE_EXPIRY, DROPPED_LINES])}
 
 ## NBD servers
 

@@ -358,6 +358,12 @@ export const HEALTH_CODES = {
       'Bucket notifications are not reaching a webhook in time. They are kept and retried, but writes are refused once a webhook has 100,000 undelivered events. Repair the receiver, or discard its events with "kelp webhook rm NAME".',
     command: "kelp webhook ls",
   },
+  REPLICATION_DELAYED: {
+    severity: WARN,
+    explanation:
+      'Some versions have not reached their replication target, so the off-site copy is incomplete. They stay queued and are retried. Fix the cause that the details name, and follow the backlog with "kelp bucket replicate BUCKET".',
+    command: "kelp health --detail",
+  },
   SERVER_DOWN: {
     severity: WARN,
     explanation:

@@ -125,6 +125,7 @@ const JOB_SUMMARIES: Readonly<Record<Exclude<JobHealthCode, DiskCode>, string>> 
   GATEWAY_CLOCK_SKEW: "clock skew detected on gateways",
   TRANSITION_FAILED: "objects could not be moved to another storage class",
   LIFECYCLE_FAILED: "the last lifecycle pass had errors",
+  REPLICATION_DELAYED: "bucket replication is delayed",
   NOTIFICATIONS_DELAYED: "bucket notifications are delayed",
   SNAPSHOT_STALE: "the snapshot for disaster recovery is overdue",
   BACKUP_STALE: "off-site backups have failed or are overdue",

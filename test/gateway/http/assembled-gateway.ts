@@ -27,6 +27,7 @@ import { KeyStore } from "../../../gateway/store/key-store.ts";
 import type { DataClient } from "../../../gateway/store/operation.ts";
 import { Quotas } from "../../../gateway/store/quotas.ts";
 import { ReadTracker } from "../../../gateway/store/read-tracker.ts";
+import { createWaker } from "../../../gateway/store/replication-status.ts";
 import { Reservations } from "../../../gateway/store/reservations.ts";
 import type { RootMarker } from "../../../gateway/store/roots.ts";
 import {
@@ -102,7 +103,15 @@ export function assembleGateway<Client extends CollectorOptions["client"] & Data
     log,
     observe: () => {},
   });
-  const buckets = new Buckets({ ...index, lister: client, clock, newId, delivery: notifier });
+  const onPending = createWaker(index, clock);
+  const buckets = new Buckets({
+    ...index,
+    lister: client,
+    clock,
+    newId,
+    delivery: notifier,
+    onPending,
+  });
   const parts = {
     buckets,
     quotas: new Quotas(buckets, clock),

@@ -131,6 +131,9 @@ const INPUT_BY_CODE: Readonly<Record<HealthCode, GivenHealth>> = {
   },
   GC_FAILED: { jobAlerts: [{ code: "GC_FAILED", count: 1, details: ["timeout"] }] },
   GATEWAY_CLOCK_SKEW: { jobAlerts: [{ code: "GATEWAY_CLOCK_SKEW", count: 1, details: ["h1"] }] },
+  REPLICATION_DELAYED: {
+    jobAlerts: [{ code: "REPLICATION_DELAYED", count: 1, details: ["bucket a"] }],
+  },
   NOTIFICATIONS_DELAYED: {
     jobAlerts: [{ code: "NOTIFICATIONS_DELAYED", count: 1, details: ["webhook a"] }],
   },

@@ -80,6 +80,27 @@ test("a webhook refuses connections", async () => {
   });
 });
 
+test("a replication target has suspended versioning", async () => {
+  const cluster = await FaultyCluster.start(1);
+  const { kelp, run } = cluster;
+  const { accessKey, secretKey } = JSON.parse(await run("user create alice --json"));
+  const endpoint = `http://${(await startGateway(cluster)).address}`;
+  const credentials = { accessKeyId: accessKey, secretAccessKey: secretKey };
+  const s3 = new S3({ endpoint, region, forcePathStyle: true, credentials });
+  onTestFinished(() => s3.destroy());
+  await s3.createBucket({ Bucket: "photos" });
+  await run(`remote create far ${endpoint} --access-key ${accessKey} --secret-key=${secretKey}`);
+  await run("bucket replicate photos far/copy");
+  const setVersioning = (Status: "Enabled" | "Suspended") =>
+    s3.putBucketVersioning({ Bucket: "copy", VersioningConfiguration: { Status } });
+  await setVersioning("Suspended");
+  await skipTime(80_000);
+  await followAdvice(kelp, "REPLICATION_DELAYED", {
+    shows: "bucket photos: versioning",
+    fix: () => setVersioning("Enabled").then(() => skipTime(25_000)),
+  });
+});
+
 test("a gateway has a wrong clock", async () => {
   const cluster = await FaultyCluster.start(0);
   const { kelp, client: zookeeper } = cluster;

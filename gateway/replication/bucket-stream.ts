@@ -1,0 +1,353 @@
+/**
+ * The replication of one bucket, as two loops. One connects to the target and runs a Sender; while
+ * the target is unusable, it only retries the connection. The other follows the settings and stores
+ * the status, so both stay current however slow the target is.
+ */
+import { isDeepStrictEqual } from "node:util";
+import { NO_BACKLOG } from "../../client/class/bucket-index/index-values.ts";
+import type { S3Client } from "../../client/s3/s3-client.ts";
+import { assertDefined } from "../../cluster/base/assert.ts";
+import type { Clock } from "../../cluster/base/clock.ts";
+import { coalesce } from "../../cluster/base/concurrency.ts";
+import type { Log } from "../../cluster/base/log.ts";
+import { OperationError } from "../../cluster/base/operation-error.ts";
+import { pause, Wakeup } from "../../cluster/base/waiters.ts";
+import { encode } from "../../cluster/wire/codec.ts";
+import { allowsTarget, type Remote } from "../remotes/remote.ts";
+import type { ObjectService } from "../service/object-service.ts";
+import { sendHandshake, streamHeaders } from "../service/replica-protocol.ts";
+import type { GrantRecipient } from "../store/bucket-grants.ts";
+import {
+  type Replication,
+  readReplication,
+  readSite,
+  storedReplication,
+} from "../store/bucket-replication.ts";
+import type { Bucket, Buckets } from "../store/buckets.ts";
+import { settlePending } from "../store/pending-versions.ts";
+import type { ReplicationBoard, ReplicationReport } from "../store/replication-status.ts";
+import { inspectTarget } from "./destination.ts";
+import { KelpTarget } from "./kelp-target.ts";
+import { formatReceipt, LocalSource, type LocalVersion } from "./local-source.ts";
+import type { PendingQueue } from "./pending-queue.ts";
+import { headVersion, PlainTarget } from "./plain-target.ts";
+import { describeError, isSelected, REST_FACTOR, Sender, type SenderOptions } from "./sender.ts";
+
+/** Even an idle bucket's queue, settings and target are checked this often. */
+export const SWEEP_INTERVAL_MS = 15_000;
+/** Bucket settings are cached for as long, so a shorter interval could miss a change. */
+const REPORT_INTERVAL_MS = 1_000;
+const IDLE_REPORT_INTERVAL_MS = 45_000;
+const MIN_RECONNECT_MS = 500;
+const OFFLINE_SCAN_INTERVAL_MS = 600_000;
+
+/** The connection pool and the limits of a remote. A change of the remote creates a new link. */
+export interface Link extends Pick<SenderOptions, "slots"> {
+  readonly remote: Remote;
+  readonly client: S3Client;
+}
+
+export interface StreamServices {
+  readonly buckets: Buckets;
+  readonly objects: ObjectService;
+  readonly users: { byId(id: string): GrantRecipient | undefined };
+  readonly clock: Clock;
+  readonly log: Log;
+  readonly onReplicated?: (sent: { remote: string; bytes: number; lagMs: number }) => void;
+}
+
+interface StreamOptions extends StreamServices {
+  readonly board: ReplicationBoard;
+  readonly queue: PendingQueue;
+  getLink(replication: Replication): Promise<Link>;
+}
+
+interface Connection {
+  readonly bucket: Bucket;
+  readonly replication: Replication;
+  readonly link: Link;
+  readonly lifetime: AbortController;
+  sender?: Sender;
+  /** The latest copy on a plain target. It becomes the witness if the next check succeeds. */
+  lastSent?: ReplicationReport["witness"];
+}
+
+export class BucketStream {
+  bucket: Bucket;
+  report: ReplicationReport | undefined;
+  readonly #options: StreamOptions;
+  readonly #lifetime = new AbortController();
+  readonly #passDue: Wakeup;
+  readonly #reportDue: Wakeup;
+  #connection: Connection | undefined;
+  #error: string | undefined;
+  #witness: ReplicationReport["witness"];
+  #offlineScan: Promise<void> | undefined;
+
+  constructor(options: StreamOptions, bucket: Bucket) {
+    this.#options = options;
+    this.bucket = bucket;
+    this.#passDue = new Wakeup(options.clock);
+    this.#reportDue = new Wakeup(options.clock);
+  }
+
+  wake(): void {
+    this.#passDue.set();
+    this.#reportDue.set();
+  }
+
+  stop(): void {
+    this.#lifetime.abort();
+    this.#connection?.lifetime.abort();
+  }
+
+  /** Resolves after `stop`, or when the bucket is no longer replicated. */
+  async run(): Promise<void> {
+    const epoch = readReplication(this.bucket)?.epoch;
+    if (epoch !== undefined) this.report = await this.#options.board.read(this.bucket.id, epoch);
+    this.#witness = this.report?.witness;
+    this.#error = this.report?.problem?.message;
+    const sending = this.#keepSending();
+    try {
+      await this.#keepReporting();
+    } finally {
+      this.stop();
+      await sending;
+    }
+  }
+
+  async #keepSending(): Promise<void> {
+    const { clock } = this.#options;
+    const { signal } = this.#lifetime;
+    for (let delayMs = MIN_RECONNECT_MS; !signal.aborted; await pause(clock, delayMs, signal)) {
+      await this.#connectAndSend().catch((error: unknown) => this.#fail(error));
+      const isFailing = this.#error !== undefined && this.#connection?.sender === undefined;
+      delayMs = isFailing ? Math.min(2 * delayMs, SWEEP_INTERVAL_MS) : MIN_RECONNECT_MS;
+      this.#connection = undefined;
+      if (isFailing) this.#offlineScan ??= this.#scanOffline();
+    }
+  }
+
+  #fail(error: unknown): void {
+    if (this.#lifetime.signal.aborted || this.#connection?.lifetime.signal.aborted) return;
+    const message = describeError(error);
+    if (this.#error === undefined)
+      this.#options.log.warn(`cannot replicate bucket ${this.bucket.name}: ${message}`);
+    this.#error = message;
+    this.#connection?.lifetime.abort();
+    this.#reportDue.set();
+  }
+
+  async #authorize({ owner }: Bucket, replication: Replication): Promise<Link> {
+    const link = await this.#options.getLink(replication);
+    const user = this.#options.users.byId(owner);
+    const { isByOperator, remote, bucket } = replication;
+    if (isByOperator || (user && allowsTarget(link.remote, user, bucket))) return link;
+    throw new OperationError(
+      "FAILED",
+      `user ${owner} may no longer use ${remote.name}/${bucket}; see kelp remote set --allow`,
+    );
+  }
+
+  async #connectAndSend(): Promise<void> {
+    const { buckets, clock } = this.#options;
+    const bucket = await buckets.refresh(this.bucket);
+    const replication = readReplication(bucket);
+    if (replication === undefined) return;
+    const link = await this.#authorize(bucket, replication);
+    if (this.#lifetime.signal.aborted) return;
+    const connection: Connection = { bucket, replication, link, lifetime: new AbortController() };
+    const { signal } = connection.lifetime;
+    this.#connection = connection;
+    const checkTarget = coalesce(async () => {
+      if (!signal.aborted) await this.#checkTarget(connection).catch((error) => this.#fail(error));
+    });
+    await checkTarget();
+    if (signal.aborted) return;
+    this.#error = undefined;
+    const sender = this.#createSender(connection, checkTarget);
+    connection.sender = sender;
+    const watchTarget = async (): Promise<void> => {
+      while (!signal.aborted) await pause(clock, SWEEP_INTERVAL_MS, signal).then(checkTarget);
+    };
+    const watching = watchTarget();
+    while (!signal.aborted) {
+      await sender.runPass().catch((error: unknown) => this.#fail(error));
+      this.#reportDue.set();
+      await this.#passDue.wait(
+        Math.min(sender.retryAtMs - clock.nowMs(), SWEEP_INTERVAL_MS),
+        signal,
+      );
+    }
+    await Promise.all([watching, sender.drain()]);
+  }
+
+  /**
+   * Starts a new epoch if the target bucket has been replaced (invariant G38). S3 buckets have no ID,
+   * so a plain target must still have a recent copy, the witness.
+   */
+  async #checkTarget({ bucket, replication, link: { client }, lifetime, lastSent }: Connection) {
+    const { buckets } = this.#options;
+    const { isKelp } = await inspectTarget(client, replication.bucket);
+    const targetId = isKelp
+      ? await sendHandshake(client, replication.bucket, {
+          senderId: bucket.id,
+          site: siteOf(bucket),
+        })
+      : undefined;
+    const witness = this.#witness?.epoch === replication.epoch ? this.#witness : undefined;
+    const isLost = witness && (isKelp || !(await headVersion(client, replication.bucket, witness)));
+    if (!isLost && targetId === replication.targetId) {
+      this.#witness = lastSent ?? this.#witness;
+      return;
+    }
+    const current = await buckets.refresh(bucket);
+    const epoch = isLost || replication.targetId ? current.generation + 1 : replication.epoch;
+    if (hasSameSettings(bucket, current))
+      await buckets.set(
+        current,
+        "replication",
+        encode(storedReplication, { ...replication, targetId, epoch }),
+      );
+    this.#error = undefined;
+    lifetime.abort();
+  }
+
+  #createSender(connection: Connection, checkTarget: () => Promise<void>): Sender {
+    const { objects, queue, clock, onReplicated } = this.#options;
+    const {
+      bucket,
+      replication,
+      link,
+      lifetime: { signal },
+    } = connection;
+    const { targetId, epoch } = replication;
+    const saveUpload = (version: LocalVersion, uploadId: string) =>
+      settlePending(bucket, [
+        { ...version, state: "pending", receipt: formatReceipt(version, { uploadId }) },
+      ]);
+    const options = { client: link.client, replication, saveUpload };
+    return new Sender({
+      ...{ bucket, replication, queue, clock, signal, checkTarget, slots: link.slots },
+      source: new LocalSource(objects, bucket, signal),
+      target: targetId
+        ? new KelpTarget(options, streamHeaders(targetId, siteOf(bucket)))
+        : new PlainTarget(options, clock),
+      requestPass: () => this.wake(),
+      onSent: ({ key, size, isDeleteMarker, indexed }, versionId) => {
+        const lagMs = Math.max(0, clock.wallMs() - (indexed.delivery?.queuedAtMs ?? 0));
+        onReplicated?.({ remote: link.remote.name, bytes: size, lagMs });
+        this.#reportDue.set();
+        if (targetId || isDeleteMarker || versionId === "null") return;
+        connection.lastSent = { epoch, key, versionId };
+        if (this.#witness?.epoch !== epoch) this.#witness = connection.lastSent;
+      },
+    });
+  }
+
+  /** Lifecycle waits for every queued version, so an outage must not keep unselected ones queued. */
+  async #scanOffline(): Promise<void> {
+    const { clock } = this.#options;
+    const startMs = clock.nowMs();
+    // The status reports an unavailable index.
+    await this.#skipUnselected(this.bucket).catch(() => {});
+    const restMs = Math.max(OFFLINE_SCAN_INTERVAL_MS, REST_FACTOR * (clock.nowMs() - startMs));
+    await pause(clock, restMs, this.#lifetime.signal);
+    this.#offlineScan = undefined;
+  }
+
+  async #skipUnselected(bucket: Bucket): Promise<void> {
+    const { queue, objects } = this.#options;
+    const { signal } = this.#lifetime;
+    const replication = readReplication(bucket);
+    if (!replication || replication.rules.some(({ prefix, tags }) => !prefix && tags.length === 0))
+      return;
+    const source = new LocalSource(objects, bucket, signal);
+    for await (const { items } of queue.scan(bucket, "all", signal)) {
+      if (this.#error === undefined) return;
+      for (const item of items) {
+        const version = await source.describe(item);
+        if (version && !version.receipt.targetId && !isSelected(replication, version))
+          await settlePending(bucket, [{ ...version, state: "skipped", receipt: undefined }]);
+      }
+    }
+  }
+
+  async #keepReporting(): Promise<void> {
+    const { buckets, queue, board, clock } = this.#options;
+    const { signal } = this.#lifetime;
+    for (let restMs = 0; ; await this.#reportDue.wait(SWEEP_INTERVAL_MS, signal)) {
+      await pause(clock, Math.max(REPORT_INTERVAL_MS, restMs), signal);
+      if (signal.aborted) return;
+      const startMs = clock.nowMs();
+      this.bucket = await buckets.refresh(this.bucket);
+      const replication = readReplication(this.bucket);
+      if (replication === undefined) break;
+      await this.#checkSettings(replication).catch((error: unknown) => this.#fail(error));
+      await this.#storeReport(replication.epoch);
+      restMs = Math.min(REST_FACTOR * (clock.nowMs() - startMs), SWEEP_INTERVAL_MS);
+      if (this.#error !== undefined) restMs = Math.max(restMs, 5 * REPORT_INTERVAL_MS);
+    }
+    this.#connection?.lifetime.abort();
+    this.report = undefined;
+    await board.write(this.bucket.id, undefined);
+    // Without a configuration, listing a shard's queue empties it.
+    await queue.scan(this.bucket, "all", signal).next();
+    await queue.refreshMarks(this.bucket);
+  }
+
+  async #checkSettings(replication: Replication): Promise<void> {
+    const connection = this.#connection;
+    const link = await this.#authorize(this.bucket, replication);
+    if (
+      connection &&
+      (connection.link !== link || !hasSameSettings(connection.bucket, this.bucket))
+    )
+      connection.lifetime.abort();
+  }
+
+  async #storeReport(epoch: number): Promise<void> {
+    const { board, clock } = this.#options;
+    const old = this.report?.epoch === epoch ? this.report : undefined;
+    const checkedAtMs = Math.floor(clock.wallMs());
+    let message: string | undefined;
+    const backlog = await this.#measure(old, checkedAtMs).catch((error: unknown) => {
+      message = `cannot read the bucket's index: ${describeError(error)}`;
+      return old ?? { ...NO_BACKLOG, isBackfilling: true, failures: [] };
+    });
+    message ??=
+      this.#error ?? (backlog.versions > 0 ? this.#connection?.sender?.refusal : undefined);
+    const problem = message
+      ? { message, sinceMs: old?.problem?.sinceMs ?? checkedAtMs }
+      : undefined;
+    const report = { ...backlog, epoch, checkedAtMs, problem, witness: this.#witness };
+    const isRecent = Math.abs(checkedAtMs - (old?.checkedAtMs ?? 0)) < IDLE_REPORT_INTERVAL_MS;
+    if (
+      this.#lifetime.signal.aborted ||
+      (isRecent && isDeepStrictEqual({ ...old, checkedAtMs }, report))
+    )
+      return;
+    this.report = report;
+    await board.write(this.bucket.id, report);
+  }
+
+  async #measure(old: ReplicationReport | undefined, nowMs: number) {
+    const { queue } = this.#options;
+    const { oldestMs, ...counts } = await queue.measure(this.bucket);
+    const isBehind = counts.versions > 0 || counts.isBackfilling;
+    return {
+      ...counts,
+      oldestMs: isBehind ? Math.min(oldestMs || (old?.oldestMs ?? nowMs), nowMs) : undefined,
+      failures:
+        counts.failed > 0 ? await queue.listFailures(this.bucket, this.#lifetime.signal) : [],
+    };
+  }
+}
+
+function siteOf(bucket: Bucket) {
+  return assertDefined(readSite(bucket), "the site of a replicated bucket");
+}
+
+function hasSameSettings(left: Bucket, right: Bucket): boolean {
+  return [readReplication, readSite].every((read) => isDeepStrictEqual(read(left), read(right)));
+}

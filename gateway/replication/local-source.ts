@@ -1,0 +1,163 @@
+/** Reads the versions of a local bucket for replication. */
+import { indexClass } from "../../client/class/bucket-index/index-class.ts";
+import {
+  type IndexPosition,
+  positionOfKey,
+  positionOfPrefix,
+} from "../../client/class/bucket-index/index-keys.ts";
+import {
+  type IndexedVersion,
+  MAX_PAGE_ITEMS,
+} from "../../client/class/bucket-index/index-values.ts";
+import { formatVersionId } from "../../client/class/bucket-index/version-id.ts";
+import type { ByteRange } from "../../client/striping.ts";
+import { decode } from "../../cluster/wire/codec.ts";
+import { storedTags } from "../s3/protocol/tagging.ts";
+import type { FoundVersion, ObjectService, VersionContent } from "../service/object-service.ts";
+import type { Bucket } from "../store/buckets.ts";
+import type { Ticket } from "../ticket.ts";
+import {
+  type DescribedVersion,
+  type ListedVersion,
+  UncopyableError,
+  type VersionSource,
+} from "./versions.ts";
+
+const KEY_PAGE_ITEMS = 32;
+/** A read holds two chunks of this size. The number of transfers bounds the total. */
+const CHUNK_BYTES = 1 << 20;
+const TICKET: Ticket = {
+  heldBytes: 0,
+  spareBytes: CHUNK_BYTES,
+  admit: () => undefined,
+  reserve: async () => {},
+  borrow: (maxBytes) => Math.min(maxBytes, CHUNK_BYTES),
+  release: () => {},
+  pace: () => undefined,
+  run: (_kind, work) => work(),
+};
+
+export interface VersionRef {
+  readonly key: string;
+  readonly sequence: number;
+}
+
+/** What the index remembers about a version at the target. It may concern an earlier target. */
+export interface Receipt {
+  readonly targetId?: string | undefined;
+  /** An unfinished multipart upload. */
+  readonly uploadId?: string | undefined;
+}
+
+export interface LocalEntry extends ListedVersion, VersionRef {
+  readonly revision: number;
+  readonly receipt: Receipt;
+  readonly indexed: IndexedVersion;
+}
+
+export type LocalVersion = LocalEntry & DescribedVersion & Omit<FoundVersion, "version">;
+
+export class LocalSource implements VersionSource<VersionRef, LocalVersion> {
+  readonly #objects: ObjectService;
+  readonly #bucket: Bucket;
+  readonly #signal: AbortSignal;
+
+  constructor(objects: ObjectService, bucket: Bucket, signal: AbortSignal) {
+    this.#objects = objects;
+    this.#bucket = bucket;
+    this.#signal = signal;
+  }
+
+  async *list(start = positionOfPrefix(""), limit = MAX_PAGE_ITEMS): AsyncGenerator<LocalEntry[]> {
+    const { id: bucket, index } = this.#bucket;
+    const fetchPage = (from: IndexPosition) =>
+      index.listPage(indexClass.listVersions, { bucket, from, limit, prefix: "", delimiter: "" });
+    for (let from: IndexPosition | undefined = start; from !== undefined; ) {
+      const { items, end, to } = await fetchPage(from);
+      yield items.flatMap((item) =>
+        item.type === "version" ? toEntry(item.key, item.version) : [],
+      );
+      from = end ?? to;
+    }
+  }
+
+  /** Returns the key's newest version that has been sent, if it is newer than this one. */
+  async findNewerCopy({ key, sequence }: VersionRef): Promise<LocalEntry | undefined> {
+    for await (const page of this.list(positionOfKey(key), KEY_PAGE_ITEMS)) {
+      for (const entry of page) {
+        if (entry.key !== key || entry.sequence <= sequence) return undefined;
+        if (entry.receipt.targetId && entry.indexed.delivery?.state !== "skipped") return entry;
+      }
+    }
+    return undefined;
+  }
+
+  async describe({ key, sequence }: VersionRef): Promise<LocalVersion | undefined> {
+    const found = await this.#objects.lookUp(this.#bucket, key, { type: "sequence", sequence });
+    if (found === undefined) return undefined;
+    const { version, content, isCurrent } = found;
+    return {
+      content,
+      isCurrent,
+      headers: content?.metadata.headers ?? new Map(),
+      checksum: content?.metadata.checksum,
+      tags: content === undefined ? [] : decode(storedTags, content.details.tags),
+      lock: version.extras?.lock,
+      encryption: content?.metadata.envelope?.mode,
+      parts: content && partsOf(content),
+      ...toEntry(key, version),
+    };
+  }
+
+  async *read(version: LocalVersion, range: ByteRange): AsyncGenerator<Uint8Array> {
+    const { body } = await this.#objects.read(TICKET, async () => {
+      // Stripes are protected only if the lookup follows the start of the read (invariant G7).
+      const current = version.indexed.isStriped ? await this.describe(version) : version;
+      if (current?.content === undefined) throw new UncopyableError("it has been deleted");
+      return { bucket: this.#bucket, range, ...current.content };
+    });
+    for await (const chunk of body instanceof Uint8Array ? [body] : body) {
+      this.#signal.throwIfAborted();
+      yield chunk;
+    }
+  }
+}
+
+/** A Kelp target keeps the version's ID, which is then not stored twice. */
+export function formatReceipt({ id }: ListedVersion, { targetId, uploadId }: Receipt): string {
+  if (uploadId !== undefined) return `u${uploadId}`;
+  return targetId === undefined ? "" : `v${targetId === id ? "" : targetId}`;
+}
+
+function parseReceipt(id: string, text = ""): Receipt {
+  if (text.startsWith("u")) return { uploadId: text.slice(1) };
+  return text.startsWith("v") ? { targetId: text.slice(1) || id } : {};
+}
+
+function toEntry(key: string, indexed: IndexedVersion): LocalEntry {
+  const { sequence, revision = 0, isDeleteMarker, modifiedAtMs, delivery } = indexed;
+  const { size, etag } = indexed.summary;
+  const id = formatVersionId(indexed);
+  const receipt = parseReceipt(id, delivery?.receipt);
+  return {
+    key,
+    id,
+    sequence,
+    revision,
+    isDeleteMarker,
+    modifiedAtMs,
+    size,
+    etag,
+    receipt,
+    indexed,
+  };
+}
+
+function partsOf({ data, metadata: { upload } }: VersionContent): DescribedVersion["parts"] {
+  if (upload === undefined || data.type === "inline") return undefined;
+  return data.segments.map(({ part, size }, index) => ({
+    number: part,
+    size,
+    checksum: upload.checksums[index] || undefined,
+  }));
+}

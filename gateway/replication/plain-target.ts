@@ -1,0 +1,165 @@
+/** A replica on any S3 server. The server assigns IDs and times, and orders versions by arrival. */
+import type { ObjectLock, Retention } from "../../client/class/bucket-index/index-values.ts";
+import { ignoreStatus, S3ClientError } from "../../client/s3/client-error.ts";
+import {
+  DYNAMIC_MANIFEST,
+  isValidHeader,
+  METADATA_PREFIX,
+} from "../../client/s3/protocol/object-headers.ts";
+import { encodeUri } from "../../client/s3/protocol/uri.ts";
+import { encodeXml, fieldsXml, type XmlNode } from "../../client/s3/protocol/xml-writer.ts";
+import type { Headers, S3Client, S3Response } from "../../client/s3/s3-client.ts";
+import { type Clock, MAX_CLOCK_SKEW_MS } from "../../cluster/base/clock.ts";
+import {
+  legalHoldXml,
+  lockHeaders,
+  readLockHeaders,
+  retentionXml,
+} from "../s3/protocol/object-lock.ts";
+import { taggingXml } from "../s3/protocol/tagging.ts";
+import type { LocalVersion } from "./local-source.ts";
+import {
+  checkId,
+  md5Of,
+  needsParts,
+  type ReplicaTarget,
+  SSE_HEADER,
+  sendParts,
+  sendWhole,
+  storageHeaders,
+  type TargetOptions,
+} from "./transfer.ts";
+import { type ReadRange, UncopyableError } from "./versions.ts";
+
+const NOT_ENCRYPTED = "the target ignores requests for encryption";
+
+export class PlainTarget implements ReplicaTarget {
+  readonly keepsOrder = false;
+  readonly #options: TargetOptions;
+  readonly #clock: Clock;
+  #ignoresEncryption = false;
+
+  constructor(options: TargetOptions, clock: Clock) {
+    this.#options = options;
+    this.#clock = clock;
+  }
+
+  async put(version: LocalVersion, read: ReadRange): Promise<string> {
+    if (version.encryption && this.#ignoresEncryption) throw new UncopyableError(NOT_ENCRYPTED);
+    const { headers } = await this.#write(version, read);
+    const id = headers["x-amz-version-id"] ?? "null";
+    // MinIO does not version directory markers.
+    const isDirectory = version.key.endsWith("/") && version.size === 0;
+    if (id === "null" && !isDirectory) throw new Error("the target did not create a version");
+    if (version.encryption && !headers[SSE_HEADER] && !needsParts(version)) {
+      this.#ignoresEncryption = true;
+      throw new UncopyableError(NOT_ENCRYPTED);
+    }
+    // A resumed upload has the tags and the lock with which it began.
+    if (version.receipt.uploadId && !(await this.update(version, checkId(id))))
+      throw new Error("its metadata changed during the upload");
+    return checkId(id);
+  }
+
+  async update(version: LocalVersion, versionId: string): Promise<boolean> {
+    const {
+      client,
+      replication: { bucket },
+    } = this.#options;
+    const { key, tags } = version;
+    const found = await headVersion(client, bucket, { key, versionId });
+    if (found === undefined || version.isDeleteMarker) return found !== undefined;
+    if (hasOtherMetadata(version, found)) return false;
+    const set = async (subresource: string, document: XmlNode) => {
+      const body = [encodeXml(document)];
+      const headers = { "content-md5": (await md5Of(body)).toString("base64") };
+      const query = { versionId, [subresource]: "" };
+      await client.send({ method: "PUT", bucket, key, query, headers, body });
+    };
+    const [ours, theirs] = [this.#lockOf(version), readLockHeaders(found, -Infinity)];
+    const retention = extendRetention(theirs?.retention, ours.retention, this.#clock.wallMs());
+    if (retention !== undefined) await set("retention", retentionXml(retention));
+    if (ours.hasLegalHold !== undefined && ours.hasLegalHold !== (theirs?.hasLegalHold ?? false))
+      await set("legal-hold", legalHoldXml(ours.hasLegalHold));
+    // Some servers do not implement tags.
+    await ignoreStatus(set("tagging", taggingXml(tags)), ...(tags.length === 0 ? [501] : []));
+    return true;
+  }
+
+  async #write(version: LocalVersion, read: ReadRange): Promise<S3Response> {
+    const { client, replication } = this.#options;
+    const object = { bucket: replication.bucket, key: version.key };
+    if (version.isDeleteMarker) return await client.send({ method: "DELETE", ...object });
+    if (version.indexed.extras?.largeObject || version.headers.has(DYNAMIC_MANIFEST))
+      throw new UncopyableError(
+        "only a Kelp target can store the manifest of a Swift large object",
+      );
+    const tags = version.tags.map(({ key, value }) => `${encodeUri(key)}=${encodeUri(value)}`);
+    const headers = {
+      ...Object.fromEntries([...version.headers].filter((header) => isValidHeader(...header))),
+      ...(tags.length > 0 && { "x-amz-tagging": tags.join("&") }),
+      ...lockHeaders(this.#lockOf(version)),
+      ...storageHeaders(replication, version),
+    };
+    if (!needsParts(version)) {
+      return await sendWhole(version, read, (body, md5) => {
+        const all = { "content-md5": md5.toString("base64"), ...headers };
+        return client.send({ method: "PUT", headers: all, body, ...object });
+      });
+    }
+    const { uploadId, parts } = await sendParts(this.#options, version, read, {
+      first: headers,
+      all: {},
+    });
+    const listed = parts.map(
+      ({ number, etag }): XmlNode => ["Part", fieldsXml({ PartNumber: number, ETag: `"${etag}"` })],
+    );
+    const body = [encodeXml(["CompleteMultipartUpload", listed])];
+    return await client.send({ method: "POST", query: { uploadId }, body, ...object });
+  }
+
+  /** Servers reject a retention date in their past, and some round it down to a second. */
+  #lockOf({ lock: { retention, hasLegalHold } = {} }: LocalVersion): ObjectLock {
+    const nowMs = this.#clock.wallMs();
+    if (retention === undefined || retention.untilMs <= nowMs) return { hasLegalHold };
+    const untilMs =
+      1_000 * Math.ceil(Math.max(retention.untilMs, nowMs + MAX_CLOCK_SKEW_MS) / 1_000);
+    return { hasLegalHold, retention: { mode: retention.mode, untilMs } };
+  }
+}
+
+/** Returns undefined if the version does not exist, and no headers for a delete marker. */
+export async function headVersion(
+  client: S3Client,
+  bucket: string,
+  { key, versionId }: { readonly key: string; readonly versionId: string },
+): Promise<Headers | undefined> {
+  try {
+    const request = client.send({ method: "HEAD", bucket, key, query: { versionId } });
+    // An ID from an earlier target may be malformed for this one.
+    return (await ignoreStatus(request, 400, 404))?.headers as Headers | undefined;
+  } catch (error) {
+    if (error instanceof S3ClientError && error.status === 405) return {};
+    throw error;
+  }
+}
+
+/** Returns the retention that a copy needs, or undefined if its own is at least as strict. */
+export function extendRetention(
+  copy: Retention | undefined,
+  source: Retention | undefined,
+  nowMs: number,
+): Retention | undefined {
+  if (source === undefined || source.untilMs <= nowMs) return undefined;
+  if (copy === undefined || copy.untilMs <= nowMs) return source;
+  const mode = copy.mode === "COMPLIANCE" ? copy.mode : source.mode;
+  const untilMs = Math.max(copy.untilMs, source.untilMs);
+  return mode === copy.mode && untilMs === copy.untilMs ? undefined : { mode, untilMs };
+}
+
+/** Swift can replace the metadata of a version. In S3, that takes a new version. */
+function hasOtherMetadata({ content, headers }: LocalVersion, found: Headers): boolean {
+  if (content?.metadata.updatedAtMs === undefined) return false;
+  const theirs = Object.keys(found).filter((name) => name.startsWith(METADATA_PREFIX));
+  return [...headers.keys(), ...theirs].some((name) => headers.get(name) !== found[name]);
+}

@@ -1,0 +1,344 @@
+import { hash, randomBytes } from "node:crypto";
+import { Readable } from "node:stream";
+import { describe, expect, test } from "vitest";
+import type { HttpResponse, SignedRequest } from "../../../client/s3/transport.ts";
+import { Latch } from "../../../cluster/base/waiters.ts";
+import { Secret } from "../../../cluster/config/config-value.ts";
+import { REPLICA_HEADER } from "../../../gateway/service/replica-protocol.ts";
+import { removeObject } from "../../../gateway/store/operation.ts";
+import { REPLICATION_OBJECT } from "../../../gateway/store/replication-status.ts";
+import { ENABLE_VERSIONING, GatewayFixture } from "../s3/handlers/gateway-fixture.ts";
+import type { S3Caller } from "../s3/handlers/s3-caller.ts";
+import { FakeClock, INDEX_POOL } from "../store/fake-cluster.ts";
+import { ReplicatedBucket, retentionUntil, taggingOf, WITH_LOCK } from "./replicated-bucket.ts";
+import { transportTo } from "./transport.ts";
+
+type Kind = "Kelp" | "plain";
+type Fault = (
+  request: SignedRequest,
+  send: () => Promise<HttpResponse>,
+) => Promise<HttpResponse> | false;
+const STEP_MS = 250;
+const { KELP_LONG } = process.env;
+
+/** A plain target is a Kelp gateway that does not identify itself. */
+class Sites extends ReplicatedBucket<FakeClock> {
+  readonly far = new GatewayFixture(this.clock);
+  readonly target = this.far.caller();
+  readonly requests: string[] = [];
+  fault: Fault | undefined;
+
+  static async create(kind: Kind, headers = {}): Promise<Sites> {
+    const sites = new Sites(new FakeClock());
+    const transport = transportTo(sites.far.gateway);
+    const send = async (request: SignedRequest) => {
+      sites.requests.push(`${request.method} ${request.path}`);
+      const forward = () => transport.send(request);
+      const response = await (sites.fault?.(request, forward) || forward());
+      if (kind === "plain") response.headers = { ...response.headers, [REPLICA_HEADER]: undefined };
+      return response;
+    };
+    sites.clientOptions = { transport: { ...transport, send } };
+    // Both clusters would otherwise give their bucket the same ID.
+    sites.far.gateway.newId();
+    for (const caller of [sites.s3, sites.target]) await createBucket(caller, headers);
+    return sites;
+  }
+
+  static async start(kind: Kind, headers = {}) {
+    const sites = await Sites.create(kind, headers);
+    await sites.configure();
+    const replicator = sites.startReplicator();
+    await sites.s3.put("/bucket/first", "first");
+    await sites.drain();
+    return Object.assign(sites, { replicator });
+  }
+
+  async runFor(durationMs: number): Promise<void> {
+    for (let elapsedMs = 0; elapsedMs < durationMs; elapsedMs += STEP_MS) {
+      for (let turn = 0; turn < 3; turn++) await new Promise(setImmediate);
+      this.clock.advance(STEP_MS);
+    }
+  }
+
+  /** Returns the time taken. */
+  async runUntil(isDone: () => unknown): Promise<number> {
+    for (let elapsedMs = 0; elapsedMs < 400_000; elapsedMs += STEP_MS) {
+      if (await isDone()) return elapsedMs;
+      await this.runFor(STEP_MS);
+    }
+    throw new Error(`timed out: ${JSON.stringify(await this.readReport())} ${this.alerts}`);
+  }
+
+  drain(): Promise<number> {
+    return this.runUntil(() => this.isDrained());
+  }
+
+  async expectSame(): Promise<void> {
+    await this.drain();
+    expect(await readHistory(this.target)).toEqual(await readHistory(this.s3));
+  }
+
+  async deleteTarget(): Promise<void> {
+    for (const path of await listPaths(this.target)) await this.target.delete(path);
+    expect((await this.target.delete("/bucket")).status).toBe(204);
+  }
+}
+
+async function createBucket(caller: S3Caller, headers = {}): Promise<void> {
+  await caller.put("/bucket", "", headers);
+  await caller.put("/bucket?versioning", ENABLE_VERSIONING);
+}
+
+async function listPaths(caller: S3Caller): Promise<string[]> {
+  const listing = await caller.get("/bucket?versions");
+  const ids = listing.all("VersionId");
+  return listing.all("Key").map((key, index) => `/bucket/${key}?versionId=${ids[index]}`);
+}
+
+async function readHistory(caller: S3Caller) {
+  const describeVersion = async (path: string) => {
+    const { status, bytes, headers } = await caller.get(path);
+    const kept = /^(etag|content-type|x-amz-(meta|object-lock|server-side))/;
+    return {
+      key: path.split("?")[0],
+      data: status === 200 ? hash("md5", bytes) : status,
+      headers: Object.fromEntries(Object.entries(headers).filter(([name]) => kept.test(name))),
+      tags: (await caller.get(`${path}&tagging`)).all("Value"),
+    };
+  };
+  return await Promise.all((await listPaths(caller)).map(describeVersion));
+}
+
+async function respondWith(statusCode: number, code: string): Promise<HttpResponse> {
+  const body = Readable.from([Buffer.from(`<Error><Code>${code}</Code></Error>`)]);
+  return Object.assign(body, { statusCode, statusMessage: "", headers: {} });
+}
+
+const disconnect = () => Promise.reject(new Error("ECONNRESET"));
+
+describe.each<Kind>(["Kelp", "plain"])("replication to a %s target", (kind) => {
+  test("copies existing and new versions in order, and later changes to them", async () => {
+    const sites = await Sites.create(kind, WITH_LOCK);
+    const { s3, target } = sites;
+    await s3.put("/bucket/a", "1", { "x-amz-meta-color": "red", "x-amz-tagging": "k=a%20%26b" });
+    await s3.delete("/bucket/a");
+    await s3.put("/bucket/a", randomBytes(300_000), { "x-amz-server-side-encryption": "AES256" });
+    await s3.put("/bucket/empty");
+    await sites.configure();
+    sites.startReplicator();
+    await sites.expectSame();
+    await s3.put("/bucket/a?tagging", taggingOf("new"));
+    expect((await s3.put("/bucket/a?retention", retentionUntil(2040))).status).toBe(200);
+    await s3.put("/bucket/a?legal-hold", "<LegalHold><Status>ON</Status></LegalHold>");
+    const { versionId } = await s3.put("/bucket/b", "2");
+    expect(await sites.drain()).toBeLessThan(2_000);
+    await sites.expectSame();
+    if (kind === "Kelp") expect(await listPaths(target)).toEqual(await listPaths(s3));
+
+    const bypass = { "x-amz-bypass-governance-retention": "true" };
+    expect((await s3.put("/bucket/a?retention", retentionUntil(2030), bypass)).status).toBe(200);
+    await s3.delete(`/bucket/b?versionId=${versionId}`);
+    await sites.drain();
+    expect((await target.get("/bucket/a?retention")).one("RetainUntilDate")).toMatch(/^2040/);
+    expect(await sites.verify()).toMatchObject({ checked: 4, missing: 0, different: 0, extra: 1 });
+  });
+
+  const outages: Record<string, (sites: Sites, isBroken: boolean) => unknown> = {
+    ECONNRESET: (sites, isBroken) => (sites.fault = () => isBroken && disconnect()),
+    SignatureDoesNotMatch: (sites, isBroken) =>
+      (sites.remote = { ...sites.remote, secretKey: new Secret(isBroken ? "wrong" : "alice") }),
+    "is full": (sites, isBroken) => (sites.far.cluster.isFull = isBroken),
+    QuotaExceeded: (sites, isBroken) =>
+      sites.far.changeUser("alice", { quota: isBroken ? { bytes: 1 } : {} }),
+    NoSuchBucket: (sites, isBroken) =>
+      isBroken ? sites.deleteTarget() : createBucket(sites.target),
+    removed: (sites, isBroken) => (sites.remote = { ...sites.remote, id: isBroken ? "2" : "1" }),
+    "may no longer use": (sites, isBroken) => sites.configure({ isByOperator: !isBroken }),
+    versioning: ({ target }, isBroken) =>
+      target.put(
+        "/bucket?versioning",
+        ENABLE_VERSIONING.replace("Enabled", isBroken ? "Suspended" : "Enabled"),
+      ),
+  };
+
+  test.each(Object.entries(outages))("reports '%s', and loses nothing", async (cause, set) => {
+    const sites = await Sites.start(kind);
+    await set(sites, true);
+    await sites.runFor(20_000);
+    for (const body of ["1", "2", "3"]) await sites.s3.put("/bucket/a", body);
+    await sites.runUntil(() => sites.alerts.length > 0);
+    expect(sites.alerts).toEqual([expect.stringContaining(cause)]);
+    const problem = { message: expect.stringContaining(cause) };
+    expect(await sites.readReport()).toMatchObject({ versions: 3, bytes: 3, problem });
+    expect(sites.requests.length).toBeLessThan(120);
+    await set(sites, false);
+    expect(await sites.drain()).toBeLessThan(25_000);
+    await sites.expectSame();
+    await sites.runFor(10_000);
+    expect([sites.alerts, (await sites.readReport())?.problem]).toEqual([[], undefined]);
+  });
+
+  test("refills a target that was re-created while no gateway ran", async () => {
+    const sites = await Sites.start(kind);
+    await sites.runFor(3_000);
+    sites.replicator.stop();
+    await sites.deleteTarget();
+    await createBucket(sites.target);
+    await sites.s3.put("/bucket/second", "second");
+    sites.startReplicator();
+    await sites.expectSame();
+  });
+
+  test("neither a failing nor a stalled key delays the others", async () => {
+    const sites = await Sites.start(kind);
+    const stall = new Latch();
+    sites.fault = ({ path }, send) =>
+      path.includes("/bad")
+        ? respondWith(500, "Broken")
+        : path.includes("/big") && stall.released.then(send);
+    for (const [index, key] of ["bad", "bad", "big"].entries())
+      await sites.s3.put(`/bucket/${key}`, `${index}`);
+    await sites.runFor(3_000);
+    await sites.s3.put("/bucket/big", "newer");
+    await sites.s3.put("/bucket/good", "good");
+    await sites.runFor(3_000);
+    const statuses = await Promise.all(["bad", "big", "good"].map((key) => sites.statusOf(key)));
+    expect(statuses).toEqual(["FAILED", "PENDING", "COMPLETED"]);
+    const failures = [{ key: "bad", reason: "Broken" }];
+    expect(await sites.readReport()).toMatchObject({ versions: 4, failed: 2, failures });
+    sites.fault = undefined;
+    stall.release();
+    await sites.expectSame();
+  });
+
+  test("another gateway resumes an interrupted multipart upload", async () => {
+    const sites = await Sites.start(kind);
+    sites.fault = ({ path }) => path.includes("partNumber=2") && disconnect();
+    await sites.upload("huge", [Buffer.alloc(5 << 20, "part"), randomBytes(10)]);
+    await sites.runUntil(async () => (await sites.statusOf("huge")) === "FAILED");
+    sites.replicator.stop();
+    sites.fault = undefined;
+    await sites.s3.put("/bucket/huge?tagging", taggingOf("late"));
+    sites.startReplicator();
+    await sites.expectSame();
+    expect(sites.requests.filter((line) => line.includes("partNumber=1"))).toHaveLength(1);
+    expect((await sites.target.get("/bucket?uploads")).all("UploadId")).toEqual([]);
+  });
+
+  test.runIf(KELP_LONG)(
+    "sends a huge single-part object in parts",
+    { timeout: 120_000 },
+    async () => {
+      const sites = await Sites.start(kind);
+      const { etag } = await sites.s3.put("/bucket/huge", Buffer.alloc(257 << 20, "seven b"));
+      await sites.drain();
+      expect(sites.requests.filter((line) => line.includes("partNumber"))).toHaveLength(9);
+      expect(`"${hash("md5", (await sites.target.get("/bucket/huge")).bytes)}"`).toBe(etag);
+      expect(await sites.verify()).toMatchObject({ checked: 2, missing: 0, different: 0 });
+    },
+  );
+
+  test("verification restores an old version without making it current", async () => {
+    const sites = await Sites.start(kind);
+    for (const body of ["old", "new"]) await sites.s3.put("/bucket/a", body);
+    await sites.drain();
+    await sites.target.delete(`${(await listPaths(sites.target))[1]}`);
+    expect(await sites.verify()).toMatchObject({ checked: 3, missing: 1, different: 0 });
+    await sites.drain();
+    expect((await sites.target.get("/bucket/a")).text).toBe("new");
+    expect(await sites.verify()).toMatchObject({ checked: 3, missing: 0, different: 0 });
+  });
+});
+
+test("verification repairs the tags and the current version of a plain target", async () => {
+  const sites = await Sites.start("plain");
+  for (const body of ["old", "new"]) await sites.s3.put("/bucket/a", body);
+  await sites.drain();
+  await sites.target.put("/bucket/a", "old");
+  await sites.target.put("/bucket/first?tagging", taggingOf("foreign"));
+  expect(await sites.verify()).toMatchObject({ different: 2 });
+  await sites.drain();
+  expect((await sites.target.get("/bucket/a")).text).toBe("new");
+  expect(await sites.verify()).toMatchObject({ checked: 3, different: 0, extra: 2 });
+});
+
+test("a write that a plain target stores without versioning stays queued", async () => {
+  const sites = await Sites.start("plain");
+  await sites.target.put("/bucket?versioning", ENABLE_VERSIONING.replace("Enabled", "Suspended"));
+  await sites.s3.put("/bucket/a", "1");
+  await sites.runFor(3_000);
+  expect(await sites.readReport()).toMatchObject({ versions: 1, failed: 0, problem: {} });
+});
+
+test("a lost response creates no duplicate on a Kelp target", async () => {
+  const sites = await Sites.start("Kelp");
+  sites.fault = ({ method }, send) => method === "PUT" && send().then(disconnect);
+  await sites.s3.put("/bucket/a", "1");
+  await sites.runFor(10_000);
+  sites.fault = undefined;
+  await sites.expectSame();
+});
+
+test("a gateway that loses its lease cancels its requests before another one sends", async () => {
+  const sites = await Sites.start("plain");
+  const stall = new Latch();
+  sites.fault = (_, send) => stall.released.then(send);
+  for (const body of ["1", "2"]) await sites.s3.put("/bucket/a", body);
+  await sites.runUntil(() => sites.requests.includes("PUT /bucket/a"));
+  void sites.replicator.client.pauseAfter(0);
+  sites.fault = undefined;
+  sites.startReplicator();
+  await sites.drain();
+  stall.release();
+  await sites.runFor(1_000);
+  await sites.expectSame();
+});
+
+test("continues on a full cluster, and after the loss of the status object", async () => {
+  const sites = await Sites.start("Kelp");
+  await sites.s3.put("/bucket/a", "1");
+  await removeObject(sites.index.client, { pool: INDEX_POOL, object: REPLICATION_OBJECT });
+  sites.cluster.isFull = true;
+  await sites.expectSame();
+  await sites.runUntil(async () => (await sites.readReport())?.versions === 0);
+});
+
+test("an outage keeps only selected versions queued, and none once replication is off", async () => {
+  const sites = await Sites.create("plain");
+  sites.fault = disconnect;
+  for (const key of ["in/a", "out/a"]) await sites.s3.put(`/bucket/${key}`, key);
+  await sites.configure({ rules: [{ prefix: "in/", tags: [], copiesDeleteMarkers: false }] });
+  sites.startReplicator();
+  await sites.runFor(3_000);
+  expect([await sites.statusOf("in/a"), await sites.statusOf("out/a")]).toEqual([
+    "PENDING",
+    undefined,
+  ]);
+  await sites.s3.delete("/bucket?replication");
+  await sites.drain();
+});
+
+test("reports an SSE-C version, and copies the key's next version", async () => {
+  const sites = await Sites.start("plain");
+  const key = randomBytes(32);
+  await sites.s3.put("/bucket/a", "secret", {
+    "x-amz-server-side-encryption-customer-algorithm": "AES256",
+    "x-amz-server-side-encryption-customer-key": key.toString("base64"),
+    "x-amz-server-side-encryption-customer-key-md5": hash("md5", key, "base64"),
+  });
+  await sites.s3.put("/bucket/a", "plain");
+  await sites.runUntil(() => sites.alerts.join().includes("SSE-C"));
+  expect((await sites.target.get("/bucket?versions&prefix=a")).all("Size")).toEqual(["5"]);
+});
+
+test("all transfers share the remote's bandwidth limit", async () => {
+  const sites = await Sites.create("Kelp");
+  sites.remote = { ...sites.remote, bytesPerSecond: 50_000 };
+  for (const key of "abcd") await sites.s3.put(`/bucket/${key}`, randomBytes(250_000));
+  await sites.configure();
+  sites.startReplicator();
+  const elapsedMs = await sites.drain();
+  expect(elapsedMs).toBeGreaterThan(19_000);
+  expect(elapsedMs).toBeLessThan(25_000);
+});
