@@ -150,7 +150,7 @@ describe.each<Kind>(["Kelp", "plain"])("replication to a %s target", (kind) => {
       (sites.remote = { ...sites.remote, secretKey: new Secret(isBroken ? "wrong" : "alice") }),
     "is full": (sites, isBroken) => (sites.far.cluster.isFull = isBroken),
     QuotaExceeded: (sites, isBroken) =>
-      sites.far.changeUser("alice", { quota: isBroken ? { bytes: 1 } : {} }),
+      sites.far.changeUser("alice", { quota: isBroken ? { bytesMax: 1 } : {} }),
     NoSuchBucket: (sites, isBroken) =>
       isBroken ? sites.deleteTarget() : createBucket(sites.target),
     removed: (sites, isBroken) => (sites.remote = { ...sites.remote, id: isBroken ? "2" : "1" }),
@@ -315,7 +315,7 @@ test("an outage keeps only selected versions queued, and none once replication i
     "PENDING",
     undefined,
   ]);
-  await sites.s3.delete("/bucket?replication");
+  await sites.gateway.buckets.set(await sites.getBucket(), "replication", undefined);
   await sites.drain();
 });
 
