@@ -27,7 +27,7 @@ import {
   readReplication,
   readSite,
 } from "../../gateway/store/bucket-replication.ts";
-import type { Bucket } from "../../gateway/store/buckets.ts";
+import { type Bucket, CACHE_TTL_MS } from "../../gateway/store/buckets.ts";
 import { readBacklog } from "../../gateway/store/pending-versions.ts";
 import { ReplicationBoard, STALE_STATUS_MS } from "../../gateway/store/replication-status.ts";
 import { formatBucketName } from "../view/buckets.ts";
@@ -37,10 +37,12 @@ import { fullBucketName } from "../view/schemas.ts";
 import { editBucket, openManagedBucket } from "./bucket-settings.ts";
 import type { OperationContext } from "./context.ts";
 import { defineOperation } from "./operation.ts";
-import { requireRemote } from "./remotes.ts";
+import { openRemotes, requireRemote } from "./remotes.ts";
 import { checkPrefix } from "./users.ts";
 
 const POLL_INTERVAL_MS = 500;
+/** A failback gives up if only failing versions have been left for this long. */
+const FAILURE_TIMEOUT_MS = 30_000;
 /** A failback stops writes once the backlog is this small, which keeps the outage short. */
 const HANDOVER_BACKLOG = { versions: 1_000, bytes: 64 << 20 };
 
@@ -87,12 +89,41 @@ export const stopReplication = defineOperation({
   audit: (_, { bucket }) => `stopped replicating bucket ${bucket}`,
 });
 
+export const verifyReplication = defineOperation({
+  name: "bucket.replication.verify",
+  summary: "Compare a bucket with its copy, and queue the versions that differ",
+  allow: [],
+  input: common.input,
+  async run(context, { bucket: name }) {
+    const { verifyReplica } = await import("../../gateway/replication/verify.ts");
+    const { openObjects } = await import("./objects.ts");
+    const { index, buckets, bucket } = await openManagedBucket(context, name);
+    const { objects } = await openObjects(context);
+    const options = { index, objects, remotes: await openRemotes(context), clock: index.clock };
+    const { objects: total } = await buckets.usage(bucket);
+    const { signal, progress } = context.caller;
+    return await verifyReplica(options, bucket, {
+      signal,
+      onProgress: ({ checked }) =>
+        progress?.showFraction(
+          "Comparing",
+          checked / Math.max(total, checked, 1),
+          formatQuantity(checked, "version"),
+        ),
+    });
+  },
+  audit: ({ bucket }, { missing, different }) =>
+    `verified the copy of bucket ${bucket}: ${missing} missing, ${different} different`,
+});
+
 export const failOver = defineOperation({
   ...common,
   name: "bucket.failover",
   summary: "Make a replica writable, and refuse further changes from its source",
   async run(context, { bucket: name }) {
     await editSite(context, name, (options, bucket) => startTerm(options, bucket, "source"));
+    // Gateways refuse writes until their cached record expires.
+    await sleep(CACHE_TTL_MS);
     return await describeReplication(context, name);
   },
   audit: (_, { bucket, term }) => `failed over bucket ${bucket}, which is now in term ${term}`,
@@ -130,6 +161,7 @@ export const failBack = defineOperation({
         handOver(options, bucket, opened.client, drain),
       );
     });
+    await sleep(CACHE_TTL_MS);
     return await describeReplication(context, name);
   },
   audit: ({ target }, { bucket }) => `failed back bucket ${bucket} to ${target}`,
@@ -141,13 +173,15 @@ async function waitForBacklog(
   max: typeof HANDOVER_BACKLOG,
 ) {
   const { progress, signal } = context.caller;
-  let [total, lastProblem] = [1, ""];
+  let [total, lastProblem, progressAtMs] = [1, "", performance.now()];
   for (;;) {
     signal?.throwIfAborted();
     const startedAtMs = performance.now();
     const view = await describeReplication(context, name);
     const { pendingVersions, pendingBytes, failedVersions, problem = "" } = view;
-    if (view.target === undefined || (failedVersions > 0 && failedVersions === pendingVersions)) {
+    if (failedVersions === 0 || pendingVersions - failedVersions > max.versions)
+      progressAtMs = startedAtMs;
+    if (view.target === undefined || startedAtMs - progressAtMs > FAILURE_TIMEOUT_MS) {
       const hint = `See kelp bucket replicate ${name}, and then repeat this command.`;
       throw errorWithHint("FAILED", `some versions of bucket ${name} were not copied`, hint);
     }

@@ -18,6 +18,7 @@ import {
   readBucket,
   type StoredBucket,
 } from "../store/bucket-record.ts";
+import { MAX_TERM_TOKENS, readSite, storedSite } from "../store/bucket-replication.ts";
 import { failureToError } from "../store/operation.ts";
 import { type Shard, ShardLocator } from "../store/shard-locator.ts";
 import { newToken } from "./roots.ts";
@@ -131,11 +132,20 @@ async function restoreRecord(
   reverted: StoredBucket | undefined,
 ): Promise<void> {
   let { generation, versioning } = copy;
+  let term = 0;
   for (const { header } of await searchShards({ ...scan, bucket: copy.id }, scan.listing)) {
     if (header.generation >= generation) ({ generation, versioning } = header);
+    term = Math.max(term, header.replication?.term ?? 0);
   }
   const isCurrent = generation === copy.generation && copy.settings.has("acl");
-  const settings = isCurrent ? copy.settings : restrictSettings(copy);
+  const settings = new Map(isCurrent ? copy.settings : restrictSettings(copy));
+  const site = readSite(copy) ?? { lineage: copy.id, term: 0, tokens: [] };
+  if (site.term < term) {
+    // The copy predates a failover. Empty tokens match no sender (invariant G37).
+    const lost = Array<string>(term - site.term).fill("");
+    const tokens = [...lost, ...site.tokens].slice(0, MAX_TERM_TOKENS);
+    settings.set("site", encode(storedSite, { ...site, term, tokens, role: "replica" }));
+  }
   // The new generation fences requests that were authorized against the lost record.
   const steps = createBucketSteps({ ...copy, generation: generation + 1, versioning, settings });
   if (reverted !== undefined) steps.splice(0, 1, ...clearSettingsSteps(reverted));

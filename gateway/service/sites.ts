@@ -176,7 +176,7 @@ async function checkClaimable(bucket: Bucket, sender: Site): Promise<void> {
 /** Throws unless the value of REPLICA_HEADER names this bucket and its current term. */
 export function checkStream(bucket: Bucket, header: string | undefined): Site {
   const site = readSite(bucket);
-  if (!site || !matchesSecret(header, streamHeaders(bucket.id, site)[REPLICA_HEADER])) {
+  if (!site?.tokens[0] || !matchesSecret(header, streamHeaders(bucket.id, site)[REPLICA_HEADER])) {
     const message = `Bucket ${bucket.name} was failed over or replaced after the handshake.`;
     throw new ServiceError("STALE_REPLICA_STREAM", message);
   }

@@ -58,7 +58,7 @@ import { createUploadPager, type UploadListingOptions } from "./upload-listing.t
 import { LEDGER_OBJECT, UsageReader } from "./usage-ledger.ts";
 
 /** How long a bucket record is cached, and so how stale another gateway's reads can be. */
-const CACHE_TTL_MS = 1_000;
+export const CACHE_TTL_MS = 1_000;
 const MAX_CACHED_BUCKETS = 10_000;
 /** A deletion that has made no progress for this long is rolled back by the next reader. */
 const DELETE_TIMEOUT_MS = 30_000;

@@ -54,6 +54,9 @@ export async function startGatewaySystem(onFailure: (reason: string) => void): P
     await kelp(`oidc create fuzz ${issuer.url} --client-id kelp --audience kelp`);
     await kelp("oidc bind default fuzz app");
     await kelp("user create root --admin");
+    const self = `http://${/127\.0\.0\.1:\d+/.exec(gateway.firstLine)}`;
+    const keys = `--access-key=${user.accessKey} --secret-key=${user.secretKey.reveal()}`;
+    await kelp(`remote create self ${self} ${keys} --allow default=fuzz*`);
     return { gateway, apiKey: await kelp("user api-key create root") };
   };
   const { gateway, apiKey } = await start().finally(() => rm(directory, { recursive: true }));

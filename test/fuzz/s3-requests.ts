@@ -2,16 +2,23 @@
 import { createHmac } from "node:crypto";
 import { STRIPE_BYTES } from "../../client/class/bucket-index/index-values.ts";
 import { type Prng, randomChance, randomPick } from "../../cluster/base/prng.ts";
+import { encode } from "../../cluster/wire/codec.ts";
 import { OPERATIONS, type Operation } from "../../gateway/s3/protocol/route.ts";
+import {
+  encodeVersionRequest,
+  replicaHandshake,
+  streamHeaders,
+} from "../../gateway/service/replica-protocol.ts";
 import { keyOf, type Signing, scopeOf, timestampOf } from "../gateway/s3/auth/signer.ts";
 import { customerKeyHeaders, SSE } from "../gateway/s3/handlers/customer-key.ts";
 import { createDraft, type Dictionary, type Draft, HOST } from "./http-request.ts";
-import { mutateJson, mutatePairs, type Pairs } from "./mutate.ts";
+import { mutateJson, mutatePairs, mutateText, type Pairs } from "./mutate.ts";
 
 /** Values that a session has learned from responses. */
 export interface SessionState {
   readonly bucket: string;
   owner: string;
+  replicaId: string;
   uploadId: string;
   partEtag: string;
   versionId: string;
@@ -284,6 +291,41 @@ export const ROUTES = new Map(
   ),
 );
 
+const SITE = { lineage: "a", term: 1, role: "source", tokens: ["b", "c"] } as const;
+
+/** Chooses hostile fields itself, because a mutated descriptor fails its digest check. */
+function replicaRequest(prng: Prng, { bucket, replicaId }: SessionState): Draft {
+  const text = (valid: string) =>
+    randomChance(prng, 0.1)
+      ? mutateText(prng, valid)
+          .slice(0, 30)
+          .replace(/\p{Cs}/gu, "")
+      : valid;
+  const number = () =>
+    randomPick(prng, randomChance(prng, 0.1) ? [0, 2 ** 44, 2 ** 53 - 1] : [1, 2, 3]);
+  const { descriptor, headers } = encodeVersionRequest({
+    id: text(randomPick(prng, ["null", `0123456789abcdef${number()}`])),
+    sequence: number(),
+    revision: number(),
+    modifiedAtMs: number(),
+    size: 0,
+    etag: text("etag"),
+    headers: new Map([[text("content-type"), text("a/b")]]),
+    tags: [{ key: text("k"), value: text("v") }],
+    lock: { retention: { mode: "GOVERNANCE", untilMs: number() } },
+    content: {
+      type: randomPick(prng, ["data", "deleteMarker", "update", "upload"] as const),
+      uploadId: text("a"),
+      parts: [],
+    },
+  });
+  const all = { ...headers, ...streamHeaders(replicaId, SITE) };
+  return {
+    ...createDraft(`PUT /${bucket}-replica/a?kelp-replica`, "", all),
+    body: Buffer.from(descriptor),
+  };
+}
+
 export function validRequest(
   prng: Prng,
   operation: Operation,
@@ -342,6 +384,16 @@ export function validRequest(
     PutBucketLifecycleConfiguration: () => createDraft(line, LIFECYCLE),
     PutBucketNotificationConfiguration: () => createDraft(line, NOTIFICATION),
     PutBucketPolicy: () => createDraft(line, policy(prng, bucket)),
+    PutBucketReplication: () => {
+      const Destination = { Bucket: `arn:aws:s3:::${bucket}-empty` };
+      const Rule = { Status: "Enabled", Priority: 1, Filter: { Tag }, Destination };
+      return document({ ReplicationConfiguration: { Role: "self", Rule } });
+    },
+    OpenReplica: () => ({
+      ...createDraft(`POST /${bucket}-replica?kelp-replica`),
+      body: Buffer.from(encode(replicaHandshake, { senderId: "a", site: SITE })),
+    }),
+    PutReplica: () => replicaRequest(prng, state),
     PutBucketWebsite: () => createDraft(line, WEBSITE),
     PutObjectLockConfiguration: () => {
       const Rule = { DefaultRetention: { Mode: RETENTION.Mode, Days: 1 } };

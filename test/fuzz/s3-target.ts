@@ -47,6 +47,15 @@ const WORKFLOWS: readonly (readonly Operation[])[] = [
     "GetObjectLegalHold",
     "GetObjectLockConfiguration",
   ],
+  [
+    "PutBucketVersioning",
+    "PutBucketReplication",
+    "PutBucketReplication",
+    "GetBucketReplication",
+    "GetBucketReplication",
+    "DeleteBucketReplication",
+  ],
+  ["OpenReplica", "PutReplica", "PutReplica", "PutReplica"],
   ["PutBucketWebsite", "GetBucketWebsite"],
   ["PutPublicAccessBlock", "GetPublicAccessBlock"],
   ["PutBucketCors", "Preflight"],
@@ -85,7 +94,14 @@ function* requests(
   connection: HttpConnection,
   credentials: Credentials,
 ): Generator<FuzzRequest> {
-  const state = { bucket, owner: "", uploadId: "none", partEtag: "none", versionId: "null" };
+  const state = {
+    bucket,
+    owner: "",
+    replicaId: "",
+    uploadId: "none",
+    partEtag: "none",
+    versionId: "null",
+  };
   const signing = { ...credentials, nowMs: Date.now() };
   const prepare = (prng: Prng, signed: SignedRequest, isMalformed: boolean): FuzzRequest => {
     const operation = operationOf(signed);
@@ -101,6 +117,10 @@ function* requests(
     const draft = createDraft(line, "", { "x-amz-acl": "public-read-write" });
     yield prepare(sessionPrng, sign(sessionPrng, draft, "v4", signing), false);
   }
+  const locked = { "x-amz-bucket-object-lock-enabled": "true" };
+  const handshake = validRequest(sessionPrng, "OpenReplica", state, signing);
+  for (const draft of [createDraft(`PUT /${bucket}-replica`, "", locked), handshake])
+    yield prepare(sessionPrng, sign(sessionPrng, draft, "v4", signing), false);
   for (;;) {
     for (const operation of nextOperations(sessionPrng)) {
       // Each request has its own PRNG, so a different response cannot shift later random choices.
@@ -133,6 +153,7 @@ function learn(state: SessionState, operation: string, response: string): void {
   const find = (pattern: RegExp) => pattern.exec(response)?.[1] ?? "";
   if (operation === "GetBucketAcl") state.owner = find(/<ID>([^<]+)/);
   if (operation === "CreateMultipartUpload") state.uploadId = find(/<UploadId>([^<]+)/);
+  if (operation === "OpenReplica") state.replicaId = find(/^x-amz-kelp-replica: (\S+)/m);
   if (operation === "UploadPart") state.partEtag = find(/^etag: "(\w+)/m);
   state.versionId = find(/^x-amz-version-id: (\w+)/m) || state.versionId;
 }

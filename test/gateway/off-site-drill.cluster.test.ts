@@ -220,6 +220,11 @@ test("survives the loss of a cluster, and fails back", { timeout: 400_000 }, asy
   await load.advance();
   await load.stop();
   await waitUntilCopied(home);
+  expect(await kelp(home, "bucket replicate photos --verify")).toMatchObject({
+    missing: 0,
+    different: 0,
+    extra: 0,
+  });
   await kelp(home, "backup run");
   const copied = await readVersions(atHome);
   expectWritten(copied, load);
@@ -258,9 +263,7 @@ test("survives the loss of a cluster, and fails back", { timeout: 400_000 }, asy
 
   // In a second failover the old source survives, and both sides accept a write.
   await kelp(away, "bucket failover photos");
-  const newer = await waitFor("the bucket is writable", () =>
-    atAway.putObject({ ...object, Body: "new site" }).catch(() => undefined),
-  );
+  const newer = await atAway.putObject({ ...object, Body: "new site" });
   const older = await atRebuilt.putObject({ ...object, Body: "old site" });
   await kelp(away, "bucket failback photos home/photos");
   const newest = await atRebuilt.putObject({ ...object, Body: "after the failback" });

@@ -6,6 +6,7 @@ import {
   getReplication,
   startReplication,
   stopReplication,
+  verifyReplication,
 } from "../../../admin/operations/replication.ts";
 import type { ReplicationView } from "../../../admin/view/replication-schemas.ts";
 import {
@@ -15,6 +16,7 @@ import {
   sanitize,
 } from "../../../cluster/base/format.ts";
 import { usageError } from "../../../cluster/base/operation-error.ts";
+import type { VerifyCounts } from "../../../gateway/replication/verify.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import { addOsdOptions, perform } from "../../connect/controller.ts";
 import { print, printLine } from "../../output/output.ts";
@@ -37,13 +39,20 @@ export function registerReplication(group: Command): void {
     .argument("[target]", "REMOTE/BUCKET; omit it to show the status")
     .option("--prefix <text>", "copy only the keys that start with this")
     .option("--no-delete-markers", "keep deleted objects visible in the copy")
+    .option("--verify", "compare both sides, and copy what differs again")
     .option("--stop", "stop replicating, and keep the copy")
     .action(async (bucket, target, flags) => {
-      const { prefix, deleteMarkers: copiesDeleteMarkers, stop } = flags;
-      if ([target, stop].filter((given) => given !== undefined).length > 1)
+      const { prefix, deleteMarkers: copiesDeleteMarkers, stop, verify } = flags;
+      if ([target, stop, verify].filter((given) => given !== undefined).length > 1)
         throw usageError("specify only one of a target, --verify and --stop");
       if (target === undefined && (prefix !== undefined || !copiesDeleteMarkers))
         throw usageError("--prefix and --no-delete-markers need a target");
+      if (verify)
+        return await print(
+          flags,
+          await perform(flags, verifyReplication, { bucket }),
+          formatCounts,
+        );
       const view = await (target === undefined
         ? perform(flags, stop ? stopReplication : getReplication, { bucket })
         : perform(flags, startReplication, { bucket, target, prefix, copiesDeleteMarkers }));
@@ -89,4 +98,21 @@ function formatReplication(view: ReplicationView, options: TableOptions): string
     ),
   );
   return formatFields(rows, options);
+}
+
+function formatCounts(counts: VerifyCounts, options: TableOptions): string[] {
+  const describe = (count: number, note: string) =>
+    count === 0 ? "none" : `${formatQuantity(count, "version")}${note}`;
+  const truncated = `the oldest versions of ${formatQuantity(counts.truncatedKeys, "key")}`;
+  return formatFields(
+    [
+      ["compared", describe(counts.checked, "")],
+      ["missing", describe(counts.missing, "; queued again")],
+      ["different", describe(counts.different, "; queued again")],
+      ["pending", describe(counts.pending, "; not compared")],
+      ["only in copy", describe(counts.extra, "; kept")],
+      ...(counts.truncatedKeys > 0 ? listField("skipped", [truncated]) : []),
+    ],
+    options,
+  );
 }

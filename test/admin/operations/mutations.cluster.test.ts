@@ -51,6 +51,11 @@ const CASES: Record<string, string | [command: string, options: Options]> = {
   "bucket.update": "bucket set two --versioning --quota 1G --cors * --tags a=b",
   "bucket.conversion.start": "bucket convert two --class STANDARD_IA --detach",
   "bucket.conversion.cancel": "bucket convert two --cancel",
+  "bucket.replication.start": "bucket replicate two self/one-copy --prefix a/",
+  "bucket.replication.verify": "bucket replicate two --verify",
+  "bucket.replication.stop": "bucket replicate two --stop",
+  "bucket.failover": "bucket failover one-copy",
+  "bucket.failback": "bucket failback one-copy self/returned",
   "bucket.grant": "bucket grant two --group one --write --prefix a/",
   "bucket.revoke": "bucket revoke two --group one",
   "account.key.create": ["", { input: { scope: { bucket: "one", access: "read" } } }],
@@ -160,6 +165,8 @@ beforeAll(async () => {
     writeFileSync(join(directory, name), text);
   await createUser(cluster, "root", "--admin");
   for (const name of ["bot-one", "bot-two"]) await createUser(cluster, name);
+  const { endpoint, accessKey, secretKey } = cluster.info.s3;
+  await kelp(`remote create self ${endpoint} --access-key=${accessKey} --secret-key=${secretKey}`);
   host = JSON.parse(await kelp("host ls")).find(({ osds }: { osds: [] }) => osds.length > 0).name;
   const { text } = await apiClient(cluster.info.dashboard, "root").get("/v1/openapi.json");
   routes = Object.entries<object>(JSON.parse(text).paths).flatMap(([path, methods]) =>

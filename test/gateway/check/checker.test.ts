@@ -10,9 +10,11 @@ import { encode } from "../../../cluster/wire/codec.ts";
 import { S3Checker } from "../../../gateway/check/checker.ts";
 import { continueAudit } from "../../../gateway/jobs/index-audit.ts";
 import { UsageReporter } from "../../../gateway/jobs/usage-reporter.ts";
+import { acceptHandshake, startTerm } from "../../../gateway/service/sites.ts";
 import { transitionVersion } from "../../../gateway/service/transition.ts";
 import { storedGrants, userGranteeId } from "../../../gateway/store/bucket-grants.ts";
 import { createBucketSteps } from "../../../gateway/store/bucket-record.ts";
+import { storedSite } from "../../../gateway/store/bucket-replication.ts";
 import { collectUnpinned } from "../../../gateway/store/collector.ts";
 import { JobAlerts } from "../../../gateway/store/job-alerts.ts";
 import { listOmapEntries, removeObject } from "../../../gateway/store/operation.ts";
@@ -633,6 +635,23 @@ describe("bucket records", () => {
       expect((await buckets.listVisibleTo({ id: "bob" }).next()).done).toBe(isRevoked);
     },
   );
+
+  test("a record from before a failover does not let the old source back in", async () => {
+    const { fixture, alice, lose, backUp, repair } = await start();
+    const { gateway } = fixture;
+    const load = () => fixture.startGateway().buckets.get(NAME);
+    const site = { lineage: "other", term: 0, role: "replica", tokens: ["old"] } as const;
+    await gateway.buckets.setVersioning(await load(), "enabled");
+    await gateway.buckets.set(await load(), "site", encode(storedSite, site));
+    await backUp();
+    await startTerm(gateway, await load(), "source");
+    await lose("bucket.bucket", "buckets");
+    await repair();
+    const handshake = acceptHandshake(gateway, await load(), { senderId: "other", site });
+    await expect(handshake).rejects.toMatchObject({ code: "REPLICATION_REFUSED" });
+    await startTerm(gateway, await load(), "source");
+    expect((await alice.put("/bucket/a", "a")).status).toBe(200);
+  });
 
   test("a reverted record loses its revoked access, and accepts writes again", async () => {
     const { fixture, client, alice, lose, check, repair } = await start();
