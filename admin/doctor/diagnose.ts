@@ -294,12 +294,24 @@ function* checkEndpoint({ cluster }: Survey): Check {
   return `${name}:${port}`;
 }
 
+/** These are notes, because the operator may make copies with other tools. */
+function* listUnprotected(cluster: Survey["cluster"]): Generator<Finding> {
+  const { value, error } = cluster.value?.protection ?? {};
+  if (error !== undefined) yield unchecked("cluster", `off-site copies: ${error}`);
+  const exposed = (value?.groups ?? [])
+    .filter(({ atRisk }) => atRisk > 0)
+    .map(({ kind, atRisk }) => (kind === "cluster" ? "the users and keys" : formatQuantity(atRisk, kind)));
+  const text = `Kelp knows of no current off-site copy of ${exposed.join(", ")}`;
+  if (exposed.length > 0) yield note("NO_OFF_SITE_COPY", "cluster", text, "Run kelp backup status.");
+}
+
 function* checkBackups({ cluster }: Survey): Check {
+  yield* listUnprotected(cluster);
   yield note(
     "EXTERNAL_BACKUPS",
     "cluster",
-    "Kelp cannot see your own copies of the data and the cluster key",
-    "Keep both elsewhere. Test the key with kelp status --key-file COPY.",
+    "Kelp cannot see your copy of the cluster key",
+    "Keep one elsewhere, and test it with kelp status --key-file COPY.",
   );
   const state = cluster.value?.health.value && cluster.value.snapshots.value;
   if (state === undefined) yield unchecked("cluster", "this needs the controller");

@@ -4,6 +4,7 @@
  * All hosts first report on themselves, and then connect to the ports that the others reported.
  * Hosts are asked in parallel, so dead or hung ones add one timeout in total.
  */
+import type { ProtectionView } from "../view/protection.ts";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
 import {
   type AgentLocation,
@@ -46,6 +47,7 @@ interface ClusterSurvey {
   readonly health: Attempt<HealthReport>;
   /** "external" if the coordinator is Apache ZooKeeper. */
   readonly snapshots: Attempt<"on" | "off" | "external">;
+  readonly protection: Attempt<ProtectionView>;
   readonly endpoint: Attempt<EndpointSample | undefined>;
 }
 

@@ -12,6 +12,7 @@ import { listPools } from "../view/pools.ts";
 import { resolveSettings } from "../view/settings.ts";
 import type { OperationContext } from "./context.ts";
 import { defineOperation } from "./operation.ts";
+import { getProtection } from "./protection.ts";
 
 const MAX_BUNDLED_EVENTS = 2_000;
 
@@ -24,7 +25,7 @@ export const surveyCluster = defineOperation({
   async run(context): Promise<Survey> {
     const { value, error } = await attempt(listHosts(context));
     if (value === undefined) throw new OperationError("FAILED", `cannot list the hosts: ${error}`);
-    const [hosts, health, snapshots, endpoint] = await Promise.all([
+    const [hosts, health, snapshots, endpoint, protection] = await Promise.all([
       surveyHosts(context.session.keyring, value),
       attempt(
         context
@@ -33,8 +34,9 @@ export const surveyCluster = defineOperation({
       ),
       attempt(readSnapshotState(context)),
       attempt(sampleEndpoint(context), 2 * STEP_TIMEOUT_MS),
+      attempt(getProtection.run(context, {}), 2 * STEP_TIMEOUT_MS),
     ]);
-    return { hosts, cluster: { value: { health, snapshots, endpoint } } };
+    return { hosts, cluster: { value: { health, snapshots, endpoint, protection } } };
   },
   audit: "read-only",
 });

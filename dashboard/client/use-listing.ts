@@ -29,8 +29,8 @@ export function useListing<T>(key: string, load: () => Promise<T>): Query<T> {
 }
 
 /** Reloads all listings periodically, to show changes made outside this tab. */
-export function usePolledListings(): void {
-  const pollCount = usePolling(POLL_INTERVAL_MS);
+export function usePolledListings(intervalMs = POLL_INTERVAL_MS): void {
+  const pollCount = usePolling(intervalMs);
   useEffect(() => {
     if (pollCount > 0) refreshListings();
   }, [pollCount]);

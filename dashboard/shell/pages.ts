@@ -1,5 +1,6 @@
 /** The dashboard's pages. Each is loaded when it is first opened. */
 import {
+  CloudUpload,
   Computer,
   Database,
   FolderOpen,
@@ -76,6 +77,12 @@ export const PAGE_GROUPS: Readonly<Record<string, readonly PageEntry[]>> = {
       title: "File systems",
       icon: FolderTree,
       load: async () => (await import("../pages/file-systems/file-systems.tsx")).FileSystemsPage,
+    },
+    {
+      id: "off-site",
+      title: "Off-site",
+      icon: CloudUpload,
+      load: async () => (await import("../pages/off-site/off-site.tsx")).OffSitePage,
     },
   ],
   S3: [

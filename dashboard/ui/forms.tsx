@@ -1,8 +1,10 @@
 /** The parts that the dialogs of several pages share. */
+import type { ComponentChildren } from "preact";
+import type { RemoteView } from "../../admin/view/remote-schemas.ts";
 import { request } from "../client/api.ts";
-import { refreshListings } from "../client/use-listing.ts";
-import { Field, useInput } from "./controls.tsx";
-import { showToast } from "./overlays.tsx";
+import { refreshListings, useListing } from "../client/use-listing.ts";
+import { ChangeButton, Field, useInput } from "./controls.tsx";
+import { FormDialog, openDialog, showToast } from "./overlays.tsx";
 
 /** Sends a request, and then shows `message` and reloads the page's data. */
 export async function change(message: string, ...args: Parameters<typeof request>): Promise<void> {
@@ -54,4 +56,39 @@ export function useAccessFields() {
     </>
   );
   return { fields, access: access.value, prefix: prefix.value };
+}
+
+/** A button that shows its consequence and asks before it acts. */
+export function ConfirmButton(props: { label: string; onConfirm: () => Promise<void>; children: ComponentChildren }) {
+  const { label, onConfirm, children } = props;
+  const confirm = () =>
+    openDialog((close) => (
+      <FormDialog title={`${label}?`} submitLabel={label} isDangerous onSubmit={onConfirm} onClose={close}>
+        <p>{children}</p>
+      </FormDialog>
+    ));
+  return <ChangeButton onClick={confirm}>{label}</ChangeButton>;
+}
+
+export function useRemotes() {
+  return useListing("remotes", () => request<RemoteView[]>("GET", "/remotes"));
+}
+
+/** The parts of REMOTE/BUCKET. If `initial` starts with the slash, the first remote is selected. */
+export function useTargetFields(initial: string) {
+  const remotes = useRemotes();
+  const selected = useInput(initial.slice(0, initial.indexOf("/")));
+  const bucket = useInput(initial.slice(initial.indexOf("/") + 1));
+  const remote = selected.value || remotes.data?.[0]?.name;
+  const fields = (
+    <>
+      <Field label="Remote" hint="Add remotes on the Off-site page.">
+        <select required {...selected} value={remote}>
+          {remotes.data?.map(({ name }) => <option key={name}>{name}</option>)}
+        </select>
+      </Field>
+      <Field label="Target bucket"><input required autocapitalize="none" spellcheck={false} {...bucket} /></Field>
+    </>
+  );
+  return { fields, target: `${remote}/${bucket.value.trim()}` };
 }

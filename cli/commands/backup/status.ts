@@ -1,0 +1,37 @@
+/** `kelp backup status`: what has an off-site copy, and how old that is. */
+import type { Command } from "@commander-js/extra-typings";
+import { getProtection } from "../../../admin/operations/protection.ts";
+import type { ProtectionView } from "../../../admin/view/protection.ts";
+import { formatDuration, formatQuantity, sanitize } from "../../../cluster/base/format.ts";
+import { subcommand } from "../../args/subcommand.ts";
+import { perform } from "../../connect/controller.ts";
+import { addQueryOptions } from "../../connect/coordinator.ts";
+import { print } from "../../output/output.ts";
+import { type TableOptions, tabulate, textColumn, withStandardWidth } from "../../output/table.ts";
+import { wrapHanging } from "../../output/text.ts";
+
+export function registerStatus(backup: Command): void {
+  const status = subcommand(backup, "status", "show what is protected, and how old its copy is");
+  addQueryOptions(status).action(async (flags) => print(flags, await perform(flags, getProtection, {}), formatStatus));
+}
+
+function formatStatus({ schedule, running, problems, groups }: ProtectionView, options: TableOptions) {
+  const rows = groups.flatMap(({ kind, items }) => items.map((item) => ({ kind, ...item })));
+  const table = tabulate(rows, withStandardWidth(options), [
+    textColumn("NAME", ({ kind, name }) => `${kind} ${name}`),
+    textColumn("STATE", ({ state }) => ({ text: state, style: state === "protected" || state === "replica" ? "good" : "warning" })),
+    textColumn("AGE", ({ ageMs }) => (ageMs === undefined ? "-" : formatDuration(ageMs))),
+    textColumn("DETAIL", ({ detail }) => detail),
+  ]);
+  const notes = [
+    ...groups
+      .filter(({ total, items }) => total > items.length)
+      .map(({ kind, total, atRisk, items }) => `Showing ${items.length} of ${formatQuantity(total, kind)}; ${atRisk} are at risk.`),
+    schedule
+      ? `Backups go to ${schedule.target} every ${formatDuration(schedule.intervalMs)}, and are kept for ${formatDuration(schedule.keepMs)}.`
+      : "To back up the state and the volumes, run kelp backup enable REMOTE/BUCKET.",
+    ...(running ? [`Running: ${running}`] : []),
+    ...problems.map((problem) => `Problem: ${problem}`),
+  ];
+  return [...table, "\n", ...notes.map((note) => `${wrapHanging(sanitize(note), 80)}\n`)];
+}

@@ -1,0 +1,80 @@
+/** The card for a bucket's replication: its target, backlog and failures. */
+import { useState } from "preact/hooks";
+import type { ReplicationView } from "../../../admin/view/replication-schemas.ts";
+import { formatBytes, formatDuration, formatQuantity } from "../../../cluster/base/format.ts";
+import { request } from "../../client/api.ts";
+import { usePolling, useQuery } from "../../client/use-query.ts";
+import { ChangeButton, Checkbox } from "../../ui/controls.tsx";
+import { ConfirmButton, change, useTargetFields } from "../../ui/forms.tsx";
+import { Card, Facts, Loaded, Notice } from "../../ui/layout.tsx";
+import { FormDialog, openDialog } from "../../ui/overlays.tsx";
+import { printable } from "./names.tsx";
+import { bucketPath } from "./queries.tsx";
+import type { Bucket } from "./s3.ts";
+
+const POLL_INTERVAL_MS = 2_000;
+const DESCRIPTIONS = {
+  none: "Copies every version to a bucket on a remote.",
+  source: "Copies every version to a bucket on a remote.",
+  replica: "This bucket is a read-only replica of one on another cluster.",
+  retiring: "This bucket is read-only until kelp bucket failback has finished.",
+};
+
+export function ReplicationCard({ bucket }: { bucket: Bucket }) {
+  const url = `${bucketPath(bucket)}/replication`;
+  const query = useQuery(url, () => request<ReplicationView>("GET", url), usePolling(POLL_INTERVAL_MS));
+  const { role = "none", target } = query.data ?? {};
+  const start = () => openDialog((close) => <TargetDialog bucket={bucket} onClose={close} />);
+  const stop = () => change("Stopped the replication.", "DELETE", url);
+  const failOver = () => change("The bucket accepts writes.", "POST", `${bucketPath(bucket)}/failover`);
+  const action =
+    role === "replica" ? (
+      <ConfirmButton label="Fail over" onConfirm={failOver}>
+        This bucket will accept writes, and refuse the changes of its source until you fail back.
+      </ConfirmButton>
+    ) : target ? (
+      <ConfirmButton label="Stop replicating" onConfirm={stop}>
+        Pending and later changes will not reach {target}. The data there remains.
+      </ConfirmButton>
+    ) : (
+      <ChangeButton onClick={start}>Replicate</ChangeButton>
+    );
+  return (
+    <Card title="Replication" description={DESCRIPTIONS[role]} actions={query.data && action}>
+      <Loaded query={query}>{(view) => view.target && <Progress {...view} />}</Loaded>
+    </Card>
+  );
+}
+
+function Progress(view: ReplicationView) {
+  const { pendingVersions, pendingBytes, isCounting, lagMs, problem, failures } = view;
+  const backlog = `${formatQuantity(pendingVersions, "version")}, ${formatBytes(pendingBytes)}`;
+  const noLag = isCounting || pendingVersions > 0 ? "unknown" : "none";
+  const rows = Object.entries({
+    Target: view.target,
+    Covers: printable(view.rules.join("; ")),
+    Backlog: isCounting ? `at least ${backlog}` : backlog,
+    Lag: lagMs === undefined ? noLag : formatDuration(lagMs),
+    Failed: formatQuantity(view.failedVersions, "version"),
+  });
+  return (
+    <>
+      {problem && <Notice tone="bad">{printable(problem)}</Notice>}
+      <Facts rows={rows} />
+      {failures.map(({ key, error }) => <Notice key={key} tone="warning">{printable(`Cannot copy ${key}: ${error}`)}</Notice>)}
+    </>
+  );
+}
+
+function TargetDialog({ bucket, onClose }: { bucket: Bucket; onClose: () => void }) {
+  const { fields, target } = useTargetFields(`/${bucket.name.split(":").at(-1)}`);
+  const [copiesDeleteMarkers, setCopies] = useState(true);
+  const url = `${bucketPath(bucket)}/replication`;
+  const submit = () => change("Started the replication.", "PUT", url, { target, copiesDeleteMarkers });
+  return (
+    <FormDialog title="Replicate" submitLabel="Start" onSubmit={submit} onClose={onClose}>
+      {fields}
+      <Checkbox label="Copy delete markers" hint="Deleted objects are hidden on the remote too. Their versions remain there." checked={copiesDeleteMarkers} onChange={setCopies} />
+    </FormDialog>
+  );
+}

@@ -1,0 +1,99 @@
+/** What has an off-site copy, the backup schedule, and the remotes. */
+import type { ProtectionItem, ProtectionView } from "../../../admin/view/protection.ts";
+import { formatDuration, formatQuantity } from "../../../cluster/base/format.ts";
+import { DURATION_UNITS } from "../../../cluster/base/units.ts";
+import { capitalize, request } from "../../client/api.ts";
+import { useListing, usePolledListings } from "../../client/use-listing.ts";
+import { ChangeButton, Field, useInput } from "../../ui/controls.tsx";
+import { change, ConfirmButton, useTargetFields } from "../../ui/forms.tsx";
+import { Badge, Card, type Column, Loaded, Notice, Page, Table } from "../../ui/layout.tsx";
+import { Dialog, FormDialog, openDialog } from "../../ui/overlays.tsx";
+import { printable } from "../buckets/names.tsx";
+import { ReplicationCard } from "../buckets/replication.tsx";
+import { RemotesCard } from "./remotes.tsx";
+
+/** Each request reads the whole bucket catalog. */
+const POLL_INTERVAL_MS = 10_000;
+const TONES = { behind: "bad", unknown: "warning", unprotected: "warning", partial: "warning", protected: "good", replica: "neutral" } as const;
+
+const COLUMNS: readonly Column<ProtectionItem & { kind: string }>[] = [
+  { title: "Name", cell: ({ kind, name }) => capitalize(`${kind} ${printable(name)}`) },
+  { title: "State", cell: ({ state }) => <Badge tone={TONES[state]}>{state}</Badge> },
+  { title: "Age of copy", cell: ({ ageMs }) => ageMs !== undefined && formatDuration(ageMs) },
+  { title: "Detail", kind: "secondary", cell: ({ detail }) => printable(detail) },
+];
+
+export function OffSitePage() {
+  usePolledListings(POLL_INTERVAL_MS);
+  const query = useListing("protection", () => request<ProtectionView>("GET", "/protection"));
+  return (
+    <Page title="Off-site" description="What would survive the loss of this cluster.">
+      <Loaded query={query}>{(view) => <><CopiesCard {...view} /><ScheduleCard {...view} /></>}</Loaded>
+      <RemotesCard />
+    </Page>
+  );
+}
+
+function CopiesCard({ groups }: ProtectionView) {
+  const rows = groups.flatMap(({ kind, items }) => items.map((item) => ({ kind, ...item })));
+  const counts = groups
+    .filter(({ total, items }) => total > items.length)
+    .map(({ kind, total, atRisk, items }) => ` Showing ${items.length} of ${formatQuantity(total, kind)}; ${atRisk} are at risk.`);
+  return (
+    <Card title="Copies" description={["To replicate a bucket, open its settings.", counts]}>
+      <Table label="Copies" columns={COLUMNS} rows={rows} keyOf={(row) => row.kind + row.name} />
+    </Card>
+  );
+}
+
+function ScheduleCard({ schedule, running, problems }: ProtectionView) {
+  const edit = () => openDialog((close) => <ScheduleDialog schedule={schedule} onClose={close} />);
+  const description = schedule
+    ? `To ${schedule.target} every ${formatDuration(schedule.intervalMs)}, kept for ${formatDuration(schedule.keepMs)}.`
+    : "Encrypted copies of the volumes, users, keys and bucket settings.";
+  const actions = (
+    <>
+      <ChangeButton onClick={edit}>{schedule ? "Change schedule" : "Schedule backups"}</ChangeButton>
+      {schedule && (
+        <ConfirmButton label="Stop backups" onConfirm={() => change("Stopped the backups.", "DELETE", "/backups")}>
+          The stored backups and their key remain.
+        </ConfirmButton>
+      )}
+    </>
+  );
+  return (
+    <Card title="Backups" description={description} actions={actions}>
+      {schedule?.isKeySaved === false && (
+        <Notice tone="warning">
+          A restore needs the backup key. Run <code>kelp backup key</code> on a server, store the output elsewhere, and confirm that with <code>kelp backup key --check FILE</code>.
+        </Notice>
+      )}
+      {running && <Notice tone="moving">Running: {running}</Notice>}
+      {problems.length > 0 && <Notice tone="bad">{capitalize(problems.join("; "))}</Notice>}
+    </Card>
+  );
+}
+
+function ScheduleDialog(props: Pick<ProtectionView, "schedule"> & { onClose: () => void }) {
+  const { schedule, onClose } = props;
+  const { d: dayMs, h: hourMs } = DURATION_UNITS;
+  const { fields, target } = useTargetFields(schedule?.target ?? "/backups");
+  const hours = useInput(`${(schedule?.intervalMs ?? dayMs) / hourMs}`);
+  const days = useInput(`${schedule ? schedule.keepMs / dayMs : 30}`);
+  const excluded = useInput(schedule?.excluded.join(", "));
+  const submit = () =>
+    change("Scheduled the backups.", "PUT", "/backups", {
+      target,
+      intervalMs: Math.round(Number(hours.value) * hourMs),
+      keepMs: Math.round(Number(days.value) * dayMs),
+      excluded: excluded.value.match(/[^\s,]+/g) ?? [],
+    });
+  return (
+    <FormDialog title="Backup schedule" submitLabel="Save" onSubmit={submit} onClose={onClose}>
+      {fields}
+      <Field label="Hours between backups"><input required type="number" min="0" step="any" {...hours} /></Field>
+      <Field label="Days to keep each backup"><input required type="number" min="0" step="any" {...days} /></Field>
+      <Field label="Excluded volumes" hint="Optional. Separate names with commas."><input {...excluded} /></Field>
+    </FormDialog>
+  );
+}
