@@ -41,6 +41,7 @@ import {
   unbindIdentity,
 } from "../operations/oidc.ts";
 import type { Operation } from "../operations/operation.ts";
+import { getProtection } from "../operations/protection.ts";
 import { createRemote, listRemotes, removeRemote, updateRemote } from "../operations/remotes.ts";
 import {
   createAccessKey,
@@ -105,6 +106,7 @@ export function addOperationRoutes(routes: RouteContext): void {
   add("GET /v1/endpoint", getEndpoint);
   add("PATCH /v1/endpoint", setEndpoint);
   add("DELETE /v1/endpoint", removeEndpoint, 204);
+  add("GET /v1/protection", getProtection);
   add("GET /v1/backups", getBackupStatus);
   add("PUT /v1/backups", enableBackups);
   add("DELETE /v1/backups", disableBackups, 204);

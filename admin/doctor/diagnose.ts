@@ -70,6 +70,9 @@ const HEALTH_TOPICS: Readonly<Record<string, keyof typeof CHECKS>> = {
   ADDRESS_DEGRADED: "endpoint",
   SNAPSHOT_STALE: "backups",
   CATALOG_BACKUP_STALE: "backups",
+  BACKUP_STALE: "backups",
+  BACKUP_KEY_UNSAVED: "backups",
+  REPLICATION_DELAYED: "backups",
 };
 
 export function diagnose(survey: Survey, wallMs: number): Diagnosis {
@@ -296,13 +299,12 @@ function* checkEndpoint({ cluster }: Survey): Check {
 
 /** These are notes, because the operator may make copies with other tools. */
 function* listUnprotected(cluster: Survey["cluster"]): Generator<Finding> {
-  const { value, error } = cluster.value?.protection ?? {};
-  if (error !== undefined) yield unchecked("cluster", `off-site copies: ${error}`);
-  const exposed = (value?.groups ?? [])
+  const exposed = (cluster.value?.protection.groups ?? [])
     .filter(({ atRisk }) => atRisk > 0)
-    .map(({ kind, atRisk }) => (kind === "cluster" ? "the users and keys" : formatQuantity(atRisk, kind)));
+    .map(({ kind }) => (kind === "cluster" ? "the users and keys" : `some ${kind}s`));
   const text = `Kelp knows of no current off-site copy of ${exposed.join(", ")}`;
-  if (exposed.length > 0) yield note("NO_OFF_SITE_COPY", "cluster", text, "Run kelp backup status.");
+  if (exposed.length > 0)
+    yield note("NO_OFF_SITE_COPY", "cluster", text, "Run kelp backup status.");
 }
 
 function* checkBackups({ cluster }: Survey): Check {

@@ -4,7 +4,7 @@
  * All hosts first report on themselves, and then connect to the ports that the others reported.
  * Hosts are asked in parallel, so dead or hung ones add one timeout in total.
  */
-import type { ProtectionView } from "../view/protection.ts";
+
 import type { Keyring } from "../../cluster/auth/keyring.ts";
 import {
   type AgentLocation,
@@ -18,6 +18,7 @@ import {
 } from "../../cluster/message/doctor.ts";
 import type { HealthReport } from "../../cluster/message/query.ts";
 import { formatAddress, parseAddress } from "../../cluster/net/tcp.ts";
+import type { ProtectionView } from "../view/protection.ts";
 import { type Attempt, type EndpointSample, STEP_TIMEOUT_MS } from "./probes.ts";
 
 /** Longer than the timeouts of an agent's own probes. */
@@ -47,7 +48,7 @@ interface ClusterSurvey {
   readonly health: Attempt<HealthReport>;
   /** "external" if the coordinator is Apache ZooKeeper. */
   readonly snapshots: Attempt<"on" | "off" | "external">;
-  readonly protection: Attempt<ProtectionView>;
+  readonly protection: ProtectionView;
   readonly endpoint: Attempt<EndpointSample | undefined>;
 }
 

@@ -34,7 +34,7 @@ export const surveyCluster = defineOperation({
       ),
       attempt(readSnapshotState(context)),
       attempt(sampleEndpoint(context), 2 * STEP_TIMEOUT_MS),
-      attempt(getProtection.run(context, {}), 2 * STEP_TIMEOUT_MS),
+      getProtection.run(context, {}),
     ]);
     return { hosts, cluster: { value: { health, snapshots, endpoint, protection } } };
   },

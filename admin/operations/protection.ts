@@ -3,11 +3,21 @@ import { formatQuantity } from "../../cluster/base/format.ts";
 import type { StoredBucket } from "../../gateway/store/bucket-record.ts";
 import { readReplication, readSite } from "../../gateway/store/bucket-replication.ts";
 import { readRecordedPools } from "../../gateway/store/pools.ts";
-import { ReplicationBoard, type ReplicationReport, STALE_STATUS_MS } from "../../gateway/store/replication-status.ts";
+import {
+  MAX_LAG_MS,
+  ReplicationBoard,
+  type ReplicationReport,
+  STALE_STATUS_MS,
+} from "../../gateway/store/replication-status.ts";
 import { attempt } from "../doctor/probes.ts";
 import type { BackupStatusView } from "../view/backup-schemas.ts";
 import { formatBucketName } from "../view/buckets.ts";
-import { PROTECTION_STATES, type ProtectionItem, type ProtectionView, protectionView } from "../view/protection.ts";
+import {
+  PROTECTION_STATES,
+  type ProtectionItem,
+  type ProtectionView,
+  protectionView,
+} from "../view/protection.ts";
 import { getBackupStatus } from "./backups.ts";
 import type { OperationContext } from "./context.ts";
 import { openFileSystems } from "./file-systems.ts";
@@ -15,8 +25,6 @@ import { openIndex } from "./gateway.ts";
 import { defineOperation } from "./operation.ts";
 
 const MAX_ITEMS_PER_KIND = 100;
-const MAX_LAG_MS = 900_000;
-const TIMEOUT_MS = 10_000;
 
 type Rating = Omit<ProtectionItem, "name">;
 
@@ -30,21 +38,35 @@ export const getProtection = defineOperation({
     const nowMs = Math.floor(context.session.client.clock.wallMs());
     const backups = getBackupStatus.run(context, {});
     const [{ value: status }, ...groups] = await Promise.all([
-      attempt(backups, TIMEOUT_MS),
-      summarize("cluster", backups.then(({ state, schedule }) => [{ name: "state", ...rateBackup(state, schedule, nowMs) }])),
+      attempt(backups),
+      summarize(
+        "cluster",
+        backups.then(({ state, schedule }) => [
+          { name: "state", ...rateBackup(state, schedule, nowMs) },
+        ]),
+      ),
       summarize("bucket", listBuckets(context, nowMs)),
-      summarize("volume", backups.then(({ volumes, schedule }) =>
-        volumes.map((volume) => ({ name: volume.name, ...rateBackup(volume, schedule, nowMs) })))),
+      summarize(
+        "volume",
+        backups.then(({ volumes, schedule }) =>
+          volumes.map((volume) => ({ name: volume.name, ...rateBackup(volume, schedule, nowMs) })),
+        ),
+      ),
       summarize("file system", listFileSystems(context)),
     ]);
-    return { schedule: status?.schedule, running: status?.running, problems: status?.problems ?? [], groups };
+    return {
+      schedule: status?.schedule,
+      running: status?.running,
+      problems: status?.problems ?? [],
+      groups,
+    };
   },
   audit: "read-only",
 });
 
 /** A listing that fails becomes one unknown item, so that it does not look like an empty one. */
 async function summarize<const Kind>(kind: Kind, listing: Promise<ProtectionItem[]>) {
-  const { value, error = "" } = await attempt(listing, TIMEOUT_MS);
+  const { value, error = "" } = await attempt(listing);
   const all = value ?? [{ name: "*", state: "unknown", detail: error }];
   const rank = ({ state }: ProtectionItem) => PROTECTION_STATES.indexOf(state);
   const atRisk = all.filter(({ state }) => state !== "protected" && state !== "replica").length;
@@ -61,8 +83,10 @@ export function rateBackup(
   if (!schedule) return { state: "unprotected", ageMs, detail: "backups are off" };
   if (isExcluded) return { state: "unprotected", ageMs, detail: "excluded" };
   if (ageMs === undefined) return { state: "unprotected", detail: error ?? "no backup yet" };
-  if (error !== undefined || ageMs > 2 * schedule.intervalMs) return { state: "behind", ageMs, detail: error ?? "overdue" };
-  if (!schedule.isKeySaved) return { state: "unprotected", ageMs, detail: "the backup key is not saved" };
+  if (error !== undefined || ageMs > 2 * schedule.intervalMs)
+    return { state: "behind", ageMs, detail: error ?? "overdue" };
+  if (!schedule.isKeySaved)
+    return { state: "unprotected", ageMs, detail: "the backup key is not saved" };
   return { state: "protected", ageMs, detail: schedule.target };
 }
 
@@ -80,16 +104,24 @@ async function listBuckets(context: OperationContext, nowMs: number): Promise<Pr
   return items;
 }
 
-export function rateBucket(bucket: Pick<StoredBucket, "settings">, report: ReplicationReport | undefined, nowMs: number): Rating {
+export function rateBucket(
+  bucket: Pick<StoredBucket, "settings">,
+  report: ReplicationReport | undefined,
+  nowMs: number,
+): Rating {
   const replication = readReplication(bucket);
-  if (readSite(bucket)?.role === "replica" && !report?.versions) return { state: "replica", detail: "the source shows its lag" };
+  if (readSite(bucket)?.role === "replica" && !report?.versions)
+    return { state: "replica", detail: "the source shows its lag" };
   if (!replication?.rules.length) return { state: "unprotected", detail: "not replicated" };
   if (report?.epoch !== replication.epoch || nowMs - report.checkedAtMs > STALE_STATUS_MS)
     return { state: "unknown", detail: "no recent status from a gateway" };
-  const { problem, failed, versions, isBackfilling, oldestMs = report.checkedAtMs } = report;
-  const ageMs = isBackfilling ? undefined : Math.max(0, nowMs - oldestMs);
+  const { problem, failed, versions, backfilledAtMs, oldestMs = report.checkedAtMs } = report;
+  // The versions that the backfill has queued are older than their place in the queue suggests.
+  const isFirstCopy = backfilledAtMs === undefined || (versions > 0 && oldestMs <= backfilledAtMs);
+  const ageMs = isFirstCopy ? undefined : Math.max(0, nowMs - oldestMs);
   const pending = `${formatQuantity(failed || versions, "version")} ${failed ? "failed" : "pending"}`;
-  if (problem || failed || (ageMs ?? Infinity) > MAX_LAG_MS) return { state: "behind", ageMs, detail: problem?.message ?? pending };
+  if (problem || failed || (ageMs ?? Infinity) > MAX_LAG_MS)
+    return { state: "behind", ageMs, detail: problem?.message ?? pending };
   const isWhole = replication.rules.some(({ prefix, tags }) => prefix === "" && tags.length === 0);
   const detail = `${replication.remote.name}/${replication.bucket}${versions ? `, ${pending}` : ""}`;
   return { state: isWhole ? "protected" : "partial", ageMs, detail };

@@ -103,12 +103,16 @@ export class BucketPlanner {
     const isOriginal = local.record.id === readSite(local)?.lineage;
     if (replica && !isOriginal && replica.record.createdMs !== saved.record.createdMs) {
       this.#mergeInto(draft, replica, owner);
+      if (replica.name !== saved.name)
+        notes.push(`update the user and key policies that name ${saved.name}`);
       return { outcome: "restored", notes, change: { owner, settings, replica } };
     }
     if (local.record.owner !== owner)
       return refuse(`the name belongs to a bucket of user ${local.record.owner}`);
     if (replica) disableLifecycle(draft);
     const different = listDifferences(draft, local).filter((name) => !hasSame(saved, local, name));
+    if (saved.settings.has("policy") && !settings.has("policy") && !hasSame(saved, local, "policy"))
+      return { outcome: "conflict", notes };
     return different.length === 0
       ? { outcome: "unchanged", notes: [] }
       : refuse(describeKept(different));
@@ -186,7 +190,7 @@ export class BucketPlanner {
         ({ type, name, access, prefix }) => `${type} ${name} ${access} ${prefix}*`,
       );
       draft.notes.push(
-        "its policy would mean something else here, so its policy, ACLs and grants are not restored",
+        "its policy does not fit the users or the bucket here, so it is left out with the ACLs and grants",
         `the policy was ${JSON.stringify(JSON.parse(decodeUtf8(policy)))}`,
         `the grants were ${grants.join(", ") || "empty"}`,
       );
@@ -225,7 +229,8 @@ export class BucketPlanner {
     // The old site may still have writes to send with the previous owner's key.
     const previous = this.#destination.users.find(({ id }) => id === replica.record.owner);
     const grants = [...readGrants(replica), ...readGrants(draft)];
-    if (previous && previous.id !== owner)
+    const hasSender = readGrants(replica).some(({ access }) => access === "replicate");
+    if (previous && previous.id !== owner && !hasSender)
       grants.unshift({
         type: "user",
         name: previous.name,

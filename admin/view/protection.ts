@@ -3,12 +3,19 @@ import { backupScheduleView } from "./backup-schemas.ts";
 import { count, json, optionalText, text, type View } from "./json-schema.ts";
 
 /** Most urgent first. */
-export const PROTECTION_STATES = ["behind", "unknown", "unprotected", "partial", "protected", "replica"] as const;
+export const PROTECTION_STATES = [
+  "behind",
+  "unknown",
+  "unprotected",
+  "partial",
+  "protected",
+  "replica",
+] as const;
 
 const item = json.object({
   name: text,
   state: json.enum(PROTECTION_STATES),
-  ageMs: json.optional({ ...count, description: "The copy has every change older than this." }),
+  ageMs: json.optional(json.integer({ description: "The copy has every change older than this." })),
   detail: text,
 });
 export type ProtectionItem = View<typeof item>;
@@ -21,7 +28,7 @@ export const protectionView = json.object({
     json.object({
       kind: json.enum(["cluster", "bucket", "volume", "file system"]),
       total: count,
-      atRisk: { ...count, description: "The items that are neither protected nor replicas." },
+      atRisk: json.integer({ description: "The items that are neither protected nor replicas." }),
       items: json.array(item, { description: "The most urgent items." }),
     }),
   ),

@@ -59,11 +59,21 @@ export function useAccessFields() {
 }
 
 /** A button that shows its consequence and asks before it acts. */
-export function ConfirmButton(props: { label: string; onConfirm: () => Promise<void>; children: ComponentChildren }) {
+export function ConfirmButton(props: {
+  label: string;
+  onConfirm: () => Promise<void>;
+  children: ComponentChildren;
+}) {
   const { label, onConfirm, children } = props;
   const confirm = () =>
     openDialog((close) => (
-      <FormDialog title={`${label}?`} submitLabel={label} isDangerous onSubmit={onConfirm} onClose={close}>
+      <FormDialog
+        title={`${label}?`}
+        submitLabel={label}
+        isDangerous
+        onSubmit={onConfirm}
+        onClose={close}
+      >
         <p>{children}</p>
       </FormDialog>
     ));
@@ -84,10 +94,14 @@ export function useTargetFields(initial: string) {
     <>
       <Field label="Remote" hint="Add remotes on the Off-site page.">
         <select required {...selected} value={remote}>
-          {remotes.data?.map(({ name }) => <option key={name}>{name}</option>)}
+          {remotes.data?.map(({ name }) => (
+            <option key={name}>{name}</option>
+          ))}
         </select>
       </Field>
-      <Field label="Target bucket"><input required autocapitalize="none" spellcheck={false} {...bucket} /></Field>
+      <Field label="Target bucket">
+        <input required autocapitalize="none" spellcheck={false} {...bucket} />
+      </Field>
     </>
   );
   return { fields, target: `${remote}/${bucket.value.trim()}` };

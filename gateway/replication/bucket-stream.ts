@@ -337,6 +337,7 @@ export class BucketStream {
     const isBehind = counts.versions > 0 || counts.isBackfilling;
     return {
       ...counts,
+      backfilledAtMs: counts.isBackfilling ? undefined : (old?.backfilledAtMs ?? nowMs),
       oldestMs: isBehind ? Math.min(oldestMs || (old?.oldestMs ?? nowMs), nowMs) : undefined,
       failures:
         counts.failed > 0 ? await queue.listFailures(this.bucket, this.#lifetime.signal) : [],

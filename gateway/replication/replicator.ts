@@ -24,6 +24,7 @@ import type { JobAlerts } from "../store/job-alerts.ts";
 import { listMarked, listMarkedShards, WHOLE_POOL } from "../store/marks.ts";
 import type { IndexPool, PoolListing } from "../store/operation.ts";
 import {
+  MAX_LAG_MS,
   ReplicationBoard,
   type ReplicationReport,
   WAKEUP_INTERVAL_MS,
@@ -48,7 +49,6 @@ const REPLACED_PAUSE_MS = 30_000;
 const IDLE_SWEEP_INTERVAL_MS = 60_000;
 /** The health check is raised when an error has lasted this long, or the lag exceeds MAX_LAG_MS. */
 const MAX_ERROR_MS = 60_000;
-const MAX_LAG_MS = 15 * 60_000;
 
 export type ReplicatorOptions = StreamServices &
   IndexPool &

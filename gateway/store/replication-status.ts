@@ -38,6 +38,8 @@ export const REPLICATION_OBJECT = "replication";
 export const MAX_LISTED_FAILURES = 10;
 /** The replicator rewrites each status every minute. An older one means that none is running. */
 export const STALE_STATUS_MS = 180_000;
+/** A bucket with a larger lag counts as delayed. */
+export const MAX_LAG_MS = 15 * 60_000;
 /** A gateway writes at most one wakeup per bucket in this time, and the replicator polls as often. */
 export const WAKEUP_INTERVAL_MS = 250;
 const MAX_WAKEUPS_PER_POLL = 500;
@@ -55,6 +57,8 @@ export const replicationReport = versioned(
     failed: u53,
     /** Existing versions are still being queued, so the counts are lower bounds. */
     isBackfilling: bool,
+    /** When the backfill was first seen to be finished. */
+    backfilledAtMs: optional(u53),
     /** When the oldest unsent change was queued. The lag is its age. */
     oldestMs: optional(u53),
     failures: list(record({ key: str, reason: str }), { max: MAX_LISTED_FAILURES }),

@@ -446,4 +446,64 @@ describeInBrowser("the administration pages", () => {
     await link(page, "debian").waitFor({ state: "hidden" });
     expect(await json("volume", "ls")).toMatchObject([{ name: "web", size: 2 * 2 ** 30 }]);
   });
+
+  test("sets up off-site copies, and shows what they lack", async () => {
+    const { endpoint, accessKey, secretKey } = cluster.info.s3;
+    const credentials = { accessKeyId: accessKey, secretAccessKey: secretKey };
+    const s3 = new S3Client({ endpoint, credentials, region: "us-east-1", forcePathStyle: true });
+    onTestFinished(() => s3.destroy());
+    await s3.send(new CreateBucketCommand({ Bucket: "ledger" }));
+    const encryption = { SSECustomerAlgorithm: "AES256", SSECustomerKey: btoa("k".repeat(32)) };
+    await s3.send(
+      new PutObjectCommand({ Bucket: "ledger", Key: HOSTILE, Body: "x", ...encryption }),
+    );
+
+    const page = await open("#/off-site", { expectedErrors: /status of 404/ });
+    const state = (name: string, text: string) => row(page, name).getByText(text, { exact: true });
+    await state("Bucket ledger", "unprotected").waitFor();
+    await button(page, "Add remote").click();
+    // The cluster is its own remote.
+    const fields = {
+      Name: "vault",
+      URL: endpoint,
+      "Access key": accessKey,
+      "Secret key": secretKey,
+    };
+    for (const [label, value] of Object.entries(fields))
+      await dialogOf(page).getByLabel(label).fill(value);
+    await expectPresentable(page, "remote");
+    await submit(page, "Save");
+    await button(row(page, endpoint), "Edit").click();
+    await page.getByLabel("Bandwidth limit").fill("2");
+    await submit(page, "Save");
+    expect(await json("remote", "ls")).toMatchObject([{ name: "vault", bytesPerSecond: 2 << 20 }]);
+
+    await button(page, "Schedule backups").click();
+    await dialogOf(page).getByRole("combobox").selectOption("vault");
+    await page.getByLabel("Hours between backups").fill("6");
+    await submit(page, "Save");
+    expect((await json("backup", "status")).schedule).toMatchObject({
+      target: "vault/backups",
+      intervalMs: 6 * 3_600_000,
+    });
+
+    await link(page, "ledger").click();
+    await button(page, "Replicate").click();
+    await dialogOf(page).getByRole("combobox").selectOption("vault");
+    await page.getByLabel("Target bucket").fill("mirror");
+    await submit(page, "Start");
+    await page.getByRole("status").filter({ hasText: HOSTILE }).waitFor();
+    await expectPresentable(page, "replication");
+
+    await page.getByRole("link", { name: "Off-site" }).click();
+    await state("Bucket ledger", "behind").waitFor();
+    await expectPresentable(page, "off-site");
+    await button(page, "Stop backups").click();
+    await submit(page, "Stop backups");
+    await button(page, "Schedule backups").waitFor();
+    await link(page, "mirror").click();
+    await button(page, "Fail over").click();
+    await submit(page, "Fail over");
+    expect(await json("bucket", "replicate", "mirror")).toMatchObject({ role: "source", term: 1 });
+  });
 });

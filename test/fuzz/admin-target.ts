@@ -191,6 +191,7 @@ function optionalRequests(name: string): Record<string, Draft> {
       key: "",
     }),
     AdminRemoveEndpoint: createDraft("DELETE /v1/endpoint"),
+    AdminGetProtection: createDraft("GET /v1/protection"),
     AdminGetBackups: createDraft("GET /v1/backups"),
     AdminEnableBackups: json("PUT /v1/backups", {
       target: "none/a/b",

@@ -1,6 +1,7 @@
 /** The stored records that later builds must decode, and a generator of samples for them. */
 
 import { createHash } from "node:crypto";
+import { clusterState } from "../../admin/state/archive.ts";
 import { volumeRecord } from "../../block/volume/record.ts";
 import { shardHeader } from "../../client/class/bucket-index/index-values.ts";
 import { credentialRecord } from "../../cluster/coordination/credential-store.ts";
@@ -94,6 +95,7 @@ const RECORDS: Record<string, Codec<unknown>> = {
   uploadMetadata,
   uploadCodec,
   userRecord: userRecordV2,
+  clusterState,
   providerList,
   userRecordV3: userRecord,
   volumeRecord,

@@ -21,6 +21,7 @@ import { addQueryOptions } from "../../connect/coordinator.ts";
 import { print, printLine } from "../../output/output.ts";
 import { formatRestoreReport } from "../../output/state-report.ts";
 import { numberColumn, tabulate, textColumn } from "../../output/table.ts";
+import { registerStatus } from "./status.ts";
 
 const SAVE_KEY = `
 The backups cannot be restored without their key. Save it now:
@@ -47,6 +48,7 @@ const addSourceOptions = optionGroup((command) =>
 
 export function registerBackup(program: Command): void {
   const backup = subcommand(program, "backup", "back up volumes and cluster state to a remote");
+  registerStatus(backup);
   declareEnable(backup).action(runEnable);
   addQueryOptions(
     subcommand(backup, "disable", "stop making backups, and keep the stored ones"),

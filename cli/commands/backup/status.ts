@@ -12,21 +12,32 @@ import { wrapHanging } from "../../output/text.ts";
 
 export function registerStatus(backup: Command): void {
   const status = subcommand(backup, "status", "show what is protected, and how old its copy is");
-  addQueryOptions(status).action(async (flags) => print(flags, await perform(flags, getProtection, {}), formatStatus));
+  addQueryOptions(status).action(async (flags) =>
+    print(flags, await perform(flags, getProtection, {}), formatStatus),
+  );
 }
 
-function formatStatus({ schedule, running, problems, groups }: ProtectionView, options: TableOptions) {
+function formatStatus(
+  { schedule, running, problems, groups }: ProtectionView,
+  options: TableOptions,
+) {
   const rows = groups.flatMap(({ kind, items }) => items.map((item) => ({ kind, ...item })));
   const table = tabulate(rows, withStandardWidth(options), [
     textColumn("NAME", ({ kind, name }) => `${kind} ${name}`),
-    textColumn("STATE", ({ state }) => ({ text: state, style: state === "protected" || state === "replica" ? "good" : "warning" })),
+    textColumn("STATE", ({ state }) => ({
+      text: state,
+      style: state === "protected" || state === "replica" ? "good" : "warning",
+    })),
     textColumn("AGE", ({ ageMs }) => (ageMs === undefined ? "-" : formatDuration(ageMs))),
     textColumn("DETAIL", ({ detail }) => detail),
   ]);
   const notes = [
     ...groups
       .filter(({ total, items }) => total > items.length)
-      .map(({ kind, total, atRisk, items }) => `Showing ${items.length} of ${formatQuantity(total, kind)}; ${atRisk} are at risk.`),
+      .map(
+        ({ kind, total, atRisk, items }) =>
+          `Showing ${items.length} of ${formatQuantity(total, kind)}; ${atRisk} are at risk.`,
+      ),
     schedule
       ? `Backups go to ${schedule.target} every ${formatDuration(schedule.intervalMs)}, and are kept for ${formatDuration(schedule.keepMs)}.`
       : "To back up the state and the volumes, run kelp backup enable REMOTE/BUCKET.",

@@ -18,10 +18,10 @@ import { ObjectBrowser, useFolderView } from "./object-browser.tsx";
 import { ObjectPage } from "./object-page.tsx";
 import { readBucket } from "./queries.tsx";
 import { QuotaAndTags } from "./quota-and-tags.tsx";
+import { ReplicationCard } from "./replication.tsx";
 import { type Bucket, hasCode, isGatewayBlocked, send } from "./s3.ts";
 import { BucketSettings, readVersioning } from "./settings.tsx";
 import { AccessBadges, SharedPrefixes, SharingTab } from "./sharing.tsx";
-import { ReplicationCard } from "./replication.tsx";
 import { StorageClassCard } from "./storage-class.tsx";
 import { DropTarget, UploadButtons } from "./upload-inputs.tsx";
 import "./buckets.css";
@@ -151,7 +151,7 @@ function BucketTabs({ bucket, info }: { bucket: Bucket; info: BucketView }) {
           <>
             <QuotaAndTags bucket={bucket} settings={settings} usage={usage} />
             <StorageClassCard bucket={bucket} settings={settings} />
-{session.value?.user?.role !== "user" && <ReplicationCard bucket={bucket} />}
+            {session.value?.user?.role !== "user" && <ReplicationCard bucket={bucket} />}
           </>
         )}
         {tab === "settings" && !granted && (

@@ -22,11 +22,16 @@ const DESCRIPTIONS = {
 
 export function ReplicationCard({ bucket }: { bucket: Bucket }) {
   const url = `${bucketPath(bucket)}/replication`;
-  const query = useQuery(url, () => request<ReplicationView>("GET", url), usePolling(POLL_INTERVAL_MS));
+  const query = useQuery(
+    url,
+    () => request<ReplicationView>("GET", url),
+    usePolling(POLL_INTERVAL_MS),
+  );
   const { role = "none", target } = query.data ?? {};
   const start = () => openDialog((close) => <TargetDialog bucket={bucket} onClose={close} />);
   const stop = () => change("Stopped the replication.", "DELETE", url);
-  const failOver = () => change("The bucket accepts writes.", "POST", `${bucketPath(bucket)}/failover`);
+  const failOver = () =>
+    change("The bucket accepts writes.", "POST", `${bucketPath(bucket)}/failover`);
   const action =
     role === "replica" ? (
       <ConfirmButton label="Fail over" onConfirm={failOver}>
@@ -61,7 +66,11 @@ function Progress(view: ReplicationView) {
     <>
       {problem && <Notice tone="bad">{printable(problem)}</Notice>}
       <Facts rows={rows} />
-      {failures.map(({ key, error }) => <Notice key={key} tone="warning">{printable(`Cannot copy ${key}: ${error}`)}</Notice>)}
+      {failures.map(({ key, error }) => (
+        <Notice key={key} tone="warning">
+          {printable(`Cannot copy ${key}: ${error}`)}
+        </Notice>
+      ))}
     </>
   );
 }
@@ -70,11 +79,17 @@ function TargetDialog({ bucket, onClose }: { bucket: Bucket; onClose: () => void
   const { fields, target } = useTargetFields(`/${bucket.name.split(":").at(-1)}`);
   const [copiesDeleteMarkers, setCopies] = useState(true);
   const url = `${bucketPath(bucket)}/replication`;
-  const submit = () => change("Started the replication.", "PUT", url, { target, copiesDeleteMarkers });
+  const submit = () =>
+    change("Started the replication.", "PUT", url, { target, copiesDeleteMarkers });
   return (
     <FormDialog title="Replicate" submitLabel="Start" onSubmit={submit} onClose={onClose}>
       {fields}
-      <Checkbox label="Copy delete markers" hint="Deleted objects are hidden on the remote too. Their versions remain there." checked={copiesDeleteMarkers} onChange={setCopies} />
+      <Checkbox
+        label="Copy delete markers"
+        hint="Deleted objects are hidden on the remote too. Their versions remain there."
+        checked={copiesDeleteMarkers}
+        onChange={setCopies}
+      />
     </FormDialog>
   );
 }

@@ -3,21 +3,38 @@ import type { ProtectionItem, ProtectionView } from "../../../admin/view/protect
 import { formatDuration, formatQuantity } from "../../../cluster/base/format.ts";
 import { DURATION_UNITS } from "../../../cluster/base/units.ts";
 import { capitalize, request } from "../../client/api.ts";
+import { linkTo } from "../../client/route.ts";
 import { useListing, usePolledListings } from "../../client/use-listing.ts";
 import { ChangeButton, Field, useInput } from "../../ui/controls.tsx";
-import { change, ConfirmButton, useTargetFields } from "../../ui/forms.tsx";
+import { ConfirmButton, change, useTargetFields } from "../../ui/forms.tsx";
 import { Badge, Card, type Column, Loaded, Notice, Page, Table } from "../../ui/layout.tsx";
-import { Dialog, FormDialog, openDialog } from "../../ui/overlays.tsx";
+import { FormDialog, openDialog } from "../../ui/overlays.tsx";
 import { printable } from "../buckets/names.tsx";
-import { ReplicationCard } from "../buckets/replication.tsx";
 import { RemotesCard } from "./remotes.tsx";
 
 /** Each request reads the whole bucket catalog. */
 const POLL_INTERVAL_MS = 10_000;
-const TONES = { behind: "bad", unknown: "warning", unprotected: "warning", partial: "warning", protected: "good", replica: "neutral" } as const;
+const TONES = {
+  behind: "bad",
+  unknown: "warning",
+  unprotected: "warning",
+  partial: "warning",
+  protected: "good",
+  replica: "neutral",
+} as const;
 
 const COLUMNS: readonly Column<ProtectionItem & { kind: string }>[] = [
-  { title: "Name", cell: ({ kind, name }) => capitalize(`${kind} ${printable(name)}`) },
+  {
+    title: "Name",
+    cell: ({ kind, name }) =>
+      kind === "bucket" ? (
+        <>
+          Bucket <a href={linkTo("buckets", name, { view: "settings" })}>{printable(name)}</a>
+        </>
+      ) : (
+        capitalize(`${kind} ${name}`)
+      ),
+  },
   { title: "State", cell: ({ state }) => <Badge tone={TONES[state]}>{state}</Badge> },
   { title: "Age of copy", cell: ({ ageMs }) => ageMs !== undefined && formatDuration(ageMs) },
   { title: "Detail", kind: "secondary", cell: ({ detail }) => printable(detail) },
@@ -28,7 +45,14 @@ export function OffSitePage() {
   const query = useListing("protection", () => request<ProtectionView>("GET", "/protection"));
   return (
     <Page title="Off-site" description="What would survive the loss of this cluster.">
-      <Loaded query={query}>{(view) => <><CopiesCard {...view} /><ScheduleCard {...view} /></>}</Loaded>
+      <Loaded query={query}>
+        {(view) => (
+          <>
+            <CopiesCard {...view} />
+            <ScheduleCard {...view} />
+          </>
+        )}
+      </Loaded>
       <RemotesCard />
     </Page>
   );
@@ -38,7 +62,10 @@ function CopiesCard({ groups }: ProtectionView) {
   const rows = groups.flatMap(({ kind, items }) => items.map((item) => ({ kind, ...item })));
   const counts = groups
     .filter(({ total, items }) => total > items.length)
-    .map(({ kind, total, atRisk, items }) => ` Showing ${items.length} of ${formatQuantity(total, kind)}; ${atRisk} are at risk.`);
+    .map(
+      ({ kind, total, atRisk, items }) =>
+        ` Showing ${items.length} of ${formatQuantity(total, kind)}; ${atRisk} are at risk.`,
+    );
   return (
     <Card title="Copies" description={["To replicate a bucket, open its settings.", counts]}>
       <Table label="Copies" columns={COLUMNS} rows={rows} keyOf={(row) => row.kind + row.name} />
@@ -53,9 +80,14 @@ function ScheduleCard({ schedule, running, problems }: ProtectionView) {
     : "Encrypted copies of the volumes, users, keys and bucket settings.";
   const actions = (
     <>
-      <ChangeButton onClick={edit}>{schedule ? "Change schedule" : "Schedule backups"}</ChangeButton>
+      <ChangeButton onClick={edit}>
+        {schedule ? "Change schedule" : "Schedule backups"}
+      </ChangeButton>
       {schedule && (
-        <ConfirmButton label="Stop backups" onConfirm={() => change("Stopped the backups.", "DELETE", "/backups")}>
+        <ConfirmButton
+          label="Stop backups"
+          onConfirm={() => change("Stopped the backups.", "DELETE", "/backups")}
+        >
           The stored backups and their key remain.
         </ConfirmButton>
       )}
@@ -65,7 +97,8 @@ function ScheduleCard({ schedule, running, problems }: ProtectionView) {
     <Card title="Backups" description={description} actions={actions}>
       {schedule?.isKeySaved === false && (
         <Notice tone="warning">
-          A restore needs the backup key. Run <code>kelp backup key</code> on a server, store the output elsewhere, and confirm that with <code>kelp backup key --check FILE</code>.
+          A restore needs the backup key. Run <code>kelp backup key</code> on a server, store the
+          output elsewhere, and confirm that with <code>kelp backup key --check FILE</code>.
         </Notice>
       )}
       {running && <Notice tone="moving">Running: {running}</Notice>}
@@ -91,9 +124,15 @@ function ScheduleDialog(props: Pick<ProtectionView, "schedule"> & { onClose: () 
   return (
     <FormDialog title="Backup schedule" submitLabel="Save" onSubmit={submit} onClose={onClose}>
       {fields}
-      <Field label="Hours between backups"><input required type="number" min="0" step="any" {...hours} /></Field>
-      <Field label="Days to keep each backup"><input required type="number" min="0" step="any" {...days} /></Field>
-      <Field label="Excluded volumes" hint="Optional. Separate names with commas."><input {...excluded} /></Field>
+      <Field label="Hours between backups">
+        <input required type="number" min="0" step="any" {...hours} />
+      </Field>
+      <Field label="Days to keep each backup">
+        <input required type="number" min="0" step="any" {...days} />
+      </Field>
+      <Field label="Excluded volumes" hint="Optional. Separate names with commas.">
+        <input {...excluded} />
+      </Field>
     </FormDialog>
   );
 }

@@ -8,13 +8,18 @@ import { FormDialog, openDialog } from "../../ui/overlays.tsx";
 
 const MIB = 2 ** 20;
 
-const edit = (remote?: RemoteView) => openDialog((close) => <RemoteDialog remote={remote} onClose={close} />);
+const edit = (remote?: RemoteView) =>
+  openDialog((close) => <RemoteDialog remote={remote} onClose={close} />);
 const remove = (name: string) => change(`Removed ${name}.`, "DELETE", path`/remotes/${name}`);
 
 const COLUMNS: readonly Column<RemoteView>[] = [
   { title: "Name", cell: ({ name }) => name },
   { title: "URL", kind: "secondary", cell: ({ url }) => url },
-  { title: "Allowed for", kind: "secondary", cell: ({ grants }) => ["admins", ...grants.map(({ name }) => name)].join(", ") },
+  {
+    title: "Allowed for",
+    kind: "secondary",
+    cell: ({ grants }) => ["admins", ...grants.map(({ name }) => name)].join(", "),
+  },
   {
     title: "Actions",
     kind: "actions",
@@ -31,39 +36,77 @@ const COLUMNS: readonly Column<RemoteView>[] = [
 
 export function RemotesCard() {
   return (
-    <Card title="Remotes" description="Other Kelp clusters or S3 servers." actions={<ChangeButton onClick={() => edit()}>Add remote</ChangeButton>}>
+    <Card
+      title="Remotes"
+      description="Other Kelp clusters or S3 servers."
+      actions={<ChangeButton onClick={() => edit()}>Add remote</ChangeButton>}
+    >
       <Loaded query={useRemotes()}>
-        {(rows) => rows.length > 0 && <Table label="Remotes" columns={COLUMNS} rows={rows} keyOf={({ name }) => name} />}
+        {(rows) =>
+          rows.length > 0 && (
+            <Table label="Remotes" columns={COLUMNS} rows={rows} keyOf={({ name }) => name} />
+          )
+        }
       </Loaded>
     </Card>
   );
 }
 
-function RemoteDialog({ remote, onClose }: { remote: RemoteView | undefined; onClose: () => void }) {
+function RemoteDialog({
+  remote,
+  onClose,
+}: {
+  remote: RemoteView | undefined;
+  onClose: () => void;
+}) {
   const name = useInput(remote?.name);
   const limit = useInput(`${(remote?.bytesPerSecond ?? 0) / MIB || ""}`);
-  const inputs = { url: useInput(remote?.url), accessKey: useInput(remote?.accessKey), secretKey: useInput(), region: useInput(remote?.region), ca: useInput() };
+  const inputs = {
+    url: useInput(remote?.url),
+    accessKey: useInput(remote?.accessKey),
+    secretKey: useInput(),
+    region: useInput(remote?.region),
+    ca: useInput(),
+  };
   const submit = () => {
     // Any connection setting in the request makes the server test the remote, which may be down.
     const changed = Object.entries(inputs)
       .map(([field, { value }]) => [field, value.trim()])
       .filter(([field, value]) => value !== "" && value !== remote?.[field as keyof RemoteView]);
-    const body = { ...Object.fromEntries(changed), bytesPerSecond: Math.round(Number(limit.value) * MIB) };
+    const body = {
+      ...Object.fromEntries(changed),
+      bytesPerSecond: Math.round(Number(limit.value) * MIB),
+    };
     return remote
       ? change("Saved the remote.", "PATCH", path`/remotes/${remote.name}`, body)
       : change("Tested and added the remote.", "POST", "/remotes", { name: name.value, ...body });
   };
   return (
     <FormDialog title="Remote" submitLabel="Save" onSubmit={submit} onClose={onClose}>
-      <Field label="Name"><input required readOnly={remote !== undefined} {...name} /></Field>
-      <Field label="URL"><input required type="url" {...inputs.url} /></Field>
-      <Field label="Access key"><input required autocomplete="off" {...inputs.accessKey} /></Field>
+      <Field label="Name">
+        <input required readOnly={remote !== undefined} {...name} />
+      </Field>
+      <Field label="URL">
+        <input required type="url" {...inputs.url} />
+      </Field>
+      <Field label="Access key">
+        <input required autocomplete="off" {...inputs.accessKey} />
+      </Field>
       <Field label="Secret key" hint={remote && "Leave it empty to keep the stored one."}>
         <input required={!remote} type="password" autocomplete="off" {...inputs.secretKey} />
       </Field>
-      <Field label="Region" hint="Optional."><input {...inputs.region} /></Field>
-      <Field label="CA certificate" hint={remote?.hasCa ? "Leave it empty to keep the stored one." : "Optional, in PEM format."}><textarea rows={2} {...inputs.ca} /></Field>
-      <Field label="Bandwidth limit" hint="Optional, in MiB/s."><input type="number" min="0" step="any" {...limit} /></Field>
+      <Field label="Region" hint="Optional.">
+        <input {...inputs.region} />
+      </Field>
+      <Field
+        label="CA certificate"
+        hint={remote?.hasCa ? "Leave it empty to keep the stored one." : "Optional, in PEM format."}
+      >
+        <textarea rows={2} {...inputs.ca} />
+      </Field>
+      <Field label="Bandwidth limit" hint="Optional, in MiB/s.">
+        <input type="number" min="0" step="any" {...limit} />
+      </Field>
     </FormDialog>
   );
 }

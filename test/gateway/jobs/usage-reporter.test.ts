@@ -88,6 +88,15 @@ test("the usage of a large bucket, its owner or the cluster takes one read", asy
   expect(operate).toHaveBeenCalledTimes(3);
 });
 
+test("a transfer moves a bucket and its usage to the new owner", async () => {
+  const { buckets, bucket, jobs } = await start(70);
+  await buckets.transfer(bucket, { owner: "bob", createdMs: 1, settings: new Map() });
+  await jobs.report();
+  expect(await buckets.totalUsage("alice")).toMatchObject({ objects: 0, buckets: 0 });
+  for (const owner of ["bob", undefined])
+    expect(await buckets.totalUsage(owner)).toMatchObject({ objects: 70, isDelayed: true });
+});
+
 test("the usage of a small bucket is exact, even while the ledger is unavailable", async () => {
   const { fixture, alice, usage } = await start(2);
   await alice.put("/bucket/a", "x");

@@ -66,4 +66,20 @@ export const IDENTITY_MUTANTS: readonly Mutant[] = [
     replace: "expectedState: oidc.skipStateCheck as typeof oidc.skipStateCheck",
     killedBy: { test: "test/admin/oidc-sign-in.test.ts", title: "another state" },
   },
+  {
+    name: "identity/restore-keeps-taken-name",
+    invariant: "A7: a restored user does not take a stranger's ID.",
+    file: "admin/state/identities.ts",
+    find: "localNames.has(name) ?",
+    replace: "false ?",
+    killedBy: { test: "test/admin/state/plan.test.ts", title: "reaches a stranger" },
+  },
+  {
+    name: "identity/restore-trusts-lineage",
+    invariant: "A7: a lineage alone does not transfer a replica.",
+    file: "admin/state/bucket-plan.ts",
+    find: "tokens.includes(token)",
+    replace: 'token !== ""',
+    killedBy: { test: "test/admin/state/plan.test.ts", title: "forged lineage" },
+  },
 ];

@@ -1,0 +1,189 @@
+/** The decisions of a restore. restore.cluster.test.ts applies them to real clusters. */
+import { describe, expect, test } from "vitest";
+import type { ClusterState, SavedBucket } from "../../../admin/state/archive.ts";
+import { BucketPlanner } from "../../../admin/state/bucket-plan.ts";
+import { Identities } from "../../../admin/state/identities.ts";
+import { assertDefined } from "../../../cluster/base/assert.ts";
+import { utf8 } from "../../../cluster/base/bytes.ts";
+import { Secret } from "../../../cluster/config/config-value.ts";
+import { encode } from "../../../cluster/wire/codec.ts";
+import { grantTo, privateAcl } from "../../../gateway/s3/access/acl.ts";
+import { storedAcl } from "../../../gateway/s3/handlers/stored-settings.ts";
+import { readGrants, storedGrants } from "../../../gateway/store/bucket-grants.ts";
+import { storedSwiftSettings } from "../../../gateway/store/bucket-quota.ts";
+import type { BucketSetting } from "../../../gateway/store/bucket-record.ts";
+import { type Site, storedSite } from "../../../gateway/store/bucket-replication.ts";
+import { readSetting } from "../../../gateway/store/buckets.ts";
+import { READ_ACL } from "../../../gateway/swift/settings.ts";
+import { type NewUser, newUser, type User } from "../../../gateway/users/user.ts";
+
+const saved = (name: string, fields?: Partial<NewUser>) =>
+  newUser({ name, createdMs: 1, ...fields });
+const stranger = (name: string, fields?: Partial<NewUser>) =>
+  saved(name, { createdMs: 2, ...fields });
+const stateOf = (users: User[], buckets: SavedBucket[] = []) =>
+  ({ users, buckets, remotes: [] }) as unknown as ClusterState;
+const restoreUsers = (backup: User[], local: User[], ...retired: string[]) =>
+  Array.from(
+    new Identities(stateOf(backup), stateOf(local), new Set(retired)).people.values(),
+    ({ user }) => user,
+  );
+
+describe("users", () => {
+  test("a namesake and its group get unused names, and keep them in the next restore", () => {
+    const backup = [
+      saved("bob", { groups: ["staff", "ops"] }),
+      saved("bob-restored", { createdMs: 3 }),
+    ];
+    const local = [stranger("bob", { groups: ["staff"] })];
+    const restored = restoreUsers(backup, local);
+    expect(restored).toMatchObject([
+      { id: "bob-restored2", groups: ["staff-restored", "ops"] },
+      { id: "bob-restored" },
+    ]);
+    expect(restoreUsers(backup, [...local, ...restored])).toEqual(restored);
+  });
+
+  test("a renamed user is recognized by its original cluster", () => {
+    expect(restoreUsers([stranger("bob"), saved("bob-restored")], [saved("bob")])).toMatchObject([
+      { id: "bob-restored2" },
+      { id: "bob" },
+    ]);
+  });
+
+  test.each([
+    ["the secret", "bob"],
+    ["a guess", "bob-restored"],
+  ])("the same access key with %s gives the ID %s", (secret, id) => {
+    const keys = (text: string) => ({
+      keys: [{ accessKey: "K", secretKey: new Secret(text), createdMs: 0 }],
+    });
+    expect(
+      restoreUsers([saved("bob", keys("the secret"))], [stranger("bob", keys(secret))]),
+    ).toMatchObject([{ id }]);
+  });
+
+  test("a removed user returns suspended, and inherits nothing", () => {
+    expect(restoreUsers([saved("bob")], [], "bob")).toMatchObject([
+      { id: "bob-restored", isSuspended: true },
+    ]);
+  });
+});
+
+describe("buckets", () => {
+  function bucket(
+    id: string,
+    owner: string,
+    settings: Partial<Record<BucketSetting, Uint8Array>> = {},
+  ): SavedBucket {
+    const all = Object.entries({ acl: encode(storedAcl, privateAcl(owner)), ...settings });
+    const record = {
+      id,
+      owner,
+      createdMs: id.length,
+      versioning: "enabled",
+      generation: 0,
+    } as const;
+    return {
+      tenant: "",
+      name: "photos",
+      record,
+      settings: new Map(all) as SavedBucket["settings"],
+    };
+  }
+  const site = (role: Site["role"], token = "secret") => ({
+    site: encode(storedSite, { lineage: "original", term: 0, role, tokens: [token] }),
+  });
+  const grants = (...ids: string[]) =>
+    encode(
+      storedGrants,
+      ids.map(
+        (id) =>
+          ({
+            type: "user",
+            name: id,
+            granteeId: `user:${id}:1`,
+            access: "read",
+            prefix: "",
+          }) as const,
+      ),
+    );
+  const replica = bucket("copy", "eve", site("replica"));
+
+  /** Both clusters have a bob. The lost one had removed its eve. */
+  function plan(original: SavedBucket, ...buckets: SavedBucket[]) {
+    const local = stateOf([stranger("bob"), stranger("eve")], buckets);
+    const identities = new Identities(stateOf([saved("ann"), saved("bob")]), local, new Set());
+    return new BucketPlanner({ ...local, identities, webhookIds: [], storageClasses: [] }).plan(
+      original,
+    );
+  }
+
+  test("no grant or ACL reaches a stranger", () => {
+    const acl = encode(storedAcl, {
+      owner: "ann",
+      grants: [grantTo("bob", "READ"), grantTo("eve", "READ")],
+    });
+    const swift = encode(storedSwiftSettings, new Map([[READ_ACL, "bob,AUTH_eve,AUTH_ann,.r:*"]]));
+    const change = assertDefined(
+      plan(bucket("original", "ann", { acl, swift, grants: grants("bob", "eve") })).change,
+      "a change",
+    );
+    expect(readGrants(change)).toMatchObject([{ granteeId: "user:bob-restored:1" }]);
+    expect(readSetting(change, "acl", storedAcl)?.grants).toEqual([
+      grantTo("bob-restored", "READ"),
+    ]);
+    expect(readSetting(change, "swift", storedSwiftSettings)?.get(READ_ACL)).toBe("AUTH_ann,.r:*");
+  });
+
+  test.each([
+    [true, { Principal: "*" }],
+    [true, { Principal: { AWS: "arn:aws:iam:::user/ann" } }],
+    [false, { Principal: { AWS: "arn:aws:iam:::user/bob" } }],
+    [false, { NotPrincipal: { AWS: "eve" } }],
+    [false, { Principal: { CanonicalUser: "removed" } }],
+    [false, { Principal: "*", Condition: { StringLike: { "aws:username": "b*" } } }],
+  ])("restoring a policy and the grants is %s for %j", (isKept, fields) => {
+    const Statement = {
+      Effect: "Deny",
+      Action: "s3:GetObject",
+      Resource: "arn:aws:s3:::photos/*",
+      ...fields,
+    };
+    const policy = utf8(JSON.stringify({ Statement }));
+    const { change } = plan(bucket("original", "ann", { policy, grants: grants("bob") }));
+    expect([change?.settings.has("policy"), change?.settings.has("grants")]).toEqual([
+      isKept,
+      isKept,
+    ]);
+  });
+
+  test.each([
+    ["after", site("source")],
+    ["before", {}],
+  ])("a backup from %s replication began transfers the replica", (_, settings) => {
+    const { change } = plan(bucket("original", "bob", settings), replica);
+    expect(change).toMatchObject({ owner: "bob-restored", replica });
+    expect(change?.settings.has("site")).toBe(false);
+  });
+
+  test.each([
+    ["an unrelated bucket", bucket("original", "bob"), [bucket("other", "bob")]],
+    ["a forged lineage", bucket("forged", "ann", site("source", "guess")), [replica]],
+    [
+      "a replica's backup",
+      bucket("other", "ann", site("replica")),
+      [bucket("copy", "eve", site("source"))],
+    ],
+    [
+      "the original bucket",
+      bucket("copy", "ann", site("source")),
+      [bucket("original", "eve", site("replica"))],
+    ],
+    ["a removed owner", bucket("original", "eve"), []],
+  ])("nothing changes for %s", (_, original, local) => {
+    const { outcome, change } = plan(original, ...local);
+    expect(change).toBeUndefined();
+    expect(["conflict", "skipped"]).toContain(outcome);
+  });
+});
