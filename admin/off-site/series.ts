@@ -57,6 +57,11 @@ export const backupManifest = versioned(
 );
 export type Manifest = TypeOf<typeof backupManifest>;
 
+/** Oldest first. */
+export function listKept(newest: Manifest | undefined): BackupSummary[] {
+  return newest ? [...newest.earlier, newest.backup] : [];
+}
+
 const indexEntry = record({
   /** The chunk's position in the image, in units of CHUNK_SIZE. */
   position: u32,

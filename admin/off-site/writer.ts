@@ -15,6 +15,7 @@ import {
   backupManifest,
   CHUNK_SIZE,
   type IndexEntry,
+  listKept,
   MAX_BACKUPS,
   type Manifest,
   numberOf,
@@ -85,7 +86,7 @@ export class BackupWriter {
       if ((page + 1) * PAGE_SIZE < size) await onPage?.(((page + 1) * PAGE_SIZE) / size);
     }
     const backup = { id, createdMs, size, kind };
-    const earlier = selectKept(base ? [...base.earlier, base.backup] : [], backup, retention);
+    const earlier = selectKept(listKept(base), backup, retention);
     const manifest = { name, backup, earlier, volume, pages };
     await checkLock();
     await this.#series.repository.write(

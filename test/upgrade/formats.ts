@@ -2,6 +2,8 @@
 
 import { createHash } from "node:crypto";
 import { clusterState } from "../../admin/state/archive.ts";
+import { backupPlan } from "../../admin/off-site/plan.ts";
+import { backupIndex, backupManifest } from "../../admin/off-site/series.ts";
 import { volumeRecord } from "../../block/volume/record.ts";
 import { shardHeader } from "../../client/class/bucket-index/index-values.ts";
 import { credentialRecord } from "../../cluster/coordination/credential-store.ts";
@@ -52,6 +54,9 @@ const MAX_VARIANT_ID = 99;
 
 const RECORDS: Record<string, Codec<unknown>> = {
   aliasCodec,
+  backupIndex,
+  backupManifest,
+  backupPlan,
   batch,
   bucketRecord,
   checkpointHeader,

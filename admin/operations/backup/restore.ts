@@ -8,7 +8,13 @@ import {
 } from "../../../cluster/base/operation-error.ts";
 import { openBackupKey, readPlan } from "../../off-site/plan.ts";
 import { parseBackupKey, Repository } from "../../off-site/repository.ts";
-import { type BackupSummary, type Manifest, Series, STATE } from "../../off-site/series.ts";
+import {
+  type BackupSummary,
+  listKept,
+  type Manifest,
+  Series,
+  STATE,
+} from "../../off-site/series.ts";
 import { restoreVolume } from "../../off-site/volumes.ts";
 import type { RestoreReport } from "../../state/archive.ts";
 import { restoreState } from "../../state/restore.ts";
@@ -181,7 +187,7 @@ async function withHistories<T>(
     const histories = new Map<string, History>();
     const add = async (series: Series, fallbackName: string): Promise<void> => {
       const { newest, damaged } = await series.readNewest();
-      const backups = newest ? [...newest.earlier, newest.backup] : [];
+      const backups = listKept(newest);
       histories.set(series.directory, {
         series,
         name: newest?.name ?? fallbackName,

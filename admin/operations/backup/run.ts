@@ -24,7 +24,7 @@ import {
   updateProgress,
 } from "../../off-site/plan.ts";
 import { Repository } from "../../off-site/repository.ts";
-import { type Manifest, Series, STATE } from "../../off-site/series.ts";
+import { listKept, type Manifest, Series, STATE } from "../../off-site/series.ts";
 import { removeBackupSnapshots, withVolumeSource } from "../../off-site/volumes.ts";
 import { BackupWriter, sourceFromBytes } from "../../off-site/writer.ts";
 import { exportState } from "../../state/export.ts";
@@ -167,7 +167,7 @@ class BackupRun {
     const isForced = !this.#options.onlyIfDue && !this.#backups.has(name);
     if (!isForced && error === undefined && !this.#isDue(newestMs)) return;
     error = await this.#attempt(describeSeries(name), async () => {
-      const writer = await this.#openWriter(Series.named(repository, name), name);
+      const writer = await this.#openWriter(Series.named(repository, name), name, newestMs);
       const manifest = await write(writer, this.#id);
       const { id, size, createdMs } = manifest.backup;
       newestMs = createdMs;
@@ -217,10 +217,11 @@ class BackupRun {
     return oldestMs;
   }
 
-  async #openWriter(series: Series, name: string): Promise<BackupWriter> {
+  /** `expectedMs` is the time of a backup that the series is known to have had. */
+  async #openWriter(series: Series, name: string, expectedMs?: number): Promise<BackupWriter> {
     const { client } = this.#context.session;
     const title = describeSeries(name);
-    const { newest: base, damaged } = await series.readNewest();
+    const { newest: base } = await series.readNewest();
     // The counter is behind after a recovery of the monitors from an older snapshot.
     if (base !== undefined && base.backup.id >= this.#id) await this.#issueId(base.backup.id);
     await updateProgress(client, () => ({ activity: title }));
@@ -240,7 +241,10 @@ class BackupRun {
         await updateProgress(client, () => ({ activity: `${title}, ${formatPercent(fraction)}` }));
       },
     });
-    writer.counts.repairedObjects += damaged.length;
+    if (expectedMs !== undefined && !listKept(base).some((each) => each.createdMs === expectedMs)) {
+      writer.counts.repairedObjects++;
+      await this.#context.audit(`found the last off-site backup of ${title} missing or damaged`);
+    }
     return writer;
   }
 

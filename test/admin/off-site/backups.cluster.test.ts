@@ -1,6 +1,7 @@
 /** The tests run in order. The second cluster is both the remote and the place of the restore. */
 import { randomBytes } from "node:crypto";
 import { readFileSync, writeFileSync } from "node:fs";
+import { open } from "node:fs/promises";
 import { join } from "node:path";
 import { beforeAll, expect, onTestFinished, test } from "vitest";
 import { resolveCluster } from "../../../cli/connect/coordinator.ts";
@@ -98,8 +99,12 @@ test.skipIf(KELP_LONG)("uploads only the changes of an attached volume", async (
     { name: "disk", newestMs: expect.any(Number) },
     { name: "scratch", isExcluded: true },
   ]);
+  const groups: { targets: string[]; labels: { daemon: string } }[] = JSON.parse(
+    (await api.get("/v1/prometheus/targets")).text,
+  );
+  const monitor = groups.find(({ labels }) => labels.daemon === "mon.1")?.targets[0];
   await expect
-    .poll(async () => (await api.get("/v1/metrics")).text, { timeout: 10_000 })
+    .poll(async () => (await fetch(`http://${monitor}/metrics`)).text(), { timeout: 10_000 })
     .toMatch(/^kelp_cluster_backup_timestamp_seconds [1-9]/m);
 });
 
@@ -110,6 +115,7 @@ test("reports a failure, and recovers even if the remote's bucket is gone", asyn
   await away.kelp("s3", "rb", "s3://backups", "--force");
   await createRemote(home);
   await followAdvice(home.kelp, "BACKUP_STALE");
+  expect((await run(home, "log")).out).toContain("volume disk missing");
 });
 
 test.runIf(KELP_LONG)(
@@ -147,6 +153,31 @@ test.runIf(KELP_LONG)(
     await json(home, "backup key --check ~/key");
   },
   600_000,
+);
+
+test.runIf(KELP_LONG)(
+  "repeats and prunes, also while a long backup is running",
+  async () => {
+    const file = await open(join(directory, "image"), "w");
+    for (const page of [0, 1, 2]) await file.write(randomBytes(MIB), 0, MIB, page * 1024 * MIB);
+    await file.close();
+    await json(home, "volume import ~/image a-slow");
+    await json(home, "remote set vault --bandwidth 200K");
+    await json(home, "backup enable --every 2s --keep 1m");
+    const listIds = async (name: string): Promise<number[]> =>
+      (await json(home, `backup ls ${name}`)).backups.map(({ id }: { id: number }) => id);
+    const waitUntil = (what: string, check: () => Promise<boolean>) =>
+      waitFor(what, check, { intervalMs: 1_000 });
+    await waitUntil("the schedule repeats", async () => (await listIds("a-slow")).length > 1);
+    const [first = 0, second = 0] = await listIds("a-slow");
+    expect((await listIds("disk")).filter((id) => id > first && id < second)).not.toEqual([]);
+    await json(home, "volume rm a-slow --yes");
+    await json(home, "remote set vault --bandwidth 0");
+    await json(home, "backup enable --keep 2s");
+    await waitUntil("the backups expire", async () => (await listIds("a-slow")).length === 0);
+    await json(home, "backup enable --every 1d --keep 30d");
+  },
+  240_000,
 );
 
 test("restores on another cluster, whose own backups do not interfere", async () => {
