@@ -99,8 +99,9 @@ test.skipIf(KELP_LONG)("uploads only the changes of an attached volume", async (
     { name: "disk", newestMs: expect.any(Number) },
     { name: "scratch", isExcluded: true },
   ]);
+  const headers = { authorization: `Bearer ${(await home.kelp("auth", "prometheus-token")).trim()}` };
   const groups: { targets: string[]; labels: { daemon: string } }[] = JSON.parse(
-    (await api.get("/v1/prometheus/targets")).text,
+    await (await fetch(new URL("/v1/prometheus/targets", home.info.admin), { headers })).text(),
   );
   const monitor = groups.find(({ labels }) => labels.daemon === "mon.1")?.targets[0];
   await expect
@@ -112,7 +113,7 @@ test("reports a failure, and recovers even if the remote's bucket is gone", asyn
   await json(home, "remote rm vault --yes");
   expect((await run(home, "backup run")).exitCode).not.toBe(0);
   await waitForCheck(home.kelp, "BACKUP_STALE");
-  await away.kelp("s3", "rb", "s3://backups", "--force");
+  await away.kelp("s3", "rb", "s3://backups", "--force", "--yes");
   await createRemote(home);
   await followAdvice(home.kelp, "BACKUP_STALE");
   expect((await run(home, "log")).out).toContain("volume disk missing");
