@@ -99,7 +99,9 @@ test.skipIf(KELP_LONG)("uploads only the changes of an attached volume", async (
     { name: "disk", newestMs: expect.any(Number) },
     { name: "scratch", isExcluded: true },
   ]);
-  const headers = { authorization: `Bearer ${(await home.kelp("auth", "prometheus-token")).trim()}` };
+  const headers = {
+    authorization: `Bearer ${(await home.kelp("auth", "prometheus-token")).trim()}`,
+  };
   const groups: { targets: string[]; labels: { daemon: string } }[] = JSON.parse(
     await (await fetch(new URL("/v1/prometheus/targets", home.info.admin), { headers })).text(),
   );
