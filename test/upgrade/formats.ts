@@ -1,9 +1,9 @@
 /** The stored records that later builds must decode, and a generator of samples for them. */
 
 import { createHash } from "node:crypto";
-import { clusterState } from "../../admin/state/archive.ts";
 import { backupPlan } from "../../admin/off-site/plan.ts";
 import { backupIndex, backupManifest } from "../../admin/off-site/series.ts";
+import { clusterState } from "../../admin/state/archive.ts";
 import { volumeRecord } from "../../block/volume/record.ts";
 import { shardHeader } from "../../client/class/bucket-index/index-values.ts";
 import { credentialRecord } from "../../cluster/coordination/credential-store.ts";
