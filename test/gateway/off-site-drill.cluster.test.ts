@@ -153,10 +153,15 @@ function expectWritten(
 }
 
 async function waitUntilCopied(cluster: LocalCluster): Promise<void> {
-  const status = (): Promise<ReplicationView> => kelp(cluster, "bucket replicate photos");
-  await expect
-    .poll(status, { timeout: 90_000, interval: 1_000 })
-    .toMatchObject({ pendingVersions: 0, isCounting: false });
+  let status: ReplicationView | undefined;
+  const isCopied = async () => {
+    status = await kelp(cluster, "bucket replicate photos");
+    return status?.pendingVersions === 0 && !status.isCounting;
+  };
+  await waitFor("the bucket is copied", isCopied, {
+    intervalMs: 1_000,
+    details: () => JSON.stringify(status),
+  });
 }
 
 async function putLockedMultipart(s3: S3): Promise<void> {

@@ -77,7 +77,10 @@ export function registerReplication(group: Command): void {
 
 function formatReplication(view: ReplicationView, options: TableOptions): string[] {
   const { target, pendingVersions, pendingBytes, failedVersions, lagMs, problem } = view;
-  const backlog = `${formatBytes(pendingBytes)} in ${formatQuantity(pendingVersions, "version")}`;
+  const backlog =
+    pendingVersions === 0
+      ? "none"
+      : `${formatBytes(pendingBytes)} in ${formatQuantity(pendingVersions, "version")}`;
   const failures = view.failures.map(({ key, error }) => `${key}: ${error}`);
   const fields = {
     bucket: [view.bucket],
@@ -85,7 +88,7 @@ function formatReplication(view: ReplicationView, options: TableOptions): string
     ...(target && {
       target: [target],
       copies: view.rules,
-      pending: [view.isCounting ? `${backlog} so far; still counting` : backlog],
+      pending: [view.isCounting ? "counting the existing versions" : backlog],
     }),
     ...(lagMs && { lag: [formatDuration(lagMs)] }),
     ...(problem && { problem: problem.split("\n") }),
