@@ -48,6 +48,11 @@ import { defineOperation } from "./operation.ts";
 const allow = ["apiAdmin", "gateway"] as const;
 
 /** Opens the bucket metadata. */
+/** Has the form of a gateway's IDs, which the jobs rely on to find the bucket of a shard. */
+export function newId(): string {
+  return `${randomBytes(8).toString("hex")}.${randomBytes(4).toString("hex")}`;
+}
+
 export const openIndex = perSession(async (session) => {
   const { client: zookeeper, timeoutMs = CLUSTER_TIMEOUT_MS } = session;
   const pools = await readRecordedPools(zookeeper);
@@ -64,7 +69,7 @@ export const openIndex = perSession(async (session) => {
   };
   const marker = createRootMarker(zookeeper, pools.index);
   const index = { client: timed, pool: pools.index, marker, clock: zookeeper.clock };
-  const buckets = new Buckets({ ...index, newId: randomUUID });
+  const buckets = new Buckets({ ...index, newId });
   const collector: CollectorOptions = { ...index, stripes: { client: timed, pool: pools.data } };
   return { client, pools, index, buckets, collector };
 });

@@ -7,7 +7,7 @@ import { Quotas } from "../../gateway/store/quotas.ts";
 import { ReadTracker } from "../../gateway/store/read-tracker.ts";
 import { Reservations } from "../../gateway/store/reservations.ts";
 import { perSession } from "./context.ts";
-import { openIndex, openMasterKeys, readGatewayConfig } from "./gateway.ts";
+import { newId, openIndex, openMasterKeys, readGatewayConfig } from "./gateway.ts";
 import { openUsers } from "./users.ts";
 
 /** Users' quotas and storage classes are read once. */
@@ -19,7 +19,7 @@ export const openObjects = perSession(async (session) => {
   const { log } = session;
   const users = await openUsers({ session }).list(({ message }) => log.warn(message));
   const usersById = new Map(users.map((user) => [user.id, user]));
-  const shared = { ...index, log, newId: randomUUID };
+  const shared = { ...index, log, newId };
   const reservations = new Reservations(shared);
   session.onClose(async () => reservations.stop());
   const objects = new ObjectService({

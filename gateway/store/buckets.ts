@@ -17,6 +17,7 @@ import {
 } from "../../client/class/bucket-index/index-values.ts";
 import { ledgerClass } from "../../client/class/bucket-index/usage-ledger.ts";
 import { type ClassMethod, call } from "../../client/class/class-method.ts";
+import { assert } from "../../cluster/base/assert.ts";
 import { EMPTY_BYTES, equalBytes, utf8, utf8Size } from "../../cluster/base/bytes.ts";
 import { PromiseCache } from "../../cluster/base/cache.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
@@ -48,7 +49,7 @@ import {
   writeTombstone,
 } from "./bucket-record.ts";
 import { checkWritable, isAllowedOnReplica, shardReplicationOf } from "./bucket-replication.ts";
-import { markStep } from "./marks.ts";
+import { markStep, parseIndexObject } from "./marks.ts";
 import { type EventSource, selectEvent, storedNotification } from "./notification-rules.ts";
 import { callIndex, failureToError, isIndexError } from "./operation.ts";
 import { RangeCache } from "./range-cache.ts";
@@ -237,6 +238,7 @@ export class Buckets {
   ): Promise<void> {
     const { client, clock, pool, newId } = this.#options;
     const id = newId();
+    assert(parseIndexObject(firstShardName(id))?.bucket === id, `jobs must recognize the ID ${id}`);
     const createdMs = restored?.createdMs ?? Math.floor(clock.wallMs());
     const versioning = restored?.versioning ?? (settings.has("objectLock") ? "enabled" : "off");
     const record = { id, owner, createdMs, versioning, generation: 0 };
