@@ -90,7 +90,7 @@ export async function removeReplication({ buckets }: SiteOptions, bucket: Bucket
   await buckets.set(bucket, "replication", undefined);
 }
 
-/** Starts a term in the given role. Repeating it only updates the shards that the first call missed. */
+/** Starts a term in the given role. An interrupted call can be repeated. */
 export async function startTerm(
   options: SiteOptions,
   bucket: Bucket,
@@ -99,10 +99,18 @@ export async function startTerm(
   const site = readSite(bucket);
   if (site === undefined || (site.role === role && site.term === 0))
     throw invalidState(bucket, "is not a replica. Run this on the cluster that has the copy.");
-  if (site.role === role) return await writeSite(options, bucket, site);
+  const hasTarget = bucket.settings.has("replication");
+  // A source without a target may have got its token from a handover, so it needs a new one too.
+  if (site.role === role && (hasTarget || role === "retiring"))
+    return await writeSite(options, bucket, site);
   if (role === "retiring" && site.role === "replica") throw invalidState(bucket, "is a replica.");
   if (site.term >= (role === "source" ? MAX_TERM : MAX_REMOTE_TERM))
     throw invalidState(bucket, `has changed sites ${site.term} times. Copy it with kelp import.`);
+  if (site.role === "replica" && hasTarget) {
+    // This demoted source would otherwise send the new token to the site that it must shut out.
+    await removeReplication(options, bucket);
+    return await startTerm(options, await options.buckets.refresh(bucket), role);
+  }
   const token = toHex(options.randomBytes(TOKEN_BYTES));
   const tokens = [token, ...site.tokens].slice(0, MAX_TERM_TOKENS);
   await writeSite(options, bucket, { ...site, term: site.term + 1, role, tokens });
@@ -141,7 +149,8 @@ export async function acceptHandshake(
   if (senderId === bucket.id) throw refused(bucket, "is the source itself.");
   if (sender.term > MAX_REMOTE_TERM || !sender.tokens[0])
     throw refused(bucket, `cannot enter term ${sender.term}.`);
-  if (successorId !== undefined && (successorId !== bucket.id || sender.role !== "retiring"))
+  const isRetiring = sender.role === "retiring" && sender.term > 0;
+  if (successorId !== undefined && (successorId !== bucket.id || !isRetiring))
     throw refused(bucket, "is not the bucket that the failback has filled.");
   const role = successorId === undefined ? "replica" : "source";
   const site = readSite(bucket);

@@ -16,11 +16,12 @@ import {
   sanitize,
 } from "../../../cluster/base/format.ts";
 import { usageError } from "../../../cluster/base/operation-error.ts";
-import type { VerifyCounts } from "../../../gateway/replication/verify.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import { addOsdOptions, perform } from "../../connect/controller.ts";
 import { print, printLine } from "../../output/output.ts";
 import { formatFields, listField, type TableOptions } from "../../output/table.ts";
+
+type VerifyCounts = Awaited<ReturnType<typeof verifyReplication.run>>;
 
 const ROLES = {
   none: "not replicated",

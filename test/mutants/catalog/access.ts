@@ -27,8 +27,8 @@ export const ACCESS_MUTANTS: readonly Mutant[] = [
     name: "access/no-reauthorization",
     invariant: "A write is authorized against the bucket settings in effect when it commits.",
     file: "gateway/s3/handlers/call.ts",
-    find: "this.authorize(current, this.action, allowed.details);",
-    replace: "this.authorize(allowed.bucket, this.action, allowed.details);",
+    find: "allowed.check(current);",
+    replace: "allowed.check(allowed.bucket);",
     killedBy: { scenario, seed: 2 },
   },
   {

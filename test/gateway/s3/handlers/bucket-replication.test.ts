@@ -1,9 +1,17 @@
 import { expect, test } from "vitest";
 import { assertDefined } from "../../../../cluster/base/assert.ts";
 import { Secret } from "../../../../cluster/config/config-value.ts";
-import { configureReplication } from "../../../../gateway/service/sites.ts";
+import {
+  acceptHandshake,
+  configureReplication,
+  startTerm,
+} from "../../../../gateway/service/sites.ts";
 import { userGranteeId } from "../../../../gateway/store/bucket-grants.ts";
-import { findRule, readReplication } from "../../../../gateway/store/bucket-replication.ts";
+import {
+  findRule,
+  readReplication,
+  readSite,
+} from "../../../../gateway/store/bucket-replication.ts";
 import { ENABLE_VERSIONING, startBucket } from "./gateway-fixture.ts";
 
 const PATH = "/bucket?replication";
@@ -138,4 +146,15 @@ test("an S3 key cannot end the replication that an operator configured", async (
     isByOperator: true,
   });
   expect([await put(), (await alice.delete(PATH)).outcome]).toEqual([DENIED, DENIED]);
+});
+
+test("a demoted source keeps its target, until it is failed over", async () => {
+  const { fixture, alice, put, load } = await startSource();
+  await put();
+  const old = assertDefined(readSite(await load()), "the role");
+  const site = { ...old, term: 1, tokens: ["next", ...old.tokens] };
+  await acceptHandshake(fixture.gateway, await load(), { senderId: "other", site });
+  expect([(await alice.get(PATH)).outcome, await put()]).toEqual(["200", "409 InvalidBucketState"]);
+  await startTerm(fixture.gateway, await load(), "source");
+  expect([(await alice.get(PATH)).status, await put()]).toEqual([404, "200"]);
 });

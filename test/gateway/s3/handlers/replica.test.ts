@@ -226,11 +226,20 @@ describe("a failover", () => {
 
   test("cannot be undone by the old source", async () => {
     const { alice, open, send, failOver } = await startReplica();
-    expect(await failOver()).toEqual(await failOver());
+    await failOver();
     for (const term of [0, 1, 2, 100])
       expect(await open({ term, tokens: ["secret", "secret", "secret"] })).toBe(REFUSED);
     expect([await open({ lineage: "other" }), await send()]).toEqual([REFUSED, STALE]);
     expect((await alice.put("/bucket/key", "new")).outcome).toBe("200");
+  });
+
+  test("shuts out a source that has forestalled it with a handover", async () => {
+    const { id, open, failOver } = await startReplica();
+    expect(await open({ role: "retiring" }, { successorId: id })).toBe(REFUSED);
+    const tokens = ["chosen", "secret"];
+    expect(await open({ term: 1, role: "retiring", tokens }, { successorId: id })).toBe("200");
+    await failOver();
+    expect(await open({ term: 2, tokens: ["next", ...tokens] })).toBe(REFUSED);
   });
 
   test("keeps the late writes of the demoted source as older versions", async () => {
