@@ -131,30 +131,29 @@ describe("a series", () => {
     expect(await backups.readAll()).toEqual(["b", "b", "a"]);
   });
 
-  test("keeps every listed backup intact while deposed writers continue", async () => {
-    for (let seed = 0; seed < (KELP_LONG ? 100 : 3); seed++) {
-      const [backups, prng] = [new Backups(), createPrng(seed)];
-      const texts = new Map<number, string>();
-      const late: (() => unknown)[] = [];
-      backups.store.deliver = (kind, apply) => (kind === "put" ? apply() : void late.push(apply));
-      const word = () => randomPick(prng, ["", "a", "b", "ab", "cb"]);
-      for (let id = 1; id <= 25; id++) {
-        const text = `${word()} ${word()}`;
-        texts.set(id, text.replace(" ", ""));
-        await new Promise<unknown>((next, fail) => {
-          let stepsLeft = randomInt(prng, 6);
-          const mayPause = async () => {
-            if (stepsLeft-- !== 0) return;
-            await new Promise((resume) => next(late.push(() => Promise.all([resume(0), done]))));
-          };
-          const checkLock = () => (backups.lastId === id ? mayPause() : crash());
-          const done = backups.add(text, { checkLock, onPage: mayPause }).then(next, fail);
-        });
-        while (late.length > 0 && randomInt(prng, 4) > 0)
-          await late.splice(randomInt(prng, late.length), 1)[0]?.();
-        const expected = (await backups.listIds()).map((each) => texts.get(each));
-        expect(await backups.readAll(), `seed ${seed}`).toEqual(expected);
-      }
+  const seeds = Array.from({ length: KELP_LONG ? 100 : 3 }, (_, seed) => seed);
+  test.each(seeds)("stays intact while deposed writers continue, seed %i", async (seed) => {
+    const [backups, prng] = [new Backups(), createPrng(seed)];
+    const texts = new Map<number, string>();
+    const late: (() => unknown)[] = [];
+    backups.store.deliver = (kind, apply) => (kind === "put" ? apply() : void late.push(apply));
+    const word = () => randomPick(prng, ["", "a", "b", "ab", "cb"]);
+    for (let id = 1; id <= 25; id++) {
+      const text = `${word()} ${word()}`;
+      texts.set(id, text.replace(" ", ""));
+      await new Promise<unknown>((next, fail) => {
+        let stepsLeft = randomInt(prng, 6);
+        const mayPause = async () => {
+          if (stepsLeft-- !== 0) return;
+          await new Promise((resume) => next(late.push(() => Promise.all([resume(0), done]))));
+        };
+        const checkLock = () => (backups.lastId === id ? mayPause() : crash());
+        const done = backups.add(text, { checkLock, onPage: mayPause }).then(next, fail);
+      });
+      while (late.length > 0 && randomInt(prng, 4) > 0)
+        await late.splice(randomInt(prng, late.length), 1)[0]?.();
+      const expected = (await backups.listIds()).map((each) => texts.get(each));
+      expect(await backups.readAll()).toEqual(expected);
     }
   });
 
