@@ -47,7 +47,6 @@ const COMMANDS: Readonly<Record<string, Readonly<Record<string, CommandLoader>>>
   Data: {
     bucket: async () => (await import("./commands/gateway/bucket.ts")).registerBucket,
     pool: async () => (await import("./commands/pool/pool.ts")).registerPool,
-    backup: async () => (await import("./commands/backup/backup.ts")).registerBackup,
     object: async () => (await import("./commands/object/object.ts")).registerObject,
     kms: async () => (await import("./commands/gateway/kms.ts")).registerKms,
     oidc: async () => (await import("./commands/gateway/oidc.ts")).registerOidc,
@@ -68,6 +67,7 @@ const COMMANDS: Readonly<Record<string, Readonly<Record<string, CommandLoader>>>
     cluster: async () => (await import("./commands/cluster/cluster.ts")).registerCluster,
     config: async () => (await import("./commands/cluster/config.ts")).registerConfig,
     endpoint: async () => (await import("./commands/cluster/endpoint.ts")).registerEndpoint,
+    backup: async () => (await import("./commands/backup/backup.ts")).registerBackup,
     auth: async () => (await import("./commands/auth/auth.ts")).registerAuth,
     flag: async () => (await import("./commands/cluster/flag.ts")).registerFlag,
     blocklist: async () => (await import("./commands/cluster/blocklist.ts")).registerBlocklist,
