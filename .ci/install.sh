@@ -56,9 +56,16 @@ install_zookeeper_clients() {
 
 # A Kubernetes control plane and Helm for test/deploy. Debian does not package them.
 install_kubernetes_tools() {
-  export KELP_KUBERNETES_TOOLS=$SCRATCH/kubernetes
-  micromamba create --yes --quiet -p "$KELP_KUBERNETES_TOOLS" -c conda-forge \
+  export KELP_CONDA_TOOLS=$SCRATCH/kubernetes
+  micromamba create --yes --quiet -p "$KELP_CONDA_TOOLS" -c conda-forge \
     kubernetes-server=1.34.3 kubernetes-client=1.34.3 kubernetes-helm=4.2.0 etcd=3.4.16
+}
+
+# The MinIO server and mc, for test/interop/s3/minio.interop.test.ts.
+install_minio() {
+  export KELP_CONDA_TOOLS=$SCRATCH/minio
+  micromamba create --yes --quiet -p "$KELP_CONDA_TOOLS" -c conda-forge \
+    minio-server=2025.01.20.14.49.07 minio-client=2025.08.13.08.35.41
 }
 
 # The kernel of the guests in test/interop/vm. It is only unpacked, because installing it would run

@@ -120,6 +120,7 @@ stage_vm() {
 
 stage_interop() {
   install_debian_packages system zookeeper tools swift s3-clients nbd-clients
+  install_minio
   run_interop_tests
 }
 

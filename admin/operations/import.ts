@@ -2,7 +2,7 @@
 import { listBuckets } from "../../client/s3/listing.ts";
 import { S3Error } from "../../client/s3/protocol/s3-error.ts";
 import type { S3Client } from "../../client/s3/s3-client.ts";
-import { formatBytes, formatCount, truncate } from "../../cluster/base/format.ts";
+import { formatBytes, formatQuantity, truncate } from "../../cluster/base/format.ts";
 import {
   errorWithHint,
   isOperationError,
@@ -143,7 +143,7 @@ async function runJob(
     const versions = summary.copied + summary.present + summary.failed;
     const done = summary.bytes + skippedBytes + versions * VERSION_COST_BYTES;
     const fraction = done / Math.max(total.bytes + total.versions * VERSION_COST_BYTES, done, 1);
-    const label = `${formatCount(versions)} versions, ${formatBytes(summary.bytes)}`;
+    const label = `${formatQuantity(versions, "version")}, ${formatBytes(summary.bytes)}`;
     progress?.showFraction(truncate(bucket, 16), fraction, label);
   };
   const omit = (omission: Omit<Omission, "bucket">) => {

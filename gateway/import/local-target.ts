@@ -118,7 +118,7 @@ export class LocalTarget implements VersionTarget<ImportedVersion> {
     const describe = async (): Promise<NewVersion> => {
       const { etag, checksum, checksums, isIntact } = await body.verify();
       if (!isIntact)
-        job.omit(version, "copied, but the source's ETag or checksum is wrong for its data");
+        job.omit(version, "its ETag or checksum is wrong at the source; the data was copied");
       return {
         size,
         etag,

@@ -6,12 +6,12 @@ import { Daemon } from "../support/cluster/daemon.ts";
 import { freePorts } from "../support/free-ports.ts";
 import { run } from "./containers.ts";
 
-const { KELP_KUBERNETES_TOOLS = "/usr/local" } = process.env;
+const { KELP_CONDA_TOOLS = "/usr/local" } = process.env;
 const CONTROLLERS = "statefulset,deployment,replicaset,serviceaccount,root-ca-cert-publisher";
 const START_TIMEOUT_MS = 180_000;
 
 export function toolPath(name: string): string {
-  return join(KELP_KUBERNETES_TOOLS, "bin", name);
+  return join(KELP_CONDA_TOOLS, "bin", name);
 }
 
 export class ControlPlane {

@@ -209,6 +209,17 @@ function optionalRequests(name: string): Record<string, Draft> {
     AdminRemoveOwnKey: createDraft(`DELETE /v1/account/keys/missing-${name}`),
     AdminAddOsd: json("POST /v1/osds", { host: "h9" }),
     AdminAddDisk: json("POST /v1/osds", { host: "h9", disk: "/disk", metadataDisk: "/ssd" }),
+    AdminListRemotes: createDraft("GET /v1/remotes"),
+    // The URL is far from valid, so that no mutation makes the server contact another host.
+    AdminCreateRemote: json("POST /v1/remotes", {
+      name,
+      url: "none",
+      accessKey: "a",
+      secretKey: "b",
+      grants: [{ type: "group", name, buckets: "a-*" }],
+    }),
+    AdminUpdateRemote: json(`PATCH /v1/remotes/missing-${name}`, { bytesPerSecond: 1 }),
+    AdminRemoveRemote: createDraft(`DELETE /v1/remotes/missing-${name}`),
     AdminRemoveWebhook: createDraft(`DELETE /v1/webhooks/missing-${name}`),
     AdminDrainHost: createDraft(`PUT /v1/hosts/${name}/drain`),
     AdminCancelDrain: createDraft(`DELETE /v1/hosts/${name}/drain`),

@@ -36,6 +36,7 @@ import { RECOVERY_MUTANTS } from "./catalog/recovery.ts";
 import { REPLICATION_MUTANTS } from "./catalog/replication.ts";
 import { RESERVATION_MUTANTS } from "./catalog/reservations.ts";
 import { S3_DAMAGE_MUTANTS } from "./catalog/s3-damage.ts";
+import { S3_IMPORT_MUTANTS } from "./catalog/s3-import.ts";
 import { SEGMENT_MUTANTS } from "./catalog/segments.ts";
 import { SHARING_MUTANTS } from "./catalog/sharing.ts";
 import { SITE_MUTANTS } from "./catalog/sites.ts";
@@ -80,6 +81,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...PAXOS_MUTANTS,
   ...MEMBERSHIP_MUTANTS,
   ...NOTIFICATION_MUTANTS,
+  ...S3_IMPORT_MUTANTS,
   ...OPERATOR_MUTANTS,
   ...PEERING_MUTANTS,
   ...SPLITTING_MUTANTS,

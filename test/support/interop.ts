@@ -78,7 +78,7 @@ function installHints(tool: InteropTool): { readonly install: string; readonly c
   if ("condaPackage" in tool) {
     const { condaPackage } = tool;
     return {
-      install: `install conda-forge's ${condaPackage} in the prefix named by KELP_KUBERNETES_TOOLS`,
+      install: `install conda-forge's ${condaPackage} in the prefix named by KELP_CONDA_TOOLS`,
       ciEntry: `${condaPackage} to the conda-forge packages in .ci/install.sh`,
     };
   }

@@ -21,7 +21,9 @@ import { CodecError } from "../../cluster/wire/codec-error.ts";
 import { Reader } from "../../cluster/wire/reader.ts";
 import { fileSystemRecord } from "../../fs/catalog/record.ts";
 import { nfsCandidate } from "../../fs/server/link-check.ts";
+import { storedImport } from "../../gateway/import/settings.ts";
 import { providerList } from "../../gateway/oidc/provider.ts";
+import { remoteRecord } from "../../gateway/remotes/remote.ts";
 import { storedLifecycle } from "../../gateway/s3/protocol/lifecycle.ts";
 import { lockConfiguration } from "../../gateway/service/object-lock.ts";
 import { objectMetadata, uploadMetadata } from "../../gateway/service/object-metadata.ts";
@@ -87,9 +89,11 @@ const RECORDS: Record<string, Codec<unknown>> = {
   poolScaling,
   poolSettings,
   registeredDaemon,
+  remoteRecord,
   reservationRecord,
   shardHeader,
   storedClass,
+  storedImport,
   storedLifecycle,
   storedReplication,
   storedSite,

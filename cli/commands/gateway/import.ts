@@ -43,7 +43,10 @@ export function registerImport(program: Command): void {
         const { progress } = context.caller;
         const reporter: ImportReporter = {
           onListed: (bucket, count) =>
-            progress.showAmount(sanitize(bucket), `listing ${formatCount(count)}`),
+            progress.showAmount(
+              `${sanitize(bucket)}: counting versions`,
+              `(${formatCount(count)})`,
+            ),
           onOmission(omission) {
             if (omissions.length < MAX_JSON_OMISSIONS) omissions.push(omission);
             progress.printLine(formatOmission(omission));

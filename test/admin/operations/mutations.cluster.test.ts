@@ -35,6 +35,10 @@ const CASES: Record<string, string | [command: string, options: Options]> = {
   "user.create": `user create one --secret-key ${SECRET}`,
   "user.update": "user quota one --bytes 0 --objects 5",
   "user.key.create": `user key create one --access-key one --secret-key ${SECRET}`,
+  "remote.create": `remote create one S3_URL --access-key=peer --secret-key ${SECRET}`,
+  "remote.update": `remote set one --secret-key ${SECRET} --allow one=a,group:b=b-* --bandwidth 1M`,
+  "gateway.import": "import one",
+  "remote.remove": "remote rm one --yes",
   "user.sign-in-link": "dashboard --user one",
   "user.policy.set": "user policy set one ~/policy",
   "user.policy.remove": "user policy rm one",
@@ -133,7 +137,14 @@ let routes: { method: string; path: string; operation: string | undefined }[] = 
 
 async function kelp(command: string): Promise<string> {
   const { coordinator, keyFile } = resolveCluster({ dir: cluster.directory });
-  const args = command.split(" ").map((word) => word.replace("~", directory).replace("HOST", host));
+  const args = command
+    .split(" ")
+    .map((word) =>
+      word
+        .replace("~", directory)
+        .replace("HOST", host)
+        .replace("S3_URL", cluster.info.s3.endpoint),
+    );
   const { out, ...rest } = await runInProcess([
     ...args,
     "--json",
@@ -170,6 +181,7 @@ beforeAll(async () => {
   }))
     writeFileSync(join(directory, name), text);
   await createUser(cluster, "root", "--admin");
+  await kelp(`user create peer --access-key peer --secret-key ${SECRET}`);
   for (const name of ["bot-one", "bot-two"]) await createUser(cluster, name);
   const { endpoint, accessKey, secretKey } = cluster.info.s3;
   await kelp(`remote create self ${endpoint} --access-key=${accessKey} --secret-key=${secretKey}`);

@@ -59,8 +59,8 @@ export const ACCESS_MUTANTS: readonly Mutant[] = [
     name: "lifecycle/old-rules",
     invariant: "A rule deletes nothing after its removal was acknowledged.",
     file: "gateway/store/buckets.ts",
-    find: '["cors", "tags", "website"]',
-    replace: '["cors", "tags", "website", "lifecycle"]',
+    find: '["cors", "tags", "website",',
+    replace: '["cors", "tags", "website", "lifecycle",',
     killedBy: { scenario, seed: 2 },
   },
   {

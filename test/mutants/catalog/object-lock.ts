@@ -67,8 +67,8 @@ export const OBJECT_LOCK_MUTANTS: readonly Mutant[] = [
     name: "object-lock/stale-default",
     invariant: "G12: the default retention applies as soon as it is acknowledged.",
     file: "gateway/store/buckets.ts",
-    find: '["cors", "tags", "website"]',
-    replace: '["cors", "tags", "website", "objectLock"]',
+    find: '["cors", "tags", "website",',
+    replace: '["cors", "tags", "website", "objectLock",',
     killedBy: { test, title: "has cached the bucket" },
   },
 ];

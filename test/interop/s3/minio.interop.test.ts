@@ -1,0 +1,225 @@
+/** Follows docs/how-to/move-from-minio.md with a real MinIO, and compares with the AWS SDK. */
+import { execFile } from "node:child_process";
+import { hash, randomBytes } from "node:crypto";
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
+import { promisify } from "node:util";
+import { type PutObjectCommandInput, S3 } from "@aws-sdk/client-s3";
+import { Upload } from "@aws-sdk/lib-storage";
+import { beforeAll, expect, test, vi } from "vitest";
+import { Daemon } from "../../support/cluster/daemon.ts";
+import { type LocalCluster, useLocalCluster } from "../../support/cluster/local-cluster.ts";
+import { freePorts } from "../../support/free-ports.ts";
+import { interopTool } from "../../support/interop.ts";
+import { KELP_SCRIPT } from "../../support/kelp-script.ts";
+import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
+
+vi.setConfig({ testTimeout: 180_000, hookTimeout: 180_000 });
+
+const { KELP_CONDA_TOOLS = "/usr/local", PATH } = process.env;
+const MINIO = join(KELP_CONDA_TOOLS, "bin", "minio");
+const SECRET = "a-secret-key";
+const POLL = { timeout: 60_000, interval: 500 };
+const Bucket = "records";
+
+let cluster: LocalCluster;
+let home: string;
+let minioUrl: string;
+let minio: S3;
+let kelp: S3;
+
+interopTool({ command: MINIO, condaPackage: "minio-server" })("MinIO", () => {
+  cluster = useLocalCluster("--monitors", "1", "--osds", "1");
+  home = useTemporaryDirectory(beforeAll);
+  beforeAll(startMinio);
+
+  test("a versioned, tagged and locked bucket moves to Kelp", async () => {
+    await fillMinio();
+    for (const step of [1, 2, 3]) await followStep(step);
+    await expectImported();
+    expect(await describeVersions(kelp, Bucket)).toHaveLength(13);
+    await expect(kelp.getBucketLifecycleConfiguration({ Bucket })).rejects.toMatchObject({
+      name: "NoSuchLifecycleConfiguration",
+    });
+    const { VersionId } = await minio.headObject({ Bucket, Key: "locked" });
+    await expect(kelp.deleteObject({ Bucket, Key: "locked", VersionId })).rejects.toMatchObject({
+      name: "AccessDenied",
+    });
+    expect((await fetch(`${cluster.info.s3.endpoint}/plain/kept`)).status).toBe(200);
+  });
+
+  test("the final import copies the changes", async () => {
+    await shell(`mc tag set minio/records/history changed=yes
+      mc legalhold clear minio/records/held
+      mc retention set compliance 30d minio/records/locked
+      mc rm minio/plain/deleted minio/records/sse-s3`);
+    await put("history");
+    await put("replaced", { Bucket: "plain" });
+    await followStep(4);
+    await expectImported();
+    const { Rules } = await kelp.getBucketLifecycleConfiguration({ Bucket });
+    expect(Rules).toMatchObject([{ NoncurrentVersionExpiration: { NoncurrentDays: 90 } }]);
+    const unchanged = { copied: 0, bytes: 0, stale: 0, omitted: 0 };
+    expect(JSON.parse(await cluster.kelp("import", "minio", "--json")).buckets).toMatchObject([
+      unchanged,
+      unchanged,
+    ]);
+  });
+
+  test("replication brings the bucket back", async () => {
+    await followStep(5);
+    const read = async (name: string) =>
+      (await describeVersions(minio, name)).map(({ content }) => content);
+    await expect.poll(() => read("records-copy"), POLL).toEqual(await read(Bucket));
+  });
+
+  test("a wrong key or a missing bucket fails and changes nothing", async () => {
+    await expect(cluster.kelp("remote", "set", "minio", "--secret-key", "wrong")).rejects.toThrow(
+      "SignatureDoesNotMatch",
+    );
+    await expect(cluster.kelp("import", "minio/missing")).rejects.toMatchObject({
+      code: 1,
+      stderr: expect.stringContaining("NoSuchBucket"),
+    });
+    expect(await cluster.kelp("bucket", "ls")).not.toContain("missing");
+    expect(await cluster.kelp("remote", "ls", "--json")).not.toContain(SECRET);
+  });
+});
+
+async function startMinio() {
+  const address = `127.0.0.1:${(await freePorts(1))[0]}`;
+  const env = {
+    HOME: home,
+    MINIO_ROOT_USER: "minioadmin",
+    MINIO_ROOT_PASSWORD: SECRET,
+    MINIO_KMS_SECRET_KEY: `vault:${randomBytes(32).toString("base64")}`,
+    MINIO_BROWSER: "off",
+    MINIO_UPDATE: "off",
+  };
+  const server = new Daemon([MINIO, "server", "--address", address, join(home, "data")], { env });
+  const connect = (endpoint: string, accessKeyId: string) =>
+    new S3({
+      endpoint,
+      region: "us-east-1",
+      forcePathStyle: true,
+      requestChecksumCalculation: "WHEN_REQUIRED",
+      credentials: { accessKeyId, secretAccessKey: SECRET },
+    });
+  minioUrl = `http://${address}`;
+  minio = connect(minioUrl, "minioadmin");
+  kelp = connect(cluster.info.s3.endpoint, "app-key");
+  return () => server.kill("SIGKILL");
+}
+
+function shell(script: string) {
+  const env = {
+    PATH: `${join(KELP_CONDA_TOOLS, "bin")}:${PATH}`,
+    HOME: home,
+    KELP_DIR: cluster.directory,
+    MC_HOST_minio: minioUrl.replace("//", `//minioadmin:${SECRET}@`),
+  };
+  const alias = `kelp() { "${process.execPath}" "${KELP_SCRIPT}" "$@"; }`;
+  return promisify(execFile)("sh", ["-euc", `${alias}\n${script}`], { cwd: home, env });
+}
+
+function followStep(step: number) {
+  const section = readFileSync("docs/how-to/move-from-minio.md", "utf8").split(`\n## ${step}. `)[1];
+  const script = /^```sh\n([^`]*)^```$/m.exec(section ?? "")?.[1] ?? "false";
+  return shell(script.replace("http://minio.example.com:9000", minioUrl));
+}
+
+function put(Key: string, more: Partial<PutObjectCommandInput> = {}) {
+  return minio.putObject({
+    Bucket,
+    Key,
+    Body: randomBytes(30_000),
+    ChecksumAlgorithm: "CRC32",
+    ...more,
+  });
+}
+
+async function fillMinio(): Promise<void> {
+  await vi.waitFor(() => minio.listBuckets(), POLL);
+  await minio.createBucket({ Bucket, ObjectLockEnabledForBucket: true });
+  await minio.createBucket({ Bucket: "plain" });
+  for (const key of ["kept", "replaced", "deleted"]) await put(key, { Bucket: "plain" });
+  await put("history", { Tagging: "n=1&team=a%20b", Metadata: { author: "ann" } });
+  await minio.deleteObject({ Bucket, Key: "history" });
+  await put("history", { Tagging: "n=2", ContentType: "text/plain", CacheControl: "no-cache" });
+  await put("gone");
+  await minio.deleteObject({ Bucket, Key: "gone" });
+  await put("folder/", { Body: "", ContentLength: 0 });
+  await put("folder/naïve + 100%.txt");
+  await put("held", { ObjectLockLegalHoldStatus: "ON" });
+  await put("locked", {
+    ObjectLockMode: "COMPLIANCE",
+    ObjectLockRetainUntilDate: new Date(Date.now() + 86_400_000),
+  });
+  await put("sse-s3", { ServerSideEncryption: "AES256" });
+  await put("sse-kms", { ServerSideEncryption: "aws:kms", SSEKMSKeyId: "vault" });
+  for (const more of [
+    { ChecksumAlgorithm: "SHA256" },
+    { ServerSideEncryption: "AES256" },
+  ] as const) {
+    const params = { Bucket, Key: "parts", Body: randomBytes(13 << 20), ...more };
+    await new Upload({ client: minio, partSize: 6 << 20, params }).done();
+  }
+  await shell(`echo ${SECRET} | tee minio-secret > app-secret
+    mc retention set --default governance 1d minio/records
+    mc tag set minio/records team=archive
+    mc ilm rule add --noncurrent-expire-days 90 minio/records
+    mc anonymous set download minio/plain`);
+}
+
+async function expectImported(): Promise<void> {
+  const read = async (s3: S3) => ({
+    records: await describeVersions(s3, Bucket),
+    plain: await describeVersions(s3, "plain"),
+    lock: (await s3.getObjectLockConfiguration({ Bucket })).ObjectLockConfiguration,
+    tags: (await s3.getBucketTagging({ Bucket })).TagSet,
+  });
+  expect(await read(kelp)).toEqual(await read(minio));
+}
+
+/** Replication to MinIO preserves only `content`. */
+async function describeVersions(s3: S3, name: string) {
+  const { Versions = [], DeleteMarkers = [] } = await s3.listObjectVersions({ Bucket: name });
+  const versions = Versions.map(async ({ Key, IsLatest, VersionId, LastModified, ETag }) => {
+    const version = { Bucket: name, Key, VersionId };
+    const object = await s3.getObject(version);
+    const { ChecksumCRC32, ChecksumSHA256 } = await s3.headObject({
+      ChecksumMode: "ENABLED",
+      ...version,
+    });
+    const { TagSet = [] } = await s3.getObjectTagging(version);
+    const retainedUntilMs = object.ObjectLockRetainUntilDate?.getTime() ?? 0;
+    const content = {
+      Key,
+      IsLatest,
+      sha256: hash("sha256", (await object.Body?.transformToByteArray()) ?? ""),
+      firstPart: (await s3.headObject({ PartNumber: 1, ...version })).ContentLength,
+      headers: [object.ContentType, object.CacheControl, object.Metadata],
+      tags: TagSet.map((tag) => `${tag.Key}=${tag.Value}`).sort(),
+      // Replication to a server other than Kelp rounds the date up to a whole second.
+      retention: [object.ObjectLockMode, Math.ceil(retainedUntilMs / 1_000)],
+      isHeld: object.ObjectLockLegalHoldStatus === "ON",
+      isEncrypted: object.ServerSideEncryption !== undefined,
+    };
+    return {
+      content,
+      retainedUntilMs,
+      VersionId,
+      LastModified,
+      ETag,
+      ChecksumCRC32,
+      ChecksumSHA256,
+      encryption: object.ServerSideEncryption,
+    };
+  });
+  const markers = DeleteMarkers.map(({ Key, IsLatest, VersionId, LastModified }) => ({
+    content: { Key, IsLatest },
+    VersionId,
+    LastModified,
+  }));
+  return [...(await Promise.all(versions)), ...markers];
+}

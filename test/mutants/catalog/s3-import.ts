@@ -1,0 +1,46 @@
+import type { Mutant } from "../mutant.ts";
+
+const test = "test/gateway/import/import-bucket.test.ts";
+
+export const S3_IMPORT_MUTANTS: readonly Mutant[] = [
+  {
+    name: "s3-import/replaces-local-object",
+    invariant: "G40: an import replaces only imported versions.",
+    file: "osd/class/bucket-index/copies.ts",
+    find: "if (!rival.isImported)",
+    replace: "if (rival.modifiedAtMs > modifiedAtMs + 60_000)",
+    killedBy: { test, title: "during the download" },
+  },
+  {
+    name: "s3-import/undoes-local-hold",
+    invariant: "G40: an import keeps the tags and holds that a client has set.",
+    file: "osd/class/bucket-index/copies.ts",
+    find: "? !version.isImported :",
+    replace: "? false :",
+    killedBy: { test, title: "keeps newer versions" },
+  },
+  {
+    name: "s3-import/deletes-local-version",
+    invariant: "G40: an import deletes only imported versions.",
+    file: "gateway/import/import-bucket.ts",
+    find: "unmatched.filter(({ isImported }) => isImported)",
+    replace: "unmatched",
+    killedBy: { test, title: "only its own copies" },
+  },
+  {
+    name: "s3-import/replaces-local-setting",
+    invariant: "G40: an import keeps a setting that was changed in Kelp.",
+    file: "gateway/import/settings.ts",
+    find: "local === imported || local === wanted",
+    replace: "local !== wanted",
+    killedBy: { test, title: "until they are changed" },
+  },
+  {
+    name: "s3-import/grant-covers-all-buckets",
+    invariant: "S17: a grant covers only the remote buckets that it names.",
+    file: "gateway/remotes/remote.ts",
+    find: ": bucket === buckets",
+    replace: ": true",
+    killedBy: { test: "test/gateway/remotes/remote.test.ts", title: "may replicate to" },
+  },
+];
