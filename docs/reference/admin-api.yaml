@@ -469,7 +469,9 @@ components:
                 enum:
                   - read
                   - write
-                description: Write access includes read access.
+                  - replicate
+                description: Each includes read access. `replicate` lets another cluster
+                  replicate to the bucket.
               prefix:
                 type: string
         usage:
@@ -521,7 +523,9 @@ components:
                     enum:
                       - read
                       - write
-                    description: Write access includes read access.
+                      - replicate
+                    description: Each includes read access. `replicate` lets another cluster
+                      replicate to the bucket.
                   prefix:
                     type: string
                   isOrphaned:
@@ -639,6 +643,78 @@ components:
                 problem:
                   type: string
                   description: Why the conversion waits, or its first failure.
+    Replication:
+      type: object
+      required:
+        - bucket
+        - role
+        - term
+        - rules
+        - copiesDeleteMarkers
+        - pendingVersions
+        - pendingBytes
+        - failedVersions
+        - isCounting
+        - failures
+      properties:
+        bucket:
+          type: string
+        role:
+          enum:
+            - none
+            - source
+            - replica
+            - retiring
+          description: A replica is read-only, as is a source that is retiring in a
+            failback.
+        term:
+          type: integer
+          minimum: 0
+          description: The number of failovers and failbacks.
+        target:
+          type: string
+          description: REMOTE/BUCKET
+        rules:
+          type: array
+          items:
+            type: string
+            description: The objects that an enabled rule selects.
+        copiesDeleteMarkers:
+          type: boolean
+        pendingVersions:
+          type: integer
+          minimum: 0
+          description: Includes the failed versions.
+        pendingBytes:
+          type: integer
+          minimum: 0
+          maximum: 9007199254740991
+        failedVersions:
+          type: integer
+          minimum: 0
+          maximum: 9007199254740991
+        isCounting:
+          type: boolean
+          description: More versions may be pending than are counted.
+        lagMs:
+          type: integer
+          minimum: 0
+          description: The age of the oldest unsent change.
+        problem:
+          type: string
+          description: The error that stops the whole bucket.
+        failures:
+          type: array
+          items:
+            type: object
+            required:
+              - key
+              - error
+            properties:
+              key:
+                type: string
+              error:
+                type: string
     EndpointStatus:
       type: object
       properties:
@@ -2173,6 +2249,277 @@ paths:
             application/json:
               schema:
                 $ref: "#/components/schemas/Failure"
+  /v1/protection:
+    get:
+      summary: Show what has an off-site copy, and how old that is
+      x-operation: protection.get
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: object
+                required:
+                  - problems
+                  - groups
+                properties:
+                  schedule:
+                    type: object
+                    required:
+                      - target
+                      - intervalMs
+                      - keepMs
+                      - excluded
+                      - isKeySaved
+                    properties:
+                      target:
+                        type: string
+                        description: REMOTE/BUCKET[/PREFIX]
+                      intervalMs:
+                        type: integer
+                        minimum: 0
+                        maximum: 9007199254740991
+                      keepMs:
+                        type: integer
+                        minimum: 0
+                        maximum: 9007199254740991
+                      excluded:
+                        type: array
+                        items:
+                          type: string
+                      isKeySaved:
+                        type: boolean
+                  running:
+                    type: string
+                  problems:
+                    type: array
+                    items:
+                      type: string
+                  groups:
+                    type: array
+                    items:
+                      type: object
+                      required:
+                        - kind
+                        - total
+                        - atRisk
+                        - items
+                      properties:
+                        kind:
+                          enum:
+                            - cluster
+                            - bucket
+                            - volume
+                            - file system
+                        total:
+                          type: integer
+                          minimum: 0
+                          maximum: 9007199254740991
+                        atRisk:
+                          type: integer
+                          description: The items that are neither protected nor replicas.
+                        items:
+                          type: array
+                          items:
+                            type: object
+                            required:
+                              - name
+                              - state
+                              - detail
+                            properties:
+                              name:
+                                type: string
+                              state:
+                                enum:
+                                  - behind
+                                  - unknown
+                                  - unprotected
+                                  - partial
+                                  - protected
+                                  - replica
+                              ageMs:
+                                type: integer
+                                description: The copy has every change older than this.
+                              detail:
+                                type: string
+                          description: The most urgent items.
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/backups:
+    get:
+      summary: Show the schedule and the newest backups, without contacting the remote
+      x-operation: backup.status
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: object
+                required:
+                  - problems
+                  - state
+                  - volumes
+                properties:
+                  schedule:
+                    type: object
+                    required:
+                      - target
+                      - intervalMs
+                      - keepMs
+                      - excluded
+                      - isKeySaved
+                    properties:
+                      target:
+                        type: string
+                        description: REMOTE/BUCKET[/PREFIX]
+                      intervalMs:
+                        type: integer
+                        minimum: 0
+                        maximum: 9007199254740991
+                      keepMs:
+                        type: integer
+                        minimum: 0
+                        maximum: 9007199254740991
+                      excluded:
+                        type: array
+                        items:
+                          type: string
+                      isKeySaved:
+                        type: boolean
+                  running:
+                    type: string
+                    description: What is being backed up now.
+                  problems:
+                    type: array
+                    items:
+                      type: string
+                  state:
+                    type: object
+                    properties:
+                      newestMs:
+                        type: integer
+                        description: Milliseconds since 1970-01-01 UTC.
+                      error:
+                        type: string
+                  volumes:
+                    type: array
+                    items:
+                      type: object
+                      required:
+                        - name
+                        - size
+                        - isExcluded
+                      properties:
+                        name:
+                          type: string
+                        size:
+                          type: integer
+                          minimum: 0
+                          maximum: 9007199254740991
+                        isExcluded:
+                          type: boolean
+                        newestMs:
+                          type: integer
+                          description: Milliseconds since 1970-01-01 UTC.
+                        error:
+                          type: string
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+    put:
+      summary: Schedule off-site backups, or change the given settings
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              additionalProperties: false
+              properties:
+                target:
+                  type: string
+                  maxLength: 512
+                  description: REMOTE/BUCKET[/PREFIX]
+                intervalMs:
+                  type: integer
+                  minimum: 0
+                  maximum: 9007199254740991
+                keepMs:
+                  type: integer
+                  minimum: 0
+                  maximum: 9007199254740991
+                isNewKey:
+                  type: boolean
+                  description: Only in the CLI, which can reveal the new key.
+                excluded:
+                  type: array
+                  items:
+                    type: string
+                  maxItems: 1000
+                  description: Names of volumes.
+      x-operation: backup.enable
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: object
+                required:
+                  - target
+                  - intervalMs
+                  - keepMs
+                  - excluded
+                  - isKeySaved
+                properties:
+                  target:
+                    type: string
+                    description: REMOTE/BUCKET[/PREFIX]
+                  intervalMs:
+                    type: integer
+                    minimum: 0
+                    maximum: 9007199254740991
+                  keepMs:
+                    type: integer
+                    minimum: 0
+                    maximum: 9007199254740991
+                  excluded:
+                    type: array
+                    items:
+                      type: string
+                  isKeySaved:
+                    type: boolean
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+    delete:
+      summary: Stop off-site backups, but keep the key and the stored backups
+      x-operation: backup.disable
+      x-audience: admin
+      responses:
+        "204":
+          description: Done.
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
   /v1/kms/keys:
     get:
       summary: List master keys
@@ -2356,6 +2703,309 @@ paths:
           name: name
           required: true
       x-operation: webhook.remove
+      x-audience: admin
+      responses:
+        "204":
+          description: Done.
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/remotes:
+    get:
+      summary: List remotes
+      x-operation: remote.list
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: array
+                items:
+                  type: object
+                  required:
+                    - name
+                    - url
+                    - region
+                    - accessKey
+                    - hasCa
+                    - grants
+                  properties:
+                    name:
+                      type: string
+                    url:
+                      type: string
+                    region:
+                      type: string
+                    accessKey:
+                      type: string
+                    hasCa:
+                      type: boolean
+                    grants:
+                      type: array
+                      items:
+                        type: object
+                        required:
+                          - type
+                          - name
+                          - buckets
+                        additionalProperties: false
+                        properties:
+                          type:
+                            enum:
+                              - user
+                              - group
+                          name:
+                            type: string
+                            maxLength: 256
+                          buckets:
+                            type: string
+                            description: A bucket on the remote, or a prefix followed by `*`.
+                    bytesPerSecond:
+                      type: integer
+                      minimum: 0
+                      maximum: 9007199254740991
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+    post:
+      summary: Test a remote S3 server and store its credentials
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required:
+                - name
+                - url
+                - accessKey
+                - secretKey
+              additionalProperties: false
+              properties:
+                name:
+                  type: string
+                url:
+                  type: string
+                accessKey:
+                  type: string
+                secretKey:
+                  type: string
+                region:
+                  type: string
+                ca:
+                  type: string
+                  description: PEM certificates. An empty string selects the default CAs.
+                grants:
+                  type: array
+                  items:
+                    type: object
+                    required:
+                      - type
+                      - name
+                      - buckets
+                    additionalProperties: false
+                    properties:
+                      type:
+                        enum:
+                          - user
+                          - group
+                      name:
+                        type: string
+                        maxLength: 256
+                      buckets:
+                        type: string
+                        description: A bucket on the remote, or a prefix followed by `*`.
+                  maxItems: 100
+                bytesPerSecond:
+                  type: integer
+                  minimum: 0
+                  maximum: 9007199254740991
+                  description: 0 for no limit.
+      x-operation: remote.create
+      x-audience: admin
+      responses:
+        "201":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: object
+                required:
+                  - name
+                  - url
+                  - region
+                  - accessKey
+                  - hasCa
+                  - grants
+                properties:
+                  name:
+                    type: string
+                  url:
+                    type: string
+                  region:
+                    type: string
+                  accessKey:
+                    type: string
+                  hasCa:
+                    type: boolean
+                  grants:
+                    type: array
+                    items:
+                      type: object
+                      required:
+                        - type
+                        - name
+                        - buckets
+                      additionalProperties: false
+                      properties:
+                        type:
+                          enum:
+                            - user
+                            - group
+                        name:
+                          type: string
+                          maxLength: 256
+                        buckets:
+                          type: string
+                          description: A bucket on the remote, or a prefix followed by `*`.
+                  bytesPerSecond:
+                    type: integer
+                    minimum: 0
+                    maximum: 9007199254740991
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/remotes/{name}:
+    patch:
+      summary: Change a remote
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              additionalProperties: false
+              properties:
+                url:
+                  type: string
+                accessKey:
+                  type: string
+                secretKey:
+                  type: string
+                region:
+                  type: string
+                ca:
+                  type: string
+                  description: PEM certificates. An empty string selects the default CAs.
+                grants:
+                  type: array
+                  items:
+                    type: object
+                    required:
+                      - type
+                      - name
+                      - buckets
+                    additionalProperties: false
+                    properties:
+                      type:
+                        enum:
+                          - user
+                          - group
+                      name:
+                        type: string
+                        maxLength: 256
+                      buckets:
+                        type: string
+                        description: A bucket on the remote, or a prefix followed by `*`.
+                  maxItems: 100
+                bytesPerSecond:
+                  type: integer
+                  minimum: 0
+                  maximum: 9007199254740991
+                  description: 0 for no limit.
+      parameters:
+        - schema:
+            type: string
+          in: path
+          name: name
+          required: true
+      x-operation: remote.update
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: object
+                required:
+                  - name
+                  - url
+                  - region
+                  - accessKey
+                  - hasCa
+                  - grants
+                properties:
+                  name:
+                    type: string
+                  url:
+                    type: string
+                  region:
+                    type: string
+                  accessKey:
+                    type: string
+                  hasCa:
+                    type: boolean
+                  grants:
+                    type: array
+                    items:
+                      type: object
+                      required:
+                        - type
+                        - name
+                        - buckets
+                      additionalProperties: false
+                      properties:
+                        type:
+                          enum:
+                            - user
+                            - group
+                        name:
+                          type: string
+                          maxLength: 256
+                        buckets:
+                          type: string
+                          description: A bucket on the remote, or a prefix followed by `*`.
+                  bytesPerSecond:
+                    type: integer
+                    minimum: 0
+                    maximum: 9007199254740991
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+    delete:
+      summary: Remove a remote, but not the data on it
+      parameters:
+        - schema:
+            type: string
+          in: path
+          name: name
+          required: true
+      x-operation: remote.remove
       x-audience: admin
       responses:
         "204":
@@ -3977,6 +4627,126 @@ paths:
             application/json:
               schema:
                 $ref: "#/components/schemas/Failure"
+  /v1/buckets/{bucket}/replication:
+    get:
+      summary: Get a bucket's role, target and backlog
+      parameters:
+        - schema:
+            type: string
+            pattern: ^[^/]{1,400}$
+          in: path
+          name: bucket
+          required: true
+          description: NAME, or TENANT:NAME for the bucket of a tenant.
+      x-operation: bucket.replication.get
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Replication"
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+    put:
+      summary: Prepare a bucket on a remote, and replicate to it
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required:
+                - target
+              additionalProperties: false
+              properties:
+                target:
+                  type: string
+                  maxLength: 400
+                  description: REMOTE/BUCKET
+                prefix:
+                  type: string
+                copiesDeleteMarkers:
+                  type: boolean
+      parameters:
+        - schema:
+            type: string
+            pattern: ^[^/]{1,400}$
+          in: path
+          name: bucket
+          required: true
+          description: NAME, or TENANT:NAME for the bucket of a tenant.
+      x-operation: bucket.replication.start
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Replication"
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+    delete:
+      summary: Stop replicating a bucket, and keep its copy
+      parameters:
+        - schema:
+            type: string
+            pattern: ^[^/]{1,400}$
+          in: path
+          name: bucket
+          required: true
+          description: NAME, or TENANT:NAME for the bucket of a tenant.
+      x-operation: bucket.replication.stop
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Replication"
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/buckets/{bucket}/failover:
+    post:
+      summary: Make a replica writable, and refuse further changes from its source
+      parameters:
+        - schema:
+            type: string
+            pattern: ^[^/]{1,400}$
+          in: path
+          name: bucket
+          required: true
+          description: NAME, or TENANT:NAME for the bucket of a tenant.
+      x-operation: bucket.failover
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Replication"
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
   /v1/buckets/{bucket}/grants:
     post:
       summary: Share a bucket or a prefix with a user or a group
@@ -4004,7 +4774,9 @@ paths:
                   enum:
                     - read
                     - write
-                  description: Write access includes read access.
+                    - replicate
+                  description: Each includes read access. `replicate` lets another cluster
+                    replicate to the bucket.
                 prefix:
                   type: string
                   description: Covers only the keys that start with this literal text.
