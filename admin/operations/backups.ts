@@ -144,7 +144,7 @@ export const checkBackupKey = defineOperation({
 });
 
 export const getBackupStatus = defineOperation({
-  name: "backup.status",
+  name: "backup.status.get",
   summary: "Show the schedule and the newest backups, without contacting the remote",
   allow: ["apiAdmin"],
   input: {},

@@ -19,7 +19,7 @@ import {
   protectionView,
 } from "../view/protection.ts";
 import { getBackupStatus } from "./backups.ts";
-import type { OperationContext } from "./context.ts";
+import type { OperationContext, Session } from "./context.ts";
 import { openFileSystems } from "./file-systems.ts";
 import { openIndex } from "./gateway.ts";
 import { defineOperation } from "./operation.ts";
@@ -27,6 +27,21 @@ import { defineOperation } from "./operation.ts";
 const MAX_ITEMS_PER_KIND = 100;
 
 type Rating = Omit<ProtectionItem, "name">;
+
+/** A read can outlive its request while OSDs are down, so later requests join it. */
+function shareInFlight<T>(read: (context: OperationContext) => Promise<T>): typeof read {
+  const inFlight = new WeakMap<Session, Promise<T>>();
+  return (context) => {
+    const { session } = context;
+    const result = inFlight.get(session) ?? read(context).finally(() => inFlight.delete(session));
+    inFlight.set(session, result);
+    return result;
+  };
+}
+
+const readBackups = shareInFlight((context) => getBackupStatus.run(context, {}));
+const readBuckets = shareInFlight(listBuckets);
+const readFileSystems = shareInFlight(listFileSystems);
 
 export const getProtection = defineOperation({
   name: "protection.get",
@@ -36,7 +51,7 @@ export const getProtection = defineOperation({
   output: protectionView,
   async run(context): Promise<ProtectionView> {
     const nowMs = Math.floor(context.session.client.clock.wallMs());
-    const backups = getBackupStatus.run(context, {});
+    const backups = readBackups(context);
     const [{ value: status }, ...groups] = await Promise.all([
       attempt(backups),
       summarize(
@@ -45,14 +60,14 @@ export const getProtection = defineOperation({
           { name: "state", ...rateBackup(state, schedule, nowMs) },
         ]),
       ),
-      summarize("bucket", listBuckets(context, nowMs)),
+      summarize("bucket", readBuckets(context)),
       summarize(
         "volume",
         backups.then(({ volumes, schedule }) =>
           volumes.map((volume) => ({ name: volume.name, ...rateBackup(volume, schedule, nowMs) })),
         ),
       ),
-      summarize("file system", listFileSystems(context)),
+      summarize("file system", readFileSystems(context)),
     ]);
     return {
       schedule: status?.schedule,
@@ -90,10 +105,11 @@ export function rateBackup(
   return { state: "protected", ageMs, detail: schedule.target };
 }
 
-async function listBuckets(context: OperationContext, nowMs: number): Promise<ProtectionItem[]> {
+async function listBuckets(context: OperationContext): Promise<ProtectionItem[]> {
   if ((await readRecordedPools(context.session.client)) === undefined) return [];
   const { buckets, index } = await openIndex(context);
   const reports = await new ReplicationBoard(index).readAll();
+  const nowMs = Math.floor(index.clock.wallMs());
   const items: ProtectionItem[] = [];
   for await (const copy of buckets.listAll()) {
     const report = reports.get(copy.id);

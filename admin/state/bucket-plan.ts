@@ -145,8 +145,7 @@ export class BucketPlanner {
       draft.notes.push(
         `replication to ${replication.remote.name}/${replication.bucket} is not restored`,
       );
-    draft.settings.delete("replication");
-    draft.settings.delete("site");
+    for (const name of ["replication", "site", "import"] as const) draft.settings.delete(name);
     draft.edit("grants", storedGrants, (grants) => identities.mapGrants(grants));
     draft.edit("acl", storedAcl, ({ grants }) => ({
       owner,

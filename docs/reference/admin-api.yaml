@@ -2354,7 +2354,7 @@ paths:
   /v1/backups:
     get:
       summary: Show the schedule and the newest backups, without contacting the remote
-      x-operation: backup.status
+      x-operation: backup.status.get
       x-audience: admin
       responses:
         "200":

@@ -1,9 +1,9 @@
 /** The card for a bucket's replication: its target, backlog and failures. */
-import { useState } from "preact/hooks";
+import { useEffect, useState } from "preact/hooks";
 import type { ReplicationView } from "../../../admin/view/replication-schemas.ts";
 import { formatBytes, formatDuration, formatQuantity } from "../../../cluster/base/format.ts";
 import { request } from "../../client/api.ts";
-import { usePolling, useQuery } from "../../client/use-query.ts";
+import { useListing } from "../../client/use-listing.ts";
 import { ChangeButton, Checkbox } from "../../ui/controls.tsx";
 import { ConfirmButton, change, useTargetFields } from "../../ui/forms.tsx";
 import { Card, Facts, Loaded, Notice } from "../../ui/layout.tsx";
@@ -22,12 +22,13 @@ const DESCRIPTIONS = {
 
 export function ReplicationCard({ bucket }: { bucket: Bucket }) {
   const url = `${bucketPath(bucket)}/replication`;
-  const query = useQuery(
-    url,
-    () => request<ReplicationView>("GET", url),
-    usePolling(POLL_INTERVAL_MS),
-  );
+  const query = useListing(url, () => request<ReplicationView>("GET", url));
   const { role = "none", target } = query.data ?? {};
+  // A request reads every index shard, so the next one waits for its response.
+  useEffect(() => {
+    const timer = target === undefined ? undefined : setTimeout(query.reload, POLL_INTERVAL_MS);
+    return () => clearTimeout(timer);
+  }, [query.data, query.error]);
   const start = () => openDialog((close) => <TargetDialog bucket={bucket} onClose={close} />);
   const stop = () => change("Stopped the replication.", "DELETE", url);
   const failOver = () =>
@@ -83,6 +84,7 @@ function TargetDialog({ bucket, onClose }: { bucket: Bucket; onClose: () => void
     change("Started the replication.", "PUT", url, { target, copiesDeleteMarkers });
   return (
     <FormDialog title="Replicate" submitLabel="Start" onSubmit={submit} onClose={onClose}>
+      <p>This enables versioning. Old versions take space until a lifecycle rule expires them.</p>
       {fields}
       <Checkbox
         label="Copy delete markers"

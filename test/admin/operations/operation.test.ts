@@ -17,8 +17,8 @@ const PERMITTED: Record<Exclude<CallerRole, "apiReadOnly">, RegExp> = {
   admin: /./,
   monitor: /./,
   apiAdmin:
-    /^(?:user\.(?!reveal|sign-in)|volume\.(?!grant|import)|(?:kms|remote|oidc|endpoint|fs|config|diagnosis|health|map|account|bucket)\.|webhook\.(?:list|remove)|host\.(?:list|drain|maintenance)|disk\.list|osd\.(?:add|control|replace))/,
-  apiUser: /^(?:account\.|bucket\.(?!usage))/,
+    /^(?:user\.(?!reveal|sign-in)|volume\.(?!grant|import)|(?:kms|remote|oidc|endpoint|fs|config|diagnosis|health|map|account|protection)\.|bucket\.(?!failback|replication\.verify)|backup\.(?:enable|disable|status)|webhook\.(?:list|remove)|host\.(?:list|drain|maintenance)|disk\.list|osd\.(?:add|control|replace))/,
+  apiUser: /^(?:account\.|bucket\.(?!usage|replication|fail))/,
   gateway:
     /^(?:user\.(?:list|get|reveal)|(?:kms|webhook|remote|gateway|map)\.|data\.check|credential\.list)/,
   nbd: /^(?:volume\.|map\.|data\.check|credential\.list)/,
