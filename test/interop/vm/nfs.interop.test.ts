@@ -15,6 +15,7 @@ import { buildGuestImage, describeWithGuest, NFS_MODULES } from "./guest-image.t
 
 vi.setConfig({ testTimeout: 600_000 });
 
+const { KELP_LONG } = process.env;
 const run = promisify(execFile);
 /** QEMU's user network maps this address to the host's loopback. */
 const HOST = "10.0.2.2";
@@ -118,28 +119,34 @@ describeWithGuest("Linux's NFS client", () => {
   }
 
   interopTool({ command: RESTIC, debianPackage: "restic" })("with restic", () => {
-    test("backs up only changed files after a server restart, and restores all of them", async () => {
-      const [guest, mount] = await Promise.all([bootClient(RESTIC), createFileSystem("original")]);
-      const { endpoint, accessKey, secretKey } = cluster.info.s3;
-      const restic = [
-        `AWS_ACCESS_KEY_ID=${accessKey} AWS_SECRET_ACCESS_KEY=${secretKey} RESTIC_PASSWORD=secret`,
-        `${RESTIC} --no-cache --repo s3:http://${HOST}:${new URL(endpoint).port}/files`,
-      ].join(" ");
-      await guest.run(`${mount} && mkdir /mnt/tree && tar -xf /dev/vdb -C /mnt/tree`);
-      await guest.run(`${restic} init && cd /mnt && ${restic} backup --quiet .`);
+    test.runIf(KELP_LONG)(
+      "backs up only changed files after a server restart, and restores all of them",
+      async () => {
+        const [guest, mount] = await Promise.all([
+          bootClient(RESTIC),
+          createFileSystem("original"),
+        ]);
+        const { endpoint, accessKey, secretKey } = cluster.info.s3;
+        const restic = [
+          `AWS_ACCESS_KEY_ID=${accessKey} AWS_SECRET_ACCESS_KEY=${secretKey} RESTIC_PASSWORD=secret`,
+          `${RESTIC} --no-cache --repo s3:http://${HOST}:${new URL(endpoint).port}/files`,
+        ].join(" ");
+        await guest.run(`${mount} && mkdir /mnt/tree && tar -xf /dev/vdb -C /mnt/tree`);
+        await guest.run(`${restic} init && cd /mnt && ${restic} backup --quiet .`);
 
-      // restic reads a file again if its inode number or ctime has changed.
-      process.kill(await cluster.pidOf("nfs.1"), "SIGKILL");
-      await guest.run(`echo more >> /mnt/tree/a/1 && umount /mnt && ${mount}`);
-      const summary = await guest.run(`cd /mnt && ${restic} backup --json . | grep summary`);
-      expect(JSON.parse(summary)).toMatchObject({ files_new: 0, files_changed: 1 });
-      const expected = await guest.run(`cd /mnt/tree && ${DESCRIBE_TREE}`);
-      expect(expected).toContain("./link0 regular file 640 1234 5678 2");
+        // restic reads a file again if its inode number or ctime has changed.
+        process.kill(await cluster.pidOf("nfs.1"), "SIGKILL");
+        await guest.run(`echo more >> /mnt/tree/a/1 && umount /mnt && ${mount}`);
+        const summary = await guest.run(`cd /mnt && ${restic} backup --json . | grep summary`);
+        expect(JSON.parse(summary)).toMatchObject({ files_new: 0, files_changed: 1 });
+        const expected = await guest.run(`cd /mnt/tree && ${DESCRIBE_TREE}`);
+        expect(expected).toContain("./link0 regular file 640 1234 5678 2");
 
-      const mountCopy = `umount /mnt && ${await createFileSystem("restored")}`;
-      await guest.run(`${mountCopy} && ${restic} restore latest --target /mnt && ${mountCopy}`);
-      expect(await guest.run(`cd /mnt/tree && ${DESCRIBE_TREE}`)).toBe(expected);
-    });
+        const mountCopy = `umount /mnt && ${await createFileSystem("restored")}`;
+        await guest.run(`${mountCopy} && ${restic} restore latest --target /mnt && ${mountCopy}`);
+        expect(await guest.run(`cd /mnt/tree && ${DESCRIBE_TREE}`)).toBe(expected);
+      },
+    );
   });
 
   interopTool({ command: "nfs-cp", debianPackage: "libnfs-utils" })("with libnfs", () => {
