@@ -11,7 +11,7 @@ import { listedContentType, type ObjectMetadata, objectMetadata } from "./object
 export interface CopiedState {
   /** The version ID, or "null". */
   readonly id: string;
-  /** An older revision can only extend the retention. An import has none. */
+  /** An older revision can only add to the lock. An import has none. */
   readonly revision?: number | undefined;
   /** The ETag and the time tell different null versions apart. */
   readonly etag?: string | undefined;

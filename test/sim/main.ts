@@ -26,6 +26,7 @@ import { gatewayAccess } from "./gateway/access.ts";
 import { gateway, gatewayInMemory, gatewayWithConversions } from "./gateway/gateway.ts";
 import { monitors } from "./monitor/monitors.ts";
 import { ensemble } from "./paxos/ensemble.ts";
+import { sites } from "./sites/sites.ts";
 import { transport } from "./transport/transport.ts";
 import { volumes, volumesInMemory } from "./volumes/volumes.ts";
 
@@ -48,6 +49,7 @@ const SCENARIOS: readonly Scenario[] = [
   gatewayInMemory(),
   gatewayWithConversions(),
   gatewayAccess(),
+  sites(),
   volumes(),
   volumesInMemory(),
   fileSystems(),

@@ -183,7 +183,8 @@ export const copyMethods = {
     const old = extras?.lock;
     const binding = findBindingRetention(context, old, request);
     const retention = extendRetention(isStale ? old?.retention : binding, lock?.retention);
-    const hasLegalHold = (isStale ? undefined : lock?.hasLegalHold) ?? old?.hasLegalHold;
+    const [newer, older] = isStale ? [old, lock] : [lock, old];
+    const hasLegalHold = newer?.hasLegalHold ?? older?.hasLegalHold;
     const { metadata = stored.details.metadata, ...listed } = (isStale ? undefined : swift) ?? {};
     const details = { ...stored.details, metadata, tags: isStale ? stored.details.tags : tags };
     const hasNewMetadata = !equalBytes(metadata, stored.details.metadata);

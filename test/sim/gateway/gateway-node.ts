@@ -268,7 +268,7 @@ export async function createBucket(
 }
 
 /** Wraps a log to report any logged error that was not caused by a cluster failure. */
-function failOnUnexpectedErrors(log: Log, reportViolation: (reason: string) => void): Log {
+export function failOnUnexpectedErrors(log: Log, reportViolation: (reason: string) => void): Log {
   return {
     ...log,
     error(message, fields = {}) {

@@ -1,0 +1,179 @@
+/**
+ * The model of the `sites` scenario. It observes each commit of both bucket indexes, so it also
+ * knows the writes whose responses were lost.
+ */
+import { indexClass, type KeyMutation } from "../../../client/class/bucket-index/index-class.ts";
+import { positionOfKey } from "../../../client/class/bucket-index/index-keys.ts";
+import {
+  type IndexedVersion,
+  MAX_PAGE_ITEMS,
+} from "../../../client/class/bucket-index/index-values.ts";
+import { formatVersionId } from "../../../client/class/bucket-index/version-id.ts";
+import type { ClassMethod } from "../../../client/class/class-method.ts";
+import type { ObjectStep } from "../../../cluster/message/osd-op.ts";
+import { type Codec, decode } from "../../../cluster/wire/codec.ts";
+import { storedTags } from "../../../gateway/s3/protocol/tagging.ts";
+
+export type SiteName = "a" | "b";
+export const otherThan = (site: SiteName): SiteName => (site === "a" ? "b" : "a");
+
+export type CallShard = <In, Out>(method: ClassMethod<In, Out>, input: In) => Promise<Out>;
+
+type Mutation = KeyMutation & { readonly copy?: unknown; readonly sequence?: number };
+const { put, completeUpload, remove, expireVersion, amend, setLock, updateCopy } = indexClass;
+const MUTATIONS = new Map(
+  [put, completeUpload, remove, expireVersion, amend, setLock, updateCopy].map(
+    ({ method, input }) => [method, input as Codec<Mutation>],
+  ),
+);
+
+export interface WrittenVersion {
+  readonly id: string;
+  readonly term: number;
+  readonly original: IndexedVersion;
+  readonly copies: Map<SiteName, IndexedVersion>;
+  /** The sites that have had the version at any time. */
+  readonly reached: Set<SiteName>;
+  /** The sites whose present cluster has deleted or expired the version. */
+  readonly deletedAt: Set<SiteName>;
+  /** The last change of the highest term. Its tag is unknown if its cluster was destroyed. */
+  lastChange?: { readonly term: number; readonly site: SiteName; tag: string | undefined };
+}
+
+export class History {
+  readonly counts = new Map<string, number>();
+  /** The site that has failed over, and must not accept copies yet (invariant G36). */
+  fenced: SiteName | undefined;
+  /** Each key's versions by ID, in commit order. */
+  readonly #keys = new Map<string, Map<string, WrittenVersion>>();
+  readonly #report: (reason: string) => void;
+
+  constructor(report: (reason: string) => void) {
+    this.#report = report;
+  }
+
+  count(what: string): void {
+    this.counts.set(what, (this.counts.get(what) ?? 0) + 1);
+  }
+
+  /** Returns the versions in the order that every listing must have: by term, and newest first. */
+  versionsOf(key: string): WrittenVersion[] {
+    const all = [...(this.#keys.get(key)?.values() ?? [])];
+    return all.sort((left, right) => left.term - right.term).reverse();
+  }
+
+  forgetCluster(site: SiteName): void {
+    for (const versions of this.#keys.values()) {
+      for (const { copies, deletedAt, lastChange } of versions.values()) {
+        copies.delete(site);
+        deletedAt.delete(site);
+        if (lastChange?.site === site) lastChange.tag = undefined;
+      }
+    }
+  }
+
+  /** Call this after each successful operation, before any other runs. */
+  async observe(site: SiteName, step: ObjectStep | undefined, call: CallShard): Promise<void> {
+    if (step?.type !== "call") return;
+    const codec = MUTATIONS.get(step.method);
+    if (codec) await this.#onMutation(site, step.method, decode(codec, step.input), call);
+    if (step.method !== "settlePending") return;
+    const { bucket, key } = decode(indexClass.settlePending.input, step.input);
+    for (const [id, version] of await listKey(call, bucket, key)) {
+      const written = this.#keys.get(key)?.get(id);
+      const isNew = written?.copies.get(site)?.delivery?.state !== "completed";
+      written?.copies.set(site, version);
+      if (written && isNew && version.delivery?.state === "completed")
+        this.#checkCompleted(site, written, version);
+    }
+  }
+
+  #checkCompleted(site: SiteName, written: WrittenVersion, ours: IndexedVersion): void {
+    this.count("completions");
+    const target = otherThan(site);
+    const theirs = written.copies.get(target);
+    const subject = `version ${written.id} is COMPLETED at ${site}`;
+    if (!written.reached.has(target)) this.#report(`${subject}, but was never copied`);
+    if (theirs === undefined || written.deletedAt.size > 0) return;
+    if (
+      (theirs.revision ?? 0) < (ours.revision ?? 0) ||
+      retainedUntil(theirs) < retainedUntil(ours)
+    )
+      this.#report(`${subject}, but its copy is out of date`);
+  }
+
+  async #onMutation(site: SiteName, method: string, input: Mutation, call: CallShard) {
+    const { bucket, key, replication, sequence } = input;
+    const term = replication?.term ?? 0;
+    const isCopy = input.copy !== undefined || method === "updateCopy";
+    if (isCopy && this.fenced === site) this.#report(`${site} accepted a copy after its failover`);
+    const known = this.#keys.get(key) ?? new Map<string, WrittenVersion>();
+    this.#keys.set(key, known);
+    if (input.versioning === "off") known.clear();
+    const listed = await listKey(call, bucket, key);
+    for (const [id, version] of listed) {
+      if (isCopy && !known.has(id)) this.#report(`a copy created the unknown version ${id}`);
+      const written = known.get(id) ?? newVersion(id, term, version);
+      known.set(id, written);
+      this.#recordCopy(site, written, version, term);
+      if (isCopy || version.sequence !== sequence || method === "expireVersion") continue;
+      if (term < (written.lastChange?.term ?? 0)) continue;
+      const selector = { type: "sequence", sequence } as const;
+      const { stored } = await call(indexClass.get, { bucket, key, selector });
+      const tag = stored && (decode(storedTags, stored.details.tags)[0]?.value ?? "");
+      written.lastChange = { term, site, tag };
+    }
+    for (const { id, copies, reached, deletedAt } of known.values()) {
+      if (listed.some(([other]) => other === id) || !copies.delete(site)) continue;
+      deletedAt.add(site);
+      if (isCopy) this.#report(`a copy removed version ${id}`);
+      if (method !== "expireVersion") continue;
+      this.count("expirations");
+      if (replication?.epoch !== undefined && reached.size < 2)
+        this.#report(`lifecycle expired version ${id} before it was copied`);
+    }
+    const found = listed.map(([id]) => id).join();
+    const expected = this.versionsOf(key).flatMap(({ id, copies }) => (copies.has(site) ? id : []));
+    if (found !== expected.join())
+      this.#report(`${site} lists ${key} as ${found}, expected ${expected}`);
+  }
+
+  #recordCopy(site: SiteName, written: WrittenVersion, version: IndexedVersion, term: number) {
+    const { id, original, copies, reached } = written;
+    const old = copies.get(site);
+    if (old === undefined) this.count(version === original ? "writes" : "copies");
+    if (!reached.has(site) && written.term < term) this.count("late copies");
+    if (
+      version.modifiedAtMs !== original.modifiedAtMs ||
+      version.summary.etag !== original.summary.etag
+    )
+      this.#report(`version ${id} has another time or ETag at ${site}`);
+    if (old && retainedUntil(version) < retainedUntil(old))
+      this.#report(`the retention of version ${id} was shortened at ${site}`);
+    copies.set(site, version);
+    reached.add(site);
+  }
+}
+
+function newVersion(id: string, term: number, original: IndexedVersion): WrittenVersion {
+  return { id, term, original, copies: new Map(), reached: new Set(), deletedAt: new Set() };
+}
+
+function retainedUntil({ extras }: IndexedVersion): number {
+  return extras?.lock?.retention?.untilMs ?? 0;
+}
+
+/** No key of the scenario is a prefix of another. */
+async function listKey(call: CallShard, bucket: string, key: string) {
+  const query = {
+    bucket,
+    from: positionOfKey(key),
+    prefix: key,
+    delimiter: "",
+    limit: MAX_PAGE_ITEMS,
+  };
+  const { items } = await call(indexClass.listVersions, query);
+  return items.flatMap((item) =>
+    item.type === "version" ? [[formatVersionId(item.version), item.version] as const] : [],
+  );
+}
