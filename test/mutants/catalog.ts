@@ -8,6 +8,7 @@ import { BUCKET_INDEX_MUTANTS } from "./catalog/bucket-index.ts";
 import { CHECKSUMMED_STORE_MUTANTS } from "./catalog/checksummed-store.ts";
 import { COLLECTOR_MUTANTS } from "./catalog/collector.ts";
 import { CONTROLLER_MUTANTS } from "./catalog/controller.ts";
+import { COPY_MUTANTS } from "./catalog/copies.ts";
 import { CREDENTIAL_MUTANTS } from "./catalog/credentials.ts";
 import { DISK_MUTANTS } from "./catalog/disk.ts";
 import { DISK_REPLACEMENT_MUTANTS } from "./catalog/disk-replacement.ts";
@@ -64,6 +65,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...NFS_MUTANTS,
   ...BUCKET_INDEX_MUTANTS,
   ...COLLECTOR_MUTANTS,
+  ...COPY_MUTANTS,
   ...RESERVATION_MUTANTS,
   ...TRANSITION_MUTANTS,
   ...STRIPE_MUTANTS,

@@ -45,15 +45,17 @@ export async function openReplica(call: ApiCall): Promise<S3Response> {
 
 export async function putReplica(call: ApiCall): Promise<S3Response> {
   const site = checkStream(await call.bucket(), call.headers[REPLICA_HEADER]);
-  const { version, body } = await readDescriptor(call);
-  const { content, tags, lock, sequence, revision } = version;
+  const { version: sent, body } = await readDescriptor(call);
+  const { content, tags, lock, sequence, revision } = sent;
   const upload = content.type === "upload" ? await findPendingUpload(call, content) : undefined;
   call.addParameters({ tags, lock });
   const implied = content.type === "deleteMarker" ? "s3:ReplicateDelete" : "s3:ReplicateTags";
   await call.authorizeBucket({}, [call.action, implied]);
   // A source takes only the late writes of earlier terms. It made those of its own term itself.
-  if (site.role === "source" && termOfSequence(Math.max(sequence, revision)) >= site.term)
-    return OK;
+  const isOwn = (number: number) => site.role === "source" && termOfSequence(number) >= site.term;
+  if (isOwn(sequence)) return OK;
+  // The sender may have merged this site's revision with a lock that it had not sent yet.
+  const version = isOwn(revision) ? { ...sent, revision: 0 } : sent;
   if (content.type === "data") await storeData(call, version, content, body);
   else if (content.type === "deleteMarker") await storeDeleteMarker(call, version);
   else if (upload !== undefined) await completeUpload(call, version, upload);

@@ -107,6 +107,7 @@ export class World {
     const [client, direct] = [new FakeClient(cluster), new FakeClient(cluster)];
     const delay = () =>
       sleepRandom(env, this.#isFaulty(OSD_STALL_CHANCE) ? OSD_STALL_MS_MEAN : OSD_LATENCY_MS_MEAN);
+    const delayResponse = <T>(response: T) => delay().then(() => response);
     client.operate = async (address, steps, options) => {
       await delay();
       const operation = this.#lastOperation.then(async () => {
@@ -118,9 +119,9 @@ export class World {
         return result;
       });
       this.#lastOperation = operation;
-      return await operation.finally(delay);
+      return await operation.then(delayResponse);
     };
-    client.list = (...args) => direct.list(...args).finally(delay);
+    client.list = (...args) => direct.list(...args).then(delayResponse);
     return assembleGateway({
       client,
       clock: env.clock,

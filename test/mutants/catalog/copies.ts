@@ -1,0 +1,79 @@
+import type { Mutant } from "../mutant.ts";
+
+const scenario = "sites";
+const test = "test/gateway/service/copies.test.ts";
+
+export const COPY_MUTANTS: readonly Mutant[] = [
+  {
+    name: "copies/failover-keeps-counter",
+    invariant: "G32: writes after a failover sort above those of the old site.",
+    file: "osd/class/bucket-index/shard.ts",
+    find: "startOfTerm(this.term)",
+    replace: "startOfTerm(0)",
+    killedBy: { scenario, seed: 1 },
+  },
+  {
+    name: "copies/ordered-by-arrival",
+    invariant: "G33: a late copy does not displace a newer version.",
+    file: "osd/class/bucket-index/copies.ts",
+    find: "await chooseSequence(omap, versions, copy)",
+    replace: "versions.nextSequence(0)",
+    killedBy: { scenario, seed: 1 },
+  },
+  {
+    name: "copies/retry-duplicates",
+    invariant: "G33: a repeated copy adds no version.",
+    file: "osd/class/bucket-index/copies.ts",
+    find: "if (existing !== undefined) {",
+    replace: "if (existing?.isNull) {",
+    killedBy: { scenario, seed: 1 },
+  },
+  {
+    name: "copies/old-revision-applies",
+    invariant: "G33: a delayed copy does not undo a later change.",
+    file: "osd/class/bucket-index/copies.ts",
+    find: "revision < oldRevision",
+    replace: "false",
+    killedBy: { scenario, seed: 1 },
+  },
+  {
+    name: "copies/retention-shortened",
+    invariant: "G33: a copy never shortens retention.",
+    file: "osd/class/bucket-index/copies.ts",
+    find: "if (copied.untilMs < old.untilMs) return old;",
+    replace: "",
+    killedBy: { test, title: "longest retention" },
+  },
+  {
+    name: "copies/acknowledges-any-revision",
+    invariant: "G34: a change that commits during a transfer stays pending.",
+    file: "osd/class/bucket-index/pending.ts",
+    find: " && revision === (version.revision ?? 0)",
+    replace: "",
+    killedBy: { scenario, seed: 1 },
+  },
+  {
+    name: "copies/backfill-skips-completed",
+    invariant: "G34: a new epoch queues the versions that an earlier target received.",
+    file: "osd/class/bucket-index/pending.ts",
+    find: "delivery?.epoch === epoch) continue",
+    replace: "delivery !== undefined) continue",
+    killedBy: { scenario, seed: 1 },
+  },
+  {
+    name: "copies/pending-version-expires",
+    invariant: "G35: lifecycle rules wait for replication.",
+    file: "osd/class/bucket-index/expiration.ts",
+    find: 'status === "PENDING" || ',
+    replace: "",
+    killedBy: { scenario, seed: 1 },
+  },
+  {
+    name: "copies/merged-lock-dropped",
+    invariant: "G34: the old site's unsent lock reaches the new source.",
+    file: "gateway/s3/handlers/replica.ts",
+    find: "if (isOwn(sequence))",
+    replace: "if (isOwn(sequence) || isOwn(revision))",
+    killedBy: { scenario, seed: 21 },
+  },
+];
