@@ -10,7 +10,7 @@ export const COPY_MUTANTS: readonly Mutant[] = [
     file: "osd/class/bucket-index/shard.ts",
     find: "startOfTerm(this.term)",
     replace: "startOfTerm(0)",
-    killedBy: { scenario, seed: 1 },
+    killedBy: { scenario, seed: 2 },
   },
   {
     name: "copies/ordered-by-arrival",
@@ -34,7 +34,7 @@ export const COPY_MUTANTS: readonly Mutant[] = [
     file: "osd/class/bucket-index/copies.ts",
     find: "revision < oldRevision",
     replace: "false",
-    killedBy: { scenario, seed: 1 },
+    killedBy: { scenario, seed: 2 },
   },
   {
     name: "copies/retention-shortened",
@@ -58,7 +58,7 @@ export const COPY_MUTANTS: readonly Mutant[] = [
     file: "osd/class/bucket-index/pending.ts",
     find: "delivery?.epoch === epoch) continue",
     replace: "delivery !== undefined) continue",
-    killedBy: { scenario, seed: 1 },
+    killedBy: { scenario, seed: 2 },
   },
   {
     name: "copies/pending-version-expires",
@@ -66,7 +66,7 @@ export const COPY_MUTANTS: readonly Mutant[] = [
     file: "osd/class/bucket-index/expiration.ts",
     find: 'status === "PENDING" || ',
     replace: "",
-    killedBy: { scenario, seed: 1 },
+    killedBy: { scenario, seed: 3 },
   },
   {
     name: "copies/merged-lock-dropped",

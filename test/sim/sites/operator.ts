@@ -16,7 +16,6 @@ import {
 } from "../../../gateway/service/sites.ts";
 import { ServiceError } from "../../../gateway/service-error.ts";
 import { storedGrants, userGranteeId } from "../../../gateway/store/bucket-grants.ts";
-import { readReplication } from "../../../gateway/store/bucket-replication.ts";
 import { readBacklog } from "../../../gateway/store/pending-versions.ts";
 import { ReplicationBoard } from "../../../gateway/store/replication-status.ts";
 import { callerTo } from "../../gateway/http/assembled-gateway.ts";
@@ -109,8 +108,7 @@ const COMMANDS = {
   async failOver({ world, site, gateway }: Context) {
     const bucket = await gateway.buckets.get(BUCKET);
     await startTerm(gateway, bucket, "source");
-    // A bucket that still has a configuration contacts the old source, which may then send again.
-    if (readReplication(bucket) === undefined) world.history.fenced = site;
+    world.history.fenced = site;
   },
 
   async failBack({ env, world, site, gateway }: Context) {
