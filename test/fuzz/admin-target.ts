@@ -147,7 +147,7 @@ function adminRequests(name: string): Record<string, Draft> {
     AdminPreviewWeight: json("POST /v1/previews/command", {
       type: "osdReweight",
       osd: 0,
-      weight: 0.5,
+      weight: 0.999,
     }),
     AdminPreviewNewOsd: json("POST /v1/previews/new-osd", { host: "h9" }),
     AdminPreviewFailure: createDraft("POST /v1/previews/failed-osd/0"),

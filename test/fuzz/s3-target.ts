@@ -58,6 +58,7 @@ const WORKFLOWS: readonly (readonly Operation[])[] = [
   ["OpenReplica", "PutReplica", "PutReplica", "PutReplica"],
   ["PutBucketWebsite", "GetBucketWebsite"],
   ["PutPublicAccessBlock", "GetPublicAccessBlock"],
+  ["PutBucketOwnershipControls", "GetBucketOwnershipControls"],
   ["PutBucketCors", "Preflight"],
   ["PutBucketPolicy", "DeleteObjects"],
   ["PutBucketLifecycleConfiguration", "PutObject"],
