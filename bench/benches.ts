@@ -16,6 +16,7 @@ import { paxosBench } from "./cluster/paxos.ts";
 import { peersBench } from "./cluster/peers.ts";
 import { reclaimBench } from "./cluster/reclaim.ts";
 import { recoveryBench } from "./cluster/recovery.ts";
+import { replicationBench } from "./cluster/replication.ts";
 import { s3Bench } from "./cluster/s3.ts";
 import { swiftBench } from "./cluster/swift.ts";
 import { tlsBench } from "./cluster/tls.ts";
@@ -60,6 +61,7 @@ export const BENCHES: readonly Bench[] = [
   fairnessBench,
   tlsBench,
   encryptionBench,
+  replicationBench,
   erasureBench,
   budgetBench,
   growthBench,
