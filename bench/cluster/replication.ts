@@ -1,4 +1,4 @@
-/** Bucket replication between two clusters on this machine. BENCH_PARTS selects the parts. */
+/** Bucket replication between two clusters of one OSD each. BENCH_PARTS selects the parts. */
 import { execFile, spawnSync } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -27,7 +27,7 @@ import {
 
 const { BENCH_PARTS, BENCH_PENDING = "1000000" } = process.env;
 const SIZES = {
-  full: { small: 8_000, large: 24, pending: Number(BENCH_PENDING), roundCount: 7, roundMs: 2_000 },
+  full: { small: 3_000, large: 18, pending: Number(BENCH_PENDING), roundCount: 7, roundMs: 2_000 },
   tiny: { small: 20, large: 1, pending: 100, roundCount: 1, roundMs: 200 },
 };
 const ROUND_TRIP_MS = 50;
@@ -73,8 +73,8 @@ export const replicationBench: Bench = {
     try {
       progress("starting two clusters");
       const [source, target] = [
-        keep(await startS3Cluster(3, 16)),
-        keep(await startS3Cluster(3, 16)),
+        keep(await startS3Cluster(1, 16)),
+        keep(await startS3Cluster(1, 16)),
       ];
       const { port, accessKey, secretKey } = target.endpoint;
       const ports = { near: port, far: await link.listen(port, ROUND_TRIP_MS) };
@@ -86,7 +86,7 @@ export const replicationBench: Bench = {
         target: keep(connect(target.endpoint)),
       };
       const setup = { source, target, clients, ports, link, sizes: SIZES[scale], progress };
-      const warmUpCount = setup.sizes.small / 4;
+      const warmUpCount = setup.sizes.small / 2;
       const { bucket } = await createBucket(setup, warmUpCount);
       await waitForCopies(setup, await replicate(setup, bucket, "near"), warmUpCount);
       const results: Measurement[] = [];

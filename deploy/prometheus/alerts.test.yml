@@ -288,3 +288,20 @@ tests:
             exp_annotations:
               summary: The NFS server cannot open file system home.
               runbook: docs/how-to/troubleshooting.md#an-nfs-mount-hangs
+
+  - name: one bucket's replication stalls
+    interval: 1m
+    input_series:
+      - series: kelp_s3_replication_lag_seconds{job="kelp", bucket="photos", host="h1"}
+        values: 0+60x30
+      - series: kelp_s3_replication_lag_seconds{job="kelp", bucket="logs", host="h1"}
+        values: 1x30
+    alert_rule_test:
+      - { alertname: KelpReplicationLagging, eval_time: 18m, exp_alerts: [] }
+      - alertname: KelpReplicationLagging
+        eval_time: 25m
+        exp_alerts:
+          - exp_labels: { job: kelp, bucket: photos, severity: warning }
+            exp_annotations:
+              summary: The copy of bucket photos is over 15 minutes behind.
+              runbook: docs/how-to/troubleshooting.md#replication_delayed

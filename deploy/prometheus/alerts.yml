@@ -175,6 +175,16 @@ groups:
           summary: "The HTTPS certificate of a gateway on {{ $labels.host }} expires within a week."
           runbook: docs/how-to/troubleshooting.md#an-https-certificate-is-about-to-expire
 
+      - alert: KelpReplicationLagging
+        expr: |
+          max by (job, bucket) (kelp_s3_replication_lag_seconds) > 900
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The copy of bucket {{ $labels.bucket }} is over 15 minutes behind."
+          runbook: docs/how-to/troubleshooting.md#replication_delayed
+
       - alert: KelpAccessLogDropping
         expr: |
           sum by (job, host) (increase(kelp_s3_access_log_dropped_lines_total[10m])) > 0

@@ -228,7 +228,13 @@ export class BucketStream {
       ]);
     const options = { client: link.client, replication, saveUpload };
     return new Sender({
-      ...{ bucket, replication, queue, clock, signal, checkTarget, slots: link.slots },
+      bucket,
+      replication,
+      queue,
+      clock,
+      signal,
+      checkTarget,
+      slots: link.slots,
       source: new LocalSource(objects, bucket, signal),
       target: targetId
         ? new KelpTarget(options, streamHeaders(targetId, siteOf(bucket)))

@@ -15,7 +15,7 @@ import { decode } from "../../cluster/wire/codec.ts";
 import { storedTags } from "../s3/protocol/tagging.ts";
 import type { FoundVersion, ObjectService, VersionContent } from "../service/object-service.ts";
 import type { Bucket } from "../store/buckets.ts";
-import type { Ticket } from "../ticket.ts";
+import { type Ticket, UNLIMITED_TICKET } from "../ticket.ts";
 import {
   type DescribedVersion,
   type ListedVersion,
@@ -27,14 +27,8 @@ const KEY_PAGE_ITEMS = 32;
 /** A read holds two chunks of this size. The number of transfers bounds the total. */
 const CHUNK_BYTES = 1 << 20;
 const TICKET: Ticket = {
-  heldBytes: 0,
-  spareBytes: CHUNK_BYTES,
-  admit: () => undefined,
-  reserve: async () => {},
+  ...UNLIMITED_TICKET,
   borrow: (maxBytes) => Math.min(maxBytes, CHUNK_BYTES),
-  release: () => {},
-  pace: () => undefined,
-  run: (_kind, work) => work(),
 };
 
 export interface VersionRef {

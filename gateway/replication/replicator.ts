@@ -217,8 +217,9 @@ export class Replicator {
       return old;
     old?.client.close();
     const slots = {
-      keys: new Semaphore(MAX_CONCURRENT_KEYS),
-      large: new Semaphore(MAX_LARGE_TRANSFERS),
+      smallKeys: new Semaphore(MAX_CONCURRENT_KEYS),
+      largeKeys: new Semaphore(MAX_CONCURRENT_KEYS),
+      largeTransfers: new Semaphore(MAX_LARGE_TRANSFERS),
     };
     const link = { remote, client: connect(remote), slots };
     this.#links.set(remote.name, link);

@@ -20,7 +20,7 @@ import { pause } from "../../cluster/base/waiters.ts";
 import { findRule, type Replication } from "../store/bucket-replication.ts";
 import type { Bucket } from "../store/buckets.ts";
 import { settlePending } from "../store/pending-versions.ts";
-import { Copier } from "./copy.ts";
+import { Copier, LARGE_BYTES } from "./copy.ts";
 import {
   formatReceipt,
   type LocalSource,
@@ -45,8 +45,8 @@ export interface SenderOptions {
   readonly queue: PendingQueue;
   readonly source: LocalSource;
   readonly target: ReplicaTarget;
-  /** The limits on keys and on large transfers, which all buckets of a remote share. */
-  readonly slots: { readonly keys: Semaphore; readonly large: Semaphore };
+  /** All buckets of a remote share these. Small keys have their own, so that they keep flowing. */
+  readonly slots: Readonly<Record<"smallKeys" | "largeKeys" | "largeTransfers", Semaphore>>;
   readonly clock: Clock;
   readonly signal: AbortSignal;
   /** Aborts the signal if the whole target is unusable. */
@@ -74,7 +74,7 @@ export class Sender {
 
   constructor(options: SenderOptions) {
     this.#options = options;
-    this.#copier = new Copier(options.source, options.target, options.slots.large);
+    this.#copier = new Copier(options.source, options.target, options.slots.largeTransfers);
   }
 
   /** When a pass will next include the failed versions. */
@@ -99,7 +99,7 @@ export class Sender {
       const previous = last?.key === key ? last.task : undefined;
       const isBusy: boolean = last?.key === key ? previous === undefined : this.#tasks.has(key);
       if (isBusy) this.#defer(key);
-      const waitedMs = isBusy ? 0 : await this.#acquireSlot();
+      const waitedMs = isBusy ? 0 : await this.#acquireSlot(items);
       if (isRetry) retryingMs += waitedMs;
       last = { key, task: isBusy ? undefined : this.#startTask(key, items, previous) };
     }
@@ -113,11 +113,16 @@ export class Sender {
     else this.#options.requestPass();
   }
 
-  async #acquireSlot(): Promise<number> {
-    const { slots, clock, signal } = this.#options;
+  #slotsFor(items: readonly PendingVersion[]): Semaphore {
+    const { smallKeys, largeKeys } = this.#options.slots;
+    return items.some(({ size }) => size > LARGE_BYTES) ? largeKeys : smallKeys;
+  }
+
+  async #acquireSlot(items: readonly PendingVersion[]): Promise<number> {
+    const { clock, signal } = this.#options;
     if (this.refusal !== undefined) await pause(clock, FULL_PAUSE_MS, signal);
     const startMs = clock.nowMs();
-    await slots.keys.acquire();
+    await this.#slotsFor(items).acquire();
     return clock.nowMs() - startMs;
   }
 
@@ -130,7 +135,7 @@ export class Sender {
       // The outcome could not be recorded, so the version is still queued.
       .catch(describeError)
       .finally(() => {
-        this.#options.slots.keys.release();
+        this.#slotsFor(items).release();
         if (this.#tasks.get(key) !== task) return;
         this.#tasks.delete(key);
         if (this.#deferred.delete(key)) this.#options.requestPass();
@@ -166,8 +171,10 @@ export class Sender {
     if (!target.keepsOrder && !version.isCurrent && targetId !== earlierId && !order.isChecked) {
       // This copy now hides any newer one, which must therefore be sent again (invariant G39).
       const hidden = await source.findNewerCopy(version);
-      if (hidden) await this.#settle(hidden, { state: "pending", receipt: "" });
-      if (hidden) this.#deferred.add(item.key);
+      if (hidden !== undefined) {
+        await this.#settle(hidden, { state: "pending", receipt: "" });
+        this.#deferred.add(item.key);
+      }
       order.isChecked = true;
     }
     if (this.refusal !== undefined) this.#retrySoon();
