@@ -27,7 +27,7 @@ import {
 
 const { BENCH_PARTS, BENCH_PENDING = "1000000" } = process.env;
 const SIZES = {
-  full: { small: 3_000, large: 18, pending: Number(BENCH_PENDING), roundCount: 7, roundMs: 2_000 },
+  full: { small: 3_000, large: 36, pending: Number(BENCH_PENDING), roundCount: 15, roundMs: 1_000 },
   tiny: { small: 20, large: 1, pending: 100, roundCount: 1, roundMs: 200 },
 };
 const ROUND_TRIP_MS = 50;
@@ -144,8 +144,8 @@ async function measureLag(setup: Setup): Promise<Measurement[]> {
   const { sizes, progress } = setup;
   progress("lag");
   const unreplicated = await createBucket(setup);
-  await unreplicated.run(PUT, 2 * sizes.roundMs);
-  const rate = (await unreplicated.run(PUT, 2 * sizes.roundMs)).perSecond / 4;
+  await unreplicated.run(PUT, 3 * sizes.roundMs);
+  const rate = (await unreplicated.run(PUT, 3 * sizes.roundMs)).perSecond / 4;
   const { bucket } = await createBucket(setup, 1);
   const copy = await replicate(setup, bucket, "near");
   await waitForCopies(setup, copy, 1);
@@ -163,7 +163,11 @@ async function measureLag(setup: Setup): Promise<Measurement[]> {
   };
   const writes: Promise<void>[] = [];
   const startMs = performance.now();
-  for (let nowMs = 0; nowMs < 10 * sizes.roundMs; nowMs = performance.now() - startMs) {
+  for (
+    let nowMs = 0;
+    nowMs < sizes.roundCount * sizes.roundMs;
+    nowMs = performance.now() - startMs
+  ) {
     while (writes.length <= (nowMs * rate) / 1_000) writes.push(write(writes.length));
     await sleep(10);
   }

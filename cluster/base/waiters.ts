@@ -103,6 +103,10 @@ export class Wakeup {
     this.#clock = clock;
   }
 
+  get isSet(): boolean {
+    return this.#isSet;
+  }
+
   set(): void {
     this.#isSet = true;
     this.#waiters.wakeAll();

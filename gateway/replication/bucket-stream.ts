@@ -35,7 +35,6 @@ import { describeError, isSelected, REST_FACTOR, Sender, type SenderOptions } fr
 
 /** Even an idle bucket's queue, settings and target are checked this often. */
 export const SWEEP_INTERVAL_MS = 15_000;
-/** Bucket settings are cached for as long, so a shorter interval could miss a change. */
 const REPORT_INTERVAL_MS = 1_000;
 const IDLE_REPORT_INTERVAL_MS = 45_000;
 const MIN_RECONNECT_MS = 500;
@@ -119,12 +118,15 @@ export class BucketStream {
   async #keepSending(): Promise<void> {
     const { clock } = this.#options;
     const { signal } = this.#lifetime;
-    for (let delayMs = MIN_RECONNECT_MS; !signal.aborted; await pause(clock, delayMs, signal)) {
+    for (let delayMs = MIN_RECONNECT_MS; !signal.aborted; ) {
       await this.#connectAndSend().catch((error: unknown) => this.#fail(error));
       const isFailing = this.#error !== undefined && this.#connection?.sender === undefined;
       delayMs = isFailing ? Math.min(2 * delayMs, SWEEP_INTERVAL_MS) : MIN_RECONNECT_MS;
       this.#connection = undefined;
       if (isFailing) this.#offlineScan ??= this.#scanOffline();
+      // New writes must not cause more attempts to reach a failing target.
+      if (this.#error !== undefined) await pause(clock, delayMs, signal);
+      else await this.#passDue.wait(delayMs, signal);
     }
   }
 
@@ -151,7 +153,7 @@ export class BucketStream {
 
   async #connectAndSend(): Promise<void> {
     const { buckets, clock } = this.#options;
-    const bucket = await buckets.refresh(this.bucket);
+    const bucket = await buckets.reload(this.bucket);
     const replication = readReplication(bucket);
     if (replication === undefined) return;
     const link = await this.#authorize(bucket, replication);
@@ -201,7 +203,7 @@ export class BucketStream {
       this.#witness = lastSent ?? this.#witness;
       return;
     }
-    const current = await buckets.refresh(bucket);
+    const current = await buckets.reload(bucket);
     const epoch = isLost || replication.targetId ? current.generation + 1 : replication.epoch;
     if (hasSameSettings(bucket, current))
       await buckets.set(
@@ -280,25 +282,33 @@ export class BucketStream {
   }
 
   async #keepReporting(): Promise<void> {
-    const { buckets, queue, board, clock } = this.#options;
+    const { buckets, clock } = this.#options;
     const { signal } = this.#lifetime;
     for (let restMs = 0; ; await this.#reportDue.wait(SWEEP_INTERVAL_MS, signal)) {
       await pause(clock, Math.max(REPORT_INTERVAL_MS, restMs), signal);
       if (signal.aborted) return;
       const startMs = clock.nowMs();
-      this.bucket = await buckets.refresh(this.bucket);
+      this.bucket = await buckets.reload(this.bucket);
       const replication = readReplication(this.bucket);
-      if (replication === undefined) break;
+      if (replication === undefined) {
+        await this.#cleanUp();
+        if (this.#reportDue.isSet) continue;
+        return;
+      }
       await this.#checkSettings(replication).catch((error: unknown) => this.#fail(error));
       await this.#storeReport(replication.epoch);
       restMs = Math.min(REST_FACTOR * (clock.nowMs() - startMs), SWEEP_INTERVAL_MS);
       if (this.#error !== undefined) restMs = Math.max(restMs, 5 * REPORT_INTERVAL_MS);
     }
+  }
+
+  async #cleanUp(): Promise<void> {
+    const { queue, board } = this.#options;
     this.#connection?.lifetime.abort();
     this.report = undefined;
     await board.write(this.bucket.id, undefined);
     // Without a configuration, listing a shard's queue empties it.
-    await queue.scan(this.bucket, "all", signal).next();
+    await queue.scan(this.bucket, "all", this.#lifetime.signal).next();
     await queue.refreshMarks(this.bucket);
   }
 

@@ -182,6 +182,12 @@ export class Buckets {
     return current;
   }
 
+  /** Like `refresh`, but bypasses the cache. */
+  reload(bucket: BucketName & Pick<Bucket, "id">): Promise<Bucket> {
+    this.#invalidate(bucket);
+    return this.refresh(bucket);
+  }
+
   /**
    * Mutates a key, and records the notification that the bucket's rules require (invariant G17).
    * Throws CONFLICT if the settings in `bucket` are out of date.

@@ -35,6 +35,7 @@ import { REACHABILITY_MUTANTS } from "./catalog/reachability.ts";
 import { RECLAIM_MUTANTS } from "./catalog/reclaim.ts";
 import { RECOVERY_MUTANTS } from "./catalog/recovery.ts";
 import { REPLICATION_MUTANTS } from "./catalog/replication.ts";
+import { REPLICATOR_MUTANTS } from "./catalog/replicator.ts";
 import { RESERVATION_MUTANTS } from "./catalog/reservations.ts";
 import { S3_DAMAGE_MUTANTS } from "./catalog/s3-damage.ts";
 import { S3_IMPORT_MUTANTS } from "./catalog/s3-import.ts";
@@ -95,6 +96,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...SEGMENT_MUTANTS,
   ...SHARING_MUTANTS,
   ...SITE_MUTANTS,
+  ...REPLICATOR_MUTANTS,
   ...SWIFT_MUTANTS,
   ...TRANSFER_MUTANTS,
   ...BACKUP_MUTANTS,

@@ -167,7 +167,9 @@ export class Shard {
 
   /** Whether the shard should be split. The limits bound the duration of a split or a recovery. */
   get splitNeed(): SplitNeed {
-    const { entries, entryBytes } = this.#counts;
+    const { entryBytes } = this.#counts;
+    // Pending entries are temporary, and extra splits would slow the clients during an outage.
+    const entries = this.#counts.entries - (this.header.backlog?.versions ?? 0);
     const fill = Math.max(entries / SPLIT_THRESHOLD_ENTRIES, entryBytes / SPLIT_THRESHOLD_BYTES);
     if (fill > OVERDUE_FACTOR) return "overdue";
     return fill > 1 ? "due" : "none";

@@ -1,0 +1,38 @@
+import type { Mutant } from "../mutant.ts";
+
+const test = "test/gateway/replication/replicator.test.ts";
+
+export const REPLICATOR_MUTANTS: readonly Mutant[] = [
+  {
+    name: "replicator/replaced-target-keeps-epoch",
+    invariant: "G38: a re-created target gets every version again.",
+    file: "gateway/replication/bucket-stream.ts",
+    find: "current.generation + 1",
+    replace: "replication.epoch",
+    killedBy: { test, title: "refills a target" },
+  },
+  {
+    name: "replicator/null-version-accepted",
+    invariant: "G38: a write that created no version does not count as a copy.",
+    file: "gateway/replication/plain-target.ts",
+    find: 'id === "null" && !isDirectory',
+    replace: 'id === "null" && isDirectory',
+    killedBy: { test, title: "stores without versioning" },
+  },
+  {
+    name: "replicator/old-version-stays-current",
+    invariant: "G39: the newest copy ends up as the current version.",
+    file: "gateway/replication/sender.ts",
+    find: "{ isChecked: false }",
+    replace: "{ isChecked: true }",
+    killedBy: { test, title: "without making it current" },
+  },
+  {
+    name: "replicator/lease-never-expires",
+    invariant: "G39: one gateway sends at a time.",
+    file: "gateway/replication/replicator.ts",
+    find: "clock.nowMs() + LEASE_MS",
+    replace: "clock.nowMs() + 100 * LEASE_MS",
+    killedBy: { test, title: "loses its lease" },
+  },
+];
