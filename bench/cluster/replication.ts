@@ -32,8 +32,8 @@ const SIZES = {
 };
 const ROUND_TRIP_MS = 50;
 const PUT = { operation: "put", size: 4 << 10, concurrency: 32 } as const;
-/** The lag of every tenth write is measured, by polling the target. */
-const LAG_SAMPLING = 10;
+/** The lag of one in this many writes is measured, because polling loads the target. */
+const LAG_SAMPLING = 40;
 const POLLING = { intervalMs: 100, timeoutMs: 3_600_000 };
 
 interface Setup {
