@@ -6,7 +6,7 @@ import { promisify } from "node:util";
 import { encodeXml } from "../../client/s3/protocol/xml-writer.ts";
 import type { S3Client, S3Endpoint } from "../../client/s3/s3-client.ts";
 import { formatBytes } from "../../cluster/base/format.ts";
-import { Semaphore } from "../../cluster/base/waiters.ts";
+import { Semaphore, SerialQueue } from "../../cluster/base/waiters.ts";
 import { Secret } from "../../cluster/config/config-value.ts";
 import { connectRemote } from "../../gateway/remotes/remote.ts";
 import { versioningXml } from "../../gateway/s3/protocol/bucket-xml.ts";
@@ -33,7 +33,7 @@ const SIZES = {
 const ROUND_TRIP_MS = 50;
 const PUT = { operation: "put", size: 4 << 10, concurrency: 32 } as const;
 /** The lag of one in this many writes is measured, because polling loads the target. */
-const LAG_SAMPLING = 40;
+const LAG_SAMPLING = 20;
 const POLLING = { intervalMs: 100, timeoutMs: 3_600_000 };
 
 interface Setup {
@@ -154,12 +154,14 @@ async function measureLag(setup: Setup): Promise<Measurement[]> {
     new ConnectionPool(setup.source.endpoint),
     new ConnectionPool(setup.target.endpoint),
   ];
+  // Polling all samples at once would add load in proportion to the lag. This overestimates it.
+  const polls = new SerialQueue();
   const lags: number[] = [];
   const write = async (index: number): Promise<void> => {
     expectStatus(await sources.send("PUT", `/${bucket}/${index}`, body), 200);
     if (index % LAG_SAMPLING !== 0) return;
     const exists = async () => (await targets.send("GET", `/${copy}/${index}`)).status === 200;
-    lags.push(await elapsedMs(() => waitFor("the copy exists", exists, POLLING)));
+    lags.push(await elapsedMs(() => polls.run(() => waitFor("the copy exists", exists, POLLING))));
   };
   const writes: Promise<void>[] = [];
   const startMs = performance.now();

@@ -119,8 +119,10 @@ export class BucketStream {
     const { clock } = this.#options;
     const { signal } = this.#lifetime;
     for (let delayMs = MIN_RECONNECT_MS; !signal.aborted; ) {
+      const startMs = clock.nowMs();
       await this.#connectAndSend().catch((error: unknown) => this.#fail(error));
-      const isFailing = this.#error !== undefined && this.#connection?.sender === undefined;
+      const wasStable = this.#connection?.sender && clock.nowMs() - startMs > SWEEP_INTERVAL_MS;
+      const isFailing = this.#error !== undefined && !wasStable;
       delayMs = isFailing ? Math.min(2 * delayMs, SWEEP_INTERVAL_MS) : MIN_RECONNECT_MS;
       this.#connection = undefined;
       if (isFailing) this.#offlineScan ??= this.#scanOffline();

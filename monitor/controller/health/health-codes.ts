@@ -361,7 +361,7 @@ export const HEALTH_CODES = {
   REPLICATION_DELAYED: {
     severity: WARN,
     explanation:
-      'Some versions have not reached their replication target, so the off-site copy is incomplete. They stay queued and are retried. Fix the cause that the details name, and follow the backlog with "kelp bucket replicate BUCKET".',
+      "Some versions have not reached their replication target, so the off-site copy is incomplete. They stay queued and are retried. Fix the cause that the details name.",
     command: "kelp health --detail",
   },
   SERVER_DOWN: {

@@ -7,6 +7,14 @@ import { promisify } from "node:util";
 import { type PutObjectCommandInput, S3 } from "@aws-sdk/client-s3";
 import { Upload } from "@aws-sdk/lib-storage";
 import { beforeAll, expect, test, vi } from "vitest";
+import { Secret } from "../../../cluster/config/config-value.ts";
+import { realClock } from "../../../cluster/runtime/real-clock.ts";
+import {
+  ReplicatedBucket,
+  retentionUntil,
+  taggingOf,
+  WITH_LOCK,
+} from "../../gateway/replication/replicated-bucket.ts";
 import { Daemon } from "../../support/cluster/daemon.ts";
 import { type LocalCluster, useLocalCluster } from "../../support/cluster/local-cluster.ts";
 import { freePorts } from "../../support/free-ports.ts";
@@ -71,6 +79,54 @@ interopTool({ command: MINIO, condaPackage: "minio-server" })("MinIO", () => {
     const read = async (name: string) =>
       (await describeVersions(minio, name)).map(({ content }) => content);
     await expect.poll(() => read("records-copy"), POLL).toEqual(await read(Bucket));
+  });
+
+  test("replication updates, verifies and repairs its copies", async () => {
+    const source = new ReplicatedBucket(realClock);
+    const { s3 } = source;
+    const drain = async () => {
+      const state = async () => (await source.isDrained()) || (await source.readReport());
+      await expect.poll(state, { ...POLL, timeout: 20_000 }).toBe(true);
+    };
+    source.remote = {
+      ...source.remote,
+      url: minioUrl,
+      accessKey: "minioadmin",
+      secretKey: new Secret(SECRET),
+    };
+    await minio.createBucket({ Bucket: "bucket", ObjectLockEnabledForBucket: true });
+    await s3.put("/bucket", "", WITH_LOCK);
+    for (const key of ["a", "a", "a/b", "gone", "%C3%A4%20%2B"])
+      await s3.put(`/bucket/${key}`, randomBytes(300_000));
+    await s3.put("/bucket/folder/");
+    await s3.put("/bucket/secret", "data", { "x-amz-server-side-encryption": "AES256" });
+    for (const key of ["gone", "gone", "never"]) await s3.delete(`/bucket/${key}`);
+    await source.upload("parts", [randomBytes(5 << 20), randomBytes(1)]);
+    await source.configure();
+    source.startReplicator();
+    await drain();
+    await s3.put("/bucket/a?tagging", taggingOf("new"));
+    await s3.put("/bucket/a?retention", retentionUntil(2100));
+    await s3.put("/bucket/a?legal-hold", "<LegalHold><Status>ON</Status></LegalHold>");
+    await drain();
+    expect(await source.verify()).toMatchObject({
+      checked: 11,
+      missing: 0,
+      different: 0,
+      extra: 0,
+    });
+
+    const object = { Bucket: "bucket", Key: "a" };
+    const { Versions = [] } = await minio.listObjectVersions({ Bucket: "bucket" });
+    await minio.deleteObject({ ...object, VersionId: Versions[1]?.VersionId });
+    expect(await source.verify()).toMatchObject({ missing: 1, different: 0 });
+    await drain();
+    expect(await source.verify()).toMatchObject({ missing: 0, different: 0 });
+    expect(await minio.headObject(object)).toMatchObject({
+      ETag: (await s3.head("/bucket/a")).etag,
+      ObjectLockLegalHoldStatus: "ON",
+      ObjectLockRetainUntilDate: new Date("2100-01-01"),
+    });
   });
 
   test("a wrong key or a missing bucket fails and changes nothing", async () => {
