@@ -1,5 +1,6 @@
 import { expect, test } from "vitest";
 import { indexClass } from "../../../client/class/bucket-index/index-class.ts";
+import { sequenceHintOf } from "../../../client/class/bucket-index/version-id.ts";
 import { ClusterError } from "../../../cluster/base/error.ts";
 import { JobAlerts } from "../../../gateway/store/job-alerts.ts";
 import { callIndex } from "../../../gateway/store/operation.ts";
@@ -110,14 +111,14 @@ test("a shard that DeleteBucket has just closed is not merged into an open one",
   expect(await merge.resume()).toBe(false);
 });
 
-test("a merge reuses no version ID", async () => {
+test("a merge reuses no sequence number", async () => {
   const { alice, merge } = await startShards("g");
   await alice.put("/bucket?versioning", ENABLE_VERSIONING);
   const { versionId } = await alice.put("/bucket/h", "old");
   await alice.delete(`/bucket/h?versionId=${versionId}`);
   expect(await merge("h")).toBe(true);
-  await alice.put("/bucket/h", "new");
-  expect((await alice.get(`/bucket/h?versionId=${versionId}`)).status).toBe(404);
+  const next = await alice.put("/bucket/h", "new");
+  expect(sequenceHintOf(next.versionId)).toBeGreaterThan(sequenceHintOf(versionId) ?? Infinity);
 });
 
 test("a merged range keeps its newer settings and its fence", async () => {

@@ -137,7 +137,10 @@ export const BUCKET_INDEX_MUTANTS: readonly Mutant[] = [
     file: "osd/class/bucket-index/sealing.ts",
     find: "Math.max(header.sequence, sealed.sequence)",
     replace: "header.sequence",
-    killedBy: { test: "test/gateway/store/shard-merger.test.ts", title: "reuses no version ID" },
+    killedBy: {
+      test: "test/gateway/store/shard-merger.test.ts",
+      title: "reuses no sequence number",
+    },
   },
   {
     name: "shards/settings-dropped",
