@@ -17,6 +17,7 @@ import {
   retentionXml,
 } from "../s3/protocol/object-lock.ts";
 import { taggingXml } from "../s3/protocol/tagging.ts";
+import { inspectTarget } from "./destination.ts";
 import type { LocalVersion } from "./local-source.ts";
 import {
   checkId,
@@ -48,9 +49,7 @@ export class PlainTarget implements ReplicaTarget {
     if (version.encryption && this.#ignoresEncryption) throw new UncopyableError(NOT_ENCRYPTED);
     const { headers } = await this.#write(version, read);
     const id = headers["x-amz-version-id"] ?? "null";
-    // MinIO does not version directory markers.
-    const isDirectory = version.key.endsWith("/") && version.size === 0;
-    if (id === "null" && !isDirectory) throw new Error("the target did not create a version");
+    if (id === "null") await this.#checkUnversioned(version);
     if (version.encryption && !headers[SSE_HEADER] && !needsParts(version)) {
       this.#ignoresEncryption = true;
       throw new UncopyableError(NOT_ENCRYPTED);
@@ -84,6 +83,13 @@ export class PlainTarget implements ReplicaTarget {
     // Some servers do not implement tags.
     await ignoreStatus(set("tagging", taggingXml(tags)), ...(tags.length === 0 ? [501] : []));
     return true;
+  }
+
+  /** MinIO does not version directory markers, and creates no delete marker for a key that it lacks. */
+  async #checkUnversioned({ key, size, isDeleteMarker }: LocalVersion): Promise<void> {
+    const isExpected = isDeleteMarker || (key.endsWith("/") && size === 0);
+    if (!isExpected) throw new Error("the target did not create a version");
+    await inspectTarget(this.#options.client, this.#options.replication.bucket);
   }
 
   async #write(version: LocalVersion, read: ReadRange): Promise<S3Response> {

@@ -5,9 +5,10 @@
  * for its tasks, so a huge object delays only the later versions of its own key. A version leaves
  * the queue only after the target has stored it (invariant G38).
  */
-import type {
-  PendingOutcome,
-  PendingVersion,
+import {
+  MAX_OUTCOMES,
+  type PendingOutcome,
+  type PendingVersion,
 } from "../../client/class/bucket-index/index-class.ts";
 import { isQueued } from "../../client/class/bucket-index/index-values.ts";
 import { S3ClientError } from "../../client/s3/client-error.ts";
@@ -37,6 +38,8 @@ const MAX_RETRY_MS = 300_000;
 export const REST_FACTOR = 10;
 /** While the target is full or overloaded, one key is tried at this interval. */
 const FULL_PAUSE_MS = 2_000;
+/** Acknowledgments are collected for this long, which saves most of their index transactions. */
+const BATCH_MS = 100;
 const MAX_REASON_LENGTH = 400;
 
 export interface SenderOptions {
@@ -66,6 +69,9 @@ export class Sender {
   readonly #tasks = new Map<string, KeyTask>();
   readonly #outcomes: PendingOutcome[] = [];
   readonly #flush = coalesce(() => settlePending(this.#options.bucket, this.#outcomes.splice(0)));
+  readonly #flushSoon = coalesce(() =>
+    pause(this.#options.clock, BATCH_MS, this.#options.signal).then(this.#flush),
+  );
   /** Keys that a pass has skipped because they had a task. */
   readonly #deferred = new Set<string>();
   #retriedAtMs = -Infinity;
@@ -132,10 +138,11 @@ export class Sender {
     previous: KeyTask | undefined,
   ): KeyTask {
     const task = this.#sendKey(items, previous)
+      .finally(() => this.#slotsFor(items).release())
+      .finally(this.#flushSoon)
       // The outcome could not be recorded, so the version is still queued.
       .catch(describeError)
       .finally(() => {
-        this.#slotsFor(items).release();
         if (this.#tasks.get(key) !== task) return;
         this.#tasks.delete(key);
         if (this.#deferred.delete(key)) this.#options.requestPass();
@@ -180,10 +187,11 @@ export class Sender {
     if (this.refusal !== undefined) this.#retrySoon();
     this.refusal = undefined;
     onSent(version, targetId);
-    await this.#settle(version, {
-      state: "completed",
-      receipt: formatReceipt(version, { targetId }),
-    });
+    const { key, sequence, revision } = version;
+    const receipt = formatReceipt(version, { targetId });
+    this.#outcomes.push({ key, sequence, revision, receipt, state: "completed" });
+    if (this.#outcomes.length >= MAX_OUTCOMES) await this.#flush();
+    else void this.#flushSoon();
   }
 
   /** A temporary error holds back the key's later versions, to keep their order. */

@@ -130,7 +130,7 @@ async function compare(
   listed: ListedVersion | undefined,
 ): Promise<"missing" | "content" | "state" | undefined> {
   const { targetId = entry.id } = entry.receipt;
-  // The target keeps no history of this directory marker.
+  // The target created no version for this directory marker or delete marker.
   if (!isKelp && targetId === "null" && (listed === undefined || entry.isDeleteMarker))
     return undefined;
   // The copy can be newer than the listing, and MinIO omits "a/b" from listings while "a" exists.

@@ -164,6 +164,7 @@ async function startMinio() {
   minioUrl = `http://${address}`;
   minio = connect(minioUrl, "minioadmin");
   kelp = connect(cluster.info.s3.endpoint, "app-key");
+  await vi.waitFor(() => minio.listBuckets({}), POLL);
   return () => server.kill("SIGKILL");
 }
 

@@ -15,8 +15,8 @@ export const REPLICATOR_MUTANTS: readonly Mutant[] = [
     name: "replicator/null-version-accepted",
     invariant: "G38: a write that created no version does not count as a copy.",
     file: "gateway/replication/plain-target.ts",
-    find: 'id === "null" && !isDirectory',
-    replace: 'id === "null" && isDirectory',
+    find: 'id === "null"',
+    replace: 'id === ""',
     killedBy: { test, title: "stores without versioning" },
   },
   {
