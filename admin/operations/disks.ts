@@ -23,7 +23,7 @@ export const listDisks = defineOperation({
   output: json.array(diskView),
   async run(context) {
     const map = await context.map();
-    const reports = await queryAllDisks(context, map);
+    const { reports } = await queryAllDisks(context, map);
     const disks: DiskView[] = reports.map(({ uuid, ...rest }) => rest);
     const reported = new Set(disks.map(({ osd }) => osd));
     const unknown = { role: "data", path: "", state: "unknown", isSystemDisk: false, drives: [] };
@@ -34,11 +34,15 @@ export const listDisks = defineOperation({
   audit: "read-only",
 });
 
+/** `silentHosts` have an agent that did not respond, so the state of their disks is unknown. */
 export async function queryAllDisks({ session }: OperationContext, map: OsdMap) {
-  const queries = [...(await readAgents(session.client))].map(async ([host, agent]) =>
-    selectOwnDisks(map, host, (await queryDisks({ ...agent, keyring: session.keyring })) ?? []),
-  );
-  return (await Promise.all(queries)).flat();
+  const silentHosts = new Set<string>();
+  const queries = [...(await readAgents(session.client))].map(async ([host, agent]) => {
+    const disks = await queryDisks({ ...agent, keyring: session.keyring });
+    if (disks === undefined) silentHosts.add(host);
+    return selectOwnDisks(map, host, disks ?? []);
+  });
+  return { reports: (await Promise.all(queries)).flat(), silentHosts };
 }
 
 /** With `osd`, the agent probes that OSD's disks first. Returns undefined without a response. */

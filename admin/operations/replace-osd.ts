@@ -234,10 +234,20 @@ async function drain({ context, map, osd, confirm }: Target): Promise<Replacemen
 /** Stops the OSD if an agent runs it. Throws if a PG needs it, and then leaves it as it was. */
 async function takeOutOfService({ context, map, osd, info, agent, disks }: Target): Promise<void> {
   // An idle OSD outlives its disk for a while, and its PGs still count its copies.
-  for (const disk of await queryAllDisks(context, map)) {
+  const { reports, silentHosts } = await queryAllDisks(context, map);
+  for (const disk of reports) {
     if (disk.osd === osd || isWorking(disk) || !map.osds.get(disk.osd)?.up) continue;
     const hint = `Run kelp osd kill ${disk.osd}, and repeat this command.`;
     throw errorWithHint("REJECTED", `osd.${disk.osd} is up, but its disk does not work`, hint);
+  }
+  const unchecked = [...map.osds.values()].find(({ up, host }) => up && silentHosts.has(host));
+  if (unchecked && !(await isDrained(context, osd))) {
+    const problem = `cannot check the disks of ${unchecked.host}: no response from its agent`;
+    throw errorWithHint(
+      "REJECTED",
+      problem,
+      "Find the cause with kelp doctor, and repeat this command.",
+    );
   }
   const check = { type: "osdReplace", osd } as const;
   const { text } = await context.execute(info.up ? { type: "osdOkToStop", osds: [osd] } : check);

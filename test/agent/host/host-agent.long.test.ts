@@ -44,9 +44,14 @@ const root = useTemporaryDirectory(beforeEach);
 const address = `127.77.${process.pid % 250}.1`;
 const diskOf = (osd: number): string => join(root, `disk${osd}`);
 
-async function addHost(name: string, roles: HostRole[], stores: string[] = []): Promise<void> {
+async function addHost(
+  name: string,
+  roles: HostRole[],
+  stores: string[] = [],
+  ip = address,
+): Promise<void> {
   for (const path of [HOSTS_PATH, CONFIG_PATH]) await ensurePath(kelp.client, path);
-  const fields = { address, roles, stores, secretHash: name, isLeaving: false };
+  const fields = { address: ip, roles, stores, secretHash: name, isLeaving: false };
   await createHost(kelp.client, name, fields, await readHostTotals(kelp.client));
 }
 
@@ -470,6 +475,17 @@ describe("osd replace", () => {
     await expect
       .poll(() => kelp.run("osd", "replace", "0", "--yes"))
       .toMatchObject({ exitCode: 0 });
+  });
+
+  test("O14: does not count on a running OSD whose agent is silent", async () => {
+    await addHost("h0", ["osd"], [], `${address}0`);
+    expect(await replace("--yes")).toMatchObject({
+      exitCode: 3,
+      err: expect.stringContaining("h0"),
+    });
+    expect(isStopped()).toBe(false);
+    await kelp.out("osd", "down", "0");
+    await expect.poll(() => replace("--yes")).toMatchObject({ exitCode: 0 });
   });
 
   test("S2: ignores what an agent reports about another host's disk", async () => {

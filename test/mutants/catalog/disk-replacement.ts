@@ -99,4 +99,12 @@ export const DISK_REPLACEMENT_MUTANTS: readonly Mutant[] = [
     replace: "|| true ||",
     killedBy: { test: AGENT, title: "outlived its disk" },
   },
+  {
+    name: "disk-replacement/silent-agent-trusted",
+    invariant: "O14: the disks of a silent agent are not assumed to work.",
+    file: "admin/operations/disks.ts",
+    find: "silentHosts.add(host)",
+    replace: "silentHosts.delete(host)",
+    killedBy: { test: AGENT, title: "agent is silent" },
+  },
 ];
