@@ -50,6 +50,8 @@ export interface CommandContext {
   readonly force: boolean;
   readonly stats: PgReports;
   readonly settings: CommandSettings;
+  /** Whether the OSD with this store was registered long ago, and has still not started. */
+  readonly isOverdue?: ((uuid: string) => boolean) | undefined;
   /** The builds of all daemons but the OSDs, if the latest survey succeeded. */
   readonly daemons?: readonly DaemonBuild[] | undefined;
   /**

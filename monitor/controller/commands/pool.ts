@@ -147,10 +147,11 @@ const MIN_OSD_COUNT = 3;
 export function poolCreate(
   pending: OsdMap,
   command: CommandOf<"poolCreate">,
-  { settings: config, force }: CommandContext,
+  { settings: config, force, isOverdue }: CommandContext,
 ): CommandResult {
   const { name, application, confirm, pgNum = DEFAULT_PG_NUM } = command;
-  const { erasure, size, minSize, hardware, plan } = chooseRedundancy(pending, command, config);
+  const chosen = chooseRedundancy(pending, command, config, isOverdue);
+  const { erasure, size, minSize, hardware, plan } = chosen;
   const placedSize = erasure ? Math.min(size, countInOsds(pending)) : size;
   const error =
     checkPoolName(pending, name) ??
@@ -207,13 +208,18 @@ export function poolCreate(
 }
 
 /** `hardware` and `plan` are set if the pool is automatic. */
-function chooseRedundancy(map: OsdMap, command: CommandOf<"poolCreate">, config: CommandSettings) {
+function chooseRedundancy(
+  map: OsdMap,
+  command: CommandOf<"poolCreate">,
+  config: CommandSettings,
+  isOverdue: CommandContext["isOverdue"],
+) {
   const isConfigured = command.name === GATEWAY_POOL_NAMES.data && command.size === undefined;
   const erasure = command.erasure ?? (isConfigured ? config.gatewayDataErasure : undefined);
   const rule = command.rule === AUTOMATIC_RULE ? undefined : command.rule;
   const choice = erasure ?? command.size ?? command.minSize ?? rule ?? config.poolDefaultSize;
   const hardware = choice === undefined ? surveyHardware(map, config) : undefined;
-  const plan = hardware && planNewPool(map, hardware, command.name, config.expectedOsds);
+  const plan = hardware && planNewPool(map, hardware, command.name, config.expectedOsds, isOverdue);
   if (plan) return { size: plan.size, minSize: minSizeOf(plan), hardware, plan };
   const size =
     command.size ?? (erasure ? erasure.k + erasure.m : (config.poolDefaultSize ?? DEFAULT_SIZE));

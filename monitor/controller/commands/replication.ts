@@ -25,7 +25,7 @@ import { isChooseStep, RULE_TYPE, type Rule } from "../../../crush/map/types.ts"
 import { hasLocation } from "../edit/crush-location.ts";
 import { type Edit, edit, type Rejection, rejected } from "../edit/edit.ts";
 import { SSD_RULE_SUFFIX } from "../edit/pool-overrides.ts";
-import type { CommandSettings } from "./command-context.ts";
+import type { CommandContext, CommandSettings } from "./command-context.ts";
 import { isRejection } from "./format.ts";
 import { findTemplateId, weighDomains, withLayout, withRule } from "./layout-rules.ts";
 
@@ -90,16 +90,17 @@ function planReplication({ base, osdCounts, parity }: Hardware, name: string): R
   return { ...base, perDomain, size: Math.min(size, countPlaces(osdCounts, perDomain)) };
 }
 
-/** Also counts OSDs that have yet to start, so that the first writes do not go to a single disk. */
+/** Also counts OSDs that are about to start, so that the first writes do not go to a single disk. */
 export function planNewPool(
   map: OsdMap,
   hardware: Hardware,
   name: string,
   expectedOsds = 0,
+  isOverdue?: CommandContext["isOverdue"],
 ): Replication {
   const plan = planReplication(hardware, name);
   const starting = [...map.osds].filter(
-    ([osd, { isNew }]) => isNew && !hasLocation(map.crush, osd),
+    ([osd, { isNew, uuid }]) => isNew && !isOverdue?.(uuid) && !hasLocation(map.crush, osd),
   );
   const osdCount = Math.max(expectedOsds, sum(hardware.osdCounts) + starting.length);
   const size = Math.min(DEFAULT_SIZE, osdCount);

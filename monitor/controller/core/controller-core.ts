@@ -209,6 +209,7 @@ function onElected(
     nextSsdCheckAtMs: nowMs,
     ssdCheckReweights: undefined,
     ssdMoveAtMs: new Map(),
+    startDeadlinesMs: new Map(),
     blockedPools: new Map(),
     layoutCheck: { changedAtMs: nowMs, nextAtMs: nowMs },
     nextPeriodicAtMs: nowMs,

@@ -206,6 +206,8 @@ export interface LeaderState {
   readonly ssdMoveAtMs: Map<PoolId, number>;
   /** When the layouts of pools are checked next, and when placement last changed. */
   readonly layoutCheck: { crush?: OsdMap["crush"]; changedAtMs: number; nextAtMs: number };
+  /** For the store UUID of each OSD that has never started, when new pools stop counting on it. */
+  startDeadlinesMs: ReadonlyMap<string, number>;
   /** For each pool that lacked the space for more redundancy at the last check, the OSD in the way. */
   readonly blockedPools: Map<PoolId, OsdId>;
   /** When the once-a-second tasks (health, quotas, balancing, trimming) run next. */

@@ -141,6 +141,7 @@ function buildCommandContext(
     wallMs: Math.max(0, Math.floor(nowMs + state.wallOffsetMs)),
     stats: { reports: () => listPgReports(leader, nowMs), remappedAt: leader.pgs.remappedAt },
     settings: state.settings,
+    isOverdue: (uuid) => nowMs > (leader.startDeadlinesMs.get(uuid) ?? nowMs),
     daemons: leader.upgrade.daemons,
     findUndoEntries: (epoch) => (epoch === undo?.epoch ? undo.undoEntries : undefined),
   };

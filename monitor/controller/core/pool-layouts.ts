@@ -36,6 +36,8 @@ import { proposeEdit } from "./propose-edit.ts";
 import { SETTLE_MS } from "./ssd-placement.ts";
 
 const CHECK_INTERVAL_MS = 10_000;
+/** Short, because a pool that is too small grows by itself, but one that is too large stays undersized. */
+const FIRST_START_MS = 60_000;
 const INCOMPLETE_STATES = pgState("undersized", "stale");
 /** An erasure-coded pool that already survives the loss of a domain must keep this share of its capacity. */
 const MIN_CAPACITY_SHARE = 0.8;
@@ -62,8 +64,12 @@ export function updateLayouts(
   check.nextAtMs = nowMs + CHECK_INTERVAL_MS;
   leader.blockedPools.clear();
   const hardware = surveyHardware(pendingMapOf(leader.pipeline), state.settings);
+  const newOsds = [...osds.values()].filter(({ isNew }) => isNew);
+  leader.startDeadlinesMs = new Map(
+    newOsds.map(({ uuid }) => [uuid, leader.startDeadlinesMs.get(uuid) ?? nowMs + FIRST_START_MS]),
+  );
   // A joining host registers all its OSDs before it starts them.
-  const isJoining = [...osds.values()].some(({ isNew }) => isNew);
+  const isJoining = newOsds.length > 0;
   for (const [pool, settings] of poolSettings) {
     const map = pendingMapOf(leader.pipeline);
     if (!isReported(map, pool, leader)) continue;

@@ -48,6 +48,25 @@ describe("a new pool counts OSDs that have yet to start", () => {
     expect(new Cluster(published(base, map)).check()).toEqual([1, 2, 1]);
   });
 
+  test("but not one that is overdue", () => {
+    const cluster = new Cluster([1]);
+    cluster.apply({ type: "osdNew", uuid: "dead" });
+    for (let round = 0; round < 8; round++) cluster.check();
+    cluster.apply({ ...CREATE, name: "without" });
+    cluster.apply({ type: "osdNew", uuid: "starting" });
+    cluster.check();
+    cluster.apply({ ...CREATE, name: "with" });
+    expect(Array.from(cluster.map.poolSettings.values(), ({ size }) => size)).toEqual([1, 1, 2]);
+  });
+
+  test("until the operator gives up on them", () => {
+    const base = buildHosts([2]);
+    const { map } = runCommand(base, { type: "osdNew", uuid: "dead" });
+    const cluster = new Cluster(published(base, map));
+    cluster.apply(set({ rule: "auto", confirm: true }));
+    expect(cluster.map.poolSettings.get(POOL)?.size).toBe(2);
+  });
+
   test("if they are expected", () => {
     const cluster = new Cluster([0, 0, 0], { expectedOsds: 3 });
     for (const host of [0, 1, 2]) {
