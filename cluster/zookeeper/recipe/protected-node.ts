@@ -15,6 +15,7 @@ import { delayRetry, ignoreError, isTransient, withRetries } from "./retry.ts";
 
 const SEQUENCE_PATTERN = /^(?:\d{10}|-\d{9,10})$/;
 const ID_PATTERN = /^[A-Za-z0-9_.-]{1,64}$/;
+const RELEASE_WAIT_MS = 5_000;
 
 export interface ProtectedNode {
   readonly directory: string;
@@ -103,12 +104,18 @@ export async function tryWithLock<T>(
   lock: Omit<ProtectedNode, "data">,
   task: () => Promise<T>,
 ): Promise<T | undefined> {
+  await ensurePath(client, lock.directory);
   try {
-    await ensurePath(client, lock.directory);
     const path = await createProtectedNode(client, { ...lock, data: new Uint8Array() });
     const [first] = sortBySequence((await client.getChildren(lock.directory)).children);
     return path.endsWith(`/${first}`) ? await task() : undefined;
   } finally {
-    await deleteProtectedNode(client, lock);
+    // Without a quorum, the release continues in the background, because the session may survive.
+    await new Promise<void>((resolve, reject) => {
+      const timer = client.clock.after(RELEASE_WAIT_MS, resolve);
+      void deleteProtectedNode(client, lock)
+        .then(resolve, reject)
+        .finally(() => timer.cancel());
+    });
   }
 }

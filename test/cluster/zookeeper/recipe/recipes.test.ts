@@ -11,13 +11,14 @@ import {
   deleteIfExists,
   deleteProtectedNode,
   sortBySequence,
+  tryWithLock,
 } from "../../../../cluster/zookeeper/recipe/protected-node.ts";
 import {
   ignoreError,
   isTransient,
   withRetries,
 } from "../../../../cluster/zookeeper/recipe/retry.ts";
-import { ClientFixture, connectedClient } from "../client/client-fixture.ts";
+import { ADDRESSES, ClientFixture, connectedClient } from "../client/client-fixture.ts";
 import { acquireLock } from "./lock.ts";
 
 const NODE = { directory: "/d", id: "x", data: utf8("me") };
@@ -87,6 +88,16 @@ describe("a protected node", () => {
     expect(fixture.server.children("/d")).toEqual([]);
     await fixture.until(deleteProtectedNode(client, { directory: "/none", id: "x" }));
   });
+});
+
+test("tryWithLock returns without a quorum, and releases the lock once there is one", async () => {
+  const { fixture, client } = await start();
+  const loseQuorum = () => Promise.all(ADDRESSES.map((each) => fixture.kill(each))).then(() => 7);
+  expect(await fixture.until(tryWithLock(client, NODE, loseQuorum))).toBe(7);
+  await fixture.advanceClock(60_000);
+  expect(fixture.server.children("/d")).toHaveLength(1);
+  await fixture.start(...ADDRESSES);
+  await fixture.untilTrue(() => fixture.server.children("/d").length === 0);
 });
 
 test("sortBySequence orders by sequence number, not by owner", () => {
