@@ -7,7 +7,6 @@
  */
 import { randomBytes } from "node:crypto";
 import { existsSync } from "node:fs";
-import { networkInterfaces } from "node:os";
 import { dirname, join, resolve } from "node:path";
 import type { RecoveredCluster, TreeEdit } from "../../admin/backup/recover.ts";
 import { probePorts } from "../../admin/doctor/probes.ts";
@@ -32,7 +31,7 @@ import {
 } from "../../cluster/coordination/join-tokens.ts";
 import { generationIdOf } from "../../cluster/coordination/key-rotation.ts";
 import { readLatestMap } from "../../cluster/coordination/map-reader.ts";
-import { formatAddress, isLoopbackHost } from "../../cluster/net/tcp.ts";
+import { formatAddress } from "../../cluster/net/tcp.ts";
 import { restoreTree } from "../../monitor/backup/restore.ts";
 import { decodeSnapshot } from "../../monitor/backup/snapshot-file.ts";
 import { readZooCfg } from "../../monitor/daemon/monitor-process.ts";
@@ -44,7 +43,7 @@ import { addressOf, portOf, serverLineOf } from "../layout/daemons.ts";
 import { listStores, readJoinedLayout, writeConfigFiles } from "../layout/data-directory.ts";
 import { findEntry, type JoinedLayout, keyPath } from "../layout/layout.ts";
 import { isDirectoryLocked } from "../layout/lock.ts";
-import { checkDisk } from "../layout/preflight.ts";
+import { checkDisk, requireLocalAddress } from "../layout/preflight.ts";
 import { grantHost } from "./admission.ts";
 import { readmitHost } from "./readmission.ts";
 import {
@@ -205,10 +204,7 @@ async function planRejoin(
     const owner = previous.cluster === cluster ? `host ${previous.member.name}` : "another cluster";
     throw usageError(`${directory} belongs to ${owner}; run this command on ${name}`);
   }
-  // Binding the address would prove nothing, because the floating address enables ip_nonlocal_bind.
-  const assigned = Object.values(networkInterfaces()).flat();
-  if (!isLoopbackHost(address) && !assigned.some((each) => each?.address === address))
-    throw usageError(`${address} is not an address of this host; run this command on ${name}`);
+  await requireLocalAddress(address, `run this command on ${name}`);
   const roles = acceptRoles(offered, options);
   const stores = disks.map(({ uuid }) => uuid);
   const hostSecret = savedSecret ?? randomBytes(SECRET_SIZE);

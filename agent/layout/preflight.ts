@@ -3,12 +3,15 @@
 import { randomInt } from "node:crypto";
 import { createSocket } from "node:dgram";
 import { constants } from "node:fs";
-import { access, readdir, realpath, stat } from "node:fs/promises";
-import { createServer } from "node:net";
+import { access, readdir, readFile, realpath, stat } from "node:fs/promises";
+import { createServer, isIP, SocketAddress } from "node:net";
+import { networkInterfaces } from "node:os";
 import { isAbsolute } from "node:path";
 import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
 import { errorWithHint, isSystemError, usageError } from "../../cluster/base/operation-error.ts";
+import { isLoopbackHost } from "../../cluster/net/tcp.ts";
 import { DEFAULT_NFS_PORT } from "../../fs/nfs/port.ts";
+import { isWildcardHost } from "../../monitor/config/ensemble-config.ts";
 import { LOST_AND_FOUND, readIdentity } from "../../osd/daemon/data-directory.ts";
 import { findMount } from "../../osd/store/block-devices.ts";
 import { isMetadataName } from "../../osd/store/metadata-device.ts";
@@ -80,9 +83,26 @@ function tryListen(host: string, port: number): Promise<string | undefined> {
   });
 }
 
-export async function requireLocalAddress(address: string): Promise<void> {
-  if ((await tryListen(address, 0)) === undefined) return;
-  throw usageError(`${address} is not an address of this host; list them with ip address`);
+export async function requireLocalAddress(
+  address: string,
+  advice = "list them with ip address",
+): Promise<void> {
+  if ((await tryListen(address, 0)) === undefined && !(await isNonlocalBind(address))) return;
+  throw usageError(`${address} is not an address of this host; ${advice}`);
+}
+
+/**
+ * The floating address enables ip_nonlocal_bind, with which any address can be bound. The list of
+ * interfaces decides only then, because it omits those without a carrier.
+ */
+async function isNonlocalBind(address: string): Promise<boolean> {
+  if (isLoopbackHost(address) || isWildcardHost(address)) return false;
+  const family = isIP(address) === 6 ? "ipv6" : "ipv4";
+  const setting = await readFile(`/proc/sys/net/${family}/ip_nonlocal_bind`, "utf8").catch(() => 0);
+  if (Number(setting) === 0) return false;
+  const canonical = family === "ipv6" ? new SocketAddress({ address, family }).address : address;
+  const assigned = Object.values(networkInterfaces()).flat();
+  return !assigned.some((each) => each?.address === canonical);
 }
 
 /** `advise` may offer an alternative to freeing the port, as a clause such as ", or use --port". */
