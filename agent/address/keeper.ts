@@ -32,7 +32,7 @@ const STOP_TIMEOUT_MS = 2_000;
 const STABLE_MS = 5_000;
 /** Long enough for two ARP requests. */
 const PROBE_MS = 1_200;
-const WATCHDOG_PING_MS = 5_000;
+const PINGS_PER_WATCHDOG_TIMEOUT = 4;
 const DISCARD_PORT = 9;
 /** CAP_NET_ADMIN and CAP_NET_RAW. */
 const NETWORK_CAPABILITIES = 0x3000n;
@@ -60,7 +60,8 @@ export async function runKeeper(directory: string): Promise<void> {
   server.on("error", () => {});
   process.on("SIGTERM", keeper.exit);
   const ping = () => void run("systemd-notify", "WATCHDOG=1").catch(logError);
-  if (isActivated && WATCHDOG_USEC) setInterval(ping, WATCHDOG_PING_MS);
+  const pingMs = Number(WATCHDOG_USEC) / 1_000 / PINGS_PER_WATCHDOG_TIMEOUT;
+  if (isActivated && pingMs > 0) setInterval(ping, pingMs);
 }
 
 class Keeper {

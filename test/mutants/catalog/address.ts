@@ -1,6 +1,7 @@
 import type { Mutant } from "../mutant.ts";
 
 const ELIGIBILITY = "test/agent/address/eligibility.test.ts";
+const KEEPER = "test/agent/address/keeper.cluster.test.ts";
 const SERVERS = "test/fs/server/server.test.ts";
 
 export const ADDRESS_MUTANTS: readonly Mutant[] = [
@@ -27,6 +28,22 @@ export const ADDRESS_MUTANTS: readonly Mutant[] = [
     find: "reached.includes(false)",
     replace: "reached.includes(false) && !reached.includes(true)",
     killedBy: { test: ELIGIBILITY, title: "losing side" },
+  },
+  {
+    name: "address/watchdog-disabled",
+    invariant: "S13: a hung keeper loses the address.",
+    file: "agent/host/systemd.ts",
+    find: "WatchdogSec=20",
+    replace: "WatchdogSec=0",
+    killedBy: { test: KEEPER, title: "watchdog" },
+  },
+  {
+    name: "address/watchdog-reset-once",
+    invariant: "S13: the watchdog spares a keeper that works.",
+    file: "agent/address/keeper.ts",
+    find: "setInterval(ping,",
+    replace: "setTimeout(ping,",
+    killedBy: { test: KEEPER, title: "watchdog" },
   },
   {
     name: "address/holders-duel",
