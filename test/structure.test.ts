@@ -79,6 +79,7 @@ const OTHER_ENTRY_POINTS = [
   "test/cluster/runtime/shutdown-process.ts",
   "test/damage/main.ts",
   "test/damage/preload.ts",
+  "test/fuzz/client-record.ts",
   "test/fuzz/main.ts",
   "test/interop/s3-tests/main.ts",
   "test/interop/zookeeper/main.ts",
