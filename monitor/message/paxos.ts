@@ -10,6 +10,7 @@ import {
   bool,
   f64,
   list,
+  map,
   oneOf,
   optional,
   record,
@@ -53,6 +54,11 @@ export const membershipCodec = record({
 });
 export type Membership = TypeOf<typeof membershipCodec>;
 
+export const MAX_STORE_EPOCHS = 1_024;
+/** The latest store epoch of each monitor that has rejoined (see paxos/store-epochs.ts). */
+export const storeEpochsCodec = map(u32, u53, { max: MAX_STORE_EPOCHS });
+export type StoreEpochs = TypeOf<typeof storeEpochsCodec>;
+
 const acceptedEntry = record({ round: u53, size: u32 });
 
 export const CONSENSUS_MESSAGES = {
@@ -66,7 +72,7 @@ export const CONSENSUS_MESSAGES = {
   hello: {
     id: 0x0200,
     body: versioned(
-      3,
+      4,
       record({
         incarnation: u53,
         replyTo: u53,
@@ -81,6 +87,7 @@ export const CONSENSUS_MESSAGES = {
         membership: membershipCodec,
         /** The sender's peer address, from its own zoo.cfg. */
         address: str,
+        storeEpochs: storeEpochsCodec,
       }),
     ),
   },

@@ -24,7 +24,7 @@
  * last log slot. Every quorum that included the lost disk also includes another member, and a
  * candidate promises a round to itself before it sends prepares, so the maxima of these reports
  * bound what was forgotten. The member learns all chosen values up to that slot, promises that
- * round to itself, and becomes an acceptor.
+ * round to itself, fences the lost disk (see store-epochs.ts), and becomes an acceptor.
  *
  * Reports from a majority would bound the slot but not the round, which may be known only to its
  * candidate. Hence all members must report. The exception is a member that is itself rejoining: it
@@ -65,6 +65,7 @@ import {
   type NodeId,
   type PeerInfo,
 } from "./state.ts";
+import { isReplaced, recordStoreEpochs, storeEpochOf } from "./store-epochs.ts";
 import { ERROR_LOG_INTERVAL_MS } from "./validation.ts";
 
 export function memberStateTick(state: ConsensusState, nowMs: number, out: Effects): void {
@@ -109,9 +110,14 @@ export function sendHello(
       isLeader: role.type === "leader",
       membership: state.membership,
       address: state.address,
+      storeEpochs: state.storeEpochs,
     },
   };
   out.push({ type: "persist", writes: [], then: [hello] });
+}
+
+function broadcastHello(state: ConsensusState, out: Effects): void {
+  for (const node of state.others) sendHello(state, node, out);
 }
 
 export function onHello(
@@ -121,7 +127,12 @@ export function onHello(
   nowMs: number,
   out: Effects,
 ): void {
-  const message = checkMemberSet(state, from, hello, nowMs, out);
+  if (isReplaced(state.self, state, hello)) {
+    const reason = `this store is outdated, because mon.${state.self} has since rejoined with another disk`;
+    out.push({ type: "fatal", code: "STORE_CORRUPT", reason });
+    return;
+  }
+  const message = checkSender(state, from, hello, nowMs, out);
   const { incarnation, replyTo, helloSeq, peerIncarnation } = message;
   // Ignore responses addressed to an earlier incarnation of this member.
   if (replyTo !== 0 && replyTo !== state.incarnation) return;
@@ -144,6 +155,11 @@ export function onHello(
   if (isForeign(state, peer)) reportForeignEnsemble(state, from, out);
   if (state.memberState === "empty" && peer.memberState === "acceptor")
     bootstrapOrRejoin(state, out);
+  if (isInSameEnsemble(state, from) && message.ensembleId === state.ensembleId) {
+    peer.ourStoreEpoch = Math.max(peer.ourStoreEpoch, storeEpochOf(message, state.self));
+    const epochs = [...message.storeEpochs].filter(([node]) => node !== state.self);
+    if (recordStoreEpochs(state, epochs, out)) broadcastHello(state, out);
+  }
   if (message.memberState === "acceptor" && isInSameEnsemble(state, from))
     learnMembership(state, from, message.membership, nowMs, out);
   advanceMemberState(state, nowMs, out);
@@ -180,15 +196,17 @@ function contradicts(left: Membership, right: Membership): boolean {
  * a sender with another set is treated as belonging to no ensemble and is never counted. Dropping
  * its hello would not be enough, because the member state recorded for its previous incarnation
  * would remain in effect. A monitor that joins an existing ensemble may have any member set, since
- * it adopts the ensemble's.
+ * it adopts the ensemble's. A sender whose store was replaced is excluded in the same way.
  */
-function checkMemberSet(
+function checkSender(
   state: ConsensusState,
   from: NodeId,
   hello: MessageOf<"hello">,
   nowMs: number,
   out: Effects,
 ): MessageOf<"hello"> {
+  const excluded = { memberState: "empty", ensembleId: undefined, peerIncarnation: 0 } as const;
+  if (isReplaced(from, hello, state)) return { ...hello, ...excluded };
   const states = [hello.memberState, state.memberState];
   const mustAgree = states.every(isBootstrapping) || states.every((each) => each === "acceptor");
   if (!mustAgree || !contradicts(hello.membership, state.membership)) return hello;
@@ -201,7 +219,7 @@ function checkMemberSet(
       "every zoo.cfg must list the same server ids";
     out.push(logEffect("error", message));
   }
-  return { ...hello, memberState: "empty", ensembleId: undefined, peerIncarnation: 0 };
+  return { ...hello, ...excluded };
 }
 
 function isBootstrapping(memberState: MemberState): boolean {
@@ -344,7 +362,7 @@ function finishBootstrap(state: ConsensusState, out: Effects): void {
   );
   if (missing.length === 0) {
     setMemberState(state, { memberState: "acceptor", ensembleId }, out);
-    for (const node of others) sendHello(state, node, out);
+    broadcastHello(state, out);
     return;
   }
   if (!canBootstrap(state)) return;
@@ -376,8 +394,9 @@ function rejoin(state: ConsensusState, nowMs: number, out: Effects): void {
   state.rejoinTarget ??= {
     slot: Math.max(state.membership.slot, ...acceptors.map(({ last }) => last)),
     promise: highestPromise(acceptors),
+    storeEpoch: Math.max(...peers.map(({ ourStoreEpoch }) => ourStoreEpoch)),
   };
-  const { slot, promise } = state.rejoinTarget;
+  const { slot, promise, storeEpoch } = state.rejoinTarget;
   if (state.commit < slot) {
     // The holder of the highest promise is probably the leader. Switching to the leader later would
     // restart a snapshot transfer.
@@ -388,6 +407,12 @@ function rejoin(state: ConsensusState, nowMs: number, out: Effects): void {
   }
   // After a restart, the commit index is the snapshot's slot. It must not precede the membership.
   if (state.snapshotSlot < state.membership.slot) return;
+  // The old store is fenced last, so that it remains usable if this one cannot catch up.
+  if (recordStoreEpochs(state, [[state.self, storeEpoch + 1]], out)) broadcastHello(state, out);
+  const ownEpoch = storeEpochOf(state, state.self);
+  const informed = acceptors.filter(({ ourStoreEpoch }) => ourStoreEpoch >= ownEpoch);
+  const required = isVoter(state, state.self) ? acceptors.length : majorityOf(state.membership);
+  if (informed.length < required) return;
   const writes: Write[] = [];
   if (promise.round > state.promise.round) {
     // The lost disk may have promised this round to any candidate, so no candidate gets it again.
@@ -395,7 +420,7 @@ function rejoin(state: ConsensusState, nowMs: number, out: Effects): void {
     writes.push(promiseWrite(state.promise));
   }
   setMemberState(state, { memberState: "acceptor", ensembleId }, out, writes);
-  for (const node of state.others) sendHello(state, node, out);
+  broadcastHello(state, out);
 }
 
 function highestPromise(members: readonly PeerInfo[]): BallotPromise {
@@ -438,6 +463,7 @@ function recordIncarnation(
     last,
     commit,
     knowsOurIncarnation: false,
+    ourStoreEpoch: 0,
   });
   resetFollower(state, from, { isNewIncarnation: true, nowMs });
 }

@@ -4,6 +4,7 @@
  *   c i                          identity: ensemble id, own id, member state, member ids
  *   c m                          membership, unless it is still the one in the identity
  *   c p                          promise: round, node
+ *   c s                          store epochs, unless all are 0
  *   c l slot (u64, big-endian)   accepted entry: round, then the value
  */
 
@@ -25,6 +26,8 @@ import {
   membersCodec,
   membershipCodec,
   promiseCodec,
+  type StoreEpochs,
+  storeEpochsCodec,
 } from "../message/paxos.ts";
 import type { LogEntry } from "./log.ts";
 
@@ -36,6 +39,7 @@ const ROUND_SIZE = 8;
 export const IDENTITY_KEY = Uint8Array.of(PAXOS_PREFIX, 0x69);
 export const MEMBERSHIP_KEY = Uint8Array.of(PAXOS_PREFIX, 0x6d);
 export const PROMISE_KEY = Uint8Array.of(PAXOS_PREFIX, 0x70);
+export const STORE_EPOCHS_KEY = Uint8Array.of(PAXOS_PREFIX, 0x73);
 /** Key range of the log entries. */
 export const LOG_KEYS = {
   gte: Uint8Array.of(PAXOS_PREFIX, LOG_PREFIX),
@@ -54,6 +58,7 @@ const identityCodec = versioned(
 /** A member's durable identity. An empty member has none. */
 export type Identity = TypeOf<typeof identityCodec>;
 const storedPromise = versioned(1, promiseCodec);
+const storedEpochs = versioned(1, storeEpochsCodec);
 const storedMembership = versioned(1, membershipCodec);
 
 export function identityWrite(identity: Identity): Write {
@@ -78,6 +83,14 @@ export function promiseWrite(promise: BallotPromise): Write {
 
 export function readPromise(value: Uint8Array): BallotPromise {
   return decode(storedPromise, value);
+}
+
+export function storeEpochsWrite(epochs: StoreEpochs): Write {
+  return { type: "put", key: STORE_EPOCHS_KEY, value: encode(storedEpochs, epochs) };
+}
+
+export function readStoreEpochs(value: Uint8Array): StoreEpochs {
+  return decode(storedEpochs, value);
 }
 
 export function entryWrite(slot: number, { round, value }: LogEntry): Write {

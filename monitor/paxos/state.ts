@@ -20,6 +20,7 @@ import type {
   CONSENSUS_MESSAGES,
   MemberState,
   Membership,
+  StoreEpochs,
 } from "../message/paxos.ts";
 import type { Identity } from "./keys.ts";
 import { Log, type LogEntry } from "./log.ts";
@@ -75,6 +76,8 @@ export interface PeerInfo {
   commit: number;
   /** The peer has recorded our current incarnation and ignores messages from earlier ones. */
   knowsOurIncarnation: boolean;
+  /** The store epoch that the peer has durably recorded for this monitor. */
+  ourStoreEpoch: number;
   /** The peer address that the current incarnation reported for itself. */
   address: string;
   /** The peer address in the last hello, which may be from an unconfirmed incarnation. */
@@ -176,6 +179,8 @@ export interface ConsensusState {
   ensembleId: number | undefined;
   memberState: MemberState;
   promise: BallotPromise;
+  /** The entry for this monitor is the epoch of its own store. */
+  storeEpochs: StoreEpochs;
   readonly log: Log;
   /** The commit index: all slots up to it are chosen, and are in the log or the snapshot. */
   commit: number;
@@ -194,8 +199,10 @@ export interface ConsensusState {
   helloDueAtMs: number;
   /** Earliest time for the next fetch request. */
   fetchDueAtMs: number;
-  /** While rejoining: upper bounds on the slot and promise that the lost disk may have held. */
-  rejoinTarget: { readonly slot: number; readonly promise: BallotPromise } | undefined;
+  /** While rejoining: upper bounds on the slot, promise and store epoch of the lost disk. */
+  rejoinTarget:
+    | { readonly slot: number; readonly promise: BallotPromise; readonly storeEpoch: number }
+    | undefined;
   /** Outgoing snapshot transfers that are in progress or still pin the log. */
   readonly transfers: Map<NodeId, SnapshotTransfer>;
   /** Retry times of failed transfers. */
@@ -282,6 +289,7 @@ export interface RecoveredConsensus {
   readonly promise: BallotPromise | undefined;
   /** If present, it overrides the configured members. */
   readonly membership?: Membership | undefined;
+  readonly storeEpochs?: StoreEpochs | undefined;
   /** In order, without gaps. */
   readonly entries: readonly { readonly slot: number; readonly entry: LogEntry }[];
   /** The slot of the on-disk snapshot. */
@@ -330,6 +338,7 @@ export function createConsensus(
     ensembleId: identity?.ensembleId,
     memberState: identity?.memberState ?? "empty",
     promise,
+    storeEpochs: recovered.storeEpochs ?? new Map(),
     log,
     commit: applied,
     accepting: { round: 0, upTo: applied },
@@ -412,6 +421,7 @@ export function getPeer(state: ConsensusState, node: NodeId): PeerInfo {
       last: 0,
       commit: 0,
       knowsOurIncarnation: false,
+      ourStoreEpoch: 0,
       address: "",
       claimedAddress: "",
       heardAtMs: Number.NEGATIVE_INFINITY,

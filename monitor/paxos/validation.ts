@@ -92,6 +92,7 @@ function validateHello(hello: MessageOf<"hello">): string | undefined {
   if (memberState === "acceptor" && membership.slot > last)
     return `the membership's slot ${membership.slot} is beyond the last slot ${last}`;
   if (last > MAX_SLOT) return `last slot ${last} is out of range`;
+  if (Math.max(...hello.storeEpochs.values()) > MAX_SLOT) return "a store epoch is out of range";
   if ((memberState === "empty") === (ensembleId === undefined)) return undefined;
   return `member state ${memberState} contradicts ensemble id ${ensembleId ?? "none"}`;
 }

@@ -22,6 +22,8 @@ import {
   readIdentity,
   readMembership,
   readPromise,
+  readStoreEpochs,
+  STORE_EPOCHS_KEY,
 } from "../paxos/keys.ts";
 import type { RecoveredConsensus } from "../paxos/state.ts";
 import type { StateMachine } from "./state-machine.ts";
@@ -75,7 +77,8 @@ export function snapshotKey(generation: number, key: Uint8Array): Uint8Array {
 
 /** The remedy for a corrupt store, appended to error messages. */
 export const REJOIN_HINT =
-  "run `kelp monitor rejoin` to reset this member's store and resync it from the others";
+  "run `kelp monitor rejoin` to reset this member's store and resync it from the others " +
+  "(on a joined host: `kelp down`, then `kelp join` with a token from `kelp token create --host`)";
 
 export interface RecoveredReplica {
   readonly consensus: RecoveredConsensus;
@@ -96,11 +99,13 @@ export async function recoverReplica<Entry>(
   const identity = await store.get(IDENTITY_KEY);
   const promise = await store.get(PROMISE_KEY);
   const membership = await store.get(MEMBERSHIP_KEY);
+  const storeEpochs = await store.get(STORE_EPOCHS_KEY);
   return {
     consensus: {
       identity: identity && readIdentity(identity),
       promise: promise && readPromise(promise),
       membership: membership && readMembership(membership),
+      storeEpochs: storeEpochs && readStoreEpochs(storeEpochs),
       entries: await readLog(store),
       applied,
     },

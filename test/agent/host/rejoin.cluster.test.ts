@@ -58,6 +58,16 @@ const waitForThreeVoters = (host: Machine) =>
     (out) => out.match(/"mode": ?"(?:leader|follower)"/g)?.length === 3,
   );
 
+/** Boots the copy of a system disk in /mnt/old, whose monitor must exit with advice. */
+async function expectOldDiskRefused(host: Machine): Promise<void> {
+  await host.run("kelp down; rm -r /var/lib/kelp /mnt/old/log; mv /mnt/old /var/lib/kelp");
+  await host.run("kelp agent --detach");
+  const log = "cat /var/lib/kelp/log/mon.*.log";
+  await waitForOutput(host, log, (out) => /exited with|following mon/.test(out));
+  expect(await host.run(log)).not.toContain("following mon");
+  expect(await host.run(log)).toContain("kelp token create --host");
+}
+
 /** Changing a setting triggers a snapshot. */
 async function takeSnapshot(host: Machine, kept: number): Promise<void> {
   const sinceMs = Date.now();
@@ -143,6 +153,7 @@ describe.skipIf(checkNamespaceSupport())("returning hosts", { timeout: TIMEOUT_M
     await Promise.all([first, second, witness].map((host) => host.run("kelp down")));
 
     // The first host loses only its monitor, the second everything, and the witness nothing.
+    await witness.run("cp -a /var/lib/kelp /mnt/old");
     await first.run("rm -r /var/lib/kelp/mon.1");
     await second.run(`rm -r /var/lib/kelp; kelp osd extract --dir /mnt/disk1 --out ${root}/out/`);
     const recover = `kelp cluster recover ${root}/out/* ${DISK}`;
@@ -156,9 +167,16 @@ describe.skipIf(checkNamespaceSupport())("returning hosts", { timeout: TIMEOUT_M
     await waitForThreeVoters(first);
     await waitForObject(first);
 
+    await expectOldDiskRefused(witness);
+    await witness.run(`kelp down; kelp join ${await token("--host host3")}`);
+    await waitForThreeVoters(first);
+
     // A voter returns without its store. Once the witness stops, the quorum depends on it.
-    await second.run("kelp down; rm -r /var/lib/kelp");
+    await second.run("kelp down; mv /var/lib/kelp /mnt/old");
     await second.run(`kelp join ${await token("--host host2")} ${DISK}`);
+    await waitForThreeVoters(first);
+    await expectOldDiskRefused(second);
+    await second.run(`kelp down; kelp join ${await token("--host host2")}`);
     await waitForThreeVoters(first);
     await witness.run("kelp down");
     await takeSnapshot(second, 6);

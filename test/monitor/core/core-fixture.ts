@@ -84,6 +84,7 @@ export class CoreFixture {
           membership: consensus.membership,
           incarnation: 100 + node,
           peerIncarnation: 7,
+          storeEpochs: new Map(),
           helloSeq: 0,
         };
         core.receive(node, hello(fields));

@@ -319,7 +319,7 @@ describe("the reason for not serving", () => {
     state.memberState = "rejoining";
     markContacted(state, 2);
     expect(whyNotServing(state, 0)).toMatch(/rejoining.*waiting for the other members.*mon.3$/);
-    state.rejoinTarget = { slot: 77, promise: { round: 1, node: 2 } };
+    state.rejoinTarget = { slot: 77, storeEpoch: 0, promise: { round: 1, node: 2 } };
     expect(whyNotServing(state, 0)).toMatch(/catching up to slot 77$/);
   });
 

@@ -32,6 +32,7 @@ const MEMBERSHIP_HEX = `${u53(1, 2)}0100000003000000000000000100000063`;
 const hello = {
   membership,
   address: "a",
+  storeEpochs: new Map([[3, 7]]),
   incarnation: 1,
   replyTo: 2,
   helloSeq: 9,
@@ -59,11 +60,11 @@ const heartbeat = {
 const GOLDEN: readonly [ConsensusMessage, string][] = [
   [
     { type: "hello", ...hello },
-    `03${u53(1, 2, 9, 8)}0301${u53(4, 3)}02000000${u53(5, 6)}01${MEMBERSHIP_HEX}0100000061`,
+    `04${u53(1, 2, 9, 8)}0301${u53(4, 3)}02000000${u53(5, 6)}01${MEMBERSHIP_HEX}01000000610100000003000000${u53(7)}`,
   ],
   [
     { type: "hello", ...hello, memberState: "empty", ensembleId: undefined, isLeader: false },
-    `03${u53(1, 2, 9, 8)}0000${u53(3)}02000000${u53(5, 6)}00${MEMBERSHIP_HEX}0100000061`,
+    `04${u53(1, 2, 9, 8)}0000${u53(3)}02000000${u53(5, 6)}00${MEMBERSHIP_HEX}01000000610100000003000000${u53(7)}`,
   ],
   [{ type: "form", ensembleId: 1, incarnation: 2 }, `01${u53(1, 2)}`],
   [{ type: "preVote", round: 1, commit: 2 }, `01${u53(1, 2)}`],

@@ -1,8 +1,9 @@
 import { describe, expect, test } from "vitest";
+import { MAX_STORE_EPOCHS } from "../../../monitor/message/paxos.ts";
 import { isInSameEnsemble } from "../../../monitor/paxos/bootstrap.ts";
 import type { MessageOf, NodeId } from "../../../monitor/paxos/state.ts";
 import { FIVE, initialMembership, THREE } from "./builders.ts";
-import { ScriptedEnsemble } from "./scripted-ensemble.ts";
+import { ScriptedEnsemble, withLeader } from "./scripted-ensemble.ts";
 
 type Hello = MessageOf<"hello">;
 
@@ -40,6 +41,7 @@ function helloOf(
     isLeader: false,
     membership: initialMembership(cluster.members),
     address: "",
+    storeEpochs: cluster.state(from).storeEpochs,
     ...changes,
   };
 }
@@ -305,6 +307,92 @@ describe("a member that lost its disk", () => {
       cluster.deliverMessage({ from, to: 3, message: helloOf(cluster, from, 3, stale) });
     }
     expect(cluster.state(3).memberState).toBe("rejoining");
+  });
+});
+
+describe("a replaced store", () => {
+  /** Returns a function that brings the old store back. */
+  function replaceStore(cluster: ScriptedEnsemble, node: NodeId): () => void {
+    const bootOldDisk = cluster.keepDisk(node);
+    cluster.wipe(node);
+    run(cluster, 1_000);
+    expect(cluster.state(node).memberState).toBe("acceptor");
+    return bootOldDisk;
+  }
+
+  test.each([0, 1])("forms no quorum with a lagging voter, after %i earlier rejoins", (earlier) => {
+    const cluster = withLeader();
+    if (earlier > 0) replaceStore(cluster, 3);
+    const bootOldDisk = replaceStore(cluster, 3);
+    const bootNewDisk = cluster.keepDisk(3);
+    cluster.crash(2);
+    cluster.propose(1, "known to 1 and 3");
+    cluster.deliverAll();
+    cluster.crash(1);
+    cluster.lose();
+    cluster.restart(2);
+    bootOldDisk();
+    expect(() => cluster.elect(2)).toThrow("not elected");
+    expect([...cluster.failed]).toEqual([3]);
+    expect(isInSameEnsemble(cluster.state(2), 3)).toBe(false);
+    bootNewDisk();
+    cluster.elect(2);
+    expect(cluster.logOf(2).join()).toContain("known to 1 and 3");
+    expect(cluster.violations).toEqual([]);
+  });
+
+  test("forms no quorum with another replaced store", () => {
+    const cluster = withLeader();
+    for (const boot of [2, 3].map((node) => replaceStore(cluster, node))) boot();
+    cluster.crash(1);
+    expect(() => cluster.elect(3)).toThrow("not elected");
+  });
+
+  test("stays fenced after the other stores are replaced too", () => {
+    const cluster = withLeader();
+    const [bootOldDisk] = [3, 2, 1].map((node) => replaceStore(cluster, node));
+    bootOldDisk?.();
+    run(cluster, 500);
+    expect([...cluster.failed]).toEqual([3]);
+  });
+
+  test("is fenced durably on every voter before its successor votes", () => {
+    const cluster = withLeader(FIVE);
+    cluster.wipe(3);
+    // Member 5 reports, and is cut off before the new store has an epoch.
+    for (let round = 0; round < 2; round++) {
+      cluster.step(3, { type: "linkChanged", node: 5, isUp: true });
+      cluster.exchange(3, 5);
+    }
+    cluster.partition(5);
+    run(cluster, 500);
+    expect(cluster.state(1).storeEpochs.get(3)).toBe(1);
+    expect(cluster.state(3).memberState).toBe("rejoining");
+    cluster.reconnect(5);
+    run(cluster, 500);
+    expect(cluster.state(3).memberState).toBe("acceptor");
+    for (const node of FIVE) cluster.restart(node);
+    expect(FIVE.map((node) => cluster.state(node).storeEpochs.get(3))).toEqual([1, 1, 1, 1, 1]);
+  });
+
+  test("remains usable if its successor could not rejoin", () => {
+    const cluster = withLeader();
+    const bootOldDisk = cluster.keepDisk(3);
+    cluster.crash(2);
+    cluster.wipe(3);
+    run(cluster, 2_000);
+    bootOldDisk();
+    cluster.elect(3);
+    expect([...cluster.failed]).toEqual([]);
+  });
+
+  test("is fenced even if former members fill the table", () => {
+    const cluster = withLeader();
+    const former = Array.from({ length: MAX_STORE_EPOCHS }, (_, at) => [at + 10, 1] as const);
+    cluster.state(1).storeEpochs = new Map(former);
+    replaceStore(cluster, 3)();
+    run(cluster, 500);
+    expect([...cluster.failed]).toEqual([3]);
   });
 });
 

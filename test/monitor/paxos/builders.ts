@@ -38,6 +38,7 @@ export function hello(fields: Partial<MessageOf<"hello">> = {}): MessageOf<"hell
     type: "hello",
     membership: initialMembership(THREE),
     address: "",
+    storeEpochs: new Map(),
     incarnation: 5,
     replyTo: 0,
     helloSeq: 1,

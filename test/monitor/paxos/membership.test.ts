@@ -159,6 +159,7 @@ describe("a removed, lagging candidate does not share a round with the new leade
     cluster.exchange(3, 4);
     cluster.wipeAndRejoin(4, [1, 2]);
     expect(cluster.state(4).memberState).toBe("acceptor");
+    cluster.deliver({ type: "hello", from: 4, to: 1 });
     cluster.step(1, { type: "linkChanged", node: 4, isUp: true });
     chooseUnannounced(cluster, [1, 4, 5]);
     cluster.lose({ type: "prepare", from: 1, to: 5 });

@@ -20,6 +20,8 @@ import {
   readIdentity,
   readMembership,
   readPromise,
+  readStoreEpochs,
+  STORE_EPOCHS_KEY,
 } from "../../../monitor/paxos/keys.ts";
 import {
   propose,
@@ -80,6 +82,8 @@ export class ScriptedEnsemble {
   /** Safety violations found so far, such as two values chosen in one slot. */
   readonly violations: string[] = [];
   readonly chosen = new Map<number, string>();
+  /** The members that have asked to exit. They keep running, as a process does for a moment. */
+  readonly failed = new Set<NodeId>();
   nowMs = 10_000;
   readonly #absent: readonly NodeId[];
   readonly #hosts = new Map<NodeId, Host>();
@@ -278,6 +282,12 @@ export class ScriptedEnsemble {
     this.#boot(node, undefined);
   }
 
+  /** Returns a function that restarts the member on its present disk, even after a wipe. */
+  keepDisk(node: NodeId): () => void {
+    const host = this.#host(node);
+    return () => this.#boot(node, host);
+  }
+
   /** Makes this member the leader by firing only its election timer. */
   elect(node: NodeId): void {
     for (let tries = 0; tries < 20 && this.state(node).role.type !== "leader"; tries++) {
@@ -415,6 +425,9 @@ export class ScriptedEnsemble {
         case "transfer":
           host.transfers.push(effect.node);
           break;
+        case "fatal":
+          this.failed.add(node);
+          break;
         case "membershipChanged":
         case "log":
           break;
@@ -467,11 +480,13 @@ function recoverState(host: Host | undefined): RecoveredConsensus {
   const identity = disk.get(toHex(IDENTITY_KEY));
   const promise = disk.get(toHex(PROMISE_KEY));
   const membership = disk.get(toHex(MEMBERSHIP_KEY));
+  const storeEpochs = disk.get(toHex(STORE_EPOCHS_KEY));
   const keys = [...disk.keys()].filter((key) => key.startsWith(LOG_PREFIX)).sort();
   return {
     identity: identity && readIdentity(identity.value),
     promise: promise && readPromise(promise.value),
     membership: membership && readMembership(membership.value),
+    storeEpochs: storeEpochs && readStoreEpochs(storeEpochs.value),
     entries: keys.map((key) => {
       const stored = assertDefined(disk.get(key), "a log record");
       return readEntry(stored.key, stored.value);

@@ -30,6 +30,9 @@ const messages = fc.oneof(
   fc.record({
     type: literal("hello"),
     membership: fc.constantFrom([1, 2, 3], [1, 2], []).map(initialMembership),
+    storeEpochs: fc
+      .array(fc.tuple(fc.nat(4), numbers), { maxLength: 2 })
+      .map((each) => new Map(each)),
     address: fc.constant(""),
     incarnation: incarnations,
     replyTo: incarnations,

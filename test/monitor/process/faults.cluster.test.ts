@@ -4,7 +4,7 @@
  */
 
 import { randomBytes } from "node:crypto";
-import { cp, rm, writeFile } from "node:fs/promises";
+import { cp, rename, rm, writeFile } from "node:fs/promises";
 import { connect } from "node:net";
 import { join } from "node:path";
 import {
@@ -85,6 +85,40 @@ async function expectVotingMember(
   await withRetries(local, () => local.sync());
   expect(await local.exists(pathWrittenByTwo)).toBeDefined();
 }
+
+test("M1: a replaced store cannot outvote a write that only its successor has", async () => {
+  const {
+    leader,
+    followers: [replaced, other],
+  } = await ensemble.roles();
+  const lagging = assertDefined(other, "a second follower");
+  const { storeDir } = replaced;
+  await replaced.kill("SIGKILL");
+  await rename(storeDir, `${storeDir}.old`);
+  replaced.start();
+  await replaced.untilServing();
+  await lagging.kill("SIGKILL");
+  const path = await write(ensemble.client([leader]), 1);
+  await ensemble.closeClients();
+  await Promise.all([leader, replaced].map((member) => member.kill("SIGKILL")));
+
+  await rename(storeDir, `${storeDir}.new`);
+  await rename(`${storeDir}.old`, storeDir);
+  for (const member of [lagging, replaced]) member.start();
+  await expect(replaced.untilServing()).rejects.toThrow();
+  expect(await replaced.daemon.waitForExit()).toMatchObject({
+    code: 1,
+    stderr: expect.stringContaining("kelp monitor rejoin"),
+  });
+
+  await rm(storeDir, { recursive: true });
+  await rename(`${storeDir}.new`, storeDir);
+  replaced.start();
+  await lagging.untilServing();
+  const client = ensemble.client([lagging]);
+  await withRetries(client, () => client.sync());
+  expect(await client.exists(path)).toBeDefined();
+});
 
 describe("a member with a corrupt store", () => {
   test.each([".log", ".ldb"] as const)(

@@ -17,8 +17,8 @@ export const OPERATOR_MUTANTS: readonly Mutant[] = [
     name: "operator/foreign-member-set",
     invariant: "A peer with a different member set never counts toward a quorum.",
     file: "monitor/paxos/bootstrap.ts",
-    find: 'return { ...hello, memberState: "empty", ensembleId: undefined, peerIncarnation: 0 };',
-    replace: "return { ...hello, peerIncarnation: 0 };",
+    find: '{ memberState: "empty", ensembleId: undefined, peerIncarnation: 0 }',
+    replace: "{ peerIncarnation: 0 }",
     killedBy: { test: "test/monitor/paxos/bootstrap.test.ts", title: "stops being a peer" },
   },
   {

@@ -22,7 +22,7 @@ describe("coverage of the ensemble scenario", () => {
       "installed snapshot",
       "elected leader",
     );
-    await runSeeds(() => ensemble({ losesDisks: true }), seedsUpTo(10), sink);
+    await runSeeds(() => ensemble({ losesDisks: true }), seedsUpTo(12), sink);
     expect(counts.appended).toBeGreaterThan(500);
     expect(counts["disk replaced"]).toBeGreaterThan(5);
     expect(counts["elected leader"]).toBeGreaterThan(20);
