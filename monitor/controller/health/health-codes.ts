@@ -427,8 +427,8 @@ export const HEALTH_CODES = {
   BACKUP_KEY_UNSAVED: {
     severity: WARN,
     explanation:
-      'The backups cannot be restored without their key, which would be lost with the cluster. Print it with "kelp backup key", store it away from these servers, and check your copy.',
-    command: "kelp backup key --check FILE",
+      'The backups cannot be restored without their key, which would be lost with the cluster. Print it, store it away from these servers, and confirm your copy with "kelp backup key --check FILE".',
+    command: "kelp backup key",
   },
   SNAPSHOT_STALE: {
     severity: WARN,

@@ -81,8 +81,13 @@ test("starts by itself, and warns until the key is saved", async () => {
   await waitForBackup("disk");
   writeFileSync(keyFile, randomBytes(32).toString("hex"));
   expect((await run(home, "backup key --check ~/key")).exitCode).not.toBe(0);
-  writeFileSync(keyFile, await home.kelp("backup", "key"));
-  await followAdvice(home.kelp, "BACKUP_KEY_UNSAVED", { values: { FILE: keyFile } });
+  const key = await home.kelp("backup", "key");
+  writeFileSync(keyFile, key);
+  await followAdvice(home.kelp, "BACKUP_KEY_UNSAVED", {
+    shows: key,
+    fix: "kelp backup key --check FILE",
+    values: { FILE: keyFile },
+  });
 });
 
 test.skipIf(KELP_LONG)("uploads only the changes of an attached volume", async () => {
