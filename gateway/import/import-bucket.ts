@@ -116,7 +116,8 @@ class VersionImport {
         { key, id: "null" },
         `only its newest ${MAX_VERSIONS_PER_KEY} versions were compared`,
       );
-    else if (retryAtTimeMs === undefined) await this.#handleStale([...unmatched.values()]);
+    else if (retryAtTimeMs === undefined)
+      await this.#handleStale([...unmatched.values()], source.length > 0);
   }
 
   async #copy(version: ListedVersion, copy?: LocalVersion): Promise<ImportOutcome> {
@@ -127,10 +128,16 @@ class VersionImport {
     throw new OperationError("FAILED", "the source listed it, but no longer has it");
   }
 
-  async #handleStale(unmatched: readonly LocalVersion[]): Promise<void> {
+  async #handleStale(unmatched: readonly LocalVersion[], isKeyListed: boolean): Promise<void> {
     for (const version of unmatched.filter(({ isImported }) => isImported)) {
       await this.#attempt(version, async () => {
         if (!this.#job.deletesStale) return "stale";
+        // MinIO omits "a/b" from listings while "a" exists.
+        const id = version.id.startsWith("null-") ? "null" : version.id;
+        if (!isKeyListed && (await this.#source.has({ ...version, id })))
+          throw new UncopyableError(
+            "the source has it but does not list it; the earlier copy was kept",
+          );
         await this.#target.remove(version);
         return "deleted";
       });

@@ -78,6 +78,17 @@ export class S3Source implements VersionSource<ListedVersion, S3Version> {
     };
   }
 
+  /** Asks for a version by its ID. S3 responds with 405 for a delete marker. */
+  async has(version: ListedVersion): Promise<boolean> {
+    try {
+      const head = this.#client.send({ method: "HEAD", ...this.#address(version) });
+      return (await ignoreStatus(head, 400, 404)) !== undefined;
+    } catch (error) {
+      if (error instanceof S3ClientError && error.status === 405) return true;
+      throw error;
+    }
+  }
+
   /** Resumes after a broken connection. Fails if a null version has been replaced since its listing. */
   async *read(version: ListedVersion, range: ByteRange): AsyncGenerator<Uint8Array> {
     const end = range.offset + range.length;

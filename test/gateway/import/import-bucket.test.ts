@@ -195,6 +195,19 @@ test("follows a server without versions, but replaces and deletes only its own c
   expect(await Promise.all(texts)).toEqual(["2", "mine", "mine", "1"]);
 });
 
+test("deletes no version that the source serves but does not list", async () => {
+  await there.put("/bucket/a/b", "before versioning");
+  await there.put("/bucket?versioning", ENABLE_VERSIONING);
+  const { versionId } = await there.put("/bucket/a/b", "removed");
+  await there.delete("/bucket/a/b");
+  await run();
+  await there.delete(`/bucket/a/b?versionId=${versionId}`);
+  const empty = await there.get("/bucket?versions&prefix=none");
+  inject(/[?&]versions\b/, (response) => withBody(response, [empty.bytes]));
+  expect(await run({ deletesStale: true })).toEqual({ deleted: ["a/b"], omitted: ["a/b", "a/b"] });
+  await expectIdentical();
+});
+
 test("keeps an object that a client writes during the download", async () => {
   await there.put("/bucket/a", "theirs");
   inject(/^GET \/bucket\/a\?versionId=null$/, (response) =>
