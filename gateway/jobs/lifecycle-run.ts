@@ -254,8 +254,12 @@ class LifecycleRun {
     if (role === undefined || (role.type === "current" && isReplica(bucket))) return false;
     const needsTags = !isDeleteMarker && rules.some(({ filter }) => filter.tags.length > 0);
     const tags = needsTags ? await readTags(bucket, scanned) : undefined;
-    // A backdated copy must not shorten the life of the version that it replaces (invariant G35).
-    const replacedAtMs = Math.max(successor?.modifiedAtMs ?? 0, successor?.receivedAtMs ?? 0);
+    // A version is not noncurrent here until both it and its successor have arrived (invariant G35).
+    const replacedAtMs = Math.max(
+      successor?.modifiedAtMs ?? 0,
+      successor?.receivedAtMs ?? 0,
+      version.receivedAtMs ?? 0,
+    );
     const candidate = {
       key,
       size: summary.size,

@@ -204,6 +204,20 @@ describe("a copied version", () => {
     expect(Date.parse(retention.one("RetainUntilDate"))).toBe(dateAfter(7));
   });
 
+  test("that arrives late is kept for the whole noncurrent period", async () => {
+    const { fixture, alice, copy, history, setTerm } = await start();
+    await alice.put("/bucket?lifecycle", EXPIRE_NONCURRENT);
+    await setTerm(1);
+    await alice.put("/bucket/k", "local");
+    fixture.clock.advance(4 * DAY_MS);
+    await copy("unsent", replica(1));
+    await fixture.runLifecycle();
+    expect(await history()).toEqual(["local", "unsent"]);
+    fixture.clock.advance(4 * DAY_MS);
+    await fixture.runLifecycle();
+    expect(await history()).toEqual(["local"]);
+  });
+
   test("that is backdated does not expire its predecessor early", async () => {
     const { fixture, alice, copy, history } = await start();
     await alice.put("/bucket?lifecycle", EXPIRE_NONCURRENT);
