@@ -66,6 +66,8 @@ export class PlainTarget implements ReplicaTarget {
       replication: { bucket },
     } = this.#options;
     const { key, tags } = version;
+    // A receipt from an earlier target can be "null", which here names an unrelated object.
+    if (versionId === "null" && version.size > 0) return false;
     const found = await headVersion(client, bucket, { key, versionId });
     if (found === undefined || version.isDeleteMarker) return found !== undefined;
     if (hasOtherMetadata(version, found)) return false;

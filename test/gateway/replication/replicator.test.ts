@@ -271,6 +271,26 @@ test("a write that a plain target stores without versioning stays queued", async
   expect(await sites.readReport()).toMatchObject({ versions: 1, failed: 0, problem: {} });
 });
 
+test("an unrelated null version on a new plain target does not count as a copy", async () => {
+  const sites = await Sites.create("Kelp");
+  const { s3, target } = sites;
+  await s3.put("/bucket?versioning", ENABLE_VERSIONING.replace("Enabled", "Suspended"));
+  await s3.put("/bucket/a", "new");
+  await s3.put("/bucket?versioning", ENABLE_VERSIONING);
+  await sites.configure();
+  sites.startReplicator();
+  await sites.drain();
+  await target.put("/plain");
+  await target.put("/plain/a", "old");
+  await target.put("/plain?versioning", ENABLE_VERSIONING);
+  const hideKelp = (response: HttpResponse) =>
+    Object.assign(response, { headers: { ...response.headers, [REPLICA_HEADER]: undefined } });
+  sites.fault = ({ path }, send) => path.startsWith("/plain") && send().then(hideKelp);
+  await sites.configure({ bucket: "plain" });
+  await sites.drain();
+  expect((await target.get("/plain/a")).text).toBe("new");
+});
+
 test("a lost response creates no duplicate on a Kelp target", async () => {
   const sites = await Sites.start("Kelp");
   sites.fault = ({ method }, send) => method === "PUT" && send().then(disconnect);
