@@ -9,6 +9,7 @@ import { S3Error } from "../../client/s3/protocol/s3-error.ts";
 import { decodeUtf8, EMPTY_BYTES, equalBytes } from "../../cluster/base/bytes.ts";
 import { type Codec, encode } from "../../cluster/wire/codec.ts";
 import { grantTo, privateAcl } from "../../gateway/s3/access/acl.ts";
+import { policyOf } from "../../gateway/s3/access/identity-policy.ts";
 import { parseBucketPolicy } from "../../gateway/s3/access/policy.ts";
 import { storedAcl } from "../../gateway/s3/handlers/stored-settings.ts";
 import { storedLifecycle } from "../../gateway/s3/protocol/lifecycle.ts";
@@ -32,6 +33,7 @@ import { READ_ACL, WRITE_ACL } from "../../gateway/swift/settings.ts";
 import { formatBucketName } from "../view/buckets.ts";
 import type { ClusterState, RestoredItem, SavedBucket } from "./archive.ts";
 import type { Identities } from "./identities.ts";
+import { mayAllowMore } from "./renamed-bucket.ts";
 
 export interface BucketPlan extends Pick<RestoredItem, "outcome" | "notes"> {
   /** Creates the bucket, or transfers `replica`. */
@@ -102,6 +104,11 @@ export class BucketPlanner {
       return refuse(`its replica ${formatBucketName(local)} is in another tenant`);
     const isOriginal = local.record.id === readSite(local)?.lineage;
     if (replica && !isOriginal && replica.record.createdMs !== saved.record.createdMs) {
+      const holders = this.#listWidenedPolicies(saved.name, replica.name).join(", ");
+      if (holders !== "")
+        return refuse(
+          `the policies of ${holders} may allow more on its replica ${replica.name}; give both buckets the same resources in them, and restore again`,
+        );
       this.#mergeInto(draft, replica, owner);
       if (replica.name !== saved.name)
         notes.push(`update the user and key policies that name ${saved.name}`);
@@ -135,6 +142,15 @@ export class BucketPlanner {
       matches.find((local) => local.name === name) ??
       matches[0]
     );
+  }
+
+  /** Names the users and keys that could escape their policy through the replica's name. */
+  #listWidenedPolicies(oldName: string, newName: string): string[] {
+    if (oldName === newName) return [];
+    return [...this.#destination.identities.people.values()]
+      .flatMap(({ user, existing = user }) => [existing, ...existing.keys])
+      .filter((holder) => policyOf(holder).some((policy) => mayAllowMore(policy, oldName, newName)))
+      .map((holder) => ("accessKey" in holder ? `key ${holder.accessKey}` : `user ${holder.name}`));
   }
 
   #adapt(saved: SavedBucket, owner: string, target: SavedBucket): Draft {
@@ -179,7 +195,7 @@ export class BucketPlanner {
     );
     const policy = saved.settings.get("policy");
     const isDisplaced = target.settings.has("policy") && !hasSame(saved, target, "policy");
-    if (policy && (isDisplaced || !this.#keepsMeaning(decodeUtf8(policy), target))) {
+    if (policy && (isDisplaced || !this.#keepsMeaning(decodeUtf8(policy), saved.name, target))) {
       // The policy may deny what the other settings allow, so they must not apply without it.
       draft.settings.delete("policy");
       draft.settings.delete("grants");
@@ -198,14 +214,16 @@ export class BucketPlanner {
   }
 
   /** Conditions and variables can match users by a pattern, so a policy is never rewritten. */
-  #keepsMeaning(policy: string, target: SavedBucket): boolean {
+  #keepsMeaning(policy: string, oldName: string, target: SavedBucket): boolean {
     const { identities } = this.#destination;
     const unescaped = JSON.stringify(JSON.parse(policy));
     const testsIdentity = /aws:(?:userid|username|principalarn|principalaccount)/i.test(unescaped);
     if (testsIdentity && identities.strangers.length > 0) return false;
     try {
-      return parseBucketPolicy(policy, target)
-        .statements.flatMap(({ principals: { value } }) => [...value.userIds, ...value.accounts])
+      const parsed = parseBucketPolicy(policy, target);
+      if (mayAllowMore(parsed, oldName, target.name)) return false;
+      return parsed.statements
+        .flatMap(({ principals: { value } }) => [...value.userIds, ...value.accounts])
         .every((account) => identities.keepsMeaning(account));
     } catch (error) {
       // The policy's resources are invalid for a replica with another name.

@@ -167,6 +167,59 @@ describe("buckets", () => {
     expect(change?.settings.has("site")).toBe(false);
   });
 
+  describe("a replica with another name", () => {
+    const renamed = { ...replica, name: "copy" };
+    const policyWith = (Effect: string, field: string, paths: string[], extra = {}) =>
+      JSON.stringify({
+        Version: "2012-10-17",
+        Statement: {
+          Effect,
+          Action: "s3:*",
+          [field]: paths.map((path) => `arn:aws:s3:::${path}`),
+          ...extra,
+        },
+      });
+    function isTransferred(ann: User, ...users: User[]): boolean {
+      const local = stateOf(users, [renamed]);
+      const identities = new Identities(stateOf([ann]), local, new Set());
+      const planner = new BucketPlanner({
+        ...local,
+        identities,
+        webhookIds: [],
+        storageClasses: [],
+      });
+      return planner.plan(bucket("original", "ann", site("source"))).change !== undefined;
+    }
+
+    test.each([
+      [false, "Deny", "Resource", ["photos/secret/*"]],
+      [false, "Deny", "Resource", ["pho*"]],
+      [false, "Deny", "Resource", ["photos/*", "copy/a/*"]],
+      [false, "Deny", "Resource", [`\${aws:username}/*`]],
+      [false, "Allow", "NotResource", ["photos/*"]],
+      [false, "Allow", "Resource", ["co*"]],
+      [true, "Deny", "Resource", ["photos/a/*", "copy/a/*"]],
+      [true, "Deny", "Resource", ["*/secret", "photos2/*"]],
+      [true, "Allow", "Resource", ["photos/*", "*"]],
+    ])("is transferred: %s, with %s %s %j", (expected, effect, field, paths) => {
+      const policy = policyWith(effect, field, paths);
+      const keys = [{ accessKey: "K", secretKey: new Secret("s"), createdMs: 0, policy }];
+      expect(isTransferred(saved("ann", { policy }))).toBe(expected);
+      expect(isTransferred(saved("ann", { keys }))).toBe(expected);
+      // The operator has removed the key after the first restore.
+      expect(isTransferred(saved("ann", { keys }), saved("ann"))).toBe(true);
+    });
+
+    test("gets no grants if a Deny in the bucket policy stops matching", () => {
+      const policy = utf8(policyWith("Deny", "Resource", ["*tos/*"], { Principal: "*" }));
+      const { change } = plan(
+        bucket("original", "ann", { policy, grants: grants("bob") }),
+        renamed,
+      );
+      expect(readGrants(assertDefined(change, "a change"))).toMatchObject([{ name: "eve" }]);
+    });
+  });
+
   test.each([
     ["an unrelated bucket", bucket("original", "bob"), [bucket("other", "bob")]],
     ["a forged lineage", bucket("forged", "ann", site("source", "guess")), [replica]],
