@@ -244,7 +244,7 @@ function convertLifecycle(body: Buffer, { objects }: ImportJob): Uint8Array {
 }
 
 /** A name may belong to another user here. Dropping only its statement could drop a Deny. */
-function convertPolicy(body: Buffer, job: ImportJob, bucket: Bucket): Uint8Array {
+async function convertPolicy(body: Buffer, job: ImportJob, bucket: Bucket): Promise<Uint8Array> {
   const rename = (arn: string) => (arn === `:::${job.sourceBucket}` ? `:::${bucket.name}` : arn);
   const text = body.toString().replaceAll(/:::[\w.-]+/g, rename);
   const policy = parseBucketPolicy(text, bucket);
@@ -255,6 +255,10 @@ function convertPolicy(body: Buffer, job: ImportJob, bucket: Bucket): Uint8Array
     throw malformedPolicy("it names the source's users; use kelp bucket grant");
   }
   checkPolicyNotBlocked(policy, getAccessSettings(bucket));
-  if (policy.isPublic) job.note("the source's policy allows anonymous access");
+  if (policy.isPublic) {
+    // Throws if the source withholds the public access block, which may be disabling this policy.
+    await fetchSetting(job, "publicAccessBlock");
+    job.note("the source's policy allows anonymous access");
+  }
   return utf8(text);
 }

@@ -319,6 +319,14 @@ test.each([
   expect((await target.caller("bob").get("/renamed/a")).status).toBe(403);
 });
 
+test("omits a public policy while the public access block is unreadable", async () => {
+  await there.put("/bucket/a", "1");
+  await putPolicy(PUBLIC);
+  inject(/publicAccessBlock/, failWith(403), Infinity);
+  expect(await run()).toEqual({ copied: ["a"], omitted: ["policy", "publicAccessBlock"] });
+  expect((await target.caller("bob").get("/bucket/a")).status).toBe(403);
+});
+
 test("refuses a bucket with another owner or with unrelated objects", async () => {
   await putPolicy(PUBLIC);
   await target.caller("bob").put("/taken");
