@@ -97,6 +97,9 @@ export class PlainTarget implements ReplicaTarget {
   async #write(version: LocalVersion, read: ReadRange): Promise<S3Response> {
     const { client, replication } = this.#options;
     const object = { bucket: replication.bucket, key: version.key };
+    // A server that normalizes paths would write to another bucket of the remote (invariant S17).
+    if (version.key.split("/").includes(".."))
+      throw new UncopyableError('only a Kelp target can safely store a key with a ".." segment');
     if (version.isDeleteMarker) return await client.send({ method: "DELETE", ...object });
     if (version.indexed.extras?.largeObject || version.headers.has(DYNAMIC_MANIFEST))
       throw new UncopyableError(

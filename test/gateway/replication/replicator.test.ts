@@ -362,3 +362,14 @@ test("all transfers share the remote's bandwidth limit", async () => {
   expect(elapsedMs).toBeGreaterThan(19_000);
   expect(elapsedMs).toBeLessThan(25_000);
 });
+
+test("sends a plain target no key that could resolve to another bucket", async () => {
+  const sites = await Sites.start("plain");
+  const key = "..%2Fbackups%2Fmanifest";
+  await sites.s3.put(`/bucket/${key}`, "forged");
+  await sites.runUntil(async () => (await sites.statusOf(key)) !== "PENDING");
+  expect(await sites.statusOf(key)).toBe("FAILED");
+  await sites.s3.delete(`/bucket/${key}`);
+  await sites.runFor(5_000);
+  expect(sites.requests.filter((line) => line.includes("backups"))).toEqual([]);
+});
