@@ -7,6 +7,7 @@ import { messageOf } from "../../../cluster/base/error.ts";
 import { formatPercent, formatQuantity, truncate } from "../../../cluster/base/format.ts";
 import { OperationError } from "../../../cluster/base/operation-error.ts";
 import { BACKUP_LOCK_PATH, BACKUP_RESULTS_PATH } from "../../../cluster/coordination/paths.ts";
+import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { MAX_HEALTH_DETAILS } from "../../../cluster/message/query.ts";
 import { encode } from "../../../cluster/wire/codec.ts";
 import { childPath } from "../../../cluster/zookeeper/protocol/path.ts";
@@ -75,6 +76,20 @@ export const runBackups = defineOperation({
       : undefined;
   },
 });
+
+/**
+ * Lists the series other than `names`, or none while a lost PG may have reverted the volume catalog
+ * (invariant C15). Read the map after the catalog.
+ */
+export async function listRetiredSeries(
+  repository: Repository,
+  names: readonly string[],
+  { lostPgs, checkedLostPgs }: Pick<OsdMap, "lostPgs" | "checkedLostPgs">,
+): Promise<Series[]> {
+  if (lostPgs.size + checkedLostPgs.size > 0) return [];
+  const present = new Set(names.map((name) => Series.named(repository, name).directory));
+  return (await Series.list(repository)).filter(({ directory }) => !present.has(directory));
+}
 
 type RunOptions = Shape<typeof input> & { readonly lockId: string };
 type Subject = Pick<VolumeRecord, "name" | "id">;
@@ -188,11 +203,8 @@ class BackupRun {
     const names = new Map([[STATE, STATE]]);
     for await (const volume of (await openVolumes(this.#context)).volumes.catalog.list())
       if (this.#covers(volume)) names.set(volume.id, volume.name);
-    const present = new Set(
-      [...names.values()].map((name) => Series.named(repository, name).directory),
-    );
-    for (const series of await Series.list(repository)) {
-      if (present.has(series.directory)) continue;
+    const map = await this.#context.map();
+    for (const series of await listRetiredSeries(repository, [...names.values()], map)) {
       const { newest, damaged } = await series.readNewest();
       if (
         newest === undefined

@@ -4,6 +4,7 @@ import { type ObjectStore, Repository } from "../../../admin/off-site/repository
 import { CHUNK_SIZE, type Manifest, PAGE_SIZE, Series } from "../../../admin/off-site/series.ts";
 import { restoreVolume, withVolumeSource } from "../../../admin/off-site/volumes.ts";
 import { BackupWriter, type Source, type WriteOptions } from "../../../admin/off-site/writer.ts";
+import { listRetiredSeries } from "../../../admin/operations/backup/run.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { createPrng, randomInt, randomPick } from "../../../cluster/base/prng.ts";
 import { digest, TransferFixture } from "../../block/transfer/fixture.ts";
@@ -220,6 +221,20 @@ describe("retention", () => {
     for (const text of "bcde") await backups.add(text, { kind: "partial" });
     expect(await backups.readAll()).toEqual(["a", "e"]);
   });
+
+  test.each(["lostPgs", "checkedLostPgs"])(
+    "retires no volume while the map has %s",
+    async (table) => {
+      const backups = new Backups();
+      await backups.add("a");
+      const { repository, directory } = backups.series;
+      const intact = { lostPgs: new Map(), checkedLostPgs: new Map() };
+      const lost = { ...intact, [table]: new Map([[1, new Map([[0, { pgNum: 1, epoch: 1 }]])]]) };
+      expect(await listRetiredSeries(repository, [], lost)).toEqual([]);
+      expect(await listRetiredSeries(repository, ["a"], intact)).toEqual([]);
+      expect(await listRetiredSeries(repository, [], intact)).toMatchObject([{ directory }]);
+    },
+  );
 
   test("keeps a removed volume's backups for the usual time, and then leaves nothing", async () => {
     const backups = new Backups();
