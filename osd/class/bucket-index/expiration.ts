@@ -15,12 +15,20 @@ import {
   isExpired,
   replicationStatus,
 } from "../../../client/class/bucket-index/index-values.ts";
+import { sequenceAtTime, termOfSequence } from "../../../client/class/bucket-index/version-id.ts";
 import { equalBytes, readU53BE } from "../../../cluster/base/bytes.ts";
 import { decode } from "../../../cluster/wire/codec.ts";
 import type { MethodContext, MethodsOf } from "../object-class.ts";
 import { recordEvent } from "./events.ts";
 import { deleteMarkerSummary, expiryCodec, KeyVersions } from "./key-versions.ts";
-import { checkGatewayClock, failWith, openForMutation, openShard, readPage } from "./shard.ts";
+import {
+  checkGatewayClock,
+  failWith,
+  openForMutation,
+  openShard,
+  readPage,
+  type Shard,
+} from "./shard.ts";
 import { uploadMethods } from "./uploads.ts";
 
 export const expirationMethods = {
@@ -30,6 +38,11 @@ export const expirationMethods = {
     // The target does not have this version yet (invariant G35).
     const status = replicationStatus(version, omap.shard.header.replication?.epoch);
     if (status === "PENDING" || status === "FAILED") failWith(context, "PRECONDITION");
+    if (role.type === "noncurrent") {
+      const successor = await versions.find({ type: "sequence", sequence: role.successor });
+      if (successor && mayBeRestored(omap.shard, version, successor))
+        failWith(context, "PRECONDITION");
+    }
     if (tags !== undefined) {
       const stored = await versions.details(version);
       const hasSameTags = stored !== undefined && equalBytes(stored.details.tags, tags);
@@ -63,7 +76,11 @@ export const expirationMethods = {
       recordEvent(omap, request, version);
     } else {
       // Like a DELETE without a version ID, expiry only hides the current version.
-      versions.revise(version, { extras: { ...version.extras, expiresAtMs: undefined } });
+      versions.revise(version, {
+        extras: { ...version.extras, expiresAtMs: undefined },
+        // A revision later than the marker would make a replica keep the version.
+        atMs: omap.shard.timestampOf(request),
+      });
       if (version.sequence === versions.current?.sequence) {
         const marker = await versions.add(deleteMarkerSummary(owner), undefined, request);
         recordEvent(omap, request, marker);
@@ -88,6 +105,17 @@ async function openForExpiry(
   const versions = await KeyVersions.read(omap);
   const version = await versions.find({ type: "sequence", sequence });
   return { omap, versions, version: version ?? failWith(context, "NO_VERSION") };
+}
+
+/**
+ * Whether the other site revised the version after writing its successor. That site may have deleted
+ * the successor, which makes this version its current one (invariant G35).
+ */
+function mayBeRestored(shard: Shard, version: IndexedVersion, successor: IndexedVersion): boolean {
+  const { revision = 0, receivedAtMs } = version;
+  const predatesFailover = receivedAtMs !== undefined && termOfSequence(revision) < shard.term;
+  if (!shard.header.replication?.isReplica && !predatesFailover) return false;
+  return revision > sequenceAtTime(termOfSequence(successor.sequence), successor.modifiedAtMs);
 }
 
 async function hasRole(

@@ -230,6 +230,20 @@ export class KeyVersions {
     const stored = version.isStriped ? await this.details(version) : undefined;
     if (stored?.data.type === "striped") deferSegments(this.#omap, stored.data.segments);
     await this.unlink(version);
+    this.#requeueRestored(version);
+  }
+
+  /**
+   * Queues the version that a removal has made current. The replica still has the removed version,
+   * and needs a later revision to keep the restored one (invariant G35).
+   */
+  #requeueRestored(removed: IndexedVersion): void {
+    const { current } = this;
+    const { header, wallMs } = this.#omap.shard;
+    if (header.replication === undefined || header.replication.isReplica) return;
+    if (current === undefined || current.isDeleteMarker || current.sequence > removed.sequence)
+      return;
+    this.revise(current, { atMs: Math.max(wallMs, removed.modifiedAtMs + 1) });
   }
 
   /** Removes a version's entries, but keeps its stripes. */
@@ -260,11 +274,14 @@ export class KeyVersions {
   }
 
   /** Like `amend`, for a change that must be replicated. */
-  revise(version: IndexedVersion, changes: VersionChanges & { isImport?: boolean }): void {
+  revise(
+    version: IndexedVersion,
+    changes: VersionChanges & { isImport?: boolean; atMs?: number },
+  ): void {
     const { term, wallMs } = this.#omap.shard;
     // The clock keeps revisions increasing even if the shard has reverted to an older state.
-    const { revision = Math.max((version.revision ?? 0) + 1, sequenceAtTime(term, wallMs)) } =
-      changes;
+    const floor = sequenceAtTime(term, changes.atMs ?? wallMs);
+    const { revision = Math.max((version.revision ?? 0) + 1, floor) } = changes;
     const isImported = version.isImported && changes.isImport === true;
     this.amend(version, {
       ...changes,

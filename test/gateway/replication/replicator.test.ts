@@ -7,7 +7,7 @@ import { Secret } from "../../../cluster/config/config-value.ts";
 import { REPLICA_HEADER } from "../../../gateway/service/replica-protocol.ts";
 import { removeObject } from "../../../gateway/store/operation.ts";
 import { REPLICATION_OBJECT } from "../../../gateway/store/replication-status.ts";
-import { ENABLE_VERSIONING, GatewayFixture } from "../s3/handlers/gateway-fixture.ts";
+import { DAY_MS, ENABLE_VERSIONING, GatewayFixture } from "../s3/handlers/gateway-fixture.ts";
 import type { S3Caller } from "../s3/handlers/s3-caller.ts";
 import { FakeClock, INDEX_POOL } from "../store/fake-cluster.ts";
 import { ReplicatedBucket, retentionUntil, taggingOf, WITH_LOCK } from "./replicated-bucket.ts";
@@ -373,3 +373,40 @@ test("sends a plain target no key that could resolve to another bucket", async (
   await sites.runFor(5_000);
   expect(sites.requests.filter((line) => line.includes("backups"))).toEqual([]);
 });
+
+test.each([
+  { undone: "put", hasExpired: false },
+  { undone: "delete", hasExpired: false },
+  { undone: "put", hasExpired: true },
+] as const)(
+  "a replica keeps a restored version until it is replaced: %o",
+  async ({ undone, hasExpired }) => {
+    const sites = await Sites.start("Kelp");
+    const { s3, target } = sites;
+    let { replicator } = sites;
+    const expire = async () => {
+      await sites.drain();
+      replicator.stop();
+      await sites.runFor(1_000);
+      sites.clock.advance(3 * DAY_MS);
+      expect(await sites.far.runLifecycle()).toEqual([]);
+      replicator = sites.startReplicator();
+      return await listPaths(target);
+    };
+    await target.put(
+      "/bucket?lifecycle",
+      `<LifecycleConfiguration><Rule><Status>Enabled</Status><Filter/>
+      <NoncurrentVersionExpiration><NoncurrentDays>1</NoncurrentDays></NoncurrentVersionExpiration>
+    </Rule></LifecycleConfiguration>`,
+    );
+    await s3[undone]("/bucket/first");
+    await sites.drain();
+    const [newest = "", restored] = await listPaths(s3);
+    if (hasExpired) expect(await expire()).toEqual([newest]);
+    await s3.delete(newest);
+    expect(await expire()).toEqual([newest, restored]);
+    expect(await sites.statusOf("first")).toBe("COMPLETED");
+    await s3.put("/bucket/first", "replacement");
+    expect(await expire()).toEqual((await listPaths(s3)).slice(0, 1));
+  },
+);
