@@ -7,7 +7,12 @@ import { encodeXml } from "../../client/s3/protocol/xml-writer.ts";
 import { type S3Client, textOf } from "../../client/s3/s3-client.ts";
 import { formatBytes, formatQuantity } from "../../cluster/base/format.ts";
 import { errorWithHint, usageError } from "../../cluster/base/operation-error.ts";
-import { connectRemote, parseRemotePath, type Remote } from "../../gateway/remotes/remote.ts";
+import {
+  connectRemote,
+  findForeignGrant,
+  parseRemotePath,
+  type Remote,
+} from "../../gateway/remotes/remote.ts";
 import { versioningXml } from "../../gateway/s3/protocol/bucket-xml.ts";
 import { encodeReplicationXml } from "../../gateway/s3/protocol/replication-xml.ts";
 import { hasObjectLock } from "../../gateway/service/object-lock.ts";
@@ -226,7 +231,7 @@ async function replicateTo(
   let targetId: string | undefined;
   await editSite(context, name, async (options, bucket) => {
     checkWritable(bucket);
-    if (!(await prepareTarget(target, hasObjectLock(bucket)))) return;
+    if (!(await prepareTarget(target, hasObjectLock(bucket)))) return checkUnshared(target, bucket);
     const site = await ensureSource(options, bucket);
     targetId = await sendHandshake(client, targetName, { senderId: bucket.id, site });
   });
@@ -242,6 +247,15 @@ async function replicateTo(
   await editSite(context, name, (options, bucket) =>
     configureReplication(options, bucket, { isByOperator: true, ...replication }),
   );
+}
+
+/** Unlike a Kelp replica, a plain S3 target accepts versions from every user of the remote. */
+function checkUnshared({ remote, bucket }: Target, { owner }: Bucket): void {
+  const grant = findForeignGrant(remote, owner, bucket);
+  if (grant === undefined) return;
+  const problem = `${grant.type} ${grant.name} may write to ${remote.name}/${bucket}`;
+  const hint = "Choose another bucket, or change the grant with kelp remote set.";
+  throw errorWithHint("REJECTED", problem, hint);
 }
 
 /** Creates the target and enables its versioning if necessary. Returns whether Kelp serves it. */

@@ -32,7 +32,7 @@ import { isIdOrWildcard, isProjectOwner, parseAccount } from "../../gateway/swif
 import { READ_ACL, WRITE_ACL } from "../../gateway/swift/settings.ts";
 import { formatBucketName } from "../view/buckets.ts";
 import type { ClusterState, RestoredItem, SavedBucket } from "./archive.ts";
-import type { Identities } from "./identities.ts";
+import { type Identities, testsIdentity } from "./identities.ts";
 import { mayAllowMore } from "./renamed-bucket.ts";
 
 export interface BucketPlan extends Pick<RestoredItem, "outcome" | "notes"> {
@@ -126,15 +126,13 @@ export class BucketPlanner {
   }
 
   /**
-   * A user can give its own bucket any lineage, so a match needs the ID of the first source, which
-   * no user chooses, or a token, which only the bucket's sites know.
+   * A user can give its own bucket any lineage, so a match needs a token, which only the bucket's
+   * sites know. A backup from before replication began has none, and matches no replica.
    */
   #findReplica(saved: SavedBucket): SavedBucket | undefined {
     const { lineage = saved.record.id, tokens = [] } = readSite(saved) ?? {};
     const matches = (this.#byLineage.get(lineage) ?? []).filter((local) =>
-      tokens.length === 0
-        ? lineage === saved.record.id
-        : readSite(local)?.tokens.some((token) => tokens.includes(token)),
+      readSite(local)?.tokens.some((token) => tokens.includes(token)),
     );
     const name = readReplication(saved)?.bucket ?? saved.name;
     return (
@@ -216,9 +214,7 @@ export class BucketPlanner {
   /** Conditions and variables can match users by a pattern, so a policy is never rewritten. */
   #keepsMeaning(policy: string, oldName: string, target: SavedBucket): boolean {
     const { identities } = this.#destination;
-    const unescaped = JSON.stringify(JSON.parse(policy));
-    const testsIdentity = /aws:(?:userid|username|principalarn|principalaccount)/i.test(unescaped);
-    if (testsIdentity && identities.strangers.length > 0) return false;
+    if (testsIdentity(policy) && identities.strangers.length > 0) return false;
     try {
       const parsed = parseBucketPolicy(policy, target);
       if (mayAllowMore(parsed, oldName, target.name)) return false;

@@ -36,6 +36,18 @@ function proofsOf({ id, createdMs, oidc, keys }: User): [string, ...string[]] {
   ];
 }
 
+/** Whether a policy has a condition or a variable that depends on the requester's name or ID. */
+export function testsIdentity(policy: string): boolean {
+  const unescaped = JSON.stringify(JSON.parse(policy));
+  return /aws:(?:userid|username|principalarn|principalaccount)/i.test(unescaped);
+}
+
+/** Whether a Deny in the policy of the user or of a key could stop matching after a rename. */
+export function mayEscapePolicy(saved: User, { id, name }: Pick<User, "id" | "name">): boolean {
+  if (id === saved.id && name === saved.name) return false;
+  return [saved, ...saved.keys].some(({ policy }) => policy && testsIdentity(policy));
+}
+
 export interface Person {
   readonly saved: User;
   /** The saved user with its local name, ID and groups. */
@@ -80,7 +92,9 @@ export class Identities {
       const name = existing?.name ?? (saved.name === saved.id ? id : choose(saved.name));
       const groups = saved.groups.map((group) => this.#renamedGroups.get(group) ?? group);
       // The removed user may be this person, whose keys must not start working again unnoticed.
-      const isSuspended = existing?.isSuspended ?? (saved.isSuspended || retiredIds.has(saved.id));
+      const isSuspended =
+        existing?.isSuspended ??
+        (saved.isSuspended || retiredIds.has(saved.id) || mayEscapePolicy(saved, { id, name }));
       const { createdMs } = existing ?? saved;
       const user = { ...saved, id, name, groups, isSuspended, createdMs };
       this.people.set(saved.id, { saved, user, existing });

@@ -43,7 +43,7 @@ import {
 } from "./archive.ts";
 import { BucketPlanner } from "./bucket-plan.ts";
 import { openAccounts, readState } from "./export.ts";
-import { Identities } from "./identities.ts";
+import { Identities, mayEscapePolicy } from "./identities.ts";
 
 interface Step extends RestoredItem {
   /** Runs only if the outcome is "restored". */
@@ -83,7 +83,7 @@ export async function restoreState(
   const merge = { context, backup, local, identities };
   const steps = [
     ...planAccounts(merge),
-    ...planUsers(merge),
+    ...planUsers(merge, retiredIds),
     ...planMasterKeys(merge),
     ...planProviders(merge),
     ...(await planServers(merge)),
@@ -146,7 +146,10 @@ function* planAccounts({ context, backup, local, identities }: Merge): Generator
   }
 }
 
-function* planUsers({ context, local, identities }: Merge): Generator<Step> {
+function* planUsers(
+  { context, local, identities }: Merge,
+  retiredIds: ReadonlySet<string>,
+): Generator<Step> {
   const holders = new Map(
     local.users.flatMap((user) => claimsOf(user).map((claim) => [describeClaim(claim), user])),
   );
@@ -166,7 +169,9 @@ function* planUsers({ context, local, identities }: Merge): Generator<Step> {
       notes.push(
         `the name or ID is taken, so it is ${user.name === saved.name ? user.id : user.name} here`,
       );
-    if (user.isSuspended !== saved.isSuspended)
+    if (mayEscapePolicy(saved, user))
+      notes.push("suspended, because its user or key policies depend on its old name or ID");
+    if (retiredIds.has(saved.id))
       notes.push("suspended, because a user with its ID was removed here");
     for (const group of user.groups)
       if (!saved.groups.includes(group)) notes.push(`its group is named ${group} here`);

@@ -50,6 +50,12 @@ export function allowsTarget({ grants }: Remote, user: GrantRecipient, bucket: s
   );
 }
 
+/** Finds a grant on the bucket for another user, or for a group, whose members can change. */
+export function findForeignGrant({ grants }: RemoteSettings, userId: string, bucket: string) {
+  const isOwn = (id: string) => id.slice(0, id.lastIndexOf(":")) === `user:${userId}`;
+  return grants.find((grant) => coversBucket(grant, bucket) && !isOwn(grant.granteeId));
+}
+
 export function coversBucket({ buckets }: TypeOf<typeof remoteGrant>, bucket: string): boolean {
   return buckets.endsWith("*") ? bucket.startsWith(buckets.slice(0, -1)) : bucket === buckets;
 }

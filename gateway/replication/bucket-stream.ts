@@ -16,7 +16,6 @@ import { encode } from "../../cluster/wire/codec.ts";
 import { allowsTarget, type Remote } from "../remotes/remote.ts";
 import type { ObjectService } from "../service/object-service.ts";
 import { sendHandshake, streamHeaders } from "../service/replica-protocol.ts";
-import type { GrantRecipient } from "../store/bucket-grants.ts";
 import {
   type Replication,
   readReplication,
@@ -26,6 +25,7 @@ import {
 import type { Bucket, Buckets } from "../store/buckets.ts";
 import { settlePending } from "../store/pending-versions.ts";
 import type { ReplicationBoard, ReplicationReport } from "../store/replication-status.ts";
+import type { User } from "../users/user.ts";
 import { inspectTarget } from "./destination.ts";
 import { KelpTarget } from "./kelp-target.ts";
 import { formatReceipt, LocalSource, type LocalVersion } from "./local-source.ts";
@@ -49,7 +49,7 @@ export interface Link extends Pick<SenderOptions, "slots"> {
 export interface StreamServices {
   readonly buckets: Buckets;
   readonly objects: ObjectService;
-  readonly users: { byId(id: string): GrantRecipient | undefined };
+  readonly users: { byId(id: string): User | undefined };
   readonly clock: Clock;
   readonly log: Log;
   readonly onReplicated?: (sent: { remote: string; bytes: number; lagMs: number }) => void;
@@ -146,6 +146,8 @@ export class BucketStream {
     const link = await this.#options.getLink(replication);
     const user = this.#options.users.byId(owner);
     const { isByOperator, remote, bucket } = replication;
+    if (!isByOperator && user?.isSuspended)
+      throw new OperationError("FAILED", `user ${owner} is suspended; see kelp user ls`);
     if (isByOperator || (user && allowsTarget(link.remote, user, bucket))) return link;
     throw new OperationError(
       "FAILED",

@@ -60,6 +60,18 @@ export function checkNotDenied(access: AccessRequest): void {
   if (decide(access) === "denied by policy") throw accessDenied(access);
 }
 
+/** Unlike `checkNotDenied`, needs no Allow in the identity policies. */
+export function checkNoExplicitDeny(access: AccessRequest): void {
+  const { bucket, identityPolicies } = access;
+  const request = { ...access, resource: resourceOf(access) };
+  const inTenant = { ...request, tenant: bucket.tenant };
+  const effects = [
+    bucket.policy && evaluatePolicy(bucket.policy, request),
+    ...identityPolicies.map((policy) => evaluatePolicy(policy, inTenant)),
+  ];
+  if (effects.includes("Deny")) throw accessDenied(access);
+}
+
 export function isAllowed(access: AccessRequest): boolean {
   return decide(access).startsWith("allowed");
 }

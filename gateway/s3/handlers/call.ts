@@ -37,6 +37,7 @@ import {
   authorize,
   authorizeMissing,
   checkExpectedOwner,
+  checkNoExplicitDeny,
   checkNotDenied,
   isAllowed,
 } from "../access/authorize.ts";
@@ -204,12 +205,22 @@ export class ApiCall implements CommitGuard {
     const bucket = await this.bucket();
     const check = (current: Bucket): void => {
       for (const action of actions) this.authorize(current, action, details);
+      if (this.#isReplicaWrite) this.#checkLockNotDenied(current);
       if (this.#isReplicaWrite) checkStream(current, this.headers[REPLICA_HEADER]);
       else if (actions[0] === "s3:PutObject") checkWritable(current);
     };
     check(bucket);
     this.#lastAuthorization = { bucket, check };
     return bucket;
+  }
+
+  /** s3:ReplicateObject includes a version's lock, unless a policy denies the lock actions. */
+  #checkLockNotDenied(bucket: Bucket): void {
+    const { lock } = this.parameters;
+    const check = (action: S3Action) =>
+      checkNoExplicitDeny(this.#accessRequest(bucket, action, {}));
+    if (lock?.retention !== undefined) check("s3:PutObjectRetention");
+    if (lock?.hasLegalHold !== undefined) check("s3:PutObjectLegalHold");
   }
 
   get boundBucket(): Bucket {

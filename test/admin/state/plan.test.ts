@@ -63,6 +63,20 @@ describe("users", () => {
     ).toMatchObject([{ id }]);
   });
 
+  test("a renamed user is suspended if a policy depends on its name", () => {
+    const Statement = { Effect: "Deny", Action: "*", Resource: `arn:aws:s3:::\${aws:username}/*` };
+    const policy = JSON.stringify({ Version: "2012-10-17", Statement });
+    const keys = [{ accessKey: "K", secretKey: new Secret("s"), createdMs: 0, policy }];
+    const backup = [
+      saved("a", { policy }),
+      saved("b", { keys }),
+      saved("c"),
+      saved("d", { policy }),
+    ];
+    const restored = restoreUsers(backup, [stranger("a"), stranger("b"), stranger("c")]);
+    expect(restored.map(({ isSuspended }) => isSuspended)).toEqual([true, true, false, false]);
+  });
+
   test("a removed user returns suspended, and inherits nothing", () => {
     expect(restoreUsers([saved("bob")], [], "bob")).toMatchObject([
       { id: "bob-restored", isSuspended: true },
@@ -158,11 +172,8 @@ describe("buckets", () => {
     ]);
   });
 
-  test.each([
-    ["after", site("source")],
-    ["before", {}],
-  ])("a backup from %s replication began transfers the replica", (_, settings) => {
-    const { change } = plan(bucket("original", "bob", settings), replica);
+  test("a backup with the token transfers the replica", () => {
+    const { change } = plan(bucket("original", "bob", site("source")), replica);
     expect(change).toMatchObject({ owner: "bob-restored", replica });
     expect(change?.settings.has("site")).toBe(false);
   });
@@ -213,7 +224,7 @@ describe("buckets", () => {
     test("gets no grants if a Deny in the bucket policy stops matching", () => {
       const policy = utf8(policyWith("Deny", "Resource", ["*tos/*"], { Principal: "*" }));
       const { change } = plan(
-        bucket("original", "ann", { policy, grants: grants("bob") }),
+        bucket("original", "ann", { ...site("source"), policy, grants: grants("bob") }),
         renamed,
       );
       expect(readGrants(assertDefined(change, "a change"))).toMatchObject([{ name: "eve" }]);
@@ -222,6 +233,7 @@ describe("buckets", () => {
 
   test.each([
     ["an unrelated bucket", bucket("original", "bob"), [bucket("other", "bob")]],
+    ["a backup without a token", bucket("original", "ann"), [replica]],
     ["a forged lineage", bucket("forged", "ann", site("source", "guess")), [replica]],
     [
       "a replica's backup",

@@ -1,7 +1,11 @@
 import { randomBytes } from "node:crypto";
 import { expect, test } from "vitest";
 import { Secret } from "../../../cluster/config/config-value.ts";
-import { allowsTarget, type RemoteSettings } from "../../../gateway/remotes/remote.ts";
+import {
+  allowsTarget,
+  findForeignGrant,
+  type RemoteSettings,
+} from "../../../gateway/remotes/remote.ts";
 import { RemoteStore } from "../../../gateway/remotes/remote-store.ts";
 import { groupGranteeId, userGranteeId } from "../../../gateway/store/bucket-grants.ts";
 import { startFixture } from "../s3/handlers/gateway-fixture.ts";
@@ -33,6 +37,15 @@ test.each([
   [BOB, "lab-1:backups", false],
 ])("%j may replicate to %s: %s", (user, bucket, isAllowed) => {
   expect(allowsTarget({ id: "1", ...SETTINGS }, user, bucket)).toBe(isAllowed);
+});
+
+test.each([
+  ["ann", "ann", undefined],
+  ["an", "ann", "ann"],
+  ["bob", "lab-1", "lab"],
+  ["bob", "other", undefined],
+])("%s shares the target %s with %s", (owner, bucket, name) => {
+  expect(findForeignGrant(SETTINGS, owner, bucket)?.name).toBe(name);
 });
 
 test.each<Partial<RemoteSettings>>([

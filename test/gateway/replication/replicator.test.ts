@@ -179,6 +179,20 @@ describe.each<Kind>(["Kelp", "plain"])("replication to a %s target", (kind) => {
     expect([sites.alerts, (await sites.readReport())?.problem]).toEqual([[], undefined]);
   });
 
+  test("sends a suspended owner's bucket only for an operator", async () => {
+    const sites = await Sites.start(kind);
+    const grant = { type: "group", name: "a", granteeId: "group:a", buckets: "bucket" } as const;
+    sites.remote = { ...sites.remote, grants: [grant] };
+    await sites.configure({ isByOperator: false });
+    await sites.runFor(20_000);
+    await sites.s3.put("/bucket/a", "1");
+    sites.changeUser("alice", { groups: ["a"], isSuspended: true });
+    await sites.runFor(40_000);
+    expect(await sites.isDrained()).toBe(false);
+    await sites.configure();
+    expect(await sites.drain()).toBeLessThan(25_000);
+  });
+
   test("refills a target that was re-created while no gateway ran", async () => {
     const sites = await Sites.start(kind);
     await sites.runFor(3_000);

@@ -169,6 +169,28 @@ test("applies grants, policies, quotas and versioning to the stream", async () =
   expect(await listIds()).toEqual([VERSION.id]);
 });
 
+test.each(["s3:PutObjectLegalHold", "s3:PutObjectRetention"])(
+  "obeys a Deny of %s",
+  async (Action) => {
+    const { fixture, alice, send } = await startReplica();
+    await alice.put(
+      "/bucket?object-lock",
+      "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled></ObjectLockConfiguration>",
+    );
+    const retention = { mode: "COMPLIANCE", untilMs: fixture.clock.wallMs() + DAY_MS } as const;
+    const lock = Action.endsWith("Hold") ? { hasLegalHold: false } : { retention };
+    const update = { lock, revision: 5, content: { type: "update" } } as const;
+    const allow = { Effect: "Allow", Action: "s3:Replicate*", Resource: "*" };
+    const deny = { Effect: "Deny", Action, Resource: "*" };
+    fixture.changeUser("bob", { policy: JSON.stringify({ Statement: [allow, deny] }) });
+    expect([await send(), await send(update)]).toEqual(["200", DENIED]);
+    fixture.changeUser("bob", { policy: JSON.stringify({ Statement: allow }) });
+    expect(await send(update)).toBe("200");
+    await alice.put("/bucket?policy", JSON.stringify({ Statement: { ...deny, Principal: "*" } }));
+    expect([await send(update), await send({ ...LATER, lock })]).toEqual([DENIED, DENIED]);
+  },
+);
+
 test("a replica is read-only for S3, Swift and lifecycle rules, but can delete versions", async () => {
   const { fixture, alice, send, listIds } = await startReplica();
   await send();
