@@ -138,6 +138,18 @@ interopTool(PROMTOOL)("Prometheus", () => {
     await expect.poll(() => read(path), POLL).toContain('"errorCode":"NoSuchBucket"');
   });
 
+  test("replication to an HTTPS remote reports the copied bytes", async () => {
+    const { endpoint, accessKey, secretKey } = assertDefined(kelp.info.s3, "the gateway");
+    const keys = [`--access-key=${accessKey}`, `--secret-key=${secretKey}`];
+    const ca = join(directory, "kelp-ca.pem");
+    expect(new URL(endpoint).protocol).toBe("https:");
+    await kelp.kelp("remote", "create", "self", endpoint, "--ca-file", ca, ...keys);
+    await kelp.kelp("bucket", "replicate", "photos", "self/photos-copy");
+    await expect
+      .poll(() => query("kelp_s3_replication_bytes_total > 0"), POLL)
+      .toMatchObject([{ metric: { remote: "self" } }]);
+  });
+
   test("an added OSD appears, and a killed one stays as down and raises its alert", async () => {
     await kelp.kelp("osd", "add");
     await expect.poll(daemonsThatAre("up"), POLL).toContain("osd.3");
