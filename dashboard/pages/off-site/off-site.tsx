@@ -1,4 +1,4 @@
-/** What has an off-site copy, the backup schedule, and the remotes. */
+/** The Off-site page: protection status, backup schedule and remotes. */
 import type { ProtectionItem, ProtectionView } from "../../../admin/view/protection.ts";
 import { formatDuration, formatQuantity } from "../../../cluster/base/format.ts";
 import { DURATION_UNITS } from "../../../cluster/base/units.ts";

@@ -160,7 +160,7 @@ export class World {
       const isStalled = this.#isFaulty(this.#linkFaultChance);
       const deliver = async () => {
         if (isStalled && isHealed()) return;
-        // The sender cannot recall a request that is on its way.
+        // The sender cannot cancel an in-flight request.
         const { signal } = new AbortController();
         const response = await transportTo(gateway).send({ ...request, body, signal });
         if (isLost()) return this.history.count("lost responses");
