@@ -1,5 +1,6 @@
 import { availableParallelism } from "node:os";
 import { defineConfig } from "vitest/config";
+import { compiledModules } from "./test/support/compiled-modules.ts";
 import { OverdueTests } from "./test/support/overdue-tests.ts";
 
 /** A test file's suffix selects its tier. See CONTRIBUTING.md. */
@@ -14,11 +15,18 @@ const SLOW = {
   expect: { poll: { timeout: 60_000 } },
 };
 
+const PRODUCT = "admin,agent,block,cli,client,cluster,crush,fs,gateway,monitor,osd".split(",");
+
 export default defineConfig({
   test: {
     projects: [
       {
         extends: true,
+        // Only npm test guarantees that dist is current.
+        plugins:
+          process.env.npm_lifecycle_event === "test"
+            ? [compiledModules(import.meta.dirname, PRODUCT)]
+            : [],
         test: {
           name: "unit",
           include: ["test/**/*.test.ts"],
@@ -44,7 +52,7 @@ export default defineConfig({
     // Not an option of the reporter, which would take precedence over --outputFile.
     outputFile: { json: ".ci/out/vitest.json" },
     coverage: {
-      include: ["{admin,agent,block,cli,client,cluster,crush,fs,gateway,monitor,osd}/**/*.ts"],
+      include: PRODUCT.map((folder) => `${folder}/**/*.ts`),
       exclude: ["crush/simd/assembly", "cluster/wire/crc", "cluster/erasure/assembly"],
       reporter: ["text-summary", "html"],
     },
