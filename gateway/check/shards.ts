@@ -13,7 +13,7 @@ import {
   objectKeyOf,
   omapKey,
 } from "../../client/class/bucket-index/index-keys.ts";
-import { sequenceAtTime } from "../../client/class/bucket-index/version-id.ts";
+import { sequenceFloorAt } from "../../client/class/bucket-index/version-id.ts";
 import type { Location, Problem } from "../../client/damage.ts";
 import { compareBytes, EMPTY_BYTES, equalBytes } from "../../cluster/base/bytes.ts";
 import { encode } from "../../cluster/wire/codec.ts";
@@ -38,8 +38,6 @@ import {
 import { recoverSplit } from "../store/splitter.ts";
 import { ignoreUnreadable, type Scan, toProblem } from "./scan.ts";
 
-/** No shard assigns sequence numbers this fast, so the time bounds those of a lost shard. */
-const MAX_SEQUENCES_PER_MS = 1_000;
 /** Added to the highest surviving sequence number, in case the clock is behind. */
 const SEQUENCE_MARGIN = 2 ** 34;
 
@@ -266,11 +264,11 @@ function startsIn({ from, successor }: Gap, { header }: Shard): boolean {
 }
 
 /** New versions must sort above the lost ones, which a replica may still have. */
-function chooseSequence({ clock }: Scan, survivors: readonly Shard[], term = 0): number {
+function chooseSequence({ clock }: Scan, survivors: readonly Shard[], term?: number): number {
   const highest = survivors.reduce((max, { header }) => Math.max(max, header.sequence), 0);
-  const wallMs = Math.floor(clock.wallMs());
-  const byTime = term === 0 ? wallMs * MAX_SEQUENCES_PER_MS : sequenceAtTime(term, wallMs);
-  return Math.max(highest + SEQUENCE_MARGIN, byTime);
+  // The counters of a replicated bucket must not get ahead of the clock (invariant G32).
+  const margin = term === undefined ? SEQUENCE_MARGIN : 0;
+  return Math.max(highest + margin, sequenceFloorAt(term ?? 0, clock.wallMs()));
 }
 
 function ignoreUnreadableShard(error: unknown): undefined {

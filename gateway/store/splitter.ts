@@ -25,7 +25,7 @@ const FREEZE_BACKLOG = 64;
 const MAX_FREEZE_BACKLOG = 1_000;
 /**
  * When recovery opens a split target, it skips this many version sequence numbers, which is more
- * than the source shard can have assigned during the split.
+ * than the source shard can have assigned during the split, apart from following the clock.
  */
 const SEQUENCE_GAP = 100_000_000;
 

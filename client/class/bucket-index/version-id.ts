@@ -8,7 +8,7 @@
  * sequence number, as a lookup hint, and a unique suffix. An imported version keeps its foreign ID.
  */
 
-/** Term 0 is larger than the others, because repairs have numbered versions by the microsecond. */
+/** Term 0 is larger than the others, because its versions are numbered by the microsecond. */
 const FIRST_TERM_SIZE = 2 ** 52;
 const TERM_SIZE = 2 ** 42;
 /** Leaves one term unused, so that a counter at the end of the last term cannot overflow. */
@@ -28,6 +28,11 @@ export function termOfSequence(sequence: number): number {
 /** Returns a number in the term that grows with the clock. Even a wrong clock leaves room above it. */
 export function sequenceAtTime(term: number, wallMs: number): number {
   return startOfTerm(term) + Math.min(Math.floor(wallMs), 0.75 * TERM_SIZE);
+}
+
+/** A shard that has lost its counter continues from here, above the numbers that it had assigned. */
+export function sequenceFloorAt(term: number, wallMs: number): number {
+  return sequenceAtTime(term, wallMs) * (term === 0 ? 1_000 : 1);
 }
 
 export interface VersionIdFields {

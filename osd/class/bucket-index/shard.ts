@@ -31,7 +31,7 @@ import {
   type ShardSettings,
   shardHeader,
 } from "../../../client/class/bucket-index/index-values.ts";
-import { startOfTerm } from "../../../client/class/bucket-index/version-id.ts";
+import { sequenceFloorAt } from "../../../client/class/bucket-index/version-id.ts";
 import { compareBytes, concatBytes, prefixEnd } from "../../../cluster/base/bytes.ts";
 import { MAX_CLOCK_SKEW_MS } from "../../../cluster/base/clock.ts";
 import { MARKS } from "../../../cluster/message/object-mark.ts";
@@ -99,15 +99,17 @@ export class Shard {
     if (replication?.epoch !== header.replication?.epoch)
       header.backfillFrom = header.counts.keys > 0 ? header.from : undefined;
     Object.assign(header, { generation, versioning, replication, state });
-    header.sequence = Math.max(header.sequence, startOfTerm(this.term));
     // The target shard of a split copied the old header, so abort the split.
     this.endSplit();
     return true;
   }
 
+  /** A replica keeps the versions that a reverted shard has lost, so the counter follows the clock. */
   nextSequence(): number {
-    this.header.sequence += 1;
-    return this.header.sequence;
+    const { header, term, context } = this;
+    const floor = header.replication ? sequenceFloorAt(term, context.time.earliestMs) : 0;
+    header.sequence = Math.max(header.sequence + 1, floor);
+    return header.sequence;
   }
 
   /**

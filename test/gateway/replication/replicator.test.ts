@@ -7,6 +7,7 @@ import { Secret } from "../../../cluster/config/config-value.ts";
 import { REPLICA_HEADER } from "../../../gateway/service/replica-protocol.ts";
 import { removeObject } from "../../../gateway/store/operation.ts";
 import { REPLICATION_OBJECT } from "../../../gateway/store/replication-status.ts";
+import { firstShardName } from "../../../gateway/store/shard-directory.ts";
 import { DAY_MS, ENABLE_VERSIONING, GatewayFixture } from "../s3/handlers/gateway-fixture.ts";
 import type { S3Caller } from "../s3/handlers/s3-caller.ts";
 import { FakeClock, INDEX_POOL } from "../store/fake-cluster.ts";
@@ -424,3 +425,14 @@ test.each([
     expect(await expire()).toEqual((await listPaths(s3)).slice(0, 1));
   },
 );
+
+test("a write to a reverted shard becomes current above the versions that the shard lost", async () => {
+  const sites = await Sites.start("Kelp");
+  const revert = sites.cluster.saveObject(INDEX_POOL, firstShardName((await sites.getBucket()).id));
+  for (const key of "bba") await sites.s3.put(`/bucket/${key}`, "lost");
+  await sites.drain();
+  revert();
+  await sites.s3.put("/bucket/a", "new");
+  await sites.drain();
+  expect((await sites.target.get("/bucket/a")).text).toBe("new");
+});
