@@ -1,9 +1,7 @@
 /** ListObjects, ListObjectsV2 and ListObjectVersions. */
 
 import {
-  indexClass,
-  type VersionSelector,
-} from "../../../client/class/bucket-index/index-class.ts";
+indexClass} from "../../../client/class/bucket-index/index-class.ts";
 import {
   type IndexPosition,
   objectKeyOf,
@@ -14,9 +12,9 @@ import {
   positionOfKey,
   positionOfPrefix,
 } from "../../../client/class/bucket-index/index-keys.ts";
-import type { IndexedVersion } from "../../../client/class/bucket-index/index-values.ts";
+import { type IndexedVersion, MAX_PAGE_ITEMS } from "../../../client/class/bucket-index/index-values.ts";
 import { decodeListedItems } from "../../../client/class/bucket-index/listed-items.ts";
-import { formatVersionId, sequenceHintOf } from "../../../client/class/bucket-index/version-id.ts";
+import { createVersionId, formatVersionId, sequenceHintOf } from "../../../client/class/bucket-index/version-id.ts";
 import { CHECKSUM_ALGORITHMS } from "../../../client/s3/checksums.ts";
 import { CHECKSUM_TYPES } from "../../service/object-metadata.ts";
 import { collectPages } from "../../store/bucket-index.ts";
@@ -42,6 +40,7 @@ import type { Users } from "./gateway.ts";
 
 /** After this many index reads without a result, ListObjectsV2 ends its page at the next shard. */
 export const MAX_EMPTY_READS = 100;
+const POSITION_SUFFIX = ".position";
 
 export async function listObjects(call: ApiCall): Promise<S3Response> {
   const bucket = await call.authorizeBucket();
@@ -106,7 +105,7 @@ export async function listObjectVersions(call: ApiCall): Promise<S3Response> {
   const last = isComplete ? undefined : items.at(-1);
   const next = last && {
     ...cursorOf(last),
-    versionId: last.type === "commonPrefix" ? undefined : formatVersionId(last.version),
+    versionId: last.type === "commonPrefix" ? undefined : markerOf(last.version),
   };
   return xmlResponse(versionsXml(bucket.name, query, { entries, commonPrefixes, next }));
 }
@@ -123,19 +122,37 @@ export async function positionAfterVersionCursor(
 ): Promise<IndexPosition | undefined> {
   if (cursor?.versionId === undefined) return positionAfter(cursor);
   const { key, versionId } = cursor;
-  const find = (selector: VersionSelector) =>
-    bucket.index.callByKey(indexClass.get, key, { selector }).catch((error: unknown) => {
-      if (!isIndexError(error, "NO_VERSION", "NO_KEY")) throw error;
-      return undefined;
-    });
-  const found = await find(parseVersionId(versionId));
-  if (found !== undefined) return positionAfterVersion(key, found.version.sequence);
-  // The version has been deleted. If its ID has no hint, or the key was imported and its hints are
-  // wrong, restart at the key: repeating some versions is better than skipping them.
-  const { id, sequence } = (await find({ type: "current" }))?.version ?? {};
-  const isImported = id !== undefined && sequenceHintOf(id) !== sequence;
-  const hint = isImported ? undefined : sequenceHintOf(versionId);
-  return hint === undefined ? positionOfKey(key) : positionAfterVersion(key, hint);
+  const hint = sequenceHintOf(versionId);
+  const selector = parseVersionId(versionId);
+  try {
+    const { version } = await bucket.index.callByKey(indexClass.get, key, { selector });
+    return positionAfterVersion(key, version.sequence);
+  } catch (error) {
+    if (!isIndexError(error, "NO_VERSION", "NO_KEY")) throw error;
+  }
+  // The version has been deleted. Repeating some versions is better than skipping them.
+  const from = positionOfKey(key);
+  if (hint === undefined) return from;
+  if (versionId.endsWith(POSITION_SUFFIX)) return positionAfterVersion(key, hint);
+  // Swift clients send a version's ID. If that was imported, its hint can be below older imports.
+  const query = { bucket: bucket.id, from, prefix: key, delimiter: "", limit: MAX_PAGE_ITEMS };
+  const { items } = await bucket.index.listPage(indexClass.listVersions, query);
+  const above = items.flatMap((item) =>
+    item.type === "version" && item.key === key && hasAlias(item.version)
+      ? item.version.sequence + 1
+      : [],
+  );
+  return positionAfterVersion(key, Math.max(hint, ...above));
+}
+
+function hasAlias({ id, sequence }: IndexedVersion): boolean {
+  return id !== undefined && sequenceHintOf(id) !== sequence;
+}
+
+/** The marker must give the version's position even after the version has been deleted. */
+function markerOf(version: IndexedVersion): string {
+  if (hasAlias(version)) return createVersionId(version.sequence, POSITION_SUFFIX);
+  return formatVersionId(version);
 }
 
 type Item =

@@ -182,9 +182,19 @@ describe("a copied version", () => {
     const { alice, copy } = await start();
     const [older, newer] = [createVersionId(1, "a"), createVersionId(2, "a")];
     for (const id of [older, newer]) await copy("data", { id, modifiedAtMs: 1 });
+    await alice.put("/bucket/k", "local");
     await alice.delete(`/bucket/k?versionId=${newer}`);
     const page = await alice.get(`/bucket?versions&key-marker=k&version-id-marker=${newer}`);
     expect(page.all("VersionId")).toEqual([older]);
+  });
+
+  test("that ends a page can be deleted without a version being repeated or skipped", async () => {
+    const { alice, copy } = await start();
+    for (const time of [1, 2, 3]) await copy("data", imported(time));
+    const marker = (await alice.get("/bucket?versions&max-keys=2")).one("NextVersionIdMarker");
+    await alice.delete(`/bucket/k?versionId=${imported(2).id}`);
+    const page = await alice.get(`/bucket?versions&key-marker=k&version-id-marker=${marker}`);
+    expect(page.all("VersionId")).toEqual([imported(1).id]);
   });
 
   test("keeps its newest tags and its longest retention", async () => {
