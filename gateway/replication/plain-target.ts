@@ -1,5 +1,5 @@
 /** A replica on any S3 server. The server assigns IDs and times, and orders versions by arrival. */
-import type { ObjectLock, Retention } from "../../client/class/bucket-index/index-values.ts";
+import { mergeRetention, type ObjectLock, type Retention } from "../../client/class/bucket-index/index-values.ts";
 import { ignoreStatus, S3ClientError } from "../../client/s3/client-error.ts";
 import {
   DYNAMIC_MANIFEST,
@@ -56,7 +56,7 @@ export class PlainTarget implements ReplicaTarget {
     }
     // A resumed upload has the tags and the lock with which it began.
     if (version.receipt.uploadId && !(await this.update(version, checkId(id))))
-      throw new Error("its metadata changed during the upload");
+      throw new Error("the key changed during the upload");
     return checkId(id);
   }
 
@@ -67,7 +67,7 @@ export class PlainTarget implements ReplicaTarget {
     } = this.#options;
     const { key, tags } = version;
     // A receipt from an earlier target can be "null", which here names an unrelated object.
-    if (versionId === "null" && version.size > 0) return false;
+    if (versionId === "null") return false;
     const found = await headVersion(client, bucket, { key, versionId });
     if (found === undefined || version.isDeleteMarker) return found !== undefined;
     if (hasOtherMetadata(version, found)) return false;
@@ -84,7 +84,10 @@ export class PlainTarget implements ReplicaTarget {
       await set("legal-hold", legalHoldXml(ours.hasLegalHold));
     // Some servers do not implement tags.
     await ignoreStatus(set("tagging", taggingXml(tags)), ...(tags.length === 0 ? [501] : []));
-    return true;
+    if (!version.isCurrent) return true;
+    // After the source has deleted a newer version, this copy is noncurrent and could expire (G35).
+    const current = await ignoreStatus(client.send({ method: "HEAD", bucket, key }), 404, 405);
+    return current?.headers["x-amz-version-id"] === versionId;
   }
 
   /** MinIO does not version directory markers, and creates no delete marker for a key that it lacks. */
@@ -155,7 +158,7 @@ export async function headVersion(
   }
 }
 
-/** Returns the retention that a copy needs, or undefined if its own is at least as strict. */
+/** Returns the retention that a copy needs, or undefined if it keeps its own. */
 export function extendRetention(
   copy: Retention | undefined,
   source: Retention | undefined,
@@ -163,8 +166,7 @@ export function extendRetention(
 ): Retention | undefined {
   if (source === undefined || source.untilMs <= nowMs) return undefined;
   if (copy === undefined || copy.untilMs <= nowMs) return source;
-  const mode = copy.mode === "COMPLIANCE" ? copy.mode : source.mode;
-  const untilMs = Math.max(copy.untilMs, source.untilMs);
+  const { mode, untilMs } = mergeRetention(copy, source) ?? copy;
   return mode === copy.mode && untilMs === copy.untilMs ? undefined : { mode, untilMs };
 }
 

@@ -101,6 +101,13 @@ export const RETENTION_MODES = ["GOVERNANCE", "COMPLIANCE"] as const;
 export const retention = record({ mode: oneOf(...RETENTION_MODES), untilMs: u53 });
 export type Retention = TypeOf<typeof retention>;
 
+/** A copy can neither shorten a retention period nor weaken its mode (invariant G12). */
+export function mergeRetention(old: Retention | undefined, copied: Retention | undefined) {
+  if (old === undefined || copied === undefined) return old ?? copied;
+  if (copied.untilMs < old.untilMs) return old;
+  return old.mode === "COMPLIANCE" ? { ...old, untilMs: copied.untilMs } : copied;
+}
+
 /** `hasLegalHold` is undefined if a legal hold was never set. */
 export const objectLock = record({ retention: optional(retention), hasLegalHold: optional(bool) });
 export type ObjectLock = TypeOf<typeof objectLock>;

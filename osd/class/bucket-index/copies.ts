@@ -5,12 +5,7 @@
 
 import { createHash } from "node:crypto";
 import type { CopiedVersion, indexClass } from "../../../client/class/bucket-index/index-class.ts";
-import type {
-  IndexedVersion,
-  NewEvent,
-  Retention,
-  StoredDetails,
-  VersionSummary,
+import { type IndexedVersion, mergeRetention, type NewEvent, type StoredDetails, type VersionSummary,
 } from "../../../client/class/bucket-index/index-values.ts";
 import { isValidVersionId, termOfSequence } from "../../../client/class/bucket-index/version-id.ts";
 import { equalBytes } from "../../../cluster/base/bytes.ts";
@@ -182,7 +177,7 @@ export const copyMethods = {
     const isStale = revision === undefined ? !version.isImported : revision < oldRevision;
     const old = extras?.lock;
     const binding = findBindingRetention(context, old, request);
-    const retention = extendRetention(isStale ? old?.retention : binding, lock?.retention);
+    const retention = mergeRetention(isStale ? old?.retention : binding, lock?.retention);
     const [newer, older] = isStale ? [old, lock] : [lock, old];
     const hasLegalHold = newer?.hasLegalHold ?? older?.hasLegalHold;
     const { metadata = stored.details.metadata, ...listed } = (isStale ? undefined : swift) ?? {};
@@ -213,10 +208,3 @@ export const copyMethods = {
     return {};
   },
 } satisfies Partial<MethodsOf<typeof indexClass>>;
-
-/** A copy can neither shorten a retention period nor weaken its mode (invariant G12). */
-function extendRetention(old: Retention | undefined, copied: Retention | undefined) {
-  if (old === undefined || copied === undefined) return old ?? copied;
-  if (copied.untilMs < old.untilMs) return old;
-  return old.mode === "COMPLIANCE" ? { ...old, untilMs: copied.untilMs } : copied;
-}

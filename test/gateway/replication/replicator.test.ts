@@ -145,6 +145,17 @@ describe.each<Kind>(["Kelp", "plain"])("replication to a %s target", (kind) => {
     expect(await sites.verify()).toMatchObject({ checked: 4, missing: 0, different: 0, extra: 1 });
   });
 
+  test("a shorter compliance period does not make a longer retention irrevocable", async () => {
+    const sites = await Sites.start(kind, WITH_LOCK);
+    const path = "/bucket/first?retention";
+    for (const xml of [retentionUntil(2040), retentionUntil(2030).replace("GOVERNANCE", "COMPLIANCE")]) {
+      await sites.s3.put(path, xml, { "x-amz-bypass-governance-retention": "true" });
+      await sites.drain();
+    }
+    expect((await sites.target.get(path)).one("Mode")).toBe("GOVERNANCE");
+    expect(await sites.verify()).toMatchObject({ different: 0 });
+  });
+
   const outages: Record<string, (sites: Sites, isBroken: boolean) => unknown> = {
     ECONNRESET: (sites, isBroken) => (sites.fault = () => isBroken && disconnect()),
     SignatureDoesNotMatch: (sites, isBroken) =>
@@ -286,11 +297,11 @@ test("a write that a plain target stores without versioning stays queued", async
   expect(await sites.readReport()).toMatchObject({ versions: 1, failed: 0, problem: {} });
 });
 
-test("an unrelated null version on a new plain target does not count as a copy", async () => {
+test.each(["new", ""])("a plain target's own null version is not a copy of %j", async (body) => {
   const sites = await Sites.create("Kelp");
   const { s3, target } = sites;
   await s3.put("/bucket?versioning", ENABLE_VERSIONING.replace("Enabled", "Suspended"));
-  await s3.put("/bucket/a", "new");
+  await s3.put("/bucket/a", body);
   await s3.put("/bucket?versioning", ENABLE_VERSIONING);
   await sites.configure();
   sites.startReplicator();
@@ -303,7 +314,7 @@ test("an unrelated null version on a new plain target does not count as a copy",
   sites.fault = ({ path }, send) => path.startsWith("/plain") && send().then(hideKelp);
   await sites.configure({ bucket: "plain" });
   await sites.drain();
-  expect((await target.get("/plain/a")).text).toBe("new");
+  expect((await target.get("/plain/a")).text).toBe(body);
 });
 
 test("a lost response creates no duplicate on a Kelp target", async () => {
@@ -435,4 +446,14 @@ test("a write to a reverted shard becomes current above the versions that the sh
   await sites.s3.put("/bucket/a", "new");
   await sites.drain();
   expect((await sites.target.get("/bucket/a")).text).toBe("new");
+});
+
+test.each(["put", "delete"] as const)("undoing a %s restores a plain target's current version", async (undone) => {
+  const sites = await Sites.start("plain");
+  const { versionId } = await sites.s3[undone]("/bucket/first");
+  await sites.drain();
+  await sites.s3.delete(`/bucket/first?versionId=${versionId}`);
+  await sites.drain();
+  expect((await sites.target.get("/bucket/first")).text).toBe("first");
+  expect(await sites.verify()).toMatchObject({ checked: 1, missing: 0, different: 0, extra: 2 });
 });

@@ -47,7 +47,7 @@ export const COPY_MUTANTS: readonly Mutant[] = [
   {
     name: "copies/retention-shortened",
     invariant: "G33: a copy never shortens retention.",
-    file: "osd/class/bucket-index/copies.ts",
+    file: "client/class/bucket-index/index-values.ts",
     find: "if (copied.untilMs < old.untilMs) return old;",
     replace: "",
     killedBy: { test, title: "longest retention" },

@@ -35,4 +35,6 @@ export const REPLICATOR_MUTANTS: readonly Mutant[] = [
     replace: "clock.nowMs() + 100 * LEASE_MS",
     killedBy: { test, title: "loses its lease" },
   },
+{
+name: "replicator/restored-version-stays-hidden", invariant: "G35: a restored version becomes current on a plain target.", file: "gateway/replication/plain-target.ts", find: "!version.isCurrent", replace: "version.size > 0", killedBy: { test, title: "undoing a put" } },
 ];
