@@ -129,11 +129,12 @@ export function rateBucket(
   if (readSite(bucket)?.role === "replica" && !report?.versions)
     return { state: "replica", detail: "the source shows its lag" };
   if (!replication?.rules.length) return { state: "unprotected", detail: "not replicated" };
-  if (report?.epoch !== replication.epoch || nowMs - report.checkedAtMs > STALE_STATUS_MS)
+  if (report?.epoch !== replication.epoch || Math.abs(nowMs - report.checkedAtMs) > STALE_STATUS_MS)
     return { state: "unknown", detail: "no recent status from a gateway" };
   const { problem, failed, versions, backfilledAtMs, oldestMs = report.checkedAtMs } = report;
-  // The versions that the backfill has queued are older than their place in the queue suggests.
-  const isFirstCopy = backfilledAtMs === undefined || (versions > 0 && oldestMs <= backfilledAtMs);
+  // The versions that a backfill or a scrub has queued are older than the queue suggests.
+  const requeuedAtMs = Math.max(backfilledAtMs ?? 0, report.scrub?.lostAtMs ?? 0);
+  const isFirstCopy = backfilledAtMs === undefined || (versions > 0 && oldestMs <= requeuedAtMs);
   const ageMs = isFirstCopy ? undefined : Math.max(0, nowMs - oldestMs);
   const pending = `${formatQuantity(failed || versions, "version")} ${failed ? "failed" : "pending"}`;
   if (problem || failed || (ageMs ?? Infinity) > MAX_LAG_MS)

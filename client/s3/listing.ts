@@ -95,8 +95,10 @@ export async function* listObjects(
 export function listVersions(
   client: S3Client,
   bucket: string,
+  afterKey?: string,
 ): AsyncGenerator<readonly VersionEntry[]> {
-  return paginate(client, listRequest(bucket, { versions: "" }), "ListVersionsResult", (root) => {
+  const query = { versions: "", ...(afterKey && { "key-marker": afterKey }) };
+  return paginate(client, listRequest(bucket, query), "ListVersionsResult", (root) => {
     const keyOf = keyReader(root);
     const versions = root.children.filter(
       ({ name }) => name === "Version" || name === "DeleteMarker",

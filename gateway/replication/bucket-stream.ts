@@ -11,7 +11,7 @@ import type { Clock } from "../../cluster/base/clock.ts";
 import { coalesce } from "../../cluster/base/concurrency.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
-import { pause, Wakeup } from "../../cluster/base/waiters.ts";
+import { pause, type Semaphore, Wakeup } from "../../cluster/base/waiters.ts";
 import { encode } from "../../cluster/wire/codec.ts";
 import { allowsTarget, type Remote } from "../remotes/remote.ts";
 import type { ObjectService } from "../service/object-service.ts";
@@ -31,6 +31,7 @@ import { KelpTarget } from "./kelp-target.ts";
 import { formatReceipt, LocalSource, type LocalVersion } from "./local-source.ts";
 import type { PendingQueue } from "./pending-queue.ts";
 import { headVersion, PlainTarget } from "./plain-target.ts";
+import { keepScrubbing } from "./scrub.ts";
 import { describeError, isSelected, REST_FACTOR, Sender, type SenderOptions } from "./sender.ts";
 
 /** Even an idle bucket's queue, settings and target are checked this often. */
@@ -44,6 +45,7 @@ const OFFLINE_SCAN_INTERVAL_MS = 600_000;
 export interface Link extends Pick<SenderOptions, "slots"> {
   readonly remote: Remote;
   readonly client: S3Client;
+  readonly scrubTurn: Semaphore;
 }
 
 export interface StreamServices {
@@ -51,6 +53,7 @@ export interface StreamServices {
   readonly objects: ObjectService;
   readonly users: { byId(id: string): User | undefined };
   readonly clock: Clock;
+  readonly dayMs: number;
   readonly log: Log;
   readonly onReplicated?: (sent: { remote: string; bytes: number; lagMs: number }) => void;
 }
@@ -81,6 +84,7 @@ export class BucketStream {
   #connection: Connection | undefined;
   #error: string | undefined;
   #witness: ReplicationReport["witness"];
+  #scrub: ReplicationReport["scrub"];
   #offlineScan: Promise<void> | undefined;
 
   constructor(options: StreamOptions, bucket: Bucket) {
@@ -105,6 +109,7 @@ export class BucketStream {
     const epoch = readReplication(this.bucket)?.epoch;
     if (epoch !== undefined) this.report = await this.#options.board.read(this.bucket.id, epoch);
     this.#witness = this.report?.witness;
+    this.#scrub = this.report?.scrub;
     this.#error = this.report?.problem?.message;
     const sending = this.#keepSending();
     try {
@@ -173,6 +178,7 @@ export class BucketStream {
     this.#error = undefined;
     const sender = this.#createSender(connection, checkTarget);
     connection.sender = sender;
+    this.#startScrub(connection);
     const watchTarget = async (): Promise<void> => {
       while (!signal.aborted) await pause(clock, SWEEP_INTERVAL_MS, signal).then(checkTarget);
     };
@@ -246,14 +252,32 @@ export class BucketStream {
         ? new KelpTarget(options, streamHeaders(targetId, siteOf(bucket)))
         : new PlainTarget(options, clock),
       requestPass: () => this.wake(),
-      onSent: ({ key, size, isDeleteMarker, indexed }, versionId) => {
+      onSent: ({ key, size, isDeleteMarker, isCurrent, indexed }, versionId) => {
         const lagMs = Math.max(0, clock.wallMs() - (indexed.delivery?.queuedAtMs ?? 0));
         onReplicated?.({ remote: link.remote.name, bytes: size, lagMs });
         this.#reportDue.set();
-        if (targetId || isDeleteMarker || versionId === "null") return;
+        // The expiry of a noncurrent witness would restore all that the target has expired.
+        if (targetId || isDeleteMarker || !isCurrent || versionId === "null") return;
         connection.lastSent = { epoch, key, versionId };
         if (this.#witness?.epoch !== epoch) this.#witness = connection.lastSent;
       },
+    });
+  }
+
+  #startScrub({ bucket, replication, link, lifetime: { signal } }: Connection): void {
+    const { objects, clock, dayMs, log } = this.#options;
+    const saved = this.#scrub;
+    this.#scrub = undefined;
+    // A demoted source must not restore the versions that its successor's clients have deleted.
+    if (siteOf(bucket).role !== "source") return;
+    const source = new LocalSource(objects, bucket, signal);
+    const { client, scrubTurn: turn } = link;
+    const options = { bucket, replication, source, client, turn, clock, dayMs, signal };
+    void keepScrubbing(options, saved, (state, lostCount) => {
+      this.#scrub = state;
+      if (lostCount === 0) return;
+      log.warn(`the target of bucket ${bucket.name} has lost versions`, { count: lostCount });
+      this.wake();
     });
   }
 
@@ -337,10 +361,12 @@ export class BucketStream {
     });
     message ??=
       this.#error ?? (backlog.versions > 0 ? this.#connection?.sender?.refusal : undefined);
+    const scrub = this.#scrub;
+    message ??= scrub?.error;
     const problem = message
       ? { message, sinceMs: old?.problem?.sinceMs ?? checkedAtMs }
       : undefined;
-    const report = { ...backlog, epoch, checkedAtMs, problem, witness: this.#witness };
+    const report = { ...backlog, epoch, checkedAtMs, problem, scrub, witness: this.#witness };
     const isRecent = Math.abs(checkedAtMs - (old?.checkedAtMs ?? 0)) < IDLE_REPORT_INTERVAL_MS;
     if (
       this.#lifetime.signal.aborted ||

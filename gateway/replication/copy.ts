@@ -114,6 +114,6 @@ function checkOrder(previous: string | undefined, key: string): void {
   throw new OperationError("FAILED", `the server's listing is not sorted: ${keys}`);
 }
 
-function isBefore(left: string, right: string): boolean {
+export function isBefore(left: string, right: string): boolean {
   return left !== right && compareBytes(utf8(left), utf8(right)) < 0;
 }

@@ -1,5 +1,9 @@
 /** A replica on any S3 server. The server assigns IDs and times, and orders versions by arrival. */
-import { mergeRetention, type ObjectLock, type Retention } from "../../client/class/bucket-index/index-values.ts";
+import {
+  mergeRetention,
+  type ObjectLock,
+  type Retention,
+} from "../../client/class/bucket-index/index-values.ts";
 import { ignoreStatus, S3ClientError } from "../../client/s3/client-error.ts";
 import {
   DYNAMIC_MANIFEST,

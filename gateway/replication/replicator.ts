@@ -221,7 +221,7 @@ export class Replicator {
       largeKeys: new Semaphore(MAX_CONCURRENT_KEYS),
       largeTransfers: new Semaphore(MAX_LARGE_TRANSFERS),
     };
-    const link = { remote, client: connect(remote), slots };
+    const link = { remote, client: connect(remote), slots, scrubTurn: new Semaphore(1) };
     this.#links.set(remote.name, link);
     return link;
   }

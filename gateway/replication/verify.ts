@@ -89,7 +89,7 @@ async function verifyKey(comparison: Comparison, versions: KeyVersions<LocalEntr
   const { bucket, counts, isKelp } = comparison;
   const epoch = shardReplicationOf(bucket)?.epoch;
   const copies = new Map(versions.target.map((copy) => [copy.id, copy]));
-  const hidden = isKelp ? undefined : findHidden(versions);
+  const hidden = isKelp ? undefined : findHidden(versions.source, versions.target);
   for (const entry of versions.source) {
     const requeue = (receipt?: string) =>
       settlePending(bucket, [{ ...entry, state: "pending", receipt }]);
@@ -111,7 +111,10 @@ async function verifyKey(comparison: Comparison, versions: KeyVersions<LocalEntr
 }
 
 /** Returns the newest copied version if a delayed request has put an older one above it. */
-function findHidden({ source, target }: KeyVersions<LocalEntry>): LocalEntry | undefined {
+export function findHidden(
+  source: readonly LocalEntry[],
+  target: readonly Pick<ListedVersion, "id" | "etag">[],
+): LocalEntry | undefined {
   const newest = source.findLast(({ receipt }) => receipt.targetId !== undefined);
   const current = target.at(-1);
   if (newest === undefined || current === undefined) return undefined;

@@ -24,7 +24,7 @@ import {
   u32,
   u53,
 } from "../../cluster/wire/codec.ts";
-import { versioned } from "../../cluster/wire/versioned.ts";
+import { extendedRecord } from "../../cluster/wire/versioned.ts";
 import { type BucketName, bucketObjectName } from "./bucket-record.ts";
 import {
   type IndexPool,
@@ -45,9 +45,19 @@ export const WAKEUP_INTERVAL_MS = 250;
 const MAX_WAKEUPS_PER_POLL = 500;
 const SENDER_KEY = utf8("s");
 
-export const replicationReport = versioned(
-  1,
-  record({
+const scrubState = record({
+  /** When the current pass was due, or the next one is. */
+  dueAtMs: u53,
+  /** The last key that the current pass has compared. */
+  after: optional(str),
+  /** When lost copies were last queued again. */
+  lostAtMs: optional(u53),
+  error: optional(str),
+});
+export type ScrubState = TypeOf<typeof scrubState>;
+
+export const replicationReport = extendedRecord(
+  {
     /** The epoch of the configuration that the status describes. */
     epoch: u32,
     checkedAtMs: u53,
@@ -66,7 +76,8 @@ export const replicationReport = versioned(
     problem: optional(record({ message: str, sinceMs: u53 })),
     /** A recent copy on a plain S3 target. If it disappears, the bucket may have been replaced. */
     witness: optional(record({ epoch: u32, key: str, versionId: str })),
-  }),
+  },
+  { scrub: optional(scrubState) },
 );
 export type ReplicationReport = TypeOf<typeof replicationReport>;
 

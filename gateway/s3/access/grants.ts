@@ -51,7 +51,10 @@ export function formatAccessPolicy(
   const arn = `arn:aws:s3::${tenant}:${escapePattern(name)}`;
   const keys = `${escapePattern(prefix)}*`;
   const inPrefix = prefix === "" ? undefined : { StringLike: { "s3:prefix": keys } };
-  const extra = access === "replicate" ? ["s3:GetBucketObjectLockConfiguration"] : [];
+  const extra =
+    access === "replicate"
+      ? ["s3:GetBucketObjectLockConfiguration", "s3:GetLifecycleConfiguration"]
+      : [];
   return JSON.stringify({
     Version: "2012-10-17",
     Statement: [

@@ -1,7 +1,6 @@
 /** ListObjects, ListObjectsV2 and ListObjectVersions. */
 
-import {
-indexClass} from "../../../client/class/bucket-index/index-class.ts";
+import { indexClass } from "../../../client/class/bucket-index/index-class.ts";
 import {
   type IndexPosition,
   objectKeyOf,
@@ -12,9 +11,16 @@ import {
   positionOfKey,
   positionOfPrefix,
 } from "../../../client/class/bucket-index/index-keys.ts";
-import { type IndexedVersion, MAX_PAGE_ITEMS } from "../../../client/class/bucket-index/index-values.ts";
+import {
+  type IndexedVersion,
+  MAX_PAGE_ITEMS,
+} from "../../../client/class/bucket-index/index-values.ts";
 import { decodeListedItems } from "../../../client/class/bucket-index/listed-items.ts";
-import { createVersionId, formatVersionId, sequenceHintOf } from "../../../client/class/bucket-index/version-id.ts";
+import {
+  createVersionId,
+  formatVersionId,
+  sequenceHintOf,
+} from "../../../client/class/bucket-index/version-id.ts";
 import { CHECKSUM_ALGORITHMS } from "../../../client/s3/checksums.ts";
 import { CHECKSUM_TYPES } from "../../service/object-metadata.ts";
 import { collectPages } from "../../store/bucket-index.ts";

@@ -5,7 +5,12 @@
 
 import { createHash } from "node:crypto";
 import type { CopiedVersion, indexClass } from "../../../client/class/bucket-index/index-class.ts";
-import { type IndexedVersion, mergeRetention, type NewEvent, type StoredDetails, type VersionSummary,
+import {
+  type IndexedVersion,
+  mergeRetention,
+  type NewEvent,
+  type StoredDetails,
+  type VersionSummary,
 } from "../../../client/class/bucket-index/index-values.ts";
 import { isValidVersionId, termOfSequence } from "../../../client/class/bucket-index/version-id.ts";
 import { equalBytes } from "../../../cluster/base/bytes.ts";

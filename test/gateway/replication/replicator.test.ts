@@ -1,6 +1,7 @@
 import { hash, randomBytes } from "node:crypto";
 import { Readable } from "node:stream";
 import { describe, expect, test } from "vitest";
+import { rateBucket } from "../../../admin/operations/protection.ts";
 import type { HttpResponse, SignedRequest } from "../../../client/s3/transport.ts";
 import { Latch } from "../../../cluster/base/waiters.ts";
 import { Secret } from "../../../cluster/config/config-value.ts";
@@ -10,7 +11,7 @@ import { REPLICATION_OBJECT } from "../../../gateway/store/replication-status.ts
 import { firstShardName } from "../../../gateway/store/shard-directory.ts";
 import { DAY_MS, ENABLE_VERSIONING, GatewayFixture } from "../s3/handlers/gateway-fixture.ts";
 import type { S3Caller } from "../s3/handlers/s3-caller.ts";
-import { FakeClock, INDEX_POOL } from "../store/fake-cluster.ts";
+import { DATA_POOL, FakeClock, INDEX_POOL } from "../store/fake-cluster.ts";
 import { ReplicatedBucket, retentionUntil, taggingOf, WITH_LOCK } from "./replicated-bucket.ts";
 import { transportTo } from "./transport.ts";
 
@@ -20,6 +21,10 @@ type Fault = (
   send: () => Promise<HttpResponse>,
 ) => Promise<HttpResponse> | false;
 const STEP_MS = 250;
+const EXPIRE_HISTORY = `<LifecycleConfiguration><Rule><Status>Enabled</Status><Filter/>
+  <Expiration><ExpiredObjectDeleteMarker>true</ExpiredObjectDeleteMarker></Expiration>
+  <NoncurrentVersionExpiration><NoncurrentDays>5</NoncurrentDays></NoncurrentVersionExpiration>
+</Rule></LifecycleConfiguration>`;
 const { KELP_LONG } = process.env;
 
 /** A plain target is a Kelp gateway that does not identify itself. */
@@ -78,6 +83,22 @@ class Sites extends ReplicatedBucket<FakeClock> {
   async expectSame(): Promise<void> {
     await this.drain();
     expect(await readHistory(this.target)).toEqual(await readHistory(this.s3));
+  }
+
+  /** Skips some days, applies the target's lifecycle rules, and waits until the scrub ends or fails. */
+  async scrubAfter(days: number): Promise<void> {
+    await this.drain();
+    await this.runFor(2_000);
+    this.clock.advance(days * DAY_MS);
+    await this.far.runLifecycle();
+    await this.runUntil(async () => {
+      const { dueAtMs = 0, error } = (await this.readReport())?.scrub ?? {};
+      return error ?? dueAtMs > this.clock.wallMs();
+    });
+  }
+
+  async rate() {
+    return rateBucket(await this.getBucket(), await this.readReport(), this.clock.wallMs()).state;
   }
 
   async deleteTarget(): Promise<void> {
@@ -148,7 +169,10 @@ describe.each<Kind>(["Kelp", "plain"])("replication to a %s target", (kind) => {
   test("a shorter compliance period does not make a longer retention irrevocable", async () => {
     const sites = await Sites.start(kind, WITH_LOCK);
     const path = "/bucket/first?retention";
-    for (const xml of [retentionUntil(2040), retentionUntil(2030).replace("GOVERNANCE", "COMPLIANCE")]) {
+    for (const xml of [
+      retentionUntil(2040),
+      retentionUntil(2030).replace("GOVERNANCE", "COMPLIANCE"),
+    ]) {
       await sites.s3.put(path, xml, { "x-amz-bypass-governance-retention": "true" });
       await sites.drain();
     }
@@ -264,6 +288,45 @@ describe.each<Kind>(["Kelp", "plain"])("replication to a %s target", (kind) => {
       expect(await sites.verify()).toMatchObject({ checked: 2, missing: 0, different: 0 });
     },
   );
+
+  test("a scrub restores lost versions, and the bucket is behind until then", async () => {
+    const sites = await Sites.start(kind);
+    for (const [index, key] of [..."aab"].entries())
+      await sites.s3.put(`/bucket/${key}`, `${index}`);
+    await sites.s3.delete("/bucket/b");
+    await sites.drain();
+    await sites.s3.put("/bucket/witness");
+    await sites.runFor(20_000);
+    for (const path of (await listPaths(sites.target)).slice(0, 4)) await sites.target.delete(path);
+    const stall = new Latch();
+    sites.fault = ({ method }, send) => method === "PUT" && stall.released.then(send);
+    await sites.scrubAfter(1);
+    expect(await sites.rate()).toBe("behind");
+    stall.release();
+    await sites.expectSame();
+    await sites.runUntil(async () => (await sites.rate()) === "protected");
+  });
+
+  test("a scrub restores only what the target's lifecycle rules cannot have expired", async () => {
+    const sites = await Sites.create(kind);
+    const { s3, target } = sites;
+    await target.put("/bucket?lifecycle", EXPIRE_HISTORY);
+    for (const key of "aaz") await s3.put(`/bucket/${key}`, key);
+    await s3.delete("/bucket/z");
+    await sites.configure();
+    sites.startReplicator();
+    await sites.runFor(20_000);
+    await target.delete(`${(await listPaths(target))[3]}`);
+    await sites.scrubAfter(1);
+    await sites.drain();
+    expect((await target.get("/bucket?versions&prefix=z")).all("Size")).toEqual(["1"]);
+    await sites.runFor(20_000);
+    await sites.scrubAfter(7);
+    sites.fault = ({ path }) => path.includes("lifecycle") && respondWith(403, "AccessDenied");
+    await sites.scrubAfter(1);
+    await sites.drain();
+    expect(await listPaths(target)).toHaveLength(1);
+  });
 
   test("verification restores an old version without making it current", async () => {
     const sites = await Sites.start(kind);
@@ -448,12 +511,61 @@ test("a write to a reverted shard becomes current above the versions that the sh
   expect((await sites.target.get("/bucket/a")).text).toBe("new");
 });
 
-test.each(["put", "delete"] as const)("undoing a %s restores a plain target's current version", async (undone) => {
-  const sites = await Sites.start("plain");
-  const { versionId } = await sites.s3[undone]("/bucket/first");
+test.each(["put", "delete"] as const)(
+  "undoing a %s restores a plain target's current version",
+  async (undone) => {
+    const sites = await Sites.start("plain");
+    const { versionId } = await sites.s3[undone]("/bucket/first");
+    await sites.drain();
+    await sites.s3.delete(`/bucket/first?versionId=${versionId}`);
+    await sites.drain();
+    expect((await sites.target.get("/bucket/first")).text).toBe("first");
+    expect(await sites.verify()).toMatchObject({ checked: 1, missing: 0, different: 0, extra: 2 });
+  },
+);
+
+test("a scrub reports a copy without data, and restores it once it is deleted", async () => {
+  const sites = await Sites.start("Kelp");
+  const { far } = sites;
+  const { versionId } = await sites.s3.put("/bucket/a", randomBytes(20_000));
   await sites.drain();
-  await sites.s3.delete(`/bucket/first?versionId=${versionId}`);
+  for (const object of far.cluster.namesIn(DATA_POOL))
+    await removeObject(far.gateway.client, { pool: DATA_POOL, object });
+  await sites.scrubAfter(1);
+  expect(await sites.rate()).toBe("behind");
+  await sites.target.delete(`/bucket/a?versionId=${versionId}`);
+  await sites.runUntil(async () => (await sites.rate()) === "protected");
+  await sites.expectSame();
+});
+
+test("another gateway resumes a scrub, although the target's listing never ends", async () => {
+  const sites = await Sites.start("Kelp");
+  for (const key of "abcdefg") await sites.s3.put(`/bucket/${key}`, key);
+  await sites.runFor(3_000);
+  await sites.target.delete(`${(await listPaths(sites.target)).at(-1)}`);
+  const endlessPage = async () => {
+    const xml = `<ListVersionsResult><IsTruncated>true</IsTruncated>
+      <NextKeyMarker>${sites.requests.length}</NextKeyMarker></ListVersionsResult>`;
+    const body = Readable.from([Buffer.from(xml)]);
+    return Object.assign(body, { statusCode: 200, statusMessage: "", headers: {} });
+  };
+  sites.fault = ({ path }) => path.includes("versions") && endlessPage();
+  sites.clock.advance(DAY_MS);
+  await sites.runUntil(async () => (await sites.readReport())?.scrub?.after);
+  sites.replicator.stop();
+  sites.startReplicator();
+  await sites.scrubAfter(0);
+  await sites.expectSame();
+  expect(sites.requests.filter((line) => line.startsWith("HEAD /bucket/a"))).toHaveLength(1);
+});
+
+test.runIf(KELP_LONG)("a scrub takes a few requests per page", { timeout: 120_000 }, async () => {
+  const sites = await Sites.start("Kelp");
+  for (let index = 0; index < 2_500; index++) await sites.s3.put(`/bucket/${index % 357}`, "x");
   await sites.drain();
-  expect((await sites.target.get("/bucket/first")).text).toBe("first");
-  expect(await sites.verify()).toMatchObject({ checked: 1, missing: 0, different: 0, extra: 2 });
+  await sites.target.delete(`${(await listPaths(sites.target)).at(-1)}`);
+  sites.requests.length = 0;
+  await sites.scrubAfter(1);
+  expect(sites.requests.length).toBeLessThan(30);
+  await sites.expectSame();
 });

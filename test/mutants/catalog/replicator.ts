@@ -35,6 +35,36 @@ export const REPLICATOR_MUTANTS: readonly Mutant[] = [
     replace: "clock.nowMs() + 100 * LEASE_MS",
     killedBy: { test, title: "loses its lease" },
   },
-{
-name: "replicator/restored-version-stays-hidden", invariant: "G35: a restored version becomes current on a plain target.", file: "gateway/replication/plain-target.ts", find: "!version.isCurrent", replace: "version.size > 0", killedBy: { test, title: "undoing a put" } },
+  {
+    name: "replicator/restored-version-stays-hidden",
+    invariant: "G35: a restored version becomes current on a plain target.",
+    file: "gateway/replication/plain-target.ts",
+    find: "!version.isCurrent",
+    replace: "version.size > 0",
+    killedBy: { test, title: "undoing a put" },
+  },
+  {
+    name: "replicator/scrub-fights-lifecycle",
+    invariant: "G38: a scrub does not restore what the target has expired.",
+    file: "gateway/replication/scrub.ts",
+    find: "days * dayMs",
+    replace: "(days + 99) * dayMs",
+    killedBy: { test, title: "cannot have expired" },
+  },
+  {
+    name: "replicator/scrub-skips-history",
+    invariant: "G38: a scrub restores lost noncurrent versions.",
+    file: "gateway/replication/scrub.ts",
+    find: "days * dayMs",
+    replace: "Math.min(days, 0) * dayMs",
+    killedBy: { test, title: "restores lost versions" },
+  },
+  {
+    name: "replicator/noncurrent-witness",
+    invariant: "G38: an expired version does not look like a replaced target.",
+    file: "gateway/replication/bucket-stream.ts",
+    find: "!isCurrent ||",
+    replace: "isCurrent === undefined ||",
+    killedBy: { test, title: "cannot have expired" },
+  },
 ];

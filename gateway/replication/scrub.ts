@@ -1,0 +1,180 @@
+/**
+ * Finds the copies that a target has lost, and queues them again (invariant G38).
+ *
+ * A daily pass compares the listings of both sides a page at a time, and reads one byte of a few
+ * copies per page. Unlike verify.ts, it sends no request per version, and does not restore what
+ * the target's lifecycle rules may have expired.
+ */
+import { positionAfterKey } from "../../client/class/bucket-index/index-keys.ts";
+import { replicationStatus } from "../../client/class/bucket-index/index-values.ts";
+import { ignoreStatus } from "../../client/s3/client-error.ts";
+import { listVersions } from "../../client/s3/listing.ts";
+import { childrenNamed } from "../../client/s3/protocol/xml-reader.ts";
+import { type S3Client, textOf } from "../../client/s3/s3-client.ts";
+import { type Clock, MAX_CLOCK_SKEW_MS } from "../../cluster/base/clock.ts";
+import { pause, type Semaphore } from "../../cluster/base/waiters.ts";
+import type { Replication } from "../store/bucket-replication.ts";
+import type { Bucket } from "../store/buckets.ts";
+import { settlePending } from "../store/pending-versions.ts";
+import type { ScrubState } from "../store/replication-status.ts";
+import { isBefore } from "./copy.ts";
+import type { LocalEntry, LocalSource } from "./local-source.ts";
+import { headVersion } from "./plain-target.ts";
+import { describeError } from "./sender.ts";
+import { findHidden } from "./verify.ts";
+import type { ListedVersion } from "./versions.ts";
+
+const PAGE_VERSIONS = 1_000;
+/** Limits a page on each side. The older versions of a key that has more are not compared. */
+const MAX_LISTINGS = 5;
+const READS_PER_PAGE = 8;
+const PAGE_INTERVAL_MS = 5_000;
+const RETRY_INTERVAL_MS = 20_000;
+
+type Copy = Pick<ListedVersion, "id" | "etag">;
+
+export interface ScrubOptions {
+  readonly bucket: Bucket;
+  readonly replication: Replication;
+  readonly source: LocalSource;
+  readonly client: S3Client;
+  /** The buckets of a remote take turns, so that only one page is in memory. */
+  readonly turn: Semaphore;
+  readonly clock: Clock;
+  readonly dayMs: number;
+  readonly signal: AbortSignal;
+}
+
+/** Runs until the signal aborts. A page that fails is retried, so its error stays in the status. */
+export async function keepScrubbing(
+  options: ScrubOptions,
+  saved: ScrubState | undefined,
+  onProgress: (state: ScrubState, lostCount: number) => void,
+) {
+  const { clock, dayMs, signal, turn } = options;
+  const timeIn = (delayMs: number) => Math.ceil(clock.wallMs() + delayMs);
+  let state = saved ?? { dueAtMs: timeIn(dayMs / 24) };
+  onProgress(state, 0);
+  for (;;) {
+    await pause(clock, state.error ? RETRY_INTERVAL_MS : PAGE_INTERVAL_MS, signal);
+    if (signal.aborted) return;
+    // A date further ahead comes from a wrong clock.
+    if (state.dueAtMs > timeIn(0) && state.dueAtMs <= timeIn(dayMs)) continue;
+    await turn.acquire();
+    try {
+      const { after, lostCount } = await scrubPage(options, state);
+      const dueAtMs = after === undefined ? timeIn(dayMs) : state.dueAtMs;
+      state = { dueAtMs, after, lostAtMs: lostCount > 0 ? timeIn(0) : state.lostAtMs };
+      if (!signal.aborted) onProgress(state, lostCount);
+    } catch (error) {
+      state = { ...state, error: `cannot scrub the copy: ${describeError(error)}` };
+      if (!signal.aborted) onProgress(state, 0);
+    } finally {
+      turn.release();
+    }
+  }
+}
+
+async function scrubPage(options: ScrubOptions, { after, dueAtMs }: ScrubState) {
+  const { bucket, replication, client, signal } = options;
+  const isCompleted = ({ indexed }: LocalEntry) =>
+    replicationStatus(indexed, String(replication.epoch)) === "COMPLETED";
+  const { keys, lastKey, isEnd } = await listSource(options, after);
+  let next = isEnd ? undefined : lastKey;
+  if (![...keys.values()].flat().some(isCompleted)) return { after: next, lostCount: 0 };
+  const { copies, cutAt } = await listTarget(options, after, lastKey);
+  const expiryMs = await readExpiryTime(options);
+  const lost = [];
+  const present: LocalEntry[] = [];
+  for (const [key, source] of keys) {
+    const target = copies.get(key) ?? [];
+    const ids = new Set(target.map(({ id }) => id));
+    const completed = source.filter(isCompleted);
+    const hidden = replication.targetId ? undefined : findHidden(source, target);
+    if (hidden && isCompleted(hidden)) lost.push({ ...hidden, receipt: "" });
+    for (const [index, entry] of completed.entries()) {
+      signal.throwIfAborted();
+      const versionId = entry.receipt.targetId ?? entry.id;
+      if (ids.has(versionId)) present.push(entry);
+      const mayHaveExpired = (completed[index + 1]?.modifiedAtMs ?? Infinity) < expiryMs;
+      // Lifecycle rules also remove a delete marker that hides nothing.
+      const isLoneMarker = entry.isDeleteMarker && (ids.size === 0 || versionId === "null");
+      if (ids.has(versionId) || mayHaveExpired || isLoneMarker) continue;
+      ids.add(versionId);
+      // MinIO omits "a/b" from listings while "a" exists.
+      if (!(await headVersion(client, replication.bucket, { key, versionId })))
+        lost.push({ ...entry, receipt: undefined });
+    }
+    if (cutAt === undefined || isBefore(key, cutAt)) continue;
+    next = key;
+    break;
+  }
+  await settlePending(
+    bucket,
+    lost.map((entry) => ({ ...entry, state: "pending" })),
+  );
+  await readSample(options, present, dueAtMs);
+  return { after: next, lostCount: lost.length };
+}
+
+/** Returns the versions of the next keys, oldest first. */
+async function listSource({ source }: ScrubOptions, after: string | undefined) {
+  const keys = new Map<string, LocalEntry[]>();
+  let [count, lastKey] = [0, ""];
+  for await (const page of source.list(after === undefined ? undefined : positionAfterKey(after))) {
+    for (const entry of page) {
+      const limit = entry.key === lastKey ? MAX_LISTINGS * PAGE_VERSIONS : PAGE_VERSIONS;
+      if (count++ >= limit) return { keys, lastKey, isEnd: false };
+      lastKey = entry.key;
+      prepend(keys, lastKey, entry);
+    }
+  }
+  return { keys, lastKey, isEnd: true };
+}
+
+/** If the target has too many versions up to `lastKey`, the listing ends in the key `cutAt`. */
+async function listTarget(options: ScrubOptions, after: string | undefined, lastKey: string) {
+  const copies = new Map<string, Copy[]>();
+  let count = 0;
+  for await (const page of listVersions(options.client, options.replication.bucket, after)) {
+    for (const { key, versionId, etag } of page) prepend(copies, key, { id: versionId, etag });
+    const cutAt = page.at(-1)?.key ?? "";
+    if (isBefore(lastKey, cutAt)) break;
+    if (++count === MAX_LISTINGS) return { copies, cutAt };
+  }
+  return { copies };
+}
+
+function prepend<T>(lists: Map<string, T[]>, key: string, item: T): void {
+  if (!lists.get(key)?.unshift(item)) lists.set(key, [item]);
+}
+
+/** The target may have expired the versions that became noncurrent before the returned time. */
+async function readExpiryTime({ client, replication: { bucket }, clock, dayMs }: ScrubOptions) {
+  const request = { method: "GET", bucket, query: { lifecycle: "" } } as const;
+  const reading = client.sendForXml(request, "LifecycleConfiguration", (root) =>
+    childrenNamed(root, "Rule")
+      .filter((rule) => textOf(rule, "Status") === "Enabled")
+      .flatMap((rule) => childrenNamed(rule, "NoncurrentVersionExpiration"))
+      .reduce((min, each) => Math.min(min, Number(textOf(each, "NoncurrentDays")) || 0), Infinity),
+  );
+  // Rules that cannot be read may expire any noncurrent version.
+  const days = (await ignoreStatus(reading, 404).catch(() => 0)) ?? Infinity;
+  return clock.wallMs() + MAX_CLOCK_SKEW_MS - days * dayMs;
+}
+
+/** A server can list a version whose data it has lost. `seed` selects other copies in each pass. */
+async function readSample(options: ScrubOptions, present: readonly LocalEntry[], seed: number) {
+  const { client, replication } = options;
+  const striped = present.filter(({ indexed }) => indexed.isStriped);
+  const stride = Math.ceil(striped.length / READS_PER_PAGE);
+  for (const { key, id, size, receipt } of striped.filter((_, at) => (at + seed) % stride === 0)) {
+    const query = { versionId: receipt.targetId ?? id };
+    const headers = { range: `bytes=${seed % (size || 1)}-${seed % (size || 1)}` };
+    const read = client.send({ method: "GET", bucket: replication.bucket, key, query, headers });
+    // The copy may be archived, just expired or empty.
+    await ignoreStatus(read, 403, 404, 416).catch((error: unknown) => {
+      throw new Error(`${describeError(error)} (${JSON.stringify(key)})`);
+    });
+  }
+}
