@@ -81,6 +81,7 @@ stage_simulations() {
 --scenario erasure-memory --seed 1 --seeds $(sampled 10 1000)
 --scenario gateway-access --seed 1 --seeds $(sampled 4 100)
 --scenario sites --seed 101 --seeds $(sampled 5 500)
+--scenario sites-plain --seed 101 --seeds $(sampled 2 200)
 --scenario volumes-memory --seed 101 --seeds $(sampled 4 100)
 --scenario fs-memory --seed 101 --seeds $(sampled 4 100)
 EOF

@@ -26,7 +26,7 @@ import { gatewayAccess } from "./gateway/access.ts";
 import { gateway, gatewayInMemory, gatewayWithConversions } from "./gateway/gateway.ts";
 import { monitors } from "./monitor/monitors.ts";
 import { ensemble } from "./paxos/ensemble.ts";
-import { sites } from "./sites/sites.ts";
+import { plainSites, sites } from "./sites/sites.ts";
 import { transport } from "./transport/transport.ts";
 import { volumes, volumesInMemory } from "./volumes/volumes.ts";
 
@@ -50,6 +50,7 @@ const SCENARIOS: readonly Scenario[] = [
   gatewayWithConversions(),
   gatewayAccess(),
   sites(),
+  plainSites(),
   volumes(),
   volumesInMemory(),
   fileSystems(),

@@ -61,9 +61,9 @@ export class ReplicatedBucket<Time extends Clock> extends GatewayFixture<Time> {
   }
 
   /** Runs the replication job on a new gateway. */
-  startReplicator() {
+  startReplicator(dayMs = this.gateway.dayMs) {
     const gateway = this.startGateway();
-    const replicator = new Replicator({ ...gateway, ...this.#link, pool: INDEX_POOL });
+    const replicator = new Replicator({ ...gateway, ...this.#link, pool: INDEX_POOL, dayMs });
     const lifetime = new AbortController();
     const { signal } = lifetime;
     const repeat = async () => {

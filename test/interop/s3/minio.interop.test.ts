@@ -24,7 +24,7 @@ import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
 
 vi.setConfig({ testTimeout: 180_000, hookTimeout: 180_000 });
 
-const { KELP_CONDA_TOOLS = "/usr/local", PATH } = process.env;
+const { KELP_CONDA_TOOLS = "/usr/local", KELP_LONG, PATH } = process.env;
 const MINIO = join(KELP_CONDA_TOOLS, "bin", "minio");
 const SECRET = "a-secret-key";
 const POLL = { timeout: 60_000, interval: 500 };
@@ -103,7 +103,7 @@ interopTool({ command: MINIO, condaPackage: "minio-server" })("MinIO", () => {
     for (const key of ["gone", "gone", "never"]) await s3.delete(`/bucket/${key}`);
     await source.upload("parts", [randomBytes(5 << 20), randomBytes(1)]);
     await source.configure();
-    source.startReplicator();
+    const replicator = source.startReplicator();
     await drain();
     await s3.put("/bucket/a?tagging", taggingOf("new"));
     await s3.put("/bucket/a?retention", retentionUntil(2100));
@@ -127,6 +127,20 @@ interopTool({ command: MINIO, condaPackage: "minio-server" })("MinIO", () => {
       ObjectLockLegalHoldStatus: "ON",
       ObjectLockRetainUntilDate: new Date("2100-01-01"),
     });
+    if (!KELP_LONG) return;
+
+    const { extra } = await source.verify();
+    replicator.stop();
+    await minio.deleteObject({
+      Bucket: "bucket",
+      Key: "gone",
+      VersionId: Versions.find(({ Key }) => Key === "gone")?.VersionId,
+    });
+    source.startReplicator(60_000);
+    await expect.poll(async () => (await source.readReport())?.scrub?.lostAtMs, POLL).toBeDefined();
+    await drain();
+    // The delete marker is sent again after the restored version.
+    expect(await source.verify()).toMatchObject({ missing: 0, different: 0, extra: extra + 1 });
   });
 
   test("a wrong key or a missing bucket fails and changes nothing", async () => {

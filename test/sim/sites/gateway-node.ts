@@ -10,7 +10,15 @@ import { mergeShardOf } from "../../gateway/store/shard-fixture.ts";
 import { sleep, sleepRandom } from "../engine/process.ts";
 import { tryAction } from "../gateway/gateway-node.ts";
 import type { SiteName } from "./history.ts";
-import { BUCKET, type Env, type Gateway, OWNER, REMOTE, type World } from "./world.ts";
+import {
+  BUCKET,
+  type Env,
+  type Gateway,
+  OWNER,
+  REMOTE,
+  SCRUB_INTERVAL_MS,
+  type World,
+} from "./world.ts";
 
 const THINK_MS_MEAN = 1_500;
 const JOB_MS_MEAN = 20_000;
@@ -60,6 +68,7 @@ async function replicate(
   const replicator = new Replicator({
     ...gateway,
     pool: INDEX_POOL,
+    dayMs: world.isLossy ? SCRUB_INTERVAL_MS : gateway.dayMs,
     remotes: { get: async () => REMOTE },
     connect: () => world.connect(env, site),
   });
@@ -78,10 +87,11 @@ async function sendRequest(env: Env, world: World, caller: S3Caller): Promise<vo
   const key = randomPick(prng, world.keys);
   const path = `/bucket/${key}`;
   const unique = () => String(randomInt(prng, 1e9));
+  const tagValue = () => (world.isPlain && randomChance(prng, 0.5) ? "selected" : unique());
   const body = unique().padEnd(randomChance(prng, 0.2) ? STRIPED_BYTES : 0, ".");
   const headers = {
     "x-amz-meta-note": unique(),
-    "x-amz-tagging": `tag=${unique()}`,
+    "x-amz-tagging": `tag=${tagValue()}`,
     ...(randomChance(prng, 0.2) && { "x-amz-server-side-encryption": "AES256" }),
   };
   const chosen = world.history.versionsOf(key)[randomInt(prng, 3)];
@@ -90,7 +100,7 @@ async function sendRequest(env: Env, world: World, caller: S3Caller): Promise<vo
   const tag = () =>
     caller.put(
       `${version}&tagging`,
-      `<Tagging><TagSet><Tag><Key>tag</Key><Value>${unique()}</Value></Tag></TagSet></Tagging>`,
+      `<Tagging><TagSet><Tag><Key>tag</Key><Value>${tagValue()}</Value></Tag></TagSet></Tagging>`,
     );
   const until = new Date(Math.floor(clock.wallMs()) + RETENTION_MS).toISOString();
   const hold = randomPick(prng, ["ON", "OFF"]);

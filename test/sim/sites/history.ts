@@ -47,8 +47,10 @@ export class History {
   /** Each key's versions by ID, in commit order. */
   readonly #keys = new Map<string, Map<string, WrittenVersion>>();
   readonly #report: (reason: string) => void;
+  readonly #isPlain: boolean;
 
-  constructor(report: (reason: string) => void) {
+  constructor(report: (reason: string) => void, isPlain: boolean) {
+    this.#isPlain = isPlain;
     this.#report = report;
   }
 
@@ -104,6 +106,8 @@ export class History {
 
   async #onMutation(site: SiteName, method: string, input: Mutation, call: CallShard) {
     const { bucket, key, replication, sequence } = input;
+    if (this.#isPlain && site === "b")
+      return this.#onPlainCopy(key, await listKey(call, bucket, key));
     const term = replication?.term ?? 0;
     const isCopy = input.copy !== undefined || method === "updateCopy";
     if (isCopy && this.fenced === site) this.#report(`${site} accepted a copy after its failover`);
@@ -129,13 +133,21 @@ export class History {
       if (isCopy) this.#report(`a copy removed version ${id}`);
       if (method !== "expireVersion") continue;
       this.count("expirations");
-      if (replication?.epoch !== undefined && reached.size < 2)
+      // Only a plain target has filters, which release the versions that they exclude.
+      if (!this.#isPlain && replication?.epoch !== undefined && reached.size < 2)
         this.#report(`lifecycle expired version ${id} before it was copied`);
     }
     const found = listed.map(([id]) => id).join();
     const expected = this.versionsOf(key).flatMap(({ id, copies }) => (copies.has(site) ? id : []));
     if (found !== expected.join())
       this.#report(`${site} lists ${key} as ${found}, expected ${expected}`);
+  }
+
+  /** A plain target assigns its own IDs, but each body is unique. */
+  #onPlainCopy(key: string, listed: Awaited<ReturnType<typeof listKey>>): void {
+    const etags = new Set(listed.map(([, { summary }]) => summary.etag));
+    for (const { original, reached } of this.versionsOf(key))
+      if (etags.has(original.summary.etag)) reached.add("b");
   }
 
   #recordCopy(site: SiteName, written: WrittenVersion, version: IndexedVersion, term: number) {

@@ -4,13 +4,14 @@
  */
 import { S3ClientError } from "../../../client/s3/client-error.ts";
 import { EMPTY_BYTES } from "../../../cluster/base/bytes.ts";
-import { randomChance } from "../../../cluster/base/prng.ts";
+import { randomChance, randomPick } from "../../../cluster/base/prng.ts";
 import { encode } from "../../../cluster/wire/codec.ts";
 import { sendHandshake } from "../../../gateway/service/replica-protocol.ts";
 import {
   configureReplication,
   ensureSource,
   handOver,
+  removeReplication,
   roleOf,
   startTerm,
 } from "../../../gateway/service/sites.ts";
@@ -39,6 +40,17 @@ const LIFECYCLE = `<LifecycleConfiguration>
     <Expiration><Days>1</Days></Expiration>
   </Rule>
 </LifecycleConfiguration>`;
+const WHOLE = { prefix: "", tags: [], copiesDeleteMarkers: true };
+const BY_TAG = {
+  prefix: "",
+  tags: [{ key: "tag", value: "selected" }],
+  copiesDeleteMarkers: false,
+};
+const FILTERS = [
+  [WHOLE],
+  [{ ...WHOLE, copiesDeleteMarkers: false }],
+  [{ ...WHOLE, prefix: "a" }, BY_TAG],
+];
 
 interface Context {
   readonly env: Env;
@@ -91,10 +103,34 @@ const COMMANDS = {
       bucket: BUCKET.name,
       targetId: await sendHandshake(world.connect(env, site), BUCKET.name, handshake),
       isByOperator: true,
-      rules: [{ prefix: "", tags: [], copiesDeleteMarkers: true }],
+      rules: [WHOLE],
       document: EMPTY_BYTES,
     });
     await new ReplicationBoard({ ...gateway, pool: INDEX_POOL }).wake(bucket);
+  },
+
+  async keepHistory({ env, gateway }: Context) {
+    await retryUntil(env, () => callerTo(gateway, OWNER).delete("/bucket?lifecycle"), "204");
+  },
+
+  async setFilter({ env, gateway }: Context) {
+    const bucket = await gateway.buckets.get(BUCKET);
+    const target = { remote: REMOTE, bucket: BUCKET.name, isByOperator: true };
+    const rules = randomPick(env.prng, FILTERS);
+    await configureReplication(gateway, bucket, { ...target, rules, document: EMPTY_BYTES });
+    await new ReplicationBoard({ ...gateway, pool: INDEX_POOL }).wake(bucket);
+  },
+
+  stop: async ({ gateway }: Context) =>
+    removeReplication(gateway, await gateway.buckets.get(BUCKET)),
+
+  async loseVersions({ env, gateway }: Context) {
+    const caller = callerTo(gateway, OWNER);
+    const listing = await caller.get("/bucket?versions");
+    const keys = listing.all("Key");
+    for (const [index, id] of listing.all("VersionId").entries())
+      if (randomChance(env.prng, 0.3))
+        await caller.delete(`/bucket/${keys[index]}?versionId=${id}`);
   },
 
   async awaitClaim({ env, gateway }: Context) {
@@ -135,7 +171,7 @@ export async function isDrained({ buckets }: Gateway): Promise<boolean> {
 
 export class Operator {
   /** The site that accepts writes after the last command. */
-  readonly finalSource: SiteName;
+  readonly finalSource: SiteName = "a";
   readonly #world: World;
   readonly #script: (readonly [SiteName, Command])[] = [];
 
@@ -146,7 +182,17 @@ export class Operator {
       this.#script.push(...commands.map((command) => [site, command] as const));
     const sometimes = (chance: number) => randomChance(simulation.prng, chance);
     add("b", "create", "prepare");
-    add("a", "create", "writeNullVersions", "prepare", "admitClients", "wait", "replicate");
+    add("a", "create", "writeNullVersions", "prepare", "admitClients", "wait");
+    if (world.isPlain) {
+      add("b", "keepHistory");
+      for (let remaining = simulation.choose("filters", 1, 3); remaining > 0; remaining--) {
+        if (sometimes(0.3)) add("a", "stop", "wait");
+        add("a", "setFilter", "wait", "wait");
+        if (world.isLossy) add("b", "loseVersions");
+      }
+      return;
+    }
+    add("a", "replicate");
     add("b", "admitClients", "wait");
     let source: SiteName = "a";
     for (let remaining = simulation.choose("failovers", 0, 3); ; remaining--) {

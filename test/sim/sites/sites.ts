@@ -15,6 +15,7 @@ import { computeEtag } from "../gateway/workload.ts";
 import { runGateway } from "./gateway-node.ts";
 import { otherThan, type SiteName, type WrittenVersion } from "./history.ts";
 import { isDrained, Operator, POLL_MS } from "./operator.ts";
+import { auditPlainTarget } from "./plain-audit.ts";
 import { BUCKET, type Env, type Gateway, OWNER, World } from "./world.ts";
 
 const SITES = ["a", "b"] as const;
@@ -34,13 +35,24 @@ export function sites(): Scenario {
     driftPpm: [100, 1_000, 10_000],
     // The operator finishes the remaining failovers and failbacks first.
     convergeMs: 400_000,
-    build,
+    build: (simulation) => build(simulation, false),
   };
 }
 
-function build(simulation: Simulation): Workload {
+export function plainSites(): Scenario {
+  return {
+    ...sites(),
+    name: "sites-plain",
+    description:
+      "Bucket replication with changing filters to a plain S3 target that loses versions",
+    tolerates: ["crash", "clock-drift"],
+    build: (simulation) => build(simulation, true),
+  };
+}
+
+function build(simulation: Simulation, isPlain: boolean): Workload {
   const { prng, scheduler } = simulation;
-  const world = new World(simulation);
+  const world = new World(simulation, isPlain);
   const operator = new Operator(world);
   const busy = new Set<string>();
   let isDone = false;
@@ -60,7 +72,7 @@ function build(simulation: Simulation): Workload {
     async boot(env: Env) {
       await operator.run(env);
       while (busy.size > 0) await sleep(env, POLL_MS);
-      await audit(env, world, operator.finalSource);
+      await (isPlain ? auditPlainTarget(env, world) : audit(env, world, operator.finalSource));
       isDone = true;
     },
   });

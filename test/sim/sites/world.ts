@@ -11,6 +11,7 @@ import {
 } from "../../../cluster/base/prng.ts";
 import { Secret } from "../../../cluster/config/config-value.ts";
 import { connectRemote, type Remote } from "../../../gateway/remotes/remote.ts";
+import { REPLICA_HEADER } from "../../../gateway/service/replica-protocol.ts";
 import { callIndex } from "../../../gateway/store/operation.ts";
 import {
   type AssembledGateway,
@@ -38,6 +39,7 @@ const OSD_STALL_CHANCE = 0.01;
 const LINK_STALL_MS_MEAN = 8_000;
 const LINK_TIMEOUT_MS = 3_000;
 
+export const SCRUB_INTERVAL_MS = 20_000;
 export const BUCKET = { tenant: "", name: "bucket" };
 export const OWNER = "alice";
 /** Each cluster's remote is the other one. Its user has only a `replicate` grant there. */
@@ -68,14 +70,20 @@ export class World {
   readonly history: History;
   readonly keys: readonly string[];
   readonly sites: Readonly<Record<SiteName, Site>>;
+  /** Site b does not identify itself as Kelp, and has no clients. */
+  readonly isPlain: boolean;
+  /** Whether the target loses versions and executes late requests. If not, no scrub hides mistakes. */
+  readonly isLossy: boolean;
   isLinkCut = false;
   readonly #linkFaultChance: number;
   /** Serializes each operation with the history's reads of its effect. */
   #lastOperation: Promise<unknown> = Promise.resolve();
 
-  constructor(simulation: Simulation) {
+  constructor(simulation: Simulation, isPlain: boolean) {
+    this.isPlain = isPlain;
+    this.isLossy = !isPlain || simulation.choose("lossy", 0, 1) === 1;
     this.simulation = simulation;
-    this.history = new History(simulation.reportViolation);
+    this.history = new History(simulation.reportViolation, isPlain);
     this.keys = [..."abcdefgh"].slice(0, simulation.choose("keys", 3, 8));
     this.#linkFaultChance = simulation.choose("link faults %", 0, 8) / 100;
     const createSite = () => ({
@@ -105,8 +113,9 @@ export class World {
   openGateway(env: Env, site: SiteName): Gateway {
     const { cluster } = this.sites[site];
     const [client, direct] = [new FakeClient(cluster), new FakeClient(cluster)];
+    const stallChance = this.isLossy || site === "a" ? OSD_STALL_CHANCE : 0;
     const delay = () =>
-      sleepRandom(env, this.#isFaulty(OSD_STALL_CHANCE) ? OSD_STALL_MS_MEAN : OSD_LATENCY_MS_MEAN);
+      sleepRandom(env, this.#isFaulty(stallChance) ? OSD_STALL_MS_MEAN : OSD_LATENCY_MS_MEAN);
     const delayResponse = <T>(response: T) => delay().then(() => response);
     client.operate = async (address, steps, options) => {
       await delay();
@@ -139,7 +148,8 @@ export class World {
       send: (request: SignedRequest) => this.#send(env, otherThan(from), request),
       close() {},
     };
-    return connectRemote(REMOTE, {
+    const asOwner = { ...REMOTE, accessKey: OWNER, secretKey: new Secret(OWNER) };
+    return connectRemote(this.isPlain ? asOwner : REMOTE, {
       transport,
       clock: env.clock,
       random: () => randomFloat(env.prng),
@@ -157,13 +167,14 @@ export class World {
       const timer = clock.after(LINK_TIMEOUT_MS, () => reject(new Error("no response")));
       if (gateways.length === 0 || isLost()) return;
       const gateway = randomPick(prng, gateways);
-      const isStalled = this.#isFaulty(this.#linkFaultChance);
+      const isStalled = this.isLossy && this.#isFaulty(this.#linkFaultChance);
       const deliver = async () => {
         if (isStalled && isHealed()) return;
         // The sender cannot cancel an in-flight request.
         const { signal } = new AbortController();
         const response = await transportTo(gateway).send({ ...request, body, signal });
         if (isLost()) return this.history.count("lost responses");
+        if (this.isPlain) response.headers = { ...response.headers, [REPLICA_HEADER]: undefined };
         timer.cancel();
         clock.after(randomExponential(prng, LINK_LATENCY_MS_MEAN), () => resolve(response));
       };
