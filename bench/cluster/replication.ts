@@ -3,13 +3,23 @@ import { execFile, spawnSync } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
+import { indexClass } from "../../client/class/bucket-index/index-class.ts";
+import { positionOfKey } from "../../client/class/bucket-index/index-keys.ts";
+import { call, decodeOutput } from "../../client/class/class-method.ts";
+import { ignoreStatus } from "../../client/s3/client-error.ts";
 import { encodeXml } from "../../client/s3/protocol/xml-writer.ts";
 import type { S3Client, S3Endpoint } from "../../client/s3/s3-client.ts";
+import { assertDefined } from "../../cluster/base/assert.ts";
 import { formatBytes } from "../../cluster/base/format.ts";
 import { Semaphore, SerialQueue } from "../../cluster/base/waiters.ts";
 import { Secret } from "../../cluster/config/config-value.ts";
+import { MAX_OPERATION_STEPS } from "../../cluster/message/osd-op.ts";
+import { realClock } from "../../cluster/runtime/real-clock.ts";
 import { connectRemote } from "../../gateway/remotes/remote.ts";
 import { versioningXml } from "../../gateway/s3/protocol/bucket-xml.ts";
+import { BucketIndex, shardSettingsOf } from "../../gateway/store/bucket-index.ts";
+import { readBucket } from "../../gateway/store/bucket-record.ts";
+import { operateOrThrow } from "../../gateway/store/operation.ts";
 import { waitFor } from "../../test/support/cluster/wait.ts";
 import { residentMiB, sampleDuring, waitUntilIdle } from "../load/processes.ts";
 import { type S3Cluster, startS3Cluster } from "../load/s3-cluster.ts";
@@ -225,28 +235,74 @@ async function measureOutage(setup: Setup): Promise<Measurement[]> {
   ];
 }
 
-/** Samples the gateway's memory while the backlog grows, and while a tenth of it drains. */
+/** Samples the gateway's memory while the backlog grows, and while a twentieth of it drains. */
 async function measureBacklog(setup: Setup): Promise<Measurement[]> {
-  const { source, link, sizes, progress } = setup;
-  const load = new LoadGenerator(source.endpoint, { objectCount: sizes.pending });
-  await load.createBucket();
-  const copy = await replicate(setup, load.bucket, "far");
+  const { source, clients, link, sizes, progress } = setup;
+  const { bucket } = await createBucket(setup);
+  const copy = await replicate(setup, bucket, "far");
+  const put = (key: string) =>
+    clients.source.send({ method: "PUT", bucket, key, body: [randomBytes(16)] });
+  const measureMemory = async (phase: string, work: () => Promise<unknown>) => {
+    const samples = await sampleDuring(() => residentMiB(source.gatewayPid), work);
+    const value = samples.reduce((max, each) => Math.max(max, each));
+    return { what: `gateway memory, ${phase}`, value, unit: "MiB", atMost: 300 } as const;
+  };
   link.setCut(true);
-  const samples = await sampleDuring(
-    () => residentMiB(source.gatewayPid),
-    async () => {
-      progress(`queuing ${sizes.pending} versions`);
-      await load.prepare({ operation: "get", size: 16, concurrency: 64 }, 0);
-      const status = await source.kelp("bucket", "replicate", load.bucket, "--json");
-      if (JSON.parse(status).pendingVersions !== sizes.pending)
-        throw new Error(`wrong backlog: ${status}`);
-      progress("draining");
-      link.setCut(false);
-      await waitForCopies(setup, copy, sizes.pending / 10);
-    },
+  const queuing = await measureMemory(`${sizes.pending} pending`, async () => {
+    await put("first");
+    await cloneObject(setup, bucket, "first", sizes.pending - 1);
+    const status = await source.kelp("bucket", "replicate", bucket, "--json");
+    if (JSON.parse(status).pendingVersions !== sizes.pending)
+      throw new Error(`wrong backlog: ${status}`);
+    await sleep(sizes.roundCount * sizes.roundMs);
+  });
+  progress("draining");
+  link.setCut(false);
+  const draining = await measureMemory("draining", () =>
+    waitForCopies(setup, copy, sizes.pending / 20),
   );
-  const value = samples.reduce((max, each) => Math.max(max, each));
-  return [{ what: `gateway memory, ${sizes.pending} pending`, value, unit: "MiB", atMost: 300 }];
+  await put("last");
+  const exists = async () =>
+    Boolean(
+      await ignoreStatus(clients.target.send({ method: "HEAD", bucket: copy, key: "last" }), 404),
+    );
+  const lagMs = await elapsedMs(() => waitFor("the copy exists", exists, POLLING));
+  return [queuing, draining, { what: "lag of a new write, draining", value: lagMs, unit: "ms" }];
+}
+
+/** Stores an inline object under more keys, with the index call of a PUT but many per operation. */
+async function cloneObject({ source, progress }: Setup, name: string, key: string, count: number) {
+  const client = await source.client();
+  const pool = source.indexPool;
+  const newId = () => randomBytes(8).toString("hex");
+  const bucket = assertDefined(await readBucket({ client, pool }, { tenant: "", name }), name);
+  const index = new BucketIndex({ client, pool, bucket: bucket.id, clock: realClock, newId });
+  const {
+    version: { summary, extras },
+    stored,
+  } = await index.callByKey(indexClass.get, key, { selector: { type: "current" } });
+  const fields = {
+    bucket: bucket.id,
+    summary,
+    extras,
+    ...assertDefined(stored, key),
+    ...shardSettingsOf(bucket),
+  };
+  for (let done = 0, last = key; done < count; ) {
+    progress(`queuing ${done} of ${count} versions`);
+    const { object } = await index.locate(positionOfKey(`${key}/~`));
+    const steps = Array.from({ length: Math.min(MAX_OPERATION_STEPS, count - done) }, () => {
+      last = `${key}/${String(done++).padStart(9, "0")}`;
+      return call(indexClass.put, {
+        key: last,
+        idSuffix: newId(),
+        gatewayTimeMs: Date.now(),
+        ...fields,
+      });
+    });
+    const { results } = await operateOrThrow(client, { pool, object }, steps);
+    if (decodeOutput(indexClass.put, results.at(-1)).splitNeed !== "none") await index.split(last);
+  }
 }
 
 async function createBucket({ source, clients }: Setup, objectCount = 0, size: number = PUT.size) {

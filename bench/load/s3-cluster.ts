@@ -1,5 +1,6 @@
 /** Starts a gateway process and a user on top of a test cluster. */
 
+import type { PoolId } from "../../cluster/base/ids.ts";
 import type { ErasureProfile } from "../../cluster/erasure/profile.ts";
 import { GATEWAY_POOL_NAMES } from "../../cluster/map/pool-info.ts";
 import type { BlobStoreKind } from "../../osd/blob/blob-store.ts";
@@ -20,6 +21,8 @@ export interface S3Cluster extends S3Server {
   readonly osdPids: readonly number[];
   /** Runs a `kelp` command against the cluster and returns its output. */
   kelp(...args: string[]): Promise<string>;
+  readonly indexPool: PoolId;
+  readonly client: TestCluster["client"];
 }
 
 /** The pools have three replicas, or one per OSD if there are fewer. */
@@ -41,7 +44,7 @@ export async function addGateway(
   try {
     const replicated = { size, minSize: Math.ceil(size / 2) };
     const { index, data } = GATEWAY_POOL_NAMES;
-    await cluster.createPool({ name: index, pgNum, ...replicated });
+    const indexPool = await cluster.createPool({ name: index, pgNum, ...replicated });
     await cluster.createPool({ name: data, pgNum, ...(erasure ? { erasure } : replicated) });
     const keys = await cluster.createUser("bench");
     const { daemon, port } = await cluster.addGateway("--log-level", "warn");
@@ -51,6 +54,8 @@ export async function addGateway(
       osdPids: [...cluster.osds.values()].map(({ pid }) => pid),
       pids: processesWith(cluster.directory),
       kelp: (...args) => cluster.kelp(...args),
+      indexPool,
+      client: () => cluster.client(),
       close: () => cluster.close(),
     };
   } catch (error) {

@@ -74,6 +74,15 @@ export class Semaphore {
     if (next === undefined) this.#available += 1;
     else next();
   }
+
+  async run<T>(task: () => Promise<T>): Promise<T> {
+    await this.acquire();
+    try {
+      return await task();
+    } finally {
+      this.release();
+    }
+  }
 }
 
 /** Runs tasks one at a time, in order. A failed task does not affect later ones. */

@@ -77,7 +77,7 @@ export function assembleGateway(
   const stripes = { client: index.client, pool: pools.data };
   const webhooks = new WebhookStore(index, deriveGatewaySecrets(keyring, "webhooks"), randomBytes);
   const notifier = startNotifier(options, webhooks, metrics);
-  const onPending = createWaker(index, clock);
+  const onPending = createWaker(index, clock, name);
   const buckets = new Buckets({
     ...index,
     lister: client,

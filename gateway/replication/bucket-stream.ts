@@ -31,11 +31,10 @@ import { KelpTarget } from "./kelp-target.ts";
 import { formatReceipt, LocalSource, type LocalVersion } from "./local-source.ts";
 import type { PendingQueue } from "./pending-queue.ts";
 import { headVersion, PlainTarget } from "./plain-target.ts";
+import { REST_FACTOR, SWEEP_INTERVAL_MS } from "./scheduler.ts";
 import { keepScrubbing } from "./scrub.ts";
-import { describeError, isSelected, REST_FACTOR, Sender, type SenderOptions } from "./sender.ts";
+import { describeError, isSelected, Sender, type SenderOptions } from "./sender.ts";
 
-/** Even an idle bucket's queue, settings and target are checked this often. */
-export const SWEEP_INTERVAL_MS = 15_000;
 const REPORT_INTERVAL_MS = 1_000;
 const IDLE_REPORT_INTERVAL_MS = 45_000;
 const MIN_RECONNECT_MS = 500;
@@ -79,7 +78,7 @@ export class BucketStream {
   report: ReplicationReport | undefined;
   readonly #options: StreamOptions;
   readonly #lifetime = new AbortController();
-  readonly #passDue: Wakeup;
+  readonly #connectDue: Wakeup;
   readonly #reportDue: Wakeup;
   #connection: Connection | undefined;
   #error: string | undefined;
@@ -90,12 +89,16 @@ export class BucketStream {
   constructor(options: StreamOptions, bucket: Bucket) {
     this.#options = options;
     this.bucket = bucket;
-    this.#passDue = new Wakeup(options.clock);
+    this.#connectDue = new Wakeup(options.clock);
     this.#reportDue = new Wakeup(options.clock);
   }
 
-  wake(): void {
-    this.#passDue.set();
+  /** Without keys, the whole queue is scanned. */
+  wake(keys?: readonly string[]): void {
+    const scheduler = this.#connection?.sender?.scheduler;
+    if (keys === undefined) scheduler?.requestScan();
+    for (const key of keys ?? []) scheduler?.requestKey(key);
+    this.#connectDue.set();
     this.#reportDue.set();
   }
 
@@ -133,7 +136,7 @@ export class BucketStream {
       if (isFailing) this.#offlineScan ??= this.#scanOffline();
       // New writes must not cause more attempts to reach a failing target.
       if (this.#error !== undefined) await pause(clock, delayMs, signal);
-      else await this.#passDue.wait(delayMs, signal);
+      else await this.#connectDue.wait(delayMs, signal);
     }
   }
 
@@ -182,16 +185,8 @@ export class BucketStream {
     const watchTarget = async (): Promise<void> => {
       while (!signal.aborted) await pause(clock, SWEEP_INTERVAL_MS, signal).then(checkTarget);
     };
-    const watching = watchTarget();
-    while (!signal.aborted) {
-      await sender.runPass().catch((error: unknown) => this.#fail(error));
-      this.#reportDue.set();
-      await this.#passDue.wait(
-        Math.min(sender.retryAtMs - clock.nowMs(), SWEEP_INTERVAL_MS),
-        signal,
-      );
-    }
-    await Promise.all([watching, sender.drain()]);
+    this.#reportDue.set();
+    await Promise.all([watchTarget(), sender.scheduler.run((error) => this.#fail(error))]);
   }
 
   /**
@@ -238,7 +233,12 @@ export class BucketStream {
       settlePending(bucket, [
         { ...version, state: "pending", receipt: formatReceipt(version, { uploadId }) },
       ]);
-    const options = { client: link.client, replication, saveUpload };
+    const options = {
+      client: link.client,
+      transfers: link.slots.transfers,
+      replication,
+      saveUpload,
+    };
     return new Sender({
       bucket,
       replication,
@@ -251,11 +251,10 @@ export class BucketStream {
       target: targetId
         ? new KelpTarget(options, streamHeaders(targetId, siteOf(bucket)))
         : new PlainTarget(options, clock),
-      requestPass: () => this.wake(),
+      onSettled: () => this.#reportDue.set(),
       onSent: ({ key, size, isDeleteMarker, isCurrent, indexed }, versionId) => {
         const lagMs = Math.max(0, clock.wallMs() - (indexed.delivery?.queuedAtMs ?? 0));
         onReplicated?.({ remote: link.remote.name, bytes: size, lagMs });
-        this.#reportDue.set();
         // The expiry of a noncurrent witness would restore all that the target has expired.
         if (targetId || isDeleteMarker || !isCurrent || versionId === "null") return;
         connection.lastSent = { epoch, key, versionId };

@@ -32,7 +32,7 @@ export class KelpTarget implements ReplicaTarget {
     const mayExist = version.indexed.receivedAtMs !== undefined && version.size > MAX_INLINE_BYTES;
     if ((mayExist || needsParts(version)) && (await this.update(version))) return version.id;
     if (!needsParts(version)) {
-      return await sendWhole(version, read, (body, md5) =>
+      return await sendWhole(this.#options, version, read, (body, md5) =>
         this.#send(version, { type: "data", md5: md5.toString("hex") }, body),
       );
     }

@@ -1,15 +1,28 @@
 /** Reads and measures a bucket's pending versions, without visiting the shards that have none. */
 import type { PendingVersion } from "../../client/class/bucket-index/index-class.ts";
-import type { IndexPosition } from "../../client/class/bucket-index/index-keys.ts";
+import {
+  type IndexPosition,
+  positionAfterKey,
+  positionOfKey,
+} from "../../client/class/bucket-index/index-keys.ts";
 import { NO_BACKLOG, type ShardHeader } from "../../client/class/bucket-index/index-values.ts";
+import { compareBytes } from "../../cluster/base/bytes.ts";
 import type { Bucket } from "../store/buckets.ts";
 import { ignoreTimeout, refreshMark } from "../store/marks.ts";
 import { type IndexPool, isIndexError } from "../store/operation.ts";
-import { listPending, readBacklog } from "../store/pending-versions.ts";
+import { listPending, type PendingQuery, readBacklog } from "../store/pending-versions.ts";
 import { MAX_LISTED_FAILURES } from "../store/replication-status.ts";
 import { readHeader } from "../store/shard-locator.ts";
 
 const PAGE_ITEMS = 500;
+/** A lookup reads this many entries per key, to allow for more versions and for keys in between. */
+const ITEMS_PER_KEY = 4;
+
+export interface PendingKey {
+  readonly key: string;
+  /** Oldest first. */
+  readonly items: readonly PendingVersion[];
+}
 
 export interface MarkedShards {
   /** By bucket ID and shard: a lower bound on the time of the oldest entry, or 0 before a backfill. */
@@ -40,17 +53,41 @@ export class PendingQueue {
       const header = await readHeader(this.#index, object).catch(ignoreUnavailable);
       if (header === undefined || header.state === "filling") continue;
       if (!header.backlog?.versions) this.#visited.add(object);
-      let from: IndexPosition | undefined = hasEntries(header, filter) ? header.from : undefined;
-      while (from !== undefined && !signal.aborted) {
-        const query = { from, until: header.to, limit: PAGE_ITEMS };
-        const page: Awaited<ReturnType<typeof listPending>> | undefined = await listPending(
-          bucket,
-          query,
-        ).catch(ignoreTimeout);
-        yield* groupByKey(page?.items ?? []);
-        this.#visited.add(object);
-        from = page?.end ?? page?.to;
-      }
+      if (hasEntries(header, filter)) yield* this.#read(bucket, object, header, signal);
+    }
+  }
+
+  /** Like `scan`, for the given keys. Its cost does not depend on the size of the backlog. */
+  async *lookUp(bucket: Bucket, keys: readonly string[], signal: AbortSignal) {
+    const ranges = keys.map((key) => ({
+      key,
+      from: positionOfKey(key),
+      to: positionAfterKey(key),
+    }));
+    ranges.sort((left, right) => compareBytes(left.from, right.from));
+    for (const found of await readKeys(bucket, ranges)) {
+      const object = bucket.index.shardOf(found.key);
+      if ("items" in found) yield found;
+      else yield* this.#read(bucket, object, found, signal);
+      this.#visited.add(object);
+    }
+  }
+
+  async *#read(
+    bucket: Bucket,
+    object: string,
+    range: Pick<ShardHeader, "from" | "to">,
+    signal: AbortSignal,
+  ) {
+    for (
+      let from: IndexPosition | undefined = range.from;
+      from !== undefined && !signal.aborted;
+    ) {
+      const query: PendingQuery = { from, until: range.to, limit: PAGE_ITEMS };
+      const page = await listPending(bucket, query).catch(ignoreTimeout);
+      yield* groupByKey(page?.items ?? []);
+      this.#visited.add(object);
+      from = page?.end ?? page?.to;
     }
   }
 
@@ -82,6 +119,36 @@ export class PendingQueue {
     }
     return failures;
   }
+}
+
+interface KeyRange {
+  readonly key: string;
+  readonly from: IndexPosition;
+  readonly to: IndexPosition;
+}
+
+/**
+ * Reads one page from the first of the sorted keys, and bisects the keys that it does not reach. A
+ * key within which a page ends is returned as its range.
+ */
+async function readKeys(
+  bucket: Bucket,
+  ranges: readonly KeyRange[],
+): Promise<(PendingKey | KeyRange)[]> {
+  if (ranges[0] === undefined) return [];
+  const limit = Math.min(ITEMS_PER_KEY * ranges.length, PAGE_ITEMS);
+  const query = { from: ranges[0].from, until: ranges.at(-1)?.to, limit };
+  const page = await listPending(bucket, query).catch(ignoreTimeout);
+  if (page === undefined) return [];
+  const end = page.end ?? page.to;
+  const listed = new Map(groupByKey(page.items).map((group) => [group.key, group]));
+  const reached = ranges.filter(({ from }) => !end || compareBytes(from, end) < 0);
+  const found = reached.map((range) =>
+    end && compareBytes(range.to, end) > 0 ? range : (listed.get(range.key) ?? []),
+  );
+  const middle = Math.ceil((reached.length + ranges.length) / 2);
+  const halves = [ranges.slice(reached.length, middle), ranges.slice(middle)];
+  return [...found, ...(await Promise.all(halves.map((half) => readKeys(bucket, half))))].flat();
 }
 
 function hasEntries({ backlog = NO_BACKLOG, backfillFrom }: ShardHeader, filter: ShardFilter) {

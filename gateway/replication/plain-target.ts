@@ -120,7 +120,7 @@ export class PlainTarget implements ReplicaTarget {
       ...storageHeaders(replication, version),
     };
     if (!needsParts(version)) {
-      return await sendWhole(version, read, (body, md5) => {
+      return await sendWhole(this.#options, version, read, (body, md5) => {
         const all = { "content-md5": md5.toString("base64"), ...headers };
         return client.send({ method: "PUT", headers: all, body, ...object });
       });

@@ -29,15 +29,11 @@ import {
   type ReplicationReport,
   WAKEUP_INTERVAL_MS,
 } from "../store/replication-status.ts";
-import {
-  BucketStream,
-  type Link,
-  type StreamServices,
-  SWEEP_INTERVAL_MS,
-} from "./bucket-stream.ts";
+import { BucketStream, type Link, type StreamServices } from "./bucket-stream.ts";
 import { MAX_CONCURRENT_KEYS, MAX_LARGE_TRANSFERS } from "./copy.ts";
 import { findRemote } from "./destination.ts";
 import { type MarkedShards, PendingQueue } from "./pending-queue.ts";
+import { SWEEP_INTERVAL_MS } from "./scheduler.ts";
 import { describeError } from "./sender.ts";
 
 /** The interval of the job, which raises the health check and starts the replicator when needed. */
@@ -49,6 +45,8 @@ const REPLACED_PAUSE_MS = 30_000;
 const IDLE_SWEEP_INTERVAL_MS = 60_000;
 /** The health check is raised when an error has lasted this long, or the lag exceeds MAX_LAG_MS. */
 const MAX_ERROR_MS = 60_000;
+/** Large versions in progress per remote. Their requests take turns. */
+const MAX_LARGE_VERSIONS = 256;
 
 export type ReplicatorOptions = StreamServices &
   IndexPool &
@@ -149,7 +147,7 @@ export class Replicator {
         if (expiry === undefined) void this.#keepSweeping(signal, end);
         expiry?.cancel();
         expiry = clock.after(Math.max(0, expiresAtMs - clock.nowMs()), end);
-        for (const object of woken) void this.#openNamed(object, signal);
+        for (const { object, keys } of woken) void this.#openNamed(object, signal, keys);
       }
       return false;
     } finally {
@@ -184,15 +182,15 @@ export class Replicator {
     }
   }
 
-  #openNamed(object: string, signal: AbortSignal): Promise<void> {
+  #openNamed(object: string, signal: AbortSignal, keys?: readonly string[]): Promise<void> {
     return this.#isolate(object, async () => {
       const name = parseBucketObjectName(object);
-      if (name !== undefined) this.#open(await this.#options.buckets.get(name), signal);
+      if (name !== undefined) this.#open(await this.#options.buckets.get(name), signal, keys);
     });
   }
 
-  #open(bucket: Bucket, signal: AbortSignal): void {
-    this.#streams.get(bucket.id)?.wake();
+  #open(bucket: Bucket, signal: AbortSignal, keys?: readonly string[]): void {
+    this.#streams.get(bucket.id)?.wake(keys);
     if (signal.aborted || this.#streams.has(bucket.id)) return;
     const queue = new PendingQueue(this.#options, this.#listShards);
     const getLink = (replication: Replication) => this.#getLink(replication, signal);
@@ -218,8 +216,8 @@ export class Replicator {
     old?.client.close();
     const slots = {
       smallKeys: new Semaphore(MAX_CONCURRENT_KEYS),
-      largeKeys: new Semaphore(MAX_CONCURRENT_KEYS),
-      largeTransfers: new Semaphore(MAX_LARGE_TRANSFERS),
+      largeVersions: new Semaphore(MAX_LARGE_VERSIONS),
+      transfers: new Semaphore(MAX_LARGE_TRANSFERS),
     };
     const link = { remote, client: connect(remote), slots, scrubTurn: new Semaphore(1) };
     this.#links.set(remote.name, link);

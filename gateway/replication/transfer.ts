@@ -25,6 +25,8 @@ export const SSE_HEADER = "x-amz-server-side-encryption";
 export interface TargetOptions {
   readonly client: S3Client;
   readonly replication: Replication;
+  /** Each request with a streamed body holds one of these slots. */
+  readonly transfers: Semaphore;
   /** Stores the ID of a new multipart upload, so that any gateway can resume it. */
   saveUpload(version: LocalVersion, uploadId: string): Promise<void>;
 }
@@ -56,6 +58,7 @@ export function storageHeaders(
 
 /** Calls `send` with the whole data and its MD5, which the server must verify. */
 export async function sendWhole<T>(
+  { transfers }: TargetOptions,
   { size, etag, encryption }: LocalVersion,
   read: ReadRange,
   send: (body: Body, md5: Buffer) => Promise<T>,
@@ -68,17 +71,17 @@ export async function sendWhole<T>(
   }
   try {
     if (encryption !== "SSE-KMS" && /^[0-9a-f]{32}$/.test(etag))
-      return await send({ size, open }, Buffer.from(etag, "hex"));
+      return await transfers.run(() => send({ size, open }, Buffer.from(etag, "hex")));
   } catch (error) {
     // The ETag of an imported version may only look like an MD5.
     if (!(error instanceof S3ClientError && error.s3Code === "BadDigest")) throw error;
   }
-  return await send({ size, open }, await md5Of(open()));
+  return await transfers.run(async () => send({ size, open }, await md5Of(open())));
 }
 
 /** Uploads the parts that the server lacks. The caller completes the upload. */
 export async function sendParts(
-  { client, replication: { bucket }, saveUpload }: TargetOptions,
+  { client, replication: { bucket }, transfers, saveUpload }: TargetOptions,
   version: LocalVersion,
   read: ReadRange,
   headers: { readonly first: Headers; readonly all: Headers },
@@ -121,8 +124,9 @@ export async function sendParts(
   try {
     const slots = new Semaphore(MAX_CONCURRENT_PARTS);
     await forEachConcurrently(version.parts ?? divide(version.size), slots, async (part) => {
+      const offset = end;
       end += part.size;
-      parts.push({ etag: await sendPart(part, end - part.size), ...part });
+      parts.push({ etag: await transfers.run(() => sendPart(part, offset)), ...part });
     });
   } catch (error) {
     if (error instanceof UncopyableError)

@@ -75,7 +75,7 @@ export interface BucketsOptions extends RootedPool, UploadListingOptions {
   /** Delivers events at once. If it is omitted, events are still recorded, for the next sweep. */
   readonly delivery?: EventDelivery;
   /** Called after each mutation that may have queued a version for replication. */
-  readonly onPending?: (bucket: Bucket) => void;
+  readonly onPending?: (bucket: Bucket, key?: string) => void;
 }
 
 /** Locates a key's events. The bucket may have been deleted since they were recorded. */
@@ -228,7 +228,7 @@ export class Buckets {
     try {
       const output = await index.callAt(method, positionOfKey(key), withEvent as unknown as Input);
       if (event !== undefined) delivery?.deliver(event.webhook, { bucketId: id, index, key });
-      if (replication?.epoch !== undefined) this.#options.onPending?.(bucket);
+      if (replication?.epoch !== undefined) this.#options.onPending?.(bucket, key);
       return output;
     } catch (error) {
       if (!isIndexError(error, "CONFLICT")) throw error;

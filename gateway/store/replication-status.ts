@@ -4,7 +4,7 @@
  *
  *   b<bucket ID>   the bucket's status
  *   s              the ID of the replicator that may send (invariant G39)
- *   w<bucket ID>   a wakeup: the bucket has new work
+ *   w<bucket ID>*  a wakeup: the bucket has new work
  *
  * The index shards record the work itself, so the replicator rebuilds this object if it is lost.
  */
@@ -43,7 +43,14 @@ export const MAX_LAG_MS = 15 * 60_000;
 /** A gateway writes at most one wakeup per bucket in this time, and the replicator polls as often. */
 export const WAKEUP_INTERVAL_MS = 250;
 const MAX_WAKEUPS_PER_POLL = 500;
+/** A gateway reuses this many rows per bucket, which bounds them while no replicator runs. */
+const MAX_WAKEUP_ROWS = 16;
+/** If the keys of a wakeup have more characters, it omits them all. */
+const MAX_WAKEUP_LENGTH = 32 << 10;
 const SENDER_KEY = utf8("s");
+
+/** The object name of a bucket, and the keys that were written. Without keys, any may have changed. */
+const wakeup = record({ object: str, keys: optional(list(str, { max: MAX_WAKEUP_LENGTH })) });
 
 const scrubState = record({
   /** When the current pass was due, or the next one is. */
@@ -118,15 +125,16 @@ export class ReplicationBoard {
     return report ? this.#set(key, encode(replicationReport, report)) : this.#remove([key]);
   }
 
-  wake(bucket: BucketRef): Promise<void> {
-    return this.#set(utf8(`w${bucket.id}`), utf8(bucketObjectName(bucket)));
+  wake(bucket: BucketRef, keys?: readonly string[], row = ""): Promise<void> {
+    const value = encode(wakeup, { object: bucketObjectName(bucket), keys });
+    return this.#set(utf8(`w${bucket.id} ${row}`), value);
   }
 
   claim(senderId: string): Promise<void> {
     return this.#set(SENDER_KEY, utf8(senderId));
   }
 
-  /** Returns the sender and the object names of the woken buckets. The sender consumes the wakeups. */
+  /** Returns the sender and the wakeups. A poll by the sender consumes them. */
   async poll(ownId?: string) {
     let senderId: string | undefined;
     const wakeups = [];
@@ -137,7 +145,7 @@ export class ReplicationBoard {
     }
     if (ownId && senderId === ownId && wakeups.length > 0)
       await this.#remove(wakeups.map(({ key }) => key));
-    return { senderId, woken: wakeups.map(({ value }) => decodeUtf8(value)) };
+    return { senderId, woken: wakeups.flatMap(({ value }) => tryDecode(wakeup, value) ?? []) };
   }
 
   /** A full cluster must keep replicating, because lifecycle rules wait for it. */
@@ -152,17 +160,24 @@ export class ReplicationBoard {
 }
 
 /** Returns a function that wakes the replicator in the background. Calls are coalesced. */
-export function createWaker(index: IndexPool, clock: Clock): (bucket: BucketRef) => void {
+export function createWaker(index: IndexPool, clock: Clock, gatewayName: string) {
   const board = new ReplicationBoard(index);
-  const isDue = new Map<string, boolean>();
-  const run = async (bucket: BucketRef): Promise<void> => {
-    do {
-      isDue.set(bucket.id, false);
-      // The next sweep makes up for a lost wakeup.
-      await board.wake(bucket).catch(() => {});
+  /** The keys of each bucket's next wakeup, and their total length. */
+  const batches = new Map<string, { keys: string[]; length: number }>();
+  return async (bucket: BucketRef, key?: string): Promise<void> => {
+    const batch = batches.get(bucket.id) ?? { keys: [], length: 0 };
+    batch.length += key?.length ?? Infinity;
+    if (key && batch.length <= MAX_WAKEUP_LENGTH) batch.keys.push(key);
+    if (batches.has(bucket.id)) return;
+    batches.set(bucket.id, batch);
+    while (batch.length > 0) {
+      const keys = batch.length <= MAX_WAKEUP_LENGTH ? batch.keys : undefined;
+      Object.assign(batch, { keys: [], length: 0 });
+      const row = Math.floor(clock.nowMs() / WAKEUP_INTERVAL_MS) % MAX_WAKEUP_ROWS;
+      // The next scan makes up for a lost wakeup.
+      await board.wake(bucket, keys, `${gatewayName} ${row}`).catch(() => {});
       await sleep(clock, WAKEUP_INTERVAL_MS);
-    } while (isDue.get(bucket.id));
-    isDue.delete(bucket.id);
+    }
+    batches.delete(bucket.id);
   };
-  return (bucket) => void (isDue.has(bucket.id) ? isDue.set(bucket.id, true) : run(bucket));
 }

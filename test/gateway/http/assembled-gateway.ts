@@ -103,7 +103,7 @@ export function assembleGateway<Client extends CollectorOptions["client"] & Data
     log,
     observe: () => {},
   });
-  const onPending = createWaker(index, clock);
+  const onPending = createWaker(index, clock, name);
   const buckets = new Buckets({
     ...index,
     lister: client,

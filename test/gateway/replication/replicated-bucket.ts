@@ -47,16 +47,20 @@ export class ReplicatedBucket<Time extends Clock> extends GatewayFixture<Time> {
       connectRemote(remote, { clock: this.clock, maxAttempts: 1, ...this.clientOptions }),
   };
 
-  getBucket() {
-    return this.gateway.buckets.get({ tenant: "", name: "bucket" });
+  getBucket(name = "bucket") {
+    return this.gateway.buckets.get({ tenant: "", name });
   }
 
-  configure(changes: Partial<Replication> = {}): Promise<void> {
+  configure(changes: Partial<Replication> = {}, name = "bucket"): Promise<void> {
     const rules = [{ prefix: "", tags: [], copiesDeleteMarkers: true }];
     const target = { remote: this.remote, bucket: "bucket", isByOperator: true };
     const replication = { ...target, rules, document: new Uint8Array(), ...changes };
     return retryOnConflict(async () =>
-      configureReplication({ ...this.gateway, randomBytes }, await this.getBucket(), replication),
+      configureReplication(
+        { ...this.gateway, randomBytes },
+        await this.getBucket(name),
+        replication,
+      ),
     );
   }
 

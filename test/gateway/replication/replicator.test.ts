@@ -3,6 +3,7 @@ import { Readable } from "node:stream";
 import { describe, expect, test } from "vitest";
 import { rateBucket } from "../../../admin/operations/protection.ts";
 import type { HttpResponse, SignedRequest } from "../../../client/s3/transport.ts";
+import { sleep } from "../../../cluster/base/clock.ts";
 import { Latch } from "../../../cluster/base/waiters.ts";
 import { Secret } from "../../../cluster/config/config-value.ts";
 import { REPLICA_HEADER } from "../../../gateway/service/replica-protocol.ts";
@@ -107,9 +108,9 @@ class Sites extends ReplicatedBucket<FakeClock> {
   }
 }
 
-async function createBucket(caller: S3Caller, headers = {}): Promise<void> {
-  await caller.put("/bucket", "", headers);
-  await caller.put("/bucket?versioning", ENABLE_VERSIONING);
+async function createBucket(caller: S3Caller, headers = {}, name = "bucket"): Promise<void> {
+  await caller.put(`/${name}`, "", headers);
+  await caller.put(`/${name}?versioning`, ENABLE_VERSIONING);
 }
 
 async function listPaths(caller: S3Caller): Promise<string[]> {
@@ -441,11 +442,34 @@ test("reports an SSE-C version, and copies the key's next version", async () => 
   expect((await sites.target.get("/bucket?versions&prefix=a")).all("Size")).toEqual(["5"]);
 });
 
-test("all transfers share the remote's bandwidth limit", async () => {
+test.each([
+  { backlog: "small", count: 500, size: 1 },
+  { backlog: "large", count: 50, size: 270_000 },
+])("new writes overtake a backlog of $backlog objects", async ({ count, size }) => {
+  const sites = await Sites.create("Kelp");
+  for (let index = 0; index < count; index++)
+    await sites.s3.put(`/bucket/${index}-old`, Buffer.alloc(size));
+  await sites.s3.put("/bucket/other-size", Buffer.alloc(270_000 - size));
+  sites.fault = ({ path }, send) => path.includes("-old") && sleep(sites.clock, 3_000).then(send);
+  await sites.configure();
+  sites.startReplicator();
+  await sites.runFor(4_000);
+  const keys = ["0-new", "4-new", "z"];
+  for (const key of [...keys, ..."zzzz"])
+    await sites.s3.put(`/bucket/${key}`, Buffer.alloc(key === "z" ? 1 : size));
+  await sites.runFor(8_000);
+  for (const key of [...keys, "other-size"]) expect(await sites.statusOf(key)).toBe("COMPLETED");
+  expect(await sites.statusOf("9-old")).toBe("PENDING");
+});
+
+test("all buckets share the remote's bandwidth limit", async () => {
   const sites = await Sites.create("Kelp");
   sites.remote = { ...sites.remote, bytesPerSecond: 50_000 };
-  for (const key of "abcd") await sites.s3.put(`/bucket/${key}`, randomBytes(250_000));
+  for (const caller of [sites.s3, sites.target]) await createBucket(caller, {}, "other");
+  for (const path of ["/bucket/a", "/bucket/b", "/other/a", "/other/b"])
+    await sites.s3.put(path, randomBytes(250_000));
   await sites.configure();
+  await sites.configure({ bucket: "other" }, "other");
   sites.startReplicator();
   const elapsedMs = await sites.drain();
   expect(elapsedMs).toBeGreaterThan(19_000);
