@@ -15,7 +15,7 @@ import { decode } from "../../cluster/wire/codec.ts";
 import { storedTags } from "../s3/protocol/tagging.ts";
 import type { FoundVersion, ObjectService, VersionContent } from "../service/object-service.ts";
 import type { Bucket } from "../store/buckets.ts";
-import { type Ticket, UNLIMITED_TICKET } from "../ticket.ts";
+import { UNLIMITED_TICKET } from "../ticket.ts";
 import {
   type DescribedVersion,
   type ListedVersion,
@@ -24,12 +24,6 @@ import {
 } from "./versions.ts";
 
 const KEY_PAGE_ITEMS = 32;
-/** A read holds two chunks of this size. The number of transfers bounds the total. */
-const CHUNK_BYTES = 1 << 20;
-const TICKET: Ticket = {
-  ...UNLIMITED_TICKET,
-  borrow: (maxBytes) => Math.min(maxBytes, CHUNK_BYTES),
-};
 
 export interface VersionRef {
   readonly key: string;
@@ -104,7 +98,8 @@ export class LocalSource implements VersionSource<VersionRef, LocalVersion> {
   }
 
   async *read(version: LocalVersion, range: ByteRange): AsyncGenerator<Uint8Array> {
-    const { body } = await this.#objects.read(TICKET, async () => {
+    // A read holds two stripes. The number of transfers bounds the total.
+    const { body } = await this.#objects.read(UNLIMITED_TICKET, async () => {
       // Stripes are protected only if the lookup follows the start of the read (invariant G7).
       const current = version.indexed.isStriped ? await this.describe(version) : version;
       if (current?.content === undefined) throw new UncopyableError("it has been deleted");

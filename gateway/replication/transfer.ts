@@ -19,6 +19,8 @@ import {
 /** A larger version is sent in parts, so that an interruption does not lose all progress. */
 const MAX_WHOLE_BYTES = 256 << 20;
 const PART_BYTES = 32 << 20;
+/** The AWS CLI's part size. A streamed read holds as much. */
+const MAX_BUFFERED_PART_BYTES = 8 << 20;
 const MAX_CONCURRENT_PARTS = 3;
 export const SSE_HEADER = "x-amz-server-side-encryption";
 
@@ -65,8 +67,7 @@ export async function sendWhole<T>(
 ): Promise<T> {
   const open = () => read({ offset: 0, length: size });
   if (size <= LARGE_BYTES) {
-    const chunks: Uint8Array[] = [];
-    for await (const chunk of open()) chunks.push(chunk);
+    const chunks = await readAll(open());
     return await send(chunks, await md5Of(chunks));
   }
   try {
@@ -107,8 +108,12 @@ export async function sendParts(
   const sendPart = async ({ number, size }: VersionPart, offset: number): Promise<string> => {
     const existing = stored?.get(number);
     if (existing?.size === size) return existing.etag;
-    const open = () => read({ offset, length: size });
-    // The index has no MD5 of a part, which can be too large to buffer, so the part is read twice.
+    // The index has no MD5 of a part, so a part that is too large to buffer is read twice.
+    const range = { offset, length: size };
+    const chunks = size <= MAX_BUFFERED_PART_BYTES ? await readAll(read(range)) : undefined;
+    async function* open() {
+      yield* chunks ?? read(range);
+    }
     const md5 = (await md5Of(open())).toString("base64");
     const response = await client.send({
       ...object,
@@ -146,6 +151,12 @@ export async function md5Of(chunks: AsyncIterable<Uint8Array> | Iterable<Uint8Ar
   const md5 = createHash("md5");
   for await (const chunk of chunks) md5.update(chunk);
   return md5.digest();
+}
+
+async function readAll(body: AsyncIterable<Uint8Array>): Promise<Uint8Array[]> {
+  const chunks: Uint8Array[] = [];
+  for await (const chunk of body) chunks.push(chunk);
+  return chunks;
 }
 
 function divide(size: number): VersionPart[] {
