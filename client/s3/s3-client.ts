@@ -28,6 +28,8 @@ const MAX_BACKOFF_MS = 5_000;
 const FAILURES_BEFORE_WARNING = 2;
 /** How long the requests that clean up after an interrupt may take. */
 const CLEANUP_TIMEOUT_MS = 5_000;
+/** Limits errors and acknowledgments, because many can arrive at once and parsing blocks. */
+const MAX_STATUS_BYTES = 64 << 10;
 
 export interface S3Endpoint extends HttpServer {
   readonly region?: string;
@@ -70,6 +72,8 @@ export interface S3Response {
   readonly body: Buffer;
 }
 
+type Throttle = ReturnType<typeof createThrottle>;
+
 export class S3Client {
   readonly url: URL;
   readonly region: string;
@@ -78,7 +82,7 @@ export class S3Client {
   onRetry: (error: S3ClientError) => void = () => {};
   readonly #endpoint: Required<S3Endpoint>;
   readonly #options: Required<Omit<S3ClientOptions, "bytesPerSecond">>;
-  readonly #throttle: ReturnType<typeof createThrottle> | undefined;
+  readonly #throttle: Throttle | undefined;
   readonly #interrupt = new AbortController();
   readonly #cleanup = new AbortController();
   #hasConnected = false;
@@ -88,7 +92,7 @@ export class S3Client {
     url: URL,
     endpoint: Required<S3Endpoint>,
     hints: Hints,
-    options: S3ClientOptions = {},
+    options: S3ClientOptions & { readonly throttle?: Throttle | undefined } = {},
   ) {
     this.hints = hints;
     this.url = url;
@@ -96,7 +100,7 @@ export class S3Client {
     this.#endpoint = endpoint;
     const { clock = realClock, random = Math.random, maxAttempts = MAX_ATTEMPTS } = options;
     const { transport = createHttpTransport(endpoint), bytesPerSecond } = options;
-    this.#throttle = bytesPerSecond ? createThrottle(clock, bytesPerSecond) : undefined;
+    this.#throttle = bytesPerSecond ? createThrottle(clock, bytesPerSecond) : options.throttle;
     this.#options = { transport, clock, random, maxAttempts };
     setMaxListeners(0, this.#interrupt.signal, this.#cleanup.signal);
   }
@@ -118,6 +122,26 @@ export class S3Client {
     this.#options.transport.close();
   }
 
+  /**
+   * Returns a client that shares the connections and the bandwidth limit. Closing it fails only its
+   * own requests, and closing this client closes both.
+   */
+  fork(): S3Client {
+    const close = () => child.close();
+    const transport: S3Transport = {
+      send: (request) => this.#options.transport.send(request),
+      close: () => this.signal.removeEventListener("abort", close),
+    };
+    const child = new S3Client(this.url, this.#endpoint, this.hints, {
+      ...this.#options,
+      throttle: this.#throttle,
+      transport,
+    });
+    this.signal.addEventListener("abort", close);
+    if (this.signal.aborted) close();
+    return child;
+  }
+
   presign(
     method: string,
     object: S3Url & { endpoint?: string },
@@ -131,10 +155,16 @@ export class S3Client {
 
   /** Sends a request with retries, and buffers the response. Throws S3ClientError. */
   async send(request: S3Request): Promise<S3Response> {
+    const hasContent = request.method === "GET" || "delete" in (request.query ?? {});
+    const maxBytes = hasContent ? MAX_XML_BYTES : MAX_STATUS_BYTES;
     for (let failures = 1; ; failures++) {
       try {
         const response = await this.open(request);
-        const body = await this.#buffer(response);
+        const body = await this.#buffer(response, maxBytes);
+        if (body === undefined) {
+          const message = `${this.url.origin} sent a response of more than ${maxBytes} bytes`;
+          throw new OperationError("FAILED", message, { reason: "ResponseTooLarge" });
+        }
         // Copies and multipart completions can fail after the server has sent status 200.
         const lateError = request.method === "GET" ? undefined : parseErrorDocument(body);
         if (lateError === undefined) return { headers: response.headers, body };
@@ -167,7 +197,8 @@ export class S3Client {
     const { statusCode: status = 0, statusMessage } = response;
     if (status >= 200 && status < 300) return response;
     const fallback = { code: "", message: `${statusMessage} (HTTP ${status})` };
-    const details = parseErrorDocument(await this.#buffer(response)) ?? fallback;
+    const body = await this.#buffer(response, MAX_STATUS_BYTES);
+    const details = (body && parseErrorDocument(body)) ?? fallback;
     const subject = this.#describe(
       details.code === "NoSuchBucket" ? { ...request, key: "" } : request,
     );
@@ -244,15 +275,14 @@ export class S3Client {
     }
   }
 
-  async #buffer(response: HttpResponse): Promise<Buffer> {
+  /** Returns undefined if the body is too large. */
+  async #buffer(response: HttpResponse, maxBytes: number): Promise<Buffer | undefined> {
     const chunks: Buffer[] = [];
     let size = 0;
     for await (const chunk of this.readBody(response)) {
       chunks.push(chunk);
       size += chunk.byteLength;
-      if (size <= MAX_XML_BYTES) continue;
-      const message = `${this.url.origin} sent a response of more than ${MAX_XML_BYTES} bytes`;
-      throw new OperationError("FAILED", message, { reason: "ResponseTooLarge" });
+      if (size > maxBytes) return undefined;
     }
     return Buffer.concat(chunks);
   }

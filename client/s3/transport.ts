@@ -42,6 +42,11 @@ export function createHttpTransport({ host, port, isTls, ca }: HttpServer): S3Tr
       const options = { host, port, method, path, headers, signal, agent };
       const outgoing = (isTls ? https : http).request({ timeout: IDLE_TIMEOUT_MS, ...options });
       outgoing.on("error", reject);
+      // Node emits neither an error nor a response for "101 Switching Protocols".
+      outgoing.on("upgrade", (_, socket) => {
+        socket.destroy();
+        reject(new Error("the server tried to switch protocols"));
+      });
       outgoing.on("response", (response) => {
         // A server that rejects a request early may never read the rest of its body.
         response.on("close", () => outgoing.writableEnded || outgoing.destroy());

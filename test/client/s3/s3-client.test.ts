@@ -1,0 +1,47 @@
+import { once } from "node:events";
+import { type AddressInfo, createServer } from "node:net";
+import { expect, onTestFinished, test } from "vitest";
+import { S3Client } from "../../../client/s3/s3-client.ts";
+
+const PUT = { method: "PUT", bucket: "bucket", key: "key" } as const;
+
+async function connectTo(head: string, body = ""): Promise<S3Client> {
+  const response = `HTTP/1.1 ${head}\r\ncontent-length: ${body.length}\r\n\r\n${body}`;
+  const server = createServer((socket) => {
+    socket.on("error", () => {}).on("data", () => socket.write(response));
+  }).listen(0, "127.0.0.1");
+  await once(server, "listening");
+  const { address: host, port } = server.address() as AddressInfo;
+  const keys = { region: "here", accessKey: "a", secretKey: "b", sessionToken: undefined };
+  const endpoint = { host, port, isTls: false, ca: undefined, ...keys };
+  const client = new S3Client(new URL(`http://${host}:${port}`), endpoint, new Map());
+  onTestFinished(() => {
+    client.close();
+    server.close();
+  });
+  return client;
+}
+
+test("fails if the server switches protocols", async () => {
+  const client = await connectTo("101 Switching\r\nconnection: upgrade\r\nupgrade: other");
+  await expect(client.send(PUT)).rejects.toMatchObject({ isTransient: true });
+});
+
+test.each([
+  ["400 Bad", { status: 400, s3Code: "" }],
+  ["200 OK", { reason: "ResponseTooLarge" }],
+])("does not parse a huge error document with status %s", async (status, error) => {
+  const client = await connectTo(status, `<Error><Code>${"&amp;".repeat(20_000)}</Code></Error>`);
+  await expect(client.send(PUT)).rejects.toMatchObject(error);
+});
+
+test("a fork closes with its parent, but not with another fork", async () => {
+  const client = await connectTo("200 OK");
+  const [first, second] = [client.fork(), client.fork()];
+  const inFlight = second.send(PUT);
+  first.close();
+  await inFlight;
+  client.close();
+  for (const fork of [first, second, client.fork()])
+    await expect(fork.send(PUT)).rejects.toMatchObject({ name: "AbortError" });
+});
