@@ -38,6 +38,8 @@ import { describeError, isSelected, Sender, type SenderOptions } from "./sender.
 const REPORT_INTERVAL_MS = 1_000;
 const IDLE_REPORT_INTERVAL_MS = 45_000;
 const MIN_RECONNECT_MS = 500;
+/** Limits a check of the target, and the requests still in flight when a connection ends. */
+const RESPONSE_TIMEOUT_MS = 30_000;
 const OFFLINE_SCAN_INTERVAL_MS = 600_000;
 
 /** The connection pool and the limits of a remote. A change of the remote creates a new link. */
@@ -132,6 +134,7 @@ export class BucketStream {
       const wasStable = this.#connection?.sender && clock.nowMs() - startMs > SWEEP_INTERVAL_MS;
       const isFailing = this.#error !== undefined && !wasStable;
       delayMs = isFailing ? Math.min(2 * delayMs, SWEEP_INTERVAL_MS) : MIN_RECONNECT_MS;
+      this.#connection?.link.client.close();
       this.#connection = undefined;
       if (isFailing) this.#offlineScan ??= this.#scanOffline();
       // New writes must not cause more attempts to reach a failing target.
@@ -168,13 +171,25 @@ export class BucketStream {
     const bucket = await buckets.reload(this.bucket);
     const replication = readReplication(bucket);
     if (replication === undefined) return;
-    const link = await this.#authorize(bucket, replication);
+    const shared = await this.#authorize(bucket, replication);
     if (this.#lifetime.signal.aborted) return;
+    const link = { ...shared, client: shared.client.fork() };
     const connection: Connection = { bucket, replication, link, lifetime: new AbortController() };
     const { signal } = connection.lifetime;
     this.#connection = connection;
+    // The next connection waits for this one's requests, which a server could delay indefinitely.
+    signal.addEventListener("abort", () => {
+      void pause(clock, RESPONSE_TIMEOUT_MS, link.client.signal).then(() => link.client.close());
+    });
     const checkTarget = coalesce(async () => {
-      if (!signal.aborted) await this.#checkTarget(connection).catch((error) => this.#fail(error));
+      if (signal.aborted) return;
+      const timer = clock.after(RESPONSE_TIMEOUT_MS, () => {
+        const problem = `${link.remote.url} did not respond within ${RESPONSE_TIMEOUT_MS / 1_000} s`;
+        this.#fail(new OperationError("TIMEOUT", problem));
+        link.client.close();
+      });
+      await this.#checkTarget(connection).catch((error) => this.#fail(error));
+      timer.cancel();
     });
     await checkTarget();
     if (signal.aborted) return;
@@ -344,7 +359,7 @@ export class BucketStream {
     const link = await this.#authorize(this.bucket, replication);
     if (
       connection &&
-      (connection.link !== link || !hasSameSettings(connection.bucket, this.bucket))
+      (connection.link.remote !== link.remote || !hasSameSettings(connection.bucket, this.bucket))
     )
       connection.lifetime.abort();
   }

@@ -3,6 +3,7 @@ import { compareBytes, utf8 } from "../../cluster/base/bytes.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
 import {
+  CUSTOMER_KEY_ERROR,
   type DescribedVersion,
   type ListedVersion,
   UncopyableError,
@@ -44,8 +45,7 @@ export class Copier<Listed = ListedVersion, Described extends DescribedVersion =
   }
 
   async send(version: Described, targetId?: string): Promise<string> {
-    if (version.encryption === "SSE-C")
-      throw new UncopyableError("it is encrypted with a customer key (SSE-C)");
+    if (version.encryption === "SSE-C") throw new UncopyableError(CUSTOMER_KEY_ERROR);
     if (targetId !== undefined && (await this.#target.update(version, targetId))) return targetId;
     const slots = version.size > LARGE_BYTES ? this.#largeSlots : undefined;
     await slots?.acquire();

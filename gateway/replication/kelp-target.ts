@@ -3,7 +3,11 @@
 import { MAX_INLINE_BYTES } from "../../client/class/bucket-index/index-class.ts";
 import { S3ClientError } from "../../client/s3/client-error.ts";
 import type { Headers } from "../../client/s3/s3-client.ts";
-import { encodeVersionRequest, type ReplicaVersion } from "../service/replica-protocol.ts";
+import {
+  checkAcknowledged,
+  encodeVersionRequest,
+  type ReplicaVersion,
+} from "../service/replica-protocol.ts";
 import type { LocalVersion } from "./local-source.ts";
 import {
   type Body,
@@ -65,13 +69,14 @@ export class KelpTarget implements ReplicaTarget {
       largeObject: indexed.extras?.largeObject,
       ...fields,
     });
-    await client.send({
+    const response = await client.send({
       bucket: replication.bucket,
       key: version.key,
       headers: { ...headers, ...this.#streamHeaders, ...storageHeaders(replication, version) },
       body: prepend(descriptor, data),
       ...request,
     });
+    checkAcknowledged(response);
     return version.id;
   }
 }

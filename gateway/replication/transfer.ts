@@ -134,7 +134,9 @@ export async function sendParts(
       parts.push({ etag: await transfers.run(() => sendPart(part, offset)), ...part });
     });
   } catch (error) {
-    if (error instanceof UncopyableError)
+    // An upload cannot resume after, for example, the target has enabled default encryption.
+    const isRejected = error instanceof S3ClientError && error.s3Code === "InvalidRequest";
+    if (isRejected || error instanceof UncopyableError)
       await client.send({ method: "DELETE", query: { uploadId }, ...object });
     throw error;
   }

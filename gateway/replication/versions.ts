@@ -55,3 +55,6 @@ export interface VersionTarget<Described = DescribedVersion> extends VersionList
 
 /** A problem with one version that a retry does not solve. Later versions of its key are copied. */
 export class UncopyableError extends Error {}
+
+/** The pending queue stores this text, by which a failback recognizes SSE-C versions. */
+export const CUSTOMER_KEY_ERROR = "it is encrypted with a customer key (SSE-C)";

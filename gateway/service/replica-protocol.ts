@@ -1,18 +1,20 @@
 /**
  * Replication between Kelp clusters: signed S3 requests that need s3:ReplicateObject.
  *
- *   GET  /bucket?versioning        A Kelp gateway responds with REPLICA_HEADER.
+ *   GET  /bucket?versioning        A Kelp gateway responds with REPLICA_HEADER, as it does to GET /.
  *   POST /bucket?kelp-replica      The handshake. Responds with the bucket's ID in REPLICA_HEADER.
  *   PUT  /bucket/key?kelp-replica  A `replicaVersion`, followed by its data. Idempotent.
  *
  * Parts use the standard multipart requests, and the PUT completes the upload. Each request after
  * the handshake names the target's ID and the term's token in REPLICA_HEADER (invariant G36).
+ * The response to the PUT also has the bucket's ID.
  */
 import { createHash } from "node:crypto";
 import { id, MAX_PARTS, objectLock } from "../../client/class/bucket-index/index-values.ts";
 import { boundedString } from "../../client/class/class-method.ts";
 import { CHECKSUM_ALGORITHMS } from "../../client/s3/checksums.ts";
-import type { S3Client } from "../../client/s3/s3-client.ts";
+import type { S3Client, S3Response } from "../../client/s3/s3-client.ts";
+import { OperationError } from "../../cluster/base/operation-error.ts";
 import {
   encode,
   list,
@@ -98,8 +100,15 @@ export async function sendHandshake(
   handshake: ReplicaHandshake,
 ): Promise<string> {
   const body = [encode(replicaHandshake, handshake)];
-  const { headers } = await client.send({ method: "POST", bucket, query: QUERY, body });
-  return String(headers[REPLICA_HEADER]).slice(0, 64);
+  return checkAcknowledged(await client.send({ method: "POST", bucket, query: QUERY, body }));
+}
+
+/** Returns the target's ID. Status 200 alone could be a proxy's maintenance page (invariant G38). */
+export function checkAcknowledged({ headers }: S3Response): string {
+  const targetId = headers[REPLICA_HEADER];
+  if (targetId) return String(targetId).slice(0, 64);
+  const advice = "check any proxy in front of the target, and its version of Kelp";
+  throw new OperationError("FAILED", `the response lacks ${REPLICA_HEADER}; ${advice}`);
 }
 
 export function streamHeaders(targetId: string, { tokens }: Site) {

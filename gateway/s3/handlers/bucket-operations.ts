@@ -52,7 +52,7 @@ export async function listBuckets(call: ApiCall): Promise<S3Response> {
   }
   const next = buckets.length > limit ? buckets[limit - 1]?.position : undefined;
   const page = { owner, buckets: buckets.slice(0, limit), next, prefix: query.prefix };
-  return xmlResponse(bucketsXml(page));
+  return xmlResponse(bucketsXml(page), { [REPLICA_HEADER]: "1" });
 }
 
 export async function createBucket(call: ApiCall): Promise<S3Response> {

@@ -21,7 +21,7 @@ import { MAX_UNRESERVED_BYTES, MIN_TRANSFER_BYTES } from "../../ticket.ts";
 import { DOCUMENT_TIMEOUT_MS, type UploadBody } from "../body/upload-body.ts";
 import { readEncryption } from "../protocol/encryption.ts";
 import { MAX_OBJECT_TAGS, storedTags, validateTags } from "../protocol/tagging.ts";
-import { type ApiCall, OK, type S3Response } from "./call.ts";
+import type { ApiCall, S3Response } from "./call.ts";
 import { findUpload, listAllParts, matchParts, toManifest, toTarget } from "./multipart.ts";
 import { openBody } from "./put-object.ts";
 import { BUCKET_OWNER_ACL } from "./stored-settings.ts";
@@ -36,11 +36,15 @@ type Content<Type> = Extract<ReplicaVersion["content"], { type: Type }>;
 
 export async function openReplica(call: ApiCall): Promise<S3Response> {
   // The role affects the whole bucket. A permission for a prefix does not cover the empty key.
-  const { id } = await call.authorizeBucket({ key: "" });
+  await call.authorizeBucket({ key: "" });
   const { gateway } = call;
   const handshake = decodeMessage(replicaHandshake, await call.readDocument(MAX_HANDSHAKE_BYTES));
   await gateway.objects.commit(call, (bucket) => acceptHandshake(gateway, bucket, handshake));
-  return { status: 200, headers: { [REPLICA_HEADER]: id } };
+  return acknowledge(call);
+}
+
+function acknowledge({ boundBucket }: ApiCall): S3Response {
+  return { status: 200, headers: { [REPLICA_HEADER]: boundBucket.id } };
 }
 
 export async function putReplica(call: ApiCall): Promise<S3Response> {
@@ -53,7 +57,7 @@ export async function putReplica(call: ApiCall): Promise<S3Response> {
   await call.authorizeBucket({}, [call.action, implied]);
   // A source takes only the late writes of earlier terms. It made those of its own term itself.
   const isOwn = (number: number) => site.role === "source" && termOfSequence(number) >= site.term;
-  if (isOwn(sequence)) return OK;
+  if (isOwn(sequence)) return acknowledge(call);
   // The sender may have merged this site's revision with a lock that it had not sent yet.
   const version = isOwn(revision) ? { ...sent, revision: 0 } : sent;
   if (content.type === "data") await storeData(call, version, content, body);
@@ -61,7 +65,7 @@ export async function putReplica(call: ApiCall): Promise<S3Response> {
   else if (upload !== undefined) await completeUpload(call, version, upload);
   else if (!(await updateCopy(call, version)))
     throw new S3Error(content.type === "upload" ? "NoSuchUpload" : "NoSuchVersion");
-  return OK;
+  return acknowledge(call);
 }
 
 async function readDescriptor(call: ApiCall) {

@@ -1,4 +1,5 @@
 import { hash, randomBytes } from "node:crypto";
+import { once } from "node:events";
 import { Readable } from "node:stream";
 import { describe, expect, test } from "vitest";
 import { rateBucket } from "../../../admin/operations/protection.ts";
@@ -139,6 +140,8 @@ async function respondWith(statusCode: number, code: string): Promise<HttpRespon
 }
 
 const disconnect = () => Promise.reject(new Error("ECONNRESET"));
+const hang = ({ signal }: SignedRequest) =>
+  signal.aborted ? disconnect() : once(signal, "abort").then(disconnect);
 
 describe.each<Kind>(["Kelp", "plain"])("replication to a %s target", (kind) => {
   test("copies existing and new versions in order, and later changes to them", async () => {
@@ -214,6 +217,52 @@ describe.each<Kind>(["Kelp", "plain"])("replication to a %s target", (kind) => {
     await sites.expectSame();
     await sites.runFor(10_000);
     expect([sites.alerts, (await sites.readReport())?.problem]).toEqual([[], undefined]);
+  });
+
+  test("reports a target that hangs, and abandons its requests", async () => {
+    const sites = await Sites.start(kind);
+    sites.fault = hang;
+    await sites.s3.put("/bucket/a", "1");
+    expect(await sites.runUntil(async () => (await sites.readReport())?.problem)).toBeLessThan(
+      50_000,
+    );
+    sites.fault = undefined;
+    await sites.expectSame();
+    sites.fault = (request) => request.method === "PUT" && hang(request);
+    await sites.s3.put("/bucket/a", "2");
+    await sites.runFor(3_000);
+    await createBucket(sites.target, {}, "other");
+    await sites.configure({ bucket: "other" });
+    sites.fault = undefined;
+    await sites.drain();
+    expect((await sites.target.get("/other/a")).text).toBe("2");
+  });
+
+  test("does not take a proxy's status 200 for an acknowledgment", async () => {
+    const sites = await Sites.start(kind);
+    const page = { statusCode: 200, statusMessage: "", headers: {} };
+    sites.fault = ({ method }) =>
+      method === "PUT" && Promise.resolve(Object.assign(Readable.from([]), page));
+    await sites.s3.put("/bucket/a", "1");
+    await sites.runFor(3_000);
+    expect(await sites.statusOf("a")).toBe("FAILED");
+    sites.fault = undefined;
+    await sites.expectSame();
+  });
+
+  test("restarts an upload that the target no longer accepts", async () => {
+    const sites = await Sites.start(kind);
+    sites.fault = ({ path }) => path.includes("partNumber") && disconnect();
+    await sites.upload("a", [randomBytes(10)]);
+    await sites.runUntil(async () => (await sites.statusOf("a")) === "FAILED");
+    await sites.target.put(
+      "/bucket?encryption",
+      "<ServerSideEncryptionConfiguration><Rule><ApplyServerSideEncryptionByDefault><SSEAlgorithm>AES256</SSEAlgorithm></ApplyServerSideEncryptionByDefault></Rule></ServerSideEncryptionConfiguration>",
+    );
+    sites.fault = undefined;
+    await sites.drain();
+    expect(sites.requests.filter((line) => line.includes("?uploads"))).toHaveLength(2);
+    expect((await sites.target.get("/bucket?uploads")).all("UploadId")).toEqual([]);
   });
 
   test("sends a suspended owner's bucket only for an operator", async () => {

@@ -20,6 +20,14 @@ export const REPLICATOR_MUTANTS: readonly Mutant[] = [
     killedBy: { test, title: "stores without versioning" },
   },
   {
+    name: "replicator/any-success-acknowledges",
+    invariant: "G38: only the target's own response acknowledges a copy.",
+    file: "gateway/replication/kelp-target.ts",
+    find: "checkAcknowledged(response);",
+    replace: "",
+    killedBy: { test, title: "for an acknowledgment" },
+  },
+  {
     name: "replicator/old-version-stays-current",
     invariant: "G39: the newest copy ends up as the current version.",
     file: "gateway/replication/sender.ts",
