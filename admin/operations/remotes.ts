@@ -9,21 +9,28 @@ import { messageOf } from "../../cluster/base/error.ts";
 import { errorWithHint, usageError } from "../../cluster/base/operation-error.ts";
 import { Secret } from "../../cluster/config/config-value.ts";
 import {
+  allowsTarget,
   checkRemote,
   connectRemote,
+  coversBucket,
+  findForeignGrant,
   isRemoteName,
   MAX_REMOTE_GRANTS,
+  parseRemotePath,
   type Remote,
   type RemoteSettings,
 } from "../../gateway/remotes/remote.ts";
 import { RemoteStore } from "../../gateway/remotes/remote-store.ts";
+import { readReplication } from "../../gateway/store/bucket-replication.ts";
+import { readPlan } from "../off-site/plan.ts";
+import { formatBucketName } from "../view/buckets.ts";
 import { unknownNameError } from "../view/did-you-mean.ts";
 import { count, json, text } from "../view/json-schema.ts";
 import { type RemoteView, remoteGrantView, remoteView } from "../view/remote-schemas.ts";
 import { type OperationContext, perSession } from "./context.ts";
 import { openIndex } from "./gateway.ts";
 import { defineOperation } from "./operation.ts";
-import { findGrantee } from "./users.ts";
+import { findGrantee, openUsers } from "./users.ts";
 
 const TEST_TIMEOUT_MS = 10_000;
 
@@ -36,6 +43,7 @@ const optionalFields = json.partial({
   bytesPerSecond: { ...count, description: "0 for no limit." },
 });
 
+type Grant = Remote["grants"][number];
 type Connected = Pick<OperationContext, "session">;
 
 export const openRemotes = perSession(async (session) => {
@@ -106,6 +114,7 @@ export const updateRemote = defineOperation({
         bytesPerSecond: (bytesPerSecond ?? old.bytesPerSecond) || undefined,
       };
       checkRemote(remote);
+      await checkAddedGrants(context, old, remote);
       // Grants and the bandwidth limit can be changed while the server is down.
       if (listChanged(connection).length > 0) await testConnection(remote);
       return remote;
@@ -149,6 +158,36 @@ function resolveGrants(context: OperationContext, grants: RemoteView["grants"]) 
   return Promise.all(
     grants.map(async (grant) => ({ ...grant, ...(await findGrantee(context, grant)) })),
   );
+}
+
+/** A new grant must not cover the backups, or the plain S3 replica of another user's bucket. */
+async function checkAddedGrants(context: OperationContext, old: Remote, { grants }: Remote) {
+  const idOf = ({ granteeId, buckets }: Grant) => `${granteeId} ${buckets}`;
+  const added = grants.filter((grant) => !old.grants.map(idOf).includes(idOf(grant)));
+  if (added.length === 0) return;
+  const refuse = ({ type, name }: Grant, bucket: string, content: string) => {
+    const problem = `${type} ${name} could overwrite ${content} in ${old.name}/${bucket}`;
+    return errorWithHint("REJECTED", problem, "Allow other bucket names. Nothing was changed.");
+  };
+  const plan = await readPlan(context.session.client);
+  const backups = plan && parseRemotePath(plan.target);
+  if (backups?.remote === old.name) {
+    const grant = added.find((each) => coversBucket(each, backups.bucket));
+    if (grant) throw refuse(grant, backups.bucket, "the backups");
+  }
+  for await (const source of (await openIndex(context)).buckets.listAll()) {
+    const replication = readReplication(source);
+    if (replication?.remote.id !== old.id || replication.targetId !== undefined) continue;
+    const { bucket, isByOperator } = replication;
+    for (const grant of added) {
+      const remote = { ...old, grants: [grant] };
+      if (!findForeignGrant(remote, source.owner, bucket)) continue;
+      // The owner's own configuration can depend on the grant of one of the owner's groups.
+      const owner = !isByOperator && (await openUsers(context).get(source.owner));
+      if (owner && allowsTarget(remote, owner, bucket)) continue;
+      throw refuse(grant, bucket, `the copy of bucket ${formatBucketName(source)}`);
+    }
+  }
 }
 
 async function testConnection(remote: RemoteSettings): Promise<void> {
