@@ -1,7 +1,13 @@
 /** Starts, stops and reverses a bucket's replication. The gateways copy the data. */
 import { randomBytes } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
+import {
+  type IndexPosition,
+  positionOfPrefix,
+} from "../../client/class/bucket-index/index-keys.ts";
+import { MAX_PAGE_ITEMS } from "../../client/class/bucket-index/index-values.ts";
 import { ignoreStatus } from "../../client/s3/client-error.ts";
+import { listEntries } from "../../client/s3/listing.ts";
 import { DEFAULT_REGION } from "../../client/s3/protocol/signing.ts";
 import { encodeXml } from "../../client/s3/protocol/xml-writer.ts";
 import { type S3Client, textOf } from "../../client/s3/s3-client.ts";
@@ -13,6 +19,7 @@ import {
   parseRemotePath,
   type Remote,
 } from "../../gateway/remotes/remote.ts";
+import { CUSTOMER_KEY_ERROR } from "../../gateway/replication/versions.ts";
 import { versioningXml } from "../../gateway/s3/protocol/bucket-xml.ts";
 import { encodeReplicationXml } from "../../gateway/s3/protocol/replication-xml.ts";
 import { hasObjectLock } from "../../gateway/service/object-lock.ts";
@@ -33,7 +40,7 @@ import {
   readSite,
 } from "../../gateway/store/bucket-replication.ts";
 import { type Bucket, CACHE_TTL_MS } from "../../gateway/store/buckets.ts";
-import { readBacklog } from "../../gateway/store/pending-versions.ts";
+import { listPending, readBacklog } from "../../gateway/store/pending-versions.ts";
 import { ReplicationBoard, STALE_STATUS_MS } from "../../gateway/store/replication-status.ts";
 import { formatBucketName } from "../view/buckets.ts";
 import { json } from "../view/json-schema.ts";
@@ -143,7 +150,7 @@ export const failBack = defineOperation({
   async run(context, { bucket: name, target }) {
     const { role, target: oldTarget = target } = await describeReplication(context, name);
     if (role === "replica") {
-      const hint = "Run kelp bucket failback on the cluster that accepts its writes.";
+      const hint = "Any failback from here has finished. Start a new one on the bucket's source.";
       throw errorWithHint("REJECTED", `bucket ${name} is already a replica`, hint);
     }
     if (oldTarget !== target) {
@@ -183,9 +190,12 @@ async function waitForBacklog(
     signal?.throwIfAborted();
     const startedAtMs = performance.now();
     const view = await describeReplication(context, name);
-    const { pendingVersions, pendingBytes, failedVersions, problem = "" } = view;
-    if (failedVersions === 0 || pendingVersions - failedVersions > max.versions)
-      progressAtMs = startedAtMs;
+    // The successor has already taken over.
+    if (view.target === undefined && ["retiring", "replica"].includes(view.role)) return;
+    const isNearlyDone = view.pendingVersions - view.failedVersions <= max.versions;
+    const rest = isNearlyDone && view.failedVersions > 0 && (await countCopyable(context, name));
+    const { pendingVersions, pendingBytes, failedVersions, problem = "" } = { ...view, ...rest };
+    if (failedVersions === 0 || !isNearlyDone) progressAtMs = startedAtMs;
     if (view.target === undefined || startedAtMs - progressAtMs > FAILURE_TIMEOUT_MS) {
       const hint = `See kelp bucket replicate ${name}, and then repeat this command.`;
       throw errorWithHint("FAILED", `some versions of bucket ${name} were not copied`, hint);
@@ -200,6 +210,29 @@ async function waitForBacklog(
     // Each poll reads every shard, so a large bucket is polled less often.
     await sleep(POLL_INTERVAL_MS + 4 * (performance.now() - startedAtMs));
   }
+}
+
+/** Counts the backlog without its SSE-C versions, which the operator must agree to leave behind. */
+async function countCopyable(context: OperationContext, name: string) {
+  const { bucket } = await openManagedBucket(context, name);
+  const counts = { pendingVersions: 0, pendingBytes: 0, failedVersions: 0 };
+  for (let from: IndexPosition | undefined = positionOfPrefix(""); from !== undefined; ) {
+    const { items, end, to } = await listPending(bucket, { from, limit: MAX_PAGE_ITEMS });
+    for (const { key, size, error } of items) {
+      if (error === CUSTOMER_KEY_ERROR) {
+        context.caller.confirm?.(
+          `SSE-C versions, such as that of ${JSON.stringify(key)}, stay only on this cluster, and the other one may serve older versions of their keys`,
+        );
+        continue;
+      }
+      // Any other failure blocks the failback, so the rest of the queue does not matter.
+      if (error !== undefined) return undefined;
+      counts.pendingVersions += 1;
+      counts.pendingBytes += size;
+    }
+    from = end ?? to;
+  }
+  return counts;
 }
 
 interface Target {
@@ -231,7 +264,7 @@ async function replicateTo(
   let targetId: string | undefined;
   await editSite(context, name, async (options, bucket) => {
     checkWritable(bucket);
-    if (!(await prepareTarget(target, hasObjectLock(bucket)))) return checkUnshared(target, bucket);
+    if (!(await prepareTarget(target, bucket))) return;
     const site = await ensureSource(options, bucket);
     targetId = await sendHandshake(client, targetName, { senderId: bucket.id, site });
   });
@@ -249,8 +282,12 @@ async function replicateTo(
   );
 }
 
-/** Unlike a Kelp replica, a plain S3 target accepts versions from every user of the remote. */
-function checkUnshared({ remote, bucket }: Target, { owner }: Bucket): void {
+function checkPlainTarget({ remote, bucket, mustBeKelp }: Target, { owner }: Bucket): void {
+  if (mustBeKelp) {
+    const hint = "Copy to it with kelp bucket replicate.";
+    throw errorWithHint("REJECTED", `${remote.name}/${bucket} is not on a Kelp cluster`, hint);
+  }
+  // Unlike a Kelp replica, a plain S3 target accepts versions from every user of the remote.
   const grant = findForeignGrant(remote, owner, bucket);
   if (grant === undefined) return;
   const problem = `${grant.type} ${grant.name} may write to ${remote.name}/${bucket}`;
@@ -259,13 +296,17 @@ function checkUnshared({ remote, bucket }: Target, { owner }: Bucket): void {
 }
 
 /** Creates the target and enables its versioning if necessary. Returns whether Kelp serves it. */
-async function prepareTarget(target: Target, needsLock: boolean): Promise<boolean> {
+async function prepareTarget(target: Target, source: Bucket): Promise<boolean> {
+  const needsLock = hasObjectLock(source);
   const { remote, client, bucket } = target;
   const refuse = (problem: string, hint: string) =>
     errorWithHint("REJECTED", `${remote.name}/${bucket} ${problem}`, hint);
   const get = (setting: string) => ({ method: "GET", bucket, query: { [setting]: "" } }) as const;
   const versioning = get("versioning");
-  if ((await ignoreStatus(client.send(versioning), 404)) === undefined) {
+  const existing = await ignoreStatus(client.send(versioning), 404);
+  const probe = existing ?? (await ignoreStatus(client.send({ method: "GET" }), 403));
+  if (!(probe && REPLICA_HEADER in probe.headers)) checkPlainTarget(target, source);
+  if (existing === undefined) {
     const location = encodeXml([
       "CreateBucketConfiguration",
       [["LocationConstraint", client.region]],
@@ -275,14 +316,15 @@ async function prepareTarget(target: Target, needsLock: boolean): Promise<boolea
     await client.send({ method: "PUT", bucket, headers, body });
   }
   const isKelp = REPLICA_HEADER in (await client.send(versioning)).headers;
-  if (target.mustBeKelp && !isKelp)
-    throw refuse("is not on a Kelp cluster", "Copy to it with kelp bucket replicate.");
   if (needsLock && (await ignoreStatus(client.send(get("object-lock")), 404)) === undefined)
     throw refuse("cannot store locked objects", "Enable its object lock, or choose a new bucket.");
   const status = await client.sendForXml(versioning, "VersioningConfiguration", (root) =>
     textOf(root, "Status"),
   );
   if (status === "Enabled") return isKelp;
+  // The handshake would refuse this bucket, but versioning could not be turned off again.
+  if (isKelp && status === "" && (await listEntries(client, { bucket, key: "" }).next()).value?.[0])
+    throw refuse("is not empty", "Choose a new bucket.");
   const request = {
     ...versioning,
     method: "PUT",

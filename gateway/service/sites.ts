@@ -126,18 +126,24 @@ export async function handOver(
   client: Pick<S3Client, "send">,
   drain: () => Promise<void>,
 ): Promise<void> {
-  const { buckets } = options;
   const [site, replication] = [readSite(bucket), readReplication(bucket)];
+  // The successor's first handshake may already have finished the handover.
+  if (site?.role === "replica" && replication === undefined) return;
   if (site?.role !== "retiring") throw invalidState(bucket, "is no longer failing back.");
-  if (replication === undefined)
-    return await writeSite(options, bucket, { ...site, role: "replica" });
+  if (replication === undefined) return await finishHandover(options, bucket, site);
   await drain();
   // This write fails if the role or the target has changed during the wait.
   await writeSite(options, bucket, site);
   const successorId = replication.targetId ?? "";
   await sendHandshake(client, replication.bucket, { senderId: bucket.id, site, successorId });
-  await buckets.set(bucket, "replication", undefined);
-  await handOver(options, await buckets.refresh(bucket), client, drain);
+  await finishHandover(options, bucket, site);
+}
+
+async function finishHandover(options: SiteOptions, bucket: Bucket, site: Site): Promise<void> {
+  await options.buckets.set(bucket, "replication", undefined);
+  const current = await options.buckets.refresh(bucket);
+  if (readSite(current)?.term !== site.term) throw new ServiceError("CONFLICT", "The term ended.");
+  await writeSite(options, current, { ...site, role: "replica" });
 }
 
 export async function acceptHandshake(
@@ -160,6 +166,9 @@ export async function acceptHandshake(
     throw refused(bucket, FAILED_OVER);
   } else if (sender.term === site.term) {
     if (sender.role === "source" && site.role === "source") throw refused(bucket, FAILED_OVER);
+    // The failback may have been interrupted after the sender became the source.
+    if (sender.role === "source" && site.role === "retiring")
+      return await finishHandover(options, bucket, site);
     if (role === "replica") return;
   }
   await writeSite(options, bucket, { ...sender, role });

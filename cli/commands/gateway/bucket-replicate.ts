@@ -16,7 +16,7 @@ import {
   sanitize,
 } from "../../../cluster/base/format.ts";
 import { usageError } from "../../../cluster/base/operation-error.ts";
-import { subcommand } from "../../args/subcommand.ts";
+import { addConfirmOption, subcommand } from "../../args/subcommand.ts";
 import { addOsdOptions, perform } from "../../connect/controller.ts";
 import { print, printLine } from "../../output/output.ts";
 import { formatFields, listField, type TableOptions } from "../../output/table.ts";
@@ -63,7 +63,7 @@ export function registerReplication(group: Command): void {
     async (bucket, flags) =>
       print(flags, await perform(flags, failOver, { bucket }), formatReplication),
   );
-  addCommand("failback", "move a bucket's writes to another Kelp cluster")
+  addConfirmOption(addCommand("failback", "move a bucket's writes to another Kelp cluster"))
     .argument("<target>", "REMOTE/BUCKET: the old source, or a new bucket")
     .action(async (bucket, target, flags) => {
       const view = await perform(flags, failBack, { bucket, target });

@@ -81,6 +81,18 @@ interopTool({ command: MINIO, condaPackage: "minio-server" })("MinIO", () => {
     await expect.poll(() => read("records-copy"), POLL).toEqual(await read(Bucket));
   });
 
+  test("no grant shares a replica with another user, and a refusal creates no bucket", async () => {
+    const run = (line: string) => cluster.kelp(...line.split(" "));
+    await run("user create eve");
+    for (const grant of ["eve=records-*", "group:lab=records-copy"])
+      await expect(run(`remote set minio --allow ${grant}`)).rejects.toThrow("minio/records-copy");
+    await run("remote set minio --allow eve=eve-*");
+    const { Buckets } = await minio.listBuckets();
+    await expect(run("bucket replicate plain minio/eve-copy")).rejects.toThrow("user eve");
+    await expect(run("bucket failback plain minio/returned")).rejects.toThrow("Kelp cluster");
+    expect((await minio.listBuckets()).Buckets).toEqual(Buckets);
+  });
+
   test("replication updates, verifies and repairs its copies", async () => {
     const source = new ReplicatedBucket(realClock);
     const { s3 } = source;

@@ -10,7 +10,7 @@ import {
   replicaHandshake,
   streamHeaders,
 } from "../../../../gateway/service/replica-protocol.ts";
-import { startTerm } from "../../../../gateway/service/sites.ts";
+import { configureReplication, startTerm } from "../../../../gateway/service/sites.ts";
 import { storedGrants, userGranteeId } from "../../../../gateway/store/bucket-grants.ts";
 import { readSite, type Site } from "../../../../gateway/store/bucket-replication.ts";
 import { slowCallerTo } from "../../http/assembled-gateway.ts";
@@ -53,7 +53,7 @@ async function startTarget() {
   await grant("replicate");
   const { id } = await load();
   return {
-    ...{ fixture, alice, bob, id, grant },
+    ...{ fixture, alice, bob, id, grant, load },
     async open(site: Partial<Site> = {}, fields: Partial<ReplicaHandshake> = {}) {
       const handshake = { senderId: "other", site: { ...SOURCE, ...site }, ...fields };
       return (await bob.post("/bucket?kelp-replica", encode(replicaHandshake, handshake))).outcome;
@@ -291,4 +291,19 @@ describe("a failover", () => {
     // A delayed handshake of the retiring bucket does not demote the new source.
     expect([await open(site), await write()]).toEqual(["200", "200"]);
   });
+});
+
+test("the successor's handshake finishes an interrupted failback", async () => {
+  const { fixture, open, failOver, load } = await startReplica();
+  const earlier = await failOver();
+  const target = { remote: { id: "1", name: "home" }, bucket: "bucket", isByOperator: true };
+  const replication = { ...target, rules: [], document: new Uint8Array() };
+  await configureReplication(fixture.gateway, await load(), replication);
+  await startTerm(fixture.gateway, await load(), "retiring");
+  const site = readSite(await load());
+  expect([await open(earlier), await open({ ...site, role: "replica" })]).toEqual([REFUSED, "200"]);
+  expect(readSite(await load())).toEqual(site);
+  expect(await open({ ...site, role: "source" })).toBe("200");
+  expect(readSite(await load())).toEqual({ ...site, role: "replica" });
+  expect((await load()).settings.has("replication")).toBe(false);
 });
