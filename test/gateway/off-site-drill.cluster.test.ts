@@ -13,11 +13,13 @@ import { type LocalCluster, useLocalCluster } from "../support/cluster/local-clu
 import { waitFor } from "../support/cluster/wait.ts";
 import { useTemporaryDirectory } from "../support/temporary-directory.ts";
 
-const SMALL = ["--monitors", "1", "--osds", "1", "--no-nbd", "--no-nfs"];
+const { KELP_LONG } = process.env;
+const OSDS = KELP_LONG ? "3" : "1";
+const DAEMONS = ["--monitors", "1", "--osds", OSDS, "--hosts", OSDS, "--no-nbd", "--no-nfs"];
 const [home, away, rebuilt] = [
-  useLocalCluster(...SMALL),
-  useLocalCluster(...SMALL),
-  useLocalCluster("--single"),
+  useLocalCluster(...DAEMONS),
+  useLocalCluster(...DAEMONS),
+  useLocalCluster(...(KELP_LONG ? DAEMONS : ["--single"])),
 ];
 const directory = useTemporaryDirectory(beforeAll);
 const cleanUp = useCleanup();
@@ -54,10 +56,11 @@ function connectS3({ info }: LocalCluster, keys: Keys): S3 {
   return s3;
 }
 
-/** Starts a TCP proxy that can be cut. */
+/** Starts a TCP proxy that can be cut, or discard what clients send. */
 async function startLink({ info }: LocalCluster) {
   const sockets = new Set<Socket>();
-  let isUp = true;
+  const clients = new Set<Socket>();
+  let [isUp, isStalled] = [true, false];
   const server = createServer((near) => {
     if (!isUp) return void near.destroy();
     const far = connect(Number(new URL(info.s3.endpoint).port), "127.0.0.1");
@@ -68,25 +71,31 @@ async function startLink({ info }: LocalCluster) {
       sockets.add(from);
       from.on("error", () => to.destroy()).pipe(to);
     }
+    clients.add(near);
+    if (isStalled) near.unpipe().resume();
   }).listen(0, "127.0.0.1");
   await once(server, "listening");
   const setUp = (value: boolean): void => {
-    isUp = value;
+    [isUp, isStalled] = [value, false];
     for (const socket of sockets) socket.destroy();
+  };
+  const stall = (): void => {
+    isStalled = true;
+    for (const socket of clients) socket.unpipe().resume();
   };
   cleanUp(() => {
     setUp(false);
     server.close();
   });
-  return { url: `http://127.0.0.1:${(server.address() as AddressInfo).port}`, setUp };
+  return { url: `http://127.0.0.1:${(server.address() as AddressInfo).port}`, setUp, stall };
 }
 
 /** Overwrites, tags and deletes a few keys. `written` has the digests of the acknowledged versions. */
-function startLoad(s3: S3) {
+function startLoad(s3: S3, prefix = "load") {
   const written = new Map<string, string | undefined>();
   let isRunning = true;
   const write = async (step: number): Promise<void> => {
-    const object = { Bucket, Key: `load/ä ${step % 7}` };
+    const object = { Bucket, Key: `${prefix}/ä ${step % 7}` };
     if (step % 6 === 5)
       return void written.set(`${(await s3.deleteObject(object)).VersionId}`, undefined);
     const Body = randomBytes([0, 4_096, 40_000, 400_000][step % 4] ?? 0);
@@ -125,15 +134,16 @@ function digestOf(bytes: Uint8Array): string {
 }
 
 /** Returns everything that a client can see of each version, in the order of the listing. */
-async function readVersions(s3: S3) {
+async function readVersions(s3: S3, Prefix = "", statuses?: Map<unknown, unknown>) {
   const all = [];
   for (let markers = {}; ; ) {
-    const page = await s3.listObjectVersions({ Bucket, ...markers });
+    const page = await s3.listObjectVersions({ Bucket, Prefix, ...markers });
     for (const { Owner: _, ...marker } of page.DeleteMarkers ?? [])
       all.push({ ...marker, digest: undefined });
     for (const { Owner: _, ...listed } of page.Versions ?? []) {
       const object = { Bucket, Key: listed.Key, VersionId: listed.VersionId };
       const { $metadata, ReplicationStatus, Body, ...headers } = await s3.getObject(object);
+      statuses?.set(listed.VersionId, ReplicationStatus);
       const digest = Body && digestOf(await Body.transformToByteArray());
       const tags = headers.TagCount && (await s3.getObjectTagging(object)).TagSet;
       all.push({ ...listed, digest, headers, tags });
@@ -202,6 +212,12 @@ test("survives the loss of a cluster, and fails back", { timeout: 400_000 }, asy
     kelp(away, "bucket grant photos --user home --replicate"),
     addRemote(home, "away", link.url, sender),
   ]);
+  const [asSender, used] = [connectS3(away, sender), { Bucket: "used" }];
+  await asSender.createBucket(used);
+  await asSender.putObject({ ...used, Key: "key", Body: "data" });
+  await atHome.createBucket({ Bucket: "notes" });
+  await expect(kelp(home, "bucket replicate notes away/used")).rejects.toThrow("not empty");
+  expect((await asSender.getBucketVersioning(used)).Status).toBeUndefined();
   await kelp(home, "bucket replicate photos away/photos");
   const { ReplicationConfiguration } = await atHome.getBucketReplication({ Bucket });
   expect(ReplicationConfiguration?.Rules).toMatchObject([
@@ -212,6 +228,7 @@ test("survives the loss of a cluster, and fails back", { timeout: 400_000 }, asy
   await writeFile(join(directory, "disk"), disk);
   await kelp(home, "volume import ~/disk disk");
   await kelp(home, "backup enable away/backups");
+  await expect(kelp(home, "remote set away --allow alice=back*")).rejects.toThrow("away/backups");
   await writeFile(join(directory, "key"), await home.kelp("backup", "key"));
 
   // The link fails and both gateways crash, under load.
@@ -234,13 +251,22 @@ test("survives the loss of a cluster, and fails back", { timeout: 400_000 }, asy
   const copied = await readVersions(atHome);
   expectWritten(copied, load);
 
-  // The first cluster is lost, with one write that it has not reported as replicated.
-  link.setUp(false);
-  await atHome.putObject({ Bucket, Key: "unsent", Body: "lost" });
-  const statusOf = async (Key: string) =>
-    (await atHome.headObject({ Bucket, Key })).ReplicationStatus;
-  expect([await statusOf("locked"), await statusOf("unsent")]).toEqual(["COMPLETED", "PENDING"]);
+  // The first cluster crashes under load, with requests in flight that never reach the target.
+  const lastLoad = startLoad(atHome, "recent");
+  const marker = { Bucket, Key: "recent/marker" };
+  await lastLoad.advance();
+  await atHome.putObject({ ...marker, Body: "sent" });
+  const isSent = async () => (await atHome.headObject(marker)).ReplicationStatus === "COMPLETED";
+  await waitFor("replication is in progress", isSent);
+  link.stall();
+  await lastLoad.advance();
+  const statuses = new Map<unknown, unknown>();
+  const recent = await readVersions(atHome, "recent/", statuses);
+  const reported = recent.filter(({ VersionId }) => statuses.get(VersionId) === "COMPLETED");
+  expect([...statuses.values()]).toEqual(expect.arrayContaining(["COMPLETED", "PENDING"]));
+  process.kill(await home.pidOf("gateway.1"), "SIGKILL");
   await home.destroy();
+  await lastLoad.stop();
   link.setUp(true);
 
   await Promise.all([away, rebuilt].map((cluster) => addRemote(cluster, "away", link.url, sender)));
@@ -249,7 +275,13 @@ test("survives the loss of a cluster, and fails back", { timeout: 400_000 }, asy
   await away.kelp("volume", "export", "disk", join(directory, "restored"));
   expect(digestOf(await readFile(join(directory, "restored")))).toBe(digestOf(disk));
   await expect.poll(() => atAway.headBucket({ Bucket })).toBeDefined();
-  expect(await readVersions(atAway)).toEqual(copied);
+  const survivors = await readVersions(atAway);
+  expect(survivors.filter(({ Key }) => !Key?.startsWith("recent/"))).toEqual(copied);
+  // A version is current on the replica if its successors were lost.
+  expect(survivors).toEqual(
+    expect.arrayContaining(reported.map((each) => ({ ...each, IsLatest: expect.any(Boolean) }))),
+  );
+  expect(survivors.length).toBeLessThan(copied.length + recent.length);
 
   // A new cluster takes the bucket back, under load.
   await kelp(rebuilt, `backup restore --state ${RESTORE}`);
@@ -270,7 +302,18 @@ test("survives the loss of a cluster, and fails back", { timeout: 400_000 }, asy
   await kelp(away, "bucket failover photos");
   const newer = await atAway.putObject({ ...object, Body: "new site" });
   const older = await atRebuilt.putObject({ ...object, Body: "old site" });
-  await kelp(away, "bucket failback photos home/photos");
+  // Only the operator can decide to leave an SSE-C version behind.
+  const secret = {
+    Bucket,
+    Key: "secret",
+    SSECustomerAlgorithm: "AES256",
+    SSECustomerKey: "!".repeat(32),
+  };
+  await atAway.putObject({ ...secret, Body: "kept" });
+  await expect(kelp(away, "bucket failback photos home/photos")).rejects.toThrow("--yes");
+  await atAway.putObject({ Bucket, Key: "writable", Body: "yes" });
+  await kelp(away, "bucket failback photos home/photos --yes");
+  expect(await (await atAway.getObject(secret)).Body?.transformToString()).toBe("kept");
   const newest = await atRebuilt.putObject({ ...object, Body: "after the failback" });
   await waitUntilCopied(rebuilt);
   for (const s3 of [atAway, atRebuilt]) {
