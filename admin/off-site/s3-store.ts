@@ -1,6 +1,7 @@
 /** The objects of a backup repository, under a prefix of a bucket on a remote. */
 import { hash } from "node:crypto";
 import { ignoreStatus } from "../../client/s3/client-error.ts";
+import { createBucket } from "../../client/s3/create-bucket.ts";
 import { deleteObjects } from "../../client/s3/deletion.ts";
 import { listEntries } from "../../client/s3/listing.ts";
 import type { S3Client } from "../../client/s3/s3-client.ts";
@@ -35,10 +36,7 @@ export class S3Store implements ObjectStore {
       query: { prefix: this.#prefix, "max-keys": "1" },
     } as const;
     if (await ignoreStatus(this.client.send(probe), 404)) return;
-    const { region } = this.client;
-    const xml = `<CreateBucketConfiguration><LocationConstraint>${region}</LocationConstraint></CreateBucketConfiguration>`;
-    const body = region === "us-east-1" ? [] : [Buffer.from(xml)];
-    await this.client.send({ method: "PUT", bucket, body });
+    await createBucket(this.client, bucket);
   }
 
   async put(name: string, data: Uint8Array): Promise<string> {

@@ -7,8 +7,8 @@ import {
 } from "../../client/class/bucket-index/index-keys.ts";
 import { MAX_PAGE_ITEMS } from "../../client/class/bucket-index/index-values.ts";
 import { ignoreStatus } from "../../client/s3/client-error.ts";
+import { createBucket } from "../../client/s3/create-bucket.ts";
 import { listEntries } from "../../client/s3/listing.ts";
-import { DEFAULT_REGION } from "../../client/s3/protocol/signing.ts";
 import { encodeXml } from "../../client/s3/protocol/xml-writer.ts";
 import { type S3Client, textOf } from "../../client/s3/s3-client.ts";
 import { formatBytes, formatQuantity } from "../../cluster/base/format.ts";
@@ -306,15 +306,7 @@ async function prepareTarget(target: Target, source: Bucket): Promise<boolean> {
   const existing = await ignoreStatus(client.send(versioning), 404);
   const probe = existing ?? (await ignoreStatus(client.send({ method: "GET" }), 403));
   if (!(probe && REPLICA_HEADER in probe.headers)) checkPlainTarget(target, source);
-  if (existing === undefined) {
-    const location = encodeXml([
-      "CreateBucketConfiguration",
-      [["LocationConstraint", client.region]],
-    ]);
-    const body = client.region === DEFAULT_REGION ? [] : [location];
-    const headers = needsLock ? { "x-amz-bucket-object-lock-enabled": "true" } : {};
-    await client.send({ method: "PUT", bucket, headers, body });
-  }
+  if (existing === undefined) await createBucket(client, bucket, { hasObjectLock: needsLock });
   const isKelp = REPLICA_HEADER in (await client.send(versioning)).headers;
   if (needsLock && (await ignoreStatus(client.send(get("object-lock")), 404)) === undefined)
     throw refuse("cannot store locked objects", "Enable its object lock, or choose a new bucket.");

@@ -1,11 +1,10 @@
 /** `kelp s3 mb`, `rb` and `rm`. */
 import { type Command, Option } from "@commander-js/extra-typings";
 import { ignoreStatus } from "../../../client/s3/client-error.ts";
+import { createBucket } from "../../../client/s3/create-bucket.ts";
 import { BYPASS_HEADERS, deleteObjects, emptyBucket } from "../../../client/s3/deletion.ts";
 import { listObjects } from "../../../client/s3/listing.ts";
-import { DEFAULT_REGION } from "../../../client/s3/protocol/signing.ts";
 import { formatS3Url, type S3Url } from "../../../client/s3/protocol/uri.ts";
-import { encodeXml } from "../../../client/s3/protocol/xml-writer.ts";
 import type { S3Client } from "../../../client/s3/s3-client.ts";
 import { formatQuantity } from "../../../cluster/base/format.ts";
 import {
@@ -76,14 +75,7 @@ function registerMb(s3: Command): void {
         // CreateBucket also succeeds for a bucket that the user already owns.
         const exists = await ignoreStatus(client.send({ method: "HEAD", ...url }), 400, 403, 404);
         if (!exists) {
-          const { region } = client;
-          const location = encodeXml([
-            "CreateBucketConfiguration",
-            [["LocationConstraint", region]],
-          ]);
-          const body = region === DEFAULT_REGION ? [] : [location];
-          const headers = flags.objectLock ? { "x-amz-bucket-object-lock-enabled": "true" } : {};
-          await client.send({ method: "PUT", ...url, headers, body });
+          await createBucket(client, url.bucket, { hasObjectLock: flags.objectLock === true });
         } else if (flags.objectLock && (await bucketLock.get(client, url)) === undefined) {
           const problem = `${formatS3Url(url)} already exists, without object lock`;
           throw errorWithHint("REJECTED", problem, "Enable it with kelp s3 lock.");
