@@ -18,13 +18,14 @@ import {
   MAX_VERSIONS_PER_KEY,
   mergeListings,
 } from "../replication/copy.ts";
+import type { LocalEntry } from "../replication/local-source.ts";
 import { S3Source, type S3Version } from "../replication/s3-source.ts";
 import { type ListedVersion, UncopyableError } from "../replication/versions.ts";
 import { hasObjectLock } from "../service/object-lock.ts";
 import { isServiceError } from "../service-error.ts";
 import type { Bucket } from "../store/buckets.ts";
 import type { ImportJob, ImportOutcome } from "./import-job.ts";
-import { LocalTarget, type LocalVersion, toLocalId } from "./local-target.ts";
+import { LocalTarget, toLocalId } from "./local-target.ts";
 import { importLifecycle, prepareBucket } from "./settings.ts";
 
 /** The source counts as down once this many versions in a row have used up their retries. */
@@ -32,7 +33,7 @@ const MAX_CONSECUTIVE_FAILURES = MAX_CONCURRENT_KEYS;
 /** The local errors that concern one version. Others, such as a full cluster, end the import. */
 const VERSION_ERRORS = ["COPY_REJECTED", "OBJECT_LOCKED", "MASTER_KEY_DISABLED"] as const;
 
-type Versions = KeyVersions<ListedVersion, LocalVersion>;
+type Versions = KeyVersions<ListedVersion, LocalEntry>;
 
 export async function importBucket(job: ImportJob): Promise<void> {
   const bucket = await prepareBucket(job);
@@ -99,7 +100,7 @@ class VersionImport {
       unmatched.delete(copy?.id ?? id);
       const needsRetry = await this.#attempt(listed, async () => {
         if (copy !== undefined) return await this.#copy(version, copy);
-        if (namesake && !namesake.isImported && this.#bucket.versioning !== "enabled")
+        if (namesake && !namesake.indexed.isImported && this.#bucket.versioning !== "enabled")
           throw new UncopyableError("the key was also written in Kelp, which keeps its own");
         // The next run would place the older version above this one.
         if (orderTimeMs === retryAtTimeMs)
@@ -120,7 +121,7 @@ class VersionImport {
       await this.#handleStale([...unmatched.values()], source.length > 0);
   }
 
-  async #copy(version: ListedVersion, copy?: LocalVersion): Promise<ImportOutcome> {
+  async #copy(version: ListedVersion, copy?: LocalEntry): Promise<ImportOutcome> {
     if (copy && (copy.size !== version.size || copy.isDeleteMarker !== version.isDeleteMarker))
       throw new UncopyableError("Kelp has a different version with this ID");
     if ((await this.#copier.copy(version, copy?.id)) !== undefined)
@@ -128,8 +129,8 @@ class VersionImport {
     throw new OperationError("FAILED", "the source listed it, but no longer has it");
   }
 
-  async #handleStale(unmatched: readonly LocalVersion[], isKeyListed: boolean): Promise<void> {
-    for (const version of unmatched.filter(({ isImported }) => isImported)) {
+  async #handleStale(unmatched: readonly LocalEntry[], isKeyListed: boolean): Promise<void> {
+    for (const version of unmatched.filter(({ indexed }) => indexed.isImported)) {
       await this.#attempt(version, async () => {
         if (!this.#job.deletesStale) return "stale";
         // MinIO omits "a/b" from listings while "a" exists.
@@ -168,7 +169,7 @@ class VersionImport {
 }
 
 /** The index gives a copy an ID that starts with "null" if it must keep another null version. */
-function isCopyOfNull(local: LocalVersion, { etag, size, modifiedAtMs }: ListedVersion): boolean {
+function isCopyOfNull(local: LocalEntry, { etag, size, modifiedAtMs }: ListedVersion): boolean {
   const isSame = local.etag === etag && local.size === size && local.modifiedAtMs === modifiedAtMs;
   return isSame && local.id.startsWith("null");
 }

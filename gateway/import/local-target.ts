@@ -1,18 +1,13 @@
 /** Stores the versions of another server's bucket in a local bucket. */
 
 import { hash } from "node:crypto";
-import { type CopiedVersion, indexClass } from "../../client/class/bucket-index/index-class.ts";
-import type { IndexPosition } from "../../client/class/bucket-index/index-keys.ts";
-import {
-  type IndexedVersion,
-  MAX_PAGE_ITEMS,
-} from "../../client/class/bucket-index/index-values.ts";
+import type { CopiedVersion } from "../../client/class/bucket-index/index-class.ts";
 import { formatVersionId, isValidVersionId } from "../../client/class/bucket-index/version-id.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
-import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
 import { encode } from "../../cluster/wire/codec.ts";
+import { type LocalEntry, listLocalVersions } from "../replication/local-source.ts";
 import type { S3Source, S3Version } from "../replication/s3-source.ts";
-import type { ListedVersion, ReadRange, VersionTarget } from "../replication/versions.ts";
+import type { ReadRange, VersionTarget } from "../replication/versions.ts";
 import { privateAcl } from "../s3/access/acl.ts";
 import { storedAcl } from "../s3/handlers/stored-settings.ts";
 import { checkKey } from "../s3/protocol/names.ts";
@@ -26,7 +21,6 @@ import { UNLIMITED_TICKET } from "../ticket.ts";
 import { type ImportJob, importMasterKey } from "./import-job.ts";
 import { VerifiedBody } from "./verified-body.ts";
 
-export type LocalVersion = ListedVersion & Pick<IndexedVersion, "sequence" | "isImported">;
 type ImportedVersion = S3Version & Pick<CopiedVersion, "orderTimeMs">;
 
 /** Replaces an ID that Kelp cannot store, in the same way on every run. */
@@ -46,37 +40,8 @@ export class LocalTarget implements VersionTarget<ImportedVersion> {
     this.#guard = { boundBucket: bucket, ticket: UNLIMITED_TICKET, reauthorize: () => {} };
   }
 
-  async *list(): AsyncGenerator<LocalVersion[]> {
-    const { id: bucket, index } = this.#guard.boundBucket;
-    const query = { bucket, prefix: "", delimiter: "", limit: MAX_PAGE_ITEMS };
-    const readPage = (from: IndexPosition) =>
-      index.listPage(indexClass.listVersions, { from, ...query });
-    for (let page = await readPage(EMPTY_BYTES); ; ) {
-      yield page.items.flatMap((item) => {
-        if (item.type !== "version") return [];
-        const {
-          summary: { size, etag },
-          isDeleteMarker,
-          modifiedAtMs,
-          sequence,
-          isImported,
-        } = item.version;
-        const id = formatVersionId(item.version);
-        return {
-          key: item.key,
-          id,
-          size,
-          etag,
-          isDeleteMarker,
-          modifiedAtMs,
-          sequence,
-          isImported,
-        };
-      });
-      const next = page.end ?? page.to;
-      if (next === undefined) return;
-      page = await readPage(next);
-    }
+  list(): AsyncGenerator<LocalEntry[]> {
+    return listLocalVersions(this.#guard.boundBucket);
   }
 
   async put(version: ImportedVersion, read: ReadRange): Promise<string> {
@@ -101,7 +66,7 @@ export class LocalTarget implements VersionTarget<ImportedVersion> {
   }
 
   /** Selects by sequence number, which spares a null version that was written after the listing. */
-  async remove({ key, sequence }: LocalVersion): Promise<void> {
+  async remove({ key, sequence }: LocalEntry): Promise<void> {
     const removal = { selector: { type: "sequence", sequence }, condition: undefined } as const;
     await this.#job.objects.delete(this.#guard, key, ({ owner }) => ({ owner, ...removal }));
   }

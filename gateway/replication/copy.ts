@@ -22,12 +22,12 @@ export const MAX_VERSIONS_PER_KEY = 200_000;
 
 export class Copier<Listed = ListedVersion, Described extends DescribedVersion = DescribedVersion> {
   readonly #source: VersionSource<Listed, Described>;
-  readonly #target: Omit<VersionTarget<Described>, "list">;
+  readonly #target: VersionTarget<Described>;
   readonly #largeSlots: Semaphore;
 
   constructor(
     source: VersionSource<Listed, Described>,
-    target: Omit<VersionTarget<Described>, "list">,
+    target: VersionTarget<Described>,
     largeSlots = new Semaphore(MAX_LARGE_TRANSFERS),
   ) {
     this.#largeSlots = largeSlots;

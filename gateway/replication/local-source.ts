@@ -56,22 +56,13 @@ export class LocalSource implements VersionSource<VersionRef, LocalVersion> {
     this.#signal = signal;
   }
 
-  async *list(start = positionOfPrefix(""), limit = MAX_PAGE_ITEMS): AsyncGenerator<LocalEntry[]> {
-    const { id: bucket, index } = this.#bucket;
-    const fetchPage = (from: IndexPosition) =>
-      index.listPage(indexClass.listVersions, { bucket, from, limit, prefix: "", delimiter: "" });
-    for (let from: IndexPosition | undefined = start; from !== undefined; ) {
-      const { items, end, to } = await fetchPage(from);
-      yield items.flatMap((item) =>
-        item.type === "version" ? toEntry(item.key, item.version) : [],
-      );
-      from = end ?? to;
-    }
+  list(start?: IndexPosition): AsyncGenerator<LocalEntry[]> {
+    return listLocalVersions(this.#bucket, start);
   }
 
   /** Returns the key's newest version that has been sent, if it is newer than this one. */
   async findNewerCopy({ key, sequence }: VersionRef): Promise<LocalEntry | undefined> {
-    for await (const page of this.list(positionOfKey(key), KEY_PAGE_ITEMS)) {
+    for await (const page of listLocalVersions(this.#bucket, positionOfKey(key), KEY_PAGE_ITEMS)) {
       for (const entry of page) {
         if (entry.key !== key || entry.sequence <= sequence) return undefined;
         if (entry.receipt.targetId && entry.indexed.delivery?.state !== "skipped") return entry;
@@ -109,6 +100,20 @@ export class LocalSource implements VersionSource<VersionRef, LocalVersion> {
       this.#signal.throwIfAborted();
       yield chunk;
     }
+  }
+}
+
+export async function* listLocalVersions(
+  { id: bucket, index }: Bucket,
+  start = positionOfPrefix(""),
+  limit = MAX_PAGE_ITEMS,
+): AsyncGenerator<LocalEntry[]> {
+  const fetchPage = (from: IndexPosition) =>
+    index.listPage(indexClass.listVersions, { bucket, from, limit, prefix: "", delimiter: "" });
+  for (let from: IndexPosition | undefined = start; from !== undefined; ) {
+    const { items, end, to } = await fetchPage(from);
+    yield items.flatMap((item) => (item.type === "version" ? toEntry(item.key, item.version) : []));
+    from = end ?? to;
   }
 }
 

@@ -33,7 +33,7 @@ export interface TargetOptions {
   saveUpload(version: LocalVersion, uploadId: string): Promise<void>;
 }
 
-export interface ReplicaTarget extends Omit<VersionTarget<LocalVersion>, "list"> {
+export interface ReplicaTarget extends VersionTarget<LocalVersion> {
   /** Whether the target puts a version in its place among those of its key, whenever it arrives. */
   readonly keepsOrder: boolean;
 }

@@ -1,4 +1,4 @@
-/** The two ends of a copy. Replication goes from a local bucket to an S3 server, and import back. */
+/** The source and target interfaces that replication and import share. */
 import type { ObjectLock } from "../../client/class/bucket-index/index-values.ts";
 import type { ByteRange } from "../../client/striping.ts";
 import type { Envelope, ObjectMetadata } from "../service/object-metadata.ts";
@@ -46,7 +46,7 @@ export interface VersionSource<Listed = ListedVersion, Described = DescribedVers
   read(version: Described, range: ByteRange): AsyncIterable<Uint8Array>;
 }
 
-export interface VersionTarget<Described = DescribedVersion> extends VersionListing {
+export interface VersionTarget<Described = DescribedVersion> {
   /** Stores a version or a delete marker, and returns its ID at the target. */
   put(version: Described, read: ReadRange): Promise<string>;
   /** Updates the tags and lock of an earlier copy. Returns false if that copy no longer exists. */

@@ -23,7 +23,7 @@ export const S3_IMPORT_MUTANTS: readonly Mutant[] = [
     name: "s3-import/deletes-local-version",
     invariant: "G40: an import deletes only imported versions.",
     file: "gateway/import/import-bucket.ts",
-    find: "unmatched.filter(({ isImported }) => isImported)",
+    find: "unmatched.filter(({ indexed }) => indexed.isImported)",
     replace: "unmatched",
     killedBy: { test, title: "only its own copies" },
   },
