@@ -2,7 +2,7 @@
 import { createHash, hash } from "node:crypto";
 import { OperationError } from "../../cluster/base/operation-error.ts";
 import { CHECKSUM_ALGORITHMS, checksumHeaderName, startHash } from "./checksums.ts";
-import { S3ClientError } from "./client-error.ts";
+import { ignoreStatus, S3ClientError } from "./client-error.ts";
 import { formatS3Url, type S3Url } from "./protocol/uri.ts";
 import { childrenNamed, optionalChild } from "./protocol/xml-reader.ts";
 import { type Headers, type S3Client, type S3Request, textOf } from "./s3-client.ts";
@@ -30,6 +30,23 @@ export async function headObject(
     if (error instanceof S3ClientError && error.status === 400) {
       await client.send({ method: "GET", ...object, query, headers: { range: "bytes=0-0" } });
     }
+    throw error;
+  }
+}
+
+/** Returns undefined if the version does not exist, and no headers for a delete marker. */
+export async function headVersion(
+  client: S3Client,
+  bucket: string,
+  { key, versionId }: { readonly key: string; readonly versionId: string | undefined },
+): Promise<Headers | undefined> {
+  const query = versionId === undefined ? {} : { versionId };
+  try {
+    const request = client.send({ method: "HEAD", bucket, key, query });
+    // A server may reject another server's version ID as malformed.
+    return (await ignoreStatus(request, 400, 404))?.headers as Headers | undefined;
+  } catch (error) {
+    if (error instanceof S3ClientError && error.status === 405) return {};
     throw error;
   }
 }

@@ -5,6 +5,7 @@
  */
 import { isDeepStrictEqual } from "node:util";
 import { NO_BACKLOG } from "../../client/class/bucket-index/index-values.ts";
+import { headVersion } from "../../client/s3/download.ts";
 import type { S3Client } from "../../client/s3/s3-client.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
@@ -30,7 +31,7 @@ import { inspectTarget } from "./destination.ts";
 import { KelpTarget } from "./kelp-target.ts";
 import { formatReceipt, LocalSource, type LocalVersion } from "./local-source.ts";
 import type { PendingQueue } from "./pending-queue.ts";
-import { headVersion, PlainTarget } from "./plain-target.ts";
+import { PlainTarget } from "./plain-target.ts";
 import { REST_FACTOR, SWEEP_INTERVAL_MS } from "./scheduler.ts";
 import { keepScrubbing } from "./scrub.ts";
 import { describeError, isSelected, Sender, type SenderOptions } from "./sender.ts";

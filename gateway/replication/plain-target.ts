@@ -4,7 +4,8 @@ import {
   type ObjectLock,
   type Retention,
 } from "../../client/class/bucket-index/index-values.ts";
-import { ignoreStatus, S3ClientError } from "../../client/s3/client-error.ts";
+import { ignoreStatus } from "../../client/s3/client-error.ts";
+import { headVersion } from "../../client/s3/download.ts";
 import {
   DYNAMIC_MANIFEST,
   isValidHeader,
@@ -12,7 +13,7 @@ import {
 } from "../../client/s3/protocol/object-headers.ts";
 import { encodeUri } from "../../client/s3/protocol/uri.ts";
 import { encodeXml, fieldsXml, type XmlNode } from "../../client/s3/protocol/xml-writer.ts";
-import type { Headers, S3Client, S3Response } from "../../client/s3/s3-client.ts";
+import type { Headers, S3Response } from "../../client/s3/s3-client.ts";
 import { type Clock, MAX_CLOCK_SKEW_MS } from "../../cluster/base/clock.ts";
 import {
   legalHoldXml,
@@ -143,22 +144,6 @@ export class PlainTarget implements ReplicaTarget {
     const untilMs =
       1_000 * Math.ceil(Math.max(retention.untilMs, nowMs + MAX_CLOCK_SKEW_MS) / 1_000);
     return { hasLegalHold, retention: { mode: retention.mode, untilMs } };
-  }
-}
-
-/** Returns undefined if the version does not exist, and no headers for a delete marker. */
-export async function headVersion(
-  client: S3Client,
-  bucket: string,
-  { key, versionId }: { readonly key: string; readonly versionId: string },
-): Promise<Headers | undefined> {
-  try {
-    const request = client.send({ method: "HEAD", bucket, key, query: { versionId } });
-    // An ID from an earlier target may be malformed for this one.
-    return (await ignoreStatus(request, 400, 404))?.headers as Headers | undefined;
-  } catch (error) {
-    if (error instanceof S3ClientError && error.status === 405) return {};
-    throw error;
   }
 }
 

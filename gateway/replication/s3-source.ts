@@ -3,7 +3,7 @@
 import { MAX_PARTS } from "../../client/class/bucket-index/index-values.ts";
 import { CHECKSUM_ALGORITHMS, checksumHeaderName } from "../../client/s3/checksums.ts";
 import { ignoreStatus, S3ClientError } from "../../client/s3/client-error.ts";
-import { headObject } from "../../client/s3/download.ts";
+import { headObject, headVersion } from "../../client/s3/download.ts";
 import { listObjects, listVersions, type VersionEntry } from "../../client/s3/listing.ts";
 import { selectStoredHeaders } from "../../client/s3/protocol/object-headers.ts";
 import type { Headers, S3Client } from "../../client/s3/s3-client.ts";
@@ -78,15 +78,9 @@ export class S3Source implements VersionSource<ListedVersion, S3Version> {
     };
   }
 
-  /** Asks for a version by its ID. S3 responds with 405 for a delete marker. */
-  async has(version: ListedVersion): Promise<boolean> {
-    try {
-      const head = this.#client.send({ method: "HEAD", ...this.#address(version) });
-      return (await ignoreStatus(head, 400, 404)) !== undefined;
-    } catch (error) {
-      if (error instanceof S3ClientError && error.status === 405) return true;
-      throw error;
-    }
+  async has({ key, id }: Pick<ListedVersion, "key" | "id">): Promise<boolean> {
+    const versionId = this.#hasVersionApi ? id : undefined;
+    return (await headVersion(this.#client, this.#bucket, { key, versionId })) !== undefined;
   }
 
   /** Resumes after a broken connection. Fails if a null version has been replaced since its listing. */

@@ -8,6 +8,7 @@
 import { positionAfterKey } from "../../client/class/bucket-index/index-keys.ts";
 import { replicationStatus } from "../../client/class/bucket-index/index-values.ts";
 import { ignoreStatus } from "../../client/s3/client-error.ts";
+import { headVersion } from "../../client/s3/download.ts";
 import { listVersions } from "../../client/s3/listing.ts";
 import { childrenNamed } from "../../client/s3/protocol/xml-reader.ts";
 import { type S3Client, textOf } from "../../client/s3/s3-client.ts";
@@ -19,7 +20,6 @@ import { settlePending } from "../store/pending-versions.ts";
 import type { ScrubState } from "../store/replication-status.ts";
 import { isBefore } from "./copy.ts";
 import type { LocalEntry, LocalSource } from "./local-source.ts";
-import { headVersion } from "./plain-target.ts";
 import { describeError } from "./sender.ts";
 import { findHidden } from "./verify.ts";
 import type { ListedVersion } from "./versions.ts";

@@ -4,6 +4,7 @@
  */
 import { isDeepStrictEqual } from "node:util";
 import { replicationStatus } from "../../client/class/bucket-index/index-values.ts";
+import { headVersion } from "../../client/s3/download.ts";
 import { METADATA_PREFIX } from "../../client/s3/protocol/object-headers.ts";
 import type { S3Client } from "../../client/s3/s3-client.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
@@ -21,7 +22,7 @@ import { ReplicationBoard } from "../store/replication-status.ts";
 import { type KeyVersions, MAX_CONCURRENT_KEYS, mergeListings } from "./copy.ts";
 import { findRemote, inspectTarget } from "./destination.ts";
 import { type LocalEntry, LocalSource } from "./local-source.ts";
-import { extendRetention, headVersion } from "./plain-target.ts";
+import { extendRetention } from "./plain-target.ts";
 import { S3Source } from "./s3-source.ts";
 import type { DescribedVersion, ListedVersion } from "./versions.ts";
 
