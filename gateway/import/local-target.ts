@@ -101,8 +101,8 @@ export class LocalTarget implements VersionTarget<ImportedVersion> {
         return (await job.objects.put(guard, target, whole, describe)).version;
       }
       const layout = parts.map((part) => ({ part: part.number, size: part.size }));
-      const services = { ...job, newId: () => upload };
-      return await putParts(services, guard, target, { parts: layout, open: body.open }, describe);
+      const parted = { parts: layout, open: body.open };
+      return await putParts(job, guard, { upload, ...target }, parted, describe);
     } finally {
       await body.close();
     }

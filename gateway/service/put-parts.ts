@@ -24,19 +24,18 @@ const NO_TAGS = encode(versioned(1, objectTags), []);
 export interface PartedBody {
   readonly parts: readonly Pick<Segment, "part" | "size">[];
   /** Called for one part at a time, in order. */
-  open(range: ByteRange): ObjectBody | Promise<ObjectBody>;
+  open(range: ByteRange): ObjectBody;
 }
 
 /** Like `ObjectService.put`. A crash leaves an incomplete multipart upload. */
 export async function putParts(
-  { objects, buckets, newId }: { objects: ObjectService; buckets: Buckets; newId: () => string },
+  { objects, buckets }: { objects: ObjectService; buckets: Buckets },
   guard: CommitGuard,
-  target: WriteTarget,
+  target: WriteTarget & { readonly upload: string },
   body: PartedBody,
   describe: () => NewVersion | Promise<NewVersion>,
 ) {
-  const { key, storageClass } = target;
-  const upload = newId();
+  const { key, storageClass, upload } = target;
   const envelope = await objects.commit(guard, async (current) => {
     const { owner } = current;
     const envelope = await objects.createEnvelope(current, target);
@@ -50,7 +49,7 @@ export async function putParts(
     const segments: CompletedPart[] = [];
     let offset = 0;
     for (const { part: number, size } of body.parts) {
-      const data = await body.open({ offset, length: size });
+      const data = body.open({ offset, length: size });
       const describePart = () => ({ etag: "", checksum: undefined });
       const { segment } = await objects.putPart(guard, { number, ...started }, data, describePart);
       if (segment.size !== size) {
