@@ -3,7 +3,13 @@
  * contain them (invariant S2). The labels must never change.
  * admin/operations/secret-registry.ts says what happens to each secret when the key is rotated.
  */
-import { createCipheriv, createDecipheriv, hkdfSync, randomBytes } from "node:crypto";
+import {
+  createCipheriv,
+  createDecipheriv,
+  hkdfSync,
+  randomBytes,
+  timingSafeEqual,
+} from "node:crypto";
 import { concatBytes } from "../base/bytes.ts";
 import { ROLES, type Role } from "../base/principal.ts";
 import { CLUSTER_KEY_SIZE } from "../wire/handshake.ts";
@@ -153,4 +159,10 @@ export function unwrapKey(wrappingKey: Uint8Array, wrapped: Uint8Array): Uint8Ar
 
 function derive(clusterKey: Uint8Array, label: string): Uint8Array {
   return new Uint8Array(hkdfSync("sha256", clusterKey, "", label, SECRET_SIZE));
+}
+
+/** Compares in constant time. */
+export function isSameSecret(given: string, expected: string): boolean {
+  const [left, right] = [Buffer.from(given), Buffer.from(expected)];
+  return left.byteLength === right.byteLength && timingSafeEqual(left, right);
 }

@@ -9,11 +9,11 @@
  *
  * The functions that write throw CONFLICT if `bucket` is out of date.
  */
-import { timingSafeEqual } from "node:crypto";
 import { isDeepStrictEqual } from "node:util";
 import { MAX_TERM } from "../../client/class/bucket-index/version-id.ts";
 import type { S3Client } from "../../client/s3/s3-client.ts";
-import { toHex, utf8 } from "../../cluster/base/bytes.ts";
+import { isSameSecret } from "../../cluster/auth/secrets.ts";
+import { toHex } from "../../cluster/base/bytes.ts";
 import { encode } from "../../cluster/wire/codec.ts";
 import { ServiceError } from "../service-error.ts";
 import {
@@ -203,8 +203,7 @@ export function checkStream(bucket: Bucket, header: string | undefined): Site {
 }
 
 function matchesSecret(given = "", expected = ""): boolean {
-  const [left, right] = [utf8(given), utf8(expected)];
-  return given !== "" && left.byteLength === right.byteLength && timingSafeEqual(left, right);
+  return given !== "" && isSameSecret(given, expected);
 }
 
 function checkVersioned(bucket: Bucket): void {

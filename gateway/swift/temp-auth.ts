@@ -6,8 +6,8 @@
  * Tokens are not stored, so every gateway accepts them. The HMAC also covers the user ID and the
  * secret key, so a token stops working when its key is removed or replaced.
  */
-import { createHmac, timingSafeEqual } from "node:crypto";
-import type { Generations } from "../../cluster/auth/secrets.ts";
+import { createHmac } from "node:crypto";
+import { type Generations, isSameSecret } from "../../cluster/auth/secrets.ts";
 import { identityPoliciesOf } from "../s3/access/identity-policy.ts";
 import type { Users } from "../s3/handlers/gateway.ts";
 import type { KeyHolder } from "../users/user-directory.ts";
@@ -41,7 +41,7 @@ export class TempAuth {
       const expires = String(Math.floor(nowMs / 1_000) + TOKEN_LIFETIME_SECONDS);
       const mac = this.#sign(this.#keys[0], holder, expires);
       // Comparing HMACs takes the same time for a secret of any length.
-      if (isSameText(mac, this.#sign(this.#keys[0], holder, expires, secret))) {
+      if (isSameSecret(mac, this.#sign(this.#keys[0], holder, expires, secret))) {
         const accessKey = Buffer.from(holder.accessKey).toString("base64url");
         const token = `${TOKEN_PREFIX}${accessKey}.${expires}.${mac}`;
         return { token, account: accountOfOwner(holder.user.id) };
@@ -60,7 +60,7 @@ export class TempAuth {
     if (
       holder === undefined ||
       !isCurrent ||
-      !this.#keys.some((key) => isSameText(mac, this.#sign(key, holder, expires)))
+      !this.#keys.some((key) => isSameSecret(mac, this.#sign(key, holder, expires)))
     ) {
       throw unauthorized("The token is invalid or has expired.");
     }
@@ -95,9 +95,4 @@ export class TempAuth {
     const text = `${holder.user.id}\n${holder.accessKey}\n${expires}\n${secret}`;
     return createHmac("sha256", key).update(text).digest("base64url");
   }
-}
-
-function isSameText(left: string, right: string): boolean {
-  const [leftBytes, rightBytes] = [Buffer.from(left), Buffer.from(right)];
-  return leftBytes.length === rightBytes.length && timingSafeEqual(leftBytes, rightBytes);
 }

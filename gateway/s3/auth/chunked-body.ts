@@ -12,9 +12,10 @@
 import { createHash, type Hash } from "node:crypto";
 import { S3Error } from "../../../client/s3/protocol/s3-error.ts";
 import { hmacHex, sha256Hex } from "../../../client/s3/protocol/signing.ts";
+import { isSameSecret } from "../../../cluster/auth/secrets.ts";
 import { assert } from "../../../cluster/base/assert.ts";
 import type { ChunkedPayload, ChunkSigning } from "./payload-mode.ts";
-import { EMPTY_SHA256, isSameSignature, signatureDoesNotMatch } from "./signing-keys.ts";
+import { EMPTY_SHA256, signatureDoesNotMatch } from "./signing-keys.ts";
 
 const MAX_LINE_BYTES = 256;
 const MAX_TRAILER_BYTES = 8192;
@@ -192,7 +193,7 @@ export class ChunkSignatures {
   #check(signature: string, algorithm: string, hashes: readonly string[]): void {
     const { key, scope, timestamp } = this.#signing;
     const stringToSign = [algorithm, timestamp, scope, this.#previous, ...hashes].join("\n");
-    if (!isSameSignature(signature, hmacHex(key, stringToSign))) {
+    if (!isSameSecret(signature, hmacHex(key, stringToSign))) {
       throw signatureDoesNotMatch({ signature, stringToSign });
     }
     this.#previous = signature;

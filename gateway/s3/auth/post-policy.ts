@@ -6,9 +6,10 @@
 import { invalidArgument, S3Error } from "../../../client/s3/protocol/s3-error.ts";
 import { hmacHex } from "../../../client/s3/protocol/signing.ts";
 import { parseBasic, parseExtended } from "../../../client/s3/protocol/timestamp.ts";
+import { isSameSecret } from "../../../cluster/auth/secrets.ts";
 import { hmacSha1 } from "./signature-v2.ts";
 import { checkAlgorithm, parseCredential } from "./signature-v4.ts";
-import { isSameSignature, type SigningKeys, signatureDoesNotMatch } from "./signing-keys.ts";
+import { type SigningKeys, signatureDoesNotMatch } from "./signing-keys.ts";
 
 /** Names are lowercase, because conditions match them case-insensitively. */
 export type FormFields = ReadonlyMap<string, string>;
@@ -197,7 +198,7 @@ export function authenticateForm(
   ]);
   const signPolicy = isV4 ? signPolicyV4 : signPolicyV2;
   const { accessKey, signature, expected } = signPolicy(policy, values, getSecret, keys);
-  if (!isSameSignature(signature, expected)) {
+  if (!isSameSecret(signature, expected)) {
     throw signatureDoesNotMatch({ accessKey, signature, stringToSign: policy });
   }
   const sizes = checkPolicy(policy, new Map([...fields, ["bucket", bucket]]), nowMs);

@@ -6,8 +6,9 @@ import {
   type QueryParameter,
   withoutPadding,
 } from "../../../client/s3/protocol/signing.ts";
+import { isSameSecret } from "../../../cluster/auth/secrets.ts";
 import { checkExpiry, requestTime } from "./signature-v4.ts";
-import { isSameSignature, signatureDoesNotMatch } from "./signing-keys.ts";
+import { signatureDoesNotMatch } from "./signing-keys.ts";
 
 export interface AuthorizationV2 {
   readonly accessKey: string;
@@ -94,7 +95,7 @@ export function verifyV2(
   const texts = rawPaths.flatMap((path) =>
     [", ", ","].map((separator) => stringToSign({ ...resource, rawPath: path }, date, separator)),
   );
-  if (texts.some((text) => isSameSignature(signature, hmacSha1(secretKey, text)))) return;
+  if (texts.some((text) => isSameSecret(signature, hmacSha1(secretKey, text)))) return;
   throw signatureDoesNotMatch({ accessKey, signature, stringToSign: texts[0] ?? "" });
 }
 

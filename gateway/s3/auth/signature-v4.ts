@@ -25,9 +25,10 @@ import {
   parseBasic,
   parseRequestTime,
 } from "../../../client/s3/protocol/timestamp.ts";
+import { isSameSecret } from "../../../cluster/auth/secrets.ts";
 import { memoize } from "../../../cluster/base/cache.ts";
 import type { PublicUrl } from "../protocol/request.ts";
-import { isSameSignature, type SigningKeys, signatureDoesNotMatch } from "./signing-keys.ts";
+import { type SigningKeys, signatureDoesNotMatch } from "./signing-keys.ts";
 
 const ALGORITHM_ECDSA = "AWS4-ECDSA-P256-SHA256";
 const MAX_SKEW_MS = 15 * 60 * 1000;
@@ -228,7 +229,7 @@ export function verifyV4(
   for (const variant of requestVariants(received.request.headers, publicUrls)) {
     const canonical = canonicalRequest(received, authorization.signedHeaders, variant);
     const stringToSign = formatStringToSign(timestamp, scope, canonical);
-    if (isSameSignature(signature, hmacHex(key, stringToSign))) {
+    if (isSameSecret(signature, hmacHex(key, stringToSign))) {
       keys.add(secretKey, scope, key);
       return key;
     }

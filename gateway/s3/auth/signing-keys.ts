@@ -1,6 +1,5 @@
 /** The cache of SigV4 signing keys, and the comparison that all signature checks share. */
 
-import { timingSafeEqual } from "node:crypto";
 import { S3Error } from "../../../client/s3/protocol/s3-error.ts";
 import {
   type CredentialScope,
@@ -47,12 +46,6 @@ function cacheKey(secretKey: string, scope: CredentialScope): string {
 }
 
 export const EMPTY_SHA256 = sha256Hex("");
-
-/** Compares in constant time. */
-export function isSameSignature(provided: string, expected: string): boolean {
-  const [left, right] = [Buffer.from(provided), Buffer.from(expected)];
-  return left.byteLength === right.byteLength && timingSafeEqual(left, right);
-}
 
 export interface Mismatch {
   readonly accessKey?: string | undefined;

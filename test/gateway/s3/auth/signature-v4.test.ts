@@ -5,6 +5,7 @@ import {
   canonicalQuery,
   parseQuery,
 } from "../../../../client/s3/protocol/signing.ts";
+import { isSameSecret } from "../../../../cluster/auth/secrets.ts";
 import { toHex } from "../../../../cluster/base/bytes.ts";
 import {
   type AuthorizationV4,
@@ -14,7 +15,6 @@ import {
 } from "../../../../gateway/s3/auth/signature-v4.ts";
 import {
   EMPTY_SHA256,
-  isSameSignature,
   SigningKeys,
   signatureDoesNotMatch,
 } from "../../../../gateway/s3/auth/signing-keys.ts";
@@ -293,9 +293,9 @@ test("the cache holds only signing keys that are added, and evicts the oldest", 
 });
 
 test("compares signatures", () => {
-  expect(isSameSignature("abc", "abc")).toBe(true);
-  expect(isSameSignature("abd", "abc")).toBe(false);
-  expect(isSameSignature("", "abc")).toBe(false);
+  expect(isSameSecret("abc", "abc")).toBe(true);
+  expect(isSameSecret("abd", "abc")).toBe(false);
+  expect(isSameSecret("", "abc")).toBe(false);
 });
 
 test("SignatureDoesNotMatch includes the string to sign as text and as bytes", () => {
