@@ -1,7 +1,11 @@
 /** Reports what would survive the loss of the cluster. Reads no index shard and contacts no remote. */
 import { formatQuantity } from "../../cluster/base/format.ts";
 import type { StoredBucket } from "../../gateway/store/bucket-record.ts";
-import { readReplication, readSite } from "../../gateway/store/bucket-replication.ts";
+import {
+  readReplication,
+  readSite,
+  selectsAllObjects,
+} from "../../gateway/store/bucket-replication.ts";
 import { readRecordedPools } from "../../gateway/store/pools.ts";
 import {
   MAX_LAG_MS,
@@ -139,7 +143,7 @@ export function rateBucket(
   const pending = `${formatQuantity(failed || versions, "version")} ${failed ? "failed" : "pending"}`;
   if (problem || failed || (ageMs ?? Infinity) > MAX_LAG_MS)
     return { state: "behind", ageMs, detail: problem?.message ?? pending };
-  const isWhole = replication.rules.some(({ prefix, tags }) => prefix === "" && tags.length === 0);
+  const isWhole = selectsAllObjects(replication);
   const detail = `${replication.remote.name}/${replication.bucket}${versions ? `, ${pending}` : ""}`;
   return { state: isWhole ? "protected" : "partial", ageMs, detail };
 }

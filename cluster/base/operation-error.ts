@@ -64,6 +64,11 @@ export function errorWithHint(
   return new OperationError(code, `${problem}\n  ${hint}`, cause && { cause });
 }
 
+/** Puts an error's message and its hint on one line. */
+export function flattenMessage(message: string): string {
+  return message.replaceAll("\n  ", ". ");
+}
+
 /** Creates a REJECTED error that also tells the user that nothing was changed. */
 export function refusalError(problem: string, hint: string): OperationError {
   return errorWithHint("REJECTED", `${problem}; nothing was changed`, hint);

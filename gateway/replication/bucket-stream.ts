@@ -21,6 +21,7 @@ import {
   type Replication,
   readReplication,
   readSite,
+  selectsAllObjects,
   storedReplication,
 } from "../store/bucket-replication.ts";
 import type { Bucket, Buckets } from "../store/buckets.ts";
@@ -311,8 +312,7 @@ export class BucketStream {
     const { queue, objects } = this.#options;
     const { signal } = this.#lifetime;
     const replication = readReplication(bucket);
-    if (!replication || replication.rules.some(({ prefix, tags }) => !prefix && tags.length === 0))
-      return;
+    if (!replication || selectsAllObjects(replication)) return;
     const source = new LocalSource(objects, bucket, signal);
     for await (const { items } of queue.scan(bucket, "all", signal)) {
       if (this.#error === undefined) return;

@@ -12,6 +12,7 @@ import { S3ClientError } from "../../client/s3/client-error.ts";
 import { toWellFormed } from "../../cluster/base/bytes.ts";
 import { coalesce } from "../../cluster/base/concurrency.ts";
 import { isClusterError, messageOf } from "../../cluster/base/error.ts";
+import { flattenMessage } from "../../cluster/base/operation-error.ts";
 import type { Semaphore } from "../../cluster/base/waiters.ts";
 import { pause } from "../../cluster/base/waiters.ts";
 import { findRule, type Replication } from "../store/bucket-replication.ts";
@@ -147,5 +148,5 @@ export function isSelected({ rules }: Replication, version: LocalVersion): boole
 /** Omits the object's name, which could leave no room for the cause. */
 export function describeError(error: unknown): string {
   const text = error instanceof S3ClientError && error.status ? error.problem : messageOf(error);
-  return toWellFormed(text.replaceAll("\n  ", ". ").slice(0, MAX_REASON_LENGTH));
+  return toWellFormed(flattenMessage(text).slice(0, MAX_REASON_LENGTH));
 }

@@ -126,6 +126,10 @@ export function findRule(
   return tags !== undefined || rule?.copiesDeleteMarkers ? rule : undefined;
 }
 
+export function selectsAllObjects({ rules }: Replication): boolean {
+  return rules.some(({ prefix, tags }) => prefix === "" && tags.length === 0);
+}
+
 /** The part of both settings that the index shards need. */
 export function shardReplicationOf(bucket: Settings) {
   const term = readSite(bucket)?.term;

@@ -5,7 +5,7 @@ import { EMPTY_BYTES } from "../../../cluster/base/bytes.ts";
 import { sleep } from "../../../cluster/base/clock.ts";
 import { messageOf } from "../../../cluster/base/error.ts";
 import { formatPercent, formatQuantity, truncate } from "../../../cluster/base/format.ts";
-import { OperationError } from "../../../cluster/base/operation-error.ts";
+import { flattenMessage, OperationError } from "../../../cluster/base/operation-error.ts";
 import { BACKUP_LOCK_PATH, BACKUP_RESULTS_PATH } from "../../../cluster/coordination/paths.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { MAX_HEALTH_DETAILS } from "../../../cluster/message/query.ts";
@@ -278,10 +278,7 @@ class BackupRun {
       this.#problems.delete(title);
     } catch (error) {
       await this.#checkLock();
-      this.#problems.set(
-        title,
-        truncate(messageOf(error).replaceAll("\n  ", ". "), MAX_PROBLEM_LENGTH),
-      );
+      this.#problems.set(title, truncate(flattenMessage(messageOf(error)), MAX_PROBLEM_LENGTH));
     }
     return this.#problems.get(title);
   }

@@ -13,7 +13,7 @@ import {
   formatQuantity,
   sanitize,
 } from "../../../cluster/base/format.ts";
-import { errorWithHint } from "../../../cluster/base/operation-error.ts";
+import { errorWithHint, flattenMessage } from "../../../cluster/base/operation-error.ts";
 import { addConfirmOption, subcommand } from "../../args/subcommand.ts";
 import { withInterrupt } from "../../connect/controller.ts";
 import { addQueryOptions } from "../../connect/coordinator.ts";
@@ -65,7 +65,7 @@ export function registerImport(program: Command): void {
 function formatOmission({ bucket, key, versionId = "null", setting, reason }: Omission): string {
   const path = key === undefined ? bucket : `${bucket}/${key}`;
   const detail = versionId === "null" ? setting : `version ${versionId}`;
-  return `Omitted ${path}${detail ? ` (${detail})` : ""}: ${reason.replaceAll("\n  ", ". ")}`;
+  return `Omitted ${path}${detail ? ` (${detail})` : ""}: ${flattenMessage(reason)}`;
 }
 
 function* formatSummaries(buckets: readonly ImportSummary[], options: TableOptions) {

@@ -20,6 +20,8 @@ import { boundedString } from "../class-method.ts";
 
 export const MAX_PAGE_ITEMS = 1_000;
 export const MAX_ID_SIZE = 64;
+/** The end of the year 9999. S3's date formats cannot express later times. */
+export const MAX_TIME_MS = Date.UTC(10_000, 0) - 1;
 
 export const id = boundedString(MAX_ID_SIZE);
 export const position = bytes;

@@ -1,4 +1,6 @@
 /** The receiving side of replication between Kelp clusters (service/replica-protocol.ts). */
+
+import { MAX_TIME_MS } from "../../../client/class/bucket-index/index-values.ts";
 import { termOfSequence } from "../../../client/class/bucket-index/version-id.ts";
 import { checkStoredSize, isStoredHeader } from "../../../client/s3/protocol/object-headers.ts";
 import { S3Error } from "../../../client/s3/protocol/s3-error.ts";
@@ -29,8 +31,6 @@ import { BUCKET_OWNER_ACL } from "./stored-settings.ts";
 const MAX_HANDSHAKE_BYTES = 4 << 10;
 /** Enough for 10,000 parts with their checksums. */
 const MAX_DESCRIPTOR_BYTES = 2 << 20;
-/** Later times have no RFC 3339 form. */
-const MAX_TIME_MS = Date.UTC(10_000, 0) - 1;
 
 type Content<Type> = Extract<ReplicaVersion["content"], { type: Type }>;
 

@@ -7,6 +7,7 @@ import { createHash } from "node:crypto";
 import type { CopiedVersion, indexClass } from "../../../client/class/bucket-index/index-class.ts";
 import {
   type IndexedVersion,
+  MAX_TIME_MS,
   mergeRetention,
   type NewEvent,
   type StoredDetails,
@@ -27,9 +28,6 @@ import {
 import { findBindingRetention } from "./object-lock.ts";
 import { firstStripeId } from "./reservations.ts";
 import { checkGatewayClock, failWith, type KeyOmap, openForMutation, type Shard } from "./shard.ts";
-
-/** The start of the year 10000, which S3's date formats cannot express. */
-const MAX_DATE_MS = 253_402_300_800_000;
 
 interface Write extends VersionMutation {
   readonly copy?: CopiedVersion | undefined;
@@ -131,7 +129,7 @@ function checkTerm(shard: Shard, sequence = 0): void {
 }
 
 function checkDate(shard: Shard, timeMs = 0): void {
-  if (timeMs >= MAX_DATE_MS) reject(shard, `the timestamp ${timeMs} is out of range`);
+  if (timeMs > MAX_TIME_MS) reject(shard, `the timestamp ${timeMs} is out of range`);
 }
 
 /** The ID of a copied null version whose key already has another one, which must be kept. */
