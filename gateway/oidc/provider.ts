@@ -20,7 +20,7 @@ import {
 } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
-import { ignoreError, withRetries } from "../../cluster/zookeeper/recipe/retry.ts";
+import { readNode, updateNode } from "../../cluster/zookeeper/recipe/update-node.ts";
 
 export const MAX_PROVIDERS = 16;
 /** Half of the largest znode. */
@@ -49,7 +49,7 @@ export type Provider = TypeOf<typeof providerRecord>;
 export const providerList = versioned(1, list(providerRecord, { max: MAX_PROVIDERS }));
 
 export async function readProviders(client: ZooKeeperClient): Promise<readonly Provider[]> {
-  return (await withRetries(client, () => readNode(client))).providers;
+  return decodeProviders((await readNode(client, OIDC_PATH))?.data);
 }
 
 /** `edit` is called again after a conflict or a lost response, so it must be idempotent. */
@@ -57,31 +57,22 @@ export function updateProviders(
   client: ZooKeeperClient,
   edit: (providers: readonly Provider[]) => readonly Provider[],
 ): Promise<void> {
-  return withRetries(client, async () => {
-    for (;;) {
-      const { providers, version } = await readNode(client);
-      const edited = edit(providers);
-      const data = edited.length > MAX_PROVIDERS ? undefined : encode(providerList, edited);
-      if (data === undefined || data.byteLength > MAX_TOTAL_BYTES) {
-        throw usageError(
-          `the OIDC providers would exceed ${MAX_PROVIDERS} entries or ${MAX_TOTAL_BYTES} bytes; remove one first`,
-        );
-      }
-      const written =
-        version === undefined
-          ? await ignoreError("NODEEXISTS", client.create(OIDC_PATH, data))
-          : await ignoreError("BADVERSION", client.setData(OIDC_PATH, data, version));
-      if (written !== undefined) return;
+  return updateNode(client, OIDC_PATH, (stored) => {
+    const edited = edit(decodeProviders(stored));
+    const data = edited.length > MAX_PROVIDERS ? undefined : encode(providerList, edited);
+    if (data === undefined || data.byteLength > MAX_TOTAL_BYTES) {
+      throw usageError(
+        `the OIDC providers would exceed ${MAX_PROVIDERS} entries or ${MAX_TOTAL_BYTES} bytes; remove one first`,
+      );
     }
+    return data;
   });
 }
 
 /** The first provider creates the znode. Without it, no token is accepted. */
-async function readNode(client: ZooKeeperClient) {
-  await client.sync();
-  const node = await ignoreError("NONODE", client.getData(OIDC_PATH));
-  const providers = node === undefined ? [] : tryDecode(providerList, node.data);
-  if (providers !== undefined) return { providers, version: node?.stat.version };
+function decodeProviders(data: Uint8Array | undefined): readonly Provider[] {
+  const providers = data === undefined ? [] : tryDecode(providerList, data);
+  if (providers !== undefined) return providers;
   const hint = "Remove the znode, and create the providers again with kelp oidc create.";
   throw errorWithHint("IO", `the OIDC providers in ${OIDC_PATH} are corrupt`, hint);
 }
