@@ -297,7 +297,7 @@ function* checkEndpoint({ cluster }: Survey): Check {
   return `${name}:${port}`;
 }
 
-/** These are notes, because the operator may make copies with other tools. */
+/** A missing copy is only a note, because the operator may make copies with other tools. */
 function* listUnprotected(cluster: Survey["cluster"]): Generator<Finding> {
   const exposed = (cluster.value?.protection.groups ?? [])
     .filter(({ atRisk }) => atRisk > 0)

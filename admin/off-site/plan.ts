@@ -53,7 +53,7 @@ export const backupProgress = versioned(
   record({
     /** The last backup ID that was issued. */
     lastId: u53,
-    /** What the holder of the lock is doing, if there is one. */
+    /** The current step of the run. Valid only while the lock is held. */
     activity: optional(str),
     /** The `changedMs` of the plan that the last finished run followed. */
     planMs: optional(u53),

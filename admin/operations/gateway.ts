@@ -47,12 +47,12 @@ import { defineOperation } from "./operation.ts";
 
 const allow = ["apiAdmin", "gateway"] as const;
 
-/** Opens the bucket metadata. */
-/** Has the form of a gateway's IDs, which the jobs rely on to find the bucket of a shard. */
+/** Returns an ID in the gateways' format, which jobs parse to find the bucket of a shard. */
 export function newId(): string {
   return `${randomBytes(8).toString("hex")}.${randomBytes(4).toString("hex")}`;
 }
 
+/** Opens the bucket metadata. */
 export const openIndex = perSession(async (session) => {
   const { client: zookeeper, timeoutMs = CLUSTER_TIMEOUT_MS } = session;
   const pools = await readRecordedPools(zookeeper);

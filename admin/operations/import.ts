@@ -29,7 +29,7 @@ export interface ImportSummary extends Record<ImportOutcome | "bytes" | "omitted
   readonly bucket: string;
 }
 
-/** Without a key or a setting, it concerns the whole bucket. */
+/** An item that was not imported: a version, a setting, or else the whole bucket. */
 export interface Omission {
   readonly bucket: string;
   readonly key?: string;

@@ -36,7 +36,7 @@ export const SECRET_REGISTRY: Readonly<Record<SecretName | GatewaySecretName, Tr
   endpointKeys: resealEndpoint,
   backupKey: resealBackupKey,
   keyStore: rewrapMasterKeys,
-  webhooks: async (session) => await (await openWebhooks({ session })).reseal(),
+  webhooks: async (session) => await (await openWebhooks({ session })).records.reseal(),
   remotes: async (session) => await (await openRemotes({ session })).reseal(),
   certificateAuthority: "replaced",
   snapshots: "replaced",

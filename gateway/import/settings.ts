@@ -74,7 +74,7 @@ const SETTINGS: readonly Setting[] = [
   ["policy", "policy", convertPolicy],
 ];
 
-/** Settings that name the source's users or servers. Each is in use if it has enough such elements. */
+/** Settings that name the source's users or servers. One is in use if `element` occurs `min` times. */
 const FOREIGN_SETTINGS = [
   { name: "acl", element: "<Grant>", min: 2, local: "grants", command: "kelp bucket grant" },
   {

@@ -30,7 +30,7 @@ export interface VersionRef {
   readonly sequence: number;
 }
 
-/** What the index remembers about a version at the target. It may concern an earlier target. */
+/** A version's IDs at the target, as stored in the index. They may be from an earlier target. */
 export interface Receipt {
   readonly targetId?: string | undefined;
   /** An unfinished multipart upload. */

@@ -31,7 +31,7 @@ export interface MarkedShards {
   readonly isComplete: boolean;
 }
 
-/** Selects the shards with such entries. A fresh entry is one that has not failed. */
+/** Selects shards by the state of their pending entries. A fresh entry has not failed. */
 type ShardFilter = "all" | "fresh" | "failed";
 
 export class PendingQueue {

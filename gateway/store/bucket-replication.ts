@@ -53,7 +53,7 @@ export const storedReplication = versioned(
 export type Replication = TypeOf<typeof storedReplication>;
 
 /** Only a source accepts writes. A retiring bucket is a source in the last step of a failback. */
-export const SITE_ROLES = ["source", "replica", "retiring"] as const;
+const SITE_ROLES = ["source", "replica", "retiring"] as const;
 
 export const storedSite = versioned(
   1,

@@ -78,11 +78,6 @@ export class WebhookStore {
     return await this.records.update(settings.name, ({ id }) => ({ ...settings, id }));
   }
 
-  /** Encrypts every webhook with the current secret. */
-  async reseal(): Promise<void> {
-    await this.records.reseal();
-  }
-
   /** The gateways then discard the webhook's events. Returns false if it is missing. */
   async remove(name: string): Promise<boolean> {
     await this.#root.write(

@@ -139,13 +139,13 @@ export function isExpired({ extras }: IndexedVersion, nowMs: number): boolean {
 }
 
 export const MAX_DELIVERY_ERROR_SIZE = 200;
-export const MAX_RECEIPT_SIZE = 1_200;
+const MAX_RECEIPT_SIZE = 1_200;
 
 export const outcomeFields = {
   /** "skipped" means that no rule selects the version. */
   state: oneOf("pending", "failed", "completed", "skipped"),
   error: optional(boundedString(MAX_DELIVERY_ERROR_SIZE)),
-  /** The gateway's note of the version's ID at the target. It is kept across epochs. */
+  /** The version or upload ID at the target. Opaque to the index, and kept across epochs. */
   receipt: optional(boundedString(MAX_RECEIPT_SIZE)),
 } as const;
 /** The progress of a version's replication, which is valid only in `epoch`. */
@@ -153,11 +153,11 @@ const delivery = record({ epoch: id, queuedAtMs: u53, ...outcomeFields });
 export type Delivery = TypeOf<typeof delivery>;
 
 /** Whether the version has a pending entry. */
-export function isQueued(of?: Delivery): of is Delivery & { state: "pending" | "failed" } {
-  return of?.state === "pending" || of?.state === "failed";
+export function isQueued(value?: Delivery): value is Delivery & { state: "pending" | "failed" } {
+  return value?.state === "pending" || value?.state === "failed";
 }
 
-/** A version is pending from the start of an epoch, even before a backfill queues it (G34). */
+/** A version is pending from the start of an epoch, even before a backfill queues it (invariant G34). */
 export function replicationStatus(version: IndexedVersion, epoch: string | undefined) {
   const state = version.delivery?.epoch === epoch ? version.delivery?.state : "pending";
   if (epoch === undefined || state === "skipped")
@@ -322,7 +322,6 @@ export const shardReplication = record({
   /** A replica does not queue the copies that it receives. */
   isReplica: optional(bool),
 });
-export type ShardReplication = TypeOf<typeof shardReplication>;
 
 /** The state of a split in progress, kept by its source shard (invariant G3). */
 const shardSplit = record({

@@ -70,7 +70,7 @@ import { getAccessSettings, storedAcl } from "./stored-settings.ts";
 /** Minimum size of every part except the last. */
 const MIN_PART_BYTES = 5 << 20;
 
-export interface FoundUpload {
+interface FoundUpload {
   readonly bucket: Bucket;
   readonly id: string;
   readonly record: StartedUpload;
