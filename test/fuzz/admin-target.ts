@@ -30,7 +30,15 @@ function json(line: string, body: object): Draft {
   return createDraft(line, JSON.stringify(body), { "content-type": "application/json" });
 }
 
-function adminRequests(name: string): Record<string, Draft> {
+/** Replaced after the mutation, so that no mutated URL makes the server contact another host. */
+const REMOTE_URL = "REMOTE_URL";
+
+function withRemoteUrl(draft: Draft, url: string): Draft {
+  const text = draft.body.toString("latin1").replace(`"${REMOTE_URL}"`, `"${url}"`);
+  return { ...draft, body: Buffer.from(text, "latin1") };
+}
+
+function adminRequests(name: string, { accessKey, secretKey }: Credentials): Record<string, Draft> {
   const user = `/v1/users/${name}`;
   const volume = `/v1/volumes/${name}`;
   const clone = `${volume}-clone`;
@@ -41,6 +49,15 @@ function adminRequests(name: string): Record<string, Draft> {
     rateLimit: { requestsPerSecond: 1_000 },
     bucketsMax: 5,
     quota: { bytesMax: 1_000, objectsMax: 10 },
+  };
+  const remote = {
+    url: REMOTE_URL,
+    region: "us-east-1",
+    ca: "",
+    accessKey,
+    secretKey,
+    grants: [{ type: "user", name: "default", buckets: `${name}-granted*` }],
+    bytesPerSecond: 1 << 20,
   };
   const policy = '{"Statement":{"Effect":"Allow","Action":"s3:Get*","Resource":"*"}}';
   return {
@@ -73,6 +90,10 @@ function adminRequests(name: string): Record<string, Draft> {
     AdminListMasterKeys: createDraft("GET /v1/kms/keys"),
     AdminListBuckets: createDraft("GET /v1/buckets?after=acme:a"),
     AdminListWebhooks: createDraft("GET /v1/webhooks"),
+    AdminCreateRemote: json("POST /v1/remotes", { name, ...remote }),
+    AdminUpdateRemote: json(`PATCH /v1/remotes/${name}`, remote),
+    AdminListRemotes: createDraft("GET /v1/remotes"),
+    AdminRemoveRemote: createDraft(`DELETE /v1/remotes/${name}`),
     AdminCreateVolume: json("POST /v1/volumes", { name, size: 1 << 20, objectSize: 1 << 20 }),
     AdminResizeVolume: json(`PATCH ${volume}`, { size: 4_096, allowShrink: true }),
     AdminCreateSnapshot: json(`POST ${volume}/snapshots`, { name: "a" }),
@@ -209,17 +230,6 @@ function optionalRequests(name: string): Record<string, Draft> {
     AdminRemoveOwnKey: createDraft(`DELETE /v1/account/keys/missing-${name}`),
     AdminAddOsd: json("POST /v1/osds", { host: "h9" }),
     AdminAddDisk: json("POST /v1/osds", { host: "h9", disk: "/disk", metadataDisk: "/ssd" }),
-    AdminListRemotes: createDraft("GET /v1/remotes"),
-    // The URL is far from valid, so that no mutation makes the server contact another host.
-    AdminCreateRemote: json("POST /v1/remotes", {
-      name,
-      url: "none",
-      accessKey: "a",
-      secretKey: "b",
-      grants: [{ type: "group", name, buckets: "a-*" }],
-    }),
-    AdminUpdateRemote: json(`PATCH /v1/remotes/missing-${name}`, { bytesPerSecond: 1 }),
-    AdminRemoveRemote: createDraft(`DELETE /v1/remotes/missing-${name}`),
     AdminRemoveWebhook: createDraft(`DELETE /v1/webhooks/missing-${name}`),
     AdminDrainHost: createDraft(`PUT /v1/hosts/${name}/drain`),
     AdminCancelDrain: createDraft(`DELETE /v1/hosts/${name}/drain`),
@@ -250,6 +260,7 @@ export async function adminTarget(
   address: string,
   credentials: Credentials,
   apiKey: Credentials,
+  remoteUrl: string,
 ): Promise<Target> {
   const browserHeaders = Object.entries(await signIn(address, apiKey));
   const fromBrowser = (draft: Draft): Draft => ({
@@ -262,11 +273,11 @@ export async function adminTarget(
   });
   return {
     weight: 4,
-    requiredOperations: Object.keys(adminRequests("")),
+    requiredOperations: Object.keys(adminRequests("", credentials)),
     *session(sessionPrng, number) {
       const connection = new HttpConnection(address);
       const name = `fuzz${number}`;
-      const requests = { ...adminRequests(name), ...optionalRequests(name) };
+      const requests = { ...adminRequests(name, credentials), ...optionalRequests(name) };
       try {
         for (let round = 0; ; round++) {
           for (const [operation, valid] of Object.entries(requests)) {
@@ -275,7 +286,8 @@ export async function adminTarget(
             // All fuzz sessions share one sign-in, so they must not sign out with its cookie.
             const hasCookie = operation !== "AdminSignOut" && chance(0.3);
             const intact = hasCookie ? fromBrowser(valid) : fromScript(valid);
-            const draft = chance(0.6) ? mutateDraft(prng, intact, DICTIONARY) : intact;
+            const mutated = chance(0.6) ? mutateDraft(prng, intact, DICTIONARY) : intact;
+            const draft = withRemoteUrl(mutated, remoteUrl);
             const scheme = chance(0.1) ? randomPick(prng, ["v4", "v2"] as const) : "anonymous";
             const signed = sign(prng, draft, scheme, { ...credentials, nowMs: Date.now() });
             const wire = chance(0.1) ? frameMalformed(prng, signed) : frame(prng, signed);

@@ -64,7 +64,7 @@ export async function startGatewaySystem(onFailure: (reason: string) => void): P
   const credentials = { accessKey: user.accessKey, secretKey: user.secretKey.reveal() };
   return {
     targets: [
-      await adminTarget(admin, credentials, apiKey),
+      await adminTarget(admin, credentials, apiKey, `http://${s3}`),
       swiftTarget(s3, credentials),
       keystoneTarget,
       stsTarget(s3, credentials, await signToken(issuer.url)),

@@ -77,7 +77,7 @@ export function mutateDraft(prng: Prng, draft: Draft, dictionary: Dictionary): D
     : { ...draft, headers: mutatePairs(prng, headers, dictionary.headers) };
 }
 
-function mutateBody(prng: Prng, body: Buffer): Buffer {
+export function mutateBody(prng: Prng, body: Buffer): Buffer {
   const mutate = { "<": mutateXml, "{": mutateJson }[body.toString("latin1", 0, 1)];
   if (mutate === undefined || randomChance(prng, 0.1)) return mutateBytes(prng, body);
   return Buffer.from(mutate(prng, body.toString()));

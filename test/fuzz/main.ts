@@ -4,13 +4,17 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { Command, Option } from "commander";
 import { parseCount, parseMinutes, randomSeed } from "../support/run-options.ts";
+import { backupTarget } from "./backup-target.ts";
 import { startFileTargets } from "./file-targets.ts";
 import { startGatewaySystem } from "./gateway-system.ts";
+import { indexTarget } from "./index-target.ts";
 import { startJoinTarget } from "./join-target.ts";
 import { startMonitorSystem } from "./monitor-system.ts";
 import { startNbdTarget } from "./nbd-target.ts";
 import { startNfsTarget } from "./nfs-target.ts";
+import { remoteTarget } from "./remote-target.ts";
 import { type Failure, FuzzRun, SESSION_REQUESTS, type System } from "./runner.ts";
+import { startStateTarget } from "./state-target.ts";
 
 const PROGRESS_MS = 10_000;
 const PREVIEW_BYTES = 120;
@@ -22,7 +26,7 @@ const {
   session,
   out,
 } = new Command("npm run fuzz --")
-  .description("Fuzzes a gateway, a monitor, NBD and NFS servers, the join port and file readers.")
+  .description("Fuzzes Kelp's servers, its clients of other servers, and its file readers.")
   .option("--seed <n>", "random if not given", parseCount)
   .option("--requests <n>", "stop after this many requests", parseCount)
   .option(
@@ -67,6 +71,7 @@ async function startSystems(onFailure: (reason: string) => void): Promise<System
   try {
     for (const start of [
       startFileTargets,
+      startStateTarget,
       startJoinTarget,
       startNbdTarget,
       startNfsTarget,
@@ -79,7 +84,8 @@ async function startSystems(onFailure: (reason: string) => void): Promise<System
     await stop();
     throw error;
   }
-  return { targets: systems.flatMap(({ targets }) => targets), stop };
+  const started = systems.flatMap(({ targets }) => targets);
+  return { targets: [remoteTarget, indexTarget, backupTarget, ...started], stop };
 }
 
 const run = new FuzzRun({

@@ -1,5 +1,6 @@
-/** Mutations of strings, name-value lists, XML, JSON and bytes. */
+/** Mutations of strings, name-value lists, XML, JSON, bytes and records. */
 import { type Prng, randomChance, randomInt, randomPick } from "../../cluster/base/prng.ts";
+import { type Codec, encode } from "../../cluster/wire/codec.ts";
 
 export type Pairs = readonly (readonly [name: string, value: string])[];
 
@@ -156,4 +157,31 @@ export function mutateBinary(prng: Prng, original: Uint8Array): Buffer {
     () => splice(randomInt(prng, 9), bytes.subarray(at, at + randomInt(prng, 9))),
     () => bytes.subarray(0, at),
   );
+}
+
+const NUMBERS = [...INTEGERS, 2 ** 44, 2 ** 52, 2 ** 53 - 1];
+
+/** Encodes a record with one field changed. Most results decode, unlike those of `mutateBinary`. */
+export function mutateRecord<T>(prng: Prng, codec: Codec<T>, value: T): Uint8Array {
+  try {
+    if (randomChance(prng, 0.8)) return encode(codec, mutateField(prng, value) as T);
+  } catch {
+    // The codec cannot encode the new value.
+  }
+  return mutateBinary(prng, encode(codec, value));
+}
+
+function mutateField(prng: Prng, value: unknown): unknown {
+  if (typeof value === "string") return mutateText(prng, value);
+  if (typeof value === "number") return randomPick(prng, [value - 1, value + 1, ...NUMBERS]);
+  if (typeof value === "boolean") return !value;
+  if (value instanceof Uint8Array) return mutateBinary(prng, value);
+  if (value instanceof Map) return new Map(mutateField(prng, [...value]) as []);
+  const fields = Object.entries(value ?? {}).filter(([, field]) => field !== undefined);
+  const [name, field] = randomPick(prng, fields);
+  const isResized = randomChance(prng, 0.1);
+  if (!Array.isArray(value))
+    return { ...(value as object), [name]: isResized ? undefined : mutateField(prng, field) };
+  const items = isResized ? randomPick(prng, [[], [field, field]]) : [mutateField(prng, field)];
+  return value.toSpliced(Number(name), 1, ...items);
 }

@@ -41,7 +41,7 @@ const WRITE_HEADERS = {
   "x-amz-grant-read": `uri="${ALL_USERS}"`,
 };
 const RETENTION = { Mode: "GOVERNANCE", RetainUntilDate: "2100-01-01T00:00:00Z" };
-const LOCK_HEADERS = {
+export const LOCK_HEADERS = {
   "x-amz-object-lock-mode": RETENTION.Mode,
   "x-amz-object-lock-retain-until-date": RETENTION.RetainUntilDate,
   "x-amz-object-lock-legal-hold": "OFF",
@@ -132,7 +132,7 @@ function xml(content: unknown): string {
 
 const Tag = { Key: "a", Value: "1" };
 const TAGGING = xml({ Tagging: { TagSet: { Tag } } });
-const CORS = xml({
+export const CORS = xml({
   CORSConfiguration: {
     CORSRule: {
       ID: "a",
@@ -158,7 +158,7 @@ const NOTIFICATION = xml({
     },
   },
 });
-const LIFECYCLE = xml({
+export const LIFECYCLE = xml({
   LifecycleConfiguration: {
     Rule: [
       { ID: "a", Filter: { And: { Tag, ObjectSizeLessThan: 99 } }, Expiration: { Days: 9 } },
@@ -177,7 +177,7 @@ const LIFECYCLE = xml({
   },
 });
 
-const WEBSITE = xml({
+export const WEBSITE = xml({
   WebsiteConfiguration: {
     IndexDocument: { Suffix: "b" },
     ErrorDocument: { Key: "a" },
@@ -385,8 +385,17 @@ export function validRequest(
     PutBucketNotificationConfiguration: () => createDraft(line, NOTIFICATION),
     PutBucketPolicy: () => createDraft(line, policy(prng, bucket)),
     PutBucketReplication: () => {
-      const Destination = { Bucket: `arn:aws:s3:::${bucket}-empty` };
-      const Rule = { Status: "Enabled", Priority: 1, Filter: { Tag }, Destination };
+      const Destination = {
+        Bucket: `arn:aws:s3:::${bucket}-empty`,
+        StorageClass: "STANDARD_IA",
+        EncryptionConfiguration: { ReplicaKmsKeyID: "default" },
+      };
+      const on = { Status: "Enabled" };
+      const Rule = [
+        { Priority: 1, Filter: { And: { Prefix: "a", Tag } }, ExistingObjectReplication: on },
+        { ID: "b", Filter: "", DeleteMarkerReplication: on },
+        { Prefix: "d", SourceSelectionCriteria: { SseKmsEncryptedObjects: on } },
+      ].map((rule) => ({ ...on, Destination, ...rule }));
       return document({ ReplicationConfiguration: { Role: "self", Rule } });
     },
     OpenReplica: () => ({

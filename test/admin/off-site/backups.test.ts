@@ -1,6 +1,6 @@
-import { hash, randomBytes } from "node:crypto";
+import { randomBytes } from "node:crypto";
 import { describe, expect, test } from "vitest";
-import { type ObjectStore, Repository } from "../../../admin/off-site/repository.ts";
+import { Repository } from "../../../admin/off-site/repository.ts";
 import { CHUNK_SIZE, type Manifest, PAGE_SIZE, Series } from "../../../admin/off-site/series.ts";
 import { restoreVolume, withVolumeSource } from "../../../admin/off-site/volumes.ts";
 import { BackupWriter, type Source, type WriteOptions } from "../../../admin/off-site/writer.ts";
@@ -9,44 +9,10 @@ import { assertDefined } from "../../../cluster/base/assert.ts";
 import { createPrng, randomInt, randomPick } from "../../../cluster/base/prng.ts";
 import { digest, TransferFixture } from "../../block/transfer/fixture.ts";
 import { createHistory } from "../../block/transfer/history.ts";
+import { MemoryStore } from "./memory-store.ts";
 
 const DAY = 86_400_000;
 const { KELP_LONG } = process.env;
-
-class MemoryStore implements ObjectStore {
-  readonly objects = new Map<string, { data: Uint8Array; etag: string }>();
-  /** May delay or fail a request that changes the store. */
-  deliver = (_kind: "put" | "remove", apply: () => void): void => apply();
-
-  async put(name: string, data: Uint8Array): Promise<string> {
-    const etag = hash("md5", data);
-    this.deliver("put", () => this.objects.set(name, { data, etag }));
-    return etag;
-  }
-
-  async get(name: string) {
-    return this.objects.get(name)?.data;
-  }
-
-  async list(directory: string) {
-    const paths = [...this.objects.keys()].filter((path) => path.startsWith(directory));
-    const names = paths.map((path) =>
-      path.slice(directory.length, path.indexOf("/", directory.length) + 1 || undefined),
-    );
-    return [...new Set(names)].map((name) => ({
-      name,
-      etag: this.objects.get(directory + name)?.etag ?? "",
-    }));
-  }
-
-  async remove(names: readonly string[]): Promise<void> {
-    for (const name of names) this.deliver("remove", () => this.objects.delete(name));
-  }
-
-  find(part: string): string[] {
-    return [...this.objects.keys()].filter((name) => name.includes(part));
-  }
-}
 
 class Backups {
   readonly store = new MemoryStore();

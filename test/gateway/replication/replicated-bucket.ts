@@ -65,7 +65,7 @@ export class ReplicatedBucket<Time extends Clock> extends GatewayFixture<Time> {
   }
 
   /** Runs the replication job on a new gateway. */
-  startReplicator(dayMs = this.gateway.dayMs) {
+  startReplicator(dayMs = this.gateway.dayMs, onFinished: (stop: () => void) => void = onTestFinished) {
     const gateway = this.startGateway();
     const replicator = new Replicator({ ...gateway, ...this.#link, pool: INDEX_POOL, dayMs });
     const lifetime = new AbortController();
@@ -79,7 +79,7 @@ export class ReplicatedBucket<Time extends Clock> extends GatewayFixture<Time> {
     };
     void repeat();
     const stop = () => lifetime.abort();
-    onTestFinished(stop);
+    onFinished(stop);
     return { stop, client: gateway.client };
   }
 
