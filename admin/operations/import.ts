@@ -12,6 +12,7 @@ import {
 import { importBucket } from "../../gateway/import/import-bucket.ts";
 import type { ImportJob, ImportOutcome } from "../../gateway/import/import-job.ts";
 import { connectRemote, parseRemotePath } from "../../gateway/remotes/remote.ts";
+import { groupByKey } from "../../gateway/replication/copy.ts";
 import { S3Source } from "../../gateway/replication/s3-source.ts";
 import { ServiceError } from "../../gateway/service-error.ts";
 import { optionalFlag, optionalText, text } from "../view/json-schema.ts";
@@ -27,6 +28,8 @@ const VERSION_COST_BYTES = 128 << 10;
 
 export interface ImportSummary extends Record<ImportOutcome | "bytes" | "omitted", number> {
   readonly bucket: string;
+  /** The source may have objects that it does not list. */
+  readonly mayHideKeys: boolean;
 }
 
 /** An item that was not imported: a version, a setting, or else the whole bucket. */
@@ -111,10 +114,11 @@ export const importBuckets = defineOperation({
 
 async function listBucketNames(client: S3Client): Promise<string[]> {
   const names: string[] = [];
+  let pageCount = 0;
   for await (const page of listBuckets(client)) {
     // A longer name is rejected later in any case.
-    for (const { name } of page) names.push(truncate(name, 256));
-    if (names.length > MAX_IMPORTED_BUCKETS)
+    for (const { name } of page) names.push(structuredClone(truncate(name, 256)));
+    if (Math.max(names.length, ++pageCount) > MAX_IMPORTED_BUCKETS)
       throw usageError(`the remote has over ${MAX_IMPORTED_BUCKETS} buckets; import each by name`);
   }
   return names;
@@ -136,6 +140,7 @@ async function runJob(
     deleted: 0,
     bytes: 0,
     omitted: 0,
+    mayHideKeys: false,
   };
   const total = { versions: 0, bytes: 0 };
   let skippedBytes = 0;
@@ -151,9 +156,9 @@ async function runJob(
     reporter.onOmission({ bucket, ...omission });
   };
   try {
-    for await (const page of new S3Source(client, bucket).list()) {
-      total.versions += page.length;
-      for (const { size } of page) total.bytes += size;
+    for await (const { versions } of groupByKey(new S3Source(client, bucket))) {
+      total.versions += versions.length;
+      for (const { size } of versions) total.bytes += size;
       reporter.onListed(bucket, total.versions);
     }
     await importBucket({
@@ -165,6 +170,9 @@ async function runJob(
             : { key: subject.key, versionId: subject.id, reason },
         ),
       note: (message) => progress?.printLine(`${bucket}: ${message}`),
+      onKeysMayBeHidden() {
+        summary.mayHideKeys = true;
+      },
       onVersion({ size }, outcome) {
         summary[outcome] += 1;
         if (outcome === "present" || outcome === "failed") skippedBytes += size;

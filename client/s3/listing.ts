@@ -3,7 +3,12 @@
 import { OperationError } from "../../cluster/base/operation-error.ts";
 import { MAX_PARTS } from "../class/bucket-index/index-values.ts";
 import { decodeForm, type S3Url } from "./protocol/uri.ts";
-import { childrenNamed, requiredChild, type XmlElement } from "./protocol/xml-reader.ts";
+import {
+  childrenNamed,
+  malformedXml,
+  requiredChild,
+  type XmlElement,
+} from "./protocol/xml-reader.ts";
 import { type S3Client, type S3Request, textOf } from "./s3-client.ts";
 
 const MAX_ETAG_LENGTH = 128;
@@ -34,6 +39,7 @@ export interface ObjectVersion {
 export interface VersionEntry extends Omit<ListedObject, "type"> {
   readonly versionId: string;
   readonly isDeleteMarker: boolean;
+ readonly isLatest?: boolean;
 }
 
 type Query = Readonly<Record<string, string>>;
@@ -108,6 +114,7 @@ export function listVersions(
         key: keyOf(element, "Key"),
         versionId: textOf(element, "VersionId"),
         isDeleteMarker: element.name === "DeleteMarker",
+ isLatest: textOf(element, "IsLatest") === "true",
         ...readSummary(element),
       })),
       next: ifTruncated(root, {
@@ -180,8 +187,11 @@ function keyReader(root: XmlElement): typeof textOf {
   return (parent, name) => decodeForm(textOf(parent, name));
 }
 
+/** A page that does not say whether it is the last must not pass for a complete listing. */
 function ifTruncated(root: XmlElement, next: Query): Query | undefined {
-  return textOf(root, "IsTruncated") === "true" ? next : undefined;
+  const text = textOf(root, "IsTruncated");
+  if (text !== "true" && text !== "false") throw malformedXml("IsTruncated is not a boolean.");
+  return text === "true" ? next : undefined;
 }
 
 async function* paginate<T>(
@@ -191,10 +201,13 @@ async function* paginate<T>(
   parse: (root: XmlElement) => Page<T>,
 ): AsyncGenerator<readonly T[]> {
   let position: Query | undefined = {};
-  while (position !== undefined) {
+  let checkpoint = "";
+  for (let number = 1; position !== undefined; number++) {
+    // Brent's algorithm detects a cycle of any length in constant memory.
+    if ((number & (number - 1)) === 0) checkpoint = JSON.stringify(position);
     const query: Query = { ...request.query, ...position };
     const { items, next }: Page<T> = await client.sendForXml({ ...request, query }, root, parse);
-    if (JSON.stringify(next) === JSON.stringify(position)) {
+    if (JSON.stringify(next) === checkpoint) {
       const message = `${client.url.origin} returned the same page of a listing twice`;
       throw new OperationError("FAILED", message);
     }

@@ -5,6 +5,7 @@
  * resuming and repeating are the same thing.
  */
 
+import { createHash } from "node:crypto";
 import { S3ClientError } from "../../client/s3/client-error.ts";
 import { S3Error } from "../../client/s3/protocol/s3-error.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
@@ -13,6 +14,7 @@ import { OperationError } from "../../cluster/base/operation-error.ts";
 import { Semaphore, Waiters } from "../../cluster/base/waiters.ts";
 import {
   Copier,
+  groupByKey,
   type KeyVersions,
   MAX_CONCURRENT_KEYS,
   MAX_VERSIONS_PER_KEY,
@@ -26,7 +28,7 @@ import { isServiceError } from "../service-error.ts";
 import type { Bucket } from "../store/buckets.ts";
 import type { ImportJob, ImportOutcome } from "./import-job.ts";
 import { LocalTarget, toLocalId } from "./local-target.ts";
-import { importLifecycle, prepareBucket } from "./settings.ts";
+import { checkBucketAcl, importLifecycle, prepareBucket, readGrantees } from "./settings.ts";
 
 /** The source counts as down once this many versions in a row have used up their retries. */
 const MAX_CONSECUTIVE_FAILURES = MAX_CONCURRENT_KEYS;
@@ -37,7 +39,8 @@ type Versions = KeyVersions<ListedVersion, LocalEntry>;
 
 export async function importBucket(job: ImportJob): Promise<void> {
   const bucket = await prepareBucket(job);
-  await importLifecycle(job, bucket, await new VersionImport(job, bucket).run());
+  const versions = new VersionImport(job, bucket, await checkBucketAcl(job, bucket));
+  await importLifecycle(job, bucket, await versions.run());
 }
 
 class VersionImport {
@@ -46,12 +49,15 @@ class VersionImport {
   readonly #source: S3Source;
   readonly #target: LocalTarget;
   readonly #copier: Copier<ListedVersion, S3Version>;
+  readonly #aclOwner: string | undefined;
+  readonly #listingHash = createHash("sha256");
   readonly #keyDone = new Waiters();
   #heldVersions = 0;
   #consecutiveFailures = 0;
   #isComplete = true;
 
-  constructor(job: ImportJob, bucket: Bucket) {
+  constructor(job: ImportJob, bucket: Bucket, aclOwner: string | undefined) {
+    this.#aclOwner = aclOwner;
     this.#job = job;
     this.#bucket = bucket;
     this.#source = new S3Source(job.client, job.sourceBucket);
@@ -69,7 +75,15 @@ class VersionImport {
         this.#keyDone.wakeAll();
       });
     });
-    return this.#isComplete;
+    if (!this.#job.isFinal || !(await this.#hasSourceChanged())) return this.#isComplete;
+    throw new OperationError("FAILED", "it changed during the final import; stop its writers");
+  }
+
+  async #hasSourceChanged(): Promise<boolean> {
+    const hash = createHash("sha256");
+    for await (const { versions } of groupByKey(this.#source))
+      for (const version of versions.reverse()) hash.update(JSON.stringify(version));
+    return !hash.digest().equals(this.#listingHash.digest());
   }
 
   async *#listKeys(): AsyncGenerator<Versions> {
@@ -80,6 +94,7 @@ class VersionImport {
         await this.#source.checkLockAccess(sample);
         needsLockCheck = false;
       }
+      for (const version of versions.source) this.#listingHash.update(JSON.stringify(version));
       yield versions;
       while (this.#heldVersions > MAX_VERSIONS_PER_KEY) await this.#keyDone.wait();
     }
@@ -96,8 +111,8 @@ class VersionImport {
       const id = toLocalId(listed.id);
       const namesake = unmatched.get(id);
       const copy = id === "null" ? target.find((each) => isCopyOfNull(each, listed)) : namesake;
-      unmatched.delete(id);
-      unmatched.delete(copy?.id ?? id);
+      // With versioning, a new null version is stored beside the old one, which becomes stale.
+      if (id !== "null" || this.#bucket.versioning !== "enabled") unmatched.delete(id);
       const needsRetry = await this.#attempt(listed, async () => {
         if (copy !== undefined) return await this.#copy(version, copy);
         if (namesake && !namesake.indexed.isImported && this.#bucket.versioning !== "enabled")
@@ -118,24 +133,36 @@ class VersionImport {
         `only its newest ${MAX_VERSIONS_PER_KEY} versions were compared`,
       );
     else if (retryAtTimeMs === undefined)
-      await this.#handleStale([...unmatched.values()], source.length > 0);
+      await this.#handleStale(
+        [...unmatched.values()],
+        source.find(({ id }) => id === "null"),
+      );
   }
 
   async #copy(version: ListedVersion, copy?: LocalEntry): Promise<ImportOutcome> {
     if (copy && (copy.size !== version.size || copy.isDeleteMarker !== version.isDeleteMarker))
       throw new UncopyableError("Kelp has a different version with this ID");
-    if ((await this.#copier.copy(version, copy?.id)) !== undefined)
-      return copy ? "present" : "copied";
-    throw new OperationError("FAILED", "the source listed it, but no longer has it");
+    if ((await this.#copier.copy(version, copy?.id)) === undefined)
+      throw new OperationError("FAILED", "the source listed it, but no longer has it");
+    const acl = this.#aclOwner && !version.isDeleteMarker && (await this.#source.readAcl(version));
+    if (acl && readGrantees(acl).grantees.some((id) => id !== this.#aclOwner))
+      this.#job.omit(version, "its ACL gives access to others; the copy is private");
+    return copy ? "present" : "copied";
   }
 
-  async #handleStale(unmatched: readonly LocalEntry[], isKeyListed: boolean): Promise<void> {
+  async #handleStale(
+    unmatched: readonly LocalEntry[],
+    listedNull?: ListedVersion,
+  ): Promise<void> {
     for (const version of unmatched.filter(({ indexed }) => indexed.isImported)) {
+      const id = version.id.startsWith("null-") ? "null" : version.id;
+      const successor = id === "null" ? listedNull : undefined;
+      // The ETags are not compared, because a copy has the correct one if the source's is wrong.
+      if (successor?.modifiedAtMs === version.modifiedAtMs) continue;
       await this.#attempt(version, async () => {
         if (!this.#job.deletesStale) return "stale";
-        // MinIO omits "a/b" from listings while "a" exists.
-        const id = version.id.startsWith("null-") ? "null" : version.id;
-        if (!isKeyListed && (await this.#source.has({ ...version, id })))
+        // A listing can miss versions. MinIO omits "a/b" while "a" exists.
+        if (successor === undefined && (await this.#source.has({ ...version, id })))
           throw new UncopyableError(
             "the source has it but does not list it; the earlier copy was kept",
           );

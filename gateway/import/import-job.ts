@@ -34,6 +34,8 @@ export interface ImportJob {
   /** Reports something that was not carried over. */
   omit(subject: ImportSubject, reason: string): void;
   note(message: string): void;
+  /** Called if the source is MinIO, where no request reveals "a/b" while "a" exists. */
+  onKeysMayBeHidden?(): void;
   onVersion(version: ListedVersion, outcome: ImportOutcome): void;
   readonly onBytes: (count: number) => void;
 }

@@ -15,7 +15,8 @@ import { storedTags } from "../s3/protocol/tagging.ts";
 import type { EncryptionRequest } from "../service/encryption.ts";
 import type { CommitGuard, NewVersion } from "../service/object-service.ts";
 import { putParts } from "../service/put-parts.ts";
-import { getClassSetting } from "../service/storage-classes.ts";
+import { getClassSetting, STANDARD } from "../service/storage-classes.ts";
+import { isServiceError } from "../service-error.ts";
 import type { Bucket } from "../store/buckets.ts";
 import { UNLIMITED_TICKET } from "../ticket.ts";
 import { type ImportJob, importMasterKey } from "./import-job.ts";
@@ -74,7 +75,8 @@ export class LocalTarget implements VersionTarget<ImportedVersion> {
   async #putData(version: ImportedVersion, copy: CopiedVersion, read: ReadRange) {
     const [job, guard] = [this.#job, this.#guard];
     const { key, size, headers, tags, lock } = version;
-    const storageClass = getClassSetting(guard.boundBucket).name;
+    const storageClass = this.#chooseClass(version);
+    if (version.lacksMetadata) job.omit(version, "the source withholds some of its metadata");
     const target = { key, storageClass, encryption: await this.#chooseEncryption(version) };
     const parts = await this.#source.readParts(version);
     const body = new VerifiedBody({ parts, ...version }, read, job.onBytes);
@@ -106,6 +108,18 @@ export class LocalTarget implements VersionTarget<ImportedVersion> {
     } finally {
       await body.close();
     }
+  }
+
+  /** STANDARD is the source's default, so it selects the bucket's default class. */
+  #chooseClass({ storageClass = STANDARD, ...version }: S3Version): string {
+    try {
+      this.#job.objects.resolveStorageClass(storageClass);
+      if (storageClass !== STANDARD) return storageClass;
+    } catch (error) {
+      if (!isServiceError(error, "UNKNOWN_STORAGE_CLASS")) throw error;
+      this.#job.omit(version, `Kelp has no storage class ${storageClass}; the default is used`);
+    }
+    return getClassSetting(this.#guard.boundBucket).name;
   }
 
   async #chooseEncryption({

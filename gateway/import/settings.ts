@@ -8,7 +8,7 @@
 import { hash } from "node:crypto";
 import { ignoreStatus, S3ClientError } from "../../client/s3/client-error.ts";
 import { S3Error } from "../../client/s3/protocol/s3-error.ts";
-import { readXml } from "../../client/s3/protocol/xml-reader.ts";
+import { readXml, requiredChild } from "../../client/s3/protocol/xml-reader.ts";
 import { textOf } from "../../client/s3/s3-client.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import { utf8 } from "../../cluster/base/bytes.ts";
@@ -74,23 +74,18 @@ const SETTINGS: readonly Setting[] = [
   ["policy", "policy", convertPolicy],
 ];
 
-/** Settings that name the source's users or servers. One is in use if `element` occurs `min` times. */
+/** Settings that name the source's servers. Each is in use if it has the element. */
 const FOREIGN_SETTINGS = [
-  { name: "acl", element: "<Grant>", min: 2, local: "grants", command: "kelp bucket grant" },
-  {
-    name: "notification",
-    element: "<Event>",
-    min: 1,
-    local: "notification",
-    command: "kelp s3 notify",
-  },
-  {
-    name: "replication",
-    element: "<Rule>",
-    min: 1,
-    local: "replication",
-    command: "kelp bucket replicate",
-  },
+  { name: "notification", element: "<Event>", command: "kelp s3 notify" },
+  { name: "replication", element: "<Rule>", command: "kelp bucket replicate" },
+] as const;
+
+/** A policy must not let strangers use the owner's remotes and webhooks, or acquire that right. */
+const OWNER_ACTIONS = [
+  "s3:PutBucketPolicy",
+  "s3:PutBucketNotification",
+  "s3:PutReplicationConfiguration",
+  "s3:ReplicateObject",
 ] as const;
 
 /** Returns the local bucket, with every setting but the lifecycle rules. */
@@ -102,14 +97,39 @@ export async function prepareBucket(job: ImportJob): Promise<Bucket> {
     // An import never suspends versioning, under which local writes would replace versions.
     if (status && current.versioning === "off")
       await job.buckets.setVersioning(current, status === "Enabled" ? "enabled" : "suspended");
+    else if (status === "Enabled" && current.versioning === "suspended")
+      job.omit("versioning", "it is enabled at the source, but suspended in Kelp");
+    else if (status === "Suspended" && current.versioning === "enabled")
+      job.note("versioning is suspended at the source, and stays enabled in Kelp");
   });
   for (const setting of SETTINGS) await importSetting(job, bucket, setting);
-  for (const { name, element, min, local, command } of FOREIGN_SETTINGS) {
+  for (const { name, element, command } of FOREIGN_SETTINGS) {
     const document = await fetchSetting(job, name).catch((error) => omitSetting(job, name, error));
-    if (document && document.toString().split(element).length > min && !bucket.settings.has(local))
-      job.omit(name, `it names the source's users or servers; use ${command}`);
+    if (document?.includes(element) && !bucket.settings.has(name))
+      job.omit(name, `it names the source's servers; use ${command}`);
   }
   return await job.buckets.refresh(bucket);
+}
+
+/** Reports a bucket ACL. Returns the ID of the source's owner if its objects can have ACLs too. */
+export async function checkBucketAcl(job: ImportJob, bucket: Bucket): Promise<string | undefined> {
+  const acl = await fetchSetting(job, "acl")
+    .then((body) => body && readGrantees(body))
+    .catch((error: unknown) => omitSetting(job, "acl", error));
+  if (acl?.grantees.some((id) => id !== acl.owner) && !bucket.settings.has("grants"))
+    job.omit("acl", "it gives access to others; use kelp bucket grant");
+  // MinIO responds with a placeholder that has no owner. Not every build sends a Server header.
+  if (acl?.owner === "") job.onKeysMayBeHidden?.();
+  return acl?.owner || undefined;
+}
+
+export function readGrantees(acl: Buffer) {
+  const root = readXml(acl, "AccessControlPolicy");
+  const grantees = requiredChild(root, "AccessControlList").children.map((grant) => {
+    const grantee = requiredChild(grant, "Grantee");
+    return textOf(grantee, "ID") || textOf(grantee, "URI");
+  });
+  return { owner: textOf(requiredChild(root, "Owner"), "ID"), grantees };
 }
 
 /**
@@ -254,8 +274,13 @@ async function convertPolicy(body: Buffer, job: ImportJob, bucket: Bucket): Prom
   ) {
     throw malformedPolicy("it names the source's users; use kelp bucket grant");
   }
+  const allowed = policy.statements.filter(({ effect }) => effect === "Allow");
+  const action = OWNER_ACTIONS.find((each) =>
+    allowed.some(({ actions }) => actions.value.has(each) !== actions.isNegated),
+  );
+  if (action) throw malformedPolicy(`it allows ${action} without naming a user`);
   checkPolicyNotBlocked(policy, getAccessSettings(bucket));
-  if (policy.isPublic) {
+  if (allowed.length > 0) {
     // Throws if the source withholds the public access block, which may be disabling this policy.
     await fetchSetting(job, "publicAccessBlock");
     job.note("the source's policy allows anonymous access");

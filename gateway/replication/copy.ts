@@ -19,6 +19,7 @@ export const MAX_LARGE_TRANSFERS = 6;
 export const LARGE_BYTES = 256 << 10;
 /** A comparison holds the listed versions of one key in memory. */
 export const MAX_VERSIONS_PER_KEY = 200_000;
+const MAX_CONSECUTIVE_EMPTY_PAGES = 10_000;
 
 export class Copier<Listed = ListedVersion, Described extends DescribedVersion = DescribedVersion> {
   readonly #source: VersionSource<Listed, Described>;
@@ -90,18 +91,27 @@ export async function* mergeListings<Source extends ListedVersion, Target extend
   }
 }
 
-async function* groupByKey<Listed extends ListedVersion>(listing: VersionListing<Listed>) {
+/** Throws if the listing is unsorted, repeats a version or makes no progress. */
+export async function* groupByKey<Listed extends ListedVersion>(listing: VersionListing<Listed>) {
   let group: { key: string; versions: Listed[]; isTruncated: boolean } | undefined;
+  const ids = new Set<string>();
+  let emptyCount = 0;
   for await (const page of listing.list()) {
+    emptyCount = page.length === 0 ? emptyCount + 1 : 0;
+    if (emptyCount > MAX_CONSECUTIVE_EMPTY_PAGES) throw invalidListing("makes no progress");
     for (const version of page) {
-      const { key } = version;
+      const { key, id } = version;
       if (group?.key !== key) {
         checkOrder(group?.key, key);
         if (group) yield group;
         group = { key, versions: [], isTruncated: false };
+        ids.clear();
       }
-      if (group.versions.length < MAX_VERSIONS_PER_KEY) group.versions.push(version);
-      else group.isTruncated = true;
+      if (ids.has(id)) throw invalidListing(`repeats a version of ${JSON.stringify(key)}`);
+      group.isTruncated = ids.size === MAX_VERSIONS_PER_KEY;
+      if (group.isTruncated) continue;
+      ids.add(id);
+      group.versions.push(version);
     }
   }
   if (group) yield group;
@@ -111,7 +121,11 @@ async function* groupByKey<Listed extends ListedVersion>(listing: VersionListing
 function checkOrder(previous: string | undefined, key: string): void {
   if (previous === undefined || isBefore(previous, key)) return;
   const keys = `${JSON.stringify(key)} follows ${JSON.stringify(previous)}`;
-  throw new OperationError("FAILED", `the server's listing is not sorted: ${keys}`);
+  throw invalidListing(`is not sorted: ${keys}`);
+}
+
+function invalidListing(problem: string): OperationError {
+  return new OperationError("FAILED", `the server's listing ${problem}`);
 }
 
 export function isBefore(left: string, right: string): boolean {

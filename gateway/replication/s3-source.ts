@@ -9,6 +9,7 @@ import { selectStoredHeaders } from "../../client/s3/protocol/object-headers.ts"
 import type { Headers, S3Client } from "../../client/s3/s3-client.ts";
 import type { HttpResponse } from "../../client/s3/transport.ts";
 import type { ByteRange } from "../../client/striping.ts";
+import { truncate } from "../../cluster/base/format.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
 import { encryptionParameters } from "../s3/protocol/encryption.ts";
 import { readLockHeaders } from "../s3/protocol/object-lock.ts";
@@ -16,10 +17,15 @@ import { MAX_OBJECT_TAGS, readTagging, type Tags } from "../s3/protocol/tagging.
 import type { DescribedVersion, ListedVersion, VersionPart, VersionSource } from "./versions.ts";
 
 const WITH_CHECKSUM = { "x-amz-checksum-mode": "ENABLED" };
+/** S3 allows 1,024 bytes for each of a key and a version ID. */
+const MAX_KEY_AND_ID_LENGTH = 2_048;
 
 export interface S3Version extends DescribedVersion {
   /** The server's name for the key of an SSE-KMS version. */
   readonly keyId?: string | undefined;
+  readonly storageClass?: string | undefined;
+  /** The server has metadata that it cannot send as headers. */
+  readonly lacksMetadata?: boolean;
 }
 
 export class S3Source implements VersionSource<ListedVersion, S3Version> {
@@ -43,8 +49,8 @@ export class S3Source implements VersionSource<ListedVersion, S3Version> {
         yield page.map((object) => toListed({ versionId: "", isDeleteMarker: false, ...object }));
       return;
     }
-    if (!first.done) yield first.value.map(toListed);
-    for await (const page of pages) yield page.map(toListed);
+    if (!first.done) yield readPage(first.value);
+    for await (const page of pages) yield readPage(page);
   }
 
   /** Omits the parts, which take one request each. Throws S3Error for metadata that Kelp rejects. */
@@ -63,7 +69,9 @@ export class S3Source implements VersionSource<ListedVersion, S3Version> {
       if (needsCustomerKey(error)) return { encryption: "SSE-C", ...bare };
       throw error;
     }
-    if (headers === undefined) return undefined;
+    // A null version may have been replaced, and an empty one has no download that would notice.
+    if (headers === undefined || (listed.size === 0 && Number(headers["content-length"]) > 0))
+      return undefined;
     const { algorithm, keyId } = encryptionParameters(headers);
     const mode = algorithm?.startsWith("aws:kms") ? "SSE-KMS" : "SSE-S3";
     return {
@@ -75,6 +83,8 @@ export class S3Source implements VersionSource<ListedVersion, S3Version> {
       lock: readLockHeaders(headers, 0),
       encryption: algorithm === undefined ? undefined : mode,
       keyId,
+      storageClass: headers["x-amz-storage-class"],
+      lacksMetadata: Number(headers["x-amz-missing-meta"]) > 0,
     };
   }
 
@@ -98,6 +108,7 @@ export class S3Source implements VersionSource<ListedVersion, S3Version> {
           failures = 1;
           yield chunk;
         }
+        if (offset !== end) throw new OperationError("FAILED", "the server sent incomplete data");
       } catch (error) {
         await this.#client.backOff(error, failures, request);
       } finally {
@@ -132,6 +143,12 @@ export class S3Source implements VersionSource<ListedVersion, S3Version> {
     }
   }
 
+  /** Returns undefined if the server has no object ACLs. */
+  async readAcl(version: ListedVersion): Promise<Buffer | undefined> {
+    const request = { method: "GET", ...this.#address(version, { acl: "" }) } as const;
+    return (await ignoreStatus(this.#client.send(request), 405, 501))?.body;
+  }
+
   async #readTags(version: ListedVersion, headers: Headers): Promise<Tags> {
     if (headers["x-amz-tagging-count"] !== undefined) this.#hasCountedTags = true;
     else if (this.#hasCountedTags) return [];
@@ -146,13 +163,30 @@ export class S3Source implements VersionSource<ListedVersion, S3Version> {
   }
 }
 
+/** A server that lists delete markers separately does not reveal the order of a key's versions. */
+function readPage(page: readonly VersionEntry[]): ListedVersion[] {
+  if (page.some(({ key, isLatest }, at) => isLatest && page[at - 1]?.key === key))
+    throw new OperationError("FAILED", "the server does not list the newest version first");
+  return page.map(toListed);
+}
+
 function toListed(entry: VersionEntry): ListedVersion {
   const { key, versionId, isDeleteMarker, modified } = entry;
   const { size, etag } = isDeleteMarker ? { size: 0, etag: "" } : entry;
   const modifiedAtMs = Date.parse(modified);
-  if (Number.isSafeInteger(size) && size >= 0 && modifiedAtMs >= 0 && /^[!-~]{0,128}$/.test(etag))
-    return { key, id: versionId || "null", isDeleteMarker, size, etag, modifiedAtMs };
-  const problem = `the server listed an invalid size, time or ETag for ${JSON.stringify(key)}`;
+  const isValid =
+    key.length + versionId.length <= MAX_KEY_AND_ID_LENGTH && /^[!-~]{0,128}$/.test(etag);
+  // Without the copy, each string would keep its whole page in memory.
+  if (isValid && Number.isSafeInteger(size) && size >= 0 && modifiedAtMs >= 0)
+    return structuredClone({
+      key,
+      id: versionId || "null",
+      isDeleteMarker,
+      size,
+      etag,
+      modifiedAtMs,
+    });
+  const problem = `the server listed an invalid version of ${JSON.stringify(truncate(key, 200))}`;
   throw new OperationError("FAILED", problem);
 }
 

@@ -27,6 +27,11 @@ const HELP = `
 Run the command again to resume it, or to copy what has changed. It keeps
 objects, tags and settings that were changed in Kelp.`;
 
+const HIDDEN_KEYS_WARNING = `
+MinIO does not list a key such as a/b while the key a exists. Before you delete
+the source, search it for hidden objects: see docs/how-to/move-from-minio.md.
+`;
+
 export function registerImport(program: Command): void {
   const command = subcommand(program, "import", "copy buckets from a remote, with all versions");
   addConfirmOption(addQueryOptions(command))
@@ -80,6 +85,7 @@ function* formatSummaries(buckets: readonly ImportSummary[], options: TableOptio
   const stale = sum(buckets, "stale");
   if (stale > 0)
     yield `Kept ${formatQuantity(stale, "version")} that the source no longer has; see --delete.\n`;
+  if (buckets.some(({ mayHideKeys }) => mayHideKeys)) yield HIDDEN_KEYS_WARNING;
 }
 
 function sum(buckets: readonly ImportSummary[], field: "omitted" | "stale"): number {

@@ -8,6 +8,7 @@ import { Secret } from "../../../cluster/config/config-value.ts";
 import { importBucket } from "../../../gateway/import/import-bucket.ts";
 import type { ImportJob } from "../../../gateway/import/import-job.ts";
 import { connectRemote } from "../../../gateway/remotes/remote.ts";
+import { groupByKey } from "../../../gateway/replication/copy.ts";
 import { transportTo } from "../replication/transport.ts";
 import {
   ENABLE_VERSIONING,
@@ -16,6 +17,7 @@ import {
   startBucket,
 } from "../s3/handlers/gateway-fixture.ts";
 import { completionXml, type Part, type S3Caller } from "../s3/handlers/s3-caller.ts";
+import { DATA_POOL } from "../store/fake-cluster.ts";
 
 const REMOTE = {
   name: "old",
@@ -345,5 +347,126 @@ test.each([/object-lock/, /retention/, /legal-hold/])(
     inject(pattern, failWith(403));
     await expect(run()).rejects.toMatchObject({ status: 403 });
     expect((await here.get("/bucket/a")).status).toBe(404);
+  },
+);
+
+const LISTING = /[?&]versions\b/;
+const SUSPEND_VERSIONING = ENABLE_VERSIONING.replace("Enabled", "Suspended");
+const rewrite =
+  (edit: (xml: string) => string): Edit =>
+  async (response) =>
+    withBody(response, [Buffer.from(edit(`${await buffer(response)}`))]);
+
+test("keeps storage classes, and reports unknown ones, ACLs and withheld metadata", async () => {
+  source.classPools.set("TAPE", DATA_POOL);
+  await there.put("/bucket/a", "1", { "x-amz-storage-class": "STANDARD_IA" });
+  await there.put("/bucket/b", "1", { "x-amz-storage-class": "TAPE" });
+  await there.put("/bucket/c", "1", { "x-amz-acl": "public-read" });
+  await there.put("/bucket/d", "1");
+  await there.put("/bucket?acl", "", { "x-amz-grant-read": 'id="bob"' });
+  inject(/^HEAD \/bucket\/d/, (response) =>
+    Object.assign(response, { headers: { "x-amz-missing-meta": "1" } }),
+  );
+  expect(await run()).toEqual({ copied: [..."abcd"], omitted: ["acl", ..."bcd"] });
+  expect((await here.get("/bucket")).all("StorageClass").slice(0, 2)).toEqual([
+    "STANDARD_IA",
+    "STANDARD",
+  ]);
+  expect((await target.caller("bob").get("/bucket/c")).status).toBe(403);
+});
+
+test("fails a final run that has missed a write", async () => {
+  await there.put("/bucket/b", "1");
+  await there.put("/bucket?lifecycle", LIFECYCLE);
+  inject(/^HEAD/, (response) => there.put("/bucket/a", "late").then(() => response));
+  await expect(run({ isFinal: true })).rejects.toMatchObject({ code: "FAILED" });
+  expect((await here.get("/bucket?lifecycle")).status).toBe(404);
+  expect(await run({ isFinal: true })).toEqual({ copied: ["a"], present: ["b"] });
+});
+
+test("reports versioning that the source has resumed", async () => {
+  await there.put("/bucket?versioning", SUSPEND_VERSIONING);
+  await run();
+  await there.put("/bucket?versioning", ENABLE_VERSIONING);
+  expect(await run()).toEqual({ omitted: ["versioning"] });
+});
+
+test("deletes a replaced null version, but not its successor with a wrong ETag", async () => {
+  await there.put("/bucket/a", "1");
+  await run();
+  source.clock.advance(1_000);
+  await there.put("/bucket/a", "2");
+  await there.put("/bucket?versioning", ENABLE_VERSIONING);
+  inject(
+    /^GET \/bucket\/a\?versionId=null$/,
+    rewrite(() => "3"),
+    Infinity,
+  );
+  expect(await run({ deletesStale: true })).toMatchObject({ deleted: ["a"] });
+  expect(await run({ deletesStale: true })).not.toHaveProperty("deleted");
+  expect((await here.get("/bucket/a")).text).toBe("3");
+});
+
+test("deletes no version that a listing of its key has skipped", async () => {
+  await there.put("/bucket?versioning", ENABLE_VERSIONING);
+  for (const text of "12") await there.put("/bucket/a", text);
+  await run();
+  inject(
+    LISTING,
+    rewrite((xml) => xml.replace(/<Version>.*?<\/Version>/, "")),
+  );
+  expect(await run({ deletesStale: true })).toEqual({ present: ["a"], omitted: ["a"] });
+  await expectIdentical();
+});
+
+test.each<[string, RegExp, string]>([
+  ["does not say that it is complete", /<IsTruncated>\w+<\/IsTruncated>/, ""],
+  ["repeats a version", /<Version>.*<\/Version>/, "$&$&"],
+  ["has its delete markers last", /(<DeleteMarker>.*)(<Version>.*<\/Version>)/, "$2$1"],
+  ["has an oversized ID", /<VersionId>/, `$&${"a".repeat(3_000)}`],
+  [
+    "loops",
+    /<IsTruncated>.*<\/Version>/,
+    "<IsTruncated>true</IsTruncated><NextKeyMarker>PAGE</NextKeyMarker>",
+  ],
+])("rejects a listing that %s", async (_, pattern, replacement) => {
+  await there.put("/bucket?versioning", ENABLE_VERSIONING);
+  await there.put("/bucket/a", "1");
+  await there.delete("/bucket/a");
+  let count = 0;
+  const xml = (await there.get("/bucket?versions")).text.replace(pattern, replacement);
+  inject(
+    LISTING,
+    (response) =>
+      Object.assign(withBody(response, [Buffer.from(xml.replace("PAGE", `${count++ % 3}`))]), {
+        statusCode: 200,
+      }),
+    20,
+  );
+  await expect(run()).rejects.toMatchObject({ code: "FAILED" });
+  expect((await here.get("/bucket?versions")).all("Key")).toEqual([]);
+});
+
+test("gives up on a listing of empty pages", async () => {
+  const list = () => Readable.from(Array(10_001).fill([]));
+  await expect(groupByKey({ list }).next()).rejects.toMatchObject({ code: "FAILED" });
+});
+
+test("reports a download without a body, and an object that is wrongly listed as empty", async () => {
+  for (const key of "ab") await there.put(`/bucket/${key}`, "1");
+  inject(
+    LISTING,
+    rewrite((xml) => xml.replace("<Size>1</Size>", "")),
+  );
+  inject(/^GET \/bucket\/b\?versionId=null$/, failWith(204), 20);
+  expect(await run()).toEqual({ omitted: ["a", "b"] });
+});
+
+test.each([{ Action: "s3:*" }, { NotAction: "s3:GetObject" }])(
+  "omits a policy that hands over the bucket: %j",
+  async (actions) => {
+    await putPolicy({ Effect: "Allow", Principal: "*", Resource: "*", ...actions });
+    expect(await run()).toEqual({ omitted: ["policy"] });
+    expect((await here.get("/bucket?policy")).status).toBe(404);
   },
 );

@@ -74,8 +74,23 @@ interopTool({ command: MINIO, condaPackage: "minio-server" })("MinIO", () => {
     ]);
   });
 
+  test("the search finds hidden objects, which then move with their versions", async () => {
+    const photos = { Bucket: "photos" };
+    await shell("mc mb --with-versioning minio/photos");
+    for (const key of ["a/b", "a/b", "a/c/d", "a", "a", "a-b", "e/f"]) await put(key, photos);
+    const { stdout } = await shell("kelp import minio/photos --owner app --json");
+    expect(JSON.parse(stdout).buckets).toMatchObject([{ copied: 4, mayHideKeys: true }]);
+    const [search, repair = "false"] = readScripts(5);
+    const findHidden = async () => (await shell(`cd data; ${search}`)).stdout.match(/\S+$/gm);
+    expect(await findHidden()).toEqual(["photos/a/b/", "photos/a/c/d/"]);
+    await shell(repair);
+    expect(await findHidden()).toBeNull();
+    expect((await minio.listObjectVersions(photos)).Versions).toHaveLength(5);
+    expect((await kelp.listObjectVersions(photos)).Versions).toHaveLength(7);
+  });
+
   test("replication brings the bucket back", async () => {
-    await followStep(5);
+    await followStep(7);
     const read = async (name: string) =>
       (await describeVersions(minio, name)).map(({ content }) => content);
     await expect.poll(() => read("records-copy"), POLL).toEqual(await read(Bucket));
@@ -205,9 +220,13 @@ function shell(script: string) {
   return promisify(execFile)("sh", ["-euc", `${alias}\n${script}`], { cwd: home, env });
 }
 
-function followStep(step: number) {
+function readScripts(step: number): string[] {
   const section = readFileSync("docs/how-to/move-from-minio.md", "utf8").split(`\n## ${step}. `)[1];
-  const script = /^```sh\n([^`]*)^```$/m.exec(section ?? "")?.[1] ?? "false";
+  return section?.match(/(?<=^```sh\n)[^`]*/gm) ?? [];
+}
+
+function followStep(step: number) {
+  const [script = "false"] = readScripts(step);
   return shell(script.replace("http://minio.example.com:9000", minioUrl));
 }
 

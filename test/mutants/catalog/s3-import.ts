@@ -28,6 +28,14 @@ export const S3_IMPORT_MUTANTS: readonly Mutant[] = [
     killedBy: { test, title: "only its own copies" },
   },
   {
+    name: "s3-import/trusts-listing-for-deletion",
+    invariant: "G40: an import deletes a version only if the source confirms that it is gone.",
+    file: "gateway/import/import-bucket.ts",
+    find: "successor === undefined &&",
+    replace: "successor !== undefined &&",
+    killedBy: { test, title: "has skipped" },
+  },
+  {
     name: "s3-import/replaces-local-setting",
     invariant: "G40: an import keeps a setting that was changed in Kelp.",
     file: "gateway/import/settings.ts",
