@@ -8,6 +8,7 @@
 
 import { hash } from "node:crypto";
 import { S3Error } from "../../client/s3/protocol/s3-error.ts";
+import { assertDefined } from "../../cluster/base/assert.ts";
 import { decodeUtf8, EMPTY_BYTES } from "../../cluster/base/bytes.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import { isClusterError, messageOf } from "../../cluster/base/error.ts";
@@ -203,13 +204,19 @@ async function findReversions(context: OperationContext): Promise<string[]> {
 }
 
 /** Throws if a setting is malformed. */
-function saveBucket(bucket: Bucket): SavedBucket {
-  const { tenant, name } = bucket;
+/** Throws unless the bucket has an ACL, and this build can read all its settings. */
+export function checkSettings(bucket: Omit<SavedBucket, "record">): void {
   const settings = new Map<BucketSetting, Uint8Array>([["acl", EMPTY_BYTES], ...bucket.settings]);
-  for (const [setting, value] of settings) {
-    if (setting === "policy") parseBucketPolicy(decodeUtf8(value), bucket);
-    else decode(SETTING_CODECS[setting], value);
+  for (const [name, value] of settings) {
+    if (name === "policy") parseBucketPolicy(decodeUtf8(value), bucket);
+    else decode(assertDefined(SETTING_CODECS[name], `a codec for ${name}`), value);
   }
+}
+
+function saveBucket(bucket: Bucket): SavedBucket {
+  checkSettings(bucket);
+  const { tenant, name } = bucket;
+  const settings = new Map(bucket.settings);
   // The tokens authorize a change of roles. Their hashes are enough to recognize a replica.
   const site = readSite(bucket);
   const tokens = site?.tokens.map((token) => hash("sha256", token)) ?? [];

@@ -42,7 +42,7 @@ import {
   savedProvider,
 } from "./archive.ts";
 import { BucketPlanner } from "./bucket-plan.ts";
-import { openAccounts, readState } from "./export.ts";
+import { checkSettings, openAccounts, readState } from "./export.ts";
 import { Identities, mayEscapePolicy } from "./identities.ts";
 
 interface Step extends RestoredItem {
@@ -285,6 +285,12 @@ async function planBuckets({ context, backup, local, identities }: Merge): Promi
   );
   const planner = new BucketPlanner({ ...local, identities, storageClasses, webhookIds });
   return backup.buckets.map((saved) => {
+    try {
+      checkSettings(saved);
+    } catch (error) {
+      const note = `this build cannot read its settings: ${messageOf(error)}`;
+      return { kind: "bucket", name: formatBucketName(saved), ...conflict(note) };
+    }
     const { change, ...result } = planner.plan(saved);
     const { createdMs, versioning } = saved.record;
     const apply = async () => {

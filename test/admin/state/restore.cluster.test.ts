@@ -12,7 +12,7 @@ import { exportState, openAccounts, readState } from "../../../admin/state/expor
 import { restoreState } from "../../../admin/state/restore.ts";
 import { type CommandContext, withContext } from "../../../cli/connect/controller.ts";
 import { utf8 } from "../../../cluster/base/bytes.ts";
-import { decode } from "../../../cluster/wire/codec.ts";
+import { decode, encode } from "../../../cluster/wire/codec.ts";
 import { sealClientSecret, updateProviders } from "../../../gateway/oidc/provider.ts";
 import { readSite } from "../../../gateway/store/bucket-replication.ts";
 import { userPath } from "../../../gateway/users/user-journal.ts";
@@ -118,6 +118,21 @@ beforeAll(async () => {
     expect(exported.omissions).toEqual([]);
     data = exported.data;
   });
+});
+
+test("a bucket with an unreadable setting is reported, and does not stop the restore", async () => {
+  const state = decode(clusterState, data);
+  const buckets = state.buckets.map((bucket) => ({
+    ...bucket,
+    settings: new Map(bucket.settings).set(bucket.name === Bucket ? "policy" : "cors", utf8("{")),
+  }));
+  const archive = encode(clusterState, { ...state, buckets });
+  const { items } = await on(second, (context) =>
+    restoreState(context, archive, { isDryRun: true }),
+  );
+  expect(items.filter(({ kind }) => kind === "bucket")).toMatchObject(
+    buckets.map(({ name }) => ({ name, outcome: "conflict" })),
+  );
 });
 
 test("the overview tells replicated buckets from others", () =>
