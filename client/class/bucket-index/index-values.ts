@@ -3,6 +3,7 @@ import {
   bool,
   bytes,
   type Codec,
+  checked,
   list,
   oneOf,
   optional,
@@ -17,6 +18,7 @@ import {
 } from "../../../cluster/wire/codec.ts";
 import { extended, extendedRecord, versioned } from "../../../cluster/wire/versioned.ts";
 import { boundedString } from "../class-method.ts";
+import { MAX_TERM } from "./version-id.ts";
 
 export const MAX_PAGE_ITEMS = 1_000;
 export const MAX_ID_SIZE = 64;
@@ -316,7 +318,7 @@ export function addBacklog(total = NO_BACKLOG, change = NO_BACKLOG, sign: 1 | -1
 
 /** The part of a bucket's replication settings that its shards need. */
 export const shardReplication = record({
-  term: u16,
+  term: checked(u16, (term) => (term <= MAX_TERM ? term : undefined)),
   /** Identifies the configuration, and is never reused. A new epoch makes every version pending. */
   epoch: optional(id),
   /** A replica does not queue the copies that it receives. */

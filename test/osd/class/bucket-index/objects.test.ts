@@ -1,4 +1,6 @@
 import { beforeEach, describe, expect, test } from "vitest";
+import { shardReplication } from "../../../../client/class/bucket-index/index-values.ts";
+import { encode, tryDecode } from "../../../../cluster/wire/codec.ts";
 import { indexClass, type VersionRole } from "../../../../client/class/bucket-index/index-class.ts";
 import { utf8 } from "../../../../cluster/base/bytes.ts";
 import {
@@ -183,3 +185,8 @@ test.each<[number, VersionRole, unknown]>([
     expect(await fixture.call(indexClass.expireVersion, input)).toEqual(result);
   },
 );
+
+test("rejects a term that has no sequence numbers", () => {
+  const bytes = encode(shardReplication, { term: 1 }).fill(0xff, 0, 2);
+  expect(tryDecode(shardReplication, bytes)).toBeUndefined();
+});
