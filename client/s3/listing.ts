@@ -39,7 +39,7 @@ export interface ObjectVersion {
 export interface VersionEntry extends Omit<ListedObject, "type"> {
   readonly versionId: string;
   readonly isDeleteMarker: boolean;
- readonly isLatest?: boolean;
+  readonly isLatest?: boolean;
 }
 
 type Query = Readonly<Record<string, string>>;
@@ -114,7 +114,7 @@ export function listVersions(
         key: keyOf(element, "Key"),
         versionId: textOf(element, "VersionId"),
         isDeleteMarker: element.name === "DeleteMarker",
- isLatest: textOf(element, "IsLatest") === "true",
+        isLatest: textOf(element, "IsLatest") === "true",
         ...readSummary(element),
       })),
       next: ifTruncated(root, {

@@ -96,7 +96,7 @@ export async function prepareBucket(job: ImportJob): Promise<Bucket> {
   await editBucket(job, bucket, async (current) => {
     // An import never suspends versioning, under which local writes would replace versions.
     if (status && current.versioning === "off")
-      await job.buckets.setVersioning(current, status === "Enabled" ? "enabled" : "suspended");
+      await job.buckets.setVersioning(current, status === "Suspended" ? "suspended" : "enabled");
     else if (status === "Enabled" && current.versioning === "suspended")
       job.omit("versioning", "it is enabled at the source, but suspended in Kelp");
     else if (status === "Suspended" && current.versioning === "enabled")

@@ -20,6 +20,7 @@ import {
   replicaHandshake,
   replicaVersion,
 } from "../../gateway/service/replica-protocol.ts";
+import { ServiceError } from "../../gateway/service-error.ts";
 import {
   ReplicatedBucket,
   taggingOf,
@@ -145,7 +146,7 @@ async function finish(site: Site, work: Promise<unknown>): Promise<boolean> {
     isSettled = true;
   });
   await runUntil(site, () => isSettled);
-  return await succeeds(work, OperationError, S3Error);
+  return await succeeds(work, OperationError, S3Error, ServiceError);
 }
 
 async function fuzzImport(trial: Trial): Promise<boolean> {
