@@ -150,10 +150,7 @@ class VersionImport {
     return copy ? "present" : "copied";
   }
 
-  async #handleStale(
-    unmatched: readonly LocalEntry[],
-    listedNull?: ListedVersion,
-  ): Promise<void> {
+  async #handleStale(unmatched: readonly LocalEntry[], listedNull?: ListedVersion): Promise<void> {
     for (const version of unmatched.filter(({ indexed }) => indexed.isImported)) {
       const id = version.id.startsWith("null-") ? "null" : version.id;
       const successor = id === "null" ? listedNull : undefined;

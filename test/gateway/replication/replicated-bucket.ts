@@ -65,7 +65,10 @@ export class ReplicatedBucket<Time extends Clock> extends GatewayFixture<Time> {
   }
 
   /** Runs the replication job on a new gateway. */
-  startReplicator(dayMs = this.gateway.dayMs, onFinished: (stop: () => void) => void = onTestFinished) {
+  startReplicator(
+    dayMs = this.gateway.dayMs,
+    onFinished: (stop: () => void) => void = onTestFinished,
+  ) {
     const gateway = this.startGateway();
     const replicator = new Replicator({ ...gateway, ...this.#link, pool: INDEX_POOL, dayMs });
     const lifetime = new AbortController();

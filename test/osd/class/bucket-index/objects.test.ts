@@ -1,8 +1,8 @@
 import { beforeEach, describe, expect, test } from "vitest";
-import { shardReplication } from "../../../../client/class/bucket-index/index-values.ts";
-import { encode, tryDecode } from "../../../../cluster/wire/codec.ts";
 import { indexClass, type VersionRole } from "../../../../client/class/bucket-index/index-class.ts";
+import { shardReplication } from "../../../../client/class/bucket-index/index-values.ts";
 import { utf8 } from "../../../../cluster/base/bytes.ts";
+import { encode, tryDecode } from "../../../../cluster/wire/codec.ts";
 import {
   AUTHORIZED,
   BUCKET,
