@@ -42,9 +42,7 @@ export function osdReplace(
   if (store === undefined) return edit(pending, `no PG needs osd.${osd}`);
   const destroyed = osdDestroy(pending, destroy, context);
   if (isRejection(destroyed)) return destroyed;
-  // Any loss was recorded when the OSD was marked lost.
-  const map = { ...destroyed.map, lostPgs: pending.lostPgs };
-  const created = osdNew(map, { type: "osdNew", osd, uuid: store.uuid });
+  const created = osdNew(destroyed.map, { type: "osdNew", osd, uuid: store.uuid });
   if (isRejection(created)) return created;
   const change = (crush: CrushMap) => withDisk(crush, osd, store, customClassOf(crush, osd));
   return editCrush(created.map, change, `replaced the store of osd.${osd}`);

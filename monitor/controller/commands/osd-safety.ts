@@ -100,9 +100,14 @@ function assessLoss(
   target: OsdId,
   { pg, state, acting, epoch, lastClean, holders, unsettledMs = 0 }: PgReport,
 ): "safe" | "at-stake" | "undecided" {
-  const downAt = osds.get(target)?.downAt ?? 0;
-  if (downAt === 0 || (lastClean ?? 0) > downAt) return "safe";
-  if (epoch >= downAt && holders?.includes(target) === false) return "safe";
+  const { downAt = 0, lostAt = 0 } = osds.get(target) ?? {};
+  // If the OSD is already marked lost, any loss was recorded then.
+  if (lostAt >= downAt || (lastClean ?? 0) > downAt) return "safe";
+  const hasPrimary = acting.some((osd) => osds.get(osd)?.up);
+  if (holders?.includes(target) === false) {
+    if (epoch >= downAt) return "safe";
+    if (hasPrimary && !isInState(state, "stale")) return "undecided";
+  }
   if ((state & WAITING_STATES) !== 0) return "at-stake";
   // An interrupted create has no PG state, but may have been acknowledged after all (invariant E4).
   if (holders?.includes(target)) return "at-stake";
@@ -110,7 +115,7 @@ function assessLoss(
   if (erasureProfiles.has(pg.pool) && isInState(state, "peered")) return "at-stake";
   if ((state & PEERED_STATES) !== 0 && !isInState(state, "stale"))
     return epoch >= downAt ? "safe" : "undecided";
-  const maySettle = unsettledMs <= MAX_PEERING_MS && acting.some((osd) => osds.get(osd)?.up);
+  const maySettle = unsettledMs <= MAX_PEERING_MS && hasPrimary;
   return maySettle ? "undecided" : "at-stake";
 }
 

@@ -22,6 +22,10 @@ test.each([
   ["is unknown", { state: 0 }],
   ["is stale", { state: pgState("active", "stale") }],
   ["was last reported before the OSD went down", { epoch: MAP.epoch }],
+  [
+    "waited for other OSDs before this one went down",
+    { epoch: MAP.epoch, state: pgState("peering", "down"), holders: osds(0, 1) },
+  ],
 ])("a loss is deferred while a PG %s", (_, change) => {
   const defer = (type: (typeof TYPES)[number], first: object) => {
     const reports = () => cleanReports(DOWN, ({ pg: { seed } }) => (seed === 0 ? first : {}));
@@ -59,7 +63,7 @@ test("purging an OSD does not record the PGs that wait only for other OSDs", () 
   const state = pgState("peering", "down");
   const changes = [
     { state, holders: osds(0, 3) },
-    { state, holders: osds(0, 1), epoch: MAP.epoch },
+    { state: state | pgState("stale"), holders: osds(0, 1), epoch: MAP.epoch },
     { state, holders: osds(0, 1) },
     { state: pgState("active", "stale"), acting: [], lastClean: epoch(DOWN.epoch + 1) },
     { state: pgState("active", "degraded"), holders: osds(0, 3) },
@@ -69,6 +73,16 @@ test("purging an OSD does not record the PGs that wait only for other OSDs", () 
   const context = { stats: { remappedAt: DOWN.epoch, reports } };
   const { map } = runCommand(DOWN, { type: "osdPurge", osd, confirm: true }, context);
   expect(lostSeeds(map)).toEqual([0, 1, 4]);
+});
+
+test("purging an OSD that is already marked lost records no further loss", () => {
+  const contextOf = (change: object) => ({
+    stats: { remappedAt: DOWN.epoch, reports: () => cleanReports(DOWN, () => change) },
+  });
+  const lost = runCommand(DOWN, { type: "osdLost", osd, confirm: true }, contextOf({})).map;
+  const outage = contextOf({ state: pgState("active", "stale"), acting: [] });
+  const { map } = runCommand(lost, { type: "osdPurge", osd, confirm: true }, outage);
+  expect(lostSeeds(map)).toEqual([]);
 });
 
 test("a loss covers the same names after a split", () => {
