@@ -204,6 +204,7 @@ function measure(scale: Scale, progress: Progress): Measurement[] {
       damage: [],
       epochsKept: 1,
       minRequiredEpoch: minEpoch,
+      electedAtMs: 0,
       poolSizeDefault: 3,
       pgsPerOsdMax: 250,
     };

@@ -87,6 +87,7 @@ function buildHealthInput(
   return {
     map,
     nowMs,
+    electedAtMs: leader.electedAtMs,
     wallOffsetMs,
     pgStats: leader.pgs,
     pgs,

@@ -13,6 +13,7 @@ import type { PgStatsTable, PgSummary } from "../stats/pg-stats.ts";
 export interface HealthInput {
   readonly map: OsdMap;
   readonly nowMs: number;
+  readonly electedAtMs: number;
   /** The controller's wall clock minus `nowMs`. */
   readonly wallOffsetMs: number;
   readonly pgStats: PgStatsTable;

@@ -55,7 +55,21 @@ export function* pgChecks(input: HealthInput): Generator<HealthCheck> {
   }
 }
 
-function* availabilityChecks({ pgStats, map, nowMs }: HealthInput): Generator<HealthCheck> {
+/**
+ * A new controller cannot tell how long a PG was inactive before the election. It only warns,
+ * because after an ordinary failover the PG is merely unreported.
+ */
+function* startupChecks({ pgStats, map, nowMs, electedAtMs }: HealthInput): Generator<HealthCheck> {
+  const searches = { any: { stuckState: "inactive", minDurationMs: nowMs - electedAtMs } } as const;
+  const { count, examples } = findPgs(pgStats, map, searches, MAX_HEALTH_DETAILS, nowMs);
+  if (count === 0) return;
+  const summary = `${formatQuantity(count, "pg")} not yet reported active`;
+  const finding = { summary, count, details: examples.map(stateDetail), detailCount: count };
+  yield { ...healthCheck("PG_AVAILABILITY", finding), severity: "HEALTH_WARN" };
+}
+
+function* availabilityChecks(input: HealthInput): Generator<HealthCheck> {
+  const { pgStats, map, nowMs } = input;
   const stuck = { minDurationMs: STUCK_MS } as const;
   const searches = {
     inactive: { stuckState: "inactive", ...stuck },
@@ -68,7 +82,7 @@ function* availabilityChecks({ pgStats, map, nowMs }: HealthInput): Generator<He
     unknown: { stuckState: "inactive", isUnknown: true, ...stuck },
   } satisfies Record<string, PgSearch>;
   const { count, counts, examples } = findPgs(pgStats, map, searches, MAX_HEALTH_DETAILS, nowMs);
-  if (count === 0) return;
+  if (count === 0) return yield* startupChecks(input);
   const parts = Object.entries(counts).flatMap(([name, found]) =>
     found === 0 ? [] : [`${formatQuantity(found, "pg")} ${name}`],
   );

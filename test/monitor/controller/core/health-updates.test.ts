@@ -105,7 +105,26 @@ test("health is computed at election and then every second", () => {
   expect(harness.term.health).not.toBe(first);
 });
 
+test("a new controller warns until every PG has been active", () => {
+  const map = buildOsdMap(TREE, { pools: [{ pgNum: 1 }] });
+  harness = new ControllerHarness({ elected: { map } });
+  const severity = () =>
+    harness.term.health.checks.find(({ code }) => code === "PG_AVAILABILITY")?.severity;
+  const severityWhile = (state: PgStateName) => {
+    const pgs = [pgStat(pg("1.0"), { sequence: harness.nowMs, states: [state] })];
+    harness.sendStats(primary(map, pg("1.0")), { pgs });
+    harness.runFor(2_000);
+    return severity();
+  };
+  expect(severity()).toBe("HEALTH_WARN");
+  expect(severityWhile("peering")).toBe("HEALTH_WARN");
+  expect(severityWhile("active")).toBeUndefined();
+  expect(severityWhile("peering")).toBeUndefined();
+});
+
 test("degraded checks stay raised while a PG is peering", () => {
+  harness.reportAllStats();
+  harness.runFor(1_000);
   const pgId = pg("1.0");
   const codesWhile = (...states: readonly PgStateName[]): string[] => {
     harness.sendStats(primary(harness.map, pgId), {

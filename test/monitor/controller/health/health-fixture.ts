@@ -61,6 +61,7 @@ export function healthInput(given: GivenHealth = {}): HealthInput {
   return {
     map,
     nowMs,
+    electedAtMs: -60_000,
     wallOffsetMs: 0,
     pgStats,
     pgs: summarizePgs(pgStats, map),
