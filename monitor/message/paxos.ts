@@ -103,10 +103,10 @@ export const CONSENSUS_MESSAGES = {
     id: 0x0211,
     body: versioned(1, record({ round: u53, granted: bool, promisedRound: u53, commit: u53 })),
   },
-  /** Phase 1a. `incarnation` is the candidate's. */
+  /** Phase 1a. In this and the following messages, `sender` is the sender's incarnation. */
   prepare: {
     id: 0x0212,
-    body: versioned(1, record({ round: u53, incarnation: u53, commit: u53 })),
+    body: versioned(1, record({ round: u53, sender: u53, commit: u53 })),
   },
   /**
    * Phase 1b: the entries accepted after the prepare's `commit`, without gaps. `incarnation` is the
@@ -115,9 +115,10 @@ export const CONSENSUS_MESSAGES = {
   promise: {
     id: 0x0213,
     body: versioned(
-      1,
+      2,
       record({
         round: u53,
+        sender: u53,
         incarnation: u53,
         commit: u53,
         accepted: list(acceptedEntry, { max: MAX_ENTRIES }),
@@ -131,8 +132,14 @@ export const CONSENSUS_MESSAGES = {
   accept: {
     id: 0x0220,
     body: versioned(
-      1,
-      record({ round: u53, prevSlot: u53, commit: u53, sizes: list(u32, { max: MAX_ENTRIES }) }),
+      2,
+      record({
+        round: u53,
+        sender: u53,
+        prevSlot: u53,
+        commit: u53,
+        sizes: list(u32, { max: MAX_ENTRIES }),
+      }),
     ),
   },
   /**
@@ -153,9 +160,10 @@ export const CONSENSUS_MESSAGES = {
   heartbeat: {
     id: 0x0222,
     body: versioned(
-      1,
+      2,
       record({
         round: u53,
+        sender: u53,
         sequence: u53,
         incarnation: u53,
         commit: u53,

@@ -28,7 +28,7 @@ import {
 export function onPrepare(
   state: ConsensusState,
   from: NodeId,
-  { round, incarnation, commit }: MessageOf<"prepare">,
+  { round, sender: incarnation, commit }: MessageOf<"prepare">,
   nowMs: number,
   out: Effects,
 ): void {
@@ -52,7 +52,7 @@ export function onPrepare(
   const promise: ConsensusEffect = {
     type: "send",
     to: from,
-    message: { type: "promise", round, incarnation, commit, accepted },
+    message: { type: "promise", round, sender: state.incarnation, incarnation, commit, accepted },
     payload: entries.map((entry) => entry.value),
   };
   out.push({ type: "persist", writes, then: [promise] });

@@ -139,6 +139,13 @@ export function onHello(
   const isRequest = replyTo === 0;
   const peer = getPeer(state, from);
   peer.claimedAddress = message.address;
+  const isUnchanged =
+    peer.incarnation === incarnation && [0, state.incarnation].includes(peerIncarnation);
+  if (state.memberState === "rejoining" && peer.knowsOurIncarnation && !isUnchanged) {
+    // Since its report, the peer may have counted the votes of another process with our id.
+    peer.knowsOurIncarnation = false;
+    state.rejoinTarget = undefined;
+  }
   if (peer.incarnation !== incarnation) {
     // This may be a delayed hello from a dead incarnation. Only a response to a request sent after
     // the known incarnation was recorded proves that it is newer.

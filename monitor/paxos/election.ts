@@ -215,7 +215,7 @@ function prepareMessage(
   { incarnation }: ConsensusState,
   { round, preparedCommit }: CandidateRole,
 ): MessageOf<"prepare"> {
-  return { type: "prepare", round, incarnation, commit: preparedCommit };
+  return { type: "prepare", round, sender: incarnation, commit: preparedCommit };
 }
 
 /** Counts a promise. The candidate's own needs no `entries`: they are read from its log. */

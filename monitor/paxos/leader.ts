@@ -338,7 +338,8 @@ function replicate(
     const values = entries.map(({ value }) => value);
     const sizes = values.map(({ byteLength }) => byteLength);
     const prevSlot = progress.next - 1;
-    send(out, node, { type: "accept", round: role.round, prevSlot, commit, sizes }, values);
+    const sender = state.incarnation;
+    send(out, node, { type: "accept", round: role.round, sender, prevSlot, commit, sizes }, values);
     progress.next += entries.length;
     progress.sentCommit = commit;
   } while (progress.next <= to);
@@ -365,6 +366,7 @@ function sendHeartbeats(
     send(out, node, {
       type: "heartbeat",
       round: role.round,
+      sender: state.incarnation,
       sequence: role.sequence,
       incarnation: getPeer(state, node).incarnation,
       commit: state.commit,

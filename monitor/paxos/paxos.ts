@@ -101,7 +101,8 @@ function onMessage(
     else sendHello(state, from, out);
     if (!state.others.includes(from)) return;
   }
-  getPeer(state, from).heardAtMs = nowMs;
+  const peer = getPeer(state, from);
+  peer.heardAtMs = nowMs;
   if (message.type === "hello") {
     onHello(state, from, message, nowMs, out);
     return;
@@ -110,7 +111,10 @@ function onMessage(
     onForm(state, from, message, nowMs, out);
     return;
   }
-  if (isInSameEnsemble(state, from)) onPeerMessage(state, { from, message, payload }, nowMs, out);
+  // The process of a replaced store may still run, and reconnect before any hello (invariant M1).
+  const isCurrent = !("sender" in message) || message.sender === peer.incarnation;
+  if (isCurrent && isInSameEnsemble(state, from))
+    onPeerMessage(state, { from, message, payload }, nowMs, out);
   else sendHello(state, from, out);
 }
 

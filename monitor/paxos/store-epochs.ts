@@ -6,8 +6,8 @@
  * above all earlier ones of its monitor after a rejoin. A new store votes only once the voters have
  * durably recorded its epoch.
  *
- * Every hello carries all epochs that its sender knows, and a monitor ignores a peer until it has
- * that peer's hello. A replaced store thus learns of its successor before it can vote. The epochs
+ * Every hello carries all epochs that its sender knows, and a monitor ignores a process until it has
+ * its hello. A replaced store thus learns of its successor before it can vote. The epochs
  * are kept outside the log, because a lagging voter must enforce them without a quorum.
  */
 import { MAX_STORE_EPOCHS } from "../message/paxos.ts";
@@ -21,10 +21,10 @@ export function storeEpochOf({ storeEpochs }: MemberView, node: NodeId): number 
   return storeEpochs.get(node) ?? 0;
 }
 
-/** Whether `peer` knows of a later store of `node`. A rejoining store has yet to get its epoch. */
-export function isReplaced(node: NodeId, own: MemberView, peer: MemberView): boolean {
-  if (own.memberState === "rejoining" || own.ensembleId !== peer.ensembleId) return false;
-  return storeEpochOf(own, node) < storeEpochOf(peer, node);
+/** Whether `other` knows of a later store of `node`. A rejoining store has yet to get its epoch. */
+export function isReplaced(node: NodeId, store: MemberView, other: MemberView): boolean {
+  if (store.memberState === "rejoining" || store.ensembleId !== other.ensembleId) return false;
+  return storeEpochOf(store, node) < storeEpochOf(other, node);
 }
 
 /** Durably records the given epochs, and returns whether any of them is new. */

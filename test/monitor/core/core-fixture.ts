@@ -131,6 +131,7 @@ export class CoreFixture {
     const message = {
       type: "accept",
       round,
+      sender: 100 + from,
       prevSlot: slot - 1,
       commit: slot,
       sizes: [value.byteLength],
@@ -141,7 +142,10 @@ export class CoreFixture {
   /** Delivers the leader's heartbeat. Without `hasQuorum`, it does not renew the quorum lease. */
   heartbeat(commit: number, { round = 1, from = 2, hasQuorum = true } = {}): void {
     const lastAckAtMs = hasQuorum ? this.nowMs : Number.NEGATIVE_INFINITY;
-    this.receive(from, heartbeat(round, { incarnation: 7, commit, lastAckAtMs }));
+    this.receive(
+      from,
+      heartbeat(round, { sender: 100 + from, incarnation: 7, commit, lastAckAtMs }),
+    );
   }
 
   connect(client: number): void {

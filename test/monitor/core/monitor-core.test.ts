@@ -237,7 +237,14 @@ describe("a leader", () => {
     if (role.type !== "preCandidate") throw new Error("no election started");
     const { round } = role;
     core.receive(2, { type: "preVoteReply", round, granted: true, promisedRound: 1, commit: 1 });
-    core.receive(2, { type: "promise", round, incarnation: 7, commit: 1, accepted: [] });
+    core.receive(2, {
+      type: "promise",
+      round,
+      sender: 102,
+      incarnation: 7,
+      commit: 1,
+      accepted: [],
+    });
     return core;
   }
 
@@ -280,7 +287,14 @@ describe("a leader", () => {
     core.heartbeat(1, { round: 9, from: 3 });
     expect(core.state.submitted.size).toBe(0);
     core.receive(3, { type: "takeOver", round: 9 });
-    core.receive(2, { type: "promise", round: 10, incarnation: 7, commit: 1, accepted: [] });
+    core.receive(2, {
+      type: "promise",
+      round: 10,
+      sender: 102,
+      incarnation: 7,
+      commit: 1,
+      accepted: [],
+    });
     core.receiveSession(3, { type: "forward" }, encodeEntries([createSession(1)]));
     expect(proposedConnections(core)).toContain(1);
   });

@@ -47,6 +47,7 @@ const hello = {
 
 const heartbeat = {
   round: 1,
+  sender: 9,
   sequence: 2,
   incarnation: 3,
   commit: 4,
@@ -72,20 +73,27 @@ const GOLDEN: readonly [ConsensusMessage, string][] = [
     { type: "preVoteReply", round: 1, granted: true, promisedRound: 2, commit: 3 },
     `01${u53(1)}01${u53(2, 3)}`,
   ],
-  [{ type: "prepare", round: 1, incarnation: 2, commit: 3 }, `01${u53(1, 2, 3)}`],
+  [{ type: "prepare", round: 1, sender: 2, commit: 3 }, `01${u53(1, 2, 3)}`],
   [
-    { type: "promise", round: 1, incarnation: 2, commit: 3, accepted: [{ round: 4, size: 5 }] },
-    `01${u53(1, 2, 3)}01000000${u53(4)}05000000`,
+    {
+      type: "promise",
+      round: 1,
+      sender: 9,
+      incarnation: 2,
+      commit: 3,
+      accepted: [{ round: 4, size: 5 }],
+    },
+    `02${u53(1, 9, 2, 3)}01000000${u53(4)}05000000`,
   ],
   [{ type: "nack", round: 1, promisedRound: 2, commit: 3 }, `01${u53(1, 2, 3)}`],
   [
-    { type: "accept", round: 1, prevSlot: 2, commit: 3, sizes: [4, 5] },
-    `01${u53(1, 2, 3)}020000000400000005000000`,
+    { type: "accept", round: 1, sender: 9, prevSlot: 2, commit: 3, sizes: [4, 5] },
+    `02${u53(1, 9, 2, 3)}020000000400000005000000`,
   ],
   [{ type: "accepted", round: 1, incarnation: 2, upTo: 3, hasGap: true }, `01${u53(1, 2, 3)}01`],
   [
     { type: "heartbeat", ...heartbeat },
-    `01${u53(1, 2, 3, 4)}000000000000e03f000000000000f0ff${u53(5, 6)}`,
+    `02${u53(1, 9, 2, 3, 4)}000000000000e03f000000000000f0ff${u53(5, 6)}`,
   ],
   [
     { type: "heartbeatAck", round: 1, incarnation: 2, sequence: 3, sentAtMs: 1 },
@@ -124,11 +132,12 @@ describe("Paxos messages", () => {
   test("reject an oversized count before allocating", () => {
     const bytes = encode(CONSENSUS_MESSAGES.accept.body, {
       round: 1,
+      sender: 9,
       prevSlot: 2,
       commit: 3,
       sizes: [],
     });
-    bytes.fill(0xff, 25, 29);
+    bytes.fill(0xff, 33, 37);
     expect(() => decode(CONSENSUS_MESSAGES.accept.body, bytes)).toThrow(CodecError);
   });
 });

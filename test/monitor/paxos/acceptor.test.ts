@@ -13,7 +13,8 @@ function deliverTo3(
 ) {
   cluster.lose();
   const payload = new Uint8Array(Buffer.concat(values.map(utf8)));
-  cluster.deliverMessage({ from, to: 3, message, payload });
+  const sender = "sender" in message && { sender: cluster.state(from).incarnation };
+  cluster.deliverMessage({ from, to: 3, message: { ...message, ...sender }, payload });
   const takeResponses = () =>
     cluster
       .lose({ from: 3 })
@@ -31,11 +32,11 @@ function accept(
   commit: number,
   ...sizes: number[]
 ): ConsensusMessage {
-  return { type: "accept", round, prevSlot, commit, sizes };
+  return { type: "accept", round, sender: 0, prevSlot, commit, sizes };
 }
 
 function prepare(round: number, commit: number): ConsensusMessage {
-  return { type: "prepare", round, incarnation: 77, commit };
+  return { type: "prepare", round, sender: 0, commit };
 }
 
 describe("an acceptor that promised round 5 to member 2", () => {
@@ -65,7 +66,7 @@ describe("an acceptor that promised round 5 to member 2", () => {
   test("repeats the promise to the same candidate", () => {
     const { afterSync } = deliverTo3(withPromise(), 2, prepare(5, 1));
     expect(afterSync).toEqual([
-      { type: "promise", round: 5, incarnation: 77, commit: 1, accepted: [] },
+      { type: "promise", round: 5, sender: 1_003, incarnation: 1_002, commit: 1, accepted: [] },
     ]);
   });
 
@@ -120,7 +121,8 @@ describe("an acceptor", () => {
       {
         type: "promise",
         round: 4,
-        incarnation: 77,
+        sender: 1_003,
+        incarnation: 1_002,
         commit: 1,
         accepted: [
           { round: 1, size: 1 },

@@ -159,7 +159,7 @@ describe("bootstrap", () => {
     cluster.deliverMessage({
       from: 3,
       to: 2,
-      message: { type: "prepare", round: 9, incarnation: 1, commit: 9 },
+      message: { type: "prepare", round: 9, sender: foreign.incarnation, commit: 9 },
     });
     expect(cluster.state(2).promise.round).toBe(0);
     cluster.sync(2);
@@ -221,7 +221,9 @@ describe("a member that lost its disk", () => {
     cluster.nominate(2, 3);
     cluster.deliver({ type: "prepare", from: 2, to: 3 });
     cluster.sync(3);
-    const delayed = [...cluster.lose({ type: "promise" }), ...cluster.lose({ from: 1, to: 3 })];
+    cluster.deliver({ type: "promise" });
+    cluster.lose({ from: 2 });
+    const delayed = cluster.lose({ from: 1, to: 3 });
     cluster.wipeAndRejoin(3, [1, 2]);
     expect(memberStates(cluster)).toEqual(["acceptor", "acceptor", "acceptor"]);
     for (const envelope of delayed) cluster.deliverMessage(envelope);
@@ -339,6 +341,55 @@ describe("a replaced store", () => {
     cluster.elect(2);
     expect(cluster.logOf(2).join()).toContain("known to 1 and 3");
     expect(cluster.violations).toEqual([]);
+  });
+
+  test.each([
+    { candidate: 2, voter: 3 },
+    { candidate: 3, voter: 2 },
+  ])("does not elect $candidate if its process resumes", ({ candidate, voter }) => {
+    const cluster = withLeader();
+    const resumeOldProcess = cluster.suspend(3);
+    replaceStore(cluster, 3);
+    cluster.propose(1, "known to 1 and 3");
+    cluster.exchange(1, 3);
+    cluster.crash(1);
+    cluster.lose();
+    resumeOldProcess();
+    cluster.nominate(candidate, voter);
+    cluster.exchange(2, 3);
+    expect(cluster.state(candidate).role.type).not.toBe("leader");
+    expect([...cluster.failed]).toEqual([3]);
+  });
+
+  test("commits nothing if its process resumes as the leader", () => {
+    const cluster = withLeader();
+    const resumeOldProcess = cluster.suspend(1);
+    cluster.wipeAndRejoin(1, [2, 3]);
+    expect(cluster.state(1).memberState).toBe("acceptor");
+    cluster.lose();
+    resumeOldProcess();
+    const slot = cluster.propose(1, "unknown to the new store");
+    cluster.exchange(1, 2);
+    expect(cluster.state(1).commit).toBeLessThan(slot);
+  });
+
+  test.each([false, true])("repeats an overtaken rejoin (peers restart: %s)", (restarts) => {
+    const cluster = withLeader();
+    cluster.wipe(3);
+    cluster.tick(3);
+    while (cluster.state(3).rejoinTarget === undefined) cluster.deliverNext();
+    const resumeRejoin = cluster.suspend(3);
+    cluster.lose();
+    replaceStore(cluster, 3);
+    const bootOtherDisk = cluster.keepDisk(3);
+    if (restarts) for (const node of [1, 2]) cluster.restart(node);
+    resumeRejoin();
+    cluster.tick(3);
+    run(cluster, 3_000);
+    expect(cluster.state(3).memberState).toBe("acceptor");
+    bootOtherDisk();
+    run(cluster, 500);
+    expect([...cluster.failed]).toEqual([3]);
   });
 
   test("forms no quorum with another replaced store", () => {

@@ -61,6 +61,7 @@ export function heartbeat(
   return {
     type: "heartbeat",
     round,
+    sender: 5,
     sequence: 1,
     commit: 0,
     slot: 0,

@@ -36,7 +36,8 @@ function deliverPromise(cluster: ScriptedEnsemble, to: NodeId, from: NodeId, tex
   const accepted = entries.map(([text, round]) => ({ round: Number(round), size: text.length }));
   const { round, preparedCommit: commit } = role;
   const payload = utf8(entries.map(([text]) => text).join(""));
-  const message: ConsensusMessage = { type: "promise", round, incarnation, commit, accepted };
+  const sender = cluster.state(from).incarnation;
+  const message = { type: "promise", round, sender, incarnation, commit, accepted } as const;
   cluster.deliverMessage({ from, to, message, payload });
 }
 
@@ -58,7 +59,11 @@ describe("a pre-vote", () => {
   });
 
   function deliverHeartbeat(cluster: ScriptedEnsemble): void {
-    cluster.deliverMessage({ from: 1, to: 3, message: heartbeat(1, { sequence: 9, commit: 1 }) });
+    cluster.deliverMessage({
+      from: 1,
+      to: 3,
+      message: heartbeat(1, { sender: cluster.state(1).incarnation, sequence: 9, commit: 1 }),
+    });
     cluster.lose();
   }
 
@@ -133,7 +138,15 @@ describe("a candidate", () => {
   ])("does not count a promise %s", (_what, changes) => {
     const { cluster, round } = withCandidate();
     const { incarnation } = cluster.state(2);
-    const validPromise = { type: "promise", round, incarnation, commit: 1, accepted: [] } as const;
+    const sender = cluster.state(3).incarnation;
+    const validPromise = {
+      type: "promise",
+      round,
+      sender,
+      incarnation,
+      commit: 1,
+      accepted: [],
+    } as const;
     cluster.deliverMessage({ from: 3, to: 2, message: { ...validPromise, ...changes } });
     expect(cluster.state(2).role.type).toBe("candidate");
     cluster.deliverMessage({ from: 3, to: 2, message: validPromise });

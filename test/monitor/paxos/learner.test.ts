@@ -35,7 +35,8 @@ function chosen(prevSlot: number, commit: number, texts: string[], round = 1) {
 /** Makes member 3 accept one value per character, from slot 2 onwards. */
 function deliverAccept(cluster: ScriptedEnsemble, values: string): void {
   const sizes = Array(values.length).fill(1);
-  const message = { type: "accept", round: 1, prevSlot: 1, commit: 1, sizes } as const;
+  const sender = cluster.state(1).incarnation;
+  const message = { type: "accept", round: 1, sender, prevSlot: 1, commit: 1, sizes } as const;
   cluster.deliverMessage({ from: 1, to: 3, message, payload: utf8(values) });
 }
 

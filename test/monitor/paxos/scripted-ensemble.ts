@@ -288,6 +288,13 @@ export class ScriptedEnsemble {
     return () => this.#boot(node, host);
   }
 
+  /** Returns a function that resumes the member's present process, even after a wipe. */
+  suspend(node: NodeId): () => void {
+    const host = { ...this.#host(node) };
+    this.crash(node);
+    return () => this.#hosts.set(node, host);
+  }
+
   /** Makes this member the leader by firing only its election timer. */
   elect(node: NodeId): void {
     for (let tries = 0; tries < 20 && this.state(node).role.type !== "leader"; tries++) {

@@ -57,18 +57,26 @@ const messages = fc.oneof(
   fc.record({
     type: literal("prepare"),
     round: numbers,
-    incarnation: incarnations,
+    sender: incarnations,
     commit: numbers,
   }),
   fc.record({
     type: literal("promise"),
+    sender: incarnations,
     round: numbers,
     incarnation: incarnations,
     commit: numbers,
     accepted: entries,
   }),
   fc.record({ type: literal("nack"), round: numbers, promisedRound: numbers, commit: numbers }),
-  fc.record({ type: literal("accept"), round: numbers, prevSlot: numbers, commit: numbers, sizes }),
+  fc.record({
+    type: literal("accept"),
+    sender: incarnations,
+    round: numbers,
+    prevSlot: numbers,
+    commit: numbers,
+    sizes,
+  }),
   fc.record({
     type: literal("accepted"),
     round: numbers,
@@ -78,6 +86,7 @@ const messages = fc.oneof(
   }),
   fc.record({
     type: literal("heartbeat"),
+    sender: incarnations,
     round: numbers,
     sequence: numbers,
     incarnation: incarnations,

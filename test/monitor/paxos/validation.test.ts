@@ -30,7 +30,7 @@ describe("validateMessage", () => {
     [HELLO, {}],
     [HELLO, { memberState: "empty", ensembleId: undefined }],
     [{ type: "preVote", round: MAX_ROUND, commit: 0 }, {}],
-    [{ type: "accept", round: 1, prevSlot: 7, commit: 9, sizes: [2, 0, 1] }, {}],
+    [{ type: "accept", round: 1, sender: 5, prevSlot: 7, commit: 9, sizes: [2, 0, 1] }, {}],
     [CHOSEN, { entries: [{ round: 1, size: 3 }] }],
     [ACCEPTED, { upTo: 1 }],
     [ACCEPTED, { round: 7, upTo: HUGE }],
@@ -56,12 +56,13 @@ describe("validateMessage", () => {
       {},
       "promised round",
     ],
-    [{ type: "prepare", round: HUGE, incarnation: 5, commit: 0 }, {}, "round"],
+    [{ type: "prepare", round: HUGE, sender: 5, commit: 0 }, {}, "round"],
     [{ type: "nack", round: 1, promisedRound: HUGE, commit: 0 }, {}, "promised round"],
     [{ type: "takeOver", round: HUGE }, {}, "round"],
     [
       {
         type: "promise",
+        sender: 5,
         round: 1,
         incarnation: 5,
         commit: 0,
@@ -71,12 +72,12 @@ describe("validateMessage", () => {
       "entry round",
     ],
     [
-      { type: "accept", round: 1, prevSlot: HUGE, commit: 0, sizes: [3] },
+      { type: "accept", round: 1, sender: 5, prevSlot: HUGE, commit: 0, sizes: [3] },
       {},
       `slot ${HUGE} is out of range`,
     ],
     [
-      { type: "accept", round: 1, prevSlot: 1, commit: 0, sizes: [4] },
+      { type: "accept", round: 1, sender: 5, prevSlot: 1, commit: 0, sizes: [4] },
       {},
       "sizes total 4 bytes, but the payload has 3",
     ],

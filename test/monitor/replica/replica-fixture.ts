@@ -129,7 +129,7 @@ export class ReplicaFixture {
   /** Delivers an accept from member 2, the leader of round 1. */
   accept(prevSlot: number, commit: number, values: readonly Uint8Array[]): void {
     const sizes = values.map(({ byteLength }) => byteLength);
-    const message = { type: "accept", round: 1, prevSlot, commit, sizes } as const;
+    const message = { type: "accept", round: 1, sender: 5, prevSlot, commit, sizes } as const;
     this.receive(message, new Uint8Array(Buffer.concat(values)));
   }
 

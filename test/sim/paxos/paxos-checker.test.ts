@@ -29,18 +29,30 @@ class History {
 
   prepare(node: number, round: number): this {
     this.#sync(node, promiseWrite({ round, node }));
-    return this.send(node, 0, { type: "prepare", round, incarnation: 1, commit: 0 });
+    return this.send(node, 0, { type: "prepare", round, sender: 1, commit: 0 });
   }
 
   promise(node: number, to: number, round: number, entry?: [round: number, text: string]): this {
     this.#sync(node, promiseWrite({ round, node: to }));
     const accepted = entry === undefined ? [] : [{ round: entry[0], size: 1 }];
-    const message = { type: "promise", round, incarnation: 1, commit: 0, accepted } as const;
+    const message = {
+      type: "promise",
+      round,
+      sender: 1,
+      incarnation: 1,
+      commit: 0,
+      accepted,
+    } as const;
     return this.send(node, to, message, entry?.[1]);
   }
 
   propose(node: number, round: number, text: string): this {
-    return this.send(node, 0, { type: "accept", round, prevSlot: 0, commit: 0, sizes: [1] }, text);
+    return this.send(
+      node,
+      0,
+      { type: "accept", round, sender: 1, prevSlot: 0, commit: 0, sizes: [1] },
+      text,
+    );
   }
 
   store(node: number, round: number, text: string): this {
@@ -69,7 +81,14 @@ class History {
 
   proposeAt(from: number, slot: number, { round, value }: LogEntry): this {
     const sizes = [value.byteLength];
-    const message = { type: "accept", round, prevSlot: slot - 1, commit: 0, sizes } as const;
+    const message = {
+      type: "accept",
+      round,
+      sender: 1,
+      prevSlot: slot - 1,
+      commit: 0,
+      sizes,
+    } as const;
     this.checker.sent({ from, to: 0, message, payload: value });
     return this;
   }
