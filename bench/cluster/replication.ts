@@ -37,7 +37,7 @@ import {
 
 const { BENCH_PARTS, BENCH_PENDING = "1000000" } = process.env;
 const SIZES = {
-  full: { small: 3_000, large: 36, pending: Number(BENCH_PENDING), roundCount: 15, roundMs: 1_000 },
+  full: { small: 3_000, large: 72, pending: Number(BENCH_PENDING), roundCount: 15, roundMs: 1_000 },
   tiny: { small: 20, large: 1, pending: 100, roundCount: 1, roundMs: 200 },
 };
 const ROUND_TRIP_MS = 50;

@@ -25,6 +25,8 @@ const MAX_RETRY_MS = 300_000;
 const FULL_PAUSE_MS = 2_000;
 const MAX_RECENT_KEYS = 4_096;
 const MAX_KEYS_PER_LOOKUP = 256;
+/** Pages of a key's versions that wait for its earlier ones. They hold no shared slot. */
+const MAX_WAITING_PAGES = 64;
 
 export interface SchedulerOptions {
   readonly bucket: Bucket;
@@ -68,6 +70,7 @@ export class Scheduler {
   readonly #small: Lane;
   readonly #large: Lane;
   readonly #tasks = new Map<string, KeyTask>();
+  readonly #pageSlots = new Semaphore(MAX_WAITING_PAGES);
   /** Keys to look up again when their task ends. */
   readonly #deferred = new Set<string>();
 
@@ -154,7 +157,7 @@ export class Scheduler {
   /** The versions of a key can span pages. Its later pages follow the first, to keep their order. */
   async #startTasks(
     keys: AsyncIterable<PendingKey>,
-    slots: Semaphore,
+    keySlots: Semaphore,
     select: (pending: PendingKey) => "send" | "skipPage" | "skipKey",
   ) {
     const { clock, signal } = this.#options;
@@ -173,6 +176,7 @@ export class Scheduler {
       }
       if (this.#sender.refusal !== undefined) await pause(clock, FULL_PAUSE_MS, signal);
       const startMs = clock.nowMs();
+      const slots = previous === undefined ? keySlots : this.#pageSlots;
       await slots.acquire();
       if (hasFailed(pending)) spent.retryingMs += clock.nowMs() - startMs;
       last = { key, task: this.#startTask(pending, previous, slots) };

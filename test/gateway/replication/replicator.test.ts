@@ -511,6 +511,36 @@ test.each([
   expect(await sites.statusOf("9-old")).toBe("PENDING");
 });
 
+test.runIf(KELP_LONG)(
+  "keeps the order of a key whose versions span pages",
+  { timeout: 120_000 },
+  async () => {
+    const sites = await Sites.create("plain");
+    for (let index = 0; index < 600; index++)
+      await sites.s3.put("/bucket/a", Buffer.alloc(index === 550 ? 270_000 : 8, `${index} `));
+    await sites.configure();
+    sites.startReplicator();
+    await sites.expectSame();
+  },
+);
+
+test.runIf(KELP_LONG)(
+  "a new large object takes turns with the parts of others",
+  { timeout: 120_000 },
+  async () => {
+    const sites = await Sites.create("Kelp");
+    for (const key of "abcdef") await sites.upload(key, Array(7).fill(Buffer.alloc(5 << 20)));
+    sites.fault = ({ path }, send) =>
+      path.includes("partN") && sleep(sites.clock, 9_000).then(send);
+    await sites.configure();
+    sites.startReplicator();
+    await sites.runFor(3_000);
+    await sites.s3.put("/bucket/new", Buffer.alloc(270_000));
+    await sites.runUntil(async () => (await sites.statusOf("new")) === "COMPLETED");
+    for (const key of "abcdef") expect(await sites.statusOf(key)).toBe("PENDING");
+  },
+);
+
 test("all buckets share the remote's bandwidth limit", async () => {
   const sites = await Sites.create("Kelp");
   sites.remote = { ...sites.remote, bytesPerSecond: 50_000 };

@@ -36,6 +36,22 @@ export const REPLICATOR_MUTANTS: readonly Mutant[] = [
     killedBy: { test, title: "without making it current" },
   },
   {
+    name: "replicator/two-tasks-per-key",
+    invariant: "G39: the versions of a key are sent one at a time.",
+    file: "gateway/replication/scheduler.ts",
+    find: "(this.#tasks.get(key) ?? previous) !== previous",
+    replace: "false",
+    killedBy: { test, title: "nor a stalled key" },
+  },
+  {
+    name: "replicator/new-writes-join-backlog",
+    invariant: "A backlog does not delay new writes.",
+    file: "gateway/store/buckets.ts",
+    find: "onPending?.(bucket, key)",
+    replace: "onPending?.(bucket)",
+    killedBy: { test, title: "overtake a backlog" },
+  },
+  {
     name: "replicator/lease-never-expires",
     invariant: "G39: one gateway sends at a time.",
     file: "gateway/replication/replicator.ts",
