@@ -11,7 +11,7 @@ import { encodeXml } from "../../client/s3/protocol/xml-writer.ts";
 import type { S3Client, S3Endpoint } from "../../client/s3/s3-client.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import { formatBytes } from "../../cluster/base/format.ts";
-import { Semaphore, SerialQueue } from "../../cluster/base/waiters.ts";
+import { Semaphore } from "../../cluster/base/waiters.ts";
 import { Secret } from "../../cluster/config/config-value.ts";
 import { MAX_OPERATION_STEPS } from "../../cluster/message/osd-op.ts";
 import { realClock } from "../../cluster/runtime/real-clock.ts";
@@ -44,6 +44,8 @@ const ROUND_TRIP_MS = 50;
 const PUT = { operation: "put", size: 4 << 10, concurrency: 32 } as const;
 /** The lag of one in this many writes is measured, because polling loads the target. */
 const LAG_SAMPLING = 20;
+/** With only one, a response time of 50 ms would make the polls themselves fall behind. */
+const MAX_CONCURRENT_POLLS = 4;
 const POLLING = { intervalMs: 100, timeoutMs: 3_600_000 };
 
 interface Setup {
@@ -165,7 +167,7 @@ async function measureLag(setup: Setup): Promise<Measurement[]> {
     new ConnectionPool(setup.target.endpoint),
   ];
   // Polling all samples at once would add load in proportion to the lag. This overestimates it.
-  const polls = new SerialQueue();
+  const polls = new Semaphore(MAX_CONCURRENT_POLLS);
   const lags: number[] = [];
   const write = async (index: number): Promise<void> => {
     expectStatus(await sources.send("PUT", `/${bucket}/${index}`, body), 200);
