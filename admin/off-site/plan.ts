@@ -5,6 +5,7 @@ import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { utf8 } from "../../cluster/base/bytes.ts";
 import { configError } from "../../cluster/base/error.ts";
 import { formatDuration } from "../../cluster/base/format.ts";
+import { DURATION_UNITS } from "../../cluster/base/units.ts";
 import { BACKUP_PLAN_PATH, BACKUP_RESULTS_PATH } from "../../cluster/coordination/paths.ts";
 import { readChildNodes } from "../../cluster/coordination/read-many.ts";
 import { MAX_HEALTH_DETAILS } from "../../cluster/message/query.ts";
@@ -20,17 +21,18 @@ import {
   tryDecode,
   u53,
 } from "../../cluster/wire/codec.ts";
-import { versioned } from "../../cluster/wire/versioned.ts";
+import { extendedRecord, versioned } from "../../cluster/wire/versioned.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { readNode, updateNode } from "../../cluster/zookeeper/recipe/update-node.ts";
 
 export const MAX_EXCLUDED = 1_000;
+/** The time in which the backups download and check all data that they reuse. 0 turns that off. */
+export const DEFAULT_VERIFY_MS = 90 * DURATION_UNITS.d;
 const KEY_CONTEXT = utf8("backup key");
 const DAMAGED = `${BACKUP_PLAN_PATH} is damaged; run kelp backup disable, and enable backups again`;
 
-export const backupPlan = versioned(
-  1,
-  record({
+export const backupPlan = extendedRecord(
+  {
     /** A disabled plan remains, so that the key does. */
     isEnabled: bool,
     /** When the settings last changed. */
@@ -44,7 +46,8 @@ export const backupPlan = versioned(
     excluded: list(str, { max: MAX_EXCLUDED }),
     sealedKey: bytes,
     isKeySaved: bool,
-  }),
+  },
+  { verifyMs: optional(u53) },
 );
 export type Plan = TypeOf<typeof backupPlan>;
 

@@ -10,8 +10,9 @@ import { promisify } from "node:util";
 import { constants, deflateRaw, deflateRawSync, inflateRaw } from "node:zlib";
 import { NONCE_SIZE, openRecord, sealRecord } from "../../cluster/auth/gcm.ts";
 import { fromHex, toHex, utf8 } from "../../cluster/base/bytes.ts";
-import { usageError } from "../../cluster/base/operation-error.ts";
-import { type Codec, decode } from "../../cluster/wire/codec.ts";
+import { isOperationError, usageError } from "../../cluster/base/operation-error.ts";
+import { type Codec, decode, map, str, u53 } from "../../cluster/wire/codec.ts";
+import { versioned } from "../../cluster/wire/versioned.ts";
 
 export const BACKUP_KEY_SIZE = 32;
 const KEY_PREFIX = "kelp-backup-";
@@ -19,6 +20,12 @@ const FORMAT = utf8("kelp backup 1");
 const DIGEST_SIZE = 16;
 /** A prime, so that the sample does not align with the blocks of the data. */
 const SAMPLE_STRIDE = 251;
+
+/**
+ * The time of each series' newest backup, or 0 if it has none yet. The server's listings are not
+ * authenticated, so only this record shows that a series has been removed or rolled back.
+ */
+export const backupInventory = versioned(1, map(str, u53, { max: 1 << 20 }));
 
 export interface StoredObject {
   readonly name: string;
@@ -47,6 +54,7 @@ export function parseBackupKey(text: string): Uint8Array {
 
 export class Repository {
   readonly directory: string;
+  readonly inventoryPath: string;
   readonly store: ObjectStore;
   readonly #key: Uint8Array;
 
@@ -54,11 +62,12 @@ export class Repository {
     this.store = store;
     this.#key = key;
     this.directory = `kelp-${toHex(this.#derive("directory", "").subarray(0, 8))}/`;
+    this.inventoryPath = `${this.directory}inventory`;
   }
 
-  /** A keyed hash, which does not let the server test for known data. */
-  digest(data: Uint8Array | string): string {
-    return toHex(this.#derive("digest", data).subarray(0, DIGEST_SIZE));
+  /** A keyed hash, which does not let the server test for known data, or compare two scopes. */
+  digest(data: Uint8Array | string, scope = ""): string {
+    return toHex(this.#derive(`digest${scope}`, data).subarray(0, DIGEST_SIZE));
   }
 
   /** Returns the object's ETag. */
@@ -69,9 +78,9 @@ export class Repository {
     return await this.store.put(name, sealRecord({ key, nonce, additionalData: FORMAT }, packed));
   }
 
-  /** Returns undefined if the object is missing or not authentic. */
+  /** Returns undefined if the object is missing, unreadable or not authentic. */
   async read(name: string): Promise<Uint8Array | undefined> {
-    const sealed = await this.store.get(name);
+    const sealed = await this.#download(name);
     const packed = sealed && openRecord([this.#derive("object", name)], FORMAT, sealed);
     return packed && (await promisify(inflateRaw)(packed, { chunkSize: 1 << 17 }));
   }
@@ -79,6 +88,23 @@ export class Repository {
   async readRecord<T>(name: string, codec: Codec<T>): Promise<T | undefined> {
     const data = await this.read(name);
     return data && decode(codec, data);
+  }
+
+  /**
+   * A server that detects corruption fails the request as it does in an outage. An object counts as
+   * damaged if it fails both before and after the server has returned another one.
+   */
+  async #download(name: string): Promise<Uint8Array | undefined> {
+    for (const isFirst of [true, false]) {
+      try {
+        return await this.store.get(name);
+      } catch (error) {
+        if (!isOperationError(error, "TIMEOUT")) throw error;
+        if (name === this.inventoryPath) break;
+        if (isFirst && !(await this.store.get(this.inventoryPath))) throw error;
+      }
+    }
+    return undefined;
   }
 
   #derive(purpose: string, input: Uint8Array | string): Uint8Array {

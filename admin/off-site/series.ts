@@ -22,7 +22,7 @@ import {
   u32,
   u53,
 } from "../../cluster/wire/codec.ts";
-import { versioned } from "../../cluster/wire/versioned.ts";
+import { extendedRecord, versioned } from "../../cluster/wire/versioned.ts";
 import type { Repository } from "./repository.ts";
 
 export const CHUNK_SIZE = 1 << 20;
@@ -41,9 +41,8 @@ const backupSummary = record({
 });
 export type BackupSummary = TypeOf<typeof backupSummary>;
 
-export const backupManifest = versioned(
-  1,
-  record({
+export const backupManifest = extendedRecord(
+  {
     name: str,
     backup: backupSummary,
     /** The earlier backups that are kept, oldest first. */
@@ -53,7 +52,13 @@ export const backupManifest = versioned(
     ),
     /** The name of each page's index. */
     pages: map(u32, str, { max: MAX_VOLUME_SIZE / PAGE_SIZE }),
-  }),
+  },
+  {
+    /** The name of the volume's data pool. */
+    pool: optional(str),
+    /** How many backups have scrubbed their share of the chunks. It selects the next share. */
+    scrubCount: optional(u53),
+  },
 );
 export type Manifest = TypeOf<typeof backupManifest>;
 

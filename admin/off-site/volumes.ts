@@ -8,7 +8,7 @@ import { createHash, type Hash } from "node:crypto";
 import { ImportRun, identifySource } from "../../block/transfer/import-run.ts";
 import type { TransferOptions } from "../../block/transfer/transfer.ts";
 import { RESTORED_LAYER_GAP } from "../../block/volume/layers.ts";
-import { requireSnapshot, type VolumeRecord } from "../../block/volume/record.ts";
+import { isBackupSnapshot, requireSnapshot, type VolumeRecord } from "../../block/volume/record.ts";
 import type { Volumes } from "../../block/volume/volumes.ts";
 import { findNonZero } from "../../block/volume/writer.ts";
 import { splitRange } from "../../client/striping.ts";
@@ -39,10 +39,11 @@ export async function removeBackupSnapshots(
   signal?: AbortSignal,
 ): Promise<void> {
   for (const { name } of volume.snapshots) {
-    if (!/^kelp-backup-\d+\.tmp$/.test(name)) continue;
+    if (!isBackupSnapshot(name)) continue;
     try {
-      await volumes.removeSnapshot(volume.name, name);
-      await volumes.finishPendingWork(volume, signal && { signal });
+      const { flattenFrom } = await volumes.removeSnapshot(volume.name, name);
+      // A flatten can take days, and the process that performs it also collects the garbage.
+      if (flattenFrom === undefined) await volumes.finishPendingWork(volume, signal && { signal });
     } catch (error) {
       if (!isOperationError(error, "NOT_FOUND") && !isOperationError(error, "BUSY")) throw error;
     }
@@ -91,6 +92,12 @@ export interface RestoreOptions extends TransferOptions {
   readonly pool?: PoolId | undefined;
   /** If given, damaged ranges are reported and left as zeros. */
   readonly onDamage?: ((problem: string) => void) | undefined;
+}
+
+/** Returns the ID of the backup from which the volume is being restored, if it is in this series. */
+export function findResumableId(series: Series, volume: VolumeRecord | undefined) {
+  const id = volume?.transfer?.source.split(series.directory)[1];
+  return id === undefined ? undefined : Number(id);
 }
 
 /** Creates a volume from a backup. Like any import, it is unusable until complete, and resumes. */

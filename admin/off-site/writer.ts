@@ -31,7 +31,9 @@ export interface SourceChunk {
   read(): Promise<Uint8Array>;
 }
 
-export interface Source extends Omit<BackupSummary, "id">, Pick<Manifest, "name" | "volume"> {
+export interface Source
+  extends Omit<BackupSummary, "id">,
+    Pick<Manifest, "name" | "volume" | "pool"> {
   /** In ascending order. The gaps are zeros. */
   listChunks(page: number): Promise<SourceChunk[]>;
 }
@@ -54,9 +56,13 @@ export interface WriteOptions {
   readonly id: number;
   /** The newest manifest, as read while holding the lock. */
   readonly base: Manifest | undefined;
+  /** Whether the writer of `base` is known to have held the lock after storing it (invariant B12). */
+  readonly isBaseConfirmed?: boolean;
   readonly retention: { readonly intervalMs: number; readonly keepMs: number };
   /** "source" ignores the origins of chunks. "all" also downloads each object that is reused. */
   readonly verify?: "source" | "all" | undefined;
+  /** This many consecutive backups download each reused chunk once. With 0, none is downloaded. */
+  readonly scrubCycle?: number;
   /** Throws if another writer may have started. */
   checkLock(): Promise<void>;
   onProgress?(fraction: number): void;
@@ -76,8 +82,9 @@ export class BackupWriter {
   }
 
   async write(source: Source): Promise<Manifest> {
-    const { id, base, retention, checkLock, onPage } = this.#options;
-    const { name, volume, size, kind, createdMs } = source;
+    const { id, base, retention, checkLock, onPage, scrubCycle } = this.#options;
+    const { name, volume, pool, size, kind, createdMs } = source;
+    const history = await this.#trimHistory();
     const pages = new Map<number, string>();
     for (let page = 0; page * PAGE_SIZE < size; page++) {
       const chunks = await source.listChunks(page);
@@ -86,8 +93,9 @@ export class BackupWriter {
       if ((page + 1) * PAGE_SIZE < size) await onPage?.(((page + 1) * PAGE_SIZE) / size);
     }
     const backup = { id, createdMs, size, kind };
-    const earlier = selectKept(listKept(base), backup, retention);
-    const manifest = { name, backup, earlier, volume, pages };
+    const earlier = selectKept(history, backup, retention);
+    const scrubCount = (base?.scrubCount ?? 0) + (scrubCycle ? 1 : 0);
+    const manifest = { name, backup, earlier, volume, pool, pages, scrubCount };
     await checkLock();
     await this.#series.repository.write(
       this.#series.pathOf("manifest", id),
@@ -109,11 +117,35 @@ export class BackupWriter {
       await this.#series.removeUpTo(id, "manifest");
   }
 
+  /** Applies a shortened retention before any upload, so that it can free a full remote. */
+  async #trimHistory(): Promise<BackupSummary[]> {
+    const { base, isBaseConfirmed, retention } = this.#options;
+    if (base === undefined || !isBaseConfirmed) return listKept(base);
+    const earlier = selectKept(base.earlier, base.backup, retention);
+    await this.prune({ ...base, earlier });
+    return [...earlier, base.backup];
+  }
+
+  /** Downloads this backup's share of a page's chunks, and yields the names of the damaged ones. */
+  async *#scrub(page: number, entries: readonly IndexEntry[]): AsyncGenerator<string> {
+    const { base, scrubCycle } = this.#options;
+    if (!scrubCycle) return;
+    const series = this.#series;
+    const share = (base?.scrubCount ?? 0) % scrubCycle;
+    const due = entries.filter(({ position }) => position % scrubCycle === share);
+    const names = new Set(due.flatMap(({ object }) => object?.name ?? []));
+    const results = readAhead(names, async (name) =>
+      (await series.repository.read(series.pathOf(page, name))) ? [] : [name],
+    );
+    for await (const damaged of results) yield* damaged;
+  }
+
   /** Returns the name of the page's index. */
   async #writePage(page: number, chunks: readonly SourceChunk[], size: number): Promise<string> {
     const { id, verify, onProgress } = this.#options;
     const { repository } = this.#series;
     const { listed, known, reusable, indexes } = await this.#surveyPage(page);
+    for await (const name of this.#scrub(page, known)) listed.delete(name);
     const byOrigin = new Map(known.map((entry) => [entry.origin, entry]));
     const recordedEtags = new Map(known.map(({ object }) => [object?.name, object?.etag]));
     const isUnchanged = ({ name, etag }: StoredObject) => listed.get(name) === etag;
@@ -135,7 +167,7 @@ export class BackupWriter {
         return { position, origin, object: previous.object };
       const data = await read();
       if (findNonZero(data).length === 0) return { position, origin };
-      const suffix = `-chunk-${repository.digest(data)}`;
+      const suffix = `-chunk-${repository.digest(data, this.#series.pathOf(page))}`;
       if (!stored.has(suffix)) stored.set(suffix, store(suffix, data));
       return { position, origin, object: await stored.get(suffix) };
     });

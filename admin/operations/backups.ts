@@ -11,6 +11,7 @@ import { currentLeader } from "../../cluster/zookeeper/recipe/leader-election.ts
 import { deleteIfExists } from "../../cluster/zookeeper/recipe/protected-node.ts";
 import { coversBucket, parseRemotePath } from "../../gateway/remotes/remote.ts";
 import {
+  DEFAULT_VERIFY_MS,
   listProblems,
   MAX_EXCLUDED,
   openBackupKey,
@@ -33,6 +34,7 @@ import { requireRemote } from "./remotes.ts";
 import { openVolumes } from "./volumes.ts";
 
 const DEFAULTS = {
+  isEnabled: false,
   target: "",
   intervalMs: DURATION_UNITS.d,
   keepMs: 30 * DURATION_UNITS.d,
@@ -48,6 +50,7 @@ export const enableBackups = defineOperation({
     target: json.string({ maxLength: 512, description: "REMOTE/BUCKET[/PREFIX]" }),
     intervalMs: count,
     keepMs: count,
+    verifyMs: count,
     isNewKey: json.boolean({ description: "Only in the CLI, which can reveal the new key." }),
     excluded: json.array(text, { maxItems: MAX_EXCLUDED, description: "Names of volumes." }),
   }),
@@ -71,12 +74,14 @@ export const enableBackups = defineOperation({
       );
     }
     await checkUnshared(context, target);
-    await withStore(context, target, async (store) => {
-      const probe = `kelp-probe-${randomUUID()}`;
-      await store.ensureBucket();
-      await store.put(probe, EMPTY_BYTES);
-      await store.get(probe).finally(() => store.remove([probe]));
-    });
+    // A full remote would fail the probe, and so prevent the shorter retention that frees it.
+    if (!old.isEnabled || target !== old.target)
+      await withStore(context, target, async (store) => {
+        const probe = `kelp-probe-${randomUUID()}`;
+        await store.ensureBucket();
+        await store.put(probe, EMPTY_BYTES);
+        await store.get(probe).finally(() => store.remove([probe]));
+      });
     const settings = { isEnabled: true, target, intervalMs, keepMs, excluded };
     const sealedKey = sealBackupKey(keyring, randomBytes(BACKUP_KEY_SIZE));
     await updatePlan(client, (plan) => {
@@ -84,6 +89,7 @@ export const enableBackups = defineOperation({
       return {
         ...(kept ?? { sealedKey, isKeySaved: false }),
         ...settings,
+        verifyMs: input.verifyMs ?? plan?.verifyMs,
         repositoryId: kept?.target === target ? kept.repositoryId : randomUUID(),
         changedMs: Math.floor(client.clock.wallMs()),
       };
@@ -175,8 +181,9 @@ export const getBackupStatus = defineOperation({
   audit: "read-only",
 });
 
-function toScheduleView({ target, intervalMs, keepMs, excluded, isKeySaved }: Plan) {
-  return { target, intervalMs, keepMs, excluded, isKeySaved };
+function toScheduleView(plan: Plan) {
+  const { target, intervalMs, keepMs, verifyMs = DEFAULT_VERIFY_MS, excluded, isKeySaved } = plan;
+  return { target, intervalMs, keepMs, verifyMs, excluded, isKeySaved };
 }
 
 export function describeSeries(name: string): string {

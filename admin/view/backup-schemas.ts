@@ -8,6 +8,7 @@ export const backupScheduleView = json.object({
   target: json.string({ description: "REMOTE/BUCKET[/PREFIX]" }),
   intervalMs: count,
   keepMs: count,
+  verifyMs: count,
   excluded: json.array(text),
   isKeySaved: json.boolean(),
 });

@@ -26,7 +26,7 @@ import {
   DEFAULT_OBJECT_SIZE,
   FIRST_LAYER,
   MAX_BRANCHES,
-  MAX_SNAPSHOTS,
+  MAX_STORED_SNAPSHOTS,
   restartPendingWork,
   type VolumeRecord,
 } from "../volume/record.ts";
@@ -235,7 +235,7 @@ function withSnapshot(
 ): VolumeRecord | undefined {
   const { snapshots, size } = volume;
   if (snapshots.some((each) => each.layer === layer)) return volume;
-  if (layer < volume.layer || snapshots.length === MAX_SNAPSHOTS) return undefined;
+  if (layer < volume.layer || snapshots.length === MAX_STORED_SNAPSHOTS) return undefined;
   const name = snapshots.some((each) => each.name === snapshot)
     ? recoveredName(`${layer}`)
     : snapshot;

@@ -31,6 +31,8 @@ export const MAX_VOLUME_SIZE = 2 ** 44;
 export const MAX_OBJECTS = 2 ** 24;
 export const FIRST_LAYER = 1;
 export const MAX_SNAPSHOTS = 256;
+/** Has room for the snapshots of backups, which do not count towards MAX_SNAPSHOTS. */
+export const MAX_STORED_SNAPSHOTS = MAX_SNAPSHOTS + 4;
 export const MAX_BRANCHES = 1_024;
 export const MAX_ATTACHMENTS = 128;
 export const MAX_GRANTS = 128;
@@ -88,7 +90,7 @@ export const volumeRecord = extendedRecord(
     /** In ascending order of `layer`. */
     branches: list(branch, { max: MAX_BRANCHES }),
     /** Oldest first. */
-    snapshots: list(snapshot, { max: MAX_SNAPSHOTS }),
+    snapshots: list(snapshot, { max: MAX_STORED_SNAPSHOTS }),
     /** The snapshot that this clone reads wherever it has no data of its own. */
     parent: optional(record({ name: str, id: str, snapshot: str, layer: u32 })),
 
@@ -158,6 +160,11 @@ export function checkSize(size: number, objectSize: number): void {
   const rule = `use a positive multiple of ${SECTOR_SIZE} bytes, up to ${formatBytes(maxSize)}`;
   const other = size > maxSize && size <= MAX_VOLUME_SIZE ? ", or a larger object size" : "";
   throw usageError(`invalid volume size ${size}: ${rule}${other}`);
+}
+
+/** Whether this is the name of an off-site backup's temporary snapshot. */
+export function isBackupSnapshot(name: string): boolean {
+  return /^kelp-backup-\d+\.tmp$/.test(name);
 }
 
 export function requireSnapshot(volume: VolumeRecord, name: string): Snapshot {

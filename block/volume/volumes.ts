@@ -40,10 +40,12 @@ import {
   checkSize,
   createRecord,
   DEFAULT_OBJECT_SIZE,
+  isBackupSnapshot,
   MAX_BRANCHES,
   MAX_GRANTS,
   MAX_LINEAGE,
   MAX_SNAPSHOTS,
+  MAX_STORED_SNAPSHOTS,
   requireSnapshot,
   type Snapshot,
   type VolumeRecord,
@@ -447,9 +449,10 @@ export function addSnapshot(volume: VolumeRecord, name: string, wallMs: number):
   checkName("snapshot", name);
   if (snapshots.some((each) => each.name === name))
     throw new OperationError("EXISTS", `snapshot ${volume.name}@${name} already exists`);
-  if (snapshots.length >= MAX_SNAPSHOTS)
+  const counted = [...snapshots, { name }].filter((each) => !isBackupSnapshot(each.name));
+  if (counted.length > MAX_SNAPSHOTS || snapshots.length >= MAX_STORED_SNAPSHOTS)
     throw usageError(
-      `volume ${volume.name} already has ${MAX_SNAPSHOTS} snapshots; remove one first`,
+      `volume ${volume.name} already has ${snapshots.length} snapshots; remove one first`,
     );
   const snapshot = { name, layer, size, createdMs: Math.floor(wallMs), cloneCount: 0 };
   return { ...volume, layer: layer + 1, snapshots: [...snapshots, snapshot] };

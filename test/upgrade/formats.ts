@@ -2,6 +2,7 @@
 
 import { createHash } from "node:crypto";
 import { backupPlan } from "../../admin/off-site/plan.ts";
+import { backupInventory } from "../../admin/off-site/repository.ts";
 import { backupIndex, backupManifest } from "../../admin/off-site/series.ts";
 import { clusterState } from "../../admin/state/archive.ts";
 import { volumeRecord } from "../../block/volume/record.ts";
@@ -57,6 +58,7 @@ const MAX_VARIANT_ID = 99;
 const RECORDS: Record<string, Codec<unknown>> = {
   aliasCodec,
   backupIndex,
+  backupInventory,
   backupManifest,
   backupPlan,
   batch,

@@ -1,5 +1,6 @@
 /** Lists and restores off-site backups. Neither writes to the remote. */
 import { checkName } from "../../../block/volume/record.ts";
+import { formatTime } from "../../../cluster/base/format.ts";
 import {
   errorWithHint,
   isOperationError,
@@ -7,7 +8,7 @@ import {
   usageError,
 } from "../../../cluster/base/operation-error.ts";
 import { openBackupKey, readPlan } from "../../off-site/plan.ts";
-import { parseBackupKey, Repository } from "../../off-site/repository.ts";
+import { backupInventory, parseBackupKey, Repository } from "../../off-site/repository.ts";
 import {
   type BackupSummary,
   listKept,
@@ -15,7 +16,7 @@ import {
   Series,
   STATE,
 } from "../../off-site/series.ts";
-import { restoreVolume } from "../../off-site/volumes.ts";
+import { findResumableId, restoreVolume } from "../../off-site/volumes.ts";
 import type { RestoreReport } from "../../state/archive.ts";
 import { restoreState } from "../../state/restore.ts";
 import { count, json, optionalFlag, optionalText, type Shape } from "../../view/json-schema.ts";
@@ -47,6 +48,8 @@ interface History {
   readonly backups: readonly BackupSummary[];
   /** The IDs of newer backups whose manifests are damaged. */
   readonly damaged: readonly number[];
+  /** The series' entry in the inventory. */
+  readonly expectedMs: number | undefined;
 }
 
 export const listBackups = defineOperation({
@@ -59,9 +62,10 @@ export const listBackups = defineOperation({
       backups: histories.flatMap(({ name, backups }) =>
         backups.flatMap((backup) => (backup.kind === "absent" ? [] : { name, ...backup })),
       ),
-      problems: histories.flatMap(({ name, damaged }) =>
-        damaged.map((id) => `${describeSeries(name)}: backup ${id} is damaged`),
-      ),
+      problems: histories.flatMap((history) => [
+        ...history.damaged.map((id) => `${describeSeries(history.name)}: backup ${id} is damaged`),
+        ...(history.expectedMs ? describeLoss(history) : []),
+      ]),
     })),
   audit: "read-only",
 });
@@ -85,15 +89,17 @@ async function restore(context: OperationContext, input: RestoreInput, isDryRun:
 
   const restoreOne = async (history: History): Promise<void> => {
     const { series } = history;
-    const manifest = await selectBackup(history, input);
-    if (manifest === undefined) return;
     const name = history.name === STATE ? STATE : (input.as ?? history.name);
+    const current =
+      name === STATE ? undefined : await (await openVolumes(context)).volumes.catalog.read(name);
+    const id = input.id ?? findResumableId(series, current);
+    const manifest = await selectBackup(history, { ...input, id });
+    if (manifest === undefined) return;
     if (name === STATE) {
       const data = new Uint8Array(manifest.backup.size);
       for await (const chunk of series.readChunks(manifest)) data.set(chunk.data, chunk.offset);
       state = await restoreState(context, data, { isDryRun });
     } else {
-      const current = await (await openVolumes(context)).volumes.catalog.read(name);
       if (current !== undefined && current.transfer === undefined) {
         if (input.volume === undefined) return void existing.push(name);
         throw new OperationError("EXISTS", `${name} already exists; choose a new name with --as`);
@@ -103,9 +109,12 @@ async function restore(context: OperationContext, input: RestoreInput, isDryRun:
     restored.push({ name, ...manifest.backup });
   };
 
-  await withHistories(context, input, async (histories) => {
+  await withHistories(context, input, async (histories, hasInventory) => {
+    if (!hasInventory && !input.state && input.volume === undefined)
+      problems.push("the list of volumes is missing or damaged; check that none is left out");
     if (!isDryRun) await context.audit("started restoring off-site backups");
     for (const history of histories) {
+      problems.push(...describeLoss(history));
       await restoreOne(history).catch((error: unknown) => {
         if (context.caller.signal?.aborted || !isExpected(error)) throw error;
         problems.push(`${describeSeries(history.name)}: ${error.message}`);
@@ -113,6 +122,14 @@ async function restore(context: OperationContext, input: RestoreInput, isDryRun:
     }
   });
   return { state, restored, existing, problems };
+}
+
+/** Reports a series that is behind the inventory (invariant B11). */
+function describeLoss({ name, backups, expectedMs }: History): string[] {
+  if (expectedMs === undefined || backups.some(({ createdMs }) => createdMs >= expectedMs))
+    return [];
+  const lost = `the remote has lost the backup of ${formatTime(expectedMs)}`;
+  return [`${describeSeries(name)}: ${expectedMs > 0 ? lost : "no backup was completed"}`];
 }
 
 async function createVolume(
@@ -124,11 +141,13 @@ async function createVolume(
   const { author, progress, signal } = context.caller;
   const { client, log } = context.session;
   const connection = await openVolumes(context);
+  const pools = [...(await context.map()).poolSettings.values()];
+  const original = pools.find((each) => each.name === manifest.pool)?.name;
   await restoreVolume(connection.volumes, series, manifest, {
     name,
     signal,
     clock: client.clock,
-    pool: await connection.ensurePools(author, pool),
+    pool: await connection.ensurePools(author, pool ?? original),
     onProgress: (done) => progress?.showFraction(`Restoring ${name}`, done / manifest.backup.size),
     onDamage: allowDamage ? (problem) => log.warn(`volume ${name}: ${problem}`) : undefined,
   }).catch((error: unknown) => {
@@ -166,7 +185,7 @@ async function selectBackup(
 async function withHistories<T>(
   context: OperationContext,
   input: Shape<typeof selection>,
-  body: (histories: readonly History[]) => Promise<T>,
+  body: (histories: readonly History[], hasInventory: boolean) => Promise<T>,
 ): Promise<T> {
   const { client, keyring } = context.session;
   const plan = input.from && input.key ? undefined : await readPlan(client);
@@ -184,6 +203,8 @@ async function withHistories<T>(
       const hint = "Check the bucket and prefix. Another cluster's backups need its --backup-key.";
       throw errorWithHint("NOT_FOUND", `${from} has no backups for this key`, hint);
     }
+    const inventory = await repository.readRecord(repository.inventoryPath, backupInventory);
+    const isAll = !input.state && !input.volume;
     const histories = new Map<string, History>();
     const add = async (series: Series, fallbackName: string): Promise<void> => {
       const { newest, damaged } = await series.readNewest();
@@ -193,13 +214,16 @@ async function withHistories<T>(
         name: newest?.name ?? fallbackName,
         backups,
         damaged,
+        expectedMs: inventory?.get(fallbackName),
       });
     };
-    for (const name of names) await add(Series.named(repository, name), name);
-    for (const series of input.state || input.volume ? [] : all)
+    for (const name of new Set([...names, ...(isAll && inventory ? inventory.keys() : [])]))
+      await add(Series.named(repository, name), name);
+    for (const series of isAll ? all : [])
       if (!histories.has(series.directory)) await add(series, series.directory);
     return await body(
       [...histories.values()].sort((left, right) => left.name.localeCompare(right.name)),
+      inventory !== undefined,
     );
   });
 }

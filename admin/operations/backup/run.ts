@@ -17,6 +17,7 @@ import { updateNode } from "../../../cluster/zookeeper/recipe/update-node.ts";
 import {
   ageOf,
   backupResult,
+  DEFAULT_VERIFY_MS,
   openBackupKey,
   type Plan,
   type Result,
@@ -24,7 +25,7 @@ import {
   readResults,
   updateProgress,
 } from "../../off-site/plan.ts";
-import { Repository } from "../../off-site/repository.ts";
+import { backupInventory, Repository } from "../../off-site/repository.ts";
 import { listKept, type Manifest, Series, STATE } from "../../off-site/series.ts";
 import { removeBackupSnapshots, withVolumeSource } from "../../off-site/volumes.ts";
 import { BackupWriter, sourceFromBytes } from "../../off-site/writer.ts";
@@ -89,6 +90,11 @@ export async function listRetiredSeries(
   if (lostPgs.size + checkedLostPgs.size > 0) return [];
   const present = new Set(names.map((name) => Series.named(repository, name).directory));
   return (await Series.list(repository)).filter(({ directory }) => !present.has(directory));
+}
+
+/** A volume that is being imported for the first time has nothing to protect yet. */
+function isFirstImport({ transfer, snapshots }: VolumeRecord): boolean {
+  return transfer !== undefined && snapshots.length === 0;
 }
 
 type RunOptions = Shape<typeof input> & { readonly lockId: string };
@@ -161,15 +167,25 @@ class BackupRun {
       await this.#attempt(`snapshots of ${name}`, () =>
         removeBackupSnapshots(volumes, volume, signal),
       );
-      // A volume that is being imported for the first time has nothing to protect yet.
-      if (!this.#covers(volume) || (volume.transfer && volume.snapshots.length === 0)) continue;
+      if (!this.#covers(volume) || isFirstImport(volume)) continue;
+      const pool = (await this.#context.map()).poolSettings.get(volume.pool)?.name;
       await this.#backUp(repository, volume, (writer, id) =>
-        withVolumeSource(volumes, { name, id, signal }, (source) => writer.write(source)),
+        withVolumeSource(volumes, { name, id, signal }, (source) =>
+          writer.write({ ...source, pool }),
+        ),
       );
       if (!this.#problems.has(describeSeries(name))) continue;
       const current = await volumes.catalog.read(name);
-      if (current === undefined || current.isRemoving) this.#problems.delete(describeSeries(name));
+      if (current?.id !== volume.id || current.isRemoving)
+        this.#problems.delete(describeSeries(name));
     }
+    const timeOf = (id: string) => this.#results.get(id)?.newestMs ?? 0;
+    const inventory = new Map([[STATE, timeOf(STATE)]]);
+    for await (const volume of volumes.catalog.list())
+      if (this.#covers(volume) && !isFirstImport(volume))
+        inventory.set(volume.name, timeOf(volume.id));
+    await this.#checkLock();
+    await repository.write(repository.inventoryPath, encode(backupInventory, inventory));
   }
 
   async #backUp(
@@ -178,11 +194,13 @@ class BackupRun {
     write: (writer: BackupWriter, id: number) => Promise<Manifest>,
   ): Promise<void> {
     const { name } = subject;
-    let { newestMs, error } = this.#results.get(subject.id) ?? {};
+    const series = Series.named(repository, name);
+    const last = this.#results.get(subject.id);
+    let { newestMs, error } = last ?? {};
     const isForced = !this.#options.onlyIfDue && !this.#backups.has(name);
     if (!isForced && error === undefined && !this.#isDue(newestMs)) return;
     error = await this.#attempt(describeSeries(name), async () => {
-      const writer = await this.#openWriter(Series.named(repository, name), name, newestMs);
+      const writer = await this.#openWriter(series, name, last);
       const manifest = await write(writer, this.#id);
       const { id, size, createdMs } = manifest.backup;
       newestMs = createdMs;
@@ -193,6 +211,8 @@ class BackupRun {
     this.#results.set(subject.id, result);
     const path = childPath(BACKUP_RESULTS_PATH, subject.id);
     await updateNode(this.#context.session.client, path, () => encode(backupResult, result));
+    // If the remote is down, this ends the run before every other volume waits for its timeouts.
+    if (error !== undefined) await repository.store.list(repository.inventoryPath);
   }
 
   /**
@@ -229,10 +249,10 @@ class BackupRun {
     return oldestMs;
   }
 
-  /** `expectedMs` is the time of a backup that the series is known to have had. */
-  async #openWriter(series: Series, name: string, expectedMs?: number): Promise<BackupWriter> {
+  async #openWriter(series: Series, name: string, last?: Result): Promise<BackupWriter> {
     const { client } = this.#context.session;
-    const title = describeSeries(name);
+    const { intervalMs, verifyMs = DEFAULT_VERIFY_MS } = this.#plan;
+    const [title, expectedMs] = [describeSeries(name), last?.newestMs];
     const { newest: base } = await series.readNewest();
     // The counter is behind after a recovery of the monitors from an older snapshot.
     if (base !== undefined && base.backup.id >= this.#id) await this.#issueId(base.backup.id);
@@ -242,7 +262,10 @@ class BackupRun {
     const writer = new BackupWriter(series, {
       id: this.#id,
       base,
+      isBaseConfirmed: base?.backup.createdMs === expectedMs,
       retention: this.#plan,
+      // Retries are frequent, and would all download the same share.
+      scrubCycle: last?.error === undefined ? Math.ceil(verifyMs / intervalMs) : 0,
       verify: this.#options.verify ? "all" : hasLoss ? "source" : undefined,
       checkLock: () => this.#checkLock(),
       onProgress: (fraction) =>

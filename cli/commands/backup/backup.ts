@@ -99,6 +99,7 @@ function declareEnable(backup: Command) {
     .argument("[remote/bucket]", "where to store them, optionally followed by /PREFIX")
     .option("--every <duration>", "time between backups (default: 1d)", parseDuration)
     .option("--keep <duration>", "how long to keep each backup (default: 30d)", parseDuration)
+    .option("--verify-every <duration>", "time to reread all data (default: 90d)", parseDuration)
     .option("--exclude <volume...>", "back up all volumes but these")
     .option("--no-exclude", "back up all volumes")
     .option("--new-key", "replace the key, and start a new set of backups")
@@ -111,12 +112,16 @@ async function runEnable(target: string | undefined, flags: FlagsOf<typeof decla
     target,
     intervalMs: flags.every,
     keepMs: flags.keep,
+    verifyMs: flags.verifyEvery,
     excluded,
     isNewKey: flags.newKey,
   };
   await print(flags, await perform(flags, enableBackups, input), (schedule) => [
     `Backing up to ${schedule.target} every ${formatDuration(schedule.intervalMs)}.\n`,
     `Backups are kept for ${formatDuration(schedule.keepMs)}. To follow them, run kelp backup status.\n`,
+    schedule.verifyMs > 0
+      ? `They are downloaded and verified in the course of ${formatDuration(schedule.verifyMs)}.\n`
+      : "",
     schedule.isKeySaved ? "" : SAVE_KEY,
   ]);
 }

@@ -4,6 +4,12 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { open } from "node:fs/promises";
 import { join } from "node:path";
 import { beforeAll, expect, onTestFinished, test } from "vitest";
+import {
+  type ObjectStore,
+  parseBackupKey,
+  Repository,
+} from "../../../admin/off-site/repository.ts";
+import { Series } from "../../../admin/off-site/series.ts";
 import { resolveCluster } from "../../../cli/connect/coordinator.ts";
 import { NbdClient } from "../../block/nbd/nbd-client.ts";
 import { digest } from "../../block/transfer/fixture.ts";
@@ -208,6 +214,24 @@ test("restores on another cluster, whose own backups do not interfere", async ()
   await json(away, "user info root");
   expect((await json(away, restore)).existing).toEqual(["disk"]);
   await json(away, `${restore} --volume gone`);
+});
+
+test("reports backups that the remote has dropped", async () => {
+  const repository = new Repository(
+    {} as ObjectStore,
+    parseBackupKey(readFileSync(keyFile, "utf8")),
+  );
+  const series = Series.named(repository, "disk");
+  const { id } = (await json(home, "backup ls disk")).backups.at(-1);
+  for (const [path, subject] of [
+    [series.pathOf("manifest", id), "disk"],
+    [`${series.directory} --recursive --yes`, "disk"],
+    [repository.inventoryPath, "volumes"],
+  ] as const) {
+    await away.kelp(...`s3 rm s3://backups/home/${path}`.split(" "));
+    const { out } = await run(home, "backup restore --dry-run");
+    expect(JSON.parse(out).problems).toEqual([expect.stringContaining(subject)]);
+  }
 });
 
 test("starts a new set of backups with a new key", async () => {

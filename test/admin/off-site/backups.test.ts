@@ -2,9 +2,15 @@ import { randomBytes } from "node:crypto";
 import { describe, expect, test } from "vitest";
 import { Repository } from "../../../admin/off-site/repository.ts";
 import { CHUNK_SIZE, type Manifest, PAGE_SIZE, Series } from "../../../admin/off-site/series.ts";
-import { restoreVolume, withVolumeSource } from "../../../admin/off-site/volumes.ts";
+import {
+  findResumableId,
+  restoreVolume,
+  withVolumeSource,
+} from "../../../admin/off-site/volumes.ts";
 import { BackupWriter, type Source, type WriteOptions } from "../../../admin/off-site/writer.ts";
 import { listRetiredSeries } from "../../../admin/operations/backup/run.ts";
+import { MAX_SNAPSHOTS } from "../../../block/volume/record.ts";
+import { addSnapshot } from "../../../block/volume/volumes.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { createPrng, randomInt, randomPick } from "../../../cluster/base/prng.ts";
 import { digest, TransferFixture } from "../../block/transfer/fixture.ts";
@@ -146,6 +152,39 @@ describe("a series", () => {
     },
   );
 
+  test("finds and repairs silent corruption, one share in each backup", async () => {
+    const backups = new Backups();
+    await backups.add("abc def");
+    for (const name of backups.store.find("-chunk-")) (await backups.store.get(name))?.reverse();
+    const repaired: number[] = [];
+    for (const scrubCycle of [3, 0, 0, 3, 3, 3])
+      repaired.push((await backups.add("abc def", { scrubCycle })).repairedObjects);
+    expect(repaired).toEqual([2, 0, 0, 2, 2, 0]);
+    expect(backups.reads).toHaveLength(12);
+    expect(await backups.readAll()).toEqual(["abcdef", "abcdef", "abcdef"]);
+  });
+
+  test("tells an object that the server cannot read from an outage", async () => {
+    const backups = new Backups();
+    const { store, series } = backups;
+    await backups.add("a");
+    await store.put(series.repository.inventoryPath, Buffer.from("x"));
+    store.failsToRead = () => true;
+    await expect(series.readNewest()).rejects.toMatchObject({ code: "TIMEOUT" });
+    let failuresLeft = 1;
+    store.failsToRead = () => failuresLeft-- > 0;
+    expect(await backups.listIds()).toEqual([1]);
+    store.failsToRead = (name) => name.includes("-chunk-");
+    await expect(backups.read(1)).rejects.toMatchObject({ reason: "DamagedBackup" });
+    expect(await backups.add("a", { scrubCycle: 1 })).toMatchObject({ repairedObjects: 1 });
+  });
+
+  test("does not reveal equal chunks in different directories", async () => {
+    const backups = new Backups();
+    await backups.add("a a");
+    expect(new Set(backups.store.find("-chunk-").map((name) => name.slice(-32))).size).toBe(2);
+  });
+
   test.each(["/2-index-", "/manifest/2"])(
     "does not take a damaged %s for an empty one",
     async (part) => {
@@ -179,6 +218,22 @@ describe("retention", () => {
     const backups = new Backups();
     for (const day of days) await backups.add("a", { createdMs: day * DAY });
     expect(await backups.listIds()).toEqual(kept);
+  });
+
+  test("frees a full remote when it is shortened", async () => {
+    const backups = new Backups();
+    const { store } = backups;
+    for (const text of "abc") await backups.add(text);
+    const capacity = store.objects.size;
+    store.deliver = (kind, apply) => {
+      if (kind === "put" && store.objects.size >= capacity) throw new Error("full");
+      apply();
+    };
+    const retention = { intervalMs: DAY, keepMs: DAY };
+    await expect(backups.add("d", { isBaseConfirmed: true })).rejects.toThrow("full");
+    await expect(backups.add("d", { retention })).rejects.toThrow("full");
+    await backups.add("d", { retention, isBaseConfirmed: true });
+    expect(await backups.readAll()).toEqual(["c", "d"]);
   });
 
   test("lets no partial backup displace a complete one", async () => {
@@ -282,6 +337,31 @@ describe("a volume", () => {
     });
   });
 
+  test("can have the maximum number of snapshots besides that of a backup", () => {
+    const { fixture, volumes, backUp } = setUp();
+    return fixture.run(async () => {
+      await fixture.create("a", 512);
+      const names = Array.from({ length: MAX_SNAPSHOTS - 1 }, (_, index) => `s${index}`);
+      await volumes.changeLocked({ name: "a" }, (volume) =>
+        names.reduce((record, name) => addSnapshot(record, name, 0), volume),
+      );
+      await backUp(() => volumes.snapshot("a", "last"));
+      await backUp();
+      await expect(volumes.snapshot("a", "excess")).rejects.toMatchObject({ code: "INVALID" });
+    });
+  });
+
+  test("is backed up without waiting for a flatten", () => {
+    const { fixture, volumes, backUp } = setUp();
+    return fixture.run(async () => {
+      await fixture.create("parent", 512);
+      await volumes.snapshot("parent", "s");
+      await volumes.clone("parent", "s", "a");
+      await backUp(() => volumes.flatten("a"));
+      expect(await volumes.catalog.read("a")).toMatchObject({ snapshots: [], flattenFrom: 0 });
+    });
+  });
+
   test("stays unusable after a failed restore, which can resume past the damage", () => {
     const { fixture, backups, backUp, restore } = setUp();
     return fixture.run(async () => {
@@ -293,6 +373,7 @@ describe("a volume", () => {
       await backups.store.remove(backups.store.find("/2-chunk-"));
       await expect(restore(manifest)).rejects.toMatchObject({ code: "IO" });
       await expect(fixture.read("copy2")).rejects.toMatchObject({ code: "BUSY" });
+      expect(findResumableId(backups.series, await fixture.volumes.catalog.read("copy2"))).toBe(2);
       expect(await restore(manifest, () => {})).toBe(expected);
     });
   });

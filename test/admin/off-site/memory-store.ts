@@ -1,11 +1,13 @@
 /** The objects of a backup repository, in memory. */
 import { hash } from "node:crypto";
 import type { ObjectStore } from "../../../admin/off-site/repository.ts";
+import { OperationError } from "../../../cluster/base/operation-error.ts";
 
 export class MemoryStore implements ObjectStore {
   readonly objects = new Map<string, { data: Uint8Array; etag: string }>();
   /** May delay or fail a request that changes the store. */
   deliver = (_kind: "put" | "remove", apply: () => void): void => apply();
+  failsToRead = (_name: string): boolean => false;
 
   async put(name: string, data: Uint8Array): Promise<string> {
     const etag = hash("md5", data);
@@ -14,6 +16,7 @@ export class MemoryStore implements ObjectStore {
   }
 
   async get(name: string) {
+    if (this.failsToRead(name)) throw new OperationError("TIMEOUT", "HTTP 503");
     return this.objects.get(name)?.data;
   }
 

@@ -39,6 +39,7 @@ test.each([
     target: "vault/backups",
     intervalMs: 100,
     keepMs: 900,
+    verifyMs: 0,
     excluded: [],
     isKeySaved,
   };

@@ -19,4 +19,20 @@ export const BACKUP_MUTANTS: readonly Mutant[] = [
     replace: "numberOf(name) > 0",
     killedBy: { test, title: "survives deletions that arrive after the next backup" },
   },
+  {
+    name: "backup/scrub-stands-still",
+    invariant: "B11: Consecutive backups verify every chunk that they reuse.",
+    file: "admin/off-site/writer.ts",
+    find: "(scrubCycle ? 1 : 0)",
+    replace: "0",
+    killedBy: { test, title: "finds and repairs silent corruption" },
+  },
+  {
+    name: "backup/unconfirmed-base-pruned",
+    invariant: "B12: Only a manifest whose writer kept the lock decides what is pruned.",
+    file: "admin/off-site/writer.ts",
+    find: " || !isBaseConfirmed",
+    replace: "",
+    killedBy: { test, title: "frees a full remote" },
+  },
 ];
