@@ -118,6 +118,14 @@ export class Series {
     return { damaged };
   }
 
+  /** A versioned MinIO bucket still lists a directory after all its objects are deleted. */
+  async isEmpty(): Promise<boolean> {
+    const { store } = this.repository;
+    for (const { name } of await store.list(this.directory))
+      if ((await store.list(this.directory + name)).length > 0) return false;
+    return true;
+  }
+
   readManifest(id: number): Promise<Manifest | undefined> {
     return this.repository.readRecord(this.pathOf("manifest", id), backupManifest);
   }

@@ -84,7 +84,7 @@ export class BackupWriter {
   async write(source: Source): Promise<Manifest> {
     const { id, base, retention, checkLock, onPage, scrubCycle } = this.#options;
     const { name, volume, pool, size, kind, createdMs } = source;
-    const history = await this.#trimHistory();
+    const history = await this.#trimHistory(createdMs);
     const pages = new Map<number, string>();
     for (let page = 0; page * PAGE_SIZE < size; page++) {
       const chunks = await source.listChunks(page);
@@ -118,10 +118,10 @@ export class BackupWriter {
   }
 
   /** Applies a shortened retention before any upload, so that it can free a full remote. */
-  async #trimHistory(): Promise<BackupSummary[]> {
+  async #trimHistory(createdMs: number): Promise<BackupSummary[]> {
     const { base, isBaseConfirmed, retention } = this.#options;
     if (base === undefined || !isBaseConfirmed) return listKept(base);
-    const earlier = selectKept(base.earlier, base.backup, retention);
+    const earlier = selectKept(base.earlier, { ...base.backup, createdMs }, retention);
     await this.prune({ ...base, earlier });
     return [...earlier, base.backup];
   }

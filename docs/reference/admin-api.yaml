@@ -2271,6 +2271,7 @@ paths:
                       - target
                       - intervalMs
                       - keepMs
+                      - verifyMs
                       - excluded
                       - isKeySaved
                     properties:
@@ -2282,6 +2283,10 @@ paths:
                         minimum: 0
                         maximum: 9007199254740991
                       keepMs:
+                        type: integer
+                        minimum: 0
+                        maximum: 9007199254740991
+                      verifyMs:
                         type: integer
                         minimum: 0
                         maximum: 9007199254740991
@@ -2374,6 +2379,7 @@ paths:
                       - target
                       - intervalMs
                       - keepMs
+                      - verifyMs
                       - excluded
                       - isKeySaved
                     properties:
@@ -2385,6 +2391,10 @@ paths:
                         minimum: 0
                         maximum: 9007199254740991
                       keepMs:
+                        type: integer
+                        minimum: 0
+                        maximum: 9007199254740991
+                      verifyMs:
                         type: integer
                         minimum: 0
                         maximum: 9007199254740991
@@ -2459,6 +2469,10 @@ paths:
                   type: integer
                   minimum: 0
                   maximum: 9007199254740991
+                verifyMs:
+                  type: integer
+                  minimum: 0
+                  maximum: 9007199254740991
                 isNewKey:
                   type: boolean
                   description: Only in the CLI, which can reveal the new key.
@@ -2481,6 +2495,7 @@ paths:
                   - target
                   - intervalMs
                   - keepMs
+                  - verifyMs
                   - excluded
                   - isKeySaved
                 properties:
@@ -2492,6 +2507,10 @@ paths:
                     minimum: 0
                     maximum: 9007199254740991
                   keepMs:
+                    type: integer
+                    minimum: 0
+                    maximum: 9007199254740991
+                  verifyMs:
                     type: integer
                     minimum: 0
                     maximum: 9007199254740991

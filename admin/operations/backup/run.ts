@@ -228,7 +228,7 @@ class BackupRun {
       const { newest, damaged } = await series.readNewest();
       if (
         newest === undefined
-          ? damaged.length > 0
+          ? damaged.length > 0 || (await series.isEmpty())
           : newest.backup.kind === "absent" && !this.#isDue(newest.backup.createdMs)
       )
         continue;

@@ -262,8 +262,13 @@ describe("retention", () => {
     await backups.add("a");
     for (const _ of [1, 2]) await backups.add("", { kind: "absent" });
     expect(await backups.read(1)).toBe("a");
+    const { store, series } = backups;
+    expect(await series.isEmpty()).toBe(false);
+    const directories = await store.list(series.directory);
     await backups.add("", { kind: "absent" });
-    expect(backups.store.find("")).toEqual([]);
+    expect(store.find("")).toEqual([]);
+    store.list = async (path) => (path === series.directory ? directories : []);
+    expect(await series.isEmpty()).toBe(true);
   });
 });
 
