@@ -8,6 +8,7 @@
 import { S3Error } from "../../client/s3/protocol/s3-error.ts";
 import { decodeUtf8, EMPTY_BYTES, equalBytes } from "../../cluster/base/bytes.ts";
 import { type Codec, encode } from "../../cluster/wire/codec.ts";
+import { findForeignGrant } from "../../gateway/remotes/remote.ts";
 import { grantTo, privateAcl } from "../../gateway/s3/access/acl.ts";
 import { policyOf } from "../../gateway/s3/access/identity-policy.ts";
 import { parseBucketPolicy } from "../../gateway/s3/access/policy.ts";
@@ -30,9 +31,10 @@ import { readSetting } from "../../gateway/store/buckets.ts";
 import { storedNotification } from "../../gateway/store/notification-rules.ts";
 import { isIdOrWildcard, isProjectOwner, parseAccount } from "../../gateway/swift/names.ts";
 import { READ_ACL, WRITE_ACL } from "../../gateway/swift/settings.ts";
+import { DEFAULT_USER } from "../../gateway/users/user.ts";
 import { formatBucketName } from "../view/buckets.ts";
 import type { ClusterState, RestoredItem, SavedBucket } from "./archive.ts";
-import { type Identities, testsIdentity } from "./identities.ts";
+import { type Identities, proofOfKey, testsIdentity } from "./identities.ts";
 import { mayAllowMore } from "./renamed-bucket.ts";
 
 export interface BucketPlan extends Pick<RestoredItem, "outcome" | "notes"> {
@@ -73,9 +75,17 @@ export class BucketPlanner {
   readonly #destination: Destination;
   readonly #byName = new Map<string, SavedBucket>();
   readonly #byLineage = new Map<string, SavedBucket[]>();
+  readonly #backup: ClusterState;
+  /** The IDs of the local users whose keys the lost cluster's remotes had. */
+  readonly #senders: readonly string[];
 
-  constructor(destination: Destination) {
+  constructor(destination: Destination, backup: ClusterState) {
     this.#destination = destination;
+    this.#backup = backup;
+    const proofs = new Set(backup.remotes.map(proofOfKey));
+    this.#senders = destination.users
+      .filter(({ keys }) => keys.some((key) => proofs.has(proofOfKey(key))))
+      .map(({ id }) => id);
     for (const bucket of destination.buckets) {
       this.#byName.set(formatBucketName(bucket), bucket);
       const lineage = readSite(bucket)?.lineage;
@@ -89,7 +99,7 @@ export class BucketPlanner {
       return { outcome: "skipped", notes: ["it was a replica; restore the state of its source"] };
     const owner = this.#destination.identities.mapId(saved.record.owner);
     if (owner === undefined) return refuse(`its owner ${saved.record.owner} is not in the backup`);
-    const replica = this.#findReplica(saved);
+    const replica = this.#findReplica(saved) ?? this.#findLaterReplica(saved, owner);
     const local = replica ?? this.#byName.get(formatBucketName(saved));
     const draft = this.#adapt(saved, owner, local ?? saved);
     const { settings, notes } = draft;
@@ -125,10 +135,44 @@ export class BucketPlanner {
       : refuse(describeKept(different));
   }
 
-  /**
-   * A user can give its own bucket any lineage, so a match needs a token, which only the bucket's
-   * sites know. A backup from before replication began has none, and matches no replica.
-   */
+  /** Lists the replicas of buckets that the lost cluster created after the backup. */
+  *listNewerReplicas(): Generator<RestoredItem> {
+    const known = new Set(
+      this.#backup.buckets.map((each) => readSite(each)?.lineage ?? each.record.id),
+    );
+    for (const [name, local] of this.#byName) {
+      const site = readSite(local);
+      if (site?.role !== "replica" || known.has(site.lineage) || !this.#isSent(local)) continue;
+      const notes = ["newer than the backup; fail it over, and share it with kelp bucket grant"];
+      yield { kind: "bucket", name, outcome: "skipped", notes };
+    }
+  }
+
+  /** A backup from before the replication began has no token, so the sender vouches for the lineage. */
+  #findLaterReplica(saved: SavedBucket, owner: string): SavedBucket | undefined {
+    const local = this.#byName.get(formatBucketName(saved));
+    if (!local || readSite(saved) || readSite(local)?.lineage !== saved.record.id) return undefined;
+    const { remotes } = this.#backup;
+    const isShared = remotes.some((each) => findForeignGrant(each, saved.record.owner, saved.name));
+    return !isShared && this.#isSent(local, owner) ? local : undefined;
+  }
+
+  /** Whether the lost cluster may replicate to the bucket, and no other user but the operator or `owner`. */
+  #isSent(local: SavedBucket, owner?: string): boolean {
+    const grantees = readGrants(local)
+      .filter(({ access }) => access === "replicate")
+      .map(
+        ({ granteeId }) =>
+          this.#destination.users.find((user) => userGranteeId(user) === granteeId)?.id ?? "",
+      );
+    const writers = [local.record.owner, ...grantees];
+    const others = writers.filter((id) => !this.#senders.includes(id));
+    return (
+      others.length < writers.length && others.every((id) => id === DEFAULT_USER || id === owner)
+    );
+  }
+
+  /** A user can give its own bucket any lineage, so a match needs a token, which only the sites know. */
   #findReplica(saved: SavedBucket): SavedBucket | undefined {
     const { lineage = saved.record.id, tokens = [] } = readSite(saved) ?? {};
     const matches = (this.#byLineage.get(lineage) ?? []).filter((local) =>

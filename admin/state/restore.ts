@@ -153,9 +153,9 @@ function* planUsers(
   const holders = new Map(
     local.users.flatMap((user) => claimsOf(user).map((claim) => [describeClaim(claim), user])),
   );
-  for (const { saved, user: mapped, existing } of identities.people.values()) {
+  for (const { saved, user: mapped, existing, replaced } of identities.people.values()) {
     const isFree = (kind: Claim["kind"], text: string) =>
-      [undefined, existing].includes(holders.get(describeClaim(claimOf(kind, text))));
+      [undefined, existing, replaced].includes(holders.get(describeClaim(claimOf(kind, text))));
     const user: User = {
       ...mapped,
       email: isFree("email", mapped.email) ? mapped.email : "",
@@ -175,7 +175,13 @@ function* planUsers(
       notes.push("suspended, because a user with its ID was removed here");
     for (const group of user.groups)
       if (!saved.groups.includes(group)) notes.push(`its group is named ${group} here`);
-    const apply = () => openUsers(context).create(user);
+    if (replaced) notes.push("merged with the unused one here; the keys of both work");
+    const replace = (current: User) => {
+      if (compare(userRecord, current, replaced).outcome === "unchanged") return user;
+      throw new OperationError("BUSY", `user ${user.name} has just changed; restore again`);
+    };
+    const store = openUsers(context);
+    const apply = () => (replaced ? store.update(user.id, replace) : store.create(user));
     yield { kind: "user", name: saved.name, ...compare(userRecord, user, existing, notes), apply };
   }
 }
@@ -283,8 +289,8 @@ async function planBuckets({ context, backup, local, identities }: Merge): Promi
   const webhookIds = backup.webhooks.map(
     (saved) => (findNamed(local.webhooks, saved.name) ?? saved).id,
   );
-  const planner = new BucketPlanner({ ...local, identities, storageClasses, webhookIds });
-  return backup.buckets.map((saved) => {
+  const planner = new BucketPlanner({ ...local, identities, storageClasses, webhookIds }, backup);
+  const steps = backup.buckets.map((saved) => {
     try {
       checkSettings(saved);
     } catch (error) {
@@ -307,6 +313,7 @@ async function planBuckets({ context, backup, local, identities }: Merge): Promi
     };
     return { kind: "bucket", name: formatBucketName(saved), ...result, apply };
   });
+  return [...steps, ...planner.listNewerReplicas()];
 }
 
 function* planFileSystems({ context, backup, local }: Merge): Generator<Step> {

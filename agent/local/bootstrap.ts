@@ -17,6 +17,7 @@ import { issueDaemonCredential } from "../../cluster/coordination/host-osds.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import {
   createKeyPair,
+  DEFAULT_USER,
   findUnscopedKey,
   newUser,
   type User,
@@ -30,8 +31,6 @@ import { osdConfig } from "../../osd/config/osd-config.ts";
 import { DAEMON_KINDS, type Daemon, definitionOf, ipOf } from "../layout/daemons.ts";
 import { saveCredential } from "../layout/data-directory.ts";
 import { credentialPath, idOf, kindOf, type Layout, tlsDirectory } from "../layout/layout.ts";
-
-const USER = "default";
 
 const TABLES = { controller: controllerConfig, osd: osdConfig };
 
@@ -94,7 +93,7 @@ async function applySettings(
 
 export async function findDefaultUser(users: UserStore): Promise<User | undefined> {
   try {
-    return await users.get(USER);
+    return await users.get(DEFAULT_USER);
   } catch (error) {
     if (isOperationError(error, "NOT_FOUND")) return undefined;
     throw error;
@@ -117,11 +116,14 @@ async function ensureKey(
     found === undefined
       ? await users.create(
           // The role applies to the sign-in link, and not to this key (invariant A3).
-          newUser({ name: USER, role: "admin", keys: [key], createdMs: key.createdMs }),
+          newUser({ name: DEFAULT_USER, role: "admin", keys: [key], createdMs: key.createdMs }),
           // If the default user was removed, the new one inherits its buckets.
           { reuseId: true },
         )
-      : await users.update(USER, (old) => ({ ...old, keys: [key, ...old.keys.filter(isKept)] }));
+      : await users.update(DEFAULT_USER, (old) => ({
+          ...old,
+          keys: [key, ...old.keys.filter(isKept)],
+        }));
   return { ...key, user };
 }
 

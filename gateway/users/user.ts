@@ -22,6 +22,8 @@ import {
 } from "../../cluster/wire/codec.ts";
 import { extended, versioned } from "../../cluster/wire/versioned.ts";
 
+/** The operator's user, which `kelp up` and `kelp bootstrap` create. */
+export const DEFAULT_USER = "default";
 export const MAX_KEYS_PER_USER = 16;
 const MAX_GROUPS_PER_USER = 256;
 export const MAX_USER_POLICY_BYTES = 6_144;

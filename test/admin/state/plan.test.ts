@@ -22,12 +22,20 @@ const saved = (name: string, fields?: Partial<NewUser>) =>
 const stranger = (name: string, fields?: Partial<NewUser>) =>
   saved(name, { createdMs: 2, ...fields });
 const stateOf = (users: User[], buckets: SavedBucket[] = []) =>
-  ({ users, buckets, remotes: [] }) as unknown as ClusterState;
+  ({ users, buckets, remotes: [], webhooks: [], omissions: [] }) as unknown as ClusterState;
 const restoreUsers = (backup: User[], local: User[], ...retired: string[]) =>
   Array.from(
     new Identities(stateOf(backup), stateOf(local), new Set(retired)).people.values(),
     ({ user }) => user,
   );
+
+const keyOf = (accessKey: string, secret = "secret") => ({
+  accessKey,
+  secretKey: new Secret(secret),
+  createdMs: 0,
+});
+const oldDefault = saved("default", { role: "admin", keys: [keyOf("old")] });
+const newDefault = stranger("default", { role: "admin", keys: [keyOf("new")] });
 
 describe("users", () => {
   test("a namesake and its group get unused names, and keep them in the next restore", () => {
@@ -75,6 +83,14 @@ describe("users", () => {
     ];
     const restored = restoreUsers(backup, [stranger("a"), stranger("b"), stranger("c")]);
     expect(restored.map(({ isSuspended }) => isSuspended)).toEqual([true, true, false, false]);
+  });
+
+  test("an unused default user is replaced only once, so that a revoked key stays revoked", () => {
+    const merged = { ...oldDefault, keys: [...newDefault.keys, ...oldDefault.keys] };
+    expect(restoreUsers([oldDefault], [newDefault])).toEqual([merged]);
+    const revoked = { ...merged, keys: newDefault.keys };
+    const { people } = new Identities(stateOf([oldDefault]), stateOf([revoked]), new Set());
+    expect(people.get("default")?.existing).toBe(revoked);
   });
 
   test("a removed user returns suspended, and inherits nothing", () => {
@@ -128,9 +144,10 @@ describe("buckets", () => {
   function plan(original: SavedBucket, ...buckets: SavedBucket[]) {
     const local = stateOf([stranger("bob"), stranger("eve")], buckets);
     const identities = new Identities(stateOf([saved("ann"), saved("bob")]), local, new Set());
-    return new BucketPlanner({ ...local, identities, webhookIds: [], storageClasses: [] }).plan(
-      original,
-    );
+    return new BucketPlanner(
+      { ...local, identities, webhookIds: [], storageClasses: [] },
+      stateOf([]),
+    ).plan(original);
   }
 
   test("no grant or ACL reaches a stranger", () => {
@@ -172,6 +189,88 @@ describe("buckets", () => {
     ]);
   });
 
+  test.each([
+    ["a bucket", { buckets: [bucket("own", "default")] }],
+    ["a grant", { buckets: [bucket("other", "eve", { grants: grants("default") })] }],
+    ["a remote", { remotes: [{ grants: [{ type: "user", name: "default" }] }] }],
+    ["a webhook", { webhooks: [{ owners: ["default"] }] }],
+    ["a group", { users: [{ ...newDefault, groups: ["staff"] }] }],
+    ["a second key", { users: [{ ...newDefault, keys: [keyOf("new"), keyOf("app")] }] }],
+    ["perhaps a damaged bucket", { omissions: ["bucket own"] }],
+  ])("a default user in use is a stranger: it has %s", (_, fields) => {
+    const local = { ...stateOf([newDefault]), ...fields } as ClusterState;
+    expect(new Identities(stateOf([oldDefault]), local, new Set()).mapId("default")).toBe(
+      "default-restored",
+    );
+  });
+
+  test.each([
+    ["default", "default", "other"],
+    ["default-restored", "ann", "other"],
+    ["default-restored", "default", "new"],
+  ])(
+    "default is %s if the local one has a replica of %s, sent with the %s key",
+    (id, owner, key) => {
+      const backup = {
+        ...stateOf([oldDefault], [bucket("original", owner, site("source"))]),
+        remotes: [{ ...keyOf(key), grants: [] }],
+      } as unknown as ClusterState;
+      const local = stateOf([newDefault], [bucket("copy", "default", site("replica"))]);
+      expect(new Identities(backup, local, new Set()).mapId("default")).toBe(id);
+    },
+  );
+
+  describe("a backup from before the replication", () => {
+    const original = bucket("original", "ann");
+    function copyOf(owner: string, ...senders: string[]) {
+      const granted = readGrants(bucket("", "", { grants: grants(...senders) }));
+      const replicate = granted.map((grant) => ({ ...grant, access: "replicate" }) as const);
+      return bucket("copy", owner, { ...site("replica"), grants: encode(storedGrants, replicate) });
+    }
+    function plannerFor(copy: SavedBucket, buckets = [original], allowed: object[] = []) {
+      const local = stateOf(
+        [
+          newDefault,
+          saved("home", { keys: [keyOf("home")] }),
+          saved("eve", { keys: [keyOf("other", "guess")] }),
+        ],
+        [copy],
+      );
+      const remotes = ["home", "other"].map((key) => ({ ...keyOf(key), grants: allowed }));
+      const backup = { ...stateOf([saved("ann")], buckets), remotes } as unknown as ClusterState;
+      const identities = new Identities(backup, local, new Set());
+      return new BucketPlanner(
+        { ...local, identities, webhookIds: [], storageClasses: [] },
+        backup,
+      );
+    }
+
+    test.each([
+      ["ann", "home", []],
+      ["ann", "default", ["home"]],
+      [undefined, "default", []],
+      [undefined, "default", ["home", "eve"]],
+      [undefined, "eve", ["home"]],
+    ])("gives %s the replica with the owner %s and the senders %j", (expected, owner, senders) => {
+      expect(plannerFor(copyOf(owner, ...senders)).plan(original).change?.owner).toBe(expected);
+    });
+
+    test("leaves a replica of another bucket, or one that another user could have sent", () => {
+      expect(plannerFor(copyOf("home")).plan(bucket("other", "ann")).outcome).toBe("conflict");
+      const allowed = [{ granteeId: "user:bob:1", buckets: "pho*" }];
+      expect(plannerFor(copyOf("home"), [original], allowed).plan(original).outcome).toBe(
+        "conflict",
+      );
+    });
+
+    test("reports a replica whose bucket it lacks", () => {
+      expect([...plannerFor(copyOf("home")).listNewerReplicas()]).toEqual([]);
+      expect([...plannerFor(copyOf("home"), []).listNewerReplicas()]).toMatchObject([
+        { name: "photos" },
+      ]);
+    });
+  });
+
   test("a backup with the token transfers the replica", () => {
     const { change } = plan(bucket("original", "bob", site("source")), replica);
     expect(change).toMatchObject({ owner: "bob-restored", replica });
@@ -193,12 +292,15 @@ describe("buckets", () => {
     function isTransferred(ann: User, ...users: User[]): boolean {
       const local = stateOf(users, [renamed]);
       const identities = new Identities(stateOf([ann]), local, new Set());
-      const planner = new BucketPlanner({
-        ...local,
-        identities,
-        webhookIds: [],
-        storageClasses: [],
-      });
+      const planner = new BucketPlanner(
+        {
+          ...local,
+          identities,
+          webhookIds: [],
+          storageClasses: [],
+        },
+        stateOf([]),
+      );
       return planner.plan(bucket("original", "ann", site("source"))).change !== undefined;
     }
 

@@ -194,9 +194,9 @@ test("the original keys have their rights, and namesakes have none", async () =>
       );
   await expect.poll(() => write("bob"), POLL).toBe("ok");
   for (const name of ["ann", "stranger", "sender"]) expect(await write(name)).toBe("AccessDenied");
-  for (const key of [main.info.s3, keyOf("ann")]) expect(await read(key)).toBe("bob");
-  for (const key of [second.info.s3, keyOf("stranger")])
-    expect(await read(key)).toBe("AccessDenied");
+  for (const key of [main.info.s3, second.info.s3, keyOf("ann")])
+    expect(await read(key)).toBe("bob");
+  expect(await read(keyOf("stranger"))).toBe("AccessDenied");
 
   const owner = connect(second, main.info.s3);
   expect((await owner.listBuckets()).Buckets).toEqual((await connect(main).listBuckets()).Buckets);
@@ -209,7 +209,7 @@ test("the original keys have their rights, and namesakes have none", async () =>
   ]);
   const { Versions = [] } = await owner.listObjectVersions({ Bucket });
   const acl = await owner.getObjectAcl({ ...OBJECT, VersionId: Versions.at(-1)?.VersionId });
-  expect(acl.Owner?.ID).toBe("default-restored");
+  expect(acl.Owner?.ID).toBe("default");
   await second.kelp("check");
 });
 

@@ -82,4 +82,20 @@ export const IDENTITY_MUTANTS: readonly Mutant[] = [
     replace: 'token !== ""',
     killedBy: { test: "test/admin/state/plan.test.ts", title: "forged lineage" },
   },
+  {
+    name: "identity/restore-merges-used-default",
+    invariant: "A7: a default user that is in use keeps its rights to itself.",
+    file: "admin/state/identities.ts",
+    find: "isUsed ? undefined : user",
+    replace: "isUsed ? user : user",
+    killedBy: { test: "test/admin/state/plan.test.ts", title: "default user in use" },
+  },
+  {
+    name: "identity/restore-trusts-any-sender",
+    invariant: "A7: without a token, a replica that a stranger could have sent is not transferred.",
+    file: "admin/state/bucket-plan.ts",
+    find: "id === DEFAULT_USER ||",
+    replace: "id === DEFAULT_USER || id !== owner ||",
+    killedBy: { test: "test/admin/state/plan.test.ts", title: "and the senders" },
+  },
 ];
