@@ -1,6 +1,7 @@
 /** File input and output for commands, with errors that name the file. */
 
-import { readFileSync, writeFileSync } from "node:fs";
+import { readFileSync, readSync, writeFileSync } from "node:fs";
+import { isatty } from "node:tty";
 import { isSystemError, OperationError } from "../../cluster/base/operation-error.ts";
 import { decodeBinary } from "../../crush/format/binary.ts";
 import { compileText } from "../../crush/format/text.ts";
@@ -18,6 +19,16 @@ export function readMapFile(file: string): CrushMap {
 /** Reads a file, or standard input for "-". */
 export function readInput(file: string): Buffer {
   return withFile(file, () => readFileSync(file === "-" ? 0 : file));
+}
+
+/** "-" reads the secret from standard input, because other local users can see command lines. */
+export function readSecret(text: string, prompt = "Secret key"): string {
+  if (text !== "-") return text;
+  // Accessing process.stdin would make the terminal non-blocking.
+  if (!isatty(0)) return readInput("-").toString().trim();
+  process.stderr.write(`${prompt}: `);
+  const line = Buffer.alloc(4_096);
+  return line.toString("utf8", 0, readSync(0, line)).trim();
 }
 
 export function writeOutput(file: string, data: Uint8Array | string): void {

@@ -1,5 +1,4 @@
 /** `kelp backup`: encrypted off-site backups of the volumes and the cluster state. */
-import { readFileSync } from "node:fs";
 import type { Command } from "@commander-js/extra-typings";
 import { STATE } from "../../../admin/off-site/series.ts";
 import { listBackups, restoreBackup } from "../../../admin/operations/backup/restore.ts";
@@ -13,7 +12,7 @@ import {
 import { previewOperation, runOperation } from "../../../admin/operations/operation.ts";
 import { formatBytes, formatDuration, formatTime } from "../../../cluster/base/format.ts";
 import { OperationError } from "../../../cluster/base/operation-error.ts";
-import { withFile } from "../../args/map-file.ts";
+import { readInput, readSecret } from "../../args/map-file.ts";
 import { parseCount, parseDuration } from "../../args/parsers.ts";
 import { addConfirmOption, type FlagsOf, optionGroup, subcommand } from "../../args/subcommand.ts";
 import { perform, withInterrupt } from "../../connect/controller.ts";
@@ -164,9 +163,7 @@ function readSource({ from, backupKey }: FlagsOf<typeof addSourceOptions>) {
 }
 
 function readKey(file: string): string {
-  if (file === "-" && process.stdin.isTTY)
-    process.stderr.write("Paste the key, then press Enter and Ctrl-D.\n");
-  return withFile(file, () => readFileSync(file === "-" ? 0 : file, "utf8"));
+  return file === "-" ? readSecret(file, "Backup key") : readInput(file).toString();
 }
 
 function failOnProblems({ problems }: { readonly problems: readonly string[] }): void {

@@ -20,6 +20,7 @@ import { addConfirmOption, subcommand } from "../../args/subcommand.ts";
 import { addOsdOptions, perform } from "../../connect/controller.ts";
 import { print, printLine } from "../../output/output.ts";
 import { formatFields, listField, type TableOptions } from "../../output/table.ts";
+import { wrapText } from "../../output/text.ts";
 
 type VerifyCounts = Awaited<ReturnType<typeof verifyReplication.run>>;
 
@@ -98,7 +99,7 @@ function formatReplication(view: ReplicationView, options: TableOptions): string
   const rows = Object.entries(fields).flatMap(([name, lines]) =>
     listField(
       name,
-      lines.map((line) => sanitize(line.trim())),
+      lines.flatMap((line) => wrapText(sanitize(line.trim()), 70)),
     ),
   );
   return formatFields(rows, options);

@@ -6,17 +6,17 @@ import {
   removeRemote,
   updateRemote,
 } from "../../../admin/operations/remotes.ts";
+import { formatGrants, parseGrants } from "../../../admin/view/remote-grants.ts";
 import type { RemoteView } from "../../../admin/view/remote-schemas.ts";
 import { formatBytes } from "../../../cluster/base/format.ts";
 import { usageError } from "../../../cluster/base/operation-error.ts";
-import { readInput } from "../../args/map-file.ts";
+import { readInput, readSecret } from "../../args/map-file.ts";
 import { parseSize } from "../../args/parsers.ts";
 import { addConfirmOption, type FlagsOf, optionGroup, subcommand } from "../../args/subcommand.ts";
 import { perform } from "../../connect/controller.ts";
 import { addQueryOptions } from "../../connect/coordinator.ts";
 import { print, printLine } from "../../output/output.ts";
 import { numberColumn, type TableOptions, tabulate, textColumn } from "../../output/table.ts";
-import { readSecret } from "./user.ts";
 
 const addSettingOptions = optionGroup((command) =>
   command
@@ -28,7 +28,7 @@ const addSettingOptions = optionGroup((command) =>
     .option(
       "--allow <grants>",
       'who may replicate to which remote buckets, as in ann=photos,group:lab=lab-*; "" for only operators',
-      parseGrants,
+      (text) => parseGrants(text, (message) => new InvalidArgumentError(message)),
     ),
 );
 
@@ -75,22 +75,11 @@ function readSettings(flags: FlagsOf<typeof addSettingOptions>) {
   return { accessKey, secretKey, region, ca, grants, bytesPerSecond };
 }
 
-function parseGrants(text: string): RemoteView["grants"] {
-  return (text === "" ? [] : text.split(",")).map((grant) => {
-    const at = grant.lastIndexOf("=");
-    if (at <= 0) throw new InvalidArgumentError("Expected USER=BUCKET or group:GROUP=BUCKET.");
-    const name = grant.slice(0, at).replace(/^group:/, "");
-    return { type: name.length < at ? "group" : "user", name, buckets: grant.slice(at + 1) };
-  });
-}
-
 function formatRemotes(remotes: readonly RemoteView[], options: TableOptions): string[] {
-  const formatGrant = ({ type, name, buckets }: RemoteView["grants"][number]) =>
-    `${type === "group" ? "group:" : ""}${name}=${buckets}`;
   return tabulate(remotes, options, [
     textColumn("NAME", ({ name }) => name),
     textColumn("URL", ({ url }) => url),
     numberColumn("LIMIT", ({ bytesPerSecond: rate }) => (rate ? `${formatBytes(rate)}/s` : "-")),
-    textColumn("ALLOWED", ({ grants }) => grants.map(formatGrant).join(",") || "only operators"),
+    textColumn("ALLOWED", ({ grants }) => formatGrants(grants) || "only operators"),
   ]);
 }

@@ -27,6 +27,7 @@ import {
 } from "../../../cluster/base/format.ts";
 import { OperationError, usageError } from "../../../cluster/base/operation-error.ts";
 import { USER_ROLES } from "../../../cluster/base/principal.ts";
+import { readSecret } from "../../args/map-file.ts";
 import { parseCount, parseSize } from "../../args/parsers.ts";
 import { addConfirmOption, type FlagsOf, optionGroup, subcommand } from "../../args/subcommand.ts";
 import { perform } from "../../connect/controller.ts";
@@ -112,11 +113,6 @@ export function formatS3Quota({
 }: Pick<UserView, "quota">): string {
   if (bytesMax === 0 || objectsMax === 0) return bytesMax === 0 ? "0 B" : "0 objects";
   return formatQuota({ quotaBytes: bytesMax ?? 0, quotaObjects: objectsMax ?? 0 });
-}
-
-/** "-" reads the secret from standard input, because other local users can see command lines. */
-export function readSecret(text: string): string {
-  return text === "-" ? readFileSync(0, "utf8").trim() : text;
 }
 
 /** `file` may be "-" for standard input. */

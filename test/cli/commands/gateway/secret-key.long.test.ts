@@ -1,22 +1,23 @@
-import { afterEach, expect, test, vi } from "vitest";
+import { execFile } from "node:child_process";
+import { promisify } from "node:util";
+import { expect, test } from "vitest";
+import { shellQuote } from "../../../../cli/output/banner.ts";
+import { compiledPath } from "../../../support/kelp-script.ts";
 
-const readFileSync = vi.fn(() => "from-a-pipe\n");
+const run = promisify(execFile);
+const SCRIPT = `import(process.argv[1]).then(({ readSecret }) =>
+  console.log(JSON.stringify([readSecret("literal"), readSecret("-")])))`;
+const ARGS = ["--eval", SCRIPT, compiledPath("cli/args/map-file.js")];
 
-afterEach(() => {
-  vi.doUnmock("node:fs");
-  vi.resetModules();
+test("a secret key of - is read from a pipe", async () => {
+  const result = run(process.execPath, ARGS);
+  result.child.stdin?.end("piped\n");
+  expect(await result).toEqual({ stdout: '["literal","piped"]\n', stderr: "" });
 });
 
-test("a secret key of - is read from stdin", async () => {
-  // Another test file in this process may have loaded the module already.
-  vi.resetModules();
-  vi.doMock("node:fs", async (original) => ({
-    ...(await original<typeof import("node:fs")>()),
-    readFileSync,
-  }));
-  const { readSecret } = await import("../../../../cli/commands/gateway/user.ts");
-  expect(readSecret("literal")).toBe("literal");
-  expect(readFileSync).not.toHaveBeenCalled();
-  expect(readSecret("-")).toBe("from-a-pipe");
-  expect(readFileSync).toHaveBeenCalledWith(0, "utf8");
+test("a terminal gets a prompt, and one line ends the input", async () => {
+  const command = [process.execPath, ...ARGS].map((word) => shellQuote(word)).join(" ");
+  const result = run("script", ["--quiet", "--return", "--command", command, "/dev/null"]);
+  result.child.stdout?.once("data", () => result.child.stdin?.write("typed\n"));
+  expect((await result).stdout).toContain('["literal","typed"]');
 });
