@@ -14,6 +14,7 @@ import {
   STALE_STATUS_MS,
 } from "../../gateway/store/replication-status.ts";
 import { attempt } from "../doctor/probes.ts";
+import { ageOf } from "../off-site/plan.ts";
 import type { BackupStatusView } from "../view/backup-schemas.ts";
 import { formatBucketName } from "../view/buckets.ts";
 import {
@@ -98,7 +99,7 @@ export function rateBackup(
   schedule: BackupStatusView["schedule"],
   nowMs: number,
 ): Rating {
-  const ageMs = newestMs === undefined ? undefined : Math.max(0, nowMs - newestMs);
+  const ageMs = newestMs === undefined ? undefined : ageOf(newestMs, nowMs);
   if (!schedule) return { state: "unprotected", ageMs, detail: "backups are off" };
   if (isExcluded) return { state: "unprotected", ageMs, detail: "excluded" };
   if (ageMs === undefined) return { state: "unprotected", detail: error ?? "no backup yet" };
@@ -115,10 +116,8 @@ async function listBuckets(context: OperationContext): Promise<ProtectionItem[]>
   const reports = await new ReplicationBoard(index).readAll();
   const nowMs = Math.floor(index.clock.wallMs());
   const items: ProtectionItem[] = [];
-  for await (const copy of buckets.listAll()) {
-    const report = reports.get(copy.id);
-    // The catalog omits large settings.
-    const bucket = report && !readReplication(copy) ? await buckets.get(copy) : copy;
+  for await (const bucket of buckets.listAll()) {
+    const report = reports.get(bucket.id);
     items.push({ name: formatBucketName(bucket), ...rateBucket(bucket, report, nowMs) });
   }
   return items;
@@ -150,5 +149,5 @@ export function rateBucket(
 
 async function listFileSystems(context: OperationContext): Promise<ProtectionItem[]> {
   const records = await (await openFileSystems(context)).fileSystems.list();
-  return records.map(({ name }) => ({ name, state: "unknown", detail: "back it up with restic" }));
+  return records.map(({ name }) => ({ name, state: "manual", detail: "not copied; use restic" }));
 }

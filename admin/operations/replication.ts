@@ -349,6 +349,8 @@ async function describeReplication(
   const nowMs = Date.now();
   const isStale = report !== undefined && nowMs - report.checkedAtMs > STALE_STATUS_MS;
   const { rules = [] } = replication ?? {};
+  // The role read-only may not see the names of objects (invariant A4).
+  const failures = context.caller.role === "apiReadOnly" ? [] : (report?.failures ?? []);
   return {
     bucket: formatBucketName(bucket),
     role: roleOf(bucket),
@@ -362,7 +364,7 @@ async function describeReplication(
     isCounting: backlog?.isBackfilling ?? false,
     lagMs: backlog?.versions && report?.oldestMs && Math.max(0, nowMs - report.oldestMs),
     problem: isStale ? "no gateway is replicating; see kelp health" : report?.problem?.message,
-    failures: (report?.failures ?? []).map(({ key, reason }) => ({ key, error: reason })),
+    failures: failures.map(({ key, reason }) => ({ key, error: reason })),
   };
 }
 

@@ -8,6 +8,7 @@ export const PROTECTION_STATES = [
   "unknown",
   "unprotected",
   "partial",
+  "manual",
   "protected",
   "replica",
 ] as const;

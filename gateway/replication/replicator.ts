@@ -255,7 +255,7 @@ function describeDelay(report: ReplicationReport, nowMs: number): string | undef
   const lagMs = nowMs - oldestMs;
   if (problem && nowMs - problem.sinceMs >= MAX_ERROR_MS) return problem.message;
   if (failure && lagMs >= MAX_ERROR_MS)
-    return `${formatQuantity(failed, "version")} failed: ${failure.reason} (${JSON.stringify(failure.key)})`;
+    return `${formatQuantity(failed, "version")} failed: ${failure.reason}`;
   if (lagMs < MAX_LAG_MS) return undefined;
   // Rounding keeps the job from logging a changed alert in every run.
   return `versions have waited for ${formatDuration(lagMs - (lagMs % MAX_LAG_MS))} or more`;

@@ -458,9 +458,11 @@ describeInBrowser("the administration pages", () => {
       new PutObjectCommand({ Bucket: "ledger", Key: HOSTILE, Body: "x", ...encryption }),
     );
 
+    await cluster.kelp("fs", "create", "home");
     const page = await open("#/off-site", { expectedErrors: /status of 404/ });
     const state = (name: string, text: string) => row(page, name).getByText(text, { exact: true });
     await state("Bucket ledger", "unprotected").waitFor();
+    await state("File system home", "manual").waitFor();
     await button(page, "Add remote").click();
     // The cluster is its own remote.
     const fields = {
@@ -475,8 +477,16 @@ describeInBrowser("the administration pages", () => {
     await submit(page, "Save");
     await button(row(page, endpoint), "Edit").click();
     await page.getByLabel("Bandwidth limit").fill("2");
+    await page.getByLabel("Allowed for").fill("nonsense");
+    await button(dialogOf(page), "Save").click();
+    await alertOf(page, "nonsense").waitFor();
+    await page.getByLabel("Allowed for").fill("default=own, group:lab=lab-*");
     await submit(page, "Save");
-    expect(await json("remote", "ls")).toMatchObject([{ name: "vault", bytesPerSecond: 2 << 20 }]);
+    const grants = [
+      { type: "user", name: "default", buckets: "own" },
+      { type: "group", name: "lab", buckets: "lab-*" },
+    ];
+    expect(await json("remote", "ls")).toMatchObject([{ bytesPerSecond: 2 << 20, grants }]);
 
     await button(page, "Schedule backups").click();
     await dialogOf(page).getByRole("combobox").selectOption("vault");
@@ -494,6 +504,12 @@ describeInBrowser("the administration pages", () => {
     await submit(page, "Start");
     await page.getByRole("status").filter({ hasText: HOSTILE }).waitFor();
     await expectPresentable(page, "replication");
+
+    await cluster.kelp("user", "create", "auditor", "--role", "read-only");
+    const auditor = await open("#/buckets/ledger?view=settings", { user: "auditor" });
+    await auditor.getByText("vault/mirror").waitFor();
+    expect(await auditor.getByText(HOSTILE).count()).toBe(0);
+    expect(await button(auditor, "Stop replicating").count()).toBe(0);
 
     await page.getByRole("link", { name: "Off-site" }).click();
     await state("Bucket ledger", "behind").waitFor();

@@ -34,9 +34,9 @@ export function ReplicationCard({ bucket }: { bucket: Bucket }) {
   const failOver = () =>
     change("The bucket accepts writes.", "POST", `${bucketPath(bucket)}/failover`);
   const action =
-    role === "replica" ? (
+    role === "replica" || role === "retiring" ? (
       <ConfirmButton label="Fail over" onConfirm={failOver}>
-        This bucket will accept writes, and refuse the changes of its source until you fail back.
+        This bucket will accept writes, and refuse the other cluster's changes until you fail back.
       </ConfirmButton>
     ) : target ? (
       <ConfirmButton label="Stop replicating" onConfirm={stop}>

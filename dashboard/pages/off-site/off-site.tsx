@@ -19,6 +19,7 @@ const TONES = {
   unknown: "warning",
   unprotected: "warning",
   partial: "warning",
+  manual: "neutral",
   protected: "good",
   replica: "neutral",
 } as const;
@@ -102,7 +103,9 @@ function ScheduleCard({ schedule, running, problems }: ProtectionView) {
         </Notice>
       )}
       {running && <Notice tone="moving">Running: {running}</Notice>}
-      {problems.length > 0 && <Notice tone="bad">{capitalize(problems.join("; "))}</Notice>}
+      {problems.length > 0 && (
+        <Notice tone="bad">{printable(capitalize(problems.join("; ")))}</Notice>
+      )}
     </Card>
   );
 }

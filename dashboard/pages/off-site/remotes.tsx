@@ -1,7 +1,9 @@
 /** The S3 servers that hold the off-site copies. */
+import { useState } from "preact/hooks";
+import { formatGrants, parseGrants } from "../../../admin/view/remote-grants.ts";
 import type { RemoteView } from "../../../admin/view/remote-schemas.ts";
 import { path } from "../../client/api.ts";
-import { ChangeButton, Field, useInput } from "../../ui/controls.tsx";
+import { ChangeButton, Checkbox, Field, useInput } from "../../ui/controls.tsx";
 import { ConfirmButton, change, useRemotes } from "../../ui/forms.tsx";
 import { Card, type Column, Loaded, Table } from "../../ui/layout.tsx";
 import { FormDialog, openDialog } from "../../ui/overlays.tsx";
@@ -18,7 +20,7 @@ const COLUMNS: readonly Column<RemoteView>[] = [
   {
     title: "Allowed for",
     kind: "secondary",
-    cell: ({ grants }) => ["admins", ...grants.map(({ name }) => name)].join(", "),
+    cell: ({ grants }) => formatGrants(grants).replaceAll(",", ", ") || "Only admins",
   },
   {
     title: "Actions",
@@ -27,7 +29,7 @@ const COLUMNS: readonly Column<RemoteView>[] = [
       <>
         <ChangeButton onClick={() => edit(remote)}>Edit</ChangeButton>{" "}
         <ConfirmButton label="Remove" onConfirm={() => remove(remote.name)}>
-          All replication to {remote.name} stops. The data on it remains.
+          Replication and backups to {remote.name} stop. The data on it remains.
         </ConfirmButton>
       </>
     ),
@@ -61,20 +63,26 @@ function RemoteDialog({
 }) {
   const name = useInput(remote?.name);
   const limit = useInput(`${(remote?.bytesPerSecond ?? 0) / MIB || ""}`);
+  const oldGrants = formatGrants(remote?.grants ?? []);
+  const grants = useInput(oldGrants);
+  const [keepsCa, setKeepsCa] = useState(remote?.hasCa ?? false);
+  const ca = useInput();
   const inputs = {
     url: useInput(remote?.url),
     accessKey: useInput(remote?.accessKey),
     secretKey: useInput(),
     region: useInput(remote?.region),
-    ca: useInput(),
   };
-  const submit = () => {
+  const submit = async () => {
     // Any connection setting in the request makes the server test the remote, which may be down.
     const changed = Object.entries(inputs)
       .map(([field, { value }]) => [field, value.trim()])
       .filter(([field, value]) => value !== "" && value !== remote?.[field as keyof RemoteView]);
     const body = {
       ...Object.fromEntries(changed),
+      ...(!keepsCa && (remote?.hasCa || ca.value !== "") && { ca: ca.value.trim() }),
+      // Resending a grant would give it to a new user with the name of a removed one.
+      ...(grants.value !== oldGrants && { grants: parseGrants(grants.value) }),
       bytesPerSecond: Math.round(Number(limit.value) * MIB),
     };
     return remote
@@ -92,20 +100,33 @@ function RemoteDialog({
       <Field label="Access key">
         <input required autocomplete="off" {...inputs.accessKey} />
       </Field>
-      <Field label="Secret key" hint={remote && "Leave it empty to keep the stored one."}>
-        <input required={!remote} type="password" autocomplete="off" {...inputs.secretKey} />
+      <Field label="Secret key" hint={remote && "Needed only for a new key or URL."}>
+        <input
+          required={!remote}
+          type="password"
+          autocomplete="new-password"
+          {...inputs.secretKey}
+        />
       </Field>
       <Field label="Region" hint="Optional.">
         <input {...inputs.region} />
       </Field>
-      <Field
-        label="CA certificate"
-        hint={remote?.hasCa ? "Leave it empty to keep the stored one." : "Optional, in PEM format."}
-      >
-        <textarea rows={2} {...inputs.ca} />
-      </Field>
+      {remote?.hasCa && (
+        <Checkbox label="Keep the stored CA" checked={keepsCa} onChange={setKeepsCa} />
+      )}
+      {!keepsCa && (
+        <Field label="CA certificate" hint="Optional, in PEM format.">
+          <textarea rows={2} {...ca} />
+        </Field>
+      )}
       <Field label="Bandwidth limit" hint="Optional, in MiB/s.">
         <input type="number" min="0" step="any" {...limit} />
+      </Field>
+      <Field
+        label="Allowed for"
+        hint="Optional. Who may replicate to which of its buckets: ann=photos,group:lab=lab-*"
+      >
+        <input autocapitalize="none" spellcheck={false} {...grants} />
       </Field>
     </FormDialog>
   );

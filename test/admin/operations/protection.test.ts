@@ -31,6 +31,7 @@ test.each([
   ["protected", { newestMs: NOW_MS - 150 }, true],
   ["behind", { newestMs: NOW_MS - 201 }, true],
   ["behind", { newestMs: NOW_MS, error: "incomplete" }, true],
+  ["behind", { newestMs: NOW_MS + 201 }, true],
   ["unprotected", {}, true],
   ["unprotected", { newestMs: NOW_MS, isExcluded: true }, true],
   ["unprotected", { newestMs: NOW_MS }, false],
