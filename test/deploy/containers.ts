@@ -139,6 +139,11 @@ export class Containers {
     return run([...this.#podman, ...args], this.#env);
   }
 
+  /** Runs a shell script in a container, like `kubectl exec`. */
+  shell(name: string, script: string): Promise<string> {
+    return this.podman("exec", name, "sh", "-ec", script);
+  }
+
   start({ name, host, args }: Container): Daemon {
     const options = [
       `--name=${name}`,

@@ -12,6 +12,7 @@ import {
 } from "@aws-sdk/client-s3";
 import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { parse } from "yaml";
+import type { ProtectionView } from "../../admin/view/protection.ts";
 import type { OsdTree } from "../../cli/commands/osd/osd-tree.ts";
 import { sendFourLetterWord } from "../../cluster/coordination/four-letter-word.ts";
 import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
@@ -24,6 +25,7 @@ import { Containers, run } from "./containers.ts";
 import { ControlPlane, toolPath } from "./control-plane.ts";
 import { fetchStatus, Pods } from "./pods.ts";
 
+const { KELP_LONG } = process.env;
 const CHART = "deploy/helm/kelp";
 const TIMEOUT = { timeout: 600_000 };
 const BODY = randomBytes(300_000);
@@ -111,6 +113,49 @@ async function checkVolume(container: string, address: string, host: string, dir
     `driver=nbd,host=${ip},port=${port},export=disk,tls-creds=tls,tls-hostname=${host}`,
   ]);
   expect(output).toContain("read 65536/65536 bytes");
+}
+
+/** Copies a cluster to a single server, recovers there, and sends the copies back. */
+async function checkOffSite(
+  main: string,
+  gateway: string,
+  checkObject: (gateway: string) => Promise<void>,
+) {
+  const host = containers.addHost();
+  const args = ["--read-only", "--cap-drop=all", "--volume=vault:/var/lib/kelp", "kelp"];
+  await containers.start({ name: "vault", host, args }).waitForLine(/^Ready/);
+  const keys = "--access-key sender --secret-key password";
+  const protect = async (container: string, remote: string, address: string, bucket: string) => {
+    await kelp(container, `remote create ${remote} http://${address} ${keys}`);
+    await kelp(container, `bucket replicate photos ${remote}/${bucket}`);
+    await kelp(container, `backup enable ${remote}/backups`);
+    await containers.shell(container, "kelp backup key | kelp backup key --check -");
+    await waitUntil(`${container} is protected`, async () => {
+      const { groups }: ProtectionView = JSON.parse(await kelp(container, "backup status --json"));
+      return (
+        groups.flatMap(({ items }) => items).filter(({ state }) => state === "protected").length ===
+        3
+      );
+    });
+  };
+  await kelp("vault", `user create sender ${keys}`);
+  await protect(main, "vault", `${host.address}:9000`, "photos");
+
+  const key = (await kelp(main, "backup key")).trim();
+  await kelp("vault", `remote create vault http://${host.address}:9000 ${keys}`);
+  await containers.shell(
+    "vault",
+    `echo ${key} | kelp backup restore --from vault/backups --backup-key -`,
+  );
+  await kelp("vault", "bucket failover photos");
+  await checkObject(`${host.address}:9000`);
+  const digest = (name: string) =>
+    containers.shell(name, "kelp volume export disk /dev/shm/disk >&2; md5sum /dev/shm/disk");
+  expect(await digest("vault")).toBe(await digest(main));
+
+  await kelp(main, `user create sender ${keys}`);
+  await protect("vault", "home", gateway, "returned");
+  await containers.remove("vault");
 }
 
 /** Returns the path from the root to each OSD, without the OSD's ID, which depends on timing. */
@@ -284,6 +329,7 @@ function describeChart(directory: string): void {
     await checkVolume(admin, pods.endpointOf("kelp-nbd"), "kelp-nbd.full", directory);
     await kelp(admin, "check");
     await kelp(admin, "check --repair");
+    if (KELP_LONG) await checkOffSite(admin, pods.endpointOf("kelp-s3"), checkObject);
 
     // An upgrade keeps the key.
     const { data: key } = pods.find("Secret", "kelp-key");
