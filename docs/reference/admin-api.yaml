@@ -2342,6 +2342,7 @@ paths:
                                   - unknown
                                   - unprotected
                                   - partial
+                                  - manual
                                   - protected
                                   - replica
                               ageMs:
