@@ -27,6 +27,7 @@ import {
   backlog,
   id,
   indexedVersion,
+  MAX_LISTED_TYPE_SIZE,
   MAX_PAGE_ITEMS,
   MAX_PARTS,
   newEvent,
@@ -398,7 +399,11 @@ const replicationMethods = {
       tags: bytes,
       lock: optional(objectLock),
       swift: optional(
-        record({ metadata: bytes, contentType: optional(str), expiresAtMs: optional(u53) }),
+        record({
+          metadata: bytes,
+          contentType: optional(boundedString(MAX_LISTED_TYPE_SIZE)),
+          expiresAtMs: optional(u53),
+        }),
       ),
     },
     {},
