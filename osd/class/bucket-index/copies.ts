@@ -29,6 +29,9 @@ import { findBindingRetention } from "./object-lock.ts";
 import { firstStripeId } from "./reservations.ts";
 import { checkGatewayClock, failWith, type KeyOmap, openForMutation, type Shard } from "./shard.ts";
 
+/** Above the largest multipart object, and far below an overflow of the shard's counters. */
+const MAX_COPY_BYTES = 2 ** 46;
+
 interface Write extends VersionMutation {
   readonly copy?: CopiedVersion | undefined;
   readonly event?: NewEvent | undefined;
@@ -75,6 +78,7 @@ async function addCopy(
   const { copy, extras } = write;
   const { modifiedAtMs, revision } = copy;
   checkCopy(shard, copy, write);
+  if (summary.size > MAX_COPY_BYTES) reject(shard, `its size ${summary.size} is out of range`);
   const hasSameData = (other: IndexedVersion) =>
     other.isDeleteMarker === (stored === undefined) &&
     other.summary.etag === summary.etag &&
