@@ -288,7 +288,7 @@ export class BucketStream {
     if (siteOf(bucket).role !== "source") return;
     const source = new LocalSource(objects, bucket, signal);
     const { client, scrubTurn: turn } = link;
-    const options = { bucket, replication, source, client, turn, clock, dayMs, signal };
+    const options = { bucket, replication, source, client, turn, clock, log, dayMs, signal };
     void keepScrubbing(options, saved, (state, lostCount) => {
       this.#scrub = state;
       if (lostCount === 0) return;

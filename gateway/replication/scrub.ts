@@ -13,6 +13,7 @@ import { listVersions } from "../../client/s3/listing.ts";
 import { childrenNamed } from "../../client/s3/protocol/xml-reader.ts";
 import { type S3Client, textOf } from "../../client/s3/s3-client.ts";
 import { type Clock, MAX_CLOCK_SKEW_MS } from "../../cluster/base/clock.ts";
+import type { Log } from "../../cluster/base/log.ts";
 import { pause, type Semaphore } from "../../cluster/base/waiters.ts";
 import type { Replication } from "../store/bucket-replication.ts";
 import type { Bucket } from "../store/buckets.ts";
@@ -41,6 +42,7 @@ export interface ScrubOptions {
   /** The buckets of a remote take turns, so that only one page is in memory. */
   readonly turn: Semaphore;
   readonly clock: Clock;
+  readonly log: Log;
   readonly dayMs: number;
   readonly signal: AbortSignal;
 }
@@ -165,7 +167,7 @@ async function readExpiryTime({ client, replication: { bucket }, clock, dayMs }:
 
 /** A server can list a version whose data it has lost. `seed` selects other copies in each pass. */
 async function readSample(options: ScrubOptions, present: readonly LocalEntry[], seed: number) {
-  const { client, replication } = options;
+  const { client, replication, log } = options;
   const striped = present.filter(({ indexed }) => indexed.isStriped);
   const stride = Math.ceil(striped.length / READS_PER_PAGE);
   for (const { key, id, size, receipt } of striped.filter((_, at) => (at + seed) % stride === 0)) {
@@ -174,7 +176,12 @@ async function readSample(options: ScrubOptions, present: readonly LocalEntry[],
     const read = client.send({ method: "GET", bucket: replication.bucket, key, query, headers });
     // The copy may be archived, just expired or empty.
     await ignoreStatus(read, 403, 404, 416).catch((error: unknown) => {
-      throw new Error(`${describeError(error)} (${JSON.stringify(key)})`);
+      // The status must not name a key, because read-only operators see it.
+      log.warn(`cannot read a copy in ${replication.remote.name}/${replication.bucket}`, {
+        key,
+        ...query,
+      });
+      throw error;
     });
   }
 }

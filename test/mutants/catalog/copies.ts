@@ -82,6 +82,6 @@ export const COPY_MUTANTS: readonly Mutant[] = [
     file: "gateway/s3/handlers/replica.ts",
     find: "if (isOwn(sequence))",
     replace: "if (isOwn(sequence) || isOwn(revision))",
-    killedBy: { scenario, seed: 21 },
+    killedBy: { test: "test/gateway/s3/handlers/replica.test.ts", title: "has merged" },
   },
 ];

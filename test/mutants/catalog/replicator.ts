@@ -91,4 +91,12 @@ export const REPLICATOR_MUTANTS: readonly Mutant[] = [
     replace: "isCurrent === undefined ||",
     killedBy: { test, title: "cannot have expired" },
   },
+  {
+    name: "replicator/scrub-queues-nothing",
+    invariant: "G38: a copy that the target has lost is sent again.",
+    file: "gateway/replication/scrub.ts",
+    find: 'state: "pending"',
+    replace: 'state: "completed"',
+    killedBy: { scenario: "sites-plain", seed: 1 },
+  },
 ];

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { MAX_TERM } from "../../../../client/class/bucket-index/version-id.ts";
+import { MAX_TERM, startOfTerm } from "../../../../client/class/bucket-index/version-id.ts";
 import { assertDefined } from "../../../../cluster/base/assert.ts";
 import { encode } from "../../../../cluster/wire/codec.ts";
 import {
@@ -190,6 +190,18 @@ test.each(["s3:PutObjectLegalHold", "s3:PutObjectRetention"])(
     expect([await send(update), await send({ ...LATER, lock })]).toEqual([DENIED, DENIED]);
   },
 );
+
+test("a source takes a lock that the old site has merged into one of its own revisions", async () => {
+  const { alice, send, failOver } = await startReplica();
+  await alice.put(
+    "/bucket?object-lock",
+    "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled></ObjectLockConfiguration>",
+  );
+  await send();
+  const merged = { lock: { hasLegalHold: true }, revision: startOfTerm(1) };
+  await send({ ...merged, content: { type: "update" } }, { site: await failOver() });
+  expect((await alice.get("/bucket/key?legal-hold")).one("Status")).toBe("ON");
+});
 
 test("a replica is read-only for S3, Swift and lifecycle rules, but can delete versions", async () => {
   const { fixture, alice, send, listIds } = await startReplica();
