@@ -105,7 +105,7 @@ export class History {
   }
 
   async #onMutation(site: SiteName, method: string, input: Mutation, call: CallShard) {
-    const { bucket, key, replication, sequence } = input;
+    const { bucket, key, replication } = input;
     if (this.#isPlain && site === "b")
       return this.#onPlainCopy(key, await listKey(call, bucket, key));
     const term = replication?.term ?? 0;
@@ -119,8 +119,13 @@ export class History {
       if (isCopy && !known.has(id)) this.#report(`a copy created the unknown version ${id}`);
       const written = known.get(id) ?? newVersion(id, term, version);
       known.set(id, written);
+      const { sequence } = version;
+      const isEdited = sequence === input.sequence && method !== "expireVersion";
+      // Making a version current again also counts as a change of it (invariant G35).
+      const isRestored =
+        method === "remove" && version.revision !== written.copies.get(site)?.revision;
       this.#recordCopy(site, written, version, term);
-      if (isCopy || version.sequence !== sequence || method === "expireVersion") continue;
+      if (isCopy || !(isEdited || isRestored)) continue;
       if (term < (written.lastChange?.term ?? 0)) continue;
       const selector = { type: "sequence", sequence } as const;
       const { stored } = await call(indexClass.get, { bucket, key, selector });
