@@ -38,6 +38,7 @@ import {
   formatVersionId,
   sequenceAtTime,
   sequenceHintOf,
+  termOfSequence,
 } from "../../../client/class/bucket-index/version-id.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { prefixEnd, utf8 } from "../../../cluster/base/bytes.ts";
@@ -243,7 +244,10 @@ export class KeyVersions {
     if (header.replication === undefined || header.replication.isReplica) return;
     if (current === undefined || current.isDeleteMarker || current.sequence > removed.sequence)
       return;
-    this.revise(current, { atMs: Math.max(wallMs, removed.modifiedAtMs + 1) });
+    // A retiring bucket is already in its successor's term, whose revisions it must not outrank.
+    const atMs = Math.max(wallMs, removed.modifiedAtMs + 1);
+    const floor = sequenceAtTime(termOfSequence(removed.sequence), atMs);
+    this.revise(current, { revision: Math.max((current.revision ?? 0) + 1, floor) });
   }
 
   /** Removes a version's entries, but keeps its stripes. */

@@ -197,6 +197,15 @@ describe("a copied version", () => {
     expect(page.all("VersionId")).toEqual([imported(1).id]);
   });
 
+  test("that is restored during a failback still takes the new source's tags", async () => {
+    const { alice, copy, read, setTerm } = await start();
+    for (const sequence of [1, 2]) await copy("data", replica(sequence));
+    await setTerm(1);
+    await alice.delete(`/bucket/k?versionId=${replica(2).id}`);
+    await copy("data", { ...replica(1), revision: startOfTerm(1) + 1 }, "new");
+    expect((await read(replica(1).id, "&tagging")).one("Value")).toBe("new");
+  });
+
   test("keeps its newest tags and its longest retention", async () => {
     const { fixture, copy, read } = await start();
     const dateAfter = (days: number) => fixture.clock.wallMs() + days * DAY_MS;

@@ -156,7 +156,6 @@ interopTool({ command: MINIO, condaPackage: "minio-server" })("MinIO", () => {
     });
     if (!KELP_LONG) return;
 
-    const { extra } = await source.verify();
     replicator.stop();
     await minio.deleteObject({
       Bucket: "bucket",
@@ -166,8 +165,9 @@ interopTool({ command: MINIO, condaPackage: "minio-server" })("MinIO", () => {
     source.startReplicator(60_000);
     await expect.poll(async () => (await source.readReport())?.scrub?.lostAtMs, POLL).toBeDefined();
     await drain();
-    // The delete marker is sent again after the restored version.
-    expect(await source.verify()).toMatchObject({ missing: 0, different: 0, extra: extra + 1 });
+    expect(await source.verify()).toMatchObject({ missing: 0, different: 0 });
+    const deleted = minio.headObject({ Bucket: "bucket", Key: "gone" });
+    await expect(deleted).rejects.toMatchObject({ name: "NotFound" });
   });
 
   test("a wrong key or a missing bucket fails and changes nothing", async () => {

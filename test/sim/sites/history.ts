@@ -121,7 +121,7 @@ export class History {
       known.set(id, written);
       const { sequence } = version;
       const isEdited = sequence === input.sequence && method !== "expireVersion";
-      // Making a version current again also counts as a change of it (invariant G35).
+      // Restoring a version revises it (G35). After a failover, either site's tag can then win.
       const isRestored =
         method === "remove" && version.revision !== written.copies.get(site)?.revision;
       this.#recordCopy(site, written, version, term);
@@ -130,7 +130,7 @@ export class History {
       const selector = { type: "sequence", sequence } as const;
       const { stored } = await call(indexClass.get, { bucket, key, selector });
       const tag = stored && (decode(storedTags, stored.details.tags)[0]?.value ?? "");
-      written.lastChange = { term, site, tag };
+      written.lastChange = { term, site, tag: isRestored && term > 0 ? undefined : tag };
     }
     for (const { id, copies, reached, deletedAt } of known.values()) {
       if (listed.some(([other]) => other === id) || !copies.delete(site)) continue;
