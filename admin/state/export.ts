@@ -203,7 +203,6 @@ async function findReversions(context: OperationContext): Promise<string[]> {
   return found;
 }
 
-/** Throws if a setting is malformed. */
 /** Throws unless the bucket has an ACL, and this build can read all its settings. */
 export function checkSettings(bucket: Omit<SavedBucket, "record">): void {
   const settings = new Map<BucketSetting, Uint8Array>([["acl", EMPTY_BYTES], ...bucket.settings]);

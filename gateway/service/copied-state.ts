@@ -1,12 +1,14 @@
-/** Updates the tags, lock and Swift metadata of a copied version (invariant G33). */
+/** Updates the tags and lock of a copied version, but never its metadata (invariant G33). */
+import { isDeepStrictEqual } from "node:util";
 import { indexClass } from "../../client/class/bucket-index/index-class.ts";
 import type { ObjectLock } from "../../client/class/bucket-index/index-values.ts";
 import { isValidVersionId } from "../../client/class/bucket-index/version-id.ts";
-import { decode, encode } from "../../cluster/wire/codec.ts";
+import { decode } from "../../cluster/wire/codec.ts";
+import { ServiceError } from "../service-error.ts";
 import type { Bucket, Buckets } from "../store/buckets.ts";
 import { isIndexError, toServiceError } from "../store/operation.ts";
-import { checkCopiedLock, checkNotManifest, hasObjectLock } from "./object-lock.ts";
-import { listedContentType, type ObjectMetadata, objectMetadata } from "./object-metadata.ts";
+import { checkCopiedLock } from "./object-lock.ts";
+import { type ObjectMetadata, objectMetadata } from "./object-metadata.ts";
 
 export interface CopiedState {
   /** The version ID, or "null". */
@@ -18,10 +20,10 @@ export interface CopiedState {
   readonly modifiedAtMs?: number | undefined;
   readonly tags: Uint8Array;
   readonly lock?: ObjectLock | undefined;
-  /** The fields that a Swift POST replaces. */
-  readonly swift?:
-    | (Pick<ObjectMetadata, "headers" | "updatedAtMs"> & { expiresAtMs?: number | undefined })
-    | undefined;
+  /** Only compared with the stored headers, which can hold a client's wrapped key or a manifest. */
+  readonly headers?: ObjectMetadata["headers"];
+  /** Can be cleared, as the source does when the version expires, but not set or changed. */
+  readonly expiresAtMs?: number | undefined;
 }
 
 /** Returns false if the bucket lacks the version. Call it within `ObjectService.commit`. */
@@ -29,37 +31,33 @@ export async function applyCopiedState(
   buckets: Buckets,
   current: Bucket,
   key: string,
-  { id, revision, etag, modifiedAtMs, tags, lock, swift }: CopiedState,
+  { id, revision, etag, modifiedAtMs, tags, lock, headers, expiresAtMs }: CopiedState,
 ): Promise<boolean> {
   if (id !== "null" && !isValidVersionId(id)) return false;
   checkCopiedLock(current, lock);
-  if (swift !== undefined && hasObjectLock(current)) checkNotManifest(swift.headers, undefined);
   const selector = id === "null" ? ({ type: "null" } as const) : ({ type: "id", id } as const);
   try {
     const { version, stored } = await current.index.callByKey(indexClass.get, key, { selector });
     if (etag !== undefined && etag !== version.summary.etag) return false;
     if (modifiedAtMs !== undefined && modifiedAtMs !== version.modifiedAtMs) return false;
     if (stored === undefined) return true;
-    const old = decode(objectMetadata, stored.details.metadata);
-    const { headers, updatedAtMs } = swift && isEdited(old, swift) ? swift : old;
-    const metadata = encode(objectMetadata, { ...old, headers, updatedAtMs });
-    const contentType = listedContentType(headers);
     await buckets.mutate(current, indexClass.updateCopy, key, {
       sequence: version.sequence,
       revision,
       tags,
       lock,
-      swift: swift && { metadata, contentType, expiresAtMs: swift.expiresAtMs },
+      clearsExpiry: expiresAtMs === undefined,
     });
-    return true;
+    if (revision === undefined || revision < (version.revision ?? 0)) return true;
+    const hasOtherExpiry = expiresAtMs !== undefined && expiresAtMs !== version.extras?.expiresAtMs;
+    const kept = decode(objectMetadata, stored.details.metadata).headers;
+    if (!hasOtherExpiry && isDeepStrictEqual(headers, kept)) return true;
+    throw new ServiceError(
+      "COPY_REJECTED",
+      `The target has version ${id} with other metadata. To replace it, delete it at the target.`,
+    );
   } catch (error) {
     if (isIndexError(error, "NO_VERSION")) return false;
     throw toServiceError(error, key);
   }
-}
-
-/** Ignores the order of the headers, which the transport need not preserve. */
-function isEdited(old: ObjectMetadata, { headers, updatedAtMs }: ObjectMetadata): boolean {
-  if (updatedAtMs !== old.updatedAtMs || headers.size !== old.headers.size) return true;
-  return [...headers].some(([name, value]) => old.headers.get(name) !== value);
 }

@@ -13,6 +13,7 @@ import {
   type CopiedVersion,
   type IndexCondition,
   indexClass,
+  type Predecessor,
   type SplitNeed,
   type VersionRef,
   type VersionSelector,
@@ -164,6 +165,8 @@ export interface NewVersion {
   readonly copy?: CopiedVersion | undefined;
   /** Evaluated by the index, atomically with the commit. */
   readonly condition: IndexCondition | undefined;
+  /** A further condition, for `put` only. */
+  readonly predecessor?: Predecessor;
   /** Called for each commit attempt, because bucket settings affect the ACL. May throw to abort. */
   resolveAcl(current: Bucket): { readonly owner: string; readonly acl: Uint8Array };
 }
@@ -329,7 +332,8 @@ export class ObjectService {
           const sealed = cipher && sealData(cipher, data);
           envelope = sealed?.envelope;
           const entry = this.#toIndexEntry(target, newVersion, current, envelope);
-          const input = { data: sealed?.data ?? data, reservedAtMs, ...entry };
+          const { predecessor } = newVersion;
+          const input = { data: sealed?.data ?? data, reservedAtMs, predecessor, ...entry };
           return options.buckets.mutate(current, indexClass.put, key, input, guard);
         };
         if (received.type === "buffered") {
@@ -485,12 +489,13 @@ export class ObjectService {
     return this.commit(guard, (current) => applyCopiedState(buckets, current, key, state));
   }
 
-  /** A repeated copy may have newer tags, lock or metadata than the first one. */
+  /** A repeated copy may have newer tags or a newer lock than the first one. */
   async #updateExisting(guard: CommitGuard, key: string, existing: VersionRef, sent: NewVersion) {
     const { copy, etag, tags, extras, metadata } = sent;
-    const swift = { ...metadata, expiresAtMs: extras?.expiresAtMs };
+    const { headers } = metadata;
+    const { lock, expiresAtMs } = extras ?? {};
     const id = formatVersionId(existing);
-    await this.updateCopy(guard, key, { ...copy, id, etag, tags, lock: extras?.lock, swift });
+    await this.updateCopy(guard, key, { ...copy, id, etag, tags, lock, headers, expiresAtMs });
   }
 
   /**

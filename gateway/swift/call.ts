@@ -39,6 +39,7 @@ const ACL_ACCESS: Partial<Record<S3Action, AclRequest["access"]>> = {
 
 const EVENT_SUBTYPES: Partial<Record<SwiftRoute["operation"], RequestDetails["subtype"]>> = {
   CopyObject: "Copy",
+  PostObject: "Copy",
   FormPost: "Post",
 };
 

@@ -120,6 +120,8 @@ export interface NewObject
   readonly encryption?: WriteTarget["encryption"];
   /** The object whose data is copied. */
   readonly source?: FoundObject;
+  /** For a POST: the current version, whose owner, ACL, tags and storage class are kept. */
+  readonly original?: FoundObject;
 }
 
 /** Swift cannot request encryption, so a copy keeps its source's. KMS keys stay in their tenant. */
@@ -132,7 +134,7 @@ export function encryptionOfCopy(source: FoundObject, target: Bucket): NewObject
 
 /** Returns the parameters of the PutObject or CopyObject that would store the same object. */
 function describeWrite(object: NewObject): OperationParameters {
-  const { headers, isExclusive, encryption, source } = object;
+  const { headers, isExclusive, encryption, source, original } = object;
   const keepsHeaders =
     source !== undefined && isDeepStrictEqual(headers, source.content.metadata.headers);
   return {
@@ -141,22 +143,20 @@ function describeWrite(object: NewObject): OperationParameters {
     copySource: source,
     metadataDirective: source && (keepsHeaders ? "COPY" : "REPLACE"),
     encryption: encryption && describeEncryption(encryption),
-    storageClass: getClassSetting(object.bucket).name,
+    storageClass: storageClassOf(object),
+    tags: original && decode(storedTags, original.content.details.tags),
     redirectLocation: headers.get(REDIRECT_HEADER),
   };
 }
 
-/**
- * Authorizes a write, and returns the guard that authorizes it again when it commits. `retained`
- * has the settings that an object keeps if it is changed in place.
- */
-export function authorizeWrite(
-  call: SwiftCall,
-  object: NewObject,
-  retained?: OperationParameters,
-): CommitGuard {
+function storageClassOf({ bucket, original }: NewObject): string {
+  return original?.version.summary.storageClass ?? getClassSetting(bucket).name;
+}
+
+/** Authorizes a write, and returns the guard that authorizes it again when it commits. */
+export function authorizeWrite(call: SwiftCall, object: NewObject): CommitGuard {
   const { bucket, key, expiresAtMs, writeTo } = object;
-  const parameters = Object.assign(describeWrite(object), retained);
+  const parameters = describeWrite(object);
   return call.guard(bucket, (current) => {
     call.authorize(current, "s3:PutObject", { key, parameters, writeTo });
     if (expiresAtMs === undefined) return;
@@ -180,6 +180,19 @@ const resolveAcl = cachePerBucket(({ owner }) => ({
   owner,
   acl: encode(storedAcl, privateAcl(owner)),
 }));
+
+function inheritFrom({ version, content }: FoundObject, headers: StoredHeaders) {
+  const { acl, tags } = content.details;
+  const { checksum } = content.metadata;
+  return {
+    // The copy has no parts, so a composite checksum does not apply to it.
+    metadata: { headers, checksum: checksum?.type === "FULL_OBJECT" ? checksum : undefined },
+    tags,
+    condition: { ifMatch: {} },
+    predecessor: { sequence: version.sequence, acl, tags },
+    resolveAcl: () => ({ owner: version.summary.owner, acl }),
+  } satisfies Partial<NewVersion>;
+}
 
 /** Authorizes and stores an object. `beforeCommit` runs once the body has been verified. */
 export async function storeObject(
@@ -212,9 +225,10 @@ export async function storeObject(
         extras: { expiresAtMs, largeObject },
         condition: isExclusive ? { ifNoneMatch: {} } : undefined,
         resolveAcl,
+        ...(object.original && inheritFrom(object.original, headers)),
       };
     };
-    const storageClass = getClassSetting(bucket).name;
+    const storageClass = storageClassOf(object);
     return await objects.put(guard, { key, storageClass, encryption }, upload, describe);
   });
 }

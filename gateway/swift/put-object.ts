@@ -5,7 +5,6 @@ import { DYNAMIC_MANIFEST, STATIC_MANIFEST } from "../../client/s3/protocol/obje
 import { formatHttpDate } from "../../client/s3/protocol/timestamp.ts";
 import { decodeUri, encodeUri } from "../../client/s3/protocol/uri.ts";
 import { utf8 } from "../../cluster/base/bytes.ts";
-import { decode } from "../../cluster/wire/codec.ts";
 import { privateAcl } from "../s3/access/acl.ts";
 import { hasExceptions } from "../s3/access/policy.ts";
 import { UploadBody, uploadLength } from "../s3/body/upload-body.ts";
@@ -13,7 +12,8 @@ import type { Headers, S3Response } from "../s3/handlers/call.ts";
 import { MAX_UPLOAD_BYTES } from "../s3/handlers/put-object.ts";
 import { getAccessSettings } from "../s3/handlers/stored-settings.ts";
 import { quoteEtag, readRange, unquoteEtag } from "../s3/protocol/conditions.ts";
-import { storedTags } from "../s3/protocol/tagging.ts";
+import { isServiceError } from "../service-error.ts";
+import { readReplication, readSite } from "../store/bucket-replication.ts";
 import { MIN_TRANSFER_BYTES } from "../ticket.ts";
 import { putWithArchive } from "./archive.ts";
 import { type SwiftCall, UNSIGNED } from "./call.ts";
@@ -38,7 +38,9 @@ import {
   findObject,
   type NewObject,
   type ObjectRef,
+  readStored,
   type StoredObject,
+  storeObject,
   withUpload,
 } from "./objects.ts";
 import { readBoolean } from "./settings.ts";
@@ -236,6 +238,8 @@ async function* whileConnected({ body }: SwiftCall, chunks: AsyncIterable<Uint8A
 /**
  * Replaces the metadata and the expiry time of the current version, without copying its data. In
  * S3, that takes a copy of the object to itself, and the deletion of the version that it replaces.
+ * A replicated bucket gets a new version instead, because a replica never changes its metadata
+ * (invariant G33). If the cached bucket predates replication, the commit is retried (invariant G1).
  */
 export async function postObject(call: SwiftCall): Promise<S3Response> {
   const { objects } = call.gateway;
@@ -251,18 +255,33 @@ export async function postObject(call: SwiftCall): Promise<S3Response> {
     const { version, content } = source;
     const headers = readStoredHeaders(key, call.headers, withoutReplaced(content.metadata.headers));
     const encryption = encryptionOfCopy(source, current);
-    authorizeWrite(
-      call,
-      { bucket: current, key, headers, expiresAtMs, encryption, source },
-      {
-        storageClass: version.summary.storageClass,
-        tags: decode(storedTags, content.details.tags),
-      },
-    );
+    const largeObject = version.extras?.largeObject;
+    const changes = { headers, expiresAtMs };
+    const object = {
+      bucket: current,
+      key,
+      largeObject,
+      encryption,
+      source,
+      original: source,
+      ...changes,
+    };
+    authorizeWrite(call, object);
     const isPreserved = current.versioning === "enabled" || !version.isNull;
     if (isPreserved) authorizeDelete(call, { ...source, versionId: formatVersionId(version) });
-    if (version.extras?.largeObject && headers.has(DYNAMIC_MANIFEST)) throw bothManifests();
-    await objects.replaceHeaders(current, source, { headers, expiresAtMs });
+    if (largeObject && headers.has(DYNAMIC_MANIFEST)) throw bothManifests();
+    if (readSite(current) ?? readReplication(current)) await postAsCopy(call, source, object);
+    else await objects.replaceHeaders(current, source, changes);
   });
   return { status: 202 };
+}
+
+async function postAsCopy(call: SwiftCall, source: FoundObject, object: NewObject): Promise<void> {
+  await call.ticket.reserve(0, 2 * MIN_TRANSFER_BYTES);
+  const chunks = whileConnected(call, readStored(call, source));
+  const { size } = source.version.summary;
+  await withUpload(chunks, size, (upload) => storeObject(call, object, upload)).catch((cause) => {
+    if (!isServiceError(cause, "PRECONDITION_FAILED")) throw cause;
+    throw new SwiftError(409, "The object changed during the copy. Try again.", { cause });
+  });
 }

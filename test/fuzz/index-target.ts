@@ -68,7 +68,7 @@ export const indexTarget = trialTarget({
     revision: 9,
     tags: EMPTY_BYTES,
     lock,
-    swift: { metadata: EMPTY_BYTES, contentType: "a/b", expiresAtMs: 5 },
+    clearsExpiry: true,
   }),
   IndexListPending: fuzzMethod(indexClass.listPending, { ...PAGE, until: Buffer.from("z") }),
   IndexBackfill: fuzzMethod(indexClass.backfillPending, {

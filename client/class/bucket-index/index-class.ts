@@ -27,7 +27,6 @@ import {
   backlog,
   id,
   indexedVersion,
-  MAX_LISTED_TYPE_SIZE,
   MAX_PAGE_ITEMS,
   MAX_PARTS,
   newEvent,
@@ -250,6 +249,10 @@ const condition = record({
 });
 export type IndexCondition = TypeOf<typeof condition>;
 
+/** The version that a write inherits its ACL and tags from. It must be current and still have them. */
+const predecessor = record({ sequence: u53, acl: bytes, tags: bytes });
+export type Predecessor = TypeOf<typeof predecessor>;
+
 const versionSelector = union({
   current: { id: 0, body: record({}) },
   null: { id: 1, body: record({}) },
@@ -398,13 +401,7 @@ const replicationMethods = {
       revision: optional(u53),
       tags: bytes,
       lock: optional(objectLock),
-      swift: optional(
-        record({
-          metadata: bytes,
-          contentType: optional(boundedString(MAX_LISTED_TYPE_SIZE)),
-          expiresAtMs: optional(u53),
-        }),
-      ),
+      clearsExpiry: bool,
     },
     {},
   ),
@@ -444,6 +441,7 @@ export const indexClass = declareClass("bucket-index", {
       ...newVersionFields,
       data: objectData,
       condition: optional(condition),
+      predecessor: optional(predecessor),
       /** Set if the data is one stripe that has a reserved ID instead of an intent (invariant G26). */
       reservedAtMs: optional(u53),
     },

@@ -148,10 +148,8 @@ async function completeUpload(
 }
 
 function updateCopy(call: ApiCall, version: ReplicaVersion): Promise<boolean> {
-  const { headers, updatedAtMs, expiresAtMs } = version;
   const tags = encode(storedTags, version.tags);
-  const swift = { headers, updatedAtMs, expiresAtMs };
-  return call.gateway.objects.updateCopy(call, call.key, { ...version, tags, swift });
+  return call.gateway.objects.updateCopy(call, call.key, { ...version, tags });
 }
 
 function toNewVersion(copy: ReplicaVersion, upload?: ObjectMetadata["upload"]): NewVersion {

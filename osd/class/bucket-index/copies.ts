@@ -170,7 +170,7 @@ async function chooseSequence(
 }
 
 export const copyMethods = {
-  async updateCopy(context, { sequence, revision, tags, lock, swift, ...request }) {
+  async updateCopy(context, { sequence, revision, tags, lock, clearsExpiry, ...request }) {
     const omap = openForMutation(context, request);
     const { shard } = omap;
     checkTerm(shard, revision);
@@ -187,20 +187,17 @@ export const copyMethods = {
     const retention = mergeRetention(isStale ? old?.retention : binding, lock?.retention);
     const [newer, older] = isStale ? [old, lock] : [lock, old];
     const hasLegalHold = newer?.hasLegalHold ?? older?.hasLegalHold;
-    const { metadata = stored.details.metadata, ...listed } = (isStale ? undefined : swift) ?? {};
-    const details = { ...stored.details, metadata, tags: isStale ? stored.details.tags : tags };
-    const hasNewMetadata = !equalBytes(metadata, stored.details.metadata);
-    if (hasNewMetadata && binding !== undefined) failWith(context, "LOCKED");
+    const details = { ...stored.details, tags: isStale ? stored.details.tags : tags };
     const hasNewLock =
       hasLegalHold !== old?.hasLegalHold ||
       retention?.mode !== old?.retention?.mode ||
       retention?.untilMs !== old?.retention?.untilMs;
     const isNewer = (revision ?? 0) > oldRevision;
-    if (!isNewer && !hasNewMetadata && !hasNewLock && equalBytes(details.tags, stored.details.tags))
-      return {};
+    if (!isNewer && !hasNewLock && equalBytes(details.tags, stored.details.tags)) return {};
+    const expiresAtMs = clearsExpiry && isNewer ? undefined : extras?.expiresAtMs;
     const changes = {
       stored: { ...stored, details },
-      extras: { ...extras, ...listed, lock: hasNewLock ? { retention, hasLegalHold } : old },
+      extras: { ...extras, expiresAtMs, lock: hasNewLock ? { retention, hasLegalHold } : old },
     };
     // Only a source assigns revisions. It needs one to pass a merged state on to its own target.
     if (shard.header.replication?.isReplica)

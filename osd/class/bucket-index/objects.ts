@@ -4,6 +4,7 @@ import type {
   IndexCondition,
   indexClass,
   KeyMutation,
+  Predecessor,
 } from "../../../client/class/bucket-index/index-class.ts";
 import {
   type IndexedVersion,
@@ -46,6 +47,12 @@ export function checkWrite(
   }
   const isNew = condition.ifNoneMatch === undefined || !matchesEtag(condition.ifNoneMatch, object);
   if (!isNew || !meetsCondition(condition, object)) failWith(context, "PRECONDITION");
+}
+
+async function isStillCurrent(versions: KeyVersions, { sequence, acl, tags }: Predecessor) {
+  if (versions.current?.sequence !== sequence) return false;
+  const details = (await versions.details(versions.current))?.details;
+  return details !== undefined && equalBytes(details.acl, acl) && equalBytes(details.tags, tags);
 }
 
 /** Checks the preconditions of a delete. They apply to a delete marker but not to a missing key. */
@@ -95,10 +102,12 @@ export const objectMethods = {
   },
 
   async put(context, request) {
-    const { summary, details, data, condition, reservedAtMs } = request;
+    const { summary, details, data, condition, predecessor, reservedAtMs } = request;
     const omap = openForMutation(context, request);
     const versions = await KeyVersions.read(omap);
     checkWrite(context, condition, versions.current);
+    if (predecessor !== undefined && !(await isStillCurrent(versions, predecessor)))
+      failWith(context, "PRECONDITION");
     if (reservedAtMs !== undefined)
       await checkReservation(omap.shard, versions, { data, reservedAtMs });
     else if (data.type === "striped") await consumeIntents(omap, data.segments);

@@ -1,9 +1,10 @@
 import { hash, randomBytes } from "node:crypto";
 import { once } from "node:events";
 import { Readable } from "node:stream";
-import { describe, expect, test } from "vitest";
+import { describe, expect, test, vi } from "vitest";
 import { rateBucket } from "../../../admin/operations/protection.ts";
 import type { HttpResponse, SignedRequest } from "../../../client/s3/transport.ts";
+import { assertDefined } from "../../../cluster/base/assert.ts";
 import { sleep } from "../../../cluster/base/clock.ts";
 import { Latch } from "../../../cluster/base/waiters.ts";
 import { Secret } from "../../../cluster/config/config-value.ts";
@@ -14,6 +15,7 @@ import { firstShardName } from "../../../gateway/store/shard-directory.ts";
 import { DAY_MS, ENABLE_VERSIONING, GatewayFixture } from "../s3/handlers/gateway-fixture.ts";
 import type { S3Caller } from "../s3/handlers/s3-caller.ts";
 import { DATA_POOL, FakeClock, INDEX_POOL } from "../store/fake-cluster.ts";
+import { logIn } from "../swift/swift-caller.ts";
 import { ReplicatedBucket, retentionUntil, taggingOf, WITH_LOCK } from "./replicated-bucket.ts";
 import { transportTo } from "./transport.ts";
 
@@ -671,4 +673,70 @@ test.runIf(KELP_LONG)("a scrub takes a few requests per page", { timeout: 120_00
   await sites.scrubAfter(1);
   expect(sites.requests.length).toBeLessThan(30);
   await sites.expectSame();
+});
+
+describe("a Swift POST", () => {
+  const path = "/bucket/first";
+  const edit = { "x-object-meta-a": "new" };
+
+  test("adds a version, even through a gateway whose cache predates replication", async () => {
+    const sites = await Sites.create("Kelp");
+    const data = "x".repeat(200_000);
+    const encrypted = { "x-amz-server-side-encryption": "AES256" };
+    const settings = { "x-amz-tagging": "k=v", "x-amz-acl": "public-read", ...encrypted };
+    const { versionId } = await sites.s3.put(path, data, { "x-amz-meta-a": "old", ...settings });
+    const swift = await logIn(sites.startGateway(), "alice");
+    await swift.head(path);
+    await sites.configure();
+    expect((await swift.post(path, "", edit)).status).toBe(202);
+    expect((await sites.s3.get(`${path}?acl`)).all("Permission")).toContain("READ");
+    sites.startReplicator();
+    await sites.expectSame();
+    const { text, headers } = await sites.target.get(path);
+    expect(text).toBe(data);
+    expect(headers).toMatchObject({
+      "x-amz-meta-a": "new",
+      "x-amz-tagging-count": "1",
+      ...encrypted,
+    });
+    const old = await sites.target.head(`${path}?versionId=${versionId}`);
+    expect(old.headers["x-amz-meta-a"]).toBe("old");
+  });
+
+  test("keeps a static manifest", async () => {
+    const sites = await Sites.start("Kelp");
+    const swift = await logIn(sites.gateway, "alice");
+    await swift.put("/bucket/large?multipart-manifest=put", JSON.stringify([{ path }, { path }]));
+    await swift.post("/bucket/large", "", edit);
+    const { text, headers } = await swift.get("/bucket/large");
+    expect({ text, headers }).toMatchObject({ text: "firstfirst", headers: edit });
+  });
+
+  test.each<[string, number, (s3: S3Caller) => Promise<unknown>]>([
+    ["write", 409, (s3) => s3.put(path, "second")],
+    ["deletion", 404, (s3) => s3.delete(path)],
+    ["tag change", 409, (s3) => s3.put(`${path}?tagging`, taggingOf("v"))],
+    ["ACL change", 409, (s3) => s3.put(`${path}?acl`, "", { "x-amz-acl": "public-read" })],
+  ])("does not undo a concurrent %s", async (_, status, change) => {
+    const { gateway, s3 } = await Sites.start("Kelp");
+    const swift = await logIn(gateway, "alice");
+    vi.spyOn(gateway.objects, "put").mockImplementationOnce(async (...args) => {
+      await change(s3);
+      return await gateway.objects.put(...args);
+    });
+    expect((await swift.post(path, "", edit)).status).toBe(status);
+    expect((await s3.head(path)).headers).not.toHaveProperty("x-amz-meta-a");
+  });
+
+  test("that an earlier build applied in place is reported as failed", async () => {
+    const sites = await Sites.start("Kelp");
+    const { objects, buckets } = sites.gateway;
+    const bucket = await buckets.reload(await sites.getBucket());
+    const found = await objects.lookUp(bucket, "first", { type: "current" });
+    const { version, content } = assertDefined(found, "the version");
+    const object = { key: "first", version, content: assertDefined(content, "its content") };
+    await objects.replaceHeaders(bucket, object, { headers: new Map([["x-amz-meta-a", "new"]]) });
+    await sites.runUntil(async () => (await sites.statusOf("first")) === "FAILED");
+    expect((await sites.target.head(path)).headers).not.toHaveProperty("x-amz-meta-a");
+  });
 });

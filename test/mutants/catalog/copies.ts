@@ -29,6 +29,14 @@ export const COPY_MUTANTS: readonly Mutant[] = [
     killedBy: { scenario, seed: 1 },
   },
   {
+    name: "copies/post-edits-in-place",
+    invariant: "G33: a Swift POST in a replicated bucket adds a version.",
+    file: "gateway/swift/put-object.ts",
+    find: "readSite(current) ?? readReplication(current)",
+    replace: "readSite(bucket) ?? readReplication(bucket)",
+    killedBy: { test: "test/gateway/replication/replicator.test.ts", title: "cache predates" },
+  },
+  {
     name: "copies/retry-duplicates",
     invariant: "G33: a repeated copy adds no version.",
     file: "osd/class/bucket-index/copies.ts",

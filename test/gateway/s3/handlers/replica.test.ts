@@ -145,6 +145,21 @@ test.each<[string, Partial<ReplicaVersion>]>([
   expect(await listIds()).toEqual([]);
 });
 
+test("the sender cannot change a version's metadata, and can only clear its expiry time", async () => {
+  const { fixture, send } = await startReplica();
+  const swift = await logIn(fixture.gateway, "alice");
+  const read = async () => (await swift.head("/bucket/key")).headers;
+  const expiresAtMs = 4e12;
+  await send({ expiresAtMs });
+  for (const content of [VERSION.content, { type: "update" } as const]) {
+    for (const edit of [{ headers: new Map() }, { expiresAtMs: 1 }])
+      expect(await send({ revision: 5, content, expiresAtMs, ...edit })).toBe("400 InvalidRequest");
+  }
+  expect(await read()).toMatchObject({ "x-object-meta-a": "b", "x-delete-at": "4000000000" });
+  expect([await send({ revision: 6 }), await send({ expiresAtMs })]).toEqual(["200", "200"]);
+  expect(await read()).not.toHaveProperty("x-delete-at");
+});
+
 test("applies grants, policies, quotas and versioning to the stream", async () => {
   const { fixture, alice, bob, open, send, grant, listIds } = await startReplica();
   await send();

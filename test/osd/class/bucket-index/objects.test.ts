@@ -1,7 +1,6 @@
 import { beforeEach, describe, expect, test } from "vitest";
 import { indexClass, type VersionRole } from "../../../../client/class/bucket-index/index-class.ts";
 import { shardReplication } from "../../../../client/class/bucket-index/index-values.ts";
-import { AssertionError } from "../../../../cluster/base/assert.ts";
 import { utf8 } from "../../../../cluster/base/bytes.ts";
 import { encode, tryDecode } from "../../../../cluster/wire/codec.ts";
 import {
@@ -190,11 +189,4 @@ test.each<[number, VersionRole, unknown]>([
 test("rejects a term that has no sequence numbers", () => {
   const bytes = encode(shardReplication, { term: 1 }).fill(0xff, 0, 2);
   expect(tryDecode(shardReplication, bytes)).toBeUndefined();
-});
-
-test("rejects a copied content type that is too long to list", () => {
-  const tags = new Uint8Array();
-  const update = { ...AUTHORIZED, bucket: BUCKET, key: "a", sequence: 1, tags };
-  const swift = { metadata: tags, contentType: "a".repeat(5_000) };
-  expect(() => encode(indexClass.updateCopy.input, { ...update, swift })).toThrow(AssertionError);
 });
