@@ -27,6 +27,7 @@ import {
   WITH_LOCK,
 } from "../gateway/replication/replicated-bucket.ts";
 import { transportTo } from "../gateway/replication/transport.ts";
+import { SSE } from "../gateway/s3/handlers/customer-key.ts";
 import { DATA_POOL, FakeClock } from "../gateway/store/fake-cluster.ts";
 import { mutateBody } from "./http-request.ts";
 import { mutatePairs, type Pairs } from "./mutate.ts";
@@ -46,6 +47,7 @@ class HostileRemote implements S3Transport {
   /** The request whose response was mutated. */
   victim = "";
   requestCount = 0;
+  hasDroppedEncryption = false;
   readonly #trial: Trial;
   readonly #direct: S3Transport;
   #victimNumber = -1;
@@ -92,6 +94,7 @@ class HostileRemote implements S3Transport {
     // node:http never returns an invalid header, or more than the announced length.
     const headers = Object.fromEntries(pairs.filter((pair) => isValidHeader(...pair)));
     if (body.length > 0) headers["content-length"] = String(body.length);
+    this.hasDroppedEncryption = SSE in response.headers && !headers[SSE];
     const head = { statusCode, statusMessage: "", headers };
     this.#trial.bytes = Buffer.from(`${this.victim}\n${JSON.stringify(head)}\n${body}`);
     const chunks = statusCode === 204 || body.length === 0 ? [] : [body];
@@ -116,7 +119,7 @@ async function writeVersions(site: Site): Promise<void> {
     "x-amz-meta-color": "red",
     "x-amz-tagging": "k=v",
     "x-amz-checksum-sha256": hash("sha256", "data", "base64"),
-    "x-amz-server-side-encryption": "AES256",
+    [SSE]: "AES256",
   });
   await site.s3.delete("/bucket/a");
   await site.upload("b", [Buffer.from("part")]);
@@ -218,6 +221,8 @@ async function fuzzReplication(trial: Trial, isKelp: boolean): Promise<boolean> 
     await sendBriefly();
     const isAccepted = (await finish(near, near.verify())) && (await near.isDrained());
     remote.heal();
+    // After one unencrypted copy, a sender withholds encrypted versions until it reconnects.
+    if (remote.hasDroppedEncryption) near.remote = { ...near.remote, bytesPerSecond: 2 ** 40 };
     await runUntil(near, () => near.isDrained());
     const copies = await readVersions(far);
     for (const version of await readVersions(near))
