@@ -1,5 +1,6 @@
 /** File input and output for commands, with errors that name the file. */
 
+import { spawnSync } from "node:child_process";
 import { readFileSync, readSync, writeFileSync } from "node:fs";
 import { isatty } from "node:tty";
 import { isSystemError, OperationError } from "../../cluster/base/operation-error.ts";
@@ -26,9 +27,14 @@ export function readSecret(text: string, prompt = "Secret key"): string {
   if (text !== "-") return text;
   // Accessing process.stdin would make the terminal non-blocking.
   if (!isatty(0)) return readInput("-").toString().trim();
+  // Node restores the terminal's settings if it exits or is interrupted during the read.
+  spawnSync("stty", ["-echo"], { stdio: [0] });
   process.stderr.write(`${prompt}: `);
   const line = Buffer.alloc(4_096);
-  return line.toString("utf8", 0, readSync(0, line)).trim();
+  const length = readSync(0, line);
+  spawnSync("stty", ["echo"], { stdio: [0] });
+  process.stderr.write("\n");
+  return line.toString("utf8", 0, length).trim();
 }
 
 export function writeOutput(file: string, data: Uint8Array | string): void {
