@@ -37,12 +37,14 @@ import {
 } from "./transfer.ts";
 import { type ReadRange, UncopyableError } from "./versions.ts";
 
-const NOT_ENCRYPTED = "the target ignores requests for encryption";
+const NOT_ENCRYPTED =
+  "the target ignores requests for encryption; fix it, then restart the gateways";
 
 export class PlainTarget implements ReplicaTarget {
   readonly keepsOrder = false;
   readonly #options: TargetOptions;
   readonly #clock: Clock;
+  /** Never reset, because each further attempt would store a version in plaintext. */
   #ignoresEncryption = false;
 
   constructor(options: TargetOptions, clock: Clock) {

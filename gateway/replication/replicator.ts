@@ -80,7 +80,7 @@ export class Replicator {
 
   get reports(): readonly (readonly [bucket: string, ReplicationReport])[] {
     return [...this.#streams.values()].flatMap(({ bucket, report }) =>
-      report ? [[qualifiedName(bucket), report] as const] : [],
+      report ? [[qualifiedName(bucket, ":"), report] as const] : [],
     );
   }
 
@@ -199,7 +199,7 @@ export class Replicator {
       bucket,
     );
     this.#streams.set(bucket.id, stream);
-    void this.#isolate(`bucket ${qualifiedName(bucket)}`, () => stream.run()).then(() =>
+    void this.#isolate(`bucket ${qualifiedName(bucket, ":")}`, () => stream.run()).then(() =>
       this.#streams.delete(bucket.id),
     );
   }

@@ -92,8 +92,8 @@ export interface BucketName {
 }
 
 /** The result is unambiguous because tenant and bucket names contain no slash. */
-export function qualifiedName({ tenant, name }: BucketName): string {
-  return tenant === "" ? name : `${tenant}/${name}`;
+export function qualifiedName({ tenant, name }: BucketName, separator = "/"): string {
+  return tenant === "" ? name : tenant + separator + name;
 }
 
 export const BUCKET_OBJECT_PREFIX = "bucket.";
