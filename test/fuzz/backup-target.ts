@@ -1,5 +1,5 @@
 /** Fuzzes the objects of a backup repository, before and after their encryption. */
-import { Repository } from "../../admin/off-site/repository.ts";
+import { backupInventory, Repository } from "../../admin/off-site/repository.ts";
 import { backupIndex, backupManifest, CHUNK_SIZE, Series } from "../../admin/off-site/series.ts";
 import { restoreVolume } from "../../admin/off-site/volumes.ts";
 import { BackupWriter } from "../../admin/off-site/writer.ts";
@@ -67,8 +67,20 @@ async function fuzzRecord<T>(trial: Trial, kind: string, codec: Codec<T>): Promi
   return (await succeeds(backUp(series, 2), OperationError, CodecError)) && isRestored;
 }
 
+async function fuzzInventory(trial: Trial): Promise<boolean> {
+  const { repository } = await createBackup();
+  const path = repository.inventoryPath;
+  await repository.write(path, encodeInput(trial, backupInventory, new Map([["a", 1]])));
+  const readSeries = async () => {
+    for (const [name] of assertDefined(await repository.readRecord(path, backupInventory), path))
+      await Series.named(repository, name).readNewest();
+  };
+  return await succeeds(readSeries(), CodecError);
+}
+
 export const backupTarget = trialTarget({
   BackupCiphertext: fuzzCiphertext,
+  BackupInventory: fuzzInventory,
   BackupManifest: (trial) => fuzzRecord(trial, "manifest", backupManifest),
   BackupIndex: (trial) => fuzzRecord(trial, "index", backupIndex),
 });
