@@ -1,4 +1,4 @@
-/** The cache of SigV4 signing keys, and the comparison that all signature checks share. */
+/** The cache of SigV4 signing keys, and the error that all signature checks share. */
 
 import { S3Error } from "../../../client/s3/protocol/s3-error.ts";
 import {
