@@ -35,7 +35,8 @@ const CLASSES_KEY = { who: "gateway", name: "storage-classes" } as const;
 const CLASSES = gatewayConfig.storageClasses;
 
 const who = json.string({
-  description: "global, a daemon type (controller, osd, gateway, monitor) or a daemon (osd.3).",
+  description:
+    "global, a daemon type (controller, osd, gateway, monitor, nfs) or a daemon (osd.3).",
 });
 
 export const setSetting = defineOperation({

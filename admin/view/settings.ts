@@ -8,6 +8,7 @@ import {
   type EffectiveSetting,
   resolveSetting,
 } from "../../cluster/coordination/config-scopes.ts";
+import { nfsConfig } from "../../fs/daemon/nfs-config.ts";
 import { gatewayConfig } from "../../gateway/daemon/gateway-config.ts";
 import { monitorConfig } from "../../monitor/config/monitor-config.ts";
 import { controllerConfig } from "../../monitor/controller/daemon/controller-config.ts";
@@ -54,4 +55,5 @@ export const CONFIG_TABLES = {
   osd: osdConfig,
   gateway: gatewayConfig,
   monitor: monitorConfig,
+  nfs: nfsConfig,
 } satisfies ConfigTables;

@@ -68,7 +68,8 @@ export function formatSettingList(helps: readonly SettingHelp[]): string[] {
   ]);
 }
 
-const SCOPE_HELP = "global, a daemon type (controller, osd, gateway, monitor) or a daemon (osd.3)";
+const SCOPE_HELP =
+  "global, a daemon type (controller, osd, gateway, monitor, nfs) or a daemon (osd.3)";
 const NAME_HELP = "setting name, e.g. down-out-interval (see kelp config ls)";
 
 export function registerConfig(program: Command): void {

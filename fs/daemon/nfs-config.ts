@@ -1,0 +1,33 @@
+/** The settings of NFS servers. */
+import { peerName } from "../../cluster/base/ids.ts";
+import { type Config, defineConfig, loadConfig } from "../../cluster/config/config.ts";
+import { duration } from "../../cluster/config/config-value.ts";
+import { CentralConfigWatch } from "../../cluster/coordination/central-config.ts";
+import type { ServiceOptions } from "../../cluster/coordination/service-daemon.ts";
+import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
+
+export const nfsConfig = defineConfig({
+  leaseTime: duration({
+    about:
+      "how long a silent NFSv4 client keeps its locks, and the longest grace period; a change applies from the next failover or restart",
+    default: "20s",
+    min: "5s",
+    max: "5m",
+    runtime: true,
+  }),
+});
+
+/** Resolves once the central settings are known. */
+export function watchNfsConfig(
+  { log, shutdown, fail }: Pick<ServiceOptions, "log" | "shutdown" | "fail">,
+  client: ZooKeeperClient,
+  name: string,
+): Promise<Config<typeof nfsConfig>> {
+  const config = loadConfig(nfsConfig, { environment: process.env });
+  const options = { client, daemon: peerName(`nfs.${name}`), table: nfsConfig, config, log };
+  return new Promise((resolve) => {
+    const onUpdate = () => resolve(config);
+    const watch = new CentralConfigWatch({ ...options, onUpdate, onFailure: fail });
+    shutdown.register({ name: "settings", phase: "drain", close: () => watch.stop() });
+  });
+}
