@@ -1,13 +1,8 @@
 /** The shell commands that mount a file system. */
+import { DEFAULT_NFS_PORT } from "../../fs/nfs/port.ts";
 
 export const PLATFORMS = ["linux", "macos"] as const;
 export type Platform = (typeof PLATFORMS)[number];
-
-/**
- * The server has no lock manager, so locks must stay on the client. Linux defaults to resvport, and
- * would wait 60 s instead of 5 s for a reply from a host that has lost power.
- */
-const PLATFORM_OPTIONS = { linux: "proto=tcp,timeo=50,nolock", macos: "tcp,resvport,locallocks" };
 
 /** Splits `host:port`. Returns undefined unless the host is safe to paste into a shell. */
 export function splitServerAddress(address: string): { host: string; port: number } | undefined {
@@ -23,7 +18,13 @@ export function formatMountCommand(
   directory = `./${name}`,
 ): string {
   // Root on any permitted host can claim any user, and so create setuid programs.
-  const options = `vers=3,${PLATFORM_OPTIONS[platform]},port=${port},mountport=${port},nosuid,nodev`;
-  if (!host.startsWith("[")) return `sudo mount -t nfs -o ${options} ${host}:/${name} ${directory}`;
-  return `sudo mount -t nfs -o ${options.replace("=tcp", "=tcp6")} '${host}:/${name}' ${directory}`;
+  const options = [...listOptions(platform, port), "nosuid", "nodev"].join();
+  const source = host.startsWith("[") ? `'${host}:/${name}'` : `${host}:/${name}`;
+  return `sudo mount -t nfs -o ${options} ${source} ${directory}`;
+}
+
+/** Linux negotiates version 4.1 or 4.2. macOS uses version 3, for which there is no lock manager. */
+function listOptions(platform: Platform, port: number): string[] {
+  if (platform === "linux") return port === DEFAULT_NFS_PORT ? [] : [`port=${port}`];
+  return ["vers=3", "tcp", "resvport", "locallocks", `port=${port}`, `mountport=${port}`];
 }

@@ -9,7 +9,7 @@ spec:
   accessModes: [ReadWriteMany]
   persistentVolumeReclaimPolicy: Retain
   storageClassName: ""
-  mountOptions: [vers=3, proto=tcp, port=2049, mountport=2049, nolock, nosuid, nodev]
+  mountOptions: [nosuid, nodev]
   nfs:
     # Replace with the cluster IP of kelp-nfs-default. Most Nodes cannot resolve a Service's name.
     server: 192.0.2.1

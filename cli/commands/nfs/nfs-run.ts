@@ -25,7 +25,7 @@ export function registerRun(nfs: Command, version: string): void {
   addDaemonOptions(addClusterOptions(nfs.command("run")), NFS_SESSION_TIMEOUT_MS)
     .summary("run an NFS server")
     .description(
-      "Run an NFSv3 server in the foreground. One server of each group is active, and exports " +
+      "Run an NFS server in the foreground. One server of each group is active, and exports " +
         "the group's file systems as /NAME. The others are standbys, which listen only once " +
         "they take over. Prints one line when ready and logs to standard error.",
     )
@@ -38,7 +38,7 @@ export function registerRun(nfs: Command, version: string): void {
     .option("--http <address>", "serve /metrics, /healthz and /readyz on this address")
     .option("--public-host <name>", "host name or address that clients mount", parseHost)
     .option("--floating-address", "also listen on the endpoint's floating address, and follow it")
-    .option("--rpcbind", "register with this host's rpcbind while active")
+    .option("--rpcbind", "register with this host's rpcbind while active, for NFSv3")
     .option(
       "--endpoint-slice <name>",
       "NAMESPACE/NAME of a Kubernetes EndpointSlice to point at this server while it is active",

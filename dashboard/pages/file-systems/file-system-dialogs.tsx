@@ -130,7 +130,10 @@ export function MountDialog({ entry, onClose }: FileSystemDialogProps) {
           <Copyable text={formatMountCommand(name, server, "linux")} label="Copy for Linux" />
           <p>On macOS:</p>
           <Copyable text={formatMountCommand(name, server, "macos")} label="Copy for macOS" />
-          <p class="muted">File locks exclude only processes on the same client.</p>
+          <p class="muted">
+            File locks hold between Linux clients. macOS uses NFSv3, so its locks exclude only its
+            own processes.
+          </p>
         </>
       )}
     </Dialog>

@@ -79,9 +79,13 @@ test("set changes only the given settings", async () => {
 });
 
 test("mount-command names the server's port, and quotes for the shell", async () => {
-  const port = cluster.info.nfs?.split(":")[1];
-  expect((await kelp("fs mount-command home --os linux")).out).toBe(
-    `sudo mount -t nfs -o vers=3,proto=tcp,timeo=50,nolock,port=${port},mountport=${port},nosuid,nodev 127.0.0.1:/home ./home\n`,
+  const { host, port } = await json("fs mount-command home");
+  expect(`${host}:${port}`).toBe(cluster.info.nfs);
+  expect((await kelp("fs mount-command home --os linux --server h")).out).toBe(
+    "sudo mount -t nfs -o nosuid,nodev h:/home ./home\n",
+  );
+  expect((await kelp("fs mount-command home --os linux --server h:12049")).out).toBe(
+    "sudo mount -t nfs -o port=12049,nosuid,nodev h:/home ./home\n",
   );
   expect((await kelp("fs mount-command home /a;b --os macos --server [::1]")).out).toContain(
     "locallocks,port=2049,mountport=2049,nosuid,nodev '[::1]:/home' '/a;b'",
