@@ -18,6 +18,7 @@ import {
   inodeTable,
   MARKER,
   OBJECT_SIZE,
+  ORPHAN_TABLE,
   ownerOf,
   RESERVED_TABLE,
   ROOT_INO,
@@ -48,7 +49,7 @@ export class Metadata {
   readonly losses: MetadataProblem[] = [];
   /** The problems that cost no data, such as a wrong link count. */
   readonly mismatches: MetadataProblem[] = [];
-  /** The inodes that are in no directory. */
+  /** The inodes that are in no directory, although they were not removed. */
   readonly orphans = new Set<number>();
   /** The length of each extent by object number, or VERIFIED. Zero if no extent uses the object. */
   readonly extentLengths = new SparseArray(Int32Array);
@@ -165,7 +166,9 @@ export class Metadata {
     // A directory that is still unreached after the tops is in or below a cycle.
     for (const isOrphan of [isTop, (ino: number) => this.isDirectory(ino), () => true]) {
       if (this.#reachedCount === this.counters.inodeCount) return;
-      for await (const [ino, { type }] of snapshot.list<Inode>("inodes")) {
+      for await (const [ino, { type, nlink }] of snapshot.list<Inode>("inodes")) {
+        // A file that was removed while open needs no name (invariant F12).
+        if (type === "file" && nlink === 0) continue;
         if (this.#isReached(ino) || !isOrphan(ino)) continue;
         this.orphans.add(ino);
         this.#reachedCount += 1;
@@ -274,7 +277,11 @@ export class Metadata {
       snapshot.set(TRIM_TABLE, ino, MARKER);
       this.mismatches.push({ ino, message: "a truncation is unfinished", repair: "finish it" });
     }
-    const nlink = this.#listLinks(ino).length || 1;
+    const nlink = this.#listLinks(ino).length || Number(this.orphans.has(ino));
+    if (nlink === 0 && snapshot.get(ORPHAN_TABLE, ino) === undefined) {
+      snapshot.set(ORPHAN_TABLE, ino, MARKER);
+      this.mismatches.push({ ino, message: "a removal is unfinished", repair: "finish it" });
+    }
     this.#correct(hasLostExtents ? { ...inode, hasLostExtents } : inode, {
       size,
       usedBytes,

@@ -12,6 +12,7 @@ import { EMPTY_BYTES, successorOf } from "../../cluster/base/bytes.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
 import type { OmapEntry } from "../../cluster/message/osd-op.ts";
 import { decode, tryDecode } from "../../cluster/wire/codec.ts";
+import { touchInode } from "../core/inodes.ts";
 import { FileError } from "../store/errors.ts";
 import {
   type ItemChange,
@@ -133,7 +134,7 @@ export class MetadataSnapshot {
     for (const ino of this.#changedInodes) {
       const inode = this.findInode(ino) as Inode;
       const mtimeNs = inode.type === "directory" ? nowNs : inode.mtimeNs;
-      this.putInode({ ...inode, mtimeNs, ctimeNs: nowNs });
+      this.putInode(touchInode(inode, { mtimeNs }, nowNs));
     }
   }
 

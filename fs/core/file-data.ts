@@ -1,11 +1,11 @@
 /**
- * Reads, writes and truncates the data of files (invariant F4).
+ * Reads, writes, truncates and deallocates the data of files (invariant F4).
  *
  * A write stores its data first, and then commits the extent, size and mtime. A crash in between
  * can leave bytes beyond the extent's length, which reads ignore and the next extension removes.
  *
- * Reads and writes share a lock per file, which a truncation takes exclusively. Writes that create
- * or extend an object also exclude each other. Removing a file takes no lock.
+ * Reads and writes share a lock per file, which a truncation or deallocation takes exclusively.
+ * Writes that create or extend an object also exclude each other. Removing a file takes no lock.
  */
 
 import { type ByteRange, type ObjectRange, splitRange } from "../../client/striping.ts";
@@ -14,16 +14,23 @@ import { ObjectLocks } from "../../cluster/base/object-locks.ts";
 import type { ObjectStep } from "../../cluster/message/osd-op.ts";
 import { DamageError, FileError } from "../store/errors.ts";
 import type { MetadataStore } from "../store/metadata-store.ts";
-import { checkResult, isRefusal, isStall } from "../store/objects.ts";
+import { isRefusal } from "../store/objects.ts";
 import {
-  dataAddress,
   type Extent,
   extentTable,
   type Inode,
   OBJECT_SIZE,
   RESERVED_TABLE,
 } from "../store/schema.ts";
-import type { MetadataTransaction } from "../store/transaction.ts";
+import { type DataObjectOptions, DataObjects } from "./data-objects.ts";
+import {
+  findExtent,
+  hasTruncatedExtents,
+  listExtents,
+  type PlacedExtent,
+  seekExtents,
+  shortenExtent,
+} from "./extents.ts";
 import {
   type CallContext,
   checkFileSize,
@@ -34,13 +41,18 @@ import {
 } from "./inodes.ts";
 import type { ObjectAllocator } from "./object-allocator.ts";
 import { checkDataAccess, modeAfterWrite } from "./permissions.ts";
-import type { Caller, FileSystemOptions, Outcome, ReadResult } from "./types.ts";
+import type {
+  Caller,
+  FileSystemOptions,
+  Outcome,
+  ReadResult,
+  SeekResult,
+  SeekTarget,
+} from "./types.ts";
 
 const MAX_CREATE_ATTEMPTS = 4;
-const ZEROS = new Uint8Array(OBJECT_SIZE);
 
-export interface FileDataOptions extends Pick<FileSystemOptions, "layout" | "quota"> {
-  readonly store: MetadataStore;
+export interface FileDataOptions extends DataObjectOptions, Pick<FileSystemOptions, "quota"> {
   readonly allocator: ObjectAllocator;
   readonly modify: <T>(caller: Caller, body: (context: CallContext) => T) => Promise<T>;
 }
@@ -59,6 +71,7 @@ interface ObjectWrite extends ObjectRange {
 export class FileData {
   readonly #options: FileDataOptions;
   readonly #store: MetadataStore;
+  readonly #objects: DataObjects;
   readonly #locks = new ObjectLocks();
   /** The bytes that writes in flight will add. They count against the quota. */
   #pendingBytes = 0;
@@ -66,6 +79,7 @@ export class FileData {
   constructor(options: FileDataOptions) {
     this.#options = options;
     this.#store = options.store;
+    this.#objects = new DataObjects(options);
   }
 
   read(caller: Caller, ino: number, { offset, length: maxLength }: ByteRange): Promise<ReadResult> {
@@ -81,8 +95,9 @@ export class FileData {
         return { inode, length, ranges, extents };
       });
       const reads = ranges.map((range, position) =>
-        this.#readObject(ino, extents[position], range),
+        this.#objects.read(ino, extents[position], range),
       );
+      if (length > 0 && length < inode.size) this.#objects.readAhead(ino, { offset, length });
       const parts = (await waitForAll(reads)).flat();
       return { inode, parts, length, isEnd: offset + length >= inode.size };
     });
@@ -93,9 +108,7 @@ export class FileData {
     return this.#withLock(`${ino}`, "shared", async () => {
       const inode = await this.#prepareChange(caller, ino, offset + data.byteLength);
       checkFileSize(offset + data.byteLength);
-      // New data is visible before its commit, and must never run with the file's old privileges.
-      if (data.byteLength > 0 && modeAfterWrite(caller, inode) !== inode.mode)
-        await this.#options.modify(caller, (context) => clearPrivileges(context, ino));
+      if (data.byteLength > 0) await this.#clearPrivileges(caller, inode);
       let outcome: Outcome = { value: 0, file: { before: inode, after: inode } };
       for (const range of splitRange({ offset, length: data.byteLength }, OBJECT_SIZE)) {
         const writtenCount = outcome.value + range.length;
@@ -138,18 +151,44 @@ export class FileData {
         const hasShrunk = after.usedBytes < usedBytes;
         return { outcome, lastExtent: hasShrunk && transaction.get(extentTable(ino), index) };
       });
-      // Shortening the object only frees space, so the result does not matter.
-      if (lastExtent)
-        await this.#store.fence
-          .write(this.#addressOf(lastExtent.object), [
-            { type: "assertMinSize", size: lastExtent.length },
-            { type: "truncate", size: lastExtent.length },
-          ])
-          .catch((error: unknown) => {
-            if (!isStall(error)) throw error;
-          });
+      if (lastExtent) await this.#objects.shorten(lastExtent);
       return outcome;
     });
+  }
+
+  async seek(
+    caller: Caller,
+    ino: number,
+    start: number,
+    target: SeekTarget,
+  ): Promise<SeekResult | undefined> {
+    for (let from = start; ; ) {
+      const { size, offset, isFinal } = await this.#store.transact((transaction) => {
+        const inode = requireInode(transaction, ino);
+        const { size } = inode;
+        checkDataAccess(caller, inode, "read");
+        if (from >= size) return { size, offset: size, isFinal: true };
+        return { size, ...seekExtents(transaction, inode, from, target) };
+      });
+      if ((target === "data" ? offset : start) >= size) return undefined;
+      if (isFinal) return { offset, isEnd: offset === size };
+      from = offset;
+    }
+  }
+
+  /** Releases the lock between batches of extents, so that a large range does not stall the file. */
+  async deallocate(caller: Caller, ino: number, { offset, length }: ByteRange): Promise<Outcome> {
+    for (let from = offset; ; ) {
+      const { outcome, next } = await this.#withLock(`${ino}`, "exclusive", () =>
+        this.#deallocateBatch(caller, ino, from, offset + length),
+      );
+      if (next === undefined) return outcome;
+      from = next;
+    }
+  }
+
+  dropPrefetched(): void {
+    this.#objects.dropPrefetched();
   }
 
   /** Checks write access, and releases the truncated extents that a size of `end` would expose. */
@@ -166,16 +205,45 @@ export class FileData {
     }
   }
 
-  async #readObject(ino: number, extent: Extent | undefined, range: ByteRange) {
-    const { offset } = range;
-    const length = Math.min(range.length, (extent?.length ?? 0) - offset);
-    if (extent === undefined || length <= 0) return [ZEROS.subarray(0, range.length)];
-    const address = this.#addressOf(extent.object);
-    await this.#store.fence.settle(address);
-    const result = await this.#store.client.operate(address, [{ type: "read", offset, length }]);
-    const data = checkResult(result, "NOT_FOUND")?.data;
-    if (data?.byteLength !== length) return await this.#throwMissing(ino, extent.object);
-    return length === range.length ? [data] : [data, ZEROS.subarray(length, range.length)];
+  /** Returns the offset at which to continue, if the range has more extents. */
+  async #deallocateBatch(caller: Caller, ino: number, from: number, until: number) {
+    const { inode, extents, next } = await this.#store.transact((transaction) => {
+      const inode = requireInode(transaction, ino);
+      checkDataAccess(caller, inode, "write");
+      // A new hole would be unreadable, like those that the lost extents have left (invariant F8).
+      if (inode.hasLostExtents) throw new DamageError(`inode ${ino} has lost extents`);
+      return { inode, ...listExtents(transaction, inode, from, until) };
+    });
+    await this.#clearPrivileges(caller, inode);
+    const keptLengths = new Map<PlacedExtent, number>();
+    for (const extent of extents) {
+      const offset = Math.max(0, from - extent.start);
+      const end = until - extent.start;
+      if (end < extent.length) await this.#objects.zero(ino, extent, offset, end);
+      // Dropping the zeros before the hole too releases an object that is deallocated in pieces.
+      else keptLengths.set(extent, await this.#objects.findDataEnd(ino, extent, offset));
+    }
+    const outcome = await this.#options.modify(caller, (context) => {
+      const before = requireInode(context.transaction, ino);
+      let { usedBytes } = before;
+      for (const [extent, length] of keptLengths)
+        usedBytes -= shortenExtent(context.transaction, ino, extent, length);
+      const changes = { usedBytes, mode: modeAfterWrite(caller, before), mtimeNs: context.nowNs };
+      const outcome = { value: 0, file: updateInode(context, before, changes) };
+      return next === undefined ? recordReply(context, outcome) : outcome;
+    });
+    for (const [{ object }, length] of keptLengths)
+      if (length > 0) await this.#objects.shorten({ object, length });
+    return { outcome, next };
+  }
+
+  /** New data is visible before its commit, and must never run with the file's old privileges. */
+  async #clearPrivileges(caller: Caller, inode: Inode): Promise<void> {
+    if (modeAfterWrite(caller, inode) === inode.mode) return;
+    await this.#options.modify(caller, (context) => {
+      const current = requireInode(context.transaction, inode.ino);
+      updateInode(context, current, { mode: modeAfterWrite(caller, current) });
+    });
   }
 
   async #writeObject(write: ObjectWrite): Promise<Outcome> {
@@ -190,7 +258,7 @@ export class FileData {
     });
     if ("value" in result) return result;
     // Overwrites leave the extent as it is, so they run concurrently.
-    await this.#writeData(write, result.object, [createWriteGuard(write, result)]);
+    await this.#objects.write(write, result.object, [createWriteGuard(write, result)]);
     return await this.#options.modify(write.caller, (context) => commitWrite(context, write, 0));
   }
 
@@ -227,7 +295,7 @@ export class FileData {
       const firstSteps: ObjectStep[] = previous
         ? [createWriteGuard(write, previous), { type: "truncate", size: previous.length }]
         : [];
-      await this.#writeData(write, object, firstSteps);
+      await this.#objects.write(write, object, firstSteps);
       return await modify(write.caller, (context) => {
         const { transaction } = context;
         if (previous === undefined) transaction.delete(RESERVED_TABLE, object);
@@ -241,31 +309,6 @@ export class FileData {
       if (previous === undefined && isFinal(error)) await allocator.discard([object]);
       throw error;
     }
-  }
-
-  /** Creates the object if there are no `firstSteps`. */
-  async #writeData(write: ObjectWrite, object: number, firstSteps: readonly ObjectStep[]) {
-    const { ino, offset, length, data } = write;
-    const step = { type: "write", offset, length } as const;
-    const { fence } = this.#store;
-    const address = this.#addressOf(object);
-    const result = await (firstSteps.length === 0
-      ? fence.create(address, [step], data)
-      : fence.write(address, [...firstSteps, step], data));
-    const isTooShort = result.type === "failed" && result.failure.code === "MISMATCH";
-    if (isTooShort || checkResult(result, "NOT_FOUND") === undefined)
-      await this.#throwMissing(ino, object);
-  }
-
-  /** Throws STALE if the file has been removed meanwhile, and otherwise reports lost data. */
-  async #throwMissing(ino: number, object: number): Promise<never> {
-    await this.#store.transact((transaction) => requireInode(transaction, ino));
-    const name = this.#addressOf(object).object;
-    throw new DamageError(`object ${name} of inode ${ino} is missing or too short`);
-  }
-
-  #addressOf(object: number) {
-    return dataAddress(this.#options.layout, object);
   }
 
   async #withLock<T>(name: string, mode: "shared" | "exclusive", body: () => Promise<T>) {
@@ -283,34 +326,9 @@ function isFinal(error: unknown): boolean {
   return error instanceof FileError || isRefusal(error);
 }
 
-function hasTruncatedExtents(transaction: MetadataTransaction, inode: Inode, end: number): boolean {
-  if (!inode.isTrimming) return false;
-  const range = { from: Math.ceil(inode.size / OBJECT_SIZE), until: Math.ceil(end / OBJECT_SIZE) };
-  return transaction.scan(extentTable(inode.ino), { limit: 1, ...range }).length > 0;
-}
-
-/** Throws if the first `length` bytes at this index include a hole that may have held data. */
-function findExtent(transaction: MetadataTransaction, inode: Inode, index: number, length: number) {
-  const { ino, usedBytes, hasLostExtents } = inode;
-  const table = extentTable(ino);
-  if (usedBytes === 0) transaction.assumeEmpty(table);
-  const extent = transaction.get(table, index);
-  if (hasLostExtents && length > (extent?.length ?? 0))
-    throw new DamageError(`extent ${index} of inode ${ino} was lost`);
-  // A file that has lost its extents must not look like one large hole.
-  if (extent === undefined && usedBytes > 0 && transaction.scan(table, { limit: 1 }).length === 0)
-    throw new DamageError(`the extents of inode ${ino} are missing`);
-  return extent;
-}
-
 /** A write must neither recreate a removed file's object, nor replace lost data with zeros. */
 function createWriteGuard({ offset }: ObjectWrite, { length }: Extent): ObjectStep {
   return { type: "assertMinSize", size: Math.min(offset, length) };
-}
-
-function clearPrivileges(context: CallContext, ino: number): void {
-  const inode = requireInode(context.transaction, ino);
-  updateInode(context, inode, { mode: modeAfterWrite(context.caller, inode) });
 }
 
 function commitWrite(context: CallContext, write: ObjectWrite, addedBytes: number): Outcome {

@@ -39,6 +39,8 @@ import type {
   NewFile,
   Outcome,
   ReadResult,
+  SeekResult,
+  SeekTarget,
 } from "./types.ts";
 
 /** Maximum inodes that a listing loads at a time. A shared limit would let one PG stall them all. */
@@ -125,6 +127,21 @@ export class FileSystem {
     return this.#once(caller, () => this.#data.write(caller, ino, offset, data));
   }
 
+  /** Finds the next data or hole. Returns undefined where lseek(2) fails with ENXIO. */
+  seek(
+    caller: Caller,
+    ino: number,
+    offset: number,
+    target: SeekTarget,
+  ): Promise<SeekResult | undefined> {
+    return this.#track(() => this.#data.seek(caller, ino, offset, target));
+  }
+
+  /** Punches a hole, without changing the size. The range may extend beyond the end of the file. */
+  deallocate(caller: Caller, ino: number, range: ByteRange): Promise<Outcome> {
+    return this.#once(caller, () => this.#data.deallocate(caller, ino, range));
+  }
+
   /** Fails with NOT_SYNC if `guardCtimeNs` is set and differs from the file's ctime. */
   setAttributes(
     caller: Caller,
@@ -162,18 +179,24 @@ export class FileSystem {
     return this.#modifyOnce(caller, (context) => rename(context, from, to));
   }
 
+  /** Deletes this removed file, or all of them, in the background unless they are still retained. */
+  releaseOrphans(ino?: number): void {
+    this.#allocator.releaseOrphans(ino);
+  }
+
   /** Finishes the running calls. If this resolves, no write can still change a file. */
   async close(): Promise<void> {
     this.#isClosing = true;
     await this.#allocator.stop();
     while (this.#runningCount > 0) await this.#drained.wait();
-    await this.#store.close();
+    await this.#store.close().finally(() => this.#data.dropPrefetched());
   }
 
   /** Stops without waiting. Also call this after `onFailure`. */
   abort(reason: unknown): void {
     void this.#allocator.stop();
     this.#store.stop(reason);
+    this.#data.dropPrefetched();
   }
 
   /** Resizing an existing file needs its lock, and therefore a second transaction. */

@@ -1,16 +1,15 @@
 /** Creates, changes and deletes inodes and their extents, within a transaction. */
 import { FileError } from "../store/errors.ts";
 import {
-  extentTable,
-  GARBAGE_TABLE,
   INODES_PER_TABLE,
   type Inode,
   inodeTable,
   MARKER,
-  OBJECT_SIZE,
+  ORPHAN_TABLE,
   TRIM_TABLE,
 } from "../store/schema.ts";
 import type { MetadataTransaction } from "../store/transaction.ts";
+import { releaseExtents } from "./extents.ts";
 import { checkDataAccess, modeAfterWrite, resolveAttributes } from "./permissions.ts";
 import {
   type AttributeChanges,
@@ -21,15 +20,12 @@ import {
   type Outcome,
 } from "./types.ts";
 
-/** Maximum extents that one transaction releases. The rest of a large file is trimmed later. */
-const MAX_RELEASED_EXTENTS = 256;
-
 /** The transaction, caller, timestamp and limits of a modifying call. */
 export interface CallContext {
   readonly transaction: MetadataTransaction;
   readonly caller: Caller;
   readonly nowNs: bigint;
-  readonly limits: Pick<FileSystemOptions, "quota" | "isFull">;
+  readonly limits: Pick<FileSystemOptions, "quota" | "isFull" | "isRetained">;
 }
 
 /** Journals the reply to a call together with its changes (invariant F3). */
@@ -76,7 +72,8 @@ export function buildInode(ino: number, fields: InodeFields, nowNs: bigint): Ino
     usedBytes: 0,
     atimeNs: nowNs,
     mtimeNs: nowNs,
-    ctimeNs: nowNs,
+    // Set by `touchInode`.
+    ctimeNs: 0n,
     isTrimming: false,
     parent,
     target,
@@ -85,25 +82,53 @@ export function buildInode(ino: number, fields: InodeFields, nowNs: bigint): Ino
   };
 }
 
+/** Returns NFSv4's change attribute, which increases with every change of the inode or its data. */
+export function changeOf({ change, ctimeNs }: Inode): bigint {
+  return change ?? ctimeNs;
+}
+
+/** Returns the inode with these changes, a new ctime and a higher change attribute. */
+export function touchInode(before: Inode, changes: Partial<Inode>, nowNs: bigint): Inode {
+  const after = { ...before, ...changes, ctimeNs: nowNs };
+  if (nowNs <= changeOf(before)) after.change = changeOf(before) + 1n;
+  else if (before.change !== undefined) after.change = undefined;
+  return after;
+}
+
 /** Stores an inode with these changes and a new ctime. */
 export function updateInode(
   { transaction, nowNs }: CallContext,
   before: Inode,
   changes: Partial<Inode>,
 ): InodeChange {
-  const after = { ...before, ...changes, ctimeNs: nowNs };
+  const after = touchInode(before, changes, nowNs);
   transaction.put(inodeTable(after.ino), after.ino, after);
   return { before, after };
 }
 
-/** Accounts for a removed directory entry, and deletes the inode if no link remains. */
+/** Accounts for a removed directory entry. The last one deletes the inode, unless it is retained. */
 export function unlinkInode(context: CallContext, inode: Inode): void {
-  const { transaction } = context;
-  const { ino, type, nlink, usedBytes } = inode;
-  if (type !== "directory" && nlink > 1) {
-    updateInode(context, inode, { nlink: nlink - 1 });
-    return;
-  }
+  const { transaction, limits } = context;
+  const { ino, type, nlink } = inode;
+  if (type !== "directory" && nlink > 1) updateInode(context, inode, { nlink: nlink - 1 });
+  else if (type === "file" && limits.isRetained(ino)) {
+    updateInode(context, inode, { nlink: 0 });
+    transaction.put(ORPHAN_TABLE, ino, MARKER);
+  } else deleteInode(transaction, inode);
+}
+
+/** Returns false if the file is not in the orphan table. */
+export function deleteOrphan(transaction: MetadataTransaction, ino: number): boolean {
+  if (transaction.get(ORPHAN_TABLE, ino) === undefined) return false;
+  const inode = findInode(transaction, ino);
+  // A repair may have given the file a name again.
+  if (inode?.nlink === 0) deleteInode(transaction, inode);
+  transaction.delete(ORPHAN_TABLE, ino);
+  return true;
+}
+
+function deleteInode(transaction: MetadataTransaction, inode: Inode): void {
+  const { ino, usedBytes } = inode;
   transaction.delete(inodeTable(ino), ino);
   transaction.counters.inodeCount -= 1;
   if (usedBytes > 0) trim(transaction, { ...inode, size: 0 });
@@ -150,28 +175,4 @@ function trim(transaction: MetadataTransaction, inode: Inode): Inode {
   const lostBytes = inode.size === 0 && !isTrimming ? inode.usedBytes - releasedBytes : 0;
   transaction.counters.usedBytes -= lostBytes;
   return { ...inode, usedBytes: inode.usedBytes - releasedBytes - lostBytes, isTrimming };
-}
-
-/** Shortens the extent that contains `size`, and turns later ones into garbage (invariant F4). */
-function releaseExtents(transaction: MetadataTransaction, ino: number, size: number) {
-  const table = extentTable(ino);
-  const from = Math.floor(size / OBJECT_SIZE);
-  const extents = transaction.scan(table, { from, limit: MAX_RELEASED_EXTENTS });
-  let releasedBytes = 0;
-  for (const {
-    key,
-    item: { object, length },
-  } of extents) {
-    const keptLength = Math.min(length, Math.max(0, size - key * OBJECT_SIZE));
-    releasedBytes += length - keptLength;
-    if (keptLength > 0) transaction.put(table, key, { object, length: keptLength });
-    else {
-      transaction.delete(table, key);
-      transaction.put(GARBAGE_TABLE, object, MARKER);
-    }
-  }
-  transaction.counters.usedBytes -= releasedBytes;
-  const isTrimming = extents.length === MAX_RELEASED_EXTENTS;
-  if (isTrimming) transaction.put(TRIM_TABLE, ino, MARKER);
-  return { releasedBytes, isTrimming };
 }

@@ -65,6 +65,7 @@ export function link(context: CallContext, ino: number, location: Location): Out
   if (slot.inode !== undefined) throw new FileError("EXIST");
   checkPermission(caller, slot.directory, WRITE);
   if (inode.type === "directory") throw new FileError("ISDIR");
+  if (inode.nlink === 0) throw new FileError("NOENT");
   if (inode.nlink >= MAX_LINKS) throw new FileError("MLINK");
   checkSpace(context);
   const file = updateInode(context, inode, { nlink: inode.nlink + 1 });

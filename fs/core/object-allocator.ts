@@ -9,18 +9,20 @@ import type { Timer } from "../../cluster/base/clock.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
 import { FileError } from "../store/errors.ts";
-import type { MetadataStore, StoreOptions } from "../store/metadata-store.ts";
+import type { MetadataStore } from "../store/metadata-store.ts";
 import { checkResult, succeedsWithin } from "../store/objects.ts";
 import {
   dataAddress,
   END_KEY,
   GARBAGE_TABLE,
   MARKER,
+  ORPHAN_TABLE,
   RESERVED_TABLE,
   type Table,
   TRIM_TABLE,
 } from "../store/schema.ts";
-import { continueTrim } from "./inodes.ts";
+import { continueTrim, deleteOrphan } from "./inodes.ts";
+import type { FileSystemOptions } from "./types.ts";
 
 const BATCH_SIZE = 128;
 const MAX_CONCURRENT_DELETES = 16;
@@ -40,7 +42,7 @@ const MAX_DEFERRED_TASKS = 100_000;
 
 export class ObjectAllocator {
   readonly #store: MetadataStore;
-  readonly #options: StoreOptions;
+  readonly #options: FileSystemOptions;
   readonly #isBusy: () => boolean;
   readonly #reserved: number[] = [];
   /** Slow or failed tasks, by name. Collections skip them until a retry has succeeded. */
@@ -52,9 +54,10 @@ export class ObjectAllocator {
   #collecting: Promise<void> | undefined;
   #timer: Timer | undefined;
   #mayHaveGarbage = false;
+  #shouldScanOrphans = true;
   #isStopped = false;
 
-  constructor(store: MetadataStore, options: StoreOptions, isBusy: () => boolean) {
+  constructor(store: MetadataStore, options: FileSystemOptions, isBusy: () => boolean) {
     this.#store = store;
     this.#options = options;
     this.#isBusy = isBusy;
@@ -91,6 +94,14 @@ export class ObjectAllocator {
     });
   }
 
+  releaseOrphans(ino?: number): void {
+    if (ino !== undefined) this.#releaseOrphan(ino).catch(() => this.releaseOrphans());
+    else {
+      this.#shouldScanOrphans = true;
+      this.scheduleCollection();
+    }
+  }
+
   /** Resolves when the running collection has finished its current batch. */
   async stop(): Promise<void> {
     this.#isStopped = true;
@@ -118,6 +129,7 @@ export class ObjectAllocator {
     try {
       for await (const objects of this.#listBatches(RESERVED_TABLE, this.#firstObject))
         await this.discard(objects);
+      if (this.#shouldScanOrphans) await this.#scanOrphans();
       for await (const inos of this.#listBatches(TRIM_TABLE))
         for (const ino of inos) await this.#attempt(`trim ${ino}`, () => this.#trim(ino));
       for await (const objects of this.#listBatches(GARBAGE_TABLE)) {
@@ -127,6 +139,7 @@ export class ObjectAllocator {
       }
     } catch (cause) {
       error = cause;
+      this.#shouldScanOrphans = true;
     }
     this.#timer = undefined;
     if (error !== undefined && !this.#isStopped) {
@@ -165,6 +178,23 @@ export class ObjectAllocator {
       this.#options.log.warn("cannot delete the data of removed files; will retry", { error });
     this.#retryTimer = undefined;
     this.#scheduleRetry();
+  }
+
+  async #scanOrphans(): Promise<void> {
+    this.#shouldScanOrphans = false;
+    for await (const inos of this.#listBatches(ORPHAN_TABLE))
+      await forEachConcurrently(inos, new Semaphore(MAX_CONCURRENT_DELETES), async (ino) => {
+        const isDone = await this.#attempt(`release ${ino}`, () => this.#releaseOrphan(ino));
+        if (!isDone) this.#shouldScanOrphans = true;
+      });
+  }
+
+  /** The check is inside the transaction, because a client can open the file while it waits. */
+  async #releaseOrphan(ino: number): Promise<void> {
+    await this.#store.transact((transaction) => {
+      if (!this.#options.isRetained(ino) && deleteOrphan(transaction, ino))
+        transaction.onCommit = () => this.scheduleCollection();
+    });
   }
 
   async #trim(ino: number): Promise<void> {

@@ -12,6 +12,8 @@ const STICKY = 0o1000;
 const GROUP_EXECUTE = 0o010;
 const ANY_EXECUTE = 0o111;
 const MODE_MASK = 0o7777;
+/** The whole seconds that fit in 64 bits of nanoseconds, which span the years 1677 to 2262. */
+const MAX_TIME_NS = 9_223_372_036_000_000_000n;
 
 /** Returns the READ, WRITE and EXECUTE bits that apply to the caller. */
 export function permissionsOf(caller: Caller, { type, mode, uid, gid }: Inode): number {
@@ -31,6 +33,7 @@ export function checkPermission(caller: Caller, inode: Inode, wanted: number): v
  */
 export function checkDataAccess(caller: Caller, inode: Inode, access: "read" | "write"): void {
   if (inode.type !== "file") throw new FileError(inode.type === "directory" ? "ISDIR" : "INVAL");
+  if (caller.hasOpenAccess) return;
   const sufficient = access === "read" ? READ | EXECUTE : WRITE;
   if (caller.uid !== inode.uid && !(permissionsOf(caller, inode) & sufficient))
     throw new FileError("ACCES");
@@ -72,9 +75,15 @@ export function resolveAttributes(
     uid,
     gid,
     mode,
-    atimeNs: atimeNs === "now" ? nowNs : atimeNs,
-    mtimeNs: mtimeNs === "now" ? nowNs : mtimeNs,
+    atimeNs: atimeNs === "now" ? nowNs : clampTime(atimeNs),
+    mtimeNs: mtimeNs === "now" ? nowNs : clampTime(mtimeNs),
   };
+}
+
+/** Like Linux's file systems, stores the nearest supported time instead of failing. */
+function clampTime(timeNs: bigint): bigint {
+  if (timeNs > MAX_TIME_NS) return MAX_TIME_NS;
+  return timeNs < -MAX_TIME_NS ? -MAX_TIME_NS : timeNs;
 }
 
 function checkAttributeChanges(caller: Caller, inode: Inode, changes: AttributeChanges): void {
@@ -87,7 +96,8 @@ function checkAttributeChanges(caller: Caller, inode: Inode, changes: AttributeC
   }
   const setsTime = typeof atimeNs === "bigint" || typeof mtimeNs === "bigint";
   if (setsTime || (mode ?? uid ?? gid) !== undefined) throw new FileError("PERM");
-  if ((atimeNs ?? mtimeNs) !== undefined) checkPermission(caller, inode, WRITE);
+  if ((atimeNs ?? mtimeNs) !== undefined && !caller.hasOpenAccess)
+    checkPermission(caller, inode, WRITE);
 }
 
 /** The setgid bit grants no privilege without group execute permission, so Linux then keeps it. */

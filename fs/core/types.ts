@@ -1,6 +1,7 @@
 /** The arguments and results of file operations. */
 import type { StoreOptions } from "../store/metadata-store.ts";
 import type { ByteString, Inode } from "../store/schema.ts";
+import type { ReadAheadBudget } from "./read-ahead.ts";
 
 export const MAX_NAME_SIZE = 255;
 export const MAX_TARGET_SIZE = 4_095;
@@ -21,6 +22,9 @@ export interface FileSystemOptions extends StoreOptions {
   readonly quota: () => Quota;
   /** Whether the metadata pool has reached its quota or has a full OSD. */
   readonly isFull: () => boolean;
+  /** Whether a client has the file open, or may still reclaim it (invariant F12). */
+  readonly isRetained: (ino: number) => boolean;
+  readonly readAhead: ReadAheadBudget;
 }
 
 export interface Caller {
@@ -29,6 +33,8 @@ export interface Caller {
   readonly groups: readonly number[];
   /** Up to 16 bytes that identify a modifying call. A retransmission gets the first outcome. */
   readonly callId?: ByteString | undefined;
+  /** Skips the permission check for file data, because it was made when the file was opened. */
+  readonly hasOpenAccess?: boolean | undefined;
 }
 
 /** A name in a directory. */
@@ -88,6 +94,14 @@ export interface ListOptions {
 export interface Listing {
   readonly directory: Inode;
   readonly entries: readonly ListedEntry[];
+  readonly isEnd: boolean;
+}
+
+export type SeekTarget = "data" | "hole";
+
+export interface SeekResult {
+  readonly offset: number;
+  /** Whether the offset is the end of the file, which counts as a hole. */
   readonly isEnd: boolean;
 }
 

@@ -21,6 +21,7 @@ import { realClock as clock } from "../../cluster/runtime/real-clock.ts";
 import { checkName } from "../catalog/environment.ts";
 import { DEFAULT_GROUP } from "../catalog/record.ts";
 import { FileSystemConnection } from "../connect/connect.ts";
+import { ReadAheadBudget } from "../core/read-ahead.ts";
 import { NfsServer, registerWithRpcbind } from "../nfs/server.ts";
 import { GroupMember, type OpenPort } from "../server/group-member.ts";
 import { PageCache } from "../store/page-cache.ts";
@@ -97,6 +98,7 @@ export async function runNfsServer(options: RunNfsOptions): Promise<RunningNfsSe
     group,
     endpoint: `${await identifyNetwork()} ${address}`,
     cache: new PageCache(),
+    readAhead: new ReadAheadBudget(),
     fail,
     onTenureFailure,
     listen: async (exports) => {

@@ -81,11 +81,12 @@ function result<S extends Fields, F extends Fields>(success: S, failure: F): Cod
   };
 }
 
-/** nfstime3, as nanoseconds since 1970. */
+/** nfstime3, as nanoseconds since 1970. Times that it cannot express are clamped. */
 const time: Codec<bigint> = {
   encode(out, value) {
-    uint.encode(out, Number(value / NS_PER_SECOND) >>> 0);
-    uint.encode(out, Number(value % NS_PER_SECOND));
+    const timeNs = value < 0n ? 0n : value;
+    uint.encode(out, Math.min(Number(timeNs / NS_PER_SECOND), 0xffff_ffff));
+    uint.encode(out, Number(timeNs % NS_PER_SECOND));
   },
   decode: (input) =>
     BigInt(uint.decode(input)) * NS_PER_SECOND + BigInt(Math.min(uint.decode(input), 999_999_999)),

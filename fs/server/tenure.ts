@@ -22,6 +22,7 @@ import {
 } from "../catalog/record.ts";
 import { writeRecordCopy } from "../catalog/record-copy.ts";
 import { FileSystem } from "../core/file-system.ts";
+import type { ReadAheadBudget } from "../core/read-ahead.ts";
 import { readHead } from "../store/journal.ts";
 import { isStall } from "../store/objects.ts";
 import type { PageCache } from "../store/page-cache.ts";
@@ -38,6 +39,7 @@ export interface ServerContext {
   readonly name: string;
   readonly group: string;
   readonly cache: PageCache;
+  readonly readAhead: ReadAheadBudget;
   /** The current size limit of one file system's reply cache. */
   readonly maxReplies: () => number;
   /**
@@ -157,6 +159,8 @@ export class Tenure {
       clock,
       log,
       cache,
+      readAhead: this.#context.readAhead,
+      isRetained: () => false,
       maxReplies,
       root,
       quota: () => this.#record.settings,

@@ -21,7 +21,8 @@ export type FileErrorCode = (typeof FILE_ERROR_CODES)[number];
 
 /**
  * An expected failure. Nothing has changed, except that a failed write may have cleared the setuid
- * and setgid bits, and may have stored data if the code is IO or STALE.
+ * and setgid bits, and may have stored data if the code is IO or STALE. A failed deallocation may
+ * have zeroed a part of its range.
  */
 export class FileError extends Error {
   override readonly name = "FileError";

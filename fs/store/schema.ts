@@ -15,6 +15,7 @@ import type { Brand, PoolId } from "../../cluster/base/ids.ts";
 import {
   bool,
   type Codec,
+  i64,
   oneOf,
   optional,
   record,
@@ -67,8 +68,8 @@ const inodeFields = {
   size: u53,
   /** The total length of a file's extents. */
   usedBytes: u53,
-  atimeNs: u64,
-  mtimeNs: u64,
+  atimeNs: i64,
+  mtimeNs: i64,
   ctimeNs: u64,
   /** Whether a truncation has left extents beyond the size. The file cannot grow over them. */
   isTrimming: bool,
@@ -80,11 +81,18 @@ const inodeFields = {
   /** Identifies the exclusive CREATE that made the file, until its attributes are first set. */
   verifier: optional(u64),
 };
-const inode = extendedRecord(inodeFields, {
-  /** Set by a repair if extents were lost. Reading a hole then fails, until the file is emptied. */
-  hasLostExtents: optional(bool),
-});
-export type Inode = TypeOf<typeof inode>;
+export const inodeCodec = extendedRecord(
+  inodeFields,
+  {
+    /** Set by a repair if extents were lost. Reading a hole then fails, until the file is emptied. */
+    hasLostExtents: optional(bool),
+  },
+  {
+    /** The change attribute, if it differs from the ctime because a clock has gone backwards. */
+    change: optional(u64),
+  },
+);
+export type Inode = TypeOf<typeof inodeCodec>;
 
 const directoryEntry = versioned(1, record({ name: byteString, ino: u53 }));
 export type DirectoryEntry = TypeOf<typeof directoryEntry>;
@@ -99,12 +107,13 @@ export const MARKER = {};
 
 /** A table's ID contains the position of its kind, so add new kinds only at the end. */
 const ITEM_CODECS = {
-  inodes: inode,
+  inodes: inodeCodec,
   entries: directoryEntry,
   extents: extent,
   reserved: marker,
   garbage: marker,
   trims: marker,
+  orphans: marker,
 };
 export type TableKind = keyof typeof ITEM_CODECS;
 const KINDS = Object.keys(ITEM_CODECS) as TableKind[];
@@ -130,6 +139,8 @@ export const RESERVED_TABLE = tableOf("reserved", 0);
 export const GARBAGE_TABLE = tableOf("garbage", 0);
 /** The truncated or removed files that still have extents to release. */
 export const TRIM_TABLE = tableOf("trims", 0);
+/** The files that have no link, but may still be open (invariant F12). */
+export const ORPHAN_TABLE = tableOf("orphans", 0);
 
 export const kindOf = (table: Table) => KINDS[table % MAX_KINDS];
 export const ownerOf = (table: Table) => Math.floor(table / MAX_KINDS);

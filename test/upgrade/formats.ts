@@ -22,6 +22,7 @@ import { CodecError } from "../../cluster/wire/codec-error.ts";
 import { Reader } from "../../cluster/wire/reader.ts";
 import { fileSystemRecord } from "../../fs/catalog/record.ts";
 import { nfsCandidate } from "../../fs/server/link-check.ts";
+import { inodeCodec } from "../../fs/store/schema.ts";
 import { storedImport } from "../../gateway/import/settings.ts";
 import { providerList } from "../../gateway/oidc/provider.ts";
 import { remoteRecord } from "../../gateway/remotes/remote.ts";
@@ -75,6 +76,7 @@ const RECORDS: Record<string, Codec<unknown>> = {
   hostRecord,
   indexEntryCodec,
   infoCodec: pgInfo,
+  inodeCodec,
   intentCodec,
   jobReport,
   lockConfiguration,

@@ -1,6 +1,7 @@
 /** A file system on an in-memory cluster that runs the real OSD operation planner. */
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import { FileSystem } from "../../../fs/core/file-system.ts";
+import { ReadAheadBudget } from "../../../fs/core/read-ahead.ts";
 import type { Caller, FileSystemOptions } from "../../../fs/core/types.ts";
 import { commitRepair, readHead, readShardList } from "../../../fs/store/journal.ts";
 import { PageCache } from "../../../fs/store/page-cache.ts";
@@ -30,6 +31,8 @@ export class MemoryStorage {
       clock: this.clock,
       log: SILENT_LOG,
       cache: new PageCache(),
+      readAhead: new ReadAheadBudget(),
+      isRetained: () => false,
       maxReplies: () => 100_000,
       root: { uid: 0, gid: 0, mode: 0o777 },
       quota: () => ({ maxBytes: 0, maxFiles: 0 }),

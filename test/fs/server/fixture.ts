@@ -8,6 +8,7 @@ import { PATHS } from "../../../cluster/coordination/paths.ts";
 import { ensurePath } from "../../../cluster/zookeeper/recipe/ensure-path.ts";
 import type { FileSystemEnvironment } from "../../../fs/catalog/environment.ts";
 import { FileSystems } from "../../../fs/catalog/file-systems.ts";
+import { ReadAheadBudget } from "../../../fs/core/read-ahead.ts";
 import { GroupMember } from "../../../fs/server/group-member.ts";
 import { PageCache } from "../../../fs/store/page-cache.ts";
 import { ROOT_INO } from "../../../fs/store/schema.ts";
@@ -59,6 +60,7 @@ export class ServerFixture extends ClientFixture {
       group,
       endpoint,
       cache: new PageCache(),
+      readAhead: new ReadAheadBudget(),
       fail: (error) => this.#failures.push(error),
       onFailedChange,
       listen: async () => {

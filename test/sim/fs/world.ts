@@ -9,6 +9,7 @@ import type { FileSystemEnvironment } from "../../../fs/catalog/environment.ts";
 import { FileSystems } from "../../../fs/catalog/file-systems.ts";
 import { DEFAULT_GROUP, type FileSystemRecord, type Settings } from "../../../fs/catalog/record.ts";
 import type { FileSystem } from "../../../fs/core/file-system.ts";
+import { ReadAheadBudget } from "../../../fs/core/read-ahead.ts";
 import { FileError } from "../../../fs/store/errors.ts";
 import { PageCache } from "../../../fs/store/page-cache.ts";
 import { type SimEnv, type SimNode, sleep } from "../engine/process.ts";
@@ -130,8 +131,9 @@ export class Server {
       { ...env, log: this.#watchLog(env) },
       newId,
     );
+    const readAhead = new ReadAheadBudget();
     for (;;) {
-      const member = join({ environment, cache, name: newId(), group: DEFAULT_GROUP });
+      const member = join({ environment, cache, readAhead, name: newId(), group: DEFAULT_GROUP });
       this.#running = { env, member, stopping: new Latch(), stopped: new Latch() };
       await this.#running.stopping.released;
       await member.stop();
