@@ -25,19 +25,17 @@ import {
 export const MAX_HANDLE_SIZE = 64;
 export const ACCESS = { read: 1, lookup: 2, modify: 4, extend: 8, delete: 16, execute: 32 };
 export const PROPERTY = { link: 1, symlink: 2, homogeneous: 8, canSetTime: 16 };
-const NS_PER_SECOND = 1_000_000_000n;
+export const NS_PER_SECOND = 1_000_000_000n;
 
-/** nfsstat3. MOUNT uses a subset of it, with the same numbers. */
-const status = enumeration({
+/** The statuses that have the same name and number in versions 3 and 4. */
+export const COMMON_STATUSES = {
   OK: 0,
   PERM: 1,
   NOENT: 2,
   IO: 5,
   NXIO: 6,
-  ACCES: 13,
   EXIST: 17,
   XDEV: 18,
-  NODEV: 19,
   NOTDIR: 20,
   ISDIR: 21,
   INVAL: 22,
@@ -49,14 +47,21 @@ const status = enumeration({
   NOTEMPTY: 66,
   DQUOT: 69,
   STALE: 70,
-  REMOTE: 71,
   BADHANDLE: 10_001,
-  NOT_SYNC: 10_002,
   BAD_COOKIE: 10_003,
   NOTSUPP: 10_004,
   TOOSMALL: 10_005,
   SERVERFAULT: 10_006,
   BADTYPE: 10_007,
+};
+
+/** nfsstat3. MOUNT uses a subset of it, with the same numbers. */
+const status = enumeration({
+  ...COMMON_STATUSES,
+  ACCES: 13,
+  NODEV: 19,
+  REMOTE: 71,
+  NOT_SYNC: 10_002,
   JUKEBOX: 10_008,
 });
 export type ErrorStatus = Exclude<TypeOf<typeof status>, "OK">;
@@ -106,11 +111,19 @@ const timeChange: Codec<bigint | "now" | undefined> = {
   },
 };
 
-const TYPE = { file: 1, directory: 2, block: 3, character: 4, symlink: 5, socket: 6, fifo: 7 };
+export const TYPE = {
+  file: 1,
+  directory: 2,
+  block: 3,
+  character: 4,
+  symlink: 5,
+  socket: 6,
+  fifo: 7,
+};
 const handle = opaque(MAX_HANDLE_SIZE);
 const name = string();
-const device = record({ major: uint, minor: uint });
-const stability = enumeration({ UNSTABLE: 0, DATA_SYNC: 1, FILE_SYNC: 2 });
+export const device = record({ major: uint, minor: uint });
+export const stability = enumeration({ UNSTABLE: 0, DATA_SYNC: 1, FILE_SYNC: 2 });
 
 /** fattr3 */
 const fileAttributes = record({

@@ -16,6 +16,8 @@ export const LAST_FRAGMENT = 2 ** 31;
 const CALL = 0;
 const REPLY = 1;
 const PADDING = new Uint8Array(3);
+/** Up to this size, copying a buffer is cheaper than adding it to a vectored write. */
+const MAX_COPIED_SIZE = 1_024;
 
 export interface Procedure<Args = unknown, Result = unknown> {
   readonly id: number;
@@ -87,36 +89,73 @@ const replyHeader = record({
 
 /** Encodes records of one fragment, as lists of buffers for a vectored write. */
 class RecordWriter extends Writer {
-  /** Buffers that follow the written bytes. */
-  tail: Uint8Array[] = [];
+  /** Buffers that are sent without being copied, and their positions among the written bytes. */
+  readonly #references: { readonly position: number; readonly part: Uint8Array }[] = [];
 
-  begin(): void {
+  begin(markSize = MARK_SIZE): void {
     this.reset();
-    this.tail.length = 0;
-    this.skip(MARK_SIZE);
+    this.#references.length = 0;
+    this.skip(markSize);
+  }
+
+  append(parts: readonly Uint8Array[]): void {
+    for (const part of parts) {
+      if (part.length <= MAX_COPIED_SIZE) this.raw(part);
+      else this.#references.push({ position: this.length, part });
+    }
   }
 
   end(): Uint8Array[] {
-    const size = this.length - MARK_SIZE + sizeOf(this.tail);
+    let size = this.length - MARK_SIZE;
+    for (const { part } of this.#references) size += part.length;
     this.rewrite(0, () => uint.encode(this, LAST_FRAGMENT + size));
-    return [this.finish(), ...this.tail.splice(0)];
+    return this.finishParts();
+  }
+
+  finishParts(): Uint8Array[] {
+    const written = this.finish();
+    if (this.#references.length === 0) return [written];
+    const parts = [];
+    let start = 0;
+    for (const { position, part } of this.#references.splice(0)) {
+      if (position > start) parts.push(written.subarray(start, position));
+      parts.push(part);
+      start = position;
+    }
+    if (start < written.length) parts.push(written.subarray(start));
+    return parts;
   }
 }
 
 const writer = new RecordWriter(8 << 10);
 const anyOpaque = opaque();
 
-/** Opaque data that is never copied. It must be a message's last field, and decodes as one part. */
+/** The rest of a message, as returned by `encodeParts`. */
+export const encodedParts: Codec<readonly Uint8Array[]> = {
+  encode(out, parts) {
+    assert(out instanceof RecordWriter, "a list of buffers must be encoded as part of a record");
+    out.append(parts);
+  },
+  decode: (input) => [input.raw(input.remaining)],
+};
+
+/** Opaque data whose large buffers are never copied. It decodes as one part. */
 export const payload: Codec<readonly Uint8Array[]> = {
   encode(out, parts) {
-    assert(out instanceof RecordWriter, "a payload must be encoded as part of a record");
     const size = sizeOf(parts);
     uint.encode(out, size);
-    out.tail.push(...parts);
-    if (paddingOf(size) > 0) out.tail.push(PADDING.subarray(0, paddingOf(size)));
+    encodedParts.encode(out, parts);
+    if (paddingOf(size) > 0) out.raw(PADDING.subarray(0, paddingOf(size)));
   },
   decode: (input) => [anyOpaque.decode(input)],
 };
+
+/** Encodes a piece of a message, which may contain payloads. */
+export function encodeParts<T>(codec: Codec<T>, value: T): Uint8Array[] {
+  writer.begin(0);
+  codec.encode(writer, value);
+  return writer.finishParts();
+}
 
 export function encodeCall<Args>(
   header: Omit<CallHeader, "direction" | "rpcVersion" | "verifier">,

@@ -68,17 +68,23 @@ export function opaque(maxSize = MAX_UINT): Codec<Uint8Array> {
 
 /** A string of arbitrary bytes, one per character (Node's "latin1"). */
 export function string(maxSize = MAX_UINT): Codec<string> {
-  const bytes = opaque(maxSize);
   return {
     encode(out, value) {
       out.i32be(value.length);
-      for (let index = 0; index < value.length; index++) out.u8(value.charCodeAt(index));
-      writePadding(out, value.length);
+      writeString(out, value);
     },
-    decode(input) {
-      const { buffer, byteOffset, length } = bytes.decode(input);
-      return Buffer.from(buffer, byteOffset, length).toString("latin1");
+    decode: (input) => readString(input, readLength(input, maxSize)),
+  };
+}
+
+/** Fixed-length bytes, represented as by `string`. */
+export function fixedString(size: number): Codec<string> {
+  return {
+    encode(out, value) {
+      assert(value.length === size, "a fixed-length string has the wrong length");
+      writeString(out, value);
     },
+    decode: (input) => readString(input, size),
   };
 }
 
@@ -149,6 +155,17 @@ export function union<const V extends Variants>(variants: V): Codec<VariantOf<V>
     },
     decode: (input) => table.decode(uint.decode(input), input) as VariantOf<V>,
   };
+}
+
+function writeString(out: Writer, value: string): void {
+  for (let index = 0; index < value.length; index++) out.u8(value.charCodeAt(index));
+  writePadding(out, value.length);
+}
+
+function readString(input: Reader, size: number): string {
+  const { buffer, byteOffset } = input.raw(size);
+  input.skip(paddingOf(size));
+  return Buffer.from(buffer, byteOffset, size).toString("latin1");
 }
 
 function writePadding(out: Writer, size: number): void {
