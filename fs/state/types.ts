@@ -80,7 +80,8 @@ export interface LockRequest extends ByteRange {
   /** An open stateid if `newOwner` is given, and otherwise a lock stateid. */
   readonly stateid: Stateid;
   readonly newOwner?: Uint8Array | undefined;
-  readonly isBlocking: boolean;
+  /** Queues the request if it is denied. Called at most once, when the client should retry. */
+  readonly onAvailable?: (() => void) | undefined;
   readonly isReclaim: boolean;
 }
 
@@ -97,7 +98,6 @@ export type StateErrorCode =
   | "COMPLETE_ALREADY"
   | "DELAY"
   | "DENIED"
-  | "EXPIRED"
   | "GRACE"
   | "INVAL"
   | "LOCKED"
