@@ -48,13 +48,8 @@ export class Copier<Listed = ListedVersion, Described extends DescribedVersion =
   async send(version: Described, targetId?: string): Promise<string> {
     if (version.encryption === "SSE-C") throw new UncopyableError(CUSTOMER_KEY_ERROR);
     if (targetId !== undefined && (await this.#target.update(version, targetId))) return targetId;
-    const slots = version.size > LARGE_BYTES ? this.#largeSlots : undefined;
-    await slots?.acquire();
-    try {
-      return await this.#target.put(version, (range) => this.#source.read(version, range));
-    } finally {
-      slots?.release();
-    }
+    const put = () => this.#target.put(version, (range) => this.#source.read(version, range));
+    return await (version.size > LARGE_BYTES ? this.#largeSlots.run(put) : put());
   }
 }
 

@@ -62,23 +62,20 @@ export async function keepScrubbing(
     if (signal.aborted) return;
     // A date further ahead comes from a wrong clock.
     if (state.dueAtMs > timeIn(0) && state.dueAtMs <= timeIn(dayMs)) continue;
-    await turn.acquire();
     try {
-      const { after, lostCount } = await scrubPage(options, state);
+      const { after, lostCount } = await turn.run(() => scrubPage(options, state));
       const dueAtMs = after === undefined ? timeIn(dayMs) : state.dueAtMs;
       state = { dueAtMs, after, lostAtMs: lostCount > 0 ? timeIn(0) : state.lostAtMs };
       if (!signal.aborted) onProgress(state, lostCount);
     } catch (error) {
       state = { ...state, error: `cannot scrub the copy: ${describeError(error)}` };
       if (!signal.aborted) onProgress(state, 0);
-    } finally {
-      turn.release();
     }
   }
 }
 
 async function scrubPage(options: ScrubOptions, { after, dueAtMs }: ScrubState) {
-  const { bucket, replication, client, signal } = options;
+  const { bucket, replication, client, log, signal } = options;
   const isCompleted = ({ indexed }: LocalEntry) =>
     replicationStatus(indexed, String(replication.epoch)) === "COMPLETED";
   const { keys, lastKey, isEnd } = await listSource(options, after);
@@ -86,6 +83,10 @@ async function scrubPage(options: ScrubOptions, { after, dueAtMs }: ScrubState) 
   if (![...keys.values()].flat().some(isCompleted)) return { after: next, lostCount: 0 };
   const { copies, cutAt } = await listTarget(options, after, lastKey);
   const expiryMs = await readExpiryTime(options);
+  if (expiryMs === Infinity && after === undefined) {
+    const target = `${replication.remote.name}/${replication.bucket}`;
+    log.warn(`not scrubbing noncurrent versions in ${target}; allow s3:GetLifecycleConfiguration`);
+  }
   const lost = [];
   const present: LocalEntry[] = [];
   for (const [key, source] of keys) {
@@ -151,7 +152,10 @@ function prepend<T>(lists: Map<string, T[]>, key: string, item: T): void {
   if (!lists.get(key)?.unshift(item)) lists.set(key, [item]);
 }
 
-/** The target may have expired the versions that became noncurrent before the returned time. */
+/**
+ * The target may have expired the versions that became noncurrent before the returned time.
+ * Returns Infinity if the target withholds its lifecycle rules. Any other error fails the page.
+ */
 async function readExpiryTime({ client, replication: { bucket }, clock, dayMs }: ScrubOptions) {
   const request = { method: "GET", bucket, query: { lifecycle: "" } } as const;
   const reading = client.sendForXml(request, "LifecycleConfiguration", (root) =>
@@ -160,9 +164,9 @@ async function readExpiryTime({ client, replication: { bucket }, clock, dayMs }:
       .flatMap((rule) => childrenNamed(rule, "NoncurrentVersionExpiration"))
       .reduce((min, each) => Math.min(min, Number(textOf(each, "NoncurrentDays")) || 0), Infinity),
   );
-  // Rules that cannot be read may expire any noncurrent version.
-  const days = (await ignoreStatus(reading, 404).catch(() => 0)) ?? Infinity;
-  return clock.wallMs() + MAX_CLOCK_SKEW_MS - days * dayMs;
+  const readingDays = ignoreStatus(reading, 404).then((days) => days ?? Infinity);
+  const days = await ignoreStatus(readingDays, 403, 405, 501);
+  return days === undefined ? Infinity : clock.wallMs() + MAX_CLOCK_SKEW_MS - days * dayMs;
 }
 
 /** A server can list a version whose data it has lost. `seed` selects other copies in each pass. */

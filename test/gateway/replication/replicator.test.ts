@@ -376,6 +376,7 @@ describe.each<Kind>(["Kelp", "plain"])("replication to a %s target", (kind) => {
     await sites.scrubAfter(7);
     sites.fault = ({ path }) => path.includes("lifecycle") && respondWith(403, "AccessDenied");
     await sites.scrubAfter(1);
+    expect((await sites.readReport())?.scrub?.error).toBeUndefined();
     await sites.drain();
     expect(await listPaths(target)).toHaveLength(1);
   });
@@ -639,6 +640,20 @@ test("a scrub reports a copy without data, and restores it once it is deleted", 
   await sites.scrubAfter(1);
   expect(await sites.rate()).toBe("behind");
   await sites.target.delete(`/bucket/a?versionId=${versionId}`);
+  await sites.runUntil(async () => (await sites.rate()) === "protected");
+  await sites.expectSame();
+});
+
+test("a scrub reports a failure to read the lifecycle rules, and skips no version", async () => {
+  const sites = await Sites.start("Kelp");
+  const { versionId } = await sites.s3.put("/bucket/a", "old");
+  await sites.s3.put("/bucket/a", "new");
+  await sites.drain();
+  await sites.target.delete(`/bucket/a?versionId=${versionId}`);
+  sites.fault = ({ path }) => path.includes("lifecycle") && respondWith(500, "InternalError");
+  await sites.scrubAfter(1);
+  expect(await sites.rate()).toBe("behind");
+  sites.fault = undefined;
   await sites.runUntil(async () => (await sites.rate()) === "protected");
   await sites.expectSame();
 });
