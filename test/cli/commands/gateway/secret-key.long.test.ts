@@ -15,9 +15,9 @@ test("a secret key of - is read from a pipe", async () => {
   expect(await result).toEqual({ stdout: '["literal","piped"]\n', stderr: "" });
 });
 
-test("a terminal gets a prompt, and one line ends the input", async () => {
+test("a terminal gets a prompt, and does not echo the line that is typed", async () => {
   const command = [process.execPath, ...ARGS].map((word) => shellQuote(word)).join(" ");
   const result = run("script", ["--quiet", "--return", "--command", command, "/dev/null"]);
   result.child.stdout?.once("data", () => result.child.stdin?.write("typed\n"));
-  expect((await result).stdout).toContain('["literal","typed"]');
+  expect((await result).stdout).toBe('Secret key: \r\n["literal","typed"]\r\n');
 });
