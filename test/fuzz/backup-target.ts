@@ -1,13 +1,21 @@
 /** Fuzzes the objects of a backup repository, before and after their encryption. */
+import { deepStrictEqual } from "node:assert";
+import { findLoss, readHistories, selectBackup } from "../../admin/off-site/history.ts";
 import { backupInventory, Repository } from "../../admin/off-site/repository.ts";
-import { backupIndex, backupManifest, CHUNK_SIZE, Series } from "../../admin/off-site/series.ts";
+import {
+  backupIndex,
+  backupManifest,
+  CHUNK_SIZE,
+  Series,
+  STATE,
+} from "../../admin/off-site/series.ts";
 import { restoreVolume } from "../../admin/off-site/volumes.ts";
 import { BackupWriter } from "../../admin/off-site/writer.ts";
 import { assert, assertDefined } from "../../cluster/base/assert.ts";
 import { equalBytes } from "../../cluster/base/bytes.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
 import { randomPick } from "../../cluster/base/prng.ts";
-import type { Codec } from "../../cluster/wire/codec.ts";
+import { type Codec, tryDecode } from "../../cluster/wire/codec.ts";
 import { CodecError } from "../../cluster/wire/codec-error.ts";
 import { MemoryStore } from "../admin/off-site/memory-store.ts";
 import { TransferFixture } from "../block/transfer/fixture.ts";
@@ -67,15 +75,30 @@ async function fuzzRecord<T>(trial: Trial, kind: string, codec: Codec<T>): Promi
   return (await succeeds(backUp(series, 2), OperationError, CodecError)) && isRestored;
 }
 
+/** No inventory may prevent a restore, and each entry that the repository cannot satisfy is reported. */
 async function fuzzInventory(trial: Trial): Promise<boolean> {
   const { repository } = await createBackup();
-  const path = repository.inventoryPath;
-  await repository.write(path, encodeInput(trial, backupInventory, new Map([["a", 1]])));
-  const readSeries = async () => {
-    for (const [name] of assertDefined(await repository.readRecord(path, backupInventory), path))
-      await Series.named(repository, name).readNewest();
-  };
-  return await succeeds(readSeries(), CodecError);
+  const data = encodeInput(trial, backupInventory, new Map([["a", 1]]));
+  await repository.write(repository.inventoryPath, data);
+  const { histories, hasInventory } = await readHistories(
+    repository,
+    [],
+    await Series.list(repository),
+  );
+  const manifests = await Promise.all(
+    histories.filter(({ name }) => name !== STATE).map((history) => selectBackup(history, {})),
+  );
+  deepStrictEqual(
+    manifests.flatMap((manifest) => manifest?.name ?? []),
+    ["a"],
+  );
+  const inventory = tryDecode(backupInventory, data);
+  const lost = [...(inventory ?? [])].flatMap(([name, timeMs]) =>
+    name === "a" && timeMs <= 1 ? [] : name,
+  );
+  deepStrictEqual(new Set(histories.filter(findLoss).map(({ name }) => name)), new Set(lost));
+  deepStrictEqual(hasInventory, inventory !== undefined);
+  return hasInventory;
 }
 
 export const backupTarget = trialTarget({

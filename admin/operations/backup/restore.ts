@@ -1,21 +1,15 @@
 /** Lists and restores off-site backups. Neither writes to the remote. */
 import { checkName } from "../../../block/volume/record.ts";
-import { formatTime } from "../../../cluster/base/format.ts";
 import {
   errorWithHint,
   isOperationError,
   OperationError,
   usageError,
 } from "../../../cluster/base/operation-error.ts";
+import { findLoss, type History, readHistories, selectBackup } from "../../off-site/history.ts";
 import { openBackupKey, readPlan } from "../../off-site/plan.ts";
-import { backupInventory, parseBackupKey, Repository } from "../../off-site/repository.ts";
-import {
-  type BackupSummary,
-  listKept,
-  type Manifest,
-  Series,
-  STATE,
-} from "../../off-site/series.ts";
+import { parseBackupKey, Repository } from "../../off-site/repository.ts";
+import { type BackupSummary, type Manifest, Series, STATE } from "../../off-site/series.ts";
 import { findResumableId, restoreVolume } from "../../off-site/volumes.ts";
 import type { RestoreReport } from "../../state/archive.ts";
 import { restoreState } from "../../state/restore.ts";
@@ -40,17 +34,6 @@ const restoreInput = {
   allowDamage: optionalFlag,
 };
 type RestoreInput = Shape<typeof restoreInput>;
-
-interface History {
-  readonly series: Series;
-  readonly name: string;
-  /** Oldest first. */
-  readonly backups: readonly BackupSummary[];
-  /** The IDs of newer backups whose manifests are damaged. */
-  readonly damaged: readonly number[];
-  /** The series' entry in the inventory. */
-  readonly expectedMs: number | undefined;
-}
 
 export const listBackups = defineOperation({
   name: "backup.list",
@@ -92,8 +75,8 @@ async function restore(context: OperationContext, input: RestoreInput, isDryRun:
     const name = history.name === STATE ? STATE : (input.as ?? history.name);
     const current =
       name === STATE ? undefined : await (await openVolumes(context)).volumes.catalog.read(name);
-    const id = input.id ?? findResumableId(series, current);
-    const manifest = await selectBackup(history, { ...input, id });
+    const resumedId = findResumableId(series, current);
+    const manifest = await selectBackup(history, { ...input, resumedId });
     if (manifest === undefined) return;
     if (name === STATE) {
       const data = new Uint8Array(manifest.backup.size);
@@ -124,12 +107,9 @@ async function restore(context: OperationContext, input: RestoreInput, isDryRun:
   return { state, restored, existing, problems };
 }
 
-/** Reports a series that is behind the inventory (invariant B11). */
-function describeLoss({ name, backups, expectedMs }: History): string[] {
-  if (expectedMs === undefined || backups.some(({ createdMs }) => createdMs >= expectedMs))
-    return [];
-  const lost = `the remote has lost the backup of ${formatTime(expectedMs)}`;
-  return [`${describeSeries(name)}: ${expectedMs > 0 ? lost : "no backup was completed"}`];
+function describeLoss(history: History): string[] {
+  const loss = findLoss(history);
+  return loss === undefined ? [] : [`${describeSeries(history.name)}: ${loss}`];
 }
 
 async function createVolume(
@@ -158,30 +138,6 @@ async function createVolume(
   });
 }
 
-/** Returns undefined for a volume that did not exist at the time, unless the caller has named it. */
-async function selectBackup(
-  { series, name, backups, damaged }: History,
-  { id = Number.POSITIVE_INFINITY, volume }: RestoreInput,
-): Promise<Manifest | undefined> {
-  const damageError = (damagedId: number) =>
-    new OperationError("IO", `backup ${damagedId} is missing or damaged; try an earlier --id`);
-  for (const each of damaged) if (each <= id) throw damageError(each);
-  const candidates = backups.filter((each) => each.id <= id);
-  const last = candidates.at(-1);
-  if (name !== STATE && volume === undefined && last?.kind !== "complete") return undefined;
-  const isChosen = (each: BackupSummary) =>
-    each.kind === "complete" || (each.kind === "partial" && each.id === id);
-  const backup = candidates.findLast(isChosen);
-  if (backup === undefined)
-    throw new OperationError(
-      "NOT_FOUND",
-      "no complete backup matches; choose an --id from kelp backup ls",
-    );
-  const manifest = await series.readManifest(backup.id);
-  if (manifest === undefined) throw damageError(backup.id);
-  return manifest;
-}
-
 async function withHistories<T>(
   context: OperationContext,
   input: Shape<typeof selection>,
@@ -203,27 +159,12 @@ async function withHistories<T>(
       const hint = "Check the bucket and prefix. Another cluster's backups need its --backup-key.";
       throw errorWithHint("NOT_FOUND", `${from} has no backups for this key`, hint);
     }
-    const inventory = await repository.readRecord(repository.inventoryPath, backupInventory);
     const isAll = !input.state && !input.volume;
-    const histories = new Map<string, History>();
-    const add = async (series: Series, fallbackName: string): Promise<void> => {
-      const { newest, damaged } = await series.readNewest();
-      const backups = listKept(newest);
-      histories.set(series.directory, {
-        series,
-        name: newest?.name ?? fallbackName,
-        backups,
-        damaged,
-        expectedMs: inventory?.get(fallbackName),
-      });
-    };
-    for (const name of new Set([...names, ...(isAll && inventory ? inventory.keys() : [])]))
-      await add(Series.named(repository, name), name);
-    for (const series of isAll ? all : [])
-      if (!histories.has(series.directory)) await add(series, series.directory);
-    return await body(
-      [...histories.values()].sort((left, right) => left.name.localeCompare(right.name)),
-      inventory !== undefined,
+    const { histories, hasInventory } = await readHistories(
+      repository,
+      names,
+      isAll ? all : undefined,
     );
+    return await body(histories, hasInventory);
   });
 }

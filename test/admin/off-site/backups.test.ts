@@ -1,6 +1,7 @@
 import { randomBytes } from "node:crypto";
 import { describe, expect, test } from "vitest";
-import { Repository } from "../../../admin/off-site/repository.ts";
+import { findLoss, readHistories, selectBackup } from "../../../admin/off-site/history.ts";
+import { backupInventory, Repository } from "../../../admin/off-site/repository.ts";
 import { CHUNK_SIZE, type Manifest, PAGE_SIZE, Series } from "../../../admin/off-site/series.ts";
 import {
   findResumableId,
@@ -13,6 +14,7 @@ import { MAX_SNAPSHOTS } from "../../../block/volume/record.ts";
 import { addSnapshot } from "../../../block/volume/volumes.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { createPrng, randomInt, randomPick } from "../../../cluster/base/prng.ts";
+import { encode } from "../../../cluster/wire/codec.ts";
 import { digest, TransferFixture } from "../../block/transfer/fixture.ts";
 import { createHistory } from "../../block/transfer/history.ts";
 import { MemoryStore } from "./memory-store.ts";
@@ -206,6 +208,39 @@ describe("a series", () => {
       expect([await backups.read(1), await backups.read(3)]).toEqual(["ab", "ac"]);
     },
   );
+});
+
+describe("a restore of all volumes", () => {
+  async function readHistory({ series }: Backups, inventory: Uint8Array) {
+    const { repository } = series;
+    await repository.write(repository.inventoryPath, inventory);
+    return assertDefined((await readHistories(repository, [], [series])).histories[0], "a series");
+  }
+  const withoutBackup = encode(backupInventory, new Map([["a", 0]]));
+
+  test("works with an inventory that cannot be decoded", async () => {
+    const backups = new Backups();
+    const { manifest } = await backups.add("a");
+    expect(await selectBackup(await readHistory(backups, Buffer.of(9)), {})).toEqual(manifest);
+  });
+
+  test("reports an unfinished volume whose backup has expired", async () => {
+    const backups = new Backups();
+    for (const text of "abcd") await backups.add(text);
+    const history = await readHistory(backups, withoutBackup);
+    expect((await selectBackup(history, { resumedId: 2 }))?.backup.id).toBe(2);
+    await expect(selectBackup(history, { resumedId: 1 })).rejects.toMatchObject({
+      code: "NOT_FOUND",
+    });
+  });
+
+  test("reports a volume without a backup that has a removed volume's name", async () => {
+    const backups = new Backups();
+    await backups.add("a");
+    expect(findLoss(await readHistory(backups, withoutBackup))).toBeUndefined();
+    await backups.add("", { kind: "absent" });
+    expect(findLoss(await readHistory(backups, withoutBackup))).toBeDefined();
+  });
 });
 
 describe("retention", () => {

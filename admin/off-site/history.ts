@@ -1,0 +1,90 @@
+/** Reads which backups a repository has, compares them with its inventory, and selects one to restore. */
+import { formatTime } from "../../cluster/base/format.ts";
+import { OperationError } from "../../cluster/base/operation-error.ts";
+import { tryDecode } from "../../cluster/wire/codec.ts";
+import { backupInventory, type Repository } from "./repository.ts";
+import { type BackupSummary, listKept, type Manifest, Series, STATE } from "./series.ts";
+
+export interface History {
+  readonly series: Series;
+  readonly name: string;
+  /** Oldest first. */
+  readonly backups: readonly BackupSummary[];
+  /** The IDs of newer backups whose manifests are damaged. */
+  readonly damaged: readonly number[];
+  /** The series' entry in the inventory. */
+  readonly expectedMs: number | undefined;
+}
+
+interface Selection {
+  /** Later backups are ignored. */
+  readonly id?: number | undefined;
+  /** The backup of an unfinished restore. */
+  readonly resumedId?: number | undefined;
+  readonly volume?: string | undefined;
+}
+
+/** Reads the named series. With the server's listing, it also reads every other known series. */
+export async function readHistories(
+  repository: Repository,
+  names: readonly string[],
+  listed?: readonly Series[],
+) {
+  const data = await repository.read(repository.inventoryPath);
+  // The inventory is only a cross-check, so an unreadable one must not prevent a restore.
+  const inventory = data && tryDecode(backupInventory, data);
+  const found = new Map<string, History>();
+  const add = async (series: Series, fallbackName: string): Promise<void> => {
+    if (found.has(series.directory)) return;
+    const { newest, damaged } = await series.readNewest();
+    found.set(series.directory, {
+      series,
+      name: newest?.name ?? fallbackName,
+      backups: listKept(newest),
+      damaged,
+      expectedMs: inventory?.get(fallbackName),
+    });
+  };
+  for (const name of [...names, ...(listed && inventory ? inventory.keys() : [])])
+    await add(Series.named(repository, name), name);
+  for (const series of listed ?? []) await add(series, series.directory);
+  const histories = [...found.values()].sort((left, right) => left.name.localeCompare(right.name));
+  return { histories, hasInventory: inventory !== undefined };
+}
+
+/** Describes how a series is behind the inventory, if it is (invariant B11). */
+export function findLoss({ backups, expectedMs }: History): string | undefined {
+  // A series that ends with "absent" holds the backups of an earlier volume with the same name.
+  if (expectedMs === 0 && (backups.at(-1)?.kind ?? "absent") === "absent")
+    return "no backup was completed";
+  if (!expectedMs || backups.some(({ createdMs }) => createdMs >= expectedMs)) return undefined;
+  return `the remote has lost the backup of ${formatTime(expectedMs)}`;
+}
+
+/** Returns undefined for a volume that did not exist at the time, unless the caller has named it. */
+export async function selectBackup(
+  { series, name, backups, damaged }: History,
+  { resumedId, id = resumedId ?? Number.POSITIVE_INFINITY, volume }: Selection,
+): Promise<Manifest | undefined> {
+  const damageError = (damagedId: number) =>
+    new OperationError("IO", `backup ${damagedId} is missing or damaged; try an earlier --id`);
+  for (const each of damaged) if (each <= id) throw damageError(each);
+  const candidates = backups.filter((each) => each.id <= id);
+  const last = candidates.at(-1);
+  if (id === resumedId && last?.id !== id) {
+    const problem = `backup ${id} has expired since its restore began; remove the volume and restore again`;
+    throw new OperationError("NOT_FOUND", problem);
+  }
+  if (name !== STATE && volume === undefined && last?.kind !== "complete") return undefined;
+  const isChosen = (each: BackupSummary) =>
+    each.kind === "complete" || (each.kind === "partial" && each.id === id);
+  const backup = candidates.findLast(isChosen);
+  if (backup === undefined)
+    throw new OperationError(
+      "NOT_FOUND",
+      "no complete backup matches; choose an --id from kelp backup ls",
+    );
+  const manifest = await series.readManifest(backup.id);
+  if (manifest === undefined) throw damageError(backup.id);
+  return manifest;
+}
