@@ -1,8 +1,8 @@
 /**
- * Measures file systems over NFSv3, with a client that caches nothing and keeps 16 calls in flight.
+ * Measures file systems over NFS, with a client that caches nothing and keeps 16 calls in flight.
  *
- * BENCH_PARTS=cephfs,directory selects the parts. `cephfs` compares both of Kelp's blob stores with
- * CephFS behind NFS-Ganesha, in alternating rounds. `directory` measures a very large directory.
+ * The parts `small` and `large` compare Kelp with CephFS behind NFS-Ganesha on files of those sizes,
+ * in alternating rounds. `directory` measures a very large directory over NFSv3.
  */
 import { randomBytes, randomInt } from "node:crypto";
 import type { ConnectionInfo } from "../../agent/local/local-cluster.ts";
@@ -17,6 +17,7 @@ import {
   withKelpPerStore,
 } from "../load/ceph-comparison.ts";
 import { type LocalKelp, withLocalKelp } from "../load/local-kelp.ts";
+import { type MountedDirectory, mountNfs3, mountNfs4, type NfsServer } from "../load/nfs-mounts.ts";
 import { peakResidentMiB, processesWith, waitUntilIdle } from "../load/processes.ts";
 import {
   type Bench,
@@ -43,72 +44,89 @@ const MIN_LARGE_DIRECTORY_RATIO = 0.8;
 /** Lookups are so fast that each file needs several for a stable measurement. */
 const LOOKUPS_PER_FILE = 10;
 
-const { BENCH_PARTS = "cephfs,directory" } = process.env;
+const {
+  BENCH_PARTS = "small,large,directory",
+  BENCH_STORES = "leveldb,files",
+  BENCH_NFS = "4.1",
+} = process.env;
 const SIZES = {
   full: { files: 4_000, mib: 512, entries: 200_000, rounds: 3, maxWaitMs: 60_000, usesCeph: true },
   tiny: { files: 20, mib: 2, entries: 100, rounds: 1, maxWaitMs: 0, usesCeph: false },
 };
 type Sizes = typeof SIZES.full;
 
-interface Server {
-  readonly address: string;
-  readonly mountAddress?: string;
+interface Server extends NfsServer {
   readonly pids: readonly number[];
 }
 
 interface Workload extends Comparison {
+  /** Also runs on Kelp over NFSv3, which must not be faster than NFSv4.1. */
+  readonly comparesVersions?: boolean;
   /** Returns the number of operations. The workloads of a round share the directory. */
-  run(client: NfsClient, directory: Handle, sizes: Sizes): Promise<number>;
+  run(directory: MountedDirectory, sizes: Sizes): Promise<number>;
 }
 
 const SMALL_FILE_TARGETS = { leveldb: 1.5, files: 1.5 };
-const WORKLOADS: readonly Workload[] = [
+const SMALL_FILE_WORKLOADS: readonly Workload[] = [
   {
     title: "create 4 KiB file",
     targets: SMALL_FILE_TARGETS,
-    run: (client, directory, { files }) =>
+    run: (directory, { files }) =>
       repeat(files, async (index) => {
-        const file = await client.create(directory, nameOf(index));
-        await client.write(file, 0, randomBytes(SMALL_FILE_SIZE));
+        const file = await directory.open(nameOf(index), "create");
+        await file.write(0, randomBytes(SMALL_FILE_SIZE), "FILE_SYNC");
+        await file.close();
       }),
   },
   {
     title: "stat",
     targets: SMALL_FILE_TARGETS,
-    run: (client, directory, { files }) =>
-      repeat(files * LOOKUPS_PER_FILE, async (index) =>
-        client.getAttributes(await client.lookup(directory, nameOf(index % files))),
-      ),
+    run: (directory, { files }) =>
+      repeat(files * LOOKUPS_PER_FILE, (index) => directory.stat(nameOf(index % files))),
   },
   {
     title: "delete",
     targets: SMALL_FILE_TARGETS,
-    run: (client, directory, { files }) =>
-      repeat(files, (index) => client.remove(directory, nameOf(index))),
+    run: (directory, { files }) => repeat(files, (index) => directory.remove(nameOf(index))),
   },
+];
+
+const LARGE_FILE_WORKLOADS: readonly Workload[] = [
   {
     title: "1 MiB write",
     targets: { files: 1 },
-    async run(client, directory, { mib }) {
-      const handle = await client.create(directory, "large");
+    comparesVersions: true,
+    async run(directory, { mib }) {
+      const file = await directory.open("large", "create");
       const data = randomBytes(MIB);
-      await repeat(mib, (index) => client.write(handle, index * MIB, data, "UNSTABLE"));
-      await client.call("commit", { handle, offset: 0, count: 0 });
+      await repeat(mib, async (index) => {
+        const count = await file.write(index * MIB, data, "UNSTABLE");
+        assert(count === MIB, `a write stored only ${count} bytes`);
+      });
+      await file.commit();
+      await file.close();
       return mib;
     },
   },
-  {
-    title: "1 MiB read",
-    targets: { leveldb: 1, files: 1 },
-    async run(client, directory, { mib }) {
-      const handle = await client.lookup(directory, "large");
-      return await repeat(mib, async (index) => {
-        const { count } = await client.call("read", { handle, offset: index * MIB, count: MIB });
-        assert(count === MIB, `a read returned only ${count} bytes`);
-      });
-    },
-  },
+  sequentialRead("1 MiB read", MIB, DEPTH),
+  sequentialRead("1 MiB read, 1 in flight", MIB, 1),
+  // Linux's default read-ahead for NFS mounts produces this pattern.
+  sequentialRead("128 KiB read, 2 in flight", 128 << 10, 2),
 ];
+
+function sequentialRead(title: string, size: number, depth: number): Workload {
+  const run: Workload["run"] = async (directory, { mib }) => {
+    const file = await directory.open("large", "read");
+    const read = async (index: number) => {
+      const count = await file.read(index * size, size);
+      assert(count === size, `a read returned only ${count} bytes`);
+    };
+    const readCount = await repeat((mib * MIB) / size, read, depth);
+    await file.close();
+    return readCount;
+  };
+  return { title, targets: { leveldb: 1, files: 1 }, run };
+}
 
 const hasCeph = () => process.getuid?.() === 0 && CEPH_PACKAGES.every(debianVersion);
 const nameOf = (index: number) => `file-${index}.txt`;
@@ -119,44 +137,69 @@ export const filesBench: Bench = {
   skippedParts: () =>
     hasCeph() ? [] : [`CephFS: run as root, after apt-get install ${CEPH_PACKAGES.join(" ")}`],
   async run(scale, progress) {
-    const parts = { cephfs: compareWithCephFs, directory: measureLargeDirectory };
+    const parts = { small: SMALL_FILE_WORKLOADS, large: LARGE_FILE_WORKLOADS, directory: [] };
+    const workloads = selectCases(parts, BENCH_PARTS).flat();
     const measurements: Measurement[] = [];
-    for (const measure of selectCases(parts, BENCH_PARTS))
-      measurements.push(...(await measure(SIZES[scale], progress)));
+    if (workloads.length > 0)
+      measurements.push(...(await compareWithCephFs(workloads, SIZES[scale], progress)));
+    if (BENCH_PARTS.includes("directory"))
+      measurements.push(...(await measureLargeDirectory(SIZES[scale], progress)));
     return measurements;
   },
 };
 
-async function compareWithCephFs(sizes: Sizes, progress: Progress): Promise<Measurement[]> {
+async function compareWithCephFs(
+  workloads: readonly Workload[],
+  sizes: Sizes,
+  progress: Progress,
+): Promise<Measurement[]> {
   progress("starting the clusters");
-  const stores = sizes.usesCeph ? ["leveldb", "files"] : ["leveldb"];
+  const [mount = mountNfs4] = selectCases({ 3: mountNfs3, 4.1: mountNfs4 }, BENCH_NFS, "BENCH_NFS");
+  const stores = sizes.usesCeph ? BENCH_STORES.split(",") : ["leveldb"];
   const ceph =
     sizes.usesCeph && hasCeph()
       ? await CephCluster.start((cluster) => cluster.addFileSystem())
       : undefined;
   return await withKelpPerStore(stores, createFileSystem, async (kelps) => {
     const servers = [...kelps.values(), ...(ceph === undefined ? [] : [ceph])];
-    const results = WORKLOADS.map((workload) => ({
+    const newRates = () => servers.map((): number[] => []);
+    const results = workloads.map((workload) => ({
       workload,
-      rates: servers.map((): number[] => []),
+      rates: newRates(),
+      nfs3Rates: newRates(),
     }));
     for (let round = 0; round <= sizes.rounds; round++) {
       for (const [position, server] of servers.entries()) {
-        const client = await NfsClient.mount(server.address, "/bench", server);
-        const directory = await client.mkdir(client.root, `round-${round}`);
-        for (const { workload, rates } of results) {
+        const directory = await mount(server, `round-${round}`);
+        const hasBaseline = server !== ceph && mount !== mountNfs3;
+        const baseline = hasBaseline ? await mountNfs3(server, `nfs3-${round}`) : undefined;
+        for (const { workload, rates, nfs3Rates } of results) {
           progress(
             `${round === 0 ? "warm-up" : `round ${round}`}, ${stores[position] ?? "CephFS"}: ${workload.title}`,
           );
-          const rate = await measureRate(() => workload.run(client, directory, sizes));
-          if (round > 0) rates[position]?.push(rate);
-          await waitUntilIdle(server.pids, sizes.maxWaitMs);
+          const runs = [{ directory, rates }];
+          if (baseline && workload.comparesVersions)
+            runs.push({ directory: baseline, rates: nfs3Rates });
+          for (const run of round % 2 === 0 ? runs : runs.reverse()) {
+            const rate = await measureRate(() => workload.run(run.directory, sizes));
+            if (round > 0) run.rates[position]?.push(rate);
+            await waitUntilIdle(server.pids, sizes.maxWaitMs);
+          }
         }
-        client.close();
+        directory.unmount();
+        baseline?.unmount();
       }
     }
     return [
-      ...results.flatMap(({ workload, rates }) => compareRates(workload, stores, "CephFS", rates)),
+      ...results.flatMap(({ workload, rates, nfs3Rates }) => [
+        ...compareRates(workload, stores, "CephFS", rates),
+        ...nfs3Rates.flatMap((baseline, position) => {
+          const what = `${workload.title}, Kelp ${stores[position]}, NFSv4.1 vs NFSv3`;
+          return baseline.length === 0
+            ? []
+            : { ...ratioOf(what, rates[position] ?? [], baseline), atLeast: 1 };
+        }),
+      ]),
       measureMemory("NFS server, peak memory", servers),
     ];
   }).finally(() => ceph?.close());
@@ -222,11 +265,15 @@ async function measureRate(run: () => Promise<number>): Promise<number> {
   return (count * 1_000) / durationMs;
 }
 
-async function repeat(count: number, task: (index: number) => Promise<unknown>): Promise<number> {
+async function repeat(
+  count: number,
+  task: (index: number) => Promise<unknown>,
+  depth = DEPTH,
+): Promise<number> {
   let next = 0;
   const work = async (): Promise<void> => {
     while (next < count) await task(next++);
   };
-  await Promise.all(Array.from({ length: DEPTH }, work));
+  await Promise.all(Array.from({ length: depth }, work));
   return count;
 }

@@ -198,13 +198,13 @@ function renderCephConf(directory: string, fsid: string, ports: Ports): string {
 function renderGaneshaConf(directory: string, port: number, mountPort: number): string {
   return `
     NFS_CORE_PARAM {
-      Protocols = 3; NFS_Port = ${port}; MNT_Port = ${mountPort}; Mount_Path_Pseudo = true;
+      Protocols = 3, 4; NFS_Port = ${port}; MNT_Port = ${mountPort}; Mount_Path_Pseudo = true;
       Enable_NLM = false; Enable_RQUOTA = false; Enable_UDP = false;
     }
-    NFSv4 { Graceless = true; RecoveryRoot = "${directory}"; }
+    NFSv4 { Graceless = true; Only_Numeric_Owners = true; RecoveryRoot = "${directory}"; }
     CEPH { Ceph_Conf = "${directory}/ceph.conf"; }
     EXPORT {
-      Export_Id = 1; Path = "/"; Pseudo = "/bench"; Protocols = 3; Squash = None;
+      Export_Id = 1; Path = "/"; Pseudo = "/bench"; Protocols = 3, 4; Squash = None;
       CLIENT { Clients = 127.0.0.1; Access_Type = RW; }
       FSAL { Name = CEPH; }
     }
