@@ -18,15 +18,22 @@ export class ReplyQueue {
   readonly #channel: Channel;
   readonly #clock: Clock;
   readonly #release: (cost: number) => void;
+  readonly #recycle: ((buffer: Uint8Array) => void) | undefined;
   #batch: Uint8Array[] = [];
   #batchCost = 0;
   #sendingCost = 0;
 
-  /** `release` receives the cost of the replies that have been sent. */
-  constructor(channel: Channel, clock: Clock, release: (cost: number) => void) {
+  /** `release` receives the cost of the replies that have been sent, and `recycle` their buffers. */
+  constructor(
+    channel: Channel,
+    clock: Clock,
+    release: (cost: number) => void,
+    recycle?: (buffer: Uint8Array) => void,
+  ) {
     this.#channel = channel;
     this.#clock = clock;
     this.#release = release;
+    this.#recycle = recycle;
   }
 
   /** The cost must be positive. */
@@ -63,22 +70,23 @@ export class ReplyQueue {
     let count = 0;
     while (count < buffers.length && size < SEND_PART_SIZE)
       size += (buffers[count++] as Uint8Array).byteLength;
-    if (count === buffers.length) this.#channel.write(buffers, this.#onSent);
-    else
-      this.#channel.write(buffers.splice(0, count), () => {
-        if (this.#sendingCost === 0) return;
-        this.sendingSinceMs = this.#clock.nowMs();
-        this.#sendParts(buffers);
-      });
+    const part = buffers.splice(0, count);
+    this.#channel.write(part, () => {
+      if (this.#sendingCost === 0) return;
+      if (this.#recycle !== undefined) part.forEach(this.#recycle);
+      this.sendingSinceMs = this.#clock.nowMs();
+      if (buffers.length > 0) this.#sendParts(buffers);
+      else this.#onSent();
+    });
   }
 
-  readonly #onSent = (): void => {
+  #onSent(): void {
     const cost = this.#sendingCost;
     this.#sendingCost = 0;
     this.sendingSinceMs = Number.POSITIVE_INFINITY;
     this.#flush();
     this.#release(cost);
-  };
+  }
 }
 
 /** Copies data that would keep a much larger buffer, shared with other responses, in memory. */

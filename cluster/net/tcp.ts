@@ -36,6 +36,8 @@ import { limitTlsWrites } from "./tls-writes.ts";
  * enough that a frame with a 64 KiB object usually arrives in one piece.
  */
 const READ_BUFFER = uninitializedBytes(256 << 10);
+/** Used after a large frame. The next is probably large too, and its start would be copied twice. */
+const SHORT_READ_BUFFER = READ_BUFFER.subarray(0, 2 << 10);
 /** Time that a refused peer has to read the reason. */
 const REFUSAL_LINGER_MS = 1_000;
 /** With Node's default of 511, a burst of connections makes other clients retry their SYNs. */
@@ -178,12 +180,15 @@ function toListener(server: Server): Listener {
  */
 class SocketReader {
   handler: Pick<StreamHandler, "data" | "receiveBuffer"> | undefined;
+  #sharedBuffer = READ_BUFFER;
 
-  readonly buffer = (): Uint8Array => this.handler?.receiveBuffer?.() ?? READ_BUFFER;
+  readonly buffer = (): Uint8Array => this.handler?.receiveBuffer?.() ?? this.#sharedBuffer;
 
   readonly callback = (count: number, bytes: Uint8Array): boolean => {
     const chunk = bytes.subarray(0, count);
-    this.handler?.data(bytes === READ_BUFFER ? copyOf(chunk) : chunk);
+    const isShared = bytes.buffer === READ_BUFFER.buffer;
+    this.#sharedBuffer = !isShared && count === bytes.length ? SHORT_READ_BUFFER : READ_BUFFER;
+    this.handler?.data(isShared ? copyOf(chunk) : chunk);
     return true;
   };
 }

@@ -23,6 +23,7 @@
 import { EMPTY_BYTES } from "../base/bytes.ts";
 import { cachedXxh64, freshXxh64, payloadChecksum, xxh64 } from "./checksum.ts";
 import { CodecError, type CodecErrorCode } from "./codec-error.ts";
+import { allocatePayload } from "./payload-pool.ts";
 import { Reader, viewOf } from "./reader.ts";
 import { uninitializedBytes, Writer } from "./writer.ts";
 
@@ -213,7 +214,7 @@ export class FrameDecoder {
   }
 
   #takePayload(header: VerifiedHeader): Uint8Array | undefined {
-    const payload = this.#take(header.payloadSize);
+    const payload = this.#take(header.payloadSize, allocatePayload);
     if (payload === undefined || payloadChecksum([payload], freshXxh64) === header.payloadChecksum)
       return payload;
     throw this.#checksumError("payload");
@@ -247,7 +248,7 @@ export class FrameDecoder {
   }
 
   /** Returns the next `size` bytes. If fewer are available, buffers them and returns undefined. */
-  #take(size: number): Uint8Array | undefined {
+  #take(size: number, allocate = uninitializedBytes): Uint8Array | undefined {
     if (size === 0) return EMPTY_BYTES;
     let chunk = this.#chunks[this.#chunkIndex];
     if (this.#partial === undefined) {
@@ -257,7 +258,7 @@ export class FrameDecoder {
         this.#skip(chunk, size);
         return viewOf(chunk, from, size);
       }
-      this.#partial = uninitializedBytes(size);
+      this.#partial = allocate(size);
       this.#partialSize = 0;
     }
     const partial = this.#partial;

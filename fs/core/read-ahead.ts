@@ -133,9 +133,12 @@ export class ReadAhead {
     if (prefetch === undefined) return undefined;
     const start = offset - prefetch.offset;
     if (start < 0 || start + length > prefetch.length) return undefined;
+    const isOnlyReader = length === prefetch.length && length === prefetch.unreadBytes;
     prefetch.unreadBytes -= length;
     if (prefetch.unreadBytes <= 0) this.drop(object);
-    return (await prefetch.data)?.subarray(start, start + length);
+    const data = await prefetch.data;
+    // The caller may recycle the original view, but not a subarray (see payload-pool.ts).
+    return isOnlyReader ? data : data?.subarray(start, start + length);
   }
 
   drop(object: number): void {

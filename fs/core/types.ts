@@ -107,7 +107,7 @@ export interface SeekResult {
 
 export interface ReadResult {
   readonly inode: Inode;
-  /** The data in order. The buffers must not be modified. */
+  /** The data in order. The buffers must not be modified, but may be passed to `recyclePayload`. */
   readonly parts: readonly Uint8Array[];
   readonly length: number;
   readonly isEnd: boolean;

@@ -17,6 +17,7 @@ import type { Budget, BudgetAccount } from "../../cluster/net/budget.ts";
 import type { Channel } from "../../cluster/net/channel.ts";
 import { ReplyQueue } from "../../cluster/net/reply-queue.ts";
 import { isLoopbackHost } from "../../cluster/net/tcp.ts";
+import { recyclePayload } from "../../cluster/wire/payload-pool.ts";
 import { uninitializedBytes } from "../../cluster/wire/writer.ts";
 import { encodeRefusal, encodeResult, LAST_FRAGMENT, MARK_SIZE } from "./message.ts";
 import { type Call, decodeCall, type Peer, type RefusedCall, type Service } from "./service.ts";
@@ -83,7 +84,12 @@ export class RpcConnection implements BudgetAccount, Peer {
     this.activeAtMs = options.clock.nowMs();
     this.#channel = channel;
     this.#options = options;
-    this.#replies = new ReplyQueue(channel, options.clock, (cost) => this.#release(cost));
+    this.#replies = new ReplyQueue(
+      channel,
+      options.clock,
+      (cost) => this.#release(cost),
+      recyclePayload,
+    );
     setMaxListeners(0, this.signal); // Each parked call adds one.
     this.signal.addEventListener("abort", () => this.#onClosed());
     this.#expectMark();

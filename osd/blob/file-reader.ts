@@ -12,6 +12,8 @@ const [openFile, readInto, closeFile] = [promisify(open), promisify(readv), prom
 
 /** Maximum bytes that one system call reads for several callers. */
 const MAX_BATCH_BYTES = 4 << 20;
+/** Receives the bytes between two ranges of a batch, such as the keys in a table. */
+const GAP_BUFFER = new Uint8Array(512);
 
 /** Reads of consecutive ranges, such as the extents of one object. */
 interface ReadBatch {
@@ -80,7 +82,8 @@ export class FileReader {
 
 function joinBatch(file: OpenFile, bytes: Uint8Array, offset: number): ReadBatch {
   let { batch } = file;
-  if (batch?.end !== offset || batch.end - batch.start >= MAX_BATCH_BYTES) {
+  const gap = offset - (batch?.end ?? 0);
+  if (!batch || gap < 0 || gap > GAP_BUFFER.length || batch.end - batch.start >= MAX_BATCH_BYTES) {
     const buffers: Uint8Array[] = [];
     const bytesRead = file.descriptor.then((descriptor) => {
       if (file.batch?.buffers === buffers) file.batch = undefined;
@@ -91,9 +94,9 @@ function joinBatch(file: OpenFile, bytes: Uint8Array, offset: number): ReadBatch
     });
     batch = { start: offset, end: offset, buffers, bytesRead };
     file.batch = batch;
-  }
+  } else if (gap > 0) batch.buffers.push(GAP_BUFFER.subarray(0, gap));
   batch.buffers.push(bytes);
-  batch.end += bytes.byteLength;
+  batch.end = offset + bytes.byteLength;
   return batch;
 }
 
