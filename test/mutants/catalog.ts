@@ -17,6 +17,7 @@ import { ENDPOINT_MUTANTS } from "./catalog/endpoint.ts";
 import { ERASURE_MUTANTS } from "./catalog/erasure.ts";
 import { EXPOSURE_MUTANTS } from "./catalog/exposure.ts";
 import { FEATURE_MUTANTS } from "./catalog/features.ts";
+import { FILE_DATA_MUTANTS } from "./catalog/file-data.ts";
 import { FILE_SYSTEM_MUTANTS } from "./catalog/file-systems.ts";
 import { IDENTITY_MUTANTS } from "./catalog/identity.ts";
 import { INPUT_MUTANTS } from "./catalog/input.ts";
@@ -101,6 +102,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...TRANSFER_MUTANTS,
   ...BACKUP_MUTANTS,
   ...VOLUME_MUTANTS,
+  ...FILE_DATA_MUTANTS,
   ...FILE_SYSTEM_MUTANTS,
   ...ZOOKEEPER_MUTANTS,
 ];

@@ -23,6 +23,7 @@ import {
   journalAddress,
   MARKER,
   OBJECT_SIZE,
+  ORPHAN_TABLE,
   RESERVED_TABLE,
   ROOT_INO,
   shardAddress,
@@ -125,6 +126,12 @@ class Fixture extends MemoryStorage {
     await this.setItem(table, key, { ...inode, ...changes });
   }
 
+  async removeOpenFile(): Promise<void> {
+    const fs = await this.open({ isRetained: () => true });
+    await fs.remove(ROOT, { directory: DIRECTORY, name: "f" });
+    await fs.close();
+  }
+
   /** Returns the key of a journal record that no checkpoint covers. */
   async leaveRecord(): Promise<Uint8Array> {
     const fs = await this.open();
@@ -164,6 +171,11 @@ const DAMAGE: [string, string, (fixture: Fixture) => Promise<unknown>, string?][
   ["a lost inode", "/d/f", (f) => f.setItem(inodeTable(FILE), FILE, undefined)],
   ["a file's used bytes", "/d/f", (f) => f.changeInode(FILE, { usedBytes: 0 })],
   ["an unqueued truncation", "/d/f", (f) => f.changeInode(FILE, { isTrimming: true })],
+  [
+    "an unqueued removal",
+    "<inode 3>",
+    (f) => f.removeOpenFile().then(() => f.setItem(ORPHAN_TABLE, FILE, undefined)),
+  ],
   ["an extent that is garbage", "/d/f", (f) => f.setItem(GARBAGE_TABLE, 0, MARKER)],
   ["a lost extent", "<object 0>", (f) => f.setItem(extentTable(FILE), 0, undefined), "/d/f"],
   ["an unallocated inode", "all", (f) => f.changeInode(FILE, { ino: 4, size: 0 }, 4)],
@@ -195,6 +207,40 @@ describe("the consistency check", () => {
     await fixture.leaveRecord();
     await fixture.operate(dataAddress({ ...LAYOUT, id: "test2" }, 500), CREATE);
     expect(await fixture.check()).toEqual([]);
+  });
+
+  test("accepts a removed open file, to which a repair gives no name", async () => {
+    const fixture = await Fixture.create();
+    await fixture.removeOpenFile();
+    expect(await fixture.check()).toEqual([]);
+    await fixture.repair();
+    await fixture.serve((fs) =>
+      expect(fs.getAttributes(FILE)).resolves.toMatchObject({ nlink: 0 }),
+    );
+  });
+
+  test("keeps a removed open file whose directory has reverted", async () => {
+    const fixture = await Fixture.create();
+    await fixture.removeOpenFile();
+    await fixture.setEntry(DIRECTORY, "f", FILE);
+    await fixture.repair();
+    await fixture.serve(async (fs) => {
+      fs.releaseOrphans(FILE);
+      await createFile(fs, "new");
+      expect(await fs.getAttributes(FILE)).toMatchObject({ nlink: 1 });
+    });
+  });
+
+  test("leaves lost extents that a seek does not skip and a deallocation does not hide", async () => {
+    const fixture = await Fixture.create();
+    await fixture.setItem(extentTable(FILE), 0, undefined);
+    await fixture.repair();
+    await fixture.serve(async (fs) => {
+      expect(await fs.seek(ROOT, FILE, 0, "data")).toMatchObject({ offset: 0 });
+      expect(await fs.seek(ROOT, FILE, 0, "hole")).toMatchObject({ offset: 100 });
+      const punched = fs.deallocate(ROOT, FILE, { offset: 0, length: 9 });
+      await expect(punched).rejects.toMatchObject({ code: "IO" });
+    });
   });
 
   test.for(DAMAGE)("finds and repairs %s", async ([, path, damage, remaining]) => {

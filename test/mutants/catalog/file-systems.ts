@@ -122,7 +122,7 @@ export const FILE_SYSTEM_MUTANTS: readonly Mutant[] = [
   {
     name: "file-systems/lost-extents-read-as-hole",
     invariant: "F4: A file whose extents are lost does not read as zeros.",
-    file: "fs/core/file-data.ts",
+    file: "fs/core/extents.ts",
     find: "extent === undefined && usedBytes > 0",
     replace: "extent === undefined && usedBytes < 0",
     killedBy: unit("lost items"),
@@ -139,8 +139,8 @@ export const FILE_SYSTEM_MUTANTS: readonly Mutant[] = [
     name: "file-systems/setuid-cleared-late",
     invariant: "F4: A write clears the setuid and setgid bits before it stores data.",
     file: "fs/core/file-data.ts",
-    find: "data.byteLength > 0 && modeAfterWrite",
-    replace: "data.byteLength < 0 && modeAfterWrite",
+    find: "data.byteLength > 0) await this.#clearPrivileges",
+    replace: "data.byteLength < 0) await this.#clearPrivileges",
     killedBy: unit("before it stores its data"),
   },
   {
@@ -154,7 +154,7 @@ export const FILE_SYSTEM_MUTANTS: readonly Mutant[] = [
   {
     name: "file-systems/write-into-truncated-extent",
     invariant: "F4: A file never grows over truncated extents.",
-    file: "fs/core/file-data.ts",
+    file: "fs/core/extents.ts",
     find: "Math.ceil(end / OBJECT_SIZE)",
     replace: "Math.floor(end / OBJECT_SIZE)",
     killedBy: unit("a long truncation"),

@@ -14,5 +14,7 @@ test("concurrent reads get their own ranges, and only one beyond the end fails",
     reader.read(path, offset, 2).then(String, ({ code }) => code),
   );
   expect(await Promise.all(reads)).toEqual(["cd", "ef", "STORE_CORRUPT", "ab", "cd"]);
+  const withGaps = [0, 2, 5].map((offset) => reader.read(path, offset, 1).then(String));
+  expect(await Promise.all(withGaps)).toEqual(["a", "c", "f"]);
   expect(String(await reader.read(path, 4, 3))).toBe("efg");
 });

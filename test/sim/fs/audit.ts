@@ -4,6 +4,7 @@ import { checkFileSystem } from "../../../fs/check/check.ts";
 import { readUsage } from "../../../fs/store/journal.ts";
 import { ROOT_INO } from "../../../fs/store/schema.ts";
 import { createCheckContext } from "../../support/check-context.ts";
+import { ZEROS } from "./data-model.ts";
 import type { Mount } from "./mount.ts";
 import { callForEach } from "./workload.ts";
 
@@ -58,9 +59,7 @@ export async function readTree(mount: Mount, ino: number): Promise<void> {
     await callForEach((await mount.list(ino, 200)).values(), (child) => readTree(mount, child));
     return;
   }
-  const writes = mount.data.changes.filter(
-    (each) => each.ino === ino && Number.isFinite(each.until),
-  );
+  const writes = mount.data.changes.filter((each) => each.ino === ino && each.pattern !== ZEROS);
   await callForEach(writes, ({ from, until }) => mount.read(ino, from, until - from));
 }
 

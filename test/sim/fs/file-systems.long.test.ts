@@ -6,6 +6,7 @@ const SCALE = IS_LONG_RUN ? 20 : 1;
 const OUTCOMES = [
   "rename",
   "link",
+  "deallocate",
   "setAttributes",
   "repeated replies",
   "evictions",

@@ -1,8 +1,8 @@
 /** The clients' view of one file system. It records every call for the two models. */
-import { concatBytes } from "../../../cluster/base/bytes.ts";
+import { concatBytes, sizeOf } from "../../../cluster/base/bytes.ts";
 import type { FileSystemRecord } from "../../../fs/catalog/record.ts";
 import type { FileSystem } from "../../../fs/core/file-system.ts";
-import type { Location } from "../../../fs/core/types.ts";
+import type { Location, SeekTarget } from "../../../fs/core/types.ts";
 import { FileError } from "../../../fs/store/errors.ts";
 import { OBJECT_SIZE } from "../../../fs/store/schema.ts";
 import { checkLinearizable, History } from "../checker/linearizability.ts";
@@ -23,6 +23,8 @@ export const NAMES = ["a", "b", "c", "d", "e"];
 /** Injected faults cause these errors, which must leave names and attributes unchanged. */
 const REFUSALS: readonly Outcome[] = ["NOSPC", "DQUOT", "IO"];
 const MAX_CONFIGURATIONS = 200_000;
+/** The data model is slow, so it gets only the start of a longer read. */
+const MAX_CHECKED_BYTES = 1_024;
 
 export class Mount {
   /** Set this while concurrent calls commute. They are then checked in the order of their replies. */
@@ -83,11 +85,31 @@ export class Mount {
     const calledAt = this.world.tick();
     const call = (fs: FileSystem) => fs.read(ROOT, ino, { offset, length });
     return this.#query({ type: "read", ino, offset, length }, call, ({ parts }) => {
-      const data = concatBytes(...parts);
-      const range = { ino, from: offset, until: offset + data.byteLength };
-      this.data.reads.push({ data, calledAt, returnedAt: this.world.tick(), ...range });
-      return data.byteLength;
+      this.#addRead(ino, offset, concatBytes(...parts), calledAt);
+      return sizeOf(parts);
     });
+  }
+
+  /** A hole must read as zeros. The model allows a seek to report zeros as data. */
+  seek(ino: number, offset: number, target: SeekTarget): Promise<Outcome> {
+    const calledAt = this.world.tick();
+    const call = (fs: FileSystem) => fs.seek(ROOT, ino, offset, target);
+    return this.#query({ type: "seek", ino }, call, (found) => {
+      const skipped = Math.min((found?.offset ?? Infinity) - offset, MAX_CHECKED_BYTES);
+      if (found && target === "hole") this.#addRead(ino, found.offset, Uint8Array.of(0), calledAt);
+      else this.#addRead(ino, offset, new Uint8Array(skipped), calledAt);
+      return 0;
+    });
+  }
+
+  async deallocate(ino: number, offset: number, length: number): Promise<Outcome> {
+    const calledAt = this.world.tick();
+    const outcome = await this.#modify({ type: "deallocate", ino }, (fs, caller) =>
+      fs.deallocate(caller, ino, { offset, length }),
+    );
+    const change = { ino, from: offset, until: offset + length, pattern: ZEROS, calledAt };
+    this.data.changes.push({ isCertain: outcome === 0, returnedAt: this.world.tick(), ...change });
+    return outcome;
   }
 
   /** Each server that receives a write can apply a part of it before the reply is journaled. */
@@ -190,6 +212,12 @@ export class Mount {
       if (page.isEnd) return { entries, pageCount };
       await betweenPages?.();
     }
+  }
+
+  #addRead(ino: number, from: number, bytes: Uint8Array, calledAt: number): void {
+    const data = Uint8Array.from(bytes.subarray(0, MAX_CHECKED_BYTES));
+    const until = from + data.byteLength;
+    this.data.reads.push({ ino, from, until, data, calledAt, returnedAt: this.world.tick() });
   }
 
   #addTruncation(ino: number, size: number, calledAt: number): void {

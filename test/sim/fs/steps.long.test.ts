@@ -17,6 +17,8 @@ const OPERATIONS: Record<string, (stage: Stage) => Promise<unknown>> = {
   "a write across objects": ({ mount }) => mount.write(FILE, OBJECT_SIZE - 10, 20),
   "a truncation": ({ mount }) => mount.setAttributes(FILE, { size: 10 }),
   "shrinking a large file": ({ mount }) => mount.setAttributes(FILE, { size: 10 }),
+  "deallocating most of a large file": ({ mount }) =>
+    mount.deallocate(FILE, 4, (MANY_EXTENTS - 1) * OBJECT_SIZE),
   "removing a large file": ({ mount }) => mount.remove(at("b", DIRECTORY)),
   "a release and a recovery": ({ server }) => server.restart(),
 };

@@ -30,6 +30,7 @@ type Call =
   | { type: "list"; ino: number }
   | { type: "read"; ino: number; offset: number; length: number }
   | { type: "write"; ino: number; offset: number }
+  | { type: "seek" | "deallocate"; ino: number }
   | { type: "setAttributes"; ino: number; changes: { size?: number; uid?: number } }
   | { type: "create"; at: Location; node: NodeSpec; isUnchecked: boolean }
   /** The second half of an unchecked create. Its outcome is the inode number. */
@@ -43,7 +44,7 @@ export type Outcome = string | number;
 
 const ROOT = 1;
 const EMPTY = { uid: 0, size: 0, entries: new Map<string, number>() };
-const QUERIES: readonly Operation["type"][] = ["getAttributes", "lookup", "list", "read"];
+const QUERIES: readonly Operation["type"][] = ["getAttributes", "lookup", "list", "read", "seek"];
 
 export function describeAttributes(node: {
   type: string;
@@ -119,6 +120,10 @@ class Draft {
         this.#update(ino, { size: Math.max(this.#file(ino).size, offset + chosen) });
         return chosen;
       }
+      case "seek":
+      case "deallocate":
+        this.#file(operation.ino);
+        return 0;
       case "setAttributes":
         if (operation.changes.size !== undefined) this.#file(operation.ino);
         this.#update(operation.ino, { verifier: undefined, ...operation.changes });

@@ -17,6 +17,7 @@ import type { NodeSpec, Outcome } from "./tree-model.ts";
 const ZONE_SIZE = 400;
 /** Reads and writes start in these zones. One spans an object boundary, and one follows a hole. */
 const ZONES = [0, 0, OBJECT_SIZE - ZONE_SIZE / 2, 70 * OBJECT_SIZE];
+const HOLE_SIZES = [ZONE_SIZE / 4, ZONE_SIZE, 100 * OBJECT_SIZE];
 /** Clients share a few recent handles, so that their calls conflict. */
 const MAX_HANDLES = 3;
 const CALLS_PER_BURST = 8;
@@ -70,6 +71,13 @@ export class ContendedWorkload {
           ? mount.link(ino, this.#pickLocation())
           : mount.setAttributes(ino, { uid: mount.world.tick() }),
       () => mount.getAttributes(ino),
+      () => mount.seek(ino, offset, randomPick(prng, ["data", "hole"] as const)),
+      () => mount.deallocate(ino, offset, randomInt(prng, randomPick(prng, HOLE_SIZES))),
+      async () => {
+        await triggerReadAhead(mount, ino, zone);
+        await write();
+        return await mount.read(ino, zone, 2 * ZONE_SIZE);
+      },
     ]);
     const isUnusable = ["STALE", "INVAL"].includes(`${await call()}`);
     if (isUnusable && this.#files.includes(ino)) this.#files.splice(this.#files.indexOf(ino), 1);
@@ -109,6 +117,13 @@ export class ContendedWorkload {
   }
 }
 
+/** Reads sequentially up to `offset`, so that the server prefetches the data there. */
+async function triggerReadAhead(mount: Mount, ino: number, offset: number): Promise<void> {
+  const length = 96 << 10;
+  for (let from = Math.max(0, offset - 3 * length); from < offset; from += length)
+    await mount.read(ino, from, length);
+}
+
 function remember(handles: number[], ino: Outcome): void {
   if (typeof ino === "number" && handles.push(ino) > MAX_HANDLES) handles.shift();
 }
@@ -144,12 +159,13 @@ async function useLargeFile(mount: Mount, prng: Prng): Promise<void> {
   await writeManyExtents(mount, ino);
   const steps = [
     () => mount.remove(at),
+    () => mount.deallocate(ino, randomInt(prng, 8), last),
     () =>
       mount.setAttributes(ino, { size: randomInt(prng, 20) * OBJECT_SIZE + randomInt(prng, 8) }),
     () => mount.setAttributes(ino, { size: last + 8 }),
     () => mount.write(ino, last + 4, 8),
   ];
-  await randomPick(prng, steps.slice(0, 2))();
+  await randomPick(prng, steps.slice(0, 3))();
   await randomPick(prng, steps)();
   await mount.read(ino, last, 16);
   mount.world.count("large files");
