@@ -6,6 +6,7 @@
  */
 import type { ByteRange } from "../../client/striping.ts";
 import type { Clock, Timer } from "../../cluster/base/clock.ts";
+import { TransientMap } from "../../cluster/base/transient-map.ts";
 
 const MAX_PREFETCHED_BYTES = 32 << 20;
 /** Prefetched data that has not been read is dropped after this time. */
@@ -92,7 +93,7 @@ export class ReadAhead {
   readonly #clock: Clock;
   readonly #fileSystemId: string;
   /** By object number. */
-  readonly #prefetches = new Map<number, Prefetch>();
+  readonly #prefetches = new TransientMap<number, Prefetch>();
 
   constructor(budget: ReadAheadBudget, clock: Clock, fileSystemId: string) {
     this.#budget = budget;
