@@ -175,6 +175,11 @@ export class FileSystem {
     return this.#modifyOnce(caller, (context) => remove(context, location, true));
   }
 
+  /** Removes a file or an empty directory. */
+  removeAny(caller: Caller, location: Location): Promise<Outcome> {
+    return this.#modifyOnce(caller, (context) => remove(context, location));
+  }
+
   rename(caller: Caller, from: Location, to: Location): Promise<Outcome> {
     return this.#modifyOnce(caller, (context) => rename(context, from, to));
   }

@@ -72,11 +72,12 @@ export function link(context: CallContext, ino: number, location: Location): Out
   return { value: 0, file, directory: setEntry(context, slot, inode) };
 }
 
-export function remove(context: CallContext, location: Location, isDirectory: boolean): Outcome {
+/** Removes an entry of any type if `isDirectory` is not given. */
+export function remove(context: CallContext, location: Location, isDirectory?: boolean): Outcome {
   const slot = findSlot(context.transaction, context.caller, location);
   const inode = requireEntry(slot);
   checkRemoval(context.caller, slot.directory, inode);
-  checkRemovedType(inode, isDirectory);
+  checkRemovedType(inode, isDirectory ?? inode.type === "directory");
   unlinkInode(context, inode);
   return { value: 0, directory: setEntry(context, slot, undefined) };
 }

@@ -1,13 +1,18 @@
 /** Prometheus metrics of the NFS server. */
+
 import { boundHistogram, counter, gauge, type Metrics } from "../../cluster/runtime/metrics.ts";
 import { REQUEST_SECONDS_BUCKETS, tallyRequests } from "../../cluster/runtime/request-metrics.ts";
 import { MOUNT, NFS } from "../nfs/protocol.ts";
+import { OPERATION_LABELS } from "../nfs4/service.ts";
 import type { CallObserver } from "../rpc/connection.ts";
 import type { RpcServer } from "../rpc/server.ts";
 import type { CatalogExports } from "../server/export-table.ts";
 import type { ServedExport } from "../server/served-export.ts";
 
-const PROCEDURES = Object.keys({ ...NFS.procedures, ...MOUNT.procedures });
+const PROCEDURES = [
+  ...Object.keys({ ...NFS.procedures, ...MOUNT.procedures }),
+  ...OPERATION_LABELS.values(),
+];
 
 export const NFS_REQUEST_METRICS = {
   requests: counter<"procedure">({

@@ -1,9 +1,12 @@
 /** Assembles and starts an NFS server process. It keeps no local state. */
+
 import { readFile, readlink } from "node:fs/promises";
 import { createServer } from "node:net";
 import { hostname, networkInterfaces } from "node:os";
 import { createDamageReporter } from "../../client/damage-reports.ts";
 import { processIo } from "../../client/service-connection.ts";
+import { assertDefined } from "../../cluster/base/assert.ts";
+import { readCluster } from "../../cluster/coordination/cluster-node.ts";
 import { FloatingIpWatch } from "../../cluster/coordination/floating-address.ts";
 import {
   announceService,
@@ -61,6 +64,8 @@ export async function runNfsServer(options: RunNfsOptions): Promise<RunningNfsSe
   const { keyring, log, shutdown, fail, host } = options;
   const group = checkName("group", options.group ?? DEFAULT_GROUP);
   const zookeeper = await joinCluster("nfs", options);
+  const cluster = assertDefined(await readCluster(zookeeper), "the cluster that was joined");
+  const serverOwner = `kelp ${cluster.id} ${group}`;
   const machine = { clock, network: limitConnections(options.network ?? tcpNetwork) };
   const io = processIo({ machine, keyring, log, fail });
   const connection = new FileSystemConnection({
@@ -102,7 +107,7 @@ export async function runNfsServer(options: RunNfsOptions): Promise<RunningNfsSe
     fail,
     onTenureFailure,
     listen: async (exports) => {
-      const server = new NfsServer({ exports, clock, log, observe, observeAdmission });
+      const server = new NfsServer({ exports, serverOwner, clock, log, observe, observeAdmission });
       const port = await openPort(server, address, floatingIp, options.rpcbind === true);
       state.serving = { server, exports };
       return {

@@ -4,11 +4,13 @@ import { memoize } from "../../cluster/base/cache.ts";
 import { isInRange, parseIpRange } from "../../cluster/net/ip-range.ts";
 import { freshXxh64, payloadChecksum } from "../../cluster/wire/checksum.ts";
 import { bytes, encode, list, record, str, u32, u64 } from "../../cluster/wire/codec.ts";
+import { EXECUTE, permissionsOf, READ, WRITE } from "../core/permissions.ts";
 import type { Caller } from "../core/types.ts";
 import type { Call, Peer } from "../rpc/service.ts";
 import { CLIENT_ID_SIZE } from "../store/reply-cache.ts";
-import type { ByteString } from "../store/schema.ts";
+import type { ByteString, Inode } from "../store/schema.ts";
 import type { ExportOptions } from "./exports.ts";
+import { ACCESS } from "./protocol.ts";
 
 const FIRST_UNPRIVILEGED_PORT = 1_024;
 const NOBODY = 65_534;
@@ -31,8 +33,10 @@ export function allowsHost({ clients }: ExportOptions, host: string): boolean {
 /** Only root can bind a privileged port, so other users of a host cannot claim another's ID. */
 export function allowsPeer(options: ExportOptions, peer: Peer): boolean {
   const checksPort = options.requiresPrivilegedPort && !isExempt(options, peer);
-  return allowsHost(options, peer.host) && (!checksPort || peer.port < FIRST_UNPRIVILEGED_PORT);
+  return allowsHost(options, peer.host) && (!checksPort || isPrivileged(peer));
 }
+
+export const isPrivileged = (peer: Peer): boolean => peer.port < FIRST_UNPRIVILEGED_PORT;
 
 function isExempt({ trustsLoopback = false }: ExportOptions, peer: Peer): boolean {
   return trustsLoopback && peer.isLoopback;
@@ -51,6 +55,24 @@ export function callerOf(call: Call, options: ExportOptions, callId?: ByteString
   return { uid: squash(uid), gid: squash(gid), groups: groups.map(squash), callId };
 }
 
+/** Returns the ACCESS bits that the caller has. */
+export function grantedAccess(caller: Caller, inode: Inode, { isReadOnly }: ExportOptions): number {
+  const permissions = permissionsOf(caller, inode);
+  const has = (bits: number): boolean => (permissions & bits) === bits;
+  let granted = has(READ) ? ACCESS.read : 0;
+  if (inode.type === "directory") {
+    if (has(EXECUTE)) granted |= ACCESS.lookup;
+    if (has(WRITE | EXECUTE) && !isReadOnly)
+      granted |= ACCESS.modify | ACCESS.extend | ACCESS.delete;
+  } else {
+    if (has(EXECUTE)) granted |= ACCESS.execute;
+    // Writes to devices, FIFOs and sockets never reach the server.
+    if (has(WRITE) && !(isReadOnly && inode.type === "file"))
+      granted |= ACCESS.modify | ACCESS.extend;
+  }
+  return granted;
+}
+
 /** Omits the client's port and the credential's stamp, which can change in a retransmission. */
 const callIdentity = record({
   host: str,
@@ -61,7 +83,9 @@ const callIdentity = record({
   argsChecksum: u64,
 });
 
-const identifyClient = memoize((host) => hash("sha256", host, "binary").slice(0, CLIENT_ID_SIZE));
+export const identifyClient = memoize((host) =>
+  hash("sha256", host, "binary").slice(0, CLIENT_ID_SIZE),
+);
 
 /** Returns the ID by which any server recognizes a retransmission of the call (invariant F3). */
 export function identifyCall(call: Call): ByteString {

@@ -9,7 +9,7 @@ import type { Export, ExportTable } from "./exports.ts";
 import { fileSystemIdOf, type HandleSigner, signerOf } from "./handles.ts";
 import type { Attributes, Failure, Wcc } from "./protocol.ts";
 
-const NO_DEVICE = { major: 0, minor: 0 };
+export const NO_DEVICE = { major: 0, minor: 0 };
 
 /** An authorized call. */
 export interface Context {
@@ -23,22 +23,29 @@ export interface Context {
 
 export type Operation<Args, Result> = (context: Context, args: Args) => Promise<Result>;
 
+export type AccessKind = "read" | "modify";
+
+export function checkOptions(
+  { options }: Export,
+  { peer }: Call,
+  kind: AccessKind,
+): { readonly status: "ACCES" | "ROFS" } | undefined {
+  if (!allowsPeer(options, peer)) return { status: "ACCES" };
+  return kind === "modify" && options.isReadOnly ? { status: "ROFS" } : undefined;
+}
+
 export function createHandler<Args extends { readonly handle: Uint8Array }, Result>(
   exports: ExportTable,
-  kind: "read" | "modify",
+  kind: AccessKind,
   operation: Operation<Args, Result>,
 ): Handler<Args, Result | Failure> {
-  const checkOptions = ({ options }: Export, { peer }: Call): Failure | undefined => {
-    if (!allowsPeer(options, peer)) return { status: "ACCES" };
-    return kind === "modify" && options.isReadOnly ? { status: "ROFS" } : undefined;
-  };
   const run = async (args: Args, call: Call): Promise<Result | Failure> => {
     try {
       const id = fileSystemIdOf(args.handle);
       if (id === undefined) return { status: "BADHANDLE" };
       const exported = await exports.findById(id);
       if (exported === undefined) return { status: "STALE" };
-      const refusal = checkOptions(exported, call);
+      const refusal = checkOptions(exported, call, kind);
       if (refusal !== undefined) return refusal;
       const signer = signerOf(exported);
       const ino = signer.verify(args.handle);
@@ -49,7 +56,7 @@ export function createHandler<Args extends { readonly handle: Uint8Array }, Resu
       const callId = kind === "modify" ? identifyCall(call) : undefined;
       const caller = callerOf(call, exported.options, callId);
       const context = { exported, files, signer, caller, ino };
-      return checkOptions(exported, call) ?? (await operation(context, args));
+      return checkOptions(exported, call, kind) ?? (await operation(context, args));
     } catch (error) {
       return toFailure(error);
     }

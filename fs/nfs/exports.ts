@@ -5,6 +5,7 @@
  * reply, and the client retransmits its call. After a PgUnavailableError, the server retries the call.
  */
 import type { FileSystem } from "../core/file-system.ts";
+import type { StateTable } from "../state/state-table.ts";
 
 export interface ExportOptions {
   /** IP addresses and CIDR ranges. The parsed form is cached for as long as the array is reused. */
@@ -50,4 +51,6 @@ export interface ExportTable {
   findById(id: string): Export | undefined | Promise<Export | undefined>;
   /** Returns the exports that are currently known. It is called for every new connection. */
   list(): readonly Export[];
+  /** Waits until this server may answer. A new table ends the sessions of the previous one. */
+  state(): StateTable | Promise<StateTable>;
 }

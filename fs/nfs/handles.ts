@@ -27,9 +27,11 @@ export function fileSystemIdOf(handle: Uint8Array): string | undefined {
   return Buffer.from(handle.buffer, handle.byteOffset, handle.length).toString("latin1", ID_OFFSET);
 }
 
+/** Returns the number by which clients tell file systems apart. */
+export const fsidOf = (id: string): number => hash("sha256", id, "buffer").readUIntBE(0, 6);
+
 /** Issues and verifies the handles of one file system. */
 export class HandleSigner {
-  /** The number by which clients tell file systems apart. */
   readonly fsid: number;
   readonly handleSize: number;
   readonly #id: Uint8Array;
@@ -40,7 +42,7 @@ export class HandleSigner {
     this.#id = Buffer.from(id, "latin1");
     this.handleSize = ID_OFFSET + id.length;
     assert(this.handleSize <= MAX_HANDLE_SIZE, `file system ID ${id} is too long for a handle`);
-    this.fsid = hash("sha256", id, "buffer").readUIntBE(0, 6);
+    this.fsid = fsidOf(id);
     const key = createHmac("sha256", secret).update(`file handle ${id}`).digest();
     this.#cipher = createCipheriv("aes-256-ecb", key, null);
   }

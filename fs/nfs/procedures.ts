@@ -1,14 +1,13 @@
 /** The NFSv3 procedures. The file system checks names and permissions. */
 import { concatBytes } from "../../cluster/base/bytes.ts";
-import { EXECUTE, permissionsOf, READ, WRITE } from "../core/permissions.ts";
 import { MAX_FILE_SIZE, MAX_LINKS, MAX_NAME_SIZE, type NewFile } from "../core/types.ts";
 import { createService, type Service } from "../rpc/service.ts";
 import { paddingOf } from "../rpc/xdr.ts";
+import { grantedAccess } from "./access.ts";
 import { attributesOf, type Context, createHandler, type Operation, wccOf } from "./context.ts";
 import type { ExportTable } from "./exports.ts";
 import { fileSystemIdOf } from "./handles.ts";
 import {
-  ACCESS,
   ATTRIBUTES_SIZE,
   type Failure,
   NFS,
@@ -19,7 +18,7 @@ import {
 } from "./protocol.ts";
 
 export const MAX_TRANSFER_SIZE = 1 << 20;
-const MAX_LISTING_SIZE = 128 << 10;
+export const MAX_LISTING_SIZE = 128 << 10;
 /** The memory that a listing takes while it is built, per byte of its encoding. */
 const LISTING_COST_FACTOR = 8;
 /** The size of a listing without entries: attributes, verifier, end of the list and EOF flag. */
@@ -27,14 +26,15 @@ const LISTING_OVERHEAD = 4 + ATTRIBUTES_SIZE + 8 + 4 + 4;
 /** The size of an entry without its name: list marker, inode number, name length and cookie. */
 const ENTRY_OVERHEAD = 4 + 8 + 4 + 8;
 /** Cookies never become invalid, so the verifier is constant and the client's is ignored. */
-const COOKIE_VERIFIER = 0n;
+export const COOKIE_VERIFIER = 0n;
 
 type Implementation<N extends NfsProcedure> = Operation<NfsArgs<N>, NfsResult<N>>;
 
+export const readCost = ({ count }: { count: number }) => Math.min(count, MAX_TRANSFER_SIZE);
+export const listingCost = ({ count }: { count: number }) =>
+  LISTING_COST_FACTOR * Math.min(count, MAX_LISTING_SIZE);
+
 export function createNfsService(exports: ExportTable): Service {
-  const readCost = ({ count }: { count: number }) => Math.min(count, MAX_TRANSFER_SIZE);
-  const listingCost = ({ count }: { count: number }) =>
-    LISTING_COST_FACTOR * Math.min(count, MAX_LISTING_SIZE);
   return createService(NFS, {
     null: { run: async () => ({}) },
     getattr: createHandler(exports, "read", getattr),
@@ -87,20 +87,7 @@ const lookup: Implementation<"lookup"> = async (context, { name }) => {
 
 const access: Implementation<"access"> = async (context, args) => {
   const inode = await context.files.getAttributes(context.ino);
-  const permissions = permissionsOf(context.caller, inode);
-  const has = (bits: number): boolean => (permissions & bits) === bits;
-  const { isReadOnly } = context.exported.options;
-  let granted = has(READ) ? ACCESS.read : 0;
-  if (inode.type === "directory") {
-    if (has(EXECUTE)) granted |= ACCESS.lookup;
-    if (has(WRITE | EXECUTE) && !isReadOnly)
-      granted |= ACCESS.modify | ACCESS.extend | ACCESS.delete;
-  } else {
-    if (has(EXECUTE)) granted |= ACCESS.execute;
-    // Writes to devices, FIFOs and sockets never reach the server.
-    if (has(WRITE) && !(isReadOnly && inode.type === "file"))
-      granted |= ACCESS.modify | ACCESS.extend;
-  }
+  const granted = grantedAccess(context.caller, inode, context.exported.options);
   return { status: "OK", attributes: attributesOf(context, inode), access: args.access & granted };
 };
 

@@ -1,5 +1,8 @@
-/** Serves NFS and MOUNT on one TCP port. */
+/** Serves NFS versions 3 and 4, and MOUNT, on one TCP port. */
 
+import { randomBytes } from "node:crypto";
+import { NFS4 } from "../nfs4/protocol.ts";
+import { createNfs4Service } from "../nfs4/service.ts";
 import { AUTH_NONE, AUTH_SYS, type ResultOf } from "../rpc/message.ts";
 import { registerPrograms } from "../rpc/rpcbind.ts";
 import { RpcServer, type RpcServerOptions } from "../rpc/server.ts";
@@ -15,12 +18,17 @@ import { type Failure, MOUNT, NFS } from "./protocol.ts";
 export interface NfsServerOptions
   extends Pick<RpcServerOptions, "clock" | "log" | "observe" | "observeAdmission"> {
   readonly exports: ExportTable;
+  readonly serverOwner: string;
 }
 
 export class NfsServer extends RpcServer {
-  constructor({ exports, ...options }: NfsServerOptions) {
+  constructor({ exports, serverOwner, ...options }: NfsServerOptions) {
     super({
-      services: [createNfsService(exports), createMountService(exports)],
+      services: [
+        createNfsService(exports),
+        createNfs4Service({ exports, serverOwner, clock: options.clock, randomBytes }),
+        createMountService(exports),
+      ],
       isAuthorized(host) {
         const known = exports.list();
         // After a failover, clients can reconnect before the exports are known.
@@ -33,7 +41,7 @@ export class NfsServer extends RpcServer {
 
 /** Resolves with a function that removes the registration. Rejects with CANNOT_LISTEN. */
 export function registerWithRpcbind(boundAddress: string): Promise<() => Promise<void>> {
-  return registerPrograms([NFS, MOUNT], boundAddress);
+  return registerPrograms([NFS, NFS4, MOUNT], boundAddress);
 }
 
 // The MOUNT protocol, which turns a path into a file handle. The server keeps no list of mounts.

@@ -7,6 +7,7 @@ import {
   bool,
   empty,
   enumeration,
+  fixedOpaque,
   fixedString,
   hyper,
   hyper64,
@@ -20,26 +21,24 @@ import {
 import { attributes, bitmap, handle } from "./attributes.ts";
 import { type ErrorStatus, status } from "./status.ts";
 
+export { SHARE, TO_END } from "../state/types.ts";
+
 export const MAX_OPERATIONS = 32;
 export const SESSION_ID_SIZE = 16;
 export const ILLEGAL_OPERATION = 10_044;
-/** The bits of OPEN's `access` and `deny`. */
-export const SHARE = { none: 0, read: 1, write: 2, both: 3 };
 export const OPEN_RESULT = { posixLocks: 4, preservesUnlinked: 8, mayNotifyLock: 0x20 };
 export const EXCHANGE = { nonPnfs: 0x1_0000, update: 0x4000_0000, confirmed: 0x8000_0000 };
 export const SESSION = { persist: 1, backChannel: 2, rdma: 4 };
 export const SEQUENCE_STATUS = { backChannelDown: 0x200 };
 export const DIRECTION = { fore: 1, back: 2, both: 3 };
-/** The length of a lock that extends to the end of any file. */
-export const TO_END = 2n ** 64n - 1n;
 
 const name = string();
 const identifier = string(1_024);
 export const tag = opaque(1_024);
 const sessionId = fixedString(SESSION_ID_SIZE);
-const stateid = record({ seqid: uint, other: fixedString(12) });
+const stateid = record({ seqid: uint, other: fixedOpaque(12) });
 export type Stateid = TypeOf<typeof stateid>;
-export const ANONYMOUS_STATEID: Stateid = { seqid: 0, other: "\0".repeat(12) };
+export const ANONYMOUS_STATEID: Stateid = { seqid: 0, other: new Uint8Array(12) };
 export const CURRENT_STATEID: Stateid = { ...ANONYMOUS_STATEID, seqid: 1 };
 export const INVALID_STATEID: Stateid = { ...ANONYMOUS_STATEID, seqid: 2 ** 32 - 1 };
 
@@ -322,6 +321,6 @@ export const CALLBACK = {
   ...define(
     1,
     { tag, minorVersion: uint, ident: unused(uint, 0), operations: array(callbackOperation, 2) },
-    { status: uint, tag, resultCount: uint },
+    { status, tag, resultCount: uint },
   ),
 };

@@ -13,13 +13,13 @@ import { setMaxListeners } from "node:events";
 import { EMPTY_BYTES, sizeOf, transientBytes } from "../../cluster/base/bytes.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
 import { PgUnavailableError } from "../../cluster/base/error.ts";
-import type { Budget, BudgetAccount } from "../../cluster/net/budget.ts";
+import { type Budget, type BudgetAccount, REQUEST_MEMORY } from "../../cluster/net/budget.ts";
 import type { Channel } from "../../cluster/net/channel.ts";
 import { ReplyQueue } from "../../cluster/net/reply-queue.ts";
 import { isLoopbackHost } from "../../cluster/net/tcp.ts";
 import { recyclePayload } from "../../cluster/wire/payload-pool.ts";
 import { uninitializedBytes } from "../../cluster/wire/writer.ts";
-import { encodeRefusal, encodeResult, LAST_FRAGMENT, MARK_SIZE } from "./message.ts";
+import { encodeRefusal, encodeResult, LAST_FRAGMENT, MARK_SIZE, replyXidOf } from "./message.ts";
 import { type Call, decodeCall, type Peer, type RefusedCall, type Service } from "./service.ts";
 
 /** Leaves room for the headers of a 1 MiB WRITE. */
@@ -29,6 +29,8 @@ const MAX_SMALL_RECORD_SIZE = 2_048;
 const CALL_COST = 16 << 10;
 /** Fragments are not charged to the memory budget, so a flood of them could block the event loop. */
 const MAX_FRAGMENTS_PER_TURN = 64;
+/** Maximum calls to the client that await a reply. */
+const MAX_CALLBACKS = 64;
 const NEVER = Number.POSITIVE_INFINITY;
 
 export interface CallSummary {
@@ -69,6 +71,9 @@ export class RpcConnection implements BudgetAccount, Peer {
   #fragmentCount = 0;
   /** The outages for which calls were dropped. */
   readonly #dropReasons = new Set<string>();
+  /** The calls to the client that await a reply, by XID. */
+  readonly #callbacks = new Map<number, (reply: Uint8Array | undefined) => void>();
+  #nextXid = 1;
   /** Set while a large record is being received. */
   #receiving: { readonly cost: number; readonly sinceMs: number } | undefined;
   /** Set once no more calls are accepted. */
@@ -108,6 +113,18 @@ export class RpcConnection implements BudgetAccount, Peer {
     this.#closeReason ??= reason;
     this.#channel.stopReading();
     this.#release(this.#resetRecord());
+  }
+
+  callBack(encode: (xid: number) => Uint8Array[]): Promise<Uint8Array | undefined> {
+    // XIDs are predictable, so a client could answer callbacks without ever reading them.
+    const isBacklogged = this.#options.budget.heldBy(this) > 2 * REQUEST_MEMORY.maxPerAccount;
+    if (isBacklogged || this.#callbacks.size >= MAX_CALLBACKS)
+      this.close("the client does not process callbacks");
+    if (this.#closeReason !== undefined) return Promise.resolve(undefined);
+    const xid = this.#nextXid++ >>> 0;
+    this.#options.budget.charge(this, CALL_COST);
+    this.#replies.push(encode(xid), CALL_COST);
+    return new Promise((resolve) => this.#callbacks.set(xid, resolve));
   }
 
   readonly #expectMark = (): void => {
@@ -154,9 +171,10 @@ export class RpcConnection implements BudgetAccount, Peer {
   };
 
   readonly #onRecord = (): void => {
-    const call = decodeCall(this.#options.services, this, this.#record.subarray(0, this.#size));
+    const record = this.#record.subarray(0, this.#size);
+    const call = decodeCall(this.#options.services, this, record);
     if (call === undefined) {
-      this.close("a record is not an RPC call");
+      this.#onReply(record);
       return;
     }
     const acquired = this.#resetRecord();
@@ -167,10 +185,35 @@ export class RpcConnection implements BudgetAccount, Peer {
     } else if (resultCost === 0) {
       this.#start(call, acquired);
     } else {
-      // No procedure has both large arguments and a large result.
-      this.#start({ xid: call.xid, refusal: { type: "GARBAGE_ARGS" } }, acquired);
+      void this.#enlargeAndStart(call, acquired, resultCost);
     }
   };
+
+  #onReply(record: Uint8Array): void {
+    const xid = replyXidOf(record) ?? -1;
+    const resolve = this.#callbacks.get(xid);
+    if (resolve === undefined) {
+      this.close("a record is not an RPC call");
+      return;
+    }
+    this.#callbacks.delete(xid);
+    resolve(record);
+    this.#release(this.#resetRecord());
+    this.#expectMark();
+  }
+
+  /** Parks a call with large arguments and a large result until it can acquire both in one step. */
+  async #enlargeAndStart(call: Call | RefusedCall, acquired: number, resultCost: number) {
+    const { budget } = this.#options;
+    if (!budget.canPark(this)) {
+      this.close("too many calls are parked");
+      this.#release(acquired);
+      return;
+    }
+    budget.charge(this, resultCost);
+    await budget.park(this, acquired + resultCost, acquired, Promise.resolve());
+    this.#start(call, acquired + resultCost);
+  }
 
   /** Forgets the current record, and returns the memory that was acquired for it. */
   #resetRecord(): number {
@@ -202,7 +245,11 @@ export class RpcConnection implements BudgetAccount, Peer {
       this.signal.throwIfAborted();
       const reply = encodeResult(call.xid, procedure.result, result);
       observe?.(
-        { procedure: procedure.name, receivedBytes: encodedArgs.length, sentBytes: sizeOf(reply) },
+        {
+          procedure: result.label ?? procedure.name,
+          receivedBytes: encodedArgs.length,
+          sentBytes: sizeOf(reply),
+        },
         clock.nowMs() - startedAtMs,
         result.status === "OK" ? undefined : result.status,
       );
@@ -258,6 +305,8 @@ export class RpcConnection implements BudgetAccount, Peer {
   /** Running calls keep their memory until they end. */
   #onClosed(): void {
     this.#closeReason ??= "the connection was closed";
+    for (const resolve of this.#callbacks.values()) resolve(undefined);
+    this.#callbacks.clear();
     this.#options.budget.close(this);
     this.#options.budget.release(this, this.#resetRecord() + this.#replies.discard());
   }

@@ -1,7 +1,7 @@
 /** The messages of ONC RPC version 2, and their record marking over TCP (RFC 5531). */
 import { assert } from "../../cluster/base/assert.ts";
 import { EMPTY_BYTES, sizeOf } from "../../cluster/base/bytes.ts";
-import { type Codec, checked, record, type TypeOf } from "../../cluster/wire/codec.ts";
+import { type Codec, checked, record, type TypeOf, tryDecode } from "../../cluster/wire/codec.ts";
 import type { Reader } from "../../cluster/wire/reader.ts";
 import { Writer } from "../../cluster/wire/writer.ts";
 import { array, empty, opaque, paddingOf, uint, union } from "./xdr.ts";
@@ -194,6 +194,13 @@ function beginReply(xid: number, status: ReplyStatus): void {
         ? { type: "denied", status }
         : { type: "accepted", verifier: NO_AUTH, status },
   });
+}
+
+const replyStart = record({ xid: uint, direction: constant(REPLY) });
+
+/** Returns undefined if the record is not a reply. */
+export function replyXidOf(record: Uint8Array): number | undefined {
+  return tryDecode(replyStart, record.subarray(0, 8))?.xid;
 }
 
 /** If the status is SUCCESS, the procedure's result follows in `input`. */

@@ -28,6 +28,8 @@ export interface Peer {
   readonly isLoopback: boolean;
   /** Aborted when the connection closes. */
   readonly signal: AbortSignal;
+  /** Sends a call to the client. Resolves with its reply, or undefined if the connection closes. */
+  callBack?(encode: (xid: number) => Uint8Array[]): Promise<Uint8Array | undefined>;
 }
 
 export interface Call {
@@ -57,7 +59,13 @@ export type Handlers<P extends Program> = {
   readonly [N in NameOf<P>]: Handler<ArgsOf<P, N>, ResultOf<P, N>>;
 };
 
-interface BoundProcedure extends Procedure, Handler<unknown, { readonly status?: string }> {
+/** The fields of a result that appear in metrics. `label` replaces the procedure's name. */
+interface ResultSummary {
+  readonly status?: string;
+  readonly label?: string;
+}
+
+interface BoundProcedure extends Procedure, Handler<unknown, ResultSummary> {
   readonly name: string;
 }
 
@@ -107,9 +115,11 @@ function findProcedure(
 ): BoundProcedure | ReplyStatus {
   if (header.rpcVersion !== RPC_VERSION)
     return { type: "RPC_MISMATCH", low: RPC_VERSION, high: RPC_VERSION };
-  const service = services.find(({ program }) => program.id === header.program);
-  if (service === undefined) return { type: "PROG_UNAVAIL" };
-  const { version } = service.program;
-  if (header.version !== version) return { type: "PROG_MISMATCH", low: version, high: version };
-  return service.procedures.get(header.procedure) ?? { type: "PROC_UNAVAIL" };
+  const candidates = services.filter(({ program }) => program.id === header.program);
+  const service = candidates.find(({ program }) => program.version === header.version);
+  if (service !== undefined)
+    return service.procedures.get(header.procedure) ?? { type: "PROC_UNAVAIL" };
+  if (candidates.length === 0) return { type: "PROG_UNAVAIL" };
+  const versions = candidates.map(({ program }) => program.version);
+  return { type: "PROG_MISMATCH", low: Math.min(...versions), high: Math.max(...versions) };
 }

@@ -66,6 +66,11 @@ export function opaque(maxSize = MAX_UINT): Codec<Uint8Array> {
   };
 }
 
+/** Fixed-length bytes, decoded as a view of the input. The size must be a multiple of four. */
+export function fixedOpaque(size: number): Codec<Uint8Array> {
+  return { encode: (out, value) => out.raw(value), decode: (input) => input.raw(size) };
+}
+
 /** A string of arbitrary bytes, one per character (Node's "latin1"). */
 export function string(maxSize = MAX_UINT): Codec<string> {
   return {

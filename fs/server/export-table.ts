@@ -4,6 +4,7 @@
  * One read of the catalog per second renews all leases, delivers changed settings, and finds new
  * and removed file systems. A lookup reports a file system as missing only after a read of its own.
  */
+import { randomBytes } from "node:crypto";
 import { ClusterError } from "../../cluster/base/error.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
 import { Poller } from "../../cluster/base/poller.ts";
@@ -11,6 +12,7 @@ import { Waiters } from "../../cluster/base/waiters.ts";
 import { FileSystems } from "../catalog/file-systems.ts";
 import { type FileSystemRecord, LEASE_MS } from "../catalog/record.ts";
 import type { ExportTable } from "../nfs/exports.ts";
+import { StateTable } from "../state/state-table.ts";
 import { FileError } from "../store/errors.ts";
 import { type ExportContext, ServedExport } from "./served-export.ts";
 
@@ -46,6 +48,28 @@ export class CatalogExports implements ExportTable {
   /** The file systems of this server's group, as last read. */
   list(): ServedExport[] {
     return [...this.#exports.values()].filter(({ isExported }) => isExported);
+  }
+
+  #state: Promise<StateTable> | undefined;
+
+  /** TODO: load the client records from the tenure. They are not durable yet. */
+  state(): Promise<StateTable> {
+    const { clock, log } = this.#context.environment;
+    const store = {
+      load: async () => ({ records: new Map(), isComplete: true }),
+      save: async () => {},
+      delete: async () => {},
+      waitForLease: () => undefined,
+    };
+    this.#state ??= StateTable.load({
+      clock,
+      log,
+      store,
+      randomBytes,
+      leaseMs: () => 20_000,
+      onReleased: () => {},
+    });
+    return this.#state;
   }
 
   /** Whether the catalog has been read within the duration of a lease. */
@@ -93,6 +117,7 @@ export class CatalogExports implements ExportTable {
     const reason = new ClusterError("INTERRUPTED", "the server is no longer active");
     this.#closed.abort(reason);
     this.#poller?.stop();
+    void this.#state?.then((state) => state.close());
     this.#readEnded.wakeAll();
     for (const each of this.#exports.values()) each.close(reason);
     this.#exports.clear();

@@ -19,7 +19,7 @@ const WAITER_TIMEOUT_MS = 45_000;
 interface Waiter {
   readonly open: Open;
   lock: Lock;
-  onAvailable: () => void;
+  onAvailable: (owner: string) => void;
   askedAtMs: number;
   reservation: Timer | undefined;
 }
@@ -44,7 +44,7 @@ export class LockQueue {
   }
 
   /** An owner that is already waiting keeps its position. */
-  add(open: Open, lock: Lock, onAvailable: () => void): void {
+  add(open: Open, lock: Lock, onAvailable: (owner: string) => void): void {
     const request = { lock, onAvailable, askedAtMs: this.#clock.nowMs(), reservation: undefined };
     const waiters = this.#waiters.get(open.fileKey);
     for (const waiter of waiters) {
@@ -78,7 +78,7 @@ export class LockQueue {
         this.#delete(waiter);
       } else if (this.#isAvailable(fileKey, lock)) {
         waiter.reservation = this.#clock.after(RESERVATION_MS, () => this.remove(open, lock.owner));
-        waiter.onAvailable();
+        waiter.onAvailable(waiter.lock.owner);
       }
     }
   }

@@ -81,7 +81,7 @@ export interface LockRequest extends ByteRange {
   readonly stateid: Stateid;
   readonly newOwner?: Uint8Array | undefined;
   /** Queues the request if it is denied. Called at most once, when the client should retry. */
-  readonly onAvailable?: (() => void) | undefined;
+  readonly onAvailable?: ((owner: string) => void) | undefined;
   readonly isReclaim: boolean;
 }
 

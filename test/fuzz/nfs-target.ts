@@ -42,7 +42,12 @@ export async function startNfsTarget(onFailure: (reason: string) => void): Promi
     warn: (text, fields) => onFailure(`the NFS server logged: ${text} ${inspect(fields)}`),
   };
   const exported = new MemoryExport("fuzz", { clock: realClock, log });
-  const server = new NfsServer({ exports: tableOf([exported]), clock: realClock, log });
+  const server = new NfsServer({
+    serverOwner: "test",
+    exports: tableOf([exported]),
+    clock: realClock,
+    log,
+  });
   const address = await server.listen("127.0.0.1:0");
   const client = await NfsClient.mount(address, "/fuzz");
   const samples = await createSamples(client);

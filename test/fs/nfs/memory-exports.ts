@@ -1,10 +1,16 @@
 /** Exports of in-memory file systems. */
+import { randomBytes } from "node:crypto";
 import { utf8 } from "../../../cluster/base/bytes.ts";
+import type { Clock } from "../../../cluster/base/clock.ts";
+import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import type { FileSystem } from "../../../fs/core/file-system.ts";
 import type { FileSystemOptions } from "../../../fs/core/types.ts";
 import type { Export, ExportOptions, ExportTable } from "../../../fs/nfs/exports.ts";
-import { FakeClient } from "../../gateway/store/fake-cluster.ts";
+import { StateTable } from "../../../fs/state/state-table.ts";
+import { DEFAULT_CLIENT_LEASE_MS } from "../../../fs/state/types.ts";
+import { FakeClient, FakeClock } from "../../gateway/store/fake-cluster.ts";
 import { MemoryStorage } from "../core/fixture.ts";
+import { MemoryRecords } from "../state/memory-records.ts";
 
 export class MemoryExport implements Export {
   readonly name: string;
@@ -14,12 +20,14 @@ export class MemoryExport implements Export {
   readonly storage = new MemoryStorage();
   readonly objects = new FakeClient(this.storage.cluster);
   options: ExportOptions = { clients: ["127.0.0.0/8"], isReadOnly: false, squashesRoot: false };
+  state: StateTable | undefined;
   opened: Promise<FileSystem>;
 
   constructor(name: string, options?: Partial<FileSystemOptions>) {
     this.name = name;
     this.id = `id-${name}`;
-    this.opened = this.storage.open({ client: this.objects, ...options });
+    const isRetained = (ino: number) => this.state?.isRetained(this.id, ino) ?? false;
+    this.opened = this.storage.open({ client: this.objects, isRetained, ...options });
   }
 
   fileSystem(): Promise<FileSystem> {
@@ -35,10 +43,32 @@ export class MemoryExport implements Export {
   }
 }
 
-export function tableOf(exports: readonly Export[]): ExportTable {
-  return {
-    findByName: (name) => exports.find((each) => each.name === name),
-    findById: (id) => exports.find((each) => each.id === id),
-    list: () => exports,
+export function tableOf(exports: readonly MemoryExport[], clock: Clock = new FakeClock()) {
+  const records = new MemoryRecords();
+  const findById = (id: string) => exports.find((each) => each.id === id);
+  const load = async (): Promise<StateTable> => {
+    const table = await StateTable.load({
+      clock,
+      log: SILENT_LOG,
+      store: records,
+      randomBytes,
+      leaseMs: () => DEFAULT_CLIENT_LEASE_MS,
+      onReleased: (id, ino) => void findById(id)?.opened.then((files) => files.releaseOrphans(ino)),
+    });
+    for (const each of exports) each.state = table;
+    return table;
   };
+  let state: Promise<StateTable> | undefined;
+  const table: ExportTable = {
+    findByName: (name) => exports.find((each) => each.name === name),
+    findById,
+    list: () => [...exports],
+    state: () => (state ??= load()),
+  };
+  /** The next version 4 call loads the state from the records, as after a failover. */
+  const closeState = async (): Promise<void> => {
+    (await state)?.close();
+    state = undefined;
+  };
+  return { records, closeState, ...table };
 }

@@ -11,10 +11,12 @@ export async function startNfsServer() {
   const home = new MemoryExport("home");
   const exports = [home, new MemoryExport("work")];
   const clock = new FakeClock();
-  const server = new NfsServer({ exports: tableOf(exports), clock, log: SILENT_LOG });
+  const table = tableOf(exports, clock);
+  const server = new NfsServer({ serverOwner: "test", exports: table, clock, log: SILENT_LOG });
   const address = await server.listen("127.0.0.1:0");
   onTestFinished(async () => {
     await server.close();
+    await table.closeState();
     expect(server.budget.used).toBe(0);
   });
   const mount = async (path: string, options?: MountOptions): Promise<NfsClient> => {
@@ -25,5 +27,16 @@ export async function startNfsServer() {
   const client = await mount("/home");
   const statusOf = async <N extends NfsProcedure>(name: N, args: NfsArgs<N>) =>
     ((await client.tryCall(name, args)) as { status: string }).status;
-  return { server, address, exports, home, mount, client, root: client.root, statusOf };
+  return {
+    table,
+    clock,
+    server,
+    address,
+    exports,
+    home,
+    mount,
+    client,
+    root: client.root,
+    statusOf,
+  };
 }

@@ -1,0 +1,164 @@
+/** The state that the operations of one COMPOUND share, and their authorization (invariant F5). */
+
+import { assertDefined } from "../../cluster/base/assert.ts";
+import { equalBytes } from "../../cluster/base/bytes.ts";
+import type { Clock } from "../../cluster/base/clock.ts";
+import type { FileSystem } from "../core/file-system.ts";
+import type { Caller } from "../core/types.ts";
+import { callerOf } from "../nfs/access.ts";
+import { type AccessKind, checkOptions } from "../nfs/context.ts";
+import type { Export, ExportTable } from "../nfs/exports.ts";
+import type { Call } from "../rpc/service.ts";
+import type { Client } from "../state/client.ts";
+import type { StateTable } from "../state/state-table.ts";
+import type { FileId } from "../state/types.ts";
+import type { Inode } from "../store/schema.ts";
+import {
+  type Args,
+  type CompoundArgs,
+  CURRENT_STATEID,
+  OPERATIONS,
+  type OperationName,
+  type Result,
+  SHARE,
+  type Stateid,
+} from "./protocol.ts";
+import { rootInode } from "./root-directory.ts";
+import type { FileReference, Session, SessionTable, SlotRequest } from "./sessions.ts";
+import { StatusError } from "./status.ts";
+
+export interface Server {
+  readonly exports: ExportTable;
+  readonly clock: Clock;
+  readonly serverOwner: string;
+  readonly state: StateTable;
+  readonly sessions: SessionTable;
+}
+
+export type Implementations = {
+  readonly [N in OperationName]?: (
+    context: CompoundContext,
+    args: Args<N>,
+  ) => Result<N> | Promise<Result<N>>;
+};
+
+type FileAction<T> = (files: FileSystem, caller: Caller, ino: number) => Promise<T>;
+
+export class CompoundContext {
+  readonly server: Server;
+  readonly call: Call;
+  readonly args: CompoundArgs;
+  /** Set by SEQUENCE. */
+  slot: { readonly session: Session; readonly request: SlotRequest } | undefined;
+  /** The index of the running operation. */
+  position = 0;
+  /** The bytes that the reply can still hold after the opcode and status of the next result. */
+  room = Number.POSITIVE_INFINITY;
+  /** Whether the request may have had an effect, in this attempt or an earlier one. */
+  hasChanged = false;
+  current: FileReference | undefined;
+  saved: FileReference | undefined;
+  /** The current file, if this COMPOUND has read or written it. It saves GETATTR a transaction. */
+  inode: Inode | undefined;
+
+  constructor(server: Server, call: Call, args: CompoundArgs) {
+    this.server = server;
+    this.call = call;
+    this.args = args;
+  }
+
+  get session(): Session {
+    return assertDefined(this.slot, "the slot of a COMPOUND").session;
+  }
+
+  get client(): Client {
+    return this.session.client;
+  }
+
+  get file(): FileReference {
+    return requireHandle(this.current);
+  }
+
+  get fileId(): FileId {
+    const { exported, ino } = this.file;
+    if (exported === undefined) throw new StatusError("ISDIR");
+    return { fileSystem: exported.id, ino };
+  }
+
+  select(file: FileReference | undefined, inode?: Inode): void {
+    this.current = file;
+    this.inode = inode;
+  }
+
+  setStateid(stateid: Stateid): { readonly stateid: Stateid } {
+    const { exported, ino } = this.file;
+    this.current = { exported, ino, stateid };
+    return { stateid };
+  }
+
+  /** Replaces the special value that means the current stateid. */
+  resolveStateid(stateid: Stateid): Stateid {
+    if (
+      stateid.seqid !== CURRENT_STATEID.seqid ||
+      !equalBytes(stateid.other, CURRENT_STATEID.other)
+    )
+      return stateid;
+    if (this.current?.stateid === undefined) throw new StatusError("BAD_STATEID");
+    return this.current.stateid;
+  }
+
+  /** Applies the options of the current file's export. Call this again after every long wait. */
+  authorize(kind: AccessKind): Export {
+    const { exported } = this.file;
+    if (exported === undefined) throw new StatusError(kind === "read" ? "ISDIR" : "ROFS");
+    const refusal = checkOptions(exported, this.call, kind);
+    if (refusal !== undefined) throw new StatusError(refusal.status === "ROFS" ? "ROFS" : "ACCESS");
+    return exported;
+  }
+
+  async readInode(): Promise<Inode> {
+    if (this.file.exported === undefined) return rootInode(this.server.clock);
+    this.authorize("read");
+    this.inode ??= await this.query((files, _, ino) => files.getAttributes(ino));
+    return this.inode;
+  }
+
+  async query<T>(action: FileAction<T>): Promise<T> {
+    const files = await this.authorize("read").fileSystem("read");
+    return await action(files, this.#admit("read"), this.file.ino);
+  }
+
+  /** Makes a change, which the expiry of the client waits for. */
+  async modify<T>(name: OperationName, action: FileAction<T>): Promise<T> {
+    const files = await this.authorize("modify").fileSystem("modify");
+    return await this.client.run(() => action(files, this.#admit(name), this.file.ino));
+  }
+
+  /** Reads or changes the data of the current file under a stateid. */
+  async runIo<T>(name: OperationName, stateid: Stateid, action: FileAction<T>): Promise<T> {
+    const kind = name === "read" ? "read" : "modify";
+    const access = name === "read" ? SHARE.read : SHARE.write;
+    const { client, fileId } = this;
+    const files = await this.authorize(kind).fileSystem(kind);
+    const resolved = this.resolveStateid(stateid);
+    return await this.server.state.runIo(client, fileId, resolved, access, (hasOpenAccess) =>
+      action(files, { hasOpenAccess, ...this.#admit(name) }, fileId.ino),
+    );
+  }
+
+  /** While a file system was opening, the client may have given up or the options may have changed. */
+  #admit(name: OperationName): Caller {
+    const { call, position } = this;
+    call.peer.signal.throwIfAborted();
+    const { options } = this.authorize(name === "read" ? "read" : "modify");
+    if (name === "read") return callerOf(call, options);
+    const { session, request } = assertDefined(this.slot, "the slot of a COMPOUND");
+    this.inode = undefined;
+    return callerOf(call, options, session.identifyChange(request, position, OPERATIONS[name].id));
+  }
+}
+
+export function requireHandle(file: FileReference | undefined): FileReference {
+  if (file === undefined) throw new StatusError("NOFILEHANDLE");
+  return file;
+}
