@@ -33,7 +33,7 @@ export class Clients {
     const init = `#!/bin/sh -e
       export PATH=/usr/sbin:/usr/bin
       mount -t proc none /proc; mount -t tmpfs none /run
-      mkdir /run/lib /run/shared; ln -s /usr/lib/uml/modules /run/lib; modprobe -d /run nfsv3
+      mkdir /run/lib /run/shared; ln -s /usr/lib/uml/modules /run/lib; modprobe -d /run nfsv4
       ip address add ${guestNet.address}/24 dev vec0; ip link set vec0 up
       cd /run; ${mountCommand.replace("sudo ", "")}
       cd ${directory}; ${client} nfs /run/shared; sleep 60`;

@@ -1,6 +1,7 @@
-/** Runs commands in a guest of guest-image.ts, through the pseudo-terminal of its serial port. */
+/** Runs shell commands in a virtual machine. */
 import { randomUUID } from "node:crypto";
 import { closeSync, constants, openSync } from "node:fs";
+import type { Duplex } from "node:stream";
 import { ReadStream } from "node:tty";
 import { onTestFinished } from "vitest";
 import { Daemon } from "../../support/cluster/daemon.ts";
@@ -12,12 +13,15 @@ const PROBE_INTERVAL_MS = 500;
 const OUTPUT_TAIL_LENGTH = 4_000;
 
 export class Guest {
-  readonly #terminal: ReadStream;
+  readonly #terminal: Duplex;
   #output = "";
 
-  /** Resolves when the guest has booted. The terminal is closed at the end of the current test. */
+  /** Opens the serial port of a guest of guest-image.ts, and resolves when the guest has booted. */
   static async connect(terminalPath: string): Promise<Guest> {
-    const guest = new Guest(terminalPath);
+    const descriptor = openSync(terminalPath, constants.O_RDWR | constants.O_NOCTTY);
+    // The stream opens the terminal again, and closes only its own descriptor.
+    onTestFinished(() => closeSync(descriptor));
+    const guest = new Guest(new ReadStream(descriptor));
     // Input is lost until the guest has set up its serial port. The quotes tell output from echo.
     const isReady = () => {
       guest.#terminal.write("\necho console' 'ready\n");
@@ -27,20 +31,16 @@ export class Guest {
     return guest;
   }
 
-  private constructor(path: string) {
-    const descriptor = openSync(path, constants.O_RDWR | constants.O_NOCTTY);
-    // The stream opens the terminal again, and closes only its own descriptor.
-    this.#terminal = new ReadStream(descriptor);
-    this.#terminal.on("data", (chunk) => {
+  /** The guest runs each line of `terminal`, which is closed at the end of the current test. */
+  constructor(terminal: Duplex) {
+    this.#terminal = terminal;
+    terminal.on("data", (chunk) => {
       this.#output += chunk;
     });
-    this.#terminal.on("error", (error) => {
+    terminal.on("error", (error) => {
       this.#output += `\n${error}\n`;
     });
-    onTestFinished(() => {
-      this.#terminal.destroy();
-      closeSync(descriptor);
-    });
+    onTestFinished(() => void terminal.destroy());
   }
 
   /** Runs a shell command of one line, and returns its output. Rejects if it fails. */

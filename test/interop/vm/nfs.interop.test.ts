@@ -1,4 +1,4 @@
-/** Linux's NFS client and libnfs against `kelp up`, also while its processes fail. */
+/** Linux's NFSv3 client and libnfs against `kelp up`, also while its processes fail. */
 import { execFile } from "node:child_process";
 import { hash, randomBytes } from "node:crypto";
 import { link, mkdir, readFile, symlink, writeFile } from "node:fs/promises";
@@ -104,18 +104,16 @@ async function stopExtracting(guest: Guest): Promise<number> {
   return Number(await guest.run("cat /tmp/last")) + 1;
 }
 
-describeWithGuest("Linux's NFS client", () => {
+describeWithGuest("Linux's NFSv3 client", () => {
   // With three OSDs, each one has a replica of every object.
   const cluster = useLocalCluster("--osds", "3", "--hosts", "3", "--monitors", "1", "--no-nbd");
 
   /** Returns the command that mounts the new file system at /mnt in a guest. */
   async function createFileSystem(name: string): Promise<string> {
     await cluster.kelp("fs", "create", name);
-    const printed = await cluster.kelp("fs", "mount-command", name, "/mnt");
-    return printed
-      .trim()
-      .replace("sudo ", "")
-      .replace(parseAddress(cluster.info.nfs ?? "").host, HOST);
+    const { port } = parseAddress(cluster.info.nfs ?? "");
+    const options = `vers=3,proto=tcp,timeo=50,nolock,port=${port},mountport=${port}`;
+    return `mount -t nfs -o ${options} ${HOST}:/${name} /mnt`;
   }
 
   interopTool({ command: RESTIC, debianPackage: "restic" })("with restic", () => {
