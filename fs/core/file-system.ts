@@ -159,6 +159,11 @@ export class FileSystem {
     return this.#once(caller, () => this.#data.resize(caller, ino, size, body));
   }
 
+  /** Whether a call with this ID would get a saved reply instead of being executed. */
+  hasReply(callId: ByteString): boolean {
+    return this.#store.findReply(callId) !== undefined;
+  }
+
   create(caller: Caller, location: Location, newFile: NewFile): Promise<Outcome> {
     return this.#once(caller, () => this.#create(caller, location, newFile));
   }

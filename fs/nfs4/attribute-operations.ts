@@ -132,12 +132,13 @@ async function hasAttributes(context: CompoundContext, { mask, values }: Encoded
 type Encoder = (inode: Inode) => EncodedAttributes;
 
 /** Returns an encoder for the inodes of the current file system. */
-async function createEncoder({ file, client }: CompoundContext, mask: Bitmap): Promise<Encoder> {
+async function createEncoder({ file, slot }: CompoundContext, mask: Bitmap): Promise<Encoder> {
   if (overlaps(mask, WRITE_ONLY_MASK)) throw new StatusError("INVAL");
   const { exported } = file;
   const capacity =
     exported && overlaps(mask, CAPACITY_MASK) ? await exported.capacity() : NO_CAPACITY;
   const fsid = { major: exported ? signerOf(exported).fsid : 0, minor: 0 };
+  const leaseMs = slot?.session.client.leaseMs ?? 0;
   const hasHandle = overlaps(mask, HANDLE_MASK);
   return (inode) => {
     const { ino } = inode;
@@ -165,7 +166,7 @@ async function createEncoder({ file, client }: CompoundContext, mask: Bitmap): P
       availableBytes: capacity.freeBytes,
       freeBytes: capacity.freeBytes,
       totalBytes: capacity.totalBytes,
-      leaseSeconds: Math.floor(client.leaseMs / 1_000),
+      leaseSeconds: Math.floor(leaseMs / 1_000),
       supportedMask: SUPPORTED_MASK,
       exclusiveCreateMask: WRITABLE_MASK,
       readError: "OK",

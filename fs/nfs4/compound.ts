@@ -17,6 +17,7 @@ import { FileError } from "../store/errors.ts";
 import { ATTRIBUTE_OPERATIONS } from "./attribute-operations.ts";
 import type { CompoundContext, Implementations } from "./context.ts";
 import { FILE_OPERATIONS } from "./file-operations.ts";
+import { replayChange } from "./lost-session.ts";
 import { NAMESPACE_OPERATIONS } from "./namespace-operations.ts";
 import {
   type Args,
@@ -106,6 +107,8 @@ export class CompoundAttempt {
 
   async #runInSession(args: Args<"sequence">): Promise<void> {
     const { server, call } = this.#context;
+    const digest = this.#digest();
+    this.#context.requestId = `${args.sessionId} ${args.slot} ${args.sequence} ${digest}`;
     let endCall: (() => void) | undefined;
     try {
       let session = server.sessions.find(args.sessionId, call.peer);
@@ -115,13 +118,11 @@ export class CompoundAttempt {
       }
       this.#applyLimits(session, args.cacheThis);
       endCall = session.client.beginCall();
-      await this.#runOnSlot(
-        session,
-        session.accept(args.slot, args.sequence, this.#digest()),
-        args,
-      );
+      await this.#runOnSlot(session, session.accept(args.slot, args.sequence, digest), args);
     } catch (error) {
-      this.#append(failureOf("sequence", error));
+      const failure = failureOf("sequence", error);
+      const replayed = failure.status === "BADSESSION" && (await replayChange(this.#context, args));
+      for (const result of replayed || [failure]) this.#append(result);
     } finally {
       endCall?.();
     }

@@ -1,11 +1,12 @@
 /** The state that the operations of one COMPOUND share, and their authorization (invariant F5). */
 
+import { hash } from "node:crypto";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import { equalBytes } from "../../cluster/base/bytes.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
 import type { FileSystem } from "../core/file-system.ts";
 import type { Caller } from "../core/types.ts";
-import { callerOf } from "../nfs/access.ts";
+import { callerOf, identifyClient } from "../nfs/access.ts";
 import { type AccessKind, checkOptions } from "../nfs/context.ts";
 import type { Export, ExportTable } from "../nfs/exports.ts";
 import type { Call } from "../rpc/service.ts";
@@ -17,7 +18,6 @@ import {
   type Args,
   type CompoundArgs,
   CURRENT_STATEID,
-  OPERATIONS,
   type OperationName,
   type Result,
   SHARE,
@@ -26,6 +26,8 @@ import {
 import { rootInode } from "./root-directory.ts";
 import type { FileReference, Session, SessionTable, SlotRequest } from "./sessions.ts";
 import { StatusError } from "./status.ts";
+
+const CALL_DIGEST_SIZE = 13;
 
 export interface Server {
   readonly exports: ExportTable;
@@ -42,7 +44,7 @@ export type Implementations = {
   ) => Result<N> | Promise<Result<N>>;
 };
 
-type FileAction<T> = (files: FileSystem, caller: Caller, ino: number) => Promise<T>;
+export type FileAction<T> = (files: FileSystem, caller: Caller, ino: number) => Promise<T>;
 
 export class CompoundContext {
   readonly server: Server;
@@ -50,6 +52,8 @@ export class CompoundContext {
   readonly args: CompoundArgs;
   /** Set by SEQUENCE. */
   slot: { readonly session: Session; readonly request: SlotRequest } | undefined;
+  /** Set by SEQUENCE. Every server derives the same value for a retransmission. */
+  requestId = "";
   /** The index of the running operation. */
   position = 0;
   /** The bytes that the reply can still hold after the opcode and status of the next result. */
@@ -125,13 +129,13 @@ export class CompoundContext {
 
   async query<T>(action: FileAction<T>): Promise<T> {
     const files = await this.authorize("read").fileSystem("read");
-    return await action(files, this.#admit("read"), this.file.ino);
+    return await action(files, this.admit("read"), this.file.ino);
   }
 
   /** Makes a change, which the expiry of the client waits for. */
   async modify<T>(name: OperationName, action: FileAction<T>): Promise<T> {
     const files = await this.authorize("modify").fileSystem("modify");
-    return await this.client.run(() => action(files, this.#admit(name), this.file.ino));
+    return await this.client.run(() => action(files, this.admit(name), this.file.ino));
   }
 
   /** Reads or changes the data of the current file under a stateid. */
@@ -142,19 +146,21 @@ export class CompoundContext {
     const files = await this.authorize(kind).fileSystem(kind);
     const resolved = this.resolveStateid(stateid);
     return await this.server.state.runIo(client, fileId, resolved, access, (hasOpenAccess) =>
-      action(files, { hasOpenAccess, ...this.#admit(name) }, fileId.ino),
+      action(files, { hasOpenAccess, ...this.admit(name) }, fileId.ino),
     );
   }
 
   /** While a file system was opening, the client may have given up or the options may have changed. */
-  #admit(name: OperationName): Caller {
+  protected admit(name: OperationName): Caller {
     const { call, position } = this;
     call.peer.signal.throwIfAborted();
     const { options } = this.authorize(name === "read" ? "read" : "modify");
     if (name === "read") return callerOf(call, options);
-    const { session, request } = assertDefined(this.slot, "the slot of a COMPOUND");
     this.inode = undefined;
-    return callerOf(call, options, session.identifyChange(request, position, OPERATIONS[name].id));
+    // The name and user keep a forged retry from turning another result into a handle.
+    const change = `${this.requestId} ${position} ${name} ${call.peer.host} ${call.credential?.uid}`;
+    const digest = hash("sha256", change, "binary").slice(0, CALL_DIGEST_SIZE);
+    return callerOf(call, options, identifyClient(call.peer.host) + digest);
   }
 }
 

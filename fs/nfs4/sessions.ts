@@ -1,6 +1,6 @@
 /** Sessions and their slots (RFC 8881, section 2.10). They end with their client or state table. */
 import { Waiters } from "../../cluster/base/waiters.ts";
-import { identifyClient, isPrivileged } from "../nfs/access.ts";
+import { isPrivileged } from "../nfs/access.ts";
 import type { Export } from "../nfs/exports.ts";
 import { MAX_RECORD_SIZE } from "../rpc/connection.ts";
 import type { Peer } from "../rpc/service.ts";
@@ -27,7 +27,6 @@ const MAX_SLOTS = 32_768;
 /** A new session gets at most this fraction of the slots that are available to its host. */
 const SESSION_SHARE = 1 / 256;
 const HOST_SHARE = 1 / 8;
-const CALL_ID_SIZE = 16;
 
 /** The target of a verified handle. The root directory has no export. */
 export interface FileReference {
@@ -52,8 +51,6 @@ export interface SlotRequest {
   readonly sequence: number;
   /** Tells a retry from a different request with the same sequence number. */
   readonly digest: bigint;
-  /** Numbers the requests of the session. */
-  readonly serial: number;
   phase: "new" | "running" | "interrupted" | "finished";
   /** Undefined if the request has changed nothing, so that a retry can start over. */
   progress: Progress | "uncached" | undefined;
@@ -67,15 +64,12 @@ export class Session {
   /** Woken when a request stops running. */
   readonly stopped = new Waiters();
   readonly #slots: (SlotRequest | undefined)[] = [];
-  readonly #callId = Buffer.alloc(CALL_ID_SIZE);
-  #requestCount = 0;
 
   constructor(id: string, client: Client, limits: ChannelLimits, minorVersion: number) {
     this.id = id;
     this.client = client;
     this.limits = limits;
     this.backChannel = new BackChannel(id, minorVersion);
-    this.#callId.write(identifyClient(client.identity.host) + id, "latin1");
   }
 
   isRunning(slot: number): boolean {
@@ -95,20 +89,9 @@ export class Session {
       return latest;
     }
     if (sequence !== ((latest?.sequence ?? 0) + 1) >>> 0) throw new StatusError("SEQ_MISORDERED");
-    const serial = this.#requestCount++ >>> 0;
-    const request: SlotRequest = { sequence, digest, serial, phase: "new", progress: undefined };
+    const request: SlotRequest = { sequence, digest, phase: "new", progress: undefined };
     this.#slots[slot] = request;
     return request;
-  }
-
-  /**
-   * Returns the ID by which a file system recognizes a repeated change (invariant F3). It includes
-   * the opcode, so that a forged retry cannot turn a WRITE's byte count into an inode number.
-   */
-  identifyChange({ serial }: SlotRequest, position: number, opcode: number): ByteString {
-    this.#callId.writeUInt32BE(serial, CALL_ID_SIZE - 6);
-    this.#callId.writeUInt16BE((position << 8) | opcode, CALL_ID_SIZE - 2);
-    return this.#callId.toString("latin1");
   }
 }
 

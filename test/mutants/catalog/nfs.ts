@@ -44,6 +44,14 @@ export const NFS_MUTANTS: readonly Mutant[] = [
     killedBy: { test: TEST, title: "refuse a removed client" },
   },
   {
+    name: "nfs/lost-session-executes",
+    invariant: "F3: a lost session only returns saved replies.",
+    file: "fs/core/file-system.ts",
+    find: "return this.#store.findReply(callId) !== undefined;",
+    replace: "return true;",
+    killedBy: { test: "test/fs/nfs4/lost-session.test.ts", title: "executes nothing" },
+  },
+  {
     name: "nfs/source-port-unchecked",
     invariant: "F5: a call from an unprivileged port is refused.",
     file: "fs/nfs/access.ts",
