@@ -12,6 +12,7 @@ import { startJoinTarget } from "./join-target.ts";
 import { startMonitorSystem } from "./monitor-system.ts";
 import { startNbdTarget } from "./nbd-target.ts";
 import { startNfsTarget } from "./nfs-target.ts";
+import { startNfs4Target } from "./nfs4-target.ts";
 import { remoteTarget } from "./remote-target.ts";
 import { type Failure, FuzzRun, SESSION_REQUESTS, type System } from "./runner.ts";
 import { startStateTarget } from "./state-target.ts";
@@ -75,6 +76,7 @@ async function startSystems(onFailure: (reason: string) => void): Promise<System
       startJoinTarget,
       startNbdTarget,
       startNfsTarget,
+      startNfs4Target,
       startMonitorSystem,
       startGatewaySystem,
     ]) {

@@ -159,6 +159,15 @@ export function mutateBinary(prng: Prng, original: Uint8Array): Buffer {
   );
 }
 
+const WORDS = [0, 1, 2, 7, 255, 2 ** 18, 2 ** 20 - 1, 2 ** 20, 2 ** 31, 2 ** 32 - 1];
+
+/** Replaces one word of an XDR message. */
+export function mutateWord(prng: Prng, original: Uint8Array): Buffer {
+  const bytes = Buffer.from(original);
+  bytes.writeUInt32BE(randomPick(prng, WORDS), 4 * randomInt(prng, bytes.length / 4));
+  return bytes;
+}
+
 const NUMBERS = [...INTEGERS, 2 ** 44, 2 ** 52, 2 ** 53 - 1];
 
 /** Encodes a record with one field changed. Most results decode, unlike those of `mutateBinary`. */
@@ -171,9 +180,11 @@ export function mutateRecord<T>(prng: Prng, codec: Codec<T>, value: T): Uint8Arr
   return mutateBinary(prng, encode(codec, value));
 }
 
-function mutateField(prng: Prng, value: unknown): unknown {
+export function mutateField(prng: Prng, value: unknown): unknown {
   if (typeof value === "string") return mutateText(prng, value);
   if (typeof value === "number") return randomPick(prng, [value - 1, value + 1, ...NUMBERS]);
+  if (typeof value === "bigint")
+    return randomPick(prng, [value - 1n, value + 1n, 0n, 2n ** 53n, 2n ** 63n, 2n ** 64n - 1n]);
   if (typeof value === "boolean") return !value;
   if (value instanceof Uint8Array) return mutateBinary(prng, value);
   if (value instanceof Map) return new Map(mutateField(prng, [...value]) as []);

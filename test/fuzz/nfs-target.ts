@@ -23,11 +23,10 @@ import { MemoryExport, tableOf } from "../fs/nfs/memory-exports.ts";
 import { type Handle, NfsClient } from "../fs/nfs/nfs-client.ts";
 import { createSamples, sampleCalls } from "../fs/nfs/sample-calls.ts";
 import { credentialOf, RpcClient } from "../fs/rpc/rpc-client.ts";
-import { mutateBinary } from "./mutate.ts";
+import { mutateBinary, mutateWord } from "./mutate.ts";
 import type { FuzzRequest, Outcome, System, Target } from "./runner.ts";
 
 const TIMEOUT_MS = 20_000;
-const EXTREMES = [0, 1, 2, 7, 255, 2 ** 18, 2 ** 20 - 1, 2 ** 20, 2 ** 31, 2 ** 32 - 1];
 const NAMES = ["", ".", "..", "a/b", "\0", "\xff", "n".repeat(255), "n".repeat(5_000)];
 
 type Samples = Awaited<ReturnType<typeof createSamples>>;
@@ -137,8 +136,7 @@ function createCall(
   const input = new Reader(message);
   callHeader.decode(input);
   let args: Buffer = message.subarray(input.offset);
-  if (isHostile && args.length > 0 && randomChance(prng, 0.3))
-    args.writeUInt32BE(randomPick(prng, EXTREMES), 4 * randomInt(prng, args.length / 4));
+  if (isHostile && args.length > 0 && randomChance(prng, 0.3)) args = mutateWord(prng, args);
   if (isHostile && randomChance(prng, 0.2)) args = mutateBinary(prng, args);
   return { xid, header: message.subarray(0, input.offset), args };
 }
