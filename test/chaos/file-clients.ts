@@ -32,6 +32,7 @@ export interface Mount {
   /** The directory in which files are written before they are renamed into the root. */
   readonly staging: Handle;
   readonly image: Handle;
+  readonly lockedImage: Handle;
 }
 
 export async function createFileSystem(cluster: ChaosCluster): Promise<Mount> {
@@ -50,8 +51,9 @@ export async function createFileSystem(cluster: ChaosCluster): Promise<Mount> {
   const created = await connection.call("mkdir", { handle: root, name: "staging", changes });
   const staging = assertDefined(requireOk(created).handle, "the handle of a new directory");
   const image = await connection.create(root, "image");
+  const lockedImage = await connection.create(root, "locked-image");
   connection.close();
-  return { addresses, root, staging, image };
+  return { addresses, root, staging, image, lockedImage };
 }
 
 /** Returns the output of `kelp fs check`, or undefined if the file system is consistent. */
@@ -62,7 +64,7 @@ export function checkFileSystem(cluster: ChaosCluster): Promise<string | undefin
   );
 }
 
-class NfsConnection extends FailoverConnection<NfsClient> {
+export class NfsConnection extends FailoverConnection<NfsClient> {
   #nextXid = randomInt(2 ** 32);
 
   constructor({ addresses, root }: Pick<Mount, "addresses" | "root">, home: number) {
@@ -80,12 +82,16 @@ class NfsConnection extends FailoverConnection<NfsClient> {
   }
 
   /** Retransmits with the same XID, as a hard mount does. The call must execute at most once. */
-  async call<N extends NfsProcedure>(name: N, args: NfsArgs<N>) {
+  call<N extends NfsProcedure>(name: N, args: NfsArgs<N>) {
     const xid = this.#nextXid++ >>> 0;
+    return this.retransmit(name, (client) => client.tryCall(name, args, { xid }));
+  }
+
+  async retransmit<T>(name: string, request: (client: NfsClient) => Promise<T>): Promise<T> {
     const endMs = performance.now() + RETRANSMIT_TIMEOUT_MS;
     while (performance.now() < endMs) {
       try {
-        return await this.send((client) => client.tryCall(name, args, { xid }));
+        return await this.send(request);
       } catch {
         await delay(RETRY_MS);
       }

@@ -52,7 +52,15 @@ function buildRunResult({ isLost = false }: { readonly isLost?: boolean } = {}):
 test("a run without anomalies exits with 0 and reports waits by fault kind", () => {
   const report = buildReport(buildRunResult());
   expect(exitCodeOf(report)).toBe(0);
-  expect(report.operations).toEqual({ S3: 21, Swift: 0, NBD: 0, NFS: 0, znodes: 0, unanswered: 0 });
+  expect(report.operations).toEqual({
+    S3: 21,
+    Swift: 0,
+    NBD: 0,
+    NFS: 0,
+    NFSv4: 0,
+    znodes: 0,
+    unanswered: 0,
+  });
   expect(report.kinds.map(({ kind, waitsMs }) => [kind, waitsMs?.S3])).toEqual([
     ["cut off a host", 100],
     ["kill -9 an OSD", 12_000],

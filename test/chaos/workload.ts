@@ -5,6 +5,7 @@ import { ensurePath } from "../../cluster/zookeeper/recipe/ensure-path.ts";
 import type { ChaosCluster } from "./cluster.ts";
 import { createFileSystem, FileClient, ImageClient, type Mount } from "./file-clients.ts";
 import type { OperationLog, WorkerOptions } from "./history.ts";
+import { LockClient } from "./lock-client.ts";
 import { RegisterWorker } from "./register-worker.ts";
 import { BUCKET, GatewayClient, S3Worker } from "./s3-worker.ts";
 import { SwiftClient } from "./swift-client.ts";
@@ -13,7 +14,7 @@ import { createVolumes, type Volume, VolumeClient } from "./volume-client.ts";
 import { ROOT_PATH, ZnodeWorker } from "./znode-worker.ts";
 
 /** Clients per kind. The NBD count is per volume. */
-const CLIENTS = { s3: 4, swift: 2, nbd: 2, files: 2, image: 2, znodes: 3 };
+const CLIENTS = { s3: 4, swift: 2, nbd: 2, files: 2, image: 2, locks: 2, znodes: 3 };
 /** Generous, so that a busy machine does not cause false failures. */
 const AUDIT_TIMEOUT_MS = 240_000;
 const PREPARE_TIMEOUT_MS = 240_000;
@@ -92,6 +93,10 @@ export class Workload {
     this.#addGroup(
       CLIENTS.image,
       (index) => new RegisterWorker(optionsOf(`image-${index}`, new ImageClient(mount, index))),
+    );
+    this.#addGroup(
+      CLIENTS.locks,
+      (index) => new RegisterWorker(optionsOf(`locks-${index}`, new LockClient(mount, index))),
     );
     this.#addGroup(
       CLIENTS.znodes,
