@@ -4,6 +4,7 @@ import { type Prng, randomInt, randomPick } from "../../cluster/base/prng.ts";
 import { encodeAttributes, maskOf } from "../../fs/nfs4/attributes.ts";
 import {
   ANONYMOUS_STATEID,
+  CALLBACK,
   CURRENT_STATEID,
   INVALID_STATEID,
   type Operation,
@@ -12,9 +13,10 @@ import {
   SHARE,
 } from "../../fs/nfs4/protocol.ts";
 import { ROOT_HANDLE } from "../../fs/nfs4/root-directory.ts";
+import { encodedParts, encodeResult } from "../../fs/rpc/message.ts";
 import type { Handle } from "../fs/nfs/nfs-client.ts";
 import { CHANNEL, type OpenFile, op } from "../fs/nfs4/nfs4-client.ts";
-import { mutateField, oneOf } from "./mutate.ts";
+import { mutateField, mutateRecord, oneOf } from "./mutate.ts";
 
 /** Objects that exist on the server. */
 export interface LiveState {
@@ -46,13 +48,13 @@ export const IDENTITY = {
   implementation: [],
 } as const;
 const credential = { stamp: 0, machineName: EMPTY_BYTES, uid: 0, gid: 0, groups: [1] };
-const CALLBACK = { program: 1, security: [{ type: "system", credential }] } as const;
+const CALLBACK_OPTIONS = { program: 1, security: [{ type: "system", credential }] } as const;
 export const SESSION_OPTIONS = {
   sequence: 1,
   flags: SESSION.backChannel,
   fore: CHANNEL,
   back: CHANNEL,
-  ...CALLBACK,
+  ...CALLBACK_OPTIONS,
 };
 export const LOCKED_RANGE = { lockType: "write", offset: 2n, length: 8n } as const;
 const attributes = encodeAttributes({
@@ -96,7 +98,7 @@ export function createSamples(prng: Prng, live: LiveState): Samples {
     putrootfh: [op.putrootfh()],
     savefh: [directory, op.savefh()],
     restorefh: [directory, op.savefh(), op.restorefh()],
-    backchannelCtl: [op.backchannelCtl(CALLBACK)],
+    backchannelCtl: [op.backchannelCtl(CALLBACK_OPTIONS)],
     bindConnToSession: [op.bindConnToSession({ sessionId, direction: 3, usesRdma: false })],
     exchangeId: [op.exchangeId(IDENTITY)],
     createSession: [op.createSession({ clientId, ...SESSION_OPTIONS })],
@@ -155,6 +157,11 @@ function createFileSamples(prng: Prng, { directory, opened, locked, isReclaim }:
     testStateid: [op.testStateid({ stateids: [opened.stateid, locked.stateid] })],
     freeStateid: [file, unlock, op.freeStateid({ stateid: CURRENT_STATEID })],
   };
+}
+
+export function createCallbackReply(prng: Prng, xid: number): Uint8Array[] {
+  const result = { status: "OK", tag: EMPTY_BYTES, resultCount: 2 } as const;
+  return encodeResult(xid, encodedParts, [mutateRecord(prng, CALLBACK.result, result)]);
 }
 
 /** Throws if the chosen mutation does not apply. The result may be impossible to encode. */

@@ -2,14 +2,21 @@
 import { deepStrictEqual, rejects } from "node:assert";
 import { inspect } from "node:util";
 import { type Log, SILENT_LOG } from "../../cluster/base/log.ts";
+import type { Prng } from "../../cluster/base/prng.ts";
 import { realClock } from "../../cluster/runtime/real-clock.ts";
 import { NfsServer } from "../../fs/nfs/server.ts";
 import { encodeAttributes } from "../../fs/nfs4/attributes.ts";
-import { type ChannelLimits, SHARE, TO_END } from "../../fs/nfs4/protocol.ts";
+import { type ChannelLimits, SESSION, SHARE, TO_END } from "../../fs/nfs4/protocol.ts";
 import { MemoryExport, tableOf } from "../fs/nfs/memory-exports.ts";
 import { Nfs4Client, type OpenFile, op, transportOf } from "../fs/nfs4/nfs4-client.ts";
 import { RpcClient } from "../fs/rpc/rpc-client.ts";
-import { IDENTITY, type LiveState, LOCKED_RANGE, SESSION_OPTIONS } from "./nfs4-requests.ts";
+import {
+  createCallbackReply,
+  IDENTITY,
+  type LiveState,
+  LOCKED_RANGE,
+  SESSION_OPTIONS,
+} from "./nfs4-requests.ts";
 
 const TIMEOUT_MS = 20_000;
 const DATA = Buffer.from("the bystander's data");
@@ -17,7 +24,7 @@ const DENY_WRITE = { deny: SHARE.write };
 
 export type FuzzedServer = Awaited<ReturnType<typeof startServer>>;
 
-export async function startServer(onFailure: (reason: string) => void) {
+export async function startServer(prng: Prng, onFailure: (reason: string) => void) {
   const warn: Log["warn"] = (text, fields) =>
     onFailure(`the NFS server logged: ${text} ${inspect(fields)}`);
   const options = { clock: realClock, log: { ...SILENT_LOG, warn } };
@@ -26,8 +33,14 @@ export async function startServer(onFailure: (reason: string) => void) {
   const server = new NfsServer({ exports, serverOwner: "fuzz", ...options });
   const address = await server.listen("127.0.0.1:0");
   const bystander = await Bystander.start(address);
-  const rpc = new RpcClient(address, { timeoutMs: TIMEOUT_MS });
-  const client = await Nfs4Client.mount(transportOf(rpc), "/fuzz", IDENTITY);
+  const rpc = new RpcClient(address, {
+    timeoutMs: TIMEOUT_MS,
+    onCall: ({ xid }) => createCallbackReply(prng, xid),
+  });
+  const client = await Nfs4Client.mount(transportOf(rpc), "/fuzz", {
+    session: { flags: SESSION.backChannel },
+    ...IDENTITY,
+  });
   let count = 0;
 
   /** Creates a new session and new files. Earlier state remains, unless the server fails over. */
@@ -39,6 +52,10 @@ export async function startServer(onFailure: (reason: string) => void) {
     let opened = await client.create(directory, "file", { mode: 0o664 });
     await client.write(opened, 0, DATA);
     let locked = await client.lock(opened, LOCKED_RANGE);
+    // A request that releases the lock now causes a callback.
+    await rejects(client.lock(opened, { lockType: "blockingWrite", owner: "waiter", length: 4n }), {
+      code: "DENIED",
+    });
     const files = [await client.open(directory, "victim", { access: SHARE.read }), opened];
     if (isReclaim) {
       await exports.closeState();

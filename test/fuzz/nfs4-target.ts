@@ -48,28 +48,36 @@ const labelOf = (name: string): string => `Nfs4${name.charAt(0).toUpperCase()}${
 export async function startNfs4Target(onFailure: (reason: string) => void): Promise<System> {
   const stopping: Promise<void>[] = [];
   const target: Target = {
-    weight: 3,
+    weight: 2,
     requiredOperations: NAMES.map(labelOf),
     *session(prng, number) {
       const fail = (reason: unknown) => onFailure(`session ${number}: ${reason}`);
-      const started = startServer(fail).then((server) => new CompoundFuzzer(server));
+      const started = startServer(forkPrng(prng), fail).then(
+        (server) => new CompoundFuzzer(server),
+      );
       try {
-        for (let isIntact = true; ; isIntact = false) {
-          for (const remaining = [...NAMES]; remaining.length > 0; ) {
-            const [name] = remaining.splice(randomInt(prng, remaining.length), 1) as [
-              OperationName,
-            ];
-            const trial: Trial = { prng: forkPrng(prng), isIntact, bytes: EMPTY_BYTES };
-            const send = async () => (await started).run(trial, name);
-            yield Object.assign(trial, { operation: labelOf(isIntact ? "valid" : name), send });
-          }
-        }
+        for (let isIntact = true; ; isIntact = false)
+          yield* fuzzEachOperation(prng, started, isIntact);
       } finally {
         stopping.push(started.then(({ server }) => server.stop()).catch(fail));
       }
     },
   };
   return { targets: [target], stop: async () => void (await Promise.all(stopping)) };
+}
+
+/** Sends requests in random order until each operation has been reached. */
+function* fuzzEachOperation(prng: Prng, fuzzer: Promise<CompoundFuzzer>, isIntact: boolean) {
+  for (const remaining = new Set(NAMES); remaining.size > 0; ) {
+    const name = randomPick(prng, [...remaining]);
+    const trial: Trial = { prng: forkPrng(prng), isIntact, bytes: EMPTY_BYTES };
+    const send = async (): Promise<Outcome> => {
+      const outcome = await (await fuzzer).run(trial, name);
+      if (outcome.isSuccess) remaining.delete(name);
+      return outcome;
+    };
+    yield Object.assign(trial, { operation: labelOf(isIntact ? "valid" : name), send });
+  }
 }
 
 class CompoundFuzzer {

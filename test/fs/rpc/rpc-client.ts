@@ -12,6 +12,7 @@ import {
   AUTH_SYS,
   type CallHeader,
   type Credential,
+  callHeader,
   decodeReplyHeader,
   encodeCall,
   LAST_FRAGMENT,
@@ -21,6 +22,7 @@ import {
   type Program,
   type ReplyStatus,
   type ResultOf,
+  replyXidOf,
   systemCredential,
 } from "../../../fs/rpc/message.ts";
 
@@ -40,6 +42,8 @@ export interface RpcClientOptions extends Pick<CallOptions, "credential"> {
   readonly reconnectMs?: number;
   /** Drops the connection if calls are pending and the socket has been idle for this long. */
   readonly timeoutMs?: number;
+  /** Returns the reply to a call from the server. `input` is positioned at the arguments. */
+  readonly onCall?: (header: CallHeader, input: Reader) => readonly Uint8Array[];
 }
 
 export interface Reply {
@@ -147,6 +151,11 @@ export class RpcClient {
   #onRecord(record: Uint8Array): void {
     try {
       const input = new Reader(record);
+      const { onCall } = this.#options;
+      if (onCall !== undefined && replyXidOf(record) === undefined) {
+        this.#write(onCall(callHeader.decode(input), input));
+        return;
+      }
       const { xid, status } = decodeReplyHeader(input);
       this.#pending.get(xid)?.resolve({ status, input });
       this.#pending.delete(xid);
