@@ -19,6 +19,8 @@ export interface CatalogCheckerOptions<Entry extends CatalogRecord> {
    * missing, returns undefined unless it has reverted.
    */
   planRestore(context: CheckContext, isMissing: boolean): Promise<Entry[] | undefined>;
+  /** Called when a check finds the catalog in a lost PG, before that loss counts as checked. */
+  onSuspect?(): Promise<void>;
   describeRestore(records: readonly Entry[]): string;
   restore(context: CheckContext, isMissing: boolean): Promise<void>;
   checkRecord(
@@ -92,6 +94,7 @@ export class CatalogChecker<Entry extends CatalogRecord> implements Checker {
     }
     const state = await readState(catalog, context);
     if (state === "intact") return;
+    if (state === "suspect") await this.#options.onSuspect?.();
     const isMissing = state === "missing";
     const message = `the catalog ${isMissing ? "is missing" : "has reverted to an older version"}`;
     const records = await planRestore(context, isMissing).catch((error: unknown) => {

@@ -9,7 +9,7 @@ import type { ReportDamage } from "./damage.ts";
 
 export type ObjectClient = Pick<ClusterClient, "operate" | "waitForEpoch">;
 
-/** A client with its own name, so that blocklisting it affects only one volume or file system. */
+/** A client with its own name, so that blocklisting it affects only one volume or NFS server. */
 export interface LockClient {
   readonly name: PeerName;
   readonly client: ObjectClient &

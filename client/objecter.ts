@@ -57,6 +57,10 @@ const READ_STEPS: ReadonlySet<string> = new Set([
   "getAttributes",
 ]);
 
+export function isReadOnly(steps: Operate["steps"]): boolean {
+  return steps.every(({ type }) => READ_STEPS.has(type));
+}
+
 export function isTransient(error: unknown): error is ClusterError {
   return isClusterError(error) && TRANSIENT_CODES.has(error.code);
 }
@@ -251,8 +255,7 @@ export class Objecter {
     const { queue, request, attempt, backoffCount } = operation;
     const error = queue?.unavailableError;
     if (error === undefined || !request.failFast) return;
-    if (attempt === backoffCount || request.steps.every(({ type }) => READ_STEPS.has(type)))
-      this.fail(operation, error);
+    if (attempt === backoffCount || isReadOnly(request.steps)) this.fail(operation, error);
   }
 
   #buildMessage({ sequence, queue, request }: Operation): Operate {

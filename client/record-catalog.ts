@@ -5,15 +5,15 @@
  * The catalog is created before its pool gets the service's application tag. The tag therefore
  * records that the catalog must exist (invariant B8).
  */
-import { assertDefined } from "../cluster/base/assert.ts";
-import { successorOf, utf8 } from "../cluster/base/bytes.ts";
+import { assert } from "../cluster/base/assert.ts";
+import { EMPTY_BYTES, successorOf, utf8 } from "../cluster/base/bytes.ts";
 import type { PoolId } from "../cluster/base/ids.ts";
 import { OperationError } from "../cluster/base/operation-error.ts";
-import { type ObjectStep, objectStep } from "../cluster/message/osd-op.ts";
+import { type ObjectStep, type OmapEntry, objectStep } from "../cluster/message/osd-op.ts";
 import { xxh64OfChunks } from "../cluster/wire/checksum.ts";
-import { type Codec, decode, encode, tryDecode, u64 } from "../cluster/wire/codec.ts";
+import { type Codec, decode, encode, tryDecode, u53, u64 } from "../cluster/wire/codec.ts";
 import { ALLOW_WHEN_FULL } from "./class/space.ts";
-import type { ObjectAddress } from "./cluster-client.ts";
+import type { ObjectAddress, OperateOptions } from "./cluster-client.ts";
 import type { CheckContext, Subject } from "./damage.ts";
 import type { FencingEnvironment, ObjectClient } from "./fencing.ts";
 import type { OperationResult } from "./pg-queue.ts";
@@ -23,6 +23,11 @@ import { createChecks, type Entries, type Service } from "./service.ts";
 export const CATALOG_OBJECT = "catalog";
 /** An xattr that identifies the last change other than a probe. Backups watch it if it exists. */
 export const LAST_CHANGE_ATTRIBUTE = "last-change";
+/** Follows every UTF-8 name. A service can keep other state from here on, which backups omit. */
+export const RECORDS_END = Uint8Array.of(0xff);
+const ALL_RECORDS = { from: EMPTY_BYTES, until: RECORDS_END };
+/** An xattr with an upper bound on the number of records. Deletions do not lower it. */
+const COUNT_ATTRIBUTE = "count";
 const LIST_PAGE_SIZE = 500;
 /** Exceeds the number of changes that a record can have had since its backup. */
 const RESTORED_REVISION_GAP = 2 ** 32;
@@ -48,11 +53,19 @@ interface ChangeOptions {
 export interface CatalogTransaction<Entry> {
   read(name: string): Promise<Entry | undefined>;
   require(target: Target): Promise<Entry>;
-  /** Counts the records. The transaction then conflicts with any change to the catalog. */
-  count(): Promise<number>;
+  /** Returns whether a new record fits within `limit`. A limited catalog needs it for every new one. */
+  reserve(limit: number): Promise<boolean>;
   /** Returns the new record. Read a record in this transaction before you put or delete it. */
   put(record: Entry): Entry;
   delete(name: string): void;
+}
+
+export interface CatalogCommit {
+  readonly steps: readonly ObjectStep[];
+  /** The records that the steps change. */
+  readonly names: readonly string[];
+  /** The new value of LAST_CHANGE_ATTRIBUTE. */
+  readonly digest: Uint8Array;
 }
 
 /** Creates an empty catalog in a pool that is not tagged yet. Keeps an existing one. */
@@ -95,22 +108,23 @@ export class RecordCatalog<Entry extends CatalogRecord> {
   }
 
   /** Yields the records in name order, starting after the name `after`. */
-  list(after = ""): AsyncGenerator<Entry> {
-    return this.#list(after, (step) => this.#query(step));
+  async *list(after = ""): AsyncGenerator<Entry> {
+    for await (const { value } of this.scan({ from: successorOf(utf8(after)), until: RECORDS_END }))
+      yield decode(this.#codec, value);
   }
 
-  async *#list(
-    after: string,
-    query: (step: ObjectStep) => Promise<Entries>,
-  ): AsyncGenerator<Entry> {
-    for (let last = utf8(after); ; ) {
-      const range = { from: successorOf(last), until: undefined, limit: LIST_PAGE_SIZE };
-      const { entries, isComplete } = await query({ type: "getRange", ...range });
-      for (const { key, value } of entries) {
-        yield decode(this.#codec, value);
-        last = key;
+  /** Yields the omap entries in a range. */
+  async *scan(
+    { from, until }: { readonly from: Uint8Array; readonly until: Uint8Array },
+    query = (step: ObjectStep) => this.#query(step),
+  ): AsyncGenerator<OmapEntry> {
+    for (let next = from; ; ) {
+      const page = await query({ type: "getRange", from: next, until, limit: LIST_PAGE_SIZE });
+      for (const entry of page.entries) {
+        yield entry;
+        next = successorOf(entry.key);
       }
-      if (isComplete) return;
+      if (page.isComplete) return;
     }
   }
 
@@ -135,6 +149,7 @@ export class RecordCatalog<Entry extends CatalogRecord> {
     for (;;) {
       const guards: ObjectStep[] = [];
       const changes: ObjectStep[] = [];
+      const names: string[] = [];
       // A removal starts with catalog changes, so a full cluster refuses only new records.
       let isCreating = false;
       const read = async (name: string) => {
@@ -146,26 +161,50 @@ export class RecordCatalog<Entry extends CatalogRecord> {
       const result = await body({
         read,
         require: async (target) => this.#checkTarget(await read(target.name), target),
-        count: async () => {
-          const { version } = this.#checks.checkResult(await this.#operate([{ type: "stat" }]));
-          guards.push({ type: "assertVersion", version: assertDefined(version, "the version") });
-          let count = 0;
-          for await (const _ of this.list()) count += 1;
-          return count;
+        reserve: async (limit) => {
+          const { count, guard } = await this.#readCount(limit);
+          guards.push(guard);
+          changes.push(setAttribute(COUNT_ATTRIBUTE, encode(u53, count + 1)));
+          return count < limit;
         },
         put: (record) => {
           const next = isProbe ? record : { ...record, revision: record.revision + 1 };
           const value = encode(this.#codec, next);
           changes.push({ type: "setOmapValues", entries: [{ key: utf8(record.name), value }] });
+          names.push(record.name);
           return next;
         },
-        delete: (name) => changes.push({ type: "removeOmapKeys", keys: [utf8(name)] }),
+        delete: (name) => {
+          changes.push({ type: "removeOmapKeys", keys: [utf8(name)] });
+          names.push(name);
+        },
       });
-      if (changes.length === 0) return result;
-      if (!isProbe) changes.push(markChange([...guards, ...changes]));
+      if (names.length === 0) return result;
+      const digest = digestSteps([...guards, ...changes]);
+      if (!isProbe) changes.push(setAttribute(LAST_CHANGE_ATTRIBUTE, digest));
       const steps = [...guards, ...changes, ...(isCreating ? [] : [ALLOW_WHEN_FULL])];
-      if (this.#checks.checkResult(await this.#operate(steps), "MISMATCH")) return result;
+      if (this.#checks.checkResult(await this.commit({ steps, names, digest }), "MISMATCH"))
+        return result;
     }
+  }
+
+  protected commit({ steps }: CatalogCommit): Promise<OperationResult> {
+    return this.operate(steps);
+  }
+
+  /** Counts the records only if their upper bound is unknown or has reached `limit`. */
+  async #readCount(limit: number): Promise<{ count: number; guard: ObjectStep }> {
+    const result = this.#checks.checkResult(await this.operate([{ type: "getAttributes" }]));
+    const xattrs = result.results.at(-1);
+    assert(xattrs?.type === "attributes", "the last step must read the attributes");
+    const guardOf = (name: string) =>
+      ({ type: "compareAttribute", name, value: xattrs.attributes.get(name) }) as const;
+    const guard = guardOf(COUNT_ATTRIBUTE);
+    const bound = guard.value && tryDecode(u53, guard.value);
+    if (bound !== undefined && bound < limit) return { count: bound, guard };
+    let count = 0;
+    for await (const _ of this.scan(ALL_RECORDS)) count += 1;
+    return { count, guard: guardOf(LAST_CHANGE_ATTRIBUTE) };
   }
 
   /** Whether the catalog is lost, or its restore is incomplete. */
@@ -192,7 +231,8 @@ export class RecordCatalog<Entry extends CatalogRecord> {
     if (!this.#checks.checkResult(result, "NOT_FOUND")) return [];
     const query = async (step: ObjectStep) => this.#checks.omapEntriesOf(await this.#send([step]));
     const records: Entry[] = [];
-    for await (const record of this.#list("", query)) records.push(record);
+    for await (const { value } of this.scan(ALL_RECORDS, query))
+      records.push(decode(this.#codec, value));
     return records;
   }
 
@@ -223,12 +263,13 @@ export class RecordCatalog<Entry extends CatalogRecord> {
     throw new OperationError("NOT_FOUND", `the pool for ${this.#service.noun}s does not exist`);
   }
 
-  #send(steps: readonly ObjectStep[]): Promise<OperationResult> {
-    return this.#access.client.operate(this.address, steps);
+  #send(steps: readonly ObjectStep[], options?: OperateOptions): Promise<OperationResult> {
+    return this.#access.client.operate(this.address, steps, options);
   }
 
-  async #operate(steps: readonly ObjectStep[]): Promise<OperationResult> {
-    const result = await this.#send([...REQUIRE_OBJECT, ...steps]);
+  /** Executes steps on the catalog object. Throws if it is missing. */
+  async operate(steps: readonly ObjectStep[], options?: OperateOptions): Promise<OperationResult> {
+    const result = await this.#send([...REQUIRE_OBJECT, ...steps], options);
     if (!isMissing(result)) return result;
     const { noun, poolName } = this.#service;
     const problem = `the ${noun} catalog is missing from pool ${poolName}`;
@@ -242,7 +283,7 @@ export class RecordCatalog<Entry extends CatalogRecord> {
 
   async #query(step: ObjectStep): Promise<Entries> {
     if (this.#access.findPool() === undefined) return { entries: [], isComplete: true };
-    return this.#checks.omapEntriesOf(await this.#operate([step]));
+    return this.#checks.omapEntriesOf(await this.operate([step]));
   }
 
   #checkTarget(record: Entry | undefined, { name, id }: Target): Entry {
@@ -252,7 +293,10 @@ export class RecordCatalog<Entry extends CatalogRecord> {
 }
 
 /** The steps contain IDs and revisions, so no two transactions have the same digest. */
-function markChange(steps: readonly ObjectStep[]): ObjectStep {
-  const digest = encode(u64, xxh64OfChunks(steps.map((step) => encode(objectStep, step))));
-  return { type: "setAttributes", attributes: new Map([[LAST_CHANGE_ATTRIBUTE, digest]]) };
+function digestSteps(steps: readonly ObjectStep[]): Uint8Array {
+  return encode(u64, xxh64OfChunks(steps.map((step) => encode(objectStep, step))));
+}
+
+function setAttribute(name: string, value: Uint8Array): ObjectStep {
+  return { type: "setAttributes", attributes: new Map([[name, value]]) };
 }

@@ -4,7 +4,7 @@ import { BLOCK_SERVICE } from "../../block/volume/environment.ts";
 import type { ClusterClient, ObjectAddress } from "../../client/cluster-client.ts";
 import type { ReportDamage, Subject } from "../../client/damage.ts";
 import { createDamageReporter } from "../../client/damage-reports.ts";
-import { CATALOG_OBJECT, LAST_CHANGE_ATTRIBUTE } from "../../client/record-catalog.ts";
+import { CATALOG_OBJECT, LAST_CHANGE_ATTRIBUTE, RECORDS_END } from "../../client/record-catalog.ts";
 import { isMissing, REQUIRE_OBJECT } from "../../client/required-object.ts";
 import { findPool } from "../../client/service-pools.ts";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
@@ -42,6 +42,8 @@ export interface BackupSource {
   readonly subject: Subject;
   readonly role: ServiceRole;
   readonly object: string;
+  /** Omap keys from this one on are not copied. */
+  readonly until?: Uint8Array;
   findPool(map: OsdMap, client: ZooKeeperClient): Promise<PoolId | undefined>;
 }
 
@@ -64,6 +66,8 @@ export const BACKUP_SOURCES: readonly BackupSource[] = [
     subject: { kind: "catalog", name: "file-systems" },
     role: "nfs",
     object: CATALOG_OBJECT,
+    // Restored tenures and client records would be outdated (invariants F2 and F11).
+    until: RECORDS_END,
     findPool: async (map) => findPool(FS_SERVICE, map),
   },
 ];
@@ -142,9 +146,10 @@ export class CatalogCopier {
    * update then sees a change, and reads them again.
    */
   async #readEntries(address: ObjectAddress): Promise<OmapEntry[] | undefined> {
+    const { until } = this.#source;
     const entries: OmapEntry[] = [];
     for (let size = 0, from = EMPTY_BYTES; ; ) {
-      const [page] = await this.#read(address, { type: "getRange", from, limit: PAGE_SIZE });
+      const [page] = await this.#read(address, { type: "getRange", from, until, limit: PAGE_SIZE });
       if (page?.type !== "entries") throw new ClusterError("UNAVAILABLE", "the object is missing");
       for (const entry of page.entries) {
         entries.push(entry);

@@ -37,7 +37,7 @@ export const BLOCK_POOL_NAME = "volumes";
 /** The pool that holds the catalog and metadata of file systems and, by default, their data. */
 export const FS_POOL_NAME = "filesystems";
 /** Maximum file systems per cluster. An NFS server has a client for each, and polls them all. */
-export const MAX_FILE_SYSTEMS = 64;
+export const MAX_FILE_SYSTEMS = 4_096;
 /** Object names with this prefix are reserved for snapshots of the znode tree (invariant S2). */
 export const SNAPSHOT_OBJECT_PREFIX = ".monitor-snapshot.";
 

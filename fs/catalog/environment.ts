@@ -12,7 +12,7 @@ export const FS_SERVICE: Service = {
   poolName: FS_POOL_NAME,
 };
 
-export const { checkResult, checkName } = createChecks();
+export const { checkResult, checkName, omapEntriesOf } = createChecks();
 
 export interface FileSystemEnvironment extends FencingEnvironment {
   readonly client: ObjectClient & Pick<ClusterClient, "list">;

@@ -2,15 +2,16 @@
 
 import { withFailFast } from "../../client/fencing.ts";
 import { type ListCursor, listedFraction } from "../../client/list-page.ts";
-import { sleep } from "../../cluster/base/clock.ts";
+import type { CatalogTransaction } from "../../client/record-catalog.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
 import { OperationError, usageError } from "../../cluster/base/operation-error.ts";
-import { Semaphore } from "../../cluster/base/waiters.ts";
+import { Semaphore, SerialQueue } from "../../cluster/base/waiters.ts";
 import { MAX_FILE_SYSTEMS } from "../../cluster/map/pool-info.ts";
 import { readUsage } from "../store/journal.ts";
 import type { Counters } from "../store/schema.ts";
 import { checkName, checkResult, type FileSystemEnvironment } from "./environment.ts";
+import { endHold } from "./holds.ts";
 import {
   Catalog,
   checkNotRemoving,
@@ -19,13 +20,11 @@ import {
   DEFAULT_ROOT,
   DEFAULT_SETTINGS,
   type FileSystemRecord,
-  LEASE_WAIT_MS,
   type RootAttributes,
   SECRET_SIZE,
   type Settings,
 } from "./record.ts";
 
-const RELEASE_POLL_MS = 100;
 const MAX_CONCURRENT_DELETES = 32;
 
 /** A field that is missing or undefined keeps its value. */
@@ -55,24 +54,27 @@ export interface RemovalOptions {
 export class FileSystems {
   readonly catalog: Catalog;
   readonly #environment: FileSystemEnvironment;
+  /** Concurrent creates would conflict on the count of records, and retry. */
+  readonly #creates = new SerialQueue();
 
   constructor(environment: FileSystemEnvironment) {
     this.catalog = new Catalog(environment);
     this.#environment = environment;
   }
 
-  /** Sets up the pools and adds the record. The first server creates the root directory. */
+  /** Sets up the pools and adds the record. The first mount creates the root directory. */
   async create(name: string, options: CreateOptions = {}): Promise<FileSystemRecord> {
-    const { clock, label, newId, randomBytes, ensurePools, syncMap } = this.#environment;
+    const { clock, label, newId, randomBytes, findPool, ensurePools, syncMap } = this.#environment;
     checkName("file system", name);
     const settings = checkSettings(applyChanges(DEFAULT_SETTINGS, options.settings));
     const root = checkRoot(applyChanges(DEFAULT_ROOT, options.root));
     // Check early as well, so that a refused command does not tag the data pool.
-    checkVacancy(await this.catalog.read(name), (await this.list()).length);
+    if (findPool() !== undefined)
+      await this.catalog.transact((transaction) => checkVacancy(transaction, name));
     const dataPool = await ensurePools(options.author ?? label, options.dataPool);
     const fenceEpoch = await syncMap();
-    return await this.catalog.transact(async (transaction) => {
-      checkVacancy(await transaction.read(name), await transaction.count());
+    const insert = async (transaction: CatalogTransaction<FileSystemRecord>) => {
+      await checkVacancy(transaction, name);
       return transaction.put({
         name,
         id: newId(),
@@ -86,14 +88,13 @@ export class FileSystems {
         fenceEpoch,
         isRemoving: false,
       });
-    });
+    };
+    return await this.#creates.run(() => this.catalog.transact(insert));
   }
 
   /** Returns the file systems in name order, including those that are being removed. */
-  async list(): Promise<FileSystemRecord[]> {
-    const records: FileSystemRecord[] = [];
-    for await (const record of this.catalog.list()) records.push(record);
-    return records;
+  list(): Promise<FileSystemRecord[]> {
+    return this.catalog.readAll();
   }
 
   async require(name: string): Promise<FileSystemRecord> {
@@ -109,7 +110,9 @@ export class FileSystems {
   async set(name: string, changes: Changes<Settings>): Promise<FileSystemRecord> {
     return await this.catalog.update({ name: checkName("file system", name) }, (record) => {
       checkNotRemoving(record);
-      return { ...record, settings: checkSettings(applyChanges(record.settings, changes)) };
+      const settings = checkSettings(applyChanges(record.settings, changes));
+      if (settings.group === record.settings.group) return { ...record, settings };
+      return { ...record, settings, moveCount: (record.moveCount ?? 0) + 1 };
     });
   }
 
@@ -128,14 +131,15 @@ export class FileSystems {
   /** Deletes the objects and then the record. It can be repeated, and can run concurrently. */
   async finishRemoval(target: FileSystemRecord, options: RemovalOptions = {}): Promise<void> {
     const { client, blocklist } = this.#environment;
-    const record = await this.#waitForRelease(target, options.signal);
-    if (record === undefined) return;
+    await endHold(this.#environment, target, options.signal);
+    const record = await this.catalog.read(target.name);
+    if (record?.id !== target.id || !record.isRemoving) return;
     const { name, id, owner, fenceEpoch, dataPool, metadataPool } = record;
     // The listings carry this epoch, so no object can be created behind them (invariant F2).
     await client.waitForEpoch(owner === undefined ? fenceEpoch : await blocklist(owner.client));
     const pools = [...new Set([dataPool, metadataPool])];
-    // A listing can miss a write in flight, but waits for it. A second pass then finds the object.
-    if (owner !== undefined) pools.push(...pools);
+    // A listing can miss a fenced write in flight, but waits for it. A second pass finds the object.
+    pools.push(...pools);
     let deletedCount = 0;
     for (const [index, pool] of pools.entries()) {
       for await (const page of this.#deleteObjects(pool, `${id}.`, options.signal)) {
@@ -146,17 +150,6 @@ export class FileSystems {
     await this.catalog.transact(async (transaction) => {
       if ((await transaction.read(name))?.id === id) transaction.delete(name);
     });
-  }
-
-  /** Waits for the owner's release or lease expiry. Returns undefined if the record is gone. */
-  async #waitForRelease({ name, id }: FileSystemRecord, signal: AbortSignal | undefined) {
-    for (let waitedMs = 0; ; waitedMs += RELEASE_POLL_MS) {
-      signal?.throwIfAborted();
-      const record = await this.catalog.read(name);
-      if (record?.id !== id || !record.isRemoving) return undefined;
-      if (record.owner === undefined || waitedMs >= LEASE_WAIT_MS) return record;
-      await sleep(this.#environment.clock, RELEASE_POLL_MS);
-    }
   }
 
   /** Finds the objects by listing the pool, which works even if the metadata is corrupt. */
@@ -189,11 +182,12 @@ function applyChanges<T extends object>(current: T, changes: Changes<T> = {}): T
   return changed;
 }
 
-function checkVacancy(existing: FileSystemRecord | undefined, count: number): void {
+async function checkVacancy(transaction: CatalogTransaction<FileSystemRecord>, name: string) {
+  const existing = await transaction.read(name);
   if (existing !== undefined) {
     checkNotRemoving(existing);
     throw new OperationError("EXISTS", `file system ${existing.name} already exists`);
   }
-  if (count >= MAX_FILE_SYSTEMS)
+  if (!(await transaction.reserve(MAX_FILE_SYSTEMS)))
     throw usageError(`the cluster already has ${MAX_FILE_SYSTEMS} file systems; remove one first`);
 }

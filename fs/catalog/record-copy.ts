@@ -1,6 +1,6 @@
 /**
- * The owner keeps a copy of the catalog record in the journal object. If the catalog is lost, the
- * copy has the current access rules and the owner to fence, which a backup may not.
+ * A server keeps a copy of the catalog record in the journal object, with its own client as the
+ * owner. If the catalog is lost, the copy has the current access rules and the client to fence.
  */
 import { utf8 } from "../../cluster/base/bytes.ts";
 import { encode, tryDecode } from "../../cluster/wire/codec.ts";

@@ -1,6 +1,11 @@
 /** A file system's entry in the catalog, and the limits on its fields. */
 
-import { type CatalogAccess, RecordCatalog } from "../../client/record-catalog.ts";
+import {
+  type CatalogAccess,
+  type CatalogCommit,
+  RecordCatalog,
+} from "../../client/record-catalog.ts";
+import { toHex, utf8 } from "../../cluster/base/bytes.ts";
 import { type Epoch, parsePeerName } from "../../cluster/base/ids.ts";
 import { OperationError, usageError } from "../../cluster/base/operation-error.ts";
 import { epochCodec } from "../../cluster/map/osd-info.ts";
@@ -27,8 +32,9 @@ export const MAX_CLIENT_RANGES = 64;
 const MAX_RANGE_LENGTH = 49;
 const MAX_ID = 2 ** 32 - 1;
 const MAX_MODE = 0o7777;
+const MAX_CHANGE_LOG_BYTES = 32 << 10;
 
-/** How long an owner may reply after sending a read of the catalog that confirmed it. */
+/** How long a server may reply after sending a read of the catalog that confirmed its tenure. */
 export const LEASE_MS = 3_000;
 /** How long another process waits for that lease to expire. Allows for 10% of clock drift. */
 export const LEASE_WAIT_MS = 3_300;
@@ -97,7 +103,7 @@ const recordFields = {
   /** The initial attributes of the root directory. */
   root: rootAttributes,
   settings: record(firstSettings),
-  /** The last server, unless it has released the file system. It may have crashed. */
+  /** A repair, which may have crashed. Before version 5, also the last server. */
   owner: optional(owner),
   /** A map epoch that has the pools, and by which all evicted owners were blocklisted. */
   fenceEpoch: epochCodec,
@@ -116,18 +122,62 @@ const version3 = extended(
   (value) => value.generation !== undefined,
 );
 
+const version4Fields = { ...recordFields, settings: settingsRecord, isInitialized, generation };
+const version4 = extended(
+  version3,
+  record(version4Fields),
+  ({ settings }) => (settings.requiresPrivilegedPort ?? settings.trustsLoopback) !== undefined,
+);
+
 /** A record is also the file system's `Layout`. */
 export const fileSystemRecord = extended(
-  version3,
-  record({ ...recordFields, settings: settingsRecord, isInitialized, generation }),
-  ({ settings }) => (settings.requiresPrivilegedPort ?? settings.trustsLoopback) !== undefined,
+  version4,
+  record({
+    ...version4Fields,
+    /** The group whose tenure may have the file system open, and that group's lineage. */
+    holder: optional(record({ group: str, lineage: str })),
+    /** The number of changes to `settings.group`. Locks do not survive one. */
+    moveCount: optional(u32),
+  }),
+  ({ holder, moveCount }) => (holder ?? moveCount) !== undefined,
 );
 export type FileSystemRecord = TypeOf<typeof fileSystemRecord>;
 
+/**
+ * The catalog object's data is a log of recent changes, which servers follow. Each transaction
+ * appends a line with the name of each changed record, and then its marker.
+ */
 export class Catalog extends RecordCatalog<FileSystemRecord> {
   constructor(access: CatalogAccess) {
     super(FS_SERVICE, fileSystemRecord, access);
   }
+
+  async readAll(): Promise<FileSystemRecord[]> {
+    const records: FileSystemRecord[] = [];
+    for await (const record of this.list()) records.push(record);
+    return records;
+  }
+
+  protected override async commit({ steps, names, digest }: CatalogCommit) {
+    const data = utf8(`${names.join("\n")}\n${changeMarker(digest)}`);
+    const append = { type: "append", length: data.length } as const;
+    const result = await this.operate([...steps, append, { type: "stat" }], { data });
+    const stat = result.type === "done" ? result.results.at(-1) : undefined;
+    // The transaction has committed, and the next one repeats a failed truncation.
+    if (stat?.type === "stat" && stat.size > MAX_CHANGE_LOG_BYTES)
+      await this.operate([{ type: "truncate", size: 0 }]).catch(() => {});
+    return result;
+  }
+}
+
+export function changeMarker(digest: Uint8Array): string {
+  return `#${toHex(digest)}\n`;
+}
+
+/** Whether a removal, a repair or another group is waiting for the holder. */
+export function isReleaseRequested(entry: FileSystemRecord): boolean {
+  const { holder, owner } = entry;
+  return holder !== undefined && (owner !== undefined || !isExportedBy(holder.group, entry));
 }
 
 export function isExportedBy(group: string, entry: FileSystemRecord): boolean {

@@ -49,7 +49,10 @@ export async function rebuildRecords(
       isRemoving: false,
       ...layout,
     };
-    records.push({ ...record, isInitialized: true });
+    // The owner in a copy is the holder's client, which is fenced when that hold ends.
+    const holder = copy?.holder ?? newest?.holder;
+    const owner = newest === copy && copy?.holder ? undefined : newest?.owner;
+    records.push({ ...record, owner, holder, isInitialized: true });
   }
   for (const record of saved) {
     // A file system that had objects and has none now was removed, unless they were lost.
@@ -87,17 +90,27 @@ export async function findRevertedRecords(
   });
 }
 
-/** A record that the catalog still has keeps its owner, which may be serving it. */
+/** A record that the catalog still has keeps its holder, which may be serving it. */
 export async function mergeRecord(catalog: Catalog, record: FileSystemRecord): Promise<void> {
   await catalog.transact(async (transaction) => {
-    const { id, revision, settings, generation } = record;
+    const { id, revision, settings, generation, moveCount, isInitialized } = record;
     const current = await transaction.read(record.name);
+    if (current?.id !== id) await transaction.reserve(Number.POSITIVE_INFINITY);
+    const holder = current?.holder ?? record.holder;
     if (current === undefined) transaction.put(record);
     else if (current.id !== id) {
       const name = recoveredName(id);
       if ((await transaction.read(name)) === undefined) transaction.put({ ...record, name });
     } else if (current.revision < revision)
-      transaction.put({ ...current, revision, settings, generation });
+      transaction.put({
+        ...current,
+        revision,
+        settings,
+        generation,
+        moveCount,
+        isInitialized,
+        holder,
+      });
   });
 }
 

@@ -4,6 +4,7 @@ import type { CheckContext, Checker } from "../../client/damage.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
 import type { FileSystemEnvironment } from "../catalog/environment.ts";
 import { Catalog, type FileSystemRecord } from "../catalog/record.ts";
+import { markGroupsSuspect } from "../catalog/server-group.ts";
 import { findRevertedRecords, mergeRecord, rebuildRecords } from "./catalog.ts";
 import { checkFileSystem } from "./check.ts";
 import { repairFileSystem } from "./repair.ts";
@@ -15,6 +16,7 @@ export function createFileSystemChecker(environment: FileSystemEnvironment): Che
     kind: "file-system",
     openCatalog: (context) => (findPool() === undefined ? undefined : openCatalog(context)),
     isCorrupt: (error) => error instanceof OperationError,
+    onSuspect: () => markGroupsSuspect(environment),
 
     async planRestore(context, isMissing) {
       if (isMissing) return await rebuildRecords(environment, openCatalog(context), context);

@@ -1,21 +1,20 @@
 /**
  * Repairs a file system (invariant F8).
  *
- * The repair takes the file system over as a server would, and commits all its changes as one
+ * The repair takes the file system from its server group, and commits all its changes as one
  * journal transaction. It deletes no data object.
  */
 
 import type { CheckContext } from "../../client/damage.ts";
 import type { LockClient } from "../../client/fencing.ts";
-import { sleep } from "../../cluster/base/clock.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
 import { Poller } from "../../cluster/base/poller.ts";
 import type { FileSystemEnvironment } from "../catalog/environment.ts";
+import { endHold } from "../catalog/holds.ts";
 import {
   Catalog,
   checkNotRemoving,
   type FileSystemRecord,
-  LEASE_WAIT_MS,
   laterEpoch,
   REPAIR_RENEW_MS,
   REPAIR_SERVER,
@@ -23,6 +22,7 @@ import {
 import { commitRepair } from "../store/journal.ts";
 import { MetadataStore } from "../store/metadata-store.ts";
 import { PageCache } from "../store/page-cache.ts";
+import { StoreBudget } from "../store/store-budget.ts";
 import { type Inspection, inspect } from "./inspection.ts";
 import { LostAndFound } from "./lost-and-found.ts";
 import type { Metadata } from "./metadata.ts";
@@ -60,15 +60,17 @@ class Repair {
 
   async run(name: string): Promise<void> {
     const { clock, log } = this.#environment;
-    const record = await this.#claim(name);
+    let record = await this.#claim(name);
     const renewals = new Poller(clock, {
       intervalMs: REPAIR_RENEW_MS,
-      poll: () => this.#update(record, {}),
+      poll: async () => void (await this.#update(record, {})),
       onFailure: (error) => log.warn(`cannot renew the claim on file system ${name}`, { error }),
     });
     // After a failed write, the record keeps this owner for the next one to fence (invariant F2).
     let canRelease = true;
     try {
+      await endHold(this.#environment, record, this.#context.signal);
+      record = await this.#update(record, {});
       const inspection = await this.#inspect(record);
       if (inspection === undefined) return;
       canRelease = false;
@@ -82,26 +84,23 @@ class Repair {
   }
 
   async #claim(name: string): Promise<FileSystemRecord> {
-    const { clock, label, blocklist } = this.#environment;
+    const { label, blocklist } = this.#environment;
     const owner = { client: this.#session.name, server: REPAIR_SERVER, label };
-    const { record, predecessor } = await this.#catalog.transact(async (transaction) => {
+    return await this.#catalog.transact(async (transaction) => {
       const current = await transaction.require({ name });
       checkNotRemoving(current);
       const { owner: predecessor, fenceEpoch } = current;
       const epoch = predecessor ? await blocklist(predecessor.client) : fenceEpoch;
-      const record = transaction.put({
+      return transaction.put({
         ...current,
         owner,
         fenceEpoch: laterEpoch(fenceEpoch, epoch),
       });
-      return { record, predecessor };
     });
-    if (predecessor !== undefined) await sleep(clock, LEASE_WAIT_MS);
-    return record;
   }
 
-  async #update(record: FileSystemRecord, changes: Partial<FileSystemRecord>): Promise<void> {
-    await this.#catalog.update(record, (current) => {
+  #update(record: FileSystemRecord, changes: Partial<FileSystemRecord>): Promise<FileSystemRecord> {
+    return this.#catalog.update(record, (current) => {
       if (current.owner?.client === this.#session.name) return { ...current, ...changes };
       throw new OperationError("BUSY", `another process has taken over file system ${record.name}`);
     });
@@ -171,7 +170,7 @@ class Repair {
       clock,
       log,
       cache: new PageCache(),
-      maxReplies: () => Number.POSITIVE_INFINITY,
+      budget: new StoreBudget(),
       waitForLease: () => undefined,
       onFailure: (error) => log.warn("cannot checkpoint the repair", { error }),
       onDamage: (message) => log.warn(message),

@@ -90,6 +90,11 @@ export class FileSystem {
     return this.#store.counters;
   }
 
+  /** Whether no call is running and no garbage is waiting. */
+  get isIdle(): boolean {
+    return this.#runningCount === 0 && this.#allocator.isIdle;
+  }
+
   getAttributes(ino: number): Promise<Inode> {
     return this.#query((transaction) => requireInode(transaction, ino));
   }

@@ -25,6 +25,9 @@ import { continueTrim, deleteOrphan } from "./inodes.ts";
 import type { FileSystemOptions } from "./types.ts";
 
 const BATCH_SIZE = 128;
+/** Reservations start small and grow, because the next open has to delete each unused object. */
+const FIRST_RESERVATION_SIZE = 2;
+const RESERVATION_GROWTH = 4;
 const MAX_CONCURRENT_DELETES = 16;
 /**
  * While clients are busy, a collection deletes one object at a time. After this long it runs at
@@ -55,6 +58,7 @@ export class ObjectAllocator {
   #timer: Timer | undefined;
   #mayHaveGarbage = false;
   #shouldScanOrphans = true;
+  #reservationSize = FIRST_RESERVATION_SIZE;
   #isStopped = false;
 
   constructor(store: MetadataStore, options: FileSystemOptions, isBusy: () => boolean) {
@@ -62,6 +66,11 @@ export class ObjectAllocator {
     this.#options = options;
     this.#isBusy = isBusy;
     this.#firstObject = store.counters.nextObject;
+  }
+
+  /** Whether no collection is running or due. */
+  get isIdle(): boolean {
+    return this.#timer === undefined && this.#deferred.size === 0;
   }
 
   /** Returns a reserved object, which the caller must move to an extent or discard. */
@@ -112,13 +121,14 @@ export class ObjectAllocator {
 
   async #reserve(): Promise<void> {
     const objects = await this.#store.transact((transaction) =>
-      Array.from({ length: BATCH_SIZE }, () => {
+      Array.from({ length: this.#reservationSize }, () => {
         const object = transaction.counters.nextObject++;
         transaction.put(RESERVED_TABLE, object, MARKER);
         return object;
       }),
     );
     this.#reserved.push(...objects);
+    this.#reservationSize = Math.min(objects.length * RESERVATION_GROWTH, BATCH_SIZE);
   }
 
   async #collect(): Promise<void> {

@@ -28,6 +28,7 @@ import { ReadAheadBudget } from "../core/read-ahead.ts";
 import { NfsServer, registerWithRpcbind } from "../nfs/server.ts";
 import { GroupMember, type OpenPort } from "../server/group-member.ts";
 import { PageCache } from "../store/page-cache.ts";
+import { watchNfsConfig } from "./nfs-config.ts";
 import { addNfsMetrics, type ServerState } from "./nfs-metrics.ts";
 
 /** Linux clients reconnect 3, 9 and 21 s after a crash, so a standby must listen within 9 s. */
@@ -88,6 +89,7 @@ export async function runNfsServer(options: RunNfsOptions): Promise<RunningNfsSe
     whyNotReady: () => whyNotReady(group, member),
   });
   const name = io.newId();
+  const config = await watchNfsConfig(options, zookeeper, name);
   const address = await choosePort(options.listen);
   const url = formatServiceUrl("nfs", options, address);
   let registration: ReturnType<typeof announceService> | undefined;
@@ -104,6 +106,7 @@ export async function runNfsServer(options: RunNfsOptions): Promise<RunningNfsSe
     endpoint: `${await identifyNetwork()} ${address}`,
     cache: new PageCache(),
     readAhead: new ReadAheadBudget(),
+    leaseMs: () => Math.ceil(config.values.leaseTime / 1_000) * 1_000,
     fail,
     onTenureFailure,
     listen: async (exports) => {

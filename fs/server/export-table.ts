@@ -1,75 +1,91 @@
 /**
- * The file systems of an active server.
+ * The file systems and the tenure of an active server.
  *
- * One read of the catalog per second renews all leases, delivers changed settings, and finds new
+ * One read of the catalog per second renews the lease, delivers changed settings, and finds new
  * and removed file systems. A lookup reports a file system as missing only after a read of its own.
  */
-import { randomBytes } from "node:crypto";
+import { isDeepStrictEqual } from "node:util";
+import { equalBytes } from "../../cluster/base/bytes.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
 import { Poller } from "../../cluster/base/poller.ts";
 import { Waiters } from "../../cluster/base/waiters.ts";
+import { CatalogFollower, type CatalogUpdate } from "../catalog/catalog-follower.ts";
 import { FileSystems } from "../catalog/file-systems.ts";
 import { type FileSystemRecord, LEASE_MS } from "../catalog/record.ts";
 import type { ExportTable } from "../nfs/exports.ts";
-import { StateTable } from "../state/state-table.ts";
+import type { StateTable } from "../state/state-table.ts";
 import { FileError } from "../store/errors.ts";
-import { type ExportContext, ServedExport } from "./served-export.ts";
+import { StoreBudget } from "../store/store-budget.ts";
+import { Backoff } from "./backoff.ts";
+import { type ExportContext, MAX_WAIT_MS, ServedExport } from "./served-export.ts";
+import { type ServerContext, Tenure } from "./tenure.ts";
 
 const RENEW_MS = 1_000;
-/** The file systems of a server share this many cached replies equally. */
-const MAX_REPLIES = 150_000;
-const MAX_REPLIES_PER_FILE_SYSTEM = 100_000;
+/** The background pass opens one file system in this time. */
+const VISIT_INTERVAL_MS = 1_000;
+/** The failed file systems are listed in the server's registration znode. */
+const MAX_REPORTED_FAILURES = 256;
 /** The server resumes a removal after this time, in case the process that started it has crashed. */
 export const RESUME_REMOVAL_MS = 60_000;
 
 export class CatalogExports implements ExportTable {
   readonly #context: ExportContext;
   readonly #fileSystems: FileSystems;
-  /** All file systems in the catalog by ID, including those of other groups. */
-  readonly #exports = new Map<string, ServedExport>();
-  /** When to resume each unfinished removal, by ID. */
-  readonly #removals = new Map<string, number>();
+  readonly #follower: CatalogFollower;
+  /** All file systems in the catalog, including those of other groups. */
+  readonly #byId = new Map<string, ServedExport>();
+  readonly #byName = new Map<string, ServedExport>();
+  /** The file systems that may have garbage, damage or an outdated copy of their record. */
+  readonly #unvisited = new Set<ServedExport>();
+  /** When to resume each unfinished removal, earliest first. */
+  readonly #removals = new Map<ServedExport, number>();
   readonly #closed = new AbortController();
   readonly #readEnded = new Waiters();
-  #poller: Poller | undefined;
+  readonly #tenureChanged = new Waiters();
+  readonly #backoff = new Backoff();
+  #pollers: { readonly catalog: Poller; readonly removals: Poller } | undefined;
+  #tenure: Tenure | undefined;
+  #list: readonly ServedExport[] | undefined;
   #startedReadCount = 0;
   #lastRead: { readonly number: number; readonly error?: unknown } = { number: 0 };
   #currentUntilMs = Number.NEGATIVE_INFINITY;
+  #nextVisitAtMs = Number.NEGATIVE_INFINITY;
+  #recordedServer: string | undefined;
   #hasLookups = false;
+  #hasServed = false;
+  #hasFailedToStart = false;
+  #isReleasing = false;
 
-  constructor(context: Omit<ExportContext, "maxReplies">) {
-    const maxReplies = () =>
-      Math.min(MAX_REPLIES_PER_FILE_SYSTEM, MAX_REPLIES / this.list().length);
-    this.#context = { ...context, maxReplies };
-    this.#fileSystems = new FileSystems(context.environment);
-  }
-
-  /** The file systems of this server's group, as last read. */
-  list(): ServedExport[] {
-    return [...this.#exports.values()].filter(({ isExported }) => isExported);
-  }
-
-  #state: Promise<StateTable> | undefined;
-
-  /** TODO: load the client records from the tenure. They are not durable yet. */
-  state(): Promise<StateTable> {
-    const { clock, log } = this.#context.environment;
-    const store = {
-      load: async () => ({ records: new Map(), isComplete: true }),
-      save: async () => {},
-      delete: async () => {},
-      waitForLease: () => undefined,
+  constructor(context: ServerContext) {
+    this.#context = {
+      ...context,
+      budget: new StoreBudget(),
+      failures: new Map(),
+      refresh: () => this.#refresh(),
+      findTenure: () => (this.currentState && !this.#isReleasing ? this.#tenure : undefined),
     };
-    this.#state ??= StateTable.load({
-      clock,
-      log,
-      store,
-      randomBytes,
-      leaseMs: () => 20_000,
-      onReleased: () => {},
-    });
-    return this.#state;
+    this.#fileSystems = new FileSystems(context.environment);
+    this.#follower = new CatalogFollower(this.#fileSystems.catalog, context.group);
+  }
+
+  /** The file systems of this server's group. The array is reused until they or their settings change. */
+  list(): readonly ServedExport[] {
+    this.#list ??= [...this.#byId.values()].filter(({ isExported }) => isExported);
+    return this.#list;
+  }
+
+  /** All file systems count as failed while no tenure can start. */
+  listFailedIds(): string[] {
+    if (!this.#hasFailedToStart)
+      return [...this.#context.failures.keys()].slice(0, MAX_REPORTED_FAILURES);
+    return this.list()
+      .slice(0, MAX_REPORTED_FAILURES)
+      .map(({ id }) => id);
+  }
+
+  listDisconnectedOsds(): string[] {
+    return this.#tenure?.client.current.client.listDisconnectedOsds() ?? [];
   }
 
   /** Whether the catalog has been read within the duration of a lease. */
@@ -77,72 +93,112 @@ export class CatalogExports implements ExportTable {
     return this.#context.environment.clock.nowMs() < this.#currentUntilMs;
   }
 
-  /** Starts taking over the group's file systems. `onFailure` is called only for a bug. */
+  /** Whether another server of the group has replaced this one. */
+  get isTakenOver(): boolean {
+    const { name } = this.#context;
+    return this.#hasServed && !this.currentState && (this.#recordedServer ?? name) !== name;
+  }
+
+  /** Undefined during a takeover. Each tenure has its own table. */
+  get currentState(): StateTable | undefined {
+    return this.#tenure?.state;
+  }
+
+  state(): StateTable | Promise<StateTable> {
+    return this.currentState ?? this.#waitForState();
+  }
+
+  /** Starts taking over the group. `onFailure` is called only for a bug. */
   start(onFailure: (error: unknown) => void): void {
-    const options = { intervalMs: RENEW_MS, poll: () => this.#poll(), onFailure };
-    this.#poller = new Poller(this.#context.environment.clock, options);
-    this.#poller.wake();
+    const repeat = (poll: () => Promise<void>) =>
+      new Poller(this.#context.environment.clock, { intervalMs: RENEW_MS, poll, onFailure });
+    this.#pollers = {
+      catalog: repeat(() => this.#poll()),
+      removals: repeat(() => this.#resumeRemovals()),
+    };
+    this.#pollers.catalog.wake();
   }
 
   async findByName(name: string): Promise<ServedExport | undefined> {
-    return (await this.#refresh()).find((each) => each.name === name);
+    await this.#refresh();
+    return ifExported(this.#byName.get(name));
   }
 
   findById(id: string): ServedExport | Promise<ServedExport | undefined> {
-    const known = this.#exports.get(id);
+    const known = this.#byId.get(id);
     if (known?.isExported && this.isCurrent) return known;
-    return this.#refresh().then((exports) => exports.find((each) => each.id === id));
+    return this.#refresh().then(() => ifExported(this.#byId.get(id)));
   }
 
-  /** Waits for a read that starts after this call. Concurrent calls share it. */
-  async #refresh(): Promise<ServedExport[]> {
-    const { signal } = this.#closed;
-    const wanted = this.#startedReadCount + 1;
-    this.#hasLookups = true;
-    this.#poller?.wake();
-    while (this.#lastRead.number < wanted && !signal.aborted) await this.#readEnded.wait();
-    signal.throwIfAborted();
-    if (this.#lastRead.error !== undefined) throw this.#lastRead.error;
-    return this.list();
-  }
-
-  /** Finishes the running calls, releases the file systems, and closes. */
+  /** Finishes the running calls, releases the tenure, and closes. New calls wait meanwhile. */
   async release(): Promise<void> {
-    await Promise.all([...this.#exports.values()].map((each) => each.release()));
+    this.#isReleasing = true;
+    for (const each of this.#byId.values()) each.reconcile();
+    await this.#tenure?.release();
     this.close();
   }
 
-  /** Stops at once. The next owner of each file system has to fence this server. */
+  /** Stops at once. The next server has to fence this one. */
   close(): void {
     const reason = new ClusterError("INTERRUPTED", "the server is no longer active");
     this.#closed.abort(reason);
-    this.#poller?.stop();
-    void this.#state?.then((state) => state.close());
+    this.#pollers?.catalog.stop();
+    this.#pollers?.removals.stop();
+    this.#tenure?.abandon();
     this.#readEnded.wakeAll();
-    for (const each of this.#exports.values()) each.close(reason);
-    this.#exports.clear();
+    this.#tenureChanged.wakeAll();
+    for (const each of this.#byId.values()) this.#forget(each, reason);
+  }
+
+  /** Waits for a read that starts after this call. Concurrent calls share it. */
+  async #refresh(): Promise<void> {
+    const { signal } = this.#closed;
+    const wanted = this.#startedReadCount + 1;
+    this.#hasLookups = true;
+    this.#pollers?.catalog.wake();
+    while (this.#lastRead.number < wanted && !signal.aborted) await this.#readEnded.wait();
+    signal.throwIfAborted();
+    if (this.#lastRead.error !== undefined) throw this.#lastRead.error;
+  }
+
+  async #waitForState(): Promise<StateTable> {
+    if (this.#tenure === undefined) await this.#refresh();
+    if (this.currentState === undefined)
+      await this.#tenureChanged.waitWithTimeout(this.#context.environment.clock, MAX_WAIT_MS);
+    this.#closed.signal.throwIfAborted();
+    if (this.currentState !== undefined) return this.currentState;
+    throw new ClusterError("TIMEOUT", `the takeover did not finish in ${MAX_WAIT_MS} ms`);
   }
 
   async #poll(): Promise<void> {
     const { clock, log } = this.#context.environment;
     const number = ++this.#startedReadCount;
     const sentAtMs = clock.nowMs();
+    const renew = this.#tenure?.beginRenewal();
     const read = await this.#readCatalog().catch((error: unknown) => ({ error }));
     if (this.#closed.signal.aborted) return;
     const error = "error" in read ? read.error : undefined;
-    if (!("error" in read)) this.#apply(read, sentAtMs);
-    else if (this.#lastRead.error === undefined) log.warn("cannot read the catalog", { error });
+    if (!("error" in read)) {
+      this.#currentUntilMs = sentAtMs + LEASE_MS;
+      this.#recordedServer = read.group?.tenure?.server;
+      renew?.(read.group);
+      this.#apply(read);
+      if (this.#byId.size > 0 && !this.#isReleasing && sentAtMs >= this.#backoff.retryAtMs)
+        this.#tenure ??= this.#startTenure();
+      this.#visitNext();
+    } else if (this.#lastRead.error === undefined) log.warn("cannot read the catalog", { error });
     this.#lastRead = { number, error };
     this.#readEnded.wakeAll();
   }
 
-  async #readCatalog(): Promise<FileSystemRecord[]> {
+  async #readCatalog(): Promise<CatalogUpdate> {
     const { findPool, syncMap } = this.#context.environment;
     const hasLookups = this.#hasLookups;
     this.#hasLookups = false;
     // Creating the first file system creates the pool, which this server's map may not show yet.
     if (hasLookups && findPool() === undefined) await syncMap();
-    return await this.#fileSystems.list().catch(async (error: unknown) => {
+    if (findPool() === undefined) return this.#follower.reset();
+    return await this.#follower.read().catch(async (error: unknown) => {
       // Clients would retransmit forever. Their handles work again once the catalog is restored.
       if (error instanceof OperationError && (await this.#fileSystems.catalog.isMissing()))
         throw new FileError("IO", error.message);
@@ -150,38 +206,113 @@ export class CatalogExports implements ExportTable {
     });
   }
 
-  #apply(records: readonly FileSystemRecord[], sentAtMs: number): void {
-    this.#currentUntilMs = sentAtMs + LEASE_MS;
-    const byId = new Map(records.map((record) => [record.id, record]));
-    for (const [id, removed] of this.#exports) {
+  #apply({ names, records }: CatalogUpdate): void {
+    const byName = new Map(records.map((record) => [record.name, record]));
+    for (const name of names ?? this.#byName.keys()) {
+      const [known, record] = [this.#byName.get(name), byName.get(name)];
       // A restored record can have another name or secret.
-      const record = byId.get(id);
-      if (record?.name === removed.name && Buffer.compare(record.secret, removed.secret) === 0)
-        continue;
-      removed.close(new FileError("STALE"));
-      this.#exports.delete(id);
-      this.#removals.delete(id);
+      if (known && !(record?.id === known.id && equalBytes(record.secret, known.secret)))
+        this.#forget(known, new FileError("STALE"));
     }
-    for (const record of records) {
-      const served = this.#exports.get(record.id) ?? new ServedExport(this.#context, record);
-      this.#exports.set(record.id, served);
-      served.update(record, sentAtMs);
-      if (record.isRemoving && record.settings.group === this.#context.group)
-        this.#resumeRemovalIfDue(record);
+    for (const record of records) this.#applyRecord(record);
+  }
+
+  #applyRecord(record: FileSystemRecord): void {
+    const { environment, group } = this.#context;
+    const { id, name, settings, moveCount, isRemoving } = record;
+    const known = this.#byName.get(name);
+    const served = known ?? new ServedExport(this.#context, record);
+    const hasLeft = known?.isExported && (isRemoving || moveCount !== known.record.moveCount);
+    if (hasLeft) this.#tenure?.dropState(id);
+    if (hasLeft || !isDeepStrictEqual(known?.options, settings)) this.#list = undefined;
+    if (known === undefined && record.isInitialized) this.#unvisited.add(served);
+    this.#byId.set(id, served);
+    this.#byName.set(name, served);
+    served.update(record);
+    served.reconcile();
+    if (isRemoving && settings.group === group && !this.#removals.has(served))
+      this.#removals.set(served, environment.clock.nowMs() + RESUME_REMOVAL_MS);
+  }
+
+  #forget(served: ServedExport, reason: Error): void {
+    served.close(reason);
+    this.#tenure?.dropState(served.id);
+    this.#byId.delete(served.id);
+    this.#byName.delete(served.name);
+    this.#unvisited.delete(served);
+    this.#removals.delete(served);
+    this.#list = undefined;
+  }
+
+  #startTenure(): Tenure {
+    const { environment, group, onTenureFailure } = this.#context;
+    const { clock, log } = environment;
+    let hasStarted = false;
+    this.#backoff.onAttempt(clock.nowMs());
+    return new Tenure({
+      ...this.#context,
+      hasHolds: () => this.list().some(({ record }) => record.holder?.group === group),
+      findMoveCount: (id) => {
+        const served = ifExported(this.#byId.get(id));
+        return served && (served.record.moveCount ?? 0);
+      },
+      onReleased: (id, ino) => {
+        const served = this.#byId.get(id);
+        if (served?.openFileSystem) served.openFileSystem.releaseOrphans(ino);
+        else if (served !== undefined) this.#unvisited.add(served);
+      },
+      onServing: () => {
+        log.info(`serving the file systems of group ${group}`);
+        hasStarted = true;
+        this.#hasServed = true;
+        this.#hasFailedToStart = false;
+        this.#backoff.onStarted(clock.nowMs());
+        for (const each of this.#byId.values()) each.reconcile();
+        for (const each of this.list()) this.#unvisited.add(each);
+        this.#tenureChanged.wakeAll();
+      },
+      onEnd: (error) => {
+        this.#tenure = undefined;
+        this.#backoff.onEnd(clock.nowMs(), error);
+        for (const each of this.#byId.values()) each.interrupt();
+        if (error === undefined) return;
+        this.#hasFailedToStart = !hasStarted;
+        log.warn(`cannot serve the file systems of group ${group}`, { error });
+        onTenureFailure?.();
+      },
+    });
+  }
+
+  /** Gives each file system a turn to collect its garbage, even if no client uses it again. */
+  #visitNext(): void {
+    const nowMs = this.#context.environment.clock.nowMs();
+    if (this.currentState === undefined || nowMs < this.#nextVisitAtMs) return;
+    for (const served of this.#unvisited) {
+      this.#unvisited.delete(served);
+      if (!served.isExported || !served.record.isInitialized) continue;
+      served.openFileSystem?.releaseOrphans();
+      served.openInBackground();
+      this.#nextVisitAtMs = nowMs + VISIT_INTERVAL_MS;
+      return;
     }
   }
 
-  #resumeRemovalIfDue(record: FileSystemRecord): void {
+  /** Each removal lists the pools, so they run one at a time. */
+  async #resumeRemovals(): Promise<void> {
     const { clock, log } = this.#context.environment;
     const { signal } = this.#closed;
-    const dueAtMs = this.#removals.get(record.id) ?? clock.nowMs() + RESUME_REMOVAL_MS;
-    const isDue = clock.nowMs() >= dueAtMs;
-    this.#removals.set(record.id, isDue ? Number.POSITIVE_INFINITY : dueAtMs);
-    if (!isDue) return;
-    log.info(`resuming the removal of file system ${record.name}`);
-    this.#fileSystems.finishRemoval(record, { signal }).catch((error: unknown) => {
-      this.#removals.delete(record.id);
-      if (!signal.aborted) log.warn(`cannot remove file system ${record.name}`, { error });
-    });
+    for (const [served, dueAtMs] of this.#removals) {
+      if (clock.nowMs() < dueAtMs) return;
+      log.info(`resuming the removal of file system ${served.name}`);
+      await this.#fileSystems.finishRemoval(served.record, { signal }).catch((error: unknown) => {
+        if (!signal.aborted) log.warn(`cannot remove file system ${served.name}`, { error });
+      });
+      if (this.#removals.delete(served))
+        this.#removals.set(served, clock.nowMs() + RESUME_REMOVAL_MS);
+    }
   }
+}
+
+function ifExported(served: ServedExport | undefined): ServedExport | undefined {
+  return served?.isExported ? served : undefined;
 }

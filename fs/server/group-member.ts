@@ -22,7 +22,7 @@ import { sortBySequence } from "../../cluster/zookeeper/recipe/protected-node.ts
 import { MemberList } from "../../cluster/zookeeper/recipe/service-registry.ts";
 import { CatalogExports } from "./export-table.ts";
 import { type Candidate, LinkCheck, nfsCandidate } from "./link-check.ts";
-import type { ExportContext } from "./served-export.ts";
+import type { ServerContext } from "./tenure.ts";
 
 const POLL_MS = 1_000;
 /** A leader that cannot listen for this long yields to a server with another address. */
@@ -37,8 +37,7 @@ export interface OpenPort {
   close(): Promise<void>;
 }
 
-export interface GroupMemberOptions
-  extends Omit<ExportContext, "confirmLeadership" | "maxReplies"> {
+export interface GroupMemberOptions extends Omit<ServerContext, "confirmLeadership"> {
   readonly zookeeper: ZooKeeperClient;
   /** Identifies the port. Two servers may have the same value only if they cannot both listen. */
   readonly endpoint: string;
@@ -165,7 +164,7 @@ export class GroupMember {
     else if (isLeading) await this.#lead();
     else if (hasRival && this.#mayDepose(leader)) await this.#depose(candidates);
     else if (zookeeper.status !== "connected") {
-      if (this.exports?.list().some(({ isTakenOver }) => isTakenOver)) await this.#endTerm();
+      if (this.exports?.isTakenOver) await this.#endTerm();
     } else if (hasRival) {
       if (leader.endpoint !== endpoint) await this.#endTerm();
       else if ((await this.#beginTerm()) === undefined) void this.#deleteCandidate(leader.path);
@@ -231,8 +230,8 @@ export class GroupMember {
   /** Returns the OSDs that could justify a handover. */
   #listDisconnectedOsds(): string[] {
     if (this.exports === undefined || !this.#canBeFenced) return [];
-    const ofTenures = this.exports.list().flatMap((each) => each.listDisconnectedOsds());
-    return [...new Set([...this.#options.environment.listDisconnectedOsds(), ...ofTenures])];
+    const ofTenure = this.exports.listDisconnectedOsds();
+    return [...new Set([...this.#options.environment.listDisconnectedOsds(), ...ofTenure])];
   }
 
   /** Does nothing unless the group has a server with another address. */
@@ -249,7 +248,7 @@ export class GroupMember {
   }
 
   #reportFailed(): void {
-    const ids = this.exports?.list().flatMap(({ id, hasFailed }) => (hasFailed ? id : [])) ?? [];
+    const ids = this.exports?.listFailedIds() ?? [];
     if (ids.join() === this.#failedIds.join()) return;
     this.#failedIds = ids;
     this.#options.onFailedChange?.(ids);

@@ -1,28 +1,40 @@
-/** One file system as an active server sees it. Starts a new tenure whenever one is needed. */
+/** One file system as an active server sees it. It is opened on demand, and closed when idle. */
+import { isDeepStrictEqual } from "node:util";
+import type { Timer } from "../../cluster/base/clock.ts";
 import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
 import { Waiters } from "../../cluster/base/waiters.ts";
+import { clearHolder } from "../catalog/holds.ts";
 import {
   type FileSystemRecord,
   isExportedBy,
+  isReleaseRequested,
   REPAIR_SERVER,
   REPAIR_TIMEOUT_MS,
 } from "../catalog/record.ts";
 import type { FileSystem } from "../core/file-system.ts";
 import type { Capacity, Export, ExportOptions } from "../nfs/exports.ts";
 import { FileError } from "../store/errors.ts";
-import { type ServerContext, Tenure } from "./tenure.ts";
+import { RETENTION_MS } from "../store/reply-cache.ts";
+import { type Counters, journalAddress } from "../store/schema.ts";
+import { Activation, type ActivationContext } from "./activation.ts";
+import { Backoff } from "./backoff.ts";
+import type { Tenure } from "./tenure.ts";
 
-const MIN_RETRY_MS = 1_000;
-/** Each attempt adds a blocklist entry for an hour. At this rate, failed opens cannot fill the list. */
-const MAX_RETRY_MS = 30_000;
-/** How long a call may wait for a tenure, during which it holds a part of the server's memory. */
-const MAX_WAIT_MS = 30_000;
+/** A file system closes after this long without a call. Its saved replies have expired by then. */
+export const IDLE_MS = RETENTION_MS + 60_000;
+/** How long a call may wait for a takeover, during which it holds a part of the server's memory. */
+export const MAX_WAIT_MS = 30_000;
+const OUTAGE_POLL_MS = 1_000;
+const RELEASE_RETRY_MS = 1_000;
 /** The free space that `df` shows if there is no quota and the pool's free space is unknown. */
 const UNLIMITED_BYTES = 2 ** 50;
 const UNLIMITED_FILES = 2 ** 31;
 
-export interface ExportContext extends ServerContext {
-  readonly onTenureFailure?: (() => void) | undefined;
+export interface ExportContext extends ActivationContext {
+  /** Returns the tenure, unless it is still starting or is being released. */
+  readonly findTenure: () => Tenure | undefined;
+  /** The error that ended each file system's last activation, until a later one opens it. */
+  readonly failures: Map<string, unknown>;
 }
 
 export class ServedExport implements Export {
@@ -32,15 +44,15 @@ export class ServedExport implements Export {
   readonly writeVerifier: bigint;
   readonly #context: ExportContext;
   readonly #changed = new Waiters();
+  readonly #backoff = new Backoff();
   #record: FileSystemRecord;
-  #tenure: Tenure | undefined;
-  #retryAtMs = Number.NEGATIVE_INFINITY;
+  #activation: Activation | undefined;
+  #timer: Timer | undefined;
+  #lastUsage: Counters | undefined;
+  #usedAtMs = Number.NEGATIVE_INFINITY;
   #repairTimeoutAtMs = Number.NEGATIVE_INFINITY;
-  #retryDelayMs = MIN_RETRY_MS;
-  #hasServed = false;
-  /** The error that ended the last tenure, until a later one opens the file system. */
-  #failure: unknown;
-  #isReleasing = false;
+  #shouldOpen = false;
+  #isReleasingHold = false;
   #closeReason: Error | undefined;
 
   constructor(context: ExportContext, record: FileSystemRecord) {
@@ -61,31 +73,30 @@ export class ServedExport implements Export {
     return isExportedBy(this.#context.group, this.#record);
   }
 
-  /** Whether another server of the group has taken the file system from this one. */
-  get isTakenOver(): boolean {
-    const { name } = this.#context;
-    const isLost = this.#hasServed && this.openFileSystem === undefined;
-    const server = this.#record.owner?.server ?? name;
-    return isLost && server !== name && server !== REPAIR_SERVER;
+  get record(): FileSystemRecord {
+    return this.#record;
   }
 
   get openFileSystem(): FileSystem | undefined {
-    return this.#tenure?.fileSystem;
+    return this.#activation?.fileSystem;
+  }
+
+  /** The last known counters. Undefined until this server has opened the file system. */
+  get usage(): Counters | undefined {
+    return this.#activation?.usage ?? this.#lastUsage;
   }
 
   get hasFailed(): boolean {
-    return this.#failure !== undefined;
-  }
-
-  listDisconnectedOsds(): string[] {
-    return this.#tenure?.listDisconnectedOsds() ?? [];
+    return this.#context.failures.has(this.id);
   }
 
   fileSystem(access: "read" | "modify" = "read"): FileSystem | Promise<FileSystem> {
+    const refusal = this.#findRefusal();
+    if (refusal !== undefined) return Promise.reject(refusal);
+    this.#usedAtMs = this.#context.environment.clock.nowMs();
     // A call cannot be parked once it waits for the journal, so check before it starts.
-    if (access === "modify" || this.openFileSystem === undefined)
-      this.#tenure?.checkJournalAvailable();
-    return this.openFileSystem ?? this.#waitForTenure();
+    if (access === "modify") this.#checkJournalAvailable();
+    return this.openFileSystem ?? this.#waitUntilOpen();
   }
 
   async capacity(): Promise<Capacity> {
@@ -105,98 +116,152 @@ export class ServedExport implements Export {
     };
   }
 
-  /** Applies the result of a read of the catalog that began at `sentAtMs`. */
-  update(record: FileSystemRecord, sentAtMs: number): void {
-    // The NFS server caches the parsed client list for as long as the array stays the same.
+  /** Opens the file system without counting as a use, so it closes once it has no more garbage. */
+  openInBackground(): void {
+    if (this.openFileSystem !== undefined) return;
+    this.#shouldOpen = true;
+    this.reconcile();
+  }
+
+  /** Applies a record that has been read from the catalog. */
+  update(record: FileSystemRecord): void {
     const previous = this.#record;
-    if (record.revision !== previous.revision) this.#record = record;
-    this.#hasServed &&= this.isExported;
-    if (!this.isExported) this.#failure = undefined;
-    this.#tenure?.observe(this.#record, sentAtMs);
-    if (this.#record !== previous) this.#yieldToRepair();
-    if (this.#isReleasing || this.#findRefusal() !== undefined) {
-      this.#tenure?.release();
-      this.#changed.wakeAll();
-    } else if (sentAtMs >= Math.max(this.#retryAtMs, this.#repairTimeoutAtMs))
-      this.#tenure ??= this.#startTenure();
+    // The NFS server caches the parsed client list for as long as the array stays the same.
+    if (isDeepStrictEqual(record, previous)) return;
+    this.#record = record;
+    this.#yieldToRepair();
+    this.#activation?.onRecordChange();
+    this.#changed.wakeAll();
+    // Opening updates the journal's copy of the access rules.
+    if (record.isInitialized && !isDeepStrictEqual(record.settings, previous.settings))
+      this.#shouldOpen ||= this.openFileSystem === undefined;
   }
 
-  /** Finishes the running calls and releases the file system. New calls wait until `close`. */
-  async release(): Promise<void> {
-    this.#isReleasing = true;
-    this.#tenure?.release();
-    while (this.#tenure !== undefined) await this.#changed.wait();
+  /** Opens, closes or releases the file system, as its record and the tenure require. */
+  readonly reconcile = (): void => {
+    const { environment, findTenure, failures } = this.#context;
+    const tenure = findTenure();
+    const nowMs = environment.clock.nowMs();
+    const isRefused = this.#findRefusal() !== undefined;
+    this.#timer?.cancel();
+    if (isRefused) failures.delete(this.id);
+    if (!tenure || isRefused || nowMs < this.#repairTimeoutAtMs) this.#activation?.close();
+    if (!tenure || this.#closeReason || this.#activation || this.#isReleasingHold) return;
+    if (tenure.holds(this.#record) && isReleaseRequested(this.#record))
+      void this.#releaseHold(tenure);
+    else if (!isRefused && (this.#shouldOpen || this.hasFailed)) {
+      const delayMs = Math.max(this.#backoff.retryAtMs, this.#repairTimeoutAtMs) - nowMs;
+      if (delayMs > 0) this.#reconcileAfter(delayMs);
+      else this.#activation = this.#activate(tenure);
+    }
+  };
+
+  /** Closes the file system at once, because the tenure has ended. */
+  interrupt(): void {
+    this.#timer?.cancel();
+    this.#activation?.abort();
   }
 
-  /** Stops at once. Calls that wait for the file system fail with `reason`. */
+  /** Stops for good. Calls that wait for the file system fail with `reason`. */
   close(reason: Error): void {
     this.#closeReason = reason;
-    this.#tenure?.abandon();
+    this.#context.failures.delete(this.id);
+    this.interrupt();
     this.#changed.wakeAll();
   }
 
-  /** Called for each new revision. Calls wait during a repair, and a tenure starts right after it. */
+  #reconcileAfter(delayMs: number): void {
+    this.#timer?.cancel();
+    this.#timer = this.#context.environment.clock.after(Math.ceil(delayMs), this.reconcile);
+  }
+
+  /** Called for each new revision. Calls wait during a repair, and continue right after it. */
   #yieldToRepair(): void {
     this.#repairTimeoutAtMs = Number.NEGATIVE_INFINITY;
     if (this.#record.owner?.server !== REPAIR_SERVER) return;
     this.#repairTimeoutAtMs = this.#context.environment.clock.nowMs() + REPAIR_TIMEOUT_MS;
-    this.#retryAtMs = Number.NEGATIVE_INFINITY;
-    this.#retryDelayMs = MIN_RETRY_MS;
-    this.#failure = undefined;
+    this.#backoff.reset();
+    this.#shouldOpen = true;
   }
 
-  #startTenure(): Tenure {
-    const { clock, log, reportDamage } = this.#context.environment;
+  async #releaseHold(tenure: Tenure): Promise<void> {
+    const { environment, refresh, failures } = this.#context;
+    const record = this.#record;
+    const release = () => clearHolder(tenure.catalog, record, tenure.client.fenceEpoch);
+    let delayMs = 0;
+    this.#isReleasingHold = true;
+    failures.delete(this.id);
+    try {
+      await tenure.runTask(this.id, release);
+      await refresh();
+    } catch (error) {
+      if (tenure.state) environment.log.warn(`cannot release file system ${this.name}`, { error });
+      delayMs = RELEASE_RETRY_MS;
+    }
+    this.#isReleasingHold = false;
+    this.#reconcileAfter(delayMs);
+  }
+
+  #activate(tenure: Tenure): Activation {
+    const { environment, failures, onTenureFailure } = this.#context;
+    const { clock, log, reportDamage } = environment;
     const onDamage = (message: string) =>
       reportDamage?.({ kind: "file-system", name: this.name }, message);
-    this.#retryAtMs = clock.nowMs() + this.#retryDelayMs;
-    this.#retryDelayMs = Math.min(this.#retryDelayMs * 2, MAX_RETRY_MS);
-    let openedAtMs = Number.POSITIVE_INFINITY;
-    return new Tenure(this.#context, this.#record, {
+    this.#backoff.onAttempt(clock.nowMs());
+    return new Activation(this.#context, {
+      tenure,
+      record: () => this.#record,
+      isInUse: () => clock.nowMs() - this.#usedAtMs < IDLE_MS,
       onDamage,
       onOpen: () => {
-        log.info(`serving file system ${this.name}`);
-        this.#hasServed = true;
-        this.#failure = undefined;
-        openedAtMs = clock.nowMs();
+        if (failures.delete(this.id)) log.info(`serving file system ${this.name} again`);
+        this.#shouldOpen = false;
+        this.#backoff.onStarted(clock.nowMs());
         this.#changed.wakeAll();
       },
       onEnd: (error) => {
-        this.#tenure = undefined;
-        this.#failure = error;
-        // Opening is not enough to end the backoff, because every checkpoint may fail afterwards.
-        if (error === undefined || clock.nowMs() - openedAtMs >= MAX_RETRY_MS) {
-          this.#retryAtMs = clock.nowMs();
-          this.#retryDelayMs = MIN_RETRY_MS;
-        }
+        this.#lastUsage = this.usage;
+        this.#activation = undefined;
+        this.#backoff.onEnd(clock.nowMs(), error);
         this.#changed.wakeAll();
-        if (error === undefined) return log.info(`stopped serving file system ${this.name}`);
+        this.#reconcileAfter(0);
+        if (error === undefined) return;
+        failures.set(this.id, error);
         log.warn(`cannot serve file system ${this.name}`, { error });
         if (isClusterError(error, "STORE_CORRUPT")) onDamage(error.message);
-        this.#context.onTenureFailure?.();
+        onTenureFailure?.();
       },
     });
   }
 
-  async #waitForTenure(): Promise<FileSystem> {
+  /** Throws a PgUnavailableError if the journal's PG is known to be unavailable. */
+  #checkJournalAvailable(): void {
+    const client = this.#context.findTenure()?.client.current.client;
+    const outage = this.#activation?.outage ?? client?.findOutage(journalAddress(this.#record));
+    if (outage !== undefined) throw outage;
+  }
+
+  async #waitUntilOpen(): Promise<FileSystem> {
     const { clock } = this.#context.environment;
     const deadlineMs = clock.nowMs() + MAX_WAIT_MS;
-    for (let leftMs = MAX_WAIT_MS; leftMs > 0; leftMs = deadlineMs - clock.nowMs()) {
+    while (clock.nowMs() < deadlineMs) {
       const refusal = this.#findRefusal();
       if (refusal !== undefined) throw refusal;
       // Corruption is permanent, and waiting calls would hold memory that other file systems need.
-      if (isClusterError(this.#failure, "STORE_CORRUPT"))
+      if (isClusterError(this.#context.failures.get(this.id), "STORE_CORRUPT"))
         throw new FileError(
           "IO",
           `the journal of file system ${this.name} is missing or incomplete`,
         );
-      await this.#changed.waitWithTimeout(clock, leftMs);
+      this.openInBackground();
+      this.#checkJournalAvailable();
+      await this.#changed.waitWithTimeout(clock, OUTAGE_POLL_MS);
       if (this.openFileSystem !== undefined) return this.openFileSystem;
     }
     throw new ClusterError("TIMEOUT", `file system ${this.name} did not open in ${MAX_WAIT_MS} ms`);
   }
 
-  /** Returns the error for calls, if this server should not own the file system. */
+  /** Returns the error for calls, if this server should not open the file system. */
   #findRefusal(): Error | undefined {
     if (this.#closeReason !== undefined) return this.#closeReason;
     if (!this.isExported) return new FileError("STALE");

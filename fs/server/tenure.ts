@@ -1,37 +1,33 @@
 /**
- * One period in which a server owns a file system, under one client name (invariant F2).
+ * One period in which a server serves all file systems of its group (invariant F2).
  *
- * A tenure blocklists the recorded owner, replaces it in the catalog, and waits for its lease to
- * expire. A record without an owner means that no lease is running and no operation is in flight.
- * A tenure that cannot promise both leaves its name in the record, for its successor to fence.
+ * A tenure blocklists its predecessor, replaces it in the group's record, waits for its lease to
+ * expire, and loads the client records. It does nothing for a file system until that is used.
  */
-
-import { guardClient, type LockClient, type ObjectClient } from "../../client/fencing.ts";
+import { PromiseCache } from "../../cluster/base/cache.ts";
 import { sleep } from "../../cluster/base/clock.ts";
-import { ClusterError, PgUnavailableError } from "../../cluster/base/error.ts";
-import { Latch, Waiters } from "../../cluster/base/waiters.ts";
+import { ClusterError } from "../../cluster/base/error.ts";
+import type { Epoch, PeerName } from "../../cluster/base/ids.ts";
+import { Semaphore, SerialQueue, Waiters } from "../../cluster/base/waiters.ts";
+import { MAX_FILE_SYSTEMS } from "../../cluster/map/pool-info.ts";
+import type { ObjectStep } from "../../cluster/message/osd-op.ts";
 import type { FileSystemEnvironment } from "../catalog/environment.ts";
-import {
-  Catalog,
-  type FileSystemRecord,
-  isExportedBy,
-  LEASE_MS,
-  LEASE_WAIT_MS,
-  laterEpoch,
-  REPAIR_SERVER,
-} from "../catalog/record.ts";
-import { writeRecordCopy } from "../catalog/record-copy.ts";
-import { FileSystem } from "../core/file-system.ts";
+import { Catalog, type FileSystemRecord, LEASE_MS, LEASE_WAIT_MS } from "../catalog/record.ts";
+import { type GroupRecord, ServerGroup, type TenureRecord } from "../catalog/server-group.ts";
 import type { ReadAheadBudget } from "../core/read-ahead.ts";
-import { readHead } from "../store/journal.ts";
-import { isStall } from "../store/objects.ts";
+import { StateTable } from "../state/state-table.ts";
+import type { StateOptions } from "../state/types.ts";
+import { succeedsWithin } from "../store/objects.ts";
 import type { PageCache } from "../store/page-cache.ts";
-import { journalAddress } from "../store/schema.ts";
+import { ClientStore, type ClientStoreOptions } from "./client-store.ts";
+import { TenureClient } from "./tenure-client.ts";
 
 /** A release that takes longer is abandoned. Less than the deadline of a process's shutdown. */
-const RELEASE_TIMEOUT_MS = 5_000;
-const SUSPECT_JOURNAL = "the journal's PG was declared lost; run kelp check";
-const SUSPECT_POLL_MS = 500;
+export const RELEASE_TIMEOUT_MS = 5_000;
+const MAX_CONCURRENT_OPENS = 64;
+/** A slower open continues without its slot, so that a stuck PG cannot occupy all of them. */
+const MAX_SLOT_MS = 1_000;
+const BLOCKLIST_CACHE = { ttlMs: 600_000, maxSize: MAX_FILE_SYSTEMS };
 
 export interface ServerContext {
   readonly environment: FileSystemEnvironment;
@@ -40,225 +36,219 @@ export interface ServerContext {
   readonly group: string;
   readonly cache: PageCache;
   readonly readAhead: ReadAheadBudget;
-  /** The current size limit of one file system's reply cache. */
-  readonly maxReplies: () => number;
+  /** The lease of NFSv4 clients. */
+  readonly leaseMs: () => number;
   /**
    * Resolves once the coordinator has confirmed that this server leads its group. This keeps two
    * servers from evicting each other in turn. Safety does not depend on it.
    */
   readonly confirmLeadership: (signal: AbortSignal) => Promise<void>;
+  /** Called when the tenure or a file system fails. */
+  readonly onTenureFailure?: (() => void) | undefined;
 }
 
-export interface TenureEvents {
-  readonly onOpen: () => void;
-  readonly onDamage: (message: string) => void;
+export interface TenureOptions
+  extends ServerContext,
+    Pick<StateOptions, "onReleased">,
+    Pick<ClientStoreOptions, "findMoveCount"> {
+  /** Whether the catalog shows that the group has served a file system before. */
+  readonly hasHolds: () => boolean;
+  /** Waits for a new read of the catalog. */
+  readonly refresh: () => Promise<void>;
+  readonly onServing: () => void;
   /** `error` is undefined if the tenure ended on request. */
   readonly onEnd: (error: unknown) => void;
 }
 
 export class Tenure {
-  readonly #context: ServerContext;
-  readonly #events: TenureEvents;
-  readonly #session: LockClient;
-  readonly #client: ObjectClient;
-  readonly #catalog: Catalog;
-  readonly #stopping = new Latch();
+  readonly client: TenureClient;
+  /** Changes through this catalog are fenced with the tenure. */
+  readonly catalog: Catalog;
+  readonly #options: TenureOptions;
+  readonly #group: ServerGroup;
+  readonly #identity: TenureRecord;
   readonly #ended = new AbortController();
   readonly #leaseChanged = new Waiters();
-  #record: FileSystemRecord;
-  /** "waiting" means that the record names this tenure, but the predecessor may have a lease. */
-  #phase: "claiming" | "waiting" | "owning" | "releasing" = "claiming";
+  readonly #writes = new SerialQueue();
+  readonly #openSlots = new Semaphore(MAX_CONCURRENT_OPENS);
+  readonly #blocklisted: PromiseCache<Epoch>;
+  /** The last task of each file system that has one running, by ID. */
+  readonly #tasks = new Map<string, Promise<unknown>>();
+  /** The file systems that left the group while the client records were being loaded. */
+  readonly #dropped = new Set<string>();
+  /** The record as this tenure last wrote it. */
+  #record: GroupRecord | undefined;
   #leaseUntilMs = Number.NEGATIVE_INFINITY;
-  #fileSystem: FileSystem | undefined;
-  /** Parks calls while the tenure waits for a check. */
-  #outage: PgUnavailableError | undefined;
+  #state: StateTable | undefined;
 
-  constructor(context: ServerContext, record: FileSystemRecord, events: TenureEvents) {
-    const { openLockClient, findPool } = context.environment;
-    this.#context = context;
-    this.#record = record;
-    this.#events = events;
-    this.#session = openLockClient();
-    this.#client = guardClient(this.#session.client, (error) => {
-      // The caller decides. A timeout of the journal or the catalog still ends the tenure.
-      if (isStall(error)) throw error;
-      this.abandon(error);
-      throw this.#ended.signal.reason;
+  constructor(options: TenureOptions) {
+    const { environment, name: server, group } = options;
+    const { clock, label, findPool, newId } = environment;
+    this.#options = options;
+    this.#group = new ServerGroup(environment, group);
+    this.#blocklisted = new PromiseCache(clock, BLOCKLIST_CACHE);
+    this.client = new TenureClient({
+      environment,
+      signal: this.#ended.signal,
+      recordClients: (clients, fenceEpoch) =>
+        this.#write({ fenceEpoch, tenure: { ...this.#identity, clients } }),
+      onFenced: this.abandon,
     });
-    this.#catalog = new Catalog({ client: this.#client, findPool });
-    this.#run().then(() => this.abandon(), this.abandon);
+    this.catalog = new Catalog({ client: this.client, findPool });
+    this.#identity = { id: newId(), server, label, clients: [this.client.current.name] };
+    this.#start().catch(this.abandon);
   }
 
-  /** Undefined unless the file system accepts calls. */
-  get fileSystem(): FileSystem | undefined {
-    return this.#stopping.isReleased ? undefined : this.#fileSystem;
+  /** Undefined unless the tenure is serving. */
+  get state(): StateTable | undefined {
+    return this.#ended.signal.aborted ? undefined : this.#state;
   }
 
-  listDisconnectedOsds(): string[] {
-    return this.#session.client.listDisconnectedOsds();
+  /** The value of a file system's `holder` that lets this tenure open it. */
+  get holder(): FileSystemRecord["holder"] {
+    return this.#record && { group: this.#options.group, lineage: this.#record.lineage };
   }
 
-  /** Throws a PgUnavailableError if the journal's PG is known to be unavailable. */
-  checkJournalAvailable(): void {
-    const outage = this.#outage ?? this.#session.client.findOutage(journalAddress(this.#record));
-    if (outage !== undefined) throw outage;
+  holds({ holder }: FileSystemRecord): boolean {
+    return holder !== undefined && holder.lineage === this.#record?.lineage;
   }
 
-  /** Renews the lease or ends the tenure, given the result of a read that began at `sentAtMs`. */
-  observe(record: FileSystemRecord, sentAtMs: number): void {
-    if (record.revision < this.#record.revision) return;
-    this.#record = record;
-    if (this.#phase === "claiming" || this.#phase === "releasing") return;
-    if (!this.#isOwner(record)) {
-      this.abandon(
-        new ClusterError("FENCED", `${record.owner?.label ?? "another server"} has taken over`),
-      );
-      return;
-    }
-    this.#leaseUntilMs = Math.max(this.#leaseUntilMs, sentAtMs + LEASE_MS);
-    this.#leaseChanged.wakeAll();
+  /** Call this before a read of the catalog, and call its result when applying that read. */
+  beginRenewal(): (seen: GroupRecord | undefined) => void {
+    const written = this.#record;
+    const sentAtMs = this.#options.environment.clock.nowMs();
+    return (seen) => {
+      if (written === undefined || !this.#verify(seen, written)) return;
+      this.#leaseUntilMs = sentAtMs + LEASE_MS;
+      this.#leaseChanged.wakeAll();
+      // The record has not reverted. The next renewal repeats a failed attempt.
+      if (seen.isSuspect) this.#write({}).catch(() => {});
+    };
   }
 
-  /** Ends the tenure after the running calls, so that the successor can start at once. */
-  release(): void {
-    if (this.#stopping.isReleased) return;
-    this.#stopping.release();
-    this.#leaseChanged.wakeAll();
-    const timer = this.#context.environment.clock.after(RELEASE_TIMEOUT_MS, () =>
-      this.abandon(new ClusterError("TIMEOUT", `the release took over ${RELEASE_TIMEOUT_MS} ms`)),
-    );
-    this.#ended.signal.addEventListener("abort", () => timer.cancel());
-    if (this.#phase !== "owning") this.abandon();
+  readonly waitForLease = (): Promise<void> | undefined => {
+    const { signal } = this.#ended;
+    if (signal.aborted) return Promise.reject(signal.reason);
+    if (this.#options.environment.clock.nowMs() < this.#leaseUntilMs) return undefined;
+    return this.#leaseChanged.wait().then(this.waitForLease);
+  };
+
+  /** Sends one command for a client that many file systems name. */
+  readonly blocklist = (name: PeerName): Promise<Epoch> =>
+    this.#blocklisted.get(name, () => this.#options.environment.blocklist(name));
+
+  /** Runs the tasks of one file system in turn. A task must leave no unfenced write behind. */
+  async runTask(id: string, task: () => Promise<void>): Promise<void> {
+    const running = Promise.allSettled([this.#tasks.get(id)]).then(task);
+    this.#tasks.set(id, running);
+    await running.finally(() => this.#tasks.get(id) === running && this.#tasks.delete(id));
+  }
+
+  async withOpenSlot<T>(open: () => Promise<T>): Promise<T> {
+    await this.#openSlots.acquire();
+    const opening = open();
+    await succeedsWithin(this.#options.environment.clock, MAX_SLOT_MS, opening);
+    this.#openSlots.release();
+    return await opening;
+  }
+
+  /** Revokes the opens and locks in a file system that has been removed or moved. */
+  dropState(id: string): void {
+    if (this.#state === undefined) this.#dropped.add(id);
+    // A failed write is harmless, because the next load ignores the file system's entries.
+    this.state?.dropFileSystem(id).catch(() => {});
+  }
+
+  /** Ends the tenure after its tasks, so that the successor can start at once. */
+  async release(): Promise<void> {
+    const { clock, log } = this.#options.environment;
+    if (
+      this.state !== undefined &&
+      !(await succeedsWithin(clock, RELEASE_TIMEOUT_MS, this.#release()))
+    )
+      log.warn("cannot release the file systems; the next server will fence this one");
+    this.abandon();
   }
 
   /** Ends the tenure at once, without changing the record. */
   readonly abandon = (error?: unknown): void => {
     if (this.#ended.signal.aborted) return;
-    const message = `this server no longer owns file system ${this.#record.name}`;
+    const message = `this server no longer serves group ${this.#options.group}`;
     this.#ended.abort(new ClusterError("INTERRUPTED", message, { cause: error }));
-    this.#stopping.release();
     this.#leaseChanged.wakeAll();
-    this.#fileSystem?.abort(error);
-    void this.#session.client.close();
-    this.#events.onEnd(error);
+    this.#state?.close();
+    this.#options.onEnd(error);
   };
 
-  async #run(): Promise<void> {
-    const { cache, maxReplies, environment } = this.#context;
-    const { clock, log, isPoolFull } = environment;
-    const predecessor = await this.#claim();
-    if (predecessor !== undefined) await sleep(clock, LEASE_WAIT_MS);
-    await this.#client.waitForEpoch(this.#record.fenceEpoch);
-    if (this.#isJournalSuspect) await this.#waitForCheck();
+  async #release(): Promise<void> {
+    while (this.#tasks.size > 0) await Promise.allSettled(this.#tasks.values());
     this.#ended.signal.throwIfAborted();
-    this.#phase = "owning";
-    const { id, metadataPool, dataPool, isInitialized, root } = this.#record;
-    const fileSystem = await FileSystem.open({
-      client: this.#client,
-      layout: { id, metadataPool, dataPool, isInitialized },
-      clock,
+    this.abandon();
+    await this.#group.release(this.#identity.id);
+  }
+
+  async #start(): Promise<void> {
+    const { environment, leaseMs, findMoveCount, hasHolds, refresh, onReleased } = this.#options;
+    const { clock, log, randomBytes } = environment;
+    const { previous, record } = await this.#claim();
+    const isIntact = previous?.lineage === record.lineage;
+    this.#record = record;
+    if (previous?.tenure !== undefined) await sleep(clock, LEASE_WAIT_MS);
+    await this.client.waitForEpoch(record.fenceEpoch);
+    // If this read fails, a later one grants the lease.
+    await refresh().catch(() => {});
+    await this.waitForLease();
+    const isComplete = isIntact || (previous === undefined && !hasHolds());
+    if (!isComplete)
+      log.warn("the client records were lost; NFS clients cannot reclaim their locks");
+    const store = new ClientStore({
+      group: this.#group,
       log,
-      cache,
-      readAhead: this.#context.readAhead,
-      isRetained: () => false,
-      maxReplies,
-      root,
-      quota: () => this.#record.settings,
-      isFull: () => isPoolFull(metadataPool),
-      mayHaveReverted: () => this.#session.client.mayHaveReverted(metadataPool),
-      waitForLease: this.#waitForLease,
-      onFailure: this.abandon,
-      onDamage: this.#events.onDamage,
+      isComplete,
+      findMoveCount,
+      write: (steps) => this.#write({}, steps),
+      waitForLease: this.waitForLease,
     });
-    await this.#serve(fileSystem).catch((error: unknown) => {
-      fileSystem.abort(error);
-      throw error;
-    });
-    await fileSystem.close();
-    this.#phase = "releasing";
-    await this.#catalog.update(this.#record, (record) =>
-      this.#isOwner(record) ? { ...record, owner: undefined } : record,
-    );
+    this.#state = await StateTable.load({ clock, log, store, randomBytes, leaseMs, onReleased });
+    if (this.#ended.signal.aborted) return this.#state.close();
+    for (const id of this.#dropped) this.dropState(id);
+    this.#options.onServing();
   }
 
-  get #isJournalSuspect(): boolean {
-    const { pool, object } = journalAddress(this.#record);
-    return (
-      Boolean(this.#record.isInitialized) && this.#session.client.mayHaveReverted(pool, object)
-    );
-  }
-
-  /** A reverted journal would reissue the numbers of surviving inodes and objects (invariant C15). */
-  async #waitForCheck(): Promise<void> {
-    const { clock, log } = this.#context.environment;
-    // A missing journal fails calls instead of delaying them.
-    await readHead(this.#client, this.#record);
-    log.warn(`cannot serve file system ${this.#record.name} yet: ${SUSPECT_JOURNAL}`);
-    this.#outage = new PgUnavailableError(SUSPECT_JOURNAL, () => sleep(clock, SUSPECT_POLL_MS));
-    while (this.#isJournalSuspect && !this.#stopping.isReleased)
-      await sleep(clock, SUSPECT_POLL_MS);
-    this.#outage = undefined;
-  }
-
-  /** Accepts calls until the release, and keeps the journal's copy of the record up to date. */
-  async #serve(fileSystem: FileSystem): Promise<void> {
-    // The replay may have waited for a PG that has been declared lost since.
-    if (this.#isJournalSuspect) throw new ClusterError("INTERRUPTED", SUSPECT_JOURNAL);
-    if (!this.#record.isInitialized)
-      await this.#catalog.update(this.#record, (record) => ({ ...record, isInitialized: true }));
-    let copied = this.#record;
-    await writeRecordCopy(this.#client, copied);
-    this.#fileSystem = fileSystem;
-    if (!this.#stopping.isReleased) this.#events.onOpen();
-    for (;;) {
-      this.#ended.signal.throwIfAborted();
-      if (copied.revision !== this.#record.revision) {
-        copied = this.#record;
-        await writeRecordCopy(this.#client, copied);
-      } else if (this.#stopping.isReleased) return;
-      else await this.#leaseChanged.wait();
-    }
-  }
-
-  /** Makes this tenure the recorded owner. Returns the owner that it has evicted, if any. */
-  async #claim(): Promise<FileSystemRecord["owner"]> {
-    const { environment, name: server, group, confirmLeadership } = this.#context;
-    const { clock, log, label, blocklist } = environment;
-    const owner = { client: this.#session.name, server, label };
-    const { revision } = this.#record;
-    await this.#client.waitForEpoch(this.#record.fenceEpoch);
-    for (let record = await this.#catalog.require(this.#record); isExportedBy(group, record); ) {
-      const { name, owner: predecessor } = record;
-      if (predecessor?.server === REPAIR_SERVER && record.revision !== revision)
-        throw new ClusterError("INTERRUPTED", `file system ${name} is being repaired`);
-      // Confirm after the read, so that the predecessor cannot be a later leader of this group.
-      await confirmLeadership(this.#ended.signal);
-      this.#ended.signal.throwIfAborted();
-      if (predecessor !== undefined)
-        log.info(`blocklisting ${predecessor.label}, which has not released file system ${name}`);
-      const epoch = predecessor ? await blocklist(predecessor.client) : record.fenceEpoch;
-      const sentAtMs = clock.nowMs();
-      record = await this.#catalog.update(record, (current) => {
-        if (current.owner?.client !== predecessor?.client) return current;
-        if (!isExportedBy(group, current)) return current;
-        return { ...current, owner, fenceEpoch: laterEpoch(current.fenceEpoch, epoch) };
-      });
-      if (!this.#isOwner(record)) continue;
-      this.#phase = "waiting";
-      this.observe(record.revision < this.#record.revision ? this.#record : record, sentAtMs);
-      return predecessor;
-    }
-    throw new ClusterError("INTERRUPTED", `group ${group} no longer exports the file system`);
-  }
-
-  readonly #waitForLease = (): Promise<void> | undefined => {
+  async #claim() {
     const { signal } = this.#ended;
-    if (signal.aborted) return Promise.reject(signal.reason);
-    if (this.#context.environment.clock.nowMs() < this.#leaseUntilMs) return undefined;
-    return this.#leaseChanged.wait().then(this.#waitForLease);
-  };
+    const { pool, object } = this.catalog.address;
+    for (;;) {
+      const previous = await this.#group.read();
+      // Confirm after the read, so that the predecessor cannot be a later leader of this group.
+      await this.#options.confirmLeadership(signal);
+      await this.client.waitForEpoch(await this.#options.environment.syncMap());
+      signal.throwIfAborted();
+      const mayHaveReverted = this.client.current.client.mayHaveReverted(pool, object);
+      const record = await this.#group.takeOver(previous, this.#identity, mayHaveReverted);
+      if (record !== undefined) return { previous, record };
+    }
+  }
 
-  #isOwner({ owner }: FileSystemRecord): boolean {
-    return owner?.client === this.#session.name;
+  #write(changes: Partial<GroupRecord>, steps: readonly ObjectStep[] = []): Promise<void> {
+    const { signal } = this.#ended;
+    const change = (seen: GroupRecord | undefined) => {
+      if (signal.aborted || !this.#verify(seen, this.#record)) throw signal.reason;
+      return { ...seen, ...changes, revision: seen.revision + 1, isSuspect: false };
+    };
+    return this.#writes.run(async () => {
+      this.#record = await this.#group.update(change, steps);
+    });
+  }
+
+  /** Ends the tenure unless the record names it, and has not reverted to before `written`. */
+  #verify(seen: GroupRecord | undefined, written: GroupRecord | undefined): seen is GroupRecord {
+    const isLost = seen === undefined || seen.revision < (written?.revision ?? 0);
+    if (!isLost && seen.tenure?.id === this.#identity.id) return true;
+    const reason = isLost
+      ? "the group's record is missing or outdated"
+      : `${seen.tenure?.label ?? "another server"} has taken over`;
+    this.abandon(new ClusterError("FENCED", reason));
+    return false;
   }
 }

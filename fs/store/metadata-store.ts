@@ -26,9 +26,10 @@ import {
 } from "./journal.ts";
 import { isStall, type StoreClient } from "./objects.ts";
 import { findKeyPosition, type Page, type PageCache, PageIndex, setItem } from "./page-cache.ts";
-import { type Reply, ReplyCache } from "./reply-cache.ts";
+import { type Reply, ReplyCache, type ReplyGroup } from "./reply-cache.ts";
 import { type ByteString, type Counters, type Layout, shardOf, type Table } from "./schema.ts";
 import { type DirtyItems, Shards } from "./shards.ts";
+import type { StoreBudget } from "./store-budget.ts";
 import { CacheMiss, MetadataTransaction } from "./transaction.ts";
 import { WriteFence } from "./write-fence.ts";
 
@@ -48,7 +49,7 @@ export interface StoreOptions {
   readonly clock: Clock;
   readonly log: Log;
   readonly cache: PageCache;
-  readonly maxReplies: () => number;
+  readonly budget: StoreBudget;
   /** Returns undefined while no other server can have taken over. Rejects once one may have. */
   readonly waitForLease: () => Promise<void> | undefined;
   /** Pauses garbage collection while it returns true (invariant C15). */
@@ -66,6 +67,8 @@ export class MetadataStore {
   readonly #shards: Shards;
   readonly #checkpointEnded = new Waiters();
   readonly #replies = new ReplyCache();
+  /** The groups of replies that are smaller in memory than in the journal. */
+  readonly #thinnedGroups = new Set<ReplyGroup>();
   readonly #options: StoreOptions;
   readonly #journal: Journal;
   readonly #pages: PageIndex;
@@ -85,21 +88,15 @@ export class MetadataStore {
 
   /** Replays the journal. The previous server must have been fenced. */
   static async open(options: StoreOptions): Promise<MetadataStore> {
-    const { client, layout, clock } = options;
+    const { client, layout } = options;
     const head = await readHead(client, layout);
     const shards = await readShardList(client, layout, head);
     const store = new MetadataStore(options, head, shards);
     if (!head.hasShardList) await store.#journal.saveShardList(shards);
-    for await (const { sequence, replies } of readSavedReplies(client, layout)) {
-      store.#replies.add(replies);
-      store.#replies.closeGroup(sequence, clock.nowMs());
-    }
-    let missingCount = head.sequence - head.checkpoint;
-    for await (const record of readRecords(client, layout, head.checkpoint, head)) {
-      store.#apply(record);
-      missingCount -= 1;
-    }
-    if (missingCount !== 0) throw journalDamage(`lacks ${missingCount} records`);
+    await store.#replay(head).catch((error: unknown) => {
+      store.stop(error);
+      throw error;
+    });
     store.#scheduleCheckpoint();
     return store;
   }
@@ -165,6 +162,7 @@ export class MetadataStore {
   /** Runs a last checkpoint and stops. Rejects if a timed-out write may still execute. */
   async close(): Promise<void> {
     do {
+      if (!this.#isDirty) await this.#saveEvictions();
       if (this.#isDirty) await this.#startCheckpoint();
       await this.#shards.waitForWriters();
       this.#throwIfStopped();
@@ -180,7 +178,42 @@ export class MetadataStore {
     this.#checkpointTimer?.cancel();
     this.#journal.stop();
     this.#pages.clear();
+    this.#options.budget.report(this, undefined);
     this.#checkpointEnded.wakeAll();
+  }
+
+  async #replay(head: JournalHead): Promise<void> {
+    const { client, layout, clock } = this.#options;
+    for await (const { sequence, replies } of readSavedReplies(client, layout)) {
+      this.#replies.add(replies);
+      this.#replies.closeGroup(sequence, clock.nowMs());
+      this.#evictReplies();
+    }
+    let missingCount = head.sequence - head.checkpoint;
+    for await (const record of readRecords(client, layout, head.checkpoint, head)) {
+      this.#apply(record);
+      missingCount -= 1;
+    }
+    if (missingCount !== 0) throw journalDamage(`lacks ${missingCount} records`);
+  }
+
+  #evictReplies(): void {
+    const { clock, budget } = this.#options;
+    for (const group of this.#replies.evict(clock.nowMs(), budget.maxReplies(this)))
+      this.#thinnedGroups.add(group);
+    this.#reportUsage();
+  }
+
+  async #saveEvictions(): Promise<void> {
+    this.#evictReplies();
+    for (const group of this.#thinnedGroups) await this.#journal.rewriteReplies(group);
+    this.#thinnedGroups.clear();
+  }
+
+  #reportUsage(): void {
+    if (this.#stopReason !== undefined) return;
+    const dirtyBytes = this.#unflushedBytes + this.#carriedBytes;
+    this.#options.budget.report(this, { dirtyBytes, replyCount: this.#replies.size });
   }
 
   get #isDirty(): boolean {
@@ -189,8 +222,10 @@ export class MetadataStore {
 
   /** Returns undefined if the journal has room. Throws if only a lagging shard can make room. */
   #waitForBacklog({ changes }: MetadataTransaction): Promise<void> | undefined {
-    if (this.#unflushedBytes >= MAX_UNFLUSHED_BYTES) return this.#startCheckpoint();
-    if (this.#carriedBytes < THROTTLE_CARRIED_BYTES) return undefined;
+    const { maxDirtyBytes } = this.#options.budget;
+    if (this.#unflushedBytes >= Math.min(MAX_UNFLUSHED_BYTES, maxDirtyBytes))
+      return this.#startCheckpoint();
+    if (this.#carriedBytes < Math.min(THROTTLE_CARRIED_BYTES, maxDirtyBytes)) return undefined;
     const isLagging = changes.some(({ table }) => this.#shards.isLagging(shardOf(table)));
     if (!isLagging && this.#carriedBytes < MAX_CARRIED_BYTES) return undefined;
     throw new PgUnavailableError("a shard is not accepting changes", async (signal) => {
@@ -243,6 +278,7 @@ export class MetadataStore {
     }
     this.#replies.add(record.replies);
     this.#unflushedBytes += measureRecord(record);
+    this.#reportUsage();
   }
 
   #markDirty(change: ItemChange): void {
@@ -309,7 +345,7 @@ export class MetadataStore {
   }
 
   async #checkpoint(): Promise<void> {
-    const { clock, maxReplies } = this.#options;
+    const { clock } = this.#options;
     const { nextIno } = this.#counters;
     this.#journal.closeBatch();
     const sequence = this.#journal.lastSequence;
@@ -322,12 +358,12 @@ export class MetadataStore {
     if (unwritten.length > 0) await this.#carryOver(unwritten);
     await this.#journal.checkpoint(sequence, replies, listChanges);
     await this.#shards.deleteEmptied(listChanges);
-    for (const group of this.#replies.evict(clock.nowMs(), maxReplies()))
-      await this.#journal.rewriteReplies(group);
+    await this.#saveEvictions();
     this.#flushing = undefined;
     this.#checkpointCount += 1;
     this.#unflushedBytes -= bytes;
     this.#carriedBytes = measureRecord({ changes: unwritten, replies: [] });
+    this.#reportUsage();
   }
 
   /**

@@ -11,7 +11,7 @@ export const CLIENT_ID_SIZE = 3;
 /** A client's unanswered calls are among its latest, so this many are evicted last. */
 const PROTECTED_REPLIES_PER_CLIENT = 1_024;
 /** Linux retransmits over TCP after a reconnect, or else after 60 s. */
-const RETENTION_MS = 600_000;
+export const RETENTION_MS = 600_000;
 
 export const replyCodec = record({
   callId: byteString,
@@ -32,6 +32,10 @@ export class ReplyCache {
   /** Oldest first. */
   readonly #groups = new Set<ReplyGroup>();
   #ungrouped: Reply[] = [];
+
+  get size(): number {
+    return this.#byCallId.size;
+  }
 
   get(callId: ByteString): Reply | undefined {
     return this.#byCallId.get(callId);

@@ -11,6 +11,7 @@ import {
 } from "../../../fs/core/types.ts";
 import { PageCache } from "../../../fs/store/page-cache.ts";
 import { type Inode, OBJECT_SIZE, ROOT_INO, shardAddress } from "../../../fs/store/schema.ts";
+import { StoreBudget } from "../../../fs/store/store-budget.ts";
 import { FakeClient } from "../../gateway/store/fake-cluster.ts";
 import { LAYOUT, MemoryStorage, ROOT, skipToNextShard } from "./fixture.ts";
 
@@ -354,7 +355,7 @@ test.each(["close", "abort"] as const)(
 );
 
 test("a busy client evicts its own replies, not those of a quiet one", async () => {
-  const options = { maxReplies: () => 1_100 };
+  const options = { budget: new StoreBudget(1_100) };
   const create = (callId: string) => make("file", at(callId), {}, { callId, ...ROOT });
   const ino = await create("quiet");
   const chmod = (index: number) =>

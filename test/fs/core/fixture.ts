@@ -1,4 +1,5 @@
 /** A file system on an in-memory cluster that runs the real OSD operation planner. */
+
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import { FileSystem } from "../../../fs/core/file-system.ts";
 import { ReadAheadBudget } from "../../../fs/core/read-ahead.ts";
@@ -6,6 +7,7 @@ import type { Caller, FileSystemOptions } from "../../../fs/core/types.ts";
 import { commitRepair, readHead, readShardList } from "../../../fs/store/journal.ts";
 import { PageCache } from "../../../fs/store/page-cache.ts";
 import { INODES_PER_SHARD, type Layout } from "../../../fs/store/schema.ts";
+import { StoreBudget } from "../../../fs/store/store-budget.ts";
 import {
   DATA_POOL,
   FakeClient,
@@ -33,7 +35,7 @@ export class MemoryStorage {
       cache: new PageCache(),
       readAhead: new ReadAheadBudget(),
       isRetained: () => false,
-      maxReplies: () => 100_000,
+      budget: new StoreBudget(),
       root: { uid: 0, gid: 0, mode: 0o777 },
       quota: () => ({ maxBytes: 0, maxFiles: 0 }),
       isFull: () => this.cluster.isFull,

@@ -61,6 +61,7 @@ export class ServerFixture extends ClientFixture {
       endpoint,
       cache: new PageCache(),
       readAhead: new ReadAheadBudget(),
+      leaseMs: () => 20_000,
       fail: (error) => this.#failures.push(error),
       onFailedChange,
       listen: async () => {

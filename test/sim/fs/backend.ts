@@ -28,7 +28,7 @@ export type Member = Pick<GroupMember, "exports" | "stop">;
 export interface Connection {
   readonly environment: FileSystemEnvironment;
   /** Starts a server, which becomes active if it wins its group's election. */
-  join(context: Omit<ServerContext, "confirmLeadership" | "maxReplies">): Member;
+  join(context: Omit<ServerContext, "confirmLeadership">): Member;
 }
 
 export interface FileBackend extends Omit<Backend, "open"> {
@@ -91,10 +91,7 @@ export class MemoryFileCluster extends MemoryBackend implements FileBackend {
     });
   }
 
-  #join(
-    env: SimEnv<never>,
-    context: Omit<ServerContext, "confirmLeadership" | "maxReplies">,
-  ): Member {
+  #join(env: SimEnv<never>, context: Omit<ServerContext, "confirmLeadership">): Member {
     const { name, clock } = env;
     const heartbeat = (): void => {
       const { nowMs } = this.#simulation.scheduler;

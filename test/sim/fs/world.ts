@@ -18,6 +18,7 @@ import type { SimStreamNetwork } from "../engine/stream-network.ts";
 import type { FileBackend, Member } from "./backend.ts";
 
 const RETRY_MS = 500;
+const LEASE_MS = 20_000;
 
 /** Whether injected faults explain an error. */
 export function isExpected(error: unknown): boolean {
@@ -105,10 +106,15 @@ export class Server {
     this.node = world.startProcess("server", (env) => this.#serve(env, new PageCache(cacheBytes)));
   }
 
-  /** A paused server keeps its file systems open, even after it has been replaced. */
+  /**
+   * Also asks the server to open the file system. That does not count as a use, so it closes often.
+   * A paused server keeps its file systems open, even after it has been replaced.
+   */
   findOpen(name: string): FileSystem | undefined {
     if (!this.node.isRunning) return undefined;
-    return this.#running?.member.exports?.list().find((each) => each.name === name)?.openFileSystem;
+    const served = this.#running?.member.exports?.list().find((each) => each.name === name);
+    if (served && !served.openFileSystem) this.deliver(0, () => served.openInBackground());
+    return served?.openFileSystem;
   }
 
   /** Runs `action` within the process, so a pause delays it and a crash drops it. */
@@ -133,7 +139,14 @@ export class Server {
     );
     const readAhead = new ReadAheadBudget();
     for (;;) {
-      const member = join({ environment, cache, readAhead, name: newId(), group: DEFAULT_GROUP });
+      const member = join({
+        environment,
+        cache,
+        readAhead,
+        leaseMs: () => LEASE_MS,
+        name: newId(),
+        group: DEFAULT_GROUP,
+      });
       this.#running = { env, member, stopping: new Latch(), stopped: new Latch() };
       await this.#running.stopping.released;
       await member.stop();

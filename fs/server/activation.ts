@@ -1,0 +1,240 @@
+/** One period in which a tenure has a file system open: from its first use until it is idle. */
+import { isReadOnly } from "../../client/objecter.ts";
+import { sleep } from "../../cluster/base/clock.ts";
+import { ClusterError, PgUnavailableError } from "../../cluster/base/error.ts";
+import { Latch, Waiters } from "../../cluster/base/waiters.ts";
+import { endHold } from "../catalog/holds.ts";
+import { type FileSystemRecord, isExportedBy, laterEpoch } from "../catalog/record.ts";
+import { writeRecordCopy } from "../catalog/record-copy.ts";
+import { FileSystem } from "../core/file-system.ts";
+import type { FileSystemOptions } from "../core/types.ts";
+import { readHead } from "../store/journal.ts";
+import { isRefusal, type StoreClient } from "../store/objects.ts";
+import { journalAddress } from "../store/schema.ts";
+import { RELEASE_TIMEOUT_MS, type ServerContext, type Tenure } from "./tenure.ts";
+
+const SUSPECT_JOURNAL = "the journal's PG was declared lost; run kelp check";
+const SUSPECT_POLL_MS = 500;
+/** Intervals between checks for idleness, with and without recent calls. */
+const USED_CHECK_MS = 60_000;
+const UNUSED_CHECK_MS = 10_000;
+
+export interface ActivationContext extends ServerContext, Pick<FileSystemOptions, "budget"> {
+  /** Waits until a new read of the catalog has been applied. */
+  readonly refresh: () => Promise<void>;
+}
+
+export interface ActivationOptions {
+  readonly tenure: Tenure;
+  /** Returns the record as last read. */
+  readonly record: () => FileSystemRecord;
+  readonly isInUse: () => boolean;
+  readonly onOpen: () => void;
+  readonly onDamage: (message: string) => void;
+  /** `error` is undefined if the file system was idle or was closed on request. */
+  readonly onEnd: (error: unknown) => void;
+}
+
+export class Activation {
+  /** Parks calls while the file system waits for a check. */
+  outage: PgUnavailableError | undefined;
+  readonly #context: ActivationContext;
+  readonly #options: ActivationOptions;
+  readonly #aborted = new AbortController();
+  readonly #ended = new Latch();
+  readonly #changed = new Waiters();
+  #phase: "acquiring" | "opening" | "serving" | "closing" = "acquiring";
+  #fileSystem: FileSystem | undefined;
+  /** The writes that are in flight or have an unknown outcome. */
+  #unsettledCount = 0;
+  /** Identifies the copy of the record that the journal has. */
+  #copied = "";
+
+  constructor(context: ActivationContext, options: ActivationOptions) {
+    const { tenure, record } = options;
+    this.#context = context;
+    this.#options = options;
+    const task = async () => {
+      this.#run().then(() => this.abort(), this.abort);
+      await this.#ended.released;
+      if (this.#unsettledCount > 0) await tenure.client.fenceRequests();
+    };
+    tenure.runTask(record().id, task).catch(tenure.abandon);
+  }
+
+  /** Undefined unless the file system accepts calls. */
+  get fileSystem(): FileSystem | undefined {
+    return this.#phase === "serving" ? this.#fileSystem : undefined;
+  }
+
+  get usage() {
+    return this.#fileSystem?.usage;
+  }
+
+  onRecordChange(): void {
+    const { tenure, record } = this.#options;
+    if (this.#phase !== "acquiring" && !tenure.holds(record()))
+      this.abort(new ClusterError("FENCED", "the group no longer holds the file system"));
+    this.#changed.wakeAll();
+  }
+
+  /** Closes the file system after the running calls. */
+  close(): void {
+    if (this.#phase === "closing") return;
+    if (this.#phase === "acquiring") return void this.abort();
+    this.#phase = "closing";
+    this.#changed.wakeAll();
+    const timer = this.#context.environment.clock.after(RELEASE_TIMEOUT_MS, () =>
+      this.abort(new ClusterError("TIMEOUT", `closing took over ${RELEASE_TIMEOUT_MS} ms`)),
+    );
+    void this.#ended.released.then(() => timer.cancel());
+  }
+
+  /** Stops at once, and sends no further request. */
+  readonly abort = (error?: unknown): void => {
+    if (this.#ended.isReleased) return;
+    const message = `file system ${this.#options.record().name} was closed`;
+    this.#aborted.abort(new ClusterError("INTERRUPTED", message, { cause: error }));
+    this.#phase = "closing";
+    this.#ended.release();
+    this.#changed.wakeAll();
+    this.#fileSystem?.abort(error);
+    this.#options.onEnd(error);
+  };
+
+  async #run(): Promise<void> {
+    const { tenure, isInUse, onOpen } = this.#options;
+    await this.#acquire();
+    const fileSystem = await tenure.withOpenSlot(() => this.#open());
+    if (this.#phase === "opening") {
+      this.#phase = "serving";
+      onOpen();
+    }
+    while (this.#phase === "serving") {
+      if (await this.#updateCopy()) continue;
+      const delayMs = isInUse() ? USED_CHECK_MS : UNUSED_CHECK_MS;
+      if (this.fileSystem)
+        await this.#changed.waitWithTimeout(this.#context.environment.clock, delayMs);
+      if (!isInUse() && fileSystem.isIdle) this.close();
+    }
+    await this.#updateCopy();
+    await fileSystem.close();
+    this.#unsettledCount = 0;
+  }
+
+  /** Makes the group the holder. That stays in the record, so later tenures write nothing here. */
+  async #acquire(): Promise<void> {
+    const { environment, refresh } = this.#context;
+    const { tenure } = this.#options;
+    const { signal } = this.#aborted;
+    for (;;) {
+      signal.throwIfAborted();
+      const record = this.#options.record();
+      if (tenure.holds(record) && record.owner === undefined) return;
+      if (record.holder !== undefined && !tenure.holds(record))
+        await endHold({ ...environment, blocklist: tenure.blocklist }, record, signal);
+      else await tenure.withOpenSlot(() => this.#claim(record));
+      await refresh();
+    }
+  }
+
+  /** An owner is a crashed repair or a stopped server of an earlier build, so it has no lease. */
+  async #claim(seen: FileSystemRecord): Promise<void> {
+    const { tenure } = this.#options;
+    const epoch = seen.owner ? await tenure.blocklist(seen.owner.client) : seen.fenceEpoch;
+    const fenceEpoch = laterEpoch(seen.fenceEpoch, epoch);
+    await tenure.catalog.update(seen, (record) =>
+      record.revision === seen.revision
+        ? { ...record, owner: undefined, holder: tenure.holder, fenceEpoch }
+        : record,
+    );
+  }
+
+  async #open(): Promise<FileSystem> {
+    const { cache, budget, readAhead, group, environment, refresh } = this.#context;
+    const { clock, log, isPoolFull } = environment;
+    const { tenure, record, onDamage } = this.#options;
+    this.#aborted.signal.throwIfAborted();
+    this.#phase = "opening";
+    this.onRecordChange();
+    await tenure.client.waitForEpoch(record().fenceEpoch);
+    if (this.#isJournalSuspect) await this.#waitForCheck();
+    const { id, metadataPool, dataPool, isInitialized, root } = record();
+    this.#fileSystem = await FileSystem.open({
+      client: this.#client,
+      layout: { id, metadataPool, dataPool, isInitialized },
+      clock,
+      log,
+      cache,
+      budget,
+      readAhead,
+      root,
+      quota: () => record().settings,
+      isFull: () => isPoolFull(metadataPool),
+      isRetained: (ino) =>
+        !isExportedBy(group, record()) || tenure.state?.isRetained(id, ino) !== false,
+      mayHaveReverted: () => tenure.client.current.client.mayHaveReverted(metadataPool),
+      waitForLease: tenure.waitForLease,
+      onFailure: this.abort,
+      onDamage,
+    });
+    if (this.#ended.isReleased) this.#fileSystem.abort(undefined);
+    // The replay may have waited for a PG that has been declared lost since.
+    if (this.#isJournalSuspect) throw new ClusterError("INTERRUPTED", SUSPECT_JOURNAL);
+    if (!isInitialized) {
+      await tenure.catalog.update(record(), (current) => ({ ...current, isInitialized: true }));
+      await refresh();
+    }
+    await this.#updateCopy();
+    return this.#fileSystem;
+  }
+
+  /** Writes the journal's copy of the record if it is outdated, and returns whether it was. */
+  async #updateCopy(): Promise<boolean> {
+    const { environment, name: server } = this.#context;
+    const record = this.#options.record();
+    const { name: client } = this.#options.tenure.client.current;
+    const version = `${record.revision} ${client}`;
+    if (version === this.#copied) return false;
+    this.#copied = version;
+    const owner = { client, server, label: environment.label };
+    await writeRecordCopy(this.#client, { ...record, owner });
+    return true;
+  }
+
+  get #isJournalSuspect(): boolean {
+    const record = this.#options.record();
+    const { client } = this.#options.tenure.client.current;
+    const { pool, object } = journalAddress(record);
+    return Boolean(record.isInitialized) && client.mayHaveReverted(pool, object);
+  }
+
+  /** A reverted journal would reissue the numbers of surviving inodes and objects (invariant C15). */
+  async #waitForCheck(): Promise<void> {
+    const { clock, log } = this.#context.environment;
+    const record = this.#options.record();
+    // A missing journal fails calls instead of delaying them.
+    await readHead(this.#client, record);
+    log.warn(`cannot serve file system ${record.name} yet: ${SUSPECT_JOURNAL}`);
+    this.outage = new PgUnavailableError(SUSPECT_JOURNAL, () => sleep(clock, SUSPECT_POLL_MS));
+    while (this.#isJournalSuspect && this.#phase === "opening") await sleep(clock, SUSPECT_POLL_MS);
+    this.outage = undefined;
+    if (this.#phase !== "opening") this.abort();
+  }
+
+  readonly #client: StoreClient = {
+    operate: async (address, steps, options) => {
+      this.#aborted.signal.throwIfAborted();
+      const weight = isReadOnly(steps) ? 0 : 1;
+      this.#unsettledCount += weight;
+      try {
+        const result = await this.#options.tenure.client.operate(address, steps, options);
+        this.#unsettledCount -= weight;
+        return result;
+      } catch (error) {
+        if (isRefusal(error)) this.#unsettledCount -= weight;
+        throw error;
+      }
+    },
+  };
+}
