@@ -234,8 +234,11 @@ export class StateTable {
     const clients = this.clients.list();
     for (const client of clients) {
       if (!client.usages.has(fileSystem)) continue;
-      for (const open of this.#files.listOpens(client))
-        if (open.file.fileSystem === fileSystem) this.#release(open);
+      for (const open of this.#files.listOpens(client)) {
+        if (open.file.fileSystem !== fileSystem) continue;
+        this.#files.removeOpen(open);
+        this.#queue.remove(open);
+      }
       this.clients.grace.remove(client, fileSystem);
       client.dropUsage(fileSystem);
     }
