@@ -84,6 +84,7 @@ stage_simulations() {
 --scenario sites-plain --seed 101 --seeds $(sampled 2 200)
 --scenario volumes-memory --seed 101 --seeds $(sampled 4 100)
 --scenario fs-memory --seed 101 --seeds $(sampled 4 100)
+--scenario fs-locks --seed 101 --seeds $(sampled 8 500)
 EOF
 }
 

@@ -27,6 +27,7 @@ import { KEY_ROTATION_MUTANTS } from "./catalog/key-rotation.ts";
 import { MEMBERSHIP_MUTANTS } from "./catalog/membership.ts";
 import { NBD_MUTANTS } from "./catalog/nbd.ts";
 import { NFS_MUTANTS } from "./catalog/nfs.ts";
+import { NFS_STATE_MUTANTS } from "./catalog/nfs-state.ts";
 import { NOTIFICATION_MUTANTS } from "./catalog/notifications.ts";
 import { OBJECT_LOCK_MUTANTS } from "./catalog/object-lock.ts";
 import { OPERATOR_MUTANTS } from "./catalog/operator.ts";
@@ -65,6 +66,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...KEY_ROTATION_MUTANTS,
   ...NBD_MUTANTS,
   ...NFS_MUTANTS,
+  ...NFS_STATE_MUTANTS,
   ...BUCKET_INDEX_MUTANTS,
   ...COLLECTOR_MUTANTS,
   ...COPY_MUTANTS,

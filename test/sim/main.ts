@@ -22,6 +22,7 @@ import {
 } from "./engine/simulation.ts";
 import { erasureInMemory } from "./erasure/erasure.ts";
 import { fileSystems, fileSystemsInMemory } from "./fs/file-systems.ts";
+import { fileLocks, fileLocksOnCluster } from "./fs/locks.ts";
 import { gatewayAccess } from "./gateway/access.ts";
 import { gateway, gatewayInMemory, gatewayWithConversions } from "./gateway/gateway.ts";
 import { monitors } from "./monitor/monitors.ts";
@@ -55,6 +56,8 @@ const SCENARIOS: readonly Scenario[] = [
   volumesInMemory(),
   fileSystems(),
   fileSystemsInMemory(),
+  fileLocks(),
+  fileLocksOnCluster(),
 ];
 
 const EXIT_CODES: Readonly<Record<Outcome, number>> = {

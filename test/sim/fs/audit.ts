@@ -14,9 +14,11 @@ const RESTART_AFTER_MS = 12_000;
 const COLLECTION_TIMEOUT_MS = 25_000;
 const POLL_MS = 500;
 
+type Subject = Pick<Mount, "world" | "record">;
+
 /** The consistency check must find no problem, whatever the servers are doing. */
 export async function expectConsistent(
-  { world, record }: Mount,
+  { world, record }: Subject,
   { client }: FileSystemEnvironment,
 ) {
   const context = createCheckContext(client);
@@ -28,14 +30,20 @@ export async function expectConsistent(
 
 /** Reads and removes every file, and checks that nothing remains. No other call may be running. */
 export async function audit(mount: Mount): Promise<void> {
-  const { world, record, transport } = mount;
-  const { reportViolation } = world.simulation;
+  const { world, transport } = mount;
   mount.isOrdered = true;
   await callForEach(transport.repeats.slice(-REPEATED_CALLS), (repeat) => repeat());
   await readTree(mount, ROOT_INO);
   await world.runCommand((environment) => expectConsistent(mount, environment));
   await emptyDirectory(mount, ROOT_INO);
   mount.checkHistory();
+  await expectEmpty(mount);
+}
+
+/** Waits for garbage collection, after which only the root directory may remain. */
+export async function expectEmpty(mount: Subject): Promise<void> {
+  const { world, record } = mount;
+  const { reportViolation } = world.simulation;
   await world.runCommand(async (environment) => {
     for (let waitedMs = 0; ; waitedMs += POLL_MS) {
       const name = await findDataObject(mount, environment);
@@ -72,7 +80,7 @@ async function emptyDirectory(mount: Mount, directory: number): Promise<void> {
 }
 
 async function findDataObject(
-  { record: { id, dataPool } }: Mount,
+  { record: { id, dataPool } }: Subject,
   { client }: FileSystemEnvironment,
 ) {
   for (

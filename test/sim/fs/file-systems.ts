@@ -15,7 +15,7 @@ import { audit, expectConsistent } from "./audit.ts";
 import { FullFileCluster, MemoryFileCluster } from "./backend.ts";
 import { Mount } from "./mount.ts";
 import { ContendedWorkload, runBulkClient } from "./workload.ts";
-import { World } from "./world.ts";
+import { type Server, World } from "./world.ts";
 
 const SERVER_FAULT_MS_MEAN = 12_000;
 const RESTART_MS_MEAN = 1_000;
@@ -75,7 +75,7 @@ async function run(world: World): Promise<void> {
   for (let count = simulation.choose("servers", 2, 3); count > 0; count--)
     world.startServer(CACHE_SIZES[simulation.choose("cache size", 0, CACHE_SIZES.length - 1)]);
   backend.startFaults(servers.map(({ node }) => node));
-  simulation.repeatFault(SERVER_FAULT_MS_MEAN, () => injectServerFault(world));
+  simulation.repeatFault(SERVER_FAULT_MS_MEAN, () => injectServerFault(world, servers));
   const hasBulk = simulation.choose("workload mix", 0, 2) === 0;
   const mounts = await Promise.all([runContended(world), ...(hasBulk ? [runBulk(world)] : [])]);
   // The audit must read from the OSDs, not from a cache.
@@ -113,7 +113,7 @@ function runChecks(mount: Mount): Promise<void> {
   });
 }
 
-function injectServerFault({ simulation, servers }: World): void {
+export function injectServerFault({ simulation }: World, servers: readonly Server[]): void {
   const { prng, scheduler } = simulation;
   const server = randomPick(prng, servers);
   const { node } = server;
