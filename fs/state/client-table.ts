@@ -305,6 +305,7 @@ export class ClientTable {
   #tick(): void {
     for (const client of this.#byId.values()) {
       if (client.ended.aborted) continue;
+      client.extendGraceIfStalled();
       client.trimRecord();
       if (!client.hasLapsed) this.#lapsed.delete(client);
       else if (!isEstablished(client) || client.idleMs > MAX_IDLE_MS)

@@ -10,11 +10,12 @@ import {
   LEVEL,
 } from "./client-records.ts";
 import type { HostBudget } from "./collections.ts";
-import type { ServiceClock } from "./service-clock.ts";
+import { type ServiceClock, TICK_MS } from "./service-clock.ts";
 import { type ClientIdentity, StateError } from "./types.ts";
 
 /** A level stays in the record until it has been unused for one to two of these intervals. */
 const TRIM_INTERVAL_MS = 30_000;
+const MAX_GRACE_EXTENSION_MS = 15 * 60_000;
 
 export interface ClientContext {
   readonly store: ClientRecordStore;
@@ -56,7 +57,7 @@ export class Client {
   isConfirmed = false;
   isPinned = false;
   hasCompletedReclaim = false;
-  /** The service time at which the client's grace period ends, or 0 if it has nothing to reclaim. */
+  /** The length of the client's grace period, or 0 if it has nothing to reclaim. */
   graceMs = 0;
   /** Maintained by the session layer. */
   sessionCount = 0;
@@ -67,6 +68,9 @@ export class Client {
   readonly #context: ClientContext;
   readonly #ended = new AbortController();
   readonly #drained = new Waiters();
+  /** The running calls that began in the grace period, oldest first. */
+  readonly #callsInGrace = new Set<{ readonly startMs: number }>();
+  #graceExtensionMs = 0;
   #calls = 0;
   #operations = 0;
   #renewedAtMs: number;
@@ -104,7 +108,8 @@ export class Client {
   }
 
   get isInGrace(): boolean {
-    return !this.ended.aborted && this.#context.time.nowMs() < this.graceMs;
+    if (this.graceMs === 0 || this.ended.aborted) return false;
+    return this.#context.time.nowMs() < this.graceMs + this.#graceExtensionMs;
   }
 
   /** Whether the client has a session or an open file, or may reclaim one. */
@@ -119,11 +124,22 @@ export class Client {
 
   /** Renews the lease until the returned function is called, which must happen exactly once. */
   beginCall(): () => void {
+    const call = this.isInGrace ? { startMs: this.#context.time.nowMs() } : undefined;
+    if (call !== undefined) this.#callsInGrace.add(call);
     this.#calls += 1;
     return () => {
+      if (call !== undefined) this.#callsInGrace.delete(call);
       this.#calls -= 1;
       this.renew();
     };
+  }
+
+  /** Called at each tick. Linux reclaims one file at a time, so a stalled call blocks all others. */
+  extendGraceIfStalled(): void {
+    const [oldest] = this.#callsInGrace;
+    if (oldest === undefined || this.heldCalls > 0) return;
+    const stalledMs = Math.min(this.#context.time.nowMs() - oldest.startMs, TICK_MS);
+    this.#graceExtensionMs = Math.min(this.#graceExtensionMs + stalledMs, MAX_GRACE_EXTENSION_MS);
   }
 
   /** BADSESSION makes the client register again, and so find out whether it may reclaim. */

@@ -1,7 +1,7 @@
 import { pause } from "../../cluster/base/waiters.ts";
 import type { StateOptions } from "./types.ts";
 
-const TICK_MS = 1_000;
+export const TICK_MS = 1_000;
 
 /**
  * Measures the time in which this server could answer calls. Leases and the grace period use it, so
@@ -10,11 +10,10 @@ const TICK_MS = 1_000;
 export class ServiceClock {
   readonly #options: StateOptions;
   #completedMs = 0;
-  #tickStartMs: number;
+  #tickStartMs = Number.POSITIVE_INFINITY;
 
   constructor(options: StateOptions) {
     this.#options = options;
-    this.#tickStartMs = Number.POSITIVE_INFINITY;
   }
 
   nowMs(): number {

@@ -158,6 +158,17 @@ describe("grace", () => {
     expect(f.clock.nowMs()).toBe(LEASE_MS);
   });
 
+  test("is extended while a reclaim waits for storage, but not by renewals", async () => {
+    const { f } = await startLocked();
+    await f.failOver();
+    const [a, b] = [await f.connect("a"), await f.mount("b")];
+    const endCall = a.beginCall();
+    await f.advance(2 * LEASE_MS);
+    endCall();
+    while ((await f.statusOf(f.lock(b))) === "GRACE") a.beginCall()();
+    expect(f.clock.nowMs()).toBe(3 * LEASE_MS);
+  });
+
   test("blocks locks for one lease after a corrupt record", async () => {
     const { f, a: before } = await startLocked();
     f.store.records.set(before.key, Uint8Array.of(1, 2));
