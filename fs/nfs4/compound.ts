@@ -11,7 +11,6 @@ import { PgUnavailableError } from "../../cluster/base/error.ts";
 import { xxh64 } from "../../cluster/wire/checksum.ts";
 import { encodeParts } from "../rpc/message.ts";
 import { paddingOf } from "../rpc/xdr.ts";
-import { toKey } from "../state/collections.ts";
 import { StateError } from "../state/types.ts";
 import { FileError } from "../store/errors.ts";
 import { ATTRIBUTE_OPERATIONS } from "./attribute-operations.ts";
@@ -159,6 +158,11 @@ export class CompoundAttempt {
     try {
       await this.#runOperations();
       request.phase = "finished";
+    } catch (error) {
+      // A client cannot renew its lease while its reclaim is parked (invariant F11).
+      if (error instanceof PgUnavailableError && session.client.isInGrace)
+        void error.untilAvailable(this.#context.call.peer.signal).then(session.client.beginCall());
+      throw error;
     } finally {
       if (request.phase === "running") request.phase = "interrupted";
       if (this.#context.hasChanged || args.cacheThis) this.#save(request);
@@ -268,7 +272,7 @@ function failureOf(type: OperationType, error: unknown): OperationResult {
     return {
       type,
       status,
-      conflict: conflict && { lockType, ...conflict, owner: toKey(conflict.owner) },
+      conflict: conflict && { lockType, ...conflict },
     };
   }
   if (!(error instanceof FileError) || error.code === "NOT_SYNC") throw error;

@@ -8,7 +8,6 @@
 import { concatBytes } from "../../cluster/base/bytes.ts";
 import { MAX_TRANSFER_SIZE } from "../nfs/procedures.ts";
 import type { Client } from "../state/client.ts";
-import { fromKey } from "../state/collections.ts";
 import type { Implementations } from "./context.ts";
 import { accessOf, checkIsFile, open } from "./open.ts";
 import { type Args, INVALID_STATEID } from "./protocol.ts";
@@ -85,7 +84,7 @@ export const FILE_OPERATIONS = {
       isWrite: isWriteLock(lockType),
       isReclaim,
       stateid: context.resolveStateid(locker.stateid),
-      newOwner: locker.type === "new" ? fromKey(locker.owner) : undefined,
+      newOwner: locker.type === "new" ? locker.owner : undefined,
       onAvailable:
         isBlocking && context.session.backChannel.isBound
           ? createNotifier(server.sessions, client, file)
@@ -96,7 +95,7 @@ export const FILE_OPERATIONS = {
 
   async lockt(context, { lockType, offset, length, owner }) {
     checkIsFile(await context.readInode());
-    const query = { offset, length, owner: fromKey(owner), isWrite: isWriteLock(lockType) };
+    const query = { offset, length, owner, isWrite: isWriteLock(lockType) };
     await context.server.state.testLock(context.client, context.fileId, query);
     return {};
   },

@@ -48,7 +48,7 @@ export async function open(context: CompoundContext, args: Args<"open">): Promis
   const access = accessOf(args.access);
   if (access === SHARE.none || access > SHARE.both || deny > SHARE.both)
     throw new StatusError("INVAL");
-  const request = { access, deny, owner: fromKey(owner), isReclaim: claim.type === "previous" };
+  const request = { access, deny, owner, isReclaim: claim.type === "previous" };
   const target = await selectTarget(context, args, request);
   const stateid = await register(context, request, target).catch((error: unknown) => {
     // The file was removed or replaced after the lookup. STALE would refer to its directory.

@@ -50,7 +50,7 @@ export function fileKeyOf({ fileSystem, ino }: FileId): string {
 }
 
 /** Returns the number of entries that the state of this owner counts as. */
-export function entriesOf(owner: { readonly length: number }): number {
+export function entriesOf(owner: string): number {
   return 1 + Math.floor(owner.length / OWNER_BYTES_PER_ENTRY);
 }
 

@@ -9,7 +9,6 @@
 import type { Client, Usage } from "./client.ts";
 import { LEVEL, MAX_FILE_SYSTEMS_PER_CLIENT, type StoredRecords } from "./client-records.ts";
 import { ClientTable } from "./client-table.ts";
-import { fromKey, toKey } from "./collections.ts";
 import { listClients } from "./listing.ts";
 import { LockQueue } from "./lock-queue.ts";
 import {
@@ -93,7 +92,7 @@ export class StateTable {
 
   /** The caller must confirm afterwards that the file still exists (invariant F12). */
   open(client: Client, file: FileId, request: OpenRequest): Promise<OpenGrant> {
-    const owner = toKey(request.owner);
+    const { owner } = request;
     return this.#admitOpen(client, file.fileSystem, request, (usage) => {
       const existing = this.#files.findOpen(client, file, owner);
       if (existing === undefined) this.clients.checkRoom(client, entriesOf(owner));
@@ -157,8 +156,8 @@ export class StateTable {
 
   /** Throws DENIED if the lock would conflict. */
   async testLock(client: Client, file: FileId, query: LockQuery): Promise<void> {
-    const { isWrite } = query;
-    const lock = { client, owner: toKey(query.owner), range: parseRange(query), isWrite };
+    const { owner, isWrite } = query;
+    const lock = { client, owner, range: parseRange(query), isWrite };
     if (!client.hasCompletedReclaim) throw new StateError("GRACE");
     await this.clients.hold(client, () => {
       client.checkAlive();
@@ -312,7 +311,7 @@ export class StateTable {
     const open = state.kind === "lock" ? state.open : state;
     if ((open.access & (isWrite ? SHARE.write : SHARE.read)) === 0)
       throw new StateError("OPENMODE");
-    return { open, owner: newOwner === undefined ? state.owner : toKey(newOwner) };
+    return { open, owner: newOwner ?? state.owner };
   }
 
   /**
@@ -347,6 +346,5 @@ function isAnonymous({ seqid, other }: Stateid): boolean {
 }
 
 function deniedBy({ client, owner, range, isWrite }: Lock): StateError {
-  const holder = { clientId: client.id, owner: fromKey(owner) };
-  return new StateError("DENIED", { isWrite, ...holder, ...toByteRange(range) });
+  return new StateError("DENIED", { clientId: client.id, owner, isWrite, ...toByteRange(range) });
 }

@@ -1,6 +1,7 @@
 /** The arguments, results and errors of the state table. */
 import type { Clock } from "../../cluster/base/clock.ts";
 import type { Log } from "../../cluster/base/log.ts";
+import type { ByteString } from "../store/schema.ts";
 import type { ClientRecordStore } from "./client-records.ts";
 
 export const DEFAULT_CLIENT_LEASE_MS = 20_000;
@@ -55,7 +56,7 @@ export interface Share {
 }
 
 export interface OpenRequest extends Share {
-  readonly owner: Uint8Array;
+  readonly owner: ByteString;
   readonly isReclaim: boolean;
 }
 
@@ -72,14 +73,14 @@ export interface ByteRange {
 
 export interface LockQuery extends ByteRange {
   readonly isWrite: boolean;
-  readonly owner: Uint8Array;
+  readonly owner: ByteString;
 }
 
 export interface LockRequest extends ByteRange {
   readonly isWrite: boolean;
   /** An open stateid if `newOwner` is given, and otherwise a lock stateid. */
   readonly stateid: Stateid;
-  readonly newOwner?: Uint8Array | undefined;
+  readonly newOwner?: ByteString | undefined;
   /** Queues the request if it is denied. Called at most once, when the client should retry. */
   readonly onAvailable?: ((owner: string) => void) | undefined;
   readonly isReclaim: boolean;

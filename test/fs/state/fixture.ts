@@ -24,7 +24,7 @@ export const OTHER_FILE_SYSTEM: FileId = { fileSystem: "other", ino: 2 };
 export const WHOLE_FILE = { offset: 0n, length: TO_END };
 export const ANONYMOUS = { seqid: 0, other: new Uint8Array(12) };
 export const OPEN = {
-  owner: utf8("owner"),
+  owner: "owner",
   access: SHARE.both,
   deny: SHARE.none,
   isReclaim: false,

@@ -1,5 +1,4 @@
 import { describe, expect, test, vi } from "vitest";
-import { utf8 } from "../../../cluster/base/bytes.ts";
 import { createPrng, randomBetween, randomPick } from "../../../cluster/base/prng.ts";
 import { MAX_ENTRIES_PER_CLIENT } from "../../../fs/state/client-table.ts";
 import { RESERVATION_MS } from "../../../fs/state/lock-queue.ts";
@@ -63,7 +62,7 @@ describe("byte-range locks", () => {
 
   test("report the conflict, and refuse invalid requests", async () => {
     const { f, a, b } = await startLocked();
-    const query = { owner: utf8("other"), isWrite: false, offset: TO_END, length: TO_END };
+    const query = { owner: "other", isWrite: false, offset: TO_END, length: TO_END };
     const conflict = { clientId: a.id, isWrite: true, ...WHOLE_FILE };
     await expect(f.table.testLock(a, FILE, query)).rejects.toMatchObject({ conflict });
     await f.table.testLock(a, FILE, { ...query, owner: OPEN.owner });
@@ -105,7 +104,7 @@ describe("byte-range locks", () => {
     const { f, a, b, locked } = await startLocked();
     a.charge(MAX_ENTRIES_PER_CLIENT - a.entries);
     const split = () => f.table.unlock(a, FILE, locked, { offset: 1n, length: 1n });
-    for (const call of [split, () => f.lock(a), () => f.open(a, { owner: utf8("other") })])
+    for (const call of [split, () => f.lock(a), () => f.open(a, { owner: "other" })])
       expect(await f.statusOf(call)).toBe("NOSPC");
     f.table.unlock(a, FILE, locked, WHOLE_FILE);
     await f.lock(b);
