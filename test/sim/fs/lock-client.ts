@@ -114,7 +114,10 @@ export class LockClient {
     });
   }
 
-  async #retry<T>(send: () => Promise<T>, refusals: readonly string[] = []): Promise<T | undefined> {
+  async #retry<T>(
+    send: () => Promise<T>,
+    refusals: readonly string[] = [],
+  ): Promise<T | undefined> {
     for (;;) {
       try {
         return await send();

@@ -44,8 +44,9 @@ export class LockOracle {
 
   confirm(hold: Hold, at: number, action: string): void {
     hold.confirmedAt = Math.max(hold.confirmedAt, at);
-    const other = this.#findConflicts(hold).find(({ confirmedAt, grantedAt }) =>
-      confirmedAt > hold.grantedAt && hold.confirmedAt > grantedAt);
+    const other = this.#findConflicts(hold).find(
+      ({ confirmedAt, grantedAt }) => confirmedAt > hold.grantedAt && hold.confirmedAt > grantedAt,
+    );
     if (other !== undefined)
       this.#world.simulation.reportViolation(
         `${hold.client} ${action} ${JSON.stringify(hold)}, which conflicts with ${JSON.stringify(other)}`,

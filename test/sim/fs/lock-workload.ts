@@ -1,6 +1,11 @@
 /** The application on a host of the lock scenarios. */
 import { assertDefined } from "../../../cluster/base/assert.ts";
-import { randomBetween, randomChance, randomExponential, randomPick } from "../../../cluster/base/prng.ts";
+import {
+  randomBetween,
+  randomChance,
+  randomExponential,
+  randomPick,
+} from "../../../cluster/base/prng.ts";
 import { decode, encode, u32 } from "../../../cluster/wire/codec.ts";
 import { NFS } from "../../../fs/nfs/protocol.ts";
 import { encodeAttributes } from "../../../fs/nfs4/attributes.ts";
@@ -51,7 +56,9 @@ export class LockWorkload {
       await this.#step();
       await this.#world.sleep(randomExponential(prng, THINK_MS_MEAN));
       await this.#client.renew();
-      let renewals = randomChance(prng, IDLE_CHANCE) ? randomBetween(prng, 1, MAX_IDLE_RENEWALS) : 0;
+      let renewals = randomChance(prng, IDLE_CHANCE)
+        ? randomBetween(prng, 1, MAX_IDLE_RENEWALS)
+        : 0;
       for (; renewals > 0 && !isHealed(); renewals--) {
         await this.#world.sleep(CLIENT_LEASE_MS / 2);
         await this.#client.renew();
@@ -102,7 +109,10 @@ export class LockWorkload {
     if (file === undefined) return undefined;
     // Every open has write access, so one that denies writing is exclusive.
     const claim = { client: client.host, resource: `${root.name}/${name}`, from: 0, until: 1 };
-    const share = this.#environment.oracle.grant({ isExclusive: deny !== SHARE.none, ...claim }, sentAt);
+    const share = this.#environment.oracle.grant(
+      { isExclusive: deny !== SHARE.none, ...claim },
+      sentAt,
+    );
     const descriptor = { options, share, file };
     client.descriptors.add(descriptor);
     client.trace("opened", JSON.stringify(share));
@@ -116,7 +126,9 @@ export class LockWorkload {
     const name = `temporary${token}`;
     const descriptor = await this.#open(root, name, SHARE.none);
     if (descriptor === undefined) return;
-    await client.callWith(descriptor, () => client.nfs.write(descriptor.file, 0, encode(u32, token)));
+    await client.callWith(descriptor, () =>
+      client.nfs.write(descriptor.file, 0, encode(u32, token)),
+    );
     descriptor.token = token;
     // Version 3 calls do not renew the lease, so the host must not wait for this one.
     if (randomChance(this.#world.simulation.prng, 0.5))
@@ -158,7 +170,9 @@ export class LockWorkload {
         isServed = true;
         this.#world.count("writes");
         if (oracle.isSuperseded(lock.hold))
-          this.#world.simulation.reportViolation(`a write of ${client.host} ended after the next grant`);
+          this.#world.simulation.reportViolation(
+            `a write of ${client.host} ended after the next grant`,
+          );
       };
       onWrite(client);
       return client.nfs.write(lock.file, lock.hold.from * CELL_SIZE, data);
@@ -178,7 +192,9 @@ export class LockWorkload {
     const expected = token ?? lock?.value ?? value;
     if (lock !== undefined) lock.value = value;
     if (value !== expected)
-      this.#world.simulation.reportViolation(`${client.host} read ${value} instead of ${expected} from ${share.resource}`);
+      this.#world.simulation.reportViolation(
+        `${client.host} read ${value} instead of ${expected} from ${share.resource}`,
+      );
   }
 
   async #unlock(descriptor: Descriptor, lock: HeldLock): Promise<void> {
@@ -190,7 +206,8 @@ export class LockWorkload {
 
   async #close(descriptor: Descriptor): Promise<void> {
     await this.#verify(descriptor);
-    if (this.#client.descriptors.delete(descriptor)) await this.#release("closeFile", descriptor.file);
+    if (this.#client.descriptors.delete(descriptor))
+      await this.#release("closeFile", descriptor.file);
   }
 
   /** The client has already forgotten the state, so a recovery releases it too. */

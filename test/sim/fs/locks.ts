@@ -57,7 +57,10 @@ export function fileLocksOnCluster(): Scenario {
     faultPhaseMs: { min: 50_000, max: 80_000 },
     ...SCALE,
     build: (simulation) =>
-      startWorkload(new World(simulation, (streams) => new FullFileCluster(simulation, streams)), run),
+      startWorkload(
+        new World(simulation, (streams) => new FullFileCluster(simulation, streams)),
+        run,
+      ),
   };
 }
 
@@ -81,7 +84,9 @@ async function run(world: World): Promise<void> {
   const environment = { world, oracle, roots, usesShares, onWrite };
   const length = simulation.choose("hosts", 2, 4);
   startServerFaults(world);
-  await Promise.all(Array.from({ length }, (_, index) => runHost(environment, `10.0.0.${index + 1}`, length)));
+  await Promise.all(
+    Array.from({ length }, (_, index) => runHost(environment, `10.0.0.${index + 1}`, length)),
+  );
   await new LockWorkload(environment, auditor).removeFiles();
   await Promise.all(records.map((record) => expectEmpty({ world, record })));
 }
@@ -98,7 +103,9 @@ function runHost(environment: LockEnvironment, host: string, hostCount: number):
   };
   const drawOutageMs = () => randomExponential(simulation.prng, 2 * CLIENT_LEASE_MS);
   let client = boot();
-  simulation.repeatFault(hostCount * PARTITION_INTERVAL_MS_MEAN, () => client.partition(drawOutageMs()));
+  simulation.repeatFault(hostCount * PARTITION_INTERVAL_MS_MEAN, () =>
+    client.partition(drawOutageMs()),
+  );
   simulation.repeatFault(hostCount * REBOOT_INTERVAL_MS_MEAN, () => {
     world.count("reboots");
     client.trace("reboot", "");

@@ -3,6 +3,7 @@
 import { isClusterError, PgUnavailableError } from "../../../cluster/base/error.ts";
 import { peerName } from "../../../cluster/base/ids.ts";
 import { OperationError } from "../../../cluster/base/operation-error.ts";
+import { randomBytes } from "../../../cluster/base/prng.ts";
 import { Latch } from "../../../cluster/base/waiters.ts";
 import { isZooKeeperError } from "../../../cluster/zookeeper/protocol/errors.ts";
 import type { FileSystemEnvironment } from "../../../fs/catalog/environment.ts";
@@ -10,6 +11,10 @@ import { FileSystems } from "../../../fs/catalog/file-systems.ts";
 import { DEFAULT_GROUP, type FileSystemRecord, type Settings } from "../../../fs/catalog/record.ts";
 import type { FileSystem } from "../../../fs/core/file-system.ts";
 import { ReadAheadBudget } from "../../../fs/core/read-ahead.ts";
+import { createNfsService } from "../../../fs/nfs/procedures.ts";
+import { createNfs4Service } from "../../../fs/nfs4/service.ts";
+import type { Service } from "../../../fs/rpc/service.ts";
+import type { StateTable } from "../../../fs/state/state-table.ts";
 import { FileError } from "../../../fs/store/errors.ts";
 import { PageCache } from "../../../fs/store/page-cache.ts";
 import { type SimEnv, type SimNode, sleep } from "../engine/process.ts";
@@ -17,8 +22,8 @@ import type { Simulation } from "../engine/simulation.ts";
 import type { SimStreamNetwork } from "../engine/stream-network.ts";
 import type { FileBackend, Member } from "./backend.ts";
 
+export const CLIENT_LEASE_MS = 10_000;
 const RETRY_MS = 500;
-const LEASE_MS = 20_000;
 
 /** Whether injected faults explain an error. */
 export function isExpected(error: unknown): boolean {
@@ -99,11 +104,30 @@ export class World {
 export class Server {
   readonly node: SimNode;
   readonly #world: World;
+  readonly #services = new WeakMap<object, Service[]>();
   #running: { env: SimEnv<never>; member: Member; stopping: Latch; stopped: Latch } | undefined;
 
   constructor(world: World, cacheBytes: number | undefined) {
     this.#world = world;
     this.node = world.startProcess("server", (env) => this.#serve(env, new PageCache(cacheBytes)));
+  }
+
+  get state(): StateTable | undefined {
+    return this.node.isRunning ? this.#running?.member.exports?.currentState : undefined;
+  }
+
+  /** The programs that an NfsServer would serve. Undefined unless the server listens. */
+  get services(): Service[] | undefined {
+    const exports = this.#running?.member.exports;
+    if (this.#running === undefined || exports === undefined) return undefined;
+    const { clock, prng } = this.#running.env;
+    const options = { exports, clock, serverOwner: DEFAULT_GROUP };
+    const services = this.#services.get(exports) ?? [
+      createNfsService(exports),
+      createNfs4Service({ randomBytes: (size) => randomBytes(prng, size), ...options }),
+    ];
+    this.#services.set(exports, services);
+    return services;
   }
 
   /**
@@ -143,7 +167,7 @@ export class Server {
         environment,
         cache,
         readAhead,
-        leaseMs: () => LEASE_MS,
+        leaseMs: () => CLIENT_LEASE_MS,
         name: newId(),
         group: DEFAULT_GROUP,
       });
