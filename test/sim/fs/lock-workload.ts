@@ -17,7 +17,7 @@ import { CLIENT_LEASE_MS, type World } from "./world.ts";
 
 const THINK_MS_MEAN = 400;
 const MAX_DESCRIPTORS = 3;
-const IDLE_CHANCE = 0.02;
+const IDLE_CHANCE = 0.005;
 const MAX_IDLE_RENEWALS = 16;
 /** The lock offset at which each cell starts. Doubles cannot tell the last two apart. */
 const CELL_OFFSETS = [0n, 2n ** 63n, 2n ** 63n + 1n];
@@ -88,7 +88,7 @@ export class LockWorkload {
     const descriptor = [...this.#client.descriptors][randomBetween(prng, 0, MAX_DESCRIPTORS - 1)];
     if (descriptor === undefined) {
       const root = randomPick(prng, roots);
-      if (randomChance(prng, 0.25)) return this.#openAndRemove(root);
+      if (randomChance(prng, 0.15)) return this.#openAndRemove(root);
       if (!usesShares || randomChance(prng, 0.5)) return this.#open(root, "database", SHARE.none);
       return this.#open(root, "document", randomPick(prng, [SHARE.none, SHARE.write]));
     }

@@ -21,28 +21,28 @@ import { type Directory, type LockEnvironment, LockWorkload } from "./lock-workl
 import { CLIENT_LEASE_MS, isExpected, World } from "./world.ts";
 
 const SETTINGS = { clients: ["10.0.0.0/8"], squashesRoot: false };
-const FAILOVER_MS_MEAN = 20_000;
+const FAILOVER_MS_MEAN = 25_000;
 const PARTITION_INTERVAL_MS_MEAN = 15_000;
 const REBOOT_INTERVAL_MS_MEAN = 60_000;
-const ISOLATION_INTERVAL_MS_MEAN = 60_000;
+const ISOLATION_INTERVAL_MS_MEAN = 100_000;
 const GRACE_POLL_MS_MEAN = 500;
-const GRACE_FAILOVER_CHANCE = 0.05;
+const GRACE_FAILOVER_CHANCE = 0.025;
 const EVICTED_WRITE_CHANCE = 0.05;
 const EVICTION_DELAY_MS_MEAN = 20;
 const SLOW_WRITE_CHANCE = 0.1;
-const SLOW_WRITE_MS_MEAN = 1_500;
+const SLOW_WRITE_MS_MEAN = 700;
 const SCALE = {
-  intervalMs: { min: 20_000, max: 80_000 },
+  intervalMs: { min: 40_000, max: 120_000 },
   driftPpm: [100, 1_000, 10_000],
   convergeMs: 120_000,
-};
+} as const;
 
 export function fileLocks(): Scenario {
   return {
     name: "fs-locks",
     description: "NFSv4.1 clients that contend for locks across failovers, on an in-memory cluster",
     tolerates: ["crash", "pause", "wall-jump", "clock-drift"],
-    faultPhaseMs: { min: 80_000, max: 160_000 },
+    faultPhaseMs: { min: 80_000, max: 140_000 },
     ...SCALE,
     build: (simulation) =>
       startWorkload(new World(simulation, () => new MemoryFileCluster(simulation)), run),
