@@ -89,7 +89,7 @@ export function createSamples(prng: Prng, live: LiveState): Samples {
     ],
     readlink: [directory, op.lookup({ name: "symlink" }), op.readlink()],
     remove: [directory, op.remove({ name })],
-    rename: [directory, op.savefh(), op.rename({ name: "symlink", newName: name })],
+    rename: [directory, op.savefh(), directory, op.rename({ name: "symlink", newName: name })],
     secinfo: [directory, op.secinfo({ name })],
     secinfoNoName: [directory, op.secinfoNoName({ isParent: true })],
     getfh: [directory, op.getfh()],

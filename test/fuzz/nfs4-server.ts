@@ -99,7 +99,7 @@ export async function startServer(prng: Prng, onFailure: (reason: string) => voi
     if (Object.values(held).some(Boolean))
       onFailure(`the NFS server did not release ${inspect(held)}`);
   };
-  return { rpc, bystander, prepare, stop };
+  return { rpc, client, bystander, prepare, stop };
 }
 
 async function createDirectory(client: Nfs4Client, name: string, victim: OpenFile) {

@@ -34,6 +34,8 @@ import type { Trial } from "./trial.ts";
 const { compound } = NFS4.procedures;
 const NAMES = Object.keys(OPERATIONS) as OperationName[];
 const SESSIONLESS = ["exchangeId", "createSession", "destroySession", "destroyClientid"];
+/** The server answers a retransmission of these even after their session has ended. */
+const REPLAYABLE = ["create", "link", "remove", "rename"];
 /** These errors can be returned before the operation's own code runs. */
 const DISPATCH_ERRORS: readonly Status[] = [
   "OP_NOT_IN_SESSION",
@@ -120,6 +122,12 @@ class CompoundFuzzer {
     if (isIntact)
       deepStrictEqual([name, result?.status], [name, name === "setSsv" ? "INVAL" : "OK"]);
     if (result !== undefined) await this.#followSlot(trial.bytes, args, result);
+    if (REPLAYABLE.includes(name) && randomChance(prng, 0.5)) {
+      await this.server.client.send([op.destroySession(live)]);
+      this.#live = undefined;
+      const replayed = await this.#send(trial.bytes);
+      if (isIntact) deepStrictEqual(replayed?.status, "OK");
+    }
     await this.server.bystander.checkData();
     if (!live.isReclaim) await this.server.bystander.checkLockIsExclusive();
     const { status, results = [] } = result ?? {};
