@@ -12,6 +12,7 @@ import { filesBench } from "./cluster/files.ts";
 import { growthBench } from "./cluster/growth.ts";
 import { healingBench } from "./cluster/healing.ts";
 import { isolationBench } from "./cluster/isolation.ts";
+import { manyFileSystemsBench } from "./cluster/many-file-systems.ts";
 import { paxosBench } from "./cluster/paxos.ts";
 import { peersBench } from "./cluster/peers.ts";
 import { reclaimBench } from "./cluster/reclaim.ts";
@@ -57,6 +58,7 @@ export const BENCHES: readonly Bench[] = [
   swiftBench,
   volumesBench,
   filesBench,
+  manyFileSystemsBench,
   isolationBench,
   fairnessBench,
   tlsBench,

@@ -9,7 +9,7 @@ import type { Caller } from "../core/types.ts";
 import type { Call, Peer } from "../rpc/service.ts";
 import { CLIENT_ID_SIZE } from "../store/reply-cache.ts";
 import type { ByteString, Inode } from "../store/schema.ts";
-import type { ExportOptions } from "./exports.ts";
+import type { Export, ExportOptions } from "./exports.ts";
 import { ACCESS } from "./protocol.ts";
 
 const FIRST_UNPRIVILEGED_PORT = 1_024;
@@ -28,6 +28,27 @@ export function allowsHost({ clients }: ExportOptions, host: string): boolean {
     matchers.set(clients, matches);
   }
   return matches(host);
+}
+
+const mergedRules = new WeakMap<readonly Export[], ExportOptions[]>();
+
+/** Returns a few rules that together admit the same peers as all the exports. */
+export function mergeAccessRules(exports: readonly Export[]): ExportOptions[] {
+  const cached = mergedRules.get(exports);
+  if (cached !== undefined) return cached;
+  const byPortCheck = new Map<string, { options: ExportOptions; clients: Set<string> }>();
+  for (const { options } of exports) {
+    const key = `${options.requiresPrivilegedPort} ${options.trustsLoopback}`;
+    const rule = byPortCheck.get(key) ?? { options, clients: new Set() };
+    for (const client of options.clients) rule.clients.add(client);
+    byPortCheck.set(key, rule);
+  }
+  const rules = Array.from(byPortCheck.values(), ({ options, clients }) => ({
+    ...options,
+    clients: [...clients],
+  }));
+  mergedRules.set(exports, rules);
+  return rules;
 }
 
 /** Only root can bind a privileged port, so other users of a host cannot claim another's ID. */

@@ -49,7 +49,7 @@ export interface Export {
 export interface ExportTable {
   findByName(name: string): Export | undefined | Promise<Export | undefined>;
   findById(id: string): Export | undefined | Promise<Export | undefined>;
-  /** Returns the exports that are currently known. It is called for every new connection. */
+  /** Returns the known exports. Reuse the array only until they or their options change. */
   list(): readonly Export[];
   /** Waits until this server may answer. A new table ends the sessions of the previous one. */
   state(): StateTable | Promise<StateTable>;

@@ -8,7 +8,7 @@ import { registerPrograms } from "../rpc/rpcbind.ts";
 import { RpcServer, type RpcServerOptions } from "../rpc/server.ts";
 import { type Call, createService, type Service } from "../rpc/service.ts";
 import { ROOT_INO } from "../store/schema.ts";
-import { allowsHost, allowsPeer, callerOf } from "./access.ts";
+import { allowsHost, allowsPeer, callerOf, mergeAccessRules } from "./access.ts";
 import { toFailure } from "./context.ts";
 import type { ExportTable } from "./exports.ts";
 import { signerOf } from "./handles.ts";
@@ -30,9 +30,9 @@ export class NfsServer extends RpcServer {
         createMountService(exports),
       ],
       isAuthorized(host) {
-        const known = exports.list();
+        const known = mergeAccessRules(exports.list());
         // After a failover, clients can reconnect before the exports are known.
-        return known.length === 0 || known.some(({ options }) => allowsHost(options, host));
+        return known.length === 0 || known.some((options) => allowsHost(options, host));
       },
       ...options,
     });

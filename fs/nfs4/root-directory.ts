@@ -1,7 +1,7 @@
 /** The read-only directory that contains the file systems a peer may mount (RFC 8881, section 7). */
 import type { Clock } from "../../cluster/base/clock.ts";
 import { buildInode } from "../core/inodes.ts";
-import { allowsPeer } from "../nfs/access.ts";
+import { allowsPeer, mergeAccessRules } from "../nfs/access.ts";
 import type { Export, ExportTable } from "../nfs/exports.ts";
 import { fsidOf, signerOf } from "../nfs/handles.ts";
 import type { Peer } from "../rpc/service.ts";
@@ -29,7 +29,8 @@ export function rootInode(clock: Clock): Inode {
 }
 
 export async function mayMountAny(exports: ExportTable, peer: Peer): Promise<boolean> {
-  const isAllowed = () => exports.list().some(({ options }) => allowsPeer(options, peer));
+  const isAllowed = () =>
+    mergeAccessRules(exports.list()).some((options) => allowsPeer(options, peer));
   if (isAllowed()) return true;
   // A failed lookup refreshes the list, which may lack a file system that has just been created.
   await exports.findByName("");

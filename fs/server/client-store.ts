@@ -1,5 +1,6 @@
 /** Stores the records of a group's NFSv4 clients in the catalog object (invariant F11). */
 import { coalesce } from "../../cluster/base/concurrency.ts";
+import { ClusterError } from "../../cluster/base/error.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import type { ObjectStep } from "../../cluster/message/osd-op.ts";
 import { decode, encode, map, record, str, tryDecode, u32 } from "../../cluster/wire/codec.ts";
@@ -23,6 +24,14 @@ export const storedClient = versioned(
     moveCounts: map(str, u32, { max: MAX_FILE_SYSTEMS_PER_CLIENT }),
   }),
 );
+
+/** For a server without a tenure. It saves no record, so no state can be granted. */
+export const VACANT_STORE: ClientRecordStore = {
+  load: async () => ({ records: new Map(), isComplete: true }),
+  save: () => Promise.reject(new ClusterError("INTERRUPTED", "the server has no tenure")),
+  delete: async () => {},
+  waitForLease: () => undefined,
+};
 
 export interface ClientStoreOptions extends Pick<ClientRecordStore, "waitForLease"> {
   readonly group: ServerGroup;

@@ -14,10 +14,11 @@ import { CatalogFollower, type CatalogUpdate } from "../catalog/catalog-follower
 import { FileSystems } from "../catalog/file-systems.ts";
 import { type FileSystemRecord, LEASE_MS } from "../catalog/record.ts";
 import type { ExportTable } from "../nfs/exports.ts";
-import type { StateTable } from "../state/state-table.ts";
+import { StateTable } from "../state/state-table.ts";
 import { FileError } from "../store/errors.ts";
 import { StoreBudget } from "../store/store-budget.ts";
 import { Backoff } from "./backoff.ts";
+import { VACANT_STORE } from "./client-store.ts";
 import { type ExportContext, MAX_WAIT_MS, ServedExport } from "./served-export.ts";
 import { type ServerContext, Tenure } from "./tenure.ts";
 
@@ -46,6 +47,8 @@ export class CatalogExports implements ExportTable {
   readonly #backoff = new Backoff();
   #pollers: { readonly catalog: Poller; readonly removals: Poller } | undefined;
   #tenure: Tenure | undefined;
+  /** Stands in until there is a file system, so that mounts fail instead of waiting. */
+  #vacantState: Promise<StateTable> | undefined;
   #list: readonly ServedExport[] | undefined;
   #startedReadCount = 0;
   #lastRead: { readonly number: number; readonly error?: unknown } = { number: 0 };
@@ -145,6 +148,7 @@ export class CatalogExports implements ExportTable {
     this.#pollers?.catalog.stop();
     this.#pollers?.removals.stop();
     this.#tenure?.abandon();
+    this.#closeVacantState();
     this.#readEnded.wakeAll();
     this.#tenureChanged.wakeAll();
     for (const each of this.#byId.values()) this.#forget(each, reason);
@@ -163,11 +167,26 @@ export class CatalogExports implements ExportTable {
 
   async #waitForState(): Promise<StateTable> {
     if (this.#tenure === undefined) await this.#refresh();
+    if (this.#tenure === undefined && this.#byId.size === 0) {
+      const { environment, leaseMs } = this.#context;
+      this.#vacantState ??= StateTable.load({
+        ...environment,
+        store: VACANT_STORE,
+        leaseMs,
+        onReleased: () => {},
+      });
+      return await this.#vacantState;
+    }
     if (this.currentState === undefined)
       await this.#tenureChanged.waitWithTimeout(this.#context.environment.clock, MAX_WAIT_MS);
     this.#closed.signal.throwIfAborted();
     if (this.currentState !== undefined) return this.currentState;
     throw new ClusterError("TIMEOUT", `the takeover did not finish in ${MAX_WAIT_MS} ms`);
+  }
+
+  #closeVacantState(): void {
+    void this.#vacantState?.then((state) => state.close());
+    this.#vacantState = undefined;
   }
 
   async #poll(): Promise<void> {
@@ -248,6 +267,7 @@ export class CatalogExports implements ExportTable {
     const { environment, group, onTenureFailure } = this.#context;
     const { clock, log } = environment;
     let hasStarted = false;
+    this.#closeVacantState();
     this.#backoff.onAttempt(clock.nowMs());
     return new Tenure({
       ...this.#context,

@@ -36,7 +36,7 @@ export class WriteFence {
     return this.#unsettled.size === 0;
   }
 
-  /** Writes a new object. After a timeout, do not use or delete the object until the next tenure. */
+  /** Writes a new object. After a timeout, do not use or delete the object until the next open. */
   create(address: ObjectAddress, steps: readonly ObjectStep[], data: Uint8Array) {
     return this.#send(address, 0, steps, data);
   }

@@ -21,6 +21,8 @@ import { type Codec, decode, encode } from "../../cluster/wire/codec.ts";
 import { CodecError } from "../../cluster/wire/codec-error.ts";
 import { Reader } from "../../cluster/wire/reader.ts";
 import { fileSystemRecord } from "../../fs/catalog/record.ts";
+import { groupRecord } from "../../fs/catalog/server-group.ts";
+import { storedClient } from "../../fs/server/client-store.ts";
 import { nfsCandidate } from "../../fs/server/link-check.ts";
 import { inodeCodec } from "../../fs/store/schema.ts";
 import { storedImport } from "../../gateway/import/settings.ts";
@@ -73,6 +75,7 @@ const RECORDS: Record<string, Codec<unknown>> = {
   epochRecord,
   expiryCodec,
   fileSystemRecord,
+  groupRecord,
   hostRecord,
   indexEntryCodec,
   infoCodec: pgInfo,
@@ -97,6 +100,7 @@ const RECORDS: Record<string, Codec<unknown>> = {
   reservationRecord,
   shardHeader,
   storedClass,
+  storedClient,
   storedImport,
   storedLifecycle,
   storedReplication,

@@ -70,10 +70,13 @@ describe("removal", () => {
 
   test("fences a server that does not respond", async () => {
     const { fixture, fileSystems, cluster, first } = await startServing();
+    const clients = await fixture.readClients();
+    // The fake cluster checks its blocklist before a pause, so the checkpoint has to finish first.
+    await fixture.advanceClock(6_000);
     void first.objects.pauseAfter(0);
     const record = await fileSystems.startRemoval("home");
     await fixture.until(fileSystems.finishRemoval(record));
-    expect([...cluster.blocklist]).toEqual([record.owner?.client]);
+    expect([...cluster.blocklist]).toEqual(clients);
     await fixture.advanceClock(10_000);
     first.objects.resume();
     await fixture.advanceClock(10_000);

@@ -26,7 +26,7 @@ import { type Server, ServerFixture } from "../server/fixture.ts";
 const HOME = { kind: "file-system", name: "home" } as const;
 const CATALOG = { kind: "catalog", name: "file-systems" } as const;
 const CATALOG_ADDRESS = { pool: INDEX_POOL, object: "catalog" };
-/** Shard 0 has /, /a and /d/b. Shard 1 has /d and /c. The data objects are 0, 1 and 128. */
+/** Shard 0 has /, /a and /d/b. Shard 1 has /d and /c. The data objects are 0, 1 and 2. */
 const FILES = { "/a": "a", "/c": "c", "/d/b": "b" };
 const FILE_C = 4_097;
 
@@ -168,7 +168,7 @@ class Fixture extends ServerFixture {
 test("lost data is named by every link, and stays an error until the file is removed", async () => {
   const f = await Fixture.create();
   await f.call((fs) => fs.link(ROOT, FILE_C, at("link")));
-  await f.lose(dataAddress(f.record, 128));
+  await f.lose(dataAddress(f.record, 2));
   await f.repair();
   expect(await f.check()).toEqual(["/c", "/link"]);
   expect(await f.readTree()).toEqual({ ...FILES, "/c": "IO", "/link": "IO" });
@@ -183,7 +183,7 @@ describe("a lost shard", () => {
     "/c": "IO",
     "/d": "IO",
     "/lost+found/inode-3": "b",
-    "/lost+found/object-128": "c",
+    "/lost+found/object-2": "c",
   };
 
   test("damages only its own paths, and its orphans go to lost+found", async () => {
@@ -191,10 +191,9 @@ describe("a lost shard", () => {
     await f.lose(shardAddress(f.record, 1));
     expect(await f.readTree()).toEqual({ "/a": "a", "/c": "IO", "/d": "IO" });
     expect(f.reportDamage).toHaveBeenCalledWith(HOME, expect.any(String));
-    expect(await f.check()).toEqual(["/c", "/d", "<inode 3>", "<object 128>"]);
-    const { owner } = await f.fileSystems.require("home");
+    expect(await f.check()).toEqual(["/c", "/d", "<inode 3>", "<object 2>"]);
     await f.repair();
-    expect([...f.cluster.blocklist]).toEqual([owner?.client]);
+    expect([...f.cluster.blocklist]).toEqual([]);
     expect(await f.readTree()).toEqual(SALVAGED);
     expect(await f.check()).toEqual(["/c", "/d"]);
     await f.call((fs) => fs.remove(ROOT, at("d")));
@@ -272,10 +271,10 @@ describe("a lost journal", () => {
     await f.lose(journalAddress(f.record));
     await expect(f.make("late")).rejects.toMatchObject({ code: "INTERRUPTED" });
     expect(f.reportDamage).toHaveBeenCalledWith(HOME, expect.any(String));
-    expect(await f.check()).toEqual(["<object 257>", "all"]);
+    expect(await f.check()).toEqual(["<object 5>", "all"]);
     await f.repair();
     await f.advanceClock(10_000);
-    expect(await f.readTree()).toEqual({ ...FILES, "/e": "e", "/lost+found/object-257": "recent" });
+    expect(await f.readTree()).toEqual({ ...FILES, "/e": "e", "/lost+found/object-5": "recent" });
     expect(await f.check()).toEqual([]);
   });
 
@@ -321,11 +320,11 @@ test("a server waits for a slow repair, and evicts one that has crashed", async 
   void f.objects.pauseAfter(0);
   void f.startRepair(client);
   await f.advanceClock(REPAIR_TIMEOUT_MS + 10_000);
-  expect(f.cluster.blocklist.size).toBe(1);
+  expect(f.cluster.blocklist.size).toBe(0);
   void client.pauseAfter(0);
   await f.advanceClock(REPAIR_TIMEOUT_MS);
   expect(await f.readTree()).toEqual(FILES);
-  expect(f.cluster.blocklist.size).toBe(2);
+  expect(f.cluster.blocklist.size).toBe(1);
 });
 
 describe("a lost catalog", () => {

@@ -7,7 +7,7 @@ import { encodeKey, journalAddress, ROOT_INO, shardAddress } from "../../../fs/s
 import { FakeClient } from "../../gateway/store/fake-cluster.ts";
 import { LAYOUT, MemoryStorage, ROOT, skipToNextShard } from "./fixture.ts";
 
-/** /a is in shard 0 and data object 0. /b is in shard 1 and data object 128. */
+/** /a is in shard 0 and data object 0. /b is in shard 1 and data object 2. */
 const A = 2;
 const B = 4_096;
 const TIMEOUT = { code: "TIMEOUT" };
@@ -62,17 +62,14 @@ beforeEach(async () => {
   await open();
 });
 
-test.each(["test.data.128", "test.shard.1"])(
-  "a timed-out read of %s fails alone",
-  async (object) => {
-    down = { object };
-    await expect(read(B)).rejects.toMatchObject(TIMEOUT);
-    expect(await read(A)).toBe("a");
-    down = undefined;
-    expect(await read(B)).toBe("b");
-    expect(storage.damage).toEqual([]);
-  },
-);
+test.each(["test.data.2", "test.shard.1"])("a timed-out read of %s fails alone", async (object) => {
+  down = { object };
+  await expect(read(B)).rejects.toMatchObject(TIMEOUT);
+  expect(await read(A)).toBe("a");
+  down = undefined;
+  expect(await read(B)).toBe("b");
+  expect(storage.damage).toEqual([]);
+});
 
 test("a timed-out write cannot overwrite a later one", async () => {
   for (const text of ["first", "second"]) {
@@ -89,7 +86,7 @@ test("a timed-out write cannot overwrite a later one", async () => {
 
 test("a timed-out creation prevents a clean release, and does not leak", async () => {
   const ino = await create("c");
-  down = { object: "test.data.256" };
+  down = { object: "test.data.4" };
   await expect(write(ino, "c")).rejects.toMatchObject(TIMEOUT);
   await write(ino, "c");
   down = undefined;
@@ -98,11 +95,11 @@ test("a timed-out creation prevents a clean release, and does not leak", async (
   await expect(fs.close()).rejects.toMatchObject(TIMEOUT);
   await open();
   await advance(3);
-  expect(listData()).toEqual(["test.data.0", "test.data.128", "test.data.257"]);
+  expect(listData()).toEqual(["test.data.0", "test.data.2", "test.data.5"]);
 });
 
 test("a refused write avoids the PG if it can, and otherwise can be repeated", async () => {
-  down = { object: "test.data.256", refuses: true };
+  down = { object: "test.data.4", refuses: true };
   await write(await create("c"), "c");
   down = { object: "test.data.0", refuses: true };
   const overwrite = () => fs.write({ callId: "1", ...ROOT }, A, 0, Buffer.from("x"));

@@ -1,9 +1,13 @@
 /** NFS server processes with a credential of the role nfs, on a cluster in this process. */
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import { processIo } from "../../../client/service-connection.ts";
+import { utf8 } from "../../../cluster/base/bytes.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import { readRegistrations } from "../../../cluster/coordination/registration.ts";
 import { MAX_FILE_SYSTEMS } from "../../../cluster/map/pool-info.ts";
+import { encode } from "../../../cluster/wire/codec.ts";
+import { FileSystems } from "../../../fs/catalog/file-systems.ts";
+import { fileSystemRecord } from "../../../fs/catalog/record.ts";
 import { FileSystemConnection } from "../../../fs/connect/connect.ts";
 import { SecureCluster } from "../../cluster/auth/secure-cluster.ts";
 import { spawnKelp } from "../../support/cluster/daemon.ts";
@@ -100,10 +104,23 @@ test("a mount survives kill -9, and a paused server does not answer when it resu
 
 test("concurrent creates do not exceed the limit", async () => {
   const { fileSystems } = connection;
-  for (let index = 2; index < MAX_FILE_SYSTEMS; index++) await fileSystems.create(`fs${index}`);
-  await Promise.allSettled([..."abcdef"].map((name) => fileSystems.create(name)));
+  const record = await fileSystems.create("first");
+  const entries = Array.from({ length: MAX_FILE_SYSTEMS - 3 }, (_, index) => ({
+    key: utf8(`fs${index}`),
+    value: encode(fileSystemRecord, { ...record, name: `fs${index}`, id: `${index}` }),
+  }));
+  // Like the catalog of an earlier build, this one has no count.
+  await fileSystems.catalog.operate([
+    { type: "setOmapValues", entries },
+    { type: "removeAttributes", names: ["count"] },
+  ]);
+  await Promise.allSettled(
+    [..."abcdef"].map((name) => new FileSystems(connection.environment).create(name)),
+  );
   expect(await fileSystems.list()).toHaveLength(MAX_FILE_SYSTEMS);
   await expectRejection(fileSystems.create("g"), "INVALID", "remove one first");
+  await fileSystems.finishRemoval(await fileSystems.startRemoval("first"));
+  await fileSystems.create("g");
 });
 
 test("reports the free space of a pool, and that it is full", async () => {

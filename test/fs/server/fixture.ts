@@ -8,6 +8,7 @@ import { PATHS } from "../../../cluster/coordination/paths.ts";
 import { ensurePath } from "../../../cluster/zookeeper/recipe/ensure-path.ts";
 import type { FileSystemEnvironment } from "../../../fs/catalog/environment.ts";
 import { FileSystems } from "../../../fs/catalog/file-systems.ts";
+import { ServerGroup } from "../../../fs/catalog/server-group.ts";
 import { ReadAheadBudget } from "../../../fs/core/read-ahead.ts";
 import { GroupMember } from "../../../fs/server/group-member.ts";
 import { PageCache } from "../../../fs/store/page-cache.ts";
@@ -34,9 +35,9 @@ export class ServerFixture extends ClientFixture {
   outage: PgUnavailableError | undefined;
   /** The OSDs that each server cannot connect to. */
   readonly disconnectedOsds = new Map<string, PeerName[]>();
-  readonly fileSystems = new FileSystems(
-    this.createEnvironment("operator", new FakeClient(this.cluster.objects)),
-  );
+  readonly #operator = this.createEnvironment("operator", new FakeClient(this.cluster.objects));
+  readonly fileSystems = new FileSystems(this.#operator);
+  readonly group = new ServerGroup(this.#operator, "default");
   readonly #failures: unknown[] = [];
 
   constructor() {
@@ -52,7 +53,7 @@ export class ServerFixture extends ClientFixture {
     await this.start(address);
     const zookeeper = this.client({ servers: address, renews: true });
     const objects = new FakeClient(this.cluster.objects);
-    const onFailedChange = vi.fn();
+    const [onFailedChange, onTenureFailure] = [vi.fn(), vi.fn()];
     const member = new GroupMember({
       zookeeper,
       environment: { ...this.createEnvironment(name, objects), ...overrides },
@@ -64,6 +65,7 @@ export class ServerFixture extends ClientFixture {
       leaseMs: () => 20_000,
       fail: (error) => this.#failures.push(error),
       onFailedChange,
+      onTenureFailure,
       listen: async () => {
         if (this.ports.has(endpoint)) throw new ClusterError("CANNOT_LISTEN", "the port is in use");
         this.ports.set(endpoint, name);
@@ -71,7 +73,19 @@ export class ServerFixture extends ClientFixture {
       },
     });
     await this.until(member.started());
-    return { member, zookeeper, objects, onFailedChange, disconnect: () => this.kill(address) };
+    return {
+      member,
+      zookeeper,
+      objects,
+      onFailedChange,
+      onTenureFailure,
+      disconnect: () => this.kill(address),
+    };
+  }
+
+  /** Returns the OSD clients of the current tenure. */
+  async readClients() {
+    return (await this.group.read())?.tenure?.clients;
   }
 
   /** Waits until the server is active, and looks up an export. */

@@ -107,13 +107,13 @@ describe("failover", () => {
   });
 
   test("a successor that stops during the lease wait does not release", async () => {
-    const { fixture, fileSystems, cluster, first, ino } = await startServing();
+    const { fixture, cluster, first, ino } = await startServing();
     const second = await fixture.addServer("b");
     const third = await fixture.addServer("c");
     void first.objects.pauseAfter(0);
     await depose(fixture, first);
     await fixture.advanceClock(1_000);
-    expect((await fileSystems.require("home")).owner?.server).toBe("b");
+    expect((await fixture.group.read())?.tenure?.server).toBe("b");
     await fixture.until(second.member.stop());
     expect(await measureTakeoverMs(fixture, third, ino)).toBeGreaterThan(LEASE_MS);
     expect(cluster.blocklist.size).toBe(2);
@@ -232,24 +232,15 @@ describe("failover", () => {
         ? { type: "failed", failure: { code: "UNFOUND", step: 0, detail: "" } }
         : await operate(address, steps, options);
     await fixture.advanceClock(180_000);
-    expect(cluster.blocklist.size).toBeGreaterThan(3);
-    expect(cluster.blocklist.size).toBeLessThan(12);
+    expect(first.onTenureFailure.mock.calls.length).toBeGreaterThan(3);
+    expect(first.onTenureFailure.mock.calls.length).toBeLessThan(12);
+    expect(cluster.blocklist.size).toBe(0);
   });
 
   test("the only server fails to start if it cannot listen", async () => {
     const fixture = new ServerFixture();
     fixture.ports.set("a", "another program");
     await expectRejection(fixture.addServer("a"), "CANNOT_LISTEN");
-  });
-
-  test("after an unknown outcome, the server fences its own client and reopens", async () => {
-    const { fixture, fileSystems, cluster, first, ino } = await startServing();
-    const { owner } = await fileSystems.require("home");
-    const old = await fixture.open(first);
-    first.objects.dropResponseTo((steps) => steps.some(({ type }) => type === "setOmapValues"));
-    await expectRejection(fixture.until(old.setAttributes(ROOT, ino, { mode: 1 })), "INTERRUPTED");
-    expect(await measureTakeoverMs(fixture, first, ino)).toBeLessThan(5_000);
-    expect([...cluster.blocklist]).toEqual([owner?.client]);
   });
 
   test("a file system that cannot be opened is retried with backoff, and affects no other", async () => {
@@ -264,7 +255,8 @@ describe("failover", () => {
     const healthy = await fixture.open(first);
     await expectRejection(fixture.open(first, "broken"), "TIMEOUT");
     await fixture.advanceClock(120_000);
-    expect(cluster.blocklist.size).toBeLessThan(10);
+    expect(cluster.blocklist.size).toBe(0);
+    expect(first.onTenureFailure.mock.calls.length).toBeLessThan(10);
     expect(await fixture.open(first)).toBe(healthy);
     first.objects.operate = operate;
     await fixture.advanceClock(10_000);

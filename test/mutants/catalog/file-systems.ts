@@ -3,6 +3,7 @@ import type { Mutant } from "../mutant.ts";
 const directed = (title: string) => ({ test: "test/sim/invariants/file-systems.test.ts", title });
 const unit = (title: string) => ({ test: "test/fs/core/file-system.test.ts", title });
 const stalled = (title: string) => ({ test: "test/fs/core/unavailable.test.ts", title });
+const tenure = (title: string) => ({ test: "test/fs/server/tenure.test.ts", title });
 const repair = (title: string) => ({ test: "test/fs/check/repair.test.ts", title });
 
 export const FILE_SYSTEM_MUTANTS: readonly Mutant[] = [
@@ -59,9 +60,57 @@ export const FILE_SYSTEM_MUTANTS: readonly Mutant[] = [
     name: "file-systems/fence-epoch-not-recorded",
     invariant: "F2: A successor's requests carry the epoch that fenced its predecessor.",
     file: "fs/server/tenure.ts",
-    find: "laterEpoch(current.fenceEpoch, epoch)",
-    replace: "current.fenceEpoch",
+    find: "await this.client.waitForEpoch(record.fenceEpoch);",
+    replace: "",
     killedBy: directed("a late write"),
+  },
+  {
+    name: "file-systems/last-opener-not-fenced",
+    invariant: "F2: A predecessor is fenced even if the group record is lost.",
+    file: "fs/catalog/holds.ts",
+    find: "await blocklist(opener.client)",
+    replace: "record.fenceEpoch",
+    killedBy: tenure("corrupt group record"),
+  },
+  {
+    name: "file-systems/holder-not-evicted",
+    invariant: "F2: A holder that does not release a file system is fenced.",
+    file: "fs/catalog/holds.ts",
+    find: "evict(environment, group, seen, seen.tenure.server)",
+    replace: "group.release(seen.tenure.id)",
+    killedBy: { test: "test/fs/catalog/file-systems.test.ts", title: "does not respond" },
+  },
+  {
+    name: "file-systems/reopened-without-fencing",
+    invariant: "F6: A write of unknown outcome is fenced before its file system reopens.",
+    file: "fs/server/activation.ts",
+    find: "this.#unsettledCount > 0",
+    replace: "this.#unsettledCount < 0",
+    killedBy: tenure("journal timeout"),
+  },
+  {
+    name: "file-systems/suspect-clients-reclaim",
+    invariant: "F2: Client records that may have reverted are discarded.",
+    file: "fs/catalog/server-group.ts",
+    find: "isIntact ? [] : [discard]",
+    replace: "[]",
+    killedBy: tenure("checked loss"),
+  },
+  {
+    name: "file-systems/reverted-group-renews",
+    invariant: "F2: A tenure ends if its record reverts.",
+    file: "fs/server/tenure.ts",
+    find: "seen.revision < (written?.revision ?? 0)",
+    replace: "seen.revision < 0",
+    killedBy: tenure("reverts under"),
+  },
+  {
+    name: "file-systems/reclaim-after-move",
+    invariant: "F2: No client reclaims in a file system that has moved.",
+    file: "fs/catalog/file-systems.ts",
+    find: "(record.moveCount ?? 0) + 1",
+    replace: "0",
+    killedBy: tenure("move back"),
   },
   {
     name: "file-systems/reply-journaled-separately",
@@ -114,7 +163,7 @@ export const FILE_SYSTEM_MUTANTS: readonly Mutant[] = [
   {
     name: "file-systems/lost-journal-recreated",
     invariant: "F4: A lost journal does not restart the object numbers.",
-    file: "fs/server/tenure.ts",
+    file: "fs/server/activation.ts",
     find: "isInitialized: true",
     replace: "isInitialized: false",
     killedBy: { test: "test/fs/server/server.test.ts", title: "replace a lost journal" },
