@@ -48,6 +48,7 @@ export function registerWithRpcbind(boundAddress: string): Promise<() => Promise
 
 /** The memory reserved for a list of exports. */
 const EXPORT_LIST_COST = 1 << 20;
+const LIST_ITEM_OVERHEAD = 16;
 
 function createMountService(exports: ExportTable): Service {
   const ignore = { run: async () => ({}) };
@@ -59,14 +60,22 @@ function createMountService(exports: ExportTable): Service {
     umntall: ignore,
     export: {
       run: async (_, { peer }) => ({
-        exports: exports
-          .list()
-          .filter(({ options }) => allowsHost(options, peer.host))
-          .map(({ name, options }) => ({ path: `/${name}`, clients: options.clients })),
+        exports: [...listExports(exports, peer.host)],
       }),
       resultCost: () => EXPORT_LIST_COST,
     },
   });
+}
+
+/** The protocol has no paging, so a list that exceeds its reserved memory is cut off. */
+function* listExports(exports: ExportTable, host: string) {
+  let size = 0;
+  for (const { name, options } of exports.list()) {
+    if (!allowsHost(options, host)) continue;
+    for (const text of [name, ...options.clients]) size += text.length + LIST_ITEM_OVERHEAD;
+    if (size > EXPORT_LIST_COST) return;
+    yield { path: `/${name}`, clients: options.clients };
+  }
 }
 
 /** Resolves `/NAME/DIRECTORY/...` with the caller's permissions, without following symlinks. */

@@ -15,7 +15,7 @@ import type { FileSystem } from "../core/file-system.ts";
 import type { Capacity, Export, ExportOptions } from "../nfs/exports.ts";
 import { FileError } from "../store/errors.ts";
 import { RETENTION_MS } from "../store/reply-cache.ts";
-import { type Counters, journalAddress } from "../store/schema.ts";
+import { type Counters, INITIAL_COUNTERS, journalAddress } from "../store/schema.ts";
 import { Activation, type ActivationContext } from "./activation.ts";
 import { Backoff } from "./backoff.ts";
 import type { Tenure } from "./tenure.ts";
@@ -81,8 +81,9 @@ export class ServedExport implements Export {
     return this.#activation?.fileSystem;
   }
 
-  /** The last known counters. Undefined until this server has opened the file system. */
+  /** The last known counters. Undefined if only other servers have opened the file system. */
   get usage(): Counters | undefined {
+    if (!this.#record.isInitialized) return INITIAL_COUNTERS;
     return this.#activation?.usage ?? this.#lastUsage;
   }
 
@@ -193,6 +194,7 @@ export class ServedExport implements Export {
     failures.delete(this.id);
     try {
       await tenure.runTask(this.id, release);
+      environment.log.info(`stopped serving file system ${this.name}`);
       await refresh();
     } catch (error) {
       if (tenure.state) environment.log.warn(`cannot release file system ${this.name}`, { error });
