@@ -113,6 +113,24 @@ export class RecordCatalog<Entry extends CatalogRecord> {
       yield decode(this.#codec, value);
   }
 
+  /** Returns up to `limit` records whose names start with `prefix`. `next` is the next `after`. */
+  async listPage(
+    prefix: string,
+    after: string,
+    limit: number,
+  ): Promise<{ records: Entry[]; next?: string | undefined }> {
+    const isFirstPage = after < prefix;
+    // `list` starts after a name, so it would miss a record whose name is the prefix itself.
+    const exact = isFirstPage ? await this.read(prefix) : undefined;
+    const records: Entry[] = exact === undefined ? [] : [exact];
+    for await (const record of this.list(isFirstPage ? prefix : after)) {
+      if (!record.name.startsWith(prefix)) break;
+      if (records.length === limit) return { records, next: records.at(-1)?.name };
+      records.push(record);
+    }
+    return { records };
+  }
+
   /** Yields the omap entries in a range. */
   async *scan(
     { from, until }: { readonly from: Uint8Array; readonly until: Uint8Array },

@@ -33,6 +33,7 @@ import {
   exitMaintenance,
   listHosts,
 } from "../operations/hosts.ts";
+import { evictNfsClient, listNfsClients } from "../operations/nfs-clients.ts";
 import {
   bindIdentity,
   listProviders,
@@ -192,10 +193,9 @@ function addVolumeChanges(routes: RouteContext): void {
   );
 }
 
-function addFileSystemRoutes(routes: RouteContext): void {
-  const { context } = routes;
+function limitOperations() {
   let runningCount = 0;
-  const respond = (run: () => Promise<unknown>) => {
+  return (run: () => Promise<unknown>) => {
     if (runningCount >= MAX_FILE_SYSTEM_OPERATIONS) {
       const message = `${runningCount} file system requests are in progress. Try again later.`;
       throw new OperationError("OVERLOADED", message);
@@ -203,6 +203,11 @@ function addFileSystemRoutes(routes: RouteContext): void {
     runningCount += 1;
     return run().finally(() => runningCount--);
   };
+}
+
+function addFileSystemRoutes(routes: RouteContext): void {
+  const { context } = routes;
+  const respond = limitOperations();
   /** The IDs of the file systems whose objects this process is deleting. */
   const removals = new Set<string>();
   const remove = (run: () => Promise<FileSystemRecord>) =>
@@ -226,4 +231,7 @@ function addFileSystemRoutes(routes: RouteContext): void {
     output: fileSystemEntry,
     respond: (run) => respond(() => remove(run)),
   });
+  // These have their own limits, so that requests to a stuck server do not block the other routes.
+  addRoute(routes, "GET /v1/nfs-clients", listNfsClients, { respond: limitOperations() });
+  addRoute(routes, "DELETE /v1/nfs-clients/:id", evictNfsClient, { respond: limitOperations() });
 }

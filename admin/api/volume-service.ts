@@ -34,16 +34,8 @@ export class VolumeService {
   async list({ prefix = "", after = "" }): Promise<VolumePage> {
     const { catalog } = await this.#open();
     const map = await this.#readMap();
-    const isFirstPage = after < prefix;
-    // `list` starts after a name, so it would miss a volume whose name is the prefix itself.
-    const exact = isFirstPage ? await catalog.read(prefix) : undefined;
-    const volumes = exact === undefined ? [] : [this.#toEntry(exact, map)];
-    for await (const volume of catalog.list(isFirstPage ? prefix : after)) {
-      if (!volume.name.startsWith(prefix)) break;
-      if (volumes.length === PAGE_SIZE) return { volumes, next: volumes.at(-1)?.name };
-      volumes.push(this.#toEntry(volume, map));
-    }
-    return { volumes };
+    const { records, next } = await catalog.listPage(prefix, after, PAGE_SIZE);
+    return { volumes: records.map((volume) => this.#toEntry(volume, map)), next };
   }
 
   async describe(name: string): Promise<Omit<VolumeDetail, "urls">> {

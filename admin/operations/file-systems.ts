@@ -11,8 +11,12 @@ import { count, json, noExtraProperties, optionalText } from "../view/json-schem
 import { type OperationContext, openService, perSession } from "./context.ts";
 import { defineOperation } from "./operation.ts";
 
+/** Each entry of a page costs one read of its usage. */
+const PAGE_SIZE = 64;
+
 const allow = ["apiAdmin", "nfs"] as const;
 const name = json.string({ minLength: 1, maxLength: 128 });
+const partialName = json.optional(json.string({ maxLength: 128 }));
 const root = json.object(json.partial({ uid: count, gid: count, mode: count }), {
   ...noExtraProperties,
   description: "The owner and mode of the root directory.",
@@ -24,17 +28,21 @@ export const listFileSystems = defineOperation({
   name: "fs.list",
   summary: "List file systems",
   allow,
-  input: {},
+  input: { prefix: partialName, after: partialName },
   output: fileSystemList,
-  async run(context) {
+  async run(context, { prefix = "", after = "" }) {
     const connection = await openFileSystems(context);
     const servers = await readRegistrations(context.session.client, "nfs");
     const endpoint = await tryReadEndpoint(context.session.client);
-    const records = await connection.fileSystems.list();
+    const { records, next } = await connection.fileSystems.catalog.listPage(
+      prefix,
+      after,
+      PAGE_SIZE,
+    );
     const entries = records.map((record) =>
       describeFileSystem(connection, servers, record, endpoint),
     );
-    return { fileSystems: await Promise.all(entries) };
+    return { fileSystems: await Promise.all(entries), next };
   },
   audit: "read-only",
 });

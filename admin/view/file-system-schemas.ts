@@ -1,5 +1,6 @@
 /** The requests and responses of the admin API's file system routes. */
 
+import { CLIENT_STATUSES } from "../../fs/state/types.ts";
 import { count, json, text, timeMs, type View } from "./json-schema.ts";
 import { share } from "./schemas.ts";
 
@@ -53,5 +54,47 @@ const entry = json.object({
 export const fileSystemEntry = share("FileSystem", entry);
 export type FileSystemEntry = View<typeof entry>;
 
-export const fileSystemList = json.object({ fileSystems: json.array(fileSystemEntry) });
+export const fileSystemList = json.object({
+  fileSystems: json.array(fileSystemEntry),
+  next: json.optional(json.string({ description: "Pass as `after` to get the next page." })),
+});
 export type FileSystemList = View<typeof fileSystemList>;
+
+const lock = json.object({
+  fileSystem: text,
+  inode: count,
+  path: json.optional(
+    json.string({
+      description: "Absent if a short search does not find the file, and for the role read-only.",
+    }),
+  ),
+  type: json.enum(["read", "write"]),
+  start: json.string({ description: "The offset of the first byte, as a 64-bit decimal number." }),
+  end: json.optional(
+    json.string({ description: "The offset of the last byte. Absent if the lock has no end." }),
+  ),
+});
+
+const client = json.object({
+  id: text,
+  name: json.string({ description: "Chosen by the client, and not verified." }),
+  address: text,
+  group: text,
+  status: json.enum(CLIENT_STATUSES),
+  idleMs: json.integer({ description: "The time since the last lease renewal." }),
+  fileSystems: json.array(text, {
+    description: "Up to 8 in which it has recently had open files.",
+  }),
+  openCount: count,
+  lockCount: count,
+  locks: json.array(lock, { description: "May be fewer than lockCount." }),
+});
+export const nfsClientEntry = share("NfsClient", client);
+export type NfsClientEntry = View<typeof client>;
+
+export const nfsClientList = json.object({
+  clients: json.array(nfsClientEntry),
+  total: json.integer({ description: "Includes the clients beyond the limit of a listing." }),
+  problems: json.array(text, { description: "One for each group whose clients are unknown." }),
+});
+export type NfsClientList = View<typeof nfsClientList>;

@@ -11,6 +11,7 @@
  *   /kelp/nbd/<name>          live NBD servers
  *   /kelp/nfs/<name>          live NFS servers
  *   /kelp/nfs-group/<group>/...    election of the group's active NFS server
+ *   /kelp/nfs-request/<server>.<id>    an admin request to an NFS server, and then its response
  *   /kelp/dashboard/<name>    the monitors and controllers that serve the dashboard
  *   /kelp/metrics-<role>/<name>    the addresses at which daemons serve metrics
  *   /kelp/sign-in/<name>      dashboard sessions and unused sign-in links
@@ -80,6 +81,7 @@ export const DASHBOARDS_PATH = `${KELP}/dashboard`;
 export const NBD_PATH = `${KELP}/nbd`;
 export const NFS_PATH = `${KELP}/nfs`;
 export const NFS_GROUPS_PATH = `${KELP}/nfs-group`;
+export const NFS_REQUESTS_PATH = `${KELP}/nfs-request`;
 export const BUILDS_PATH = `${KELP}/build`;
 export const SIGN_INS_PATH = `${KELP}/sign-in`;
 export const OIDC_PATH = `${KELP}/oidc`;

@@ -46,6 +46,7 @@ import {
   tabulate,
   textColumn,
 } from "../../output/table.ts";
+import { registerClients } from "./clients.ts";
 
 const CREATE_HELP = `
 By default, a file system belongs to the group "default", has no quota, and is
@@ -60,6 +61,7 @@ export function registerFs(program: Command): void {
     .argument("<fs>", "file system name")
     .action(remove);
   registerReports(fs);
+  registerClients(fs);
   registerMountCommand(fs);
 }
 
@@ -174,11 +176,7 @@ with status 1 if it finds a problem.`;
 function registerReports(fs: Command): void {
   addQueryOptions(subcommand(fs, "ls", "list file systems"))
     .addOption(new Option("--names", "print only names").conflicts("json"))
-    .action(async (flags) => {
-      const { fileSystems: entries } = await perform(flags, listFileSystems, {});
-      const formatNames = () => entries.map(({ name }) => `${name}\n`);
-      await print(flags, entries, flags.names ? formatNames : formatEntries);
-    });
+    .action((flags) => (flags.names ? listNames(flags) : list(flags)));
   addQueryOptions(subcommand(fs, "info", "show a file system's usage, settings and servers"))
     .argument("<fs>", "file system name")
     .action(async (name, flags) =>
@@ -188,6 +186,28 @@ function registerReports(fs: Command): void {
     .argument("<fs>", "file system name")
     .addHelpText("after", CHECK_HELP)
     .action(check);
+}
+
+async function list(flags: MapFlags): Promise<void> {
+  const entries: FileSystemEntry[] = [];
+  await withContext(flags, async (context) => {
+    let after: string | undefined;
+    do {
+      const page = await runOperation(context, listFileSystems, { after });
+      entries.push(...page.fileSystems);
+      after = page.next;
+    } while (after !== undefined);
+  });
+  await print(flags, entries, formatEntries);
+}
+
+/** Shell completion runs this, so it reads only the catalog. */
+async function listNames(flags: MapFlags): Promise<void> {
+  const records = await withContext(flags, async (context) =>
+    (await openFileSystems(context)).fileSystems.list(),
+  );
+  const lines = records.map(({ name }) => `${name}\n`);
+  await print(flags, lines, () => lines);
 }
 
 async function check(name: string, flags: MapFlags): Promise<void> {

@@ -1,14 +1,18 @@
-/** The file systems, one card each. */
-import { FolderTree, Plus, SlidersHorizontal, Trash2 } from "lucide";
+/** The file systems, one card each. `#/file-systems/clients` shows their clients. */
+import { FolderTree, Plus, SearchX, SlidersHorizontal, Trash2 } from "lucide";
 import type { ComponentType } from "preact";
 import type { FileSystemEntry, FileSystemList } from "../../../admin/view/file-system-schemas.ts";
 import { formatBytes, formatCount } from "../../../cluster/base/format.ts";
-import { request } from "../../client/api.ts";
+import { path, request } from "../../client/api.ts";
+import { route } from "../../client/route.ts";
+import { useStore } from "../../client/store.ts";
 import { useListing, usePolledListings } from "../../client/use-listing.ts";
-import { Button, ChangeButton, Copyable, Menu } from "../../ui/controls.tsx";
+import { Button, ChangeButton, Copyable, Menu, useInput } from "../../ui/controls.tsx";
 import { Badge, Card, Empty, Facts, Loaded, Notice, Page } from "../../ui/layout.tsx";
 import { openDialog } from "../../ui/overlays.tsx";
+import { Pager, usePaging } from "../../ui/pager.tsx";
 import { UsageMeter } from "../../ui/quota.tsx";
+import { ClientsPage, linkToClients } from "./clients.tsx";
 import {
   CreateDialog,
   type FileSystemDialogProps,
@@ -27,17 +31,31 @@ const STATE_BADGES = {
 };
 
 export function FileSystemsPage() {
+  const { item, query } = useStore(route);
+  return item === "clients" ? <ClientsPage fileSystem={query.get("fileSystem")} /> : <ListPage />;
+}
+
+function ListPage() {
   usePolledListings();
-  const query = useListing("", () => request<FileSystemList>("GET", "/file-systems"));
+  const search = useInput();
+  const prefix = search.value.trim();
+  const paging = usePaging<string>(prefix);
+  const url = path`/file-systems?prefix=${prefix}&after=${paging.cursor ?? ""}`;
+  const query = useListing(url, () => request<FileSystemList>("GET", url));
+  const label = "Search by name prefix";
   const create = () => openDialog((close) => <CreateDialog onClose={close} />);
   const empty = (
     <Card>
-      <Empty
-        icon={FolderTree}
-        title="No file systems yet"
-        description="Choose Create file system, or run this command:"
-        actions={<Copyable text="kelp fs create shared" />}
-      />
+      {prefix === "" && paging.cursor === undefined ? (
+        <Empty
+          icon={FolderTree}
+          title="No file systems yet"
+          description="Choose Create file system, or run this command:"
+          actions={<Copyable text="kelp fs create shared" />}
+        />
+      ) : (
+        <Empty icon={SearchX} title="No matches" description="Try a shorter or different search." />
+      )}
     </Card>
   );
   return (
@@ -45,9 +63,15 @@ export function FileSystemsPage() {
       title="File systems"
       description="Directories that many hosts can mount at once, served over NFS."
       actions={
-        <ChangeButton kind="primary" icon={Plus} onClick={create}>
-          Create file system
-        </ChangeButton>
+        <>
+          <input type="search" aria-label={label} placeholder={label} maxLength={128} {...search} />
+          <a class="button" href={linkToClients()}>
+            All clients
+          </a>
+          <ChangeButton kind="primary" icon={Plus} onClick={create}>
+            Create file system
+          </ChangeButton>
+        </>
       }
     >
       <Loaded query={query}>
@@ -57,6 +81,7 @@ export function FileSystemsPage() {
             : fileSystems.map((entry) => <FileSystemCard key={entry.id} entry={entry} />)
         }
       </Loaded>
+      <Pager paging={paging} next={query.data?.next} />
     </Page>
   );
 }
@@ -78,6 +103,11 @@ function FileSystemCard({ entry }: { entry: FileSystemEntry }) {
   const actions = (
     <>
       {STATE_BADGES[state]}
+      {isUsable && (
+        <a class="button" href={linkToClients(name)}>
+          Clients
+        </a>
+      )}
       {isUsable && <Button onClick={opener(MountDialog)}>Mount</Button>}
       <Menu label={`Actions for ${name}`} items={items} />
     </>
@@ -102,7 +132,7 @@ function FileSystemCard({ entry }: { entry: FileSystemEntry }) {
             ["Access", access],
             ["Root squash", entry.squashesRoot ? `On${exception}` : "Off"],
             ["Source port", entry.requiresPrivilegedPort ? `Below 1024${exception}` : "Any"],
-            ["Clients", clients.join(", ") || "None"],
+            ["Allowed clients", clients.join(", ") || "None"],
             ["Pool", entry.pool],
             ["Server group", group],
             ["Servers", servers.length === 0 ? "None" : serverRows],

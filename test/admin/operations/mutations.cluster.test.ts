@@ -19,8 +19,8 @@ const SECRET = "do-not-log-this";
 interface Options {
   /** Replaces the implementation in the CLI, where it needs more hosts or takes long. */
   readonly stub?: object;
-  /** The API rejects the input only because of the cluster's state. */
-  readonly isRefused?: true;
+  /** The status with which the API rejects the input, only because of the cluster's state. */
+  readonly refusal?: number;
   /** Restores the state between the two runs. */
   readonly undo?: string;
   /** The input of an operation that has no command. */
@@ -105,15 +105,19 @@ const CASES: Record<string, string | [command: string, options: Options]> = {
   "volume.snapshot.remove": "volume rm one@a --yes",
   "fs.create": "fs create one --quota 0 --owner 1:2 --mode 755",
   "fs.update": "fs set one --read-only",
+  "fs.client.evict": [
+    "fs evict 0123456789abcdef --yes",
+    { stub: { address: "::1", lockCount: 1 }, refusal: 404 },
+  ],
   "data.repair": "check --repair --yes",
   "fs.remove": "fs rm one --yes",
   "host.maintenance.enter": [ENTER, { undo: "host maintenance exit HOST" }],
   "host.maintenance.exit": ["host maintenance exit HOST", { undo: ENTER }],
   "osd.control": "osd start 0",
-  "osd.add": ["osd add --host default", { stub: { text: "added" }, isRefused: true }],
-  "osd.replace": ["osd replace 0", { stub: { step: "done", text: "replaced" }, isRefused: true }],
+  "osd.add": ["osd add --host default", { stub: { text: "added" }, refusal: 409 }],
+  "osd.replace": ["osd replace 0", { stub: { step: "done", text: "replaced" }, refusal: 409 }],
   "osd.remove": ["osd rm 0", { stub: { text: "removed" } }],
-  "host.drain": ["host drain HOST", { stub: { osds: [9] }, isRefused: true }],
+  "host.drain": ["host drain HOST", { stub: { osds: [9] }, refusal: 409 }],
   "host.drain.cancel": ["host drain HOST --cancel", { undo: "osd out 0 --force" }],
   "host.set": ["host set HOST --nbd", { stub: { changes: ["started nbd"] } }],
   "host.remove": ["host rm HOST", { stub: { osds: [] } }],
@@ -246,8 +250,8 @@ test.each(Object.entries(CASES))(
       path,
       JSON.stringify(fields.command ?? fields),
     );
-    expect(options.isRefused ? [409] : [200, 201, 202, 204], text).toContain(status);
-    if (!options.isRefused) await expectRecord(after, rename(record), "root@127.0.0.1");
+    expect(options.refusal ? [options.refusal] : [200, 201, 202, 204], text).toContain(status);
+    if (!options.refusal) await expectRecord(after, rename(record), "root@127.0.0.1");
     if (name === "user.update") expect(JSON.parse(text).quota).toEqual({ objectsMax: 5 });
     // The API flattens in the background, and the snapshot is in use until that is done.
     if (name === "volume.flatten")

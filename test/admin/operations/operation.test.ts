@@ -22,7 +22,7 @@ const PERMITTED: Record<Exclude<CallerRole, "apiReadOnly">, RegExp> = {
   gateway:
     /^(?:user\.(?:list|get|reveal)|(?:kms|webhook|remote|gateway|map)\.|data\.check|credential\.list)/,
   nbd: /^(?:volume\.|map\.|data\.check|credential\.list)/,
-  nfs: /^(?:fs\.|map\.|data\.check|credential\.list)/,
+  nfs: /^(?:fs\.(?!client)|map\.|data\.check|credential\.list)/,
   osd: /^(?:map\.|credential\.list)/,
   client: /^(?:volume\.|credential\.list)/,
 };

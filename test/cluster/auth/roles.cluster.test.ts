@@ -109,6 +109,7 @@ describe("znodes", () => {
     nbd: [NBD_SERVERS, NBD_SERVERS],
     nfs: [NFS_SERVERS, NFS_SERVERS],
     "nfs-group": [NFS_SERVERS, NFS_SERVERS],
+    "nfs-request": [NFS_SERVERS, NFS_SERVERS, OWNERS],
     "off-site": [OWNERS, OWNERS],
     "off-site-lock": [OWNERS, OWNERS],
     "off-site-results": [OWNERS, OWNERS],

@@ -1,0 +1,121 @@
+/** Executes admin requests on the active server's state table. */
+import { decodeUtf8Lossy } from "../../cluster/base/bytes.ts";
+import type { Clock } from "../../cluster/base/clock.ts";
+import { Latch } from "../../cluster/base/waiters.ts";
+import type { FileSystem } from "../core/file-system.ts";
+import type { Caller } from "../core/types.ts";
+import type { ExportTable } from "../nfs/exports.ts";
+import { MAX_CLIENTS } from "../state/client-records.ts";
+import type { StateTable } from "../state/state-table.ts";
+import type { ClientSummary, FileId } from "../state/types.ts";
+import { type ByteString, ROOT_INO } from "../store/schema.ts";
+import {
+  type AdminRequest,
+  type AdminResult,
+  type ListedClient,
+  MAX_LISTED_CLIENTS,
+  MAX_LISTED_FILE_SYSTEMS,
+  MAX_LISTED_LOCKS,
+  MAX_LISTED_PATH_SIZE,
+} from "./admin-requests.ts";
+
+/** The search for the paths of locked files ends at either limit. */
+const MAX_SEARCH_MS = 2_000;
+const MAX_SEARCHED_ENTRIES = 50_000;
+const PAGE_SIZE = 256;
+/** Starts a listing after "." and "..". */
+const AFTER_DOTS_COOKIE = 2;
+const SUPERUSER: Caller = { uid: 0, gid: 0, groups: [] };
+
+export interface AdminTarget {
+  readonly clock: Clock;
+  readonly exports: Pick<ExportTable, "findById">;
+  readonly table: StateTable;
+}
+
+/** Paths by file system ID and inode number. A path is undefined until it has been found. */
+type Paths = Map<string, Map<number, string | undefined>>;
+
+export async function handleAdminRequest(
+  target: AdminTarget,
+  request: AdminRequest,
+): Promise<AdminResult> {
+  const { table } = target;
+  // The table of a deposed server is outdated.
+  await table.waitForLease();
+  if (request.type === "evict") {
+    const { clients } = table.list({ maxClients: MAX_CLIENTS, maxLocks: 0 });
+    const client = clients.find(({ id }) => id === request.id);
+    if (client === undefined || !(await table.evict(client.id))) return { clients: [], total: 0 };
+    return { clients: [toListedClient(client)], total: 1 };
+  }
+  const { fileSystem, withPaths } = request;
+  const { clients, total } = table.list({
+    fileSystem,
+    maxClients: MAX_LISTED_CLIENTS,
+    maxLocks: MAX_LISTED_LOCKS,
+  });
+  const paths = await findPaths(target, withPaths ? clients.flatMap(({ locks }) => locks) : []);
+  return { clients: clients.map((client) => toListedClient(client, paths)), total };
+}
+
+function toListedClient(client: ClientSummary, paths?: Paths): ListedClient {
+  return {
+    ...client,
+    idleMs: Math.max(0, Math.floor(client.idleMs)),
+    fileSystems: client.fileSystems.slice(0, MAX_LISTED_FILE_SYSTEMS),
+    locks: client.locks.map((lock) => ({
+      ...lock,
+      path: paths?.get(lock.fileSystem)?.get(lock.ino),
+    })),
+  };
+}
+
+/** Clients open and reclaim files by handle, and an inode has no name, so paths need a search. */
+async function findPaths(
+  { clock, exports }: AdminTarget,
+  files: readonly FileId[],
+): Promise<Paths> {
+  const paths: Paths = new Map();
+  for (const { fileSystem, ino } of files)
+    paths.set(fileSystem, (paths.get(fileSystem) ?? new Map()).set(ino, undefined));
+  const deadline = new Latch();
+  const timer = clock.after(MAX_SEARCH_MS, deadline.release);
+  const searches = Array.from(paths, async ([id, wanted]) => {
+    const fileSystem = await (await exports.findById(id))?.fileSystem();
+    if (fileSystem === undefined) return;
+    const missing = new Set(wanted.keys());
+    let budget = MAX_SEARCHED_ENTRIES / paths.size;
+    for await (const { ino, path } of walkTree(fileSystem)) {
+      if (missing.delete(ino)) wanted.set(ino, decodeUtf8Lossy(Buffer.from(path, "latin1")));
+      if (missing.size === 0 || --budget <= 0 || deadline.isReleased) return;
+    }
+  });
+  // The locks of a damaged or unavailable file system are listed without paths.
+  await Promise.race([Promise.allSettled(searches), deadline.released]);
+  timer.cancel();
+  return paths;
+}
+
+/** Yields the entries in breadth-first order. */
+async function* walkTree(fileSystem: FileSystem) {
+  const directories = [{ ino: ROOT_INO, path: "", hasSubdirectories: true }];
+  for (const directory of directories) {
+    for (let cookie = AFTER_DOTS_COOKIE, isEnd = false; !isEnd; ) {
+      const options = { cookie, limit: PAGE_SIZE, withInodes: directory.hasSubdirectories };
+      const page = await fileSystem.list(SUPERUSER, directory.ino, options);
+      for (const { name, ino, inode } of page.entries) {
+        const path = abbreviate(`${directory.path}/${name}`);
+        yield { ino, path };
+        if (inode?.type === "directory" && inode.size > 0)
+          directories.push({ ino, path, hasSubdirectories: inode.nlink > 2 });
+      }
+      cookie = page.entries.at(-1)?.cookie ?? cookie;
+      isEnd = page.isEnd;
+    }
+  }
+}
+
+function abbreviate(path: ByteString): ByteString {
+  return path.length <= MAX_LISTED_PATH_SIZE ? path : `/...${path.slice(4 - MAX_LISTED_PATH_SIZE)}`;
+}

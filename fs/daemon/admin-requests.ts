@@ -1,0 +1,174 @@
+/**
+ * Requests from admin operations to an NFS server. They pass through the znode tree, so the server
+ * needs no further port, and the tree's ACLs authorize them.
+ *
+ * The caller creates the ephemeral znode /kelp/nfs-request/<server>.<id>, and the server replaces
+ * its data with the response. Only the cluster key and admin credentials can create such a znode.
+ */
+import { messageOf } from "../../cluster/base/error.ts";
+import { formatDuration } from "../../cluster/base/format.ts";
+import type { Log } from "../../cluster/base/log.ts";
+import { OperationError } from "../../cluster/base/operation-error.ts";
+import { Latch } from "../../cluster/base/waiters.ts";
+import { NFS_REQUESTS_PATH } from "../../cluster/coordination/paths.ts";
+import {
+  bool,
+  encode,
+  list,
+  oneOf,
+  optional,
+  record,
+  str,
+  type TypeOf,
+  tryDecode,
+  u53,
+  u64,
+  union,
+} from "../../cluster/wire/codec.ts";
+import { versioned } from "../../cluster/wire/versioned.ts";
+import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
+import { childPath } from "../../cluster/zookeeper/protocol/path.ts";
+import { ensurePath } from "../../cluster/zookeeper/recipe/ensure-path.ts";
+import { deleteIfExists } from "../../cluster/zookeeper/recipe/protected-node.ts";
+import { ignoreError, withRetries } from "../../cluster/zookeeper/recipe/retry.ts";
+import { MemberList } from "../../cluster/zookeeper/recipe/service-registry.ts";
+import { CLIENT_STATUSES } from "../state/types.ts";
+
+/** These limits keep a response well below the 1 MiB of a znode. */
+export const MAX_LISTED_CLIENTS = 500;
+export const MAX_LISTED_LOCKS = 500;
+export const MAX_LISTED_FILE_SYSTEMS = 8;
+export const MAX_LISTED_PATH_SIZE = 256;
+
+const listedLock = record({
+  fileSystem: str,
+  ino: u53,
+  path: optional(str),
+  isWrite: bool,
+  offset: u64,
+  length: u64,
+});
+
+const listedClient = record({
+  id: str,
+  name: str,
+  host: str,
+  status: oneOf(...CLIENT_STATUSES),
+  idleMs: u53,
+  fileSystems: list(str, { max: MAX_LISTED_FILE_SYSTEMS }),
+  openCount: u53,
+  lockCount: u53,
+  locks: list(listedLock, { max: MAX_LISTED_LOCKS }),
+});
+export type ListedClient = TypeOf<typeof listedClient>;
+
+/** File systems are identified by ID. */
+const adminRequest = versioned(
+  1,
+  union({
+    list: { id: 1, body: record({ fileSystem: optional(str), withPaths: bool }) },
+    evict: { id: 2, body: record({ id: str }) },
+  }),
+);
+export type AdminRequest = TypeOf<typeof adminRequest>;
+
+/** The variant IDs differ from those of requests, because both use the same znode. */
+const adminResponse = versioned(
+  1,
+  union({
+    done: {
+      id: 3,
+      body: record({ clients: list(listedClient, { max: MAX_LISTED_CLIENTS }), total: u53 }),
+    },
+    failed: { id: 4, body: record({ message: str }) },
+  }),
+);
+
+/** The clients that were listed or evicted. `total` includes those beyond the limit. */
+export interface AdminResult {
+  readonly clients: readonly ListedClient[];
+  readonly total: number;
+}
+
+interface RequestOptions {
+  /** The name under which the server is registered. */
+  readonly server: string;
+  /** Unique to this request. */
+  readonly id: string;
+  readonly timeoutMs: number;
+}
+
+/** Throws TIMEOUT or FAILED, after which an eviction may still take effect. */
+export async function sendAdminRequest(
+  client: ZooKeeperClient,
+  request: AdminRequest,
+  { server, id, timeoutMs }: RequestOptions,
+): Promise<AdminResult> {
+  const path = childPath(NFS_REQUESTS_PATH, `${server}.${id}`);
+  const deadline = new Latch();
+  const timer = client.clock.after(timeoutMs, deadline.release);
+  try {
+    await withRetries(client, async () => {
+      await ensurePath(client, NFS_REQUESTS_PATH);
+      const data = encode(adminRequest, request);
+      await ignoreError("NODEEXISTS", client.create(path, data, { mode: "EPHEMERAL" }));
+    });
+    while (!deadline.isReleased) {
+      const changed = new Latch();
+      const node = await withRetries(client, () =>
+        client.getData(path, { watch: changed.release }),
+      );
+      if (node.stat.version > 0) return decodeResult(node.data);
+      await Promise.race([changed.released, deadline.released]);
+    }
+    throw new OperationError("TIMEOUT", `no response within ${formatDuration(timeoutMs)}`);
+  } finally {
+    timer.cancel();
+    await deleteIfExists(client, path);
+  }
+}
+
+function decodeResult(data: Uint8Array): AdminResult {
+  const response = tryDecode(adminResponse, data);
+  if (response?.type === "done") return response;
+  throw new OperationError("FAILED", response?.message ?? "cannot decode the response");
+}
+
+export interface ResponderOptions {
+  readonly client: ZooKeeperClient;
+  readonly server: string;
+  readonly log: Log;
+  readonly handle: (request: AdminRequest) => Promise<AdminResult>;
+  readonly fail: (error: unknown) => void;
+}
+
+/** Executes each request for this server once. A slow request does not delay the others. */
+export function serveAdminRequests(options: ResponderOptions): Pick<MemberList, "stop"> {
+  const { client, server, log, handle, fail } = options;
+  const respond = async (name: string, request: AdminRequest) => {
+    const data = await handle(request)
+      .then((result) => encode(adminResponse, { type: "done", ...result }))
+      .catch((error: unknown) =>
+        encode(adminResponse, { type: "failed", message: messageOf(error) }),
+      );
+    const path = childPath(NFS_REQUESTS_PATH, name);
+    await withRetries(client, () => ignoreError("NONODE", client.setData(path, data)));
+  };
+  let seen = new Set<string>();
+  return new MemberList({
+    client,
+    path: NFS_REQUESTS_PATH,
+    onChange(members) {
+      for (const [name, data] of members) {
+        if (seen.has(name) || !name.startsWith(`${server}.`)) continue;
+        const request = tryDecode(adminRequest, data);
+        if (request === undefined) continue;
+        respond(name, request).catch((error: unknown) =>
+          log.warn("cannot respond to an admin request", { error }),
+        );
+      }
+      seen = new Set(members.keys());
+    },
+    onFailure: fail,
+  });
+}
