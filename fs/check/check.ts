@@ -16,6 +16,7 @@ import { SparseArray } from "./compact-tables.ts";
 import { type Inspection, inspect, type Target } from "./inspection.ts";
 import { type FileExtent, type Metadata, type MetadataProblem, VERIFIED } from "./metadata.ts";
 import { confirmFaults, type FaultyExtent, findFaultyExtents } from "./objects.ts";
+import type { SharedListing } from "./shared-listing.ts";
 import { classifyFault, type Fault } from "./snapshot.ts";
 
 const STATE_BITS = { damaged: 1, unavailable: 2, dependent: 4, degraded: 8 };
@@ -43,8 +44,12 @@ async function* listUnverified({ snapshot, extentLengths }: Metadata): AsyncGene
   }
 }
 
-export function checkFileSystem(target: Target, context: CheckContext): Promise<void> {
-  return new FileSystemCheck(target, context).run();
+export function checkFileSystem(
+  target: Target,
+  context: CheckContext,
+  shared?: SharedListing,
+): Promise<void> {
+  return new FileSystemCheck(target, context).run(shared);
 }
 
 class FileSystemCheck {
@@ -59,10 +64,10 @@ class FileSystemCheck {
     this.#context = context;
   }
 
-  async run(): Promise<void> {
+  async run(shared: SharedListing | undefined): Promise<void> {
     if (this.#isSelected(journalAddress(this.#target)))
       this.#report({ state: "dependent", message: "the journal is in this PG" });
-    const inspection = await inspect(this.#context, this.#target).catch(classifyFault);
+    const inspection = await inspect(this.#context, this.#target, shared).catch(classifyFault);
     if (inspection === undefined) return;
     if (typeof inspection === "string")
       return this.#report(describeMetadataFault("the journal", inspection));

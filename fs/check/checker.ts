@@ -8,10 +8,13 @@ import { markGroupsSuspect } from "../catalog/server-group.ts";
 import { findRevertedRecords, mergeRecord, rebuildRecords } from "./catalog.ts";
 import { checkFileSystem } from "./check.ts";
 import { repairFileSystem } from "./repair.ts";
+import { SharedListing } from "./shared-listing.ts";
 
 export function createFileSystemChecker(environment: FileSystemEnvironment): Checker {
   const { findPool, isPoolDeleted } = environment;
   const openCatalog = ({ client }: CheckContext) => new Catalog({ client, findPool });
+  // Each pass of a check has its own client.
+  const listings = new WeakMap<CheckContext["client"], SharedListing>();
   return new CatalogChecker<FileSystemRecord>({
     kind: "file-system",
     openCatalog: (context) => (findPool() === undefined ? undefined : openCatalog(context)),
@@ -37,7 +40,9 @@ export function createFileSystemChecker(environment: FileSystemEnvironment): Che
 
     async checkRecord(record, context) {
       if (record.isRemoving) return;
-      if (!isPoolDeleted(record.dataPool)) return await checkFileSystem(record, context);
+      const shared = listings.get(context.client) ?? new SharedListing();
+      listings.set(context.client, shared);
+      if (!isPoolDeleted(record.dataPool)) return await checkFileSystem(record, context, shared);
       const subject = { kind: "file-system", name: record.name } as const;
       const message = "the data pool was deleted";
       context.report({ subject, location: { type: "all" }, state: "damaged", message });

@@ -23,7 +23,8 @@ import {
   shardOf,
 } from "../store/schema.ts";
 import { Metadata, VERIFIED } from "./metadata.ts";
-import { listObjects } from "./objects.ts";
+import { dropDeletedObjects, listObjects } from "./objects.ts";
+import type { SharedListing } from "./shared-listing.ts";
 import { type Fault, MetadataSnapshot, withSnapshot } from "./snapshot.ts";
 
 export type Target = Layout & Pick<FileSystemRecord, "name" | "root">;
@@ -46,6 +47,7 @@ export interface Inspection {
 export async function inspect(
   context: CheckContext,
   target: Target,
+  shared?: SharedListing,
 ): Promise<Inspection | undefined> {
   const { snapshot, shards, problem } = await loadMetadata(context, target).catch(
     (error: unknown) => {
@@ -57,7 +59,7 @@ export async function inspect(
   if (problem === undefined && stored.nextIno === ROOT_INO) return undefined;
   const metadata = await Metadata.reconcile(snapshot, target.root);
   const { counters } = metadata;
-  const objects = await listData(context, target, metadata);
+  const objects = await listData(context, target, metadata, shared);
   const { orphanObjects } = objects;
   const latest = problem === undefined ? await readUsage(context.client, target) : stored;
   const isOutdated =
@@ -128,14 +130,22 @@ async function listData(
   context: CheckContext,
   layout: Layout,
   { snapshot, extentLengths }: Metadata,
+  shared: SharedListing | undefined,
 ) {
   const orphanObjects = new Map<number, number>();
+  const add = (number: number, size: number) => {
+    const length = extentLengths.get(number);
+    if (length > 0 && size >= length) extentLengths.set(number, VERIFIED);
+    if (length === 0 && !snapshot.get(GARBAGE_TABLE, number)) orphanObjects.set(number, size);
+  };
   try {
-    for await (const { id, kind, number, size } of listObjects(context, layout.dataPool)) {
-      if (id !== layout.id || kind !== "data") continue;
-      const length = extentLengths.get(number);
-      if (length > 0 && size >= length) extentLengths.set(number, VERIFIED);
-      if (length === 0 && !snapshot.get(GARBAGE_TABLE, number)) orphanObjects.set(number, size);
+    const earlier = await shared?.find(context, layout);
+    if (earlier === undefined) {
+      for await (const { id, kind, number, size } of listObjects(context, layout.dataPool))
+        if (id === layout.id && kind === "data") add(number, size);
+    } else {
+      for (const [at, number] of earlier.numbers.entries()) add(number, earlier.sizes[at] ?? 0);
+      await dropDeletedObjects(context, layout, orphanObjects);
     }
     return { orphanObjects, listingError: undefined };
   } catch (error) {

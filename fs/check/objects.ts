@@ -5,7 +5,13 @@ import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
 import { checkResult, type StoreClient } from "../store/objects.ts";
-import { dataAddress, extentTable, type Layout, parseObjectName } from "../store/schema.ts";
+import {
+  dataAddress,
+  type Extent,
+  extentTable,
+  type Layout,
+  parseObjectName,
+} from "../store/schema.ts";
 import type { FileExtent } from "./metadata.ts";
 import { classifyFault, type Fault, withSnapshot } from "./snapshot.ts";
 
@@ -69,7 +75,23 @@ export async function confirmFaults(
   return confirmed;
 }
 
-async function findFault(client: StoreClient, layout: Layout, { object, length }: FileExtent) {
+/** A listing that is older than the snapshot includes objects that a server has since deleted. */
+export async function dropDeletedObjects(
+  { client }: CheckContext,
+  layout: Layout,
+  objects: Map<number, number>,
+): Promise<void> {
+  await forEachConcurrently(
+    [...objects.keys()],
+    new Semaphore(MAX_CONCURRENT_REQUESTS),
+    async (object) => {
+      const fault = await findFault(client, layout, { object, length: 0 }).catch(classifyFault);
+      if (fault === "missing") objects.delete(object);
+    },
+  );
+}
+
+async function findFault(client: StoreClient, layout: Layout, { object, length }: Extent) {
   const result = await client.operate(dataAddress(layout, object), [{ type: "stat" }]);
   const stat = checkResult(result, "NOT_FOUND")?.results[0];
   if (stat?.type !== "stat") return "missing";

@@ -7,6 +7,7 @@ import { VERB_ALIASES } from "../../cli/args/subcommand.ts";
 import { createProgram } from "../../cli/program.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import type { ConfigTable } from "../../cluster/config/config-value.ts";
+import { nfsConfig } from "../../fs/daemon/nfs-config.ts";
 import { gatewayConfig } from "../../gateway/daemon/gateway-config.ts";
 import { controllerConfig } from "../../monitor/controller/daemon/controller-config.ts";
 import { osdConfig } from "../../osd/config/osd-config.ts";
@@ -110,6 +111,10 @@ ${renderSettings(osdConfig)}
 ## Gateway settings
 
 ${renderSettings(gatewayConfig)}
+
+## NFS server settings
+
+${renderSettings(nfsConfig)}
 `;
 }
 

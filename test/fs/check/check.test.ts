@@ -7,6 +7,7 @@ import { FileSystems } from "../../../fs/catalog/file-systems.ts";
 import { DEFAULT_ROOT } from "../../../fs/catalog/record.ts";
 import { checkFileSystem } from "../../../fs/check/check.ts";
 import { repairFileSystem } from "../../../fs/check/repair.ts";
+import { SharedListing } from "../../../fs/check/shared-listing.ts";
 import { hashName } from "../../../fs/core/directories.ts";
 import type { FileSystem } from "../../../fs/core/file-system.ts";
 import { readHead } from "../../../fs/store/journal.ts";
@@ -71,9 +72,12 @@ class Fixture extends MemoryStorage {
   }
 
   /** Returns the findings, each as its path or "all". */
-  async check(client: Pick<FakeClient, "operate" | "list"> = this.client): Promise<string[]> {
+  async check(
+    client: Pick<FakeClient, "operate" | "list"> = this.client,
+    shared?: SharedListing,
+  ): Promise<string[]> {
     const context = createCheckContext(client);
-    await checkFileSystem({ ...LAYOUT, name: "test", root: DEFAULT_ROOT }, context);
+    await checkFileSystem({ ...LAYOUT, name: "test", root: DEFAULT_ROOT }, context, shared);
     return context.findings.map(({ location }) => ("path" in location ? location.path : "all"));
   }
 
@@ -311,4 +315,20 @@ test.each([JOURNAL, SHARD])("a corrupt $object blocks a repair", async ({ object
   });
   await checkFileSystem({ ...LAYOUT, name: "test", root: DEFAULT_ROOT }, context);
   expect(context.findings[0]).toMatchObject({ state: "damaged", isRepairBlocked: true });
+});
+
+test("a shared listing finds damage, and ignores objects that were deleted since", async () => {
+  const fixture = await Fixture.create();
+  for (const object of [1, 2]) {
+    await fixture.setItem(RESERVED_TABLE, object, undefined);
+    await fixture.operate(dataAddress(LAYOUT, object), CREATE);
+  }
+  await fixture.operate(DATA, { type: "remove" });
+  const shared = new SharedListing();
+  for (const id of ["first", "second"])
+    await shared.find(createCheckContext(fixture.client), { ...LAYOUT, id });
+  await fixture.operate(dataAddress(LAYOUT, 2), { type: "remove" });
+  const list = vi.spyOn(fixture.client, "list");
+  expect(await fixture.check(fixture.client, shared)).toEqual(["<object 1>", "/d/f"]);
+  expect(list).not.toHaveBeenCalled();
 });
