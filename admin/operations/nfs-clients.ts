@@ -83,21 +83,16 @@ async function askServers(
     const active = servers.filter(([, each]) => each.group?.isActive && each.group.name === group);
     if (active.length === 0) return failed(`no NFS server of group ${group} is active`);
     try {
-      // A crashed server stays registered beside its successor until its session expires.
-      const { clients, total } = await Promise.any(
-        active.map(([server]) =>
-          sendAdminRequest(client, request, { server, id: randomUUID(), timeoutMs }),
-        ),
-      );
+      const options = { servers: active.map(([name]) => name), id: randomUUID(), timeoutMs };
+      const { clients, total } = await sendAdminRequest(client, request, options);
       return {
         clients: clients.map((each) => describeClient(each, group, names)),
         total,
         problems: [],
       };
     } catch (error) {
-      const cause: unknown = error instanceof AggregateError ? error.errors[0] : error;
-      if (!isOperationError(cause)) throw cause;
-      return failed(`NFS server of group ${group}: ${cause.message}`);
+      if (!isOperationError(error)) throw error;
+      return failed(`NFS server of group ${group}: ${error.message}`);
     }
   };
   const groups = new Set(records.map(({ settings }) => settings.group));

@@ -91,26 +91,44 @@ export interface AdminResult {
 }
 
 interface RequestOptions {
-  /** The name under which the server is registered. */
-  readonly server: string;
+  /** The active servers of a group. A crashed one stays registered until its session expires. */
+  readonly servers: readonly string[];
   /** Unique to this request. */
   readonly id: string;
   readonly timeoutMs: number;
 }
 
-/** Throws TIMEOUT or FAILED, after which an eviction may still take effect. */
+/** Returns the first result. Throws TIMEOUT or FAILED, after which an eviction may still happen. */
 export async function sendAdminRequest(
   client: ZooKeeperClient,
   request: AdminRequest,
-  { server, id, timeoutMs }: RequestOptions,
+  { servers, id, timeoutMs }: RequestOptions,
 ): Promise<AdminResult> {
-  const path = childPath(NFS_REQUESTS_PATH, `${server}.${id}`);
+  const data = encode(adminRequest, request);
   const deadline = new Latch();
   const timer = client.clock.after(timeoutMs, deadline.release);
+  const results = servers.map(async (server) => {
+    const path = childPath(NFS_REQUESTS_PATH, `${server}.${id}`);
+    const response = await exchange(client, path, data, deadline);
+    if (response !== undefined) return decodeResult(response);
+    throw new OperationError("TIMEOUT", `no response within ${formatDuration(timeoutMs)}`);
+  });
+  try {
+    return await Promise.any(results);
+  } catch (error) {
+    throw (error as AggregateError).errors[0];
+  } finally {
+    timer.cancel();
+    deadline.release();
+    await Promise.allSettled(results);
+  }
+}
+
+/** Returns the response, or undefined at the deadline. */
+async function exchange(client: ZooKeeperClient, path: string, data: Uint8Array, deadline: Latch) {
   try {
     await withRetries(client, async () => {
       await ensurePath(client, NFS_REQUESTS_PATH);
-      const data = encode(adminRequest, request);
       await ignoreError("NODEEXISTS", client.create(path, data, { mode: "EPHEMERAL" }));
     });
     while (!deadline.isReleased) {
@@ -118,12 +136,11 @@ export async function sendAdminRequest(
       const node = await withRetries(client, () =>
         client.getData(path, { watch: changed.release }),
       );
-      if (node.stat.version > 0) return decodeResult(node.data);
+      if (node.stat.version > 0) return node.data;
       await Promise.race([changed.released, deadline.released]);
     }
-    throw new OperationError("TIMEOUT", `no response within ${formatDuration(timeoutMs)}`);
+    return undefined;
   } finally {
-    timer.cancel();
     await deleteIfExists(client, path);
   }
 }

@@ -9,7 +9,7 @@ import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 export const nfsConfig = defineConfig({
   leaseTime: duration({
     about:
-      "how long a silent NFSv4 client keeps its locks, and the longest grace period; a change applies from the next failover or restart",
+      "How long a silent NFSv4 client keeps its locks, and the longest grace period. A mounted client keeps its old lease until the next failover.",
     default: "20s",
     min: "5s",
     max: "5m",

@@ -6,6 +6,7 @@ import {
 } from "@aws-sdk/client-s3";
 import type { Locator, Page } from "playwright-core";
 import { expect, onTestFinished, test } from "vitest";
+import { Nfs4Client } from "../fs/nfs4/nfs4-client.ts";
 import { useLocalCluster } from "../support/cluster/local-cluster.ts";
 import { waitFor } from "../support/cluster/wait.ts";
 import { describeInBrowser, expectPresentable, useBrowser } from "./browser.ts";
@@ -366,6 +367,18 @@ describeInBrowser("the administration pages", () => {
     await button(page, "Mount").click();
     await dialog.getByText((await json("fs", "mount-command", "shared")).command).waitFor();
     await button(dialog, "Close").click();
+
+    const client = await Nfs4Client.mount(cluster.info.nfs ?? "", "/shared", { ownerId: HOSTILE });
+    await client.lock(await client.create(client.root, "orders.db"));
+    await client.lock(await client.create(client.root, "x".repeat(200)), { length: 512n });
+    client.close();
+    await page.getByRole("link", { name: "Clients", exact: true }).click();
+    await page.getByText("shared:/orders.db").waitFor();
+    await expectPresentable(page, "nfs-clients");
+    await button(page, "Evict").click();
+    await submit(page, "Evict client");
+    await page.getByText("No clients").waitFor();
+    await page.getByRole("link", { name: "All file systems" }).click();
 
     await chooseAction(page, "shared", "Settings");
     await dialog.getByLabel("Clients").fill(HOSTILE);

@@ -20,6 +20,14 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
     killedBy: { test, title: "losing the admin role" },
   },
   {
+    name: "admin/read-only-sees-paths",
+    invariant: "The role read-only does not see the paths of locked files (A4).",
+    file: "admin/operations/nfs-clients.ts",
+    find: 'context.caller.role !== "apiReadOnly"',
+    replace: "true",
+    killedBy: { test: "test/cli/commands/fs/fs.cluster.test.ts", title: "the holder of a lock" },
+  },
+  {
     name: "admin/any-prometheus-token",
     invariant: "Service discovery requires the cluster's token.",
     file: "admin/api/access.ts",

@@ -4,6 +4,7 @@ import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { apiClient, createUser } from "../../../admin/api-client.ts";
 import { NfsClient } from "../../../fs/nfs/nfs-client.ts";
+import { Nfs4Client } from "../../../fs/nfs4/nfs4-client.ts";
 import { useLocalCluster } from "../../../support/cluster/local-cluster.ts";
 import { followAdvice } from "../../../support/health-advice.ts";
 import { runInProcess } from "../../kelp-command.ts";
@@ -30,6 +31,9 @@ test("a rejected command creates no pool", async () => {
     ["create a --owner 9999999999:0", 2, "invalid user ID"],
     ["create a --pool absent", 3, "pool absent does not exist"],
     ["set a", 2, "nothing to change"],
+    ["clients a", 3, "does not exist"],
+    ["evict 10.0.0.1 --yes", 2, "invalid client ID"],
+    ["evict 0123456789abcdef --yes", 3, "does not exist"],
     ["check a", 3, "does not exist"],
     ["mount-command a --server $(id)", 2, "HOST:PORT"],
   ] as const)
@@ -59,6 +63,48 @@ test("a new file system is writable at once", async () => {
     exitCode: 0,
     out: expect.stringContaining("No damage"),
   });
+});
+
+test("lists the holder of a lock, and evicts it", async () => {
+  await kelp("fs create locks");
+  const connect = async (ownerId: string) => {
+    const client = await Nfs4Client.mount(cluster.info.nfs ?? "", "/locks", { ownerId });
+    onTestFinished(() => client.close());
+    return client;
+  };
+  const [holder, waiter] = [await connect("web\x1b[2J"), await connect("waiter")];
+  const name = Buffer.from("é\n\u202e.db").toString("latin1");
+  const file = await holder.create(await holder.mkdir(holder.root, "data"), name);
+  const locked = await holder.lock(file, { offset: 2n ** 60n, length: 2n });
+  const wanted = await waiter.open(file.handle);
+  const [listed, other] = (await json("fs clients")).clients;
+  expect(listed).toMatchObject({
+    name: "web?[2J",
+    address: "127.0.0.1",
+    status: "active",
+    fileSystems: ["locks"],
+    openCount: 1,
+  });
+  expect((await kelp("fs clients locks")).out).toContain(
+    `${listed.id}  write  ${2n ** 60n}-${2n ** 60n + 1n}  locks:/data/é??.db\n`,
+  );
+  await kelp("fs create idle");
+  expect(await json("fs clients idle")).toEqual({ clients: [], total: 0, problems: [] });
+
+  await createUser(cluster, "support", "--role", "read-only");
+  const support = apiClient(cluster.info.dashboard, "support");
+  const [seen] = JSON.parse((await support.get("/v1/nfs-clients")).text).clients;
+  expect(seen.locks).toEqual([{ ...listed.locks[0], path: undefined }]);
+  expect((await support.send("DELETE", `/v1/nfs-clients/${listed.id}`, "")).status).toBe(403);
+  expect(await kelp(`fs evict ${listed.id}`)).toMatchObject({ exitCode: 3 });
+  await expect(waiter.lock(wanted)).rejects.toMatchObject({ code: "DENIED" });
+
+  expect(await json(`fs evict ${listed.id} --yes`)).toMatchObject({ lockCount: 1 });
+  await waiter.lock(wanted);
+  await expect(holder.write(locked, 0, new Uint8Array(1))).rejects.toMatchObject({
+    code: "BADSESSION",
+  });
+  expect((await json("fs clients")).clients).toMatchObject([{ id: other.id, lockCount: 1 }]);
 });
 
 test("set changes only the given settings", async () => {
@@ -139,6 +185,18 @@ test("the admin API manages a file system that has no server", async () => {
   expect(await request("PATCH", "/spare", { readOnly: true })).toMatchObject({ status: 400 });
   expect(await request("GET", "/spare")).toEqual({ status: 200, ...(await json("fs info spare")) });
   expect((await kelp("fs mount-command spare")).err).toContain("no NFS server of group other");
+  expect(await kelp("fs clients spare")).toMatchObject({ exitCode: 75, out: "" });
   expect(await request("DELETE", "/spare")).toMatchObject({ status: 202, state: "removing" });
   await expect.poll(() => request("GET", "/spare")).toMatchObject({ status: 404 });
+});
+
+test("lists more file systems than fit in a page", async () => {
+  const api = apiClient(cluster.info.dashboard, "root");
+  const names = Array.from({ length: 65 }, (_, at) => `pvc-${100 + at}`);
+  for (const name of names) await api.send("POST", "/v1/file-systems", JSON.stringify({ name }));
+  const page = JSON.parse((await api.get("/v1/file-systems?prefix=pvc")).text);
+  expect(page).toMatchObject({ fileSystems: { length: 64 }, next: "pvc-163" });
+  expect(await json("fs ls")).toMatchObject(
+    ["idle", "locks", ...names].map((name) => ({ name, state: "active" })),
+  );
 });

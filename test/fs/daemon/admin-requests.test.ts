@@ -1,0 +1,108 @@
+import { randomBytes } from "node:crypto";
+import { expect, test, vi } from "vitest";
+import { utf8 } from "../../../cluster/base/bytes.ts";
+import { SILENT_LOG } from "../../../cluster/base/log.ts";
+import { NFS_REQUESTS_PATH } from "../../../cluster/coordination/paths.ts";
+import type { FileSystem } from "../../../fs/core/file-system.ts";
+import { handleAdminRequest } from "../../../fs/daemon/admin-handler.ts";
+import {
+  type AdminRequest,
+  MAX_LISTED_LOCKS,
+  MAX_LISTED_PATH_SIZE,
+  sendAdminRequest,
+  serveAdminRequests,
+} from "../../../fs/daemon/admin-requests.ts";
+import type { Export } from "../../../fs/nfs/exports.ts";
+import { StateTable } from "../../../fs/state/state-table.ts";
+import { SHARE } from "../../../fs/state/types.ts";
+import { ROOT_INO } from "../../../fs/store/schema.ts";
+import { MapFixture } from "../../cluster/coordination/map-fixture.ts";
+import { MemoryStorage, ROOT } from "../core/fixture.ts";
+import { MemoryRecords } from "../state/memory-records.ts";
+
+const LIST = { type: "list", withPaths: true } as const;
+
+test("executes each request once, and answers while another request or server is stuck", async () => {
+  const fixture = await MapFixture.start();
+  const client = fixture.connect();
+  const handle = vi.fn(async (request: AdminRequest) => {
+    if (request.type === "evict") await new Promise(() => {});
+    else if (!request.withPaths) throw new Error("broken");
+    return { clients: [], total: 7 };
+  });
+  serveAdminRequests({
+    client: fixture.connect(),
+    server: "a",
+    log: SILENT_LOG,
+    handle,
+    fail: vi.fn(),
+  });
+  const send = (id: string, request: AdminRequest, servers = ["a"]) =>
+    sendAdminRequest(client, request, { servers, id, timeoutMs: 1_000 }).catch(
+      (error: unknown) => error,
+    );
+  const stuck = send("1", { type: "evict", id: "" });
+  expect(await fixture.until(send("2", LIST, ["absent", "a"]))).toMatchObject({ total: 7 });
+  expect(await fixture.until(send("3", { ...LIST, withPaths: false }))).toMatchObject({
+    code: "FAILED",
+    message: "broken",
+  });
+  expect(await fixture.until(stuck)).toMatchObject({ code: "TIMEOUT" });
+  expect(handle).toHaveBeenCalledTimes(3);
+  expect((await fixture.until(client.getChildren(NFS_REQUESTS_PATH))).children).toEqual([]);
+});
+
+/** One client that holds `count` locks on a file with a long path. */
+async function lockDeepFile(count: number) {
+  const storage = new MemoryStorage();
+  const { clock } = storage;
+  const files = await storage.open();
+  let ino = ROOT_INO;
+  for (const name of ["a".repeat(200), "b".repeat(200), "file"]) {
+    const type = name === "file" ? name : "directory";
+    ino = (await files.create(ROOT, { directory: ino, name }, { type, attributes: {} })).value;
+  }
+  const table = await StateTable.load({
+    clock,
+    log: SILENT_LOG,
+    store: new MemoryRecords(),
+    randomBytes,
+    leaseMs: () => 20_000,
+    onReleased: () => {},
+  });
+  const owner = utf8("owner");
+  const origin = { host: "::1", isPrivileged: true, principal: "" };
+  const client = table.clients.exchangeId({ ...origin, ownerId: owner, verifier: owner }, false);
+  await table.clients.confirm(client, origin);
+  await table.clients.completeReclaim(client);
+  const file = { fileSystem: "test", ino };
+  const { stateid } = await table.open(client, file, {
+    owner,
+    access: SHARE.both,
+    deny: SHARE.none,
+    isReclaim: false,
+  });
+  const lock = { stateid, newOwner: owner, length: 1n, isWrite: true, isReclaim: false };
+  for (let at = 0n; at < count; at++) await table.lock(client, file, { ...lock, offset: 2n * at });
+  const list = async (fileSystem: () => Promise<FileSystem>) => {
+    const exports = { findById: () => ({ fileSystem }) as unknown as Export };
+    return (await handleAdminRequest({ clock, table, exports }, LIST)).clients[0];
+  };
+  return { clock, files, ino, list };
+}
+
+test("bounds the number of locks and the length of paths", async () => {
+  const { files, list } = await lockDeepFile(MAX_LISTED_LOCKS + 1);
+  const client = await list(async () => files);
+  expect(client?.lockCount).toBe(MAX_LISTED_LOCKS + 1);
+  expect(client?.locks).toHaveLength(MAX_LISTED_LOCKS);
+  expect(client?.locks[0]?.path).toHaveLength(MAX_LISTED_PATH_SIZE);
+  expect(client?.locks[0]?.path).toMatch(/^\/\.\.\.a+\/b{200}\/file$/);
+});
+
+test("lists the locks of a failed or stuck file system without paths", async () => {
+  const { clock, ino, list } = await lockDeepFile(1);
+  const expected = { locks: [{ ino, path: undefined }] };
+  expect(await list(() => Promise.reject(new Error("damaged")))).toMatchObject(expected);
+  expect(await list(() => new Promise(() => void clock.advance(3_000)))).toMatchObject(expected);
+});
