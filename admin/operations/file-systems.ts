@@ -4,6 +4,7 @@ import { tryReadEndpoint } from "../../cluster/coordination/endpoint.ts";
 import { readRegistrations } from "../../cluster/coordination/registration.ts";
 import type { FileSystems } from "../../fs/catalog/file-systems.ts";
 import type { FileSystemRecord } from "../../fs/catalog/record.ts";
+import { type GroupRecord, ServerGroup } from "../../fs/catalog/server-group.ts";
 import { FileSystemConnection } from "../../fs/connect/connect.ts";
 import { fileSystemChanges, fileSystemEntry, fileSystemList } from "../view/file-system-schemas.ts";
 import { describeFileSystem } from "../view/file-systems.ts";
@@ -31,18 +32,10 @@ export const listFileSystems = defineOperation({
   input: { prefix: partialName, after: partialName },
   output: fileSystemList,
   async run(context, { prefix = "", after = "" }) {
-    const connection = await openFileSystems(context);
-    const servers = await readRegistrations(context.session.client, "nfs");
-    const endpoint = await tryReadEndpoint(context.session.client);
-    const { records, next } = await connection.fileSystems.catalog.listPage(
-      prefix,
-      after,
-      PAGE_SIZE,
-    );
-    const entries = records.map((record) =>
-      describeFileSystem(connection, servers, record, endpoint),
-    );
-    return { fileSystems: await Promise.all(entries), next };
+    const { fileSystems } = await openFileSystems(context);
+    const describe = await createDescriber(context);
+    const { records, next } = await fileSystems.catalog.listPage(prefix, after, PAGE_SIZE);
+    return { fileSystems: await Promise.all(records.map(describe)), next };
   },
   audit: "read-only",
 });
@@ -100,13 +93,22 @@ export async function describeResult(
   context: Pick<OperationContext, "session">,
   produce: (fileSystems: FileSystems) => Promise<FileSystemRecord>,
 ) {
+  const { fileSystems } = await openFileSystems(context);
+  const describe = await createDescriber(context);
+  return await describe(await produce(fileSystems));
+}
+
+/** The returned function reads the servers once, however many file systems it describes. */
+async function createDescriber(context: Pick<OperationContext, "session">) {
   const connection = await openFileSystems(context);
   const servers = await readRegistrations(context.session.client, "nfs");
   const endpoint = await tryReadEndpoint(context.session.client);
-  return await describeFileSystem(
-    connection,
-    servers,
-    await produce(connection.fileSystems),
-    endpoint,
-  );
+  const groups = new Map<string, Promise<GroupRecord | undefined>>();
+  return async (record: FileSystemRecord) => {
+    const { group } = record.settings;
+    if (!groups.has(group))
+      groups.set(group, new ServerGroup(connection.environment, group).read());
+    const tenure = (await groups.get(group))?.tenure;
+    return await describeFileSystem(connection, servers, record, { endpoint, tenure });
+  };
 }

@@ -2,7 +2,8 @@
 
 import type { Endpoint } from "../../cluster/coordination/endpoint.ts";
 import type { RegisteredDaemon } from "../../cluster/coordination/registration.ts";
-import { DEFAULT_SETTINGS, type FileSystemRecord } from "../../fs/catalog/record.ts";
+import { DEFAULT_SETTINGS, type FileSystemRecord, REPAIR_SERVER } from "../../fs/catalog/record.ts";
+import type { TenureRecord } from "../../fs/catalog/server-group.ts";
 import type { FileSystemConnection } from "../../fs/connect/connect.ts";
 import type { FileSystemEntry, NfsServerEntry } from "./file-system-schemas.ts";
 
@@ -22,18 +23,19 @@ export async function describeFileSystem(
   { client, fileSystems }: FileSystemConnection,
   daemons: Registrations,
   record: FileSystemRecord,
-  endpoint: Endpoint | undefined,
+  { endpoint, tenure }: { endpoint: Endpoint | undefined; tenure: TenureRecord | undefined },
 ): Promise<FileSystemEntry> {
   const { name, id, createdMs, dataPool, settings, owner, isRemoving } = record;
   const pool = (await client.ready()).poolSettings.get(dataPool)?.name ?? `${dataPool}`;
   const servers = listNfsServers(daemons).filter(({ group }) => group === settings.group);
-  const ownerGroup = daemons.get(owner?.server ?? "")?.group;
+  const ownerGroup = daemons.get(tenure?.server ?? "")?.group;
   let state: FileSystemEntry["state"] = servers[0]?.isActive ? "starting" : "offline";
   if (ownerGroup?.isActive && ownerGroup.name === settings.group) state = "active";
   // A deposed server also reports a failure, which does not matter once there is another owner.
   const groups =
     state === "active" ? [ownerGroup] : [...daemons.values()].map(({ group }) => group);
   if (groups.some((group) => group?.failedIds.includes(id))) state = "failed";
+  if (state === "active" && owner?.server === REPAIR_SERVER) state = "starting";
   if (isRemoving) state = "removing";
   // One damaged file system must not make a listing fail.
   const counters = await fileSystems.measure(record).catch(() => undefined);

@@ -9,6 +9,9 @@ import type { RpcServer } from "../rpc/server.ts";
 import type { CatalogExports } from "../server/export-table.ts";
 import type { ServedExport } from "../server/served-export.ts";
 
+/** Maximum series of a metric that is labelled by file system. */
+const MAX_FILE_SYSTEM_SERIES = 100;
+
 const PROCEDURES = [
   ...Object.keys({ ...NFS.procedures, ...MOUNT.procedures }),
   ...OPERATION_LABELS.values(),
@@ -56,12 +59,26 @@ export const NFS_SERVER_METRICS = {
     name: "nfs_file_system_failures_total",
     help: "Times that the server lost a file system, for example by fencing, or could not open one.",
   }),
+  clients: gauge({ name: "nfs_clients", help: "NFSv4 clients known to the server." }),
+  reclaiming: gauge({
+    name: "nfs_reclaiming_clients",
+    help: "Clients that have yet to reclaim after a failover. The grace period ends at 0.",
+  }),
+  expired: gauge({
+    name: "nfs_expired_clients",
+    help: "Clients that lost opens or locks by expiry, eviction or reboot since the last takeover.",
+  }),
+  opens: gauge({ name: "nfs_opens", help: "Opens held by NFSv4 clients." }),
+  locks: gauge({ name: "nfs_locks", help: "Byte ranges locked by NFSv4 clients." }),
   up: perFileSystem(
     "nfs_file_system_up",
-    "1 if the active server has opened the file system, and 0 if not.",
+    "0 if the file system has failed or awaits a takeover, otherwise 1. Covers 100 file systems, failed ones first.",
   ),
-  usedBytes: perFileSystem("nfs_file_system_used_bytes", "File data stored, before replication."),
-  files: perFileSystem("nfs_file_system_files", "Inodes in use."),
+  usedBytes: perFileSystem(
+    "nfs_file_system_used_bytes",
+    "File data stored, before replication. Covers the 100 largest values.",
+  ),
+  files: perFileSystem("nfs_file_system_files", "Inodes in use. Covers the 100 largest values."),
 };
 
 export interface ServerState {
@@ -78,21 +95,31 @@ export function addNfsMetrics(
 ): { readonly observe: CallObserver; readonly onTenureFailure: () => void } {
   const names = new Map(PROCEDURES.map((name) => [name, name]));
   const tally = tallyRequests(metrics, NFS_REQUEST_METRICS, "procedure", names);
-  const { active, connections, memory, failures, up, usedBytes, files } =
+  const { active, connections, memory, failures, up, usedBytes, files, ...counts } =
     metrics.add(NFS_SERVER_METRICS);
-  const readEach = (metric: typeof up, read: (served: ServedExport) => number | undefined) =>
+  const readEach = (
+    metric: typeof up,
+    order: "lowest" | "highest",
+    read: (served: ServedExport) => number | undefined,
+  ) =>
     metric.read((set) => {
-      for (const served of state.serving?.exports.list() ?? []) {
+      const series = (state.serving?.exports.list() ?? []).flatMap((served) => {
         const value = read(served);
-        if (value !== undefined) set(value, { file_system: served.name });
-      }
+        return value === undefined ? [] : { name: served.name, value };
+      });
+      series.sort((a, b) => (order === "lowest" ? a.value - b.value : b.value - a.value));
+      for (const { name, value } of series.slice(0, MAX_FILE_SYSTEM_SERIES))
+        set(value, { file_system: name });
     });
+  const findTable = () => state.serving?.exports.currentState;
+  for (const name of ["clients", "reclaiming", "expired", "opens", "locks"] as const)
+    counts[name].read((set) => set(findTable()?.counts[name] ?? 0));
   active.read((set) => set(Number(state.isActive), { group: state.group }));
   connections.read((set) => set(state.serving?.server.connectionCount ?? 0));
   memory.read((set) => set(state.serving?.server.budget.used ?? 0));
-  readEach(up, ({ openFileSystem }) => Number(openFileSystem !== undefined));
-  readEach(usedBytes, ({ openFileSystem }) => openFileSystem?.usage.usedBytes);
-  readEach(files, ({ openFileSystem }) => openFileSystem?.usage.inodeCount);
+  readEach(up, "lowest", ({ hasFailed }) => Number(!hasFailed && findTable() !== undefined));
+  readEach(usedBytes, "highest", ({ usage }) => usage?.usedBytes);
+  readEach(files, "highest", ({ usage }) => usage?.inodeCount);
   return {
     observe: ({ procedure, receivedBytes, sentBytes }, latencyMs, error) =>
       tally(procedure, receivedBytes + sentBytes, latencyMs, error),

@@ -6,6 +6,7 @@ import { hostname, networkInterfaces } from "node:os";
 import { createDamageReporter } from "../../client/damage-reports.ts";
 import { processIo } from "../../client/service-connection.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
+import { ClusterError } from "../../cluster/base/error.ts";
 import { readCluster } from "../../cluster/coordination/cluster-node.ts";
 import { FloatingIpWatch } from "../../cluster/coordination/floating-address.ts";
 import {
@@ -21,6 +22,7 @@ import { addAdmissionMetrics } from "../../cluster/runtime/admission-metrics.ts"
 import { serveMetrics } from "../../cluster/runtime/http-port.ts";
 import { Metrics } from "../../cluster/runtime/metrics.ts";
 import { realClock as clock } from "../../cluster/runtime/real-clock.ts";
+import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { checkName } from "../catalog/environment.ts";
 import { DEFAULT_GROUP } from "../catalog/record.ts";
 import { FileSystemConnection } from "../connect/connect.ts";
@@ -28,6 +30,8 @@ import { ReadAheadBudget } from "../core/read-ahead.ts";
 import { NfsServer, registerWithRpcbind } from "../nfs/server.ts";
 import { GroupMember, type OpenPort } from "../server/group-member.ts";
 import { PageCache } from "../store/page-cache.ts";
+import { handleAdminRequest } from "./admin-handler.ts";
+import { serveAdminRequests } from "./admin-requests.ts";
 import { watchNfsConfig } from "./nfs-config.ts";
 import { addNfsMetrics, type ServerState } from "./nfs-metrics.ts";
 
@@ -136,6 +140,7 @@ export async function runNfsServer(options: RunNfsOptions): Promise<RunningNfsSe
     const timer = setInterval(check, FLOATING_IP_POLL_MS);
     shutdown.register({ name: "address check", phase: "drain", close: () => clearInterval(timer) });
   }
+  startAdminResponder(options, zookeeper, name, member);
   await member.started();
   registration = announceService("nfs", options, zookeeper, {
     name,
@@ -147,6 +152,27 @@ export async function runNfsServer(options: RunNfsOptions): Promise<RunningNfsSe
   if (!state.isActive) log.info(`standing by for group ${group}`);
   const isReady = () => member.isReady;
   return { name, address, url, metrics, httpAddress, isActive: () => state.isActive, isReady };
+}
+
+function startAdminResponder(
+  { log, shutdown, fail }: RunNfsOptions,
+  client: ZooKeeperClient,
+  server: string,
+  member: GroupMember,
+): void {
+  const responder = serveAdminRequests({
+    client,
+    server,
+    log,
+    fail,
+    async handle(request) {
+      const { exports } = member;
+      if (exports === undefined)
+        throw new ClusterError("UNAVAILABLE", "the server is no longer active");
+      return await handleAdminRequest({ clock, exports, table: await exports.state() }, request);
+    },
+  });
+  shutdown.register({ name: "admin requests", phase: "drain", close: () => responder.stop() });
 }
 
 /** Only the active server is ready, so that a load balancer can follow it. */
