@@ -889,6 +889,82 @@ components:
               isActive:
                 type: boolean
           description: The servers of its group, the active one first.
+    NfsClient:
+      type: object
+      required:
+        - id
+        - name
+        - address
+        - group
+        - status
+        - idleMs
+        - fileSystems
+        - openCount
+        - lockCount
+        - locks
+      properties:
+        id:
+          type: string
+        name:
+          type: string
+          description: Chosen by the client, and not verified.
+        address:
+          type: string
+        group:
+          type: string
+        status:
+          enum:
+            - active
+            - reclaiming
+            - unresponsive
+            - expiring
+        idleMs:
+          type: integer
+          description: The time since the last lease renewal.
+        fileSystems:
+          type: array
+          items:
+            type: string
+          description: Up to 8 in which it has recently had open files.
+        openCount:
+          type: integer
+          minimum: 0
+          maximum: 9007199254740991
+        lockCount:
+          type: integer
+          minimum: 0
+          maximum: 9007199254740991
+        locks:
+          type: array
+          items:
+            type: object
+            required:
+              - fileSystem
+              - inode
+              - type
+              - start
+            properties:
+              fileSystem:
+                type: string
+              inode:
+                type: integer
+                minimum: 0
+                maximum: 9007199254740991
+              path:
+                type: string
+                description: Absent if a short search does not find the file, and for the role
+                  read-only.
+              type:
+                enum:
+                  - read
+                  - write
+              start:
+                type: string
+                description: The offset of the first byte, as a 64-bit decimal number.
+              end:
+                type: string
+                description: The offset of the last byte. Absent if the lock has no end.
+          description: May be fewer than lockCount.
     Volume:
       type: object
       required:
@@ -3058,7 +3134,7 @@ paths:
           in: path
           name: who
           required: true
-          description: global, a daemon type (controller, osd, gateway, monitor) or a
+          description: global, a daemon type (controller, osd, gateway, monitor, nfs) or a
             daemon (osd.3).
         - schema:
             type: string
@@ -3084,7 +3160,7 @@ paths:
           in: path
           name: who
           required: true
-          description: global, a daemon type (controller, osd, gateway, monitor) or a
+          description: global, a daemon type (controller, osd, gateway, monitor, nfs) or a
             daemon (osd.3).
         - schema:
             type: string
@@ -4120,6 +4196,19 @@ paths:
   /v1/file-systems:
     get:
       summary: List file systems
+      parameters:
+        - schema:
+            type: string
+            maxLength: 128
+          in: query
+          name: prefix
+          required: false
+        - schema:
+            type: string
+            maxLength: 128
+          in: query
+          name: after
+          required: false
       x-operation: fs.list
       x-audience: admin
       responses:
@@ -4136,6 +4225,9 @@ paths:
                     type: array
                     items:
                       $ref: "#/components/schemas/FileSystem"
+                  next:
+                    type: string
+                    description: Pass as `after` to get the next page.
         default:
           description: Default Response
           content:
@@ -4326,6 +4418,74 @@ paths:
             application/json:
               schema:
                 $ref: "#/components/schemas/FileSystem"
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/nfs-clients:
+    get:
+      summary: List NFSv4 clients and their locks
+      parameters:
+        - schema:
+            type: string
+            minLength: 1
+            maxLength: 128
+          in: query
+          name: fileSystem
+          required: false
+      x-operation: fs.client.list
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: object
+                required:
+                  - clients
+                  - total
+                  - problems
+                properties:
+                  clients:
+                    type: array
+                    items:
+                      $ref: "#/components/schemas/NfsClient"
+                  total:
+                    type: integer
+                    description: Includes the clients beyond the limit of a listing.
+                  problems:
+                    type: array
+                    items:
+                      type: string
+                    description: One for each group whose clients are unknown.
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/nfs-clients/{id}:
+    delete:
+      summary: Evict an NFSv4 client, which releases its locks and open files
+      parameters:
+        - schema:
+            type: string
+            maxLength: 128
+          in: path
+          name: id
+          required: true
+      x-operation: fs.client.evict
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/NfsClient"
         default:
           description: Default Response
           content:

@@ -1,6 +1,4 @@
-import { randomBytes } from "node:crypto";
 import { expect, test, vi } from "vitest";
-import { utf8 } from "../../../cluster/base/bytes.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import { NFS_REQUESTS_PATH } from "../../../cluster/coordination/paths.ts";
 import type { FileSystem } from "../../../fs/core/file-system.ts";
@@ -13,12 +11,10 @@ import {
   serveAdminRequests,
 } from "../../../fs/daemon/admin-requests.ts";
 import type { Export } from "../../../fs/nfs/exports.ts";
-import { StateTable } from "../../../fs/state/state-table.ts";
-import { SHARE } from "../../../fs/state/types.ts";
 import { ROOT_INO } from "../../../fs/store/schema.ts";
 import { MapFixture } from "../../cluster/coordination/map-fixture.ts";
 import { MemoryStorage, ROOT } from "../core/fixture.ts";
-import { MemoryRecords } from "../state/memory-records.ts";
+import { StateFixture } from "../state/fixture.ts";
 
 const LIST = { type: "list", withPaths: true } as const;
 
@@ -62,28 +58,11 @@ async function lockDeepFile(count: number) {
     const type = name === "file" ? name : "directory";
     ino = (await files.create(ROOT, { directory: ino, name }, { type, attributes: {} })).value;
   }
-  const table = await StateTable.load({
-    clock,
-    log: SILENT_LOG,
-    store: new MemoryRecords(),
-    randomBytes,
-    leaseMs: () => 20_000,
-    onReleased: () => {},
-  });
-  const owner = utf8("owner");
-  const origin = { host: "::1", isPrivileged: true, principal: "" };
-  const client = table.clients.exchangeId({ ...origin, ownerId: owner, verifier: owner }, false);
-  await table.clients.confirm(client, origin);
-  await table.clients.completeReclaim(client);
-  const file = { fileSystem: "test", ino };
-  const { stateid } = await table.open(client, file, {
-    owner,
-    access: SHARE.both,
-    deny: SHARE.none,
-    isReclaim: false,
-  });
-  const lock = { stateid, newOwner: owner, length: 1n, isWrite: true, isReclaim: false };
-  for (let at = 0n; at < count; at++) await table.lock(client, file, { ...lock, offset: 2n * at });
+  const state = await StateFixture.start();
+  const { table } = state;
+  const client = await state.mount("a");
+  for (let at = 0n; at < count; at++)
+    await state.lock(client, { offset: 2n * at, length: 1n }, { fileSystem: "test", ino });
   const list = async (fileSystem: () => Promise<FileSystem>) => {
     const exports = { findById: () => ({ fileSystem }) as unknown as Export };
     return (await handleAdminRequest({ clock, table, exports }, LIST)).clients[0];

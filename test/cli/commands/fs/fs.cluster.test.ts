@@ -1,7 +1,7 @@
 /** `kelp fs` and the admin API's routes, against a cluster from `kelp up`. The tests run in order. */
-import { readFile } from "node:fs/promises";
-import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
+import { openFileSystems } from "../../../../admin/operations/file-systems.ts";
+import { withContext } from "../../../../cli/connect/controller.ts";
 import { apiClient, createUser } from "../../../admin/api-client.ts";
 import { NfsClient } from "../../../fs/nfs/nfs-client.ts";
 import { Nfs4Client } from "../../../fs/nfs4/nfs4-client.ts";
@@ -156,8 +156,10 @@ test("a file system that has lost its journal is listed as failed", async () => 
   const client = await mount("/lost");
   await client.create(client.root, "file");
   await kelp("fs set lost --group other");
-  const readLog = () => readFile(join(cluster.info.dir, "log", "nfs.1.log"), "utf8");
-  await expect.poll(readLog).toContain("stopped serving file system lost");
+  await withContext({ dir: cluster.info.dir }, async (context) => {
+    const { fileSystems } = await openFileSystems(context);
+    await expect.poll(async () => (await fileSystems.require("lost")).holder).toBeUndefined();
+  });
   await kelp(`object rm filesystems ${id}.journal`);
   await kelp("fs set lost --group default");
   await expect.poll(() => json("fs info lost")).toMatchObject({ state: "failed" });
