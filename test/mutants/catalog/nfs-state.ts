@@ -17,7 +17,7 @@ export const NFS_STATE_MUTANTS: readonly Mutant[] = [
     file: "fs/state/open-files.ts",
     find: "open.deny & access || open.access & deny",
     replace: "open.deny & access",
-    killedBy: { scenario: "fs-locks", seed: 1 },
+    killedBy: { scenario: "fs-locks", seed: 2 },
   },
   {
     name: "nfs-state/live-client-expired",
@@ -33,7 +33,7 @@ export const NFS_STATE_MUTANTS: readonly Mutant[] = [
     file: "fs/state/client-table.ts",
     find: "await client.drain();",
     replace: "",
-    killedBy: { scenario: "fs-locks", seed: 1 },
+    killedBy: { test: TEST, title: "released only after running writes" },
   },
   {
     name: "nfs-state/client-id-of-another-host",
@@ -57,7 +57,7 @@ export const NFS_STATE_MUTANTS: readonly Mutant[] = [
     file: "fs/state/state-table.ts",
     find: 'if (lapsed.length > 0) throw new StateError("DELAY");',
     replace: "",
-    killedBy: { scenario: "fs-locks", seed: 1 },
+    killedBy: { test: TEST, title: "released only after running writes" },
   },
   {
     name: "nfs-state/expired-record-kept",
@@ -105,7 +105,7 @@ export const NFS_STATE_MUTANTS: readonly Mutant[] = [
     file: "fs/state/client.ts",
     find: "await store.save(this.key, value);",
     replace: "store.save(this.key, value).catch(() => {});",
-    killedBy: { scenario: "fs-locks", seed: 1 },
+    killedBy: { test: TEST, title: "saved again before the next grant" },
   },
   {
     name: "nfs-state/record-before-reclaim-complete",
