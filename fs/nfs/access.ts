@@ -20,11 +20,13 @@ const CALL_DIGEST_SIZE = 9;
 const MAX_DIGESTED_SIZE = 1_024;
 
 const matchers = new WeakMap<readonly string[], (host: string) => boolean>();
+/** Thousands of exports can have the same client list, and then share one cache of results. */
+const findMatcher = memoize((clients) => createMatcher(clients.split(" ")));
 
 export function allowsHost({ clients }: ExportOptions, host: string): boolean {
   let matches = matchers.get(clients);
   if (matches === undefined) {
-    matches = createMatcher(clients);
+    matches = findMatcher(clients.join(" "));
     matchers.set(clients, matches);
   }
   return matches(host);

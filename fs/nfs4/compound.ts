@@ -209,7 +209,8 @@ export class CompoundAttempt {
       } catch (error) {
         // An interrupted operation runs again from its start.
         context.select(current);
-        this.#append(this.#shouldDelay(error) ? { type, status: "DELAY" } : failureOf(type, error));
+        const isDelayed = error instanceof PgUnavailableError && !this.#tryPark();
+        this.#append(isDelayed ? { type, status: "DELAY" } : failureOf(type, error));
       } finally {
         context.hasChanged ||= MODIFYING.has(type);
       }
@@ -233,10 +234,11 @@ export class CompoundAttempt {
    * Parked calls may fill only half of the slots. The client needs the others to renew its lease and
    * to use the PGs that are available. After DELAY, it sends the operations again as a new request.
    */
-  #shouldDelay(error: unknown): boolean {
-    const { slot, hasChanged } = this.#context;
-    if (!(error instanceof PgUnavailableError) || slot === undefined || hasChanged) return false;
-    return 2 * (slot.session.countInterrupted() + 1) > slot.session.limits.slotCount;
+  #tryPark(): boolean {
+    const { slot, hasChanged, call } = this.#context;
+    if (slot === undefined) return true;
+    slot.request.parkedOn = call.peer.signal;
+    return hasChanged || 2 * slot.session.countParked() <= slot.session.limits.slotCount;
   }
 
   #append(result: OperationResult): void {
@@ -257,7 +259,7 @@ export class CompoundAttempt {
 function describeSlot(session: Session, { sessionId, sequence, slot }: Args<"sequence">) {
   const highestSlot = session.limits.slotCount - 1;
   // Before Linux binds a new back channel, it stops sending and waits for all slots to be free.
-  const asksToBind = session.backChannel.isDown && session.countInterrupted() === 0;
+  const asksToBind = session.backChannel.isDown && session.countParked() === 0;
   const flags = asksToBind ? SEQUENCE_STATUS.backChannelDown : 0;
   return { sessionId, sequence, slot, highestSlot, targetHighestSlot: highestSlot, flags };
 }

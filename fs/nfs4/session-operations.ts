@@ -11,18 +11,20 @@ import { mayMountAny } from "./root-directory.ts";
 import { StatusError } from "./status.ts";
 
 /** The flags of EXCHANGE_ID that a client may set. */
-const VALID_EXCHANGE_FLAGS = EXCHANGE.update | 0x7_0107;
+const VALID_EXCHANGE_FLAGS = EXCHANGE.update | 0x7_0103;
+/** Version 4.2 adds this flag. */
+const SUPPORTS_FENCING = 4;
 /** The directions of BIND_CONN_TO_SESSION: fore, back, "fore or both" and "back or both". */
 const VALID_DIRECTIONS = [1, 2, 3, 7];
 /** The size of a message that contains only a SEQUENCE. */
 const MIN_MESSAGE_SIZE = 80;
 
 export const SESSION_OPERATIONS = {
-  async exchangeId({ server, call }, { ownerId, verifier, flags, protection }) {
+  async exchangeId({ server, call, args }, { ownerId, verifier, flags, protection }) {
+    const validFlags = VALID_EXCHANGE_FLAGS | (args.minorVersion > 1 ? SUPPORTS_FENCING : 0);
     // Both kinds of state protection need RPCSEC_GSS.
     if (protection.type === "ssv") throw new StatusError("ENCR_ALG_UNSUPP");
-    if (protection.type === "machine" || flags & ~VALID_EXCHANGE_FLAGS)
-      throw new StatusError("INVAL");
+    if (protection.type === "machine" || flags & ~validFlags) throw new StatusError("INVAL");
     const { exports, state, sessions } = server;
     if (!(await mayMountAny(exports, call.peer))) throw new StatusError("ACCESS");
     const identity = {

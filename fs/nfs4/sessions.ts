@@ -54,6 +54,8 @@ export interface SlotRequest {
   phase: "new" | "running" | "interrupted" | "finished";
   /** Undefined if the request has changed nothing, so that a retry can start over. */
   progress: Progress | "uncached" | undefined;
+  /** The signal of the connection on which the request has had to wait for a PG. */
+  parkedOn?: AbortSignal;
 }
 
 export class Session {
@@ -76,8 +78,10 @@ export class Session {
     return this.#slots[slot]?.phase === "running";
   }
 
-  countInterrupted(): number {
-    return this.#slots.filter((request) => request?.phase === "interrupted").length;
+  countParked(): number {
+    return this.#slots.filter(
+      (each) => each?.phase !== "finished" && each?.parkedOn?.aborted === false,
+    ).length;
   }
 
   /** Returns a new request, or the slot's latest one for a retry. The slot must not be running. */

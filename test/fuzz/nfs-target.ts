@@ -8,7 +8,6 @@ import { realClock } from "../../cluster/runtime/real-clock.ts";
 import { encode } from "../../cluster/wire/codec.ts";
 import { Reader } from "../../cluster/wire/reader.ts";
 import { MOUNT, NFS } from "../../fs/nfs/protocol.ts";
-import { NfsServer } from "../../fs/nfs/server.ts";
 import {
   callHeader,
   encodeCall,
@@ -19,6 +18,7 @@ import {
   type Program,
 } from "../../fs/rpc/message.ts";
 import { opaque, uint } from "../../fs/rpc/xdr.ts";
+import { NfsServer } from "../../fs/server/nfs-server.ts";
 import { MemoryExport, tableOf } from "../fs/nfs/memory-exports.ts";
 import { type Handle, NfsClient } from "../fs/nfs/nfs-client.ts";
 import { createSamples, sampleCalls } from "../fs/nfs/sample-calls.ts";

@@ -79,7 +79,6 @@ test.each([
   ["another program version", [2, 77, 4, 0, ...NO_AUTH], [0, 0, 0, 2, 3, 3]],
   ["an unknown procedure", [2, 77, 3, 9, ...NO_AUTH], [0, 0, 0, 3]],
   ["truncated arguments", [2, 77, 3, 1, ...NO_AUTH, 2 ** 32 - 1], [0, 0, 0, 4]],
-  ["a large record and result", [2, 77, 3, 2, ...NO_AUTH, MIB, ...zeroWords(999)], [0, 0, 0, 4]],
   ["RPCSEC_GSS", [2, 77, 3, 0, 6, 0, 0, 0], [1, 1, 1]],
   ["17 groups", [2, 77, 3, 0, 1, 88, 0, 0, 0, 0, 17, ...zeroWords(19)], [1, 1, 1]],
 ])("answers a call with %s, and keeps the connection", async (_, call, reply) => {
@@ -128,9 +127,20 @@ test("serves other connections during a flood of fragments", async () => {
   expect(observe.mock.lastCall?.[0].procedure).toBe("echo");
 });
 
-test("does not copy a payload", () => {
-  const part = new Uint8Array(5);
-  expect(encodeResult(1, payload, [part])[1]).toBe(part);
+test("does not copy a large payload, even if other fields follow it", () => {
+  const part = new Uint8Array(4_097);
+  const reply = encodeResult(1, record({ data: payload, last: uint }), { data: [part], last: 9 });
+  expect(reply[1]).toBe(part);
+  expect(reply[2]).toEqual(Uint8Array.of(0, 0, 0, 0, 0, 0, 9));
+});
+
+test("charges a call for both a large record and a large result", async () => {
+  const { server, client, gate } = await start();
+  const reply = client.send(1, [recordOf(1, 0, 2, 77, 3, 2, ...NO_AUTH, MIB, ...zeroWords(9_999))]);
+  await ping(client);
+  expect(server.budget.used).toBeGreaterThan(MIB + 40_000);
+  gate.release();
+  expect((await reply).input.remaining).toBe(4 + MIB);
 });
 
 test("answers out of order, and finishes running calls before it closes", async () => {

@@ -1,56 +1,18 @@
-/** Serves NFS versions 3 and 4, and MOUNT, on one TCP port. */
-
-import { randomBytes } from "node:crypto";
-import { NFS4 } from "../nfs4/protocol.ts";
-import { createNfs4Service } from "../nfs4/service.ts";
+/** The MOUNT protocol, which turns a path into a file handle. The server keeps no list of mounts. */
 import { AUTH_NONE, AUTH_SYS, type ResultOf } from "../rpc/message.ts";
-import { registerPrograms } from "../rpc/rpcbind.ts";
-import { RpcServer, type RpcServerOptions } from "../rpc/server.ts";
 import { type Call, createService, type Service } from "../rpc/service.ts";
 import { ROOT_INO } from "../store/schema.ts";
-import { allowsHost, allowsPeer, callerOf, mergeAccessRules } from "./access.ts";
+import { allowsHost, allowsPeer, callerOf } from "./access.ts";
 import { toFailure } from "./context.ts";
 import type { ExportTable } from "./exports.ts";
 import { signerOf } from "./handles.ts";
-import { createNfsService } from "./procedures.ts";
-import { type Failure, MOUNT, NFS } from "./protocol.ts";
-
-export interface NfsServerOptions
-  extends Pick<RpcServerOptions, "clock" | "log" | "observe" | "observeAdmission"> {
-  readonly exports: ExportTable;
-  readonly serverOwner: string;
-}
-
-export class NfsServer extends RpcServer {
-  constructor({ exports, serverOwner, ...options }: NfsServerOptions) {
-    super({
-      services: [
-        createNfsService(exports),
-        createNfs4Service({ exports, serverOwner, clock: options.clock, randomBytes }),
-        createMountService(exports),
-      ],
-      isAuthorized(host) {
-        const known = mergeAccessRules(exports.list());
-        // After a failover, clients can reconnect before the exports are known.
-        return known.length === 0 || known.some((options) => allowsHost(options, host));
-      },
-      ...options,
-    });
-  }
-}
-
-/** Resolves with a function that removes the registration. Rejects with CANNOT_LISTEN. */
-export function registerWithRpcbind(boundAddress: string): Promise<() => Promise<void>> {
-  return registerPrograms([NFS, NFS4, MOUNT], boundAddress);
-}
-
-// The MOUNT protocol, which turns a path into a file handle. The server keeps no list of mounts.
+import { type Failure, MOUNT } from "./protocol.ts";
 
 /** The memory reserved for a list of exports. */
 const EXPORT_LIST_COST = 1 << 20;
 const LIST_ITEM_OVERHEAD = 16;
 
-function createMountService(exports: ExportTable): Service {
+export function createMountService(exports: ExportTable): Service {
   const ignore = { run: async () => ({}) };
   return createService(MOUNT, {
     null: ignore,
