@@ -10,6 +10,7 @@ import { Button, ChangeButton } from "../../ui/controls.tsx";
 import { change } from "../../ui/forms.tsx";
 import { Badge, Card, type Column, Empty, Loaded, Notice, Page, Table } from "../../ui/layout.tsx";
 import { FormDialog, openDialog } from "../../ui/overlays.tsx";
+import "./clients.css";
 
 const STATUS_BADGES = {
   active: <Badge tone="good">Active</Badge>,
@@ -79,7 +80,7 @@ function describeClient({ address, name }: NfsClientEntry) {
   return (
     <>
       {address}
-      <p class="muted">{name}</p>
+      <p class="muted clients-name">{name}</p>
     </>
   );
 }
@@ -105,7 +106,7 @@ const CLIENT_COLUMNS: readonly Column<NfsClientEntry>[] = [
 ];
 
 const LOCK_COLUMNS: readonly Column<LockRow & { index: number }>[] = [
-  { title: "File", cell: ({ file }) => <p>{file}</p> },
+  { title: "File", cell: ({ file }) => <p class="clients-name">{file}</p> },
   { title: "Type", cell: ({ type }) => type },
   { title: "Bytes", kind: "secondary", cell: ({ bytes }) => bytes },
   { title: "Client", cell: ({ client }) => describeClient(client) },
