@@ -16,9 +16,9 @@ async function formCluster(site: Site): Promise<void> {
   const [first, options] = [site.host(1), "--disk /mnt/disk1 --no-nbd"];
   const banner = await first.run(`kelp bootstrap --address ${site.ipOf(1)} ${options}`);
   await first.run(`kelp endpoint set --name s3.example.test --address ${site.ip}/24`);
+  await first.run(`kelp fs create shared --clients ${site.ipOf(0)}/24`);
   for (const number of [2, 3])
     await site.host(number).run(`kelp join ${/kelp1_\S+/.exec(banner)?.[0]} ${options}`);
-  await first.run(`kelp fs create shared --clients ${site.ipOf(0)}/24`);
 }
 
 /** Returns the numbers of the rows that the guest has committed. */
@@ -105,7 +105,7 @@ describeWithSite("Linux's NFSv4 client", () => {
       // The first commit may have finished before the fault.
       const stallMs = await waitForCommits(guests, 2);
       process.stdout.write(`both clients committed again ${stallMs} ms after ${fault}\n`);
-      expect(stallMs).toBeLessThan(MAX_STALL_MS);
+      expect.soft(stallMs).toBeLessThan(MAX_STALL_MS);
       await expect(second.run(startQemu)).rejects.toThrow('Failed to get "write" lock');
     }
     await expectIntactDatabase(guests);
