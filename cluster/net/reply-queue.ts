@@ -39,7 +39,7 @@ export class ReplyQueue {
   /** The cost must be positive. */
   push(reply: readonly Uint8Array[], cost: number): void {
     const isQueued = this.#sendingCost > 0;
-    if (this.#batchCost === 0 && !isQueued) this.#clock.soon(this.#flush);
+    if (this.#batchCost === 0 && !isQueued) this.#clock.soon(this.flush);
     this.#batchCost += cost;
     for (const buffer of reply) this.#batch.push(isQueued ? detachSmall(buffer) : buffer);
   }
@@ -54,7 +54,8 @@ export class ReplyQueue {
     return cost;
   }
 
-  readonly #flush = (): void => {
+  /** Starts sending without waiting for the end of the turn. */
+  readonly flush = (): void => {
     if (this.#batchCost === 0 || this.#sendingCost > 0) return;
     const batch = this.#batch;
     this.#sendingCost = this.#batchCost;
@@ -84,7 +85,7 @@ export class ReplyQueue {
     const cost = this.#sendingCost;
     this.#sendingCost = 0;
     this.sendingSinceMs = Number.POSITIVE_INFINITY;
-    this.#flush();
+    this.flush();
     this.#release(cost);
   }
 }

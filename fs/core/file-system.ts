@@ -45,6 +45,8 @@ import type {
 
 /** Maximum inodes that a listing loads at a time. A shared limit would let one PG stall them all. */
 const MAX_CONCURRENT_LOADS = 16;
+/** This many calls since its previous batch throttle garbage collection. */
+const MIN_BUSY_CALLS = 16;
 const ERROR_LOG_INTERVAL_MS = 10_000;
 const NS_PER_MS = 1_000_000n;
 const SUPERUSER: Caller = { uid: 0, gid: 0, groups: [] };
@@ -57,6 +59,8 @@ export class FileSystem {
   readonly #runningCalls = new TransientMap<ByteString, Promise<Outcome>>();
   readonly #drained = new Waiters();
   #runningCount = 0;
+  /** The calls that have started since `#sampleActivity`. */
+  #recentCount = 0;
   #isClosing = false;
   #lastTimeNs = 0n;
   #nextErrorLogAtMs = Number.NEGATIVE_INFINITY;
@@ -79,7 +83,7 @@ export class FileSystem {
   }
 
   private constructor(store: MetadataStore, options: FileSystemOptions) {
-    const allocator = new ObjectAllocator(store, options, () => this.#runningCount > 0);
+    const allocator = new ObjectAllocator(store, options, () => this.#sampleActivity());
     this.#options = options;
     this.#store = store;
     this.#allocator = allocator;
@@ -298,6 +302,7 @@ export class FileSystem {
   async #track<T>(execute: () => Promise<T>): Promise<T> {
     if (this.#isClosing) throw new ClusterError("INTERRUPTED", "the file system is closing");
     this.#runningCount += 1;
+    this.#recentCount += 1;
     try {
       return await execute();
     } catch (error) {
@@ -308,6 +313,13 @@ export class FileSystem {
       this.#runningCount -= 1;
       if (this.#isClosing) this.#drained.wakeAll();
     }
+  }
+
+  /** Calls that share a journal record end together, so a busy client can have none running. */
+  #sampleActivity(): boolean {
+    const isBusy = this.#runningCount > 0 || this.#recentCount >= MIN_BUSY_CALLS;
+    this.#recentCount = 0;
+    return isBusy;
   }
 
   /** NFS gives the client only an error code, so the log has to name the damaged object. */

@@ -20,6 +20,7 @@ const INO_OFFSET = 1;
 const MAC_OFFSET = 9;
 const MAC_SIZE = 12;
 const ID_OFFSET = MAC_OFFSET + MAC_SIZE;
+const MAX_CACHED_MACS = 64;
 
 /** Returns undefined if the handle is malformed. It does not verify the handle. */
 export function fileSystemIdOf(handle: Uint8Array): string | undefined {
@@ -37,6 +38,8 @@ export class HandleSigner {
   readonly #id: Uint8Array;
   readonly #cipher: Cipher;
   readonly #block = Buffer.alloc(16);
+  /** The signed parts of recent handles, by the low bits of the inode number. */
+  readonly #recent = new Uint8Array(MAX_CACHED_MACS * ID_OFFSET);
 
   constructor({ id, secret }: Pick<Export, "id" | "secret">) {
     this.#id = Buffer.from(id, "latin1");
@@ -51,7 +54,7 @@ export class HandleSigner {
     const handle = transientBytes(this.handleSize);
     handle[0] = VERSION;
     writeU53BE(handle, INO_OFFSET, ino);
-    handle.set(this.#computeMac(handle).subarray(0, MAC_SIZE), MAC_OFFSET);
+    handle.set(this.#computeMac(handle), MAC_OFFSET);
     handle.set(this.#id, ID_OFFSET);
     return handle;
   }
@@ -66,9 +69,18 @@ export class HandleSigner {
     return difference === 0 ? readU53BE(handle, INO_OFFSET) : undefined;
   }
 
+  /** The result is valid until the next call. */
   #computeMac(handle: Uint8Array): Uint8Array {
-    this.#block.set(handle.subarray(0, MAC_OFFSET));
-    return this.#cipher.update(this.#block);
+    const recent = this.#recent;
+    const start = ((handle[MAC_OFFSET - 1] as number) % MAX_CACHED_MACS) * ID_OFFSET;
+    let matched = 0;
+    while (matched < MAC_OFFSET && recent[start + matched] === handle[matched]) matched += 1;
+    if (matched < MAC_OFFSET) {
+      this.#block.set(handle.subarray(0, MAC_OFFSET));
+      recent.set(this.#block, start);
+      recent.set(this.#cipher.update(this.#block).subarray(0, MAC_SIZE), start + MAC_OFFSET);
+    }
+    return recent.subarray(start + MAC_OFFSET, start + ID_OFFSET);
   }
 }
 

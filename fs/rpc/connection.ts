@@ -31,6 +31,11 @@ const CALL_COST = 16 << 10;
 const MAX_FRAGMENTS_PER_TURN = 64;
 /** Maximum calls to the client that await a reply. */
 const MAX_CALLBACKS = 64;
+/**
+ * Calls that are answered from the cache run in short turns, so that the client can work on the first
+ * replies meanwhile. Other calls run in long turns, so that they share a journal record.
+ */
+const CALLS_PER_TURN = { short: 8, long: 256 };
 const NEVER = Number.POSITIVE_INFINITY;
 
 export interface CallSummary {
@@ -69,6 +74,7 @@ export class RpcConnection implements BudgetAccount, Peer {
   #record = EMPTY_BYTES;
   #size = 0;
   #fragmentCount = 0;
+  #callsLeftInTurn = CALLS_PER_TURN.long;
   /** The outages for which calls were dropped. */
   readonly #dropReasons = new Set<string>();
   /** The calls to the client that await a reply, by XID. */
@@ -233,8 +239,17 @@ export class RpcConnection implements BudgetAccount, Peer {
     } else {
       void this.#execute(call, cost, this.activeAtMs);
     }
-    this.#expectMark();
+    if (--this.#callsLeftInTurn > 0) this.#expectMark();
+    else this.#options.clock.soon(this.#startTurn);
   }
+
+  readonly #startTurn = (): void => {
+    const { batchCount } = this.#replies;
+    this.#replies.flush();
+    this.#callsLeftInTurn =
+      CALLS_PER_TURN[this.#replies.batchCount > batchCount ? "short" : "long"];
+    this.#expectMark();
+  };
 
   async #execute(call: Call, cost: number, startedAtMs: number): Promise<void> {
     const { procedure, encodedArgs } = call;

@@ -417,3 +417,20 @@ describe("during a long truncation", () => {
     await expectError(write(ino, 3, "er"), "DQUOT");
   });
 });
+
+test("garbage collection is throttled between the calls of a busy client", async () => {
+  const gate = new Latch();
+  let deleteCount = 0;
+  const ino = await make("file", at("f"));
+  for (const index of [0, 1]) await write(ino, index * OBJECT_SIZE, "x");
+  await interceptData(() => {
+    deleteCount += 1;
+    return gate.released;
+  });
+  await fs.remove(ROOT, at("f"));
+  await Promise.all(Array.from({ length: 16 }, () => fs.getAttributes(ROOT_INO)));
+  storage.clock.advance(500);
+  while (deleteCount === 0) await setImmediate();
+  expect(deleteCount).toBe(1);
+  gate.release();
+});
