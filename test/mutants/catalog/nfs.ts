@@ -128,7 +128,7 @@ export const NFS_MUTANTS: readonly Mutant[] = [
     invariant: "F5: the client list applies to every operation.",
     file: "fs/nfs4/context.ts",
     find: "refusal !== undefined",
-    replace: "false",
+    replace: 'refusal?.status === "ROFS"',
     killedBy: { test: "test/fs/nfs4/access.test.ts", title: "can only release" },
   },
   {
