@@ -74,7 +74,7 @@ export class FileSystem {
         const fields = { type: "directory", parent: ROOT_INO, ...options.root } as const;
         updateInode(context, allocateInode(context, fields), {});
       });
-      fileSystem.#allocator.scheduleCollection();
+      if (!options.defersCollection) fileSystem.#allocator.scheduleCollection();
       return fileSystem;
     } catch (error) {
       fileSystem.abort(error);

@@ -169,6 +169,7 @@ export class Activation {
       budget,
       readAhead,
       root,
+      defersCollection: true,
       quota: () => record().settings,
       isFull: () => isPoolFull(metadataPool),
       isRetained: (ino) =>

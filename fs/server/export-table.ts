@@ -64,6 +64,7 @@ export class CatalogExports implements ExportTable {
     this.#context = {
       ...context,
       budget: new StoreBudget(),
+      awaitsVisit: (served) => this.#unvisited.has(served),
       failures: new Map(),
       refresh: () => this.#refresh(),
       findTenure: () => (this.currentState && !this.#isReleasing ? this.#tenure : undefined),

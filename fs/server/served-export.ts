@@ -33,6 +33,8 @@ const UNLIMITED_FILES = 2 ** 31;
 export interface ExportContext extends ActivationContext {
   /** Returns the tenure, unless it is still starting or is being released. */
   readonly findTenure: () => Tenure | undefined;
+  /** Whether the background pass has yet to reach the file system. */
+  readonly awaitsVisit: (served: ServedExport) => boolean;
   /** The error that ended each file system's last activation, until a later one opens it. */
   readonly failures: Map<string, unknown>;
 }
@@ -218,6 +220,8 @@ export class ServedExport implements Export {
       onOpen: () => {
         if (failures.delete(this.id)) log.info(`serving file system ${this.name} again`);
         this.#shouldOpen = false;
+        // Collecting in all file systems at once would double the I/O of a takeover.
+        if (!this.#context.awaitsVisit(this)) this.openFileSystem?.releaseOrphans();
         this.#backoff.onStarted(clock.nowMs());
         this.#changed.wakeAll();
       },
