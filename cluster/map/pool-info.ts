@@ -36,7 +36,7 @@ export const APPLICATION_BY_ROLE: Partial<Record<Role, string>> = {
 export const BLOCK_POOL_NAME = "volumes";
 /** The pool that holds the catalog and metadata of file systems and, by default, their data. */
 export const FS_POOL_NAME = "filesystems";
-/** Maximum file systems per cluster. An NFS server has a client for each, and polls them all. */
+/** Maximum file systems per cluster. */
 export const MAX_FILE_SYSTEMS = 4_096;
 /** Object names with this prefix are reserved for snapshots of the znode tree (invariant S2). */
 export const SNAPSHOT_OBJECT_PREFIX = ".monitor-snapshot.";

@@ -136,7 +136,8 @@ interface SettingProps {
 
 const ONE_DAEMON = "one";
 
-const nounOf = (kind: string) => (kind === "osd" ? "OSD" : kind);
+const NOUNS: Readonly<Record<string, string>> = { osd: "OSD", nfs: "NFS server" };
+const nounOf = (kind: string) => NOUNS[kind] ?? kind;
 const entryPath = ({ who, name }: CentralEntry) => path`/config/${who}/${name}`;
 
 function describeScope(who: string): string {
