@@ -1,7 +1,7 @@
 /** File operations as the calls that Linux sends for them, over NFSv3 or NFSv4.1 and without caching. */
 import { sizeOf } from "../../cluster/base/bytes.ts";
 import { encodeAttributes, maskOf } from "../../fs/nfs4/attributes.ts";
-import { SHARE } from "../../fs/nfs4/protocol.ts";
+import { SHARE } from "../../fs/state/types.ts";
 import { type Handle, NfsClient } from "../../test/fs/nfs/nfs-client.ts";
 import { Nfs4Client, op } from "../../test/fs/nfs4/nfs4-client.ts";
 

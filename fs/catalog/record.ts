@@ -5,7 +5,7 @@ import {
   type CatalogCommit,
   RecordCatalog,
 } from "../../client/record-catalog.ts";
-import { toHex, utf8 } from "../../cluster/base/bytes.ts";
+import { equalBytes, toHex, utf8 } from "../../cluster/base/bytes.ts";
 import { type Epoch, parsePeerName } from "../../cluster/base/ids.ts";
 import { OperationError, usageError } from "../../cluster/base/operation-error.ts";
 import { epochCodec } from "../../cluster/map/osd-info.ts";
@@ -15,6 +15,7 @@ import {
   bool,
   bytes,
   checked,
+  encode,
   list,
   optional,
   record,
@@ -178,6 +179,14 @@ export function changeMarker(digest: Uint8Array): string {
 export function isReleaseRequested(entry: FileSystemRecord): boolean {
   const { holder, owner } = entry;
   return holder !== undefined && (owner !== undefined || !isExportedBy(holder.group, entry));
+}
+
+export function isSameRecord(left: FileSystemRecord, right: FileSystemRecord): boolean {
+  return equalBytes(encode(fileSystemRecord, left), encode(fileSystemRecord, right));
+}
+
+export function hasSameSettings(left: FileSystemRecord, right: FileSystemRecord): boolean {
+  return equalBytes(encode(settingsRecord, left.settings), encode(settingsRecord, right.settings));
 }
 
 export function isExportedBy(group: string, entry: FileSystemRecord): boolean {

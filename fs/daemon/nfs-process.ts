@@ -28,12 +28,12 @@ import { DEFAULT_GROUP } from "../catalog/record.ts";
 import { FileSystemConnection } from "../connect/connect.ts";
 import { ReadAheadBudget } from "../core/read-ahead.ts";
 import { GroupMember, type OpenPort } from "../server/group-member.ts";
-import { NfsServer, registerWithRpcbind } from "../server/nfs-server.ts";
 import { PageCache } from "../store/page-cache.ts";
 import { handleAdminRequest } from "./admin-handler.ts";
 import { serveAdminRequests } from "./admin-requests.ts";
 import { watchNfsConfig } from "./nfs-config.ts";
 import { addNfsMetrics, type ServerState } from "./nfs-metrics.ts";
+import { NfsServer, registerWithRpcbind } from "./nfs-server.ts";
 
 /** Linux clients reconnect 3, 9 and 21 s after a crash, so a standby must listen within 9 s. */
 export const NFS_SESSION_TIMEOUT_MS = 5_000;
@@ -66,23 +66,12 @@ export interface RunningNfsServer {
 
 /** Resolves when the server is accepting connections, or has become a standby. */
 export async function runNfsServer(options: RunNfsOptions): Promise<RunningNfsServer> {
-  const { keyring, log, shutdown, fail, host } = options;
+  const { log, shutdown, fail } = options;
   const group = checkName("group", options.group ?? DEFAULT_GROUP);
   const zookeeper = await joinCluster("nfs", options);
   const cluster = assertDefined(await readCluster(zookeeper), "the cluster that was joined");
   const serverOwner = `kelp ${cluster.id} ${group}`;
-  const machine = { clock, network: limitConnections(options.network ?? tcpNetwork) };
-  const io = processIo({ machine, keyring, log, fail });
-  const connection = new FileSystemConnection({
-    zookeeper,
-    io,
-    log,
-    fail,
-    label: `nfs on ${host}`,
-    reportDamage: createDamageReporter({ client: zookeeper, role: "nfs", log }),
-  });
-  shutdown.register({ name: "cluster client", phase: "drain", close: () => connection.close() });
-  await connection.client.ready();
+  const { connection, name } = await connect(options, zookeeper);
   const state: ServerState = { group, isActive: false, serving: undefined };
   const metrics = new Metrics();
   const observeAdmission = addAdmissionMetrics(metrics);
@@ -92,7 +81,6 @@ export async function runNfsServer(options: RunNfsOptions): Promise<RunningNfsSe
     metrics,
     whyNotReady: () => whyNotReady(group, member),
   });
-  const name = io.newId();
   const config = await watchNfsConfig(options, zookeeper, name);
   const address = await choosePort(options.listen);
   const url = formatServiceUrl("nfs", options, address);
@@ -152,6 +140,23 @@ export async function runNfsServer(options: RunNfsOptions): Promise<RunningNfsSe
   if (!state.isActive) log.info(`standing by for group ${group}`);
   const isReady = () => member.isReady;
   return { name, address, url, metrics, httpAddress, isActive: () => state.isActive, isReady };
+}
+
+async function connect(options: RunNfsOptions, zookeeper: ZooKeeperClient) {
+  const { keyring, log, shutdown, fail, host } = options;
+  const machine = { clock, network: limitConnections(options.network ?? tcpNetwork) };
+  const io = processIo({ machine, keyring, log, fail });
+  const connection = new FileSystemConnection({
+    zookeeper,
+    io,
+    log,
+    fail,
+    label: `nfs on ${host}`,
+    reportDamage: createDamageReporter({ client: zookeeper, role: "nfs", log }),
+  });
+  shutdown.register({ name: "cluster client", phase: "drain", close: () => connection.close() });
+  await connection.client.ready();
+  return { connection, name: io.newId() };
 }
 
 function startAdminResponder(

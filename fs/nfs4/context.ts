@@ -13,6 +13,7 @@ import type { Call } from "../rpc/service.ts";
 import type { Client } from "../state/client.ts";
 import type { StateTable } from "../state/state-table.ts";
 import type { FileId } from "../state/types.ts";
+import { SHARE } from "../state/types.ts";
 import type { Inode } from "../store/schema.ts";
 import {
   type Args,
@@ -20,7 +21,6 @@ import {
   CURRENT_STATEID,
   type OperationName,
   type Result,
-  SHARE,
   type Stateid,
 } from "./protocol.ts";
 import { rootInode } from "./root-directory.ts";

@@ -11,6 +11,7 @@ import type { InodeChange } from "../core/types.ts";
 import { callerOf } from "../nfs/access.ts";
 import { fromKey } from "../state/collections.ts";
 import type { OpenRequest } from "../state/types.ts";
+import { SHARE } from "../state/types.ts";
 import { FileError } from "../store/errors.ts";
 import type { Inode } from "../store/schema.ts";
 import { decodeChanges } from "./attribute-operations.ts";
@@ -22,7 +23,6 @@ import {
   type Args,
   OPEN_RESULT,
   type Result,
-  SHARE,
   type Stateid,
 } from "./protocol.ts";
 import { StatusError } from "./status.ts";

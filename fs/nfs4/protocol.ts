@@ -21,8 +21,6 @@ import {
 import { attributes, bitmap, handle } from "./attributes.ts";
 import { type ErrorStatus, status } from "./status.ts";
 
-export { SHARE, TO_END } from "../state/types.ts";
-
 export const MAX_OPERATIONS = 32;
 export const SESSION_ID_SIZE = 16;
 export const ILLEGAL_OPERATION = 10_044;

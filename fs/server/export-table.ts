@@ -4,7 +4,6 @@
  * One read of the catalog per second renews the lease, delivers changed settings, and finds new
  * and removed file systems. A lookup reports a file system as missing only after a read of its own.
  */
-import { isDeepStrictEqual } from "node:util";
 import { equalBytes } from "../../cluster/base/bytes.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
@@ -12,7 +11,7 @@ import { Poller } from "../../cluster/base/poller.ts";
 import { Waiters } from "../../cluster/base/waiters.ts";
 import { CatalogFollower, type CatalogUpdate } from "../catalog/catalog-follower.ts";
 import { FileSystems } from "../catalog/file-systems.ts";
-import { type FileSystemRecord, LEASE_MS } from "../catalog/record.ts";
+import { type FileSystemRecord, hasSameSettings, LEASE_MS } from "../catalog/record.ts";
 import type { ExportTable } from "../nfs/exports.ts";
 import { StateTable } from "../state/state-table.ts";
 import { FileError } from "../store/errors.ts";
@@ -244,7 +243,7 @@ export class CatalogExports implements ExportTable {
     const served = known ?? new ServedExport(this.#context, record);
     const hasLeft = known?.isExported && (isRemoving || moveCount !== known.record.moveCount);
     if (hasLeft) this.#tenure?.dropState(id);
-    if (hasLeft || !isDeepStrictEqual(known?.options, settings)) this.#list = undefined;
+    if (hasLeft || !known || !hasSameSettings(known.record, record)) this.#list = undefined;
     if (known === undefined && record.isInitialized) this.#unvisited.add(served);
     this.#byId.set(id, served);
     this.#byName.set(name, served);

@@ -1,13 +1,14 @@
 /** One file system as an active server sees it. It is opened on demand, and closed when idle. */
-import { isDeepStrictEqual } from "node:util";
 import type { Timer } from "../../cluster/base/clock.ts";
 import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
 import { Waiters } from "../../cluster/base/waiters.ts";
 import { clearHolder } from "../catalog/holds.ts";
 import {
   type FileSystemRecord,
+  hasSameSettings,
   isExportedBy,
   isReleaseRequested,
+  isSameRecord,
   REPAIR_SERVER,
   REPAIR_TIMEOUT_MS,
 } from "../catalog/record.ts";
@@ -130,13 +131,13 @@ export class ServedExport implements Export {
   update(record: FileSystemRecord): void {
     const previous = this.#record;
     // The NFS server caches the parsed client list for as long as the array stays the same.
-    if (isDeepStrictEqual(record, previous)) return;
+    if (isSameRecord(record, previous)) return;
     this.#record = record;
     this.#yieldToRepair();
     this.#activation?.onRecordChange();
     this.#changed.wakeAll();
     // Opening updates the journal's copy of the access rules.
-    if (record.isInitialized && !isDeepStrictEqual(record.settings, previous.settings))
+    if (record.isInitialized && !hasSameSettings(record, previous))
       this.#shouldOpen ||= this.openFileSystem === undefined;
   }
 

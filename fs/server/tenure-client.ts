@@ -65,9 +65,10 @@ export class TenureClient implements ObjectClient {
       const result = await session.client.operate(address, steps, options);
       if (result.type === "done" || result.failure.code !== "BLOCKED") return result;
       throw new ClusterError("FENCED", result.failure.detail);
-    } catch (cause) {
-      if (this.#sessions.has(session)) return this.#rethrow(cause);
-      throw new ClusterError("TIMEOUT", "the request's client was replaced", { cause });
+    } catch (error) {
+      if (this.#sessions.has(session)) return this.#rethrow(error);
+      // biome-ignore lint/style/useErrorCause: ClusterError takes the cause as its third argument.
+      throw new ClusterError("TIMEOUT", "the request's client was replaced", { cause: error });
     } finally {
       session.pendingCount -= 1;
       if (session !== this.#current && session.pendingCount === 0) this.#drained.wakeAll();

@@ -105,7 +105,7 @@ export class LockClient implements RegisterClient {
         if (!(error instanceof StatusError) || FAULT_ERRORS.includes(error.code)) throw error;
         if (SESSION_ERRORS.includes(error.code)) this.#client = undefined;
         else if (!TEMPORARY_ERRORS.includes(error.code))
-          throw new WrongResponseError(error.message);
+          throw new WrongResponseError(error.message, { cause: error });
         if (performance.now() > endMs) throw error;
       }
     }

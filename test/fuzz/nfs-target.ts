@@ -7,6 +7,7 @@ import { type Prng, randomChance, randomInt, randomPick } from "../../cluster/ba
 import { realClock } from "../../cluster/runtime/real-clock.ts";
 import { encode } from "../../cluster/wire/codec.ts";
 import { Reader } from "../../cluster/wire/reader.ts";
+import { NfsServer } from "../../fs/daemon/nfs-server.ts";
 import { MOUNT, NFS } from "../../fs/nfs/protocol.ts";
 import {
   callHeader,
@@ -18,7 +19,6 @@ import {
   type Program,
 } from "../../fs/rpc/message.ts";
 import { opaque, uint } from "../../fs/rpc/xdr.ts";
-import { NfsServer } from "../../fs/server/nfs-server.ts";
 import { MemoryExport, tableOf } from "../fs/nfs/memory-exports.ts";
 import { type Handle, NfsClient } from "../fs/nfs/nfs-client.ts";
 import { createSamples, sampleCalls } from "../fs/nfs/sample-calls.ts";

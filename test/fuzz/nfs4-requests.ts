@@ -10,10 +10,10 @@ import {
   type Operation,
   type OperationName,
   SESSION,
-  SHARE,
 } from "../../fs/nfs4/protocol.ts";
 import { ROOT_HANDLE } from "../../fs/nfs4/root-directory.ts";
 import { encodedParts, encodeResult } from "../../fs/rpc/message.ts";
+import { SHARE } from "../../fs/state/types.ts";
 import type { Handle } from "../fs/nfs/nfs-client.ts";
 import { CHANNEL, type OpenFile, op } from "../fs/nfs4/nfs4-client.ts";
 import { mutateField, mutateRecord, oneOf } from "./mutate.ts";

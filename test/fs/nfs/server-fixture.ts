@@ -1,7 +1,7 @@
 import { expect, onTestFinished } from "vitest";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
+import { NfsServer } from "../../../fs/daemon/nfs-server.ts";
 import type { NfsArgs, NfsProcedure } from "../../../fs/nfs/protocol.ts";
-import { NfsServer } from "../../../fs/server/nfs-server.ts";
 import { FakeClock } from "../../gateway/store/fake-cluster.ts";
 import { MemoryExport, tableOf } from "./memory-exports.ts";
 import { type MountOptions, NfsClient } from "./nfs-client.ts";

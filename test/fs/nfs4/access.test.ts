@@ -1,7 +1,8 @@
 import { expect, test, vi } from "vitest";
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import { encodeAttributes, maskOf } from "../../../fs/nfs4/attributes.ts";
-import { ANONYMOUS_STATEID, SHARE } from "../../../fs/nfs4/protocol.ts";
+import { ANONYMOUS_STATEID } from "../../../fs/nfs4/protocol.ts";
+import { SHARE } from "../../../fs/state/types.ts";
 import { MemoryExport } from "../nfs/memory-exports.ts";
 import { credentialOf } from "../rpc/rpc-client.ts";
 import { codeOf, startNfs4Server } from "./fixture.ts";

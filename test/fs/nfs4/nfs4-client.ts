@@ -28,11 +28,10 @@ import {
   type Operation,
   type OperationName,
   type Result,
-  SHARE,
   type Stateid,
-  TO_END,
 } from "../../../fs/nfs4/protocol.ts";
 import { StatusError } from "../../../fs/nfs4/status.ts";
+import { SHARE, TO_END } from "../../../fs/state/types.ts";
 import type { Handle } from "../nfs/nfs-client.ts";
 import { type CallOptions, RpcClient, type RpcClientOptions } from "../rpc/rpc-client.ts";
 

@@ -1,7 +1,8 @@
 import { expect, test, vi } from "vitest";
 import { decodeUtf8, toHex, utf8 } from "../../../cluster/base/bytes.ts";
 import { decodeAttributes, encodeAttributes, maskOf } from "../../../fs/nfs4/attributes.ts";
-import { CURRENT_STATEID, SHARE } from "../../../fs/nfs4/protocol.ts";
+import { CURRENT_STATEID } from "../../../fs/nfs4/protocol.ts";
+import { SHARE } from "../../../fs/state/types.ts";
 import { OBJECT_SIZE } from "../../../fs/store/schema.ts";
 import { codeOf, startNfs4Server } from "./fixture.ts";
 import { op } from "./nfs4-client.ts";

@@ -9,7 +9,7 @@ import {
 import { decode, encode, u32 } from "../../../cluster/wire/codec.ts";
 import { NFS } from "../../../fs/nfs/protocol.ts";
 import { encodeAttributes } from "../../../fs/nfs4/attributes.ts";
-import { SHARE, TO_END } from "../../../fs/nfs4/protocol.ts";
+import { SHARE, TO_END } from "../../../fs/state/types.ts";
 import type { OpenFile } from "../../fs/nfs4/nfs4-client.ts";
 import type { Descriptor, HeldLock, LockClient } from "./lock-client.ts";
 import type { LockOracle } from "./lock-oracle.ts";
