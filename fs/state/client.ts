@@ -50,6 +50,8 @@ export class Client {
   readonly id: bigint;
   /** Keyed by file system ID. */
   readonly usages = new Map<string, Usage>();
+  /** The file systems that left the group while the client had locks or denying opens in them. */
+  readonly revokedFileSystems = new Set<string>();
   /** The key of the record. Unlike `id`, it survives a failover. */
   key: string;
   identity: ClientIdentity;

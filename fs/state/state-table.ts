@@ -232,7 +232,9 @@ export class StateTable {
   async dropFileSystem(fileSystem: string): Promise<void> {
     const clients = this.clients.list();
     for (const client of clients) {
-      if (!client.usages.has(fileSystem)) continue;
+      const usage = client.usages.get(fileSystem);
+      if (usage === undefined) continue;
+      if (usage.ranges > 0 || usage.denyingOpens > 0) client.revokedFileSystems.add(fileSystem);
       for (const open of this.#files.listOpens(client)) {
         if (open.file.fileSystem !== fileSystem) continue;
         this.#files.removeOpen(open);
@@ -283,6 +285,9 @@ export class StateTable {
     grant: (usage: Usage) => T,
   ): Promise<T> {
     const raiseLevel = (): Usage => {
+      // A new record would let the client reclaim the revoked locks after a failover.
+      if (client.revokedFileSystems.has(fileSystem))
+        this.clients.expire(client, "it lost locks when a file system moved to another group");
       client.checkAlive();
       const usage = client.usages.get(fileSystem);
       if (isReclaim && (usage?.reclaimLevel ?? LEVEL.none) < level)

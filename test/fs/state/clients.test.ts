@@ -193,6 +193,17 @@ describe("a client record", () => {
     expect(f.table.counts.opens).toBe(0);
   });
 
+  test("does not regain a dropped file system in which the client lost a lock", async () => {
+    const { f, a } = await startLocked();
+    const reader = await f.mount("reader");
+    await f.open(reader);
+    await f.table.dropFileSystem("home");
+    await f.open(reader);
+    expect(await f.statusOf(f.lock(a))).toBe("BADSESSION");
+    await f.failOver();
+    expect(await f.statusOf(f.lock(await f.connect("a"), RECLAIM))).toBe("NO_GRACE");
+  });
+
   test("loses a dropped file system, even if the first attempt fails", async () => {
     const { f, a } = await startLocked();
     await f.lock(a, {}, OTHER_FILE_SYSTEM);
