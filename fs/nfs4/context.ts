@@ -159,7 +159,9 @@ export class CompoundContext {
     this.inode = undefined;
     // The name and user keep a forged retry from turning another result into a handle.
     const change = `${this.requestId} ${position} ${name} ${call.peer.host} ${call.credential?.uid}`;
-    const digest = hash("sha256", change, "binary").slice(0, CALL_DIGEST_SIZE);
+    // A retried OPEN can find another file under its name, and must then truncate that file.
+    const target = name === "setattr" ? ` ${this.file.ino}` : "";
+    const digest = hash("sha256", change + target, "binary").slice(0, CALL_DIGEST_SIZE);
     return callerOf(call, options, identifyClient(call.peer.host) + digest);
   }
 }

@@ -86,47 +86,45 @@ async function selectTarget(
     return await createFile(context, name, create).catch(async (error: unknown) => {
       if (create.type !== "unchecked" || !(error instanceof FileError && error.code === "EXIST"))
         throw error;
-      // The client needs the type of the existing entry, for example to follow a symbolic link.
-      await selectChild(context, name);
-      checkIsFile(await context.readInode());
-      throw new StatusError("DELAY");
+      return await selectExisting(context, name, decodeChanges(create.attributes).size === 0);
     });
   }
   const directory = await selectChild(context, name);
   return { directory: { before: directory, after: directory } };
 }
 
+/** Throws EXIST even in unchecked mode, so that the journaled reply shows whether the file is new. */
 async function createFile(
   context: CompoundContext,
   name: string,
   how: NonNullable<Args<"open">["create"]>,
 ): Promise<Target> {
-  const isUnchecked = how.type === "unchecked";
   const changes = "attributes" in how ? decodeChanges(how.attributes) : {};
   const appliedMask = "attributes" in how ? how.attributes.mask : [];
-  // An existing file must not be truncated before its share reservations have been checked.
+  // The size is set after the share reservations have been checked.
   const { size } = changes;
   const attributes = { ...changes, size: undefined };
   const verifier = "verifier" in how ? qualifyVerifier(context, how.verifier) : undefined;
   const { value, file, directory } = await context.modify("open", (files, caller, ino) =>
-    files.create(
-      caller,
-      { directory: ino, name },
-      { type: "file", attributes, isUnchecked, verifier },
-    ),
+    files.create(caller, { directory: ino, name }, { type: "file", attributes, verifier }),
   );
   context.hasChanged = true;
-  const parent = directory?.after ?? (await context.readInode());
   context.select({ exported: context.file.exported, ino: value }, file?.after);
-  if (directory !== undefined || !isUnchecked)
-    return { directory, appliedMask, trustsOwner: true, size: size || undefined };
-  return {
-    directory: { before: parent, after: parent },
-    appliedMask: size === 0 ? SIZE_MASK : [],
-    // A replayed outcome does not say whether the file is new.
-    trustsOwner: file === undefined,
-    size: size === 0 ? 0 : undefined,
-  };
+  return { directory, appliedMask, trustsOwner: true, size: size || undefined };
+}
+
+async function selectExisting(
+  context: CompoundContext,
+  name: string,
+  truncates: boolean,
+): Promise<Target> {
+  context.hasChanged = true;
+  const parent = await selectChild(context, name).catch((error: unknown) => {
+    // The file was removed after the creation failed. The client's next request can create it.
+    throw error instanceof StatusError && error.code === "NOENT" ? new StatusError("DELAY") : error;
+  });
+  const directory = { before: parent, after: parent };
+  return truncates ? { directory, appliedMask: SIZE_MASK, size: 0 } : { directory };
 }
 
 /** Linux derives verifiers from its uptime and a process ID, so two hosts can choose the same one. */

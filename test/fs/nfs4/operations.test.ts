@@ -16,6 +16,20 @@ test("encodes attributes in bit order, with numeric owners and signed times", ()
   expect(toHex(values)).toBe(["00000002", "0000000234320000", "ffffffffffffffff3b9ac9ff"].join(""));
 });
 
+test("a replayed creation truncates only a file that existed before it", async () => {
+  const { client, root, files } = await startNfs4Server();
+  const create = files.create.bind(files);
+  vi.spyOn(files, "create").mockImplementation(async (...args) => {
+    await codeOf(create(...args));
+    await client.write(await client.open(root, "a", { owner: "other" }), 0, DATA);
+    return await create(...args);
+  });
+  for (const size of [DATA.length, 0]) {
+    const { handle } = await client.open(root, "a", { create: TRUNCATE });
+    expect(await client.getAttributes(handle)).toMatchObject({ size });
+  }
+});
+
 test("sets attributes, and refuses those that cannot be set", async () => {
   const { client, root, statusOf } = await startNfs4Server();
   const { handle, stateid } = await client.create(root, "a");
