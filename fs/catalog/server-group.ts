@@ -52,6 +52,9 @@ export const groupRecord = versioned(
 );
 export type GroupRecord = TypeOf<typeof groupRecord>;
 
+/** An empty client record. Like a corrupt one, it stays until new locks have waited for one lease. */
+export const UNKNOWN_CLIENTS = "unknown";
+
 const keyOf = (path: string) => concatBytes(RECORDS_END, utf8(path));
 export const groupKey = (group: string) => keyOf(`groups/${group}`);
 
@@ -107,9 +110,15 @@ export class ServerGroup {
   /**
    * Blocklists the tenure in `seen` and replaces it, after which the caller must wait for its lease
    * to expire. Returns undefined if that tenure has changed meanwhile. A record that is missing or
-   * may have reverted starts a new lineage, without client records.
+   * may have reverted starts a new lineage, without client records. `hasServed` means that the
+   * group may have clients even if its record is missing.
    */
-  async takeOver(seen: GroupRecord | undefined, tenure: TenureRecord, mayHaveReverted = false) {
+  async takeOver(
+    seen: GroupRecord | undefined,
+    tenure: TenureRecord,
+    mayHaveReverted = false,
+    hasServed = false,
+  ) {
     const { client, log, blocklist } = this.#environment;
     const predecessor = seen?.tenure;
     let fenceEpoch = seen?.fenceEpoch ?? epoch(0);
@@ -126,7 +135,10 @@ export class ServerGroup {
       return { revision, lineage, fenceEpoch, isSuspect: false, tenure };
     };
     const discard = { type: "removeRange", ...rangeOf(`clients/${this.#name}`) } as const;
-    return await this.update(replace, isIntact ? [] : [discard]);
+    const entries = [{ key: this.clientKey(UNKNOWN_CLIENTS), value: new Uint8Array() }];
+    const mark: ObjectStep[] =
+      seen !== undefined || hasServed ? [{ type: "setOmapValues", entries }] : [];
+    return await this.update(replace, isIntact ? [] : [discard, ...mark]);
   }
 
   /** Lets the successor of this tenure start without fencing or waiting. */

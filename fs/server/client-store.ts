@@ -5,7 +5,7 @@ import type { Log } from "../../cluster/base/log.ts";
 import type { ObjectStep } from "../../cluster/message/osd-op.ts";
 import { decode, encode, map, record, str, tryDecode, u32 } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
-import type { ServerGroup } from "../catalog/server-group.ts";
+import { type ServerGroup, UNKNOWN_CLIENTS } from "../catalog/server-group.ts";
 import {
   type ClientRecordStore,
   clientRecord,
@@ -53,19 +53,23 @@ export class ClientStore implements ClientRecordStore {
   }
 
   async load(): Promise<StoredRecords> {
-    const { group, log, findMoveCount } = this.#options;
+    const { group, log, findMoveCount, isComplete } = this.#options;
     const records = new Map<string, Uint8Array>();
     const obsolete: string[] = [];
-    let { isComplete } = this.#options;
     for await (const { name, value } of group.listClients()) {
       const stored = tryDecode(storedClient, value);
-      if (stored === undefined) log.warn(`discarding the corrupt record of NFS client ${name}`);
-      isComplete &&= stored !== undefined;
+      if (stored === undefined) {
+        if (name !== UNKNOWN_CLIENTS)
+          log.warn(`discarding the corrupt record of NFS client ${name}`);
+        // The client table deletes an invalid record after one lease. Until then, a successor waits too.
+        records.set(name, new Uint8Array());
+        continue;
+      }
       // Another group may have granted conflicting locks in a file system that has moved since.
-      const levels = [...(stored?.client.levels ?? [])].filter(
-        ([id]) => findMoveCount(id) === (stored?.moveCounts.get(id) ?? 0),
+      const levels = [...stored.client.levels].filter(
+        ([id]) => findMoveCount(id) === (stored.moveCounts.get(id) ?? 0),
       );
-      if (stored === undefined || levels.length === 0) obsolete.push(name);
+      if (levels.length === 0) obsolete.push(name);
       else records.set(name, encode(clientRecord, { ...stored.client, levels: new Map(levels) }));
     }
     await Promise.all(obsolete.map((name) => this.delete(name)));

@@ -225,7 +225,12 @@ export class Tenure {
       await this.client.waitForEpoch(await this.#options.environment.syncMap());
       signal.throwIfAborted();
       const mayHaveReverted = this.client.current.client.mayHaveReverted(pool, object);
-      const record = await this.#group.takeOver(previous, this.#identity, mayHaveReverted);
+      const record = await this.#group.takeOver(
+        previous,
+        this.#identity,
+        mayHaveReverted,
+        this.#options.hasHolds(),
+      );
       if (record !== undefined) return { previous, record };
     }
   }

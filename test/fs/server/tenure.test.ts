@@ -39,12 +39,17 @@ async function startWithClient() {
 }
 
 /** Freezes the active server, and returns the server that replaces it after `meanwhile`. */
-async function failOver(fixture: ServerFixture, old: Server, meanwhile?: () => unknown) {
+async function failOver(
+  fixture: ServerFixture,
+  old: Server,
+  meanwhile?: () => unknown,
+  name = "b",
+) {
   void old.objects.pauseAfter(0);
   await old.disconnect();
   fixture.server.expire(old.zookeeper.sessionId);
   await meanwhile?.();
-  return await fixture.addServer("b");
+  return await fixture.addServer(name);
 }
 
 describe("many file systems", () => {
@@ -184,6 +189,20 @@ describe("client records", () => {
       expect((await stateOf(fixture, second)).counts.reclaiming).toBe(0);
       await fixture.open(second);
       expect([...cluster.blocklist]).toEqual(clients);
+    },
+  );
+
+  test.each(["a corrupt group record", "a corrupt client record", "a checked loss"])(
+    "after %s, each tenure waits for unknown clients until one has waited for a lease",
+    async (event) => {
+      const { fixture, first } = await startWithClient();
+      let server = await failOver(fixture, first, () => EVENTS[event]?.(fixture));
+      for (const elapsedMs of [1_000, 25_000]) {
+        expect((await stateOf(fixture, server)).clients.grace.hasUnknownClients).toBe(true);
+        await fixture.advanceClock(elapsedMs);
+        server = await failOver(fixture, server, undefined, `after-${elapsedMs}`);
+      }
+      expect((await stateOf(fixture, server)).clients.grace.hasUnknownClients).toBe(false);
     },
   );
 

@@ -92,7 +92,7 @@ export const FILE_SYSTEM_MUTANTS: readonly Mutant[] = [
     name: "file-systems/suspect-clients-reclaim",
     invariant: "F2: Client records that may have reverted are discarded.",
     file: "fs/catalog/server-group.ts",
-    find: "isIntact ? [] : [discard]",
+    find: "isIntact ? [] : [discard, ...mark]",
     replace: "[]",
     killedBy: tenure("checked loss"),
   },
