@@ -3,7 +3,7 @@
 source .ci/install.sh
 
 GATE=(lint generated unit simulations)
-STAGES=("${GATE[@]}" cluster long story zookeeper cloud vm interop benchmarks browser mutants fuzz damage chaos)
+STAGES=("${GATE[@]}" cluster long story zookeeper cloud vm locks interop benchmarks browser mutants fuzz damage chaos)
 # These run only with "full", or if they are named.
 SLOW_STAGES=(story)
 
@@ -32,6 +32,7 @@ run_interop_tests() {
       test/interop/zookeeper/*) owner=zookeeper ;;
       test/interop/openstack/* | test/deploy/*) owner=cloud ;;
       test/interop/vm/libvirt.*) owner=$(sampled none vm) ;;
+      test/interop/vm/nfs-locks.*) owner=locks ;;
       test/interop/vm/*) owner=vm ;;
       test/story/*) owner=story ;;
       test/bench/smoke.*) owner=benchmarks ;;
@@ -118,6 +119,12 @@ stage_cloud() {
 stage_vm() {
   install_debian_packages system vm nbd-clients
   unpack_guest_kernel
+  run_interop_tests
+}
+
+# This test limits the duration of a failover, so it must not share the cores with other guests.
+stage_locks() {
+  install_debian_packages system vm nbd-clients
   run_interop_tests
 }
 
