@@ -52,7 +52,7 @@ export const groupRecord = versioned(
 );
 export type GroupRecord = TypeOf<typeof groupRecord>;
 
-/** An empty client record. Like a corrupt one, it stays until new locks have waited for one lease. */
+/** Names the empty client record that marks a loss of records. New locks then wait for one lease. */
 export const UNKNOWN_CLIENTS = "unknown";
 
 const keyOf = (path: string) => concatBytes(RECORDS_END, utf8(path));

@@ -27,7 +27,7 @@ export const storedClient = versioned(
 
 /** For a server without a tenure. It saves no record, so no state can be granted. */
 export const VACANT_STORE: ClientRecordStore = {
-  load: async () => ({ records: new Map(), isComplete: true }),
+  load: async () => new Map(),
   save: () => Promise.reject(new ClusterError("INTERRUPTED", "the server has no tenure")),
   delete: async () => {},
   waitForLease: () => undefined,
@@ -36,8 +36,6 @@ export const VACANT_STORE: ClientRecordStore = {
 export interface ClientStoreOptions extends Pick<ClientRecordStore, "waitForLease"> {
   readonly group: ServerGroup;
   readonly log: Log;
-  /** False if the takeover found that records may have been lost. */
-  readonly isComplete: boolean;
   /** Executes the steps only while the tenure lasts, and not after those of a later call. */
   readonly write: (steps: readonly ObjectStep[]) => Promise<void>;
   /** Returns undefined unless the group exports the file system. */
@@ -53,7 +51,7 @@ export class ClientStore implements ClientRecordStore {
   }
 
   async load(): Promise<StoredRecords> {
-    const { group, log, findMoveCount, isComplete } = this.#options;
+    const { group, log, findMoveCount } = this.#options;
     const records = new Map<string, Uint8Array>();
     const obsolete: string[] = [];
     for await (const { name, value } of group.listClients()) {
@@ -73,7 +71,7 @@ export class ClientStore implements ClientRecordStore {
       else records.set(name, encode(clientRecord, { ...stored.client, levels: new Map(levels) }));
     }
     await Promise.all(obsolete.map((name) => this.delete(name)));
-    return { records, isComplete };
+    return records;
   }
 
   save(name: string, encoded: Uint8Array): Promise<void> {

@@ -188,23 +188,18 @@ export class Tenure {
   }
 
   async #start(): Promise<void> {
-    const { environment, leaseMs, findMoveCount, hasHolds, refresh, onReleased } = this.#options;
+    const { environment, leaseMs, findMoveCount, refresh, onReleased } = this.#options;
     const { clock, log, randomBytes } = environment;
     const { previous, record } = await this.#claim();
-    const isIntact = previous?.lineage === record.lineage;
     this.#record = record;
     if (previous?.tenure !== undefined) await sleep(clock, LEASE_WAIT_MS);
     await this.client.waitForEpoch(record.fenceEpoch);
     // If this read fails, a later one grants the lease.
     await refresh().catch(() => {});
     await this.waitForLease();
-    const isComplete = isIntact || (previous === undefined && !hasHolds());
-    if (!isComplete)
-      log.warn("the client records were lost; NFS clients cannot reclaim their locks");
     const store = new ClientStore({
       group: this.#group,
       log,
-      isComplete,
       findMoveCount,
       write: (steps) => this.#write({}, steps),
       waitForLease: this.waitForLease,

@@ -39,18 +39,17 @@ export const clientRecord = versioned(
 );
 export type ClientRecord = TypeOf<typeof clientRecord>;
 
-export interface StoredRecords {
-  readonly records: ReadonlyMap<string, Uint8Array>;
-  /** False if records may have been lost or discarded. New locks then wait for one lease. */
-  readonly isComplete: boolean;
-}
+export type StoredRecords = ReadonlyMap<string, Uint8Array>;
 
 /**
  * Stores a server group's encoded records under short ASCII keys. At most one write of a key is in
  * flight. A rejected write may have taken effect, but must not take effect after a later one.
  */
 export interface ClientRecordStore {
-  /** Records that may have been reverted must be deleted durably instead of being returned. */
+  /**
+   * Records that may have reverted must be deleted durably instead of being returned. If records may
+   * have been lost, the result must include an invalid one, so that new locks wait for one lease.
+   */
   load(): Promise<StoredRecords>;
   save(key: string, value: Uint8Array): Promise<void>;
   /** Succeeds if the key does not exist. */

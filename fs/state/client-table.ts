@@ -60,8 +60,8 @@ export class ClientTable {
     this.#events = events;
     this.#context = { store: options.store, time, entries, closed: this.closed };
     this.grace = new Grace(options.onReleased);
-    for (const [key, value] of stored.records) this.#restore(key, value);
-    this.grace.hasUnknownClients = !stored.isComplete || this.#corruptKeys.length > 0;
+    for (const [key, value] of stored) this.#restore(key, value);
+    this.grace.hasUnknownClients = this.#corruptKeys.length > 0;
     if (this.grace.hasUnknownClients)
       options.log.warn("NFS client records are missing or corrupt; some clients may lose locks");
     void time.run(() => this.#tick(), this.closed);

@@ -3,13 +3,12 @@ import type { ClientRecordStore, StoredRecords } from "../../../fs/state/client-
 /** Client records in memory. Load a second table from the same store to model a failover. */
 export class MemoryRecords implements ClientRecordStore {
   readonly records = new Map<string, Uint8Array>();
-  isComplete = true;
   /** Delays or fails writes. */
   beforeWrite: () => Promise<void> | undefined = () => undefined;
   waitForLease: () => Promise<void> | undefined = () => undefined;
 
   async load(): Promise<StoredRecords> {
-    return { records: new Map(this.records), isComplete: this.isComplete };
+    return new Map(this.records);
   }
 
   async save(key: string, value: Uint8Array): Promise<void> {
