@@ -74,7 +74,6 @@ export class FileSystem {
         const fields = { type: "directory", parent: ROOT_INO, ...options.root } as const;
         updateInode(context, allocateInode(context, fields), {});
       });
-      if (!options.defersCollection) fileSystem.#allocator.scheduleCollection();
       return fileSystem;
     } catch (error) {
       fileSystem.abort(error);
@@ -198,7 +197,10 @@ export class FileSystem {
     return this.#modifyOnce(caller, (context) => rename(context, from, to));
   }
 
-  /** Deletes this removed file, or all of them, in the background unless they are still retained. */
+  /**
+   * Deletes this removed file in the background, unless it is still retained. Without `ino`, this
+   * covers all removed files, and also collects the garbage that earlier servers have left.
+   */
   releaseOrphans(ino?: number): void {
     this.#allocator.releaseOrphans(ino);
   }

@@ -24,8 +24,6 @@ export interface FileSystemOptions extends StoreOptions {
   readonly isFull: () => boolean;
   /** Whether a client has the file open, or may still reclaim it (invariant F12). */
   readonly isRetained: (ino: number) => boolean;
-  /** Leaves the garbage of earlier servers until `releaseOrphans()` or the next collection. */
-  readonly defersCollection?: boolean;
   readonly readAhead: ReadAheadBudget;
 }
 

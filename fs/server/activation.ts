@@ -169,7 +169,6 @@ export class Activation {
       budget,
       readAhead,
       root,
-      defersCollection: true,
       quota: () => record().settings,
       isFull: () => isPoolFull(metadataPool),
       isRetained: (ino) =>

@@ -26,8 +26,8 @@ export class MemoryStorage {
   readonly damage: string[] = [];
 
   /** Close or abort the previous instance first. */
-  open(options: Partial<FileSystemOptions> = {}): Promise<FileSystem> {
-    return FileSystem.open({
+  async open(options: Partial<FileSystemOptions> = {}): Promise<FileSystem> {
+    const fileSystem = await FileSystem.open({
       client: new FakeClient(this.cluster),
       layout: LAYOUT,
       clock: this.clock,
@@ -44,6 +44,8 @@ export class MemoryStorage {
       onDamage: (message) => this.damage.push(message),
       ...options,
     });
+    fileSystem.releaseOrphans();
+    return fileSystem;
   }
 }
 
