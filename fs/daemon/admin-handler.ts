@@ -14,7 +14,6 @@ import {
   type AdminResult,
   type ListedClient,
   MAX_LISTED_CLIENTS,
-  MAX_LISTED_FILE_SYSTEMS,
   MAX_LISTED_LOCKS,
   MAX_LISTED_PATH_SIZE,
 } from "./admin-requests.ts";
@@ -62,8 +61,6 @@ export async function handleAdminRequest(
 function toListedClient(client: ClientSummary, paths?: Paths): ListedClient {
   return {
     ...client,
-    idleMs: Math.max(0, Math.floor(client.idleMs)),
-    fileSystems: client.fileSystems.slice(0, MAX_LISTED_FILE_SYSTEMS),
     locks: client.locks.map((lock) => ({
       ...lock,
       path: paths?.get(lock.fileSystem)?.get(lock.ino),

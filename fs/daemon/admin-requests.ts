@@ -32,12 +32,11 @@ import { ensurePath } from "../../cluster/zookeeper/recipe/ensure-path.ts";
 import { deleteIfExists } from "../../cluster/zookeeper/recipe/protected-node.ts";
 import { ignoreError, withRetries } from "../../cluster/zookeeper/recipe/retry.ts";
 import { MemberList } from "../../cluster/zookeeper/recipe/service-registry.ts";
-import { CLIENT_STATUSES } from "../state/types.ts";
+import { CLIENT_STATUSES, MAX_LISTED_FILE_SYSTEMS } from "../state/types.ts";
 
 /** These limits keep a response well below the 1 MiB of a znode. */
 export const MAX_LISTED_CLIENTS = 500;
 export const MAX_LISTED_LOCKS = 500;
-export const MAX_LISTED_FILE_SYSTEMS = 8;
 export const MAX_LISTED_PATH_SIZE = 256;
 
 const listedLock = record({

@@ -3,10 +3,15 @@ import type { Client } from "./client.ts";
 import { toKey } from "./collections.ts";
 import type { Open, OpenFiles } from "./open-files.ts";
 import { toByteRange } from "./range-set.ts";
-import type { ClientFilter, ClientListing, ClientSummary, LockSummary } from "./types.ts";
+import {
+  type ClientFilter,
+  type ClientListing,
+  type ClientSummary,
+  type LockSummary,
+  MAX_LISTED_FILE_SYSTEMS,
+} from "./types.ts";
 
 const MAX_NAME_LENGTH = 128;
-const MAX_LISTED_FILE_SYSTEMS = 16;
 
 export function listClients(
   all: readonly Client[],

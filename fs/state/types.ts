@@ -129,6 +129,7 @@ export class StateError extends Error {
 }
 
 export const CLIENT_STATUSES = ["active", "reclaiming", "unresponsive", "expiring"] as const;
+export const MAX_LISTED_FILE_SYSTEMS = 8;
 
 export interface LockSummary extends FileId, ByteRange {
   readonly isWrite: boolean;
