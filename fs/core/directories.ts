@@ -21,7 +21,7 @@ const KEY_BITS = 52;
 /** A lookup that misses the cache loads a part of the directory with about this many entries. */
 const ENTRIES_PER_PAGE = 128;
 /** Cookies 1 and 2 belong to "." and "..". */
-const FIRST_COOKIE = 3;
+export const FIRST_COOKIE = 3;
 
 /** The result of looking up a name. */
 export interface Slot {

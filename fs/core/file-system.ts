@@ -29,18 +29,19 @@ import {
 import { create, link, remove, rename } from "./namespace.ts";
 import { ObjectAllocator } from "./object-allocator.ts";
 import { EXECUTE, permissionsOf } from "./permissions.ts";
-import type {
-  AttributeChanges,
-  Caller,
-  FileSystemOptions,
-  Listing,
-  ListOptions,
-  Location,
-  NewFile,
-  Outcome,
-  ReadResult,
-  SeekResult,
-  SeekTarget,
+import {
+  type AttributeChanges,
+  type Caller,
+  type FileSystemOptions,
+  type Listing,
+  type ListOptions,
+  type Location,
+  type NewFile,
+  type Outcome,
+  type ReadResult,
+  type SeekResult,
+  type SeekTarget,
+  SUPERUSER,
 } from "./types.ts";
 
 /** Maximum inodes that a listing loads at a time. A shared limit would let one PG stall them all. */
@@ -49,7 +50,6 @@ const MAX_CONCURRENT_LOADS = 16;
 const MIN_BUSY_CALLS = 16;
 const ERROR_LOG_INTERVAL_MS = 10_000;
 const NS_PER_MS = 1_000_000n;
-const SUPERUSER: Caller = { uid: 0, gid: 0, groups: [] };
 
 export class FileSystem {
   readonly #options: FileSystemOptions;

@@ -37,6 +37,8 @@ export interface Caller {
   readonly hasOpenAccess?: boolean | undefined;
 }
 
+export const SUPERUSER: Caller = { uid: 0, gid: 0, groups: [] };
+
 /** A name in a directory. */
 export interface Location {
   readonly directory: number;

@@ -2,8 +2,9 @@
 import { decodeUtf8Lossy } from "../../cluster/base/bytes.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
 import { Latch } from "../../cluster/base/waiters.ts";
+import { FIRST_COOKIE } from "../core/directories.ts";
 import type { FileSystem } from "../core/file-system.ts";
-import type { Caller } from "../core/types.ts";
+import { SUPERUSER } from "../core/types.ts";
 import type { ExportTable } from "../nfs/exports.ts";
 import { MAX_CLIENTS } from "../state/client-records.ts";
 import type { StateTable } from "../state/state-table.ts";
@@ -22,9 +23,6 @@ import {
 const MAX_SEARCH_MS = 2_000;
 const MAX_SEARCHED_ENTRIES = 50_000;
 const PAGE_SIZE = 256;
-/** Starts a listing after "." and "..". */
-const AFTER_DOTS_COOKIE = 2;
-const SUPERUSER: Caller = { uid: 0, gid: 0, groups: [] };
 
 export interface AdminTarget {
   readonly clock: Clock;
@@ -94,11 +92,11 @@ async function findPaths(
   return paths;
 }
 
-/** Yields the entries in breadth-first order. */
+/** Yields the entries in breadth-first order, without "." and "..". */
 async function* walkTree(fileSystem: FileSystem) {
   const directories = [{ ino: ROOT_INO, path: "", hasSubdirectories: true }];
   for (const directory of directories) {
-    for (let cookie = AFTER_DOTS_COOKIE, isEnd = false; !isEnd; ) {
+    for (let cookie = FIRST_COOKIE - 1, isEnd = false; !isEnd; ) {
       const options = { cookie, limit: PAGE_SIZE, withInodes: directory.hasSubdirectories };
       const page = await fileSystem.list(SUPERUSER, directory.ino, options);
       for (const { name, ino, inode } of page.entries) {

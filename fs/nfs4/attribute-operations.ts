@@ -1,5 +1,6 @@
 /** The operations that read, compare and set attributes, including READDIR. */
 import { EMPTY_BYTES, equalBytes } from "../../cluster/base/bytes.ts";
+import { FIRST_COOKIE } from "../core/directories.ts";
 import type { FileSystem } from "../core/file-system.ts";
 import { changeOf } from "../core/inodes.ts";
 import {
@@ -32,7 +33,7 @@ import {
 } from "./attributes.ts";
 import type { CompoundContext, Implementations } from "./context.ts";
 import type { Entry, Result } from "./protocol.ts";
-import { FIRST_COOKIE, handleOf, listRoot } from "./root-directory.ts";
+import { handleOf, listRoot } from "./root-directory.ts";
 import { StatusError } from "./status.ts";
 
 const WRITE_ONLY_MASK = maskOf("newAtimeNs", "newMtimeNs");

@@ -1,5 +1,6 @@
 /** The read-only directory that contains the file systems a peer may mount (RFC 8881, section 7). */
 import type { Clock } from "../../cluster/base/clock.ts";
+import { FIRST_COOKIE } from "../core/directories.ts";
 import { buildInode } from "../core/inodes.ts";
 import { allowsPeer, mergeAccessRules } from "../nfs/access.ts";
 import type { Export, ExportTable } from "../nfs/exports.ts";
@@ -12,8 +13,6 @@ import type { FileReference } from "./sessions.ts";
 
 export const ROOT: FileReference = { exported: undefined, ino: ROOT_INO };
 export const ROOT_HANDLE = new Uint8Array(4);
-/** Cookies 1 and 2 are reserved. */
-export const FIRST_COOKIE = 3;
 /** The attributes of an entry that are known without opening its file system. */
 const LISTED_MASK = maskOf("type", "fsid", "readError", "ino", "mountedOnIno");
 
