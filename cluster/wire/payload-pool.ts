@@ -6,7 +6,7 @@
  */
 import { uninitializedBytes } from "./writer.ts";
 
-export const POOLED_PAYLOAD_SIZE = 1 << 20;
+const POOLED_PAYLOAD_SIZE = 1 << 20;
 const MAX_FREE_PAYLOADS = 16;
 
 const free: ArrayBufferLike[] = [];

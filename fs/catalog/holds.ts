@@ -18,7 +18,7 @@ import { readRecordCopy } from "./record-copy.ts";
 import { type GroupRecord, ServerGroup } from "./server-group.ts";
 
 /** Long enough for a server to give up on a stuck file system and to fence its own writes. */
-export const EVICTION_DELAY_MS = 15_000;
+const EVICTION_DELAY_MS = 15_000;
 const POLL_MS = 250;
 
 /** Resolves once the file system has no holder, is gone, or may stay with its holder after all. */

@@ -12,8 +12,7 @@ import type { Export, ExportTable } from "../nfs/exports.ts";
 import type { Call } from "../rpc/service.ts";
 import type { Client } from "../state/client.ts";
 import type { StateTable } from "../state/state-table.ts";
-import type { FileId } from "../state/types.ts";
-import { SHARE } from "../state/types.ts";
+import { type FileId, SHARE } from "../state/types.ts";
 import type { Inode } from "../store/schema.ts";
 import {
   type Args,

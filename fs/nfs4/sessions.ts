@@ -21,7 +21,7 @@ import { type Status, StatusError } from "./status.ts";
 export const MAX_SESSIONS_PER_CLIENT = 4;
 export const MAX_SLOTS_PER_SESSION = 64;
 /** A session gets this many slots even if MAX_SLOTS are in use. */
-export const MIN_SLOTS_PER_SESSION = 2;
+const MIN_SLOTS_PER_SESSION = 2;
 export const MAX_CACHED_SIZE = 2_048;
 const MAX_SLOTS = 32_768;
 /** A new session gets at most this fraction of the slots that are available to its host. */

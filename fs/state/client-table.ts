@@ -17,14 +17,14 @@ import { type ClientIdentity, type Origin, StateError, type StateOptions } from 
 
 export const CLIENT_LIMITS = { max: MAX_CLIENTS, maxPerHost: 1_024, reservePerHost: 4 };
 /** An entry is an open, a lock owner, a locked range, a queued lock or a recorded file system. */
-export const ENTRY_LIMITS = { max: 262_144, maxPerHost: 65_536, reservePerHost: 1_024 };
+const ENTRY_LIMITS = { max: 262_144, maxPerHost: 65_536, reservePerHost: 1_024 };
 export const MAX_ENTRIES_PER_CLIENT = 49_152;
 /** A silent client is expired after this time even if its state is in no other client's way. */
 export const MAX_IDLE_MS = 15 * 60_000;
 
 export const MAX_HOLD_MS = 5_000;
 /** Each held call occupies one of the client's session slots. */
-export const MAX_HELD_CALLS_PER_CLIENT = 8;
+const MAX_HELD_CALLS_PER_CLIENT = 8;
 const HOLD_POLL_MS = 200;
 const DELETE_RETRY_MS = 1_000;
 

@@ -4,8 +4,6 @@ import type { Log } from "../../cluster/base/log.ts";
 import type { ByteString } from "../store/schema.ts";
 import type { ClientRecordStore } from "./client-records.ts";
 
-export const DEFAULT_CLIENT_LEASE_MS = 20_000;
-
 /** The bits of a share reservation's access and deny modes. */
 export const SHARE = { none: 0, read: 1, write: 2, both: 3 } as const;
 

@@ -7,7 +7,6 @@ import type { FileSystem } from "../../../fs/core/file-system.ts";
 import type { FileSystemOptions } from "../../../fs/core/types.ts";
 import type { Export, ExportOptions, ExportTable } from "../../../fs/nfs/exports.ts";
 import { StateTable } from "../../../fs/state/state-table.ts";
-import { DEFAULT_CLIENT_LEASE_MS } from "../../../fs/state/types.ts";
 import { FakeClient, FakeClock } from "../../gateway/store/fake-cluster.ts";
 import { MemoryStorage } from "../core/fixture.ts";
 import { MemoryRecords } from "../state/memory-records.ts";
@@ -52,7 +51,7 @@ export function tableOf(exports: readonly MemoryExport[], clock: Clock = new Fak
       log: SILENT_LOG,
       store: records,
       randomBytes,
-      leaseMs: () => DEFAULT_CLIENT_LEASE_MS,
+      leaseMs: () => 20_000,
       onReleased: (id, ino) => void findById(id)?.opened.then((files) => files.releaseOrphans(ino)),
     });
     for (const each of exports) each.state = table;
