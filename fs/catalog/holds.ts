@@ -21,7 +21,7 @@ import { type GroupRecord, ServerGroup } from "./server-group.ts";
 const EVICTION_DELAY_MS = 15_000;
 const POLL_MS = 250;
 
-/** Resolves once the file system has no holder, is gone, or may stay with its holder after all. */
+/** Resolves once the file system has no holder, has been deleted, or no longer has to be released. */
 export async function endHold(
   environment: FileSystemEnvironment,
   { name, id }: FileSystemRecord,

@@ -305,7 +305,7 @@ export class FileData {
       });
     } catch (error) {
       endPending();
-      // After a timeout the object may still appear, so it stays reserved until the next tenure.
+      // After a timeout the object may still appear, so it stays reserved until the next open.
       if (previous === undefined && isFinal(error)) await allocator.discard([object]);
       throw error;
     }

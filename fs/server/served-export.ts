@@ -166,7 +166,7 @@ export class ServedExport implements Export {
     this.#activation?.abort();
   }
 
-  /** Stops for good. Calls that wait for the file system fail with `reason`. */
+  /** Closes the file system permanently. Calls that wait for the file system fail with `reason`. */
   close(reason: Error): void {
     this.#closeReason = reason;
     this.#context.failures.delete(this.id);

@@ -2,7 +2,7 @@
  * Registers, confirms and expires clients (RFC 8881, sections 8.3, 8.4 and 18.35).
  *
  * An owner ID identifies a client only together with its host, because cloned machines share their
- * owner IDs. A client keeps its state after its lease has run out, until that state is in the way.
+ * owner IDs. A client keeps its state after its lease has run out, until a request conflicts with it.
  */
 import { equalBytes, toHex } from "../../cluster/base/bytes.ts";
 import { ClusterError, messageOf } from "../../cluster/base/error.ts";
@@ -19,7 +19,7 @@ export const CLIENT_LIMITS = { max: MAX_CLIENTS, maxPerHost: 1_024, reservePerHo
 /** An entry is an open, a lock owner, a locked range, a queued lock or a recorded file system. */
 const ENTRY_LIMITS = { max: 262_144, maxPerHost: 65_536, reservePerHost: 1_024 };
 export const MAX_ENTRIES_PER_CLIENT = 49_152;
-/** A silent client is expired after this time even if its state is in no other client's way. */
+/** A silent client is expired after this time even if no request conflicts with its state. */
 export const MAX_IDLE_MS = 15 * 60_000;
 
 export const MAX_HOLD_MS = 5_000;

@@ -60,7 +60,7 @@ export class LockQueue {
     open.client.charge(entriesOf(lock.owner));
   }
 
-  /** Removes one waiter of the open, or all of them, and notifies those who can now proceed. */
+  /** Removes one waiter of the open, or all of them, and notifies the waiters that can proceed. */
   remove(open: Open, owner?: string): void {
     for (const waiter of this.#waiters.get(open.fileKey)) {
       if (waiter.open === open && (owner === undefined || waiter.lock.owner === owner))
