@@ -6,6 +6,7 @@
  */
 import { sleep } from "../../cluster/base/clock.ts";
 import type { Epoch } from "../../cluster/base/ids.ts";
+import type { StoreClient } from "../store/objects.ts";
 import type { FileSystemEnvironment } from "./environment.ts";
 import {
   Catalog,
@@ -72,8 +73,14 @@ async function evict(
   await group.release(id);
 }
 
+/** Whether the catalog has reverted to a record from before a server opened the file system. */
+export async function hasLostHolder(client: StoreClient, record: FileSystemRecord) {
+  const copy = await readRecordCopy(client, record);
+  return copy !== undefined && (!record.isInitialized || copy.revision > record.revision);
+}
+
 /** If the group's record was lost, only the journal names the client that may still be writing. */
-async function fenceLastOpener(
+export async function fenceLastOpener(
   { clock, client, blocklist }: FileSystemEnvironment,
   record: FileSystemRecord,
 ): Promise<Epoch> {

@@ -137,7 +137,9 @@ export class ServerGroup {
     const discard = { type: "removeRange", ...rangeOf(`clients/${this.#name}`) } as const;
     const entries = [{ key: this.clientKey(UNKNOWN_CLIENTS), value: new Uint8Array() }];
     const mark: ObjectStep[] =
-      seen !== undefined || hasServed ? [{ type: "setOmapValues", entries }] : [];
+      seen !== undefined || mayHaveReverted || hasServed
+        ? [{ type: "setOmapValues", entries }]
+        : [];
     return await this.update(replace, isIntact ? [] : [discard, ...mark]);
   }
 

@@ -3,7 +3,7 @@ import { isReadOnly } from "../../client/objecter.ts";
 import { sleep } from "../../cluster/base/clock.ts";
 import { ClusterError, PgUnavailableError } from "../../cluster/base/error.ts";
 import { Latch, Waiters } from "../../cluster/base/waiters.ts";
-import { endHold } from "../catalog/holds.ts";
+import { endHold, fenceLastOpener, hasLostHolder } from "../catalog/holds.ts";
 import { type FileSystemRecord, isExportedBy, laterEpoch } from "../catalog/record.ts";
 import { writeRecordCopy } from "../catalog/record-copy.ts";
 import { FileSystem } from "../core/file-system.ts";
@@ -140,8 +140,12 @@ export class Activation {
 
   /** An owner is a crashed repair or a stopped server of an earlier build, so it has no lease. */
   async #claim(seen: FileSystemRecord): Promise<void> {
+    const { environment } = this.#context;
     const { tenure } = this.#options;
-    const epoch = seen.owner ? await tenure.blocklist(seen.owner.client) : seen.fenceEpoch;
+    let epoch = seen.fenceEpoch;
+    if (seen.owner) epoch = await tenure.blocklist(seen.owner.client);
+    else if (await hasLostHolder(this.#client, seen))
+      epoch = await fenceLastOpener({ ...environment, blocklist: tenure.blocklist }, seen);
     const fenceEpoch = laterEpoch(seen.fenceEpoch, epoch);
     await tenure.catalog.update(seen, (record) =>
       record.revision === seen.revision

@@ -115,6 +115,19 @@ describe("many file systems", () => {
     expect([...cluster.blocklist]).toEqual([owner.client]);
   });
 
+  test("a server is fenced although a reverted catalog has forgotten its first open", async () => {
+    const fixture = new ServerFixture();
+    const { fileSystems, cluster } = fixture;
+    await fileSystems.create("home");
+    const revert = cluster.objects.saveObject(INDEX_POOL, "catalog");
+    const first = await fixture.addServer("a");
+    const ino = await fixture.writeFile(first);
+    const clients = await fixture.readClients();
+    const opened = await fixture.open(await failOver(fixture, first, revert));
+    expect([...cluster.blocklist]).toEqual(clients);
+    expect(await fixture.until(opened.getAttributes(ino))).toMatchObject({ size: 3 });
+  });
+
   test("a server without file systems does not make NFSv4 calls wait", async () => {
     const fixture = new ServerFixture();
     const server = await fixture.addServer("a");
