@@ -118,6 +118,8 @@ export class Channel {
 
   close(reason: string): void {
     this.stopReading();
+    // An NFSv4 session can refer to a closed connection for many minutes.
+    this.#unread = EMPTY_BYTES;
     this.#socket.destroy();
     this.#end.abort(new Error(reason));
   }
@@ -146,7 +148,7 @@ export class Channel {
       this.#advance(count);
     }
     this.#isConsuming = false;
-    if (position === bytes.byteLength) {
+    if (position === bytes.byteLength || this.signal.aborted) {
       this.#unread = EMPTY_BYTES;
       this.#checkEnd();
     } else {
