@@ -16,6 +16,7 @@ import {
   systemCredential,
 } from "../rpc/message.ts";
 import type { Peer } from "../rpc/service.ts";
+import type { HostBudget } from "../state/collections.ts";
 import { type Args, CALLBACK, type LockNotice } from "./protocol.ts";
 
 const MAX_QUEUED_NOTICES = 64;
@@ -23,6 +24,9 @@ const MAX_QUEUED_NOTICES = 64;
 export class BackChannel {
   readonly #sessionId: string;
   readonly #minorVersion: number;
+  readonly #host: string;
+  /** Counts the queued notices of all sessions. */
+  readonly #budget: HostBudget;
   readonly #queue: LockNotice[] = [];
   #program = 0;
   #credential: CallHeader["credential"] = NO_AUTH;
@@ -33,7 +37,9 @@ export class BackChannel {
   /** Whether the client may have seen `#sequence` in a call that it has not answered. */
   #isInDoubt = false;
 
-  constructor(sessionId: string, minorVersion: number) {
+  constructor(sessionId: string, minorVersion: number, host: string, budget: HostBudget) {
+    this.#host = host;
+    this.#budget = budget;
     this.#sessionId = sessionId;
     this.#minorVersion = minorVersion;
   }
@@ -61,8 +67,14 @@ export class BackChannel {
 
   notify(notice: LockNotice): void {
     if (!this.isBound || this.#queue.length >= MAX_QUEUED_NOTICES) return;
+    if (this.#budget.findShortage(this.#host, 1)) return;
+    this.#budget.charge(this.#host, 1);
     this.#queue.push(notice);
     void this.#sendNext();
+  }
+
+  discardNotices(count = this.#queue.length): void {
+    this.#budget.charge(this.#host, -this.#queue.splice(0, count).length);
   }
 
   async #sendNext(): Promise<void> {
@@ -78,7 +90,7 @@ export class BackChannel {
     this.#isInDoubt = false;
     if (hasUsedSequence(reply)) this.#sequence = (this.#sequence + 1) >>> 0;
     // The client may have taken the call for a retry and ignored it, so it is sent once more.
-    if (!wasInDoubt) this.#queue.shift();
+    if (!wasInDoubt) this.discardNotices(1);
     void this.#sendNext();
   }
 

@@ -5,6 +5,7 @@ import type { Export } from "../nfs/exports.ts";
 import { MAX_RECORD_SIZE } from "../rpc/connection.ts";
 import type { Peer } from "../rpc/service.ts";
 import type { Client } from "../state/client.ts";
+import { HostBudget } from "../state/collections.ts";
 import type { ByteString } from "../store/schema.ts";
 import { BackChannel } from "./back-channel.ts";
 import {
@@ -27,6 +28,8 @@ const MAX_SLOTS = 32_768;
 /** A new session gets at most this fraction of the slots that are available to its host. */
 const SESSION_SHARE = 1 / 256;
 const HOST_SHARE = 1 / 8;
+/** Lock notifications stay queued for as long as a client does not answer them. */
+export const NOTICE_LIMITS = { max: 16_384, maxPerHost: 1_024, reservePerHost: 64 };
 
 /** The target of a verified handle. The root directory has no export. */
 export interface FileReference {
@@ -67,11 +70,11 @@ export class Session {
   readonly stopped = new Waiters();
   readonly #slots: (SlotRequest | undefined)[] = [];
 
-  constructor(id: string, client: Client, limits: ChannelLimits, minorVersion: number) {
+  constructor(id: string, client: Client, limits: ChannelLimits, backChannel: BackChannel) {
     this.id = id;
     this.client = client;
     this.limits = limits;
-    this.backChannel = new BackChannel(id, minorVersion);
+    this.backChannel = backChannel;
   }
 
   isRunning(slot: number): boolean {
@@ -111,6 +114,7 @@ export class SessionTable {
   readonly #byId = new Map<string, Session>();
   readonly #byClient = new WeakMap<Client, ClientSessions>();
   readonly #slotCountByHost = new Map<string, number>();
+  readonly #notices = new HostBudget(NOTICE_LIMITS);
   #slotCount = 0;
 
   constructor(randomBytes: (size: number) => Uint8Array) {
@@ -153,7 +157,8 @@ export class SessionTable {
       rdmaDepth: [],
     };
     const id = String.fromCharCode(...this.#randomBytes(SESSION_ID_SIZE));
-    const session = new Session(id, client, limits, minorVersion);
+    const backChannel = new BackChannel(id, minorVersion, client.identity.host, this.#notices);
+    const session = new Session(id, client, limits, backChannel);
     this.#byId.set(id, session);
     sessions.add(session);
     this.#adjustCounts(session, 1);
@@ -162,6 +167,7 @@ export class SessionTable {
 
   destroy(session: Session): void {
     this.#byId.delete(session.id);
+    session.backChannel.discardNotices();
     this.entryOf(session.client).sessions.delete(session);
     this.#adjustCounts(session, -1);
   }

@@ -1,3 +1,4 @@
+import { randomBytes } from "node:crypto";
 import { expect, test, vi } from "vitest";
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import { PgUnavailableError } from "../../../cluster/base/error.ts";
@@ -11,8 +12,14 @@ import {
   SEQUENCE_STATUS,
   SESSION,
 } from "../../../fs/nfs4/protocol.ts";
-import { MAX_SESSIONS_PER_CLIENT, MAX_SLOTS_PER_SESSION } from "../../../fs/nfs4/sessions.ts";
+import {
+  MAX_SESSIONS_PER_CLIENT,
+  MAX_SLOTS_PER_SESSION,
+  NOTICE_LIMITS,
+  SessionTable,
+} from "../../../fs/nfs4/sessions.ts";
 import { type CallHeader, encodeResult } from "../../../fs/rpc/message.ts";
+import type { Client } from "../../../fs/state/client.ts";
 import { credentialOf, RpcClient } from "../rpc/rpc-client.ts";
 import { codeOf, startNfs4Server } from "./fixture.ts";
 import { CHANNEL, type Nfs4Client, op, transportOf } from "./nfs4-client.ts";
@@ -211,4 +218,23 @@ test("notifies a client that waits for a lock, also after it has reconnected", a
     op.bindConnToSession({ sessionId, direction: DIRECTION.both, usesRdma: false }),
   );
   await expect.poll(() => notices[1], { interval: 2 }).toMatchObject(second);
+});
+
+test("limits the unanswered notifications of a host, until their sessions end", () => {
+  const table = new SessionTable(randomBytes);
+  const callBack = vi.fn(() => new Promise<undefined>(() => {}));
+  const notify = (host: string, count: number) => {
+    const client = { identity: { host }, ended: new AbortController().signal } as Client;
+    const session = table.create(client, CHANNEL, 1);
+    session.backChannel.bind({ host, port: 1, isLoopback: true, signal: client.ended, callBack });
+    const notice = { handle: utf8("handle"), clientId: 1n, owner: "owner" };
+    callBack.mockClear();
+    for (let index = 0; index < count; index++) table.notifyLock(client, notice);
+    return { session, isSent: callBack.mock.calls.length > 0 };
+  };
+  const { session } = notify("a", 32);
+  for (let queued = 32; queued < NOTICE_LIMITS.maxPerHost; queued += 32) notify("a", 32);
+  expect([notify("a", 1).isSent, notify("b", 1).isSent]).toEqual([false, true]);
+  table.destroy(session);
+  expect(notify("a", 1).isSent).toBe(true);
 });
