@@ -33,6 +33,7 @@ export interface ClientEvents {
   readonly onLapse: (client: Client) => void;
   /** The client's record is deleted. Its opens and locks must be released. */
   readonly onRemove: (client: Client) => void;
+  readonly onTick: () => void;
 }
 
 export class ClientTable {
@@ -303,6 +304,7 @@ export class ClientTable {
   }
 
   #tick(): void {
+    this.#events.onTick();
     for (const client of this.#byId.values()) {
       if (client.ended.aborted) continue;
       client.extendGraceIfStalled();

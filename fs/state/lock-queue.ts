@@ -15,6 +15,8 @@ const MAX_WAITERS_PER_FILE = 256;
 export const RESERVATION_MS = 1_000;
 /** Linux repeats a blocking request at least every 30 s. A waiter that does not has given up. */
 const WAITER_TIMEOUT_MS = 45_000;
+/** Each release compares the file's waiters with its locks. Further work waits for the next tick. */
+const MAX_QUEUE_COMPARISONS_PER_TICK = 2_000_000;
 
 interface Waiter {
   readonly open: Open;
@@ -28,6 +30,9 @@ export class LockQueue {
   readonly #clock: Clock;
   readonly #files: OpenFiles;
   readonly #waiters = new MultiMap<string, Waiter>();
+  /** The files whose waiters have yet to be examined. */
+  readonly #deferred = new Set<string>();
+  #comparisonsLeft = MAX_QUEUE_COMPARISONS_PER_TICK;
 
   constructor(clock: Clock, files: OpenFiles) {
     this.#clock = clock;
@@ -37,6 +42,7 @@ export class LockQueue {
   /** Returns a conflicting lock that is reserved for another owner. */
   findReservation(fileKey: string, wanted: Lock): Lock | undefined {
     for (const { lock, reservation } of this.#waiters.get(fileKey)) {
+      this.#comparisonsLeft -= 1;
       if (reservation === undefined || isSameOwner(lock, wanted)) continue;
       if ((lock.isWrite || wanted.isWrite) && overlaps(lock.range, wanted.range)) return lock;
     }
@@ -73,6 +79,7 @@ export class LockQueue {
   notify(fileKey: string): void {
     for (const waiter of this.#waiters.get(fileKey)) {
       const { open, lock, askedAtMs } = waiter;
+      if (--this.#comparisonsLeft < 0) return void this.#deferred.add(fileKey);
       if (waiter.reservation !== undefined) continue;
       if (open.client.hasLapsed || this.#clock.nowMs() - askedAtMs > WAITER_TIMEOUT_MS) {
         this.#delete(waiter);
@@ -83,9 +90,24 @@ export class LockQueue {
     }
   }
 
+  /** A file that is deferred again moves to the end, so that it cannot starve the others. */
+  tick(): void {
+    this.#comparisonsLeft = MAX_QUEUE_COMPARISONS_PER_TICK;
+    for (const fileKey of this.#deferred) {
+      if (this.#comparisonsLeft <= 0) return;
+      this.#deferred.delete(fileKey);
+      this.notify(fileKey);
+    }
+  }
+
   #isAvailable(fileKey: string, lock: Lock): boolean {
-    for (const { client } of this.#files.findLockConflicts(fileKey, lock))
-      if (!client.hasLapsed) return false;
+    const { comparisons } = this.#files;
+    try {
+      for (const { client } of this.#files.findLockConflicts(fileKey, lock))
+        if (!client.hasLapsed) return false;
+    } finally {
+      this.#comparisonsLeft -= this.#files.comparisons - comparisons;
+    }
     return this.findReservation(fileKey, lock) === undefined;
   }
 
@@ -93,5 +115,7 @@ export class LockQueue {
     waiter.reservation?.cancel();
     this.#waiters.delete(waiter.open.fileKey, waiter);
     waiter.open.client.charge(-entriesOf(waiter.lock.owner));
+    if (this.#waiters.get(waiter.open.fileKey).size === 0)
+      this.#deferred.delete(waiter.open.fileKey);
   }
 }

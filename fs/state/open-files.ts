@@ -64,6 +64,8 @@ export function isSameOwner(left: Lock | LockState, right: Lock): boolean {
 
 export class OpenFiles {
   readonly counts = { opens: 0, locks: 0 };
+  /** The number of opens and lock states that all conflict searches have examined. */
+  comparisons = 0;
   readonly #prefix: Uint8Array;
   readonly #bySerial = new Map<number, Open | LockState>();
   /** Keyed by file, then by client and open owner. */
@@ -116,13 +118,16 @@ export class OpenFiles {
   *findShareConflicts(file: FileId, { access, deny }: Share, own?: Open): Iterable<Open> {
     const key = fileKeyOf(file);
     const opens = deny === SHARE.none ? this.#denying.get(key) : this.#byFile.get(key)?.values();
-    for (const open of opens ?? [])
+    for (const open of opens ?? []) {
+      this.comparisons += 1;
       if (open !== own && (open.deny & access || open.access & deny)) yield open;
+    }
   }
 
   /** Yields one conflicting lock for each lock state that has any. */
   *findLockConflicts(fileKey: string, wanted: Lock): Iterable<Lock> {
     for (const state of this.#locking.get(fileKey)) {
+      this.comparisons += 1;
       if (isSameOwner(state, wanted)) continue;
       const { client, owner } = state;
       const written = state.write.findOverlap(wanted.range);

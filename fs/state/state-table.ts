@@ -9,6 +9,7 @@
 import type { Client, Usage } from "./client.ts";
 import { LEVEL, MAX_FILE_SYSTEMS_PER_CLIENT, type StoredRecords } from "./client-records.ts";
 import { ClientTable } from "./client-table.ts";
+import { HostBudget } from "./collections.ts";
 import { listClients } from "./listing.ts";
 import { LockQueue } from "./lock-queue.ts";
 import {
@@ -40,12 +41,15 @@ import {
 
 /** A lock adds its own range, and may split a range of the other type. */
 const MAX_RANGES_ADDED = 2;
+/** A conflict search is linear in the file's owners, so a flood of them could block the event loop. */
+const COMPARISONS_PER_TICK = { max: 12_000_000, maxPerHost: 4_000_000, reservePerHost: 100_000 };
 
 export class StateTable {
   readonly clients: ClientTable;
   readonly #options: StateOptions;
   readonly #files: OpenFiles;
   readonly #queue: LockQueue;
+  #comparisons = new HostBudget(COMPARISONS_PER_TICK);
 
   /** Starts the grace period. The previous server must be fenced, and its lease must have ended. */
   static async load(options: StateOptions): Promise<StateTable> {
@@ -62,6 +66,10 @@ export class StateTable {
       },
       onRemove: (client) => {
         for (const open of this.#files.listOpens(client)) this.#release(open);
+      },
+      onTick: () => {
+        this.#comparisons = new HostBudget(COMPARISONS_PER_TICK);
+        this.#queue.tick();
       },
     });
   }
@@ -97,7 +105,7 @@ export class StateTable {
       const existing = this.#files.findOpen(client, file, owner);
       if (existing === undefined) this.clients.checkRoom(client, entriesOf(owner));
       const conflicts = this.#files.findShareConflicts(file, request, existing);
-      if (this.#findLiveConflict(conflicts, request.isReclaim))
+      if (this.#findLiveConflict(client, conflicts, request.isReclaim))
         throw new StateError("SHARE_DENIED");
       const open = existing ?? this.#files.addOpen(client, usage, file, owner);
       const { access, deny, seqid } = open;
@@ -140,8 +148,9 @@ export class StateTable {
       if (!isReclaim) this.clients.checkGrace(file.fileSystem, LEVEL.lock);
       this.clients.checkRoom(client, entriesOf(owner) + MAX_RANGES_ADDED);
       const lock = { client, owner, range, isWrite };
+      const conflicts = this.#files.findLockConflicts(open.fileKey, lock);
       const conflict =
-        this.#findLiveConflict(this.#files.findLockConflicts(open.fileKey, lock), isReclaim) ??
+        this.#findLiveConflict(client, conflicts, isReclaim) ??
         (onAvailable && this.#queue.findReservation(open.fileKey, lock));
       if (conflict !== undefined) {
         if (onAvailable !== undefined) this.#queue.add(open, lock, onAvailable);
@@ -162,7 +171,8 @@ export class StateTable {
     await this.clients.hold(client, () => {
       client.checkAlive();
       this.clients.checkGrace(file.fileSystem, LEVEL.lock);
-      const conflict = this.#findLiveConflict(this.#files.findLockConflicts(fileKeyOf(file), lock));
+      const conflicts = this.#files.findLockConflicts(fileKeyOf(file), lock);
+      const conflict = this.#findLiveConflict(client, conflicts);
       if (conflict !== undefined) throw deniedBy(conflict);
     });
   }
@@ -216,7 +226,7 @@ export class StateTable {
         if (open !== undefined && access !== SHARE.read) throw new StateError("OPENMODE");
         this.clients.checkGrace(file.fileSystem, LEVEL.deny);
         const conflicts = this.#files.findShareConflicts(file, { access, deny: SHARE.none }, open);
-        if (this.#findLiveConflict(conflicts)) throw new StateError("LOCKED");
+        if (this.#findLiveConflict(client, conflicts)) throw new StateError("LOCKED");
       }
       return client.run(() => operation(isOpen));
     });
@@ -323,12 +333,22 @@ export class StateTable {
    * Returns a conflict with a client whose lease is valid. If only lapsed clients conflict, this
    * expires them and throws DELAY, because their state stands until the expiry is durable.
    */
-  #findLiveConflict<C extends Open | Lock>(conflicts: Iterable<C>, isReclaim = false) {
+  #findLiveConflict<C extends Open | Lock>(
+    { identity: { host } }: Client,
+    conflicts: Iterable<C>,
+    isReclaim = false,
+  ) {
+    if (this.#comparisons.findShortage(host, 1)) throw new StateError("DELAY");
+    const { comparisons } = this.#files;
     const lapsed: Client[] = [];
-    for (const conflict of conflicts) {
-      if (isReclaim) throw new StateError("RECLAIM_CONFLICT");
-      if (!conflict.client.hasLapsed) return conflict;
-      lapsed.push(conflict.client);
+    try {
+      for (const conflict of conflicts) {
+        if (isReclaim) throw new StateError("RECLAIM_CONFLICT");
+        if (!conflict.client.hasLapsed) return conflict;
+        lapsed.push(conflict.client);
+      }
+    } finally {
+      this.#comparisons.charge(host, this.#files.comparisons - comparisons);
     }
     for (const client of lapsed)
       this.clients.expire(client, "its lease has expired, and another client needs a file");

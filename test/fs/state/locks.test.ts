@@ -1,7 +1,8 @@
 import { describe, expect, test, vi } from "vitest";
 import { createPrng, randomBetween, randomPick } from "../../../cluster/base/prng.ts";
 import { MAX_ENTRIES_PER_CLIENT } from "../../../fs/state/client-table.ts";
-import { RESERVATION_MS } from "../../../fs/state/lock-queue.ts";
+import { MAX_WAITERS_PER_FILE, RESERVATION_MS } from "../../../fs/state/lock-queue.ts";
+import { TICK_MS } from "../../../fs/state/service-clock.ts";
 import { SHARE, TO_END } from "../../../fs/state/types.ts";
 import {
   ANONYMOUS,
@@ -108,6 +109,42 @@ describe("byte-range locks", () => {
       expect(await f.statusOf(call)).toBe("NOSPC");
     f.table.unlock(a, FILE, locked, WHOLE_FILE);
     await f.lock(b);
+  });
+});
+
+describe("a file with many lock owners", () => {
+  const OWNERS = 1_000;
+  const byteAt = (offset: number) => ({ offset: BigInt(offset), length: 1n });
+
+  async function startCrowded() {
+    const f = await StateFixture.start();
+    const [a, b] = [await f.mount("a"), await f.mount("b")];
+    for (let index = 1; index < OWNERS; index++)
+      await f.lock(a, { newOwner: `${index}`, ...byteAt(index) });
+    return { f, a, b, last: { ...(await f.lock(a, byteAt(0))), seqid: 0 } };
+  }
+
+  test("delays the requests of a host that searches it too often", async () => {
+    const { f, a, b } = await startCrowded();
+    const query = { owner: "other", isWrite: true, ...byteAt(OWNERS) };
+    const flood = Array.from({ length: 4_000 }, () => f.table.testLock(a, FILE, query));
+    const refused = Promise.all(flood).catch((error: Error) => error.message);
+    expect(await refused).toBe("DELAY");
+    await f.table.testLock(b, FILE, query);
+    await f.advance(TICK_MS);
+    await f.table.testLock(a, FILE, query);
+  });
+
+  test("defers notifications to the next tick after many releases", async () => {
+    const { f, a, b, last } = await startCrowded();
+    const onAvailable = vi.fn();
+    for (let index = 0; index < MAX_WAITERS_PER_FILE; index++)
+      await f.lock(b, { onAvailable, newOwner: `${index}`, ...byteAt(0) }).catch(() => {});
+    for (let count = 0; count < 10; count++) f.table.unlock(a, FILE, last, byteAt(OWNERS));
+    f.table.unlock(a, FILE, last, WHOLE_FILE);
+    expect(onAvailable).not.toHaveBeenCalled();
+    await f.advance(TICK_MS);
+    expect(onAvailable.mock.calls).toEqual([["0"]]);
   });
 });
 
