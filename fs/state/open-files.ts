@@ -92,18 +92,24 @@ export class OpenFiles {
     return this.#byFile.get(fileKeyOf(file))?.get(client.key + owner);
   }
 
-  /** Validates a stateid (RFC 8881, section 8.2.4). A seqid of 0 means the current one. */
-  resolve(client: Client, { seqid, other }: Stateid, file?: FileId): Open | LockState {
+  resolve(client: Client, stateid: Stateid, file?: FileId): Open | LockState {
     client.checkAlive();
+    const found = this.validate(client, stateid, file);
+    if (typeof found === "string") throw new StateError(found);
+    return found;
+  }
+
+  /** Returns the state or an error code (RFC 8881, section 8.2.4). A seqid of 0 means the current one. */
+  validate(client: Client, { seqid, other }: Stateid, file?: FileId) {
     const serial = other.subarray(STATEID_PREFIX_SIZE).reduce((sum, byte) => sum * 256 + byte, 0);
     const isOurs = this.#prefix.every((byte, index) => other[index] === byte);
     const state = isOurs ? this.#bySerial.get(serial) : undefined;
-    if (state?.client !== client) throw new StateError("BAD_STATEID");
+    if (state?.client !== client) return "BAD_STATEID";
     if (file && (file.ino !== state.file.ino || file.fileSystem !== state.file.fileSystem))
-      throw new StateError("BAD_STATEID");
+      return "BAD_STATEID";
     if (seqid === 0 || seqid === state.seqid) return state;
     // The signed 32-bit difference allows for wraparound.
-    throw new StateError(((seqid - state.seqid) | 0) < 0 ? "OLD_STATEID" : "BAD_STATEID");
+    return ((seqid - state.seqid) | 0) < 0 ? "OLD_STATEID" : "BAD_STATEID";
   }
 
   /** Increments the seqid and returns the new stateid. */

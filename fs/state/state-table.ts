@@ -188,15 +188,11 @@ export class StateTable {
     return this.#files.advance(state);
   }
 
+  /** One COMPOUND can test thousands of stateids, and an exception for each would be too slow. */
   testStateid(client: Client, stateid: Stateid): "OK" | StateErrorCode {
     client.checkAlive();
-    try {
-      this.#files.resolve(client, stateid);
-      return "OK";
-    } catch (error) {
-      if (error instanceof StateError) return error.code;
-      throw error;
-    }
+    const found = this.#files.validate(client, stateid);
+    return typeof found === "string" ? found : "OK";
   }
 
   freeStateid(client: Client, stateid: Stateid): void {
