@@ -5,7 +5,7 @@
  * object that a crash can have left behind. Numbers are reserved in batches, and garbage is deleted
  * in the background.
  */
-import type { Timer } from "../../cluster/base/clock.ts";
+import { sleep, type Timer } from "../../cluster/base/clock.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
 import { FileError } from "../store/errors.ts";
@@ -29,10 +29,9 @@ const BATCH_SIZE = 128;
 const FIRST_RESERVATION_SIZE = 2;
 const RESERVATION_GROWTH = 4;
 const MAX_CONCURRENT_DELETES = 16;
-/**
- * While clients are busy, a collection deletes one object at a time. After this long it runs at
- * full speed, so that garbage cannot accumulate without bound.
- */
+/** While clients are busy, a collection deletes one object at a time, with this pause after each. */
+const THROTTLE_PAUSE_MS = 25;
+/** After this long, a collection runs at full speed, so that garbage cannot accumulate without bound. */
 const MAX_THROTTLED_MS = 30_000;
 /** Lets the garbage of several calls accumulate. */
 const COLLECT_DELAY_MS = 500;
@@ -142,11 +141,8 @@ export class ObjectAllocator {
       if (this.#shouldScanOrphans) await this.#scanOrphans();
       for await (const inos of this.#listBatches(TRIM_TABLE))
         for (const ino of inos) await this.#attempt(`trim ${ino}`, () => this.#trim(ino));
-      for await (const objects of this.#listBatches(GARBAGE_TABLE)) {
-        const isThrottled = this.#isBusy() && clock.nowMs() < throttledUntilMs;
-        const slots = new Semaphore(isThrottled ? 1 : MAX_CONCURRENT_DELETES);
-        await this.#delete(objects, slots);
-      }
+      for await (const objects of this.#listBatches(GARBAGE_TABLE))
+        await this.#delete(objects, this.#isBusy() && clock.nowMs() < throttledUntilMs);
     } catch (cause) {
       error = cause;
       this.#shouldScanOrphans = true;
@@ -212,12 +208,14 @@ export class ObjectAllocator {
       isTrimming = await this.#store.transact((transaction) => continueTrim(transaction, ino));
   }
 
-  async #delete(objects: readonly number[], slots: Semaphore) {
+  async #delete(objects: readonly number[], isThrottled: boolean) {
     const deleted: number[] = [];
+    const slots = new Semaphore(isThrottled ? 1 : MAX_CONCURRENT_DELETES);
     await forEachConcurrently(objects, slots, async (object) => {
       const task = () => this.#deleteObject(object);
       const retry = () => task().then(() => this.#removeFromGarbage([object]));
       if (await this.#attempt(`delete ${object}`, task, retry)) deleted.push(object);
+      if (isThrottled && !this.#isStopped) await sleep(this.#options.clock, THROTTLE_PAUSE_MS);
     });
     await this.#removeFromGarbage(deleted);
   }
