@@ -6,12 +6,12 @@
  * records that the catalog must exist (invariant B8).
  */
 import { assert } from "../cluster/base/assert.ts";
-import { EMPTY_BYTES, successorOf, utf8 } from "../cluster/base/bytes.ts";
+import { decodeUtf8Lossy, EMPTY_BYTES, successorOf, utf8 } from "../cluster/base/bytes.ts";
 import type { PoolId } from "../cluster/base/ids.ts";
 import { OperationError } from "../cluster/base/operation-error.ts";
 import { type ObjectStep, type OmapEntry, objectStep } from "../cluster/message/osd-op.ts";
 import { xxh64OfChunks } from "../cluster/wire/checksum.ts";
-import { type Codec, decode, encode, tryDecode, u53, u64 } from "../cluster/wire/codec.ts";
+import { type Codec, encode, tryDecode, u53, u64 } from "../cluster/wire/codec.ts";
 import { ALLOW_WHEN_FULL } from "./class/space.ts";
 import type { ObjectAddress, OperateOptions } from "./cluster-client.ts";
 import type { CheckContext, Subject } from "./damage.ts";
@@ -98,9 +98,18 @@ export class RecordCatalog<Entry extends CatalogRecord> {
     return backup?.entries.flatMap(({ value }) => tryDecode(this.#codec, value) ?? []) ?? [];
   }
 
+  /** OSDs verify checksums, so an invalid record was most likely written by another build. */
+  decode({ key, value }: OmapEntry): Entry {
+    const record = tryDecode(this.#codec, value);
+    if (record !== undefined) return record;
+    const problem = `cannot decode the record of ${this.#service.noun} ${decodeUtf8Lossy(key)}`;
+    this.#access.reportDamage?.(this.subject, problem);
+    throw new OperationError("IO", `${problem}; if a newer build of Kelp wrote it, upgrade`);
+  }
+
   async read(name: string): Promise<Entry | undefined> {
     const bytes = await this.#readBytes(name);
-    return bytes && decode(this.#codec, bytes);
+    return bytes && this.decode({ key: utf8(name), value: bytes });
   }
 
   async require(target: Target): Promise<Entry> {
@@ -109,8 +118,8 @@ export class RecordCatalog<Entry extends CatalogRecord> {
 
   /** Yields the records in name order, starting after the name `after`. */
   async *list(after = ""): AsyncGenerator<Entry> {
-    for await (const { value } of this.scan({ from: successorOf(utf8(after)), until: RECORDS_END }))
-      yield decode(this.#codec, value);
+    for await (const entry of this.scan({ from: successorOf(utf8(after)), until: RECORDS_END }))
+      yield this.decode(entry);
   }
 
   /** Returns up to `limit` records whose names start with `prefix`. `next` is the next `after`. */
@@ -174,7 +183,7 @@ export class RecordCatalog<Entry extends CatalogRecord> {
         const value = await this.#readBytes(name);
         guards.push({ type: "compareOmapValue", key: utf8(name), value });
         isCreating ||= value === undefined;
-        return value && decode(this.#codec, value);
+        return value && this.decode({ key: utf8(name), value });
       };
       const result = await body({
         read,
@@ -249,8 +258,7 @@ export class RecordCatalog<Entry extends CatalogRecord> {
     if (!this.#checks.checkResult(result, "NOT_FOUND")) return [];
     const query = async (step: ObjectStep) => this.#checks.omapEntriesOf(await this.#send([step]));
     const records: Entry[] = [];
-    for await (const { value } of this.scan(ALL_RECORDS, query))
-      records.push(decode(this.#codec, value));
+    for await (const entry of this.scan(ALL_RECORDS, query)) records.push(this.decode(entry));
     return records;
   }
 

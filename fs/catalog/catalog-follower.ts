@@ -3,9 +3,9 @@ import { LAST_CHANGE_ATTRIBUTE } from "../../client/record-catalog.ts";
 import { assert } from "../../cluster/base/assert.ts";
 import { decodeUtf8Lossy, utf8 } from "../../cluster/base/bytes.ts";
 import { formatVersion } from "../../cluster/message/object-version.ts";
-import { decode, tryDecode } from "../../cluster/wire/codec.ts";
+import { tryDecode } from "../../cluster/wire/codec.ts";
 import { checkResult, omapEntriesOf } from "./environment.ts";
-import { type Catalog, changeMarker, type FileSystemRecord, fileSystemRecord } from "./record.ts";
+import { type Catalog, changeMarker, type FileSystemRecord } from "./record.ts";
 import { type GroupRecord, groupKey, groupRecord } from "./server-group.ts";
 
 /** After more changes than this, the whole catalog is read again. */
@@ -77,6 +77,6 @@ export class CatalogFollower {
   async #readRecords(names: readonly string[]): Promise<FileSystemRecord[]> {
     if (names.length === 0) return [];
     const result = await this.#catalog.operate([{ type: "getOmapValues", keys: names.map(utf8) }]);
-    return omapEntriesOf(result).entries.map(({ value }) => decode(fileSystemRecord, value));
+    return omapEntriesOf(result).entries.map((entry) => this.#catalog.decode(entry));
   }
 }

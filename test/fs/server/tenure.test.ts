@@ -2,6 +2,7 @@
 import { randomBytes } from "node:crypto";
 import { describe, expect, test, vi } from "vitest";
 import { assertDefined } from "../../../cluster/base/assert.ts";
+import { utf8 } from "../../../cluster/base/bytes.ts";
 import { fenceableName } from "../../../cluster/base/ids.ts";
 import { CatalogFollower } from "../../../fs/catalog/catalog-follower.ts";
 import { groupKey } from "../../../fs/catalog/server-group.ts";
@@ -149,6 +150,16 @@ describe("many file systems", () => {
     revert();
     for (const name of "cd") await fileSystems.create(name);
     expect(await read()).toBe("acd");
+  });
+
+  test("an invalid record is an I/O error, and not a missing file system", async () => {
+    const { catalog } = new ServerFixture().fileSystems;
+    const follower = new CatalogFollower(catalog, "default");
+    await catalog.operate([
+      { type: "setOmapValues", entries: [{ key: utf8("a"), value: Uint8Array.of(9) }] },
+    ]);
+    await expectRejection(follower.read(), "IO");
+    await expectRejection(catalog.read("a"), "IO");
   });
 
   test("a busy store may use the budget that the others leave", () => {
