@@ -11,7 +11,7 @@ import { entriesOf, isSameOwner, type Lock, type Open, type OpenFiles } from "./
 import { overlaps } from "./range-set.ts";
 
 /** Further waiters are not notified, so they find out by polling. */
-const MAX_WAITERS_PER_FILE = 256;
+export const MAX_WAITERS_PER_FILE = 256;
 export const RESERVATION_MS = 1_000;
 /** Linux repeats a blocking request at least every 30 s. A waiter that does not has given up. */
 const WAITER_TIMEOUT_MS = 45_000;
