@@ -17,24 +17,43 @@ const SLOW = {
 
 const PRODUCT = "admin,agent,block,cli,client,cluster,crush,fs,gateway,monitor,osd".split(",");
 
+/** These files of the cluster tier mock product modules, so they must load them from source. */
+const MOCKING = [
+  "test/agent/host/host-agent.long.test.ts",
+  "test/agent/local/replica-corruption.long.test.ts",
+  "test/crush/simd/simd.long.test.ts",
+  "test/monitor/controller/health/osd-advice.long.test.ts",
+];
+
+/** Only the test scripts of package.json guarantee that dist is current. */
+const compiled = () =>
+  process.env.npm_lifecycle_event?.startsWith("test")
+    ? [compiledModules(import.meta.dirname, PRODUCT)]
+    : [];
+
 export default defineConfig({
   test: {
     projects: [
       {
         extends: true,
-        // Only npm test guarantees that dist is current.
-        plugins:
-          process.env.npm_lifecycle_event === "test"
-            ? [compiledModules(import.meta.dirname, PRODUCT)]
-            : [],
+        plugins: compiled(),
         test: {
           name: "unit",
           include: ["test/**/*.test.ts"],
           exclude: [CLUSTER, INTEROP, BROWSER],
         },
       },
-      { extends: true, test: { name: "cluster", include: [CLUSTER], ...SLOW } },
-      { extends: true, test: { name: "interop", include: [INTEROP], ...SLOW } },
+      {
+        extends: true,
+        plugins: compiled(),
+        test: { name: "cluster", include: [CLUSTER], exclude: MOCKING, ...SLOW },
+      },
+      { extends: true, test: { name: "cluster-mocks", include: MOCKING, ...SLOW } },
+      {
+        extends: true,
+        plugins: compiled(),
+        test: { name: "interop", include: [INTEROP], ...SLOW },
+      },
       {
         extends: true,
         // One cluster and one Chromium already keep two cores busy.
