@@ -3,9 +3,19 @@
 source .ci/install.sh
 
 GATE=(lint generated unit simulations)
-STAGES=("${GATE[@]}" cluster long story zookeeper cloud vm locks interop benchmarks browser mutants fuzz damage chaos)
+STAGES=("${GATE[@]}" cluster long extended story zookeeper cloud vm locks interop benchmarks browser mutants fuzz damage chaos)
 # These run only with "full", or if they are named.
-SLOW_STAGES=(story)
+SLOW_STAGES=(extended story)
+
+# The test files of the stage "extended", without their suffixes. They would add a quarter of an
+# hour to the default run.
+EXTENDED_TESTS=(
+  agent/host/{multi-host,witness}.cluster
+  cli/commands/{auth/cluster-key,cluster/recover,dry-run}.cluster
+  sim/{cluster/cluster,fs/file-systems,gateway/gateway,main,sites/sites,volumes/volumes}.long
+  {agent/host/services,cli/commands/operators,interop/prometheus/prometheus}.interop
+  monitor/controller/daemon/controller-process.interop
+)
 
 # These limits end a sampled run that hangs. CONTRIBUTING.md has the times that a run should take.
 MAX_STAGE_SECONDS=$((30 * 60))
@@ -24,23 +34,30 @@ run_tests() {
   KELP_PROPERTY_SEED=$(sampled 20001) npm run "$1" -- --outputFile="$report" "${@:2}"
 }
 
-# Runs the interop tests of the current stage. Every file belongs to exactly one stage.
-run_interop_tests() {
-  local file owner files=()
-  for file in $(find test -name '*.interop.test.ts'); do
-    case $file in
-      test/interop/zookeeper/*) owner=zookeeper ;;
-      test/interop/openstack/* | test/deploy/*) owner=cloud ;;
-      test/interop/vm/libvirt.*) owner=$(sampled none vm) ;;
-      test/interop/vm/nfs-locks.*) owner=locks ;;
-      test/interop/vm/*) owner=vm ;;
-      test/story/*) owner=story ;;
-      test/bench/smoke.*) owner=benchmarks ;;
-      *) owner=interop ;;
+# Prints the test files of the current stage. Every file belongs to at most one stage.
+list_test_files() {
+  local name owner
+  for name in $(cd test && find -- * -name '*.test.ts' | sed 's/\.test\.ts$//'); do
+    case $name in
+      *.cluster) owner=cluster ;;
+      *.long | *.prop | *.crash) owner=long ;;
+      interop/zookeeper/*.interop) owner=zookeeper ;;
+      interop/openstack/*.interop | deploy/*.interop) owner=cloud ;;
+      interop/vm/libvirt.interop) owner=$(sampled none vm) ;;
+      interop/vm/nfs-locks.interop) owner=locks ;;
+      interop/vm/*.interop) owner=vm ;;
+      story/*.interop) owner=story ;;
+      bench/smoke.interop) owner=benchmarks ;;
+      *.interop) owner=interop ;;
+      *) owner=none ;;
     esac
-    if [[ $owner == "$STAGE" ]]; then files+=("$file"); fi
+    if [[ " ${EXTENDED_TESTS[*]} " == *" $name "* ]]; then owner=extended; fi
+    if [[ $owner == "$STAGE" ]]; then echo "test/$name.test.ts"; fi
   done
-  run_tests test:interop "${files[@]}" "$@"
+}
+
+run_interop_tests() {
+  run_tests test:interop $(list_test_files) "$@"
 }
 
 stage_build() {
@@ -74,12 +91,13 @@ stage_unit() {
 }
 
 stage_simulations() {
-  # A simulation uses one core. xargs fails if any of them does. The long stage runs lower seeds.
+  # A simulation uses one core. xargs fails if any of them does. The extended stage runs lower seeds.
   xargs --max-lines=1 --max-procs="$(nproc)" node dist/test/sim/main.js <<EOF
 --scenario cluster --seed 13 --seeds $(sampled 5 200)
 --scenario splits --seed 13 --seeds $(sampled 4 100)
 --scenario erasure --seed 1 --seeds $(sampled 1 100)
 --scenario erasure-memory --seed 1 --seeds $(sampled 10 1000)
+--scenario gateway-memory --seed 101 --seeds $(sampled 2 100)
 --scenario gateway-access --seed 1 --seeds $(sampled 4 100)
 --scenario sites --seed 101 --seeds $(sampled 5 500)
 --scenario sites-plain --seed 101 --seeds $(sampled 2 200)
@@ -91,12 +109,17 @@ EOF
 
 stage_cluster() {
   install_debian_packages system
-  run_tests test:cluster .cluster.test.ts
+  run_tests test:cluster $(list_test_files)
 }
 
 stage_long() {
   install_debian_packages system
-  run_tests test:cluster .{long,prop,crash}.test.ts
+  run_tests test:cluster $(list_test_files)
+}
+
+stage_extended() {
+  install_debian_packages system zookeeper tools s3-clients nbd-clients
+  run_interop_tests --project cluster
 }
 
 stage_story() {
