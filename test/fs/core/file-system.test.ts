@@ -194,9 +194,9 @@ describe("data", () => {
     let runningCount = 0;
     const observeDelete = async () => {
       concurrency.push(++runningCount);
-      if (runningCount === 1) storage.clock.advance(400);
       await setImmediate();
-      runningCount -= 1;
+      // This also ends the pause that follows a throttled deletion.
+      if (--runningCount === 0) void setImmediate().then(() => storage.clock.advance(400));
     };
     intercept = () => {
       intercept = observeDelete;
