@@ -19,6 +19,7 @@ const PRODUCT = "admin,agent,block,cli,client,cluster,crush,fs,gateway,monitor,o
 
 /** These files of the cluster tier mock product modules, so they must load them from source. */
 const MOCKING = [
+  "test/admin/operations/mutations.cluster.test.ts",
   "test/agent/host/host-agent.long.test.ts",
   "test/agent/local/replica-corruption.long.test.ts",
   "test/crush/simd/simd.long.test.ts",

@@ -3,23 +3,23 @@
 source .ci/install.sh
 
 GATE=(lint generated unit simulations)
-STAGES=("${GATE[@]}" cluster long extended story zookeeper cloud vm locks interop benchmarks browser mutants fuzz damage chaos)
+STAGES=("${GATE[@]}" cluster long story zookeeper cloud vm locks interop benchmarks browser mutants fuzz damage chaos)
 # These run only with "full", or if they are named.
-SLOW_STAGES=(extended story)
-
-# The test files of the stage "extended", without their suffixes. They would add a quarter of an
-# hour to the default run.
-EXTENDED_TESTS=(
+SLOW_STAGES=(story)
+# These test files, without their suffix, also run only with "full", or if their stage is named.
+SLOW_TESTS=(
   agent/host/{multi-host,witness}.cluster
-  cli/commands/{auth/cluster-key,cluster/recover,dry-run}.cluster
+  cli/commands/{auth/cluster-key,cluster/recover,cluster/up-tls,dry-run,osd/osd-corrupt}.cluster
+  {monitor/process/membership,monitor/process/standalone,osd/reclaim}.cluster
   sim/{cluster/cluster,fs/file-systems,gateway/gateway,main,sites/sites,volumes/volumes}.long
-  {agent/host/services,cli/commands/operators,interop/prometheus/prometheus}.interop
-  monitor/controller/daemon/controller-process.interop
+  {agent/host/services,cli/commands/operators,monitor/controller/daemon/controller-process}.interop
+  interop/{openstack/openstack,prometheus/prometheus,s3/guides}.interop
+  dashboard/{buckets,placement}.browser
 )
 
 # These limits end a sampled run that hangs. CONTRIBUTING.md has the times that a run should take.
 MAX_STAGE_SECONDS=$((30 * 60))
-MAX_RUN_SECONDS=$((85 * 60))
+MAX_RUN_SECONDS=$((87 * 60))
 
 # sampled SAMPLE [FULL]: prints the arguments for a sampled run, or those for .ci/run full.
 sampled() {
@@ -49,9 +49,10 @@ list_test_files() {
       story/*.interop) owner=story ;;
       bench/smoke.interop) owner=benchmarks ;;
       *.interop) owner=interop ;;
+      *.browser) owner=browser ;;
       *) owner=none ;;
     esac
-    if [[ " ${EXTENDED_TESTS[*]} " == *" $name "* ]]; then owner=extended; fi
+    if $IS_DEFAULT_RUN && [[ " ${SLOW_TESTS[*]} " == *" $name "* ]]; then owner=none; fi
     if [[ $owner == "$STAGE" ]]; then echo "test/$name.test.ts"; fi
   done
 }
@@ -91,7 +92,7 @@ stage_unit() {
 }
 
 stage_simulations() {
-  # A simulation uses one core. xargs fails if any of them does. The extended stage runs lower seeds.
+  # A simulation uses one core. xargs fails if any of them does. The long stage runs lower seeds.
   xargs --max-lines=1 --max-procs="$(nproc)" node dist/test/sim/main.js <<EOF
 --scenario cluster --seed 13 --seeds $(sampled 5 200)
 --scenario splits --seed 13 --seeds $(sampled 4 100)
@@ -115,11 +116,6 @@ stage_cluster() {
 stage_long() {
   install_debian_packages system
   run_tests test:cluster $(list_test_files)
-}
-
-stage_extended() {
-  install_debian_packages system zookeeper tools s3-clients nbd-clients
-  run_interop_tests --project cluster
 }
 
 stage_story() {
@@ -164,7 +160,7 @@ stage_benchmarks() {
 
 stage_browser() {
   install_debian_packages browser
-  run_tests test:browser
+  run_tests test:browser $(list_test_files)
 }
 
 stage_mutants() {

@@ -67,6 +67,14 @@ describe.runIf(process.platform === "linux")(".ci/run", () => {
     });
   });
 
+  test.each([
+    [[], 0],
+    [["second"], 1],
+    [["full"], 1],
+  ])("tells the stages whether %j is the default run", (args, status) => {
+    expect(runCi(args, "true", "$IS_DEFAULT_RUN")).toMatchObject({ status });
+  });
+
   test("stops after a failed build", () => {
     expect(runCi([], "true", "true", "stage_build() { false; }")).toMatchObject({
       results: ["build FAILED"],
