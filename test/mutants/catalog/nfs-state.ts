@@ -73,7 +73,7 @@ export const NFS_STATE_MUTANTS: readonly Mutant[] = [
     file: "fs/state/client-table.ts",
     find: 'this.expire(client, "it has not reclaimed them in time");',
     replace: "this.grace.remove(client, fileSystem);",
-    killedBy: { scenario: "fs-locks", seed: 2 },
+    killedBy: { scenario: "fs-locks", seed: 5 },
   },
   {
     name: "nfs-state/lock-during-grace",
@@ -89,7 +89,7 @@ export const NFS_STATE_MUTANTS: readonly Mutant[] = [
     file: "fs/state/state-table.ts",
     find: "if (!isReclaim) this.clients.checkGrace(fileSystem, conflictingLevel);",
     replace: "",
-    killedBy: { scenario: "fs-locks", seed: 8 },
+    killedBy: { scenario: "fs-locks", seed: 13 },
   },
   {
     name: "nfs-state/reclaim-without-record",
@@ -97,7 +97,7 @@ export const NFS_STATE_MUTANTS: readonly Mutant[] = [
     file: "fs/state/state-table.ts",
     find: "isReclaim && (usage?.reclaimLevel ?? LEVEL.none) < level",
     replace: "false",
-    killedBy: { scenario: "fs-locks", seed: 2 },
+    killedBy: { scenario: "fs-locks", seed: 6 },
   },
   {
     name: "nfs-state/grant-before-record",
@@ -121,6 +121,6 @@ export const NFS_STATE_MUTANTS: readonly Mutant[] = [
     file: "fs/state/state-table.ts",
     find: " || grace.retains(fileSystem)",
     replace: "",
-    killedBy: { scenario: "fs-locks", seed: 2 },
+    killedBy: { scenario: "fs-locks", seed: 6 },
   },
 ];
