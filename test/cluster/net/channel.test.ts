@@ -2,10 +2,10 @@ import { execFile } from "node:child_process";
 import { pathToFileURL } from "node:url";
 import { promisify } from "node:util";
 import { expect, test } from "vitest";
-import { KELP_SCRIPT } from "../../support/kelp-script.ts";
+import { compiledPath } from "../../support/kelp-script.ts";
 
 test("a closed channel does not keep its unread input", async () => {
-  const module = new URL("../cluster/net/channel.js", pathToFileURL(KELP_SCRIPT));
+  const module = pathToFileURL(compiledPath("cluster/net/channel.js"));
   // Half of the channels are closed during a read, and half after it.
   const script = `
     import { once } from "node:events";

@@ -89,6 +89,14 @@ export const FILE_SYSTEM_MUTANTS: readonly Mutant[] = [
     killedBy: tenure("journal timeout"),
   },
   {
+    name: "file-systems/lost-holder-not-fenced",
+    invariant: "F2: A server is fenced even if a reverted catalog no longer records its hold.",
+    file: "fs/catalog/holds.ts",
+    find: "(!record.isInitialized || copy.revision > record.revision)",
+    replace: "copy.revision < record.revision",
+    killedBy: tenure("forgotten its first open"),
+  },
+  {
     name: "file-systems/suspect-clients-reclaim",
     invariant: "F2: Client records that may have reverted are discarded.",
     file: "fs/catalog/server-group.ts",
