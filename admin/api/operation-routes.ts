@@ -33,6 +33,7 @@ import {
   exitMaintenance,
   listHosts,
 } from "../operations/hosts.ts";
+import { grantInitiator, revokeInitiator } from "../operations/initiators.ts";
 import { evictNfsClient, listNfsClients } from "../operations/nfs-clients.ts";
 import {
   bindIdentity,
@@ -184,6 +185,10 @@ function addVolumeChanges(routes: RouteContext): void {
   add("DELETE /v1/volumes/:volume/snapshots/:snapshot", removeSnapshot);
   add("POST /v1/volumes/:volume/snapshots/:snapshot/rollback", rollBackVolume);
   add("POST /v1/volumes/:volume/snapshots/:snapshot/clones", cloneVolume, 201);
+  const initiator = "/v1/volumes/:volume/initiators/:initiator";
+  const respond = (run: () => Promise<unknown>) => volumes.admit(run);
+  addRoute(routes, `PUT ${initiator}`, grantInitiator, { respond });
+  addRoute(routes, `DELETE ${initiator}`, revokeInitiator, { respond, status: 204 });
   // This is not an operation: it only queues the work that an earlier one left.
   const summary = "Continue a volume's pending work";
   routes.app.post(

@@ -67,13 +67,18 @@ export class VolumeService {
     return await measurement;
   }
 
-  /** Runs `operation`, and queues its pending work. If the queue is full, the work stays paused. */
-  async change(operation: () => Promise<VolumeRecord>): Promise<VolumeEntry> {
+  /** Runs an operation that may take a volume's lock. */
+  async admit<T>(operation: () => Promise<T>): Promise<T> {
     if (this.#isDraining) throw new OperationError("INTERRUPTED", "The daemon is shutting down.");
     if (this.#changes.size >= MAX_REQUESTS) throw tooMany(MAX_REQUESTS, "changes");
     const running = operation();
     this.#changes.add(running);
-    const volume = await running.finally(() => this.#changes.delete(running));
+    return await running.finally(() => this.#changes.delete(running));
+  }
+
+  /** Runs `operation`, and queues its pending work. If the queue is full, the work stays paused. */
+  async change(operation: () => Promise<VolumeRecord>): Promise<VolumeEntry> {
+    const volume = await this.admit(operation);
     if (hasPendingWork(volume)) this.#work.add(volume);
     return this.#toEntry(volume, await this.#readMap());
   }

@@ -22,7 +22,7 @@ import { type OperationContext, openService, perSession } from "./context.ts";
 import { defineOperation } from "./operation.ts";
 
 /** The OSDs check that a client credential may use the volume's pools. */
-const DATA_ROLES = ["nbd", "client"] as const;
+export const DATA_ROLES = ["nbd", "client"] as const;
 const allow = ["apiAdmin", ...DATA_ROLES] as const;
 
 const name = json.string({ minLength: 1, maxLength: 128 });

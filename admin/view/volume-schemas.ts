@@ -43,9 +43,21 @@ export const volumeDetail = json.object({
   /** `client` is the name under which the holder would be blocklisted. */
   lockHolder: json.optional(json.object({ label: text, client: text })),
   grants: json.array(json.object({ client: text, access: json.enum(["read", "write"]) })),
+  initiators: json.array(json.object({ initiator: text, access: json.enum(["read", "write"]) })),
+  target: json.string({ description: "The name of the volume's iSCSI target." }),
+  activePortal: json.optional(json.string({ description: "The active iSCSI server." })),
   urls: json.array(text, { description: "The volume's URL at each running NBD server." }),
 });
 export type VolumeDetail = View<typeof volumeDetail>;
+
+export const iscsiAccess = json.object({
+  target: text,
+  portals: json.array(text, { description: "Each server's host:port. Log in to them in order." }),
+  lun: count,
+  wwid: json.string({ description: "The device's identifier, as udev and multipath print it." }),
+  username: json.string({ description: "For CHAP." }),
+  secret: json.string({ description: "For CHAP." }),
+});
 
 export const volumeUsage = json.object(
   {

@@ -1,7 +1,8 @@
 /** A volume as `kelp volume` and the admin API show it. */
 import type { Catalog } from "../../block/volume/catalog.ts";
+import { targetNameOf } from "../../block/volume/initiators.ts";
 import { progressOf } from "../../block/volume/maintenance.ts";
-import { formatSpec, type VolumeRecord } from "../../block/volume/record.ts";
+import { findActivePath, formatSpec, type VolumeRecord } from "../../block/volume/record.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import type { VolumeDetail, VolumeEntry } from "./volume-schemas.ts";
 
@@ -45,6 +46,12 @@ export async function describeVolume(
     attachments: volume.attachments.map(({ label, snapshot }) => ({ label, snapshot })),
     lockHolder: lock && { label: lock.holder.label, client: lock.holder.client },
     grants: Array.from(grants, ([client, access]) => ({ client, access })),
+    initiators: Array.from(volume.initiators ?? [], ([initiator, { access }]) => ({
+      initiator,
+      access,
+    })),
+    target: targetNameOf(volume),
+    activePortal: findActivePath(volume)?.portal,
   };
 }
 

@@ -2,6 +2,7 @@
 import { existsSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { DEFAULT_NBD_PORT } from "../../block/nbd/protocol.ts";
+import { DEFAULT_ISCSI_PORT } from "../../block/volume/initiators.ts";
 import type { SharedRole } from "../../cluster/coordination/credential-store.ts";
 import { AGENT_PORT } from "../../cluster/coordination/host-store.ts";
 import { SERVICE_ROLES } from "../../cluster/coordination/paths.ts";
@@ -123,13 +124,14 @@ export const DAEMON_KINDS: Readonly<Record<KindName, KindDefinition>> = {
   nbd: {
     command: ["nbd", "run"],
     layer: LAYER.server,
-    ports: { main: DEFAULT_NBD_PORT },
+    ports: { main: DEFAULT_NBD_PORT, iscsi: DEFAULT_ISCSI_PORT },
     role: "nbd",
     memoryBytes: 64 * MIB,
     isOptional: true,
     options: ({ name }, layout, directory) => ({
       ...commonOptions(name, layout, directory),
       tls: usesNbdTls(layout, name),
+      iscsi: addressOf(layout, `${name} iscsi`),
     }),
   },
   nfs: {

@@ -262,5 +262,6 @@ function resetRecord(volume: VolumeRecord): VolumeRecord {
     branches: [...branches, { layer, base: volume.layer }].slice(0, MAX_BRANCHES),
     attachments: [],
     grants: new Map(),
+    initiators: undefined,
   };
 }

@@ -29,6 +29,10 @@ export interface RunNbdOptions extends ServiceOptions {
   readonly tls: boolean;
   /** The host in the registered URL. Defaults to the listen address, or else to `host`. */
   readonly publicHost?: string | undefined;
+  /** Listen address of the iSCSI target. Undefined disables it. */
+  readonly iscsi?: string | undefined;
+  /** The `host:port` at which initiators reach this server. Defaults to the listen address. */
+  readonly iscsiPortal?: string | undefined;
 }
 
 export interface RunningNbdServer {

@@ -23,13 +23,17 @@ import { VolumeLock } from "./lock.ts";
 import { runMaintenance } from "./maintenance.ts";
 import { type ReadPart, VolumeReader } from "./reader.ts";
 import {
+  type ActivePath,
   checkComplete,
   checkNotRemoving,
+  findActivePath,
   formatSpec,
+  hasAttachment,
   MAX_ATTACHMENTS,
   requireSnapshot,
   sizeOf,
   type VolumeRecord,
+  type VolumeRef,
   type VolumeSpec,
 } from "./record.ts";
 import { VolumeWriter, type WriteContext } from "./writer.ts";
@@ -55,6 +59,8 @@ export interface AttachOptions {
    * waits. It may have been applied in part.
    */
   readonly failFast?: boolean;
+  /** Refuses all requests until `activate` has succeeded (invariant B16). */
+  readonly isStandby?: boolean;
   /** Called if the attachment ends without `close`. Disconnect its clients, then call `close`. */
   readonly onDetached?: (error: OperationError) => void;
 }
@@ -86,18 +92,20 @@ export class Attachment {
   #tenure: Tenure | undefined;
   /** Set from the start of an acquisition to the end of the release. */
   #holding: Promise<void> | undefined;
+  #isStandby: boolean;
   #runningCount = 0;
   #idle: Latch | undefined;
 
   static async open(
     environment: BlockEnvironment,
     context: WriteContext,
-    spec: VolumeSpec,
+    { id: volumeId, ...spec }: VolumeSpec & Partial<VolumeRef>,
     options: AttachOptions,
   ): Promise<Attachment> {
     const { label } = environment;
     const id = environment.newId();
-    const volume = await context.catalog.update({ name: spec.name }, (current) => {
+    const target = { name: spec.name, ...(volumeId !== undefined && { id: volumeId }) };
+    const volume = await context.catalog.update(target, (current) => {
       if (options.prepare === undefined) checkComplete(current);
       else checkNotRemoving(current);
       if (spec.snapshot !== undefined) requireSnapshot(current, spec.snapshot);
@@ -130,6 +138,7 @@ export class Attachment {
     this.#context = context;
     this.#options = options;
     this.#id = id;
+    this.#isStandby = options.isStandby === true;
     this.#volume = volume;
     if (spec.snapshot !== undefined) {
       const ref = {
@@ -160,6 +169,42 @@ export class Attachment {
 
   get isReadOnly(): boolean {
     return this.spec.snapshot !== undefined;
+  }
+
+  get isStandby(): boolean {
+    return this.#isStandby;
+  }
+
+  /** Aborts when the attachment ends. */
+  get signal(): AbortSignal {
+    return this.#end.signal;
+  }
+
+  /**
+   * Becomes the active path and ends `predecessor`, unless another standby has done so first. Then
+   * starts to acquire the lock. Never throws: a failure detaches.
+   */
+  async activate(
+    path: Omit<ActivePath, "attachment">,
+    predecessor: ActivePath | undefined,
+    onActive: () => void,
+  ): Promise<void> {
+    const claim = (volume: VolumeRecord): VolumeRecord => {
+      const active = findActivePath(volume)?.attachment;
+      if (!hasAttachment(volume, this.#id)) return volume;
+      if (active !== undefined && active !== predecessor?.attachment) return volume;
+      const attachments = volume.attachments.filter(({ id }) => id !== active);
+      return { ...volume, attachments, activePath: { attachment: this.#id, ...path } };
+    };
+    try {
+      this.#observe(await this.#context.catalog.update(this.#volume, claim));
+      if (this.signal.aborted || this.#volume.activePath?.attachment !== this.#id) return;
+      this.#isStandby = false;
+      this.#holding = this.#holdLock();
+      onActive();
+    } catch (error) {
+      this.#detach(error);
+    }
   }
 
   /** Rereads the record, and answers a probe of this attachment. */
@@ -246,6 +291,8 @@ export class Attachment {
   }
 
   async #runLocked<T>(body: (tenure: Tenure) => Promise<T>, options?: RequestOptions): Promise<T> {
+    if (this.#isStandby)
+      throw new OperationError("BUSY", `another server is active for volume ${this.spec.name}`);
     for (;;) {
       this.#end.signal.throwIfAborted();
       options?.signal?.throwIfAborted();
@@ -322,7 +369,7 @@ export class Attachment {
 
   /** Adopts a newer record. A missing entry means that another process has ended the attachment. */
   #observe(volume: VolumeRecord): void {
-    if (!volume.attachments.some(({ id }) => id === this.#id))
+    if (!hasAttachment(volume, this.#id))
       throw this.#detach(new Error("the attachment expired or was evicted"));
     if (volume.revision < this.#volume.revision) return;
     this.#volume = volume;

@@ -5,8 +5,9 @@
  * hands the lock over; until it has, it sends heartbeats. If the holder stays silent, the waiter
  * blocklists it and takes the lock.
  *
- * Each acquisition uses a new client name. An operation with an unknown outcome may still execute
- * later, so a holder that has one abandons the lock, and its successor has to blocklist it.
+ * Each acquisition uses a new client name, or shares one (see lock-clients.ts). An operation with an
+ * unknown outcome may still execute later, so a holder that has one abandons the lock, and its
+ * successor has to blocklist it.
  */
 
 import type { ObjectAddress } from "../../client/cluster-client.ts";
@@ -25,7 +26,7 @@ import {
   revertedError,
 } from "./environment.ts";
 import { CONCURRENCY, listPageNumbers, ObjectMap } from "./object-map.ts";
-import type { LockOwner, VolumeRecord, VolumeRef } from "./record.ts";
+import { hasAttachment, type LockOwner, type VolumeRecord, type VolumeRef } from "./record.ts";
 import { WritableMap } from "./writable-map.ts";
 
 const RENEW_MS = 2_000;
@@ -195,6 +196,7 @@ export class VolumeLock {
       signal?.throwIfAborted();
       const sentAtMs = clock.nowMs();
       const volume = await this.catalog.update(this.#ref, (current) => {
+        this.#checkAttached(current);
         const { holder = this.#owner, waiter } = current.lock ?? {};
         if (this.#isOwner(holder)) return withLock(current, holder, waiter);
         return waiter === undefined ? withLock(current, holder, this.#owner) : current;
@@ -265,8 +267,15 @@ export class VolumeLock {
     this.#onLease?.();
   }
 
+  /** An attachment that has ended must not take the lock from its successor (invariant B16). */
+  #checkAttached(volume: VolumeRecord): void {
+    const { attachment } = this.#owner;
+    if (attachment !== undefined && !hasAttachment(volume, attachment))
+      throw new OperationError("DETACHED", "the attachment expired or was evicted");
+  }
+
   #isOwner(owner: LockOwner | undefined): boolean {
-    return owner?.client === this.#owner.client;
+    return owner?.client === this.#owner.client && owner.attachment === this.#owner.attachment;
   }
 
   readonly #abandon = (error: unknown): never => {

@@ -220,7 +220,13 @@ export function versionsStep(index: number): ObjectStep {
 
 /** Omits the large fields that a repair does not use. */
 export function encodeRecord(volume: VolumeRecord): OmapEntry {
-  const copy = { ...volume, attachments: [], grants: new Map(), pages: undefined };
+  const copy = {
+    ...volume,
+    attachments: [],
+    grants: new Map(),
+    initiators: undefined,
+    pages: undefined,
+  };
   return { key: WRITER_RECORD_KEY, value: encode(volumeRecord, copy) };
 }
 

@@ -71,6 +71,16 @@ const attachmentEntry = record({
 });
 export type AttachmentEntry = TypeOf<typeof attachmentEntry>;
 
+const access = oneOf("read", "write");
+
+/** CHAP needs the secret itself. Any credential that can read it can also change the grant. */
+const initiatorGrant = record({ access, secret: str });
+export type InitiatorGrant = TypeOf<typeof initiatorGrant>;
+
+/** `server` identifies one process in the heartbeats, and `portal` is its address. */
+const activePath = record({ attachment: str, server: str, portal: str });
+export type ActivePath = TypeOf<typeof activePath>;
+
 export const volumeRecord = extendedRecord(
   {
     name: str,
@@ -101,7 +111,7 @@ export const volumeRecord = extendedRecord(
     fenceEpoch: epochCodec,
     attachments: list(attachmentEntry, { max: MAX_ATTACHMENTS }),
     /** Access by client name, for clients that authenticate. */
-    grants: map(str, oneOf("read", "write"), { max: MAX_GRANTS }),
+    grants: map(str, access, { max: MAX_GRANTS }),
 
     /** The object index at which garbage collection continues. Undefined if there is no garbage. */
     collectFrom: optional(u32),
@@ -121,6 +131,16 @@ export const volumeRecord = extendedRecord(
      * build gets it from its next lock holder.
      */
     pages: optional(bytes),
+  },
+  {
+    /** The user ID of the provisioner that created the volume. */
+    owner: optional(str),
+    /** The `VOLUME` or `VOLUME@SNAPSHOT` that was cloned. Unlike `parent`, it never changes. */
+    origin: optional(str),
+    /** iSCSI access by initiator name, in lower case. */
+    initiators: optional(map(str, initiatorGrant, { max: MAX_GRANTS })),
+    /** The last path that became active. Use `findActivePath`, because it may have ended. */
+    activePath: optional(activePath),
   },
 );
 export type VolumeRecord = TypeOf<typeof volumeRecord>;
@@ -171,6 +191,14 @@ export function requireSnapshot(volume: VolumeRecord, name: string): Snapshot {
   const found = volume.snapshots.find((each) => each.name === name);
   if (found !== undefined) return found;
   throw new OperationError("NOT_FOUND", `snapshot ${volume.name}@${name} does not exist`);
+}
+
+export function hasAttachment({ attachments }: VolumeRecord, id: string | undefined): boolean {
+  return attachments.some((each) => each.id === id);
+}
+
+export function findActivePath(volume: VolumeRecord): ActivePath | undefined {
+  return hasAttachment(volume, volume.activePath?.attachment) ? volume.activePath : undefined;
 }
 
 /** Returns the size of the volume, or of the named snapshot. */

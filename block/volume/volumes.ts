@@ -22,8 +22,10 @@ import { Semaphore } from "../../cluster/base/waiters.ts";
 import { Attachment, type AttachOptions } from "./attachment.ts";
 import { Catalog, type VolumeTransaction } from "./catalog.ts";
 import { type BlockEnvironment, MissingObjectError, reportIfMissing } from "./environment.ts";
+import { addInitiator, type GrantRequest, removeInitiator } from "./initiators.ts";
 import { AttachedError, checkDetached, expireAttachments } from "./liveness.ts";
 import { VolumeLock } from "./lock.ts";
+import { shareLockClients } from "./lock-clients.ts";
 import { countClones, type Progress, progressOf, runMaintenance } from "./maintenance.ts";
 import {
   CONCURRENCY,
@@ -32,6 +34,7 @@ import {
   ObjectMap,
   PAGE_OBJECTS,
 } from "./object-map.ts";
+import { VolumePaths } from "./paths.ts";
 import { VolumeReader } from "./reader.ts";
 import {
   checkComplete,
@@ -100,6 +103,17 @@ export class Volumes {
   attach(spec: VolumeSpec, options: AttachOptions = {}): Promise<Attachment> {
     const open = () => Attachment.open(this.#environment, this.#context, spec, options);
     return this.#retryAfterProbe(open, options.signal);
+  }
+
+  /** Returns the multipath attachments of the server at `portal`. Call it once per server. */
+  createPaths(portal: string): VolumePaths {
+    const environment = shareLockClients({ ...this.#environment, label: `iSCSI at ${portal}` });
+    const attach = ({ name, id }: VolumeRef, options: AttachOptions) =>
+      this.#retryAfterProbe(
+        () => Attachment.open(environment, this.#context, { name, id }, options),
+        undefined,
+      );
+    return new VolumePaths(environment, attach, portal);
   }
 
   /**
@@ -280,6 +294,38 @@ export class Volumes {
       if (grants.size <= MAX_GRANTS) return { ...volume, grants };
       throw usageError(`volume ${name} already has ${MAX_GRANTS} grants; revoke one first`);
     });
+    this.#environment.wakeups.send(name);
+    return changed;
+  }
+
+  /** Changing an existing grant fences its sessions, like a revocation. */
+  async grantInitiator(
+    name: string,
+    initiator: string,
+    request: GrantRequest,
+    signal?: AbortSignal,
+  ): Promise<VolumeRecord> {
+    const grant = (volume: VolumeRecord) => addInitiator(volume, initiator, request);
+    const granted = await this.catalog.update({ name }, (volume) =>
+      volume.initiators?.has(initiator) ? volume : grant(volume),
+    );
+    return grant(granted) === granted ? granted : await this.#fence(name, grant, signal);
+  }
+
+  revokeInitiator(name: string, initiator: string, signal?: AbortSignal): Promise<VolumeRecord> {
+    return this.#fence(name, (volume) => removeInitiator(volume, initiator), signal);
+  }
+
+  /**
+   * Reduces access while holding the lock (invariant B17). The server has then finished its running
+   * writes or is blocklisted, and it sees the change before it starts another.
+   */
+  async #fence(
+    name: string,
+    change: (volume: VolumeRecord) => VolumeRecord,
+    signal: AbortSignal | undefined,
+  ): Promise<VolumeRecord> {
+    const changed = await this.changeLocked({ name, signal }, change);
     this.#environment.wakeups.send(name);
     return changed;
   }

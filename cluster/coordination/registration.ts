@@ -58,14 +58,23 @@ const daemonFields = {
   /** The daemon's URL for its clients. Undefined means plain HTTP at `address`. */
   publicUrl: optional(str),
 };
+const withGroup = {
+  ...daemonFields,
+  /** Set only by NFS servers. */
+  group: optional(nfsGroup),
+};
 export const registeredDaemon = extended(
-  versioned(2, record(daemonFields)),
+  extended(
+    versioned(2, record(daemonFields)),
+    record(withGroup),
+    ({ group }) => group !== undefined,
+  ),
   record({
-    ...daemonFields,
-    /** Set only by NFS servers. */
-    group: optional(nfsGroup),
+    ...withGroup,
+    /** The `host:port` at which initiators reach the iSCSI target of an NBD server. */
+    portal: optional(str),
   }),
-  ({ group }) => group !== undefined,
+  ({ portal }) => portal !== undefined,
 );
 export type RegisteredDaemon = TypeOf<typeof registeredDaemon>;
 
@@ -84,6 +93,11 @@ export function listServerHosts(servers: ReadonlyMap<string, RegisteredDaemon>):
     URL.canParse(url),
   );
   return new Set(urls.map((url) => new URL(url).hostname.replace(/^\[|\]$/g, "")));
+}
+
+/** Returns the iSCSI portals of NBD servers. A restarted server can be registered twice. */
+export function listPortals(servers: ReadonlyMap<string, RegisteredDaemon>): string[] {
+  return [...new Set([...servers.values()].flatMap(({ portal }) => portal ?? []))];
 }
 
 export interface DaemonRegistrationOptions {

@@ -35,7 +35,7 @@ export interface ServiceOptions {
   readonly fail: (error: unknown) => void;
 }
 
-export interface ServiceAddresses extends Pick<RegisteredDaemon, "group"> {
+export interface ServiceAddresses extends Pick<RegisteredDaemon, "group" | "portal"> {
   readonly name: string;
   readonly address: string;
   readonly publicUrl: string | undefined;
@@ -89,9 +89,17 @@ export function announceService(
   kind: ServiceKind,
   { host, version, log, shutdown, fail }: ServiceOptions,
   zookeeper: ZooKeeperClient,
-  { name, address, publicUrl, httpAddress, group }: ServiceAddresses,
+  { name, address, publicUrl, httpAddress, group, portal }: ServiceAddresses,
 ): { updateGroup(group: RegisteredDaemon["group"]): void } {
-  const daemon = { address, nonce: randomInt(1, MAX_NONCE), host, version, uuid: name, publicUrl };
+  const daemon = {
+    address,
+    nonce: randomInt(1, MAX_NONCE),
+    host,
+    version,
+    uuid: name,
+    publicUrl,
+    portal,
+  };
   const registration = registerDaemon({
     client: zookeeper,
     kind,

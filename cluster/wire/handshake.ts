@@ -78,9 +78,9 @@ const transcript = record({ hello: bytes, challenge: bytes });
 type Hello = TypeOf<typeof hello>;
 
 /** A connection uses the highest version that both peers support. */
-const WIRE_VERSION = 15;
+const WIRE_VERSION = 16;
 /** Builds that cannot speak this version are refused. See "Changing a format" in CONTRIBUTING.md. */
-const MIN_WIRE_VERSION = 15;
+const MIN_WIRE_VERSION = 16;
 
 export interface HandshakeIdentity {
   readonly name: PeerName;

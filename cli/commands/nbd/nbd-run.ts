@@ -23,6 +23,11 @@ export function registerRun(nbd: Command, version: string): void {
       "address to listen on; port 0 picks a free port",
       `127.0.0.1:${DEFAULT_NBD_PORT}`,
     )
+    .option("--iscsi <address>", "also serve iSCSI on this address, e.g. 10.0.0.1:3260")
+    .option(
+      "--iscsi-portal <address>",
+      "stable address by which initiators reach this server (default: --iscsi)",
+    )
     .option("--http <address>", "serve /metrics, /healthz and /readyz on this address")
     .option("--tls", "require client certificates and grants; needed beyond loopback")
     .addOption(
@@ -47,6 +52,8 @@ export function registerRun(nbd: Command, version: string): void {
           listen,
           tls: flags.tls === true,
           publicHost: publicHost[0],
+          iscsi: flags.iscsi,
+          iscsiPortal: flags.iscsiPortal,
           http,
           host,
           sessionTimeoutMs: flags.sessionTimeout,

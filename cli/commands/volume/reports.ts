@@ -103,7 +103,10 @@ function formatDetails(volume: VolumeDetails, options: TableOptions): string[] {
   const attachedBy = attachments.map(({ label, snapshot }) =>
     snapshot === undefined ? label : `${label}, snapshot ${snapshot}`,
   );
-  const access = grants.map((grant) => `${grant.client} (${grant.access})`);
+  const access = [
+    ...grants.map((grant) => `${grant.client} (${grant.access})`),
+    ...volume.initiators.map((grant) => `${grant.initiator} (${grant.access})`),
+  ];
   const fields = formatFields(
     [
       ["Name", volume.name],
@@ -116,6 +119,7 @@ function formatDetails(volume: VolumeDetails, options: TableOptions): string[] {
       ...listField("Parent", [volume.parent]),
       ...listField("Attached by", attachedBy),
       ...listField("Lock holder", [volume.lockHolder?.label]),
+      ...listField("Active portal", [volume.activePortal]),
       ...listField("Grants", access),
       ...listField("Pending work", [
         work && `${TASKS[work.task]}, ${Math.floor(100 * work.fraction)} % done`,

@@ -10,15 +10,14 @@ import {
   removeVolume,
   resizeVolume,
   rollBackVolume,
-  setVolumeGrant,
 } from "../../../admin/operations/volumes.ts";
 import { formatSpec, parseSpec, requireSnapshot } from "../../../block/volume/record.ts";
 import { formatBytes } from "../../../cluster/base/format.ts";
 import { parseSize } from "../../args/parsers.ts";
 import { addConfirmOption, subcommand } from "../../args/subcommand.ts";
-import { type CommandContext, perform, withInterrupt } from "../../connect/controller.ts";
-import type { MapFlags } from "../../connect/coordinator.ts";
+import { type CommandContext, withInterrupt } from "../../connect/controller.ts";
 import { printLine } from "../../output/output.ts";
+import { registerGrants } from "./grants.ts";
 import { registerLibvirtXml } from "./libvirt-xml.ts";
 import { registerReports } from "./reports.ts";
 import {
@@ -127,34 +126,4 @@ function registerSnapshots(volume: Command): void {
       );
       await printLine(flags, summary, `Flattened volume ${name}.`);
     });
-}
-
-function registerGrants(volume: Command): void {
-  const clientHelp = "name in the client's certificate";
-  volumeCommand(volume, "grant", "let an NBD client use a volume and its snapshots")
-    .argument("<volume>", "volume name", parseVolumeName)
-    .argument("<client>", clientHelp)
-    .option("--read-only", "allow reads only")
-    .action((name, client, flags) =>
-      setGrant(name, client, flags.readOnly ? "read" : "write", flags),
-    );
-  volumeCommand(volume, "revoke", "withdraw an NBD client's access to a volume")
-    .argument("<volume>", "volume name", parseVolumeName)
-    .argument("<client>", clientHelp)
-    .action((name, client, flags) => setGrant(name, client, "none", flags));
-}
-
-async function setGrant(
-  name: string,
-  client: string,
-  access: "read" | "write" | "none",
-  flags: MapFlags,
-): Promise<void> {
-  await perform(flags, setVolumeGrant, { name, client, access });
-  const verbs = { read: "can read", write: "can read and write", none: "can no longer use" };
-  await printLine(
-    flags,
-    { name, client, access },
-    `Client ${client} ${verbs[access]} volume ${name}.`,
-  );
 }
