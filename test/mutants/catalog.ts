@@ -31,6 +31,7 @@ import { NFS_STATE_MUTANTS } from "./catalog/nfs-state.ts";
 import { NOTIFICATION_MUTANTS } from "./catalog/notifications.ts";
 import { OBJECT_LOCK_MUTANTS } from "./catalog/object-lock.ts";
 import { OPERATOR_MUTANTS } from "./catalog/operator.ts";
+import { PATH_MUTANTS } from "./catalog/paths.ts";
 import { PAXOS_MUTANTS } from "./catalog/paxos.ts";
 import { PEERING_MUTANTS } from "./catalog/peering.ts";
 import { REACHABILITY_MUTANTS } from "./catalog/reachability.ts";
@@ -104,6 +105,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...TRANSFER_MUTANTS,
   ...BACKUP_MUTANTS,
   ...VOLUME_MUTANTS,
+  ...PATH_MUTANTS,
   ...FILE_DATA_MUTANTS,
   ...FILE_SYSTEM_MUTANTS,
   ...ZOOKEEPER_MUTANTS,

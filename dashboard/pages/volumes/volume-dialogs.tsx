@@ -185,6 +185,28 @@ export function RemoveSnapshotDialog({ volume, snapshot, onClose }: SnapshotDial
   );
 }
 
+export function RevokeDialog({
+  volume,
+  initiator,
+  onClose,
+}: VolumeDialogProps & { initiator: string }) {
+  const url = volumePath(volume) + path`/initiators/${initiator}`;
+  return (
+    <FormDialog
+      title={`Revoke access to ${volume.name}?`}
+      submitLabel="Revoke access"
+      isDangerous
+      onSubmit={() => change(`Revoked the access of ${initiator}.`, "DELETE", url)}
+      onClose={onClose}
+    >
+      <p class="volumes-name">
+        This disconnects {initiator}. If that host has the volume mounted, it loses the changes that
+        it has not written yet.
+      </p>
+    </FormDialog>
+  );
+}
+
 export function RemoveDialog({ volume, onClose }: VolumeDialogProps) {
   const { name, snapshotCount } = volume;
   const { field, isConfirmed } = useConfirmation(name);

@@ -25,6 +25,7 @@ import {
   CloneDialog,
   RemoveSnapshotDialog,
   ResizeDialog,
+  RevokeDialog,
   RollbackDialog,
   SnapshotDialog,
   type SnapshotDialogProps,
@@ -198,7 +199,8 @@ function Clones({ names }: { names: readonly string[] }) {
   );
 }
 
-function ConnectionsCard({ volume: { urls, attachments, lockHolder } }: VolumeProps) {
+function ConnectionsCard({ volume }: VolumeProps) {
+  const { urls, target, activePortal, attachments, lockHolder } = volume;
   const attachedBy = attachments.map(({ label, snapshot }, index) => (
     <div key={index}>
       {label} {snapshot !== undefined && <span class="muted">(snapshot {snapshot})</span>}
@@ -218,6 +220,13 @@ function ConnectionsCard({ volume: { urls, attachments, lockHolder } }: VolumePr
       </div>
       <Facts
         rows={[
+          [
+            "iSCSI target",
+            <span key="target" class="volumes-name">
+              {target}
+            </span>,
+          ],
+          ["Active portal", activePortal ?? NONE],
           ["Attached by", attachments.length === 0 ? NONE : attachedBy],
           ["Lock holder", lockHolder?.label ?? NONE],
         ]}
@@ -226,22 +235,37 @@ function ConnectionsCard({ volume: { urls, attachments, lockHolder } }: VolumePr
   );
 }
 
-const GRANT_COLUMNS: readonly Column<VolumeDetail["grants"][number]>[] = [
-  { title: "Client", cell: ({ client }) => <span class="volumes-name">{client}</span> },
-  {
-    title: "Access",
-    cell: ({ access }) => <Badge>{access === "write" ? "Read and write" : "Read-only"}</Badge>,
-  },
-];
-
-function GrantsCard({ volume: { name, grants } }: VolumeProps) {
+function GrantsCard({ volume }: VolumeProps) {
+  const rows = [
+    ...volume.initiators.map(({ initiator, access }) => ({
+      client: initiator,
+      access,
+      isIscsi: true,
+    })),
+    ...volume.grants.map((grant) => ({ isIscsi: false, ...grant })),
+  ];
+  const revoke = (initiator: string) => () =>
+    openDialog((close) => <RevokeDialog volume={volume} initiator={initiator} onClose={close} />);
+  const columns: Column<(typeof rows)[number]>[] = [
+    { title: "Client", cell: ({ client }) => <span class="volumes-name">{client}</span> },
+    {
+      title: "Access",
+      cell: ({ access }) => <Badge>{access === "write" ? "Read and write" : "Read-only"}</Badge>,
+    },
+    {
+      title: "Actions",
+      kind: "actions",
+      cell: ({ client, isIscsi }) =>
+        isIscsi && <ChangeButton onClick={revoke(client)}>Revoke</ChangeButton>,
+    },
+  ];
   return (
-    <Card title="Grants" description="A client that connects with TLS needs a grant. To add one:">
+    <Card title="Grants" description="iSCSI initiators, and NBD clients with TLS, need a grant:">
       <div>
-        <Copyable text={`kelp volume grant ${name} CLIENT`} />
+        <Copyable text={`kelp volume grant ${volume.name} CLIENT`} />
       </div>
-      {grants.length > 0 && (
-        <Table label="Grants" columns={GRANT_COLUMNS} rows={grants} keyOf={(row) => row.client} />
+      {rows.length > 0 && (
+        <Table label="Grants" columns={columns} rows={rows} keyOf={(row) => row.client} />
       )}
     </Card>
   );
