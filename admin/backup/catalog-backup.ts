@@ -2,7 +2,7 @@
  * Backups of the catalogs and the key store (invariant C13).
  *
  * They are stored in the znode tree, so they depend on no PG and are part of every snapshot of that
- * tree. The omap entries are copied as they are, which leaves keys and webhook secrets encrypted.
+ * tree. Keys and webhook secrets stay encrypted, and CHAP secrets are omitted.
  * Entries are hashed into partitions, one znode each, so that a change rewrites little. An update
  * is atomic unless it exceeds one transaction; each entry is then either the old or the new one.
  */

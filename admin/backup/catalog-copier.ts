@@ -1,6 +1,7 @@
 /** Keeps the backup of a catalog or of the key store up to date (invariant C13). */
 
 import { BLOCK_SERVICE } from "../../block/volume/environment.ts";
+import { volumeRecord } from "../../block/volume/record.ts";
 import type { ClusterClient, ObjectAddress } from "../../client/cluster-client.ts";
 import type { ReportDamage, Subject } from "../../client/damage.ts";
 import { createDamageReporter } from "../../client/damage-reports.ts";
@@ -18,6 +19,7 @@ import { isInLostPg } from "../../cluster/map/lost-pgs.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { formatVersion } from "../../cluster/message/object-version.ts";
 import type { ObjectStep, OmapEntry } from "../../cluster/message/osd-op.ts";
+import { encode, tryDecode } from "../../cluster/wire/codec.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { FS_SERVICE } from "../../fs/catalog/environment.ts";
 import { hasAllVersions, parseKeyEntry } from "../../gateway/store/key-store.ts";
@@ -44,6 +46,8 @@ export interface BackupSource {
   readonly object: string;
   /** Omap keys from this one on are not copied. */
   readonly until?: Uint8Array;
+  /** Removes unencrypted secrets from a value. */
+  readonly redact?: (value: Uint8Array) => Uint8Array;
   findPool(map: OsdMap, client: ZooKeeperClient): Promise<PoolId | undefined>;
 }
 
@@ -60,6 +64,13 @@ export const BACKUP_SOURCES: readonly BackupSource[] = [
     subject: { kind: "catalog", name: "volumes" },
     role: "nbd",
     object: CATALOG_OBJECT,
+    until: RECORDS_END,
+    redact(value) {
+      const volume = tryDecode(volumeRecord, value);
+      return volume?.initiators
+        ? encode(volumeRecord, { ...volume, initiators: undefined })
+        : value;
+    },
     findPool: async (map) => findPool(BLOCK_SERVICE, map),
   },
   {
@@ -146,13 +157,13 @@ export class CatalogCopier {
    * update then sees a change, and reads them again.
    */
   async #readEntries(address: ObjectAddress): Promise<OmapEntry[] | undefined> {
-    const { until } = this.#source;
+    const { until, redact } = this.#source;
     const entries: OmapEntry[] = [];
     for (let size = 0, from = EMPTY_BYTES; ; ) {
       const [page] = await this.#read(address, { type: "getRange", from, until, limit: PAGE_SIZE });
       if (page?.type !== "entries") throw new ClusterError("UNAVAILABLE", "the object is missing");
       for (const entry of page.entries) {
-        entries.push(entry);
+        entries.push(redact ? { key: entry.key, value: redact(entry.value) } : entry);
         size += entry.key.byteLength + entry.value.byteLength;
         from = successorOf(entry.key);
       }

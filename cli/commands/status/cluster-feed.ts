@@ -6,7 +6,7 @@ import {
   type NumberedEvent,
   readClusterLog,
 } from "../../../cluster/coordination/cluster-log.ts";
-import { RegistrationWatch } from "../../../cluster/coordination/registration.ts";
+import { listPortals, RegistrationWatch } from "../../../cluster/coordination/registration.ts";
 import {
   type CommandContext,
   type ControllerFlags,
@@ -86,7 +86,7 @@ type Registrations = RegistrationWatch["daemons"];
 
 export function describeServers(nbd: Registrations, nfs: Registrations) {
   const nbdServers = [...nbd.values()].map((each) => each.publicUrl ?? each.address).sort();
-  return { nbdServers, nfsServers: listNfsServers(nfs) };
+  return { nbdServers, iscsiPortals: listPortals(nbd).sort(), nfsServers: listNfsServers(nfs) };
 }
 
 async function pause(signal: AbortSignal): Promise<void> {

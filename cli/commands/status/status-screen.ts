@@ -162,6 +162,7 @@ export interface Snapshot {
   readonly events: readonly ClusterEvent[];
   /** The URLs of the running NBD servers. */
   readonly nbdServers?: readonly string[];
+  readonly iscsiPortals?: readonly string[];
   readonly nfsServers?: readonly NfsServerEntry[];
 }
 
@@ -188,7 +189,7 @@ const SETTLE_MS = 10_000;
 const MIN_EVENTS = 3;
 
 export function formatStatus(
-  { status, osds, events, nbdServers = [], nfsServers = [] }: Snapshot,
+  { status, osds, events, nbdServers = [], iscsiPortals = [], nfsServers = [] }: Snapshot,
   { paint = plain, columns = 80, rows = 40, topRight = "" }: ScreenOptions = {},
 ): string[] {
   const { health } = status;
@@ -205,6 +206,7 @@ export function formatStatus(
       ["monitors", [formatMonitors(status)]],
       ["osds", [formatOsds(status, paint)]],
       ["nbd", formatServers(nbdServers, columns - NAME_WIDTH)],
+      ["iscsi", formatServers(iscsiPortals, columns - NAME_WIDTH)],
       ["nfs", formatServers(nfsServers.map(describeNfsServer), columns - NAME_WIDTH)],
       ["data", [formatData(status, paint)]],
       ["free", status.usable ? [`${formatBytes(status.usable.bytes)} usable`] : []],

@@ -1,12 +1,16 @@
 import { expect, test } from "vitest";
 import { decodeBackup, loadBackup, storeBackup } from "../../../admin/backup/catalog-backup.ts";
-import { CatalogCopier } from "../../../admin/backup/catalog-copier.ts";
+import {
+  BACKUP_SOURCES,
+  type BackupSource,
+  CatalogCopier,
+} from "../../../admin/backup/catalog-copier.ts";
 import { Catalog } from "../../../block/volume/catalog.ts";
 import { answerProbe } from "../../../block/volume/liveness.ts";
-import { createRecord } from "../../../block/volume/record.ts";
+import { createRecord, volumeRecord } from "../../../block/volume/record.ts";
 import type { Subject } from "../../../client/damage.ts";
-import { CATALOG_OBJECT } from "../../../client/record-catalog.ts";
-import { decodeUtf8, utf8 } from "../../../cluster/base/bytes.ts";
+import { CATALOG_OBJECT, RECORDS_END } from "../../../client/record-catalog.ts";
+import { decodeUtf8, toHex, utf8 } from "../../../cluster/base/bytes.ts";
 import { withLostPgs } from "../../../cluster/map/lost-pgs.ts";
 import type { ObjectStep } from "../../../cluster/message/osd-op.ts";
 import { encode } from "../../../cluster/wire/codec.ts";
@@ -25,7 +29,7 @@ function putKey(name: string, ...ids: string[]): ObjectStep {
   return { type: "setOmapValues", entries: [{ key: utf8(name), value }] };
 }
 
-async function setUp(kind: Subject["kind"]) {
+async function setUp(kind: Subject["kind"], source?: BackupSource) {
   const fixture = await MapFixture.start();
   const client = fixture.connect();
   const osds = new FakeClient(new FakeCluster(fixture.clock));
@@ -50,6 +54,7 @@ async function setUp(kind: Subject["kind"]) {
   };
   const copier = new CatalogCopier(
     {
+      ...source,
       ...ADDRESS,
       subject: { kind, name: "source" },
       role: "gateway",
@@ -75,6 +80,25 @@ test("a backup follows its source, and outlives it", async () => {
   expect(await change(putKey("a"), putKey("b"))).toEqual(["a", "b"]);
   expect(await change({ type: "removeOmapKeys", keys: [utf8("a")] })).toEqual(["b"]);
   expect(await change({ type: "remove" })).toEqual(["b"]);
+});
+
+test("the backup of the volume catalog has neither CHAP secrets nor heartbeats", async () => {
+  const { change, load } = await setUp(
+    "catalog",
+    BACKUP_SOURCES.find(({ role }) => role === "nbd"),
+  );
+  const volume = createRecord(
+    { name: "a", id: "a", pool: DATA_POOL, objectSize: 4096, size: 0 },
+    0,
+  );
+  const initiators = new Map([["host", { access: "write", secret: "secret" } as const]]);
+  const entries = [
+    { key: utf8("a"), value: encode(volumeRecord, { ...volume, initiators }) },
+    { key: RECORDS_END, value: utf8("nonce") },
+  ];
+  await change({ type: "setOmapValues", entries });
+  const values = decodeBackup(await load())?.entries.map(({ value }) => toHex(value));
+  expect(values).toEqual([toHex(encode(volumeRecord, volume))]);
 });
 
 test("a volume catalog is read again after every change except a probe", async () => {
