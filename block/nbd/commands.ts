@@ -1,4 +1,5 @@
 /** Validates and executes the commands of the transmission phase. */
+import { estimateMemory, listExtents, ZEROS } from "../serving/requests.ts";
 import type { RequestOptions } from "../volume/attachment.ts";
 import type { VolumeReader } from "../volume/reader.ts";
 import type { Session } from "./negotiation.ts";
@@ -6,21 +7,12 @@ import {
   COMMAND,
   COMMAND_FLAG,
   type ErrorName,
-  type Extent,
   encodeBlockStatus,
   encodeReadReply,
   encodeSimpleReply,
   type Reply,
   type Request,
-  ZEROS,
 } from "./protocol.ts";
-
-/** The memory charged for each object operation. It also bounds their number in the process. */
-export const OPERATION_COST = 16 << 10;
-/** Commands without a payload work on about this many objects at a time. */
-const MAX_CHARGED_OPERATIONS = 32;
-/** A block status reply covers at most this many objects. The client asks again for the rest. */
-export const MAX_STATUS_OBJECTS = 8_192;
 
 const { fua, noHole, dontFragment, one, fastZero } = COMMAND_FLAG;
 
@@ -71,9 +63,7 @@ export function estimateCost({ attachment }: Session, request: Request): number 
   const { objectSize } = attachment.volume;
   const writesZeros = (flags & noHole) !== 0;
   const length = writesZeros ? Math.min(request.length, ZEROS.length) : request.length;
-  const objectCount = Math.max(1, Math.ceil(((offset % objectSize) + length) / objectSize));
-  if (writesZeros || hasPayload(command)) return length + objectCount * OPERATION_COST;
-  return Math.min(objectCount, MAX_CHARGED_OPERATIONS) * OPERATION_COST;
+  return estimateMemory({ offset, length }, objectSize, writesZeros || hasPayload(command));
 }
 
 /** Every change is durable before its reply, so FLUSH and FUA have nothing to do. */
@@ -88,7 +78,8 @@ export async function executeRequest(
     case COMMAND.read:
       return encodeReadReply(request, await attachment.read(request, options), isStructured);
     case COMMAND.blockStatus: {
-      const list = (reader: VolumeReader) => listExtents(reader, request);
+      const maxCount = (request.flags & one) !== 0 ? 1 : Infinity;
+      const list = (reader: VolumeReader) => listExtents(reader, request, maxCount);
       return [encodeBlockStatus(request, await attachment.withReader(request, list, options))];
     }
     case COMMAND.write:
@@ -105,27 +96,4 @@ export async function executeRequest(
       break;
   }
   return [encodeSimpleReply(request)];
-}
-
-async function listExtents(reader: VolumeReader, request: Request): Promise<Extent[]> {
-  const { objectSize } = reader;
-  const { offset } = request;
-  const length = Math.min(request.length, MAX_STATUS_OBJECTS * objectSize - (offset % objectSize));
-  const wantsOne = (request.flags & one) !== 0;
-  const extents: Extent[] = [];
-  let position = offset;
-  const extendTo = (end: number, isAllocated: boolean): void => {
-    const last = extents.at(-1);
-    if (last?.isAllocated === isAllocated) last.length += end - position;
-    else if (end > position) extents.push({ length: end - position, isAllocated });
-    position = end;
-  };
-  for await (const part of reader.listAllocated({ offset, length })) {
-    const start = part.index * objectSize + part.offset;
-    extendTo(start, false);
-    extendTo(start + part.length, true);
-    if (wantsOne && extents.length > 1) break;
-  }
-  extendTo(offset + length, false);
-  return wantsOne ? extents.slice(0, 1) : extents;
 }

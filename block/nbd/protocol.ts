@@ -2,6 +2,7 @@
  * Constants and reply encodings of the NBD protocol, as specified in
  * https://github.com/NetworkBlockDevice/nbd/blob/master/doc/proto.md. Integers are big-endian.
  */
+import { type Extent, fillHoles } from "../serving/requests.ts";
 import type { ReadPart } from "../volume/reader.ts";
 
 export const DEFAULT_NBD_PORT = 10_809;
@@ -79,9 +80,6 @@ export const ALLOCATION_CONTEXT = { id: 1, name: "base:allocation" } as const;
 /** NBD_STATE_HOLE and NBD_STATE_ZERO. */
 const UNALLOCATED_STATE = 3;
 
-/** Shared by all connections. Never modify it. */
-export const ZEROS = Buffer.alloc(4 << 20);
-
 export interface Request {
   readonly flags: number;
   readonly command: number;
@@ -91,11 +89,6 @@ export interface Request {
   /** Rounded if it exceeds 2^53, which is beyond the end of every volume. */
   readonly offset: number;
   readonly length: number;
-}
-
-export interface Extent {
-  length: number;
-  readonly isAllocated: boolean;
 }
 
 /** The buffers of one reply, in order. */
@@ -185,13 +178,6 @@ export function encodeBlockStatus(request: Request, extents: readonly Extent[]):
     position = chunk.writeUInt32BE(isAllocated ? 0 : UNALLOCATED_STATE, position);
   }
   return markDone(chunk);
-}
-
-function* fillHoles(parts: readonly ReadPart[]): Generator<Uint8Array> {
-  for (const part of parts) {
-    if (typeof part !== "number") yield part;
-    else for (let rest = part; rest > 0; rest -= ZEROS.length) yield ZEROS.subarray(0, rest);
-  }
 }
 
 function encodeDataHeader(request: Request, offset: number, length: number): Buffer {

@@ -16,15 +16,10 @@ import { type Budget, type BudgetAccount, MAX_STALL_MS } from "../../cluster/net
 import type { Channel } from "../../cluster/net/channel.ts";
 import { ReplyQueue } from "../../cluster/net/reply-queue.ts";
 import { uninitializedBytes } from "../../cluster/wire/writer.ts";
+import { ERROR_LOG_INTERVAL_MS, OPERATION_COST } from "../serving/requests.ts";
 import type { RequestOptions } from "../volume/attachment.ts";
 import { type ParkedWrite, type Writer, type WriterState, waitForWriters } from "./barrier.ts";
-import {
-  checkRequest,
-  estimateCost,
-  executeRequest,
-  isChange,
-  OPERATION_COST,
-} from "./commands.ts";
+import { checkRequest, estimateCost, executeRequest, isChange } from "./commands.ts";
 import type { Session } from "./negotiation.ts";
 import {
   COMMAND,
@@ -37,7 +32,6 @@ import {
   type Request,
 } from "./protocol.ts";
 
-const ERROR_LOG_INTERVAL_MS = 10_000;
 const NEVER = Number.POSITIVE_INFINITY;
 
 export type RequestObserver = (request: Request, latencyMs: number, error?: ErrorName) => void;

@@ -15,7 +15,7 @@ import {
 export const DEFAULT_ISCSI_PORT = 3_260;
 const TARGET_PREFIX = "iqn.2026-12.internal.kelp:";
 /** RFC 7143, section 4.2.7.1. */
-const MAX_NAME_LENGTH = 223;
+export const MAX_NAME_LENGTH = 223;
 const INITIATOR_NAME = /^(?:iqn\.\d{4}-\d{2}\.[\w.:-]+|(?:eui|naa)\.[0-9a-f]{16,32})$/i;
 const CHAP_SECRET = /^[!-~]{12,64}$/;
 /** NAA type 6 with a locally administered company ID. */

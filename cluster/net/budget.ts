@@ -172,9 +172,19 @@ export class Budget {
 
   /** Releases `cost`, waits for `until`, and acquires it again. Check `canPark` first. */
   async park(account: BudgetAccount, cost: number, retained: number, until: Promise<unknown>) {
+    this.release(account, cost);
+    await this.waitParked(account, cost, retained, until);
+  }
+
+  /** Acquires `cost` for a request that already retains memory. Check `canPark` first. */
+  async waitParked(
+    account: BudgetAccount,
+    cost: number,
+    retained: number,
+    until?: Promise<unknown>,
+  ) {
     const request = {};
     this.#parked.set(request, account.principal, retained);
-    this.release(account, cost);
     await until;
     await new Promise<void>((resolve) => this.wait(account, cost, resolve));
     this.#parked.delete(request);

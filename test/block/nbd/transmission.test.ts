@@ -1,8 +1,8 @@
 import { randomBytes } from "node:crypto";
 import { describe, expect, test, vi } from "vitest";
-import { MAX_STATUS_OBJECTS } from "../../../block/nbd/commands.ts";
 import { MAX_PAYLOAD_SIZE } from "../../../block/nbd/exports.ts";
 import { CHUNK, COMMAND, COMMAND_FLAG, ERRNO } from "../../../block/nbd/protocol.ts";
+import { MAX_STATUS_OBJECTS } from "../../../block/serving/requests.ts";
 import { MAX_STALL_MS, REQUEST_MEMORY } from "../../../cluster/net/budget.ts";
 import { CLOSED, encodeRequest, type NbdClient, type NbdRequest } from "./nbd-client.ts";
 import { DISK_SIZE, OBJECT_SIZE, startServer, until } from "./server-fixture.ts";
