@@ -43,7 +43,7 @@ export const NBD_SERVER_METRICS = {
   attachments: gauge({ name: "nbd_attachments", help: "Volumes and snapshots that are open." }),
   memory: gauge({
     name: "nbd_in_flight_bytes",
-    help: "Memory reserved for requests in flight and for unsent replies.",
+    help: "Memory reserved for NBD and iSCSI requests in flight and for unsent replies.",
   }),
   detaches: counter({
     name: "nbd_detaches_total",

@@ -4,6 +4,8 @@ import { processIo } from "../../client/service-connection.ts";
 import { requireHostNames } from "../../cluster/auth/https-certificate.ts";
 import { ClusterTlsPolicy } from "../../cluster/auth/tls-policy.ts";
 import { toHex } from "../../cluster/base/bytes.ts";
+import { configError } from "../../cluster/base/error.ts";
+import { listPortals, RegistrationWatch } from "../../cluster/coordination/registration.ts";
 import {
   announceService,
   formatServiceUrl,
@@ -11,13 +13,16 @@ import {
   type ServiceOptions,
 } from "../../cluster/coordination/service-daemon.ts";
 import { limitConnections } from "../../cluster/net/limited-network.ts";
-import { tcpNetwork } from "../../cluster/net/tcp.ts";
+import { parseAddress, tcpNetwork } from "../../cluster/net/tcp.ts";
 import { addAdmissionMetrics } from "../../cluster/runtime/admission-metrics.ts";
 import { serveMetrics } from "../../cluster/runtime/http-port.ts";
 import { Metrics } from "../../cluster/runtime/metrics.ts";
 import { realClock as clock } from "../../cluster/runtime/real-clock.ts";
+import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { BlockConnection } from "../connect/connect.ts";
+import type { IscsiServerOptions } from "../iscsi/server.ts";
 import { checkListenAddress, NbdServer } from "../nbd/server.ts";
+import { createMeteredIscsiServer } from "./iscsi-metrics.ts";
 import { addRequestMetrics, addServerMetrics } from "./nbd-metrics.ts";
 import { PendingWorkSweep } from "./sweep.ts";
 
@@ -48,6 +53,7 @@ export interface RunningNbdServer {
 export async function runNbdServer(options: RunNbdOptions): Promise<RunningNbdServer> {
   const { keyring, log, shutdown, fail, host } = options;
   checkListenAddress(options.listen, options.tls);
+  if (options.iscsiPortal !== undefined) checkPortal(options.iscsiPortal);
   if (options.tls) requireHostNames(keyring, "NBD over TLS");
   const tls = options.tls ? new ClusterTlsPolicy(keyring) : undefined;
   await tls?.identity();
@@ -62,20 +68,67 @@ export async function runNbdServer(options: RunNbdOptions): Promise<RunningNbdSe
   const sweep = new PendingWorkSweep({ volumes, clock, log });
   shutdown.register({ name: "pending work", phase: "stop accepting", close: () => sweep.stop() });
   const metrics = new Metrics();
+  const observeAdmission = addAdmissionMetrics(metrics);
   const server = new NbdServer({
     volumes,
     clock,
     log,
     tls,
     observe: addRequestMetrics(metrics),
-    observeAdmission: addAdmissionMetrics(metrics),
+    observeAdmission,
   });
   addServerMetrics(metrics, server);
   const address = await server.listen(options.listen);
   shutdown.register({ name: "NBD port", phase: "stop accepting", close: () => server.close() });
+  const shared = { volumes, budget: server.budget, observeAdmission };
+  const portal = await serveIscsi(options, zookeeper, metrics, shared);
   const httpAddress = await serveMetrics(options, { metrics, whyNotReady: () => undefined });
   const name = toHex(randomBytes(8));
   const url = formatServiceUrl(options.tls ? "nbds" : "nbd", options, address);
-  announceService("nbd", options, zookeeper, { name, address, publicUrl: url, httpAddress });
+  announceService("nbd", options, zookeeper, {
+    name,
+    address,
+    publicUrl: url,
+    httpAddress,
+    portal,
+  });
   return { name, address, url, metrics, httpAddress };
+}
+
+function checkPortal(portal: string): void {
+  const { host, port } = parseAddress(portal);
+  if (port === 0 || host === "0.0.0.0" || host === "::")
+    throw configError(`invalid iSCSI portal ${portal}: use the address that initiators connect to`);
+}
+
+/** Returns the advertised portal, or undefined if iSCSI is disabled. */
+async function serveIscsi(
+  { iscsi, iscsiPortal, host, log, shutdown, fail }: RunNbdOptions,
+  client: ZooKeeperClient,
+  metrics: Metrics,
+  shared: Pick<IscsiServerOptions, "volumes" | "budget" | "observeAdmission">,
+): Promise<string | undefined> {
+  if (iscsi === undefined) return undefined;
+  const peers = new RegistrationWatch({
+    client,
+    kind: "nbd",
+    log,
+    onChange: () => {},
+    onFailure: fail,
+  });
+  shutdown.register({ name: "portal list", phase: "drain", close: () => peers.stop() });
+  // The public host is not used, because it can name a load balancer.
+  const portalOf = (bound: string) =>
+    iscsiPortal ?? new URL(formatServiceUrl("iscsi", { host }, bound)).host;
+  const server = createMeteredIscsiServer(metrics, {
+    ...shared,
+    clock,
+    log,
+    portalOf,
+    listPortals: () => listPortals(peers.daemons),
+  });
+  const address = await server.listen(iscsi);
+  shutdown.register({ name: "iSCSI port", phase: "stop accepting", close: () => server.close() });
+  log.info(`serving iSCSI on ${address}`);
+  return portalOf(address);
 }

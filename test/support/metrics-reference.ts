@@ -1,5 +1,6 @@
 /** Generates the metrics reference from the daemons' declarations. */
 import { Registry } from "prom-client";
+import { ISCSI_COMMAND_METRICS, ISCSI_SERVER_METRICS } from "../../block/daemon/iscsi-metrics.ts";
 import { NBD_REQUEST_METRICS, NBD_SERVER_METRICS } from "../../block/daemon/nbd-metrics.ts";
 import { ADMISSION_METRICS } from "../../cluster/runtime/admission-metrics.ts";
 import { gauge, type Metric } from "../../cluster/runtime/metrics.ts";
@@ -45,7 +46,7 @@ ${renderTable([...Object.values(GATEWAY_METRICS), NOTIFICATIONS, ...Object.value
 
 ## NBD servers
 
-${renderTable([...Object.values(NBD_REQUEST_METRICS), ...Object.values(NBD_SERVER_METRICS)])}
+${renderTable([...Object.values(NBD_REQUEST_METRICS), ...Object.values(NBD_SERVER_METRICS), ...Object.values(ISCSI_COMMAND_METRICS), ...Object.values(ISCSI_SERVER_METRICS)])}
 
 ## NFS servers
 
