@@ -8,7 +8,7 @@
 import { assert } from "../cluster/base/assert.ts";
 import { decodeUtf8Lossy, EMPTY_BYTES, successorOf, utf8 } from "../cluster/base/bytes.ts";
 import type { PoolId } from "../cluster/base/ids.ts";
-import { OperationError } from "../cluster/base/operation-error.ts";
+import { OperationError, usageError } from "../cluster/base/operation-error.ts";
 import { type ObjectStep, type OmapEntry, objectStep } from "../cluster/message/osd-op.ts";
 import { xxh64OfChunks } from "../cluster/wire/checksum.ts";
 import { type Codec, encode, tryDecode, u53, u64 } from "../cluster/wire/codec.ts";
@@ -29,6 +29,8 @@ const ALL_RECORDS = { from: EMPTY_BYTES, until: RECORDS_END };
 /** An xattr with an upper bound on the number of records. Deletions do not lower it. */
 const COUNT_ATTRIBUTE = "count";
 const LIST_PAGE_SIZE = 500;
+/** Maximum records that `listPage` examines, including those of other owners. */
+export const MAX_SCANNED_RECORDS = 2_000;
 /** Exceeds the number of changes that a record can have had since its backup. */
 const RESTORED_REVISION_GAP = 2 ** 32;
 
@@ -42,6 +44,19 @@ export interface CatalogRecord {
 
 export type CatalogAccess = Pick<FencingEnvironment, "client" | "findPool" | "reportDamage">;
 
+/**
+ * Restricts a catalog to the records of one provisioner (invariant A8). Other records appear not to
+ * exist, except that their names are taken. New records get this owner.
+ */
+export interface CatalogScope<Entry> {
+  /** The provisioner's user ID. Undefined means no restriction. */
+  readonly owner: string | undefined;
+  /** The field in which records store it. */
+  readonly field: keyof Entry;
+  /** The provisioner cannot add to a catalog that has this many records. */
+  readonly maxRecords?: number;
+}
+
 /** A record is identified by its name, or also by its ID to rule out a successor of that name. */
 type Target = Pick<CatalogRecord, "name"> & Partial<Pick<CatalogRecord, "id">>;
 
@@ -51,6 +66,7 @@ interface ChangeOptions {
 }
 
 export interface CatalogTransaction<Entry> {
+  /** Throws EXISTS if the record is outside the catalog's scope. */
   read(name: string): Promise<Entry | undefined>;
   require(target: Target): Promise<Entry>;
   /** Returns whether a new record fits within `limit`. A limited catalog needs it for every new one. */
@@ -79,13 +95,25 @@ export class RecordCatalog<Entry extends CatalogRecord> {
   readonly #checks: ReturnType<typeof createChecks>;
   readonly #codec: Codec<Entry>;
   readonly #access: CatalogAccess;
+  readonly #scope: CatalogScope<Entry> | undefined;
 
-  constructor(service: Service, codec: Codec<Entry>, access: CatalogAccess) {
+  constructor(
+    service: Service,
+    codec: Codec<Entry>,
+    access: CatalogAccess,
+    scope?: CatalogScope<Entry>,
+  ) {
     this.subject = { kind: "catalog", name: `${service.noun.replace(" ", "-")}s` };
     this.#service = service;
     this.#checks = createChecks();
     this.#codec = codec;
     this.#access = access;
+    this.#scope = scope?.owner === undefined ? undefined : scope;
+  }
+
+  /** The user ID of the provisioner to which this catalog is restricted. */
+  get owner(): string | undefined {
+    return this.#scope?.owner;
   }
 
   get address(): ObjectAddress {
@@ -109,7 +137,8 @@ export class RecordCatalog<Entry extends CatalogRecord> {
 
   async read(name: string): Promise<Entry | undefined> {
     const bytes = await this.#readBytes(name);
-    return bytes && this.decode({ key: utf8(name), value: bytes });
+    const record = bytes && this.decode({ key: utf8(name), value: bytes });
+    return record && this.#isInScope(record) ? record : undefined;
   }
 
   async require(target: Target): Promise<Entry> {
@@ -118,11 +147,18 @@ export class RecordCatalog<Entry extends CatalogRecord> {
 
   /** Yields the records in name order, starting after the name `after`. */
   async *list(after = ""): AsyncGenerator<Entry> {
+    for await (const record of this.#listAll(after)) if (this.#isInScope(record)) yield record;
+  }
+
+  async *#listAll(after: string): AsyncGenerator<Entry> {
     for await (const entry of this.scan({ from: successorOf(utf8(after)), until: RECORDS_END }))
       yield this.decode(entry);
   }
 
-  /** Returns up to `limit` records whose names start with `prefix`. `next` is the next `after`. */
+  /**
+   * Returns up to `limit` records whose names start with `prefix`. `next` is the next `after`. With
+   * a scope, even an empty page can have a successor.
+   */
   async listPage(
     prefix: string,
     after: string,
@@ -132,10 +168,12 @@ export class RecordCatalog<Entry extends CatalogRecord> {
     // `list` starts after a name, so it would miss a record whose name is the prefix itself.
     const exact = isFirstPage ? await this.read(prefix) : undefined;
     const records: Entry[] = exact === undefined ? [] : [exact];
-    for await (const record of this.list(isFirstPage ? prefix : after)) {
+    let scannedCount = 0;
+    for await (const record of this.#listAll(isFirstPage ? prefix : after)) {
       if (!record.name.startsWith(prefix)) break;
       if (records.length === limit) return { records, next: records.at(-1)?.name };
-      records.push(record);
+      if (this.#isInScope(record)) records.push(record);
+      if (++scannedCount === MAX_SCANNED_RECORDS) return { records, next: record.name };
     }
     return { records };
   }
@@ -185,8 +223,13 @@ export class RecordCatalog<Entry extends CatalogRecord> {
         isCreating ||= value === undefined;
         return value && this.decode({ key: utf8(name), value });
       };
-      const result = await body({
-        read,
+      let hasNewRecord = false;
+      const transaction: CatalogTransaction<Entry> = {
+        read: async (name) => {
+          const record = await read(name);
+          if (record === undefined || this.#isInScope(record)) return record;
+          throw new OperationError("EXISTS", `${this.#service.noun} ${name} already exists`);
+        },
         require: async (target) => this.#checkTarget(await read(target.name), target),
         reserve: async (limit) => {
           const { count, guard } = await this.#readCount(limit);
@@ -195,7 +238,11 @@ export class RecordCatalog<Entry extends CatalogRecord> {
           return count < limit;
         },
         put: (record) => {
-          const next = isProbe ? record : { ...record, revision: record.revision + 1 };
+          hasNewRecord ||= record.revision === 0;
+          const ownership = this.#scope && { [this.#scope.field]: this.#scope.owner };
+          const next = isProbe
+            ? record
+            : { ...record, ...ownership, revision: record.revision + 1 };
           const value = encode(this.#codec, next);
           changes.push({ type: "setOmapValues", entries: [{ key: utf8(record.name), value }] });
           names.push(record.name);
@@ -205,8 +252,10 @@ export class RecordCatalog<Entry extends CatalogRecord> {
           changes.push({ type: "removeOmapKeys", keys: [utf8(name)] });
           names.push(name);
         },
-      });
+      };
+      const result = await body(transaction);
       if (names.length === 0) return result;
+      if (hasNewRecord) await this.#reserveInScope(transaction);
       const digest = digestSteps([...guards, ...changes]);
       if (!isProbe) changes.push(setAttribute(LAST_CHANGE_ATTRIBUTE, digest));
       const steps = [...guards, ...changes, ...(isCreating ? [] : [ALLOW_WHEN_FULL])];
@@ -217,6 +266,16 @@ export class RecordCatalog<Entry extends CatalogRecord> {
 
   protected commit({ steps }: CatalogCommit): Promise<OperationResult> {
     return this.operate(steps);
+  }
+
+  #isInScope(record: Entry): boolean {
+    return this.#scope === undefined || record[this.#scope.field] === this.#scope.owner;
+  }
+
+  async #reserveInScope(transaction: CatalogTransaction<Entry>): Promise<void> {
+    const limit = this.#scope?.maxRecords;
+    if (limit === undefined || (await transaction.reserve(limit))) return;
+    throw usageError(`the cluster already has ${limit} ${this.#service.noun}s; remove one first`);
   }
 
   /** Counts the records only if their upper bound is unknown or has reached `limit`. */
@@ -313,7 +372,8 @@ export class RecordCatalog<Entry extends CatalogRecord> {
   }
 
   #checkTarget(record: Entry | undefined, { name, id }: Target): Entry {
-    if (record !== undefined && (id === undefined || id === record.id)) return record;
+    if (record !== undefined && (id === undefined || id === record.id) && this.#isInScope(record))
+      return record;
     throw new OperationError("NOT_FOUND", `${this.#service.noun} ${name} does not exist`);
   }
 }

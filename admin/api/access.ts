@@ -1,5 +1,5 @@
 /**
- * Authenticates and authorizes admin API requests (invariants A1, A3 and A4).
+ * Authenticates and authorizes admin API requests (invariants A1, A3, A4 and A8).
  *
  * Scripts send an API key with Basic authentication, or sign with an S3 key for the role user.
  * A browser's session token has two halves. One is an HttpOnly cookie, which scripts cannot read.
@@ -23,7 +23,8 @@ import type { AdminContext } from "./context.ts";
 
 /**
  * Who may call a route. "admin" (the default) requires the role admin, and "user" any user. The
- * role read-only may use the GET routes of both, unless `allowsReadOnly` says otherwise.
+ * role read-only may use the GET routes of both, unless `allowsReadOnly` says otherwise. The
+ * role provisioner may use only routes with `allowsProvisioner`.
  * "signedOut" requires the dashboard's origin but no session. "public" checks only the Host header,
  * because the browser may have followed a link from another site. "prometheus" requires the bearer
  * token for service discovery, which no other route accepts.
@@ -42,6 +43,7 @@ declare module "fastify" {
   interface FastifyContextConfig {
     readonly audience?: Audience;
     readonly allowsReadOnly?: boolean;
+    readonly allowsProvisioner?: boolean;
   }
 }
 
@@ -78,7 +80,12 @@ export class Access {
         "Sign in, or send a key from kelp user api-key create with Basic authentication.",
       );
     }
-    const isAllowed = { admin: true, "read-only": allowsReadOnly, user: audience === "user" };
+    const isAllowed = {
+      admin: true,
+      "read-only": allowsReadOnly,
+      user: audience === "user",
+      provisioner: request.routeOptions.config.allowsProvisioner === true,
+    };
     if (!isAllowed[caller.role]) throw roleError(caller);
   }
 

@@ -6,6 +6,7 @@ import { readRegistrations } from "../../cluster/coordination/registration.ts";
 import type { FileSystemRecord } from "../../fs/catalog/record.ts";
 import { createOwnKey, getAccount, removeOwnKey } from "../operations/account.ts";
 import { disableBackups, enableBackups, getBackupStatus } from "../operations/backups.ts";
+import { getCapacity } from "../operations/capacity.ts";
 import { muteHealthCheck, unmuteHealthCheck } from "../operations/cluster.ts";
 import { removeSetting, setSetting } from "../operations/config.ts";
 import { listDisks } from "../operations/disks.ts";
@@ -78,6 +79,7 @@ import { listUrls } from "./session-routes.ts";
 /** Operations outlive their HTTP requests while OSDs are unavailable, so they need a bound. */
 const MAX_FILE_SYSTEM_OPERATIONS = 16;
 
+const config = { allowsProvisioner: true };
 const volumeParams = json.object(removeVolume.input);
 const listQuery = json.object({
   prefix: json.optional(json.string({ maxLength: 128 })),
@@ -129,6 +131,7 @@ export function addOperationRoutes(routes: RouteContext): void {
   add("GET /v1/account", getAccount);
   add("POST /v1/account/keys", createOwnKey, 201);
   add("DELETE /v1/account/keys/:accessKey", removeOwnKey, 204);
+  add("GET /v1/capacity", getCapacity);
   add("GET /v1/disks", listDisks);
   add("GET /v1/hosts", listHosts);
   add("PUT /v1/hosts/:host/drain", drainHost, 202);
@@ -141,27 +144,34 @@ export function addOperationRoutes(routes: RouteContext): void {
   addDoctorRoute(routes);
 }
 
-function addVolumeQueries({ app, context }: RouteContext): void {
+function addVolumeQueries({ app, context, contextOf }: RouteContext): void {
   app.get(
     "/v1/volumes",
-    { schema: { summary: "List volumes", querystring: listQuery, response: { 200: volumePage } } },
-    async ({ query }) => await context.volumes.list(query),
+    {
+      config,
+      schema: { summary: "List volumes", querystring: listQuery, response: { 200: volumePage } },
+    },
+    async (request) => await context.volumes.list(contextOf(request), request.query),
   );
   app.get(
     "/v1/volumes/:volume",
-    { schema: { summary: "Get a volume", params: volumeParams, response: { 200: volumeDetail } } },
-    async ({ params: { volume }, headers }) => {
-      const detail = await context.volumes.describe(volume);
+    {
+      config,
+      schema: { summary: "Get a volume", params: volumeParams, response: { 200: volumeDetail } },
+    },
+    async (request) => {
+      const { volume } = request.params;
+      const detail = await context.volumes.describe(contextOf(request), volume);
       const daemons = await readRegistrations(context.zookeeper, "nbd");
-      const servers = listUrls({ daemons }, headers.host);
+      const servers = listUrls({ daemons }, request.headers.host);
       return { ...detail, urls: [...new Set(servers.map(({ url }) => `${url}/${volume}`))] };
     },
   );
   const summary = "Measure the space that a volume and its snapshots use";
   app.get(
     "/v1/volumes/:volume/usage",
-    { schema: { summary, params: volumeParams, response: { 200: volumeUsage } } },
-    async (request) => await context.volumes.measure(request.params.volume),
+    { config, schema: { summary, params: volumeParams, response: { 200: volumeUsage } } },
+    async (request) => await context.volumes.measure(contextOf(request), request.params.volume),
   );
 }
 
@@ -193,8 +203,11 @@ function addVolumeChanges(routes: RouteContext): void {
   const summary = "Continue a volume's pending work";
   routes.app.post(
     "/v1/volumes/:volume/resume",
-    { schema: { summary, params: volumeParams, response: { 202: volumeEntry } } },
-    async ({ params }, reply) => reply.status(202).send(await volumes.resume(params.volume)),
+    { config, schema: { summary, params: volumeParams, response: { 202: volumeEntry } } },
+    async (request, reply) =>
+      reply
+        .status(202)
+        .send(await volumes.resume(routes.contextOf(request), request.params.volume)),
   );
 }
 

@@ -102,6 +102,7 @@ export function addRoute<F extends Fields, Output>(
     url,
     config: {
       audience: isForUsers ? "user" : "admin",
+      allowsProvisioner: operation.allow.includes("apiProvisioner"),
       ...(isForUsers && method !== "GET" && { rateLimit: limitChanges(access) }),
     },
     schema: schema as FastifySchema,

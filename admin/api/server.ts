@@ -152,6 +152,7 @@ function addJson({ app, context, access }: RouteContext): void {
     throw new OperationError(
       "NOT_FOUND",
       `no route for ${method} ${url}; see GET /v1/openapi.json`,
+      { reason: "NoSuchRoute" },
     );
   });
 }
@@ -212,7 +213,7 @@ const OPENAPI_INFO: NonNullable<FastifyDynamicSwaggerOptions["openapi"]> = {
     title: "Kelp admin API",
     version: "1",
     description:
-      "Inspect and change the cluster, its users and its configuration. An operation whose x-audience is admin requires the API key of an admin. The role read-only may use the GET operations, except for znodes and objects.",
+      "Inspect and change the cluster, its users and its configuration. An operation whose x-audience is admin requires the API key of an admin. The role read-only may use the GET operations, except for znodes and objects. The role provisioner may use those of its own volumes and file systems, and get the capacity.",
   },
   components: {
     securitySchemes: {

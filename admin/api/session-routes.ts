@@ -8,7 +8,7 @@ import { LIFETIME_MS, randomToken, type SignIn } from "../operations/sign-ins.ts
 import { json } from "../view/json-schema.ts";
 import { CALLBACK_PATH, oidcStartView, providerName } from "../view/oidc-schemas.ts";
 import { type SessionView, type SignInRequest, sessionView, signInBody } from "../view/schemas.ts";
-import { type Caller, toCaller, toSessionToken } from "./access.ts";
+import { accessDenied, type Caller, toCaller, toSessionToken } from "./access.ts";
 import { finishOidcSignIn, startOidcSignIn } from "./oidc-sign-in.ts";
 import { NO_CONTENT, type RouteContext } from "./routing.ts";
 
@@ -65,6 +65,10 @@ export function addSessionRoutes(routes: RouteContext): void {
     async (request, reply) => {
       const isSecure = access.isSecure(request);
       const caller = toCaller(request, await checkCredentials(routes, request, request.body));
+      if (caller.role === "provisioner")
+        throw accessDenied(
+          `User ${caller.user.name} is a provisioner, which cannot use the dashboard.`,
+        );
       const [cookie, secret] = [randomToken(), randomToken()];
       await context.signIns.create("session", caller, toSessionToken(cookie, secret));
       const maxAge = LIFETIME_MS.session / 1_000;

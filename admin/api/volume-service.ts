@@ -31,15 +31,15 @@ export class VolumeService {
     this.#work = new VolumeWorkQueue({ finishPendingWork }, context.session.log);
   }
 
-  async list({ prefix = "", after = "" }): Promise<VolumePage> {
-    const { catalog } = await this.#open();
+  async list(context: OperationContext, { prefix = "", after = "" }): Promise<VolumePage> {
+    const { catalog } = await this.#open(context);
     const map = await this.#readMap();
     const { records, next } = await catalog.listPage(prefix, after, PAGE_SIZE);
     return { volumes: records.map((volume) => this.#toEntry(volume, map)), next };
   }
 
-  async describe(name: string): Promise<Omit<VolumeDetail, "urls">> {
-    const { catalog } = await this.#open();
+  async describe(context: OperationContext, name: string): Promise<Omit<VolumeDetail, "urls">> {
+    const { catalog } = await this.#open(context);
     const volume = await catalog.require({ name });
     const map = await this.#readMap();
     return {
@@ -49,8 +49,8 @@ export class VolumeService {
   }
 
   /** Concurrent requests for the same revision of a volume share one measurement. */
-  async measure(name: string): Promise<VolumeUsage> {
-    const volume = await (await this.#open()).catalog.require({ name });
+  async measure(context: OperationContext, name: string): Promise<VolumeUsage> {
+    const volume = await (await this.#open(context)).catalog.require({ name });
     const key = `${volume.id} ${volume.revision}`;
     let measurement = this.#measurements.get(key);
     if (measurement === undefined) {
@@ -83,8 +83,8 @@ export class VolumeService {
     return this.#toEntry(volume, await this.#readMap());
   }
 
-  async resume(name: string): Promise<VolumeEntry> {
-    const volume = await (await this.#open()).catalog.require({ name });
+  async resume(context: OperationContext, name: string): Promise<VolumeEntry> {
+    const volume = await (await this.#open(context)).catalog.require({ name });
     if (hasPendingWork(volume) && !this.#work.add(volume)) throw tooMany(MAX_JOBS, "jobs");
     return this.#toEntry(volume, await this.#readMap());
   }
@@ -95,8 +95,8 @@ export class VolumeService {
     await Promise.allSettled([this.#work.stop(), ...this.#changes]);
   }
 
-  async #open(): Promise<Volumes> {
-    return (await openVolumes(this.#context)).volumes;
+  async #open(context = this.#context): Promise<Volumes> {
+    return (await openVolumes(context)).volumes;
   }
 
   async #readMap(): Promise<OsdMap> {

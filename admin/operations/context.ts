@@ -61,6 +61,7 @@ export const API_ROLES = {
   admin: "apiAdmin",
   "read-only": "apiReadOnly",
   user: "apiUser",
+  provisioner: "apiProvisioner",
 } as const;
 
 export type CallerRole = Role | (typeof API_ROLES)[keyof typeof API_ROLES];

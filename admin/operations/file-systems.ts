@@ -2,6 +2,7 @@
 
 import { tryReadEndpoint } from "../../cluster/coordination/endpoint.ts";
 import { readRegistrations } from "../../cluster/coordination/registration.ts";
+import { FS_SERVICE } from "../../fs/catalog/environment.ts";
 import type { FileSystems } from "../../fs/catalog/file-systems.ts";
 import type { FileSystemRecord } from "../../fs/catalog/record.ts";
 import { type GroupRecord, ServerGroup } from "../../fs/catalog/server-group.ts";
@@ -11,11 +12,12 @@ import { describeFileSystem } from "../view/file-systems.ts";
 import { count, json, noExtraProperties, optionalText } from "../view/json-schema.ts";
 import { type OperationContext, openService, perSession } from "./context.ts";
 import { defineOperation } from "./operation.ts";
+import { guardPool, provisionerOf } from "./provisioners.ts";
 
 /** Each entry of a page costs one read of its usage. */
 const PAGE_SIZE = 64;
 
-const allow = ["apiAdmin", "nfs"] as const;
+const allow = ["apiAdmin", "apiProvisioner", "nfs"] as const;
 const name = json.string({ minLength: 1, maxLength: 128 });
 const partialName = json.optional(json.string({ maxLength: 128 }));
 const root = json.object(json.partial({ uid: count, gid: count, mode: count }), {
@@ -23,7 +25,14 @@ const root = json.object(json.partial({ uid: count, gid: count, mode: count }), 
   description: "The owner and mode of the root directory.",
 });
 
-export const openFileSystems = perSession((session) => openService(session, FileSystemConnection));
+const openConnection = perSession((session) => openService(session, FileSystemConnection));
+
+/** Returns the file systems that the caller may use (invariant A8). */
+export async function openFileSystems(context: OperationContext) {
+  const { client, environment, fileSystems: all } = await openConnection(context);
+  const owner = provisionerOf(context);
+  return { client, environment, fileSystems: owner === undefined ? all : all.restrictTo(owner) };
+}
 
 export const listFileSystems = defineOperation({
   name: "fs.list",
@@ -56,9 +65,10 @@ export const createFileSystem = defineOperation({
   allow,
   input: { name, ...fileSystemChanges, pool: optionalText, root: json.optional(root) },
   output: fileSystemEntry,
-  run(context, { name, pool: dataPool, root = {}, ...settings }) {
+  async run(context, { name, pool: dataPool, root = {}, ...settings }) {
+    await guardPool(context, FS_SERVICE, dataPool);
     const options = { settings, root, dataPool, author: context.caller.author };
-    return describeResult(context, (fileSystems) => fileSystems.create(name, options));
+    return await describeResult(context, (fileSystems) => fileSystems.create(name, options));
   },
   audit: ({ name }) => `created file system ${name}`,
 });
@@ -90,7 +100,7 @@ export const removeFileSystem = defineOperation({
 });
 
 export async function describeResult(
-  context: Pick<OperationContext, "session">,
+  context: OperationContext,
   produce: (fileSystems: FileSystems) => Promise<FileSystemRecord>,
 ) {
   const { fileSystems } = await openFileSystems(context);
@@ -100,7 +110,7 @@ export async function describeResult(
 
 /** The returned function reads the servers once, however many file systems it describes. */
 async function createDescriber(context: Pick<OperationContext, "session">) {
-  const connection = await openFileSystems(context);
+  const connection = await openConnection(context);
   const servers = await readRegistrations(context.session.client, "nfs");
   const endpoint = await tryReadEndpoint(context.session.client);
   const groups = new Map<string, Promise<GroupRecord | undefined>>();

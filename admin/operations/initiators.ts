@@ -18,7 +18,7 @@ const volume = json.string({ minLength: 1, maxLength: 128 });
 export const grantInitiator = defineOperation({
   name: "volume.initiator.grant",
   summary: "Let an iSCSI initiator use a volume",
-  allow: DATA_ROLES,
+  allow: ["apiProvisioner", ...DATA_ROLES],
   input: {
     volume,
     initiator: text,
@@ -55,7 +55,7 @@ export const grantInitiator = defineOperation({
 export const revokeInitiator = defineOperation({
   name: "volume.initiator.revoke",
   summary: "Revoke an iSCSI initiator's access, and wait until it can no longer write",
-  allow: ["apiAdmin", ...DATA_ROLES],
+  allow: ["apiAdmin", "apiProvisioner", ...DATA_ROLES],
   input: { volume, initiator: text },
   async run(context, { volume, initiator: name }) {
     const initiator = parseInitiatorName(name);

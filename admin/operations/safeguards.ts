@@ -7,6 +7,7 @@ import { POOL_DELETE_SETTING } from "../../cluster/coordination/config-scopes.ts
 import { readUndo } from "../../cluster/coordination/map-reader.ts";
 import { withEntries } from "../../cluster/map/incremental.ts";
 import type { Command, CommandName, CommandOf } from "../../cluster/message/command.ts";
+import type { User } from "../../gateway/users/user.ts";
 import type { OperationContext } from "./context.ts";
 
 const DATA_LOSS_COMMANDS: readonly CommandName[] = [
@@ -24,6 +25,15 @@ type Protection = Pick<CommandOf<"poolSet">, "nodelete" | "application">;
 /** Also applies to removal, which could uncover the value of a wider scope. */
 export function guardSetting({ caller }: OperationContext, name: string): void {
   if (caller.role === "apiAdmin" && name === POOL_DELETE_SETTING) refuse(`change ${name}`);
+}
+
+/** A provisioner's key gives access to the data of volumes, which API admins lack (invariant A9). */
+export function guardUser({ caller }: OperationContext, before: User, after: User): User {
+  const knownKeys = before.role === "provisioner" ? before.apiKeys : [];
+  const hasNewKey = after.apiKeys.some((key) => !knownKeys.includes(key));
+  if (caller.role === "apiAdmin" && after.role === "provisioner" && hasNewKey)
+    refuse("give an API key the role provisioner");
+  return after;
 }
 
 export async function guardCommand(

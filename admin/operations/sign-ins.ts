@@ -74,6 +74,9 @@ export function roleOf({ user, method }: SignIn): UserRole {
 /** The admin API does not evaluate policies, so it must refuse their holders (invariant G16). */
 export function findRefusal({ user, method, source }: SignIn): string | undefined {
   if (user.isSuspended) return `User ${user.name} is suspended.`;
+  // An API admin could otherwise become a provisioner through OIDC or its own session (invariant A9).
+  if (user.role === "provisioner" && method !== "apiKey" && method !== "s3Key")
+    return `User ${user.name} is a provisioner, which needs an API key.`;
   const isScoped =
     method === "s3Key" && user.keys.some((key) => key.accessKey === source && isScopedKey(key));
   if (!isScoped && user.policy === undefined) return undefined;

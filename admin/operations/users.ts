@@ -35,7 +35,7 @@ import { UserSeal } from "../../gateway/users/user-seal.ts";
 import { UserStore } from "../../gateway/users/user-store.ts";
 import { parseBucketName } from "../view/buckets.ts";
 import { unknownNameError } from "../view/did-you-mean.ts";
-import { json, optionalText, type Shape, text } from "../view/json-schema.ts";
+import { json, optionalFlag, optionalText, type Shape, text } from "../view/json-schema.ts";
 import {
   createdUserView,
   editableUserFields,
@@ -51,6 +51,7 @@ import {
 } from "../view/schemas.ts";
 import type { OperationContext } from "./context.ts";
 import { defineOperation } from "./operation.ts";
+import { guardUser } from "./safeguards.ts";
 import { findRefusal, formatSignInLink, SignIns } from "./sign-ins.ts";
 
 const user = json.string({ description: "User name or ID." });
@@ -206,6 +207,44 @@ export const createApiKey = defineOperation({
   audit: ({ user }) => `added an API key to user ${user}`,
 });
 
+/** Idempotent, so that a deployment can run it at every start. */
+export const putProvisioner = defineOperation({
+  name: "user.provisioner.put",
+  summary: "Create a provisioner if necessary, and set its only API key",
+  allow: [],
+  input: { name: text, accessKey: text, secretKey: text, reuseId: optionalFlag },
+  async run(context, { name, accessKey, secretKey, reuseId = false }) {
+    if (!/^[!-~]{32,128}$/.test(secretKey))
+      throw usageError(
+        "the secret key must be 32 to 128 random printable ASCII characters without spaces",
+      );
+    const key = { accessKey, secretHash: hashSecretKey(secretKey), createdMs: Date.now() };
+    const draft = newUser({ name, role: "provisioner", createdMs: key.createdMs, apiKeys: [key] });
+    const users = openUsers(context);
+    try {
+      return { user: toUserView(await users.create(draft, { reuseId })), isChanged: true };
+    } catch (error) {
+      if (!isOperationError(error, "EXISTS")) throw error;
+      // If there is no such user, the conflict was over the access key.
+      await users.get(name).catch(() => Promise.reject(error));
+    }
+    let isChanged = false;
+    const user = await editUser(context, name, (old) => {
+      if (old.role !== "provisioner")
+        throw new OperationError(
+          "EXISTS",
+          `user ${name} has the role ${old.role}; choose another name`,
+        );
+      const [{ accessKey: oldKey, secretHash } = key] = old.apiKeys;
+      isChanged = old.apiKeys.length !== 1 || oldKey !== accessKey || secretHash !== key.secretHash;
+      return isChanged ? { ...old, apiKeys: [key] } : old;
+    });
+    return { user, isChanged };
+  },
+  audit: ({ name, accessKey }, { isChanged }) =>
+    isChanged ? `set API key ${accessKey} of provisioner ${name}` : undefined,
+});
+
 export const removeApiKey = defineOperation({
   name: "user.api-key.remove",
   summary: "Revoke an API key",
@@ -288,7 +327,8 @@ export async function editUser(
   edit: (user: User) => User,
 ) {
   await readUser(context, name); // Its error suggests similar names.
-  return toUserView(await openUsers(context).update(name, edit));
+  const guarded = (current: User) => guardUser(context, current, edit(current));
+  return toUserView(await openUsers(context).update(name, guarded));
 }
 
 function replacePolicy(

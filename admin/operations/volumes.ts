@@ -7,6 +7,7 @@ import { BlockConnection } from "../../block/connect/connect.ts";
 import { importDiff } from "../../block/transfer/import-diff.ts";
 import { importImage } from "../../block/transfer/import-image.ts";
 import type { Input, TransferOptions } from "../../block/transfer/transfer.ts";
+import { BLOCK_SERVICE } from "../../block/volume/environment.ts";
 import {
   checkComplete,
   checkName,
@@ -20,17 +21,33 @@ import { errorWithHint, usageError } from "../../cluster/base/operation-error.ts
 import { count, json, optionalFlag, text } from "../view/json-schema.ts";
 import { type OperationContext, openService, perSession } from "./context.ts";
 import { defineOperation } from "./operation.ts";
+import { guardPool, provisionerOf } from "./provisioners.ts";
 
 /** The OSDs check that a client credential may use the volume's pools. */
 export const DATA_ROLES = ["nbd", "client"] as const;
-const allow = ["apiAdmin", ...DATA_ROLES] as const;
+const allow = ["apiAdmin", "apiProvisioner", ...DATA_ROLES] as const;
 
 const name = json.string({ minLength: 1, maxLength: 128 });
 const size = json.integer({ minimum: 0, description: "In bytes, a multiple of 512." });
 const pool = json.optional(json.string({ description: "An existing pool for the data." }));
 const layout = { pool, objectSize: json.optional(count) };
 
-export const openVolumes = perSession((session) => openService(session, BlockConnection));
+const openConnection = perSession((session) => openService(session, BlockConnection));
+
+/** Returns the volumes and pools that the caller may use (invariant A8). */
+export async function openVolumes(context: OperationContext) {
+  const connection = await openConnection(context);
+  const owner = provisionerOf(context);
+  return {
+    client: connection.client,
+    volumes: owner === undefined ? connection.volumes : connection.volumes.restrictTo(owner),
+    createChecker: () => connection.createChecker(),
+    async ensurePools(author: string, pool?: string) {
+      await guardPool(context, BLOCK_SERVICE, pool);
+      return await connection.ensurePools(author, pool);
+    },
+  };
+}
 
 export const createVolume = defineOperation({
   name: "volume.create",

@@ -31,6 +31,7 @@ export type NfsServerEntry = View<typeof server>;
 const entry = json.object({
   name: text,
   id: text,
+  owner: json.optional(json.string({ description: "The user ID of its provisioner." })),
   pool: json.string({ description: "The name of the data pool, or its ID if it was deleted." }),
   createdMs: timeMs,
   ...settings.properties,

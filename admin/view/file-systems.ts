@@ -47,5 +47,16 @@ export async function describeFileSystem(
   const mountAddress = isFloating
     ? servers[0]?.address.replace(/^.*:/, `${endpoint.name}:`)
     : undefined;
-  return { name, id, pool, createdMs, ...options, state, usage, mountAddress, servers };
+  return {
+    name,
+    id,
+    owner: record.provisioner,
+    pool,
+    createdMs,
+    ...options,
+    state,
+    usage,
+    mountAddress,
+    servers,
+  };
 }

@@ -5,6 +5,7 @@ import { share } from "./schemas.ts";
 
 const entry = json.object({
   name: text,
+  owner: json.optional(json.string({ description: "The user ID of its provisioner." })),
   size: count,
   /** The name of the data pool, or its ID if it was deleted. */
   pool: text,

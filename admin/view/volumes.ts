@@ -15,6 +15,7 @@ export function summarizeVolume(volume: VolumeRecord, map: OsdMap): VolumeSummar
   const { name, size, pool, createdMs, parent, snapshots } = volume;
   return {
     name,
+    owner: volume.owner,
     size,
     pool: map.poolSettings.get(pool)?.name ?? `${pool}`,
     createdMs,

@@ -89,15 +89,20 @@ export class Volumes {
   readonly #environment: BlockEnvironment;
   readonly #context: WriteContext;
 
-  constructor(environment: BlockEnvironment) {
-    this.catalog = new Catalog(environment);
+  constructor(environment: BlockEnvironment, scope?: { owner: string; context: WriteContext }) {
+    this.catalog = new Catalog(environment, scope?.owner);
     this.#environment = environment;
-    this.#context = {
+    this.#context = scope?.context ?? {
       client: environment.client,
       catalog: this.catalog,
       cache: new PageCache(),
       copySlots: new Semaphore(MAX_COPY_UPS),
     };
+  }
+
+  /** Returns a view that has only the volumes of one provisioner (invariant A8). */
+  restrictTo(owner: string): Volumes {
+    return new Volumes(this.#environment, { owner, context: this.#context });
   }
 
   attach(spec: VolumeSpec, options: AttachOptions = {}): Promise<Attachment> {

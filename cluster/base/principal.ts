@@ -52,5 +52,5 @@ export function describePrincipal({ role, name }: Pick<Principal, "role" | "name
 }
 
 /** The roles of users in the admin API and the dashboard. They are stored by position. */
-export const USER_ROLES = ["user", "read-only", "admin"] as const;
+export const USER_ROLES = ["user", "read-only", "admin", "provisioner"] as const;
 export type UserRole = (typeof USER_ROLES)[number];

@@ -11,7 +11,12 @@ const SEED_ITEM = "oidc-seed";
 /** Undefined until the server has responded once. */
 export const session = new Store<SessionView | undefined>(undefined);
 
-export const ROLE_LABELS = { user: "User", "read-only": "Read-only", admin: "Admin" } as const;
+export const ROLE_LABELS = {
+  user: "User",
+  "read-only": "Read-only",
+  admin: "Admin",
+  provisioner: "Provisioner",
+} as const;
 
 export function isReadOnly(): boolean {
   return session.value?.user?.role === "read-only";

@@ -55,11 +55,17 @@ export class FileSystems {
   readonly catalog: Catalog;
   readonly #environment: FileSystemEnvironment;
   /** Concurrent creates would conflict on the count of records, and retry. */
-  readonly #creates = new SerialQueue();
+  readonly #creates: SerialQueue;
 
-  constructor(environment: FileSystemEnvironment) {
-    this.catalog = new Catalog(environment);
+  constructor(environment: FileSystemEnvironment, scope?: { owner: string; creates: SerialQueue }) {
+    this.catalog = new Catalog(environment, scope?.owner);
     this.#environment = environment;
+    this.#creates = scope?.creates ?? new SerialQueue();
+  }
+
+  /** Returns a view that has only the file systems of one provisioner (invariant A8). */
+  restrictTo(owner: string): FileSystems {
+    return new FileSystems(this.#environment, { owner, creates: this.#creates });
   }
 
   /** Sets up the pools and adds the record. The first mount creates the root directory. */

@@ -130,17 +130,28 @@ const version4 = extended(
   ({ settings }) => (settings.requiresPrivilegedPort ?? settings.trustsLoopback) !== undefined,
 );
 
+const version5Fields = {
+  ...version4Fields,
+  /** The group whose tenure may have the file system open, and that group's lineage. */
+  holder: optional(record({ group: str, lineage: str })),
+  /** The number of changes to `settings.group`. Locks do not survive one. */
+  moveCount: optional(u32),
+};
+const version5 = extended(
+  version4,
+  record(version5Fields),
+  ({ holder, moveCount }) => (holder ?? moveCount) !== undefined,
+);
+
 /** A record is also the file system's `Layout`. */
 export const fileSystemRecord = extended(
-  version4,
+  version5,
   record({
-    ...version4Fields,
-    /** The group whose tenure may have the file system open, and that group's lineage. */
-    holder: optional(record({ group: str, lineage: str })),
-    /** The number of changes to `settings.group`. Locks do not survive one. */
-    moveCount: optional(u32),
+    ...version5Fields,
+    /** The ID of the user that manages the file system. The admin API calls it the owner. */
+    provisioner: optional(str),
   }),
-  ({ holder, moveCount }) => (holder ?? moveCount) !== undefined,
+  ({ provisioner }) => provisioner !== undefined,
 );
 export type FileSystemRecord = TypeOf<typeof fileSystemRecord>;
 
@@ -149,8 +160,8 @@ export type FileSystemRecord = TypeOf<typeof fileSystemRecord>;
  * appends a line with the name of each changed record, and then its marker.
  */
 export class Catalog extends RecordCatalog<FileSystemRecord> {
-  constructor(access: CatalogAccess) {
-    super(FS_SERVICE, fileSystemRecord, access);
+  constructor(access: CatalogAccess, provisioner?: string) {
+    super(FS_SERVICE, fileSystemRecord, access, { owner: provisioner, field: "provisioner" });
   }
 
   async readAll(): Promise<FileSystemRecord[]> {

@@ -112,7 +112,7 @@ export class UserStore {
       if (hasTombstone && reuseId !== true) {
         throw new OperationError(
           "ID_RETIRED",
-          `the id ${user.id} belonged to a removed user, whose buckets and permissions the new ` +
+          `the id ${user.id} belonged to a removed user, whose buckets, volumes and permissions the new ` +
             "user would inherit; choose another id, or confirm with --reuse-id (admin API: reuseId)",
         );
       }

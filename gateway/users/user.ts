@@ -287,7 +287,7 @@ export function createKeyPair({ createdMs, randomBytes, ...fields }: KeyPairOpti
   };
 }
 
-/** The secrets of API keys are always generated, so they need no salt and no slow hash. */
+/** The secrets of API keys are long and random, so they need no salt and no slow hash. */
 export function hashSecretKey(secretKey: string): string {
   return hash("sha256", secretKey);
 }

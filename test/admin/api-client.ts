@@ -25,7 +25,7 @@ export function basicHeader({ accessKey, secretKey }: ReturnType<typeof keyPairO
   return { authorization: `Basic ${btoa(`${accessKey}:${secretKey}`)}` };
 }
 
-/** Creates a user with both kinds of key. No command can choose an API key's secret. */
+/** Creates a user with both kinds of key. Commands choose an API key's secret only for provisioners. */
 export async function createUser(cluster: LocalCluster, name: string, ...options: string[]) {
   const keys = ["--access-key", name, "--secret-key", keyPairOf(name).secretKey];
   await cluster.kelp("user", "create", name, ...keys, ...options);

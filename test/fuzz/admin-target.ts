@@ -214,6 +214,7 @@ function optionalRequests(name: string): Record<string, Draft> {
       key: "",
     }),
     AdminRemoveEndpoint: createDraft("DELETE /v1/endpoint"),
+    AdminGetCapacity: createDraft("GET /v1/capacity?pool=volumes"),
     AdminGetProtection: createDraft("GET /v1/protection"),
     AdminGetBackups: createDraft("GET /v1/backups"),
     AdminEnableBackups: json("PUT /v1/backups", {

@@ -246,6 +246,7 @@ function formatDetails(entry: FileSystemEntry, options: TableOptions): string[] 
       ["Used", formatUsage(entry.usage?.bytes, entry.maxBytes, formatBytes)],
       ["Files", formatUsage(entry.usage?.files, entry.maxFiles, formatCount)],
       ["Pool", entry.pool],
+      ["Provisioner", entry.owner ?? "-"],
       ["Created", `${formatTime(entry.createdMs)} UTC`],
       ["Access", entry.isReadOnly ? "read-only" : "read and write"],
       ["Root squash", entry.squashesRoot ? `on${exception}` : "off"],

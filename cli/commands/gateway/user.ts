@@ -1,13 +1,15 @@
 /** `kelp user`: manages S3 users, their access keys, their policies and their quotas. */
 
 import { readFileSync } from "node:fs";
-import { type Command, Option } from "@commander-js/extra-typings";
+import { Argument, type Command, Option } from "@commander-js/extra-typings";
+import { assignToProvisioner } from "../../../admin/operations/assignment.ts";
 import {
   createAccessKey,
   createApiKey,
   createUser,
   getUser,
   listUsers,
+  putProvisioner,
   removeAccessKey,
   removeApiKey,
   removePolicy,
@@ -127,6 +129,7 @@ function readPolicy(file: string): string {
 export function registerUser(program: Command): void {
   const user = subcommand(program, "user", "manage S3 users, keys and quotas");
   registerCreate(user);
+  registerProvisioner(user);
   registerViews(user);
   registerKeys(user);
   registerApiKeys(user);
@@ -196,6 +199,25 @@ function registerCreate(user: Command): void {
       const input = { name, id, reuseId, displayName, email, tenant, ...readKey(flags) };
       await printKey(flags, await perform(flags, createUser, { ...readAccess(flags), ...input }));
     });
+}
+
+function registerProvisioner(user: Command): void {
+  addQueryOptions(subcommand(user, "provisioner", "set up a user for the CSI or Cinder driver"))
+    .description("Create a provisioner unless it exists, and make the given key its only API key.")
+    .argument("<name>", "user name")
+    .requiredOption("--access-key <key>", "API key ID")
+    .requiredOption("--secret-key <key>", "at least 32 random characters; - reads standard input")
+    .option("--reuse-id", "inherit the volumes and file systems of a removed user")
+    .action(async (name, { accessKey, secretKey, reuseId, ...flags }) => {
+      const input = { name, accessKey, secretKey: readSecret(secretKey), reuseId };
+      await print(flags, (await perform(flags, putProvisioner, input)).user, formatUser);
+    });
+  addUserCommand(user, "assign", "let a provisioner manage an existing volume or file system")
+    .addArgument(new Argument("<kind>", "kind of resource").choices(["volume", "fs"] as const))
+    .argument("<name>", "name of the volume or file system")
+    .action(async (user, kind, name, flags) =>
+      print(flags, await perform(flags, assignToProvisioner, { user, kind, name }), () => []),
+    );
 }
 
 function printKey(flags: MapFlags, key: KeyView): Promise<void> {

@@ -114,6 +114,7 @@ function formatDetails(volume: VolumeDetails, options: TableOptions): string[] {
       ["State", volume.state],
       ["Size", `${formatBytes(size)} (${formatCount(size)} bytes)`],
       ["Pool", volume.pool],
+      ["Provisioner", volume.owner ?? "-"],
       ["Object size", formatBytes(volume.objectSize)],
       ["Created", `${formatTime(volume.createdMs)} UTC`],
       ...listField("Parent", [volume.parent]),

@@ -134,6 +134,7 @@ function FileSystemCard({ entry }: { entry: FileSystemEntry }) {
             ["Source port", entry.requiresPrivilegedPort ? `Below 1024${exception}` : "Any"],
             ["Allowed clients", clients.join(", ") || "None"],
             ["Pool", entry.pool],
+            ["Provisioner", entry.owner ?? "None"],
             ["Server group", group],
             ["Servers", servers.length === 0 ? "None" : serverRows],
           ]}

@@ -8,6 +8,7 @@ import { FormDialog, openDialog, useSubmit } from "../../ui/overlays.tsx";
 import { showNewKey, type UserProps, userPath } from "./user-dialogs.tsx";
 
 export function ApiKeysCard({ user, onChange }: UserProps) {
+  const isProvisioner = user.role === "provisioner";
   const keysPath = `${userPath(user)}/api-keys`;
   const { onSubmit, isBusy, errorNotice } = useSubmit(async () => {
     showNewKey(user, await request<KeyView>("POST", keysPath), "API key");
@@ -44,11 +45,17 @@ export function ApiKeysCard({ user, onChange }: UserProps) {
   return (
     <Card
       title="API keys"
-      description="These have the user's role in the admin API and the dashboard. Access keys do not."
+      description={
+        isProvisioner
+          ? `These give access to the data of volumes. To add one, run kelp user api-key create ${user.name}.`
+          : "These have the user's role in the admin API and the dashboard. Access keys do not."
+      }
       actions={
-        <ChangeButton icon={Plus} isBusy={isBusy} onClick={onSubmit}>
-          Add API key
-        </ChangeButton>
+        !isProvisioner && (
+          <ChangeButton icon={Plus} isBusy={isBusy} onClick={onSubmit}>
+            Add API key
+          </ChangeButton>
+        )
       }
     >
       {errorNotice}

@@ -42,6 +42,7 @@ const ROLE_HINTS = {
   user: "Can use its own buckets and those that are shared with it.",
   "read-only": "Can see the cluster and all users, but cannot change anything.",
   admin: "Can manage the cluster and all users, and open every bucket.",
+  provisioner: "For Kubernetes or OpenStack. Can manage only its own volumes and file systems.",
 };
 
 function useProfileFields(user?: UserView) {

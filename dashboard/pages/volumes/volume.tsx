@@ -97,6 +97,7 @@ function PropertiesCard({ volume }: VolumeProps) {
           ["Size", formatBytes(size)],
           ["Parent", parent === undefined ? NONE : <VolumeLink key="parent" spec={parent} />],
           ["Pool", pool],
+          ["Provisioner", volume.owner ?? NONE],
           ["Object size", formatBytes(objectSize)],
           ["Created", <Time key="created" ms={createdMs} />],
         ]}

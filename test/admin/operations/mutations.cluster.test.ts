@@ -50,6 +50,7 @@ const CASES: Record<string, string | [command: string, options: Options]> = {
   "oidc.remove": "oidc rm one --yes",
   "user.api-key.create": "user api-key create one",
   "user.api-key.remove": "user api-key rm bot-one bot-one-api",
+  "user.provisioner.put": `user provisioner csi --access-key csi --secret-key ${"s".repeat(32)}`,
   "user.remove": "user rm one --yes",
   "bucket.change": ["", { input: { method: "PUT", bucket: "one" } }],
   "bucket.update": "bucket set two --versioning --quota 1G --cors * --tags a=b",
@@ -104,6 +105,7 @@ const CASES: Record<string, string | [command: string, options: Options]> = {
   "volume.import-diff": "volume import-diff ~/diff one",
   "volume.snapshot.remove": "volume rm one@a --yes",
   "fs.create": "fs create one --quota 0 --owner 1:2 --mode 755",
+  "user.provisioner.assign": "user assign csi fs one",
   "fs.update": "fs set one --read-only",
   "fs.client.evict": [
     "fs evict 0123456789abcdef --yes",

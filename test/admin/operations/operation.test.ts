@@ -17,7 +17,8 @@ const PERMITTED: Record<Exclude<CallerRole, "apiReadOnly">, RegExp> = {
   admin: /./,
   monitor: /./,
   apiAdmin:
-    /^(?:user\.(?!reveal|sign-in)|volume\.(?!grant|import)|(?:kms|remote|oidc|endpoint|fs|config|diagnosis|health|map|account|protection)\.|bucket\.(?!failback|replication\.verify)|backup\.(?:enable|disable|status)|webhook\.(?:list|remove)|host\.(?:list|drain|maintenance)|disk\.list|osd\.(?:add|control|replace))/,
+    /^(?:user\.(?!reveal|sign-in|provisioner)|volume\.(?!grant|import|initiator\.grant)|(?:kms|remote|oidc|endpoint|fs|config|diagnosis|health|map|account|protection|capacity)\.|bucket\.(?!failback|replication\.verify)|backup\.(?:enable|disable|status)|webhook\.(?:list|remove)|host\.(?:list|drain|maintenance)|disk\.list|osd\.(?:add|control|replace))/,
+  apiProvisioner: /^(?:volume\.(?!grant|import)|fs\.(?!client)|capacity\.)/,
   apiUser: /^(?:account\.|bucket\.(?!usage|replication|fail))/,
   gateway:
     /^(?:user\.(?:list|get|reveal)|(?:kms|webhook|remote|gateway|map)\.|data\.check|credential\.list)/,
@@ -27,7 +28,7 @@ const PERMITTED: Record<Exclude<CallerRole, "apiReadOnly">, RegExp> = {
   client: /^(?:volume\.|credential\.list)/,
 };
 
-test.each([...ROLES, "apiAdmin", "apiReadOnly", "apiUser"] as const)(
+test.each([...ROLES, "apiAdmin", "apiReadOnly", "apiUser", "apiProvisioner"] as const)(
   "authorizes and validates every operation for the role %s",
   (role) =>
     withContext({}, async ({ session }) => {

@@ -1,0 +1,28 @@
+/**
+ * The role provisioner, for the CSI and Cinder drivers. It manages only its own volumes and file
+ * systems (invariant A8).
+ */
+
+import type { Service } from "../../client/service.ts";
+import { findPool } from "../../client/service-pools.ts";
+import { assertDefined } from "../../cluster/base/assert.ts";
+import { errorWithHint } from "../../cluster/base/operation-error.ts";
+import type { OperationContext } from "./context.ts";
+
+/** Returns the caller's user ID if it is a provisioner. */
+export function provisionerOf({ caller }: OperationContext): string | undefined {
+  if (caller.role !== "apiProvisioner") return undefined;
+  return assertDefined(caller.userId, "the user ID of a provisioner");
+}
+
+/** A provisioner may use only the default pool and those that an operator has tagged for the service. */
+export async function guardPool(
+  context: OperationContext,
+  service: Service,
+  name = service.poolName,
+): Promise<void> {
+  if (provisionerOf(context) === undefined || name === service.poolName) return;
+  if (findPool(service, await context.map(), name) !== undefined) return;
+  const hint = `An operator can allow it with kelp pool set ${name} application ${service.application}.`;
+  throw errorWithHint("DENIED", `pool ${name} is not set up for ${service.noun}s`, hint);
+}
