@@ -3,7 +3,8 @@ import { readFileSync } from "node:fs";
 import { expect, test, vi } from "vitest";
 import { S3Load } from "../../agent/host/s3-load.ts";
 import { useCleanup } from "../../support/cleanup.ts";
-import { describeWithSite, Site } from "./site.ts";
+import { bootLinux, describeWithLinux } from "./linux-guest.ts";
+import { Site } from "./site.ts";
 
 const { KELP_LONG } = process.env;
 const WAIT = { timeout: 90_000, interval: 1_000 };
@@ -32,11 +33,11 @@ async function formCluster(site: Site): Promise<string> {
   return banner;
 }
 
-describeWithSite("floating address", () => {
+describeWithLinux("floating address", () => {
   test.runIf(KELP_LONG)("clients follow restarts, maintenance and a power loss", async () => {
     const site = new Site();
     const banner = await formCluster(site);
-    const guest = await site.bootClient(60);
+    const guest = await bootLinux(site.net, 60);
     const mount = await site.host(1).run(`kelp fs mount-command shared /mnt --server ${site.ip}`);
     await guest.run(mount.trim().replace("sudo ", ""));
     const version3 = "vers=3,proto=tcp,timeo=50,nolock,port=2049,mountport=2049";

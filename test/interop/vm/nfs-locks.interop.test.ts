@@ -3,7 +3,8 @@ import { join } from "node:path";
 import { expect, test } from "vitest";
 import { waitFor } from "../../support/cluster/wait.ts";
 import { GUEST_TIMEOUT_MS, type Guest } from "./guest.ts";
-import { describeWithSite, Site } from "./site.ts";
+import { bootLinux, describeWithLinux } from "./linux-guest.ts";
+import { Site } from "./site.ts";
 
 const MIB = 2 ** 20;
 const MAX_STALL_MS = 20_000;
@@ -67,12 +68,12 @@ async function expectSparseFiles(first: Guest, second: Guest): Promise<void> {
   await second.run("cmp -i 1M -n 2M /mnt/sparse /dev/zero");
 }
 
-describeWithSite("Linux's NFSv4 client", () => {
+describeWithLinux("Linux's NFSv4 client", () => {
   test("keeps its locks and open files when the server is killed, and when its host fails", async () => {
     const site = new Site();
     const [first, second] = await Promise.all([
-      site.bootClient(61),
-      site.bootClient(62),
+      bootLinux(site.net, 61),
+      bootLinux(site.net, 62),
       formCluster(site),
     ]);
     const guests = [first, second];

@@ -60,21 +60,26 @@ let count = 0;
 
 export class NetHosts {
   readonly hosts: readonly NetHost[];
-  readonly #bridge = `kelp${process.pid}${String.fromCharCode(97 + (count++ % 26))}`;
+  readonly bridge = `kelp${process.pid}${String.fromCharCode(97 + (count++ % 26))}`;
   /** A subnet of the non-routed benchmarking range (RFC 2544). */
   readonly #subnet = `198.18.${process.pid % 250}`;
 
   constructor(count: number) {
     process.once("exit", this.remove);
     try {
-      ip("link", "add", this.#bridge, "address", BRIDGE_MAC, "type", "bridge");
-      ip("address", "add", `${this.#subnet}.254/24`, "dev", this.#bridge);
-      ip("link", "set", this.#bridge, "up");
+      ip("link", "add", this.bridge, "address", BRIDGE_MAC, "type", "bridge");
+      ip("address", "add", `${this.#subnet}.254/24`, "dev", this.bridge);
+      ip("link", "set", this.bridge, "up");
       this.hosts = Array.from({ length: count }, (_, index) => this.#add(index + 1));
     } catch (error) {
       this.remove();
       throw error;
     }
+  }
+
+  /** Returns an address of the subnet. The test process has number 254. */
+  ipOf(number: number): string {
+    return `${this.#subnet}.${number}`;
   }
 
   host(number: number): NetHost {
@@ -84,7 +89,7 @@ export class NetHosts {
   /** Adds an address to the bridge, on which a relay for the host can listen. */
   addressFor(number: number): string {
     const address = `${this.#subnet}.${100 + number}`;
-    ip("address", "add", `${address}/24`, "dev", this.#bridge);
+    ip("address", "add", `${address}/24`, "dev", this.bridge);
     return address;
   }
 
@@ -92,22 +97,22 @@ export class NetHosts {
   readonly remove = (): void => {
     process.off("exit", this.remove);
     for (const name of namespaces()) {
-      if (name.startsWith(`${this.#bridge}-`)) spawnSync("ip", ["netns", "del", name]);
+      if (name.startsWith(`${this.bridge}-`)) spawnSync("ip", ["netns", "del", name]);
     }
-    spawnSync("ip", ["link", "del", this.#bridge]);
+    spawnSync("ip", ["link", "del", this.bridge]);
   };
 
   #add(number: number): NetHost {
-    const namespace = `${this.#bridge}-${number}`;
+    const namespace = `${this.bridge}-${number}`;
     const address = `${this.#subnet}.${number}`;
     const peer = ["peer", "name", DEVICE, "netns", namespace];
     ip("netns", "add", namespace);
     ip("link", "add", namespace, "type", "veth", ...peer);
-    ip("link", "set", namespace, "master", this.#bridge, "up");
+    ip("link", "set", namespace, "master", this.bridge, "up");
     ip("-n", namespace, "address", "add", `${address}/24`, "dev", DEVICE);
     ip("-n", namespace, "link", "set", DEVICE, "up");
     ip("-n", namespace, "link", "set", "lo", "up");
-    return new NetHost(namespace, address, this.#bridge);
+    return new NetHost(namespace, address, this.bridge);
   }
 }
 
