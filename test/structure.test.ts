@@ -122,7 +122,7 @@ const DAEMON_COMMANDS = [
 const DAEMON_DEFINITIONS = [
   /[/-](?:config|zoo-cfg|record|protocol|port|format|health-codes|service-error|byte-source)\.ts$/,
   /^gateway\/(?:s3\/(?:protocol|auth)\/|store\/notification-rules|webhooks\/webhook\.ts|service\/object-lock)/,
-  /^block\/(?:transfer\/(?:export|transfer)|volume\/(?:usage|initiators)|nbd\/negotiation)\.ts$/,
+  /^block\/(?:transfer\/(?:export|transfer)|volume\/(?:usage|initiators)|nbd\/negotiation|initiator\/initiator)\.ts$/,
   /^monitor\/controller\/edit\/crush-/,
 ];
 

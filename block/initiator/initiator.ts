@@ -300,9 +300,13 @@ export class Initiator {
     for (const directory of NODE_DIRECTORIES) {
       const path = `${this.#root}${directory}/${target}/${host},${port}`;
       const file = await ignoreMissing(open(path, constants.O_WRONLY | constants.O_APPEND));
-      if (file !== undefined) return await file.writeFile(lines.join("")).finally(() => file.close());
+      if (file !== undefined)
+        return await file.writeFile(lines.join("")).finally(() => file.close());
     }
-    throw new OperationError("FAILED", `cannot find open-iscsi's record of ${target} in ${NODE_DIRECTORIES.join(" or ")}`);
+    throw new OperationError(
+      "FAILED",
+      `cannot find open-iscsi's record of ${target} in ${NODE_DIRECTORIES.join(" or ")}`,
+    );
   }
 
   #logOut({ id, portal }: Session): Promise<void> {
@@ -332,7 +336,10 @@ function checkAccess({ target, portals, wwid, username, secret }: IscsiAccess): 
   const names = [target, wwid, username, ...portals];
   const areNamesValid = names.every((name) => /^[\w[][\w.:\]-]{0,254}$/.test(name));
   if (portals.length === 0 || !areNamesValid || !/^[!-~]{1,255}$/.test(secret))
-    throw new OperationError("INVALID", `invalid iSCSI connection details: ${JSON.stringify(names)}`);
+    throw new OperationError(
+      "INVALID",
+      `invalid iSCSI connection details: ${JSON.stringify(names)}`,
+    );
 }
 
 /** A refusal explains more than the timeout of a server that is down. */

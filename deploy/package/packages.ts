@@ -97,8 +97,9 @@ Priority: optional
 Installed-Size: ${Number.parseInt(run("du", "-sk", release), 10)}
 Depends: libc6 (>= 2.28), libstdc++6, passwd
 Recommends: iproute2, keepalived, smartmontools
+Suggests: multipath-tools, open-iscsi
 Description: distributed object, block and file storage
- Kelp serves S3, Swift, NBD and NFS from the disks of one or more servers.
+ Kelp serves S3, Swift, iSCSI, NBD and NFS from the disks of one or more servers.
  This package includes Node.js ${process.versions.node}.
 `;
   const copyright = `${readFileSync("LICENSE", "utf8")}

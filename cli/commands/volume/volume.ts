@@ -19,6 +19,7 @@ import { type CommandContext, withInterrupt } from "../../connect/controller.ts"
 import { printLine } from "../../output/output.ts";
 import { registerGrants } from "./grants.ts";
 import { registerLibvirtXml } from "./libvirt-xml.ts";
+import { registerMap } from "./map.ts";
 import { registerReports } from "./reports.ts";
 import {
   addLayoutOptions,
@@ -40,6 +41,7 @@ export function registerVolume(program: Command): void {
   registerVolumes(volume);
   registerSnapshots(volume);
   registerGrants(volume);
+  registerMap(volume);
   registerReports(volume);
   registerTransfers(volume);
   registerLibvirtXml(volume);
