@@ -26,7 +26,7 @@ export interface CatalogCheckerOptions<Entry extends CatalogRecord> {
   checkRecord(
     record: Entry,
     context: CheckContext,
-    catalog: Pick<RecordCatalog<Entry>, "read" | "require">,
+    catalog: Pick<RecordCatalog<Entry>, "read" | "find" | "require">,
   ): Promise<void>;
   repairRecord(name: string, context: CheckContext): Promise<void>;
 }
@@ -66,8 +66,9 @@ export class CatalogChecker<Entry extends CatalogRecord> implements Checker {
     if (record === undefined) return;
     const require: typeof catalog.require = async (target) =>
       this.#planned.get(target.name) ?? (await catalog.require(target));
+    const find: typeof catalog.find = (target) => catalog.find(target, read);
     await context.resume(record.id, () =>
-      this.#options.checkRecord(record, context, { read, require }),
+      this.#options.checkRecord(record, context, { read, find, require }),
     );
   }
 

@@ -58,7 +58,7 @@ export interface CatalogScope<Entry> {
 }
 
 /** A record is identified by its name, or also by its ID to rule out a successor of that name. */
-type Target = Pick<CatalogRecord, "name"> & Partial<Pick<CatalogRecord, "id">>;
+export type Target = Pick<CatalogRecord, "name"> & Partial<Pick<CatalogRecord, "id">>;
 
 interface ChangeOptions {
   /** The change only advances liveness counters, so it gets neither a revision nor a backup. */
@@ -68,6 +68,7 @@ interface ChangeOptions {
 export interface CatalogTransaction<Entry> {
   /** Throws EXISTS if the record is outside the catalog's scope. */
   read(name: string): Promise<Entry | undefined>;
+  find(target: Target): Promise<Entry | undefined>;
   require(target: Target): Promise<Entry>;
   /** Returns whether a new record fits within `limit`. A limited catalog needs it for every new one. */
   reserve(limit: number): Promise<boolean>;
@@ -141,8 +142,19 @@ export class RecordCatalog<Entry extends CatalogRecord> {
     return record && this.#isInScope(record) ? record : undefined;
   }
 
+  /** Returns the target's record. `read` replaces the lookup of a single name. */
+  async find(
+    { name, id }: Target,
+    read = (key: string) => this.read(key),
+  ): Promise<Entry | undefined> {
+    const record = await read(name);
+    return record && (id ?? record.id) === record.id && this.#isInScope(record)
+      ? record
+      : undefined;
+  }
+
   async require(target: Target): Promise<Entry> {
-    return this.#checkTarget(await this.read(target.name), target);
+    return this.#checkFound(await this.find(target), target);
   }
 
   /** Yields the records in name order, starting after the name `after`. */
@@ -193,7 +205,10 @@ export class RecordCatalog<Entry extends CatalogRecord> {
     }
   }
 
-  /** Applies `change`, which may run several times. It returns its argument to change nothing. */
+  /**
+   * Applies `change`, which may run several times. It returns its argument to change nothing. It may
+   * rename the record, but only to a name that no other record can have.
+   */
   update(
     target: Target,
     change: (record: Entry) => Entry,
@@ -202,6 +217,7 @@ export class RecordCatalog<Entry extends CatalogRecord> {
     return this.transact(async (transaction) => {
       const record = await transaction.require(target);
       const changed = change(record);
+      if (changed.name !== record.name) transaction.delete(record.name);
       return changed === record ? record : transaction.put(changed);
     }, options);
   }
@@ -215,12 +231,9 @@ export class RecordCatalog<Entry extends CatalogRecord> {
       const guards: ObjectStep[] = [];
       const changes: ObjectStep[] = [];
       const names: string[] = [];
-      // A removal starts with catalog changes, so a full cluster refuses only new records.
-      let isCreating = false;
       const read = async (name: string) => {
         const value = await this.#readBytes(name);
         guards.push({ type: "compareOmapValue", key: utf8(name), value });
-        isCreating ||= value === undefined;
         return value && this.decode({ key: utf8(name), value });
       };
       let hasNewRecord = false;
@@ -230,7 +243,8 @@ export class RecordCatalog<Entry extends CatalogRecord> {
           if (record === undefined || this.#isInScope(record)) return record;
           throw new OperationError("EXISTS", `${this.#service.noun} ${name} already exists`);
         },
-        require: async (target) => this.#checkTarget(await read(target.name), target),
+        find: (target) => this.find(target, read),
+        require: async (target) => this.#checkFound(await this.find(target, read), target),
         reserve: async (limit) => {
           const { count, guard } = await this.#readCount(limit);
           guards.push(guard);
@@ -258,7 +272,8 @@ export class RecordCatalog<Entry extends CatalogRecord> {
       if (hasNewRecord) await this.#reserveInScope(transaction);
       const digest = digestSteps([...guards, ...changes]);
       if (!isProbe) changes.push(setAttribute(LAST_CHANGE_ATTRIBUTE, digest));
-      const steps = [...guards, ...changes, ...(isCreating ? [] : [ALLOW_WHEN_FULL])];
+      // A removal starts with catalog changes, so a full cluster refuses only new records.
+      const steps = [...guards, ...changes, ...(hasNewRecord ? [] : [ALLOW_WHEN_FULL])];
       if (this.#checks.checkResult(await this.commit({ steps, names, digest }), "MISMATCH"))
         return result;
     }
@@ -371,9 +386,8 @@ export class RecordCatalog<Entry extends CatalogRecord> {
     return this.#checks.omapEntriesOf(await this.operate([step]));
   }
 
-  #checkTarget(record: Entry | undefined, { name, id }: Target): Entry {
-    if (record !== undefined && (id === undefined || id === record.id) && this.#isInScope(record))
-      return record;
+  #checkFound(record: Entry | undefined, { name }: Target): Entry {
+    if (record !== undefined) return record;
     throw new OperationError("NOT_FOUND", `${this.#service.noun} ${name} does not exist`);
   }
 }

@@ -63,6 +63,8 @@ import {
   cloneVolume,
   createSnapshot,
   createVolume,
+  ensureSnapshot,
+  ensureVolume,
   flattenVolume,
   removeSnapshot,
   removeVolume,
@@ -188,10 +190,13 @@ function addVolumeChanges(routes: RouteContext): void {
       respond: (run) => volumes.change(run),
     });
   add("POST /v1/volumes", createVolume, 201);
+  add("PUT /v1/volumes/:volume", ensureVolume);
   add("PATCH /v1/volumes/:volume", resizeVolume);
   add("DELETE /v1/volumes/:volume", removeVolume, 202);
+  add("POST /v1/volumes/:volume/clones", cloneVolume, 201);
   add("POST /v1/volumes/:volume/flatten", flattenVolume, 202);
   add("POST /v1/volumes/:volume/snapshots", createSnapshot, 201);
+  add("PUT /v1/volumes/:volume/snapshots/:snapshot", ensureSnapshot);
   add("DELETE /v1/volumes/:volume/snapshots/:snapshot", removeSnapshot);
   add("POST /v1/volumes/:volume/snapshots/:snapshot/rollback", rollBackVolume);
   add("POST /v1/volumes/:volume/snapshots/:snapshot/clones", cloneVolume, 201);

@@ -7,7 +7,7 @@ import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import type { OperationContext } from "../operations/context.ts";
 import { openVolumes } from "../operations/volumes.ts";
 import type { VolumeDetail, VolumeEntry, VolumePage, VolumeUsage } from "../view/volume-schemas.ts";
-import { describeVolume, summarizeVolume } from "../view/volumes.ts";
+import { describeUsage, describeVolume, summarizeVolume } from "../view/volumes.ts";
 import { MAX_JOBS, VolumeWorkQueue } from "./volume-work.ts";
 
 const PAGE_SIZE = 50;
@@ -57,7 +57,7 @@ export class VolumeService {
       if (this.#measurements.size >= MAX_REQUESTS) throw tooMany(MAX_REQUESTS, "measurements");
       measurement = this.#measurementSlots
         .acquire()
-        .then(async () => (await this.#open()).measure(volume))
+        .then(async () => describeUsage(await this.#open(), volume))
         .finally(() => {
           this.#measurements.delete(key);
           this.#measurementSlots.release();
@@ -71,7 +71,10 @@ export class VolumeService {
   async admit<T>(operation: () => Promise<T>): Promise<T> {
     if (this.#isDraining) throw new OperationError("INTERRUPTED", "The daemon is shutting down.");
     if (this.#changes.size >= MAX_REQUESTS) throw tooMany(MAX_REQUESTS, "changes");
-    const running = operation();
+    const running = this.#open().then((volumes) => {
+      volumes.setWorkQueue((volume) => this.#work.add(volume));
+      return operation();
+    });
     this.#changes.add(running);
     return await running.finally(() => this.#changes.delete(running));
   }

@@ -32,7 +32,7 @@ export async function withVolumeSource<T>(
   }
 }
 
-/** Removes the temporary snapshots in the record, unless a user has cloned or attached them. */
+/** Removes the temporary snapshots in the record, unless a user has attached them. */
 export async function removeBackupSnapshots(
   volumes: Volumes,
   volume: VolumeRecord,
@@ -41,9 +41,8 @@ export async function removeBackupSnapshots(
   for (const { name } of volume.snapshots) {
     if (!isBackupSnapshot(name)) continue;
     try {
-      const { flattenFrom } = await volumes.removeSnapshot(volume.name, name);
-      // A flatten can take days, and the process that performs it also collects the garbage.
-      if (flattenFrom === undefined) await volumes.finishPendingWork(volume, signal && { signal });
+      await volumes.removeSnapshot(volume.name, name);
+      await volumes.finishPendingWork(volume, { signal, skipsFlatten: true });
     } catch (error) {
       if (!isOperationError(error, "NOT_FOUND") && !isOperationError(error, "BUSY")) throw error;
     }

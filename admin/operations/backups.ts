@@ -166,7 +166,7 @@ export const getBackupStatus = defineOperation({
     const volumes = [];
     for await (const { id, name, size, isRemoving } of (
       await openVolumes(context)
-    ).volumes.catalog.list()) {
+    ).volumes.catalog.listVisible()) {
       const isExcluded = plan?.excluded.includes(name) ?? false;
       if (!isRemoving) volumes.push({ name, size, isExcluded, ...outcomeOf(id) });
     }

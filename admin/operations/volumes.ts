@@ -7,20 +7,28 @@ import { BlockConnection } from "../../block/connect/connect.ts";
 import { importDiff } from "../../block/transfer/import-diff.ts";
 import { importImage } from "../../block/transfer/import-image.ts";
 import type { Input, TransferOptions } from "../../block/transfer/transfer.ts";
+import { checkClone } from "../../block/volume/clone.ts";
 import { BLOCK_SERVICE } from "../../block/volume/environment.ts";
 import {
   checkComplete,
   checkName,
   checkSize,
   DEFAULT_OBJECT_SIZE,
-  requireSnapshot,
+  formatSpec,
+  listVisibleSnapshots,
+  parseSpec,
   type VolumeRecord,
 } from "../../block/volume/record.ts";
 import { formatBytes, formatQuantity } from "../../cluster/base/format.ts";
-import { errorWithHint, usageError } from "../../cluster/base/operation-error.ts";
+import {
+  errorWithHint,
+  isOperationError,
+  OperationError,
+  usageError,
+} from "../../cluster/base/operation-error.ts";
 import { count, json, optionalFlag, text } from "../view/json-schema.ts";
 import { type OperationContext, openService, perSession } from "./context.ts";
-import { defineOperation } from "./operation.ts";
+import { defineOperation, runOperation } from "./operation.ts";
 import { guardPool, provisionerOf } from "./provisioners.ts";
 
 /** The OSDs check that a client credential may use the volume's pools. */
@@ -30,6 +38,12 @@ const allow = ["apiAdmin", "apiProvisioner", ...DATA_ROLES] as const;
 const name = json.string({ minLength: 1, maxLength: 128 });
 const size = json.integer({ minimum: 0, description: "In bytes, a multiple of 512." });
 const pool = json.optional(json.string({ description: "An existing pool for the data." }));
+const cloneSize = json.optional(
+  json.integer({
+    minimum: 0,
+    description: "In bytes. A clone has at least, and by default, its source's size.",
+  }),
+);
 const layout = { pool, objectSize: json.optional(count) };
 
 const openConnection = perSession((session) => openService(session, BlockConnection));
@@ -96,7 +110,8 @@ export const removeVolume = defineOperation({
   input: { volume: name },
   async run(context, { volume }) {
     const { confirm, signal } = context.caller;
-    const check = ({ snapshots: { length } }: VolumeRecord) => {
+    const check = (current: VolumeRecord) => {
+      const { length } = listVisibleSnapshots(current);
       const also = length > 0 ? ` and ${formatQuantity(length, "snapshot")}` : "";
       confirm?.(`removing volume ${volume} deletes its data${also}`);
     };
@@ -144,18 +159,82 @@ export const rollBackVolume = defineOperation({
 
 export const cloneVolume = defineOperation({
   name: "volume.clone",
-  summary: "Clone a snapshot",
+  summary: "Clone a volume or one of its snapshots",
   allow,
-  input: { volume: name, snapshot: name, name, pool },
-  async run(context, { volume, snapshot, name, pool }) {
+  input: { volume: name, snapshot: json.optional(name), name, pool, size: cloneSize },
+  async run(context, { volume, snapshot, name, size, ...input }) {
     const { volumes } = await openVolumes(context);
-    if (pool === undefined) return await volumes.clone(volume, snapshot, name);
+    const source = await volumes.catalog.require({ name: volume });
     // An invalid request must not tag the pool.
-    checkName("volume", name);
-    requireSnapshot(await volumes.catalog.require({ name: volume }), snapshot);
-    return await volumes.clone(volume, snapshot, name, await preparePool(context, pool));
+    checkClone(source, { source: { name: volume, snapshot }, name, size });
+    const pool = input.pool === undefined ? undefined : await preparePool(context, input.pool);
+    return await volumes.clone(source, snapshot, name, {
+      size,
+      pool,
+      signal: context.caller.signal,
+    });
   },
-  audit: ({ volume, snapshot, name }) => `cloned ${volume}@${snapshot} to volume ${name}`,
+  audit: ({ volume, snapshot, name }) =>
+    `cloned ${formatSpec({ name: volume, snapshot })} to volume ${name}`,
+});
+
+export const ensureVolume = defineOperation({
+  name: "volume.ensure",
+  summary: "Create or clone a volume, unless it exists with this owner, source and size",
+  allow,
+  input: {
+    volume: name,
+    size: cloneSize,
+    pool,
+    source: json.optional(json.string({ description: "VOLUME or VOLUME@SNAPSHOT to clone." })),
+  },
+  async run(context, { volume: name, size, pool, source }) {
+    const { catalog } = (await openVolumes(context)).volumes;
+    const find = async () => {
+      const found = await catalog.find({ name });
+      if (found === undefined || found.isRemoving) return undefined;
+      const isSame =
+        found.owner === catalog.owner &&
+        found.origin === source &&
+        found.size === (size ?? found.size);
+      if (isSame && found.transfer === undefined) return found;
+      throw new OperationError(
+        "EXISTS",
+        `volume ${name} already exists with another owner, source or size`,
+      );
+    };
+    if (source !== undefined) {
+      const { name: volume, snapshot } = parseSpec(source);
+      return await findOrCreate(find, () =>
+        runOperation(context, cloneVolume, { volume, snapshot, name, size, pool }),
+      );
+    }
+    if (size === undefined) throw usageError(`volume ${name} needs a size or a source`);
+    return await findOrCreate(find, () =>
+      runOperation(context, createVolume, { name, size, pool }),
+    );
+  },
+  // The nested operation records the change, if there is one.
+  audit: () => undefined,
+});
+
+export const ensureSnapshot = defineOperation({
+  name: "volume.snapshot.ensure",
+  summary: "Take a snapshot, unless it exists",
+  allow,
+  input: { volume: name, snapshot: name },
+  async run(context, { volume, snapshot }) {
+    const { catalog } = (await openVolumes(context)).volumes;
+    const find = async () => {
+      const found = await catalog.require({ name: volume });
+      return listVisibleSnapshots(found).some(({ name }) => name === snapshot) ? found : undefined;
+    };
+    return await findOrCreate(find, () =>
+      runOperation(context, createSnapshot, { volume, name: snapshot }),
+    );
+  },
+  // The nested operation records the change, if there is one.
+  audit: () => undefined,
 });
 
 export const flattenVolume = defineOperation({
@@ -210,6 +289,22 @@ export const importVolumeDiff = defineOperation({
   },
   audit: ({ name }) => `applied a diff to volume ${name}`,
 });
+
+/** Looks again after a conflict, because a retry can race with the request that it repeats. */
+async function findOrCreate(
+  find: () => Promise<VolumeRecord | undefined>,
+  create: () => Promise<VolumeRecord>,
+): Promise<VolumeRecord> {
+  const existing = await find();
+  if (existing !== undefined) return existing;
+  try {
+    return await create();
+  } catch (error) {
+    const created = isOperationError(error, "EXISTS") ? await find() : undefined;
+    if (created === undefined) throw error;
+    return created;
+  }
+}
 
 async function preparePool(context: OperationContext, pool: string | undefined) {
   return await (await openVolumes(context)).ensurePools(context.caller.author, pool);

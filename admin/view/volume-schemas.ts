@@ -10,7 +10,14 @@ const entry = json.object({
   /** The name of the data pool, or its ID if it was deleted. */
   pool: text,
   createdMs: timeMs,
-  parent: json.optional(json.string({ description: "For a clone, NAME@SNAPSHOT." })),
+  parent: json.optional(
+    json.string({
+      description: "The VOLUME or VOLUME@SNAPSHOT whose data it shares, even if removed.",
+    }),
+  ),
+  origin: json.optional(
+    json.string({ description: "The source it was cloned from. Never changes." }),
+  ),
   snapshotCount: count,
   /** "importing" also covers an interrupted import. Attached snapshots do not count. */
   state: json.enum(["available", "attached", "importing", "removing"]),
@@ -36,6 +43,7 @@ export const volumeDetail = json.object({
   ...entry.properties,
   id: text,
   objectSize: count,
+  isParentRemoved: json.boolean(),
   /** Oldest first. */
   snapshots: json.array(
     json.object({ name: text, size: count, createdMs: timeMs, clones: json.array(text) }),
@@ -63,6 +71,10 @@ export const iscsiAccess = json.object({
 export const volumeUsage = json.object(
   {
     totalBytes: count,
+    retainedBytes: json.integer({ description: "The part of the total that only clones need." }),
+    removedAncestors: json.array(json.object({ name: text, totalBytes: count }), {
+      description: "Removed volumes whose data is kept for this clone, and possibly for others.",
+    }),
     views: json.array(
       json.object({ snapshot: json.optional(text), referencedBytes: count, exclusiveBytes: count }),
       { description: "One entry per snapshot, followed by one for the volume itself." },

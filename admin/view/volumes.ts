@@ -2,9 +2,19 @@
 import type { Catalog } from "../../block/volume/catalog.ts";
 import { targetNameOf } from "../../block/volume/initiators.ts";
 import { progressOf } from "../../block/volume/maintenance.ts";
-import { findActivePath, formatSpec, type VolumeRecord } from "../../block/volume/record.ts";
+import {
+  findActivePath,
+  formatSpec,
+  isHidden,
+  isRemoved,
+  listVisibleSnapshots,
+  type Parent,
+  type VolumeRecord,
+  visibleNameOf,
+} from "../../block/volume/record.ts";
+import type { Volumes } from "../../block/volume/volumes.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
-import type { VolumeDetail, VolumeEntry } from "./volume-schemas.ts";
+import type { VolumeDetail, VolumeEntry, VolumeUsage } from "./volume-schemas.ts";
 
 /** The fields that only the admin API returns. */
 type ApiField = "attachedBy" | "isPaused" | "workError" | "urls";
@@ -12,15 +22,16 @@ export type VolumeSummary = Omit<VolumeEntry, ApiField>;
 export type VolumeDetails = Omit<VolumeDetail, ApiField>;
 
 export function summarizeVolume(volume: VolumeRecord, map: OsdMap): VolumeSummary {
-  const { name, size, pool, createdMs, parent, snapshots } = volume;
+  const { size, pool, createdMs, parent, origin } = volume;
   return {
-    name,
+    name: visibleNameOf(volume),
     owner: volume.owner,
     size,
     pool: map.poolSettings.get(pool)?.name ?? `${pool}`,
     createdMs,
-    parent: parent && formatSpec(parent),
-    snapshotCount: snapshots.length,
+    parent: parent && formatParent(parent),
+    origin,
+    snapshotCount: listVisibleSnapshots(volume).length,
     state: stateOf(volume),
     pendingWork: progressOf(volume),
   };
@@ -28,19 +39,21 @@ export function summarizeVolume(volume: VolumeRecord, map: OsdMap): VolumeSummar
 
 /** Scans the catalog if the volume has clones. */
 export async function describeVolume(
-  catalog: Pick<Catalog, "list">,
+  catalog: Pick<Catalog, "listVisible" | "find">,
   volume: VolumeRecord,
   map: OsdMap,
 ): Promise<VolumeDetails> {
-  const { id, objectSize, snapshots, lock, grants } = volume;
+  const { id, objectSize, lock, grants } = volume;
+  const snapshots = listVisibleSnapshots(volume);
   const clones = new Map(snapshots.map(({ layer }) => [layer, [] as string[]]));
   if (snapshots.some(({ cloneCount }) => cloneCount > 0))
-    for await (const { name, parent } of catalog.list())
+    for await (const { name, parent } of catalog.listVisible())
       if (parent?.id === id) clones.get(parent.layer)?.push(name);
   return {
     ...summarizeVolume(volume, map),
     id,
     objectSize,
+    isParentRemoved: volume.parent !== undefined && (await isParentRemoved(catalog, volume.parent)),
     snapshots: snapshots.map(({ name, size, createdMs, layer }) => {
       return { name, size, createdMs, clones: clones.get(layer) ?? [] };
     }),
@@ -56,8 +69,30 @@ export async function describeVolume(
   };
 }
 
+export async function describeUsage(volumes: Volumes, volume: VolumeRecord): Promise<VolumeUsage> {
+  const removedAncestors: VolumeUsage["removedAncestors"][number][] = [];
+  for (const ancestor of (await volumes.catalog.readChain(volume)).filter(isHidden)) {
+    const { totalBytes } = await volumes.measure(ancestor);
+    removedAncestors.push({ name: visibleNameOf(ancestor), totalBytes });
+  }
+  return { ...(await volumes.measure(volume)), removedAncestors };
+}
+
+function formatParent(parent: Parent): string {
+  const snapshot = isHidden({ name: parent.snapshot }) ? undefined : parent.snapshot;
+  return formatSpec({ name: visibleNameOf(parent), snapshot });
+}
+
+async function isParentRemoved(catalog: Pick<Catalog, "find">, parent: Parent): Promise<boolean> {
+  const volume = await catalog.find(parent);
+  if (volume === undefined || isRemoved(volume)) return true;
+  return !volume.snapshots.some(
+    ({ name, layer }) => layer === parent.layer && name === parent.snapshot,
+  );
+}
+
 function stateOf(volume: VolumeRecord): VolumeSummary["state"] {
-  if (volume.isRemoving) return "removing";
+  if (isRemoved(volume)) return "removing";
   if (volume.transfer !== undefined) return "importing";
   const isAttached = volume.attachments.some(({ snapshot }) => snapshot === undefined);
   return isAttached ? "attached" : "available";

@@ -24,7 +24,7 @@ import {
   ObjectMap,
   PAGE_OBJECTS,
 } from "../volume/object-map.ts";
-import type { VolumeRecord } from "../volume/record.ts";
+import { isRemoved, listVisibleSnapshots, type VolumeRecord } from "../volume/record.ts";
 import { type Lineage, ResolvedPage, readLineage } from "../volume/resolver.ts";
 
 /**
@@ -55,7 +55,7 @@ export class RangeCheck {
   /** The volume's own pages that are missing. */
   readonly missingPages = new Set<number>();
   readonly #context: CheckContext;
-  readonly #catalog: Pick<Catalog, "read" | "require">;
+  readonly #catalog: Pick<Catalog, "find" | "require">;
   readonly #subject: Subject;
   #volume: VolumeRecord;
   #ancestors: Lineage = [];
@@ -64,7 +64,7 @@ export class RangeCheck {
 
   constructor(
     context: CheckContext,
-    catalog: Pick<Catalog, "read" | "require">,
+    catalog: Pick<Catalog, "find" | "require">,
     volume: VolumeRecord,
   ) {
     this.#context = context;
@@ -201,10 +201,14 @@ export class RangeCheck {
     return this.#context.isSelected?.(pool, object) ?? false;
   }
 
+  /** Omits hidden views. Their clones report the damage that they can see. */
   #listViews() {
-    const { snapshots, layer, size, isRemoving } = this.#volume;
-    const frozen = snapshots.map((each) => ({ snapshot: each.name, ...each }));
-    return isRemoving ? [] : [{ snapshot: undefined, layer, size }, ...frozen];
+    const { layer, size } = this.#volume;
+    const frozen = listVisibleSnapshots(this.#volume).map((each) => ({
+      snapshot: each.name,
+      ...each,
+    }));
+    return isRemoved(this.#volume) ? [] : [{ snapshot: undefined, layer, size }, ...frozen];
   }
 
   #addPage(number: number, problem: Problem): void {

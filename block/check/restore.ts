@@ -13,7 +13,6 @@ import { Catalog } from "../volume/catalog.ts";
 import type { BlockEnvironment } from "../volume/environment.ts";
 import { RESTORED_LAYER_GAP } from "../volume/layers.ts";
 import { EVICT_MS } from "../volume/lock.ts";
-import { countClones } from "../volume/maintenance.ts";
 import {
   CONCURRENCY,
   listPageNumbers,
@@ -25,11 +24,14 @@ import {
   createRecord,
   DEFAULT_OBJECT_SIZE,
   FIRST_LAYER,
+  isUnusedSnapshot,
   MAX_BRANCHES,
   MAX_STORED_SNAPSHOTS,
+  type Parent,
   restartPendingWork,
   type VolumeRecord,
 } from "../volume/record.ts";
+import { countClones } from "../volume/snapshots.ts";
 import { listVolumeObjects, rebuildPages, SurvivorSearch } from "./rebuild.ts";
 
 /** A summary of the objects that carry one volume's ID. */
@@ -68,7 +70,7 @@ export async function isCatalogStale(
 
 /** Returns the best record of each volume, given those of the backup and the catalog. Changes nothing. */
 export async function planRecords(
-  { clock }: BlockEnvironment,
+  { clock, newId }: BlockEnvironment,
   context: CheckContext,
   pools: readonly PoolId[],
   candidates: VolumeRecord[],
@@ -87,6 +89,7 @@ export async function planRecords(
   const ranked = [...records.values()].sort((left, right) => rank(left) - rank(right));
   for (const volume of renameDuplicates(ranked)) records.set(volume.id, volume);
   relinkClones(records);
+  replaceLostClones(records, newId);
   return [...records.values()].map((volume) => {
     const footprint = footprints.get(volume.id);
     return footprint ? coverObjects(volume, footprint) : volume;
@@ -227,10 +230,29 @@ function relinkClones(records: Records): void {
   }
 }
 
+/**
+ * A clone that was never written has no objects, and is lost if it is newer than the backup. Each
+ * hidden snapshot without clones gets a new one, so that it is not collected (invariant B14).
+ */
+function replaceLostClones(records: Records, newId: () => string): void {
+  for (let volume of [...records.values()])
+    for (const { name, layer, size, createdMs } of volume.snapshots.filter(isUnusedSnapshot)) {
+      const { pool, objectSize } = volume;
+      const id = newId();
+      const clone = createRecord(
+        { name: recoveredName(id), id, pool, objectSize, size },
+        createdMs,
+      );
+      const parent = { name: volume.name, id: volume.id, snapshot: name, layer };
+      volume = countClones(volume, layer, 1);
+      records.set(volume.id, volume).set(id, { ...clone, parent });
+    }
+}
+
 /** Adds a clone's snapshot to a record that predates it. Returns undefined if it was removed. */
 function withSnapshot(
   volume: VolumeRecord,
-  { snapshot, layer }: NonNullable<VolumeRecord["parent"]>,
+  { snapshot, layer }: Parent,
   { createdMs }: VolumeRecord,
 ): VolumeRecord | undefined {
   const { snapshots, size } = volume;

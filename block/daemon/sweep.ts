@@ -1,6 +1,7 @@
 /**
  * Resumes flattening and garbage collection that a crashed or cancelled command has left undone. Also
  * removes the attachments of crashed processes, and upgrades the volumes of earlier builds.
+ * It frees the former parent of a clone as soon as this server has flattened that clone.
  *
  * Every new holder of a volume's lock continues that work, so the sweep skips a volume whose lock
  * or saved progress has changed since its previous visit. It interrupts only a stalled holder.
@@ -12,7 +13,13 @@ import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import { isOperationError } from "../../cluster/base/operation-error.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
-import { hasPendingWork, type VolumeRecord, type VolumeRef } from "../volume/record.ts";
+import type { WorkOptions } from "../volume/pending-work.ts";
+import {
+  hasPendingWork,
+  isUnusedSnapshot,
+  type VolumeRecord,
+  type VolumeRef,
+} from "../volume/record.ts";
 import type { Volumes } from "../volume/volumes.ts";
 
 export const SWEEP_INTERVAL_MS = 60_000;
@@ -35,17 +42,22 @@ export class PendingWorkSweep {
   #cursor = "";
   #timer: Timer;
   #working: Promise<unknown> | undefined;
+  /** Has at most one waiting entry per attached clone. */
+  #queue = Promise.resolve();
 
   constructor(options: SweepOptions) {
     this.#options = options;
     this.#timer = this.#schedule();
+    options.volumes.setWorkQueue((volume) => {
+      this.#queue = this.#queue.then(() => this.#finish(volume, { skipsFlatten: true }));
+    });
   }
 
   /** Waits for the current step of any work, and for the release of its lock. */
   async stop(): Promise<void> {
     this.#end.abort();
     this.#timer.cancel();
-    await this.#working;
+    await Promise.all([this.#working, this.#queue]);
   }
 
   #schedule(): Timer {
@@ -57,6 +69,7 @@ export class PendingWorkSweep {
   }
 
   async #sweep(): Promise<void> {
+    const { log } = this.#options;
     const { catalog } = this.#options.volumes;
     const [previous, current] = [this.#previous, this.#current];
     const page = await this.#readNextPage();
@@ -69,9 +82,10 @@ export class PendingWorkSweep {
       current.set(id, activity);
       if (previous.get(id) !== activity) continue;
       // The listing is stale if the work on an earlier volume took long.
-      const latest = await catalog.read(name);
+      const latest = await catalog.find(volume);
       if (latest === undefined || activityOf(latest) !== activity) continue;
       this.#end.signal.throwIfAborted();
+      log.info(`resuming the pending work of volume ${name}`);
       this.#working = this.#finish({ name, id });
       await this.#working;
     }
@@ -101,20 +115,18 @@ export class PendingWorkSweep {
   }
 
   /** Acquiring the lock upgrades the volume. The parent of a clone may never be locked otherwise. */
-  async #upgrade({ name }: VolumeRef): Promise<void> {
+  async #upgrade({ name, id }: VolumeRef): Promise<void> {
     const { signal } = this.#end;
     signal.throwIfAborted();
     this.#working = this.#options.volumes
-      .changeLocked({ name, signal }, (volume) => (volume.pages ? volume : { ...volume }))
+      .changeLocked({ name, id, signal }, (volume) => (volume.pages ? volume : { ...volume }))
       .catch((error: unknown) => this.#report(`upgrade volume ${name}`, error));
     await this.#working;
   }
 
-  async #finish(volume: VolumeRef): Promise<void> {
-    const { volumes, log } = this.#options;
-    log.info(`resuming the pending work of volume ${volume.name}`);
-    await volumes
-      .finishPendingWork(volume, { signal: this.#end.signal })
+  async #finish(volume: VolumeRef, options?: WorkOptions): Promise<void> {
+    await this.#options.volumes
+      .finishPendingWork(volume, { signal: this.#end.signal, ...options })
       .catch((error: unknown) => this.#report(`finish the work of volume ${volume.name}`, error));
   }
 
@@ -124,6 +136,8 @@ export class PendingWorkSweep {
 }
 
 /** A holder without a waiter sends no heartbeats, so only its saved progress shows that it works. */
-function activityOf({ lockSequence, collectFrom, flattenFrom }: VolumeRecord): string {
+function activityOf({ lockSequence, collectFrom, flattenFrom, snapshots }: VolumeRecord): string {
+  // Servers do not drop snapshots, however often the lock changes hands.
+  if (snapshots.some(isUnusedSnapshot)) return "unused snapshots";
   return `${lockSequence} ${collectFrom} ${flattenFrom}`;
 }

@@ -91,7 +91,7 @@ export class Discovery {
     this.#next = undefined;
     const startedAtMs = clock.nowMs();
     try {
-      for await (const volume of this.#catalog.list()) {
+      for await (const volume of this.#catalog.listVisible()) {
         if (volume.isRemoving) continue;
         for (const initiator of volume.initiators?.keys() ?? []) {
           const targets = listings.get(initiator);

@@ -166,7 +166,7 @@ export class IscsiServer {
 
   async #find(targetName: string): Promise<VolumeRecord | undefined> {
     const ref = parseTargetName(targetName);
-    const volume = ref && (await this.#options.volumes.catalog.read(ref.name));
+    const volume = ref && (await this.#options.volumes.catalog.find({ name: ref.name }));
     return volume?.id === ref?.id && !volume?.isRemoving ? volume : undefined;
   }
 

@@ -14,6 +14,7 @@ import type { Attachment } from "../volume/attachment.ts";
 import {
   checkComplete,
   formatSpec,
+  listVisibleSnapshots,
   parseSpec,
   requireSnapshot,
   sizeOf,
@@ -132,9 +133,10 @@ export class Exports {
     try {
       const names: string[] = [];
       signal.throwIfAborted();
-      for await (const volume of this.#volumes.catalog.list(after)) {
-        const { name, snapshots, isRemoving, transfer } = volume;
+      for await (const volume of this.#volumes.catalog.listVisible(after)) {
+        const { name, isRemoving, transfer } = volume;
         if (accessOf(volume, client) === undefined || isRemoving || transfer) continue;
+        const snapshots = listVisibleSnapshots(volume);
         names.push(name, ...snapshots.map((each) => formatSpec({ name, snapshot: each.name })));
         if (names.length >= LIST_PAGE_SIZE) return { names, last: name };
       }

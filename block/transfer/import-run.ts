@@ -9,7 +9,8 @@ import { waitForAll } from "../../cluster/base/concurrency.ts";
 import { isOperationError, OperationError } from "../../cluster/base/operation-error.ts";
 import type { Attachment } from "../volume/attachment.ts";
 import { checkNotRemoving, maxSizeFor, type VolumeRecord } from "../volume/record.ts";
-import { addSnapshot, type Volumes } from "../volume/volumes.ts";
+import { addSnapshot } from "../volume/snapshots.ts";
+import type { Volumes } from "../volume/volumes.ts";
 import { type Extent, type Input, MAX_IN_FLIGHT, type TransferOptions } from "./transfer.ts";
 
 const CHECKPOINT_MS = 1_000;

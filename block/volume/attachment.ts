@@ -354,6 +354,7 @@ export class Attachment {
     const maintenance = runMaintenance({
       clock,
       cache: this.#context.cache,
+      onParentReleased: this.#context.queueWork,
       shouldStop,
       ...tenure,
     }).catch((error: unknown) => {

@@ -7,7 +7,7 @@
  * Layers are never merged: deleting a snapshot only turns the versions that no remaining view sees
  * into garbage.
  */
-import type { Branch, VolumeRecord } from "./record.ts";
+import { type Branch, isHidden, type VolumeRecord } from "./record.ts";
 
 /** Holds the objects that flattening copies from the parent. It lies beneath every other layer. */
 export const BASE_LAYER = 0;
@@ -25,6 +25,7 @@ export interface View {
   /** Inclusive ranges of layers, newest first. */
   readonly ranges: readonly (readonly [first: number, last: number])[];
   readonly objectCount: number;
+  readonly size: number;
 }
 
 /** Returns the view from a snapshot, or by default from the volume itself. */
@@ -40,13 +41,14 @@ export function viewOf(
     last = branch.base;
   }
   ranges.push([BASE_LAYER, last]);
-  return { ranges, objectCount: Math.ceil(size / volume.objectSize) };
+  return { ranges, objectCount: Math.ceil(size / volume.objectSize), size };
 }
 
-/** Returns the views of the snapshots, followed by that of the volume. */
+/** Returns the views of the snapshots, followed by that of the volume unless it is hidden. */
 export function listViews(volume: VolumeRecord): View[] {
   if (volume.isRemoving) return [];
-  return [...volume.snapshots, volume].map((top) => viewOf(volume, top));
+  const tops = isHidden(volume) ? volume.snapshots : [...volume.snapshots, volume];
+  return tops.map((top) => viewOf(volume, top));
 }
 
 /** Returns the version that the view sees. `versions` must be in ascending order of layer. */

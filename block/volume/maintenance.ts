@@ -14,8 +14,9 @@ import { BASE_LAYER, findGarbage, findVisible, pruneBranches } from "./layers.ts
 import type { VolumeLock } from "./lock.ts";
 import { CONCURRENCY, type MapPage, type ObjectId, PAGE_OBJECTS, pageOf } from "./object-map.ts";
 import { VolumeReader } from "./reader.ts";
-import type { VolumeRecord } from "./record.ts";
+import { isUnusedSnapshot, type VolumeRecord, type VolumeRef } from "./record.ts";
 import type { PageCache } from "./resolver.ts";
+import { countClones } from "./snapshots.ts";
 import type { VolumeWriter } from "./writer.ts";
 
 const CHECKPOINT_MS = 1_000;
@@ -37,6 +38,9 @@ export interface MaintenanceOptions {
   readonly writer: VolumeWriter;
   /** Checked between steps. */
   readonly shouldStop: () => boolean;
+  readonly skipsFlatten?: boolean | undefined;
+  /** Called after a flatten with the former parent, which may now have garbage. */
+  readonly onParentReleased?: ((parent: VolumeRef) => void) | undefined;
   readonly onProgress?: ((progress: Progress) => void) | undefined;
 }
 
@@ -45,7 +49,9 @@ export function progressOf({
   flattenFrom,
   collectFrom,
   objectSpan,
+  snapshots,
 }: VolumeRecord): Progress | undefined {
+  if (snapshots.some(isUnusedSnapshot)) return { task: "collect", fraction: 0 };
   if (collectFrom !== undefined) return { task: "collect", fraction: collectFrom / objectSpan };
   return flattenFrom === undefined
     ? undefined
@@ -55,7 +61,7 @@ export function progressOf({
 /** Performs the volume's pending work, until it is done or `shouldStop` returns true. */
 export async function runMaintenance(options: MaintenanceOptions): Promise<void> {
   const { lock, writer } = options;
-  const { collectFrom, flattenFrom, isRemoving } = writer.volume;
+  const { collectFrom, flattenFrom, isRemoving, parent } = writer.volume;
   const finish = (
     commit: (transaction: VolumeTransaction, volume: VolumeRecord) => Promise<void>,
   ) =>
@@ -75,12 +81,13 @@ export async function runMaintenance(options: MaintenanceOptions): Promise<void>
         transaction.put({ ...volume, collectFrom: undefined, branches: pruneBranches(volume) });
     });
   }
-  if (flattenFrom === undefined) return;
+  if (flattenFrom === undefined || options.skipsFlatten) return;
   if (!(await runSteps(options, "flatten", flatten(options, flattenFrom)))) return;
   await finish(async (transaction, volume) => {
     await releaseParent(transaction, volume);
     transaction.put({ ...volume, flattenFrom: undefined, parent: undefined });
   });
+  if (parent !== undefined) options.onParentReleased?.(parent);
 }
 
 /** `steps` yields the object index at which the task would resume. Returns true if it finished. */
@@ -180,14 +187,7 @@ async function releaseParent(
 ): Promise<void> {
   if (parent === undefined) return;
   // A restored catalog may lack the parent.
-  const origin = await transaction.read(parent.name);
-  if (origin?.id === parent.id && !origin.isRemoving)
+  const origin = await transaction.find(parent);
+  if (origin !== undefined && !origin.isRemoving)
     transaction.put(countClones(origin, parent.layer, -1));
-}
-
-export function countClones(volume: VolumeRecord, layer: number, change: 1 | -1): VolumeRecord {
-  const snapshots = volume.snapshots.map((each) =>
-    each.layer === layer ? { ...each, cloneCount: each.cloneCount + change } : each,
-  );
-  return { ...volume, snapshots };
 }

@@ -18,6 +18,7 @@ import { isClusterError } from "../../cluster/base/error.ts";
 import { MAX_OMAP_ENTRIES, type ObjectStep, type OmapEntry } from "../../cluster/message/osd-op.ts";
 import { decode, encode } from "../../cluster/wire/codec.ts";
 import {
+  type BlockEnvironment,
   checkResult,
   MissingObjectError,
   type ObjectClient,
@@ -199,6 +200,16 @@ export class ObjectMap {
   protected operate(number: number, steps: readonly ObjectStep[]) {
     return this.client.operate(this.pageAddress(number), [...REQUIRE_OBJECT, ...steps]);
   }
+}
+
+/** Never throws: the copy only helps a restore from an older backup of the catalog. */
+export async function saveRecordCopy(
+  { client, log }: BlockEnvironment,
+  volume: VolumeRecord,
+): Promise<void> {
+  await new ObjectMap(client, volume).saveRecord(volume).catch((error: unknown) => {
+    log.debug("cannot copy the record to the object map", { volume: volume.name, error });
+  });
 }
 
 export function ignoreDeletedPool(error: unknown): void {

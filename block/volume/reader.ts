@@ -7,7 +7,7 @@ import { forEachConcurrently, waitForAll } from "../../cluster/base/concurrency.
 import { Latch, Semaphore } from "../../cluster/base/waiters.ts";
 import { checkResult, MissingObjectError, type ObjectClient } from "./environment.ts";
 import { batchPages, PAGE_OBJECTS, pageOf } from "./object-map.ts";
-import { type ReadContext, Resolver, type ViewRef } from "./resolver.ts";
+import { type ReadContext, type ResolvedPage, Resolver, type ViewRef } from "./resolver.ts";
 
 /** Objects in flight per request. With small objects, one request could overload the client. */
 const MAX_OBJECTS_IN_FLIGHT = 32;
@@ -103,10 +103,11 @@ export class VolumeReader {
    */
   async readLocked(range: ObjectRange): Promise<Uint8Array> {
     for (let missing: string | undefined; ; ) {
-      const address = (await this.resolver.page(pageOf(range.index))).addressOf(range.index);
+      const page = await this.resolver.page(pageOf(range.index));
+      const address = page.addressOf(range.index);
       if (address !== undefined && address.object === missing)
         throw new MissingObjectError(address);
-      const data = await this.#readAt(address, range);
+      const data = await this.#readAt(page, range);
       if (data !== undefined) return data;
       missing = address?.object;
       this.resolver.invalidate(range.index);
@@ -115,14 +116,16 @@ export class VolumeReader {
 
   async #readObject(range: ObjectRange): Promise<Uint8Array> {
     const { index } = range;
-    const address = (await this.resolver.page(pageOf(index))).addressOf(index);
-    const data = await this.#readAt(address, range);
+    const data = await this.#readAt(await this.resolver.page(pageOf(index)), range);
     return data ?? (await this.locks.run(index, () => this.readLocked(range)));
   }
 
   /** Returns undefined if the object has been deleted. */
-  async #readAt(address: ObjectAddress | undefined, { offset, length }: ByteRange) {
-    if (address === undefined) return EMPTY_BYTES;
+  async #readAt(page: ResolvedPage, range: ObjectRange) {
+    const { index, offset } = range;
+    const address = page.addressOf(index);
+    const length = Math.min(range.length, page.endOf(index) - index * this.objectSize - offset);
+    if (address === undefined || length <= 0) return EMPTY_BYTES;
     const result = await this.#client.operate(address, [{ type: "read", offset, length }]);
     return checkResult(result, "NOT_FOUND")?.data;
   }

@@ -32,7 +32,9 @@ export const MAX_OBJECTS = 2 ** 24;
 export const FIRST_LAYER = 1;
 export const MAX_SNAPSHOTS = 256;
 /** Has room for the snapshots of backups, which do not count towards MAX_SNAPSHOTS. */
-export const MAX_STORED_SNAPSHOTS = MAX_SNAPSHOTS + 4;
+export const MAX_VISIBLE_SNAPSHOTS = MAX_SNAPSHOTS + 4;
+/** Includes hidden snapshots, which flattening keeps well below this limit (invariant B15). */
+export const MAX_STORED_SNAPSHOTS = 1_024;
 export const MAX_BRANCHES = 1_024;
 export const MAX_ATTACHMENTS = 128;
 export const MAX_GRANTS = 128;
@@ -145,6 +147,7 @@ export const volumeRecord = extendedRecord(
 );
 export type VolumeRecord = TypeOf<typeof volumeRecord>;
 export type VolumeRef = Pick<VolumeRecord, "name" | "id">;
+export type Parent = NonNullable<VolumeRecord["parent"]>;
 
 /** A volume, or one of its snapshots: `NAME` or `NAME@SNAPSHOT`. */
 export interface VolumeSpec {
@@ -187,9 +190,43 @@ export function isBackupSnapshot(name: string): boolean {
   return /^kelp-backup-\d+\.tmp$/.test(name);
 }
 
+/**
+ * Whether a volume or snapshot exists only for its clones (see removal.ts). Its name then starts
+ * with a dot, which `checkName` refuses.
+ */
+export function isHidden({ name }: { readonly name: string }): boolean {
+  return name.startsWith(".");
+}
+
+/** Derives from a reference to the volume, so that hiding it does not have to update its clones. */
+export function hiddenNameOf(volume: VolumeRef): string {
+  return isHidden(volume) ? volume.name : `.${volume.name}.${volume.id}`;
+}
+
+/** Returns the name under which users know, or knew, the volume. */
+export function visibleNameOf(volume: VolumeRef): string {
+  return isHidden(volume) ? volume.name.slice(1, -volume.id.length - 1) : volume.name;
+}
+
+export function hiddenSnapshotName(layer: number): string {
+  return `.${layer}`;
+}
+
+export function isRemoved(volume: VolumeRecord): boolean {
+  return volume.isRemoving || isHidden(volume);
+}
+
+export function isUnusedSnapshot(snapshot: Snapshot): boolean {
+  return isHidden(snapshot) && snapshot.cloneCount === 0;
+}
+
+export function listVisibleSnapshots({ snapshots }: VolumeRecord): Snapshot[] {
+  return snapshots.filter((each) => !isHidden(each));
+}
+
 export function requireSnapshot(volume: VolumeRecord, name: string): Snapshot {
   const found = volume.snapshots.find((each) => each.name === name);
-  if (found !== undefined) return found;
+  if (found !== undefined && !isHidden(found)) return found;
   throw new OperationError("NOT_FOUND", `snapshot ${volume.name}@${name} does not exist`);
 }
 
@@ -237,16 +274,13 @@ export function restartPendingWork(volume: VolumeRecord): VolumeRecord {
   };
 }
 
-export function hasPendingWork({ collectFrom, flattenFrom }: VolumeRecord): boolean {
-  return collectFrom !== undefined || flattenFrom !== undefined;
+export function hasPendingWork({ collectFrom, flattenFrom, snapshots }: VolumeRecord): boolean {
+  return collectFrom !== undefined || flattenFrom !== undefined || snapshots.some(isUnusedSnapshot);
 }
 
-export function checkNotRemoving({ name, isRemoving }: VolumeRecord): void {
-  if (isRemoving)
-    throw new OperationError(
-      "BUSY",
-      `volume ${name} is being removed; to finish, run kelp volume rm ${name}`,
-    );
+export function checkNotRemoving(volume: VolumeRecord): void {
+  if (isRemoved(volume))
+    throw new OperationError("NOT_FOUND", `volume ${visibleNameOf(volume)} is being removed`);
 }
 
 /** Throws if the volume is being removed or imported. */

@@ -10,7 +10,13 @@ import type { Catalog } from "./catalog.ts";
 import { MissingObjectError, type ObjectClient } from "./environment.ts";
 import { findVisible, type Version, type View, viewOf } from "./layers.ts";
 import { MAX_PAGES, type MapPage, ObjectMap, PAGE_OBJECTS, pageOf } from "./object-map.ts";
-import { MAX_LINEAGE, MAX_OBJECTS, type VolumeRecord, type VolumeRef } from "./record.ts";
+import {
+  MAX_LINEAGE,
+  MAX_OBJECTS,
+  MAX_VOLUME_SIZE,
+  type VolumeRecord,
+  type VolumeRef,
+} from "./record.ts";
 
 /** A cached page takes about 5 KiB and, with the default object size, covers 1 GiB. */
 const MAX_CACHED_PAGES = 8_192;
@@ -63,6 +69,18 @@ export class ResolvedPage {
     if (depth === HOLE) return undefined;
     const layer = this.#layers[slot] as number;
     return this.#lineage[depth - OWN_DEPTH]?.map.dataAddress({ index, layer });
+  }
+
+  /**
+   * Returns the volume offset at which the object's valid data ends. A shrink leaves old bytes in
+   * the last object of a snapshot, which a larger clone must not see.
+   */
+  endOf(index: number): number {
+    const depth = this.#depths[index % PAGE_OBJECTS] as number;
+    let end = MAX_VOLUME_SIZE;
+    for (let position = 0; position < depth; position++)
+      end = Math.min(end, this.#lineage[position]?.view.size ?? end);
+    return end;
   }
 
   set(index: number, { layer, hasData }: Version, depth = OWN_DEPTH): void {
@@ -154,20 +172,20 @@ export class Resolver {
 }
 
 export async function readLineage(
-  context: Pick<ReadContext, "client"> & { readonly catalog: Pick<Catalog, "read"> },
+  context: Pick<ReadContext, "client"> & { readonly catalog: Pick<Catalog, "find"> },
   top: ViewRef,
 ): Promise<Lineage> {
   const { client, catalog } = context;
   const lineage: Lineage[number][] = [];
   let child: ViewRef | undefined;
   for (let ref: ViewRef | undefined = top; ref !== undefined; ) {
-    const volume: VolumeRecord | undefined = await catalog.read(ref.name);
+    const volume: VolumeRecord | undefined = await catalog.find(ref);
     const view = volume && findView(volume, ref);
     if (volume === undefined || view === undefined) {
       if (child === undefined)
         throw new OperationError("NOT_FOUND", `volume ${ref.name} or its snapshot was removed`);
       // The child was flattened or removed since it was read, unless the catalog is damaged.
-      if ((await catalog.read(child.name))?.parent?.id !== ref.id)
+      if ((await catalog.find(child))?.parent?.id !== ref.id)
         return await readLineage(context, top);
       throw new OperationError("IO", `the parent snapshot of volume ${child.name} is missing`);
     }
@@ -180,10 +198,11 @@ export async function readLineage(
   return lineage;
 }
 
-function findView(volume: VolumeRecord, { id, layer }: ViewRef): View | undefined {
-  if (volume.id !== id || volume.isRemoving) return undefined;
+function findView(volume: VolumeRecord, { layer }: ViewRef): View | undefined {
+  if (volume.isRemoving) return undefined;
   // Growing a volume has to see, and clear, what lies beyond its current size.
-  if (layer === undefined) return { ...viewOf(volume), objectCount: MAX_OBJECTS };
+  if (layer === undefined)
+    return { ...viewOf(volume), objectCount: MAX_OBJECTS, size: MAX_VOLUME_SIZE };
   const snapshot = volume.snapshots.find((each) => each.layer === layer);
   return snapshot && viewOf(volume, snapshot);
 }

@@ -2,13 +2,15 @@
 import type { ObjectClient } from "./environment.ts";
 import { findVisible, listViews, type Version } from "./layers.ts";
 import { ObjectMap, PAGE_OBJECTS } from "./object-map.ts";
-import type { VolumeRecord } from "./record.ts";
+import { isHidden, type VolumeRecord } from "./record.ts";
 
 /** Sizes are before replication, and exclude the data that a clone reads from its parent. */
 export interface Usage {
   /** Everything that the volume and its snapshots store, including uncollected garbage. */
   readonly totalBytes: number;
-  /** One entry per snapshot, followed by one for the volume itself. */
+  /** The part that only hidden snapshots refer to, which is kept for their clones. */
+  readonly retainedBytes: number;
+  /** One entry per visible snapshot, followed by one for the volume itself unless it is removed. */
   readonly views: readonly ViewUsage[];
 }
 
@@ -27,23 +29,29 @@ export async function measureUsage(
   const { objectSize, objectSpan, snapshots } = volume;
   const tallies = listViews(volume).map((view, position) => ({
     view,
+    isVisible: !isHidden(snapshots[position] ?? volume),
     usage: { snapshot: snapshots[position]?.name, referencedBytes: 0, exclusiveBytes: 0 },
   }));
   let totalBytes = 0;
+  let retainedBytes = 0;
   for await (const page of new ObjectMap(client, volume).scan(0, objectSpan)) {
     onProgress?.((page.number * PAGE_OBJECTS) / objectSpan);
     for (const [index, versions] of page.versions) {
       totalBytes += versions.filter(({ hasData }) => hasData).length * objectSize;
       const soleUsers = new Map<Version, (typeof tallies)[number]["usage"] | undefined>();
-      for (const { view, usage } of tallies) {
+      const visibleVersions = new Set<Version>();
+      for (const { view, usage, isVisible } of tallies) {
         const visible = index < view.objectCount ? findVisible(view, versions) : undefined;
         if (!visible?.hasData) continue;
+        if (isVisible) visibleVersions.add(visible);
         usage.referencedBytes += objectSize;
         soleUsers.set(visible, soleUsers.has(visible) ? undefined : usage);
       }
+      retainedBytes += (soleUsers.size - visibleVersions.size) * objectSize;
       for (const usage of soleUsers.values())
         if (usage !== undefined) usage.exclusiveBytes += objectSize;
     }
   }
-  return { totalBytes, views: tallies.map(({ usage }) => usage) };
+  const views = tallies.filter(({ isVisible }) => isVisible).map(({ usage }) => usage);
+  return { totalBytes, retainedBytes, views };
 }

@@ -8,33 +8,30 @@
  */
 
 import { withFailFast } from "../../client/fencing.ts";
-import { sleep } from "../../cluster/base/clock.ts";
+import type { Target } from "../../client/record-catalog.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
-import { ClusterError, PgUnavailableError } from "../../cluster/base/error.ts";
-import { formatQuantity } from "../../cluster/base/format.ts";
+import { PgUnavailableError } from "../../cluster/base/error.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
-import {
-  isOperationError,
-  OperationError,
-  usageError,
-} from "../../cluster/base/operation-error.ts";
+import { OperationError, usageError } from "../../cluster/base/operation-error.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
 import { Attachment, type AttachOptions } from "./attachment.ts";
-import { Catalog, type VolumeTransaction } from "./catalog.ts";
+import { Catalog, claimName } from "./catalog.ts";
+import { type CloneOptions, Cloner, startFlatten } from "./clone.ts";
 import { type BlockEnvironment, MissingObjectError, reportIfMissing } from "./environment.ts";
 import { addInitiator, type GrantRequest, removeInitiator } from "./initiators.ts";
 import { AttachedError, checkDetached, expireAttachments } from "./liveness.ts";
 import { VolumeLock } from "./lock.ts";
 import { shareLockClients } from "./lock-clients.ts";
-import { countClones, type Progress, progressOf, runMaintenance } from "./maintenance.ts";
 import {
   CONCURRENCY,
   ignoreDeletedPool,
   listPageNumbers,
   ObjectMap,
   PAGE_OBJECTS,
+  saveRecordCopy,
 } from "./object-map.ts";
 import { VolumePaths } from "./paths.ts";
+import { PendingWork, type WorkOptions } from "./pending-work.ts";
 import { VolumeReader } from "./reader.ts";
 import {
   checkComplete,
@@ -43,28 +40,20 @@ import {
   checkSize,
   createRecord,
   DEFAULT_OBJECT_SIZE,
-  isBackupSnapshot,
+  isRemoved,
   MAX_BRANCHES,
   MAX_GRANTS,
-  MAX_LINEAGE,
-  MAX_SNAPSHOTS,
-  MAX_STORED_SNAPSHOTS,
   requireSnapshot,
-  type Snapshot,
   type VolumeRecord,
   type VolumeRef,
   type VolumeSpec,
 } from "./record.ts";
+import { markSnapshotRemoved, markVolumeRemoved } from "./removal.ts";
 import { PageCache } from "./resolver.ts";
+import { addSnapshot } from "./snapshots.ts";
 import { measureUsage, type Usage } from "./usage.ts";
 import { VolumeWriter, type WriteContext } from "./writer.ts";
 
-const WATCH_POLL_MS = 200;
-/** Pending work is taken over from a lock holder that saves no progress for this long. */
-const STALL_MS = 5_000;
-/** Pending work that needs an unavailable PG releases the lock, and is retried this often. */
-const MAX_WORK_RETRIES = 24;
-const MAX_LISTED_CLONES = 3;
 const MAX_COPY_UPS = 16;
 
 export interface CreateOptions {
@@ -75,14 +64,10 @@ export interface CreateOptions {
   readonly transfer?: VolumeRecord["transfer"];
 }
 
-export interface WorkOptions {
-  readonly onProgress?: (progress: Progress) => void;
-  /** Stops the work after the current step, and releases the lock. */
-  readonly signal?: AbortSignal;
-}
-
 /** Runs after all other checks of a destructive operation have passed, and may throw to refuse it. */
 type Confirm = (volume: VolumeRecord) => void;
+
+type Change = (volume: VolumeRecord, lock?: VolumeLock) => VolumeRecord;
 
 export class Volumes {
   readonly catalog: Catalog;
@@ -136,39 +121,32 @@ export class Volumes {
     return expireAttachments(this.#environment, volume, volume.attachments, { signal });
   }
 
-  create(name: string, options: CreateOptions): Promise<VolumeRecord> {
-    return this.catalog.transact(async (transaction) =>
-      transaction.put(await this.#newRecord(transaction, name, options)),
-    );
+  async create(name: string, options: CreateOptions): Promise<VolumeRecord> {
+    const { size, objectSize = DEFAULT_OBJECT_SIZE, transfer } = options;
+    const { clock, newId } = this.#environment;
+    const pool = options.pool ?? this.catalog.requirePool();
+    checkName("volume", name);
+    checkSize(size, objectSize);
+    return await this.catalog.transact(async (transaction) => {
+      await claimName(transaction, name);
+      const fields = { name, id: newId(), pool, objectSize, size, transfer };
+      return transaction.put(createRecord(fields, clock.wallMs()));
+    });
   }
 
-  /** Creates a volume that shares the data of a snapshot until it is overwritten. */
-  async clone(
-    source: string,
-    snapshot: string,
+  /**
+   * Creates a volume that shares the data of a snapshot until it is overwritten. If `snapshot` is
+   * undefined, the clone has the source's current data, and is crash-consistent.
+   */
+  clone(
+    source: string | VolumeRef,
+    snapshot: string | undefined,
     name: string,
-    pool?: PoolId,
+    options?: CloneOptions,
   ): Promise<VolumeRecord> {
-    let ancestor = await this.catalog.read(source);
-    for (let length = 1; ancestor !== undefined; length++) {
-      if (length === MAX_LINEAGE)
-        throw usageError(
-          `a chain of clones is limited to ${MAX_LINEAGE} volumes; flatten ${source} first`,
-        );
-      ancestor = ancestor.parent && (await this.catalog.read(ancestor.parent.name));
-    }
-    return await this.catalog.transact(async (transaction) => {
-      const origin = await transaction.require({ name: source });
-      checkComplete(origin);
-      const { layer, size } = requireSnapshot(origin, snapshot);
-      const options = { size, objectSize: origin.objectSize, pool: pool ?? origin.pool };
-      const volume = await this.#newRecord(transaction, name, options);
-      transaction.put(countClones(origin, layer, 1));
-      return transaction.put({
-        ...volume,
-        parent: { name: source, id: origin.id, snapshot, layer },
-      });
-    });
+    const cloner = new Cloner(this.#environment, this.#context, this.catalog);
+    const target = typeof source === "string" ? { name: source } : source;
+    return cloner.clone({ source: { snapshot, ...target }, name, ...options });
   }
 
   snapshot(name: string, snapshot: string, signal?: AbortSignal): Promise<VolumeRecord> {
@@ -178,21 +156,18 @@ export class Volumes {
     });
   }
 
-  async removeSnapshot(
+  removeSnapshot(
     name: string,
     snapshot: string,
     confirm?: Confirm,
     signal?: AbortSignal,
   ): Promise<VolumeRecord> {
-    await this.#explainClones(name, snapshot);
-    return await this.changeLocked({ name, signal }, (volume) => {
+    return this.changeLocked({ name, signal }, (volume, lock) => {
       checkComplete(volume);
       const removed = requireSnapshot(volume, snapshot);
-      checkNoClones(name, removed);
       checkDetached(volume, { matches: (entry) => entry.snapshot === snapshot });
       confirm?.(volume);
-      const snapshots = volume.snapshots.filter((each) => each !== removed);
-      return { ...volume, snapshots, collectFrom: 0 };
+      return markSnapshotRemoved(volume, removed, lock);
     });
   }
 
@@ -229,8 +204,9 @@ export class Volumes {
     const change = (volume: VolumeRecord): VolumeRecord => {
       checkSize(size, volume.objectSize);
       check(volume);
+      if (size === volume.size) return volume;
       const objectSpan = Math.max(volume.objectSpan, Math.ceil(size / volume.objectSize));
-      if (size >= volume.size) return { ...volume, size, objectSpan };
+      if (size > volume.size) return { ...volume, size, objectSpan };
       checkDetached(volume);
       return { ...volume, size, collectFrom: 0 };
     };
@@ -250,20 +226,17 @@ export class Volumes {
   flatten(name: string, signal?: AbortSignal): Promise<VolumeRecord> {
     return this.changeLocked({ name, signal }, (volume) => {
       checkComplete(volume);
-      if (volume.parent === undefined) throw usageError(`volume ${name} is not a clone`);
-      return { ...volume, flattenFrom: volume.flattenFrom ?? 0 };
+      return startFlatten(volume);
     });
   }
 
-  /** Starts removing a volume with its snapshots. The name is free once that work is finished. */
+  /** Starts removing a volume with its snapshots. Its name is free at once, and its clones stay. */
   async remove(name: string, confirm?: Confirm, signal?: AbortSignal): Promise<VolumeRecord> {
-    await this.#explainClones(name);
-    const change = (volume: VolumeRecord): VolumeRecord => {
-      if (volume.isRemoving) return volume;
-      for (const snapshot of volume.snapshots) checkNoClones(name, snapshot);
+    const change: Change = (volume, lock) => {
+      if (isRemoved(volume)) return volume;
       checkDetached(volume, { matches: () => true });
       confirm?.(volume);
-      return { ...volume, isRemoving: true, collectFrom: 0, flattenFrom: undefined };
+      return markVolumeRemoved(volume, lock);
     };
     return await this.changeLocked({ name, signal }, change, (lock, volume) =>
       this.#requirePages(lock, volume),
@@ -341,9 +314,9 @@ export class Volumes {
     } catch (error) {
       if (!(error instanceof MissingObjectError)) throw error;
       // A concurrent removal deletes the pages.
-      const latest = await this.catalog.read(volume.name);
-      if (latest?.id !== volume.id || latest.pages?.byteLength === 0)
-        return { totalBytes: 0, views: [] };
+      const latest = await this.catalog.find(volume);
+      if (latest === undefined || latest.pages?.byteLength === 0)
+        return { totalBytes: 0, retainedBytes: 0, views: [] };
       reportIfMissing(this.#environment, volume.name, error);
       throw error;
     }
@@ -353,33 +326,16 @@ export class Volumes {
    * Resolves when the volume has no pending work, or no longer exists. If a server holds the lock,
    * that server does the work, so its client is not interrupted.
    */
-  async finishPendingWork(ref: VolumeRef, options: WorkOptions = {}): Promise<void> {
-    const { onProgress, signal } = options;
-    let retryCount = 0;
-    let stall = { fraction: -1, durationMs: 0 };
-    for (;;) {
-      signal?.throwIfAborted();
-      const volume = await this.catalog.read(ref.name);
-      const progress = volume?.id === ref.id ? progressOf(volume) : undefined;
-      if (volume === undefined || progress === undefined) return;
-      onProgress?.(progress);
-      if (progress.fraction !== stall.fraction)
-        stall = { fraction: progress.fraction, durationMs: 0 };
-      if (volume.lock === undefined || stall.durationMs >= STALL_MS) {
-        await this.#work(ref, options).catch((error: unknown) => {
-          if (!(error instanceof PgUnavailableError)) throw error;
-          if (retryCount++ < MAX_WORK_RETRIES) return sleep(this.#environment.clock, STALL_MS);
-          throw new ClusterError(
-            "TIMEOUT",
-            `cannot finish the work on volume ${ref.name}: ${error.message}`,
-          );
-        });
-        stall.durationMs = 0;
-      } else {
-        await sleep(this.#environment.clock, WATCH_POLL_MS);
-        stall.durationMs += WATCH_POLL_MS;
-      }
-    }
+  finishPendingWork(ref: VolumeRef, options: WorkOptions = {}): Promise<void> {
+    return new PendingWork(this.#environment, this.#context).finish(ref, options);
+  }
+
+  /**
+   * Sets the queue for work that no caller waits for, such as flattening the parent of a new clone.
+   * Without a queue, that work is left to the sweep of a block server.
+   */
+  setWorkQueue(add: (volume: VolumeRef) => void): void {
+    this.#context.queueWork = add;
   }
 
   /**
@@ -388,12 +344,12 @@ export class Volumes {
    * change at any time before it is sent to the catalog.
    */
   async changeLocked(
-    { name, signal }: { readonly name: string; readonly signal?: AbortSignal | undefined },
-    change: (volume: VolumeRecord) => VolumeRecord,
+    { signal, ...target }: Target & { readonly signal?: AbortSignal | undefined },
+    change: Change,
     before?: (lock: VolumeLock, volume: VolumeRecord) => Promise<void>,
   ): Promise<VolumeRecord> {
     const { current, isChanged } = await this.#retryAfterProbe(async () => {
-      const record = await this.catalog.require({ name });
+      const record = await this.catalog.require(target);
       return { current: record, isChanged: change(record) !== record };
     }, signal);
     if (!isChanged) return current;
@@ -404,16 +360,18 @@ export class Volumes {
       await before?.(lock, volume);
       changed = await lock.update((latest) => {
         signal?.throwIfAborted();
-        return change(latest);
+        // The lock's catalog is not restricted to the caller's volumes (invariant A8).
+        if (latest.owner !== current.owner)
+          throw new OperationError(
+            "BUSY",
+            `volume ${target.name} was assigned to another provisioner meanwhile`,
+          );
+        return change(latest, lock);
       });
     } finally {
       await lock.release();
     }
-    // The change is committed. Its copy only helps a restore from an older backup of the catalog.
-    const { client, log } = this.#environment;
-    await new ObjectMap(client, changed).saveRecord(changed).catch((error: unknown) => {
-      log.debug("cannot copy the record to the object map", { volume: name, error });
-    });
+    await saveRecordCopy(this.#environment, changed);
     return changed;
   }
 
@@ -431,95 +389,4 @@ export class Volumes {
       return await attempt();
     }
   }
-
-  async #work(ref: VolumeRef, { onProgress, signal }: WorkOptions): Promise<void> {
-    const acquired = await VolumeLock.acquire(this.#environment, ref, {
-      signal,
-      failFast: true,
-    }).catch((error: unknown) => {
-      if (!isOperationError(error, "NOT_FOUND")) throw error;
-    });
-    if (acquired === undefined) return;
-    const { lock, volume } = acquired;
-    try {
-      await runMaintenance({
-        clock: this.#environment.clock,
-        cache: this.#context.cache,
-        lock,
-        writer: new VolumeWriter(this.#context, lock, volume),
-        shouldStop: () => lock.requested.isReleased || signal?.aborted === true,
-        onProgress,
-      });
-    } catch (error) {
-      reportIfMissing(this.#environment, ref.name, error);
-      throw error;
-    } finally {
-      await lock.release();
-    }
-  }
-
-  async #newRecord(
-    transaction: VolumeTransaction,
-    name: string,
-    options: CreateOptions,
-  ): Promise<VolumeRecord> {
-    const {
-      size,
-      objectSize = DEFAULT_OBJECT_SIZE,
-      pool = this.catalog.requirePool(),
-      transfer,
-    } = options;
-    checkName("volume", name);
-    checkSize(size, objectSize);
-    const existing = await transaction.read(name);
-    if (existing !== undefined) checkNotRemoving(existing);
-    if (existing !== undefined) throw new OperationError("EXISTS", `volume ${name} already exists`);
-    const { clock, newId } = this.#environment;
-    return createRecord({ name, id: newId(), pool, objectSize, size, transfer }, clock.wallMs());
-  }
-
-  /** Throws an error that names the clones of one or all snapshots, if there are any. */
-  async #explainClones(name: string, snapshotName?: string): Promise<void> {
-    const { id, snapshots } = await this.catalog.require({ name });
-    const snapshot = snapshots.find(
-      (each) => each.cloneCount > 0 && each.name === (snapshotName ?? each.name),
-    );
-    if (snapshot === undefined) return;
-    const clones: string[] = [];
-    for await (const { name: clone, parent } of this.catalog.list()) {
-      if (parent?.id === id && parent.layer === snapshot.layer) clones.push(clone);
-      if (clones.length === Math.min(snapshot.cloneCount, MAX_LISTED_CLONES)) break;
-    }
-    checkNoClones(name, snapshot, clones);
-  }
-}
-
-/** Freezes the top layer. The caller must hold the lock, and must not have a writer open. */
-export function addSnapshot(volume: VolumeRecord, name: string, wallMs: number): VolumeRecord {
-  const { layer, size, snapshots } = volume;
-  checkName("snapshot", name);
-  if (snapshots.some((each) => each.name === name))
-    throw new OperationError("EXISTS", `snapshot ${volume.name}@${name} already exists`);
-  const counted = [...snapshots, { name }].filter((each) => !isBackupSnapshot(each.name));
-  if (counted.length > MAX_SNAPSHOTS || snapshots.length >= MAX_STORED_SNAPSHOTS)
-    throw usageError(
-      `volume ${volume.name} already has ${snapshots.length} snapshots; remove one first`,
-    );
-  const snapshot = { name, layer, size, createdMs: Math.floor(wallMs), cloneCount: 0 };
-  return { ...volume, layer: layer + 1, snapshots: [...snapshots, snapshot] };
-}
-
-function checkNoClones(
-  volume: string,
-  { name, cloneCount }: Snapshot,
-  known: readonly string[] = [],
-): void {
-  if (cloneCount === 0) return;
-  const names =
-    known.length === 0 ? "" : ` (${known.join(", ")}${cloneCount > known.length ? ", ..." : ""})`;
-  const advice = `flatten or remove ${cloneCount === 1 ? "it" : "them"} first`;
-  throw new OperationError(
-    "BUSY",
-    `snapshot ${volume}@${name} has ${formatQuantity(cloneCount, "clone")}${names}; ${advice}`,
-  );
 }

@@ -24,7 +24,7 @@ import { findGarbage, listViews, type Version, type View } from "./layers.ts";
 import type { VolumeLock } from "./lock.ts";
 import { CONCURRENCY, type ObjectId, pageOf } from "./object-map.ts";
 import { mapRanges, VolumeReader } from "./reader.ts";
-import type { VolumeRecord } from "./record.ts";
+import type { VolumeRecord, VolumeRef } from "./record.ts";
 import type { ReadContext } from "./resolver.ts";
 import { WritableMap } from "./writable-map.ts";
 
@@ -54,6 +54,8 @@ export function findNonZero(data: Uint8Array): ByteRange[] {
 export interface WriteContext extends ReadContext {
   /** Limits a process's memory: a copy-up holds a whole object, however small the write is. */
   readonly copySlots: Semaphore;
+  /** Starts, in the background, the work that a change to one volume has left on another. */
+  queueWork?: (volume: VolumeRef) => void;
 }
 
 export class VolumeWriter {

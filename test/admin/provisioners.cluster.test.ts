@@ -78,6 +78,7 @@ test.each(["ann", "root"])("no route finds or changes the resources of %s", asyn
   };
   const bodies: Record<string, object> = {
     "PATCH /volumes/{volume}": { size: 2 * size },
+    "POST /volumes/{volume}/clones": { name: "stolen" },
     "POST /volumes/{volume}/snapshots": { name: "t" },
     "POST /volumes/{volume}/snapshots/{snapshot}/clones": { name: "stolen" },
   };
@@ -87,6 +88,8 @@ test.each(["ann", "root"])("no route finds or changes the resources of %s", asyn
     const body = route.startsWith("P") ? (bodies[route] ?? {}) : undefined;
     expect(await eve(line, body), route).toMatchObject({ status: 404, code: "NOT_FOUND" });
   }
+  expect(await eve(`PUT /volumes/${name}`, { size })).toMatchObject({ code: "EXISTS" });
+  expect(await eve("PUT /volumes/stolen", { source: name })).toMatchObject({ code: "NOT_FOUND" });
   expect(await eve("POST /volumes", { name, size })).toMatchObject({ code: "EXISTS" });
   expect(await eve("POST /file-systems", { name })).toMatchObject({ code: "EXISTS" });
   for (const query of ["", `?prefix=${name}`]) {
@@ -105,6 +108,8 @@ test("owns what it creates, but does not see an admin's clone of it", async () =
   await ann("POST /volumes/base/snapshots", { name: "s" });
   const clone = "POST /volumes/base/snapshots/s/clones";
   expect(await ann(clone, { name: "mine" })).toMatchObject({ owner: "ann" });
+  expect(await ann("PUT /volumes/live", { source: "base" })).toMatchObject({ owner: "ann" });
+  expect(await root("PUT /volumes/live", { source: "base" })).toMatchObject({ code: "EXISTS" });
   expect(await root(clone, { name: "private" })).toMatchObject({ status: 201 });
   expect(await ann("GET /volumes/base")).toMatchObject({ snapshots: [{ clones: ["mine"] }] });
   expect(await cluster.kelp("volume", "info", "base")).toMatch(/^Provisioner\W+ann$/m);

@@ -3,6 +3,8 @@ import { beforeAll, expect, onTestFinished, test } from "vitest";
 import { openKeyring } from "../../agent/layout/keyring.ts";
 import { keyPath } from "../../agent/layout/layout.ts";
 import { BlockConnection } from "../../block/connect/connect.ts";
+import { FLATTEN_LINEAGE } from "../../block/volume/clone.ts";
+import { hiddenNameOf } from "../../block/volume/record.ts";
 import { processIo } from "../../client/service-connection.ts";
 import { SILENT_LOG } from "../../cluster/base/log.ts";
 import { openCoordinator } from "../../cluster/coordination/identity.ts";
@@ -99,7 +101,6 @@ test("follows a volume from its creation to its removal", { timeout: TIMEOUT_MS 
   expect(await request(rollback)).toMatchObject({ status: 200, size: disk.size });
   const clone = await request("POST /volumes/disk/snapshots/base/clones", { name: "copy" });
   expect(clone).toMatchObject({ status: 201, name: "copy", parent: "disk@base" });
-  expect(await request("DELETE /volumes/disk/snapshots/base")).toMatchObject(busy("clone (copy)"));
   expect(await request("POST /volumes/copy/flatten")).toMatchObject({
     status: 202,
     pendingWork: { task: "flatten" },
@@ -115,6 +116,58 @@ test("follows a volume from its creation to its removal", { timeout: TIMEOUT_MS 
   for (const text of ["created volume disk", "rolled volume disk back", "flattening volume copy"])
     expect(log).toContain(text);
   expect(log.match(/removed volume disk/g)).toHaveLength(1);
+});
+
+test("PUT is idempotent, and a source can be deleted first", { timeout: TIMEOUT_MS }, async () => {
+  const { volumes } = await connect();
+  const repeat = async (line: string, body: object, expected: object) => {
+    const racing = await Promise.all([request(line, body), request(line, body)]);
+    for (const response of [...racing, await request(line, body)])
+      expect(response, line).toMatchObject({ status: 200, ...expected });
+  };
+  await repeat("PUT /volumes/src", { size: MIB }, { size: MIB });
+  const attachment = await volumes.attach({ name: "src" });
+  await attachment.write(0, Buffer.from("data"));
+  await repeat("PUT /volumes/src/snapshots/s", {}, { snapshotCount: 1 });
+  const clone = { source: "src", size: 2 * MIB };
+  await repeat("PUT /volumes/dst", clone, { origin: "src", parent: "src", size: 2 * MIB });
+  await attachment.close();
+  for (const [name, body, status] of [
+    ["src", { size: 2 * MIB }, 409],
+    ["dst", { size: 2 * MIB }, 409],
+    ["dst", { source: "src@s" }, 409],
+    ["new", {}, 400],
+    ["new", { source: "dst", size: MIB }, 400],
+    ["new", { source: "src@.2" }, 400],
+    ["new", { source: "src@t" }, 404],
+    ["new", { source: "none" }, 404],
+  ] as const)
+    expect((await request(`PUT /volumes/${name}`, body)).status, JSON.stringify(body)).toBe(status);
+
+  expect(await request("DELETE /volumes/src")).toMatchObject({ name: "src", state: "removing" });
+  for (const name of ["src", hiddenNameOf(attachment.volume)]) {
+    for (const method of ["GET", "DELETE"])
+      expect((await request(`${method} /volumes/${name}`)).status).toBe(404);
+    expect((await request(`GET /volumes?prefix=${name}`)).volumes).toEqual([]);
+  }
+  await repeat("PUT /volumes/dst", clone, { origin: "src" });
+  expect(await request("GET /volumes/dst")).toMatchObject({ isParentRemoved: true });
+  const { removedAncestors } = await request("GET /volumes/dst/usage");
+  expect(removedAncestors).toEqual([{ name: "src", totalBytes: MIB }]);
+  await request("DELETE /volumes/dst");
+  await expect.poll(() => volumes.catalog.find(attachment.volume), POLL).toBeUndefined();
+  expect(JSON.stringify(await request("GET /log")).match(/to volume dst/g)).toHaveLength(1);
+});
+
+test("flattens a deep chain in the background", { timeout: TIMEOUT_MS }, async () => {
+  await request("PUT /volumes/link0", { size: MIB });
+  for (let index = 0; index < FLATTEN_LINEAGE; index++) {
+    await request(`PUT /volumes/link${index}/snapshots/s`, {});
+    await request(`PUT /volumes/link${index + 1}`, { source: `link${index}@s` });
+  }
+  const read = () => request(`GET /volumes/link${FLATTEN_LINEAGE - 1}`);
+  await expect.poll(read, POLL).not.toHaveProperty("parent");
+  expect(await read()).toMatchObject({ origin: `link${FLATTEN_LINEAGE - 2}@s` });
 });
 
 test("lists the volumes with a prefix in pages", { timeout: TIMEOUT_MS }, async () => {

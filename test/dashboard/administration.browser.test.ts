@@ -441,23 +441,26 @@ describeInBrowser("the administration pages", () => {
     await dialog.getByLabel("Name").fill("web");
     await submit(page, "Clone");
     await heading("web").waitFor();
-    await link(page, "All volumes").click();
-    await remove("debian");
-    await alertOf(page, "Snapshot debian@base has 1 clone (web)").waitFor();
-    await expectPresentable(page, "volumes-refusal");
-    await submit(page, "Cancel");
-
-    await chooseAction(page, "web", "Flatten");
-    await submit(page, "Flatten");
-    await link(page, "debian@base").waitFor({ state: "hidden" });
-    await link(page, "debian").click();
+    await link(page, "debian@base").click();
     await chooseAction(page, "debian@base", "Remove");
     await submit(page, "Remove snapshot");
     await button(page, "Actions for debian@base").waitFor({ state: "hidden" });
     await remove("debian");
-    await link(page, "web").waitFor();
-    await link(page, "debian").waitFor({ state: "hidden" });
-    expect(await json("volume", "ls")).toMatchObject([{ name: "web", size: 2 * 2 ** 30 }]);
+    await link(page, "web").click();
+    await page.getByText("Kept from removed volume debian").waitFor();
+    await expectPresentable(page, "volume-removed-parent");
+
+    await chooseAction(page, "web", "Flatten");
+    await submit(page, "Flatten");
+    await page.getByText("debian@base (removed)").waitFor({ state: "hidden" });
+    await chooseAction(page, "web", "Clone");
+    await dialog.getByLabel("Name").fill("web2");
+    await submit(page, "Clone");
+    await heading("web2").waitFor();
+    expect(await json("volume", "ls")).toMatchObject([
+      { name: "web", size: 2 * 2 ** 30 },
+      { name: "web2", parent: "web" },
+    ]);
   });
 
   test("sets up off-site copies, and shows what they lack", async () => {

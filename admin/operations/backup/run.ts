@@ -161,7 +161,7 @@ class BackupRun {
       throw new OperationError("IO", `the backup is partial: ${omissions.join("; ")}`);
     });
     const { volumes } = await openVolumes(this.#context);
-    for await (const volume of volumes.catalog.list()) {
+    for await (const volume of volumes.catalog.listVisible()) {
       const { name } = volume;
       if (this.#paused.has(name)) continue;
       await this.#attempt(`snapshots of ${name}`, () =>
@@ -181,7 +181,7 @@ class BackupRun {
     }
     const timeOf = (id: string) => this.#results.get(id)?.newestMs ?? 0;
     const inventory = new Map([[STATE, timeOf(STATE)]]);
-    for await (const volume of volumes.catalog.list())
+    for await (const volume of volumes.catalog.listVisible())
       if (this.#covers(volume) && !isFirstImport(volume))
         inventory.set(volume.name, timeOf(volume.id));
     await this.#checkLock();
@@ -221,7 +221,7 @@ class BackupRun {
    */
   async #retireAbsent(repository: Repository): Promise<number> {
     const names = new Map([[STATE, STATE]]);
-    for await (const volume of (await openVolumes(this.#context)).volumes.catalog.list())
+    for await (const volume of (await openVolumes(this.#context)).volumes.catalog.listVisible())
       if (this.#covers(volume)) names.set(volume.id, volume.name);
     const map = await this.#context.map();
     for (const series of await listRetiredSeries(repository, [...names.values()], map)) {

@@ -7,7 +7,13 @@ import {
   type VolumeDetails,
   type VolumeSummary,
 } from "../../../admin/view/volumes.ts";
-import { formatSpec, type VolumeRecord } from "../../../block/volume/record.ts";
+import {
+  formatSpec,
+  isRemoved,
+  listVisibleSnapshots,
+  type VolumeRecord,
+  visibleNameOf,
+} from "../../../block/volume/record.ts";
 import type { Usage } from "../../../block/volume/usage.ts";
 import { formatBytes, formatCount, formatTime } from "../../../cluster/base/format.ts";
 import { type CommandContext, withContext } from "../../connect/controller.ts";
@@ -29,11 +35,15 @@ const TASKS = { flatten: "flattening", collect: "freeing space" };
 const DU_HELP = `
 USED is the data that a volume or snapshot refers to, and EXCLUSIVE is the part
 that nothing else refers to. Both count whole objects, before replication, and
-exclude the data that a clone reads from its parent.`;
+exclude the data that a clone reads from its parent.
+
+"for clones" marks old data that only clones still need, and "removed" marks a
+removed volume. Both are freed when their last clone is removed or flattened.`;
 
 interface VolumeUsage extends Usage {
   readonly name: string;
   readonly size: number;
+  readonly isRemoved: boolean;
 }
 
 export function registerReports(volume: Command): void {
@@ -44,8 +54,9 @@ export function registerReports(volume: Command): void {
       const names: string[] = [];
       await withVolumes(flags, async ({ volumes, client }) => {
         const map = await client.ready();
-        for await (const volume of volumes.catalog.list()) {
-          const { name, snapshots } = volume;
+        for await (const volume of volumes.catalog.listVisible()) {
+          const { name } = volume;
+          const snapshots = listVisibleSnapshots(volume);
           if (flags.names)
             names.push(`${name}\n`, ...snapshots.map((each) => `${name}@${each.name}\n`));
           else summaries.push(summarizeVolume(volume, map));
@@ -81,7 +92,8 @@ async function measure(context: CommandContext, name: string | undefined) {
     const usage = await volumes.measure(volume, (fraction) =>
       progress.showFraction("Measuring", (usages.length + fraction) / records.length, volume.name),
     );
-    usages.push({ name: volume.name, size: volume.size, ...usage });
+    const size = isRemoved(volume) ? 0 : volume.size;
+    usages.push({ name: visibleNameOf(volume), size, isRemoved: isRemoved(volume), ...usage });
   }
   return usages;
 }
@@ -117,7 +129,9 @@ function formatDetails(volume: VolumeDetails, options: TableOptions): string[] {
       ["Provisioner", volume.owner ?? "-"],
       ["Object size", formatBytes(volume.objectSize)],
       ["Created", `${formatTime(volume.createdMs)} UTC`],
-      ...listField("Parent", [volume.parent]),
+      ...listField("Parent", [
+        volume.isParentRemoved ? `${volume.parent} (removed)` : volume.parent,
+      ]),
       ...listField("Attached by", attachedBy),
       ...listField("Lock holder", [volume.lockHolder?.label]),
       ...listField("Active portal", [volume.activePortal]),
@@ -143,14 +157,16 @@ function formatUsage(usages: readonly VolumeUsage[], options: TableOptions): str
     { title: "NAME" },
     ...["SIZE", "USED", "EXCLUSIVE"].map((title) => ({ title, ...RIGHT })),
   ];
-  const rows = usages.flatMap(({ name, size, views }) =>
-    views.map(({ snapshot, referencedBytes, exclusiveBytes }) => [
+  const rows = usages.flatMap(({ name, size, views, isRemoved, totalBytes, retainedBytes }) => {
+    const visible = views.map(({ snapshot, referencedBytes, exclusiveBytes }) => [
       formatSpec({ name, snapshot }),
       snapshot === undefined ? formatBytes(size) : "",
       formatBytes(referencedBytes),
       formatBytes(exclusiveBytes),
-    ]),
-  );
+    ]);
+    const [note, bytes] = isRemoved ? ["removed", totalBytes] : ["for clones", retainedBytes];
+    return bytes === 0 ? visible : [...visible, [`${name} (${note})`, "", formatBytes(bytes)]];
+  });
   const sum = (key: "size" | "totalBytes") =>
     formatBytes(usages.reduce((total, usage) => total + usage[key], 0));
   return formatTable(columns, [...rows, ["TOTAL", sum("size"), sum("totalBytes")]], options);

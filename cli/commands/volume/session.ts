@@ -3,9 +3,11 @@
 import type { Command } from "@commander-js/extra-typings";
 import { openVolumes } from "../../../admin/operations/volumes.ts";
 import { summarizeVolume } from "../../../admin/view/volumes.ts";
+import { progressOf } from "../../../block/volume/maintenance.ts";
 import type { VolumeRecord } from "../../../block/volume/record.ts";
 import {
   checkSize,
+  isRemoved,
   parseSpec,
   SECTOR_SIZE,
   type VolumeSpec,
@@ -45,16 +47,17 @@ export function changeVolume(
     let volume = await change(context, signal);
     const { volumes, client } = await openVolumes(context);
     const { progress } = context.caller;
-    if (waitsForFlatten || volume.collectFrom !== undefined) {
+    if (waitsForFlatten || progressOf(volume)?.task === "collect") {
       await volumes
         .finishPendingWork(volume, {
           signal,
+          skipsFlatten: !waitsForFlatten,
           onProgress: ({ task, fraction }) => progress.showFraction(TASK_TITLES[task], fraction),
         })
         .catch((error: unknown) => {
           throw signal.aborted ? errorWithHint("INTERRUPTED", "interrupted", hint) : error;
         });
-      if (!volume.isRemoving) volume = await volumes.catalog.require(volume);
+      if (!isRemoved(volume)) volume = await volumes.catalog.require(volume);
     }
     return summarizeVolume(volume, await client.ready());
   });

@@ -31,6 +31,9 @@ import {
 import { registerTransfers } from "./transfers.ts";
 
 const SIZE_HELP = "size, e.g. 512M or 10G; units are binary";
+const REMOVE_HELP = `
+Clones are not affected. The data that they share stays until the last of them
+is removed or flattened. To see it, run kelp volume du.`;
 
 export function registerVolume(program: Command): void {
   const volume = subcommand(
@@ -68,19 +71,17 @@ function registerVolumes(volume: Command): void {
     });
   addConfirmOption(volumeCommand(volume, "rm", "remove a snapshot, or a volume with its snapshots"))
     .argument("<volume>", "NAME or NAME@SNAPSHOT", parseSpec)
+    .addHelpText("after", REMOVE_HELP)
     .action(async (spec, flags) => {
       const { name: volume, snapshot } = spec;
       const remove = (context: CommandContext) =>
         snapshot === undefined
           ? runOperation(context, removeVolume, { volume })
           : runOperation(context, removeSnapshot, { volume, snapshot });
-      const hint = "The snapshot is removed. Space is freed when the volume is next used.";
-      await changeVolume(flags, remove, snapshot === undefined ? {} : { hint });
-      await printLine(
-        flags,
-        { ...spec, removed: true },
-        `Removed ${snapshot === undefined ? "volume" : "snapshot"} ${formatSpec(spec)}.`,
-      );
+      const kind = snapshot === undefined ? "volume" : "snapshot";
+      const hint = `The ${kind} is removed. A block server will free its space.`;
+      await changeVolume(flags, remove, { hint });
+      await printLine(flags, { ...spec, removed: true }, `Removed ${kind} ${formatSpec(spec)}.`);
     });
 }
 
@@ -108,15 +109,19 @@ function registerSnapshots(volume: Command): void {
       );
       await printLine(flags, summary, `Rolled volume ${name} back to snapshot ${snapshot}.`);
     });
-  volumeCommand(volume, "clone", "create a volume that shares a snapshot's data")
-    .argument("<volume>", "NAME@SNAPSHOT", parseSnapshotSpec)
+  volumeCommand(volume, "clone", "clone a volume or snapshot, without copying data")
+    .argument("<volume>", "NAME or NAME@SNAPSHOT", parseSpec)
     .argument("<name>", "name of the new volume", parseVolumeName)
-    .option("--pool <name>", "existing pool for the data (default: the parent's)")
-    .action(async ({ name: volume, snapshot }, name, { pool, ...flags }) => {
-      const summary = await changeVolume(flags, (context) =>
-        runOperation(context, cloneVolume, { volume, snapshot, name, pool }),
+    .option("--size <size>", "a larger size than the source's", parseSize)
+    .option("--pool <name>", "existing pool for the data (default: the source's)")
+    .action(async (source, name, { pool, size, ...flags }) => {
+      const { name: volume, snapshot } = source;
+      const summary = await changeVolume(
+        flags,
+        (context) => runOperation(context, cloneVolume, { volume, snapshot, name, pool, size }),
+        { waitsForFlatten: true, hint: "The clone is ready. A block server will flatten it." },
       );
-      await printLine(flags, summary, `Created volume ${name} from ${volume}@${snapshot}.`);
+      await printLine(flags, summary, `Created volume ${name} from ${formatSpec(source)}.`);
     });
   volumeCommand(volume, "flatten", "copy a clone's shared data, so that it needs no parent")
     .argument("<volume>", "name of a clone", parseVolumeName)

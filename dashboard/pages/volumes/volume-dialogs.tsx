@@ -112,21 +112,25 @@ export function SnapshotDialog({ volume, onClose }: VolumeDialogProps) {
   );
 }
 
-export function CloneDialog({ volume, snapshot, onClose }: SnapshotDialogProps) {
+export function CloneDialog({
+  volume,
+  snapshot,
+  onClose,
+}: VolumeDialogProps & { snapshot?: string }) {
   const { field, name } = useNameField();
   const clone = async (): Promise<void> => {
-    await request("POST", `${snapshotPath(volume, snapshot)}/clones`, { name });
+    await request("POST", `${volumePath(volume)}/clones`, { name, snapshot });
     location.assign(linkTo("volumes", name));
   };
   return (
     <FormDialog
-      title={`Clone ${volume.name}@${snapshot}`}
+      title={snapshot === undefined ? `Clone ${volume.name}` : `Clone ${volume.name}@${snapshot}`}
       submitLabel="Clone"
       onSubmit={clone}
       onClose={onClose}
     >
       {field}
-      <p class="muted">The new volume shares the snapshot's data, and stores only its changes.</p>
+      <p class="muted">The new volume shares the source's data, and stores only its changes.</p>
     </FormDialog>
   );
 }
@@ -164,7 +168,7 @@ export function FlattenDialog({ volume, onClose }: VolumeDialogProps) {
     >
       <p class="volumes-name">
         This copies the data that the volume shares with {volume.parent}, so that it no longer
-        depends on that snapshot. The volume stays usable meanwhile.
+        depends on it. The volume stays usable meanwhile.
       </p>
     </FormDialog>
   );
@@ -227,7 +231,8 @@ export function RemoveDialog({ volume, onClose }: VolumeDialogProps) {
     >
       <Notice tone="warning">
         All data in this volume
-        {snapshotCount > 0 && " and its snapshots"} will be lost. This cannot be undone.
+        {snapshotCount > 0 && " and its snapshots"} will be lost. This cannot be undone. Clones are
+        not affected.
       </Notice>
       {field}
     </FormDialog>

@@ -1,5 +1,5 @@
 /** The components that the list of volumes and the page of one volume share. */
-import { Camera, Play, Scaling, Trash2, Unlink } from "lucide";
+import { Camera, CopyPlus, Play, Scaling, Trash2, Unlink } from "lucide";
 import type { ComponentType } from "preact";
 import type { VolumeEntry } from "../../../admin/view/volume-schemas.ts";
 import { linkTo } from "../../client/route.ts";
@@ -8,6 +8,7 @@ import { change } from "../../ui/forms.tsx";
 import { Badge, Meter } from "../../ui/layout.tsx";
 import { openDialog, showError } from "../../ui/overlays.tsx";
 import {
+  CloneDialog,
   FlattenDialog,
   RemoveDialog,
   ResizeDialog,
@@ -28,6 +29,7 @@ export function VolumeMenu({ volume }: { volume: VolumeEntry }) {
   const { name, parent, pendingWork, state } = volume;
   const changes = [
     { label: "Take snapshot", icon: Camera, onSelect: opener(SnapshotDialog, volume) },
+    { label: "Clone", icon: CopyPlus, onSelect: opener(CloneDialog, volume) },
     { label: "Resize", icon: Scaling, onSelect: opener(ResizeDialog, volume) },
     parent !== undefined &&
       pendingWork?.task !== "flatten" && {

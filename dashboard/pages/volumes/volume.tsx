@@ -56,9 +56,9 @@ export function VolumeDetailPage({ name }: { name: string }) {
 }
 
 function Cards({ volume }: VolumeProps) {
-  const { id, size, snapshots, pendingWork, isPaused, workError } = volume;
+  const { id, size, parent, snapshots, pendingWork, isPaused, workError } = volume;
   // Measuring reads the whole object map, so it is repeated only after a change, not on each poll.
-  const version = JSON.stringify([size, snapshots.map(({ name }) => name), !pendingWork]);
+  const version = JSON.stringify([size, parent, snapshots.map(({ name }) => name), !pendingWork]);
   const load = () => request<VolumeUsage>("GET", `${volumePath(volume)}/usage`);
   const usage = useQuery(id, load, version);
   return (
@@ -85,7 +85,7 @@ function Cards({ volume }: VolumeProps) {
 }
 
 function PropertiesCard({ volume }: VolumeProps) {
-  const { size, objectSize, pool, parent, createdMs } = volume;
+  const { size, objectSize, pool, createdMs } = volume;
   return (
     <Card
       title="Properties"
@@ -95,7 +95,7 @@ function PropertiesCard({ volume }: VolumeProps) {
         rows={[
           ["State", <VolumeState key="state" volume={volume} />],
           ["Size", formatBytes(size)],
-          ["Parent", parent === undefined ? NONE : <VolumeLink key="parent" spec={parent} />],
+          ["Parent", <Parent key="parent" volume={volume} />],
           ["Pool", pool],
           ["Provisioner", volume.owner ?? NONE],
           ["Object size", formatBytes(objectSize)],
@@ -106,6 +106,15 @@ function PropertiesCard({ volume }: VolumeProps) {
   );
 }
 
+function Parent({ volume: { parent, isParentRemoved } }: VolumeProps) {
+  if (parent === undefined) return NONE;
+  return isParentRemoved ? (
+    <span class="volumes-name">{parent} (removed)</span>
+  ) : (
+    <VolumeLink spec={parent} />
+  );
+}
+
 function UsageCard({ volume, usage }: VolumeProps & { usage: Query<VolumeUsage> }) {
   const again = (
     <Button kind="quiet" icon={RefreshCw} label="Measure again" onClick={usage.reload} />
@@ -113,7 +122,7 @@ function UsageCard({ volume, usage }: VolumeProps & { usage: Query<VolumeUsage> 
   return (
     <Card title="Usage" actions={again}>
       <Loaded query={usage}>
-        {({ totalBytes, views }) => (
+        {({ totalBytes, retainedBytes, removedAncestors, views }) => (
           <>
             <UsageMeter
               label="Written"
@@ -123,7 +132,13 @@ function UsageCard({ volume, usage }: VolumeProps & { usage: Query<VolumeUsage> 
             />
             <span>
               Including snapshots: <strong>{formatBytes(totalBytes)}</strong>
+              {retainedBytes > 0 && `, of which ${formatBytes(retainedBytes)} is kept for clones`}
             </span>
+            {removedAncestors.map(({ name, totalBytes }, index) => (
+              <span key={index} class="volumes-name">
+                Kept from removed volume {name}: <strong>{formatBytes(totalBytes)}</strong>
+              </span>
+            ))}
           </>
         )}
       </Loaded>
@@ -180,7 +195,7 @@ function SnapshotsCard({ volume, usage }: VolumeProps & { usage: VolumeUsage | u
       }
     >
       {rows.length === 0 ? (
-        <p class="muted">None. Take a snapshot to clone the volume or to roll it back later.</p>
+        <p class="muted">None. Take a snapshot to roll the volume back later.</p>
       ) : (
         <Table label="Snapshots" columns={columns} rows={rows} keyOf={({ name }) => name} />
       )}

@@ -85,7 +85,7 @@ const COLUMNS: readonly Column<VolumeEntry>[] = [
   {
     title: "Parent",
     kind: "secondary",
-    cell: ({ parent }) => parent !== undefined && <VolumeLink spec={parent} />,
+    cell: ({ parent }) => <span class="volumes-name">{parent}</span>,
   },
   { title: "Attached by", kind: "secondary", cell: describeAttachments },
   { title: "State", cell: (volume) => <VolumeState volume={volume} /> },

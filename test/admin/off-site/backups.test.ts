@@ -11,7 +11,7 @@ import {
 import { BackupWriter, type Source, type WriteOptions } from "../../../admin/off-site/writer.ts";
 import { listRetiredSeries } from "../../../admin/operations/backup/run.ts";
 import { MAX_SNAPSHOTS } from "../../../block/volume/record.ts";
-import { addSnapshot } from "../../../block/volume/volumes.ts";
+import { addSnapshot } from "../../../block/volume/snapshots.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { createPrng, randomInt, randomPick } from "../../../cluster/base/prng.ts";
 import { encode } from "../../../cluster/wire/codec.ts";

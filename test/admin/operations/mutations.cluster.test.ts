@@ -97,6 +97,8 @@ const CASES: Record<string, string | [command: string, options: Options]> = {
   "volume.resize": "volume resize one --size 2M",
   "volume.snapshot.create": "volume snapshot one@a",
   "volume.clone": "volume clone one@a one-copy",
+  "volume.ensure": ["", { input: { volume: "one-put", source: "one" } }],
+  "volume.snapshot.ensure": ["", { input: { volume: "one", snapshot: "put" } }],
   "volume.flatten": "volume flatten one-copy",
   "volume.rollback": "volume rollback one@a --yes",
   "volume.remove": "volume rm one-copy --yes",
@@ -255,9 +257,6 @@ test.each(Object.entries(CASES))(
     expect(options.refusal ? [options.refusal] : [200, 201, 202, 204], text).toContain(status);
     if (!options.refusal) await expectRecord(after, rename(record), "root@127.0.0.1");
     if (name === "user.update") expect(JSON.parse(text).quota).toEqual({ objectsMax: 5 });
-    // The API flattens in the background, and the snapshot is in use until that is done.
-    if (name === "volume.flatten")
-      await expect.poll(() => kelp("volume info two-copy")).not.toContain("parent");
   },
 );
 

@@ -245,7 +245,8 @@ describe("a lost catalog", () => {
     await expect(site.repair(intercept(site, `map.${a}.0`, unavailable))).rejects.toThrow();
     await site.repair();
     expect(await site.readAll()).toEqual({ a: "Ab..!.", "a@s": "abc.!.", b: ".Xc.!." });
-    await expect(volumes.removeSnapshot("a", "s")).rejects.toMatchObject({ code: "BUSY" });
+    await site.finish(volumes.removeSnapshot("a", "s"));
+    expect(await site.read("b")).toBe(".Xc.!.");
     expect(await site.remove("b", "a")).toEqual([]);
   });
 

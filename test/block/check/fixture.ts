@@ -2,7 +2,12 @@
 import { createVolumeChecker } from "../../../block/check/checker.ts";
 import type { Attachment } from "../../../block/volume/attachment.ts";
 import { omapEntriesOf } from "../../../block/volume/environment.ts";
-import { formatSpec, parseSpec, type VolumeRecord } from "../../../block/volume/record.ts";
+import {
+  formatSpec,
+  listVisibleSnapshots,
+  parseSpec,
+  type VolumeRecord,
+} from "../../../block/volume/record.ts";
 import type { CheckContext, Finding, ObjectBackup } from "../../../client/damage.ts";
 import { EMPTY_BYTES } from "../../../cluster/base/bytes.ts";
 import type { Clock } from "../../../cluster/base/clock.ts";
@@ -87,8 +92,11 @@ export class DamageFixture {
 
   async readAll(): Promise<Record<string, string>> {
     const views: Record<string, string> = {};
-    for await (const { name, snapshots } of this.volumes.catalog.list())
-      for (const spec of [name, ...snapshots.map((each) => `${name}@${each.name}`)])
+    for await (const volume of this.volumes.catalog.listVisible())
+      for (const spec of [
+        volume.name,
+        ...listVisibleSnapshots(volume).map(({ name }) => `${volume.name}@${name}`),
+      ])
         views[spec] = await this.read(spec);
     return views;
   }

@@ -36,7 +36,6 @@ test("a snapshot of an attached volume survives writes, and its clone outlives i
   expect(await readAll(volumes, "a")).toBe("jello");
   expect(await readAll(volumes, "a@one")).toBe("hello");
 
-  await expect(volumes.removeSnapshot("a", "one")).rejects.toThrow("has 1 clone (b)");
   await volumes.finishPendingWork(await volumes.flatten("b"));
   await expect(volumes.remove("a")).rejects.toThrow("a is attached by server");
   await disk.close();
@@ -104,4 +103,16 @@ test("measuring reports progress within a volume", async () => {
   const fractions: number[] = [];
   await volumes.measure(volume, (fraction) => fractions.push(fraction));
   expect(fractions).toEqual([0, 0.25, 0.5, 0.75]);
+});
+
+test("a provisioner's change fails if the volume is reassigned before the commit", async () => {
+  const { volumes } = await setUp();
+  const own = volumes.restrictTo("ann");
+  const created = await own.create("b", { size: OBJECT });
+  const reassign = async () => {
+    await volumes.catalog.update(created, (volume) => ({ ...volume, owner: "bob" }));
+  };
+  const change = own.changeLocked({ name: "b" }, (volume) => ({ ...volume, size: 512 }), reassign);
+  await expect(change).rejects.toMatchObject({ code: "BUSY" });
+  expect(await volumes.catalog.require(created)).toMatchObject({ size: OBJECT });
 });

@@ -2,6 +2,7 @@ import type { Mutant } from "../mutant.ts";
 
 const inMemory = (title: string) => ({ test: "test/sim/invariants/volumes.test.ts", title });
 const afterLoss = (title: string) => ({ test: "test/block/check/checker.test.ts", title });
+const withClones = (title: string) => ({ test: "test/block/volume/clones.test.ts", title });
 
 export const VOLUME_MUTANTS: readonly Mutant[] = [
   {
@@ -23,7 +24,7 @@ export const VOLUME_MUTANTS: readonly Mutant[] = [
   {
     name: "volumes/frozen-layer-written",
     invariant: "B1: Frozen layers never change.",
-    file: "block/volume/volumes.ts",
+    file: "block/volume/snapshots.ts",
     find: "layer: layer + 1, snapshots:",
     replace: "layer, snapshots:",
     killedBy: inMemory("snapshots survive rollbacks"),
@@ -171,6 +172,62 @@ export const VOLUME_MUTANTS: readonly Mutant[] = [
     find: "{ isWhiteout: true, ...added }",
     replace: "added",
     killedBy: afterLoss("with its whiteouts"),
+  },
+  {
+    name: "volumes/cloned-snapshot-dropped",
+    invariant: "B14: A hidden snapshot stays while it has clones.",
+    file: "block/volume/record.ts",
+    find: "isHidden(snapshot) && snapshot.cloneCount === 0",
+    replace: "isHidden(snapshot)",
+    killedBy: withClones("in any order"),
+  },
+  {
+    name: "volumes/hidden-volume-addressable",
+    invariant: "B14: A name alone never finds a hidden volume.",
+    file: "block/volume/catalog.ts",
+    find: "isHidden(target) ? undefined : ",
+    replace: "",
+    killedBy: withClones("cannot be addressed"),
+  },
+  {
+    name: "volumes/reverted-count-trusted",
+    invariant: "B14: The clone counts of a reverted catalog free nothing.",
+    file: "block/volume/pending-work.ts",
+    find: "if (areCountsSuspect(lock)) throw",
+    replace: "if (areCountsSuspect(lock) && latest.isRemoving) throw",
+    killedBy: withClones("a reverted catalog"),
+  },
+  {
+    name: "volumes/lost-clone-not-replaced",
+    invariant: "B14: A restore keeps the hidden snapshot of a lost clone.",
+    file: "block/check/restore.ts",
+    find: "replaceLostClones(records, newId);",
+    replace: "replaceLostClones(new Map(), newId);",
+    killedBy: withClones("newer than the backup"),
+  },
+  {
+    name: "volumes/changed-volume-shares-snapshot",
+    invariant: "B15: A snapshot is reused only if it has the source's data.",
+    file: "block/volume/clone.ts",
+    find: "findVisible(view, versions)) return false;",
+    replace: "findVisible(view, versions)) break;",
+    killedBy: withClones("until its source changes"),
+  },
+  {
+    name: "volumes/clone-reads-beyond-parent",
+    invariant: "B15: A clone reads zeros beyond the end of its parent.",
+    file: "block/volume/resolver.ts",
+    find: "position < depth;",
+    replace: "position < Math.min(depth, 1);",
+    killedBy: withClones("a larger clone"),
+  },
+  {
+    name: "volumes/chain-not-flattened",
+    invariant: "B15: A deep chain is flattened.",
+    file: "block/volume/clone.ts",
+    find: "isDeep ? startFlatten(base)",
+    replace: "isDeep ? base",
+    killedBy: withClones("bounded depth"),
   },
   {
     name: "volumes/live-attachment-expired",

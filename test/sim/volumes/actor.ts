@@ -3,6 +3,7 @@ import type { Attachment } from "../../../block/volume/attachment.ts";
 import {
   checkComplete,
   formatSpec,
+  isHidden,
   SECTOR_SIZE,
   type VolumeRecord,
 } from "../../../block/volume/record.ts";
@@ -15,7 +16,7 @@ import { joinParts } from "../../block/volume/memory-cluster.ts";
 import type { SimEnv } from "../engine/process.ts";
 import type { Simulation } from "../engine/simulation.ts";
 import type { Backend, Connection } from "./backend.ts";
-import { type Change, Model, type SnapshotModel, type Source } from "./model.ts";
+import { type Change, Model, SnapshotModel, type Source } from "./model.ts";
 
 export const OBJECT_SIZE = 4_096;
 /** The only ranges that are written. They span three pages of the object map, and a boundary. */
@@ -96,6 +97,11 @@ export class Actor {
   }
 
   async listVolumes(): Promise<VolumeRecord[]> {
+    return (await this.listRecords()).filter((volume) => !isHidden(volume));
+  }
+
+  /** Includes hidden volumes. */
+  async listRecords(): Promise<VolumeRecord[]> {
     const all: VolumeRecord[] = [];
     for await (const volume of this.volumes.catalog.list()) all.push(volume);
     return all;
@@ -113,14 +119,27 @@ export class Actor {
     return this.track("create", name, () => this.volumes.create(name, options));
   }
 
-  async clone({ name, id }: VolumeRecord, snapshot: string, clone: string): Promise<VolumeRecord> {
-    this.#cloning.origin = this.world.model.snapshot(id, snapshot);
-    try {
-      const detail = `${name}@${snapshot} ${clone}`;
-      return await this.track("clone", detail, () => this.volumes.clone(name, snapshot, clone));
-    } finally {
-      this.#cloning.origin = undefined;
-    }
+  /** Without `snapshot`, the clone must have the volume's data from one instant of the command. */
+  clone(
+    { name, id }: VolumeRecord,
+    snapshot: string | undefined,
+    clone: string,
+    size?: number,
+  ): Promise<VolumeRecord> {
+    const { model } = this.world;
+    const detail = `${formatSpec({ name, snapshot })} ${clone}`;
+    return this.track(snapshot ? "clone" : "live clone", detail, async (change) => {
+      this.#cloning.origin = snapshot
+        ? model.snapshot(id, snapshot)
+        : new SnapshotModel(model.volume(id), change);
+      try {
+        const created = await this.volumes.clone({ name, id }, snapshot, clone, { size });
+        if (created.parent?.id !== id) model.count("shared parent");
+        return created;
+      } finally {
+        this.#cloning.origin = undefined;
+      }
+    });
   }
 
   /** Returns the name of the new snapshot. */
@@ -162,8 +181,10 @@ export class Actor {
     return this.track("flatten", name, () => this.volumes.flatten(name));
   }
 
-  remove(name: string): Promise<VolumeRecord> {
-    return this.track("volume removal", name, () => this.volumes.remove(name));
+  async remove(name: string): Promise<VolumeRecord> {
+    const removed = await this.track("volume removal", name, () => this.volumes.remove(name));
+    if (!removed.isRemoving) this.world.model.count("hidden volume");
+    return removed;
   }
 
   finish(volume: VolumeRecord): Promise<void> {

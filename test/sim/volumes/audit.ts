@@ -1,17 +1,19 @@
 /** The final checks, for which no other process may use the cluster. */
 
 import { listWhiteouts, ObjectMap } from "../../../block/volume/object-map.ts";
-import type { VolumeRecord } from "../../../block/volume/record.ts";
+import { VolumeReader } from "../../../block/volume/reader.ts";
+import { isHidden, listVisibleSnapshots, type VolumeRecord } from "../../../block/volume/record.ts";
+import { PageCache } from "../../../block/volume/resolver.ts";
 import { CATALOG_OBJECT } from "../../../client/record-catalog.ts";
 import type { Actor } from "./actor.ts";
 
 /** Takes each volume's lock, which evicts a dead holder, and finishes the pending work. */
 export async function recoverVolumes(actor: Actor): Promise<void> {
-  const recover = async (volume: VolumeRecord): Promise<void> => {
-    await actor.volumes.changeLocked(volume, (current) => ({ ...current }));
-    await actor.finish(volume);
-  };
-  await Promise.all((await actor.listVolumes()).map(recover));
+  const records = await actor.listRecords();
+  await Promise.all(
+    records.map((volume) => actor.volumes.changeLocked(volume, (current) => ({ ...current }))),
+  );
+  await Promise.all(records.map((volume) => actor.finish(volume)));
 }
 
 /** Reads every volume and snapshot. Returns the names of the data objects that they use. */
@@ -26,10 +28,10 @@ export async function readAllViews(actor: Actor): Promise<Set<string>> {
     });
     await disk.close();
   };
-  for (const { name, snapshots, isRemoving } of await actor.listVolumes()) {
-    if (isRemoving) continue;
-    for (const snapshot of snapshots) await readView(name, snapshot.name);
-    await readView(name);
+  for (const volume of await actor.listVolumes()) {
+    if (volume.isRemoving) continue;
+    for (const snapshot of listVisibleSnapshots(volume)) await readView(volume.name, snapshot.name);
+    await readView(volume.name);
   }
   return used;
 }
@@ -41,8 +43,10 @@ export async function audit(actor: Actor): Promise<void> {
   for (const volume of await actor.listVolumes())
     await actor.volumes.catalog.update(volume, (current) => ({ ...current, attachments: [] }));
   const used = await readAllViews(actor);
-  const volumes = await actor.listVolumes();
+  const volumes = await actor.listRecords();
   for (const volume of volumes) {
+    checkCloneCounts(actor, volume, volumes);
+    for await (const name of listRetainedObjects(actor, volume)) used.add(name);
     const map = new ObjectMap(actor.connection.client, volume);
     for await (const { intents, versions } of map.scan(0, volume.objectSpan)) {
       if (intents.length > 0) reportViolation(`${volume.name} has ${intents.length} intents left`);
@@ -54,16 +58,30 @@ export async function audit(actor: Actor): Promise<void> {
     if (!used.delete(name) && !isMapPage) reportViolation(`object ${name} has leaked`);
   }
   for (const name of used) reportViolation(`object ${name} is missing`);
-  await removeAll(actor);
+  for (const { name } of await actor.listVolumes()) await actor.finish(await actor.remove(name));
+  for (const { name } of await actor.listRecords()) reportViolation(`record ${name} has leaked`);
   for (const name of await listObjects(actor)) reportViolation(`object ${name} has no volume`);
 }
 
-async function removeAll(actor: Actor): Promise<void> {
-  for (;;) {
-    const volumes = await actor.listVolumes();
-    const leaf = volumes.find(({ id }) => volumes.every(({ parent }) => parent?.id !== id));
-    if (leaf === undefined) return;
-    await actor.finish(await actor.remove(leaf.name));
+function checkCloneCounts({ world }: Actor, volume: VolumeRecord, all: VolumeRecord[]): void {
+  for (const { name, layer, cloneCount } of volume.snapshots) {
+    const { length } = all.filter(
+      ({ parent }) => parent?.id === volume.id && parent.layer === layer,
+    );
+    if (length !== cloneCount || (length === 0 && isHidden({ name })))
+      world.reportViolation(
+        `${volume.name}@${name} has ${length} clones, and counts ${cloneCount}`,
+      );
+  }
+}
+
+/** Yields the names of the data objects that the volume's hidden snapshots see. */
+async function* listRetainedObjects({ connection, volumes }: Actor, volume: VolumeRecord) {
+  const context = { client: connection.client, catalog: volumes.catalog, cache: new PageCache() };
+  for (const { layer, size } of volume.snapshots.filter(isHidden)) {
+    const reader = new VolumeReader(context, { ...volume, layer }, volume.objectSize);
+    for await (const { address } of reader.listAllocated({ offset: 0, length: size }))
+      yield address.object;
   }
 }
 

@@ -60,6 +60,15 @@ const OPERATIONS: Record<string, (actor: Actor, fixture: Fixture) => Promise<unk
     await actor.finish(await actor.flatten("b"));
     await actor.finish(await actor.remove("a"));
   },
+  "a clone of a volume": (actor, { a }) => actor.clone(a, undefined, "c"),
+  "removing a parent and then its clone": async (actor) => {
+    await actor.finish(await actor.remove("a"));
+    await actor.finish(await actor.remove("b"));
+  },
+  "flattening the clone of a removed snapshot": async (actor, { cloned }) => {
+    await actor.removeSnapshot("a", cloned);
+    await actor.finish(await actor.flatten("b"));
+  },
   "removing a clone": async (actor) => await actor.finish(await actor.remove("b")),
 };
 

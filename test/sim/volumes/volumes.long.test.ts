@@ -19,7 +19,15 @@ describe("volume simulations", () => {
   test("the volumes-memory scenario passes its first seeds", async () => {
     const summaries = await runSeeds(volumesInMemory, seedsUpTo(8 * SCALE));
     expect(sumCounter(summaries, "write")).toBeGreaterThan(500 * SCALE);
-    for (const outcome of [...COMMANDS, "frozen read", "evictions", "DETACHED", "FULL"])
+    for (const outcome of [
+      ...COMMANDS,
+      "live clone",
+      "hidden volume",
+      "frozen read",
+      "evictions",
+      "DETACHED",
+      "FULL",
+    ])
       expect(sumCounter(summaries, outcome), outcome).toBeGreaterThan(SCALE);
   });
 

@@ -1,6 +1,11 @@
 /** The random workloads of servers and operators. */
 
-import { SECTOR_SIZE, type VolumeRecord } from "../../../block/volume/record.ts";
+import { FLATTEN_LINEAGE } from "../../../block/volume/clone.ts";
+import {
+  listVisibleSnapshots,
+  SECTOR_SIZE,
+  type VolumeRecord,
+} from "../../../block/volume/record.ts";
 import type { ByteRange } from "../../../client/striping.ts";
 import {
   type Prng,
@@ -90,16 +95,18 @@ function pickRange(prng: Prng, { offset, length }: ByteRange): ByteRange {
 /** Runs random commands. It leaves some of their pending work to the servers. */
 export function runOperator(actor: Actor, options: WorkloadOptions): Promise<void> {
   return repeat(actor, options, async () => {
-    const changed = await runCommand(actor, options.names);
+    const changed = await runCommand(actor, options);
     if (typeof changed === "string") return;
-    if (changed.isRemoving || randomChance(actor.env.prng, 0.6)) await actor.finish(changed);
+    if (randomChance(actor.env.prng, 0.6)) await actor.finish(changed);
   });
 }
 
-async function runCommand(actor: Actor, names: readonly string[]): Promise<VolumeRecord | string> {
+async function runCommand(actor: Actor, options: WorkloadOptions): Promise<VolumeRecord | string> {
   const { prng } = actor.env;
   const volumes = await actor.listVolumes();
-  const freeName = names.find((name) => volumes.every((volume) => volume.name !== name));
+  const freeName = options.names.find((name) =>
+    volumes.every((volume) => volume.name !== name || volume.isRemoving),
+  );
   const size = randomPick(prng, SIZES);
   if (freeName !== undefined && (volumes.length === 0 || randomChance(prng, 0.03)))
     return await actor.create(freeName, size);
@@ -110,13 +117,43 @@ async function runCommand(actor: Actor, names: readonly string[]): Promise<Volum
   if (volume.isRemoving || draw < 7) return await actor.remove(name);
   if (draw < 22) return await actor.resize(volume, size);
   if (draw < 32 && volume.parent !== undefined) return await actor.flatten(name);
+  const cloneSize = randomChance(prng, 0.5) ? MAX_SIZE : undefined;
+  if (freeName !== undefined && randomChance(prng, 0.05))
+    return await extendChain(actor, volume, freeName, options);
+  if (freeName !== undefined && randomChance(prng, 0.2))
+    return await actor.clone(volume, undefined, freeName, cloneSize);
   if (snapshot === undefined) return await actor.snapshot(name);
-  if (draw < 50 && freeName !== undefined) return await actor.clone(volume, snapshot, freeName);
+  if (draw < 50 && freeName !== undefined)
+    return await actor.clone(volume, snapshot, freeName, cloneSize);
   if (draw >= 50 && draw < 65) return await actor.rollback(volume, snapshot);
-  const isRemoval = draw >= 85 || volume.snapshots.length >= MAX_SNAPSHOTS;
+  const isRemoval = draw >= 85 || listVisibleSnapshots(volume).length >= MAX_SNAPSHOTS;
   return await (isRemoval ? actor.removeSnapshot(name, snapshot) : actor.snapshot(name));
 }
 
-function pickSnapshot(prng: Prng, { snapshots }: VolumeRecord): string | undefined {
+/** Repeats "clone, write, remove the source" under names that alternate. */
+async function extendChain(
+  actor: Actor,
+  first: VolumeRecord,
+  freeName: string,
+  { isOver }: WorkloadOptions,
+): Promise<VolumeRecord> {
+  const { prng } = actor.env;
+  let [source, name] = [first, freeName];
+  for (let count = 0; count < FLATTEN_LINEAGE && !isOver(); count++) {
+    const clone = await actor.clone(source, undefined, name);
+    const disk = await actor.attach(name);
+    await disk
+      .write(pickRange(prng, randomPick(prng, disk.listRanges())))
+      .finally(() => disk.close());
+    const removed = await actor.remove(source.name);
+    if (removed.flattenFrom !== undefined) actor.world.model.count("hidden flatten");
+    if (randomChance(prng, 0.5)) await actor.finish(removed);
+    [source, name] = [clone, source.name];
+  }
+  return source;
+}
+
+function pickSnapshot(prng: Prng, volume: VolumeRecord): string | undefined {
+  const snapshots = listVisibleSnapshots(volume);
   return snapshots.length === 0 ? undefined : randomPick(prng, snapshots).name;
 }

@@ -89,8 +89,8 @@ test("destructive commands give the reason for a refusal, or ask for confirmatio
     grants: [{ client: "host1", access: "read" }],
   });
   for (const [line, message] of [
-    ["rm backup", "backup@v1 has 1 clone (child)"],
-    ["rm backup@v1", "backup@v1 has 1 clone (child)"],
+    ["rm backup", CONFIRM],
+    ["rm backup@v1", CONFIRM],
     ["rm backup@v2", CONFIRM],
     [`rm backup@v3 ${CONFIRM}`, "does not exist"],
     ["rm child", CONFIRM],
@@ -103,6 +103,19 @@ test("destructive commands give the reason for a refusal, or ask for confirmatio
   }
   expect(await json("volume info backup")).toEqual(before);
   expect((await kelp("volume ls --names")).out).toMatch(/^backup\nbackup@v1\nbackup@v2\nchild\n/);
+});
+
+test("a removed volume appears only in du, until its clone is removed", async () => {
+  await kelp("volume clone vm2 first");
+  await kelp("volume flatten first");
+  expect(await json("volume clone first second --size 1G")).toMatchObject({ size: 2 ** 30 });
+  await kelp(`volume rm first ${CONFIRM}`);
+  expect((await kelp("volume ls --names")).out).not.toContain("first");
+  expect((await kelp("volume info second")).out).toContain("first (removed)");
+  const removed = { name: "first", isRemoved: true, totalBytes: 3 << 20 };
+  expect(await json("volume du")).toContainEqual(expect.objectContaining(removed));
+  await kelp(`volume rm second ${CONFIRM}`);
+  expect((await kelp("volume du")).out).not.toContain("first");
 });
 
 test("Ctrl-C stops an import that waits for input, and releases the volume", async () => {
