@@ -41,7 +41,7 @@ const LAYERS: Layers = {
   monitor: ["crush", ...COMMON, ...cluster("kv balancer")],
   osd: [...COMMON, "cluster/kv", "client"],
   gateway: [...COMMON, "client"],
-  block: [...COMMON, "client"],
+  block: [...COMMON, "cluster/kv", "client"],
   fs: [...COMMON, "client"],
   admin: [...DAEMONS, ...LIBRARIES],
   dashboard: [
