@@ -15,7 +15,7 @@ const SLOW = {
   expect: { poll: { timeout: 60_000 } },
 };
 
-const PRODUCT = "admin,agent,block,cli,client,cluster,crush,fs,gateway,monitor,osd".split(",");
+const PRODUCT = "admin,agent,block,cli,client,cluster,crush,csi,fs,gateway,monitor,osd".split(",");
 
 /** These files of the cluster tier mock product modules, so they must load them from source. */
 const MOCKING = [

@@ -62,6 +62,7 @@ const COMMANDS: Readonly<Record<string, Readonly<Record<string, CommandLoader>>>
     nbd: async () => (await import("./commands/servers.ts")).registerNbd,
     nfs: async () => (await import("./commands/servers.ts")).registerNfs,
     controller: async () => (await import("./commands/cluster/controller.ts")).registerController,
+    csi: async () => (await import("./commands/csi.ts")).registerCsi,
   },
   Cluster: {
     cluster: async () => (await import("./commands/cluster/cluster.ts")).registerCluster,

@@ -11,6 +11,7 @@ const PRODUCT_FOLDERS = [
   "client",
   "cluster",
   "crush",
+  "csi",
   "fs",
   "gateway",
   "monitor",

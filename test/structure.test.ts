@@ -52,7 +52,8 @@ const LAYERS: Layers = {
   ],
   "bench/s3-load": ["client", "cluster/base"],
   agent: ["admin", ...DAEMONS, ...LIBRARIES],
-  cli: ["agent", "admin", "bench/placement", "bench/s3-load", ...DAEMONS, ...LIBRARIES],
+  csi: ["admin", "block", ...cluster("base net runtime")],
+  cli: ["agent", "csi", "admin", "bench/placement", "bench/s3-load", ...DAEMONS, ...LIBRARIES],
 };
 
 const PRODUCT_ENTRY_POINTS = [

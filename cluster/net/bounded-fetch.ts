@@ -18,8 +18,9 @@ export interface FetchOptions {
 export async function fetchBounded(
   url: URL,
   { body, ...options }: FetchOptions,
+  timeoutMs = TIMEOUT_MS,
 ): Promise<Response> {
-  const signal = AbortSignal.timeout(TIMEOUT_MS);
+  const signal = AbortSignal.timeout(timeoutMs);
   const outgoing = (url.protocol === "http:" ? http : https).request(url, {
     ...options,
     signal,
@@ -28,7 +29,10 @@ export async function fetchBounded(
   outgoing.on("error", () => {}).end(body);
   const [response] = (await once(outgoing, "response")) as [IncomingMessage];
   const headers = { "content-type": response.headers["content-type"] ?? "" };
-  return new Response(await readBody(response), { status: response.statusCode ?? 0, headers });
+  return new Response((await readBody(response)) || null, {
+    status: response.statusCode ?? 0,
+    headers,
+  });
 }
 
 export async function readBody(response: IncomingMessage): Promise<string> {

@@ -1,0 +1,102 @@
+/** The controller's client of the admin API. Every request that it sends is safe to repeat. */
+import { messageOf } from "../../cluster/base/error.ts";
+import { Semaphore } from "../../cluster/base/waiters.ts";
+import { fetchBounded } from "../../cluster/net/bounded-fetch.ts";
+import { CsiError, type StatusName } from "../protocol/server.ts";
+
+/** Long enough for a request that has to fence an unresponsive server. */
+const TIMEOUT_MS = 40_000;
+/** The API refuses more than 16 concurrent changes. */
+const MAX_REQUESTS = 12;
+
+/** Any other response leaves the outcome unknown, including a 404 from a proxy. */
+const STATUSES = new Map<string, StatusName>([
+  ["400 INVALID", "INVALID_ARGUMENT"],
+  ["400 BadRequest", "INVALID_ARGUMENT"],
+  ["403 AccessDenied", "PERMISSION_DENIED"],
+  ["403 InvalidCredentials", "UNAUTHENTICATED"],
+  ["404 NOT_FOUND", "NOT_FOUND"],
+  ["409 EXISTS", "ALREADY_EXISTS"],
+  ["409 BUSY", "FAILED_PRECONDITION"],
+  ["409 Rejected", "FAILED_PRECONDITION"],
+  ["409 FULL", "RESOURCE_EXHAUSTED"],
+]);
+
+export interface Credentials {
+  /** ACCESS_KEY:SECRET_KEY of a provisioner. */
+  readonly apiKey: string;
+  /** PEM certificates that replace the default CAs. */
+  readonly ca?: string | undefined;
+}
+
+type Method = "GET" | "POST" | "PUT" | "PATCH" | "DELETE";
+
+export class AdminClient {
+  readonly #readCredentials: () => Promise<Credentials>;
+  readonly #slots = new Semaphore(MAX_REQUESTS);
+  /** A URL moves to the end when it fails. */
+  #urls: readonly URL[];
+
+  /** The credentials are read for each request, so that they can be rotated without a restart. */
+  constructor(urls: readonly URL[], readCredentials: () => Promise<Credentials>) {
+    this.#urls = urls;
+    this.#readCredentials = readCredentials;
+  }
+
+  /** Tries each URL once. The sidecars retry after UNAVAILABLE. `path` is relative to /v1/. */
+  request<T = void>(method: Method, path: string, body?: object): Promise<T> {
+    return this.#slots.run(async () => {
+      const failures: string[] = [];
+      for (const url of this.#urls) {
+        try {
+          return (await this.#send(method, new URL(`/v1/${path}`, url), body)) as T;
+        } catch (error) {
+          if (error instanceof CsiError) throw error;
+          failures.push(`${url.origin}: ${messageOf(error)}`);
+          this.#urls = [...this.#urls.filter((each) => each !== url), url];
+        }
+      }
+      throw new CsiError("UNAVAILABLE", `request to Kelp failed (${failures.join("; ")})`);
+    });
+  }
+
+  /** Returns undefined for a volume or file system that is missing or is being removed. */
+  async find<T extends { readonly state: string }>(path: string): Promise<T | undefined> {
+    const entry = await ignoreStatus("NOT_FOUND", this.request<T>("GET", path));
+    return entry?.state === "removing" ? undefined : entry;
+  }
+
+  async remove(path: string): Promise<void> {
+    await ignoreStatus("NOT_FOUND", this.request("DELETE", path));
+  }
+
+  async #send(method: Method, url: URL, body: object | undefined): Promise<unknown> {
+    const { apiKey, ca } = await this.#readCredentials();
+    const headers = {
+      authorization: `Basic ${Buffer.from(apiKey).toString("base64")}`,
+      ...(body && { "content-type": "application/json" }),
+    };
+    const options = { method, headers, body: body && JSON.stringify(body), ca };
+    const response = await fetchBounded(url, options, TIMEOUT_MS);
+    if (response.status === 204) return undefined;
+    if (!response.headers.get("content-type")?.startsWith("application/json"))
+      throw new Error(`HTTP ${response.status}, which is not a response of the admin API`);
+    const result: unknown = await response.json();
+    if (response.ok) return result;
+    const { code, message } = Object(result);
+    const status = STATUSES.get(`${response.status} ${code}`);
+    throw status ? new CsiError(status, message) : new Error(`HTTP ${response.status}: ${message}`);
+  }
+}
+
+export async function ignoreStatus<T>(
+  status: StatusName,
+  request: Promise<T>,
+): Promise<T | undefined> {
+  try {
+    return await request;
+  } catch (error) {
+    if (error instanceof CsiError && error.status === status) return undefined;
+    throw error;
+  }
+}

@@ -1,0 +1,197 @@
+/**
+ * The controller service for block volumes.
+ *
+ * A CSI snapshot must outlive its volume, whereas Kelp's snapshots are removed with theirs. It is
+ * therefore a clone that is never attached.
+ */
+import type {
+  VolumeDetail,
+  VolumeEntry,
+  VolumePage,
+  VolumeUsage,
+} from "../../admin/view/volume-schemas.ts";
+import type { IscsiAccess } from "../../block/volume/initiators.ts";
+import { MAX_VOLUME_SIZE } from "../../block/volume/record.ts";
+import { checkCapabilities, isReaderOnly } from "../protocol/capabilities.ts";
+import {
+  isBlockNodeId,
+  isSnapshotId,
+  isVolumeId,
+  SNAPSHOT_PREFIX,
+  snapshotIdOf,
+  volumeIdOf,
+} from "../protocol/names.ts";
+import { CsiError, type RequestOf } from "../protocol/server.ts";
+import {
+  type CONTROLLER,
+  type ContentSource,
+  listFeatures,
+  type Snapshot,
+} from "../protocol/services.ts";
+import type { AdminClient } from "./admin-client.ts";
+import {
+  COMMON_FEATURES,
+  type ControllerHandlers,
+  checkParameters,
+  chooseSize,
+  createQueries,
+  isInRange,
+  resolveAddress,
+  throwNotFound,
+} from "./common.ts";
+
+const MIN_SIZE = 16 << 20;
+/** mkfs.xfs refuses file systems below 300 MiB. */
+const MIN_XFS_SIZE = 320 << 20;
+const MAX_LISTED_SNAPSHOTS = 1_000;
+
+type Request<M extends keyof typeof CONTROLLER.methods> = RequestOf<typeof CONTROLLER, M>;
+
+export function createBlockController(api: AdminClient): ControllerHandlers {
+  return {
+    ...createQueries(api, "block", requireVolume),
+    ControllerGetCapabilities: async () =>
+      listFeatures(
+        ...COMMON_FEATURES,
+        "CREATE_DELETE_SNAPSHOT",
+        "LIST_SNAPSHOTS",
+        "CLONE_VOLUME",
+        "PUBLISH_READONLY",
+      ),
+    async CreateVolume(request) {
+      const { name: volumeId, size: capacityBytes } = await createVolume(api, request);
+      return { volume: { volumeId, capacityBytes, contentSource: request.volumeContentSource } };
+    },
+    async DeleteVolume({ volumeId }) {
+      if (isVolumeId(volumeId)) await api.remove(`volumes/${volumeId}`);
+    },
+    ControllerPublishVolume: async (request) => ({ publishContext: await publish(api, request) }),
+    async ControllerUnpublishVolume({ volumeId, nodeId }) {
+      if (!isVolumeId(volumeId)) return;
+      const path = `volumes/${volumeId}`;
+      // An empty node ID means all nodes.
+      const grants = nodeId
+        ? [{ initiator: nodeId }]
+        : (await api.find<VolumeDetail>(path))?.initiators;
+      for (const { initiator } of grants ?? [])
+        if (isBlockNodeId(initiator)) await api.remove(`${path}/initiators/${initiator}`);
+    },
+    async ControllerExpandVolume({ volumeId, capacityRange }) {
+      const volume = await requireVolume(api, volumeId);
+      const size = chooseSize(capacityRange, volume.size, MAX_VOLUME_SIZE);
+      if (size > volume.size) await api.request("PATCH", `volumes/${volumeId}`, { size });
+      return { capacityBytes: size, nodeExpansionRequired: true };
+    },
+    async CreateSnapshot({ name, sourceVolumeId: source }) {
+      if (!isVolumeId(source)) throwNotFound("volume", source);
+      const path = `volumes/${snapshotIdOf(name)}`;
+      return { snapshot: toSnapshot(await api.request<VolumeEntry>("PUT", path, { source })) };
+    },
+    async DeleteSnapshot({ snapshotId }) {
+      if (isSnapshotId(snapshotId)) await api.remove(`volumes/${snapshotId}`);
+    },
+    ListSnapshots: (request) => listSnapshots(api, request),
+  };
+}
+
+async function requireVolume(api: AdminClient, id: string): Promise<VolumeEntry> {
+  const volume = isVolumeId(id) && (await api.find<VolumeEntry>(`volumes/${id}`));
+  return volume || throwNotFound("volume", id);
+}
+
+async function findSnapshot(api: AdminClient, id: string): Promise<VolumeEntry | undefined> {
+  return isSnapshotId(id) ? await api.find<VolumeEntry>(`volumes/${id}`) : undefined;
+}
+
+async function requireSource(api: AdminClient, { snapshot, volume }: ContentSource) {
+  if (volume) return await requireVolume(api, volume.volumeId);
+  if (!snapshot) throw new CsiError("INVALID_ARGUMENT", "unsupported kind of content source");
+  const id = snapshot.snapshotId;
+  return (await findSnapshot(api, id)) ?? throwNotFound("snapshot", id);
+}
+
+async function createVolume(api: AdminClient, request: Request<"CreateVolume">) {
+  const { name, capacityRange, volumeCapabilities, volumeContentSource: content } = request;
+  checkCapabilities("block", volumeCapabilities);
+  const { pool } = checkParameters(request.parameters, ["pool"]);
+  const source = content?.volume?.volumeId ?? content?.snapshot?.snapshotId;
+  const path = `volumes/${volumeIdOf(name)}`;
+  // A retry must succeed even if the source has grown or been deleted in the meantime.
+  const existing = await api.find<VolumeEntry>(path);
+  if (existing !== undefined) {
+    const isSame = existing.origin === source && (pool ?? existing.pool) === existing.pool;
+    if (isSame && isInRange(existing.size, capacityRange)) return existing;
+    throw new CsiError(
+      "ALREADY_EXISTS",
+      `volume ${existing.name} already exists with another size, pool or source`,
+    );
+  }
+  const usesXfs = volumeCapabilities.some(({ mount }) => mount?.fsType === "xfs");
+  const sourceSize = content ? (await requireSource(api, content)).size : 0;
+  const minSize = Math.max(sourceSize, usesXfs ? MIN_XFS_SIZE : MIN_SIZE);
+  const size = chooseSize(capacityRange, minSize, MAX_VOLUME_SIZE);
+  return await api.request<VolumeEntry>("PUT", path, { size, pool, source });
+}
+
+async function publish(api: AdminClient, request: Request<"ControllerPublishVolume">) {
+  const { volumeId, nodeId, volumeCapability } = request;
+  checkCapabilities("block", [volumeCapability]);
+  if (!isBlockNodeId(nodeId)) throwNotFound("node", nodeId);
+  const { size, origin, parent } = await requireVolume(api, volumeId);
+  const access = request.readonly || isReaderOnly(volumeCapability) ? "read" : "write";
+  const { target, portals, wwid, secret } = await api.request<IscsiAccess>(
+    "PUT",
+    `volumes/${volumeId}/initiators/${nodeId}`,
+    { access, isExclusive: true },
+  );
+  if (portals.length === 0) throw new CsiError("UNAVAILABLE", "no iSCSI server is running");
+  const addresses = await Promise.all(portals.map((portal) => resolveAddress(portal)));
+  // This is measured after the grant, when no other node can write. Usage excludes the data that a
+  // clone shares with its source (invariant K1).
+  const isUnwritten =
+    volumeCapability.mount !== null &&
+    (origin ?? parent) === undefined &&
+    (await api.request<VolumeUsage>("GET", `volumes/${volumeId}/usage`)).totalBytes === 0;
+  const context = { target, portals: addresses.join(), wwid, secret, access };
+  return isUnwritten ? { ...context, unwrittenSize: `${size}` } : context;
+}
+
+async function listSnapshots(api: AdminClient, request: Request<"ListSnapshots">) {
+  const { maxEntries, startingToken, sourceVolumeId } = request;
+  if (maxEntries < 0) throw new CsiError("INVALID_ARGUMENT", "maxEntries must not be negative");
+  if (startingToken && !isSnapshotId(startingToken))
+    throw new CsiError("ABORTED", `invalid starting token ${JSON.stringify(startingToken)}`);
+  const limit = Math.min(maxEntries || MAX_LISTED_SNAPSHOTS, MAX_LISTED_SNAPSHOTS);
+  const entries: { snapshot: Snapshot }[] = [];
+  for await (const volume of scanSnapshots(api, request)) {
+    if (sourceVolumeId && volume.origin !== sourceVolumeId) continue;
+    if (entries.length === limit)
+      return { entries, nextToken: entries.at(-1)?.snapshot.snapshotId };
+    entries.push({ snapshot: toSnapshot(volume) });
+  }
+  return { entries };
+}
+
+async function* scanSnapshots(api: AdminClient, request: Request<"ListSnapshots">) {
+  if (request.snapshotId) {
+    const volume = await findSnapshot(api, request.snapshotId);
+    if (volume !== undefined) yield volume;
+    return;
+  }
+  for (let after: string | undefined = request.startingToken; after !== undefined; ) {
+    const query = new URLSearchParams({ prefix: SNAPSHOT_PREFIX, after });
+    const page: VolumePage = await api.request("GET", `volumes?${query}`);
+    yield* page.volumes.filter(({ name, state }) => isSnapshotId(name) && state !== "removing");
+    after = page.next;
+  }
+}
+
+function toSnapshot({ name, size, origin = "", createdMs }: VolumeEntry): Snapshot {
+  return {
+    snapshotId: name,
+    sourceVolumeId: origin,
+    sizeBytes: size,
+    creationTime: { seconds: Math.floor(createdMs / 1_000), nanos: (createdMs % 1_000) * 1e6 },
+    readyToUse: true,
+  };
+}

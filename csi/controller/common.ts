@@ -1,0 +1,74 @@
+/** The parts of the controller service that both drivers share. */
+import { lookup } from "node:dns/promises";
+import { formatAddress, parseAddress } from "../../cluster/net/tcp.ts";
+import { type DriverKind, findUnsupported } from "../protocol/capabilities.ts";
+import type { StringMap } from "../protocol/protobuf.ts";
+import { CsiError, type Handlers } from "../protocol/server.ts";
+import type { CapacityRange, CONTROLLER } from "../protocol/services.ts";
+import type { AdminClient } from "./admin-client.ts";
+
+export type ControllerHandlers = Handlers<typeof CONTROLLER>;
+
+export const COMMON_FEATURES = [
+  "CREATE_DELETE_VOLUME",
+  "PUBLISH_UNPUBLISH_VOLUME",
+  "GET_CAPACITY",
+  "EXPAND_VOLUME",
+] as const;
+
+const DEFAULT_SIZE = 2 ** 30;
+const SIZE_UNIT = 4_096;
+
+export function createQueries(
+  api: AdminClient,
+  kind: DriverKind,
+  requireVolume: (api: AdminClient, id: string) => Promise<unknown>,
+): ControllerHandlers {
+  return {
+    async ValidateVolumeCapabilities({ volumeId, volumeCapabilities }) {
+      await requireVolume(api, volumeId);
+      const message = findUnsupported(kind, volumeCapabilities);
+      return message === undefined ? { confirmed: { volumeCapabilities } } : { message };
+    },
+    async GetCapacity({ parameters: { pool } }) {
+      const path = `capacity?${new URLSearchParams(pool ? { pool } : {})}`;
+      const { availableBytes } = await api.request<{ availableBytes: number }>("GET", path);
+      return { availableCapacity: availableBytes };
+    },
+  };
+}
+
+export function throwNotFound(kind: "volume" | "snapshot" | "node", id: string): never {
+  throw new CsiError("NOT_FOUND", `${kind} ${JSON.stringify(id)} does not exist`);
+}
+
+/** Rejects a misspelled parameter. Those with a slash belong to the orchestrator. */
+export function checkParameters(parameters: StringMap, known: readonly string[]): StringMap {
+  const unknown = Object.keys(parameters).find((key) => !known.includes(key) && !key.includes("/"));
+  if (unknown === undefined) return parameters;
+  throw new CsiError(
+    "INVALID_ARGUMENT",
+    `unknown storage class parameter ${JSON.stringify(unknown)}; expected ${known.join(", ")}`,
+  );
+}
+
+export function isInRange(size: number, range: CapacityRange | null): boolean {
+  return size >= (range?.requiredBytes ?? 0) && size <= (range?.limitBytes || size);
+}
+
+export function chooseSize(range: CapacityRange | null, min: number, max: number): number {
+  const { requiredBytes = 0, limitBytes = 0 } = range ?? {};
+  if (requiredBytes < 0 || limitBytes < 0)
+    throw new CsiError("INVALID_ARGUMENT", "the capacity must not be negative");
+  const limit = Math.min(limitBytes || max, max);
+  const wanted = requiredBytes || Math.min(DEFAULT_SIZE, limit - (limit % SIZE_UNIT));
+  const size = Math.max(Math.ceil(wanted / SIZE_UNIT) * SIZE_UNIT, min);
+  if (size <= limit) return size;
+  throw new CsiError("OUT_OF_RANGE", `the volume needs ${size} bytes, but the limit is ${limit}`);
+}
+
+/** Replaces the name in `host:port` with its address. Nodes cannot resolve the name of a Service. */
+export async function resolveAddress(address: string, family: 0 | 4 = 0): Promise<string> {
+  const { host, port } = parseAddress(address);
+  return formatAddress((await lookup(host, family)).address, port);
+}

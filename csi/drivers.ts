@@ -1,0 +1,69 @@
+/**
+ * Starts the CSI drivers. Block and shared volumes have a driver each, because a driver announces
+ * one set of features and one node ID. One process serves both.
+ */
+import { Initiator } from "../block/initiator/initiator.ts";
+import { runProgram } from "../block/initiator/programs.ts";
+import type { Log } from "../cluster/base/log.ts";
+import { realClock } from "../cluster/runtime/real-clock.ts";
+import type { Shutdown } from "../cluster/runtime/shutdown.ts";
+import { AdminClient, type Credentials } from "./controller/admin-client.ts";
+import { createBlockController } from "./controller/block.ts";
+import { createSharedController } from "./controller/shared.ts";
+import { createBlockNode } from "./node/block.ts";
+import { enterHost, Host } from "./node/host.ts";
+import { createSharedNode } from "./node/shared.ts";
+import type { DriverKind } from "./protocol/capabilities.ts";
+import { DriverServer } from "./protocol/server.ts";
+import { CONTROLLER, NODE } from "./protocol/services.ts";
+
+export interface DriverOptions {
+  readonly directory: string;
+  readonly domain: string;
+  readonly version: string;
+  readonly log: Log;
+  readonly shutdown: Shutdown;
+}
+
+/** Returns the paths of the sockets. */
+export function startControllers(
+  options: DriverOptions,
+  urls: readonly URL[],
+  readCredentials: () => Promise<Credentials>,
+): Promise<string[]> {
+  const create = { block: createBlockController, shared: createSharedController };
+  // Each driver has its own client, so that an outage of one pool does not hold up the other.
+  return listen(options, (server, kind) =>
+    server.add(CONTROLLER, create[kind](new AdminClient(urls, readCredentials))),
+  );
+}
+
+/** Returns the paths of the sockets. */
+export function startNodes(
+  options: DriverOptions,
+  nodeName: string,
+  entersHost: boolean,
+): Promise<string[]> {
+  const run = entersHost ? enterHost(runProgram) : runProgram;
+  const host = new Host(run);
+  const initiator = new Initiator({ run, root: entersHost ? "/proc/1/root" : "" });
+  const handlers = {
+    block: createBlockNode({ nodeName, host, initiator, clock: realClock }),
+    shared: createSharedNode(nodeName, host),
+  };
+  return listen(options, (server, kind) => server.add(NODE, handlers[kind]).addRegistration());
+}
+
+async function listen(
+  { directory, domain, version, log, shutdown }: DriverOptions,
+  addServices: (server: DriverServer, kind: DriverKind) => void,
+): Promise<string[]> {
+  const paths: string[] = [];
+  for (const kind of ["block", "shared"] as const) {
+    const server = new DriverServer(`${kind}.${domain}`, version, log);
+    addServices(server, kind);
+    paths.push(await server.listen(directory));
+    shutdown.register({ name: `${kind} driver`, phase: "drain", close: () => server.close() });
+  }
+  return paths;
+}
