@@ -187,7 +187,9 @@ class AdminChild {
     const { credential } = keyring;
     const clusterKeys = keyring.exportClusterKeys();
     const ownHosts = [parseAddress(listen).host, publicUrl && new URL(publicUrl).hostname];
-    const hosts = toCertificateHosts([...(keyring.tls.hosts ?? []), ...ownHosts]);
+    // The Helm chart passes the name of its Service.
+    const { KELP_DASHBOARD_HOST: alias } = process.env;
+    const hosts = toCertificateHosts([...(keyring.tls.hosts ?? []), ...ownHosts, alias]);
     const tls: TlsSettings = { ...keyring.tls, hosts, ...(credential && { mode: "always" }) };
     this.#send({
       type: "start",

@@ -3,6 +3,7 @@
 # full:      monitors, OSDs and gateways
 # monitors:  only monitors, as a replacement for a ZooKeeper ensemble
 # external:  controllers, OSDs and gateways that use an existing ZooKeeper
+# csi:       only the CSI drivers, for a Kelp cluster outside Kubernetes
 mode: full
 
 image:
@@ -32,7 +33,8 @@ zoneLabel: topology.kubernetes.io/zone
 # created; afterwards use kelp config set.
 initialSettings: {}
 
-# The URL at which browsers reach the dashboard Service. If empty, the dashboard is off.
+# The URL at which browsers reach the dashboard Service. If empty, the dashboard is off, unless
+# csi.enabled needs its port.
 dashboardUrl: ""
 
 # Addresses and CIDR ranges of the proxies in front of the gateways and the dashboard. Every pod in
@@ -123,5 +125,35 @@ controller:
   replicas: 2
   antiAffinity: preferred
   resources: { requests: { cpu: 100m, memory: 256Mi } }
+  nodeSelector: {}
+  tolerations: []
+
+# CSI drivers and storage classes. See docs/how-to/kubernetes-volumes.md.
+csi:
+  # Block volumes also need nbd.enabled, and shared volumes nfs.enabled. mode: csi installs both.
+  enabled: false
+  # A Secret with ACCESS_KEY:SECRET_KEY in its entry api-key. If empty, the chart generates one.
+  # Required with existingSecret or mode: csi.
+  existingSecret: ""
+  # Only for mode: csi. The URLs of the admin API, and a Secret whose entry ca.crt is their CA.
+  urls: []
+  caSecret: ""
+  sidecars:
+    # Required. The registry and path under which csi-provisioner and the other images are found.
+    registry: ""
+    tags: { provisioner: v6.3.0, attacher: v4.12.0, resizer: v2.2.1, snapshotter: v8.6.0 }
+    resources: { requests: { cpu: 5m, memory: 32Mi } }
+  # The storage classes kelp-block and kelp-shared.
+  block: { isDefault: false, reclaimPolicy: Delete, parameters: {}, mountOptions: [] }
+  shared: { isDefault: false, reclaimPolicy: Delete, parameters: {}, mountOptions: [] }
+  # The privileged pods that mount volumes.
+  node:
+    kubeletDir: /var/lib/kubelet
+    nodeSelector: { kubernetes.io/os: linux }
+    tolerations: [{ operator: Exists }]
+  # The controller's pods. With two, one is left to detach the volumes of a failed Node.
+  replicas: 2
+  antiAffinity: preferred
+  resources: { requests: { cpu: 20m, memory: 96Mi } }
   nodeSelector: {}
   tolerations: []

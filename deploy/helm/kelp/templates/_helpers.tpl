@@ -16,6 +16,10 @@
 {{ $name }}-monitor-{{ last . }}.{{ $name }}-monitor.{{ $.Release.Namespace }}.svc.{{ $.Values.clusterDomain }}
 {{- end }}
 
+{{- define "kelp.adminHost" -}}
+{{ include "kelp.name" . }}-dashboard.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
+{{- end }}
+
 {{- define "kelp.coordinator" -}}
 {{- if eq .Values.mode "external" }}
 {{- required "mode: external needs zookeeper.connect" .Values.zookeeper.connect }}
@@ -30,8 +34,11 @@
 {{- if eq .Values.mode "full" }}
 {{- $_ := set $settings "kelp.controllerPort" "6789" }}
 {{- $_ := set $settings "kelp.requireCredential" "true" }}
+{{- if or .Values.dashboardUrl .Values.csi.enabled }}
+{{- $_ := set $settings "kelp.dashboardPort" "9080" }}
+{{- end }}
 {{- with .Values.dashboardUrl }}
-{{- $_ := merge $settings (dict "kelp.dashboardPort" "9080" "kelp.dashboardUrl" .) }}
+{{- $_ := set $settings "kelp.dashboardUrl" . }}
 {{- end }}
 {{- end }}
 {{- range $key, $value := merge (dict) .Values.monitor.config $settings }}
@@ -137,8 +144,10 @@ topologySpreadConstraints:
     labelSelector: {{ toJson $pods }}
 {{- end }}
 volumes:
+  {{- if ne $.Values.mode "csi" }}
   - name: key
     secret: { secretName: {{ include "kelp.keySecret" $ | quote }}, defaultMode: 288 } # 0440
+  {{- end }}
   {{- with $.Values.zookeeper.caSecret }}
   - name: zookeeper
     secret:
@@ -186,6 +195,8 @@ env:
   - name: NODE_NAME
     valueFrom: { fieldRef: { fieldPath: spec.nodeName } }
   {{- if has (index . 1) (list "monitor" "controller") }}
+  - name: KELP_DASHBOARD_HOST
+    value: {{ include "kelp.adminHost" $ }}
   - name: POD_INDEX
     valueFrom: { fieldRef: { fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']" } }
   {{- end }}

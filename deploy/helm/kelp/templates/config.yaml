@@ -25,15 +25,17 @@ metadata:
   {{- include "kelp.metadata" (list $ "config") | nindent 2 }}
 data:
   mode: {{ .Values.mode }}
+  {{- if ne .Values.mode "csi" }}
   coordinator: {{ include "kelp.coordinator" . | quote }}
-  {{- if ne .Values.mode "external" }}
+  {{- end }}
+  {{- if has .Values.mode (list "full" "monitors") }}
   zoo.cfg: |
     {{- include "kelp.monitorSettings" . | trim | nindent 4 }}
     {{- range until (int .Values.monitor.replicas) }}
     server.{{ . }}={{ include "kelp.monitorHost" (list $ .) }}:2888:3888;2181
     {{- end }}
   {{- end }}
-{{- if not .Values.existingSecret }}
+{{- if not (or .Values.existingSecret (eq .Values.mode "csi")) }}
 {{- $secret := lookup "v1" "Secret" .Release.Namespace (include "kelp.keySecret" .) }}
 {{- if and $installed (not $secret) }}
 {{- fail (printf "the Secret %s is missing; restore it, because the data needs its key" (include "kelp.keySecret" .)) }}

@@ -27,8 +27,10 @@ spec:
             - --name=$(POD_INDEX)
             - --listen=$(POD_IP):6789
             - --http=0.0.0.0:9100
-            {{- with .Values.dashboardUrl }}
+            {{- if or .Values.dashboardUrl .Values.csi.enabled }}
             - --dashboard=0.0.0.0:9080
+            {{- end }}
+            {{- with .Values.dashboardUrl }}
             - {{ print "--dashboard-url=" . | quote }}
             {{- end }}
           ports:

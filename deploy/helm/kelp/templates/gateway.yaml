@@ -1,4 +1,4 @@
-{{- if ne .Values.mode "monitors" }}
+{{- if has .Values.mode (list "full" "external") }}
 {{- $self := list $ "gateway" }}
 apiVersion: apps/v1
 kind: Deployment
@@ -61,7 +61,7 @@ spec:
     - { name: s3, port: {{ .Values.gateway.service.port }}, targetPort: s3 }
 ---
 {{ include "kelp.disruptionBudget" $self }}
-{{- if .Values.dashboardUrl }}
+{{- if or .Values.dashboardUrl .Values.csi.enabled }}
 ---
 apiVersion: v1
 kind: Service

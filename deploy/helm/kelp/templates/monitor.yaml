@@ -1,4 +1,4 @@
-{{- if ne .Values.mode "external" }}
+{{- if has .Values.mode (list "full" "monitors") }}
 {{- $self := list $ "monitor" }}
 {{- $name := include "kelp.name" . }}
 {{- $installed := lookup "apps/v1" "StatefulSet" .Release.Namespace (print $name "-monitor") }}

@@ -1,5 +1,5 @@
 {{- if .Values.nbd.enabled }}
-{{- if eq .Values.mode "monitors" }}
+{{- if has .Values.mode (list "monitors" "csi") }}
 {{- fail "nbd.enabled needs OSDs; use mode: full or mode: external" }}
 {{- end }}
 {{- $self := list $ "nbd" }}

@@ -1,4 +1,4 @@
-{{- if and .Values.networkPolicy.enabled (ne .Values.mode "monitors") }}
+{{- if and .Values.networkPolicy.enabled (has .Values.mode (list "full" "external")) }}
 {{- $release := omit (include "kelp.selector" (list $ "any") | fromYaml) "app.kubernetes.io/component" }}
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy

@@ -1,5 +1,5 @@
 {{- if .Values.nfs.enabled }}
-{{- if eq .Values.mode "monitors" }}
+{{- if has .Values.mode (list "monitors" "csi") }}
 {{- fail "nfs.enabled needs OSDs; use mode: full or mode: external" }}
 {{- end }}
 {{- range $group, $service := .Values.nfs.groups }}

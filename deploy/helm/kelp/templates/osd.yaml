@@ -1,4 +1,4 @@
-{{- if ne .Values.mode "monitors" }}
+{{- if has .Values.mode (list "full" "external") }}
 {{- $self := list $ "osd" }}
 {{- $name := include "kelp.name" . }}
 apiVersion: apps/v1
