@@ -15,8 +15,10 @@ import {
   createFileSystem,
   describeResult,
   getFileSystem,
+  grantFileSystem,
   listFileSystems,
   removeFileSystem,
+  revokeFileSystem,
   updateFileSystem,
 } from "../operations/file-systems.ts";
 import {
@@ -253,6 +255,12 @@ function addFileSystemRoutes(routes: RouteContext): void {
     status: 202,
     output: fileSystemEntry,
     respond: (run) => respond(() => remove(run)),
+  });
+  const grant = "/v1/file-systems/:name/grants/:host";
+  addRoute(routes, `PUT ${grant}`, grantFileSystem, { respond, status: 204 });
+  addRoute(routes, `DELETE ${grant}`, revokeFileSystem, {
+    respond: limitOperations(),
+    status: 204,
   });
   // These have their own limits, so that requests to a stuck server do not block the other routes.
   addRoute(routes, "GET /v1/nfs-clients", listNfsClients, { respond: limitOperations() });

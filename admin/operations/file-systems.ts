@@ -9,7 +9,7 @@ import { type GroupRecord, ServerGroup } from "../../fs/catalog/server-group.ts"
 import { FileSystemConnection } from "../../fs/connect/connect.ts";
 import { fileSystemChanges, fileSystemEntry, fileSystemList } from "../view/file-system-schemas.ts";
 import { describeFileSystem } from "../view/file-systems.ts";
-import { count, json, noExtraProperties, optionalText } from "../view/json-schema.ts";
+import { count, json, noExtraProperties, optionalText, text } from "../view/json-schema.ts";
 import { type OperationContext, openService, perSession } from "./context.ts";
 import { defineOperation } from "./operation.ts";
 import { guardPool, provisionerOf } from "./provisioners.ts";
@@ -83,6 +83,28 @@ export const updateFileSystem = defineOperation({
     describeResult(context, (fileSystems) => fileSystems.set(name, changes)),
   audit: ({ name, clients, ...changes }) =>
     `changed file system ${name}: ${JSON.stringify({ ...changes, clients })}`,
+});
+
+export const grantFileSystem = defineOperation({
+  name: "fs.grant",
+  summary: "Give a host access to a file system",
+  allow,
+  input: { name, host: name, addresses: json.array(text) },
+  run: async (context, { name, host, addresses }) =>
+    await (await openFileSystems(context)).fileSystems.grant(name, host, addresses),
+  audit: ({ name, host, addresses }) =>
+    `gave ${host} access to file system ${name} from ${addresses.join(", ")}`,
+});
+
+export const revokeFileSystem = defineOperation({
+  name: "fs.revoke",
+  summary: "Revoke a host's grant, and wait until the servers apply the change",
+  allow,
+  input: { name, host: name },
+  run: async (context, { name, host }) => ({
+    hadGrant: await (await openFileSystems(context)).fileSystems.revoke(name, host),
+  }),
+  audit: ({ name, host }) => `revoked the access of ${host} to file system ${name}`,
 });
 
 /** The caller passes the result to `finishRemoval`. Repeating it resumes an interrupted removal. */

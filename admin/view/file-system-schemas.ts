@@ -35,6 +35,9 @@ const entry = json.object({
   pool: json.string({ description: "The name of the data pool, or its ID if it was deleted." }),
   createdMs: timeMs,
   ...settings.properties,
+  grants: json.array(json.object({ host: text, addresses: json.array(text) }), {
+    description: "The hosts that have access in addition to `clients`.",
+  }),
   state: json.enum(["active", "starting", "failed", "offline", "removing"], {
     description:
       "A file system is offline while its group has no active server. It is failed after an error, until a server reopens it.",

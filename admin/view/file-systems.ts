@@ -54,6 +54,7 @@ export async function describeFileSystem(
     pool,
     createdMs,
     ...options,
+    grants: Array.from(record.grants ?? [], ([host, addresses]) => ({ host, addresses })),
     state,
     usage,
     mountAddress,

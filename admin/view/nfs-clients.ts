@@ -1,6 +1,6 @@
 /** Text about NFS clients that the CLI and the dashboard share. */
 import { formatCount, formatQuantity } from "../../cluster/base/format.ts";
-import type { NfsClientList } from "./file-system-schemas.ts";
+import type { FileSystemEntry, NfsClientList } from "./file-system-schemas.ts";
 
 export type LockRow = ReturnType<typeof listLockRows>[number];
 
@@ -30,4 +30,8 @@ export function describeOmissions({ clients, total }: NfsClientList): string[] {
   if (locks.some(({ path }) => path === undefined))
     notes.push("To get the path of an inode, run find DIRECTORY -inum NUMBER on a client.");
   return notes;
+}
+
+export function listAllowedClients({ clients, grants }: FileSystemEntry): string[] {
+  return [...clients, ...grants.map(({ host, addresses }) => `${host} (${addresses.join(" ")})`)];
 }

@@ -3,6 +3,7 @@
 import { withFailFast } from "../../client/fencing.ts";
 import { type ListCursor, listedFraction } from "../../client/list-page.ts";
 import type { CatalogTransaction } from "../../client/record-catalog.ts";
+import { sleep } from "../../cluster/base/clock.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
 import { OperationError, usageError } from "../../cluster/base/operation-error.ts";
@@ -14,12 +15,15 @@ import { checkName, checkResult, type FileSystemEnvironment } from "./environmen
 import { endHold } from "./holds.ts";
 import {
   Catalog,
+  checkGrant,
   checkNotRemoving,
   checkRoot,
   checkSettings,
   DEFAULT_ROOT,
   DEFAULT_SETTINGS,
   type FileSystemRecord,
+  LEASE_WAIT_MS,
+  MAX_GRANTS,
   type RootAttributes,
   SECRET_SIZE,
   type Settings,
@@ -119,6 +123,42 @@ export class FileSystems {
       const settings = checkSettings(applyChanges(record.settings, changes));
       if (settings.group === record.settings.group) return { ...record, settings };
       return { ...record, settings, moveCount: (record.moveCount ?? 0) + 1 };
+    });
+  }
+
+  /** Gives a host access from `addresses`, which replace those of its earlier grant. */
+  async grant(name: string, host: string, addresses: readonly string[]): Promise<void> {
+    checkGrant(host, addresses);
+    await this.#changeGrants(name, (grants, record) => {
+      checkNotRemoving(record);
+      if (grants.set(host, addresses).size > MAX_GRANTS)
+        throw new OperationError(
+          "FULL",
+          `file system ${name} already has ${MAX_GRANTS} grants; revoke one first`,
+        );
+    });
+  }
+
+  /** Returns whether the host had a grant, once no server admits calls under it (invariant K2). */
+  async revoke(name: string, host: string): Promise<boolean> {
+    checkName("host", host);
+    let hadGrant = false;
+    await this.#changeGrants(name, (grants) => {
+      if (grants.delete(host)) hadGrant = true;
+    });
+    // Wait even if there was no grant, because an interrupted request may just have removed it.
+    await sleep(this.#environment.clock, LEASE_WAIT_MS);
+    return hadGrant;
+  }
+
+  async #changeGrants(
+    name: string,
+    change: (grants: Map<string, readonly string[]>, record: FileSystemRecord) => void,
+  ): Promise<void> {
+    await this.catalog.update({ name: checkName("file system", name) }, (record) => {
+      const grants = new Map(record.grants);
+      change(grants, record);
+      return { ...record, grants };
     });
   }
 

@@ -17,6 +17,7 @@ import {
   checked,
   encode,
   list,
+  map,
   optional,
   record,
   str,
@@ -30,6 +31,8 @@ import { checkName, FS_SERVICE } from "./environment.ts";
 
 export const SECRET_SIZE = 32;
 export const MAX_CLIENT_RANGES = 64;
+export const MAX_GRANTS = 256;
+const MAX_GRANT_ADDRESSES = 16;
 const MAX_RANGE_LENGTH = 49;
 const MAX_ID = 2 ** 32 - 1;
 const MAX_MODE = 0o7777;
@@ -150,8 +153,10 @@ export const fileSystemRecord = extended(
     ...version5Fields,
     /** The ID of the user that manages the file system. The admin API calls it the owner. */
     provisioner: optional(str),
+    /** Further clients, by host name, so that each can be revoked whatever its current addresses. */
+    grants: optional(map(str, list(str, { max: MAX_GRANT_ADDRESSES }), { max: MAX_GRANTS })),
   }),
-  ({ provisioner }) => provisioner !== undefined,
+  ({ provisioner, grants }) => (provisioner ?? grants) !== undefined,
 );
 export type FileSystemRecord = TypeOf<typeof fileSystemRecord>;
 
@@ -196,8 +201,17 @@ export function isSameRecord(left: FileSystemRecord, right: FileSystemRecord): b
   return equalBytes(encode(fileSystemRecord, left), encode(fileSystemRecord, right));
 }
 
+/** Returns the settings that a server applies, in which `clients` includes the granted addresses. */
+export function effectiveSettingsOf({ settings, grants }: FileSystemRecord): Settings {
+  if (grants === undefined) return settings;
+  return { ...settings, clients: settings.clients.concat(...grants.values()) };
+}
+
 export function hasSameSettings(left: FileSystemRecord, right: FileSystemRecord): boolean {
-  return equalBytes(encode(settingsRecord, left.settings), encode(settingsRecord, right.settings));
+  return (
+    equalBytes(encode(settingsRecord, left.settings), encode(settingsRecord, right.settings)) &&
+    effectiveSettingsOf(left).clients.join() === effectiveSettingsOf(right).clients.join()
+  );
 }
 
 export function isExportedBy(group: string, entry: FileSystemRecord): boolean {
@@ -213,14 +227,22 @@ export function checkSettings(value: Settings): Settings {
   checkName("group", group);
   checkInteger("size quota", maxBytes, Number.MAX_SAFE_INTEGER);
   checkInteger("file quota", maxFiles, Number.MAX_SAFE_INTEGER);
-  if (clients.length > MAX_CLIENT_RANGES)
-    throw usageError(
-      `too many client addresses (${clients.length}): use up to ${MAX_CLIENT_RANGES} CIDR ranges`,
-    );
+  checkClients(clients, MAX_CLIENT_RANGES);
+  return value;
+}
+
+export function checkGrant(host: string, addresses: readonly string[]): void {
+  checkName("host", host);
+  checkClients(addresses, MAX_GRANT_ADDRESSES);
+}
+
+function checkClients(clients: readonly string[], max: number): void {
+  if (clients.length > max)
+    throw usageError(`too many client addresses (${clients.length}): use up to ${max} CIDR ranges`);
   const invalid = clients.find(
     (each) => each.length > MAX_RANGE_LENGTH || each.includes("%") || !parseIpRange(each),
   );
-  if (invalid === undefined) return value;
+  if (invalid === undefined) return;
   throw usageError(
     `invalid client address ${JSON.stringify(invalid.slice(0, 60))}: use an IP address or a CIDR range, such as 10.0.0.0/24`,
   );

@@ -4,6 +4,7 @@ import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
 import { Waiters } from "../../cluster/base/waiters.ts";
 import { clearHolder } from "../catalog/holds.ts";
 import {
+  effectiveSettingsOf,
   type FileSystemRecord,
   hasSameSettings,
   isExportedBy,
@@ -49,6 +50,7 @@ export class ServedExport implements Export {
   readonly #changed = new Waiters();
   readonly #backoff = new Backoff();
   #record: FileSystemRecord;
+  #options: ExportOptions;
   #activation: Activation | undefined;
   #timer: Timer | undefined;
   #lastUsage: Counters | undefined;
@@ -65,11 +67,12 @@ export class ServedExport implements Export {
     this.writeVerifier = BigInt(record.createdMs);
     this.#context = context;
     this.#record = record;
+    this.#options = effectiveSettingsOf(record);
     this.#yieldToRepair();
   }
 
   get options(): ExportOptions {
-    return this.#record.settings;
+    return this.#options;
   }
 
   get isExported(): boolean {
@@ -133,6 +136,7 @@ export class ServedExport implements Export {
     // The NFS server caches the parsed client list for as long as the array stays the same.
     if (isSameRecord(record, previous)) return;
     this.#record = record;
+    this.#options = effectiveSettingsOf(record);
     this.#yieldToRepair();
     this.#activation?.onRecordChange();
     this.#changed.wakeAll();

@@ -77,6 +77,7 @@ test.each(["ann", "root"])("no route finds or changes the resources of %s", asyn
     host: "a",
   };
   const bodies: Record<string, object> = {
+    "PUT /file-systems/{name}/grants/{host}": { addresses: ["10.0.0.1"] },
     "PATCH /volumes/{volume}": { size: 2 * size },
     "POST /volumes/{volume}/clones": { name: "stolen" },
     "POST /volumes/{volume}/snapshots": { name: "t" },

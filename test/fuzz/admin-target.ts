@@ -111,6 +111,10 @@ function adminRequests(name: string, { accessKey, secretKey }: Credentials): Rec
     AdminGetVolume: createDraft(`GET ${volume}`),
     AdminMeasureVolume: createDraft(`GET ${volume}/usage`),
     AdminListFileSystems: createDraft("GET /v1/file-systems?prefix=fuzz&after=fuzz1"),
+    AdminGrantFileSystem: json(`PUT /v1/file-systems/${name}/grants/a`, {
+      addresses: ["10.0.0.1"],
+    }),
+    AdminRevokeFileSystem: createDraft(`DELETE /v1/file-systems/${name}/grants/a`),
     AdminListNfsClients: createDraft("GET /v1/nfs-clients"),
     AdminGetHealth: createDraft("GET /v1/health"),
     AdminGetMetrics: createDraft("GET /v1/metrics"),

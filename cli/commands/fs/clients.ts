@@ -1,5 +1,6 @@
 /** `kelp fs clients` and `kelp fs evict`. */
 import type { Command } from "@commander-js/extra-typings";
+import { revokeFileSystem } from "../../../admin/operations/file-systems.ts";
 import { evictNfsClient, listNfsClients } from "../../../admin/operations/nfs-clients.ts";
 import type { NfsClientList } from "../../../admin/view/file-system-schemas.ts";
 import { describeOmissions, listLockRows } from "../../../admin/view/nfs-clients.ts";
@@ -49,6 +50,19 @@ export function registerClients(fs: Command): void {
         client,
         `Evicted client ${id} at ${client.address}, and released ${locks}.`,
       );
+    });
+  addQueryOptions(subcommand(fs, "revoke", "revoke the access that the CSI driver gave to a node"))
+    .argument("<fs>", "file system name")
+    .argument("<host>", "host name from kelp fs info")
+    .action(async (name, host, flags) => {
+      const result = await perform(flags, revokeFileSystem, { name, host });
+      if (!result.hadGrant)
+        throw errorWithHint(
+          "NOT_FOUND",
+          `${host} has no grant for file system ${name}`,
+          `Run kelp fs info ${name} to list its clients.`,
+        );
+      await printLine(flags, result, `Revoked the access of ${host} to file system ${name}.`);
     });
 }
 

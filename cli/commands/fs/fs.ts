@@ -16,6 +16,7 @@ import {
   PLATFORMS,
   splitServerAddress,
 } from "../../../admin/view/mount-command.ts";
+import { listAllowedClients } from "../../../admin/view/nfs-clients.ts";
 import {
   formatBytes,
   formatCount,
@@ -251,7 +252,7 @@ function formatDetails(entry: FileSystemEntry, options: TableOptions): string[] 
       ["Access", entry.isReadOnly ? "read-only" : "read and write"],
       ["Root squash", entry.squashesRoot ? `on${exception}` : "off"],
       ["Source port", entry.requiresPrivilegedPort ? `below 1024${exception}` : "any"],
-      ...listField("Clients", entry.clients),
+      ...listField("Clients", listAllowedClients(entry)),
       ["Group", entry.group],
       ...listField("Servers", servers),
     ],

@@ -2,6 +2,7 @@
 import { FolderTree, Plus, SearchX, SlidersHorizontal, Trash2 } from "lucide";
 import type { ComponentType } from "preact";
 import type { FileSystemEntry, FileSystemList } from "../../../admin/view/file-system-schemas.ts";
+import { listAllowedClients } from "../../../admin/view/nfs-clients.ts";
 import { formatBytes, formatCount } from "../../../cluster/base/format.ts";
 import { path, request } from "../../client/api.ts";
 import { route } from "../../client/route.ts";
@@ -87,7 +88,7 @@ function ListPage() {
 }
 
 function FileSystemCard({ entry }: { entry: FileSystemEntry }) {
-  const { name, state, group, servers, clients } = entry;
+  const { name, state, group, servers } = entry;
   const opener = (Dialog: ComponentType<FileSystemDialogProps>) => () =>
     openDialog((close) => <Dialog entry={entry} onClose={close} />);
   const isUsable = state !== "removing";
@@ -132,7 +133,7 @@ function FileSystemCard({ entry }: { entry: FileSystemEntry }) {
             ["Access", access],
             ["Root squash", entry.squashesRoot ? `On${exception}` : "Off"],
             ["Source port", entry.requiresPrivilegedPort ? `Below 1024${exception}` : "Any"],
-            ["Allowed clients", clients.join(", ") || "None"],
+            ["Allowed clients", listAllowedClients(entry).join(", ") || "None"],
             ["Pool", entry.pool],
             ["Provisioner", entry.owner ?? "None"],
             ["Server group", group],

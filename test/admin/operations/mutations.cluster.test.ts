@@ -109,6 +109,8 @@ const CASES: Record<string, string | [command: string, options: Options]> = {
   "fs.create": "fs create one --quota 0 --owner 1:2 --mode 755",
   "user.provisioner.assign": "user assign csi fs one",
   "fs.update": "fs set one --read-only",
+  "fs.grant": ["", { input: { name: "one", host: "a", addresses: ["10.0.0.1"] } }],
+  "fs.revoke": ["fs revoke one a", { stub: { hadGrant: true } }],
   "fs.client.evict": [
     "fs evict 0123456789abcdef --yes",
     { stub: { address: "::1", lockCount: 1 }, refusal: 404 },

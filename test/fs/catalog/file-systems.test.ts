@@ -47,6 +47,18 @@ test("set changes only the given settings, and measure reads the usage", async (
   expect(await fileSystems.measure(record)).toMatchObject({ inodeCount: 2, usedBytes: 3 });
 });
 
+test("grants are validated and bounded", async () => {
+  const { fileSystems } = new ServerFixture();
+  await fileSystems.create("home");
+  for (const addresses of [["host"], new Array(17).fill("::1")])
+    await expectRejection(fileSystems.grant("home", "a", addresses), "INVALID");
+  await expectRejection(fileSystems.grant("home", "a b", []), "INVALID");
+  for (let index = 0; index < 256; index++) await fileSystems.grant("home", `h${index}`, ["::1"]);
+  await expectRejection(fileSystems.grant("home", "a", ["::1"]), "FULL");
+  await fileSystems.grant("home", "h0", ["::2"]);
+  expect((await fileSystems.require("home")).grants?.get("h0")).toEqual(["::2"]);
+});
+
 describe("removal", () => {
   test("deletes only the file system's own objects, even on a full cluster", async () => {
     const { fixture, fileSystems, cluster, first, record } = await startServing();

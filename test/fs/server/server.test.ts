@@ -297,6 +297,17 @@ describe("exports", () => {
     await expectRejection(fixture.until(fileSystem.write(ROOT, ino, 3, Uint8Array.of(4))), "DQUOT");
   });
 
+  test("K2: a revocation returns once the server has dropped the host's addresses", async () => {
+    const { fixture, fileSystems, first } = await startServing();
+    await fileSystems.set("home", { clients: [] });
+    await fileSystems.grant("home", "a", ["10.0.0.1", "10.0.0.2"]);
+    await fileSystems.grant("home", "b", ["10.0.0.2"]);
+    const served = await fixture.find(first);
+    expect(served?.options.clients).toContain("10.0.0.1");
+    await fixture.until(fileSystems.revoke("home", "a"));
+    expect(served?.options.clients).toEqual(["10.0.0.2"]);
+  });
+
   test("a file system moves to another group and back", async () => {
     const { fixture, fileSystems, first, ino } = await startServing();
     const second = await fixture.addServer("b", { group: "other" });
