@@ -14,6 +14,8 @@ SLOW_TESTS=(
   sim/{cluster/cluster,fs/file-systems,gateway/gateway,main,sites/sites,volumes/volumes}.long
   {agent/host/services,cli/commands/operators,monitor/controller/daemon/controller-process}.interop
   interop/{openstack/openstack,prometheus/prometheus,s3/guides}.interop
+  interop/vm/csi.interop
+  csi/controller.cluster
   dashboard/{buckets,placement}.browser
 )
 

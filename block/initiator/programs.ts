@@ -13,9 +13,13 @@ export interface ProgramResult {
 }
 
 /** Resolves for any exit status. */
-export type Run = (file: string, args: readonly string[]) => Promise<ProgramResult>;
+export type Run = (
+  file: string,
+  args: readonly string[],
+  timeoutMs?: number,
+) => Promise<ProgramResult>;
 
-export const runProgram: Run = (file, args) =>
+export const runProgram: Run = (file, args, timeoutMs = TIMEOUT_MS) =>
   new Promise((resolve, reject) => {
     const { PATH = "/usr/bin:/bin" } = process.env;
     const env = { ...process.env, PATH: `${PATH}:/usr/sbin:/sbin` };
@@ -28,8 +32,8 @@ export const runProgram: Run = (file, args) =>
     // The timeout of execFile waits for the exit, which queued I/O can delay indefinitely.
     const timer = setTimeout(() => {
       child.kill("SIGKILL");
-      reject(new OperationError("TIMEOUT", `${file} did not finish in ${TIMEOUT_MS / 1_000} s`));
-    }, TIMEOUT_MS);
+      reject(new OperationError("TIMEOUT", `${file} did not finish in ${timeoutMs / 1_000} s`));
+    }, timeoutMs);
   });
 
 export function describeFailure({ status, stdout, stderr }: ProgramResult): string {

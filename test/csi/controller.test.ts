@@ -1,0 +1,130 @@
+/** The controller over gRPC, with an admin API that misbehaves. */
+import { once } from "node:events";
+import { createServer } from "node:http";
+import type { AddressInfo } from "node:net";
+import { expect, onTestFinished, test } from "vitest";
+import { SILENT_LOG } from "../../cluster/base/log.ts";
+import { Shutdown } from "../../cluster/runtime/shutdown.ts";
+import { startControllers } from "../../csi/drivers.ts";
+import { CONTROLLER } from "../../csi/protocol/services.ts";
+import { expectRejection } from "../support/expect-rejection.ts";
+import { temporaryDirectory } from "../support/temporary-directory.ts";
+import { connect, EXT4, MIB, SHARED } from "./client.ts";
+
+type Api = (route: string) => readonly [status: number, body: object | string];
+const nodeId = "iqn.2026-12.internal.kelp.csi:a";
+
+async function serve(api: Api): Promise<URL> {
+  const server = createServer(({ method, url }, response) => {
+    const [status, body] = api(`${method} ${url}`);
+    const type = typeof body === "string" ? "text/html" : "application/json";
+    response.writeHead(status, { "content-type": type }).end(JSON.stringify(body));
+  });
+  onTestFinished(() => void server.close());
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  return new URL(`http://127.0.0.1:${(server.address() as AddressInfo).port}`);
+}
+
+async function start(...apis: Api[]) {
+  const shutdown = new Shutdown(SILENT_LOG);
+  const options = {
+    directory: temporaryDirectory(),
+    domain: "test",
+    version: "1",
+    log: SILENT_LOG,
+    shutdown,
+  };
+  onTestFinished(() => shutdown.close());
+  const urls = await Promise.all(apis.map(serve));
+  const [block, shared] = await startControllers(options, urls, async () => ({ apiKey: "a:b" }));
+  return {
+    block: connect(CONTROLLER, `unix:${block}`),
+    shared: connect(CONTROLLER, `unix:${shared}`),
+  };
+}
+
+test.each([
+  [404, "Not Found"],
+  [404, { code: "NoSuchRoute" }],
+  [200, "Sign in"],
+  [503, { code: "NOT_FOUND" }],
+] as const)(
+  "K2: the response %d %j confirms neither a detach nor a deletion",
+  async (...response) => {
+    const { block, shared } = await start(() => response);
+    const volumeId = "a";
+    await expectRejection(block.ControllerUnpublishVolume({ volumeId, nodeId }), "UNAVAILABLE");
+    await expectRejection(block.DeleteVolume({ volumeId }), "UNAVAILABLE");
+    await expectRejection(shared.DeleteVolume({ volumeId }), "UNAVAILABLE");
+  },
+);
+
+test("moves to the next URL, and stays there", async () => {
+  let failures = 0;
+  const { block } = await start(
+    () => [503, { count: ++failures }],
+    () => [200, { availableBytes: 2 ** 50 }],
+  );
+  for (const _ of [1, 2])
+    expect(await block.GetCapacity({})).toEqual({ availableCapacity: 2 ** 50 });
+  expect(failures).toBe(1);
+});
+
+test("IDs cannot select another route", async () => {
+  const { block, shared } = await start(() => [500, {}]);
+  for (const volumeId of ["..", "a/snapshots/b", "a?b", "a@b", "%2e", "a\n", "snapshot-a"]) {
+    await block.DeleteVolume({ volumeId });
+    await shared.DeleteVolume({ volumeId });
+    await expectRejection(
+      block.CreateSnapshot({ name: "a", sourceVolumeId: volumeId }),
+      "NOT_FOUND",
+    );
+  }
+  await block.DeleteSnapshot({ snapshotId: "pvc-a" });
+  await block.ControllerUnpublishVolume({ volumeId: "a", nodeId: `${nodeId}/../..` });
+  await shared.ControllerUnpublishVolume({ volumeId: "a", nodeId: "..@10.0.0.1" });
+});
+
+test.each([
+  [{ totalBytes: 0 }, `${MIB}`],
+  [{ totalBytes: MIB }, undefined],
+  [{ totalBytes: 0, origin: "b" }, undefined],
+  [{}, undefined],
+])("K1: only a volume without data or a source is unwritten: %j", async (fields, expected) => {
+  const access = { target: "t", portals: ["127.0.0.1:3260"], wwid: "3", secret: "s" };
+  const { block } = await start(() => [200, { size: MIB, ...access, ...fields }]);
+  const request = { volumeId: "a", nodeId, volumeCapability: EXT4 };
+  const { unwrittenSize } = (await block.ControllerPublishVolume(request)).publishContext;
+  expect(unwrittenSize).toBe(expected);
+});
+
+test.each([
+  [["localhost:2049", "localhost:2049"], undefined, "127.0.0.1:2049"],
+  [["10.0.0.1:2049", "10.0.0.2:2049"], "10.0.0.9:2049", "10.0.0.9:2049"],
+  [["10.0.0.1:2049", "10.0.0.2:2049"], undefined, "FAILED_PRECONDITION"],
+  [[], undefined, "UNAVAILABLE"],
+])(
+  "the servers %j with the floating address %s give %s",
+  async (addresses, mountAddress, expected) => {
+    const servers = addresses.map((address) => ({ address }));
+    const { shared } = await start(() => [200, { servers, mountAddress }]);
+    const request = { volumeId: "a", nodeId: "a@10.0.0.5", volumeCapability: SHARED };
+    const result = shared.ControllerPublishVolume(request).then(
+      ({ publishContext: { server } }) => server,
+      ({ code }) => code,
+    );
+    expect(await result).toBe(expected);
+  },
+);
+
+test("lists snapshots beyond an empty page", async () => {
+  const volumes = ["snapshot-b", "snapshot-c"].map((name) => ({ name, createdMs: 1_500 }));
+  const { block } = await start((route) => [
+    200,
+    route.endsWith("after=") ? { volumes: [], next: "snapshot-a" } : { volumes },
+  ]);
+  expect(await block.ListSnapshots({ maxEntries: 1 })).toMatchObject({
+    entries: [{ snapshot: { snapshotId: "snapshot-b", creationTime: { seconds: 1, nanos: 5e8 } } }],
+    nextToken: "snapshot-b",
+  });
+});
