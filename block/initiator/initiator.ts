@@ -85,6 +85,22 @@ export class Initiator {
     return (await this.#listLiveSessions(target)).length > 0;
   }
 
+  /** True if a server refuses the credentials of the sessions. False if the servers are only down. */
+  async isRevoked(target: string): Promise<boolean> {
+    const sessions = await this.#devices.listSessions(target);
+    if (sessions.some(({ isLoggedIn }) => isLoggedIn)) return false;
+    for (const { id } of sessions) {
+      // iscsid does not report why it cannot reconnect, so attempt a second session.
+      const { status } = await this.#run("iscsiadm", ["-m", "session", "-r", id, "-o", "new"]);
+      if (status === ISCSIADM_STATUS.authenticationFailed) return true;
+      if (status === ISCSIADM_STATUS.ok) break;
+    }
+    for (const session of await this.#devices.listSessions(target)) {
+      if (!sessions.some(({ id }) => id === session.id)) await this.#logOut(session);
+    }
+    return false;
+  }
+
   /** Returns the volume's device. A failure leaves no session, unless the target already had one. */
   async connect(access: IscsiAccess): Promise<string> {
     const { target, secret } = access;
@@ -192,26 +208,37 @@ export class Initiator {
       if (sessions.some((session) => session.portal === portal)) continue;
       await this.#logIn(access, portal).catch((error: unknown) => errors.push(error));
     }
-    if (errors.length === portals.length) throw selectLoginError(errors);
+    if (errors.length === portals.length) {
+      if (sessions.length === 0) await this.#run("multipath", ["-w", wwid]);
+      throw selectLoginError(errors);
+    }
     for (const session of await this.#listLiveSessions(target))
       await this.#findDisk(access, session.portal);
-    // A new path cannot join a map of a different size.
-    if (sessions.length > 0 && (await this.isReachable(target))) {
-      for (const session of sessions) {
-        if (!session.isLoggedIn && !portals.includes(session.portal)) await this.#logOut(session);
-      }
-      await this.rescan(target);
-    }
+    if (sessions.length > 0) await this.#refreshPaths(access);
     const problem = `multipathd did not claim the paths of ${wwid}; check the blacklist in /etc/multipath.conf`;
     return await poll(problem, async () => {
       const map = await this.#devices.findMap(await this.#devices.listSessions(target));
       const disks = disksOf(await this.#listLiveSessions(target));
-      const missing = disks.filter((disk) => !map?.disks.includes(disk));
-      for (const disk of missing) await this.#run("multipathd", ["add", "path", disk]);
-      if (map === undefined || missing.length > 0) return undefined;
+      if (map === undefined || disks.some((disk) => !map.disks.includes(disk))) return undefined;
       const path = `/dev/mapper/${map.name}`;
       return (await exists(this.#root + path)) ? path : undefined;
     });
+  }
+
+  /** Drops the paths to servers that have left, and adds those that multipathd has passed over. */
+  async #refreshPaths({ target, portals }: IscsiAccess): Promise<void> {
+    const sessions = await this.#devices.listSessions(target);
+    const live = sessions.filter(({ isLoggedIn }) => isLoggedIn);
+    if (live.length === 0) return;
+    for (const session of sessions) {
+      if (!session.isLoggedIn && !portals.includes(session.portal)) await this.#logOut(session);
+    }
+    // A path cannot join a map of a different size.
+    await this.rescan(target);
+    const map = await this.#devices.findMap(sessions);
+    for (const disk of disksOf(live)) {
+      if (!map?.disks.includes(disk)) await this.#run("multipathd", ["add", "path", disk]);
+    }
   }
 
   async #configureMultipath(): Promise<void> {
