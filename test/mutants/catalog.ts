@@ -10,6 +10,7 @@ import { COLLECTOR_MUTANTS } from "./catalog/collector.ts";
 import { CONTROLLER_MUTANTS } from "./catalog/controller.ts";
 import { COPY_MUTANTS } from "./catalog/copies.ts";
 import { CREDENTIAL_MUTANTS } from "./catalog/credentials.ts";
+import { CSI_MUTANTS } from "./catalog/csi.ts";
 import { DISK_MUTANTS } from "./catalog/disk.ts";
 import { DISK_REPLACEMENT_MUTANTS } from "./catalog/disk-replacement.ts";
 import { ENCRYPTION_MUTANTS } from "./catalog/encryption.ts";
@@ -79,6 +80,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...ADMISSION_MUTANTS,
   ...CONTROLLER_MUTANTS,
   ...CREDENTIAL_MUTANTS,
+  ...CSI_MUTANTS,
   ...DISK_MUTANTS,
   ...ENCRYPTION_MUTANTS,
   ...ERASURE_MUTANTS,
