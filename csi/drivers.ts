@@ -5,7 +5,6 @@
 import { Initiator } from "../block/initiator/initiator.ts";
 import { runProgram } from "../block/initiator/programs.ts";
 import type { Log } from "../cluster/base/log.ts";
-import { realClock } from "../cluster/runtime/real-clock.ts";
 import type { Shutdown } from "../cluster/runtime/shutdown.ts";
 import { AdminClient, type Credentials } from "./controller/admin-client.ts";
 import { createBlockController } from "./controller/block.ts";
@@ -48,7 +47,7 @@ export function startNodes(
   const host = new Host(run);
   const initiator = new Initiator({ run, root: entersHost ? "/proc/1/root" : "" });
   const handlers = {
-    block: createBlockNode({ nodeName, host, initiator, clock: realClock }),
+    block: createBlockNode(nodeName, host, initiator),
     shared: createSharedNode(nodeName, host),
   };
   return listen(options, (server, kind) => server.add(NODE, handlers[kind]).addRegistration());

@@ -1,7 +1,6 @@
 /** The node service for block volumes. The iSCSI sessions belong to the host's iscsid. */
 import type { Initiator } from "../../block/initiator/initiator.ts";
 import { type IscsiAccess, parseTargetName } from "../../block/volume/initiators.ts";
-import { type Clock, sleep } from "../../cluster/base/clock.ts";
 import { checkCapabilities } from "../protocol/capabilities.ts";
 import { formatBlockNodeId } from "../protocol/names.ts";
 import { CsiError, type RequestOf } from "../protocol/server.ts";
@@ -18,21 +17,9 @@ import {
 import { Disk } from "./disk.ts";
 import type { Host, Mount } from "./host.ts";
 
-/** How long unstaging waits for a target before it discards cached writes. Outlasts a failover. */
-const RECONNECT_WAIT_MS = 30_000;
-const RECONNECT_POLL_MS = 1_000;
-
-export interface BlockNodeOptions {
-  readonly nodeName: string;
-  readonly host: Host;
-  readonly initiator: Initiator;
-  readonly clock: Clock;
-}
-
 type StageRequest = RequestOf<typeof NODE, "NodeStageVolume">;
 
-export function createBlockNode(options: BlockNodeOptions): NodeHandlers {
-  const { nodeName, host, initiator } = options;
+export function createBlockNode(nodeName: string, host: Host, initiator: Initiator): NodeHandlers {
   const nodeId = formatBlockNodeId(nodeName);
   return {
     ...createCommonHandlers(host),
@@ -47,8 +34,7 @@ export function createBlockNode(options: BlockNodeOptions): NodeHandlers {
     async NodeUnstageVolume({ volumeId, stagingTargetPath }) {
       checkPath(stagingTargetPath);
       const target = await findTarget(initiator, volumeId);
-      // After a forced detach, umount would wait for its writes forever.
-      if (target && !(await waitUntilReachable(options, target))) await initiator.abandon(target);
+      if (target) await abandonIfRevoked(initiator, target);
       await host.unmount(stagingTargetPath);
       if (target) await initiator.disconnect(target);
     },
@@ -74,7 +60,7 @@ export function createBlockNode(options: BlockNodeOptions): NodeHandlers {
 function readAccess({ volumeId, publishContext }: StageRequest, username: string): IscsiAccess {
   const read = (key: string) => requireEntry(publishContext, key);
   const target = read("target");
-  if (parseTargetName(target)?.name !== volumeId)
+  if (parseTargetName(target)?.name !== volumeId || target.includes("/"))
     throw new CsiError("INVALID_ARGUMENT", `${target} is not the target of volume ${volumeId}`);
   const portals = read("portals").split(",");
   return { target, portals, lun: 0, wwid: read("wwid"), username, secret: read("secret") };
@@ -120,11 +106,10 @@ async function requireConnection(initiator: Initiator, volumeId: string) {
   throw new CsiError("NOT_FOUND", `volume ${volumeId} is not staged on this node`);
 }
 
-async function waitUntilReachable({ initiator, clock }: BlockNodeOptions, target: string) {
-  const deadlineMs = clock.nowMs() + RECONNECT_WAIT_MS;
-  while (!(await initiator.isReachable(target))) {
-    if (clock.nowMs() >= deadlineMs) return false;
-    await sleep(clock, RECONNECT_POLL_MS);
-  }
-  return true;
+/** Unmounting would wait for an unreachable target. Cached writes are dropped only once fenced. */
+async function abandonIfRevoked(initiator: Initiator, target: string): Promise<void> {
+  if (await initiator.isReachable(target)) return;
+  if (!(await initiator.isRevoked(target)))
+    throw new CsiError("UNAVAILABLE", `no server of ${target} is reachable; see kelp status`);
+  await initiator.abandon(target);
 }

@@ -18,7 +18,7 @@ export function checkPath(path: string): void {
 
 export function requireEntry(publishContext: StringMap, key: string): string {
   const value = publishContext[key];
-  if (value && !/[\s/]/.test(value)) return value;
+  if (value && !/\s/.test(value)) return value;
   throw new CsiError("INVALID_ARGUMENT", `the publish context has no valid ${key}`);
 }
 

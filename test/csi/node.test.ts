@@ -1,7 +1,10 @@
 /** The node service over gRPC, with scripted host programs. test/interop/vm has the real ones. */
-import { expect, onTestFinished, test } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
+import { Initiator } from "../../block/initiator/initiator.ts";
+import { targetNameOf } from "../../block/volume/initiators.ts";
 import { SILENT_LOG } from "../../cluster/base/log.ts";
 import { Latch } from "../../cluster/base/waiters.ts";
+import { createBlockNode } from "../../csi/node/block.ts";
 import { Host } from "../../csi/node/host.ts";
 import { createSharedNode } from "../../csi/node/shared.ts";
 import { DriverServer } from "../../csi/protocol/server.ts";
@@ -22,7 +25,7 @@ async function start(programs: Programs = {}, nodeName = "a") {
   server.add(NODE, createSharedNode(nodeName, host)).addRegistration();
   const address = `unix:${await server.listen(temporaryDirectory())}`;
   onTestFinished(() => server.close());
-  return { node: connect(NODE, address), address, started };
+  return { node: connect(NODE, address), address, started, host };
 }
 
 const requestFor = (volumeId: string) => ({
@@ -92,6 +95,22 @@ test.each([
   const request = Object.assign(requestFor("a"), change);
   await expectRejection(node.NodeStageVolume(request), "INVALID_ARGUMENT");
   expect(started).toEqual([]);
+});
+
+test("unstaging keeps cached writes during an outage, and drops them after a revocation", async () => {
+  const initiator = new Initiator();
+  vi.spyOn(initiator, "listTargets").mockResolvedValue([targetNameOf({ name: "a", id: "1" })]);
+  vi.spyOn(initiator, "isReachable").mockResolvedValue(false);
+  vi.spyOn(initiator, "isRevoked").mockResolvedValueOnce(false).mockResolvedValue(true);
+  const abandon = vi.spyOn(initiator, "abandon").mockResolvedValue();
+  const disconnect = vi.spyOn(initiator, "disconnect").mockResolvedValue();
+  const node = createBlockNode("a", (await start()).host, initiator);
+  await expect(node.NodeUnstageVolume?.(requestFor("a"))).rejects.toMatchObject({
+    status: "UNAVAILABLE",
+  });
+  expect([abandon.mock.calls, disconnect.mock.calls]).toEqual([[], []]);
+  await node.NodeUnstageVolume?.(requestFor("a"));
+  expect(abandon).toHaveBeenCalledBefore(disconnect);
 });
 
 function link(operstate: string, ...addresses: string[]) {
