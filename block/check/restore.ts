@@ -24,6 +24,8 @@ import {
   createRecord,
   DEFAULT_OBJECT_SIZE,
   FIRST_LAYER,
+  hiddenSnapshotName,
+  isHidden,
   isUnusedSnapshot,
   MAX_BRANCHES,
   MAX_STORED_SNAPSHOTS,
@@ -261,7 +263,13 @@ function withSnapshot(
   const name = snapshots.some((each) => each.name === snapshot)
     ? recoveredName(`${layer}`)
     : snapshot;
-  const added = { name, layer, size, createdMs, cloneCount: 0 };
+  const added = {
+    name: isHidden(volume) ? hiddenSnapshotName(layer) : name,
+    layer,
+    size,
+    createdMs,
+    cloneCount: 0,
+  };
   return {
     ...volume,
     snapshots: [...snapshots, added].sort((left, right) => left.layer - right.layer),
