@@ -29,8 +29,8 @@ export const IDENTITY_MUTANTS: readonly Mutant[] = [
     name: "identity/provisioner-changes-any-record",
     invariant: "A8: the owner is checked in the transaction.",
     file: "client/record-catalog.ts",
-    find: "id === record.id) && this.#isInScope(record)",
-    replace: "id === record.id)",
+    find: "=== record.id && this.#isInScope(record)",
+    replace: "=== record.id",
     killedBy: { test: "test/client/record-catalog.test.ts", title: "took the name meanwhile" },
   },
   {
