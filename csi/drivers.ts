@@ -44,7 +44,7 @@ export function startNodes(
   entersHost: boolean,
 ): Promise<string[]> {
   const run = entersHost ? enterHost(runProgram) : runProgram;
-  const host = new Host(run);
+  const host = new Host(run, entersHost ? "/proc/1/mounts" : undefined);
   const initiator = new Initiator({ run, root: entersHost ? "/proc/1/root" : "" });
   const handlers = {
     block: createBlockNode(nodeName, host, initiator),

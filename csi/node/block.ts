@@ -50,8 +50,8 @@ export function createBlockNode(nodeName: string, host: Host, initiator: Initiat
       if (size < (capacityRange?.requiredBytes ?? 0))
         throw new CsiError("UNAVAILABLE", `volume ${volumeId} still has only ${size} bytes`);
       // The pod's own mount may be read-only.
-      const path = (await host.findMount(stagingTargetPath)) ? stagingTargetPath : volumePath;
-      await grow(new Disk(host, device, size), await host.findMount(path), path);
+      const mount = (await host.findMount(stagingTargetPath)) ?? (await host.findMount(volumePath));
+      await grow(new Disk(host, device, size), mount);
       return { capacityBytes: size };
     },
   };
@@ -60,7 +60,7 @@ export function createBlockNode(nodeName: string, host: Host, initiator: Initiat
 function readAccess({ volumeId, publishContext }: StageRequest, username: string): IscsiAccess {
   const read = (key: string) => requireEntry(publishContext, key);
   const target = read("target");
-  if (parseTargetName(target)?.name !== volumeId || target.includes("/"))
+  if (parseTargetName(target)?.name !== volumeId)
     throw new CsiError("INVALID_ARGUMENT", `${target} is not the target of volume ${volumeId}`);
   const portals = read("portals").split(",");
   return { target, portals, lun: 0, wwid: read("wwid"), username, secret: read("secret") };
@@ -86,13 +86,13 @@ async function mountDevice(host: Host, device: string, request: StageRequest): P
     await host.mount(type, device, path, options);
   }
   // A volume can be larger than its source, and then gets no NodeExpandVolume call.
-  await grow(disk, await requireMount(host, path), path);
+  await grow(disk, await requireMount(host, path));
 }
 
 /** For a raw block volume, the kubelet can pass a path that is not a mount point. */
-async function grow(disk: Disk, mount: Mount | undefined, path: string): Promise<void> {
+async function grow(disk: Disk, mount: Mount | undefined): Promise<void> {
   if (mount && !isRawDevice(mount) && !mount.options.includes("ro"))
-    await disk.grow(mount.type, path);
+    await disk.grow(mount.type, mount.path);
 }
 
 async function findTarget(initiator: Initiator, volumeId: string): Promise<string | undefined> {

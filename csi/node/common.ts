@@ -18,8 +18,8 @@ export function checkPath(path: string): void {
 
 export function requireEntry(publishContext: StringMap, key: string): string {
   const value = publishContext[key];
-  if (value && !/\s/.test(value)) return value;
-  throw new CsiError("INVALID_ARGUMENT", `the publish context has no valid ${key}`);
+  if (value) return value;
+  throw new CsiError("INVALID_ARGUMENT", `the publish context has no ${key}`);
 }
 
 export async function requireMount(host: Host, path: string): Promise<Mount> {

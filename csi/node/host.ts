@@ -4,6 +4,7 @@
  * Only child processes touch devices and mount points. A system call on an unreachable volume can
  * block indefinitely, and four of those would exhaust libuv's thread pool.
  */
+import { readFile } from "node:fs/promises";
 import { basename, dirname, isAbsolute, join } from "node:path";
 import { describeFailure, NOT_INSTALLED, type Run } from "../../block/initiator/programs.ts";
 import { CsiError } from "../protocol/server.ts";
@@ -18,6 +19,7 @@ interface ProgramOptions {
 }
 
 export interface Mount {
+  readonly path: string;
   readonly type: string;
   readonly options: readonly string[];
 }
@@ -31,9 +33,11 @@ export function enterHost(run: Run): Run {
 
 export class Host {
   readonly #run: Run;
+  readonly #mountTablePath: string;
 
-  constructor(run: Run) {
+  constructor(run: Run, mountTablePath = "/proc/self/mounts") {
     this.#run = run;
+    this.#mountTablePath = mountTablePath;
   }
 
   async run(
@@ -55,15 +59,9 @@ export class Host {
   /** Does not access the mounted file system. */
   async findMount(path: string): Promise<Mount | undefined> {
     if (!isAbsolute(path)) return undefined;
-    const escaped = (await this.#resolve(path)).replaceAll(
-      /[ \t\n\\]/g,
-      (character) => `\\${character.charCodeAt(0).toString(8).padStart(3, "0")}`,
-    );
-    // findmnt would stat the path, and has the same exit status for an error as for no match.
-    const search = ["--text", "--fixed-strings", ` ${escaped} `, "/proc/self/mounts"];
-    const { stdout } = await this.run("grep", search, { accept: [1] });
-    const [, , type, options = ""] = stdout.trim().split("\n").at(-1)?.split(" ") ?? [];
-    return type === undefined ? undefined : { type, options: options.split(",") };
+    const mounts = (await readFile(this.#mountTablePath, "utf8")).split("\n").map(parseMount);
+    const find = (wanted: string) => mounts.findLast((mount) => mount.path === wanted);
+    return find(path) ?? find(await this.#resolve(path));
   }
 
   async mount(type: string, source: string, path: string, options: readonly string[]) {
@@ -77,8 +75,8 @@ export class Host {
   }
 
   async unmount(path: string): Promise<void> {
-    if ((await this.findMount(path)) === undefined) return;
-    await this.run("umount", ["--internal-only", "--no-canonicalize", await this.#resolve(path)]);
+    const mount = await this.findMount(path);
+    if (mount) await this.run("umount", ["--internal-only", "--no-canonicalize", mount.path]);
   }
 
   /** The kubelet's directory is often a symbolic link. */
@@ -86,4 +84,12 @@ export class Host {
     const { stdout } = await this.run("realpath", ["--canonicalize-missing", dirname(path)]);
     return join(stdout.slice(0, -1), basename(path));
   }
+}
+
+function parseMount(line: string): Mount {
+  const [, escaped = "", type = "", options = ""] = line.split(" ");
+  const path = escaped.replaceAll(/\\([0-7]{3})/g, (_, code) =>
+    String.fromCharCode(Number.parseInt(code, 8)),
+  );
+  return { path, type, options: options.split(",") };
 }

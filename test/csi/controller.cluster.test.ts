@@ -61,7 +61,7 @@ test("a snapshot outlives its volume, and deleting everything frees all objects"
 
   const { pool } = await query("volume info second");
   await block.DeleteVolume({ volumeId: "second" });
-  await expect.poll(() => cluster.kelp("object", "ls", pool)).toBe("catalog\n");
+  await expect.poll(() => cluster.kelp("object", "ls", pool)).toMatch(/NAME\n.* catalog\n$/);
 });
 
 test("K2: a block volume has one node at a time", async () => {

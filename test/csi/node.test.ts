@@ -1,4 +1,5 @@
 /** The node service over gRPC, with scripted host programs. test/interop/vm has the real ones. */
+import { writeFileSync } from "node:fs";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { Initiator } from "../../block/initiator/initiator.ts";
 import { targetNameOf } from "../../block/volume/initiators.ts";
@@ -17,10 +18,12 @@ type Programs = Record<string, (args: readonly string[]) => string | Promise<str
 
 async function start(programs: Programs = {}, nodeName = "a") {
   const started: string[] = [];
+  const mountTable = `${temporaryDirectory()}/mounts`;
+  writeFileSync(mountTable, "s:/a /pod/a nfs4 rw 0 0\n");
   const host = new Host(async (file, args) => {
     started.push(file);
     return { status: 0, stdout: (await programs[file]?.(args)) ?? "", stderr: "" };
-  });
+  }, mountTable);
   const server = new DriverServer("shared.test", "1", SILENT_LOG);
   server.add(NODE, createSharedNode(nodeName, host)).addRegistration();
   const address = `unix:${await server.listen(temporaryDirectory())}`;
@@ -65,10 +68,7 @@ test("a hung mount blocks only its own volume", async () => {
 
 test("a hung statfs is not repeated, and does not block unpublishing", async () => {
   const hang = createHang();
-  const { node, started } = await start({
-    stat: hang.run,
-    grep: () => "s:/a /pod/a nfs4 rw 0 0\n",
-  });
+  const { node, started } = await start({ stat: hang.run });
   const stats = node.NodeGetVolumeStats(requestFor("a"));
   await hang.entered;
   await expectRejection(node.NodeGetVolumeStats(requestFor("a")), "ABORTED");

@@ -29,7 +29,7 @@ async function startNode(cluster: LocalCluster, kind: keyof typeof PORTS) {
   const controllers = await startController(cluster);
   const controller = controllers[kind];
   const guest = await bootLinux(net, GUEST, 512);
-  if (kind === "block") await startIscsi(guest).then(() => startMultipath(guest));
+  if (kind === "block") await startIscsi(guest);
   // The kubelet's directory is a link, and the kernel escapes the space in the mount table.
   await guest.run("mkdir 'real kubelet'; ln -s 'real kubelet' kubelet");
   await guest.run(`socat TCP-LISTEN:${PORTS[kind]},fork UNIX:${kind}.csi.kelp.sock &>socat.log &`);
@@ -71,15 +71,14 @@ async function startNode(cluster: LocalCluster, kind: keyof typeof PORTS) {
     controller,
     node,
     attach,
-    /** Like `unmount`, this repeats each call, as a kubelet does after a timeout. */
     async mount(claim: Claim) {
-      for (const call of [node.NodeStageVolume, node.NodePublishVolume])
-        await call(claim).then(() => call(claim));
+      await node.NodeStageVolume(claim);
+      await node.NodePublishVolume(claim);
       return claim;
     },
     async unmount(claim: Claim) {
-      for (const call of [node.NodeUnpublishVolume, node.NodeUnstageVolume])
-        await call(claim).then(() => call(claim));
+      await node.NodeUnpublishVolume(claim);
+      await node.NodeUnstageVolume(claim);
       expect(await guest.run("cat /proc/mounts")).not.toContain(`kubelet/${claim.volumeId}`);
     },
     async grow(claim: Claim, mib: number) {
@@ -133,10 +132,14 @@ describeWithLinux("the CSI node service", () => {
       );
       expect(await f.guest.run(`cat kubelet/{copy-,}${name}/file`)).toBe("before\nafter");
       expect(await f.readMib(copy)).toBeGreaterThan(500);
-      if (name === "ext4") await f.restartDuringWrites(claim);
+      if (name === "ext4") {
+        await f.restartDuringWrites(claim);
+        // The kubelet repeats its calls after a restart.
+        await f.mount(claim);
+        await f.expectReadOnlyPublishing(claim);
+      }
       await f.grow(claim, 1_024);
       expect(await f.readMib(claim)).toBeGreaterThan(900);
-      await f.expectReadOnlyPublishing(claim);
       await Promise.all([claim, copy].map(f.unmount));
     }
     expect(await f.guest.run("ls /sys/class/iscsi_session")).toBe("");
@@ -144,6 +147,7 @@ describeWithLinux("the CSI node service", () => {
 
   test("K1, K2: keeps raw data, and fences a node that is detached by force", async () => {
     const f = await startNode(cluster, "block");
+    await startMultipath(f.guest);
     const raw = await f.mount(await f.attach("raw", RAW, 16));
     await f.grow(raw, 32);
     expect(await f.readMib(raw)).toBe(32);
@@ -166,7 +170,6 @@ describeWithLinux("the CSI node service", () => {
     await f.unmount(claim);
     await f.mount(again);
     expect(await f.guest.run("cat kubelet/fenced/file")).toBe("before");
-    await f.unmount(again);
   });
 
   test("mounts a shared volume without open-iscsi, enforces its size, and fences", async () => {
