@@ -1,6 +1,7 @@
 /** The node service for block volumes. The iSCSI sessions belong to the host's iscsid. */
 import type { Initiator } from "../../block/initiator/initiator.ts";
 import { type IscsiAccess, parseTargetName } from "../../block/volume/initiators.ts";
+import { messageOf } from "../../cluster/base/error.ts";
 import { checkCapabilities } from "../protocol/capabilities.ts";
 import { formatBlockNodeId } from "../protocol/names.ts";
 import { CsiError, type RequestOf } from "../protocol/server.ts";
@@ -29,7 +30,17 @@ export function createBlockNode(nodeName: string, host: Host, initiator: Initiat
     async NodeStageVolume(request) {
       checkCapabilities("block", [request.volumeCapability]);
       checkPath(request.stagingTargetPath);
-      await mountDevice(host, await initiator.connect(readAccess(request, nodeId)), request);
+      const access = readAccess(request, nodeId);
+      const device = await initiator.connect(access);
+      try {
+        await mountDevice(host, device, request);
+      } catch (error) {
+        // The kubelet does not unstage after a final error, so report one only if nothing remains.
+        await initiator.disconnect(access.target).catch(() => {
+          throw new CsiError("UNAVAILABLE", messageOf(error));
+        });
+        throw error;
+      }
     },
     async NodeUnstageVolume({ volumeId, stagingTargetPath }) {
       checkPath(stagingTargetPath);

@@ -9,7 +9,7 @@ import { basename, dirname, isAbsolute, join } from "node:path";
 import { describeFailure, NOT_INSTALLED, type Run } from "../../block/initiator/programs.ts";
 import { CsiError } from "../protocol/server.ts";
 
-/** For programs whose duration depends on the size of the volume. */
+/** For programs that take longer on a large volume, or cannot be killed while it is unreachable. */
 export const SLOW = { timeoutMs: 24 * 3_600_000 };
 
 interface ProgramOptions {
@@ -53,7 +53,7 @@ export class Host {
   }
 
   async readDeviceSize(device: string): Promise<number> {
-    return Number((await this.run("blockdev", ["--getsize64", device])).stdout);
+    return Number((await this.run("blockdev", ["--getsize64", device], SLOW)).stdout);
   }
 
   /** Does not access the mounted file system. */

@@ -1,4 +1,4 @@
-/** `kelp fs clients` and `kelp fs evict`. */
+/** `kelp fs clients`, `evict` and `revoke`. */
 import type { Command } from "@commander-js/extra-typings";
 import { revokeFileSystem } from "../../../admin/operations/file-systems.ts";
 import { evictNfsClient, listNfsClients } from "../../../admin/operations/nfs-clients.ts";

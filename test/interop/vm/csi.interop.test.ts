@@ -154,6 +154,7 @@ describeWithLinux("the CSI node service", () => {
     await f.guest.run("echo data | dd of=kubelet/raw bs=1M seek=3 conv=fsync");
     const copy = await f.attach("copy", EXT4, 32, { volume: { volumeId: "raw" } });
     await expectRejection(f.node.NodeStageVolume(copy), "FAILED_PRECONDITION");
+    expect(await f.guest.run("cat /sys/class/iscsi_session/*/targetname")).not.toContain(":copy:");
     await f.mount({ ...copy, volumeCapability: RAW });
     await f.guest.run("cmp -n 4M kubelet/raw kubelet/copy");
     await Promise.all([raw, copy].map(f.unmount));
