@@ -76,11 +76,11 @@ interface Tenure {
 }
 
 export class Attachment {
+  readonly id: string;
   readonly spec: VolumeSpec;
   readonly #environment: BlockEnvironment;
   readonly #context: WriteContext;
   readonly #options: AttachOptions;
-  readonly #id: string;
   /** Undefined unless a snapshot is attached. */
   readonly #snapshotReader: VolumeReader | undefined;
   readonly #poller: Poller;
@@ -137,7 +137,7 @@ export class Attachment {
     this.#environment = environment;
     this.#context = context;
     this.#options = options;
-    this.#id = id;
+    this.id = id;
     this.#isStandby = options.isStandby === true;
     this.#volume = volume;
     if (spec.snapshot !== undefined) {
@@ -191,14 +191,14 @@ export class Attachment {
   ): Promise<void> {
     const claim = (volume: VolumeRecord): VolumeRecord => {
       const active = findActivePath(volume)?.attachment;
-      if (!hasAttachment(volume, this.#id)) return volume;
+      if (!hasAttachment(volume, this.id)) return volume;
       if (active !== undefined && active !== predecessor?.attachment) return volume;
       const attachments = volume.attachments.filter(({ id }) => id !== active);
-      return { ...volume, attachments, activePath: { attachment: this.#id, ...path } };
+      return { ...volume, attachments, activePath: { attachment: this.id, ...path } };
     };
     try {
       this.#observe(await this.#context.catalog.update(this.#volume, claim));
-      if (this.signal.aborted || this.#volume.activePath?.attachment !== this.#id) return;
+      if (this.signal.aborted || this.#volume.activePath?.attachment !== this.id) return;
       this.#isStandby = false;
       this.#holding = this.#holdLock();
       onActive();
@@ -209,7 +209,7 @@ export class Attachment {
 
   /** Rereads the record, and answers a probe of this attachment. */
   async refresh(): Promise<void> {
-    this.#observe(await answerProbe(this.#context.catalog, this.#volume, this.#id));
+    this.#observe(await answerProbe(this.#context.catalog, this.#volume, this.id));
   }
 
   read(range: ByteRange, options?: RequestOptions): Promise<ReadPart[]> {
@@ -260,7 +260,7 @@ export class Attachment {
     const { catalog } = this.#context;
     await catalog
       .update(this.#volume, (volume) => {
-        const attachments = volume.attachments.filter(({ id }) => id !== this.#id);
+        const attachments = volume.attachments.filter(({ id }) => id !== this.id);
         return attachments.length === volume.attachments.length
           ? volume
           : { ...volume, attachments };
@@ -325,7 +325,7 @@ export class Attachment {
   async #holdLock(): Promise<void> {
     try {
       const options = {
-        attachment: this.#id,
+        attachment: this.id,
         signal: this.#end.signal,
         onLease: this.#wakeRequests,
         failFast: this.#options.failFast,
@@ -370,7 +370,7 @@ export class Attachment {
 
   /** Adopts a newer record. A missing entry means that another process has ended the attachment. */
   #observe(volume: VolumeRecord): void {
-    if (!hasAttachment(volume, this.#id))
+    if (!hasAttachment(volume, this.id))
       throw this.#detach(new Error("the attachment expired or was evicted"));
     if (volume.revision < this.#volume.revision) return;
     this.#volume = volume;

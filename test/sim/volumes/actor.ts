@@ -1,5 +1,6 @@
 /** A process that uses volumes. It records each request in the model, and checks each result. */
 import type { Attachment } from "../../../block/volume/attachment.ts";
+import type { VolumePaths } from "../../../block/volume/paths.ts";
 import {
   checkComplete,
   formatSpec,
@@ -58,6 +59,7 @@ export class Actor {
   /** Holds the snapshot that is being cloned, so that the model learns the origin of a new ID. */
   readonly #cloning: { origin: SnapshotModel | undefined };
   readonly #running = new Set<Change>();
+  #paths: VolumePaths | undefined;
 
   static async start(env: SimEnv<never>, world: World): Promise<Actor> {
     const { model, backend, running, reportViolation } = world;
@@ -108,11 +110,23 @@ export class Actor {
   }
 
   async attach(name: string, snapshot?: string): Promise<Disk> {
-    const onRecord = (volume: VolumeRecord): void => {
-      for (const disk of this.world.disks) disk.onRecord(volume);
-    };
-    return new Disk(this, await this.volumes.attach({ name, snapshot }, { onRecord }));
+    return new Disk(
+      this,
+      await this.volumes.attach({ name, snapshot }, { onRecord: this.#onRecord }),
+    );
   }
+
+  /** Attaches the volume as an iSCSI server does. Close the path before the disk. */
+  async openPath(volume: VolumeRecord) {
+    this.#paths ??= this.volumes.createPaths(this.env.name);
+    const path = await this.#paths.open(volume, { onRecord: this.#onRecord });
+    this.world.model.count(path.isActive ? "active paths" : "standby paths");
+    return { path, disk: new Disk(this, path.attachment) };
+  }
+
+  readonly #onRecord = (volume: VolumeRecord): void => {
+    for (const disk of this.world.disks) disk.onRecord(volume);
+  };
 
   create(name: string, size = MAX_SIZE): Promise<VolumeRecord> {
     const options = { size, objectSize: OBJECT_SIZE };
@@ -245,7 +259,7 @@ export class Disk {
   /** From its eviction on, an attachment's requests count as failed, even if it is paused. */
   onRecord({ id, revision, attachments, lock }: VolumeRecord): void {
     if (id !== this.#record.id || revision < this.#record.revision) return;
-    const own = this.#record.attachments.at(-1)?.id;
+    const own = this.attachment.id;
     if (lock?.holder.attachment === own || attachments.some((each) => each.id === own)) return;
     const { model, disks } = this.#actor.world;
     this.#isEvicted = true;

@@ -66,9 +66,13 @@ export function runServer(actor: Actor, options: WorkloadOptions): Promise<void>
     if (volumes.length === 0) return;
     const volume = randomPick(prng, volumes);
     const snapshot = randomChance(prng, 0.3) ? pickSnapshot(prng, volume) : undefined;
-    const disk = await actor.attach(volume.name, snapshot);
+    const { disk, path } =
+      snapshot === undefined && randomChance(prng, 0.4)
+        ? await actor.openPath(volume)
+        : { disk: await actor.attach(volume.name, snapshot) };
     const depth = randomBetween(prng, 1, MAX_QUEUE_DEPTH);
     await Promise.all(Array.from({ length: depth }, () => runWorker(disk)));
+    await path?.close();
     await disk.close();
   });
 }
