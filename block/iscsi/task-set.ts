@@ -180,6 +180,8 @@ export class TaskSet implements BudgetAccount {
     const { dataLength } = this.#connection.header;
     const length = Math.min(operation.payloadLength, request.writeLength);
     const cost = operation.cost + Math.max(0, dataLength - length);
+    if (operation.isLengthExact && request.writeLength !== operation.payloadLength)
+      return "INVALID_TRANSFER_LENGTH";
     if (this.#tasks.size >= COMMAND_WINDOW) return "TASK_SET_FULL";
     const isAdmitted = budget.tryAcquire(this, cost);
     if (!isAdmitted && !budget.canPark(this)) return "BUSY";

@@ -27,6 +27,9 @@ const LIST_HEADER_SIZE = 8;
 const DESCRIPTOR_SIZE = 16;
 const PROTECT_BITS = 0xe0;
 const UNMAP_BIT = 0x08;
+/** "No data-out buffer", from SBC-4: the block is zero. */
+const NDOB_BIT = 0x01;
+const ZERO_BLOCK = ZEROS.subarray(0, SECTOR_SIZE);
 
 export function read({ path: { attachment } }: Nexus, cdb: Buffer): Plan {
   const range = decodeTransfer(cdb);
@@ -64,16 +67,19 @@ export function writeSame({ path: { attachment } }: Nexus, cdb: Buffer): Plan {
   const range = decodeRange(cdb);
   const { offset, length } = range;
   const flags = cdb.readUInt8(1);
-  if ((flags & ~UNMAP_BIT) !== 0 || length === 0 || length > MAX_WRITE_SAME_SIZE)
+  const allowedFlags = cdb.length === 16 ? UNMAP_BIT | NDOB_BIT : UNMAP_BIT;
+  const hasBlock = (flags & NDOB_BIT) === 0;
+  if ((flags & ~allowedFlags) !== 0 || length === 0 || length > MAX_WRITE_SAME_SIZE)
     return "INVALID_FIELD";
   const step = Math.min(length, PATTERN_BUFFER_SIZE);
   return {
     cost: step + estimateMemory(range, attachment.volume.objectSize, false),
     isChange: true,
-    payloadLength: SECTOR_SIZE,
-    run: ifInRange(attachment, range, async (block, options) => {
-      if (block.length < SECTOR_SIZE) return "INVALID_TRANSFER_LENGTH";
-      if (flags === UNMAP_BIT && equalBytes(block, ZEROS.subarray(0, SECTOR_SIZE))) {
+    payloadLength: hasBlock ? SECTOR_SIZE : 0,
+    isLengthExact: true,
+    run: ifInRange(attachment, range, async (payload, options) => {
+      const block = hasBlock ? payload : ZERO_BLOCK;
+      if ((flags & UNMAP_BIT) !== 0 && equalBytes(block, ZERO_BLOCK)) {
         await attachment.writeZeroes(range, options);
         return [];
       }
@@ -148,6 +154,7 @@ export function readCapacity16({ path }: Nexus, cdb: Buffer): Plan {
     const data = Buffer.alloc(32);
     writeU53BE(data, 0, await readLastBlock(path.attachment));
     data.writeUInt32BE(SECTOR_SIZE, 8);
+    data[13] = 3; // A physical block has 2^3 sectors, so that file systems align to 4 KiB.
     data[14] = 0xc0; // LBPME, LBPRZ
     return truncate(data, allocationLength);
   });

@@ -53,7 +53,7 @@ export const COMMANDS: readonly Command[] = [
   define("synchronize_cache", "medium", synchronizeCache, "35 02 ffffffff 00 ffff 00"),
   define("synchronize_cache", "medium", synchronizeCache, "91 02 ffffffffffffffff ffffffff 00 00"),
   define("write_same", "write", writeSame, "41 08 ffffffff 00 ffff 00"),
-  define("write_same", "write", writeSame, "93 08 ffffffffffffffff ffffffff 00 00"),
+  define("write_same", "write", writeSame, "93 09 ffffffffffffffff ffffffff 00 00"),
   define("unmap", "write", unmap, "42 00 00000000 00 ffff 00"),
   define("get_lba_status", "medium", getLbaStatus, "9e 12 ffffffffffffffff ffffffff 00 00"),
   define("test_unit_ready", "unit", testUnitReady, "00 00000000 00"),
