@@ -11,6 +11,7 @@ import { expansionBench } from "./cluster/expansion.ts";
 import { filesBench } from "./cluster/files.ts";
 import { growthBench } from "./cluster/growth.ts";
 import { healingBench } from "./cluster/healing.ts";
+import { iscsiBench } from "./cluster/iscsi.ts";
 import { isolationBench } from "./cluster/isolation.ts";
 import { manyFileSystemsBench } from "./cluster/many-file-systems.ts";
 import { paxosBench } from "./cluster/paxos.ts";
@@ -57,6 +58,7 @@ export const BENCHES: readonly Bench[] = [
   s3Bench,
   swiftBench,
   volumesBench,
+  iscsiBench,
   filesBench,
   manyFileSystemsBench,
   isolationBench,
