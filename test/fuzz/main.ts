@@ -8,6 +8,7 @@ import { backupTarget } from "./backup-target.ts";
 import { startFileTargets } from "./file-targets.ts";
 import { startGatewaySystem } from "./gateway-system.ts";
 import { indexTarget } from "./index-target.ts";
+import { startIscsiTarget } from "./iscsi-target.ts";
 import { startJoinTarget } from "./join-target.ts";
 import { startMonitorSystem } from "./monitor-system.ts";
 import { startNbdTarget } from "./nbd-target.ts";
@@ -75,6 +76,7 @@ async function startSystems(onFailure: (reason: string) => void): Promise<System
       startStateTarget,
       startJoinTarget,
       startNbdTarget,
+      startIscsiTarget,
       startNfsTarget,
       startNfs4Target,
       startMonitorSystem,

@@ -22,6 +22,7 @@ import { FILE_DATA_MUTANTS } from "./catalog/file-data.ts";
 import { FILE_SYSTEM_MUTANTS } from "./catalog/file-systems.ts";
 import { IDENTITY_MUTANTS } from "./catalog/identity.ts";
 import { INPUT_MUTANTS } from "./catalog/input.ts";
+import { ISCSI_MUTANTS } from "./catalog/iscsi.ts";
 import { JOIN_MUTANTS } from "./catalog/join.ts";
 import { JOURNAL_MUTANTS } from "./catalog/journal.ts";
 import { KEY_ROTATION_MUTANTS } from "./catalog/key-rotation.ts";
@@ -67,6 +68,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...EXPOSURE_MUTANTS,
   ...KEY_ROTATION_MUTANTS,
   ...NBD_MUTANTS,
+  ...ISCSI_MUTANTS,
   ...NFS_MUTANTS,
   ...NFS_STATE_MUTANTS,
   ...BUCKET_INDEX_MUTANTS,
