@@ -61,7 +61,8 @@ monitor:
   replicas: 3
   # Confirms a change of replicas, which also needs kelp monitor add or rm.
   resize: false
-  storage: { size: 2Gi, className: "" }
+  # Like osd.storage. Each disk needs the directory kelp-monitor.
+  storage: { size: 2Gi, className: "", disks: [] }
   # Additional zoo.cfg settings, such as 4lw.commands.whitelist: "ruok,mntr".
   config: {}
   # A Secret to mount at /etc/kelp/extra, for a JAAS file or certificates.
@@ -74,7 +75,14 @@ monitor:
 
 osd:
   replicas: 3
-  storage: { size: 20Gi, className: "" }
+  storage:
+    size: 20Gi
+    # Default: the cluster's default StorageClass. csi.enabled requires a name, or disks.
+    className: ""
+    # Instead of a class, mounted disks such as { node: server1, path: /mnt/disk1 }. Create the
+    # directory kelp-osd on each. Each disk gets one OSD, regardless of replicas, size and
+    # antiAffinity. Add new disks at the end.
+    disks: []
   # A size gives each OSD a second volume for its journal and metadata. Set it before installing.
   metadataStorage: { size: "", className: "" }
   extraArgs: []
@@ -93,7 +101,7 @@ gateway:
   nodeSelector: {}
   tolerations: []
 
-# NBD servers for block volumes. They always require TLS and a client certificate.
+# Block servers. NBD requires TLS and a client certificate. iSCSI requires CHAP, and is not encrypted.
 nbd:
   enabled: false
   replicas: 2

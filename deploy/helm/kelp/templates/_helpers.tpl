@@ -72,13 +72,21 @@ spec:
       {{- include "kelp.selector" . | nindent 6 }}
 {{- end }}
 
+{{- define "kelp.osdCount" -}}
+{{ len .Values.osd.storage.disks | default .Values.osd.replicas }}
+{{- end }}
+
 {{- define "kelp.volumeClaim" -}}
 - metadata:
     name: {{ .name | default "data" }}
   spec:
     accessModes: [ReadWriteOnce]
-    {{- with .className }}
-    storageClassName: {{ . | quote }}
+    {{- if or .className .disks }}
+    storageClassName: {{ .className | quote }}
+    {{- end }}
+    {{- if .disks }}
+    # Keeps the claim from taking another application's volume while its own is missing.
+    selector: { matchLabels: { app.kubernetes.io/name: kelp } }
     {{- end }}
     resources:
       requests:
@@ -125,6 +133,8 @@ imagePullSecrets:
 {{- end }}
 nodeSelector: {{ toJson $values.nodeSelector }}
 tolerations: {{ toJson $values.tolerations }}
+{{- /* A pod with a listed disk can run on only one Node. */}}
+{{- if not ($values.storage).disks }}
 {{- $pods := dict "matchLabels" (include "kelp.selector" . | fromYaml) }}
 {{- $perNode := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" $pods }}
 affinity:
@@ -142,6 +152,7 @@ topologySpreadConstraints:
     # DoNotSchedule also excludes Nodes without the label.
     whenUnsatisfiable: {{ eq $.Values.failureDomain "zone" | ternary "DoNotSchedule" "ScheduleAnyway" }}
     labelSelector: {{ toJson $pods }}
+{{- end }}
 {{- end }}
 volumes:
   {{- if ne $.Values.mode "csi" }}
@@ -226,7 +237,7 @@ the reason why the daemon's own container does not need the cluster key.
     {{- if ne $.Values.failureDomain "host" }}
     - --set=controller/pool-default-rule=replicated_{{ $.Values.failureDomain }}
     {{- end }}
-    {{- if ge (int $.Values.osd.replicas) 3 }}
+    {{- if ge (include "kelp.osdCount" $ | int) 3 }}
     - --set=controller/expected-osds=3
     {{- end }}
     {{- with $.Values.erasure }}

@@ -10,8 +10,8 @@
 {{- end }}
 {{- with .Values.erasure }}
 {{- $size := add (splitList "+" . | first) (splitList "+" . | last) }}
-{{- if lt (int64 $.Values.osd.replicas) $size }}
-{{- fail (printf "erasure: %s needs osd.replicas of at least %d" . $size) }}
+{{- if lt (include "kelp.osdCount" $ | int64) $size }}
+{{- fail (printf "erasure: %s needs at least %d OSDs; raise osd.replicas or list more disks" . $size) }}
 {{- end }}
 {{- end }}
 {{- $name := include "kelp.name" . }}

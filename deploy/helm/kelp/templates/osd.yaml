@@ -7,7 +7,7 @@ metadata:
   {{- include "kelp.metadata" $self | nindent 2 }}
 spec:
   serviceName: {{ $name }}-osd
-  replicas: {{ .Values.osd.replicas }}
+  replicas: {{ include "kelp.osdCount" . }}
   # An OSD is ready only once its peers run too. Updates still replace one pod at a time.
   podManagementPolicy: Parallel
   selector:
