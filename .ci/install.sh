@@ -54,11 +54,11 @@ install_zookeeper_clients() {
     node-zookeeper-client@1.1.3 zookeeper@7.3.0
 }
 
-# A Kubernetes control plane and Helm for test/deploy. Debian does not package them.
+# Kubernetes and Helm for test/deploy. Debian does not package them.
 install_kubernetes_tools() {
   export KELP_CONDA_TOOLS=$SCRATCH/kubernetes
   micromamba create --yes --quiet -p "$KELP_CONDA_TOOLS" -c conda-forge \
-    kubernetes-server=1.34.3 kubernetes-client=1.34.3 kubernetes-helm=4.2.0 etcd=3.4.16
+    kubernetes-{server,node,client}=1.34.3 kubernetes-helm=4.2.0 etcd=3.4.16 coredns=1.8.4
 }
 
 # The MinIO server and mc, for test/interop/s3/minio.interop.test.ts.

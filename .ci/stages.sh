@@ -16,6 +16,7 @@ SLOW_TESTS=(
   interop/{openstack/openstack,prometheus/prometheus,s3/guides}.interop
   interop/vm/csi.interop
   csi/controller.cluster
+  deploy/{csi,kubernetes}.interop
   dashboard/{buckets,placement}.browser
 )
 

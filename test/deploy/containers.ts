@@ -5,13 +5,13 @@
  */
 import { execFile, spawnSync } from "node:child_process";
 import { cpSync, existsSync, mkdirSync, readdirSync, realpathSync, writeFileSync } from "node:fs";
-import { dirname, join } from "node:path";
+import { basename, dirname, join } from "node:path";
 import { promisify } from "node:util";
 import { Daemon } from "../support/cluster/daemon.ts";
 import { type NetHost, NetHosts } from "../support/cluster/net-hosts.ts";
 
 const MAX_HOSTS = 40;
-const BASE_PACKAGES = "base-files,coreutils,dash,libc-bin,libstdc++6";
+const BASE_PACKAGES = "base-files,coreutils,dash,libc-bin,libstdc++6,util-linux";
 /** The default limits can exceed those of a sandbox, and there may be no systemd. */
 const CONTAINERS_CONF = `
 [containers]
@@ -31,6 +31,9 @@ export async function run(
   const options = { env: { ...process.env, ...env }, maxBuffer: 1 << 24 };
   return (await promisify(execFile)(file, args, options)).stdout;
 }
+
+/** Runs a script in a container, and resolves with its standard output. */
+export type Shell = (script: string) => Promise<string>;
 
 export interface Container {
   readonly name: string;
@@ -64,9 +67,25 @@ export class Containers {
     process.once("exit", this.close);
   }
 
+  readonly #buildah = (...args: string[]) => run(["buildah", ...this.#storage, ...args], this.#env);
+
+  /** Builds an image that has one static program as its entry point, and is named after it. */
+  async buildProgramImage(program: string, ...args: string[]): Promise<void> {
+    const name = basename(program);
+    const container = (await this.#buildah("from", "scratch")).trim();
+    await this.#buildah("copy", "--quiet", container, program, `/bin/${name}`);
+    const entrypoint = JSON.stringify([`/bin/${name}`, ...args]);
+    await this.#buildah("config", `--entrypoint=${entrypoint}`, "--env=PATH=/bin", container);
+    await this.#buildah("commit", "--quiet", "--rm", container, name);
+  }
+
+  async saveImage(name: string, file: string): Promise<void> {
+    await this.#buildah("push", "--quiet", name, `docker-archive:${file}:localhost/${name}:latest`);
+  }
+
   /** Builds the image `kelp` on a base made of Debian's packages and this machine's Node. */
   async buildImage(): Promise<void> {
-    const buildah = (...args: string[]) => run(["buildah", ...this.#storage, ...args], this.#env);
+    const buildah = this.#buildah;
     const base = await buildah("from", "scratch").then((name) => name.trim());
     await buildah("copy", "--quiet", base, await this.#createBaseTree(), "/");
     await buildah("config", "--env=PATH=/usr/local/bin:/usr/bin:/bin", base);
@@ -139,9 +158,8 @@ export class Containers {
     return run([...this.#podman, ...args], this.#env);
   }
 
-  /** Runs a shell script in a container, like `kubectl exec`. */
-  shell(name: string, script: string): Promise<string> {
-    return this.podman("exec", name, "sh", "-ec", script);
+  shellOf(name: string): Shell {
+    return (script) => this.podman("exec", name, "sh", "-ec", script);
   }
 
   start({ name, host, args }: Container): Daemon {

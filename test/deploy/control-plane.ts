@@ -1,13 +1,12 @@
-/** A Kubernetes control plane without a scheduler or kubelets. It creates pods, but runs none. */
-import { generateKeyPairSync, randomUUID } from "node:crypto";
+/** A Kubernetes control plane with a DNS server, in one network namespace. */
+import { randomUUID } from "node:crypto";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { Daemon } from "../support/cluster/daemon.ts";
-import { freePorts } from "../support/free-ports.ts";
+import type { NetHost } from "../support/cluster/net-hosts.ts";
 import { run } from "./containers.ts";
 
 const { KELP_CONDA_TOOLS = "/usr/local" } = process.env;
-const CONTROLLERS = "statefulset,deployment,replicaset,serviceaccount,root-ca-cert-publisher";
 const START_TIMEOUT_MS = 180_000;
 
 export function toolPath(name: string): string {
@@ -15,28 +14,27 @@ export function toolPath(name: string): string {
 }
 
 export class ControlPlane {
-  readonly host: string;
-  port = 0;
+  readonly #host: NetHost;
   readonly #directory: string;
   readonly #env: NodeJS.ProcessEnv;
   readonly #daemons: Daemon[] = [];
 
-  constructor(directory: string, host: string) {
+  constructor(directory: string, host: NetHost) {
     this.#directory = directory;
-    this.host = host;
+    this.#host = host;
     this.#env = { HOME: directory, KUBECONFIG: join(directory, "kubeconfig"), NO_PROXY: "*" };
   }
 
-  async start(): Promise<void> {
-    const [port = 0, etcdPort, etcdPeerPort] = await freePorts(3);
-    this.port = port;
+  async start(serviceCidr: string): Promise<void> {
+    const { address } = this.#host;
     const path = (name: string) => join(this.#directory, name);
     const ca = path("certificates/apiserver.crt");
     const token = randomUUID();
-    const { privateKey } = generateKeyPairSync("ec", { namedCurve: "P-256" });
-    writeFileSync(path("signing.key"), privateKey.export({ type: "sec1", format: "pem" }));
+    const request =
+      "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=api";
+    await run([...request.split(" "), "-keyout", path("signing.key"), "-out", path("client.crt")]);
     writeFileSync(path("tokens.csv"), `${token},admin,1,system:masters\n`);
-    const cluster = { server: `https://${this.host}:${port}`, "certificate-authority": ca };
+    const cluster = { server: `https://${address}:6443`, "certificate-authority": ca };
     const kubeconfig = {
       clusters: [{ name: "test", cluster }],
       users: [{ name: "test", user: { token } }],
@@ -44,40 +42,39 @@ export class ControlPlane {
       "current-context": "test",
     };
     writeFileSync(path("kubeconfig"), JSON.stringify(kubeconfig), { mode: 0o600 });
-    const etcdUrl = `http://127.0.0.1:${etcdPort}`;
-    this.#spawn("etcd", {
-      "data-dir": path("etcd"),
-      "listen-client-urls": etcdUrl,
-      "advertise-client-urls": etcdUrl,
-      "listen-peer-urls": `http://127.0.0.1:${etcdPeerPort}`,
-    });
+    this.#spawn("etcd", { "data-dir": path("etcd"), "unsafe-no-fsync": "true" });
     const server = this.#spawn("kube-apiserver", {
-      "etcd-servers": etcdUrl,
-      "bind-address": this.host,
-      "advertise-address": this.host,
-      "secure-port": port,
-      "endpoint-reconciler-type": "none",
+      "etcd-servers": "http://127.0.0.1:2379",
+      "bind-address": address,
+      "advertise-address": address,
+      "service-cluster-ip-range": serviceCidr,
+      "allow-privileged": "true",
+      "kubelet-preferred-address-types": "InternalIP",
+      "kubelet-client-certificate": path("client.crt"),
+      "kubelet-client-key": path("signing.key"),
       "cert-dir": path("certificates"),
       "token-auth-file": path("tokens.csv"),
       "authorization-mode": "RBAC",
       "service-account-issuer": "test",
-      "service-account-key-file": path("signing.key"),
+      "service-account-key-file": path("client.crt"),
       "service-account-signing-key-file": path("signing.key"),
     });
     const isReady = () => this.kubectl("get", "--raw=/readyz").catch(() => undefined);
     await server.until("it is ready", isReady, { intervalMs: 1_000, timeoutMs: START_TIMEOUT_MS });
-    this.#spawn("kube-controller-manager", {
-      kubeconfig: path("kubeconfig"),
-      "root-ca-file": ca,
-      "secure-port": 0,
-      "leader-elect": "false",
-      controllers: CONTROLLERS,
-    });
+    const common = { kubeconfig: path("kubeconfig"), "secure-port": 0, "leader-elect": "false" };
+    this.#spawn("kube-controller-manager", { "root-ca-file": ca, ...common });
+    this.#spawn("kube-scheduler", common);
+    const plugin = `kubernetes cluster.local {\nkubeconfig ${path("kubeconfig")} test\n}`;
+    writeFileSync(path("Corefile"), `. {\n${plugin}\n}\n`);
+    this.#spawn("coredns", { conf: path("Corefile") });
   }
 
   #spawn(name: string, flags: Readonly<Record<string, string | number>>): Daemon {
     const args = Object.entries(flags).map(([flag, value]) => `--${flag}=${value}`);
-    const daemon = new Daemon([toolPath(name), ...args], { env: this.#env });
+    const daemon = new Daemon([toolPath(name), ...args], {
+      env: this.#env,
+      namespace: this.#host.namespace,
+    });
     this.#daemons.push(daemon);
     return daemon;
   }
@@ -99,9 +96,5 @@ export class ControlPlane {
     const file = join(this.#directory, `${randomUUID()}.yaml`);
     writeFileSync(file, manifests);
     await this.kubectl("apply", "--validate=strict", "--warnings-as-errors", "-f", file, ...args);
-  }
-
-  async list<T>(namespace: string, kinds: string): Promise<T[]> {
-    return JSON.parse(await this.kubectl("get", kinds, "-n", namespace, "-o", "json")).items;
   }
 }
