@@ -122,9 +122,9 @@ async function runCommand(actor: Actor, options: WorkloadOptions): Promise<Volum
   if (draw < 22) return await actor.resize(volume, size);
   if (draw < 32 && volume.parent !== undefined) return await actor.flatten(name);
   const cloneSize = randomChance(prng, 0.5) ? MAX_SIZE : undefined;
-  if (freeName !== undefined && randomChance(prng, 0.05))
-    return await extendChain(actor, volume, freeName, options);
-  if (freeName !== undefined && randomChance(prng, 0.2))
+  if (volumes.length <= options.names.length && randomChance(prng, 0.06))
+    return await extendChain(actor, volume, options);
+  if (freeName !== undefined && randomChance(prng, 0.3))
     return await actor.clone(volume, undefined, freeName, cloneSize);
   if (snapshot === undefined) return await actor.snapshot(name);
   if (draw < 50 && freeName !== undefined)
@@ -134,25 +134,26 @@ async function runCommand(actor: Actor, options: WorkloadOptions): Promise<Volum
   return await (isRemoval ? actor.removeSnapshot(name, snapshot) : actor.snapshot(name));
 }
 
-/** Repeats "clone, write, remove the source" under names that alternate. */
+/** Repeats "clone, write, remove the source" until the chain is deep enough to be flattened. */
 async function extendChain(
   actor: Actor,
   first: VolumeRecord,
-  freeName: string,
   { isOver }: WorkloadOptions,
 ): Promise<VolumeRecord> {
   const { prng } = actor.env;
-  let [source, name] = [first, freeName];
-  for (let count = 0; count < FLATTEN_LINEAGE && !isOver(); count++) {
-    const clone = await actor.clone(source, undefined, name);
-    const disk = await actor.attach(name);
-    await disk
-      .write(pickRange(prng, randomPick(prng, disk.listRanges())))
-      .finally(() => disk.close());
-    const removed = await actor.remove(source.name);
-    if (removed.flattenFrom !== undefined) actor.world.model.count("hidden flatten");
-    if (randomChance(prng, 0.5)) await actor.finish(removed);
-    [source, name] = [clone, source.name];
+  const { model } = actor.world;
+  let source = first;
+  for (let count = 0; count < FLATTEN_LINEAGE + 2 && !isOver(); count++) {
+    const clone = await actor.clone(source, undefined, `link${model.tick()}`);
+    const disk = await actor.attach(clone.name);
+    const range = pickRange(prng, randomPick(prng, disk.listRanges()));
+    await (randomChance(prng, 0.85) ? disk.write(range) : disk.readAll()).finally(() =>
+      disk.close(),
+    );
+    const removed = await actor.remove(source.name).catch(ignoreExpected);
+    if (removed?.flattenFrom !== undefined) model.count("hidden flatten");
+    if (removed && randomChance(prng, 0.5)) await actor.finish(removed);
+    source = clone;
   }
   return source;
 }
