@@ -144,7 +144,8 @@ function UsageCard({ volume, usage }: VolumeProps & { usage: Query<VolumeUsage> 
       </Loaded>
       <p class="muted">
         Counted in whole objects, before replication.
-        {volume.parent !== undefined && " Data that is shared with the parent is not included."}
+        {volume.parent !== undefined &&
+          " Data that is shared with the parent does not count as written."}
       </p>
     </Card>
   );
