@@ -35,7 +35,7 @@ export function registerMap(volume: Command): void {
     });
   volumeCommand(volume, "unmap", "detach a volume from this host, and revoke the host's access")
     .argument("<volume>", "volume name", parseVolumeName)
-    .option("--force", "if no server accepts this host, first fail the I/O that is waiting")
+    .option("--force", "if all servers are down, fail the I/O that waits for them")
     .action(async (name, flags) => {
       await unmapVolume(name, flags.force === true, flags);
       await printLine(flags, { name, unmapped: true }, `Unmapped volume ${name}.`);
@@ -59,13 +59,15 @@ async function mapVolume(
   return await withInterrupt(flags, async (context) => {
     const { progress } = context.caller;
     const { volumes } = await openVolumes(context);
-    const previous = (await volumes.catalog.require({ name: volume })).initiators?.get(initiator);
+    const record = await volumes.catalog.require({ name: volume });
+    const previous = record.initiators?.get(initiator);
     const unmapHint = `Run kelp volume unmap ${volume}.`;
     if (previous !== undefined && previous.access !== access)
       throw refusalError(
         `this host already has ${previous.access} access to volume ${volume}`,
         unmapHint,
       );
+    let isConnected = false;
     try {
       const grant = await runOperation(context, grantInitiator, {
         volume,
@@ -74,6 +76,7 @@ async function mapVolume(
         isExclusive,
       });
       const device = await host.connect(grant);
+      isConnected = true;
       const size = await host.rescan(grant.target);
       const portals = await host.listPortals(grant.target);
       const missing = grant.portals.filter((portal) => !portals.includes(portal));
@@ -86,6 +89,7 @@ async function mapVolume(
       return { device, size, wwid: grant.wwid, portals };
     } catch (error) {
       if (previous !== undefined) throw error;
+      if (isConnected) await host.disconnect(targetNameOf(record)).catch(() => {});
       // This context's signal may have been aborted.
       await perform(flags, revokeInitiator, { volume, initiator }).catch(() => {
         throw errorWithHint(
@@ -102,8 +106,8 @@ async function mapVolume(
 async function unmapVolume(volume: string, isForced: boolean, flags: MapFlags): Promise<void> {
   const { host, initiator } = await openInitiator();
   const disconnect = async (target: string) => {
-    const isUnreachable = !(await host.isReachable(target));
-    if (isUnreachable && isForced) await host.abandon(target);
+    const isLost = isForced ? !(await host.isReachable(target)) : await host.isRevoked(target);
+    if (isLost) await host.abandon(target);
     await host.disconnect(target);
   };
   // Disconnect first, so that the device goes even if the cluster is down or the volume is removed.
