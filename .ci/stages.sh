@@ -14,7 +14,7 @@ SLOW_TESTS=(
   sim/{cluster/cluster,fs/file-systems,gateway/gateway,main,sites/sites,volumes/volumes}.long
   {agent/host/services,cli/commands/operators,monitor/controller/daemon/controller-process}.interop
   interop/{openstack/openstack,prometheus/prometheus,s3/guides}.interop
-  interop/vm/csi.interop
+  interop/vm/{csi,iscsi-failover,iscsi-map}.interop
   csi/controller.cluster
   deploy/{csi,kubernetes}.interop
   dashboard/{buckets,placement}.browser
@@ -47,7 +47,7 @@ list_test_files() {
       interop/zookeeper/*.interop) owner=zookeeper ;;
       interop/openstack/*.interop | deploy/*.interop) owner=cloud ;;
       interop/vm/libvirt.interop) owner=$(sampled none vm) ;;
-      interop/vm/nfs-locks.interop) owner=locks ;;
+      interop/vm/nfs-locks.interop | interop/vm/iscsi-failover.interop) owner=locks ;;
       interop/vm/*.interop) owner=vm ;;
       story/*.interop) owner=story ;;
       bench/smoke.interop) owner=benchmarks ;;
@@ -144,10 +144,10 @@ stage_vm() {
   run_interop_tests
 }
 
-# This test limits the duration of a failover, so it must not share the cores with other guests.
+# These tests limit the duration of a failover, so they must not share the cores with other guests.
 stage_locks() {
   install_debian_packages system vm nbd-clients
-  run_interop_tests
+  run_interop_tests --no-file-parallelism
 }
 
 stage_interop() {

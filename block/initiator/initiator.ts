@@ -107,7 +107,7 @@ export class Initiator {
     checkAccess(access);
     let sessions = await this.#devices.listSessions(target);
     if (sessions.some((session) => session.secret !== secret)) {
-      // Access was revoked and granted again. Writes queued on the old device must never land.
+      // Access was revoked since. Writes queued on the old device must never land (invariant B17).
       await this.disconnect(target);
       sessions = [];
     }

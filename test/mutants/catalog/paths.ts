@@ -51,4 +51,12 @@ export const PATH_MUTANTS: readonly Mutant[] = [
     replace: "const changed = await this.catalog.update({ name }, change);",
     killedBy: inMemory("waits for the writes in flight"),
   },
+  {
+    name: "paths/revoked-device-reused",
+    invariant: "B17: A new grant gets a new device.",
+    file: "block/initiator/initiator.ts",
+    find: "session.secret !== secret",
+    replace: "session.secret === secret.repeat(2)",
+    killedBy: { test: "test/block/initiator/initiator.test.ts", title: "a new grant never reuses" },
+  },
 ];
