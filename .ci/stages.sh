@@ -17,6 +17,7 @@ SLOW_TESTS=(
   interop/vm/{csi,iscsi-failover,iscsi-map}.interop
   csi/controller.cluster
   deploy/{csi,kubernetes}.interop
+  interop/openstack/{cinder,cinder-attach}.interop
   dashboard/{buckets,placement}.browser
 )
 

@@ -43,9 +43,9 @@ test("OpenStack Swift passes all of Tempest except container sync", OPTIONS, asy
   await keystone.addObjectStore(swift.origin);
   const { passed, failed, skipped } = await runTempest(keystone, swift.origin, directory);
   expect(failed).toEqual({});
-  expect(skipped.toSorted()).toEqual([
+  expect(Object.keys(skipped).toSorted()).toEqual([
     "ContainerSyncMiddlewareTest.test_container_synchronization",
     "ContainerSyncTest.test_container_synchronization",
   ]);
-  expect(passed).toHaveLength(TEMPEST_TEST_COUNT - skipped.length);
+  expect(passed).toHaveLength(TEMPEST_TEST_COUNT - Object.keys(skipped).length);
 });

@@ -70,9 +70,12 @@ export class Keystone {
   }
 
   /** Adds an object store to the catalog. `origin` is a scheme, host and port. */
-  async addObjectStore(origin: string): Promise<void> {
-    const service_id = await this.#create("service", { name: "swift", type: "object-store" });
-    const url = `${origin}/v1/AUTH_%(project_id)s`;
+  addObjectStore(origin: string): Promise<void> {
+    return this.addService("swift", "object-store", `${origin}/v1/AUTH_%(project_id)s`);
+  }
+
+  async addService(name: string, type: string, url: string): Promise<void> {
+    const service_id = await this.#create("service", { name, type });
     await this.#create("endpoint", {
       service_id,
       url,

@@ -64,8 +64,8 @@ function tempest(): void {
     const { passed, failed, skipped } = await runTempest(keystone, cluster.endpoint, directory);
     expect(failed).toEqual({});
     const documented = [...GUIDE.matchAll(/^\| `(\w+\.test_\w+)` \| \S/gm)].map(([, name]) => name);
-    expect(skipped.toSorted()).toEqual(documented);
-    expect(passed).toHaveLength(TEMPEST_TEST_COUNT - skipped.length);
+    expect(Object.keys(skipped).toSorted()).toEqual(documented);
+    expect(passed).toHaveLength(TEMPEST_TEST_COUNT - documented.length);
     expect(GUIDE).toContain(`${TEMPEST_TEST_COUNT} object storage tests, ${passed.length} pass`);
   });
 }

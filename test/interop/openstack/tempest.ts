@@ -1,22 +1,23 @@
-/** Runs Tempest's object storage tests against the object store in a Keystone's catalog. */
+/** Runs Tempest's API tests against the services in a Keystone's catalog. */
 import { execFile } from "node:child_process";
 import { readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
-import { formatIni } from "../../support/ini.ts";
+import { formatIni, type Ini } from "../../support/ini.ts";
 import { type Keystone, PASSWORD, PYTHON } from "./keystone.ts";
 
 const SCRIPT = fileURLToPath(new URL("run-tempest.py", import.meta.url));
 export const TEMPEST_TEST_COUNT = 141;
-export const TEMPEST_TIMEOUT_MS = 400_000;
+export const TEMPEST_TIMEOUT_MS = 600_000;
 
 /** Tests are named "Class.method". */
 export interface TempestOutcomes {
   readonly passed: readonly string[];
   /** The traceback of each failed test or fixture. */
   readonly failed: Readonly<Record<string, string>>;
-  readonly skipped: readonly string[];
+  /** The reason for each skipped test. */
+  readonly skipped: Readonly<Record<string, string>>;
 }
 
 /** Tempest skips the tests of features that `origin` does not list in /info. */
@@ -27,6 +28,21 @@ export async function runTempest(
 ): Promise<TempestOutcomes> {
   await keystone.createUser("reseller", "ResellerAdmin");
   const info = JSON.parse(await (await fetch(`${origin}/info`)).text());
+  const settings = {
+    service_available: { swift: true, cinder: false, glance: false, nova: false },
+    "object-storage": { operator_role: "member", reseller_admin_role: "ResellerAdmin" },
+    "object-storage-feature-enabled": { discoverable_apis: Object.keys(info).join() },
+  };
+  return await runTempestPackage(keystone, "object_storage", settings, directory);
+}
+
+/** `name` is a package in tempest.api, and `settings` has its sections of tempest.conf. */
+export async function runTempestPackage(
+  keystone: Keystone,
+  name: string,
+  settings: Ini,
+  directory: string,
+): Promise<TempestOutcomes> {
   const config = formatIni({
     DEFAULT: { log_dir: directory, log_file: "tempest.log" },
     oslo_concurrency: { lock_path: directory },
@@ -37,13 +53,11 @@ export async function runTempest(
       admin_domain_name: "Default",
     },
     identity: { uri_v3: keystone.url, v3_endpoint_type: "public" },
-    service_available: { swift: true, cinder: false, glance: false, nova: false },
-    "object-storage": { operator_role: "member", reseller_admin_role: "ResellerAdmin" },
-    "object-storage-feature-enabled": { discoverable_apis: Object.keys(info).join() },
+    ...settings,
   });
   await writeFile(join(directory, "tempest.conf"), config);
   const output = join(directory, "outcomes.json");
-  await promisify(execFile)(PYTHON, ["-B", "-Wignore", SCRIPT, output], {
+  await promisify(execFile)(PYTHON, ["-B", "-Wignore", SCRIPT, name, output], {
     cwd: directory,
     env: { TEMPEST_CONFIG_DIR: directory },
     timeout: TEMPEST_TIMEOUT_MS,
