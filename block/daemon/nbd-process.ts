@@ -4,7 +4,7 @@ import { processIo } from "../../client/service-connection.ts";
 import { requireHostNames } from "../../cluster/auth/https-certificate.ts";
 import { ClusterTlsPolicy } from "../../cluster/auth/tls-policy.ts";
 import { toHex } from "../../cluster/base/bytes.ts";
-import { configError } from "../../cluster/base/error.ts";
+import { configError, isClusterError } from "../../cluster/base/error.ts";
 import { listPortals, RegistrationWatch } from "../../cluster/coordination/registration.ts";
 import {
   announceService,
@@ -101,7 +101,7 @@ function checkPortal(portal: string): void {
     throw configError(`invalid iSCSI portal ${portal}: use the address that initiators connect to`);
 }
 
-/** Returns the advertised portal, or undefined if iSCSI is disabled. */
+/** Returns the advertised portal, or undefined if iSCSI is disabled or its port is in use. */
 async function serveIscsi(
   { iscsi, iscsiPortal, host, log, shutdown, fail }: RunNbdOptions,
   client: ZooKeeperClient,
@@ -127,7 +127,12 @@ async function serveIscsi(
     portalOf,
     listPortals: () => listPortals(peers.daemons),
   });
-  const address = await server.listen(iscsi);
+  const address = await server.listen(iscsi).catch((error: unknown) => {
+    // An upgrade enables iSCSI on hosts that may already run another target. NBD must keep working.
+    if (!isClusterError(error) || Object(error.cause).code !== "EADDRINUSE") throw error;
+    log.error(`not serving iSCSI: ${error.message}; free the port and restart this server`);
+  });
+  if (address === undefined) return undefined;
   shutdown.register({ name: "iSCSI port", phase: "stop accepting", close: () => server.close() });
   log.info(`serving iSCSI on ${address}`);
   return portalOf(address);
