@@ -84,6 +84,7 @@ import { listUrls } from "./session-routes.ts";
 const MAX_FILE_SYSTEM_OPERATIONS = 16;
 
 const config = { allowsProvisioner: true };
+const isCancellable = true;
 const volumeParams = json.object(removeVolume.input);
 const listQuery = json.object({
   prefix: json.optional(json.string({ maxLength: 128 })),
@@ -185,11 +186,13 @@ function addVolumeChanges(routes: RouteContext): void {
     route: Route,
     operation: Operation<F, VolumeRecord>,
     status = 200,
+    options?: { isCancellable: boolean },
   ) =>
     addRoute(routes, route, operation, {
       status,
       output: volumeEntry,
       respond: (run) => volumes.change(run),
+      ...options,
     });
   add("POST /v1/volumes", createVolume, 201);
   add("PUT /v1/volumes/:volume", ensureVolume);
@@ -200,12 +203,14 @@ function addVolumeChanges(routes: RouteContext): void {
   add("POST /v1/volumes/:volume/snapshots", createSnapshot, 201);
   add("PUT /v1/volumes/:volume/snapshots/:snapshot", ensureSnapshot);
   add("DELETE /v1/volumes/:volume/snapshots/:snapshot", removeSnapshot);
-  add("POST /v1/volumes/:volume/snapshots/:snapshot/rollback", rollBackVolume);
+  add("POST /v1/volumes/:volume/snapshots/:snapshot/rollback", rollBackVolume, 200, {
+    isCancellable,
+  });
   add("POST /v1/volumes/:volume/snapshots/:snapshot/clones", cloneVolume, 201);
   const initiator = "/v1/volumes/:volume/initiators/:initiator";
   const respond = (run: () => Promise<unknown>) => volumes.admit(run);
-  addRoute(routes, `PUT ${initiator}`, grantInitiator, { respond });
-  addRoute(routes, `DELETE ${initiator}`, revokeInitiator, { respond, status: 204 });
+  addRoute(routes, `PUT ${initiator}`, grantInitiator, { respond, isCancellable });
+  addRoute(routes, `DELETE ${initiator}`, revokeInitiator, { respond, isCancellable, status: 204 });
   // This is not an operation: it only queues the work that an earlier one left.
   const summary = "Continue a volume's pending work";
   routes.app.post(
@@ -257,8 +262,9 @@ function addFileSystemRoutes(routes: RouteContext): void {
     respond: (run) => respond(() => remove(run)),
   });
   const grant = "/v1/file-systems/:name/grants/:host";
-  addRoute(routes, `PUT ${grant}`, grantFileSystem, { respond, status: 204 });
+  addRoute(routes, `PUT ${grant}`, grantFileSystem, { respond, isCancellable, status: 204 });
   addRoute(routes, `DELETE ${grant}`, revokeFileSystem, {
+    isCancellable,
     respond: limitOperations(),
     status: 204,
   });

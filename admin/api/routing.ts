@@ -2,6 +2,7 @@
 import type {
   FastifyBaseLogger,
   FastifyInstance,
+  FastifyReply,
   FastifyRequest,
   FastifySchema,
   FastifyTypeProvider,
@@ -10,6 +11,7 @@ import type {
   RawServerDefault,
 } from "fastify";
 import { assertDefined } from "../../cluster/base/assert.ts";
+import { OperationError } from "../../cluster/base/operation-error.ts";
 import type { OperationContext } from "../operations/context.ts";
 import { type Operation, runOperation } from "../operations/operation.ts";
 import {
@@ -41,7 +43,7 @@ export interface RouteContext {
   readonly context: AdminContext;
   readonly access: Access;
   /** Returns the context in which operations run on behalf of the request's caller. */
-  readonly contextOf: (request: FastifyRequest) => OperationContext;
+  readonly contextOf: (request: FastifyRequest, signal?: AbortSignal) => OperationContext;
 }
 
 export const NO_CONTENT = { 204: json.raw<null>({ type: "null", description: "Done." }) };
@@ -57,6 +59,15 @@ export type Route = `${"GET" | "POST" | "PUT" | "PATCH" | "DELETE"} /v1/${string
 interface Responder<Output> {
   readonly output?: Schema;
   respond(run: () => Promise<Output>): Promise<unknown>;
+}
+
+interface RouteOptions<Output> extends Partial<Responder<Output>> {
+  readonly status?: number;
+  /**
+   * Cancels the operation if its client disconnects or the request times out. The client may have
+   * retried on another server, and a late change could then undo its later ones.
+   */
+  readonly isCancellable?: boolean;
 }
 
 /** Limit per user, route and monitor, so that an ordinary user cannot flood the cluster log. */
@@ -76,9 +87,10 @@ export function addRoute<F extends Fields, Output>(
   operation: Operation<F, Output>,
   {
     status = 200,
+    isCancellable = false,
     output = operation.output,
     respond = (run) => run(),
-  }: { status?: number } & Partial<Responder<NoInfer<Output>>> = {},
+  }: RouteOptions<NoInfer<Output>> = {},
 ): void {
   const [method = "", url = ""] = route.split(" ");
   const select = (part: "params" | "body" | "querystring") => {
@@ -109,10 +121,20 @@ export function addRoute<F extends Fields, Output>(
     async handler(request, reply) {
       const fields = method === "GET" ? request.query : request.body;
       const input = { ...Object(fields), ...Object(request.params) };
-      const result = await respond(() => runOperation(contextOf(request), operation, input));
+      const context = contextOf(request, isCancellable ? abortOnClose(reply) : undefined);
+      const result = await respond(() => runOperation(context, operation, input));
       return reply.status(status).send(status === 204 ? null : result);
     },
   });
+}
+
+/** Fastify's `request.signal` follows the request stream, which closes once the body is read. */
+function abortOnClose({ raw }: FastifyReply): AbortSignal {
+  const controller = new AbortController();
+  const abort = () => controller.abort(new OperationError("INTERRUPTED", "the request has ended"));
+  if (raw.destroyed) abort();
+  else raw.once("close", abort);
+  return controller.signal;
 }
 
 /** Returns the OpenAPI fields of a route that runs the operation. */

@@ -66,10 +66,10 @@ export async function createAdminApp(context: AdminContext): Promise<AdminApp> {
     app,
     context,
     access,
-    contextOf(request) {
+    contextOf(request, signal) {
       const { user, role, author } = access.callerOf(request);
       const onAudit = (text: string) => log.info(text, { author });
-      const caller = { role: API_ROLES[role], userId: user.id, author, onAudit };
+      const caller = { role: API_ROLES[role], userId: user.id, author, onAudit, signal };
       return new OperationContext(context.session, caller);
     },
   };

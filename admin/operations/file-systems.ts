@@ -91,7 +91,12 @@ export const grantFileSystem = defineOperation({
   allow,
   input: { name, host: name, addresses: json.array(text) },
   run: async (context, { name, host, addresses }) =>
-    await (await openFileSystems(context)).fileSystems.grant(name, host, addresses),
+    await (await openFileSystems(context)).fileSystems.grant(
+      name,
+      host,
+      addresses,
+      context.caller.signal,
+    ),
   audit: ({ name, host, addresses }) =>
     `gave ${host} access to file system ${name} from ${addresses.join(", ")}`,
 });
@@ -102,7 +107,11 @@ export const revokeFileSystem = defineOperation({
   allow,
   input: { name, host: name },
   run: async (context, { name, host }) => ({
-    hadGrant: await (await openFileSystems(context)).fileSystems.revoke(name, host),
+    hadGrant: await (await openFileSystems(context)).fileSystems.revoke(
+      name,
+      host,
+      context.caller.signal,
+    ),
   }),
   audit: ({ name, host }) => `revoked the access of ${host} to file system ${name}`,
 });

@@ -284,9 +284,10 @@ export class Volumes {
     signal?: AbortSignal,
   ): Promise<VolumeRecord> {
     const grant = (volume: VolumeRecord) => addInitiator(volume, initiator, request);
-    const granted = await this.catalog.update({ name }, (volume) =>
-      volume.initiators?.has(initiator) ? volume : grant(volume),
-    );
+    const granted = await this.catalog.update({ name }, (volume) => {
+      signal?.throwIfAborted();
+      return volume.initiators?.has(initiator) ? volume : grant(volume);
+    });
     return grant(granted) === granted ? granted : await this.#fence(name, grant, signal);
   }
 

@@ -127,9 +127,15 @@ export class FileSystems {
   }
 
   /** Gives a host access from `addresses`, which replace those of its earlier grant. */
-  async grant(name: string, host: string, addresses: readonly string[]): Promise<void> {
+  async grant(
+    name: string,
+    host: string,
+    addresses: readonly string[],
+    signal?: AbortSignal,
+  ): Promise<void> {
     checkGrant(host, addresses);
     await this.#changeGrants(name, (grants, record) => {
+      signal?.throwIfAborted();
       checkNotRemoving(record);
       if (grants.set(host, addresses).size > MAX_GRANTS)
         throw new OperationError(
@@ -140,10 +146,11 @@ export class FileSystems {
   }
 
   /** Returns whether the host had a grant, once no server admits calls under it (invariant K2). */
-  async revoke(name: string, host: string): Promise<boolean> {
+  async revoke(name: string, host: string, signal?: AbortSignal): Promise<boolean> {
     checkName("host", host);
     let hadGrant = false;
     await this.#changeGrants(name, (grants) => {
+      signal?.throwIfAborted();
       if (grants.delete(host)) hadGrant = true;
     });
     // Wait even if there was no grant, because an interrupted request may just have removed it.

@@ -11,7 +11,7 @@ import { openCoordinator } from "../../cluster/coordination/identity.ts";
 import { registerDaemon } from "../../cluster/coordination/registration.ts";
 import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
 import { useLocalCluster } from "../support/cluster/local-cluster.ts";
-import { apiClient, createUser } from "./api-client.ts";
+import { apiClient, apiKeyOf, basicHeader, createUser } from "./api-client.ts";
 
 const MIB = 1 << 20;
 const POLL = { timeout: 60_000 };
@@ -193,3 +193,36 @@ test("a monitor that stops releases its locks", { timeout: TIMEOUT_MS }, async (
   expect((await request("POST /volumes/huge/resume")).status).toBe(202);
   await expect.poll(read, POLL).toMatchObject({ status: 404 });
 });
+
+test.for([
+  ["POST", "/snapshots/base/rollback"],
+  ["DELETE", "/initiators/iqn.2026-01.test:host"],
+] as const)(
+  "cancels %s %s if its client disconnects",
+  { timeout: TIMEOUT_MS },
+  async ([method, path]) => {
+    const name = `late-${method}`;
+    await request(`PUT /volumes/${name}`, { size: MIB });
+    const { volumes } = await connect();
+    await volumes.snapshot(name, "base");
+    await volumes.grantInitiator(name, "iqn.2026-01.test:host", {
+      access: "write",
+      newSecret: "0123456789ab",
+    });
+    const readWaiter = async () => (await volumes.catalog.require({ name })).lock?.waiter;
+    const abandonRequest = async () => {
+      const client = new AbortController();
+      const response = fetch(new URL(`/v1/volumes/${name}${path}`, cluster.info.dashboard), {
+        method,
+        headers: { ...basicHeader(apiKeyOf("root")), "content-type": "application/json" },
+        body: "{}",
+        signal: client.signal,
+      });
+      await expect.poll(readWaiter, POLL).toBeDefined();
+      client.abort();
+      await expect(response).rejects.toMatchObject({ name: "AbortError" });
+      await expect.poll(readWaiter, POLL).toBeUndefined();
+    };
+    await volumes.changeLocked({ name }, (volume) => ({ ...volume }), abandonRequest);
+  },
+);

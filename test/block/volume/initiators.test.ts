@@ -48,6 +48,15 @@ test("a grant keeps its secret until it is revoked", async () => {
   expect(initiators?.get(HOST)?.secret).toBe(again.newSecret);
 });
 
+test("a grant that is cancelled while it reads the catalog changes nothing", async () => {
+  const { volumes, volume } = await createVolume();
+  const caller = new AbortController();
+  const granting = volumes.grantInitiator("disk", HOST, GRANT, caller.signal);
+  caller.abort();
+  await expect(granting).rejects.toBe(caller.signal.reason);
+  expect(await volumes.catalog.require(volume)).toEqual(volume);
+});
+
 test("only one of two exclusive grants succeeds", async () => {
   const { volumes } = await createVolume();
   const grant = (host: string, access: "read" | "write" = "write") =>

@@ -59,6 +59,16 @@ test("grants are validated and bounded", async () => {
   expect((await fileSystems.require("home")).grants?.get("h0")).toEqual(["::2"]);
 });
 
+test("a cancelled grant or revocation changes nothing", async () => {
+  const { fileSystems } = new ServerFixture();
+  await fileSystems.create("home");
+  await fileSystems.grant("home", "a", ["::1"]);
+  const signal = AbortSignal.abort();
+  await expect(fileSystems.grant("home", "b", ["::2"], signal)).rejects.toBe(signal.reason);
+  await expect(fileSystems.revoke("home", "a", signal)).rejects.toBe(signal.reason);
+  expect((await fileSystems.require("home")).grants).toEqual(new Map([["a", ["::1"]]]));
+});
+
 describe("removal", () => {
   test("deletes only the file system's own objects, even on a full cluster", async () => {
     const { fixture, fileSystems, cluster, first, record } = await startServing();
