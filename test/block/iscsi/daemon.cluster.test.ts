@@ -3,6 +3,7 @@ import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { expect, onTestFinished, test } from "vitest";
 import type { IscsiAccess } from "../../../block/volume/initiators.ts";
+import { parseAddress } from "../../../cluster/net/tcp.ts";
 import { SecureCluster } from "../../cluster/auth/secure-cluster.ts";
 import { KELP_SCRIPT } from "../../support/kelp-script.ts";
 import { IscsiClient } from "./iscsi-client.ts";
@@ -21,9 +22,9 @@ test("servers list each other's portals, and hand over on SIGTERM without fencin
     expect(exitCode, err).toBe(0);
     return JSON.parse(out);
   };
-  const startServer = (host: string) => {
+  const startServer = (host: string, port = 0) => {
     const access = ["--coordinator", cluster.coordinator, "--key-file", cluster.pathOf("nbd1")];
-    const args = ["nbd", "run", "--listen", "127.0.0.1:0", "--iscsi", `${host}:0`, ...access];
+    const args = ["nbd", "run", "--listen", "127.0.0.1:0", "--iscsi", `${host}:${port}`, ...access];
     const child = spawn(process.execPath, [KELP_SCRIPT, ...args], { stdio: "ignore" });
     const exited = once(child, "exit");
     const stop = async () => {
@@ -40,6 +41,11 @@ test("servers list each other's portals, and hand over on SIGTERM without fencin
   await expect.poll(async () => (await grant()).portals, POLL).toHaveLength(2);
   const access = await grant();
   const [first = "", second = ""] = access.portals.toSorted();
+
+  // A server whose iSCSI port is in use still serves NBD, and advertises no portal.
+  startServer("127.0.0.1", parseAddress(first).port);
+  await expect.poll(() => kelp("nbd ls"), POLL).toHaveLength(3);
+  expect((await grant()).portals).toHaveLength(2);
 
   const discovery = await IscsiClient.connect(first);
   await discovery.finishLogin({ InitiatorName: HOST, SessionType: "Discovery" });
