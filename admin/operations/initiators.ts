@@ -9,7 +9,7 @@ import { iscsiAccess } from "../view/volume-schemas.ts";
 import { defineOperation } from "./operation.ts";
 import { DATA_ROLES, openVolumes } from "./volumes.ts";
 
-/** 16 characters, which is the most that some initiators accept. */
+/** Encodes to 16 characters, the longest CHAP secret that some initiators accept. */
 const SECRET_BYTES = 12;
 
 const volume = json.string({ minLength: 1, maxLength: 128 });

@@ -7,7 +7,7 @@ import type { Connection } from "./connection.ts";
 import { LoginError } from "./login.ts";
 import { Session, type SessionOptions } from "./session.ts";
 
-/** What an initiator proved when it logged in. */
+/** The grant with which an initiator authenticated. */
 export interface Credentials {
   readonly initiator: string;
   readonly secret: string;

@@ -13,7 +13,7 @@ import { Catalog } from "./catalog.ts";
 import { type BlockEnvironment, checkResult } from "./environment.ts";
 
 export const HEARTBEAT_MS = 1_000;
-export const MAX_SILENT_BEATS = 3;
+const MAX_SILENT_BEATS = 3;
 
 const PREFIX = concatBytes(RECORDS_END, utf8("heartbeat/"));
 const ALL_SERVERS = { from: PREFIX, until: concatBytes(PREFIX, RECORDS_END) };

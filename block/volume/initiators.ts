@@ -21,7 +21,7 @@ const CHAP_SECRET = /^[!-~]{12,64}$/;
 /** NAA type 6 with a locally administered company ID. */
 const NAA_PREFIX = Uint8Array.of(0x64, 0xe4, 0xc5, 0x00, ...utf8("kelp"));
 
-/** What an initiator needs to attach a volume. */
+/** The connection details with which an initiator attaches a volume. */
 export interface IscsiAccess {
   readonly target: string;
   /** `host:port` of each server. The active server comes first. */

@@ -299,11 +299,7 @@ export class Volumes {
    * Reduces access while holding the lock (invariant B17). The server has then finished its running
    * writes or is blocklisted, and it sees the change before it starts another.
    */
-  async #fence(
-    name: string,
-    change: (volume: VolumeRecord) => VolumeRecord,
-    signal: AbortSignal | undefined,
-  ): Promise<VolumeRecord> {
+  async #fence(name: string, change: Change, signal?: AbortSignal): Promise<VolumeRecord> {
     const changed = await this.changeLocked({ name, signal }, change);
     this.#environment.wakeups.send(name);
     return changed;

@@ -144,7 +144,6 @@ async function publish(api: AdminClient, request: Request<"ControllerPublishVolu
     `volumes/${volumeId}/initiators/${nodeId}`,
     { access, isExclusive: true },
   );
-  if (portals.length === 0) throw new CsiError("UNAVAILABLE", "no iSCSI server is running");
   const addresses = await Promise.all(portals.map((portal) => resolveAddress(portal)));
   // This is measured after the grant, when no other node can write. Usage excludes the data that a
   // clone shares with its source (invariant K1).
