@@ -110,6 +110,9 @@ function adminRequests(name: string, { accessKey, secretKey }: Credentials): Rec
     AdminListVolumes: createDraft("GET /v1/volumes?prefix=fuzz&after=fuzz1"),
     AdminGetVolume: createDraft(`GET ${volume}`),
     AdminMeasureVolume: createDraft(`GET ${volume}/usage`),
+    ProvisionerEnsureVolume: json(`PUT ${volume}-own`, { size: 1 << 20, pool: "volumes" }),
+    ProvisionerRevoke: createDraft(`DELETE ${volume}-own/initiators/iqn.2000-01.test:a`),
+    ProvisionerListVolumes: createDraft("GET /v1/volumes?prefix=fuzz"),
     AdminListFileSystems: createDraft("GET /v1/file-systems?prefix=fuzz&after=fuzz1"),
     AdminGrantFileSystem: json(`PUT /v1/file-systems/${name}/grants/a`, {
       addresses: ["10.0.0.1"],
@@ -221,6 +224,11 @@ function optionalRequests(name: string): Record<string, Draft> {
       key: "",
     }),
     AdminRemoveEndpoint: createDraft("DELETE /v1/endpoint"),
+    ProvisionerGrant: json(`PUT /v1/volumes/${name}-own/initiators/iqn.2000-01.test:a`, {
+      access: "read",
+      isExclusive: true,
+      secret: "0123456789ab",
+    }),
     AdminGetCapacity: createDraft("GET /v1/capacity?pool=volumes"),
     AdminGetProtection: createDraft("GET /v1/protection"),
     AdminGetBackups: createDraft("GET /v1/backups"),
@@ -270,15 +278,15 @@ async function signIn(address: string, { accessKey, secretKey }: Credentials) {
 export async function adminTarget(
   address: string,
   credentials: Credentials,
-  apiKey: Credentials,
+  apiKeys: Readonly<Record<"admin" | "provisioner", Credentials>>,
   remoteUrl: string,
 ): Promise<Target> {
-  const browserHeaders = Object.entries(await signIn(address, apiKey));
+  const browserHeaders = Object.entries(await signIn(address, apiKeys.admin));
   const fromBrowser = (draft: Draft): Draft => ({
     ...draft,
     headers: [...draft.headers.filter(([name]) => name !== "host"), ...browserHeaders],
   });
-  const fromScript = (draft: Draft): Draft => ({
+  const fromScript = (draft: Draft, apiKey: Credentials): Draft => ({
     ...draft,
     headers: [...draft.headers, ...Object.entries(basicHeader(apiKey))],
   });
@@ -296,7 +304,8 @@ export async function adminTarget(
             const chance = (probability: number) => round > 0 && randomChance(prng, probability);
             // All fuzz sessions share one sign-in, so they must not sign out with its cookie.
             const hasCookie = operation !== "AdminSignOut" && chance(0.3);
-            const intact = hasCookie ? fromBrowser(valid) : fromScript(valid);
+            const apiKey = apiKeys[operation.startsWith("Provisioner") ? "provisioner" : "admin"];
+            const intact = hasCookie ? fromBrowser(valid) : fromScript(valid, apiKey);
             const mutated = chance(0.6) ? mutateDraft(prng, intact, DICTIONARY) : intact;
             const draft = withRemoteUrl(mutated, remoteUrl);
             const scheme = chance(0.1) ? randomPick(prng, ["v4", "v2"] as const) : "anonymous";

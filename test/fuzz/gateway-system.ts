@@ -57,14 +57,16 @@ export async function startGatewaySystem(onFailure: (reason: string) => void): P
     const self = `http://${/127\.0\.0\.1:\d+/.exec(gateway.firstLine)}`;
     const keys = `--access-key=${user.accessKey} --secret-key=${user.secretKey.reveal()}`;
     await kelp(`remote create self ${self} ${keys} --allow default=fuzz*`);
-    return { gateway, apiKey: await kelp("user api-key create root") };
+    await kelp("user create driver --role provisioner");
+    const admin = await kelp("user api-key create root");
+    return { gateway, apiKeys: { admin, provisioner: await kelp("user api-key create driver") } };
   };
-  const { gateway, apiKey } = await start().finally(() => rm(directory, { recursive: true }));
+  const { gateway, apiKeys } = await start().finally(() => rm(directory, { recursive: true }));
   const [s3 = "", admin = ""] = gateway.firstLine.match(/127\.0\.0\.1:\d+/g) ?? [];
   const credentials = { accessKey: user.accessKey, secretKey: user.secretKey.reveal() };
   return {
     targets: [
-      await adminTarget(admin, credentials, apiKey, `http://${s3}`),
+      await adminTarget(admin, credentials, apiKeys, `http://${s3}`),
       swiftTarget(s3, credentials),
       keystoneTarget,
       stsTarget(s3, credentials, await signToken(issuer.url)),
