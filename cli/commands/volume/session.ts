@@ -3,10 +3,10 @@
 import type { Command } from "@commander-js/extra-typings";
 import { openVolumes } from "../../../admin/operations/volumes.ts";
 import { summarizeVolume } from "../../../admin/view/volumes.ts";
-import { progressOf } from "../../../block/volume/maintenance.ts";
 import type { VolumeRecord } from "../../../block/volume/record.ts";
 import {
   checkSize,
+  hasPendingWork,
   isRemoved,
   parseSpec,
   SECTOR_SIZE,
@@ -47,7 +47,7 @@ export function changeVolume(
     let volume = await change(context, signal);
     const { volumes, client } = await openVolumes(context);
     const { progress } = context.caller;
-    if (waitsForFlatten || progressOf(volume)?.task === "collect") {
+    if (hasPendingWork(volume)) {
       await volumes
         .finishPendingWork(volume, {
           signal,
