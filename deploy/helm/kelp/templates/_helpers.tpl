@@ -247,6 +247,12 @@ the reason why the daemon's own container does not need the cluster key.
     - {{ printf "--set=%s=%s" $name $value | quote }}
     {{- end }}
   {{- include "kelp.container" (append . "key") | nindent 2 }}
+{{- if and (ne $role "osd") (ne $.Values.failureDomain "host") }}
+# The pools of this service are created with this rule.
+- name: rule
+  args: [crush, rule, create-replicated, replicated_{{ $.Values.failureDomain }}, default, {{ $.Values.failureDomain }}, --timeout=10m]
+  {{- include "kelp.container" (append . "key") | nindent 2 }}
+{{- end }}
 - name: credential
   args:
     - auth

@@ -25,12 +25,6 @@ spec:
           emptyDir: { medium: Memory, sizeLimit: 1Mi }
       initContainers:
         {{- include "kelp.initContainers" $self | nindent 8 }}
-        {{- if ne .Values.failureDomain "host" }}
-        # The first gateway creates its pools with this rule.
-        - name: rule
-          args: [crush, rule, create-replicated, replicated_{{ .Values.failureDomain }}, default, {{ .Values.failureDomain }}, --timeout=10m]
-          {{- include "kelp.container" (append $self "key") | nindent 10 }}
-        {{- end }}
       containers:
         - name: gateway
           args:
