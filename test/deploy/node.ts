@@ -72,6 +72,8 @@ export function configureNode(options: NodeOptions): string {
     resolvConf: "",
     cgroupsPerQOS: false,
     enforceNodeAllocatable: [],
+    // A mounted volume grows only when its pod is synced.
+    syncFrequency: "30s",
     failSwapOn: false,
     protectKernelDefaults: true,
     oomScoreAdj: 0,
