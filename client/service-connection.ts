@@ -7,6 +7,7 @@ import { ClusterError } from "../cluster/base/error.ts";
 import {
   type Epoch,
   fenceableName,
+  type OsdId,
   type PeerName,
   type PoolId,
   peerName,
@@ -34,6 +35,7 @@ import type { Service } from "./service.ts";
 import { ensurePools, findPool } from "./service-pools.ts";
 
 const COMMAND_TIMEOUT_MS = 60_000;
+const MAX_PROBED_HOSTS = 32;
 
 /** The injected I/O of a connection. `processIo` has the real one. */
 export interface ConnectionIo {
@@ -141,6 +143,19 @@ export class ServiceConnection {
     } finally {
       await transport.close(0);
     }
+  }
+
+  /** Whether the controller and an OSD of each host respond in time. */
+  async canReachCluster(timeoutMs: number): Promise<boolean> {
+    const osdByHost = new Map<string, OsdId>();
+    for (const [osd, { up, host }] of this.client.map?.osds ?? []) if (up) osdByHost.set(host, osd);
+    const isReachableOrDown = async (osd: OsdId) =>
+      (await this.canConnect(`osd.${osd}`, timeoutMs)) || !this.client.map?.osds.get(osd)?.up;
+    const results = await Promise.all([
+      this.request({ type: "queryPoolDf" }, { timeoutMs }).catch(() => false),
+      ...[...osdByHost.values()].slice(0, MAX_PROBED_HOSTS).map(isReachableOrDown),
+    ]);
+    return results.every(Boolean);
   }
 
   /** Does not close the ZooKeeper session. */

@@ -10,12 +10,15 @@ import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { Reconciler } from "../../cluster/zookeeper/recipe/reconciler.ts";
 import { ignoreError } from "../../cluster/zookeeper/recipe/retry.ts";
 import { createVolumeChecker } from "../check/checker.ts";
-import { BLOCK_SERVICE, type Wakeups } from "../volume/environment.ts";
+import { BLOCK_SERVICE, type BlockEnvironment, type Wakeups } from "../volume/environment.ts";
 import { Volumes } from "../volume/volumes.ts";
+
+const PROBE_TIMEOUT_MS = 2_000;
 
 /** Wait for `client.ready()` before using `volumes`. */
 export class BlockConnection extends ServiceConnection {
   readonly volumes: Volumes;
+  readonly #environment: BlockEnvironment;
   readonly #wakeups: ZnodeWakeups;
   readonly #reporter: DamageReporter;
 
@@ -25,11 +28,15 @@ export class BlockConnection extends ServiceConnection {
     super(BLOCK_SERVICE, { reportDamage, ...options });
     this.#reporter = reportDamage;
     this.#wakeups = new ZnodeWakeups(zookeeper, log);
-    this.volumes = new Volumes({ ...this.fencing, wakeups: this.#wakeups });
+    const canReach = async (osd: string) =>
+      (await this.canConnect(osd, PROBE_TIMEOUT_MS)) &&
+      (await this.canReachCluster(PROBE_TIMEOUT_MS));
+    this.#environment = { ...this.fencing, wakeups: this.#wakeups, canReach };
+    this.volumes = new Volumes(this.#environment);
   }
 
   createChecker(): Checker {
-    return createVolumeChecker({ ...this.fencing, wakeups: this.#wakeups }, () => this.listPools());
+    return createVolumeChecker(this.#environment, () => this.listPools());
   }
 
   /** Close all attachments first. */

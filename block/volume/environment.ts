@@ -25,6 +25,8 @@ export interface Wakeups {
 
 export interface BlockEnvironment extends FencingEnvironment {
   readonly wakeups: Wakeups;
+  /** Whether the named OSD, the controller and an OSD of each host accept new connections. */
+  canReach(osd: string): Promise<boolean>;
 }
 
 /** Raises a health check if the error means that one of the volume's objects is lost. */

@@ -1,71 +1,110 @@
 /**
  * Failure detection between the servers of multipath volumes.
  *
- * Each server writes a new nonce to the catalog object and reads the others, once per
- * second however many volumes it has. A server that is cut off from the OSDs therefore counts as
- * failed. Silence is measured in the observer's own heartbeats, so neither its pauses nor an
- * unavailable catalog count (invariant R6). A wrong verdict causes a failover, which is safe.
+ * Each server writes a heartbeat to the catalog object and reads the others, once per second however
+ * many volumes it has. Silence is measured in the observer's own heartbeats, so neither its pauses
+ * nor an unavailable catalog count (invariant R6). A server has also failed if it keeps reporting a
+ * lost connection to an OSD that the observer can reach. A wrong verdict only causes a failover.
  */
 import { ALLOW_WHEN_FULL } from "../../client/class/space.ts";
 import { RECORDS_END } from "../../client/record-catalog.ts";
 import { concatBytes, decodeUtf8Lossy, utf8 } from "../../cluster/base/bytes.ts";
+import { encode, optional, record, str, type TypeOf, tryDecode } from "../../cluster/wire/codec.ts";
+import { versioned } from "../../cluster/wire/versioned.ts";
 import { Catalog } from "./catalog.ts";
-import { type BlockEnvironment, checkResult } from "./environment.ts";
+import { checkResult } from "./environment.ts";
+import type { PathEnvironment } from "./lock-clients.ts";
 
 export const HEARTBEAT_MS = 1_000;
 const MAX_SILENT_BEATS = 3;
+/** Gives a server time to reconnect after the observer has first reached its OSD. */
+const MAX_CUT_OFF_PROBES = 4;
 
 const PREFIX = concatBytes(RECORDS_END, utf8("heartbeat/"));
 const ALL_SERVERS = { from: PREFIX, until: concatBytes(PREFIX, RECORDS_END) };
 const keyOf = (server: string) => concatBytes(PREFIX, utf8(server));
 
+export const pathHeartbeat = versioned(1, record({ nonce: str, disconnectedOsd: optional(str) }));
+type Heartbeat = TypeOf<typeof pathHeartbeat>;
+
+/** The observer's probes of an OSD to which another server has no connection. */
+interface LinkProbe {
+  readonly osd: string;
+  successCount: number;
+  isRunning: boolean;
+}
+
 interface Observation {
   readonly nonce: string | undefined;
   readonly silentBeats: number;
   readonly hasChanged: boolean;
+  readonly probe: LinkProbe | undefined;
 }
 
 export class Heartbeats {
+  readonly #environment: PathEnvironment;
   readonly #catalog: Catalog;
-  readonly #newId: () => string;
   readonly #server: string;
   #observations = new Map<string, Observation>();
 
-  constructor(environment: BlockEnvironment, server: string) {
+  constructor(environment: PathEnvironment, server: string) {
+    this.#environment = environment;
     this.#catalog = new Catalog(environment);
-    this.#newId = environment.newId;
     this.#server = server;
   }
 
-  stateOf(server: string): "alive" | "failed" | "unknown" {
-    const { silentBeats = 0, hasChanged } = this.#observations.get(server) ?? {};
-    if (silentBeats >= MAX_SILENT_BEATS) return "failed";
+  stateOf(server: string): "alive" | "unknown" | "silent" | "cut off" {
+    const { silentBeats = 0, hasChanged, probe } = this.#observations.get(server) ?? {};
+    if (silentBeats >= MAX_SILENT_BEATS) return "silent";
+    if (probe !== undefined && probe.successCount >= MAX_CUT_OFF_PROBES) return "cut off";
     return hasChanged ? "alive" : "unknown";
   }
 
-  /** Also deletes the nonces of failed servers. `expected` servers are silent if they have none. */
+  /** `expected` servers count as silent even if they have no heartbeat in the catalog. */
   async beat(expected: readonly string[]): Promise<void> {
-    const previous = this.#observations;
-    const failed = [...previous].filter(
-      ([server, { nonce }]) => nonce !== undefined && this.stateOf(server) === "failed",
+    await this.#send();
+    const heartbeats = new Map<string, Heartbeat | undefined>(
+      expected.map((id) => [id, undefined]),
     );
-    const own = { key: keyOf(this.#server), value: utf8(this.#newId()) };
+    for await (const { key, value } of this.#catalog.scan(ALL_SERVERS))
+      heartbeats.set(decodeUtf8Lossy(key.subarray(PREFIX.length)), tryDecode(pathHeartbeat, value));
+    heartbeats.delete(this.#server);
+    const previous = this.#observations;
+    this.#observations = new Map();
+    for (const [server, heartbeat] of heartbeats)
+      this.#observations.set(server, this.#observe(heartbeat, previous.get(server)));
+  }
+
+  /** Also deletes the heartbeats of silent servers. */
+  async #send(): Promise<void> {
+    const { newId, findDisconnectedOsd } = this.#environment;
+    const silent = [...this.#observations.keys()].filter((id) => this.stateOf(id) === "silent");
+    const value = encode(pathHeartbeat, { nonce: newId(), disconnectedOsd: findDisconnectedOsd() });
     checkResult(
       await this.#catalog.operate([
-        { type: "removeOmapKeys", keys: failed.map(([server]) => keyOf(server)) },
-        { type: "setOmapValues", entries: [own] },
+        { type: "removeOmapKeys", keys: silent.map(keyOf) },
+        { type: "setOmapValues", entries: [{ key: keyOf(this.#server), value }] },
         ALLOW_WHEN_FULL,
       ]),
     );
-    const nonces = new Map<string, string | undefined>(expected.map((id) => [id, undefined]));
-    for await (const { key, value } of this.#catalog.scan(ALL_SERVERS))
-      nonces.set(decodeUtf8Lossy(key.subarray(PREFIX.length)), decodeUtf8Lossy(value));
-    this.#observations = new Map();
-    for (const [server, nonce] of nonces) {
-      const last = previous.get(server);
-      const hasChanged = last !== undefined && nonce !== undefined && nonce !== last.nonce;
-      const silentBeats = last === undefined || hasChanged ? 0 : last.silentBeats + 1;
-      this.#observations.set(server, { nonce, silentBeats, hasChanged });
-    }
+  }
+
+  #observe(heartbeat: Heartbeat | undefined, last: Observation | undefined): Observation {
+    const { nonce, disconnectedOsd: osd } = heartbeat ?? {};
+    const hasChanged = last !== undefined && nonce !== undefined && nonce !== last.nonce;
+    const silentBeats = last === undefined || hasChanged ? 0 : last.silentBeats + 1;
+    if (osd === undefined) return { nonce, silentBeats, hasChanged, probe: undefined };
+    const probe =
+      last?.probe?.osd === osd ? last.probe : { osd, successCount: 0, isRunning: false };
+    // A slow probe must not delay this server's own heartbeats.
+    if (hasChanged && !probe.isRunning) void this.#runProbe(probe);
+    return { nonce, silentBeats, hasChanged, probe };
+  }
+
+  async #runProbe(probe: LinkProbe): Promise<void> {
+    probe.isRunning = true;
+    const isReachable = await this.#environment.canReach(probe.osd);
+    probe.successCount = isReachable ? probe.successCount + 1 : 0;
+    probe.isRunning = false;
   }
 }

@@ -16,7 +16,12 @@ interface SharedClient extends LockClient {
   lockCount: number;
 }
 
-export function shareLockClients(environment: BlockEnvironment): BlockEnvironment {
+export interface PathEnvironment extends BlockEnvironment {
+  /** Returns an OSD that is up, and to which a lock client has lost its connection. */
+  findDisconnectedOsd(): string | undefined;
+}
+
+export function shareLockClients(environment: BlockEnvironment): PathEnvironment {
   /** Omits clients that are fenced, or that will be because an operation has an unknown outcome. */
   const usable = new Set<SharedClient>();
   const blocklisting = new Map<PeerName, Promise<Epoch>>();
@@ -60,5 +65,8 @@ export function shareLockClients(environment: BlockEnvironment): BlockEnvironmen
     return request;
   }
 
-  return { ...environment, openLockClient, blocklist };
+  const findDisconnectedOsd = () =>
+    [...usable].flatMap(({ client }) => client.listDisconnectedOsds()).sort()[0];
+
+  return { ...environment, openLockClient, blocklist, findDisconnectedOsd };
 }

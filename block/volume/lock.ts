@@ -256,7 +256,10 @@ export class VolumeLock {
       const waiter = current.lock?.waiter;
       if (waiter === undefined) return current;
       this.requested.release();
-      return withLock(current, this.#owner, waiter);
+      if (this.#isAttached(current)) return withLock(current, this.#owner, waiter);
+      // A deposed path may be stuck on an OSD that it cannot reach, so let the waiter evict it.
+      this.#poller?.stop();
+      return current;
     });
     if (!this.#poller?.isStopped) this.#extendLease(sentAtMs, volume);
   }
@@ -269,9 +272,13 @@ export class VolumeLock {
 
   /** An attachment that has ended must not take the lock from its successor (invariant B16). */
   #checkAttached(volume: VolumeRecord): void {
-    const { attachment } = this.#owner;
-    if (attachment !== undefined && !hasAttachment(volume, attachment))
+    if (!this.#isAttached(volume))
       throw new OperationError("DETACHED", "the attachment expired or was evicted");
+  }
+
+  #isAttached(volume: VolumeRecord): boolean {
+    const { attachment } = this.#owner;
+    return attachment === undefined || hasAttachment(volume, attachment);
   }
 
   #isOwner(owner: LockOwner | undefined): boolean {

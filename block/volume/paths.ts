@@ -9,8 +9,8 @@
 import { Poller } from "../../cluster/base/poller.ts";
 import { Latch } from "../../cluster/base/waiters.ts";
 import type { Attachment, AttachOptions } from "./attachment.ts";
-import type { BlockEnvironment } from "./environment.ts";
 import { HEARTBEAT_MS, Heartbeats } from "./heartbeats.ts";
+import type { PathEnvironment } from "./lock-clients.ts";
 import { findActivePath, type VolumeRef } from "./record.ts";
 
 export interface PathEvents extends Pick<AttachOptions, "onRecord" | "onDetached"> {
@@ -37,7 +37,7 @@ interface PathState {
 type Attach = (ref: VolumeRef, options: AttachOptions) => Promise<Attachment>;
 
 export class VolumePaths {
-  readonly #environment: BlockEnvironment;
+  readonly #environment: PathEnvironment;
   readonly #attach: Attach;
   readonly #portal: string;
   readonly #server: string;
@@ -45,7 +45,7 @@ export class VolumePaths {
   /** Runs only while the server has paths, so that an idle cluster writes nothing. */
   #detector: { readonly heartbeats: Heartbeats; readonly poller: Poller } | undefined;
 
-  constructor(environment: BlockEnvironment, attach: Attach, portal: string) {
+  constructor(environment: PathEnvironment, attach: Attach, portal: string) {
     this.#environment = environment;
     this.#attach = attach;
     this.#portal = portal;
@@ -125,9 +125,9 @@ export class VolumePaths {
     if (active !== undefined && active.server !== this.#server) {
       const liveness = this.#detector?.heartbeats.stateOf(active.server);
       if (liveness === "alive") decided.release();
-      if (liveness !== "failed") return;
+      if (liveness !== "silent" && liveness !== "cut off") return;
       this.#environment.log.warn(
-        `taking over volume ${attachment.spec.name}: the server at ${active.portal} does not respond`,
+        `taking over volume ${attachment.spec.name}: the server at ${active.portal} is ${liveness}`,
       );
     }
     state.isActivating = true;

@@ -2,7 +2,7 @@
 import { randomBytes } from "node:crypto";
 import { type ConnectionOptions, ServiceConnection } from "../../client/service-connection.ts";
 import { PromiseCache } from "../../cluster/base/cache.ts";
-import type { OsdId, PoolId } from "../../cluster/base/ids.ts";
+import type { PoolId } from "../../cluster/base/ids.ts";
 import { readEpochNode } from "../../cluster/coordination/map-reader.ts";
 import { PATHS } from "../../cluster/coordination/paths.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
@@ -14,7 +14,6 @@ import { FileSystems } from "../catalog/file-systems.ts";
 
 const POOL_DF_TTL_MS = 10_000;
 const POOL_DF_TIMEOUT_MS = 1_000;
-const MAX_PROBED_HOSTS = 32;
 
 export interface FileSystemConnectionOptions
   extends ConnectionOptions,
@@ -39,7 +38,7 @@ export class FileSystemConnection extends ServiceConnection {
       client,
       listDisconnectedOsds: () => client.listDisconnectedOsds(),
       canConnect: (osd, timeoutMs) => this.canConnect(osd, timeoutMs),
-      canReachCluster: (timeoutMs) => this.#canReachCluster(timeoutMs),
+      canReachCluster: (timeoutMs) => this.canReachCluster(timeoutMs),
       randomBytes: options.randomBytes ?? randomBytes,
       syncMap: async () => {
         const { epoch } = await withRetries(zookeeper, async () => {
@@ -87,18 +86,6 @@ export class FileSystemConnection extends ServiceConnection {
           resolve();
         });
     });
-  }
-
-  async #canReachCluster(timeoutMs: number): Promise<boolean> {
-    const osdByHost = new Map<string, OsdId>();
-    for (const [osd, { up, host }] of this.client.map?.osds ?? []) if (up) osdByHost.set(host, osd);
-    const isReachableOrDown = async (osd: OsdId) =>
-      (await this.canConnect(`osd.${osd}`, timeoutMs)) || !this.client.map?.osds.get(osd)?.up;
-    const results = await Promise.all([
-      this.request({ type: "queryPoolDf" }, { timeoutMs }).catch(() => false),
-      ...[...osdByHost.values()].slice(0, MAX_PROBED_HOSTS).map(isReachableOrDown),
-    ]);
-    return results.every(Boolean);
   }
 }
 

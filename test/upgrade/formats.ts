@@ -5,6 +5,7 @@ import { backupPlan } from "../../admin/off-site/plan.ts";
 import { backupInventory } from "../../admin/off-site/repository.ts";
 import { backupIndex, backupManifest } from "../../admin/off-site/series.ts";
 import { clusterState } from "../../admin/state/archive.ts";
+import { pathHeartbeat } from "../../block/volume/heartbeats.ts";
 import { volumeRecord } from "../../block/volume/record.ts";
 import { shardHeader } from "../../client/class/bucket-index/index-values.ts";
 import { credentialRecord } from "../../cluster/coordination/credential-store.ts";
@@ -86,6 +87,7 @@ const RECORDS: Record<string, Codec<unknown>> = {
   masterKeyRecord,
   metaRecord,
   nfsCandidate,
+  pathHeartbeat,
   noncurrentCodec,
   objectMetadata,
   osdInfo,

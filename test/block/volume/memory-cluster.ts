@@ -47,6 +47,7 @@ export class MemoryCluster {
       findPool: () => DATA_POOL,
       blocklist: async (name) => epoch(this.blocklist.add(name).size),
       openLockClient: () => this.#openLockClient(newId(), shared),
+      canReach: async () => true,
       wakeups: {
         send: (volume) => {
           for (const [listener, name] of this.#listeners) if (name === volume) listener();

@@ -23,8 +23,8 @@ export const PATH_MUTANTS: readonly Mutant[] = [
     name: "paths/ended-attachment-requests-lock",
     invariant: "B16: An attachment that has ended does not request the lock.",
     file: "block/volume/lock.ts",
-    find: "!hasAttachment(volume, attachment)",
-    replace: 'hasAttachment(volume, "")',
+    find: "if (!this.#isAttached(volume))",
+    replace: 'if (hasAttachment(volume, ""))',
     killedBy: inMemory("cannot take the lock back"),
   },
   {

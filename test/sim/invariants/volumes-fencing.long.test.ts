@@ -1,4 +1,4 @@
-/** Directed tests of the volume invariants B1 and B2, on a full simulated cluster. */
+/** Directed tests of the volume invariants B1, B2 and B16, on a full simulated cluster. */
 import { describe, expect, test } from "vitest";
 import { locate } from "../../../client/routing.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
@@ -117,7 +117,18 @@ async function setUp(stage: Stage<FullCluster>, interceptor: Interceptor) {
         backend.streams.clog(from, primary, nowMs + STALE_OSD_MS);
     };
   };
-  return { stage, interceptor, holder, successor, disk, range, command, pauseInWrite, delayMap };
+  return {
+    stage,
+    primary,
+    interceptor,
+    holder,
+    successor,
+    disk,
+    range,
+    command,
+    pauseInWrite,
+    delayMap,
+  };
 }
 
 describe("B1: a write is acknowledged only when its map entry is durable", {
@@ -181,6 +192,33 @@ describe("B2: one writer, fenced", () => {
       holder.node.resume();
       expect(await outcome).toMatchObject(DETACHED);
       await expect(disk.write(range)).rejects.toMatchObject(DETACHED);
+    }),
+  );
+});
+
+describe("B16: the active server is cut off from one OSD", { timeout: 120_000 }, () => {
+  test.each([true, false])("a standby takes over only if it reaches that OSD: %s", (reaches) =>
+    runOnCluster(async ({ stage, primary, holder, successor, disk, range }) => {
+      const { volume } = disk.attachment;
+      await disk.close();
+      const active = await holder.actor.openPath(volume);
+      await active.disk.write(range);
+      const standby = await successor.actor.openPath(volume);
+      const untilMs = stage.simulation.scheduler.nowMs + 36_000;
+      for (const { node } of reaches ? [holder] : [holder, successor]) {
+        stage.backend.streams.clog(node.name, primary, untilMs);
+        stage.backend.streams.clog(primary, node.name, untilMs);
+      }
+      const stuck = active.disk.write(range).catch((error: unknown) => error);
+      await stage.sleep(25_000);
+      expect(standby.path.isActive).toBe(reaches);
+      if (reaches) {
+        await standby.disk.write(range);
+        expect(await stuck).toMatchObject({ code: "DETACHED" });
+        expect(stage.simulation.scheduler.nowMs).toBeLessThan(untilMs);
+      }
+      await stuck;
+      for (const { path } of [standby, active]) await path.close();
     }),
   );
 });

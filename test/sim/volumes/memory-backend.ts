@@ -83,7 +83,11 @@ export class MemoryBackend implements Backend {
   }
 
   async open(env: SimEnv<never>, options: ConnectionOptions): Promise<Connection> {
-    const environment = { ...this.openFencing(env, options), wakeups: this.#openWakeups(env) };
+    const environment = {
+      ...this.openFencing(env, options),
+      wakeups: this.#openWakeups(env),
+      canReach: async () => true,
+    };
     return { volumes: new Volumes(environment), client: environment.client, pool: DATA_POOL };
   }
 
