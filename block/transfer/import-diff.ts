@@ -2,7 +2,7 @@
 
 import { splitRange } from "../../client/striping.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
-import { checkDetached } from "../volume/liveness.ts";
+import { checkUnused } from "../volume/liveness.ts";
 import type { VolumeLock } from "../volume/lock.ts";
 import { checkComplete, checkSize, requireSnapshot, type VolumeRecord } from "../volume/record.ts";
 import { PageCache, Resolver } from "../volume/resolver.ts";
@@ -58,7 +58,7 @@ function start(
         `the diff starts at snapshot ${from}, which volume ${name} does not have; ` +
           "import the earlier diffs first",
       );
-    checkDetached(volume);
+    checkUnused(volume);
     return { ...volume, transfer: { source, offset: 0, owner: volume.revision } };
   };
   return volumes.changeLocked({ name, signal }, mark, async (lock, volume) => {

@@ -48,6 +48,20 @@ export function checkDetached(
   );
 }
 
+/**
+ * Throws if a host may have the volume's data cached. An iSCSI initiator that has lost its sessions
+ * keeps its file system mounted, and sends its queued writes when it logs in again.
+ */
+export function checkUnused(volume: VolumeRecord): void {
+  const [initiator] = volume.initiators?.keys() ?? [];
+  if (initiator !== undefined)
+    throw new OperationError(
+      "BUSY",
+      `${initiator} has access to volume ${volume.name}; unmap the volume or revoke the access first`,
+    );
+  checkDetached(volume);
+}
+
 export function answerProbe(catalog: Catalog, ref: VolumeRef, id: string): Promise<VolumeRecord> {
   return advanceCounters(catalog, ref, (entry) => entry.id === id && isProbed(entry));
 }

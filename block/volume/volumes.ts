@@ -19,7 +19,7 @@ import { Catalog, claimName } from "./catalog.ts";
 import { type CloneOptions, Cloner, startFlatten } from "./clone.ts";
 import { type BlockEnvironment, MissingObjectError, reportIfMissing } from "./environment.ts";
 import { addInitiator, type GrantRequest, removeInitiator } from "./initiators.ts";
-import { AttachedError, checkDetached, expireAttachments } from "./liveness.ts";
+import { AttachedError, checkDetached, checkUnused, expireAttachments } from "./liveness.ts";
 import { VolumeLock } from "./lock.ts";
 import { shareLockClients } from "./lock-clients.ts";
 import {
@@ -182,7 +182,7 @@ export class Volumes {
       // A rollback is also how the user undoes an interrupted import.
       checkNotRemoving(volume);
       const { layer: base, size } = requireSnapshot(volume, snapshot);
-      checkDetached(volume);
+      checkUnused(volume);
       if (volume.branches.length >= MAX_BRANCHES)
         throw usageError(
           `volume ${name} depends on ${MAX_BRANCHES} rollbacks; remove some of its snapshots`,
@@ -207,7 +207,7 @@ export class Volumes {
       if (size === volume.size) return volume;
       const objectSpan = Math.max(volume.objectSpan, Math.ceil(size / volume.objectSize));
       if (size > volume.size) return { ...volume, size, objectSpan };
-      checkDetached(volume);
+      checkUnused(volume);
       return { ...volume, size, collectFrom: 0 };
     };
     // After a shrink, a snapshot or the parent may still have data where the volume now grows.

@@ -57,6 +57,17 @@ test("a grant that is cancelled while it reads the catalog changes nothing", asy
   expect(await volumes.catalog.require(volume)).toEqual(volume);
 });
 
+test("an initiator without a session still prevents a rollback and a shrink", async () => {
+  const { volumes } = await createVolume();
+  await volumes.snapshot("disk", "base");
+  await volumes.grantInitiator("disk", HOST, GRANT);
+  await volumes.resize("disk", 1_024);
+  await expect(volumes.resize("disk", 512)).rejects.toMatchObject({ code: "BUSY" });
+  await expect(volumes.rollback("disk", "base")).rejects.toMatchObject({ code: "BUSY" });
+  await volumes.revokeInitiator("disk", HOST);
+  expect(await volumes.rollback("disk", "base")).toMatchObject({ size: 512 });
+});
+
 test("only one of two exclusive grants succeeds", async () => {
   const { volumes } = await createVolume();
   const grant = (host: string, access: "read" | "write" = "write") =>
