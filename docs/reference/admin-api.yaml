@@ -5,6 +5,8 @@ info:
   description: Inspect and change the cluster, its users and its configuration. An
     operation whose x-audience is admin requires the API key of an admin. The
     role read-only may use the GET operations, except for znodes and objects.
+    The role provisioner may use those of its own volumes and file systems, and
+    get the capacity.
 components:
   securitySchemes:
     apiKey:
@@ -69,6 +71,7 @@ components:
             - user
             - read-only
             - admin
+            - provisioner
           description: The role in the admin API and the dashboard. An S3 key always has
             the role user.
         groups:
@@ -210,6 +213,7 @@ components:
                 - user
                 - read-only
                 - admin
+                - provisioner
               description: The role in the admin API and the dashboard. An S3 key always has
                 the role user.
         secret:
@@ -800,6 +804,7 @@ components:
         - trustsLoopback
         - maxBytes
         - maxFiles
+        - grants
         - state
         - servers
       properties:
@@ -807,6 +812,9 @@ components:
           type: string
         id:
           type: string
+        owner:
+          type: string
+          description: The user ID of its provisioner.
         pool:
           type: string
           description: The name of the data pool, or its ID if it was deleted.
@@ -841,6 +849,21 @@ components:
           type: integer
           minimum: 0
           description: 0 means no limit.
+        grants:
+          type: array
+          items:
+            type: object
+            required:
+              - host
+              - addresses
+            properties:
+              host:
+                type: string
+              addresses:
+                type: array
+                items:
+                  type: string
+          description: The hosts that have access in addition to `clients`.
         state:
           enum:
             - active
@@ -979,6 +1002,9 @@ components:
       properties:
         name:
           type: string
+        owner:
+          type: string
+          description: The user ID of its provisioner.
         size:
           type: integer
           minimum: 0
@@ -990,7 +1016,10 @@ components:
           description: Milliseconds since 1970-01-01 UTC.
         parent:
           type: string
-          description: For a clone, NAME@SNAPSHOT.
+          description: The VOLUME or VOLUME@SNAPSHOT whose data it shares, even if removed.
+        origin:
+          type: string
+          description: The source it was cloned from. Never changes.
         snapshotCount:
           type: integer
           minimum: 0
@@ -1221,6 +1250,7 @@ paths:
                     - user
                     - read-only
                     - admin
+                    - provisioner
                   description: The role in the admin API and the dashboard. An S3 key always has
                     the role user.
                 groups:
@@ -1314,6 +1344,7 @@ paths:
                       - user
                       - read-only
                       - admin
+                      - provisioner
                     description: The role in the admin API and the dashboard. An S3 key always has
                       the role user.
                   groups:
@@ -1456,6 +1487,7 @@ paths:
                     - user
                     - read-only
                     - admin
+                    - provisioner
                   description: The role in the admin API and the dashboard. An S3 key always has
                     the role user.
                 groups:
@@ -3336,6 +3368,45 @@ paths:
             application/json:
               schema:
                 $ref: "#/components/schemas/Failure"
+  /v1/capacity:
+    get:
+      summary: Get the capacity of a pool for volumes or file systems
+      parameters:
+        - schema:
+            type: string
+          in: query
+          name: pool
+          required: false
+          description: Defaults to the pool for volumes.
+      x-operation: capacity.get
+      x-audience: admin
+      responses:
+        "200":
+          description: Usable bytes, within the pool's quota. Pools share their free space.
+          content:
+            application/json:
+              schema:
+                type: object
+                required:
+                  - totalBytes
+                  - availableBytes
+                description: Usable bytes, within the pool's quota. Pools share their free
+                  space.
+                properties:
+                  totalBytes:
+                    type: integer
+                    minimum: 0
+                    maximum: 9007199254740991
+                  availableBytes:
+                    type: integer
+                    minimum: 0
+                    maximum: 9007199254740991
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
   /v1/disks:
     get:
       summary: List the OSDs' disks, with their state, device and serial number
@@ -3736,13 +3807,19 @@ paths:
                   - isPaused
                   - id
                   - objectSize
+                  - isParentRemoved
                   - snapshots
                   - attachments
                   - grants
+                  - initiators
+                  - target
                   - urls
                 properties:
                   name:
                     type: string
+                  owner:
+                    type: string
+                    description: The user ID of its provisioner.
                   size:
                     type: integer
                     minimum: 0
@@ -3754,7 +3831,11 @@ paths:
                     description: Milliseconds since 1970-01-01 UTC.
                   parent:
                     type: string
-                    description: For a clone, NAME@SNAPSHOT.
+                    description: The VOLUME or VOLUME@SNAPSHOT whose data it shares, even if
+                      removed.
+                  origin:
+                    type: string
+                    description: The source it was cloned from. Never changes.
                   snapshotCount:
                     type: integer
                     minimum: 0
@@ -3795,6 +3876,8 @@ paths:
                     type: integer
                     minimum: 0
                     maximum: 9007199254740991
+                  isParentRemoved:
+                    type: boolean
                   snapshots:
                     type: array
                     items:
@@ -3853,11 +3936,75 @@ paths:
                           enum:
                             - read
                             - write
+                  initiators:
+                    type: array
+                    items:
+                      type: object
+                      required:
+                        - initiator
+                        - access
+                      properties:
+                        initiator:
+                          type: string
+                        access:
+                          enum:
+                            - read
+                            - write
+                  target:
+                    type: string
+                    description: The name of the volume's iSCSI target.
+                  activePortal:
+                    type: string
+                    description: The active iSCSI server.
                   urls:
                     type: array
                     items:
                       type: string
                     description: The volume's URL at each running NBD server.
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+    put:
+      summary: Create or clone a volume, unless it exists with this owner, source and
+        size
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              additionalProperties: false
+              properties:
+                size:
+                  type: integer
+                  minimum: 0
+                  description: In bytes. A clone has at least, and by default, its source's size.
+                pool:
+                  type: string
+                  description: An existing pool for the data.
+                source:
+                  type: string
+                  description: VOLUME or VOLUME@SNAPSHOT to clone.
+      parameters:
+        - schema:
+            type: string
+            minLength: 1
+            maxLength: 128
+          in: path
+          name: volume
+          required: true
+      x-operation: volume.ensure
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Volume"
         default:
           description: Default Response
           content:
@@ -3953,6 +4100,8 @@ paths:
                 type: object
                 required:
                   - totalBytes
+                  - retainedBytes
+                  - removedAncestors
                   - views
                 description: In whole objects, before replication, and without the data of the
                   parent.
@@ -3961,6 +4110,25 @@ paths:
                     type: integer
                     minimum: 0
                     maximum: 9007199254740991
+                  retainedBytes:
+                    type: integer
+                    description: The part of the total that only clones need.
+                  removedAncestors:
+                    type: array
+                    items:
+                      type: object
+                      required:
+                        - name
+                        - totalBytes
+                      properties:
+                        name:
+                          type: string
+                        totalBytes:
+                          type: integer
+                          minimum: 0
+                          maximum: 9007199254740991
+                    description: Removed volumes whose data is kept for this clone, and possibly for
+                      others.
                   views:
                     type: array
                     items:
@@ -3980,6 +4148,57 @@ paths:
                           minimum: 0
                           maximum: 9007199254740991
                     description: One entry per snapshot, followed by one for the volume itself.
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/volumes/{volume}/clones:
+    post:
+      summary: Clone a volume or one of its snapshots
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required:
+                - name
+              additionalProperties: false
+              properties:
+                snapshot:
+                  type: string
+                  minLength: 1
+                  maxLength: 128
+                name:
+                  type: string
+                  minLength: 1
+                  maxLength: 128
+                pool:
+                  type: string
+                  description: An existing pool for the data.
+                size:
+                  type: integer
+                  minimum: 0
+                  description: In bytes. A clone has at least, and by default, its source's size.
+      parameters:
+        - schema:
+            type: string
+            minLength: 1
+            maxLength: 128
+          in: path
+          name: volume
+          required: true
+      x-operation: volume.clone
+      x-audience: admin
+      responses:
+        "201":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Volume"
         default:
           description: Default Response
           content:
@@ -4053,6 +4272,38 @@ paths:
               schema:
                 $ref: "#/components/schemas/Failure"
   /v1/volumes/{volume}/snapshots/{snapshot}:
+    put:
+      summary: Take a snapshot, unless it exists
+      parameters:
+        - schema:
+            type: string
+            minLength: 1
+            maxLength: 128
+          in: path
+          name: volume
+          required: true
+        - schema:
+            type: string
+            minLength: 1
+            maxLength: 128
+          in: path
+          name: snapshot
+          required: true
+      x-operation: volume.snapshot.ensure
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Volume"
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
     delete:
       summary: Remove a snapshot
       parameters:
@@ -4120,7 +4371,7 @@ paths:
                 $ref: "#/components/schemas/Failure"
   /v1/volumes/{volume}/snapshots/{snapshot}/clones:
     post:
-      summary: Clone a snapshot
+      summary: Clone a volume or one of its snapshots
       requestBody:
         required: true
         content:
@@ -4138,6 +4389,10 @@ paths:
                 pool:
                   type: string
                   description: An existing pool for the data.
+                size:
+                  type: integer
+                  minimum: 0
+                  description: In bytes. A clone has at least, and by default, its source's size.
       parameters:
         - schema:
             type: string
@@ -4162,6 +4417,110 @@ paths:
             application/json:
               schema:
                 $ref: "#/components/schemas/Volume"
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/volumes/{volume}/initiators/{initiator}:
+    put:
+      summary: Let an iSCSI initiator use a volume
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              additionalProperties: false
+              properties:
+                access:
+                  enum:
+                    - read
+                    - write
+                  description: The default is write.
+                isExclusive:
+                  type: boolean
+                  description: Fail if another initiator has access to the volume.
+                secret:
+                  type: string
+                  description: The CHAP secret. By default, a new grant gets a random one.
+      parameters:
+        - schema:
+            type: string
+            minLength: 1
+            maxLength: 128
+          in: path
+          name: volume
+          required: true
+        - schema:
+            type: string
+          in: path
+          name: initiator
+          required: true
+      x-operation: volume.initiator.grant
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: object
+                required:
+                  - target
+                  - portals
+                  - lun
+                  - wwid
+                  - username
+                  - secret
+                properties:
+                  target:
+                    type: string
+                  portals:
+                    type: array
+                    items:
+                      type: string
+                    description: Each server's host:port. Log in to them in order.
+                  lun:
+                    type: integer
+                    minimum: 0
+                    maximum: 9007199254740991
+                  wwid:
+                    type: string
+                    description: The device's identifier, as udev and multipath print it.
+                  username:
+                    type: string
+                    description: For CHAP.
+                  secret:
+                    type: string
+                    description: For CHAP.
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+    delete:
+      summary: Revoke an iSCSI initiator's access, and wait until it can no longer write
+      parameters:
+        - schema:
+            type: string
+            minLength: 1
+            maxLength: 128
+          in: path
+          name: volume
+          required: true
+        - schema:
+            type: string
+          in: path
+          name: initiator
+          required: true
+      x-operation: volume.initiator.revoke
+      x-audience: admin
+      responses:
+        "204":
+          description: Done.
         default:
           description: Default Response
           content:
@@ -4418,6 +4777,77 @@ paths:
             application/json:
               schema:
                 $ref: "#/components/schemas/FileSystem"
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/file-systems/{name}/grants/{host}:
+    put:
+      summary: Give a host access to a file system
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required:
+                - addresses
+              additionalProperties: false
+              properties:
+                addresses:
+                  type: array
+                  items:
+                    type: string
+      parameters:
+        - schema:
+            type: string
+            minLength: 1
+            maxLength: 128
+          in: path
+          name: name
+          required: true
+        - schema:
+            type: string
+            minLength: 1
+            maxLength: 128
+          in: path
+          name: host
+          required: true
+      x-operation: fs.grant
+      x-audience: admin
+      responses:
+        "204":
+          description: Done.
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+    delete:
+      summary: Revoke a host's grant, and wait until the servers apply the change
+      parameters:
+        - schema:
+            type: string
+            minLength: 1
+            maxLength: 128
+          in: path
+          name: name
+          required: true
+        - schema:
+            type: string
+            minLength: 1
+            maxLength: 128
+          in: path
+          name: host
+          required: true
+      x-operation: fs.revoke
+      x-audience: admin
+      responses:
+        "204":
+          description: Done.
         default:
           description: Default Response
           content:
