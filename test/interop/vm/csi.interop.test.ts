@@ -33,10 +33,12 @@ async function startNode(cluster: LocalCluster, kind: keyof typeof PORTS) {
   // The kubelet's directory is a link, and the kernel escapes the space in the mount table.
   await guest.run("mkdir 'real kubelet'; ln -s 'real kubelet' kubelet");
   await guest.run(`socat TCP-LISTEN:${PORTS[kind]},fork UNIX:${kind}.csi.kelp.sock &>socat.log &`);
+  // Unlike a container, unshare copies the mounts of volumes. Unmounting must reach the copies.
+  await guest.run("mount --make-rshared /");
   const startDriver = async () => {
     const command = "kelp csi node --socket-dir=/run --node-name=a --enter-host";
     await guest.run(
-      `: >csi.log; unshare --mount --net --uts ${command} &>>csi.log & echo $! >csi.pid`,
+      `: >csi.log; unshare -mnu --propagation=slave ${command} &>>csi.log & echo $! >csi.pid`,
     );
     await guest.run(
       "until grep listening csi.log; do kill -0 $(<csi.pid) || exit; sleep 0.5; done",
