@@ -205,10 +205,11 @@ test.for([
     await request(`PUT /volumes/${name}`, { size: MIB });
     const { volumes } = await connect();
     await volumes.snapshot(name, "base");
-    await volumes.grantInitiator(name, "iqn.2026-01.test:host", {
-      access: "write",
-      newSecret: "0123456789ab",
-    });
+    if (method === "DELETE")
+      await volumes.grantInitiator(name, "iqn.2026-01.test:host", {
+        access: "write",
+        newSecret: "0123456789ab",
+      });
     const readWaiter = async () => (await volumes.catalog.require({ name })).lock?.waiter;
     const abandonRequest = async () => {
       const client = new AbortController();

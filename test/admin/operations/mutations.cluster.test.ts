@@ -19,7 +19,7 @@ const SECRET = "do-not-log-this";
 interface Options {
   /** Replaces the implementation in the CLI, where it needs more hosts or takes long. */
   readonly stub?: object;
-  /** The status with which the API rejects the input, only because of the cluster's state. */
+  /** The status with which the API rejects the input, because of the cluster's state or the role. */
   readonly refusal?: number;
   /** Restores the state between the two runs. */
   readonly undo?: string;
@@ -103,6 +103,14 @@ const CASES: Record<string, string | [command: string, options: Options]> = {
   "volume.rollback": "volume rollback one@a --yes",
   "volume.remove": "volume rm one-copy --yes",
   "volume.grant": "volume grant one guest",
+  "volume.initiator.grant": [
+    `volume grant one iqn.2026-01.test:a --secret ${SECRET}`,
+    { refusal: 403 },
+  ],
+  "volume.initiator.revoke": [
+    "volume revoke one iqn.2026-01.test:a",
+    { undo: "volume grant two iqn.2026-01.test:a" },
+  ],
   "volume.import": "volume import ~/secret imported",
   "volume.import-diff": "volume import-diff ~/diff one",
   "volume.snapshot.remove": "volume rm one@a --yes",
@@ -240,7 +248,9 @@ test.each(Object.entries(CASES))(
       input = given;
     }
     const route = routes.find((each) => each.operation === name);
-    expect(route !== undefined).toBe(operation.allow.includes("apiAdmin"));
+    expect(route !== undefined).toBe(
+      operation.allow.some((role) => role === "apiAdmin" || role === "apiProvisioner"),
+    );
     if (route === undefined) return;
     if (options.undo) await kelp(options.undo);
     const rename = (text: string) => text.replaceAll(/\bone\b/g, "two");
