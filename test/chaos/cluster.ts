@@ -162,6 +162,12 @@ export class ChaosCluster {
     return daemons.map(({ name }) => addressOf(this.#layout, name));
   }
 
+  get portals(): string[] {
+    return daemonsOf(this.#layout, "nbd").map(({ name }) =>
+      addressOf(this.#layout, `${name} iscsi`),
+    );
+  }
+
   /** Waits until an NFS server answers, and returns its name. A standby does not listen. */
   findActiveNfsServer(): Promise<string> {
     const ping = async ({ name }: { readonly name: string }): Promise<string> => {
@@ -177,8 +183,8 @@ export class ChaosCluster {
     });
   }
 
-  /** Runs a CLI command. Rejects if it fails. */
-  async kelp(...args: string[]): Promise<void> {
+  /** Runs a CLI command, and returns its output. Rejects if it fails. */
+  async kelp(...args: string[]): Promise<string> {
     const options = {
       env: {
         ...process.env,
@@ -187,7 +193,7 @@ export class ChaosCluster {
       },
       timeout: START_TIMEOUT_MS,
     };
-    await promisify(execFile)(process.execPath, [KELP_SCRIPT, ...args], options);
+    return (await promisify(execFile)(process.execPath, [KELP_SCRIPT, ...args], options)).stdout;
   }
 
   get topology(): Topology {

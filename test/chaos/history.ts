@@ -6,7 +6,7 @@
 import type { Prng } from "../../cluster/base/prng.ts";
 import type { RegisterOperation, RegisterOutcome } from "../sim/checker/linearizability.ts";
 
-export const PROTOCOLS = ["S3", "Swift", "NBD", "NFS", "NFSv4", "znodes"] as const;
+export const PROTOCOLS = ["S3", "Swift", "NBD", "iSCSI", "NFS", "NFSv4", "znodes"] as const;
 export type Protocol = (typeof PROTOCOLS)[number];
 
 /** The request failed before it reached a server. */

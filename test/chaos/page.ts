@@ -106,7 +106,7 @@ function findingsSection({ findings, problems, counts }: ChaosReport): string {
 function waitsSection(report: ChaosReport): string {
   return section(
     "Write availability",
-    `The longest time from a client's first failed request to its next successful write, for faults injected into a healthy cluster. Each ring is a protocol, and the dot is the slowest one. The target is ${formatSeconds(WAIT_TARGET_MS)} for the failure of one process, disk or host, and ${formatSeconds(LONG_WAIT_TARGET_MS)} for NBD, NFS and gray failures.`,
+    `The longest time from a client's first failed request to its next successful write, for faults injected into a healthy cluster. Each ring is a protocol, and the dot is the slowest one. The target is ${formatSeconds(WAIT_TARGET_MS)} for the failure of one process, disk or host, and ${formatSeconds(LONG_WAIT_TARGET_MS)} for NBD, iSCSI, NFS and gray failures.`,
     `<figure class="single">${waitsChart(report)}</figure>`,
   );
 }

@@ -1,4 +1,4 @@
-/** Runs and records random reads, writes and deletes through Swift, NBD or NFS. */
+/** Runs and records random reads, writes and deletes through Swift, NBD, iSCSI or NFS. */
 import { setTimeout as delay } from "node:timers/promises";
 import { type Prng, randomChance, randomExponential } from "../../cluster/base/prng.ts";
 import type { RegisterOperation, RegisterOutcome } from "../sim/checker/linearizability.ts";

@@ -56,6 +56,7 @@ test("a run without anomalies exits with 0 and reports waits by fault kind", () 
     S3: 21,
     Swift: 0,
     NBD: 0,
+    iSCSI: 0,
     NFS: 0,
     NFSv4: 0,
     znodes: 0,

@@ -134,7 +134,7 @@ function targetOf(kind: string, protocol: Protocol): number {
   if (kind === kindOfFault({ type: "killAll" })) return Number.POSITIVE_INFINITY;
   // A full OSD stays up and refuses writes.
   if (kind === kindOfFault({ type: "fillDisk", osd: 0, forMs: 0 })) return Number.POSITIVE_INFINITY;
-  const isLong = isGrayKind(kind) || protocol === "NBD" || protocol.startsWith("NFS");
+  const isLong = isGrayKind(kind) || ["NBD", "iSCSI", "NFS", "NFSv4"].includes(protocol);
   return isLong ? LONG_WAIT_TARGET_MS : WAIT_TARGET_MS;
 }
 

@@ -1,11 +1,13 @@
 /** The workload of a chaos run: clients of every protocol, all in this process. */
 import { setTimeout as delay } from "node:timers/promises";
+import type { IscsiAccess } from "../../block/volume/initiators.ts";
 import { createPrng, forkPrng } from "../../cluster/base/prng.ts";
 import { ensurePath } from "../../cluster/zookeeper/recipe/ensure-path.ts";
 import type { ChaosCluster } from "./cluster.ts";
 import { createFileSystem, FileClient, ImageClient, type Mount } from "./file-clients.ts";
 import type { OperationLog, WorkerOptions } from "./history.ts";
 import { LockClient } from "./lock-client.ts";
+import { createTargets, MultipathClient } from "./multipath-client.ts";
 import { RegisterWorker } from "./register-worker.ts";
 import { BUCKET, GatewayClient, S3Worker } from "./s3-worker.ts";
 import { SwiftClient } from "./swift-client.ts";
@@ -23,6 +25,7 @@ const RETRY_MS = 100;
 
 interface Storage {
   readonly volumes: readonly Volume[];
+  readonly targets: readonly IscsiAccess[];
   readonly mount: Mount;
 }
 
@@ -45,12 +48,13 @@ interface Client {
 export async function prepareStorage(cluster: ChaosCluster): Promise<Storage> {
   const created = Promise.all([
     createVolumes(cluster),
+    createTargets(cluster),
     createFileSystem(cluster),
     createBucket(cluster),
     createParentZnode(cluster),
   ]);
-  const [volumes, mount] = await withTimeout(PREPARE_TIMEOUT_MS, created);
-  return { volumes, mount };
+  const [volumes, targets, mount] = await withTimeout(PREPARE_TIMEOUT_MS, created);
+  return { volumes, targets, mount };
 }
 
 export class Workload {
@@ -61,7 +65,10 @@ export class Workload {
   #isOver = false;
 
   /** Starts the clients. */
-  constructor(cluster: ChaosCluster, { seed, volumes, mount, ...shared }: WorkloadOptions) {
+  constructor(
+    cluster: ChaosCluster,
+    { seed, volumes, targets, mount, ...shared }: WorkloadOptions,
+  ) {
     const prng = createPrng(seed);
     const optionsOf = <C extends Client>(name: string, client: C): WorkerOptions<C> => {
       this.#clients.push(client);
@@ -85,6 +92,10 @@ export class Workload {
         (index) =>
           new RegisterWorker(optionsOf(`${volume.name}-${index}`, new VolumeClient(volume))),
       );
+    }
+    for (const [index, access] of targets.entries()) {
+      const options = optionsOf(`iscsi-${index}`, new MultipathClient(access));
+      this.#addGroup(1, () => new RegisterWorker(options));
     }
     this.#addGroup(
       CLIENTS.files,
