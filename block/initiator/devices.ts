@@ -1,6 +1,9 @@
 /** Reads the kernel's iSCSI sessions and block devices. Devices have kernel names, such as sda. */
-import { constants, open, readdir, readFile, readlink } from "node:fs/promises";
-import { isSystemError } from "../../cluster/base/operation-error.ts";
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { readdir, readFile, readlink } from "node:fs/promises";
+import { getSystemErrorName } from "node:util";
+import { isSystemError, OperationError } from "../../cluster/base/operation-error.ts";
 import { formatAddress } from "../../cluster/net/tcp.ts";
 import { withDeadline } from "../../cluster/runtime/real-clock.ts";
 
@@ -8,6 +11,10 @@ const SESSIONS = "/sys/class/iscsi_session";
 const BLOCK = "/sys/class/block";
 const SYSFS_SECTOR_SIZE = 512;
 const OPEN_TIMEOUT_MS = 5_000;
+/** A script that prints a line once it runs, and exits with the errno of its open. */
+const OPEN_EXCLUSIVELY = `const { openSync, writeSync, constants } = fs;
+  writeSync(1, "opening\\n");
+  try { openSync(process.argv[1], constants.O_EXCL); } catch ({ errno }) { process.exit(-errno); }`;
 /** Errors from sysfs and procfs for an object that is being created or removed. */
 const ABSENT = ["ENOENT", "ENODEV", "ENXIO", "ENOTCONN", "ESRCH"];
 /** Programs that open every disk to examine it. */
@@ -88,15 +95,23 @@ export class Devices {
     return this.#findOpener([device, ...holders, ...partitions].map((name) => `/dev/${name}`));
   }
 
-  /** The kernel checks claims first, so an open that waits for the server has found none. */
+  /**
+   * Opens the device exclusively. That can wait for a server, so it happens in a child process instead
+   * of libuv's thread pool. The kernel checks claims first, so an open that waits has found none.
+   */
   async #isClaimed(device: string): Promise<boolean> {
-    const opening = open(`${this.#root}/dev/${device}`, constants.O_RDONLY | constants.O_EXCL);
+    const args = ["--eval", OPEN_EXCLUSIVELY, `${this.#root}/dev/${device}`];
+    const child = spawn(process.execPath, args, { stdio: ["ignore", "pipe", "ignore"] });
+    const exited = once(child, "exit");
     try {
-      await withDeadline(ignoreAbsent(opening.then((file) => file.close())), OPEN_TIMEOUT_MS);
-      return false;
-    } catch (error) {
-      if (isSystemError(error) && error.code === "EBUSY") return true;
-      throw error;
+      await Promise.race([once(child.stdout, "data"), exited]);
+      const [status] = (await withDeadline(exited, OPEN_TIMEOUT_MS)) ?? [0];
+      const code = status ? getSystemErrorName(-status) : `${child.signalCode}`;
+      if (status === 0 || ABSENT.includes(code)) return false;
+      if (code === "EBUSY") return true;
+      throw new OperationError("FAILED", `cannot check whether /dev/${device} is in use: ${code}`);
+    } finally {
+      child.kill("SIGKILL");
     }
   }
 
