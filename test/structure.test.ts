@@ -52,7 +52,7 @@ const LAYERS: Layers = {
   ],
   "bench/s3-load": ["client", "cluster/base"],
   agent: ["admin", ...DAEMONS, ...LIBRARIES],
-  csi: ["admin", "block", ...cluster("base net runtime")],
+  csi: ["admin", "block", "fs", ...cluster("base net runtime")],
   cli: ["agent", "csi", "admin", "bench/placement", "bench/s3-load", ...DAEMONS, ...LIBRARIES],
 };
 

@@ -43,6 +43,7 @@ export const volumeDetail = json.object({
   ...entry.properties,
   id: text,
   objectSize: count,
+  isUnwritten: json.boolean({ description: "It has no parent, and has never stored data." }),
   isParentRemoved: json.boolean(),
   /** Oldest first. */
   snapshots: json.array(

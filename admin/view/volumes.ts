@@ -53,6 +53,7 @@ export async function describeVolume(
     ...summarizeVolume(volume, map),
     id,
     objectSize,
+    isUnwritten: volume.parent === undefined && volume.pages?.length === 0,
     isParentRemoved: volume.parent !== undefined && (await isParentRemoved(catalog, volume.parent)),
     snapshots: snapshots.map(({ name, size, createdMs, layer }) => {
       return { name, size, createdMs, clones: clones.get(layer) ?? [] };

@@ -4,12 +4,7 @@
  * A CSI snapshot must outlive its volume, whereas Kelp's snapshots are removed with theirs. It is
  * therefore a clone that is never attached.
  */
-import type {
-  VolumeDetail,
-  VolumeEntry,
-  VolumePage,
-  VolumeUsage,
-} from "../../admin/view/volume-schemas.ts";
+import type { VolumeDetail, VolumeEntry, VolumePage } from "../../admin/view/volume-schemas.ts";
 import type { IscsiAccess } from "../../block/volume/initiators.ts";
 import { MAX_VOLUME_SIZE } from "../../block/volume/record.ts";
 import { checkCapabilities, isReaderOnly } from "../protocol/capabilities.ts";
@@ -137,20 +132,18 @@ async function publish(api: AdminClient, request: Request<"ControllerPublishVolu
   const { volumeId, nodeId, volumeCapability } = request;
   checkCapabilities("block", [volumeCapability]);
   if (!isBlockNodeId(nodeId)) throwNotFound("node", nodeId);
-  const { size, origin, parent } = await requireVolume(api, volumeId);
+  const { origin } = await requireVolume(api, volumeId);
   const access = request.readonly || isReaderOnly(volumeCapability) ? "read" : "write";
+  // A copy of a mounted file system has to replay its journal, even for a read-only mount.
+  const needsReplay = volumeCapability.mount !== null && origin !== undefined;
   const { target, portals, wwid, secret } = await api.request<IscsiAccess>(
     "PUT",
     `volumes/${volumeId}/initiators/${nodeId}`,
-    { access, isExclusive: true },
+    { access: needsReplay ? "write" : access, isExclusive: true },
   );
   const addresses = await Promise.all(portals.map((portal) => resolveAddress(portal)));
-  // This is measured after the grant, when no other node can write. Usage excludes the data that a
-  // clone shares with its source (invariant K1).
-  const isUnwritten =
-    volumeCapability.mount !== null &&
-    (origin ?? parent) === undefined &&
-    (await api.request<VolumeUsage>("GET", `volumes/${volumeId}/usage`)).totalBytes === 0;
+  // Read this after the grant, when no other node can write (invariant K1).
+  const { size, isUnwritten } = await api.request<VolumeDetail>("GET", `volumes/${volumeId}`);
   const context = { target, portals: addresses.join(), wwid, secret, access };
   return isUnwritten ? { ...context, unwrittenSize: `${size}` } : context;
 }

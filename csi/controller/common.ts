@@ -1,6 +1,8 @@
 /** The parts of the controller service that both drivers share. */
 import { lookup } from "node:dns/promises";
+import { BLOCK_SERVICE } from "../../block/volume/environment.ts";
 import { formatAddress, parseAddress } from "../../cluster/net/tcp.ts";
+import { FS_SERVICE } from "../../fs/catalog/environment.ts";
 import { type DriverKind, findUnsupported } from "../protocol/capabilities.ts";
 import type { StringMap } from "../protocol/protobuf.ts";
 import { CsiError, type Handlers } from "../protocol/server.ts";
@@ -16,6 +18,7 @@ export const COMMON_FEATURES = [
   "EXPAND_VOLUME",
 ] as const;
 
+const SERVICES = { block: BLOCK_SERVICE, shared: FS_SERVICE };
 const DEFAULT_SIZE = 2 ** 30;
 const SIZE_UNIT = 4_096;
 
@@ -30,8 +33,8 @@ export function createQueries(
       const message = findUnsupported(kind, volumeCapabilities);
       return message === undefined ? { confirmed: { volumeCapabilities } } : { message };
     },
-    async GetCapacity({ parameters: { pool } }) {
-      const path = `capacity?${new URLSearchParams(pool ? { pool } : {})}`;
+    async GetCapacity({ parameters: { pool = SERVICES[kind].poolName } }) {
+      const path = `capacity?${new URLSearchParams({ pool })}`;
       const { availableBytes } = await api.request<{ availableBytes: number }>("GET", path);
       return { availableCapacity: availableBytes };
     },

@@ -1,6 +1,5 @@
 /** The controller service for shared volumes. Each is a file system whose quota is its size. */
 import type { FileSystemEntry } from "../../admin/view/file-system-schemas.ts";
-import { parseAddress } from "../../cluster/net/tcp.ts";
 import { checkCapabilities } from "../protocol/capabilities.ts";
 import { isVolumeId, parseSharedNodeId, volumeIdOf } from "../protocol/names.ts";
 import { CsiError, type RequestOf } from "../protocol/server.ts";
@@ -47,8 +46,6 @@ export function createSharedController(api: AdminClient): ControllerHandlers {
       const { host, addresses } = parseSharedNodeId(nodeId) ?? throwNotFound("node", nodeId);
       const fileSystem = await requireFileSystem(api, volumeId);
       const server = await resolveAddress(chooseMountAddress(fileSystem), 4);
-      // A node that is also a Kelp host can connect from the floating address while it holds it.
-      if (fileSystem.mountAddress !== undefined) addresses.push(parseAddress(server).host);
       await api.request("PUT", `file-systems/${volumeId}/grants/${host}`, { addresses });
       return { publishContext: { server } };
     },

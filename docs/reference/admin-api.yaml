@@ -3807,6 +3807,7 @@ paths:
                   - isPaused
                   - id
                   - objectSize
+                  - isUnwritten
                   - isParentRemoved
                   - snapshots
                   - attachments
@@ -3876,6 +3877,9 @@ paths:
                     type: integer
                     minimum: 0
                     maximum: 9007199254740991
+                  isUnwritten:
+                    type: boolean
+                    description: It has no parent, and has never stored data.
                   isParentRemoved:
                     type: boolean
                   snapshots:

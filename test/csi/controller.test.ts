@@ -2,21 +2,26 @@
 import { once } from "node:events";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
+import { text } from "node:stream/consumers";
 import { expect, onTestFinished, test } from "vitest";
+import { describeVolume } from "../../admin/view/volumes.ts";
+import { createRecord } from "../../block/volume/record.ts";
 import { SILENT_LOG } from "../../cluster/base/log.ts";
 import { Shutdown } from "../../cluster/runtime/shutdown.ts";
 import { startControllers } from "../../csi/drivers.ts";
 import { CONTROLLER } from "../../csi/protocol/services.ts";
+import { FS_SERVICE } from "../../fs/catalog/environment.ts";
+import { DATA_POOL } from "../gateway/store/fake-cluster.ts";
 import { expectRejection } from "../support/expect-rejection.ts";
 import { temporaryDirectory } from "../support/temporary-directory.ts";
-import { connect, EXT4, MIB, SHARED } from "./client.ts";
+import { connect, EXT4, MIB, RAW, SHARED } from "./client.ts";
 
-type Api = (route: string) => readonly [status: number, body: object | string];
+type Api = (route: string, body: string) => readonly [status: number, body: object | string];
 const nodeId = "iqn.2026-12.internal.kelp.csi:a";
 
 async function serve(api: Api): Promise<URL> {
-  const server = createServer(({ method, url }, response) => {
-    const [status, body] = api(`${method} ${url}`);
+  const server = createServer(async (request, response) => {
+    const [status, body] = api(`${request.method} ${request.url}`, await text(request));
     const type = typeof body === "string" ? "text/html" : "application/json";
     response.writeHead(status, { "content-type": type }).end(JSON.stringify(body));
   });
@@ -85,17 +90,56 @@ test("IDs cannot select another route", async () => {
   await shared.ControllerUnpublishVolume({ volumeId: "a", nodeId: "..@10.0.0.1" });
 });
 
+const ACCESS = { target: "t", portals: ["127.0.0.1:3260"], wwid: "3", secret: "s" };
+
 test.each([
-  [{ totalBytes: 0 }, `${MIB}`],
-  [{ totalBytes: MIB }, undefined],
-  [{ totalBytes: 0, origin: "b" }, undefined],
-  [{}, undefined],
+  [{}, `${MIB}`],
+  [{ pages: Uint8Array.of(1) }, undefined],
+  [{ pages: undefined }, undefined],
+  [{ parent: { name: "b", id: "2", snapshot: "s", layer: 0 } }, undefined],
 ])("K1: only a volume without data or a source is unwritten: %j", async (fields, expected) => {
-  const access = { target: "t", portals: ["127.0.0.1:3260"], wwid: "3", secret: "s" };
-  const { block } = await start(() => [200, { size: MIB, ...access, ...fields }]);
+  const empty = createRecord(
+    { name: "a", id: "1", pool: DATA_POOL, objectSize: MIB, size: MIB },
+    0,
+  );
+  const catalog = { find: async () => empty, read: async () => empty };
+  const map = { poolSettings: new Map() };
+  const detail = await describeVolume(catalog as never, Object.assign(empty, fields), map as never);
+  const { block } = await start(() => [200, { ...detail, ...ACCESS }]);
   const request = { volumeId: "a", nodeId, volumeCapability: EXT4 };
   const { unwrittenSize } = (await block.ControllerPublishVolume(request)).publishContext;
   expect(unwrittenSize).toBe(expected);
+});
+
+test("a read-only restore may replay its journal, unless it is a raw volume", async () => {
+  const grants: string[] = [];
+  const { block } = await start((_, body) => {
+    if (body) grants.push(JSON.parse(body).access);
+    return [200, { origin: "snapshot-a", ...ACCESS }];
+  });
+  for (const volumeCapability of [EXT4, RAW]) {
+    const request = { volumeId: "a", nodeId, volumeCapability, readonly: true };
+    expect(await block.ControllerPublishVolume(request)).toMatchObject({
+      publishContext: { access: "read" },
+    });
+  }
+  expect(grants).toEqual(["write", "read"]);
+});
+
+test("the shared driver uses its own pool, and does not grant the floating address", async () => {
+  const requests: string[] = [];
+  const { shared } = await start((route, body) => {
+    requests.push(body || route);
+    return [200, { mountAddress: "10.0.0.9:2049" }];
+  });
+  await shared.GetCapacity({});
+  await shared.ControllerPublishVolume({
+    volumeId: "a",
+    nodeId: "a@10.0.0.5",
+    volumeCapability: SHARED,
+  });
+  expect(requests[0]).toBe(`GET /v1/capacity?pool=${FS_SERVICE.poolName}`);
+  expect(requests.at(-1)).toBe('{"addresses":["10.0.0.5"]}');
 });
 
 test.each([

@@ -23,9 +23,9 @@ export const CSI_MUTANTS: readonly Mutant[] = [
   {
     name: "csi/clone-counts-as-unwritten",
     invariant: "K1: a clone has data although it stores none.",
-    file: "csi/controller/block.ts",
-    find: "(origin ?? parent) === undefined &&",
-    replace: "",
+    file: "admin/view/volumes.ts",
+    find: "volume.parent === undefined && volume.pages",
+    replace: "volume.pages",
     killedBy: { test: CONTROLLER_TEST, title: "without data or a source" },
   },
   {
