@@ -48,8 +48,8 @@ export const controllerRegistry = createRegistry(MESSAGES, (principal, message) 
     case "gateway":
       return message.type === "queryHealth" || isGatewayPoolSetup(message);
     case "nbd":
-      return isFencing(message);
     case "nfs":
+      // A standby also uses this query to check that it can reach the controller.
       return message.type === "queryPoolDf" || isFencing(message);
     default:
       return false;

@@ -20,7 +20,7 @@ const CONTROLLER: Table = {
   "monitor admin osd gateway client nbd nfs": "renewCertificate",
   "monitor admin osd": "probe connectBack queryPgs",
   "monitor admin gateway": "queryHealth",
-  "monitor admin nfs": "queryPoolDf",
+  "monitor admin nbd nfs": "queryPoolDf",
   "monitor osd": "osdCreate boot failure alive upThru pgTemp pgsCreated stats stopping",
   "monitor admin": `
     command preview mute unmute audit
