@@ -83,7 +83,7 @@ export function configureNode(options: NodeOptions): string {
     imageGCHighThresholdPercent: 100,
   });
   const script = join(import.meta.dirname, "node.sh");
-  return `env -i XDG_RUNTIME_DIR=/run PATH=${toolPath("")}:/usr/sbin:/usr/bin bash ${script} ${name} ${address} ${directory}`;
+  return `env -i TMPDIR=/run XDG_RUNTIME_DIR=/run PATH=${toolPath("")}:/usr/sbin:/usr/bin bash ${script} ${name} ${address} ${directory}`;
 }
 
 export class Node {
