@@ -226,7 +226,9 @@ export const putProvisioner = defineOperation({
     } catch (error) {
       if (!isOperationError(error, "EXISTS")) throw error;
       // If there is no such user, the conflict was over the access key.
-      await users.get(name).catch(() => Promise.reject(error));
+      await users.get(name).catch((cause: unknown) => {
+        throw isOperationError(cause, "NOT_FOUND") ? error : cause;
+      });
     }
     let isChanged = false;
     const user = await editUser(context, name, (old) => {
