@@ -137,6 +137,8 @@ class KelpDriver(driver.ISCSIDriver):
             raise exception.SnapshotIsBusy(snapshot_name=_name_of(snapshot)) from error
 
     def revert_to_snapshot(self, context, volume, snapshot):
+        # Cinder reverts only detached volumes, and a leftover grant would prevent the rollback.
+        self.terminate_connection(volume, None)
         reverted = self._request("POST", volume, "snapshots", _name_of(snapshot), "rollback")
         # A rollback also restores the snapshot's size, but Cinder keeps the volume's.
         if reverted["size"] < volume.size * units.Gi:
@@ -172,7 +174,7 @@ class KelpDriver(driver.ISCSIDriver):
         return {"driver_volume_type": "iscsi", "data": data}
 
     @coordination.synchronized("kelp-grants-{volume.id}")
-    def terminate_connection(self, volume, connector, **kwargs):
+    def terminate_connection(self, volume, connector, force=False, **kwargs):
         """Fences the host, or all hosts if `connector` is None. Returns whether it keeps access."""
         with suppress(NotFound):
             if connector is None:
@@ -180,8 +182,9 @@ class KelpDriver(driver.ISCSIDriver):
                 initiators = [grant["initiator"] for grant in grants]
             else:
                 self.validate_connector(connector)
-                # The attachment that is being deleted still counts.
-                if _count_attachments(volume, connector["initiator"]) > 1:
+                # An attachment that is being deleted still has its record. Cinder's own
+                # connections, such as for an image copy, have none, and end with `force`.
+                if _count_attachments(volume, connector["initiator"]) > (0 if force else 1):
                     return True
                 initiators = [connector["initiator"]]
             for initiator in initiators:
