@@ -27,7 +27,7 @@ export class Guest {
       guest.#terminal.write("\necho console' 'ready\n");
       return guest.#output.includes("console ready");
     };
-    await guest.#until("the guest has booted", isReady, PROBE_INTERVAL_MS);
+    await guest.#until("the guest has booted", isReady, { intervalMs: PROBE_INTERVAL_MS });
     return guest;
   }
 
@@ -44,20 +44,28 @@ export class Guest {
   }
 
   /** Runs a shell command of one line, and returns its output. Rejects if it fails. */
-  async run(command: string): Promise<string> {
+  async run(command: string, timeoutMs = GUEST_TIMEOUT_MS): Promise<string> {
     const mark = randomUUID();
     this.#terminal.write(`echo -n ${mark}; (${command}) </dev/null; echo ${mark}$?${mark}\n`);
-    const [, output = "", status] = await this.#until(`the guest has run ${command}`, () => {
-      const parts = this.#output.split(mark);
-      return parts.length === 4 && parts;
-    });
+    const [, output = "", status] = await this.#until(
+      `the guest has run ${command}`,
+      () => {
+        const parts = this.#output.split(mark);
+        return parts.length === 4 && parts;
+      },
+      { timeoutMs },
+    );
     if (status !== "0") throw new Error(`${command} exited with status ${status}: ${output}`);
     return output.trim();
   }
 
-  #until<T>(description: string, probe: () => T | false, intervalMs = 10): Promise<T> {
+  #until<T>(
+    description: string,
+    probe: () => T | false,
+    { intervalMs = 10, timeoutMs = GUEST_TIMEOUT_MS },
+  ): Promise<T> {
     const details = () => this.#output.slice(-OUTPUT_TAIL_LENGTH);
-    return waitFor(description, probe, { timeoutMs: GUEST_TIMEOUT_MS, intervalMs, details });
+    return waitFor(description, probe, { timeoutMs, intervalMs, details });
   }
 }
 
