@@ -149,7 +149,9 @@ test("data survives kelp down and kelp up", async () => {
     await kelp("down");
     expect(await processes()).toEqual([]);
     expect(await up()).toMatchObject({ s3, nbd, nfs });
-    expect(await kelp("status")).toContain(`1 server: ${nbd}\nnfs       1 server: ${nfs}\n`);
+    const status = await kelp("status");
+    expect(status).toContain(`1 server: ${nbd}\niscsi     1 server: 127.0.0.1:`);
+    expect(status).toContain(`\nnfs       1 server: ${nfs}\n`);
     expect(await kelp("versions")).toMatch(/^nbd .*\nnfs /m);
     expect(await textOf(client, OBJECT)).toBe("a picture");
     client.destroy();
