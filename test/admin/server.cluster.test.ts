@@ -190,7 +190,7 @@ test("lists and removes a webhook, which only the CLI can add", async () => {
 });
 
 test("returns 404 for unknown routes, users and buckets", async () => {
-  expect(outcomeOf(await request("GET", "/none"))).toBe("404 NOT_FOUND");
+  expect(outcomeOf(await request("GET", "/none"))).toBe("404 NoSuchRoute");
   expect(outcomeOf(await request("GET", "/v1/users/carol"))).toBe("404 NOT_FOUND");
   expect(outcomeOf(await request("GET", "/v1/buckets/none"))).toBe("404 NoSuchBucket");
 });
