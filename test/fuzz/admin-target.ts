@@ -114,6 +114,7 @@ function adminRequests(name: string, { accessKey, secretKey }: Credentials): Rec
     ProvisionerRevoke: createDraft(`DELETE ${volume}-own/initiators/iqn.2000-01.test:a`),
     ProvisionerListVolumes: createDraft("GET /v1/volumes?prefix=fuzz"),
     AdminListFileSystems: createDraft("GET /v1/file-systems?prefix=fuzz&after=fuzz1"),
+    AdminCreateFileSystem: json("POST /v1/file-systems", { name, maxBytes: 1 << 20 }),
     AdminGrantFileSystem: json(`PUT /v1/file-systems/${name}/grants/a`, {
       addresses: ["10.0.0.1"],
     }),

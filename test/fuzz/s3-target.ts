@@ -60,8 +60,8 @@ const WORKFLOWS: readonly (readonly Operation[])[] = [
   ["PutPublicAccessBlock", "GetPublicAccessBlock"],
   ["PutBucketOwnershipControls", "GetBucketOwnershipControls"],
   ["PutBucketCors", "Preflight"],
-  ["PutBucketPolicy", "DeleteObjects"],
-  ["PutBucketLifecycleConfiguration", "PutObject"],
+  ["PutBucketPolicy", "GetBucketPolicy", "DeleteObjects"],
+  ["PutBucketLifecycleConfiguration", "GetBucketLifecycleConfiguration", "PutObject"],
 ];
 const OTHER_SCHEMES: readonly Scheme[] = [
   "anonymous",
@@ -81,7 +81,7 @@ export function s3Target(address: string, credentials: Credentials): Target {
     *session(prng, number) {
       const connection = new HttpConnection(address);
       try {
-        yield* requests(prng, `fuzz-${number}`, connection, credentials);
+        yield* requests(prng, number, connection, credentials);
       } finally {
         connection.close();
       }
@@ -91,10 +91,11 @@ export function s3Target(address: string, credentials: Credentials): Target {
 
 function* requests(
   sessionPrng: Prng,
-  bucket: string,
+  number: number,
   connection: HttpConnection,
   credentials: Credentials,
 ): Generator<FuzzRequest> {
+  const bucket = `fuzz-${number}`;
   const state = {
     bucket,
     owner: "",
@@ -114,14 +115,25 @@ function* requests(
     };
     return { operation, bytes: wire.bytes, send };
   };
+  const locked = { "x-amz-bucket-object-lock-enabled": "true" };
+  // Random requests rarely succeed in enabling object lock, so some buckets start with it.
+  const headers = { "x-amz-acl": "public-read-write", ...(number % 3 === 0 && locked) };
   for (const line of [`PUT /${bucket}`, `GET /${bucket}?acl`]) {
-    const draft = createDraft(line, "", { "x-amz-acl": "public-read-write" });
+    const draft = createDraft(line, "", headers);
     yield prepare(sessionPrng, sign(sessionPrng, draft, "v4", signing), false);
   }
-  const locked = { "x-amz-bucket-object-lock-enabled": "true" };
   const handshake = validRequest(sessionPrng, "OpenReplica", state, signing);
   for (const draft of [createDraft(`PUT /${bucket}-replica`, "", locked), handshake])
     yield prepare(sessionPrng, sign(sessionPrng, draft, "v4", signing), false);
+  // Each session runs one workflow intact, so that covering its last steps does not depend on luck.
+  for (const operation of WORKFLOWS[number % WORKFLOWS.length] ?? []) {
+    const prng = forkPrng(sessionPrng);
+    yield prepare(
+      prng,
+      sign(prng, validRequest(prng, operation, state, signing), "v4", signing),
+      false,
+    );
+  }
   for (;;) {
     for (const operation of nextOperations(sessionPrng)) {
       // Each request has its own PRNG, so a different response cannot shift later random choices.
