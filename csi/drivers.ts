@@ -5,14 +5,18 @@
 import { Initiator } from "../block/initiator/initiator.ts";
 import { runProgram } from "../block/initiator/programs.ts";
 import type { Log } from "../cluster/base/log.ts";
+import { Poller } from "../cluster/base/poller.ts";
+import { realClock } from "../cluster/runtime/real-clock.ts";
 import type { Shutdown } from "../cluster/runtime/shutdown.ts";
 import { AdminClient, type Credentials } from "./controller/admin-client.ts";
 import { createBlockController } from "./controller/block.ts";
 import { createSharedController } from "./controller/shared.ts";
 import { createBlockNode } from "./node/block.ts";
 import { enterHost, Host } from "./node/host.ts";
+import { addMissingPaths, PATH_CHECK_INTERVAL_MS } from "./node/paths.ts";
 import { createSharedNode } from "./node/shared.ts";
 import type { DriverKind } from "./protocol/capabilities.ts";
+import { formatBlockNodeId } from "./protocol/names.ts";
 import { DriverServer } from "./protocol/server.ts";
 import { CONTROLLER, NODE } from "./protocol/services.ts";
 
@@ -50,7 +54,16 @@ export function startNodes(
     block: createBlockNode(nodeName, host, initiator),
     shared: createSharedNode(nodeName, host),
   };
-  return listen(options, (server, kind) => server.add(NODE, handlers[kind]).addRegistration());
+  return listen(options, (server, kind) => {
+    server.add(NODE, handlers[kind]).addRegistration();
+    if (kind !== "block") return;
+    const { log, shutdown } = options;
+    const onFailure = (error: unknown) => log.warn("cannot check the iSCSI paths", { error });
+    const poll = () =>
+      addMissingPaths(formatBlockNodeId(nodeName), initiator, server, log).catch(onFailure);
+    const poller = new Poller(realClock, { intervalMs: PATH_CHECK_INTERVAL_MS, poll, onFailure });
+    shutdown.register({ name: "path check", phase: "stop accepting", close: () => poller.stop() });
+  });
 }
 
 async function listen(

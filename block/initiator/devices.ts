@@ -23,6 +23,7 @@ const PROBERS = /udev|^(?:multipathd?|kpartx|scsi_id|sg_inq)$/;
 export interface Session {
   readonly id: string;
   readonly portal: string;
+  readonly username: string;
   readonly secret: string;
   readonly isLoggedIn: boolean;
   /** Undefined until the kernel has scanned the target. */
@@ -55,7 +56,7 @@ export class Devices {
 
   async listSessions(target: string): Promise<Session[]> {
     const matching = [...(await this.readTargets())].filter(([, name]) => name === target);
-    return Promise.all(matching.map(([id]) => this.#readSession(id)));
+    return Promise.all(matching.map(([id]) => this.readSession(id)));
   }
 
   async findMap(sessions: readonly Session[]): Promise<MultipathMap | undefined> {
@@ -133,7 +134,7 @@ export class Devices {
     return undefined;
   }
 
-  async #readSession(id: string): Promise<Session> {
+  async readSession(id: string): Promise<Session> {
     const session = `${SESSIONS}/session${id}`;
     const connection = `/sys/class/iscsi_connection/connection${id}:0`;
     const disks: string[] = [];
@@ -147,6 +148,7 @@ export class Devices {
         await this.#read(`${connection}/persistent_address`),
         Number(await this.#read(`${connection}/persistent_port`)),
       ),
+      username: await this.#read(`${session}/username`),
       secret: await this.#read(`${session}/password`),
       isLoggedIn: (await this.#read(`${session}/state`)) === "LOGGED_IN",
       disk: disks[0],

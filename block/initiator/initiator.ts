@@ -67,6 +67,20 @@ export class Initiator {
     return [...targets].filter((target) => parseTargetName(target) !== undefined);
   }
 
+  /** Returns the sessions of one initiator name by target, for the targets that use multipath. */
+  async listMultipathTargets(username: string): Promise<Map<string, Session[]>> {
+    const targets = new Map<string, Session[]>();
+    for (const [id, target] of await this.#devices.readTargets()) {
+      const session = await this.#devices.readSession(id);
+      if (session.username === username)
+        targets.set(target, [...(targets.get(target) ?? []), session]);
+    }
+    for (const [target, sessions] of targets) {
+      if ((await this.#devices.findMap(sessions)) === undefined) targets.delete(target);
+    }
+    return targets;
+  }
+
   async findDevice(target: string): Promise<string | undefined> {
     const sessions = await this.#devices.listSessions(target);
     const map = await this.#devices.findMap(sessions);
@@ -120,6 +134,23 @@ export class Initiator {
     }
   }
 
+  /** Reuses the credentials of a live session, so it cannot revive a revoked device (invariant B17). */
+  async addPath(target: string, portal: string): Promise<void> {
+    const sessions = await this.#devices.listSessions(target);
+    const map = await this.#devices.findMap(sessions);
+    const live = sessions.find(({ isLoggedIn }) => isLoggedIn);
+    if (map === undefined || live === undefined)
+      throw new OperationError("NOT_FOUND", `${target} has no live multipath device on this host`);
+    if (sessions.some((session) => session.portal === portal)) return;
+    const { username, secret } = live;
+    const portals = [portal, ...sessions.map((session) => session.portal)];
+    const access = { target, portals, lun: 0, wwid: map.wwid, username, secret };
+    checkAccess(access);
+    await this.#logIn(access, portal);
+    await this.#findDisk(access, portal);
+    await this.#refreshPaths(access);
+  }
+
   /** Updates the device's size after the volume has grown, and returns it in bytes. */
   async rescan(target: string): Promise<number> {
     const sessions = await this.#devices.listSessions(target);
@@ -128,15 +159,22 @@ export class Initiator {
     const live = sessions.filter(({ isLoggedIn }) => isLoggedIn);
     for (const { id, portal } of live)
       await this.#iscsiadm(`rescan ${portal}`, ["-m", "session", "-r", id, "--rescan"]);
-    const sizes = await Promise.all(disksOf(sessions).map((disk) => this.#devices.readSize(disk)));
-    const size = Math.max(...sizes);
-    // The kernel refuses a map that is larger than any of its paths, even a failed one.
-    if (live.length === 0 || sizes.some((each) => each !== size)) {
-      const problem = `cannot read the size of ${target} from all of its servers`;
+    const [size, ...others] = await Promise.all(
+      disksOf(live).map((disk) => this.#devices.readSize(disk)),
+    );
+    if (size === undefined || others.some((each) => each !== size)) {
+      const problem = `cannot read the size of ${target} from its servers`;
       throw errorWithHint("FAILED", problem, "Try again when they are up.");
     }
     const map = await this.#devices.findMap(sessions);
     if (map === undefined) return size;
+    // The kernel refuses a map that is larger than any of its paths, even a failed one.
+    const hasLivePath = disksOf(live).some((disk) => map.disks.includes(disk));
+    for (const session of hasLivePath ? sessions : []) {
+      const { disk, isLoggedIn } = session;
+      if (!isLoggedIn && disk !== undefined && (await this.#devices.readSize(disk)) < size)
+        await this.#logOut(session);
+    }
     return await poll(`multipathd did not resize ${map.name}`, async () => {
       if ((await this.#devices.readSize(map.device)) === size) return size;
       await this.#run("multipathd", ["resize", "map", map.name]);

@@ -116,6 +116,13 @@ export class DriverServer {
       if (presence === "required" && isEmpty(request[name]))
         throw new CsiError("INVALID_ARGUMENT", `${name} must not be empty`);
     const subject = subjectOf(method, request);
+    const response = await this.runExclusively(subject, () => handler(request));
+    if (subject && method !== "NodeGetVolumeStats") this.#log.info(`${method} ${subject}`);
+    return response;
+  }
+
+  /** Fails with ABORTED while another operation on the subject is in progress. */
+  async runExclusively<T>(subject: string | undefined, operation: () => Promise<T>): Promise<T> {
     const key = subject ?? Symbol();
     if (this.#running.has(key))
       throw new CsiError("ABORTED", `another operation on ${subject} is in progress`);
@@ -123,9 +130,7 @@ export class DriverServer {
       throw new CsiError("UNAVAILABLE", `${MAX_RUNNING_CALLS} operations are in progress`);
     this.#running.add(key);
     try {
-      const response = await handler(request);
-      if (subject && method !== "NodeGetVolumeStats") this.#log.info(`${method} ${subject}`);
-      return response;
+      return await operation();
     } finally {
       this.#running.delete(key);
     }

@@ -13,7 +13,8 @@ import { bootLinux, describeWithLinux, startIscsi, startMultipath } from "./linu
 const GUEST = 61;
 const PORTS = { block: 7001, shared: 7002 };
 
-async function startNode(cluster: LocalCluster, kind: keyof typeof PORTS) {
+/** With `isolatesNetwork`, the driver has no network, so its programs must run in the host's. */
+async function startNode(cluster: LocalCluster, kind: keyof typeof PORTS, isolatesNetwork = true) {
   const net = new NetHosts(0);
   onTestFinished(net.remove);
   const ip = net.ipOf(254);
@@ -21,11 +22,16 @@ async function startNode(cluster: LocalCluster, kind: keyof typeof PORTS) {
     block: [3260, 3261].map((port) => `nbd run --listen=127.0.0.1:0 --iscsi=${ip}:${port}`),
     shared: [`nfs run --listen=${ip}:2049`],
   };
-  for (const command of commands[kind]) {
+  const startServer = async (command: string) => {
     const server = spawnKelp(command.split(" "), { env: { KELP_DIR: cluster.directory } });
     onTestFinished(() => server.kill("SIGTERM"));
     await server.waitForLine(/listening on|standing by/);
-  }
+    return {
+      stop: () => server.kill("SIGTERM"),
+      restart: (): Promise<unknown> => startServer(command),
+    };
+  };
+  const servers = await Promise.all(commands[kind].map(startServer));
   const controllers = await startController(cluster);
   const controller = controllers[kind];
   const guest = await bootLinux(net, GUEST, 512);
@@ -38,7 +44,7 @@ async function startNode(cluster: LocalCluster, kind: keyof typeof PORTS) {
   const startDriver = async () => {
     const command = "kelp csi node --socket-dir=/run --node-name=a --enter-host";
     await guest.run(
-      `: >csi.log; unshare -mnu --propagation=slave ${command} &>>csi.log & echo $! >csi.pid`,
+      `: >csi.log; unshare -mu${isolatesNetwork ? "n" : ""} --propagation=slave ${command} &>>csi.log & echo $! >csi.pid`,
     );
     await guest.run(
       "until grep listening csi.log; do kill -0 $(<csi.pid) || exit; sleep 0.5; done",
@@ -70,6 +76,7 @@ async function startNode(cluster: LocalCluster, kind: keyof typeof PORTS) {
 
   return {
     guest,
+    servers,
     controller,
     node,
     attach,
@@ -173,6 +180,27 @@ describeWithLinux("the CSI node service", () => {
     await f.unmount(claim);
     await f.mount(again);
     expect(await f.guest.run("cat kubelet/fenced/file")).toBe("before");
+  });
+
+  test("adds the path to a server that was down, and grows while another is down", async () => {
+    const f = await startNode(cluster, "block", false);
+    const [first, second] = f.servers;
+    const countPaths = async () => Number(await f.guest.run("ls /sys/block/dm-0/slaves | wc -l"));
+    await startMultipath(f.guest);
+    await second?.stop();
+    const claim = await f.mount(await f.attach("paths", EXT4, 32));
+    expect(await countPaths()).toBe(1);
+    await second?.restart();
+    await expect.poll(countPaths, { interval: 1_000 }).toBe(2);
+
+    await first?.stop();
+    await f.guest.run("echo data >kubelet/paths/file; sync");
+    await f.grow(claim, 128);
+    expect(await f.readMib(claim)).toBeGreaterThan(100);
+    expect(await countPaths()).toBe(1);
+    await first?.restart();
+    await expect.poll(countPaths, { interval: 1_000 }).toBe(2);
+    expect(await f.guest.run("dd if=kubelet/paths/file iflag=direct status=none")).toBe("data");
   });
 
   test("mounts a shared volume without open-iscsi, enforces its size, and fences", async () => {
