@@ -116,6 +116,19 @@ class KelpDriver(driver.ISCSIDriver):
         except Busy as error:
             raise exception.VolumeIsBusy(volume_name=_name_of(volume)) from error
 
+    def copy_volume_to_image(self, context, volume, image_service, image_meta):
+        if not _list_attachments(volume):
+            return super().copy_volume_to_image(context, volume, image_service, image_meta)
+        # On the instance's host, os-brick would share the instance's device and then remove it.
+        # A clone also gives the image the data of one instant.
+        clone = self._create_temp_cloned_volume(context, volume)
+        try:
+            clone.glance_metadata = volume.glance_metadata
+            return super().copy_volume_to_image(context, clone, image_service, image_meta)
+        finally:
+            self.delete_volume(clone)
+            clone.destroy()
+
     def retype(self, context, volume, new_type, diff, host):
         # No extra spec affects a Kelp volume. Another back end needs a migration.
         return host["host"] == volume.host, None
@@ -243,10 +256,14 @@ def _size_gib(entry):
     return math.ceil(entry["size"] / units.Gi)
 
 
-def _count_attachments(volume, initiator):
+def _list_attachments(volume):
     # The list in `volume` dates from the API request, and may be stale.
     context = cinder_context.get_admin_context()
-    attachments = objects.VolumeAttachmentList.get_all_by_volume_id(context, volume.id)
+    return objects.VolumeAttachmentList.get_all_by_volume_id(context, volume.id)
+
+
+def _count_attachments(volume, initiator):
+    attachments = _list_attachments(volume)
     names = [(each.connector or {}).get("initiator", "").lower() for each in attachments]
     return names.count(initiator.lower())
 

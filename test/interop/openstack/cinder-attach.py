@@ -122,6 +122,10 @@ assert driver.initialize_connection(original, host) == access, "the instance los
 # That grant remains, and must not prevent a revert.
 driver.revert_to_snapshot(admin, original, snapshot)
 with attach(original) as (disk, _):
+    # An upload on the instance's host must not remove the instance's device.
+    driver.copy_volume_to_image(admin, original, images, {"id": "live", "disk_format": "raw"})
+    assert images.uploaded == (IMAGE, 3 * GIB), "the image differs from the snapshot"
+    assert os.listdir("/sys/class/iscsi_session") != [], "the instance lost its session"
     assert disk.read(len(IMAGE)) == IMAGE, "the volume differs from its snapshot"
 driver.delete_snapshot(snapshot)
 driver.delete_volume(original)
