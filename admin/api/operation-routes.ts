@@ -1,7 +1,6 @@
 /** The routes that run operations. Those for map commands and OSDs are in cluster-routes.ts. */
 
 import type { VolumeRecord } from "../../block/volume/record.ts";
-import { OperationError } from "../../cluster/base/operation-error.ts";
 import { readRegistrations } from "../../cluster/coordination/registration.ts";
 import type { FileSystemRecord } from "../../fs/catalog/record.ts";
 import { createOwnKey, getAccount, removeOwnKey } from "../operations/account.ts";
@@ -77,11 +76,8 @@ import { fileSystemEntry } from "../view/file-system-schemas.ts";
 import { type Fields, json } from "../view/json-schema.ts";
 import { volumeDetail, volumeEntry, volumePage, volumeUsage } from "../view/volume-schemas.ts";
 import { addDoctorRoute } from "./doctor-route.ts";
-import { addRoute, type Route, type RouteContext } from "./routing.ts";
+import { addRoute, limitOperations, type Route, type RouteContext } from "./routing.ts";
 import { listUrls } from "./session-routes.ts";
-
-/** Operations outlive their HTTP requests while OSDs are unavailable, so they need a bound. */
-const MAX_FILE_SYSTEM_OPERATIONS = 16;
 
 const config = { allowsProvisioner: true };
 const isCancellable = true;
@@ -182,6 +178,8 @@ function addVolumeQueries({ app, context, contextOf }: RouteContext): void {
 
 function addVolumeChanges(routes: RouteContext): void {
   const { volumes } = routes.context;
+  // Grants have their own limit, so that stuck changes do not delay the fencing of a failed host.
+  const [limitChange, limitGrant] = [limitOperations(), limitOperations()];
   const add = <F extends Fields>(
     route: Route,
     operation: Operation<F, VolumeRecord>,
@@ -191,7 +189,7 @@ function addVolumeChanges(routes: RouteContext): void {
     addRoute(routes, route, operation, {
       status,
       output: volumeEntry,
-      respond: (run) => volumes.change(run),
+      respond: (run, userId) => limitChange(() => volumes.change(run), userId),
       ...options,
     });
   add("POST /v1/volumes", createVolume, 201);
@@ -208,7 +206,8 @@ function addVolumeChanges(routes: RouteContext): void {
   });
   add("POST /v1/volumes/:volume/snapshots/:snapshot/clones", cloneVolume, 201);
   const initiator = "/v1/volumes/:volume/initiators/:initiator";
-  const respond = (run: () => Promise<unknown>) => volumes.admit(run);
+  const respond = (run: () => Promise<unknown>, userId: string) =>
+    limitGrant(() => volumes.admit(run), userId);
   addRoute(routes, `PUT ${initiator}`, grantInitiator, { respond, isCancellable });
   addRoute(routes, `DELETE ${initiator}`, revokeInitiator, { respond, isCancellable, status: 204 });
   // This is not an operation: it only queues the work that an earlier one left.
@@ -221,18 +220,6 @@ function addVolumeChanges(routes: RouteContext): void {
         .status(202)
         .send(await volumes.resume(routes.contextOf(request), request.params.volume)),
   );
-}
-
-function limitOperations() {
-  let runningCount = 0;
-  return (run: () => Promise<unknown>) => {
-    if (runningCount >= MAX_FILE_SYSTEM_OPERATIONS) {
-      const message = `${runningCount} file system requests are in progress. Try again later.`;
-      throw new OperationError("OVERLOADED", message);
-    }
-    runningCount += 1;
-    return run().finally(() => runningCount--);
-  };
 }
 
 function addFileSystemRoutes(routes: RouteContext): void {
@@ -259,7 +246,7 @@ function addFileSystemRoutes(routes: RouteContext): void {
   addRoute(routes, "DELETE /v1/file-systems/:name", removeFileSystem, {
     status: 202,
     output: fileSystemEntry,
-    respond: (run) => respond(() => remove(run)),
+    respond: (run, userId) => respond(() => remove(run), userId),
   });
   const grant = "/v1/file-systems/:name/grants/:host";
   addRoute(routes, `PUT ${grant}`, grantFileSystem, { respond, isCancellable, status: 204 });

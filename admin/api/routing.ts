@@ -24,6 +24,8 @@ import {
 import type { Access } from "./access.ts";
 import type { AdminContext } from "./context.ts";
 
+const MAX_OPERATIONS = 32;
+
 /** Derives the types of a route's request and response from the route's schemas. */
 interface SchemaTypeProvider extends FastifyTypeProvider {
   readonly validator: this["schema"] extends Schema ? View<this["schema"]> : unknown;
@@ -58,7 +60,7 @@ export type Route = `${"GET" | "POST" | "PUT" | "PATCH" | "DELETE"} /v1/${string
 /** Runs the operations of a route, and turns their results into responses. */
 interface Responder<Output> {
   readonly output?: Schema;
-  respond(run: () => Promise<Output>): Promise<unknown>;
+  respond(run: () => Promise<Output>, userId: string): Promise<unknown>;
 }
 
 interface RouteOptions<Output> extends Partial<Responder<Output>> {
@@ -77,6 +79,22 @@ export function limitChanges(access: Access) {
     timeWindow: 60_000,
     keyGenerator: (request: FastifyRequest) => access.callerOf(request).user.id,
     allowList: (request: FastifyRequest) => access.callerOf(request).role === "admin",
+  };
+}
+
+/** Bounds the operations in progress, which outlive their HTTP requests while OSDs are unavailable. */
+export function limitOperations() {
+  /** The caller of each running operation. */
+  const userIds: string[] = [];
+  return <T>(run: () => Promise<T>, userId: string): Promise<T> => {
+    const ownCount = userIds.filter((each) => each === userId).length;
+    // A user gets half of what the others leave, so one provisioner cannot block another.
+    if (ownCount >= MAX_OPERATIONS - userIds.length) {
+      const message = `${userIds.length} similar requests are in progress. Try again later.`;
+      throw new OperationError("OVERLOADED", message);
+    }
+    userIds.push(userId);
+    return run().finally(() => userIds.splice(userIds.indexOf(userId), 1));
   };
 }
 
@@ -122,7 +140,10 @@ export function addRoute<F extends Fields, Output>(
       const fields = method === "GET" ? request.query : request.body;
       const input = { ...Object(fields), ...Object(request.params) };
       const context = contextOf(request, isCancellable ? abortOnClose(reply) : undefined);
-      const result = await respond(() => runOperation(context, operation, input));
+      const result = await respond(
+        () => runOperation(context, operation, input),
+        access.callerOf(request).user.id,
+      );
       return reply.status(status).send(status === 204 ? null : result);
     },
   });

@@ -11,8 +11,7 @@ import { describeUsage, describeVolume, summarizeVolume } from "../view/volumes.
 import { MAX_JOBS, VolumeWorkQueue } from "./volume-work.ts";
 
 const PAGE_SIZE = 50;
-/** Maximum changes, and maximum measurements, in progress. Each change opens a cluster client. */
-const MAX_REQUESTS = 16;
+const MAX_MEASUREMENTS = 16;
 const MAX_RUNNING_MEASUREMENTS = 2;
 
 export class VolumeService {
@@ -54,7 +53,8 @@ export class VolumeService {
     const key = `${volume.id} ${volume.revision}`;
     let measurement = this.#measurements.get(key);
     if (measurement === undefined) {
-      if (this.#measurements.size >= MAX_REQUESTS) throw tooMany(MAX_REQUESTS, "measurements");
+      if (this.#measurements.size >= MAX_MEASUREMENTS)
+        throw tooMany(MAX_MEASUREMENTS, "measurements");
       measurement = this.#measurementSlots
         .acquire()
         .then(async () => describeUsage(await this.#open(), volume))
@@ -70,7 +70,6 @@ export class VolumeService {
   /** Runs an operation that may take a volume's lock. */
   async admit<T>(operation: () => Promise<T>): Promise<T> {
     if (this.#isDraining) throw new OperationError("INTERRUPTED", "The daemon is shutting down.");
-    if (this.#changes.size >= MAX_REQUESTS) throw tooMany(MAX_REQUESTS, "changes");
     const running = this.#open().then((volumes) => {
       volumes.setWorkQueue((volume) => this.#work.add(volume));
       return operation();
