@@ -24,6 +24,7 @@ import {
   errorWithHint,
   isOperationError,
   OperationError,
+  refusalError,
   usageError,
 } from "../../cluster/base/operation-error.ts";
 import { count, json, optionalFlag, text } from "../view/json-schema.ts";
@@ -61,6 +62,26 @@ export async function openVolumes(context: OperationContext) {
       return await connection.ensurePools(author, pool);
     },
   };
+}
+
+/**
+ * Throws if a clone in another pool reads from this one. Its parent can be hidden, so that the pool
+ * appears to be unused (invariant B14). The catalog's own pool is exempt: all volumes go with it.
+ */
+export async function guardClones(context: OperationContext, poolName: string): Promise<void> {
+  const { poolSettings } = await context.map();
+  const [pool, settings] = [...poolSettings].find(([, { name }]) => name === poolName) ?? [];
+  if (settings?.application !== BLOCK_SERVICE.application || poolName === BLOCK_SERVICE.poolName)
+    return;
+  const { catalog } = (await openVolumes(context)).volumes;
+  for await (const volume of catalog.listVisible()) {
+    if (volume.pool === pool || volume.isRemoving) continue;
+    if ((await catalog.readChain(volume)).some((ancestor) => ancestor.pool === pool))
+      throw refusalError(
+        `volume ${volume.name} is a clone that still reads from pool ${poolName}`,
+        `Run kelp volume flatten ${volume.name}, or remove the volume.`,
+      );
+  }
 }
 
 export const createVolume = defineOperation({

@@ -1,5 +1,6 @@
 /** `kelp pool`: creates, configures and deletes pools. */
 import type { Command } from "@commander-js/extra-typings";
+import { guardClones } from "../../../admin/operations/volumes.ts";
 import { formatUnknownName } from "../../../admin/view/did-you-mean.ts";
 import { describeErasure } from "../../../admin/view/impact.ts";
 import { listPools, type PoolEntry } from "../../../admin/view/pools.ts";
@@ -18,6 +19,7 @@ import {
   addChangeOptions,
   addControllerOptions,
   addForceOptions,
+  executeOrPreview,
   runControllerCommand,
   withContext,
 } from "../../connect/controller.ts";
@@ -258,7 +260,10 @@ function registerDeleteAndRename(pool: Command): void {
     .argument("[again]", "pool name again, as in Ceph")
     .action((name, nameAgain = name, flags) => {
       const confirm = flags.yes === true;
-      return runControllerCommand(flags, { type: "poolDelete", name, nameAgain, confirm });
+      return withContext(flags, async (context) => {
+        if (flags.force) await guardClones(context, name);
+        await executeOrPreview(context, flags, { type: "poolDelete", name, nameAgain, confirm });
+      });
     });
   addForceOptions(subcommand(pool, "rename", "rename a pool"))
     .argument("<pool>", POOL)

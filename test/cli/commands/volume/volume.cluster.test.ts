@@ -174,6 +174,23 @@ test("a volume whose pool was deleted is unreadable, but can be measured and rem
   expect(await json(`volume rm temp ${CONFIRM}`)).toEqual({ name: "temp", removed: true });
 });
 
+test("a pool stays while a clone in another pool reads its hidden parent", async () => {
+  await json("pool create old 1 --application block");
+  await json(`volume import ${KELP_SCRIPT} template --pool old`);
+  await json("volume clone template moved --pool volumes");
+  await json(`volume rm template ${CONFIRM}`);
+  const [object] = /data\.\S+/.exec((await kelp("object ls old")).out) ?? [];
+  const removePool = `pool rm old ${CONFIRM} --force`;
+  for (const line of [`object rm old ${object}`, removePool])
+    expect(await json(line)).toMatchObject({ error: { code: "REJECTED" } });
+  await json("volume flatten moved");
+  expect(await kelp(removePool)).toMatchObject({ exitCode: 0 });
+  await json(`volume export moved ${directory}/moved.raw`);
+  expect(readFileSync(`${directory}/moved.raw`, "utf8")).toContain(
+    readFileSync(KELP_SCRIPT, "utf8"),
+  );
+});
+
 test("a missing page or catalog fails commands and raises a health check", async () => {
   const { id } = await json("volume info vm2");
   await kelp(`object rm volumes map.${id}.0`);
