@@ -26,12 +26,9 @@ export const grantInitiator = defineOperation({
     isExclusive: json.optional(
       json.boolean({ description: "Fail if another initiator has access to the volume." }),
     ),
-    secret: json.optional(
-      json.string({ description: "The CHAP secret. By default, a new grant gets a random one." }),
-    ),
   },
   output: iscsiAccess,
-  async run(context, { volume, initiator: name, access = "write", ...options }) {
+  async run(context, { volume, initiator: name, access = "write", isExclusive }) {
     const initiator = parseInitiatorName(name);
     const { volumes } = await openVolumes(context);
     await volumes.catalog.require({ name: volume });
@@ -42,7 +39,11 @@ export const grantInitiator = defineOperation({
         "no iSCSI server is running",
         "Give a host the role nbd, or run kelp nbd run --iscsi ADDRESS.",
       );
-    const request = { access, newSecret: randomBytes(SECRET_BYTES).toString("base64"), ...options };
+    const request = {
+      access,
+      newSecret: randomBytes(SECRET_BYTES).toString("base64"),
+      isExclusive,
+    };
     const record = await volumes.grantInitiator(volume, initiator, request, context.caller.signal);
     const { secret } = assertDefined(record.initiators?.get(initiator), "the new grant");
     return describeAccess(record, { initiator, secret }, portals);

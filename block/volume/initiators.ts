@@ -17,7 +17,6 @@ const TARGET_PREFIX = "iqn.2026-12.internal.kelp:";
 /** RFC 7143, section 4.2.7.1. */
 export const MAX_NAME_LENGTH = 223;
 const INITIATOR_NAME = /^(?:iqn\.\d{4}-\d{2}\.[\w.:-]+|(?:eui|naa)\.[0-9a-f]{16,32})$/i;
-const CHAP_SECRET = /^[!-~]{12,64}$/;
 /** NAA type 6 with a locally administered company ID. */
 const NAA_PREFIX = Uint8Array.of(0x64, 0xe4, 0xc5, 0x00, ...utf8("kelp"));
 
@@ -37,8 +36,7 @@ export interface GrantRequest {
   readonly access: InitiatorGrant["access"];
   /** Refuses the grant if another initiator has one, or if it would change an existing one. */
   readonly isExclusive?: boolean | undefined;
-  /** Defaults to the initiator's current secret, or else to `newSecret`. */
-  readonly secret?: string | undefined;
+  /** Used unless the initiator has a grant. It must differ from all earlier secrets (invariant B17). */
   readonly newSecret: string;
 }
 
@@ -87,16 +85,15 @@ export function addInitiator(
   const { name } = volume;
   const initiators = new Map(volume.initiators);
   const current = initiators.get(initiator);
-  const { access, isExclusive, secret = current?.secret ?? request.newSecret } = request;
+  const { access, isExclusive } = request;
+  const secret = current?.secret ?? request.newSecret;
   checkComplete(volume);
-  if (!CHAP_SECRET.test(secret))
-    throw usageError("invalid CHAP secret: use 12 to 64 printable ASCII characters, and no spaces");
   if (targetNameOf(volume).length > MAX_NAME_LENGTH)
     throw usageError(`the name of volume ${name} is too long for iSCSI; clone it to a shorter one`);
   const other = [...initiators.keys()].find((each) => each !== initiator);
   if (isExclusive && other !== undefined)
     throw new OperationError("BUSY", `${other} has access to volume ${name}; revoke it first`);
-  if (current?.access === access && current.secret === secret) return volume;
+  if (current?.access === access) return volume;
   if (isExclusive && current !== undefined)
     throw new OperationError(
       "EXISTS",

@@ -4446,9 +4446,6 @@ paths:
                 isExclusive:
                   type: boolean
                   description: Fail if another initiator has access to the volume.
-                secret:
-                  type: string
-                  description: The CHAP secret. By default, a new grant gets a random one.
       parameters:
         - schema:
             type: string

@@ -228,7 +228,6 @@ function optionalRequests(name: string): Record<string, Draft> {
     ProvisionerGrant: json(`PUT /v1/volumes/${name}-own/initiators/iqn.2000-01.test:a`, {
       access: "read",
       isExclusive: true,
-      secret: "0123456789ab",
     }),
     AdminGetCapacity: createDraft("GET /v1/capacity?pool=volumes"),
     AdminGetProtection: createDraft("GET /v1/protection"),

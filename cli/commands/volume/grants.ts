@@ -4,8 +4,6 @@ import { grantInitiator, revokeInitiator } from "../../../admin/operations/initi
 import { runOperation } from "../../../admin/operations/operation.ts";
 import { setVolumeGrant } from "../../../admin/operations/volumes.ts";
 import { type IscsiAccess, isInitiatorName } from "../../../block/volume/initiators.ts";
-import { usageError } from "../../../cluster/base/operation-error.ts";
-import { readSecret } from "../../args/map-file.ts";
 import { perform, withInterrupt } from "../../connect/controller.ts";
 import { print, printLine } from "../../output/output.ts";
 import { formatFields, listField } from "../../output/table.ts";
@@ -19,25 +17,14 @@ export function registerGrants(parent: Command): void {
     .argument("<volume>", "volume name", parseVolumeName)
     .argument("<client>", CLIENT_HELP)
     .option("--read-only", "allow reads only")
-    .option(
-      "--secret <secret>",
-      "CHAP secret, or - to read it from standard input (default: random)",
-    )
     .action(async (name, client, flags) => {
       const access = flags.readOnly ? "read" : "write";
       if (isInitiatorName(client)) {
-        const secret = flags.secret && readSecret(flags.secret, "CHAP secret");
         const granted = await withInterrupt(flags, (context) =>
-          runOperation(context, grantInitiator, {
-            volume: name,
-            initiator: client,
-            access,
-            secret,
-          }),
+          runOperation(context, grantInitiator, { volume: name, initiator: client, access }),
         );
         return await print(flags, granted, formatAccess);
       }
-      if (flags.secret !== undefined) throw usageError(`--secret needs an IQN, but got ${client}`);
       await perform(flags, setVolumeGrant, { name, client, access });
       await printLine(
         flags,

@@ -103,10 +103,7 @@ const CASES: Record<string, string | [command: string, options: Options]> = {
   "volume.rollback": "volume rollback one@a --yes",
   "volume.remove": "volume rm one-copy --yes",
   "volume.grant": "volume grant one guest",
-  "volume.initiator.grant": [
-    `volume grant one iqn.2026-01.test:a --secret ${SECRET}`,
-    { refusal: 403 },
-  ],
+  "volume.initiator.grant": ["volume grant one iqn.2026-01.test:a", { refusal: 403 }],
   "volume.initiator.revoke": [
     "volume revoke one iqn.2026-01.test:a",
     { undo: "volume grant two iqn.2026-01.test:a" },

@@ -26,11 +26,9 @@ export async function startTarget() {
   /** Each call sets a new secret. */
   const grant = async (username: string, access: "read" | "write" = "write", name = "disk") => {
     const secret = `test-secret-${secretCount++}`;
-    const volume = await volumes.grantInitiator(name, username, {
-      access,
-      secret,
-      newSecret: secret,
-    });
+    if ((await volumes.catalog.require({ name })).initiators?.has(username))
+      await volumes.revokeInitiator(name, username);
+    const volume = await volumes.grantInitiator(name, username, { access, newSecret: secret });
     return { target: targetNameOf(volume), username, secret };
   };
   const account = await grant(HOST);

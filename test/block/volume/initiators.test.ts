@@ -79,14 +79,11 @@ test("only one of two exclusive grants succeeds", async () => {
   await expect(grant(HOST, "read")).rejects.toMatchObject({ code: "EXISTS" });
 });
 
-test("refuses a short secret, an overlong target name and too many initiators", async () => {
+test("refuses an overlong target name and too many initiators", async () => {
   const long = "X".repeat(128);
   const { volumes } = await createVolume(long);
   await expect(volumes.grantInitiator(long, HOST, GRANT)).rejects.toEqual(INVALID);
   await volumes.create("a", { size: 512 });
-  await expect(volumes.grantInitiator("a", HOST, { ...GRANT, secret: "" })).rejects.toEqual(
-    INVALID,
-  );
   for (let count = 0; count < MAX_GRANTS; count++)
     await volumes.grantInitiator("a", HOST + count, GRANT);
   await expect(volumes.grantInitiator("a", HOST, GRANT)).rejects.toEqual(INVALID);
