@@ -12,7 +12,7 @@
  * by step. Never edit a declaration that a supported build has written.
  *
  * `extended` and `extendedRecord` write the new version only for the values that need it, so both
- * versions remain in use.
+ * versions remain in use. Only they, with a cluster feature, are safe for a rolling upgrade.
  */
 import { assert } from "../base/assert.ts";
 import { type Codec, type Fields, type RecordOf, record } from "./codec.ts";

@@ -147,7 +147,7 @@ export const OPEN_ACL_ID: AclId = 0;
 
 /**
  * Bytes charged to the tree's size limit per ACL entry. Every member must accept or reject the same
- * writes, so increment `RULES_VERSION` (state.ts) if you change this value.
+ * writes, so this value must not change (invariant M5).
  */
 const ACL_ENTRY_OVERHEAD = 128;
 

@@ -16,7 +16,7 @@ const KEYWORDS_BY_OID = new Map([
   ["0.9.2342.19200300.100.1.25", "DC"],
 ]);
 
-/** Java accepts more keywords than it writes. Changing this set needs a new `RULES_VERSION`. */
+/** Java accepts more keywords than it writes. This set must not change (invariant M5). */
 const ACCEPTED_KEYWORDS = new Set([
   ...KEYWORDS_BY_OID.values(),
   ...["S", "T", "IP", "DNQ", "DNQUALIFIER", "SURNAME", "GIVENNAME", "INITIALS", "GENERATION"],

@@ -19,7 +19,7 @@ export const QUOTA_ROOT = "/zookeeper/quota";
 const LIMITS_SUFFIX = "/zookeeper_limits";
 const STATS_SUFFIX = "/zookeeper_stats";
 
-// Replicated behaviour depends on these three values: changing them needs a new `RULES_VERSION`.
+// Replicated behaviour depends on these three values, so they must not change (invariant M5).
 
 /** Maximum components in the path of a quota. Every write looks up this many prefixes at most. */
 export const MAX_QUOTA_DEPTH = 32;

@@ -9,7 +9,7 @@ import type { Identity } from "./batch.ts";
 import type { TreeSettings } from "./settings.ts";
 import type { Tree } from "./state.ts";
 
-// Replicated behaviour depends on these two values: changing them needs a new `RULES_VERSION`.
+// Replicated behaviour depends on these two values, so they must not change (invariant M5).
 
 /** Bytes charged for a node in addition to its path, data and ACL. */
 export const ZNODE_OVERHEAD = 128;

@@ -7,10 +7,13 @@ import { osdDirectory } from "../../agent/layout/layout.ts";
 import { directoryDisk } from "../../osd/daemon/osd-disk.ts";
 import { runKelp } from "../support/run-kelp.ts";
 import { temporaryDirectory } from "../support/temporary-directory.ts";
+import { verifyLaterData } from "./later-data.ts";
 import { startCluster, verifySampleData } from "./sample-data.ts";
 import { changeServiceData, verifyServiceData } from "./service-data.ts";
 
 const DIRECTORY = "test/upgrade/releases";
+/** This cluster has two OSDs instead of three, and predates later-data.ts. */
+const OLDEST = "0.1.0-a499f06c.tar.gz";
 
 test.each(readdirSync(DIRECTORY).filter((name) => name.endsWith(".tar.gz")))(
   "each blob store serves all data in %s, and accepts writes",
@@ -31,6 +34,10 @@ test.each(readdirSync(DIRECTORY).filter((name) => name.endsWith(".tar.gz")))(
     // Check the stores first: once the cluster runs, one could be repaired from the other.
     checkStores();
     const upgraded = await start();
+    if (archive !== OLDEST) {
+      await verifyLaterData(upgraded);
+      upgraded.kelp("osd", "primary-affinity", "2", "0");
+    }
     for (const osd of [0, 1]) {
       upgraded.kelp("osd", "primary-affinity", `${osd}`, "1");
       upgraded.kelp("osd", "primary-affinity", `${1 - osd}`, "0");
@@ -54,7 +61,7 @@ test.each(readdirSync(DIRECTORY).filter((name) => name.endsWith(".tar.gz")))(
   240_000,
 );
 
-test("a directory from before the baseline is refused and left unchanged", async () => {
+test("a directory from before commit a499f06c is refused and left unchanged", async () => {
   const directory = temporaryDirectory();
   execFileSync("tar", [
     "-xzf",

@@ -1,137 +1,103 @@
-/** The stored records that later builds must decode, and a generator of samples for them. */
+/** Finds the records, messages and class methods that later builds must decode, and generates samples. */
 
 import { createHash } from "node:crypto";
-import { backupPlan } from "../../admin/off-site/plan.ts";
-import { backupInventory } from "../../admin/off-site/repository.ts";
-import { backupIndex, backupManifest } from "../../admin/off-site/series.ts";
-import { clusterState } from "../../admin/state/archive.ts";
-import { pathHeartbeat } from "../../block/volume/heartbeats.ts";
-import { volumeRecord } from "../../block/volume/record.ts";
-import { shardHeader } from "../../client/class/bucket-index/index-values.ts";
-import { credentialRecord } from "../../cluster/coordination/credential-store.ts";
-import { hostRecord } from "../../cluster/coordination/host-store.ts";
-import { tokenRecord } from "../../cluster/coordination/join-tokens.ts";
-import { checkpointHeader, epochNode } from "../../cluster/coordination/map-nodes.ts";
-import { registeredDaemon } from "../../cluster/coordination/registration.ts";
-import { epochRecord, undoRecord } from "../../cluster/map/epoch-record.ts";
-import { osdInfo } from "../../cluster/map/osd-info.ts";
-import { poolInfo, poolScaling, poolSettings } from "../../cluster/map/pool-info.ts";
-import { controllerAddress } from "../../cluster/message/controller.ts";
-import { jobReport } from "../../cluster/message/job-report.ts";
+import { readdirSync, readFileSync } from "node:fs";
 import { type Codec, decode, encode } from "../../cluster/wire/codec.ts";
 import { CodecError } from "../../cluster/wire/codec-error.ts";
 import { Reader } from "../../cluster/wire/reader.ts";
-import { fileSystemRecord } from "../../fs/catalog/record.ts";
-import { groupRecord } from "../../fs/catalog/server-group.ts";
-import { storedClient } from "../../fs/server/client-store.ts";
-import { nfsCandidate } from "../../fs/server/link-check.ts";
-import { inodeCodec } from "../../fs/store/schema.ts";
-import { storedImport } from "../../gateway/import/settings.ts";
-import { providerList } from "../../gateway/oidc/provider.ts";
-import { remoteRecord } from "../../gateway/remotes/remote.ts";
-import { storedLifecycle } from "../../gateway/s3/protocol/lifecycle.ts";
-import { lockConfiguration } from "../../gateway/service/object-lock.ts";
-import { objectMetadata, uploadMetadata } from "../../gateway/service/object-metadata.ts";
-import { storedClass, transitionProgress } from "../../gateway/store/bucket-class.ts";
-import { bucketRecord, ownedBucket } from "../../gateway/store/bucket-record.ts";
-import { storedReplication, storedSite } from "../../gateway/store/bucket-replication.ts";
-import { masterKeyRecord } from "../../gateway/store/key-store.ts";
-import { reservationRecord } from "../../gateway/store/reservations.ts";
-import { stripeOwner } from "../../gateway/store/stripes.ts";
-import { userRecord, userRecordV2 } from "../../gateway/users/user.ts";
-import { webhookRecord } from "../../gateway/webhooks/webhook.ts";
-import { batch } from "../../monitor/tree/batch.ts";
-import { metaRecord } from "../../monitor/tree/snapshot.ts";
-import {
-  aliasCodec,
-  deferredCodec,
-  expiryCodec,
-  entryCodec as indexEntryCodec,
-  noncurrentCodec,
-  pendingCodec,
-} from "../../osd/class/bucket-index/key-versions.ts";
-import { uploadCodec } from "../../osd/class/bucket-index/listings.ts";
-import { intentCodec } from "../../osd/class/bucket-index/objects.ts";
-import { partCodec } from "../../osd/class/bucket-index/uploads.ts";
-import { pgInfo } from "../../osd/pg/state/pg-info.ts";
-import { entryCodec } from "../../osd/pg/state/pg-log.ts";
+import type { Registry } from "../../cluster/wire/registry.ts";
+import { Writer } from "../../cluster/wire/writer.ts";
 
+const FOLDERS = "admin agent block client cluster crush fs gateway monitor osd".split(" ");
+/** Other systems define these formats, and the interop tests check them. */
+const FOREIGN =
+  /^(?:cluster\/(?:map\/ceph|zookeeper)|fs\/(?:nfs4?|rpc))\/|:crush(?:Bucket|BucketArgs|Rule)$/;
 /** Each seed tries one variant of every union. */
 const MAX_VARIANT_ID = 99;
+/** Each new variant or version is also tried with these IDs for the unions and enums inside it. */
+const MAX_INNER_ID = 15;
 
-const RECORDS: Record<string, Codec<unknown>> = {
-  aliasCodec,
-  backupIndex,
-  backupInventory,
-  backupManifest,
-  backupPlan,
-  batch,
-  bucketRecord,
-  checkpointHeader,
-  controllerAddress,
-  credentialRecord,
-  deferredCodec,
-  entryCodec,
-  epochNode,
-  epochRecord,
-  expiryCodec,
-  fileSystemRecord,
-  groupRecord,
-  hostRecord,
-  indexEntryCodec,
-  infoCodec: pgInfo,
-  inodeCodec,
-  intentCodec,
-  jobReport,
-  lockConfiguration,
-  masterKeyRecord,
-  metaRecord,
-  nfsCandidate,
-  pathHeartbeat,
-  noncurrentCodec,
-  objectMetadata,
-  osdInfo,
-  ownedBucket,
-  partCodec,
-  pendingCodec,
-  poolInfo,
-  poolScaling,
-  poolSettings,
-  registeredDaemon,
-  remoteRecord,
-  reservationRecord,
-  shardHeader,
-  storedClass,
-  storedClient,
-  storedImport,
-  storedLifecycle,
-  storedReplication,
-  storedSite,
-  stripeOwner,
-  tokenRecord,
-  transitionProgress,
-  undoRecord,
-  uploadMetadata,
-  uploadCodec,
-  userRecord: userRecordV2,
-  clusterState,
-  providerList,
-  userRecordV3: userRecord,
-  volumeRecord,
-  webhookRecord,
-};
-
-export interface Format {
+interface Format {
   decode(bytes: Uint8Array): unknown;
   encode(value: unknown): Uint8Array;
+  /** Lists the bytes with which the samples must start. */
+  listPrefixes(): Uint8Array[];
 }
 
-function formatOf(codec: Codec<unknown>): Format {
-  return { decode: (bytes) => decode(codec, bytes), encode: (value) => encode(codec, value) };
+/** Returns the formats by module and constant. Needs the hook of expose-constants.ts. */
+export async function findFormats(): Promise<Map<string, Format>> {
+  const formats = new Map<string, Format>();
+  for (const module of FOLDERS.flatMap(listModules)) {
+    const exported = await import(`../../${module}.js`);
+    const source = readFileSync(`${module}.ts`, "utf8");
+    // Any other codec is only a part of a larger one.
+    const standsAlone = (constant: string) =>
+      constant in exported ||
+      [`code(${constant},`, `${constant}.encode(`].some((call) => source.includes(call));
+    for (const [constant, value] of Object.entries(exported.listConstants())) {
+      const name = `${module}:${constant}`;
+      if (FOREIGN.test(name)) continue;
+      if (has<Registry<unknown>>(value, "permits", "decode")) formats.set(name, ofRegistry(value));
+      else if (isCodec(value) && ("version" in value || standsAlone(constant)))
+        formats.set(name, ofCodec(value));
+      else if (constant.endsWith("Class")) {
+        for (const [method, signature] of Object.entries(Object(value)))
+          for (const [side, codec] of Object.entries(Object(signature)))
+            if (isCodec(codec)) formats.set(`${name}.${method}.${side}`, ofCodec(codec));
+      }
+    }
+  }
+  return formats;
 }
 
-export function listFormats(): Map<string, Format> {
-  return new Map(Object.entries(RECORDS).map(([name, codec]) => [name, formatOf(codec)]));
+function listModules(folder: string): string[] {
+  const declaresFormat = /wire\/(?:codec|versioned|registry)\.ts|declareClass/;
+  return readdirSync(folder, { recursive: true, encoding: "utf8" })
+    .map((name) => `${folder}/${name}`)
+    .filter((path) => path.endsWith(".ts"))
+    .filter(
+      (path) =>
+        path.startsWith("cluster/wire/handshake") ||
+        declaresFormat.test(readFileSync(path, "utf8")),
+    )
+    .map((path) => path.slice(0, -".ts".length))
+    .sort();
+}
+
+function has<T>(value: unknown, ...methods: (keyof T)[]): value is T {
+  return methods.every((name) => typeof Object(value)[name] === "function");
+}
+
+function isCodec(value: unknown): value is Codec<unknown> {
+  return has<Codec<unknown>>(value, "encode", "decode");
+}
+
+function ofCodec(codec: Codec<unknown>): Format {
+  return {
+    decode: (bytes) => decode(codec, bytes),
+    encode: (value) => encode(codec, value),
+    listPrefixes: () => [new Uint8Array()],
+  };
+}
+
+/** A sample starts with the two bytes of its message ID. */
+function ofRegistry(registry: Registry<unknown>): Format {
+  const toPrefix = (id: number) => Uint8Array.of(id >> 8, id);
+  const isDeclared = (id: number): boolean => {
+    try {
+      return registry.decode(id, new Uint8Array()) !== undefined;
+    } catch (error) {
+      return Object(error).code !== "UNKNOWN_TYPE";
+    }
+  };
+  return {
+    decode: (bytes) => registry.decode(Buffer.from(bytes).readUInt16BE(), bytes.subarray(2)),
+    encode(message) {
+      const out = new Writer();
+      return Buffer.concat([toPrefix(registry.encode(out, message)), out.finish()]);
+    },
+    listPrefixes: () => [...Array(1 << 16).keys()].filter(isDeclared).map(toPrefix),
+  };
 }
 
 function toJson(value: unknown): string {
@@ -146,17 +112,29 @@ export function digestValue(value: unknown): string {
   return createHash("sha256").update(toJson(value)).digest("hex").slice(0, 8);
 }
 
+export function generateSamples(name: string, format: Format): Uint8Array[] {
+  return format.listPrefixes().flatMap((prefix) => {
+    const values = generateValues(() => format.decode(prefix));
+    if (values.length === 0) throw new Error(`cannot generate a sample of ${name} ${prefix}`);
+    return values.map(format.encode);
+  });
+}
+
 /** Returns values that together contain the union variants and enum literals that were reached. */
-export function generateSamples(format: Format): unknown[] {
+function generateValues(decodeValue: () => unknown): unknown[] {
   const samples: unknown[] = [];
   const seen = new Set<string>();
-  for (let seed = 0; seed <= MAX_VARIANT_ID; seed++) {
-    const value = generateValue(format, seed);
-    if (value === undefined && seed === 0) break;
-    const words = [...(toJson(value ?? null).match(/"\w+":"[\w-]*"|"\w+":/g) ?? []), "{}"];
-    if (value === undefined || words.every((word) => seen.has(word))) continue;
+  const add = (seed: number, innerSeed: number): boolean => {
+    const value = generateValue(decodeValue, seed, innerSeed);
+    const words = [...(toJson(value ?? null).match(/"\w+":"[\w-]*"|"[\w-]+":?/g) ?? []), "{}"];
+    if (value === undefined || words.every((word) => seen.has(word))) return false;
     for (const word of words) seen.add(word);
     samples.push(value);
+    return true;
+  };
+  for (let seed = 0; seed <= MAX_VARIANT_ID; seed++) {
+    if (!add(seed, seed)) continue;
+    for (let innerSeed = 0; innerSeed <= MAX_INNER_ID; innerSeed++) add(seed, innerSeed);
   }
   return samples;
 }
@@ -165,7 +143,7 @@ export function generateSamples(format: Format): unknown[] {
  * Runs the decoder on a Reader that invents its input. When the decoder rejects a value, the run is
  * repeated with the next candidate for that value.
  */
-function generateValue(format: Format, seed: number): unknown {
+function generateValue(decodeValue: () => unknown, seed: number, innerSeed: number): unknown {
   const attempts: number[] = [];
   let position = 0;
   let isExhausted = false;
@@ -174,16 +152,21 @@ function generateValue(format: Format, seed: number): unknown {
     isExhausted = attempt + 1 >= candidates.length;
     return candidates[attempt];
   };
+  const drawId = (first: number) => draw([first, 1, 0, ...Array(MAX_VARIANT_ID).keys()]);
+  const [drawOuterId, drawInnerId] = [drawId(seed), drawId(innerSeed)];
   const original = Object.getOwnPropertyDescriptors(Reader.prototype);
   const methods = {
-    u8: draw([seed, 1, 0, ...Array(MAX_VARIANT_ID).keys()]),
+    u8: () => (position === 0 ? drawOuterId() : drawInnerId()),
     bool: () => draw([seed % 4 !== 3 || position % 2 === 0])(),
     bytes: draw([3, 16, 32].map((size) => new Uint8Array(size).fill(size))),
-    str: draw(["osd.1", "a", "/a"]),
+    raw: (size: number) => new Uint8Array(size).fill(size),
+    lossyText: () => "a",
+    skip: () => {},
+    str: draw(["osd.1", "a", "/a", "10.0.0.1", "10.0.0.1:1", "pg-split"]),
     ...Object.fromEntries(
-      ["u16", "u32", "i32", "u53", "f64"].map((name) => [name, draw([1, 2, 0])]),
+      ["u16", "u32", "i32", "i32be", "u53", "f64"].map((name) => [name, draw([1, 2, 0])]),
     ),
-    ...Object.fromEntries(["u64", "i64"].map((name) => [name, draw([1n])])),
+    ...Object.fromEntries(["u64", "i64", "i64be"].map((name) => [name, draw([1n])])),
   };
   Object.assign(Reader.prototype, methods);
   // NaN is neither too short for a list nor a trailing byte.
@@ -191,7 +174,7 @@ function generateValue(format: Format, seed: number): unknown {
   try {
     for (; ; position = 0) {
       try {
-        return format.decode(new Uint8Array());
+        return decodeValue();
       } catch (error) {
         if (!(error instanceof CodecError)) throw error;
         if (position === 0 || isExhausted) return undefined;

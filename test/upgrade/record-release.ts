@@ -1,4 +1,4 @@
-/** `npm run record-release -- [NAME]`: adds this build's data directory and records to releases/. */
+/** `npm run record-release -- [NAME]`: adds this build's data directory and new formats to releases/. */
 import { execFileSync } from "node:child_process";
 import { existsSync } from "node:fs";
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
@@ -6,33 +6,23 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { keyPath, osdDirectory } from "../../agent/layout/layout.ts";
 import { prepareDirectory } from "../../agent/local/prepare-directory.ts";
-import { toHex } from "../../cluster/base/bytes.ts";
 import { RELEASE } from "../../cluster/map/build.ts";
 import { claimDirectory } from "../../osd/daemon/data-directory.ts";
 import { waitFor } from "../support/cluster/wait.ts";
-import { digestValue, generateSamples, listFormats } from "./formats.ts";
+import { createLaterData } from "./later-data.ts";
+import { listNewSamples } from "./recorded-samples.ts";
 import { startCluster, USER, writeSampleData } from "./sample-data.ts";
 import { createServiceData } from "./service-data.ts";
 
 const TEST_ONLY_KEY = "7e57".repeat(16);
 
-async function recordEncodings(path: string): Promise<void> {
-  const lines = [...listFormats()].flatMap(([name, format]) =>
-    generateSamples(format).map((sample) => {
-      const bytes = format.encode(sample);
-      return `${name}\t${digestValue(format.decode(bytes))}\t${toHex(bytes)}\n`;
-    }),
-  );
-  await writeFile(path, lines.join(""));
-}
-
-/** The cluster has one monitor, and one OSD of each blob store. Both OSDs hold every object. */
+/** The cluster has one monitor, and OSDs of both blob stores. Each holds every replicated object. */
 async function recordDataDirectory(archive: string): Promise<void> {
   const parent = await mkdtemp(join(tmpdir(), "kelp-release-"));
   const directory = join(parent, "cluster");
   const { cluster: id } = await prepareDirectory(
     directory,
-    { monitors: 1, osds: 2, port: 0 },
+    { monitors: 1, osds: 3, port: 0 },
     () => {},
   );
   await writeFile(keyPath(directory), `${TEST_ONLY_KEY}\n`);
@@ -45,6 +35,7 @@ async function recordDataDirectory(archive: string): Promise<void> {
   await waitFor("the gateway knows the user", () => s3.listBuckets().catch(() => undefined));
   await writeSampleData(s3);
   await createServiceData(cluster);
+  await createLaterData(cluster);
   s3.destroy();
   await up.kill("SIGINT");
   const flags = ["--owner=0", "--group=0", "--exclude=./log", "--exclude=LOG", "--exclude=zoo.cfg"];
@@ -55,5 +46,6 @@ async function recordDataDirectory(archive: string): Promise<void> {
 const [name = RELEASE] = process.argv.slice(2);
 const base = `test/upgrade/releases/${name}`;
 if (existsSync(`${base}.tar.gz`)) throw new Error(`${name} is already recorded; use another name`);
-await recordEncodings(`${base}.tsv`);
+const samples = await listNewSamples();
+if (samples.length > 0) await writeFile(`${base}.tsv`, samples.join(""), { flag: "a" });
 await recordDataDirectory(`${base}.tar.gz`);

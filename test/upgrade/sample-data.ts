@@ -32,8 +32,8 @@ export interface SampleCluster {
   readonly up: Daemon;
   readonly s3: S3;
   readonly info: ConnectionInfo;
-  /** Throws if the command fails. */
-  kelp(...args: string[]): void;
+  /** Returns the output, and throws if the command fails. */
+  kelp(...args: string[]): string;
 }
 
 /** Runs `kelp up`, and resolves when it is ready. */
@@ -47,9 +47,10 @@ export async function startCluster(directory: string): Promise<SampleCluster> {
     forcePathStyle: true,
     credentials: { accessKeyId: USER.accessKey, secretAccessKey: USER.secretKey },
   });
-  const kelp = (...args: string[]): void => {
+  const kelp = (...args: string[]): string => {
     const { status, out, err } = runKelp([...args, "--dir", directory]);
     assert.equal(status, 0, `kelp ${args.join(" ")} failed:\n${out}${err}`);
+    return out;
   };
   return { up, s3, info, kelp };
 }

@@ -29,7 +29,7 @@ const STATES = {
   },
 };
 
-function blockOf(seed: number): Buffer {
+export function blockOf(seed: number): Buffer {
   return seed === 0 ? Buffer.alloc(BLOCK_BYTES) : createContent(BLOCK_BYTES, seed);
 }
 
@@ -103,11 +103,14 @@ async function putEncrypted({ s3 }: SampleCluster, Key: string, size: number): P
   });
 }
 
-async function openVolume({ info: { nbd = "" } }: SampleCluster, name: string): Promise<NbdClient> {
+export async function openVolume(
+  { info: { nbd = "" } }: SampleCluster,
+  name: string,
+): Promise<NbdClient> {
   return await (await NbdClient.connect(new URL(nbd).host)).open(name);
 }
 
-async function writeVolume(cluster: SampleCluster, name: string, seeds: readonly number[]) {
+export async function writeVolume(cluster: SampleCluster, name: string, seeds: readonly number[]) {
   const nbd = await openVolume(cluster, name);
   for (const [index, offset] of OFFSETS.entries()) {
     const seed = seeds[index] ?? 0;

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { epoch, osdId, poolId } from "../../../cluster/base/ids.ts";
-import { applyIncremental, EMPTY_MAP } from "../../../cluster/map/incremental.ts";
+import { applyIncremental, computeDigest, EMPTY_MAP } from "../../../cluster/map/incremental.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { SECTIONS } from "../../../cluster/map/osd-map-sections.ts";
 import { pgTable } from "../../../cluster/map/pg-table.ts";
@@ -241,11 +241,13 @@ describe("the sections of the OSD map", () => {
       erasureProfiles: new Map([[pg.pool, { k: 2, m: 1 }]]),
       pinnedPools: new Set([pg.pool]),
       automaticPools: new Map([[pg.pool, true]]),
-      checkedLostPgs: pgTable([[pg, { epoch: epoch(1), pgNum: 4 }]]),
+      checkedLostPgs: pgTable([[pg, { epoch: epoch(1), pgNum: 8 }]]),
       lostPgs: pgTable([[pg, { epoch: epoch(1), pgNum: 4 }]]),
       poolScaling: new Map([[pg.pool, { pgNumTarget: 64, autoscale: false }]]),
       blocklist: new Map([["10.0.0.1:0", 5]]),
     };
+    // The digest covers the encoding of every entry, which older builds must be able to read.
+    expect(computeDigest(map)).toBe(15_797_187_671_394_151_113n);
     for (const name of Object.keys(map) as (keyof OsdMap)[]) {
       if (name === "epoch" || name === "digest" || name === "crush") continue;
       const other = { ...map, [name]: EMPTY_MAP[name] };

@@ -1,0 +1,8 @@
+/** An older daemon rejects a new message, variant or field. See "Changing a format" in CONTRIBUTING.md. */
+import { expect, test } from "vitest";
+import { listNewSamples } from "./recorded-samples.ts";
+
+test("every format is recorded", async () => {
+  const advice = "gate the new format with a cluster feature, then run npm run record-release";
+  expect(await listNewSamples(), advice).toEqual([]);
+});
