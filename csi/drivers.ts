@@ -35,10 +35,17 @@ export function startControllers(
   readCredentials: () => Promise<Credentials>,
 ): Promise<string[]> {
   const create = { block: createBlockController, shared: createSharedController };
-  // Each driver has its own client, so that an outage of one pool does not hold up the other.
-  return listen(options, (server, kind) =>
-    server.add(CONTROLLER, create[kind](new AdminClient(urls, readCredentials))),
-  );
+  return listen(options, (server, kind) => {
+    // Each client has its own queue, so that stuck requests delay neither the other driver nor
+    // the move of a volume from a failed node.
+    const createHandlers = () => create[kind](new AdminClient(urls, readCredentials));
+    const { ControllerPublishVolume, ControllerUnpublishVolume } = createHandlers();
+    server.add(CONTROLLER, {
+      ...createHandlers(),
+      ControllerPublishVolume,
+      ControllerUnpublishVolume,
+    });
+  });
 }
 
 /** Returns the paths of the sockets. */

@@ -32,6 +32,7 @@ import {
   createQueries,
   isInRange,
   resolveAddress,
+  throwAttached,
   throwNotFound,
 } from "./common.ts";
 
@@ -58,7 +59,12 @@ export function createBlockController(api: AdminClient): ControllerHandlers {
       return { volume: { volumeId, capacityBytes, contentSource: request.volumeContentSource } };
     },
     async DeleteVolume({ volumeId }) {
-      if (isVolumeId(volumeId)) await api.remove(`volumes/${volumeId}`);
+      if (!isVolumeId(volumeId)) return;
+      const path = `volumes/${volumeId}`;
+      // A node that has lost its sessions may still have the volume mounted.
+      const [grant] = (await api.find<VolumeDetail>(path))?.initiators ?? [];
+      if (grant !== undefined) throwAttached(volumeId, grant.initiator);
+      await api.remove(path);
     },
     ControllerPublishVolume: async (request) => ({ publishContext: await publish(api, request) }),
     async ControllerUnpublishVolume({ volumeId, nodeId }) {
@@ -73,7 +79,7 @@ export function createBlockController(api: AdminClient): ControllerHandlers {
     },
     async ControllerExpandVolume({ volumeId, capacityRange }) {
       const volume = await requireVolume(api, volumeId);
-      const size = chooseSize(capacityRange, volume.size, MAX_VOLUME_SIZE);
+      const size = chooseSize(capacityRange, volume.size, MAX_VOLUME_SIZE, 0);
       if (size > volume.size) await api.request("PATCH", `volumes/${volumeId}`, { size });
       return { capacityBytes: size, nodeExpansionRequired: true };
     },

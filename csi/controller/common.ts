@@ -45,6 +45,10 @@ export function throwNotFound(kind: "volume" | "snapshot" | "node", id: string):
   throw new CsiError("NOT_FOUND", `${kind} ${JSON.stringify(id)} does not exist`);
 }
 
+export function throwAttached(volumeId: string, node: string): never {
+  throw new CsiError("FAILED_PRECONDITION", `volume ${volumeId} is attached to ${node}`);
+}
+
 /** Rejects a misspelled parameter. Those with a slash belong to the orchestrator. */
 export function checkParameters(parameters: StringMap, known: readonly string[]): StringMap {
   const unknown = Object.keys(parameters).find((key) => !known.includes(key) && !key.includes("/"));
@@ -59,12 +63,17 @@ export function isInRange(size: number, range: CapacityRange | null): boolean {
   return size >= (range?.requiredBytes ?? 0) && size <= (range?.limitBytes || size);
 }
 
-export function chooseSize(range: CapacityRange | null, min: number, max: number): number {
+export function chooseSize(
+  range: CapacityRange | null,
+  min: number,
+  max: number,
+  defaultSize = DEFAULT_SIZE,
+): number {
   const { requiredBytes = 0, limitBytes = 0 } = range ?? {};
   if (requiredBytes < 0 || limitBytes < 0)
     throw new CsiError("INVALID_ARGUMENT", "the capacity must not be negative");
   const limit = Math.min(limitBytes || max, max);
-  const wanted = requiredBytes || Math.min(DEFAULT_SIZE, limit - (limit % SIZE_UNIT));
+  const wanted = requiredBytes || Math.min(defaultSize, limit - (limit % SIZE_UNIT));
   const size = Math.max(Math.ceil(wanted / SIZE_UNIT) * SIZE_UNIT, min);
   if (size <= limit) return size;
   throw new CsiError("OUT_OF_RANGE", `the volume needs ${size} bytes, but the limit is ${limit}`);

@@ -13,6 +13,7 @@ import {
   createQueries,
   isInRange,
   resolveAddress,
+  throwAttached,
   throwNotFound,
 } from "./common.ts";
 
@@ -34,11 +35,7 @@ export function createSharedController(api: AdminClient): ControllerHandlers {
       const fileSystem = await findFileSystem(api, volumeId);
       if (fileSystem === undefined) return;
       const [grant] = fileSystem.grants;
-      if (grant !== undefined)
-        throw new CsiError(
-          "FAILED_PRECONDITION",
-          `volume ${volumeId} is attached to ${grant.host}`,
-        );
+      if (grant !== undefined) throwAttached(volumeId, grant.host);
       await api.remove(`file-systems/${volumeId}`);
     },
     async ControllerPublishVolume({ volumeId, nodeId, volumeCapability }) {
@@ -60,8 +57,10 @@ export function createSharedController(api: AdminClient): ControllerHandlers {
     },
     async ControllerExpandVolume({ volumeId, capacityRange }) {
       const current = (await requireFileSystem(api, volumeId)).maxBytes;
-      const maxBytes = chooseSize(capacityRange, Math.max(current, MIN_SIZE), MAX_SIZE);
-      if (maxBytes > current) await api.request("PATCH", `file-systems/${volumeId}`, { maxBytes });
+      const maxBytes = chooseSize(capacityRange, Math.max(current, MIN_SIZE), MAX_SIZE, 0);
+      // 0 means that an operator has removed the quota.
+      if (current > 0 && maxBytes > current)
+        await api.request("PATCH", `file-systems/${volumeId}`, { maxBytes });
       return { capacityBytes: maxBytes };
     },
   };

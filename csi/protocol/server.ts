@@ -2,6 +2,7 @@
 import { rm } from "node:fs/promises";
 import { promisify } from "node:util";
 import { type handleUnaryCall, Server, ServerCredentials, status } from "@grpc/grpc-js";
+import { toWellFormed } from "../../cluster/base/bytes.ts";
 import { messageOf } from "../../cluster/base/error.ts";
 import { truncate } from "../../cluster/base/format.ts";
 import type { Log } from "../../cluster/base/log.ts";
@@ -31,9 +32,9 @@ export type ResponseOf<S extends Service, M extends keyof S["methods"]> = TypeOf
 
 /** A method without a handler fails with UNIMPLEMENTED. */
 export type Handlers<S extends Service> = {
-  readonly [M in keyof S["methods"]]?: (
-    request: RequestOf<S, M>,
-  ) => Promise<Outgoing<ResponseOf<S, M>>> | Promise<void>;
+  readonly [M in keyof S["methods"]]?:
+    | ((request: RequestOf<S, M>) => Promise<Outgoing<ResponseOf<S, M>>> | Promise<void>)
+    | undefined;
 };
 
 type Request = Readonly<Record<string, unknown>>;
@@ -77,7 +78,8 @@ export class DriverServer {
               code,
               subject: subjectOf(method, request),
             });
-            respond({ code: status[code], details });
+            // grpc-js throws on a lone surrogate, which truncation can leave.
+            respond({ code: status[code], details: toWellFormed(details) });
           },
         );
     }

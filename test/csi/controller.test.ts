@@ -7,6 +7,7 @@ import { expect, onTestFinished, test } from "vitest";
 import { describeVolume } from "../../admin/view/volumes.ts";
 import { createRecord } from "../../block/volume/record.ts";
 import { SILENT_LOG } from "../../cluster/base/log.ts";
+import { Latch } from "../../cluster/base/waiters.ts";
 import { Shutdown } from "../../cluster/runtime/shutdown.ts";
 import { startControllers } from "../../csi/drivers.ts";
 import { CONTROLLER } from "../../csi/protocol/services.ts";
@@ -16,12 +17,13 @@ import { expectRejection } from "../support/expect-rejection.ts";
 import { temporaryDirectory } from "../support/temporary-directory.ts";
 import { connect, EXT4, MIB, RAW, SHARED } from "./client.ts";
 
-type Api = (route: string, body: string) => readonly [status: number, body: object | string];
+type Reply = readonly [status: number, body: object | string];
+type Api = (route: string, body: string) => Reply | Promise<Reply>;
 const nodeId = "iqn.2026-12.internal.kelp.csi:a";
 
 async function serve(api: Api): Promise<URL> {
   const server = createServer(async (request, response) => {
-    const [status, body] = api(`${request.method} ${request.url}`, await text(request));
+    const [status, body] = await api(`${request.method} ${request.url}`, await text(request));
     const type = typeof body === "string" ? "text/html" : "application/json";
     response.writeHead(status, { "content-type": type }).end(JSON.stringify(body));
   });
@@ -88,6 +90,34 @@ test("IDs cannot select another route", async () => {
   await block.DeleteSnapshot({ snapshotId: "pvc-a" });
   await block.ControllerUnpublishVolume({ volumeId: "a", nodeId: `${nodeId}/../..` });
   await shared.ControllerUnpublishVolume({ volumeId: "a", nodeId: "..@10.0.0.1" });
+});
+
+test("survives an error message that is truncated inside a character", async () => {
+  const { block } = await start(() => [500, {}]);
+  for (const prefix of ["", "a"]) {
+    const sourceVolumeId = prefix + "\u{1f600}".repeat(700);
+    await expectRejection(block.CreateSnapshot({ name: "a", sourceVolumeId }), "NOT_FOUND");
+  }
+});
+
+test("detaches a volume while other requests are stuck", async () => {
+  const outage = new Latch();
+  const { block } = await start(async (route) => {
+    if (!route.includes("/initiators/")) await outage.released;
+    return [200, {}];
+  });
+  const stuck = Array.from({ length: 24 }, (_, n) => block.DeleteVolume({ volumeId: `v${n}` }));
+  await block.ControllerUnpublishVolume({ volumeId: "a", nodeId });
+  outage.release();
+  await Promise.all(stuck);
+});
+
+test("keeps an attached volume, and an expansion invents neither a size nor a quota", async () => {
+  const entry = { size: 16 * MIB, maxBytes: 0, initiators: [{ initiator: nodeId }] };
+  const { block, shared } = await start((route) => [route.startsWith("GET") ? 200 : 500, entry]);
+  await expectRejection(block.DeleteVolume({ volumeId: "a" }), "FAILED_PRECONDITION");
+  await block.ControllerExpandVolume({ volumeId: "a", capacityRange: {} });
+  await shared.ControllerExpandVolume({ volumeId: "a", capacityRange: { requiredBytes: MIB } });
 });
 
 const ACCESS = { target: "t", portals: ["127.0.0.1:3260"], wwid: "3", secret: "s" };
