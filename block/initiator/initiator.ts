@@ -147,8 +147,16 @@ export class Initiator {
     const access = { target, portals, lun: 0, wwid: map.wwid, username, secret };
     checkAccess(access);
     await this.#logIn(access, portal);
-    await this.#findDisk(access, portal);
-    await this.#refreshPaths(access);
+    try {
+      await this.#findDisk(access, portal);
+      await this.#refreshPaths(access);
+    } catch (error) {
+      // A session outside the map would count as a path, and so would never be retried.
+      const current = await this.#devices.listSessions(target);
+      const added = current.find((session) => session.portal === portal);
+      if (added && !(await this.#devices.findMap([added]))) await this.#logOut(added);
+      throw error;
+    }
   }
 
   /** Updates the device's size after the volume has grown, and returns it in bytes. */
@@ -170,10 +178,10 @@ export class Initiator {
     if (map === undefined) return size;
     // The kernel refuses a map that is larger than any of its paths, even a failed one.
     const hasLivePath = disksOf(live).some((disk) => map.disks.includes(disk));
-    for (const session of hasLivePath ? sessions : []) {
+    for (const session of sessions) {
       const { disk, isLoggedIn } = session;
-      if (!isLoggedIn && disk !== undefined && (await this.#devices.readSize(disk)) < size)
-        await this.#logOut(session);
+      if (!hasLivePath || isLoggedIn || disk === undefined) continue;
+      if ((await this.#devices.readSize(disk)) < size) await this.#logOut(session);
     }
     return await poll(`multipathd did not resize ${map.name}`, async () => {
       if ((await this.#devices.readSize(map.device)) === size) return size;

@@ -5,7 +5,7 @@
 import { type Clock, sleep } from "../../cluster/base/clock.ts";
 import { SerialQueue } from "../../cluster/base/waiters.ts";
 import type { Catalog } from "../volume/catalog.ts";
-import { targetNameOf } from "../volume/initiators.ts";
+import { parseTargetName, targetNameOf } from "../volume/initiators.ts";
 import type { Connection } from "./connection.ts";
 import {
   createHeader,
@@ -57,8 +57,7 @@ export class Discovery {
       if (header.u32(FIELD.transferTag) === NO_TAG) {
         const wanted = decodeKeys(request)?.get("SendTargets");
         if (wanted === undefined) throw new Error("a text request lacks SendTargets");
-        const granted = await this.#listTargets(initiator);
-        targets = granted.filter((name) => wanted === "All" || name === wanted.toLowerCase());
+        targets = [...(await this.#listTargets(initiator, wanted))];
         text = Buffer.alloc(0);
       }
       const portals = this.#listPortals();
@@ -76,7 +75,12 @@ export class Discovery {
     }
   }
 
-  async #listTargets(initiator: string): Promise<readonly string[]> {
+  async #listTargets(initiator: string, wanted: string): Promise<readonly string[]> {
+    if (wanted !== "All") {
+      const ref = parseTargetName(wanted);
+      const volume = ref && (await this.#catalog.find(ref));
+      return volume?.initiators?.has(initiator) && !volume.isRemoving ? [targetNameOf(volume)] : [];
+    }
     const listings: Listings = this.#next?.listings ?? new Map();
     const targets = listings.get(initiator) ?? [];
     listings.set(initiator, targets);

@@ -23,23 +23,25 @@ export async function addMissingPaths(
   /** A server lists the same portals for all its targets, so it is asked only once. */
   const responses = new Map<string, string[]>();
   const discover = async (portal: string, target: string): Promise<string[]> => {
-    const portals =
-      responses.get(portal) ??
-      (await discoverPortals(portal, nodeId, target).catch((error: unknown) => {
-        log.warn(`cannot discover the portals of ${portal}: ${messageOf(error)}`);
-        return [];
-      }));
-    responses.set(portal, portals);
-    return portals;
+    try {
+      const listed = responses.get(portal) ?? (await discoverPortals(portal, nodeId, target));
+      // Sessions have resolved addresses, so a host name would always appear to be missing.
+      const portals = listed.filter((each) => isIP(parseAddress(each).host));
+      // An empty list only means that the access to this target was revoked.
+      if (listed.length > 0) responses.set(portal, portals);
+      return portals;
+    } catch (error) {
+      log.warn(`cannot discover the portals of ${portal}: ${messageOf(error)}`);
+      responses.set(portal, []);
+      return [];
+    }
   };
   for (const [target, sessions] of await initiator.listMultipathTargets(nodeId)) {
     const volumeId = parseTargetName(target)?.name;
     const live = sessions.find(({ isLoggedIn }) => isLoggedIn);
     if (volumeId === undefined || live === undefined) continue;
     for (const portal of await discover(live.portal, target)) {
-      // Sessions have resolved addresses, so a host name would always appear to be missing.
-      if (!isIP(parseAddress(portal).host) || sessions.some((each) => each.portal === portal))
-        continue;
+      if (sessions.some((each) => each.portal === portal)) continue;
       // A login to an unreachable server would block the volume's other calls until it times out.
       if ((await discover(portal, target)).length === 0) continue;
       await server
