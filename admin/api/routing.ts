@@ -88,7 +88,7 @@ export function limitOperations() {
   const userIds: string[] = [];
   return <T>(run: () => Promise<T>, userId: string): Promise<T> => {
     const ownCount = userIds.filter((each) => each === userId).length;
-    // A user gets half of what the others leave, so one provisioner cannot block another.
+    // One user can take half of the slots that other users do not hold.
     if (ownCount >= MAX_OPERATIONS - userIds.length) {
       const message = `${userIds.length} similar requests are in progress. Try again later.`;
       throw new OperationError("OVERLOADED", message);

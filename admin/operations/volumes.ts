@@ -66,7 +66,8 @@ export async function openVolumes(context: OperationContext) {
 
 /**
  * Throws if a clone in another pool reads from this one. Its parent can be hidden, so that the pool
- * appears to be unused (invariant B14). The catalog's own pool is exempt: all volumes go with it.
+ * appears to be unused (invariant B14). The catalog's own pool is exempt, because deleting it also
+ * deletes every volume.
  */
 export async function guardClones(context: OperationContext, poolName: string): Promise<void> {
   const { poolSettings } = await context.map();

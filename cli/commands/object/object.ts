@@ -121,7 +121,7 @@ export function registerObject(program: Command): void {
   registerQueries(object);
   addObjectCommand(object, "rm", "remove an object").action((pool, name, flags) =>
     withObjects(flags, pool, async (objects, map) => {
-      // This loss would be unrecorded, so a rebuilt object map would show a hole (invariant B9).
+      // A rebuilt object map would treat a removed data object as never written (invariant B9).
       const { application } = map.poolSettings.get(objects.pool) ?? {};
       if (application === BLOCK_APPLICATION && parseObjectName(name)?.data)
         throw refusalError(

@@ -6,6 +6,7 @@ import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { promisify } from "node:util";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
+import { EXIT_CODE } from "../../../../cli/args/errors.ts";
 import { withVolumes } from "../../../../cli/commands/volume/session.ts";
 import { type Daemon, spawnKelp } from "../../../support/cluster/daemon.ts";
 import { KELP_SCRIPT } from "../../../support/kelp-script.ts";
@@ -182,7 +183,7 @@ test("a pool stays while a clone in another pool reads its hidden parent", async
   const [object] = /data\.\S+/.exec((await kelp("object ls old")).out) ?? [];
   const removePool = `pool rm old ${CONFIRM} --force`;
   for (const line of [`object rm old ${object}`, removePool])
-    expect(await json(line)).toMatchObject({ error: { code: "REJECTED" } });
+    expect(await kelp(line)).toMatchObject({ exitCode: EXIT_CODE.rejected });
   await json("volume flatten moved");
   expect(await kelp(removePool)).toMatchObject({ exitCode: 0 });
   await json(`volume export moved ${directory}/moved.raw`);
