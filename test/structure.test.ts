@@ -88,7 +88,9 @@ const OTHER_ENTRY_POINTS = [
   "test/sim/main.ts",
   "test/support/osd-stub-process.ts",
   "test/support/setup.ts",
+  "test/upgrade/expose-constants.ts",
   "test/upgrade/record-release.ts",
+  "test/upgrade/samples.ts",
   "vitest.config.ts",
 ];
 

@@ -9,6 +9,7 @@ import { importImage } from "../../block/transfer/import-image.ts";
 import type { Input, TransferOptions } from "../../block/transfer/transfer.ts";
 import { checkClone } from "../../block/volume/clone.ts";
 import { BLOCK_SERVICE } from "../../block/volume/environment.ts";
+import { parseObjectName } from "../../block/volume/object-map.ts";
 import {
   checkComplete,
   checkName,
@@ -20,6 +21,7 @@ import {
   type VolumeRecord,
 } from "../../block/volume/record.ts";
 import { formatBytes, formatQuantity } from "../../cluster/base/format.ts";
+import type { PoolId } from "../../cluster/base/ids.ts";
 import {
   errorWithHint,
   isOperationError,
@@ -27,6 +29,7 @@ import {
   refusalError,
   usageError,
 } from "../../cluster/base/operation-error.ts";
+import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { count, json, optionalFlag, text } from "../view/json-schema.ts";
 import { type OperationContext, openService, perSession } from "./context.ts";
 import { defineOperation, runOperation } from "./operation.ts";
@@ -83,6 +86,16 @@ export async function guardClones(context: OperationContext, poolName: string): 
         `Run kelp volume flatten ${volume.name}, or remove the volume.`,
       );
   }
+}
+
+/** Throws for a data object, which a rebuilt object map would treat as never written (invariant B9). */
+export function guardVolumeData(map: OsdMap, pool: PoolId, object: string): void {
+  const isVolumePool = map.poolSettings.get(pool)?.application === BLOCK_SERVICE.application;
+  if (isVolumePool && parseObjectName(object)?.data)
+    throw refusalError(
+      `object ${object} holds the data of a volume`,
+      "If it is damaged, discard the byte range that kelp check lists.",
+    );
 }
 
 export const createVolume = defineOperation({

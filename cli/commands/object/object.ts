@@ -1,7 +1,7 @@
 /** `kelp object`: reads and writes raw objects in a pool, like Ceph's `rados` tool. */
 
 import type { Command } from "@commander-js/extra-typings";
-import { parseObjectName } from "../../../block/volume/object-map.ts";
+import { guardVolumeData } from "../../../admin/operations/volumes.ts";
 import type { ClusterClient } from "../../../client/cluster-client.ts";
 import type { ListCursor, ListedObject, ListedPage } from "../../../client/list-page.ts";
 import type { OperationResult } from "../../../client/pg-queue.ts";
@@ -10,9 +10,9 @@ import { readObject, writeObject } from "../../../client/whole-object.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { formatBytes, formatCount, formatQuantity } from "../../../cluster/base/format.ts";
 import { type OsdId, osdId, type PoolId } from "../../../cluster/base/ids.ts";
-import { OperationError, refusalError } from "../../../cluster/base/operation-error.ts";
+import { OperationError } from "../../../cluster/base/operation-error.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
-import { BLOCK_APPLICATION, erasureProfileOf } from "../../../cluster/map/pool-info.ts";
+import { erasureProfileOf } from "../../../cluster/map/pool-info.ts";
 import { formatVersion } from "../../../cluster/message/object-version.ts";
 import {
   MAX_OPERATION_BYTES,
@@ -121,13 +121,7 @@ export function registerObject(program: Command): void {
   registerQueries(object);
   addObjectCommand(object, "rm", "remove an object").action((pool, name, flags) =>
     withObjects(flags, pool, async (objects, map) => {
-      // A rebuilt object map would treat a removed data object as never written (invariant B9).
-      const { application } = map.poolSettings.get(objects.pool) ?? {};
-      if (application === BLOCK_APPLICATION && parseObjectName(name)?.data)
-        throw refusalError(
-          `object ${name} holds the data of a volume`,
-          "If it is damaged, discard the byte range that kelp check lists.",
-        );
+      guardVolumeData(map, objects.pool, name);
       await objects.execute(name, [{ type: "remove" }]);
       await print(flags, { pool, object: name, removed: true }, () => []);
     }),
