@@ -1,5 +1,6 @@
 /** The znodes of off-site backups: the plan with its key, and the results of the runs. */
 import { randomBytes } from "node:crypto";
+import { SNAPSHOT_PREFIX, type VolumeRecord } from "../../block/volume/record.ts";
 import { NONCE_SIZE, openRecord, sealRecord } from "../../cluster/auth/gcm.ts";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { utf8 } from "../../cluster/base/bytes.ts";
@@ -50,6 +51,14 @@ export const backupPlan = extendedRecord(
   { verifyMs: optional(u53) },
 );
 export type Plan = TypeOf<typeof backupPlan>;
+
+/** Backups omit snapshots. That includes the CSI driver's, each of which would be uploaded in full. */
+export function isExcluded(volume: VolumeRecord, excluded: readonly string[] = []): boolean {
+  const { name, owner, parent, pages } = volume;
+  const isUnchangedClone = parent !== undefined && pages?.length === 0;
+  const isSnapshot = owner !== undefined && isUnchangedClone && name.startsWith(SNAPSHOT_PREFIX);
+  return isSnapshot || excluded.includes(name);
+}
 
 export const backupProgress = versioned(
   1,

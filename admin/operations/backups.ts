@@ -12,6 +12,7 @@ import { deleteIfExists } from "../../cluster/zookeeper/recipe/protected-node.ts
 import { coversBucket, parseRemotePath } from "../../gateway/remotes/remote.ts";
 import {
   DEFAULT_VERIFY_MS,
+  isExcluded,
   listProblems,
   MAX_EXCLUDED,
   openBackupKey,
@@ -164,11 +165,15 @@ export const getBackupStatus = defineOperation({
       error: results.get(id)?.error,
     });
     const volumes = [];
-    for await (const { id, name, size, isRemoving } of (
-      await openVolumes(context)
-    ).volumes.catalog.listVisible()) {
-      const isExcluded = plan?.excluded.includes(name) ?? false;
-      if (!isRemoving) volumes.push({ name, size, isExcluded, ...outcomeOf(id) });
+    for await (const volume of (await openVolumes(context)).volumes.catalog.listVisible()) {
+      const { id, name, size, isRemoving } = volume;
+      if (!isRemoving)
+        volumes.push({
+          name,
+          size,
+          isExcluded: isExcluded(volume, plan?.excluded),
+          ...outcomeOf(id),
+        });
     }
     return {
       schedule: plan?.isEnabled ? toScheduleView(plan) : undefined,

@@ -38,6 +38,8 @@ export const MAX_STORED_SNAPSHOTS = 1_024;
 export const MAX_BRANCHES = 1_024;
 export const MAX_ATTACHMENTS = 128;
 export const MAX_GRANTS = 128;
+/** The CSI driver stores a snapshot as a clone whose name has this prefix. */
+export const SNAPSHOT_PREFIX = "snapshot-";
 /** Maximum length of a chain of clones, including the original. */
 export const MAX_LINEAGE = 16;
 

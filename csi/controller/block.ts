@@ -6,13 +6,12 @@
  */
 import type { VolumeDetail, VolumeEntry, VolumePage } from "../../admin/view/volume-schemas.ts";
 import type { IscsiAccess } from "../../block/volume/initiators.ts";
-import { MAX_VOLUME_SIZE } from "../../block/volume/record.ts";
+import { MAX_VOLUME_SIZE, SNAPSHOT_PREFIX } from "../../block/volume/record.ts";
 import { checkCapabilities, isReaderOnly } from "../protocol/capabilities.ts";
 import {
   isBlockNodeId,
   isSnapshotId,
   isVolumeId,
-  SNAPSHOT_PREFIX,
   snapshotIdOf,
   volumeIdOf,
 } from "../protocol/names.ts";

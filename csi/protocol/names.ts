@@ -1,8 +1,8 @@
 /** Maps the orchestrator's names to Kelp's. The ID of a volume or snapshot is its name in Kelp. */
 import { hash } from "node:crypto";
 import { isIPv4 } from "node:net";
+import { SNAPSHOT_PREFIX } from "../../block/volume/record.ts";
 
-export const SNAPSHOT_PREFIX = "snapshot-";
 const INITIATOR_PREFIX = "iqn.2026-12.internal.kelp.csi:";
 
 /** With this many addresses and the longest name, a node ID stays within CSI's 256 bytes. */

@@ -18,6 +18,7 @@ import {
   ageOf,
   backupResult,
   DEFAULT_VERIFY_MS,
+  isExcluded,
   openBackupKey,
   type Plan,
   type Result,
@@ -325,8 +326,8 @@ class BackupRun {
     throw new OperationError("BUSY", "the backup lost its lock; run it again");
   }
 
-  #covers({ name, isRemoving }: VolumeRecord): boolean {
-    return !isRemoving && !this.#plan.excluded.includes(name);
+  #covers(volume: VolumeRecord): boolean {
+    return !volume.isRemoving && !isExcluded(volume, this.#plan.excluded);
   }
 
   #isDue(newestMs: number | undefined): boolean {
