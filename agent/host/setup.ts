@@ -94,6 +94,9 @@ import {
 } from "./join-protocol.ts";
 import { createSupervisor } from "./service.ts";
 
+/** On a slow host, a new monitor responds late, because it is still starting its controller. */
+const MONITOR_WAIT_MS = 60_000;
+
 const FIRST_HOST_ID = 1;
 const MARKERS = ["bootstrap.pending", "join.pending"] as const;
 
@@ -121,7 +124,7 @@ export interface FirstHostOptions extends SetupOptions {
   /** "off", or the path of the external coordinator's CA certificate. */
   readonly coordinatorTls?: string | undefined;
   withSession<T>(
-    location: { coordinator: string; keyring: Keyring },
+    location: { coordinator: string; keyring: Keyring; waitMs?: number },
     body: (client: ZooKeeperClient) => Promise<T>,
   ): Promise<T>;
 }
@@ -251,7 +254,7 @@ async function admitFirstHost(
   };
   try {
     if (externalTls === undefined) await start();
-    return await withSession({ coordinator, keyring }, async (client) => {
+    return await withSession({ coordinator, keyring, waitMs: MONITOR_WAIT_MS }, async (client) => {
       const settings = externalTls ? [] : SNAPSHOTS;
       const erasure = profile && formatProfile(profile);
       await bootstrapCluster(client, { id: layout.cluster, keyring, erasure, settings });

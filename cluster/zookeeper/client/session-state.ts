@@ -194,7 +194,7 @@ export function createSessionState(
     servers: randomShuffle(prng, [...servers]),
     nextServer: 0,
     failureCount: 0,
-    lastFailure: "no connection attempted yet",
+    lastFailure: "no response yet",
     prng,
     attempt: 0,
     link: { type: "waiting", retryAtMs: Number.NEGATIVE_INFINITY },
