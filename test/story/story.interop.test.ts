@@ -35,6 +35,8 @@ async function startWithOneServer(name: string, disks: [number, number, number])
     "kelp bootstrap --address 10.0.0.1 --disk /mnt/disk*",
     "cp /var/lib/kelp/key /root/kelp.key",
   );
+  // The owner moves this copy elsewhere. Here, it must survive the power cuts.
+  await site.servers[0].run("sync /root/kelp.key");
   await site.startClients();
   return site;
 }
