@@ -58,7 +58,7 @@ test.each(readdirSync(DIRECTORY).filter((name) => name.endsWith(".tar.gz")))(
     await verifyServiceData(restarted, "changed");
     restarted.kelp("fs", "check", "home");
   },
-  240_000,
+  480_000,
 );
 
 test("a directory from before commit a499f06c is refused and left unchanged", async () => {

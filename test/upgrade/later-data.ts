@@ -48,7 +48,7 @@ export async function verifyLaterData(cluster: SampleCluster): Promise<void> {
   assert.deepEqual((await client.read(0)).data, blockOf(VOLUME_SEED).subarray(0, 512));
   await client.logout();
 
-  kelp("remote", "set", "self", "--url", cluster.info.s3.endpoint);
+  kelp("remote", "set", "self", "--url", cluster.info.s3.endpoint, "--secret-key", USER.secretKey);
   kelp("backup", "restore", "--state", "--dry-run");
   kelp("backup", "restore", "--volume", "orphan", "--as", "restored");
   const nbd = await openVolume(cluster, "restored");
