@@ -140,10 +140,8 @@ export function addRoute<F extends Fields, Output>(
       const fields = method === "GET" ? request.query : request.body;
       const input = { ...Object(fields), ...Object(request.params) };
       const context = contextOf(request, isCancellable ? abortOnClose(reply) : undefined);
-      const result = await respond(
-        () => runOperation(context, operation, input),
-        access.callerOf(request).user.id,
-      );
+      const { userId = "" } = context.caller;
+      const result = await respond(() => runOperation(context, operation, input), userId);
       return reply.status(status).send(status === 204 ? null : result);
     },
   });
