@@ -2,15 +2,18 @@
 
 import { randomBytes } from "node:crypto";
 import { once } from "node:events";
+import { readFileSync } from "node:fs";
 import { request as httpRequest, type IncomingMessage } from "node:http";
 import { text } from "node:stream/consumers";
 import { withCluster } from "../../cli/connect/coordinator.ts";
+import { fetchBounded } from "../../cluster/net/bounded-fetch.ts";
 import { hashSecretKey } from "../../gateway/users/user.ts";
 import { UserSeal } from "../../gateway/users/user-seal.ts";
 import { UserStore } from "../../gateway/users/user-store.ts";
 import { sendHttp } from "../gateway/http/http-fixture.ts";
 import { S3Caller, type Send } from "../gateway/s3/handlers/s3-caller.ts";
 import type { LocalCluster } from "../support/cluster/local-cluster.ts";
+import { waitFor } from "../support/cluster/wait.ts";
 
 /** The access key of a test user is its name. */
 export function keyPairOf(name: string) {
@@ -35,6 +38,14 @@ export async function createUser(cluster: LocalCluster, name: string, ...options
     const users = new UserStore({ client, seal: new UserSeal(keyring), randomBytes });
     return users.update(name, (user) => ({ ...user, apiKeys }));
   });
+  // The server's user cache follows the monitors asynchronously.
+  const { admin, caFile } = cluster.info;
+  const request = {
+    headers: basicHeader(apiKeyOf(name)),
+    ca: caFile && readFileSync(caFile, "utf8"),
+  };
+  const url = new URL("/v1/session", admin);
+  await waitFor("the API key works", async () => (await fetchBounded(url, request, 30_000)).ok);
 }
 
 export function apiClient(url: string, name: string, key = apiKeyOf(name)): S3Caller {
