@@ -44,4 +44,20 @@ export const CSI_MUTANTS: readonly Mutant[] = [
     replace: "",
     killedBy: { test: "test/fs/server/server.test.ts", title: "a revocation returns" },
   },
+  {
+    name: "csi/deletes-attached-volume",
+    invariant: "A volume stays while a node may have it mounted.",
+    file: "csi/controller/block.ts",
+    find: "if (grant !== undefined) throwAttached(volumeId, grant.initiator);",
+    replace: "",
+    killedBy: { test: CONTROLLER_TEST, title: "keeps an attached volume" },
+  },
+  {
+    name: "csi/backup-omits-written-clone",
+    invariant: "Backups omit a snapshot only while it has no data of its own.",
+    file: "admin/off-site/plan.ts",
+    find: " && pages?.length === 0",
+    replace: "",
+    killedBy: { test: "test/admin/off-site/plan.test.ts", title: "only resembles one" },
+  },
 ];

@@ -237,4 +237,20 @@ export const VOLUME_MUTANTS: readonly Mutant[] = [
     replace: "renewals >= (probes.get(id) ?? 0)",
     killedBy: inMemory("spares a volume in use"),
   },
+  {
+    name: "volumes/parent-pool-removed",
+    invariant: "B14: A pool stays while a clone in another pool reads from it.",
+    file: "cli/commands/pool/pool.ts",
+    find: "if (flags.force) await guardClones(context, name);",
+    replace: "",
+    killedBy: { test: "test/cli/commands/volume/volume.cluster.test.ts", title: "a pool stays" },
+  },
+  {
+    name: "volumes/data-object-removed",
+    invariant: "B9: No command makes written data read as zeros by removing its object.",
+    file: "cli/commands/object/object.ts",
+    find: "guardVolumeData(map, objects.pool, name);",
+    replace: "",
+    killedBy: { test: "test/cli/commands/volume/volume.cluster.test.ts", title: "a pool stays" },
+  },
 ];
