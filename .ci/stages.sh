@@ -173,7 +173,7 @@ stage_mutants() {
 }
 
 stage_fuzz() {
-  npm run fuzz -- --out .ci/out $(sampled "--requests 11000 --seed 1" "--minutes 10")
+  npm run fuzz -- --out .ci/out $(sampled "--requests 12000 --seed 1" "--minutes 10")
 }
 
 stage_damage() {

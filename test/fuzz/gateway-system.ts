@@ -13,6 +13,7 @@ import { Keyring } from "../../cluster/auth/keyring.ts";
 import { signToken, startFakeIssuer } from "../gateway/oidc/fake-issuer.ts";
 import { KELP_SCRIPT } from "../support/kelp-script.ts";
 import { adminTarget } from "./admin-target.ts";
+import { startCsiTarget } from "./csi-target.ts";
 import { HOST } from "./http-request.ts";
 import { keystoneTarget } from "./keystone-target.ts";
 import type { System } from "./runner.ts";
@@ -64,15 +65,19 @@ export async function startGatewaySystem(onFailure: (reason: string) => void): P
   const { gateway, apiKeys } = await start().finally(() => rm(directory, { recursive: true }));
   const [s3 = "", admin = ""] = gateway.firstLine.match(/127\.0\.0\.1:\d+/g) ?? [];
   const credentials = { accessKey: user.accessKey, secretKey: user.secretKey.reveal() };
+  const { accessKey, secretKey } = apiKeys.provisioner;
+  const csi = await startCsiTarget(new URL(`http://${admin}`), `${accessKey}:${secretKey}`);
   return {
     targets: [
       await adminTarget(admin, credentials, apiKeys, `http://${s3}`),
       swiftTarget(s3, credentials),
       keystoneTarget,
       stsTarget(s3, credentials, await signToken(issuer.url)),
+      ...csi.targets,
       s3Target(s3, credentials),
     ],
     async stop() {
+      await csi.stop();
       await gateway.stop();
       receiver.close();
       issuer.close();
