@@ -1,6 +1,7 @@
 /** The znodes of off-site backups: the plan with its key, and the results of the runs. */
 import { randomBytes } from "node:crypto";
-import { SNAPSHOT_PREFIX, type VolumeRecord } from "../../block/volume/record.ts";
+import type { Catalog } from "../../block/volume/catalog.ts";
+import { isRemoved, SNAPSHOT_PREFIX, type VolumeRecord } from "../../block/volume/record.ts";
 import { NONCE_SIZE, openRecord, sealRecord } from "../../cluster/auth/gcm.ts";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { utf8 } from "../../cluster/base/bytes.ts";
@@ -52,12 +53,16 @@ export const backupPlan = extendedRecord(
 );
 export type Plan = TypeOf<typeof backupPlan>;
 
-/** Backups omit snapshots. That includes the CSI driver's, each of which would be uploaded in full. */
-export function isExcluded(volume: VolumeRecord, excluded: readonly string[] = []): boolean {
-  const { name, owner, parent, pages } = volume;
-  const isUnchangedClone = parent !== undefined && pages?.length === 0;
-  const isSnapshot = owner !== undefined && isUnchangedClone && name.startsWith(SNAPSHOT_PREFIX);
-  return isSnapshot || excluded.includes(name);
+/**
+ * Backups omit snapshots. That includes the CSI driver's, each of which would be uploaded in full.
+ * One that outlives its source is backed up, because it may hold the only copy of the data.
+ */
+export async function needsBackup(catalog: Catalog, volume: VolumeRecord): Promise<boolean> {
+  const { name, owner, parent, pages, isRemoving } = volume;
+  if (isRemoving) return false;
+  const isSnapshot = owner !== undefined && name.startsWith(SNAPSHOT_PREFIX) && pages?.length === 0;
+  const source = isSnapshot && parent && (await catalog.find(parent));
+  return !source || isRemoved(source);
 }
 
 export const backupProgress = versioned(

@@ -12,9 +12,9 @@ import { deleteIfExists } from "../../cluster/zookeeper/recipe/protected-node.ts
 import { coversBucket, parseRemotePath } from "../../gateway/remotes/remote.ts";
 import {
   DEFAULT_VERIFY_MS,
-  isExcluded,
   listProblems,
   MAX_EXCLUDED,
+  needsBackup,
   openBackupKey,
   type Plan,
   readPlan,
@@ -165,15 +165,12 @@ export const getBackupStatus = defineOperation({
       error: results.get(id)?.error,
     });
     const volumes = [];
-    for await (const volume of (await openVolumes(context)).volumes.catalog.listVisible()) {
-      const { id, name, size, isRemoving } = volume;
-      if (!isRemoving)
-        volumes.push({
-          name,
-          size,
-          isExcluded: isExcluded(volume, plan?.excluded),
-          ...outcomeOf(id),
-        });
+    const { catalog } = (await openVolumes(context)).volumes;
+    for await (const volume of catalog.listVisible()) {
+      if (!(await needsBackup(catalog, volume))) continue;
+      const { id, name, size } = volume;
+      const isExcluded = plan?.excluded.includes(name) ?? false;
+      volumes.push({ name, size, isExcluded, ...outcomeOf(id) });
     }
     return {
       schedule: plan?.isEnabled ? toScheduleView(plan) : undefined,

@@ -1,5 +1,6 @@
 /** One run of the off-site backups, by the scheduler or by `kelp backup run`. */
 import { randomUUID } from "node:crypto";
+import type { Catalog } from "../../../block/volume/catalog.ts";
 import type { VolumeRecord } from "../../../block/volume/record.ts";
 import { EMPTY_BYTES } from "../../../cluster/base/bytes.ts";
 import { sleep } from "../../../cluster/base/clock.ts";
@@ -18,7 +19,7 @@ import {
   ageOf,
   backupResult,
   DEFAULT_VERIFY_MS,
-  isExcluded,
+  needsBackup,
   openBackupKey,
   type Plan,
   type Result,
@@ -168,7 +169,7 @@ class BackupRun {
       await this.#attempt(`snapshots of ${name}`, () =>
         removeBackupSnapshots(volumes, volume, signal),
       );
-      if (!this.#covers(volume) || isFirstImport(volume)) continue;
+      if (!(await this.#covers(volumes.catalog, volume)) || isFirstImport(volume)) continue;
       const pool = (await this.#context.map()).poolSettings.get(volume.pool)?.name;
       await this.#backUp(repository, volume, (writer, id) =>
         withVolumeSource(volumes, { name, id, signal }, (source) =>
@@ -183,7 +184,7 @@ class BackupRun {
     const timeOf = (id: string) => this.#results.get(id)?.newestMs ?? 0;
     const inventory = new Map([[STATE, timeOf(STATE)]]);
     for await (const volume of volumes.catalog.listVisible())
-      if (this.#covers(volume) && !isFirstImport(volume))
+      if ((await this.#covers(volumes.catalog, volume)) && !isFirstImport(volume))
         inventory.set(volume.name, timeOf(volume.id));
     await this.#checkLock();
     await repository.write(repository.inventoryPath, encode(backupInventory, inventory));
@@ -222,8 +223,9 @@ class BackupRun {
    */
   async #retireAbsent(repository: Repository): Promise<number> {
     const names = new Map([[STATE, STATE]]);
-    for await (const volume of (await openVolumes(this.#context)).volumes.catalog.listVisible())
-      if (this.#covers(volume)) names.set(volume.id, volume.name);
+    const { catalog } = (await openVolumes(this.#context)).volumes;
+    for await (const volume of catalog.listVisible())
+      if (await this.#covers(catalog, volume)) names.set(volume.id, volume.name);
     const map = await this.#context.map();
     for (const series of await listRetiredSeries(repository, [...names.values()], map)) {
       const { newest, damaged } = await series.readNewest();
@@ -326,8 +328,8 @@ class BackupRun {
     throw new OperationError("BUSY", "the backup lost its lock; run it again");
   }
 
-  #covers(volume: VolumeRecord): boolean {
-    return !volume.isRemoving && !isExcluded(volume, this.#plan.excluded);
+  async #covers(catalog: Catalog, volume: VolumeRecord): Promise<boolean> {
+    return !this.#plan.excluded.includes(volume.name) && (await needsBackup(catalog, volume));
   }
 
   #isDue(newestMs: number | undefined): boolean {

@@ -1,13 +1,18 @@
 import { expect, test } from "vitest";
-import { isExcluded } from "../../../admin/off-site/plan.ts";
+import { needsBackup } from "../../../admin/off-site/plan.ts";
 import { MemoryCluster } from "../../block/volume/memory-cluster.ts";
 
+const size = 1 << 20;
+
+async function createSnapshot() {
+  const volumes = new MemoryCluster().connect("admin").restrictTo("csi");
+  await volumes.create("claim", { size });
+  return { volumes, snapshot: await volumes.clone("claim", undefined, "snapshot-a") };
+}
+
 test("omits a provisioner's snapshot, but no volume that only resembles one", async () => {
-  const volumes = new MemoryCluster().connect("admin");
-  const volume = await volumes.create("snapshot-a", { size: 1 << 20 });
-  const parent = { name: "claim", id: "1", snapshot: "s", layer: 1 };
-  const snapshot = { ...volume, parent, owner: "csi" };
-  expect(isExcluded(snapshot)).toBe(true);
+  const { volumes, snapshot } = await createSnapshot();
+  expect(await needsBackup(volumes.catalog, snapshot)).toBe(false);
   for (const change of [
     { name: "pvc-a" },
     { owner: undefined },
@@ -15,5 +20,12 @@ test("omits a provisioner's snapshot, but no volume that only resembles one", as
     { pages: Uint8Array.of(1) },
     { pages: undefined },
   ])
-    expect(isExcluded({ ...snapshot, ...change })).toBe(false);
+    expect(await needsBackup(volumes.catalog, { ...snapshot, ...change })).toBe(true);
+});
+
+test("includes a snapshot that outlives its source, even if the name is reused", async () => {
+  const { volumes, snapshot } = await createSnapshot();
+  await volumes.remove("claim");
+  await volumes.create("claim", { size });
+  expect(await needsBackup(volumes.catalog, snapshot)).toBe(true);
 });

@@ -60,4 +60,12 @@ export const CSI_MUTANTS: readonly Mutant[] = [
     replace: "",
     killedBy: { test: "test/admin/off-site/plan.test.ts", title: "only resembles one" },
   },
+  {
+    name: "csi/backup-omits-last-copy",
+    invariant: "A snapshot that outlives its source is backed up.",
+    file: "admin/off-site/plan.ts",
+    find: " || isRemoved(source)",
+    replace: "",
+    killedBy: { test: "test/admin/off-site/plan.test.ts", title: "outlives its source" },
+  },
 ];
