@@ -148,7 +148,15 @@ describe("revocation", () => {
       "a reduced grant",
       ({ volumes }) => volumes.grantInitiator("disk", HOST, { access: "read", newSecret: "" }),
     ],
-    ["a new secret", ({ grant }) => grant(HOST)],
+    [
+      "a new secret",
+      // A slow server sees a revocation and the next grant as one change.
+      ({ volumes }) =>
+        volumes.changeLocked({ name: "disk" }, (volume) => ({
+          ...volume,
+          initiators: new Map(volume.initiators).set(HOST, { access: "write", secret: "another" }),
+        })),
+    ],
   ];
 
   test.each(changes)("%s ends only that initiator's session", async (_, change) => {

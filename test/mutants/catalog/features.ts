@@ -36,7 +36,7 @@ export const FEATURE_MUTANTS: readonly Mutant[] = [
     replace: "predatesBaseline(map)) return false;",
     killedBy: {
       test: "test/upgrade/data-directories.cluster.test.ts",
-      title: "before the baseline",
+      title: "is refused and left unchanged",
     },
   },
 ];
