@@ -53,6 +53,9 @@ const entry = json.object({
       description: "The host:port that follows a failover, if there is a floating address.",
     }),
   ),
+  floatingAddress: json.optional(
+    json.string({ description: "Like `mountAddress`, but always with an IP address." }),
+  ),
   servers: json.array(server, { description: "The servers of its group, the active one first." }),
 });
 export const fileSystemEntry = share("FileSystem", entry);

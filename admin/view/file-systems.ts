@@ -1,6 +1,7 @@
 /** File systems and NFS servers as the CLI and the admin API show them. */
 
-import type { Endpoint } from "../../cluster/coordination/endpoint.ts";
+import { isIPv6 } from "node:net";
+import { type Endpoint, floatingIpOf } from "../../cluster/coordination/endpoint.ts";
 import type { RegisteredDaemon } from "../../cluster/coordination/registration.ts";
 import { DEFAULT_SETTINGS, type FileSystemRecord, REPAIR_SERVER } from "../../fs/catalog/record.ts";
 import type { TenureRecord } from "../../fs/catalog/server-group.ts";
@@ -42,11 +43,6 @@ export async function describeFileSystem(
   const usage = counters && { bytes: counters.usedBytes, files: counters.inodeCount };
   const { requiresPrivilegedPort = false, trustsLoopback = false } = settings;
   const options = { ...settings, requiresPrivilegedPort, trustsLoopback };
-  // Only the servers that agents run follow the floating address.
-  const isFloating = endpoint?.address !== undefined && settings.group === DEFAULT_SETTINGS.group;
-  const mountAddress = isFloating
-    ? servers[0]?.address.replace(/^.*:/, `${endpoint.name}:`)
-    : undefined;
   return {
     name,
     id,
@@ -57,7 +53,18 @@ export async function describeFileSystem(
     grants: Array.from(record.grants ?? [], ([host, addresses]) => ({ host, addresses })),
     state,
     usage,
-    mountAddress,
+    // Only the servers that agents run follow the floating address.
+    ...(settings.group === DEFAULT_SETTINGS.group && describeFloatingAddress(endpoint, servers[0])),
     servers,
   };
+}
+
+function describeFloatingAddress(endpoint?: Endpoint, server?: NfsServerEntry) {
+  const ip = floatingIpOf(endpoint);
+  if (endpoint === undefined || ip === undefined || server === undefined) return undefined;
+  const addressAt = (host: string) =>
+    server.address.replace(/^.*:/, isIPv6(host) ? `[${host}]:` : `${host}:`);
+  // With a reverse proxy, the name points at the proxy, which forwards only HTTP.
+  const mountAddress = addressAt(endpoint.proxies.length > 0 ? ip : endpoint.name);
+  return { mountAddress, floatingAddress: addressAt(ip) };
 }

@@ -104,8 +104,8 @@ async function createFileSystem(
 }
 
 /** A mount cannot move to another address. Under Helm, a group's servers advertise one Service. */
-function chooseMountAddress({ mountAddress, servers, group }: FileSystemEntry): string {
-  if (mountAddress !== undefined) return mountAddress;
+function chooseMountAddress({ floatingAddress, servers, group }: FileSystemEntry): string {
+  if (floatingAddress !== undefined) return floatingAddress;
   const [address, ...others] = new Set(servers.map((server) => server.address));
   if (address === undefined)
     throw new CsiError("UNAVAILABLE", `no NFS server of group ${group} is running`);

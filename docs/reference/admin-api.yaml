@@ -892,6 +892,9 @@ components:
           type: string
           description: The host:port that follows a failover, if there is a floating
             address.
+        floatingAddress:
+          type: string
+          description: Like `mountAddress`, but always with an IP address.
         servers:
           type: array
           items:

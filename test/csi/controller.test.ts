@@ -160,7 +160,7 @@ test("the shared driver uses its own pool, and does not grant the floating addre
   const requests: string[] = [];
   const { shared } = await start((route, body) => {
     requests.push(body || route);
-    return [200, { mountAddress: "10.0.0.9:2049" }];
+    return [200, { floatingAddress: "10.0.0.9:2049" }];
   });
   await shared.GetCapacity({});
   await shared.ControllerPublishVolume({
@@ -179,9 +179,9 @@ test.each([
   [[], undefined, "UNAVAILABLE"],
 ])(
   "the servers %j with the floating address %s give %s",
-  async (addresses, mountAddress, expected) => {
+  async (addresses, floatingAddress, expected) => {
     const servers = addresses.map((address) => ({ address }));
-    const { shared } = await start(() => [200, { servers, mountAddress }]);
+    const { shared } = await start(() => [200, { servers, floatingAddress }]);
     const request = { volumeId: "a", nodeId: "a@10.0.0.5", volumeCapability: SHARED };
     const result = shared.ControllerPublishVolume(request).then(
       ({ publishContext: { server } }) => server,

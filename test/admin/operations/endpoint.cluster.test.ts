@@ -90,12 +90,17 @@ test("trusts a proxy that sends plain HTTP", async () => {
   await expect.poll(() => get("http://kelp.test/v1/session", toDashboard)).toMatch(/^200/);
 });
 
-test("the mount command uses the name only with a floating address", async () => {
+test("the mount command uses the name only if it points at a floating address", async () => {
   await json("fs create shared");
   expect((await json("fs mount-command shared")).host).toBe("127.0.0.1");
   // `kelp up` has no hosts that could hold an address, so write the record directly.
-  await withCluster({ dir: cluster.directory }, ({ client }) =>
-    updateEndpoint(client, (old) => old && { ...old, address: "127.0.0.9/8" }),
-  );
+  const change = (fields: object) =>
+    withCluster({ dir: cluster.directory }, ({ client }) =>
+      updateEndpoint(client, (old) => old && { ...old, ...fields }),
+    );
+  await change({ address: "127.0.0.9/8", proxies: [] });
   expect((await json("fs mount-command shared")).host).toBe(NAME);
+  expect((await json("fs info shared")).floatingAddress).toMatch(/^127\.0\.0\.9:\d+$/);
+  await change({ proxies: ["10.0.0.50"] });
+  expect((await json("fs mount-command shared")).host).toBe("127.0.0.9");
 });
