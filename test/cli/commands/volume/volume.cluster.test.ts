@@ -176,9 +176,9 @@ test("a volume whose pool was deleted is unreadable, but can be measured and rem
 });
 
 test("a pool stays while a clone in another pool reads its hidden parent", async () => {
-  await json("pool create old 1 --application block");
+  for (const pool of ["old", "new"]) await json(`pool create ${pool} 1 --application block`);
   await json(`volume import ${KELP_SCRIPT} template --pool old`);
-  await json("volume clone template moved --pool volumes");
+  await json("volume clone template moved --pool new");
   await json(`volume rm template ${CONFIRM}`);
   const [object] = /data\.\S+/.exec((await kelp("object ls old")).out) ?? [];
   const removePool = `pool rm old ${CONFIRM} --force`;
