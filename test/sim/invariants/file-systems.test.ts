@@ -128,6 +128,8 @@ describe("F4", () => {
   test("the data of uncommitted writes neither appears nor leaks", () =>
     runScript(async (stage) => {
       const { world, mount, server, hold } = stage;
+      // Reserves further objects, so that the next new extent does not wait for the journal.
+      await mount.write(OTHER_FILE, OBJECT_SIZE, 10);
       hold(writesTo("journal"));
       // The client of these writes does not retransmit them.
       for (const offset of [300, OBJECT_SIZE])

@@ -34,6 +34,7 @@ async function json(line: string) {
 beforeAll(async () => {
   up = spawnKelp(["up", "--dir", env.KELP_DIR, "--port", "0", "--monitors", "1", "--osds", "2"]);
   await up.waitForLine(/Ready/);
+  await kelp("config set global pool-delete-allowed true");
 }, START_TIMEOUT_MS);
 afterAll(() => up?.kill("SIGINT"), START_TIMEOUT_MS);
 
@@ -165,7 +166,6 @@ test("a volume whose pool was deleted is unreadable, but can be measured and rem
     const disk = await volumes.attach({ name: "temp" });
     await disk.write(0, Uint8Array.of(1)).finally(() => disk.close());
   });
-  await kelp("config set global pool-delete-allowed true");
   await expect
     .poll(() => kelp(`pool rm scratch scratch ${CONFIRM} --force`))
     .toMatchObject({ exitCode: 0 });
