@@ -123,7 +123,7 @@ stage_long() {
 }
 
 stage_story() {
-  install_debian_packages system story s3-clients nbd-clients
+  install_debian_packages system linux-guest story s3-clients nbd-clients
   run_interop_tests
 }
 
@@ -134,20 +134,20 @@ stage_zookeeper() {
 }
 
 stage_cloud() {
-  install_debian_packages system openstack swift containers s3-clients nbd-clients
+  install_debian_packages system linux-guest openstack swift containers s3-clients nbd-clients
   install_kubernetes_tools
   run_interop_tests
 }
 
 stage_vm() {
-  install_debian_packages system vm nbd-clients
+  install_debian_packages system linux-guest vm nbd-clients
   unpack_guest_kernel
   run_interop_tests
 }
 
 # These tests limit the duration of a failover, so they must not share the cores with other guests.
 stage_locks() {
-  install_debian_packages system vm nbd-clients
+  install_debian_packages system linux-guest vm nbd-clients
   run_interop_tests --no-file-parallelism
 }
 

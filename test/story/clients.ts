@@ -1,6 +1,7 @@
 /** Runs client.py with boto3, libnbd and the NFS client of a User-Mode Linux kernel. */
 import { copyFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { prepareBoot } from "../interop/vm/linux-guest.ts";
 import { Daemon } from "../support/cluster/daemon.ts";
 import type { NetHost } from "../support/cluster/net-hosts.ts";
 
@@ -37,11 +38,9 @@ export class Clients {
       ip address add ${guestNet.address}/24 dev vec0; ip link set vec0 up
       cd /run; ${mountCommand.replace("sudo ", "")}
       cd ${directory}; ${client} nfs /run/shared; sleep 60`;
-    writeFileSync(join(directory, "init"), init, { mode: 0o755 });
     const boot = `ip address flush eth0; ip tuntap add tap0 mode tap; ip link add br0 up type bridge
       for port in eth0 tap0; do ip link set $port master br0 up; done
-      linux.uml mem=256M root=/dev/root rootfstype=hostfs ro quiet con=null con0=null,fd:1 \\
-        uml_dir=${directory} vec0:transport=tap,ifname=tap0,gro=1 init=${directory}/init | cat`;
+      ${prepareBoot(directory, init, "tap0", 256)}`;
     this.#start("S3", net, `${environment}\n${client} s3`);
     this.#start("NBD", net, `${client} nbd hypervisor1 ${nbdHosts.join(" ")}`);
     this.#start("NFS", guestNet, boot);

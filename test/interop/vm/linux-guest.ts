@@ -40,7 +40,6 @@ export async function bootLinux(net: NetHosts, number: number, memoryMib = 256):
     hostname client${number}
     ip address add ${net.ipOf(number)}/24 dev vec0; ip link set vec0 up; ip link set lo up
     exec bash <>/dev/tcp/${address}/${port} >&0 2>&0`;
-  writeFileSync(join(directory, "init"), init, { mode: 0o755 });
   const kelp = `#!/bin/sh\nexec ${process.execPath} ${KELP_SCRIPT} "$@"`;
   writeFileSync(join(directory, "kelp"), kelp, { mode: 0o755 });
 
@@ -48,12 +47,23 @@ export async function bootLinux(net: NetHosts, number: number, memoryMib = 256):
   execFileSync("ip", ["tuntap", "add", tap, "mode", "tap"]);
   onTestFinished(() => void execFileSync("ip", ["link", "delete", tap]));
   execFileSync("ip", ["link", "set", tap, "master", net.bridge, "up"]);
-  // Large transfers stall without gro=1. The PID namespace ends all of the kernel's processes.
-  const boot = `linux.uml mem=${memoryMib}M root=/dev/root rootfstype=hostfs ro quiet con=null con0=null,fd:1 \\
-    uml_dir=${directory} vec0:transport=tap,ifname=${tap},gro=1 init=${directory}/init | cat`;
+  const boot = prepareBoot(directory, init, tap, memoryMib);
+  // The PID namespace ends all of the kernel's processes.
   const kernel = new Daemon(["unshare", "--pid", "--kill-child", "sh", "-c", boot]);
   onTestFinished(() => kernel.kill());
   return kernel.until("the guest has booted", () => guest, { timeoutMs: GUEST_TIMEOUT_MS });
+}
+
+/** Returns a shell command that boots a guest with the script `init`. */
+export function prepareBoot(directory: string, init: string, tap: string, memoryMib: number) {
+  writeFileSync(join(directory, "init"), init, { mode: 0o755 });
+  const library = join(directory, "pad-xstate.so");
+  const source = join(import.meta.dirname, "pad-xstate.c");
+  execFileSync("cc", ["-shared", "-fPIC", "-Wl,-z,now", "-o", library, source]);
+  // Large transfers stall without gro=1.
+  return `LD_PRELOAD=${library} linux.uml mem=${memoryMib}M uml_dir=${directory} \\
+    root=/dev/root rootfstype=hostfs ro quiet con=null con0=null,fd:1 \\
+    vec0:transport=tap,ifname=${tap},gro=1 init=${directory}/init | cat`;
 }
 
 /** Starts udev and iscsid, and returns the initiator's name. /etc and /var become writable. */
