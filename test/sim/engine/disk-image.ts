@@ -208,6 +208,8 @@ function parse(record: Uint8Array): readonly Write[] | undefined {
 
 /** Simulates a torn write: truncates the record, or fills one of its sectors with garbage. */
 function tear(prng: Prng, original: Uint8Array): Uint8Array {
+  // An earlier crash may have left nothing of it.
+  if (original.byteLength === 0) return original;
   if (randomInt(prng, 2) === 0) return original.slice(0, randomInt(prng, original.byteLength));
   const torn = new Uint8Array(original);
   const start = randomInt(prng, Math.ceil(torn.byteLength / SECTOR_SIZE)) * SECTOR_SIZE;
