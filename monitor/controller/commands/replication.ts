@@ -49,6 +49,8 @@ export interface Hardware {
   readonly osdCounts: readonly number[];
   /** In descending order. */
   readonly hostWeights: readonly number[];
+  /** Includes the OSDs that are out, since CRUSH still draws them. */
+  readonly totalWeight: number;
   /** The most parity fragments of any pool with S3 data. */
   readonly parity: number;
 }
@@ -68,6 +70,7 @@ export function surveyHardware(map: OsdMap, config: CommandSettings): Hardware |
     base,
     osdCounts: hosts.map(({ length }) => length),
     hostWeights: hosts.map(sum).sort((left, right) => right - left),
+    totalWeight: sum(weighDomains(map, base, "all").flat()),
     parity: Math.max(config.gatewayDataErasure?.m ?? 0, ...parities),
   };
 }
@@ -169,7 +172,7 @@ function compareReplication(
 
 /** Whether the default rule can place these replicas. */
 export function suitsTemplate(
-  { template, base, hostWeights }: Hardware,
+  { template, base, hostWeights, totalWeight }: Hardware,
   { size, domainType, perDomain }: Replication,
 ): boolean {
   return (
@@ -177,7 +180,7 @@ export function suitsTemplate(
     perDomain === 1 &&
     size >= template.minSize &&
     size <= template.maxSize &&
-    sum(hostWeights.slice(size - 1)) >= MIN_REMAINING_WEIGHT * sum(hostWeights)
+    sum(hostWeights.slice(size - 1)) >= MIN_REMAINING_WEIGHT * totalWeight
   );
 }
 

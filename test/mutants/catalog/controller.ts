@@ -104,6 +104,14 @@ export const CONTROLLER_MUTANTS: readonly Mutant[] = [
     killedBy: { test: "test/monitor/controller/core/redundancy.test.ts", title: "shrinks only" },
   },
   {
+    name: "controller/ignores-out-weight",
+    invariant: "C21: a pool regains its replicas after the loss of a large host.",
+    file: "monitor/controller/commands/replication.ts",
+    find: 'base, "all")',
+    replace: 'base, "in")',
+    killedBy: { test: "test/monitor/controller/core/redundancy.test.ts", title: "much larger" },
+  },
+  {
     name: "controller/lowers-min-size",
     invariant: "C21: growth never lowers min_size.",
     file: "monitor/controller/commands/replication.ts",

@@ -2,6 +2,8 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { pgState } from "../../../../cluster/map/pg-state.ts";
+import { countSpareHosts } from "../../../../cluster/map/tolerance.ts";
+import { surveyHardware } from "../../../../monitor/controller/commands/replication.ts";
 import { IS_LONG_RUN } from "../../../sim/engine/seeds.ts";
 import { listMappings, measureSpread, POOL, SLOTS_PER_HOST } from "../commands/erasure-fixture.ts";
 import { osds } from "../commands/fixture.ts";
@@ -16,20 +18,28 @@ const steps = fc.record({
   isClean: fc.boolean(),
 });
 
-/** The fewest hosts and replicas of any PG, measured from the mappings rather than the rule. */
-function measure({ map }: Cluster) {
+/**
+ * The fewest hosts and replicas of any PG, measured from the mappings rather than the rule. With
+ * uneven weights, all PGs can happen to span more hosts than the rule guarantees.
+ */
+function measure({ map, state }: Cluster) {
   const hostCounts = listMappings(map).map(
     (members) => new Set(members.map((osd) => map.osds.get(osd)?.host)).size,
   );
   const { size = 0, minSize = 0 } = map.poolSettings.get(POOL) ?? {};
-  return { hosts: Math.min(...hostCounts), replicas: measureSpread(map)[0], size, minSize };
+  const [replicas, perHost] = measureSpread(map);
+  const { osdCounts = [] } = surveyHardware(map, state.settings) ?? {};
+  const loads = osdCounts.map((disks) => Math.min(disks, perHost));
+  const guaranteedHosts = countSpareHosts(loads, replicas - 1) + 1;
+  return { hosts: Math.min(...hostCounts), guaranteedHosts, replicas, size, minSize };
 }
 
 function checkStep(cluster: Cluster, isClean: boolean): void {
   const before = measure(cluster);
   cluster.check();
   const after = measure(cluster);
-  expect(after.hosts - before.hosts || after.replicas - before.replicas).toBeGreaterThanOrEqual(0);
+  expect(after.hosts).toBeGreaterThanOrEqual(before.hosts);
+  if (after.replicas < before.replicas) expect(after.hosts).toBeGreaterThan(before.guaranteedHosts);
   expect(after.size).toBeGreaterThanOrEqual(Math.min(before.size, 3));
   if (after.size !== before.size) expect(after.replicas).toBe(after.size);
   if (after.minSize !== before.minSize)

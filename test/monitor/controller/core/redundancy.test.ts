@@ -106,6 +106,13 @@ describe("growth", () => {
     expect(cluster.check()).toEqual([3, 2, 1]);
   });
 
+  test("places every replica after a much larger host has failed", () => {
+    const cluster = new Cluster([1, 1, 1, 1]);
+    cluster.addHost(0, 1, 20);
+    cluster.force({ type: "osdOut", osds: osds(0) });
+    expect(cluster.check()).toEqual([3, 2, 1]);
+  });
+
   test("evens out the four replicas of an index when the smaller host gains a disk", () => {
     const cluster = new Cluster([5, 1], { gatewayDataErasure: { k: 3, m: 3 } });
     expect(cluster.check()).toEqual([4, 1, 3]);
