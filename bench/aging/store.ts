@@ -18,10 +18,11 @@ import { SegmentIndex } from "../../osd/blob/segment-index.ts";
 import { SEGMENT_BYTES } from "../../osd/blob/segment-log.ts";
 import { MAX_PARTITION_BYTES } from "../../osd/store/disk-space.ts";
 import { closeLevelStores, openLevelStores } from "../../osd/store/level-object-store.ts";
+import { compiledPath } from "../../test/support/kelp-script.ts";
 import { type Bench, type Measurement, selectCases, withDirectory } from "../support/bench.ts";
 import type { ProbeRequest, ProbeResult } from "./store-probe.ts";
 
-const PROBE = new URL("./store-probe.js", import.meta.url);
+const PROBE = compiledPath("bench/aging/store-probe.js");
 const CONTENT = Buffer.alloc(4096, "kelp");
 const POSITION = { offset: 0, length: CONTENT.length };
 const BLOBS_PER_PARTITION = 256;
