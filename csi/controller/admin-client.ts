@@ -8,6 +8,8 @@ import { CsiError, type StatusName } from "../protocol/server.ts";
 const TIMEOUT_MS = 40_000;
 /** The API refuses more than 16 concurrent changes. */
 const MAX_REQUESTS = 12;
+/** Below the API's limits for headers and bodies, whose errors would look like an outage. */
+const MAX_REQUEST_LENGTH = 12 << 10;
 
 /** Any other response leaves the outcome unknown, including a 404 from a proxy. */
 const STATUSES = new Map<string, StatusName>([
@@ -46,6 +48,8 @@ export class AdminClient {
   /** Tries each URL once. The sidecars retry after UNAVAILABLE. `path` is relative to /v1/. */
   request<T = void>(method: Method, path: string, body?: object): Promise<T> {
     return this.#slots.run(async () => {
+      if (JSON.stringify([path, body]).length > MAX_REQUEST_LENGTH)
+        throw new CsiError("INVALID_ARGUMENT", "a name or parameter is too long");
       const failures: string[] = [];
       for (const url of this.#urls) {
         try {

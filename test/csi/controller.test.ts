@@ -66,6 +66,12 @@ test.each([
   },
 );
 
+test("an oversized parameter is not retried", async () => {
+  const { block } = await start(() => [431, {}]);
+  const parameters = { pool: "a".repeat(20_000) };
+  await expectRejection(block.GetCapacity({ parameters }), "INVALID_ARGUMENT");
+});
+
 test("moves to the next URL, and stays there", async () => {
   let failures = 0;
   const { block } = await start(
