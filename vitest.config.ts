@@ -10,7 +10,8 @@ const BROWSER = "test/**/*.browser.test.ts";
 
 /** These limits end a test that hangs. A busy machine slows process-based tests down threefold. */
 const SLOW = {
-  testTimeout: 300_000,
+  // A long run has up to 25 times as many seeds in one test.
+  testTimeout: process.env.KELP_LONG ? 3_600_000 : 300_000,
   hookTimeout: 300_000,
   expect: { poll: { timeout: 60_000 } },
 };

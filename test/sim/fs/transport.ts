@@ -1,5 +1,5 @@
 /** Retransmits each call to any server until one replies, as a hard NFS mount does. */
-import { isClusterError } from "../../../cluster/base/error.ts";
+import { isClusterError, PgUnavailableError } from "../../../cluster/base/error.ts";
 import { randomChance, randomExponential, randomPick } from "../../../cluster/base/prng.ts";
 import type { FileSystemRecord } from "../../../fs/catalog/record.ts";
 import type { FileSystem } from "../../../fs/core/file-system.ts";
@@ -44,6 +44,8 @@ export class Transport {
         resolve(reply);
       };
       const onError = (error: unknown): void => {
+        // The retransmission stands in for the retry of the RPC layer.
+        if (error instanceof PgUnavailableError) return;
         if (error instanceof FileError && this.#isPlausible(error)) receive(error);
         else if (!isClusterError(error)) throw error;
       };

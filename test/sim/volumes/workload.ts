@@ -7,6 +7,7 @@ import {
   type VolumeRecord,
 } from "../../../block/volume/record.ts";
 import type { ByteRange } from "../../../client/striping.ts";
+import { PgUnavailableError } from "../../../cluster/base/error.ts";
 import {
   type Prng,
   randomBetween,
@@ -52,10 +53,13 @@ export function ignoreExpected(error: unknown): void {
 /** Attaches a random volume or snapshot, runs concurrent requests on it, and detaches it. */
 export function runServer(actor: Actor, options: WorkloadOptions): Promise<void> {
   const { prng } = actor.env;
-  const runWorker = async (disk: Disk): Promise<void> => {
+  const runWorker = async (disk: Disk, isPath: boolean): Promise<void> => {
     const count = randomBetween(prng, 1, MAX_REQUESTS_PER_WORKER);
     for (let done = 0; done < count && !options.isOver(); done++) {
-      await runRequest(prng, disk).catch(ignoreExpected);
+      await runRequest(prng, disk).catch((error: unknown) => {
+        // A path's requests fail fast, and leave the retry to the iSCSI target.
+        if (!isPath || !(error instanceof PgUnavailableError)) ignoreExpected(error);
+      });
       // An occasional long wait lets the lock and the cached map outlive other commands.
       const isIdle = randomChance(prng, 0.05);
       await sleepRandom(actor.env, isIdle ? options.thinkMsMean : REQUEST_THINK_MS_MEAN);
@@ -71,7 +75,7 @@ export function runServer(actor: Actor, options: WorkloadOptions): Promise<void>
         ? await actor.openPath(volume)
         : { disk: await actor.attach(volume.name, snapshot) };
     const depth = randomBetween(prng, 1, MAX_QUEUE_DEPTH);
-    await Promise.all(Array.from({ length: depth }, () => runWorker(disk)));
+    await Promise.all(Array.from({ length: depth }, () => runWorker(disk, path !== undefined)));
     await path?.close();
     await disk.close();
   });
