@@ -3,6 +3,7 @@ import { agingShardsBench } from "./aging/shards.ts";
 import { agingStoreBench } from "./aging/store.ts";
 import { bucketsBench } from "./cluster/buckets.ts";
 import { budgetBench } from "./cluster/budget.ts";
+import { busyHostsBench } from "./cluster/busy-hosts.ts";
 import { clusterBench } from "./cluster/cluster.ts";
 import { controllerBench } from "./cluster/controller.ts";
 import { encryptionBench } from "./cluster/encryption.ts";
@@ -73,6 +74,7 @@ export const BENCHES: readonly Bench[] = [
   agingShardsBench,
   bucketsBench,
   healingBench,
+  busyHostsBench,
   expansionBench,
   reclaimBench,
   peersBench,

@@ -6,6 +6,7 @@
  */
 import type { ServerResponse } from "node:http";
 import { setTimeout as delay } from "node:timers/promises";
+import { AdaptiveTimeout } from "../../cluster/base/adaptive-timeout.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
 import { readClusterLog } from "../../cluster/coordination/cluster-log.ts";
 import { PATHS } from "../../cluster/coordination/paths.ts";
@@ -16,7 +17,9 @@ import { toErrorResponse } from "./errors.ts";
 import type { RouteContext } from "./routing.ts";
 
 const POLL_INTERVAL_MS = 250;
-const POLL_TIMEOUT_MS = 3_000;
+/** The values count as stale if no poll has finished for this long. */
+const MIN_STALE_MS = 3_000;
+const MAX_STALE_MS = 24_000;
 /** The OSD list is the largest topic. It is read this often, and whenever the map changes. */
 const OSD_INTERVAL_MS = 1_000;
 const RECENT_EVENTS = 100;
@@ -39,6 +42,7 @@ class LiveFeed {
   readonly #context: AdminContext;
   /** The latest event of each topic. */
   readonly #events = new Map<Topic, string>();
+  readonly #staleTimeout = new AdaptiveTimeout(MIN_STALE_MS, MAX_STALE_MS);
   #isPolling = false;
   #polledAtMs = 0;
   #problem: string | undefined;
@@ -57,7 +61,8 @@ class LiveFeed {
   }
 
   sendHeartbeat({ response, seesCluster }: Stream): void {
-    const isLate = performance.now() - this.#polledAtMs > POLL_TIMEOUT_MS;
+    const nowMs = performance.now();
+    const isLate = nowMs - this.#polledAtMs > this.#staleTimeout.currentMs(nowMs);
     const late = isLate ? "The controller is not responding." : undefined;
     const problem = seesCluster ? (this.#problem ?? late) : undefined;
     if (!response.writableNeedDrain) response.write(formatEvent("heartbeat", { problem }));
@@ -69,7 +74,9 @@ class LiveFeed {
     while ([...this.streams].some(({ seesCluster }) => seesCluster)) {
       try {
         await this.#poll();
-        this.#polledAtMs = performance.now();
+        const nowMs = performance.now();
+        this.#staleTimeout.observe(nowMs - this.#polledAtMs, nowMs);
+        this.#polledAtMs = nowMs;
         this.#problem = undefined;
       } catch (error) {
         this.#problem = toErrorResponse(error as Error).message;
@@ -89,15 +96,15 @@ class LiveFeed {
     const context = this.#context;
     context.requireQuorum();
     const [{ status }, { pgMap }, log] = await Promise.all([
-      context.request({ type: "queryStatus" }, "status", POLL_TIMEOUT_MS),
-      context.request({ type: "queryPgMap" }, "pgMap", POLL_TIMEOUT_MS),
+      context.request({ type: "queryStatus" }, "status"),
+      context.request({ type: "queryPgMap" }, "pgMap"),
       context.zookeeper.exists(PATHS.event),
     ]);
     this.#publish("status", status);
     this.#publish("pgs", pgMap);
     const nowMs = performance.now();
     if (status.epoch !== this.#osds.epoch || nowMs - this.#osds.readAtMs >= OSD_INTERVAL_MS) {
-      const { df } = await context.request({ type: "queryOsdDf" }, "osdDf", POLL_TIMEOUT_MS);
+      const { df } = await context.request({ type: "queryOsdDf" }, "osdDf");
       this.#publish("osds", df);
       this.#osds = { epoch: status.epoch, readAtMs: nowMs };
     }

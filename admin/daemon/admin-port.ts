@@ -17,6 +17,7 @@ import {
   toCertificateHosts,
 } from "../../cluster/auth/https-certificate.ts";
 import type { Keyring, TlsSettings } from "../../cluster/auth/keyring.ts";
+import { AdaptiveTimeout } from "../../cluster/base/adaptive-timeout.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
 import type { Log, LogLevel } from "../../cluster/base/log.ts";
 import { registerDaemon } from "../../cluster/coordination/registration.ts";
@@ -30,7 +31,9 @@ import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 /** Connections that have been accepted but not yet passed to the child. */
 const MAX_WAITING_CONNECTIONS = 256;
 /** The child is killed if it takes no connection for this long while one is waiting. */
-const CHILD_TIMEOUT_MS = 30_000;
+const MIN_CHILD_TIMEOUT_MS = 30_000;
+/** A child that is still starting gets the maximum, because its successor would be no faster. */
+const MAX_CHILD_TIMEOUT_MS = 8 * MIN_CHILD_TIMEOUT_MS;
 /** How long the child may take to release its volume locks when the daemon shuts down. */
 export const CHILD_DRAIN_MS = 3_000;
 const CHILD_MODULE = new URL("./main.js", import.meta.url);
@@ -96,6 +99,7 @@ export async function openAdminPort(options: AdminPortOptions): Promise<string> 
     https = { ...https, fallback: await (await CertificateFiles.open(https)).current() };
   }
   let child: AdminChild | undefined;
+  const timeout = new AdaptiveTimeout(MIN_CHILD_TIMEOUT_MS, MAX_CHILD_TIMEOUT_MS);
   // Under --systemd, the supervisor passes on a socket that outlives this process (invariant S8).
   // It reserves the port on all addresses, of which only the host's and the floating one are served.
   const { KELP_DASHBOARD_FD } = process.env;
@@ -104,7 +108,8 @@ export async function openAdminPort(options: AdminPortOptions): Promise<string> 
     socket.on("error", () => {});
     if (KELP_DASHBOARD_FD && ![host, floatingIp?.current].includes(socket.localAddress ?? ""))
       return void socket.destroy();
-    if (child === undefined || child.hasExited) child = new AdminChild({ ...options, https });
+    if (child === undefined || child.hasExited)
+      child = new AdminChild({ ...options, https }, timeout);
     child.pass(socket);
   });
   // Errors after binding come from accept(), such as EMFILE. Ignore them; the client retries.
@@ -156,12 +161,14 @@ class AdminChild {
   /** Sockets are sent one at a time, because one in Node's own queue could not be evicted. */
   #sending: Socket | undefined;
   #isReady = false;
+  readonly #timeout: AdaptiveTimeout;
   #watchdog: NodeJS.Timeout | undefined;
 
-  constructor(options: AdminPortOptions) {
+  constructor(options: AdminPortOptions, timeout: AdaptiveTimeout) {
     const { name, coordinator, keyring, listen, publicUrl, https, logLevel, metrics, log } =
       options;
     this.#log = log;
+    this.#timeout = timeout;
     this.#process = fork(CHILD_MODULE, {
       execArgv: [],
       serialization: "advanced",
@@ -178,6 +185,7 @@ class AdminChild {
       } else if (message.type === "ready") {
         this.#isReady = true;
         this.#sendNext();
+        this.#restartWatchdog();
       } else {
         const send = (page?: Awaited<ReturnType<Metrics["expose"]>>) =>
           this.#send({ type: "metrics", page });
@@ -226,6 +234,7 @@ class AdminChild {
 
   #kill(): void {
     this.hasExited = true;
+    clearTimeout(this.#watchdog);
     this.#process.kill("SIGKILL");
     for (const socket of this.#sockets.values()) socket.destroy();
   }
@@ -233,7 +242,13 @@ class AdminChild {
   #restartWatchdog(): void {
     clearTimeout(this.#watchdog);
     if (this.#sockets.size === 0) return;
-    this.#watchdog = setTimeout(() => this.#fail("not responding"), CHILD_TIMEOUT_MS).unref();
+    const timeout = this.#timeout;
+    const timeoutMs = this.#isReady ? timeout.currentMs(performance.now()) : timeout.maxMs;
+    this.#watchdog = setTimeout(() => {
+      // A killed child cannot show that it was only slow, so its successor gets more time.
+      timeout.observe(timeoutMs, performance.now());
+      this.#fail("not responding");
+    }, timeoutMs).unref();
   }
 
   #fail(reason: unknown): void {

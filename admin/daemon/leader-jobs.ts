@@ -81,9 +81,10 @@ export class LeaderJobs {
   async #report(code: JobHealthCode, check: () => Promise<string | undefined>): Promise<void> {
     const { name } = this.#context;
     const alert = new AlertReporter({ ...this.#context, name: `${name}.${code}` });
+    let detail: string | undefined;
     while (!this.#isStopped) {
-      // A failed read means that the session is ending, which also removes the alert.
-      const detail = await check().catch(() => undefined);
+      // A failed read proves nothing, so the alert stays as it is.
+      detail = await check().catch(() => detail);
       if (detail) alert.raise({ code, count: 1, details: [detail] });
       else alert.clear();
       await this.#pause(detail ? MIN_PAUSE_MS : MAX_PAUSE_MS);

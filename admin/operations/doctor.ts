@@ -12,7 +12,7 @@ import { listPools } from "../view/pools.ts";
 import { resolveSettings } from "../view/settings.ts";
 import type { OperationContext } from "./context.ts";
 import { defineOperation } from "./operation.ts";
-import { getProtection } from "./protection.ts";
+import { readProtection } from "./protection.ts";
 
 const MAX_BUNDLED_EVENTS = 2_000;
 
@@ -34,7 +34,7 @@ export const surveyCluster = defineOperation({
       ),
       attempt(readSnapshotState(context)),
       attempt(sampleEndpoint(context), 2 * STEP_TIMEOUT_MS),
-      getProtection.run(context, {}),
+      readProtection(context, STEP_TIMEOUT_MS),
     ]);
     return { hosts, cluster: { value: { health, snapshots, endpoint, protection } } };
   },

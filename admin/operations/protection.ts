@@ -30,6 +30,7 @@ import { openIndex } from "./gateway.ts";
 import { defineOperation } from "./operation.ts";
 
 const MAX_ITEMS_PER_KIND = 100;
+const TIMEOUT_MS = 20_000;
 
 type Rating = Omit<ProtectionItem, "name">;
 
@@ -54,40 +55,38 @@ export const getProtection = defineOperation({
   allow: ["apiAdmin"],
   input: {},
   output: protectionView,
-  async run(context): Promise<ProtectionView> {
-    const nowMs = Math.floor(context.session.client.clock.wallMs());
-    const backups = readBackups(context);
-    const [{ value: status }, ...groups] = await Promise.all([
-      attempt(backups),
-      summarize(
-        "cluster",
-        backups.then(({ state, schedule }) => [
-          { name: "state", ...rateBackup(state, schedule, nowMs) },
-        ]),
-      ),
-      summarize("bucket", readBuckets(context)),
-      summarize(
-        "volume",
-        backups.then(({ volumes, schedule }) =>
-          volumes.map((volume) => ({ name: volume.name, ...rateBackup(volume, schedule, nowMs) })),
-        ),
-      ),
-      summarize("file system", readFileSystems(context)),
-    ]);
-    return {
-      schedule: status?.schedule,
-      running: status?.running,
-      problems: status?.problems ?? [],
-      groups,
-    };
-  },
+  run: (context) => readProtection(context, TIMEOUT_MS),
   audit: "read-only",
 });
 
+export async function readProtection(
+  context: OperationContext,
+  timeoutMs: number,
+): Promise<ProtectionView> {
+  const nowMs = Math.floor(context.session.client.clock.wallMs());
+  const [{ value: status, error }, buckets, fileSystems] = await Promise.all([
+    attempt(readBackups(context), timeoutMs),
+    attempt(readBuckets(context), timeoutMs),
+    attempt(readFileSystems(context), timeoutMs),
+  ]);
+  const { schedule, running, problems = [] } = status ?? {};
+  const state = status && [{ name: "state", ...rateBackup(status.state, schedule, nowMs) }];
+  const volumes = status?.volumes.map((volume) => ({
+    name: volume.name,
+    ...rateBackup(volume, schedule, nowMs),
+  }));
+  const groups = [
+    summarize("cluster", state, error),
+    summarize("bucket", buckets.value, buckets.error),
+    summarize("volume", volumes, error),
+    summarize("file system", fileSystems.value, fileSystems.error),
+  ];
+  return { error, schedule, running, problems, groups };
+}
+
 /** A listing that fails becomes one unknown item, so that it does not look like an empty one. */
-async function summarize<const Kind>(kind: Kind, listing: Promise<ProtectionItem[]>) {
-  const { value, error = "" } = await attempt(listing);
-  const all = value ?? [{ name: "*", state: "unknown", detail: error }];
+function summarize<const Kind>(kind: Kind, listing: ProtectionItem[] | undefined, error = "") {
+  const all = listing ?? [{ name: "*", state: "unknown", detail: error }];
   const rank = ({ state }: ProtectionItem) => PROTECTION_STATES.indexOf(state);
   const atRisk = all.filter(({ state }) => state !== "protected" && state !== "replica").length;
   const items = all.sort((left, right) => rank(left) - rank(right)).slice(0, MAX_ITEMS_PER_KIND);

@@ -22,6 +22,7 @@ const item = json.object({
 export type ProtectionItem = View<typeof item>;
 
 export const protectionView = json.object({
+  error: json.optional(json.string({ description: "Why the schedule could not be read." })),
   schedule: json.optional(backupScheduleView),
   running: optionalText,
   problems: json.array(text),

@@ -1,7 +1,9 @@
 /** Decides whether a host can serve the clients of the floating address. */
 import { connect } from "node:net";
+import { AdaptiveTimeout } from "../../cluster/base/adaptive-timeout.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { parseAddress } from "../../cluster/net/tcp.ts";
+import { withDeadline } from "../../cluster/runtime/real-clock.ts";
 
 /** Covers a monitor election. */
 export const QUORUM_GRACE_MS = 10_000;
@@ -10,6 +12,9 @@ export const DAEMON_GRACE_MS = 3_000;
 /** Covers the time until the OSDs of a dead host are marked down. */
 export const MARK_DOWN_GRACE_MS = 15_000;
 const PROBE_TIMEOUT_MS = 2_000;
+/** A probe delays the renewal of the keeper's lease, so it must end well within that. */
+const MAX_PROBE_TIMEOUT_MS = 8_000;
+const MAX_GRACE_MS = 60_000;
 const MAX_PROBED_HOSTS = 8;
 
 export interface HostView {
@@ -29,7 +34,11 @@ export interface Fault {
 export class Eligibility {
   readonly #nowMs: () => number;
   readonly #probe: typeof probePort;
-  #firstSeenMs = new Map<string, number>();
+  readonly #probeTimeout = new AdaptiveTimeout(PROBE_TIMEOUT_MS, MAX_PROBE_TIMEOUT_MS);
+  readonly #quorumGrace = new AdaptiveTimeout(QUORUM_GRACE_MS, MAX_GRACE_MS);
+  readonly #daemonGrace = new AdaptiveTimeout(DAEMON_GRACE_MS, MAX_GRACE_MS);
+  readonly #markDownGrace = new AdaptiveTimeout(MARK_DOWN_GRACE_MS, MAX_GRACE_MS);
+  readonly #faults = new Map<string, { sinceMs: number; grace: AdaptiveTimeout }>();
 
   constructor(nowMs: () => number, probe = probePort) {
     this.#nowMs = nowMs;
@@ -42,24 +51,41 @@ export class Eligibility {
     // The controller marks one end of a broken link down, so a host with an up OSD reaches the others.
     const targets = upByHost.has(host) ? [] : [...upByHost.values()].slice(0, MAX_PROBED_HOSTS);
     const [hasGateway, ...reached] = await Promise.all([
-      gateway !== undefined && this.#probe(gateway, "end"),
-      ...targets.map((address) => this.#probe(address, "connect")),
+      gateway !== undefined && this.#canReach(gateway, "end"),
+      ...targets.map((address) => this.#canReach(address, "connect")),
     ]);
-    const gracesMs = new Map<string, number>();
-    if (!hasQuorum) gracesMs.set("it cannot reach the monitor quorum", QUORUM_GRACE_MS);
-    if (!hasGateway) gracesMs.set("its gateway is not serving", DAEMON_GRACE_MS);
+    const graces = new Map<string, AdaptiveTimeout>();
+    if (!hasQuorum) graces.set("it cannot reach the monitor quorum", this.#quorumGrace);
+    if (!hasGateway) graces.set("its gateway is not serving", this.#daemonGrace);
     if (reached.includes(false)) {
       const isMarkedDown = osds.some((osd) => osd.host === host);
-      gracesMs.set("it cannot reach the OSDs", isMarkedDown ? DAEMON_GRACE_MS : MARK_DOWN_GRACE_MS);
+      graces.set(
+        "it cannot reach the OSDs",
+        isMarkedDown ? this.#daemonGrace : this.#markDownGrace,
+      );
     }
-    const [nowMs, before] = [this.#nowMs(), this.#firstSeenMs];
-    this.#firstSeenMs = new Map();
-    const faults = Array.from(gracesMs, ([text, graceMs]) => {
-      const sinceMs = before.get(text) ?? nowMs;
-      this.#firstSeenMs.set(text, sinceMs);
-      return { text, isLasting: nowMs - sinceMs >= graceMs };
+    const nowMs = this.#nowMs();
+    for (const [text, { sinceMs, grace }] of this.#faults) {
+      if (graces.has(text)) continue;
+      grace.observe(nowMs - sinceMs, nowMs);
+      this.#faults.delete(text);
+    }
+    const faults = Array.from(graces, ([text, grace]) => {
+      const sinceMs = this.#faults.get(text)?.sinceMs ?? nowMs;
+      this.#faults.set(text, { sinceMs, grace });
+      return { text, isLasting: nowMs - sinceMs >= grace.currentMs(nowMs) };
     });
     return faults.find(({ isLasting }) => isLasting) ?? faults[0];
+  }
+
+  /** The probe outlives its timeout, because a late response shows that the timeout is too short. */
+  async #canReach(...target: Parameters<typeof probePort>): Promise<boolean> {
+    const startMs = this.#nowMs();
+    const probe = this.#probe(...target).then((isOpen) => {
+      if (isOpen) this.#probeTimeout.observe(this.#nowMs() - startMs, this.#nowMs());
+      return isOpen;
+    });
+    return (await withDeadline(probe, this.#probeTimeout.currentMs(startMs))) ?? false;
   }
 }
 
@@ -67,7 +93,7 @@ export class Eligibility {
 function probePort(address: string, event: "connect" | "end"): Promise<boolean> {
   return new Promise<boolean>((resolve, reject) => {
     const socket = connect(parseAddress(address.split(",", 1).join()));
-    socket.setTimeout(PROBE_TIMEOUT_MS, () => socket.destroy(new Error("timed out")));
+    socket.setTimeout(MAX_PROBE_TIMEOUT_MS, () => socket.destroy(new Error("timed out")));
     socket.on("error", reject).on(event, () => resolve(true));
     socket.end().resume();
   }).catch(() => false);

@@ -8,6 +8,7 @@
  */
 import { ALLOW_WHEN_FULL } from "../../client/class/space.ts";
 import { RECORDS_END } from "../../client/record-catalog.ts";
+import { AdaptiveTimeout } from "../../cluster/base/adaptive-timeout.ts";
 import { concatBytes, decodeUtf8Lossy, utf8 } from "../../cluster/base/bytes.ts";
 import { encode, optional, record, str, type TypeOf, tryDecode } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
@@ -16,7 +17,8 @@ import { checkResult } from "./environment.ts";
 import type { PathEnvironment } from "./lock-clients.ts";
 
 export const HEARTBEAT_MS = 1_000;
-const MAX_SILENT_BEATS = 3;
+const MIN_GRACE_MS = 3 * HEARTBEAT_MS;
+const MAX_GRACE_MS = 12 * HEARTBEAT_MS;
 /** Gives a server time to reconnect after the observer has first reached its OSD. */
 const MAX_CUT_OFF_PROBES = 4;
 
@@ -36,7 +38,7 @@ interface LinkProbe {
 
 interface Observation {
   readonly nonce: string | undefined;
-  readonly silentBeats: number;
+  readonly silentMs: number;
   readonly hasChanged: boolean;
   readonly probe: LinkProbe | undefined;
 }
@@ -45,6 +47,7 @@ export class Heartbeats {
   readonly #environment: PathEnvironment;
   readonly #catalog: Catalog;
   readonly #server: string;
+  readonly #grace = new AdaptiveTimeout(MIN_GRACE_MS, MAX_GRACE_MS);
   #observations = new Map<string, Observation>();
 
   constructor(environment: PathEnvironment, server: string) {
@@ -54,8 +57,8 @@ export class Heartbeats {
   }
 
   stateOf(server: string): "alive" | "unknown" | "silent" | "cut off" {
-    const { silentBeats = 0, hasChanged, probe } = this.#observations.get(server) ?? {};
-    if (silentBeats >= MAX_SILENT_BEATS) return "silent";
+    const { silentMs = 0, hasChanged, probe } = this.#observations.get(server) ?? {};
+    if (silentMs >= this.#grace.currentMs(this.#environment.clock.nowMs())) return "silent";
     if (probe !== undefined && probe.successCount >= MAX_CUT_OFF_PROBES) return "cut off";
     return hasChanged ? "alive" : "unknown";
   }
@@ -75,14 +78,14 @@ export class Heartbeats {
       this.#observations.set(server, this.#observe(heartbeat, previous.get(server)));
   }
 
-  /** Also deletes the heartbeats of silent servers. */
+  /** Also deletes the heartbeats of servers that have been silent for too long to be only slow. */
   async #send(): Promise<void> {
     const { newId, findDisconnectedOsd } = this.#environment;
-    const silent = [...this.#observations.keys()].filter((id) => this.stateOf(id) === "silent");
+    const silent = [...this.#observations].filter(([, { silentMs }]) => silentMs >= MAX_GRACE_MS);
     const value = encode(pathHeartbeat, { nonce: newId(), disconnectedOsd: findDisconnectedOsd() });
     checkResult(
       await this.#catalog.operate([
-        { type: "removeOmapKeys", keys: silent.map(keyOf) },
+        { type: "removeOmapKeys", keys: silent.map(([server]) => keyOf(server)) },
         { type: "setOmapValues", entries: [{ key: keyOf(this.#server), value }] },
         ALLOW_WHEN_FULL,
       ]),
@@ -92,13 +95,14 @@ export class Heartbeats {
   #observe(heartbeat: Heartbeat | undefined, last: Observation | undefined): Observation {
     const { nonce, disconnectedOsd: osd } = heartbeat ?? {};
     const hasChanged = last !== undefined && nonce !== undefined && nonce !== last.nonce;
-    const silentBeats = last === undefined || hasChanged ? 0 : last.silentBeats + 1;
-    if (osd === undefined) return { nonce, silentBeats, hasChanged, probe: undefined };
+    if (hasChanged) this.#grace.observe(last.silentMs, this.#environment.clock.nowMs());
+    const silentMs = last === undefined || hasChanged ? 0 : last.silentMs + HEARTBEAT_MS;
+    if (osd === undefined) return { nonce, silentMs, hasChanged, probe: undefined };
     const probe =
       last?.probe?.osd === osd ? last.probe : { osd, successCount: 0, isRunning: false };
     // A slow probe must not delay this server's own heartbeats.
     if (hasChanged && !probe.isRunning) void this.#runProbe(probe);
-    return { nonce, silentBeats, hasChanged, probe };
+    return { nonce, silentMs, hasChanged, probe };
   }
 
   async #runProbe(probe: LinkProbe): Promise<void> {

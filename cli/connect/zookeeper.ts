@@ -91,6 +91,7 @@ function sharesServer(left: string, right: string): boolean {
 
 /** How long to wait for a session, which is long enough for a leader election. */
 const DEFAULT_CONNECT_TIMEOUT = "5s";
+const MAX_SLOW_CONNECT_MS = 20_000;
 export const CONNECT_TIMEOUT_VARIABLE = "KELP_CONNECT_TIMEOUT";
 const PROBE_TIMEOUT_MS = 1000;
 const FAILURE_POLL_MS = 100;
@@ -158,11 +159,14 @@ export interface WaitOptions {
 export async function waitForSession(client: ZooKeeperClient, options: WaitOptions): Promise<void> {
   const connected = client.connected().then(() => true);
   const timeout = process.env[CONNECT_TIMEOUT_VARIABLE];
-  const deadlineMs =
-    performance.now() + (options.waitMs ?? parseDuration(timeout || DEFAULT_CONNECT_TIMEOUT));
+  let deadlineMs = options.waitMs ?? parseDuration(timeout || DEFAULT_CONNECT_TIMEOUT);
+  const maxDeadlineMs = timeout || options.waitMs ? deadlineMs : MAX_SLOW_CONNECT_MS;
+  // Counting polls leaves out the time for which this process was stalled (invariant R6).
+  let waitedMs = 0;
   let hasProbed = false;
   while (!(await Promise.race([connected, delay(FAILURE_POLL_MS, false, { ref: false })]))) {
-    const isLate = performance.now() >= deadlineMs;
+    waitedMs += FAILURE_POLL_MS;
+    const isLate = waitedMs >= deadlineMs;
     if (!isLate && (hasProbed || !isTlsFailure(client.lastFailure))) continue;
     hasProbed = true;
     const members = await Promise.all(
@@ -171,21 +175,28 @@ export async function waitForSession(client: ZooKeeperClient, options: WaitOptio
       ),
     );
     if (!isLate && !members.every(({ problem }) => isTlsFailure(problem))) continue;
-    const problem = await diagnose(members, client.lastFailure, options);
+    const hung = await Promise.all(members.map((member) => isHung(member, PROBE_TIMEOUT_MS)));
+    // A majority that is running may only be slow.
+    const running = members.filter((member, index) => isRunning(member) || hung[index]);
+    const isSlow = running.length > members.length / 2 && !isTlsFailure(client.lastFailure);
+    deadlineMs *= 2;
+    if (isSlow && deadlineMs <= maxDeadlineMs) continue;
+    const problem = diagnose(members, client.lastFailure, hung.includes(true), options);
     if (client.status !== "connected") throw new OperationError("FAILED", problem);
   }
 }
 
 /** Distinguishes a TLS failure, a lost quorum, a suspended process and a stopped cluster. */
-async function diagnose(
+function diagnose(
   members: readonly ProbedMember[],
   lastFailure: string,
+  isAnyHung: boolean,
   {
     server,
     flag,
     remedy = `Check that it is running, or specify ${flag} host:port,host:port.`,
   }: WaitOptions,
-): Promise<string> {
+): string {
   const tlsFailure = describeTlsFailure(members);
   if (tlsFailure !== undefined) return tlsFailure;
   const quorumLoss = members.some(isRunning) ? describeQuorumLoss(members) : undefined;
@@ -195,8 +206,7 @@ async function diagnose(
   const reason = lastFailure.replace(/^\S+: (?:cannot connect to \S+: )?/, "");
   // Apache ZooKeeper's secure port looks hung to a plaintext probe, but it closes sessions.
   const isClosed = /closed the connection|ECONNRESET/.test(reason);
-  const hung = await Promise.all(members.map((member) => isHung(member, PROBE_TIMEOUT_MS)));
-  const advice = isClosed ? CLOSED_ADVICE : hung.includes(true) ? HUNG_ADVICE : remedy;
+  const advice = isClosed ? CLOSED_ADVICE : isAnyHung ? HUNG_ADVICE : remedy;
   return `cannot connect to a monitor or ZooKeeper at ${server}: ${reason}\n  ${advice}`;
 }
 

@@ -16,7 +16,7 @@ import { isTransient } from "../zookeeper/recipe/retry.ts";
 
 /** Delay between attempts. The client polls instead of watching the election. */
 const RETRY_DELAY_MS = 200;
-/** Timeout of one attempt. */
+/** Timeout of the first attempt. It doubles after each attempt that times out. */
 const ATTEMPT_TIMEOUT_MS = 5_000;
 /** How often to check for a new leader during an attempt, in case the old one is partitioned. */
 const LEADER_POLL_MS = 1_000;
@@ -46,12 +46,14 @@ export class ControllerClient {
     const { clock } = this.#options;
     const deadlineMs = clock.nowMs() + timeoutMs;
     let failure = "no controller is registered; is one running?";
+    let attemptMs = ATTEMPT_TIMEOUT_MS;
     for (let remainingMs = timeoutMs; remainingMs > 0; remainingMs = deadlineMs - clock.nowMs()) {
       try {
-        const response = await this.#attempt(message, Math.min(remainingMs, ATTEMPT_TIMEOUT_MS));
+        const response = await this.#attempt(message, Math.min(remainingMs, attemptMs));
         if (response !== undefined) return response;
       } catch (error) {
         if (!this.#isTransient(error)) throw error;
+        if (isClusterError(error, "TIMEOUT")) attemptMs *= 2;
         failure = error.message;
       }
       this.#controller = undefined;

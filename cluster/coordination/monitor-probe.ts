@@ -86,12 +86,16 @@ export function isRunning({ report, problem }: ProbedMember): boolean {
   return report !== undefined || problem === NOT_SERVING;
 }
 
+function hasTimedOut({ problem = "" }: ProbedMember): boolean {
+  return /^no (?:connection|response) within/.test(problem);
+}
+
 /**
  * True if the server did not respond although its port is open. The kernel keeps accepting
  * connections for a suspended process.
  */
 export async function isHung(member: ProbedMember, timeoutMs: number): Promise<boolean> {
-  if (!/^no (?:connection|response) within/.test(member.problem ?? "")) return false;
+  if (!hasTimedOut(member)) return false;
   try {
     const signal = AbortSignal.timeout(timeoutMs);
     const stream = await DEFAULT_MACHINE.network.connect(member.address, signal);
@@ -119,8 +123,14 @@ export function describeQuorumLoss(servers: readonly ProbedMember[]): string | u
   const down = members.filter((member) => !isRunning(member));
   const runningCount = members.length - down.length;
   const running = `${runningCount} of ${formatQuantity(members.length, "member")} running`;
+  const silent = down.filter(hasTimedOut);
+  const stopped = down.filter((member) => !hasTimedOut(member));
+  const advice = [
+    ...(stopped.length > 0 ? [`start ${joinNames(stopped)}`] : []),
+    ...(silent.length > 0 ? [`no response from ${joinNames(silent)} (down or overloaded)`] : []),
+  ];
   return runningCount < majority
-    ? `quorum lost: ${running}, ${majority} required; start ${joinNames(down)}`
+    ? `quorum lost: ${running}, ${majority} required; ${advice.join("; ")}`
     : `no quorum: ${running}, but no leader is elected yet; check the monitor logs`;
 }
 

@@ -8,6 +8,8 @@
  * - Time during which this process was stalled does not count against the peer.
  * - `setReading(false)` takes effect at once: frames that are already buffered wait.
  */
+
+import { AdaptiveTimeout } from "../base/adaptive-timeout.ts";
 import { type Clock, STALL_THRESHOLD_MS, type Timer } from "../base/clock.ts";
 import { CodecError } from "../wire/codec-error.ts";
 import {
@@ -21,6 +23,7 @@ import type { ByteStream } from "./stream.ts";
 
 export const KEEPALIVE_MS = 2_000;
 export const IDLE_TIMEOUT_MS = 5_000;
+const MAX_IDLE_TIMEOUT_MS = 20_000;
 /** Timer slack, so that an idle process checks all its connections in one wakeup. */
 const SLACK_MS = 500;
 /**
@@ -45,6 +48,7 @@ export class FramedStream {
   readonly #clock: Clock;
   readonly #handler: FrameHandler;
   readonly #decoder: FrameDecoder;
+  readonly #idleTimeout = new AdaptiveTimeout(IDLE_TIMEOUT_MS, MAX_IDLE_TIMEOUT_MS);
   #pendingChunks: Uint8Array[] = [];
   #pendingBytes = 0;
   #lastSentAtMs: number;
@@ -156,7 +160,9 @@ export class FramedStream {
   };
 
   #receive(chunk: Uint8Array): void {
-    this.#lastReceivedAtMs = this.#clock.nowMs();
+    const nowMs = this.#clock.nowMs();
+    this.#idleTimeout.observe(nowMs - this.#lastReceivedAtMs, nowMs);
+    this.#lastReceivedAtMs = nowMs;
     if (this.#isClosed) return;
     this.#decoder.push(chunk);
     this.#deliverFrames();
@@ -201,12 +207,10 @@ export class FramedStream {
       this.#lastReceivedAtMs = nowMs;
       this.#lastProgressAtMs = nowMs;
     }
-    const isTimedOut = this.#isReading
-      ? nowMs - this.#lastReceivedAtMs > IDLE_TIMEOUT_MS
-      : nowMs - this.#lastProgressAtMs > IDLE_TIMEOUT_MS;
-    if (isTimedOut) {
+    const timeoutMs = this.#idleTimeout.currentMs(nowMs);
+    if (nowMs - (this.#isReading ? this.#lastReceivedAtMs : this.#lastProgressAtMs) > timeoutMs) {
       const verb = this.#isReading ? "sent" : "read";
-      this.close(`the peer ${verb} nothing for ${IDLE_TIMEOUT_MS} ms`);
+      this.close(`the peer ${verb} nothing for ${timeoutMs} ms`);
       return;
     }
     // Ping now if waiting for the next check could exceed KEEPALIVE_MS.

@@ -1,10 +1,12 @@
 /** The cluster's live state, from the admin API's event stream. */
 import { HEARTBEAT_INTERVAL_MS, type LiveTopics } from "../../admin/view/live.ts";
+import { AdaptiveTimeout } from "../../cluster/base/adaptive-timeout.ts";
 import { describeError, readSessionSecret, refreshSession, session } from "./api.ts";
 import { Store } from "./store.ts";
 
 const RECONNECT_DELAY_MS = 1_000;
 const SILENCE_TIMEOUT_MS = 4 * HEARTBEAT_INTERVAL_MS;
+const MAX_SILENCE_TIMEOUT_MS = 8 * SILENCE_TIMEOUT_MS;
 const UNREACHABLE = "The monitor is not responding.";
 
 const createTopic = <Name extends keyof LiveTopics>() =>
@@ -57,6 +59,8 @@ export function followCluster(): () => void {
   let source: AbortController | undefined;
   let timer: number | undefined;
   let isStopped = false;
+  const silenceTimeout = new AdaptiveTimeout(SILENCE_TIMEOUT_MS, MAX_SILENCE_TIMEOUT_MS);
+  let heardAtMs = performance.now();
 
   const disconnect = (): void => {
     source?.abort();
@@ -85,9 +89,12 @@ export function followCluster(): () => void {
       if (topic !== "heartbeat") return live[topic]?.set(JSON.parse(data));
       const { problem }: LiveTopics["heartbeat"] = JSON.parse(data);
       reportProblem(problem && describeError(problem));
-      schedule(retry, SILENCE_TIMEOUT_MS);
+      const nowMs = performance.now();
+      silenceTimeout.observe(nowMs - heardAtMs, nowMs);
+      heardAtMs = nowMs;
+      schedule(retry, silenceTimeout.currentMs(nowMs));
     }).then(onEnd, onEnd);
-    schedule(retry, SILENCE_TIMEOUT_MS);
+    schedule(retry, silenceTimeout.currentMs(performance.now()));
   };
 
   connect();

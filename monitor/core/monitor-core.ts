@@ -8,9 +8,11 @@
  * A partitioned member stops serving (invariant M7). It serves clients only while it knows, by its
  * own clock and regardless of message delay, that its leader recently had a quorum.
  */
+
+import { AdaptiveTimeout } from "../../cluster/base/adaptive-timeout.ts";
 import { unreachable } from "../../cluster/base/assert.ts";
 import { utf8 } from "../../cluster/base/bytes.ts";
-import type { Persist, Tick } from "../../cluster/runtime/core.ts";
+import { type Persist, TICK_MS, type Tick } from "../../cluster/runtime/core.ts";
 import { CodecError } from "../../cluster/wire/codec-error.ts";
 import { OPCODES } from "../../cluster/zookeeper/protocol/records.ts";
 import { MAX_ENTRY_BYTES } from "../message/limits.ts";
@@ -80,6 +82,7 @@ const STATUS_LOG_INTERVAL_MS = 10_000;
  * a new epoch.
  */
 const MIN_ZXIDS_LEFT = 2 ** 24;
+const MAX_LEASE_BACKOFF = 8;
 
 export function createMonitor(options: {
   readonly replica: ReplicaState<Entry>;
@@ -94,7 +97,12 @@ export function createMonitor(options: {
   /** Random seed for `syncIdBase`, in [1, 2^53). */
   readonly syncIdSeed: number;
 }): MonitorState {
-  const { syncIdSeed, reconfig = { isEnabled: false, servers: [] }, ...parts } = options;
+  const {
+    syncIdSeed,
+    quorumLeaseMs,
+    reconfig = { isEnabled: false, servers: [] },
+    ...parts
+  } = options;
   const { stateMachine, nowMs } = parts;
   const state: MonitorState = {
     ...parts,
@@ -103,7 +111,9 @@ export function createMonitor(options: {
     syncIdBase: Math.floor(syncIdSeed / 2),
     isServing: false,
     statusLogDueAtMs: nowMs + FIRST_STATUS_LOG_MS,
+    quorumLease: new AdaptiveTimeout(quorumLeaseMs, MAX_LEASE_BACKOFF * quorumLeaseMs),
     quorumConfirmedAtMs: Number.NEGATIVE_INFINITY,
+    confirmedRound: 0,
     leadership: { leader: undefined, round: 0 },
     leaderEpoch: 0,
     submittedRound: 0,
@@ -156,6 +166,7 @@ export function stepMonitor(
     case "applied":
     case "syncDone":
     case "leaderChanged":
+    case "quorumOverdue":
     case "servingChanged":
       runServer(state, event);
       break;
@@ -175,6 +186,7 @@ export function stepMonitor(
       break;
   }
   updateLeadership(state);
+  if (event.type === "tick") limitLeasePerSession(state);
   for (const syncId of advanceSyncs(state)) runServer(state, { type: "syncDone", syncId });
   if (state.isResigning) tryResign(state);
   const { out } = state;
@@ -364,7 +376,7 @@ function updateLeadership(state: MonitorState): void {
 
 /**
  * A member that is already serving continues through a short election: writes wait for the next
- * leader, and reads are at most `quorumLeaseMs` stale. To start serving, a member must know the
+ * leader, and reads are at most `quorumLease` stale. To start serving, a member must know the
  * leader and have caught up with it. A removed member lets its lease run out, which gives it time
  * to respond to the requests in flight.
  */
@@ -372,17 +384,33 @@ function mayServe(state: MonitorState): boolean {
   const { consensus, applied } = state.replica;
   const { role, leader, memberState } = consensus;
   const isLeading = role.type === "leader";
-  if (isMember(consensus, consensus.self)) {
-    state.quorumConfirmedAtMs = Math.max(
-      state.quorumConfirmedAtMs,
-      isLeading ? role.quorumConfirmedAtMs : consensus.quorumConfirmedAtMs,
-    );
-  }
-  if (memberState !== "acceptor" || state.nowMs - state.quorumConfirmedAtMs > state.quorumLeaseMs)
-    return false;
+  if (isMember(consensus, consensus.self))
+    renewLease(state, isLeading ? role.quorumConfirmedAtMs : consensus.quorumConfirmedAtMs);
+  const leaseMs = state.quorumLease.currentMs(state.nowMs);
+  if (memberState !== "acceptor" || state.nowMs - state.quorumConfirmedAtMs > leaseMs) return false;
   if (state.isServing) return true;
   if (leader === undefined) return false;
   return isLeading ? state.leaderEpoch === role.round : applied >= consensus.catchUpSlot;
+}
+
+function renewLease(state: MonitorState, confirmedAtMs: number): void {
+  const { quorumLease, quorumConfirmedAtMs, leadership, nowMs } = state;
+  if (confirmedAtMs <= quorumConfirmedAtMs) return;
+  // A gap between two rounds is a failover, and does not show that the members are slow.
+  if (leadership.round === state.confirmedRound)
+    quorumLease.observe(nowMs - quorumConfirmedAtMs, nowMs);
+  state.quorumConfirmedAtMs = confirmedAtMs;
+  state.confirmedRound = leadership.round;
+}
+
+/**
+ * A lease that has backed off is too long for the shorter sessions (invariant M7). The age includes
+ * the time until the next tick, because requests are served until then.
+ */
+function limitLeasePerSession(state: MonitorState): void {
+  const { isServing, quorumLease, quorumConfirmedAtMs, nowMs } = state;
+  const ageMs = nowMs + TICK_MS - quorumConfirmedAtMs;
+  if (isServing && ageMs > quorumLease.minMs) runServer(state, { type: "quorumOverdue", ageMs });
 }
 
 function proposeSettings(state: MonitorState): void {

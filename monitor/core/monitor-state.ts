@@ -1,4 +1,6 @@
 /** State, events and effects of `stepMonitor`. */
+
+import type { AdaptiveTimeout } from "../../cluster/base/adaptive-timeout.ts";
 import type { Persist } from "../../cluster/runtime/core.ts";
 import type { VariantOf } from "../../cluster/wire/codec.ts";
 import type { ServerLine } from "../config/zoo-cfg-server.ts";
@@ -56,7 +58,7 @@ export interface MonitorState {
   readonly settings: TreeSettings;
   readonly reconfig: ReconfigOptions;
   /** How long this member keeps serving after the leader's last confirmed quorum (invariant M7). */
-  readonly quorumLeaseMs: number;
+  readonly quorumLease: AdaptiveTimeout;
   /** How often the leader scans for empty containers and expired TTL znodes. */
   readonly reapIntervalMs: number;
   /**
@@ -69,6 +71,8 @@ export interface MonitorState {
   statusLogDueAtMs: number;
   /** The latest local time at which any leader is known to have had a quorum. */
   quorumConfirmedAtMs: number;
+  /** The Paxos round in which that quorum was confirmed. */
+  confirmedRound: number;
   /** The current leader, which may be this member, and its Paxos round. */
   leadership: { readonly leader: NodeId | undefined; readonly round: number };
   /** The epoch that this member leads, once its first batch is applied. Otherwise 0. */
@@ -78,7 +82,7 @@ export interface MonitorState {
   readonly submitted: SubmittedEntries;
   /**
    * Active sessions whose report to the leader is not yet confirmed, with the report time. The map
-   * stays small: without confirmations, the member stops serving after `quorumLeaseMs`.
+   * stays small: without confirmations, the member stops serving after `quorumLease`.
    */
   readonly unconfirmedTouches: Map<SessionId, number>;
   readonly syncs: SyncQueue;

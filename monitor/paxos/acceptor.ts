@@ -16,6 +16,7 @@ import {
   type ConsensusEffect,
   type ConsensusState,
   type Effects,
+  getPeer,
   isAcceptor,
   logEffect,
   type MessageOf,
@@ -46,6 +47,7 @@ export function onPrepare(
   const writes = promiseRound(state, round, from, nowMs);
   if (writes.length > 0) {
     state.leader = undefined;
+    getPeer(state, from).lastLead = { round, atMs: nowMs };
     restartElectionTimer(state, nowMs);
   }
   const accepted = entries.map((entry) => ({ round: entry.round, size: entry.value.byteLength }));
@@ -112,6 +114,11 @@ export function onHeartbeat(
   out: Effects,
 ): void {
   const { round, sequence } = message;
+  // The heartbeat of a deposed leader counts too: it shows that the election was unnecessary.
+  const peer = getPeer(state, from);
+  if (peer.lastLead?.round === round)
+    state.electionTimeout.observe(nowMs - peer.lastLead.atMs, nowMs);
+  peer.lastLead = { round, atMs: nowMs };
   if (round < state.promise.round) {
     sendNack(state, from, round, out);
     return;

@@ -24,7 +24,6 @@ import {
   isAcceptor,
   logEffect,
   type MessageOf,
-  MIN_ELECTION_TIMEOUT_MS,
   type NodeId,
   restartElectionTimer,
   send,
@@ -36,6 +35,9 @@ const ELECTION_BACKOFF_MS = 120;
 
 export function electionTick(state: ConsensusState, nowMs: number, out: Effects): void {
   if (!isAcceptor(state) || state.role.type === "leader" || nowMs < state.electionDueAtMs) return;
+  // A quorum has just granted the pre-vote, so the promises are probably only slow.
+  if (state.role.type === "candidate")
+    state.electionTimeout.observe(nowMs - state.role.preparedAtMs, nowMs);
   restartElectionTimer(state, nowMs);
   state.leader = undefined;
   if (!isVoter(state, state.self)) return;
@@ -276,7 +278,8 @@ function selectHighestRoundValues(promises: readonly (readonly LogEntry[])[]): U
 
 function hasLiveLeader(state: ConsensusState, nowMs: number): boolean {
   if (state.role.type === "leader") return true;
-  return state.leader !== undefined && nowMs - state.leaderContactAtMs < MIN_ELECTION_TIMEOUT_MS;
+  const silentMs = nowMs - state.leaderContactAtMs;
+  return state.leader !== undefined && silentMs < state.electionTimeout.currentMs(nowMs);
 }
 
 function recordPromisedRound(state: ConsensusState, node: NodeId, round: number): void {

@@ -20,12 +20,12 @@ import {
   HEARTBEAT_INTERVAL_MS,
   type LeaderRole,
   logEffect,
+  MAX_ELECTION_TIMEOUT_MS,
   MAX_MESSAGE_BYTES,
   MAX_MESSAGE_SLOTS,
   MAX_RESEND_MS,
   MAX_SLOTS_IN_FLIGHT,
   type MessageOf,
-  MIN_ELECTION_TIMEOUT_MS,
   type NodeId,
   newProgress,
   type Progress,
@@ -40,7 +40,7 @@ import {
  */
 const DUPLICATE_GAP_WINDOW_MS = 50;
 /** Maximum unconfirmed heartbeats to track. Older ones are dropped. */
-const MAX_PENDING_HEARTBEATS = 64;
+const MAX_PENDING_HEARTBEATS = MAX_ELECTION_TIMEOUT_MS / HEARTBEAT_INTERVAL_MS;
 /** How far a follower may be behind the commit index and still count as caught up. */
 const MAX_CAUGHT_UP_LAG_SLOTS = 64;
 
@@ -136,7 +136,7 @@ export function isCaughtUp(state: ConsensusState, node: NodeId, nowMs: number): 
   const peer = state.peers.get(node);
   if (role.type !== "leader" || peer?.memberState !== "acceptor") return false;
   const { match, respondedAtMs } = progressOf(role, node);
-  const isResponsive = nowMs - respondedAtMs < MIN_ELECTION_TIMEOUT_MS;
+  const isResponsive = nowMs - respondedAtMs < state.electionTimeout.currentMs(nowMs);
   return isResponsive && match > 0 && match >= commit - MAX_CAUGHT_UP_LAG_SLOTS;
 }
 
@@ -176,7 +176,9 @@ export function onHeartbeatAck(
   message: MessageOf<"heartbeatAck">,
   nowMs: number,
 ): void {
-  const { role } = state;
+  const { role, electionTimeout } = state;
+  // An acknowledgement after a step-down shows that the follower was only slow.
+  if (state.leader === undefined) electionTimeout.observe(nowMs - state.quorumConfirmedAtMs, nowMs);
   if (role.type !== "leader" || message.round !== role.round) return;
   if (getPeer(state, from).incarnation !== message.incarnation) return;
   const progress = progressOf(role, from);
@@ -187,6 +189,7 @@ export function onHeartbeatAck(
   if (heartbeat === undefined) return;
   heartbeat.acknowledged.add(from);
   if (!isQuorum(state, heartbeat.acknowledged, role.change)) return;
+  electionTimeout.observe(nowMs - role.quorumConfirmedAtMs, nowMs);
   confirmHeartbeat(role, heartbeat);
   role.heartbeats.splice(0, index + 1);
 }
@@ -244,7 +247,7 @@ export function leaderTick(state: ConsensusState, nowMs: number, out: Effects): 
   if (nowMs >= role.heartbeatDueAtMs) sendHeartbeats(state, role, nowMs, out);
   if (
     nowMs - Math.max(role.quorumConfirmedAtMs, role.quorumCheckStartAtMs) >
-    MIN_ELECTION_TIMEOUT_MS
+    state.electionTimeout.currentMs(nowMs)
   ) {
     out.push(logEffect("warn", `lost quorum in round ${role.round}; stepping down`));
     state.leader = undefined;

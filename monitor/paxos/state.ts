@@ -11,6 +11,8 @@
  * The state can be ahead of the disk. Messages that depend on durability are sent from the `then`
  * of a persist effect (invariant R1).
  */
+
+import { AdaptiveTimeout } from "../../cluster/base/adaptive-timeout.ts";
 import { assert, assertDefined } from "../../cluster/base/assert.ts";
 import { createPrng, type Prng, randomBetween } from "../../cluster/base/prng.ts";
 import type { Persist } from "../../cluster/runtime/core.ts";
@@ -40,7 +42,7 @@ export type MessageOf<Type extends ConsensusMessage["type"]> = ConsensusMessage 
 
 export const HEARTBEAT_INTERVAL_MS = 100;
 export const MIN_ELECTION_TIMEOUT_MS = 600;
-const MAX_ELECTION_TIMEOUT_MS = 1_200;
+export const MAX_ELECTION_TIMEOUT_MS = 16 * MIN_ELECTION_TIMEOUT_MS;
 /**
  * Unit of the election delay after the connection to the leader breaks. Each member waits half a
  * unit longer than the previous one in id order, plus jitter, so that they do not all run at once.
@@ -84,6 +86,8 @@ export interface PeerInfo {
   claimedAddress: string;
   /** When the peer's last message arrived. */
   heardAtMs: number;
+  /** The peer's last prepare or heartbeat, after which a heartbeat of that round is expected. */
+  lastLead: { readonly round: number; readonly atMs: number } | undefined;
 }
 
 /** Replication progress of one follower. It has durably accepted all slots up to `match`. */
@@ -193,6 +197,8 @@ export interface ConsensusState {
   lastHelloSeq: number;
   leader: NodeId | undefined;
   leaderContactAtMs: number;
+  /** A leader steps down after this long without a quorum. A follower waits up to twice as long. */
+  readonly electionTimeout: AdaptiveTimeout;
   electionDueAtMs: number;
   /** The latest local time at which the leader is known to have had a quorum. */
   quorumConfirmedAtMs: number;
@@ -347,6 +353,7 @@ export function createConsensus(
     lastHelloSeq: 0,
     leader: undefined,
     leaderContactAtMs: Number.NEGATIVE_INFINITY,
+    electionTimeout: new AdaptiveTimeout(MIN_ELECTION_TIMEOUT_MS, MAX_ELECTION_TIMEOUT_MS),
     electionDueAtMs: nowMs + electionDelayMs,
     quorumConfirmedAtMs: Number.NEGATIVE_INFINITY,
     helloDueAtMs: nowMs,
@@ -425,6 +432,7 @@ export function getPeer(state: ConsensusState, node: NodeId): PeerInfo {
       address: "",
       claimedAddress: "",
       heardAtMs: Number.NEGATIVE_INFINITY,
+      lastLead: undefined,
     };
     state.peers.set(node, peer);
   }
@@ -450,8 +458,8 @@ export function progressOf(role: LeaderRole, node: NodeId): Progress {
 }
 
 export function restartElectionTimer(state: ConsensusState, nowMs: number): void {
-  state.electionDueAtMs =
-    nowMs + randomBetween(state.prng, MIN_ELECTION_TIMEOUT_MS, MAX_ELECTION_TIMEOUT_MS);
+  const timeoutMs = state.electionTimeout.currentMs(nowMs);
+  state.electionDueAtMs = nowMs + randomBetween(state.prng, timeoutMs, 2 * timeoutMs);
 }
 
 export function becomeFollower(state: ConsensusState, nowMs: number): void {

@@ -87,6 +87,8 @@ export type ServerEvent =
   | { readonly type: "syncDone"; readonly syncId: number }
   /** The leader changed or reconnected, so forwarded entries may have been lost. */
   | { readonly type: "leaderChanged" }
+  /** The leader's last confirmed quorum is `ageMs` old, which is too old for some sessions. */
+  | { readonly type: "quorumOverdue"; readonly ageMs: number }
   /** Whether this member has a quorum-confirmed leader and has caught up with it. */
   | { readonly type: "servingChanged"; readonly isServing: boolean };
 
@@ -141,6 +143,9 @@ function handle(state: ServerState, event: ServerEvent | Tick, nowMs: number): v
       return;
     case "leaderChanged":
       resendAll(state, nowMs);
+      return;
+    case "quorumOverdue":
+      onQuorumOverdue(state, event.ageMs);
       return;
     case "servingChanged":
       onServingChanged(state, event.isServing, nowMs);
@@ -244,6 +249,14 @@ function onServingChanged(state: ServerState, isServing: boolean, nowMs: number)
   }
   state.syncs.length = 0;
   state.touchedSessions = [];
+}
+
+function onQuorumOverdue(state: ServerState, ageMs: number): void {
+  for (const client of state.clients.values()) {
+    const hasSession = client.phase === "connecting" || client.phase === "open";
+    if (hasSession && ageMs > client.timeoutMs / 3)
+      destroyClient(state, client, "this server has no recent quorum", "debug");
+  }
 }
 
 function tick(state: ServerState, lateMs: number, nowMs: number): void {

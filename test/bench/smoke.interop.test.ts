@@ -19,7 +19,7 @@ describe.each(BENCHES)("bench $name", (bench) => {
     expect(steps).not.toEqual([]);
     for (const { what, value, unit, spread } of measurements) {
       // Only a count of events can be zero. Linux counts CPU time in ticks of 10 ms.
-      const isCount = unit === "/request" || what.startsWith("idle CPU");
+      const isCount = unit === "/request" || unit === "events" || what.startsWith("idle CPU");
       if (!isCount || value !== 0) expect(value, what).toBeGreaterThan(0);
       expect(value, what).toBeLessThan(Number.POSITIVE_INFINITY);
       expect(unit, what).not.toBe("");

@@ -3,6 +3,7 @@ import type { Command } from "@commander-js/extra-typings";
 import { getProtection } from "../../../admin/operations/protection.ts";
 import type { ProtectionView } from "../../../admin/view/protection.ts";
 import { formatDuration, formatQuantity, sanitize } from "../../../cluster/base/format.ts";
+import { OperationError } from "../../../cluster/base/operation-error.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import { perform } from "../../connect/controller.ts";
 import { addQueryOptions } from "../../connect/coordinator.ts";
@@ -12,9 +13,12 @@ import { wrapHanging } from "../../output/text.ts";
 
 export function registerStatus(backup: Command): void {
   const status = subcommand(backup, "status", "show what is protected, and how old its copy is");
-  addQueryOptions(status).action(async (flags) =>
-    print(flags, await perform(flags, getProtection, {}), formatStatus),
-  );
+  addQueryOptions(status).action(async (flags) => {
+    const view = await perform(flags, getProtection, {});
+    if (view.error !== undefined)
+      throw new OperationError("FAILED", `cannot read the backup status: ${view.error}`);
+    await print(flags, view, formatStatus);
+  });
 }
 
 function formatStatus(

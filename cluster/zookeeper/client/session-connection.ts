@@ -36,6 +36,18 @@ const MAX_BACKOFF_MS = 2000;
 /** A connection that is lost sooner than this counts as a failed attempt. */
 const STABLE_MS = 1000;
 
+/**
+ * A monitor must confirm its quorum, which takes two round trips, three times per session timeout
+ * (invariant M7).
+ */
+const ROUND_TRIPS_PER_TIMEOUT = 6;
+
+/** Makes the next connection request a longer session timeout if a response was slow. */
+export function observeLatency({ wantedTimeout }: SessionState, sentAtMs: number, nowMs: number) {
+  const neededMs = ROUND_TRIPS_PER_TIMEOUT * (nowMs - sentAtMs);
+  wantedTimeout.observe(Math.min(neededMs, wantedTimeout.maxMs), nowMs);
+}
+
 /** Drops the connection and schedules a reconnect. The session may still be valid. */
 export function dropConnection(
   state: SessionState,
@@ -51,7 +63,10 @@ export function dropConnection(
   const wasStable = link.type === "live" && nowMs - link.connectedAtMs >= STABLE_MS;
   state.failureCount = wasStable ? 0 : state.failureCount + 1;
   state.link = { type: "waiting", retryAtMs: nowMs + backoffMs(state) };
+  const hasTimedOut = link.type === "connecting" && nowMs >= link.deadlineMs;
+  state.timeoutCount = hasTimedOut ? state.timeoutCount + 1 : 0;
   if (link.type === "connecting") return;
+  state.lastContactAtMs = link.lastReceivedAtMs;
   changeStatus(state, "disconnected", state.lastFailure, effects);
   failInFlight(state, { kind: "connectionLost", detail: state.lastFailure }, effects);
   // A pending closeSession request was lost with the connection.
@@ -134,15 +149,17 @@ const connectEncoder = new PacketEncoder(256);
 export function sendConnectRequest(
   state: SessionState,
   attempt: number,
+  nowMs: number,
   effects: SessionEffect[],
 ): void {
   if (state.link.type !== "connecting" || state.link.attempt !== attempt) return;
-  const { session, lastZxid, config } = state;
+  const { session, lastZxid } = state;
+  state.requestedTimeoutMs = state.wantedTimeout.currentMs(nowMs);
   connectEncoder.append((out) =>
     connectRequest.encode(out, {
       protocolVersion: PROTOCOL_VERSION,
       lastZxidSeen: lastZxid,
-      timeOut: config.sessionTimeoutMs,
+      timeOut: state.requestedTimeoutMs,
       sessionId: session.id,
       passwd: session.password,
       readOnly: false,
@@ -159,6 +176,10 @@ export function receiveConnectResponse(
 ): void {
   const { attempt } = state;
   const { sessionId, timeOut, passwd } = connectResponse.decode(input);
+  if (state.link.type === "connecting" && state.session.id !== NO_SESSION) {
+    observeLatency(state, state.link.startedAtMs, nowMs);
+    state.wantedTimeout.observe(nowMs - state.lastContactAtMs, nowMs);
+  }
   if (timeOut <= 0 || sessionId === NO_SESSION) {
     expireSession(state, nowMs, effects);
     return;

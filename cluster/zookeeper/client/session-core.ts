@@ -28,6 +28,7 @@ import {
   addAuth,
   dropConnection,
   endSession,
+  observeLatency,
   receiveAuthReply,
   receiveConnectResponse,
   sendConnectRequest,
@@ -84,9 +85,10 @@ function handleEvent(
   switch (event.type) {
     case "tick":
       extendDeadlines(state, event.lateMs);
+      state.wantedTimeout.observe(event.lateMs, nowMs);
       break;
     case "connected":
-      sendConnectRequest(state, event.attempt, effects);
+      sendConnectRequest(state, event.attempt, nowMs, effects);
       break;
     case "packetReceived":
       receive(state, event, nowMs, effects);
@@ -159,9 +161,17 @@ function connect(state: SessionState, nowMs: number, effects: SessionEffect[]): 
   const server = servers[state.nextServer % servers.length] as string;
   state.nextServer = (state.nextServer + 1) % servers.length;
   state.attempt += 1;
-  const timeoutMs = Math.max(session.timeoutMs / servers.length, MIN_CONNECT_TIMEOUT_MS);
+  // If every server has timed out, they may all be slow. Each pass then allows twice the time.
+  const share = Math.min(2 ** Math.floor(state.timeoutCount / servers.length) / servers.length, 1);
+  const timeoutMs = Math.max(share * session.timeoutMs, MIN_CONNECT_TIMEOUT_MS);
   const { attempt } = state;
-  state.link = { type: "connecting", attempt, server, deadlineMs: nowMs + timeoutMs };
+  state.link = {
+    type: "connecting",
+    attempt,
+    server,
+    startedAtMs: nowMs,
+    deadlineMs: nowMs + timeoutMs,
+  };
   effects.push({ type: "connect", attempt, server });
 }
 
@@ -188,8 +198,13 @@ function receiveReply(
   nowMs: number,
   effects: SessionEffect[],
 ): void {
-  if (state.link.type === "live") state.link.lastReceivedAtMs = nowMs;
+  const { link } = state;
   const header = replyHeader.decode(input);
+  if (link.type === "live") {
+    if (header.xid !== XIDS.notification)
+      observeLatency(state, Math.max(link.lastSentAtMs, link.lastReceivedAtMs), nowMs);
+    link.lastReceivedAtMs = nowMs;
+  }
   switch (header.xid) {
     case XIDS.ping:
       break;
@@ -202,6 +217,10 @@ function receiveReply(
     default:
       receiveResponse(state, { header, input }, nowMs, effects);
   }
+  // Only a new connection can change the timeout. The server has just responded, so this is a good time.
+  const isIdle = state.inFlight.size === 0 && state.closeDeadlineMs === undefined;
+  if (isIdle && state.wantedTimeout.currentMs(nowMs) < state.requestedTimeoutMs)
+    dropConnection(state, "shortening the session timeout", nowMs, effects);
 }
 
 function receiveResponse(

@@ -1,4 +1,6 @@
 /** State, events and effects of the client's session state machine. */
+
+import { AdaptiveTimeout } from "../../base/adaptive-timeout.ts";
 import { assert } from "../../base/assert.ts";
 import { BoundedQueue } from "../../base/bounded-queue.ts";
 import { type Prng, randomShuffle } from "../../base/prng.ts";
@@ -29,7 +31,7 @@ export type SessionStatus =
 export interface SessionConfig {
   /** Requested timeout. The server clamps it to between 2 and 20 of its ticks. */
   readonly sessionTimeoutMs: number;
-  /** Whether to open a new session after expiry. */
+  /** Whether to open a new session after expiry, and to request longer timeouts while it is slow. */
   readonly renews: boolean;
   /** Maximum queued and in-flight requests. Further ones fail with OVERLOADED. */
   readonly maxOutstandingRequests: number;
@@ -63,6 +65,7 @@ export type Link =
       readonly type: "connecting";
       readonly attempt: AttemptId;
       readonly server: string;
+      readonly startedAtMs: number;
       deadlineMs: number;
     }
   | {
@@ -107,6 +110,13 @@ export interface SessionState {
   /** Failed attempts since the last stable connection. */
   failureCount: number;
   lastFailure: string;
+  /** Consecutive attempts that have timed out. */
+  timeoutCount: number;
+  /** The session timeout to request, and its value in the last ConnectRequest. */
+  readonly wantedTimeout: AdaptiveTimeout;
+  requestedTimeoutMs: number;
+  /** When the previous connection last received a packet. */
+  lastContactAtMs: number;
   readonly prng: Prng;
   attempt: AttemptId;
   link: Link;
@@ -182,23 +192,31 @@ export type SessionEffect =
 
 /** Effectively unbounded: `maxOutstandingRequests` limits these queues. */
 const QUEUE_CAPACITY = 2 ** 31;
+const MAX_SESSION_BACKOFF = 4;
 
 export function createSessionState(
   options: Partial<SessionConfig> & { readonly servers: readonly string[]; readonly prng: Prng },
 ): SessionState {
-  const { servers, prng, ...config } = options;
+  const { servers, prng, ...settings } = options;
+  const config = { ...DEFAULT_SESSION_CONFIG, ...settings };
+  const { sessionTimeoutMs, renews } = config;
+  const maxTimeoutMs = renews ? MAX_SESSION_BACKOFF * sessionTimeoutMs : sessionTimeoutMs;
   assert(servers.length > 0, "server list must not be empty");
   return {
-    config: { ...DEFAULT_SESSION_CONFIG, ...config },
+    config,
     status: "connecting",
     servers: randomShuffle(prng, [...servers]),
     nextServer: 0,
     failureCount: 0,
     lastFailure: "no response yet",
+    timeoutCount: 0,
+    wantedTimeout: new AdaptiveTimeout(sessionTimeoutMs, maxTimeoutMs),
+    requestedTimeoutMs: sessionTimeoutMs,
+    lastContactAtMs: Number.NEGATIVE_INFINITY,
     prng,
     attempt: 0,
     link: { type: "waiting", retryAtMs: Number.NEGATIVE_INFINITY },
-    session: noSession(config.sessionTimeoutMs ?? DEFAULT_SESSION_CONFIG.sessionTimeoutMs),
+    session: noSession(sessionTimeoutMs),
     lastZxid: 0,
     lastXid: 0,
     queue: new BoundedQueue(QUEUE_CAPACITY),

@@ -74,7 +74,9 @@ function CopiesCard({ groups }: ProtectionView) {
   );
 }
 
-function ScheduleCard({ schedule, running, problems }: ProtectionView) {
+function ScheduleCard({ error, schedule, running, problems }: ProtectionView) {
+  if (error !== undefined)
+    return <Notice tone="bad">Cannot read the backup schedule: {printable(error)}</Notice>;
   const edit = () => openDialog((close) => <ScheduleDialog schedule={schedule} onClose={close} />);
   const description = schedule
     ? `To ${schedule.target} every ${formatDuration(schedule.intervalMs)}, kept for ${formatDuration(schedule.keepMs)}.`

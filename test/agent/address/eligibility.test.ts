@@ -6,6 +6,7 @@ import {
   MARK_DOWN_GRACE_MS,
   QUORUM_GRACE_MS,
 } from "../../../agent/address/eligibility.ts";
+import { TIMEOUT_RECOVERY_MS } from "../../../cluster/base/adaptive-timeout.ts";
 import { osdId } from "../../../cluster/base/ids.ts";
 import type { OsdInfo } from "../../../cluster/map/osd-info.ts";
 
@@ -41,10 +42,24 @@ test.each<[string, number, Partial<HostView>]>([
 ])("a host %s becomes ineligible after its grace period", async (_, graceMs, view) => {
   const check = setUp();
   await check(0, view);
-  expect(await check(graceMs, {})).toBeUndefined();
+  expect(await check(graceMs / 2, {})).toBeUndefined();
   expect(await check(0, view)).toMatchObject({ isLasting: false });
   expect(await check(graceMs - 1, view)).toMatchObject({ isLasting: false });
   expect(await check(1, view)).toMatchObject({ isLasting: true });
+});
+
+test("a gateway that recovers by itself gets a longer grace period for a while", async () => {
+  const check = setUp();
+  const failFor = async (durationMs: number) => {
+    await check(0, { gateway: "unreachable" });
+    const fault = await check(durationMs, { gateway: "unreachable" });
+    await check(0, {});
+    return fault?.isLasting;
+  };
+  expect(await failFor(DAEMON_GRACE_MS)).toBe(true);
+  expect(await failFor(DAEMON_GRACE_MS)).toBe(false);
+  await check(TIMEOUT_RECOVERY_MS, {});
+  expect(await failFor(DAEMON_GRACE_MS)).toBe(true);
 });
 
 test.each([

@@ -74,7 +74,7 @@ export const ZOOKEEPER_MUTANTS: readonly Mutant[] = [
     name: "zookeeper/serves-without-quorum",
     invariant: "A member that has lost contact with the quorum stops serving (M7).",
     file: "monitor/core/monitor-core.ts",
-    find: " || state.nowMs - state.quorumConfirmedAtMs > state.quorumLeaseMs",
+    find: " || state.nowMs - state.quorumConfirmedAtMs > leaseMs",
     replace: "",
     killedBy: { test: "test/sim/invariants/monitor.test.ts", title: "disconnects its clients" },
   },

@@ -34,6 +34,7 @@ const RESTART_MS = 150;
 
 export interface FixtureOptions {
   readonly minSessionTimeoutMs?: number;
+  readonly maxSessionTimeoutMs?: number;
   /** A small value forces snapshot transfers. */
   readonly logSlotsKept?: number;
   readonly crash?: CrashPoint;

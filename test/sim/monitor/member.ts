@@ -59,6 +59,7 @@ export interface MemberOptions {
   readonly appliedLog: AppliedLog;
   readonly logSlotsKept?: number;
   readonly minSessionTimeoutMs?: number;
+  readonly maxSessionTimeoutMs?: number;
 }
 
 export async function bootMember(
@@ -109,7 +110,7 @@ export async function bootMember(
     performClient: (effect) => port?.perform(effect),
     server: {
       minSessionTimeoutMs: rest.minSessionTimeoutMs ?? MIN_SESSION_TIMEOUT_MS,
-      maxSessionTimeoutMs: MAX_SESSION_TIMEOUT_MS,
+      maxSessionTimeoutMs: rest.maxSessionTimeoutMs ?? MAX_SESSION_TIMEOUT_MS,
       commandWhitelist: new Set(),
     },
     settings: {

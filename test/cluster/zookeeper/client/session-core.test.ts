@@ -1,4 +1,5 @@
 import { describe, expect, test } from "vitest";
+import { TIMEOUT_RECOVERY_MS } from "../../../../cluster/base/adaptive-timeout.ts";
 import { utf8 } from "../../../../cluster/base/bytes.ts";
 import { wakeAtMs } from "../../../../cluster/zookeeper/client/session-core.ts";
 import { encodeRequestPacket } from "../../../../cluster/zookeeper/client/session-request.ts";
@@ -76,6 +77,39 @@ describe("timeouts", () => {
     expect(session.tickAt(8000, 5000)).toEqual(["send -2 ping"]);
     expect(session.tickAt(10_999)).toEqual([]);
     expect(session.tickAt(11_000)).toContain("disconnected");
+  });
+
+  test("a daemon requests a longer session after a false expiry, and later a short one again", () => {
+    const session = connectedSession({ renews: true, sessionTimeoutMs: 9000 });
+    const reconnect = () => {
+      session.tickAt(session.nowMs + 100);
+      return session.step({ type: "connected", attempt: session.state.attempt }).join();
+    };
+    session.nowMs = 10_000;
+    session.loseConnection();
+    reconnect();
+    expect(session.receiveConnectResponse(0)).toContain("expired");
+    expect(reconnect()).toBe("send ConnectRequest 0 0 18000");
+    session.receiveConnectResponse(18_000);
+    expect(session.reply("ping", -2)).toEqual([]);
+
+    const recoveredAtMs = session.nowMs + TIMEOUT_RECOVERY_MS;
+    while (session.nowMs < recoveredAtMs) {
+      expect(session.tickAt(wakeAtMs(session.state))).toEqual(["send -2 ping"]);
+      session.reply("ping", -2);
+    }
+    expect(reconnect()).toBe("send ConnectRequest 100000000000007 0 9000");
+  });
+
+  test("connection attempts get more time once every server has timed out", () => {
+    const servers = ["a:1", "b:1", "c:1"];
+    const session = new ScriptedSession({ servers, sessionTimeoutMs: 9000 });
+    const seconds: number[] = [];
+    for (session.tickAt(0); seconds.length < 10; session.tickAt(wakeAtMs(session.state))) {
+      const { link } = session.state;
+      if (link.type === "connecting") seconds.push((link.deadlineMs - session.nowMs) / 1000);
+    }
+    expect(seconds).toEqual([3, 3, 3, 6, 6, 6, 9, 9, 9, 9]);
   });
 
   test("a connection attempt without a ConnectResponse times out", () => {
