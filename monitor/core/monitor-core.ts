@@ -12,7 +12,7 @@
 import { AdaptiveTimeout } from "../../cluster/base/adaptive-timeout.ts";
 import { unreachable } from "../../cluster/base/assert.ts";
 import { utf8 } from "../../cluster/base/bytes.ts";
-import { type Persist, TICK_MS, type Tick } from "../../cluster/runtime/core.ts";
+import type { Persist, Tick } from "../../cluster/runtime/core.ts";
 import { CodecError } from "../../cluster/wire/codec-error.ts";
 import { OPCODES } from "../../cluster/zookeeper/protocol/records.ts";
 import { MAX_ENTRY_BYTES } from "../message/limits.ts";
@@ -166,7 +166,7 @@ export function stepMonitor(
     case "applied":
     case "syncDone":
     case "leaderChanged":
-    case "quorumOverdue":
+    case "quorumConfirmed":
     case "servingChanged":
       runServer(state, event);
       break;
@@ -186,7 +186,6 @@ export function stepMonitor(
       break;
   }
   updateLeadership(state);
-  if (event.type === "tick") limitLeasePerSession(state);
   for (const syncId of advanceSyncs(state)) runServer(state, { type: "syncDone", syncId });
   if (state.isResigning) tryResign(state);
   const { out } = state;
@@ -202,6 +201,10 @@ function runReplica(state: MonitorState, event: ReplicaEvent | Tick): void {
 
 /** Steps the ZooKeeper server and handles its forward and sync effects. */
 function runServer(state: MonitorState, event: ServerEvent | Tick): void {
+  // A lease that has backed off is too long for the shorter sessions (invariant M7).
+  const ageMs = state.nowMs - state.quorumConfirmedAtMs;
+  const isOverdue = state.isServing && ageMs > state.quorumLease.minMs;
+  state.server.minServedTimeoutMs = isOverdue ? 3 * ageMs : 0;
   for (const effect of stepServer(state.server, event, state.nowMs)) {
     if (effect.type === "forward") forward(state, effect.entries);
     else if (effect.type === "sync") requestSync(state, effect.syncId);
@@ -401,16 +404,7 @@ function renewLease(state: MonitorState, confirmedAtMs: number): void {
     quorumLease.observe(nowMs - quorumConfirmedAtMs, nowMs);
   state.quorumConfirmedAtMs = confirmedAtMs;
   state.confirmedRound = leadership.round;
-}
-
-/**
- * A lease that has backed off is too long for the shorter sessions (invariant M7). The age includes
- * the time until the next tick, because requests are served until then.
- */
-function limitLeasePerSession(state: MonitorState): void {
-  const { isServing, quorumLease, quorumConfirmedAtMs, nowMs } = state;
-  const ageMs = nowMs + TICK_MS - quorumConfirmedAtMs;
-  if (isServing && ageMs > quorumLease.minMs) runServer(state, { type: "quorumOverdue", ageMs });
+  if (state.server.heldClients.size > 0) runServer(state, { type: "quorumConfirmed" });
 }
 
 function proposeSettings(state: MonitorState): void {

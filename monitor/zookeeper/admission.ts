@@ -16,7 +16,9 @@ export function chargeMemory(state: ServerState, client: Client): void {
   const { requests, backlogBytes, unsentBytes } = client;
   // The client port reports drained output late, so a small amount has usually been sent already.
   const outputBytes = 2 * unsentBytes >= state.limits.pauseOutputBytes ? unsentBytes : 0;
-  state.memory.set(client, principalOf(state, client), requests.bytes + backlogBytes + outputBytes);
+  const heldBytes = client.timeoutMs < state.minServedTimeoutMs ? (client.output?.bytes ?? 0) : 0;
+  const bytes = requests.bytes + backlogBytes + outputBytes + heldBytes;
+  state.memory.set(client, principalOf(state, client), bytes);
 }
 
 /** Whether the client may have only one pending request. */

@@ -133,6 +133,7 @@ export function releaseClient(state: ServerState, client: Client): void {
   client.syncCount = 0;
   client.expensiveReadCount = 0;
   state.throttledReaders.delete(client);
+  state.heldClients.delete(client);
   client.ignoresInput = true;
 }
 

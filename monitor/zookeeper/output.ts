@@ -100,10 +100,15 @@ export function flushOutputs(state: ServerState): void {
   state.clientsWithOutput = [];
   for (const client of clientsWithOutput) {
     const { output } = client;
-    client.output = undefined;
     if (output === undefined) continue;
     releaseWriter(state, output);
     if (!state.clients.has(client.id)) continue;
+    if (client.session !== 0 && client.timeoutMs < state.minServedTimeoutMs) {
+      if (client.phase === "open") state.heldClients.add(client);
+      chargeMemory(state, client);
+      continue;
+    }
+    client.output = undefined;
     setUnsent(state, client, client.unsentBytes + output.bytes);
     if (client.unsentBytes > state.limits.maxOutputBytes) {
       closeSlowClient(state, client);
@@ -111,6 +116,11 @@ export function flushOutputs(state: ServerState): void {
     }
     state.effects.push({ type: "write", client: client.id, chunks: output.chunks });
   }
+}
+
+/** Makes the end of this step reconsider the client's output, if it is held. */
+export function retryOutput(state: ServerState, client: Client): void {
+  if (state.heldClients.delete(client)) state.clientsWithOutput.push(client);
 }
 
 /** Updates the client's unsent byte count and the server's total. */
@@ -127,6 +137,7 @@ function closeSlowClient(state: ServerState, client: Client): void {
 }
 
 function getOutput(state: ServerState, client: Client): Output {
+  if (state.heldClients.size > 0) retryOutput(state, client);
   if (client.output !== undefined) return client.output;
   const output: Output = { chunks: [], bytes: 0, writer: undefined };
   client.output = output;

@@ -35,7 +35,7 @@ import {
 import type { ServerInfo } from "./four-letter-commands.ts";
 import { runFourLetterCommand } from "./four-letter-commands.ts";
 import { startHandshake } from "./handshake.ts";
-import { flushOutputs, isOutputFull, setUnsent, writeRaw } from "./output.ts";
+import { flushOutputs, isOutputFull, retryOutput, setUnsent, writeRaw } from "./output.ts";
 import { startReadOnlyIfDue } from "./read-only.ts";
 import { processBacklogs, processPackets, sendReadyResponses } from "./requests.ts";
 import {
@@ -87,8 +87,8 @@ export type ServerEvent =
   | { readonly type: "syncDone"; readonly syncId: number }
   /** The leader changed or reconnected, so forwarded entries may have been lost. */
   | { readonly type: "leaderChanged" }
-  /** The leader's last confirmed quorum is `ageMs` old, which is too old for some sessions. */
-  | { readonly type: "quorumOverdue"; readonly ageMs: number }
+  /** `minServedTimeoutMs` has fallen, so held output may be sent. */
+  | { readonly type: "quorumConfirmed" }
   /** Whether this member has a quorum-confirmed leader and has caught up with it. */
   | { readonly type: "servingChanged"; readonly isServing: boolean };
 
@@ -144,8 +144,8 @@ function handle(state: ServerState, event: ServerEvent | Tick, nowMs: number): v
     case "leaderChanged":
       resendAll(state, nowMs);
       return;
-    case "quorumOverdue":
-      onQuorumOverdue(state, event.ageMs);
+    case "quorumConfirmed":
+      for (const client of state.heldClients) retryOutput(state, client);
       return;
     case "servingChanged":
       onServingChanged(state, event.isServing, nowMs);
@@ -249,14 +249,6 @@ function onServingChanged(state: ServerState, isServing: boolean, nowMs: number)
   }
   state.syncs.length = 0;
   state.touchedSessions = [];
-}
-
-function onQuorumOverdue(state: ServerState, ageMs: number): void {
-  for (const client of state.clients.values()) {
-    const hasSession = client.phase === "connecting" || client.phase === "open";
-    if (hasSession && ageMs > client.timeoutMs / 3)
-      destroyClient(state, client, "this server has no recent quorum", "debug");
-  }
 }
 
 function tick(state: ServerState, lateMs: number, nowMs: number): void {

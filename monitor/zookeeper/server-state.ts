@@ -190,6 +190,12 @@ export interface ServerState {
   readonly clientsBySession: Map<number, Client>;
   readonly watches: WatchTable;
   isServing: boolean;
+  /**
+   * The last confirmed quorum is too old for sessions with a shorter timeout (invariant M7). Their
+   * output is held, because reconnecting would cost a slow monitor even more.
+   */
+  minServedTimeoutMs: number;
+  readonly heldClients: Set<Client>;
   servingChangedAtMs: number;
   /** Whether read-only mode is active. Never true while `isServing` is. */
   isReadOnly: boolean;
@@ -261,6 +267,8 @@ export function createServer(options: ServerOptions, nowMs: number): ServerState
       },
     }),
     isServing: false,
+    minServedTimeoutMs: 0,
+    heldClients: new Set(),
     servingChangedAtMs: nowMs,
     isReadOnly: false,
     outstanding: 0,

@@ -65,6 +65,8 @@ export function dropConnection(
   state.link = { type: "waiting", retryAtMs: nowMs + backoffMs(state) };
   const hasTimedOut = link.type === "connecting" && nowMs >= link.deadlineMs;
   state.timeoutCount = hasTimedOut ? state.timeoutCount + 1 : 0;
+  if (hasTimedOut && state.timeoutCount >= state.servers.length)
+    observeLatency(state, link.startedAtMs, nowMs);
   if (link.type === "connecting") return;
   state.lastContactAtMs = link.lastReceivedAtMs;
   changeStatus(state, "disconnected", state.lastFailure, effects);

@@ -65,13 +65,20 @@ describe("M7: a lease that has backed off", () => {
     const fixture = await startSlowEnsemble();
     fixture.network.setFaults(NO_NETWORK_FAULTS);
     await fixture.run(3_000);
-    const [leader = 0, isolated = 0, other = 0] = fixture.membersLeaderFirst();
+    const [leader = 0, isolated = 0] = fixture.membersLeaderFirst();
     const short = await fixture.client("client.1", [isolated], 3_000);
     const long = await fixture.client("client.2", [isolated], 9_000);
-    fixture.network.partition([[isolated], [leader, other]].map(fixture.names), "symmetric");
+    const served: string[] = [];
+    fixture.dropMessages(leader, isolated);
     await fixture.run(1_000);
-    expect([short.client.status, long.client.status]).toEqual(["disconnected", "connected"]);
-    await fixture.run(2_000);
-    expect([short.client.status, long.client.status]).toEqual(["disconnected", "disconnected"]);
+    void short.client.exists("/").then(() => served.push("short"));
+    void long.client.exists("/").then(() => served.push("long"));
+    await fixture.run(200);
+    expect(served).toEqual(["long"]);
+
+    fixture.dropMessages(leader, isolated, false);
+    await fixture.run(500);
+    expect(served).toEqual(["long", "short"]);
+    expect(short.statuses).toEqual(["connected"]);
   });
 });
