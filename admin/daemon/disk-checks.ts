@@ -3,6 +3,7 @@
  * because one without the cluster key cannot write to the coordinator.
  */
 import { messageOf } from "../../cluster/base/error.ts";
+import { connectAgents } from "../../cluster/coordination/agent-requests.ts";
 import { truncate } from "../../cluster/base/format.ts";
 import { AGENT_PORT, hostRecord } from "../../cluster/coordination/host-store.ts";
 import { AlertReporter } from "../../cluster/coordination/job-alert.ts";
@@ -16,11 +17,12 @@ import { MemberList } from "../../cluster/zookeeper/recipe/service-registry.ts";
 import type { LeaderJobContext } from "../../monitor/controller/daemon/controller-process.ts";
 import { DISK_CODES, type DiskCode } from "../../monitor/controller/health/health-disk.ts";
 import { OperationContext } from "../operations/context.ts";
-import { queryDisks, selectOwnDisks, whyWrongDisk } from "../operations/disks.ts";
+import { readDiskReports, selectOwnDisks, whyWrongDisk } from "../operations/disks.ts";
 import { finishReplacements } from "../operations/replace-osd.ts";
 
 /** A report outlasts a restart of its agent, but must not hide for long that the host is down. */
 const REPORT_LIFETIME_MS = 20_000;
+const QUERY_TIMEOUT_MS = 5_000;
 const MAX_DETAIL_LENGTH = 300;
 
 const PROBLEMS: Readonly<Partial<Record<DiskState, readonly [DiskCode, string]>>> = {
@@ -42,6 +44,8 @@ export class DiskChecks {
   readonly #reports = new Map<string, { atMs: number; disks: readonly DiskReport[] }>();
   /** The names of the running tasks. A slow task delays only its own next run. */
   readonly #running = new Set<string>();
+  /** Kept open between polls, because TLS handshakes would delay a busy monitor. */
+  #agents: ReturnType<typeof connectAgents> | undefined;
 
   constructor(context: Context) {
     const { client, log, name } = context;
@@ -50,7 +54,9 @@ export class DiskChecks {
     const session = { ...context, label: name, onClose };
     this.#context = context;
     this.#operations = new OperationContext(session, { role: "monitor", author: name });
-    this.#hosts = new MemberList({ client, path: HOSTS_PATH, onChange: () => {}, onFailure });
+    // The connection to a removed host would otherwise be redialed forever.
+    const onChange = () => this.#disconnectAgents();
+    this.#hosts = new MemberList({ client, path: HOSTS_PATH, onChange, onFailure });
     this.#alerts = DISK_CODES.map((code) => [
       code,
       new AlertReporter({ client, log, name: `${name}.${code}` }),
@@ -67,6 +73,12 @@ export class DiskChecks {
   stop(): void {
     for (const [, alert] of this.#alerts.splice(0)) alert.clear();
     for (const close of [...this.#closers, () => this.#hosts.stop()]) close().catch(() => {});
+    this.#disconnectAgents();
+  }
+
+  #disconnectAgents(): void {
+    void this.#agents?.close();
+    this.#agents = undefined;
   }
 
   #start(name: string, task: () => Promise<void>): void {
@@ -83,8 +95,10 @@ export class DiskChecks {
     const queries = [...this.#hosts.members].map(async ([host, data]) => {
       const record = tryDecode(hostRecord, data);
       if (record === undefined) return;
-      const address = formatAddress(record.address, AGENT_PORT);
-      const disks = await queryDisks({ keyring, uuid: host, address });
+      const agent = { uuid: host, address: formatAddress(record.address, AGENT_PORT) };
+      this.#agents ??= connectAgents(keyring);
+      const response = await this.#agents.request(agent, { type: "queryDisks" }, QUERY_TIMEOUT_MS);
+      const disks = readDiskReports(response);
       if (disks !== undefined) this.#reports.set(host, { atMs: nowMs, disks });
     });
     await Promise.allSettled(queries);

@@ -1,5 +1,6 @@
 /** Lists the disks of all hosts, as their agents report them. */
 import type { OsdId } from "../../cluster/base/ids.ts";
+import type { AgentMessage } from "../../cluster/message/agent.ts";
 import {
   type AgentEndpoint,
   readAgents,
@@ -51,7 +52,10 @@ export async function queryDisks(
   osd?: OsdId,
 ): Promise<DiskReport[] | undefined> {
   const timeoutMs = osd === undefined ? QUERY_TIMEOUT_MS : undefined;
-  const response = await requestAgent(agent, { type: "queryDisks", osd }, timeoutMs);
+  return readDiskReports(await requestAgent(agent, { type: "queryDisks", osd }, timeoutMs));
+}
+
+export function readDiskReports(response: AgentMessage | undefined): DiskReport[] | undefined {
   if (response?.type !== "disks") return undefined;
   return response.disks.map((disk) => ({
     ...disk,

@@ -163,7 +163,9 @@ function connect(state: SessionState, nowMs: number, effects: SessionEffect[]): 
   state.attempt += 1;
   // If every server has timed out, they may all be slow. Each pass then allows twice the time.
   const share = Math.min(2 ** Math.floor(state.timeoutCount / servers.length) / servers.length, 1);
-  const timeoutMs = Math.max(share * session.timeoutMs, MIN_CONNECT_TIMEOUT_MS);
+  const sessionMs =
+    state.timeoutCount < servers.length ? session.timeoutMs : state.wantedTimeout.currentMs(nowMs);
+  const timeoutMs = Math.max(share * sessionMs, MIN_CONNECT_TIMEOUT_MS);
   const { attempt } = state;
   state.link = {
     type: "connecting",

@@ -1,5 +1,6 @@
 /** The controller's observers of the quorum, the daemons' builds and the services' damage lists. */
 import { type Clock, STALL_THRESHOLD_MS, type Timer } from "../../../cluster/base/clock.ts";
+import { AdaptiveTimeout } from "../../../cluster/base/adaptive-timeout.ts";
 import { isClusterError } from "../../../cluster/base/error.ts";
 import { surveyBuilds } from "../../../cluster/coordination/build-survey.ts";
 import {
@@ -27,6 +28,7 @@ import { toLogText } from "../core/log-text.ts";
 
 const POLL_INTERVAL_MS = 2_000;
 const POLL_TIMEOUT_MS = 1_500;
+const MAX_POLL_TIMEOUT_MS = 12_000;
 const LEADER_MODES = ["leader", "standalone"];
 const QUORUM_MODES = [...LEADER_MODES, "follower", "observer"];
 
@@ -40,6 +42,7 @@ export interface QuorumWatchOptions {
 
 export class QuorumWatch {
   readonly #options: QuorumWatchOptions;
+  readonly #timeout = new AdaptiveTimeout(POLL_TIMEOUT_MS, MAX_POLL_TIMEOUT_MS);
   #timer: Timer | undefined;
   #isStopped = false;
   #wasLastPollDiscarded = false;
@@ -57,25 +60,27 @@ export class QuorumWatch {
   async #poll(dueMs: number): Promise<void> {
     const { servers, clock, onStatus } = this.#options;
     const startMs = clock.nowMs();
-    const monitors = await Promise.all(servers.map((server) => this.#query(server)));
+    const timeoutMs = this.#timeout.currentMs(startMs);
+    const monitors = await Promise.all(servers.map((server) => this.#query(server, timeoutMs)));
     if (this.#isStopped) return;
     const endMs = clock.nowMs();
     // If this process was paused (for example, the machine slept), its queries time out, and
     // monitors that were paused with it need time to renew their leases. Discard the result of a
     // late poll, but never twice in a row.
-    const lateMs = Math.max(startMs - dueMs, endMs - startMs - POLL_TIMEOUT_MS);
+    const lateMs = Math.max(startMs - dueMs, endMs - startMs - timeoutMs);
+    if (lateMs > STALL_THRESHOLD_MS) this.#timeout.observe(endMs - startMs, endMs);
     this.#wasLastPollDiscarded = lateMs > STALL_THRESHOLD_MS && !this.#wasLastPollDiscarded;
     if (!this.#wasLastPollDiscarded) onStatus(monitors);
-    this.#timer = clock.after(POLL_INTERVAL_MS, () => void this.#poll(endMs + POLL_INTERVAL_MS));
+    // Each query costs a TLS handshake, so slow monitors are also polled less often.
+    const intervalMs = POLL_INTERVAL_MS * (this.#timeout.currentMs(endMs) / POLL_TIMEOUT_MS);
+    this.#timer = clock.after(intervalMs, () => void this.#poll(endMs + intervalMs));
   }
 
-  async #query(server: string): Promise<MonitorStatus> {
+  async #query(server: string, timeoutMs: number): Promise<MonitorStatus> {
     const { network, clock } = this.#options;
-    const response = await sendFourLetterWord(server, "srvr", {
-      network,
-      clock,
-      timeoutMs: POLL_TIMEOUT_MS,
-    });
+    const startMs = clock.nowMs();
+    const response = await sendFourLetterWord(server, "srvr", { network, clock, timeoutMs });
+    if ("text" in response) this.#timeout.observe(clock.nowMs() - startMs, clock.nowMs());
     const mode = "text" in response ? (/^Mode: (\w+)/m.exec(response.text)?.[1] ?? "") : "";
     return {
       name: server,
