@@ -3,8 +3,8 @@
  * because one without the cluster key cannot write to the coordinator.
  */
 import { messageOf } from "../../cluster/base/error.ts";
-import { connectAgents } from "../../cluster/coordination/agent-requests.ts";
 import { truncate } from "../../cluster/base/format.ts";
+import { connectAgents } from "../../cluster/coordination/agent-requests.ts";
 import { AGENT_PORT, hostRecord } from "../../cluster/coordination/host-store.ts";
 import { AlertReporter } from "../../cluster/coordination/job-alert.ts";
 import { HOSTS_PATH } from "../../cluster/coordination/paths.ts";

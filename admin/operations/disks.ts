@@ -1,12 +1,12 @@
 /** Lists the disks of all hosts, as their agents report them. */
 import type { OsdId } from "../../cluster/base/ids.ts";
-import type { AgentMessage } from "../../cluster/message/agent.ts";
 import {
   type AgentEndpoint,
   readAgents,
   requestAgent,
 } from "../../cluster/coordination/agent-requests.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
+import type { AgentMessage } from "../../cluster/message/agent.ts";
 import { cleanDiskText, type DiskReport } from "../../cluster/message/disk.ts";
 import { findOsdByUuid } from "../../monitor/controller/membership/boot.ts";
 import { json } from "../view/json-schema.ts";

@@ -69,6 +69,9 @@ export class Heartbeats {
     const heartbeats = new Map<string, Heartbeat | undefined>(
       expected.map((id) => [id, undefined]),
     );
+    // A silent server is remembered for as long as it may turn out to be only slow.
+    for (const [server, { silentMs }] of this.#observations)
+      if (silentMs < MAX_GRACE_MS) heartbeats.set(server, undefined);
     for await (const { key, value } of this.#catalog.scan(ALL_SERVERS))
       heartbeats.set(decodeUtf8Lossy(key.subarray(PREFIX.length)), tryDecode(pathHeartbeat, value));
     heartbeats.delete(this.#server);
@@ -78,14 +81,14 @@ export class Heartbeats {
       this.#observations.set(server, this.#observe(heartbeat, previous.get(server)));
   }
 
-  /** Also deletes the heartbeats of servers that have been silent for too long to be only slow. */
+  /** Also deletes the heartbeats of silent servers. */
   async #send(): Promise<void> {
     const { newId, findDisconnectedOsd } = this.#environment;
-    const silent = [...this.#observations].filter(([, { silentMs }]) => silentMs >= MAX_GRACE_MS);
+    const silent = [...this.#observations.keys()].filter((id) => this.stateOf(id) === "silent");
     const value = encode(pathHeartbeat, { nonce: newId(), disconnectedOsd: findDisconnectedOsd() });
     checkResult(
       await this.#catalog.operate([
-        { type: "removeOmapKeys", keys: silent.map(([server]) => keyOf(server)) },
+        { type: "removeOmapKeys", keys: silent.map(keyOf) },
         { type: "setOmapValues", entries: [{ key: keyOf(this.#server), value }] },
         ALLOW_WHEN_FULL,
       ]),

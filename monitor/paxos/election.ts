@@ -31,7 +31,9 @@ import {
 } from "./state.ts";
 
 /** Base delay of the randomized backoff between competing candidates. */
-const ELECTION_BACKOFF_MS = 120;
+function electionBackoffMs({ electionTimeout }: ConsensusState, nowMs: number): number {
+  return electionTimeout.currentMs(nowMs) / 5;
+}
 
 export function electionTick(state: ConsensusState, nowMs: number, out: Effects): void {
   if (!isAcceptor(state) || state.role.type === "leader" || nowMs < state.electionDueAtMs) return;
@@ -72,10 +74,9 @@ export function onPreVote(
   const granted =
     round > state.promise.round && commit >= state.commit && !hasLiveLeader(state, nowMs);
   if (granted) {
-    state.electionDueAtMs = Math.max(
-      state.electionDueAtMs,
-      nowMs + ELECTION_BACKOFF_MS + randomInt(state.prng, ELECTION_BACKOFF_MS),
-    );
+    const backoffMs = electionBackoffMs(state, nowMs);
+    const dueAtMs = nowMs + backoffMs + randomInt(state.prng, backoffMs);
+    state.electionDueAtMs = Math.max(state.electionDueAtMs, dueAtMs);
   }
   send(out, from, {
     type: "preVoteReply",
@@ -117,15 +118,17 @@ export function onNack(
   const isCurrentRound =
     (role.type === "candidate" || role.type === "leader") && role.round === message.round;
   if (!isCurrentRound) return;
+  if (role.type === "candidate") state.electionTimeout.observe(nowMs - role.preparedAtMs, nowMs);
+  const backoffMs = electionBackoffMs(state, nowMs);
   const isPeerAhead = role.type === "candidate" && message.commit > state.commit;
   if (message.promisedRound > role.round || isPeerAhead) {
     becomeFollower(state, nowMs);
-    state.electionDueAtMs = nowMs + randomInt(state.prng, ELECTION_BACKOFF_MS);
+    state.electionDueAtMs = nowMs + randomInt(state.prng, backoffMs);
   } else if (role.type === "candidate") {
     // The sender promised this round to a rival. The remaining members may still form a quorum;
-    // retry soon in case they do not.
-    const retryMs = ELECTION_BACKOFF_MS + randomInt(state.prng, ELECTION_BACKOFF_MS);
-    state.electionDueAtMs = Math.min(state.electionDueAtMs, nowMs + retryMs);
+    // retry soon in case they do not. Where round trips exceed the jitter, the lower id gets a head start.
+    const headStartMs = from < state.self ? 2 * (nowMs - role.preparedAtMs) : 0;
+    state.electionDueAtMs = nowMs + headStartMs + backoffMs + randomInt(state.prng, backoffMs);
   }
   if (message.commit > state.commit) fetchFrom(state, from, nowMs, out);
 }

@@ -1,6 +1,7 @@
 /** The controller's observers of the quorum, the daemons' builds and the services' damage lists. */
-import { type Clock, STALL_THRESHOLD_MS, type Timer } from "../../../cluster/base/clock.ts";
+
 import { AdaptiveTimeout } from "../../../cluster/base/adaptive-timeout.ts";
+import { type Clock, STALL_THRESHOLD_MS, type Timer } from "../../../cluster/base/clock.ts";
 import { isClusterError } from "../../../cluster/base/error.ts";
 import { surveyBuilds } from "../../../cluster/coordination/build-survey.ts";
 import {

@@ -1,6 +1,8 @@
 import { expect, test } from "vitest";
-import { rateBackup, rateBucket } from "../../../admin/operations/protection.ts";
+import type { OperationContext } from "../../../admin/operations/context.ts";
+import { rateBackup, rateBucket, readProtection } from "../../../admin/operations/protection.ts";
 import { EMPTY_BYTES } from "../../../cluster/base/bytes.ts";
+import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { encode } from "../../../cluster/wire/codec.ts";
 import { storedReplication } from "../../../gateway/store/bucket-replication.ts";
 
@@ -45,4 +47,12 @@ test.each([
     isKeySaved,
   };
   expect(rateBackup(outcome, schedule, NOW_MS).state).toBe(state);
+});
+
+test("a status that times out is an error, and not a cluster without backups", async () => {
+  const hang = () => new Promise(() => {});
+  const client = { clock: realClock, sync: hang, getData: hang };
+  const view = await readProtection({ session: { client } } as unknown as OperationContext, 1);
+  expect(view.error).toBeDefined();
+  expect(view.groups.map(({ items }) => items[0]?.state)).toEqual(Array(4).fill("unknown"));
 });

@@ -137,6 +137,16 @@ test("times out a silent peer", async () => {
   expect(stream.log.at(-1)).toBe("destroy");
 });
 
+test("gives a peer more time after a late frame", async () => {
+  const { closeReasons, receive, advanceClock } = setUp();
+  await advanceClock(IDLE_TIMEOUT_MS - 10);
+  receive(frameOf(300));
+  await advanceClock(2 * IDLE_TIMEOUT_MS - 10);
+  expect(closeReasons).toEqual([]);
+  await advanceClock(KEEPALIVE_MS);
+  expect(closeReasons.length).toBe(1);
+});
+
 test("times out a silent peer even if timers use all their slack", async () => {
   const { closeReasons, advanceClock } = setUp({ slackUsed: 1 });
   await advanceClock(IDLE_TIMEOUT_MS + KEEPALIVE_MS);

@@ -88,6 +88,19 @@ describe("B16: a volume has one active path", () => {
       expect(await standby.disk.read(FIRST)).toEqual(data);
     }));
 
+  test("a server that has been slow before gets more time (R16)", () =>
+    runInMemory(async (stage) => {
+      const { first, active, standby } = await setUp(stage);
+      for (const pauseMs of [2_300, 2_300, 2_300, 2_300, 4_500]) {
+        await stage.sleep(2_700);
+        first.node.stop();
+        await stage.sleep(pauseMs);
+        first.node.resume();
+      }
+      await stage.sleep(15_000);
+      expect([active.path.isActive, standby.path.isActive]).toEqual([true, false]);
+    }));
+
   test("only one of two standbys succeeds a path that closes", () =>
     runInMemory(async (stage) => {
       const { volume, active, standby } = await setUp(stage);
