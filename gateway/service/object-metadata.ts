@@ -92,3 +92,8 @@ export function listedContentType(headers: ObjectMetadata["headers"]): string | 
   const type = headers.get("content-type");
   return type !== undefined && utf8Size(type) <= MAX_LISTED_TYPE_SIZE ? type : undefined;
 }
+
+/** An imported version keeps its source's ETag, which can have any form even without parts. */
+export function hasMd5Form(etag: string): boolean {
+  return /^[0-9a-f]{32}$/.test(etag);
+}

@@ -34,7 +34,7 @@ import {
 } from "../store/stripes.ts";
 import { toEncryptedRange } from "./data-key.ts";
 import { INTENT_RENEW_MS } from "./object-data.ts";
-import { objectMetadata } from "./object-metadata.ts";
+import { hasMd5Form, objectMetadata } from "./object-metadata.ts";
 import type { ObjectServiceOptions } from "./object-service.ts";
 import { resolveStorageClass } from "./storage-classes.ts";
 
@@ -161,7 +161,8 @@ class Transition {
     const id = stripesIdInPool(`${originalStripesId(segment.stripes)}~${tag}`, this.#pool);
     const format = this.#isEncrypted ? CIPHERTEXT : undefined;
     // The index has no digest of ciphertext or of a single part. The OSDs' checksums cover those.
-    const md5 = this.#isEncrypted || part > 0 ? undefined : createHash("md5");
+    const hasDigest = !this.#isEncrypted && part === 0 && hasMd5Form(version.summary.etag);
+    const md5 = hasDigest ? createHash("md5") : undefined;
     for (let offset = 0; offset < size; offset += WINDOW_BYTES) {
       await this.#options.pace();
       const problem = this.#options.findPoolProblem(this.#pool);
