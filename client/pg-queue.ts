@@ -13,6 +13,7 @@ import { PgUnavailableError } from "../cluster/base/error.ts";
 import type { OsdId, PoolId } from "../cluster/base/ids.ts";
 import { TransientMap } from "../cluster/base/transient-map.ts";
 import { Waiters } from "../cluster/base/waiters.ts";
+import { hasLossSince } from "../cluster/map/lost-pgs.ts";
 import type { OsdMap } from "../cluster/map/osd-map.ts";
 import { placementOf } from "../cluster/map/osd-map-placement.ts";
 import { formatPgId, type PgId } from "../cluster/map/pg-id.ts";
@@ -365,7 +366,9 @@ export class PgQueues {
     this.#unmapped = createUnmappedQueue(`pool does not exist in map epoch ${map.epoch}`);
     for (const queue of oldQueues) {
       if (queue.isEmpty && !queue.isAwaitingPg && queue.unavailableError === undefined) continue;
-      if (!(canKeepQueues && this.#keep(map, queue))) waiting.push(...queue.drain());
+      // OSDs refuse operations from before a loss, and later ones must not overtake them.
+      const hasLoss = previous && queue.pg && hasLossSince(map, queue.pg.pool, previous.epoch);
+      if (hasLoss || !(canKeepQueues && this.#keep(map, queue))) waiting.push(...queue.drain());
     }
     return waiting;
   }

@@ -31,6 +31,12 @@ export function withCheckedLosses(map: OsdMap, epoch: Epoch, hasDamage: boolean)
   return { ...map, lostPgs: withoutPgEntries(map.lostPgs, isChecked), checkedLostPgs };
 }
 
+/** Whether the pool has an unchecked loss that the map of `epoch` does not show. */
+export function hasLossSince(map: OsdMap, pool: PoolId, epoch: Epoch): boolean {
+  const losses = epoch < map.epoch ? map.lostPgs.get(pool) : undefined;
+  return losses !== undefined && [...losses.values()].some((loss) => loss.epoch > epoch);
+}
+
 /** Like `isInLostPg`, but includes the checked losses. */
 export function wasInLostPg(map: OsdMap, pool: PoolId, object: string): boolean {
   const checked = { pools: map.pools, lostPgs: map.checkedLostPgs };

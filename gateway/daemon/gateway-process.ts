@@ -217,11 +217,11 @@ function respondToSurveys(shutdown: Shutdown, options: SurveyResponderOptions): 
   return responder.enrolled();
 }
 
-function createJobs(
+export function createJobs(
   gateway: Gateway,
   index: RootedPool & Pick<CollectorOptions, "client" | "stripes">,
   health: () => Promise<HealthReport>,
-  config: GatewayConfig,
+  config: { readonly values: { readonly gcGracePeriod: number } },
 ): readonly Job[] {
   const hasClockSkew = async () =>
     (await health()).checks.some(({ code }) => code === "CLOCK_SKEW");

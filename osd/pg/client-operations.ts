@@ -16,6 +16,7 @@ import { assert } from "../../cluster/base/assert.ts";
 import { successorOf } from "../../cluster/base/bytes.ts";
 import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
 import { isFenceable, type OsdId, type PeerName } from "../../cluster/base/ids.ts";
+import { hasLossSince } from "../../cluster/map/lost-pgs.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { membersOf } from "../../cluster/map/pg-interval.ts";
 import type { Mark } from "../../cluster/message/object-mark.ts";
@@ -250,6 +251,9 @@ class RunningOperation {
         if (isCurrent !== true && !(await isCurrent)) continue;
         const plan = await backend.plan(object, this.#request);
         interval.throwIfEnded();
+        // The client must learn of a loss before it sees a reverted object (invariant C24).
+        if (hasLossSince(host.map, key.pool, this.#request.operation.epoch))
+          return this.#askToRetry();
         if (plan.type === "corrupt") {
           await recovery.markCorrupt(this.#object, object.head?.version);
           continue;

@@ -14,6 +14,7 @@ import { locate } from "../../client/routing.ts";
 import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
 import { ClusterError, PgUnavailableError } from "../../cluster/base/error.ts";
 import { epoch, osdId, poolId } from "../../cluster/base/ids.ts";
+import { withLostPgs } from "../../cluster/map/lost-pgs.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { updatePgTable } from "../../cluster/map/pg-table.ts";
 import type { ClientMessage, Operate } from "../../cluster/message/osd-op.ts";
@@ -181,6 +182,14 @@ describe("an operation", () => {
     objecter.tick(500);
     objecter.tick(600);
     expect(outcomes).toEqual([`${unsentMessage}: client I/O is paused (the pause flag is set)`]);
+  });
+
+  test("is resent before later ones when its pool loses a PG", () => {
+    sendFirst();
+    objecter.onMap(published(MAP, withLostPgs(MAP, [{ pool: POOL, seed: 0 }])), true);
+    operate();
+    objecter.flush();
+    expect(messages[1]).toMatchObject({ sequence: 1, epoch: MAP.epoch + 1 });
   });
 
   test("fails if the response lacks the data that it read", () => {

@@ -1,6 +1,8 @@
 import { describe, expect, test } from "vitest";
 import { assertDefined } from "../../../../cluster/base/assert.ts";
-import type { OsdId } from "../../../../cluster/base/ids.ts";
+import { EMPTY_BYTES } from "../../../../cluster/base/bytes.ts";
+import { type OsdId, peerName } from "../../../../cluster/base/ids.ts";
+import { withLostPgs } from "../../../../cluster/map/lost-pgs.ts";
 import type { PgCommand } from "../../../../cluster/message/osd-op.ts";
 import { WEIGHT_ONE } from "../../../../crush/map/weight.ts";
 import { IntervalEnded } from "../../../../osd/pg/backend/interval.ts";
@@ -36,6 +38,23 @@ test("operations on an unfound object wait for a restarting OSD instead of faili
   await cluster.restart(failed);
   expect(await cluster.waitFor(written)).toMatchObject({ type: "operationResult" });
   expect(await cluster.get("a")).toBe("two!");
+});
+
+test("a client whose map predates a loss never sees the reverted object", async () => {
+  const { cluster } = await withUnfound();
+  const { pg, map: old } = cluster;
+  const stat = async ({ epoch }: typeof old) => {
+    const header = { pg, epoch, object: "a", sequence: 1, oldestInFlight: 1 };
+    const message = { type: "operate", ...header, steps: [{ type: "stat" }] } as const;
+    const [client, primary] = [peerName("client.c"), cluster.acting[0] as OsdId];
+    const response = cluster.request(client, primary, { message, payload: EMPTY_BYTES }, 60_000);
+    return (await response)?.message.type;
+  };
+  cluster.publish((map) => withLostPgs(map, [pg]));
+  await cluster.advance(10);
+  await cluster.runCommand("revert-unfound");
+  expect(await cluster.waitFor(stat(old))).toBe("retarget");
+  expect(await cluster.waitFor(stat(cluster.map))).toBe("operationResult");
 });
 
 test.each<readonly [PgCommand, string]>([
