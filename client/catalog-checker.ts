@@ -8,6 +8,13 @@ import {
 } from "./damage.ts";
 import type { CatalogRecord, RecordCatalog } from "./record-catalog.ts";
 
+const PROBLEMS = {
+  missing: "the catalog is missing",
+  corrupt: "the catalog has records that cannot be decoded",
+  suspect: "the catalog has reverted to an older version",
+};
+export type CatalogState = keyof typeof PROBLEMS;
+
 export interface CatalogCheckerOptions<Entry extends CatalogRecord> {
   readonly kind: Subject["kind"];
   /** Returns undefined if the service has no pool yet. */
@@ -15,14 +22,16 @@ export interface CatalogCheckerOptions<Entry extends CatalogRecord> {
   /** Whether an error means that the catalog has no readable replica. */
   isCorrupt(error: unknown): error is Error;
   /**
-   * Returns the records that a restore would write, and changes nothing. For a catalog that is not
-   * missing, returns undefined unless it has reverted.
+   * Returns the records that a restore would write, and changes nothing. For a suspect catalog,
+   * returns undefined unless it has reverted.
    */
-  planRestore(context: CheckContext, isMissing: boolean): Promise<Entry[] | undefined>;
+  planRestore(context: CheckContext, state: CatalogState): Promise<Entry[] | undefined>;
   /** Called when a check finds the catalog in a lost PG, before that loss counts as checked. */
   onSuspect?(): Promise<void>;
   describeRestore(records: readonly Entry[]): string;
-  restore(context: CheckContext, isMissing: boolean): Promise<void>;
+  /** Returns what a restore would discard, so that the operator can recreate it. */
+  listDiscarded?(context: CheckContext, state: CatalogState): Promise<Problem[]>;
+  restore(context: CheckContext, state: CatalogState): Promise<void>;
   checkRecord(
     record: Entry,
     context: CheckContext,
@@ -48,7 +57,8 @@ export class CatalogChecker<Entry extends CatalogRecord> implements Checker {
     for (const name of this.#planned.keys()) yield { kind, name };
     // The check of the catalog reports these failures.
     if (await catalog.isMissing().catch(this.#toProblem)) return;
-    for await (const { name } of catalog.list()) if (!this.#planned.has(name)) yield { kind, name };
+    const { records } = await catalog.survey();
+    for (const { name } of records) if (!this.#planned.has(name)) yield { kind, name };
   }
 
   async check(subject: Subject, context: CheckContext): Promise<void> {
@@ -78,7 +88,7 @@ export class CatalogChecker<Entry extends CatalogRecord> implements Checker {
     this.#planned.clear();
     const catalog = openCatalog(context);
     const state = catalog && (await readState(catalog, context));
-    if (state === "missing" || state === "suspect") await restore(context, state === "missing");
+    if (state !== undefined) await restore(context, state);
   }
 
   async #checkCatalog(
@@ -86,7 +96,7 @@ export class CatalogChecker<Entry extends CatalogRecord> implements Checker {
     context: CheckContext,
     report: (problem: Problem) => void,
   ): Promise<void> {
-    const { planRestore, describeRestore } = this.#options;
+    const { planRestore, describeRestore, listDiscarded, onSuspect } = this.#options;
     const { pool, object } = catalog.address;
     this.#planned.clear();
     if (context.isSelected?.(pool, object)) {
@@ -94,17 +104,17 @@ export class CatalogChecker<Entry extends CatalogRecord> implements Checker {
       return report({ state: "dependent", message });
     }
     const state = await readState(catalog, context);
-    if (state === "intact") return;
-    if (state === "suspect") await this.#options.onSuspect?.();
-    const isMissing = state === "missing";
-    const message = `the catalog ${isMissing ? "is missing" : "has reverted to an older version"}`;
-    const records = await planRestore(context, isMissing).catch((error: unknown) => {
-      if (isMissing) report({ state: "damaged", message });
+    if (state === undefined) return;
+    if (state !== "missing" && context.isLost(pool, object)) await onSuspect?.();
+    const message = PROBLEMS[state];
+    const records = await planRestore(context, state).catch((error: unknown) => {
+      if (state !== "suspect") report({ state: "damaged", message });
       throw error;
     });
     if (records === undefined) return;
     for (const record of records) this.#planned.set(record.name, record);
     report({ state: "damaged", message, repair: describeRestore(records) });
+    for (const problem of (await listDiscarded?.(context, state)) ?? []) report(problem);
   }
 
   readonly #toProblem = (error: unknown): Problem => {
@@ -120,7 +130,8 @@ async function readState<Entry extends CatalogRecord>(
   { isLost }: CheckContext,
 ) {
   if (await catalog.isMissing()) return "missing";
-  return isLost(catalog.address.pool, catalog.address.object) ? "suspect" : "intact";
+  if ((await catalog.survey()).corrupt.size > 0) return "corrupt";
+  return isLost(catalog.address.pool, catalog.address.object) ? "suspect" : undefined;
 }
 
 export function recoveredName(id: string): string {

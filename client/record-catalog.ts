@@ -127,18 +127,52 @@ export class RecordCatalog<Entry extends CatalogRecord> {
     return backup?.entries.flatMap(({ value }) => tryDecode(this.#codec, value) ?? []) ?? [];
   }
 
-  /** OSDs verify checksums, so an invalid record was most likely written by another build. */
-  decode({ key, value }: OmapEntry): Entry {
-    const record = tryDecode(this.#codec, value);
+  #decode(entry: OmapEntry): Entry {
+    const record = tryDecode(this.#codec, entry.value);
     if (record !== undefined) return record;
+    throw new OperationError("IO", `${this.#reportCorrupt(entry)}; run kelp check --repair`);
+  }
+
+  #reportCorrupt({ key }: OmapEntry): string {
     const problem = `cannot decode the record of ${this.#service.noun} ${decodeUtf8Lossy(key)}`;
     this.#access.reportDamage?.(this.subject, problem);
-    throw new OperationError("IO", `${problem}; if a newer build of Kelp wrote it, upgrade`);
+    return problem;
+  }
+
+  /** Separates the intact records from the corrupt entries, which are keyed by name. Ignores the scope. */
+  async survey(entries: AsyncIterable<OmapEntry> | Iterable<OmapEntry> = this.scan(ALL_RECORDS)) {
+    const records: Entry[] = [];
+    const corrupt = new Map<string, OmapEntry>();
+    for await (const entry of entries) {
+      const record = tryDecode(this.#codec, entry.value);
+      if (record === undefined) corrupt.set(decodeUtf8Lossy(entry.key), entry);
+      else records.push(record);
+    }
+    for (const entry of corrupt.values()) this.#reportCorrupt(entry);
+    return { records, corrupt };
+  }
+
+  /** Replaces a corrupt entry with a record that may be stale, or deletes it if there is none. */
+  async replaceCorrupt(entry: OmapEntry, record: Entry | undefined): Promise<void> {
+    const steps: ObjectStep[] = [
+      { type: "compareOmapValue", ...entry },
+      { type: "removeOmapKeys", keys: [entry.key] },
+      { type: "setOmapValues", entries: record ? [this.#encodeRestored(record)] : [] },
+    ];
+    const digest = digestSteps(steps);
+    steps.push(setAttribute(LAST_CHANGE_ATTRIBUTE, digest), ALLOW_WHEN_FULL);
+    const names = [decodeUtf8Lossy(entry.key)];
+    this.#checks.checkResult(await this.commit({ steps, names, digest }));
+  }
+
+  #encodeRestored(record: Entry): OmapEntry {
+    const revision = record.revision + RESTORED_REVISION_GAP;
+    return { key: utf8(record.name), value: encode(this.#codec, { ...record, revision }) };
   }
 
   async read(name: string): Promise<Entry | undefined> {
     const bytes = await this.#readBytes(name);
-    const record = bytes && this.decode({ key: utf8(name), value: bytes });
+    const record = bytes && this.#decode({ key: utf8(name), value: bytes });
     return record && this.#isInScope(record) ? record : undefined;
   }
 
@@ -164,7 +198,7 @@ export class RecordCatalog<Entry extends CatalogRecord> {
 
   async *#listAll(after: string): AsyncGenerator<Entry> {
     for await (const entry of this.scan({ from: successorOf(utf8(after)), until: RECORDS_END }))
-      yield this.decode(entry);
+      yield this.#decode(entry);
   }
 
   /**
@@ -234,7 +268,7 @@ export class RecordCatalog<Entry extends CatalogRecord> {
       const read = async (name: string) => {
         const value = await this.#readBytes(name);
         guards.push({ type: "compareOmapValue", key: utf8(name), value });
-        return value && this.decode({ key: utf8(name), value });
+        return value && this.#decode({ key: utf8(name), value });
       };
       let hasNewRecord = false;
       const transaction: CatalogTransaction<Entry> = {
@@ -319,7 +353,7 @@ export class RecordCatalog<Entry extends CatalogRecord> {
 
   /**
    * Makes the catalog count as missing until `restore`, and returns its records. They stay in the
-   * object, so an interrupted restore finds them again.
+   * object, so an interrupted restore finds them again. Corrupt records are deleted.
    */
   async suspend(): Promise<Entry[]> {
     const attributes = new Map([[RESTORING.name, RESTORING.value]]);
@@ -331,9 +365,15 @@ export class RecordCatalog<Entry extends CatalogRecord> {
     ]);
     if (!this.#checks.checkResult(result, "NOT_FOUND")) return [];
     const query = async (step: ObjectStep) => this.#checks.omapEntriesOf(await this.#send([step]));
-    const records: Entry[] = [];
-    for await (const entry of this.scan(ALL_RECORDS, query)) records.push(this.decode(entry));
+    const { records, corrupt } = await this.survey(this.scan(ALL_RECORDS, query));
+    for (const { key } of corrupt.values()) await this.#removeSuspended(key);
     return records;
+  }
+
+  async #removeSuspended(key: Uint8Array): Promise<void> {
+    const guard: ObjectStep = { type: "compareAttribute", ...RESTORING };
+    const remove: ObjectStep = { type: "removeOmapKeys", keys: [key] };
+    this.#checks.checkResult(await this.#send([guard, remove, ALLOW_WHEN_FULL]));
   }
 
   /**
@@ -342,16 +382,8 @@ export class RecordCatalog<Entry extends CatalogRecord> {
    */
   async restore(records: readonly Entry[], suspended: readonly Entry[] = []): Promise<void> {
     const names = new Set(records.map(({ name }) => name));
-    for (const { name } of suspended.filter((each) => !names.has(each.name))) {
-      const remove: ObjectStep = { type: "removeOmapKeys", keys: [utf8(name)] };
-      this.#checks.checkResult(
-        await this.#send([{ type: "compareAttribute", ...RESTORING }, remove, ALLOW_WHEN_FULL]),
-      );
-    }
-    const entries = records.map((record) => ({
-      key: utf8(record.name),
-      value: encode(this.#codec, { ...record, revision: record.revision + RESTORED_REVISION_GAP }),
-    }));
+    for (const { name } of suspended) if (!names.has(name)) await this.#removeSuspended(utf8(name));
+    const entries = records.map((record) => this.#encodeRestored(record));
     const result = await restoreObject((steps) => this.#send(steps), entries);
     if (this.#checks.checkResult(result, "MISMATCH")) return;
     throw new OperationError("EXISTS", `the ${this.#service.noun} catalog already exists`);

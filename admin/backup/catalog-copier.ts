@@ -22,6 +22,7 @@ import type { ObjectStep, OmapEntry } from "../../cluster/message/osd-op.ts";
 import { encode, tryDecode } from "../../cluster/wire/codec.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { FS_SERVICE } from "../../fs/catalog/environment.ts";
+import { fileSystemRecord } from "../../fs/catalog/record.ts";
 import { hasAllVersions, parseKeyEntry } from "../../gateway/store/key-store.ts";
 import { readRecordedPools } from "../../gateway/store/pools.ts";
 import { ROOT_OBJECTS, rootSubject } from "../../gateway/store/roots.ts";
@@ -46,8 +47,8 @@ export interface BackupSource {
   readonly object: string;
   /** Omap keys from this one on are not copied. */
   readonly until?: Uint8Array;
-  /** Removes unencrypted secrets from a value. */
-  readonly redact?: (value: Uint8Array) => Uint8Array;
+  /** Removes unencrypted secrets from a value. Returns undefined if the value is corrupt. */
+  readonly redact?: (value: Uint8Array) => Uint8Array | undefined;
   findPool(map: OsdMap, client: ZooKeeperClient): Promise<PoolId | undefined>;
 }
 
@@ -67,9 +68,11 @@ export const BACKUP_SOURCES: readonly BackupSource[] = [
     until: RECORDS_END,
     redact(value) {
       const volume = tryDecode(volumeRecord, value);
-      return volume?.initiators
-        ? encode(volumeRecord, { ...volume, initiators: undefined })
-        : value;
+      if (volume?.initiators === undefined) return volume && value;
+      // The names stay, so that a restore can list the grants that it drops.
+      const initiators = new Map(volume.initiators);
+      for (const [name, { access }] of initiators) initiators.set(name, { access, secret: "" });
+      return encode(volumeRecord, { ...volume, initiators });
     },
     findPool: async (map) => findPool(BLOCK_SERVICE, map),
   },
@@ -79,6 +82,7 @@ export const BACKUP_SOURCES: readonly BackupSource[] = [
     object: CATALOG_OBJECT,
     // Restored tenures and client records would be outdated (invariants F2 and F11).
     until: RECORDS_END,
+    redact: (value) => tryDecode(fileSystemRecord, value) && value,
     findPool: async (map) => findPool(FS_SERVICE, map),
   },
 ];
@@ -147,9 +151,23 @@ export class CatalogCopier {
         this.#context.log.warn("the key store has malformed entries, which are not backed up");
       entries = valid;
     }
+    entries = this.#redact(entries, stored);
     // After a failure, the state of the znodes is unknown.
     this.#known = undefined;
     this.#known = { pool, version, stored: await storeBackup(client, stored, entries) };
+  }
+
+  /** A corrupt record keeps its previous copy, which its repair needs. */
+  #redact(entries: readonly OmapEntry[], stored: StoredBackup): OmapEntry[] {
+    const { subject, redact = (value) => value } = this.#source;
+    let saved: ReadonlyMap<string, OmapEntry> | undefined;
+    return entries.flatMap(({ key, value }) => {
+      const redacted = redact(value);
+      if (redacted !== undefined) return { key, value: redacted };
+      this.#reportDamage(subject, "a record cannot be decoded");
+      saved ??= new Map(decodeBackup(stored)?.entries.map((entry) => [toHex(entry.key), entry]));
+      return saved.get(toHex(key)) ?? [];
+    });
   }
 
   /**
@@ -157,13 +175,13 @@ export class CatalogCopier {
    * update then sees a change, and reads them again.
    */
   async #readEntries(address: ObjectAddress): Promise<OmapEntry[] | undefined> {
-    const { until, redact } = this.#source;
+    const { until } = this.#source;
     const entries: OmapEntry[] = [];
     for (let size = 0, from = EMPTY_BYTES; ; ) {
       const [page] = await this.#read(address, { type: "getRange", from, until, limit: PAGE_SIZE });
       if (page?.type !== "entries") throw new ClusterError("UNAVAILABLE", "the object is missing");
       for (const entry of page.entries) {
-        entries.push(redact ? { key: entry.key, value: redact(entry.value) } : entry);
+        entries.push(entry);
         size += entry.key.byteLength + entry.value.byteLength;
         from = successorOf(entry.key);
       }

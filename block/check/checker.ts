@@ -13,7 +13,13 @@ import { CONCURRENCY, listPageNumbers, ObjectMap } from "../volume/object-map.ts
 import { restartPendingWork, type VolumeRecord } from "../volume/record.ts";
 import { RangeCheck } from "./ranges.ts";
 import { rebuildPages, SurvivorSearch } from "./rebuild.ts";
-import { isCatalogStale, planRecords, readCatalog, restoreCatalog } from "./restore.ts";
+import {
+  isCatalogStale,
+  listDroppedGrants,
+  planRecords,
+  readCatalog,
+  restoreCatalog,
+} from "./restore.ts";
 import { UnrecordedObjects } from "./unrecorded.ts";
 
 /** `listPools` returns the pools that may hold volumes. */
@@ -32,19 +38,19 @@ export function createVolumeChecker(
     openCatalog: (context) => (findPool() === undefined ? undefined : openCatalog(context)),
     isCorrupt: (error) => isOperationError(error, "IO"),
 
-    async planRestore(context, isMissing) {
-      if (!isMissing && !(await isStale(context))) return undefined;
+    async planRestore(context, state) {
+      if (state === "suspect" && !(await isStale(context))) return undefined;
       const catalog = openCatalog(context);
       const saved = await catalog.readBackup(context);
-      const current = isMissing ? [] : (await readCatalog(catalog)).values();
+      const current = state === "missing" ? [] : (await readCatalog(catalog)).values();
       return await planRecords(environment, context, listPools(), [...saved, ...current]);
     },
 
-    describeRestore: () =>
-      "restore the catalog, without grants, from its backup and the volumes' objects",
+    describeRestore: () => "restore the catalog from its backup and the volumes' objects",
+    listDiscarded: (context, state) => listDroppedGrants(context, openCatalog(context), state),
 
-    async restore(context, isMissing) {
-      if (isMissing || (await isStale(context)))
+    async restore(context, state) {
+      if (state !== "suspect" || (await isStale(context)))
         await restoreCatalog(environment, context, listPools());
     },
 

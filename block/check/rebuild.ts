@@ -2,7 +2,7 @@
 
 import { type CheckContext, listParsedObjects } from "../../client/damage.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
-import { BASE_LAYER, findGarbage, listViews } from "../volume/layers.ts";
+import { BASE_LAYER, findGarbage, listLayers, listViews } from "../volume/layers.ts";
 import {
   type ObjectId,
   type ObjectMap,
@@ -67,9 +67,7 @@ export async function rebuildPages(
   survivors: ReadonlyMap<number, readonly ObjectId[]>,
 ): Promise<void> {
   const views = listViews(volume);
-  const layers = new Set<number>();
-  for (const [first, last] of views.flatMap(({ ranges }) => ranges))
-    for (let layer = first; layer <= last; layer++) layers.add(layer);
+  const layers = new Set(views.flatMap(listLayers));
   // The base layer holds only copies of the parent's data.
   if (volume.parent !== undefined) layers.delete(BASE_LAYER);
   const findLost = (index: number, existing: readonly number[]): ObjectId[] => {

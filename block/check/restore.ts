@@ -3,8 +3,12 @@
  * the copies in its map pages, extended to cover all the objects that carry its ID.
  */
 
-import { recoveredName, renameDuplicates } from "../../client/catalog-checker.ts";
-import type { CheckContext } from "../../client/damage.ts";
+import {
+  type CatalogState,
+  recoveredName,
+  renameDuplicates,
+} from "../../client/catalog-checker.ts";
+import type { CheckContext, Problem } from "../../client/damage.ts";
 import { sleep } from "../../cluster/base/clock.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
@@ -61,12 +65,13 @@ export async function isCatalogStale(
     return true;
   const footprints = await readFootprints(context, pools);
   const after = await readCatalog(catalog);
-  return [...footprints].some(([id, { dataPages, maxLayer }]) => {
+  return [...footprints].some(([id, { dataPages, maxLayer, objectSpan }]) => {
     const volume = after.get(id);
     if (dataPages.size === 0 || volume?.isRemoving) return false;
     if (volume === undefined) return !before.has(id);
+    if (maxLayer > volume.layer || objectSpan > volume.objectSpan) return true;
     const map = new ObjectMap(context.client, volume);
-    return maxLayer > volume.layer || [...dataPages].some((number) => !map.usesPage(number));
+    return [...dataPages].some((number) => !map.usesPage(number));
   });
 }
 
@@ -98,7 +103,7 @@ export async function planRecords(
   });
 }
 
-/** Replaces a catalog that is missing or stale. */
+/** Replaces a catalog that is missing, stale or has corrupt records. */
 export async function restoreCatalog(
   environment: BlockEnvironment,
   context: CheckContext,
@@ -131,13 +136,39 @@ export async function restoreCatalog(
       await search.take(context, volume),
     );
   context.signal.throwIfAborted();
-  await catalog.restore([...records.values()].map(resetRecord), suspended);
+  const current = findCurrentRecords(context, catalog, suspended);
+  const restored = [...records].map(([id, volume]) => resetRecord(volume, current.get(id)));
+  await catalog.restore(restored, suspended);
 }
 
+/** Lists the grants that a restore cannot keep, as far as the backup and the catalog know them. */
+export async function listDroppedGrants(
+  context: CheckContext,
+  catalog: Catalog,
+  state: CatalogState,
+): Promise<Problem[]> {
+  const stored = state === "missing" ? [] : (await catalog.survey()).records;
+  const current = findCurrentRecords(context, catalog, stored);
+  const saved = await catalog.readBackup(context);
+  const messages = new Set<string>();
+  for (const { id, name, grants, initiators = [] } of [...saved, ...stored]) {
+    if (current.has(id)) continue;
+    const iscsiGrants = [...initiators].map(([initiator, { access }]) => [initiator, access]);
+    for (const [client, access] of [...grants, ...iscsiGrants])
+      messages.add(`the ${access} grant of ${client} for volume ${name} may have been revoked`);
+  }
+  const repair = "drop the grant; if it is still needed, run kelp volume grant afterwards";
+  return [...messages].map((message) => ({ state: "damaged", message, repair }));
+}
+
+/** The catalog's intact records are current, unless it is in a lost PG. */
+function findCurrentRecords({ isLost }: CheckContext, { address }: Catalog, all: VolumeRecord[]) {
+  return new Map(isLost(address.pool, address.object) ? [] : all.map((each) => [each.id, each]));
+}
+
+/** Omits corrupt records. */
 export async function readCatalog(catalog: Catalog): Promise<Records> {
-  const records: Records = new Map();
-  for await (const volume of catalog.list()) records.set(volume.id, volume);
-  return records;
+  return new Map((await catalog.survey()).records.map((volume) => [volume.id, volume]));
 }
 
 async function readFootprints(context: CheckContext, pools: readonly PoolId[]) {
@@ -281,8 +312,8 @@ async function fence({ blocklist }: BlockEnvironment, volume: VolumeRecord): Pro
   return { ...volume, lock: undefined, fenceEpoch: await blocklist(volume.lock.holder.client) };
 }
 
-/** Starts an unused layer and restarts pending work. Grants are dropped, as they may be revoked. */
-function resetRecord(volume: VolumeRecord): VolumeRecord {
+/** Starts an unused layer and restarts pending work. Only a current record keeps its grants. */
+function resetRecord(volume: VolumeRecord, current: VolumeRecord | undefined): VolumeRecord {
   const { branches, snapshots } = volume;
   const layer = Math.max(volume.layer, snapshots.at(-1)?.layer ?? 0) + 1 + RESTORED_LAYER_GAP;
   return {
@@ -291,7 +322,7 @@ function resetRecord(volume: VolumeRecord): VolumeRecord {
     // The skipped layers are empty, so the branch can be omitted if there is no room for it.
     branches: [...branches, { layer, base: volume.layer }].slice(0, MAX_BRANCHES),
     attachments: [],
-    grants: new Map(),
-    initiators: undefined,
+    grants: current?.grants ?? new Map(),
+    initiators: current?.initiators,
   };
 }

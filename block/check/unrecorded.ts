@@ -2,7 +2,7 @@
 
 import type { CheckContext } from "../../client/damage.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
-import { type BlockEnvironment, checkResult } from "../volume/environment.ts";
+import type { BlockEnvironment } from "../volume/environment.ts";
 import type { Version } from "../volume/layers.ts";
 import { VolumeLock } from "../volume/lock.ts";
 import { listPageNumbers, type ObjectId, ObjectMap, pageOf } from "../volume/object-map.ts";
@@ -40,7 +40,7 @@ export class UnrecordedObjects {
       await lock.update(restartPendingWork);
       const map = new WritableMap(lock, volume);
       for (const object of objects) {
-        if (!(await isUnrecorded(context, map, object))) continue;
+        if (!(await isUnrecorded(map, object))) continue;
         await map.commit(pageOf(object.index), {
           added: { hasData: true, ...object },
           removed: [],
@@ -62,7 +62,7 @@ export class UnrecordedObjects {
       const { versions } = await map.readPage(number);
       for (const object of objects) {
         if (findLayer(versions.get(object.index), object)?.hasData) continue;
-        if (await isUnrecorded(context, map, object)) found.push(object);
+        if (await isUnrecorded(map, object)) found.push(object);
       }
     }
     return found;
@@ -83,13 +83,8 @@ export class UnrecordedObjects {
   }
 }
 
-/** Whether the object exists without a version entry, or has data although it is a whiteout. */
-async function isUnrecorded({ client }: CheckContext, map: ObjectMap, object: ObjectId) {
-  const result = await client.operate(map.dataAddress(object), [{ type: "stat" }]);
-  const stat = checkResult(result, "NOT_FOUND")?.results[0];
-  if (stat?.type !== "stat") return false;
-  const version = findLayer(await map.readVersions(object.index), object);
-  return version === undefined || (!version.hasData && stat.size > 0);
+async function isUnrecorded(map: ObjectMap, object: ObjectId): Promise<boolean> {
+  return await map.isUnrecorded(object, findLayer(await map.readVersions(object.index), object));
 }
 
 function findLayer(versions: readonly Version[] | undefined, { layer }: ObjectId) {

@@ -31,7 +31,9 @@ export class BlockConnection extends ServiceConnection {
     const canReach = async (osd: string) =>
       (await this.canConnect(osd, PROBE_TIMEOUT_MS)) &&
       (await this.canReachCluster(PROBE_TIMEOUT_MS));
-    this.#environment = { ...this.fencing, wakeups: this.#wakeups, canReach };
+    const mayHaveReverted: BlockEnvironment["mayHaveReverted"] = ({ pool, object }) =>
+      this.client.mayHaveReverted(pool, object);
+    this.#environment = { ...this.fencing, wakeups: this.#wakeups, canReach, mayHaveReverted };
     this.volumes = new Volumes(this.#environment);
   }
 

@@ -72,12 +72,12 @@ function start(
 }
 
 async function isUnchanged(
-  { client, catalog }: VolumeLock,
+  { client, catalog, mayHaveReverted }: VolumeLock,
   volume: VolumeRecord,
   from: string | undefined,
 ): Promise<boolean> {
   const { name, id, size, objectSize } = volume;
-  const context = { client, catalog, cache: new PageCache() };
+  const context = { client, catalog, mayHaveReverted, cache: new PageCache() };
   const openView = (layer: number | undefined): PagedView => {
     const resolver = new Resolver(context, { name, id, layer });
     return { size, page: (number) => resolver.page(number) };

@@ -25,6 +25,8 @@ export interface Wakeups {
 
 export interface BlockEnvironment extends FencingEnvironment {
   readonly wakeups: Wakeups;
+  /** Whether the map of `client` has the object in a lost PG that has not been checked. */
+  mayHaveReverted(address: ObjectAddress): boolean;
   /** Whether the named OSD, the controller and an OSD of each host accept new connections. */
   canReach(osd: string): Promise<boolean>;
 }
@@ -49,7 +51,7 @@ export class MissingObjectError extends OperationError {
   }
 }
 
-/** The error for work that could destroy data if the catalog or a page is outdated (invariant C15). */
+/** The error for work that is unsafe if the catalog or a page is outdated (invariant C15). */
 export function revertedError({ pool, object }: ObjectAddress): OperationError {
   const problem = `object ${object} in pool ${pool} may be outdated, because its PG was declared lost`;
   return new OperationError("IO", `${problem}; run kelp check`);

@@ -51,6 +51,12 @@ export function listViews(volume: VolumeRecord): View[] {
   return tops.map((top) => viewOf(volume, top));
 }
 
+export function listLayers({ ranges }: View): number[] {
+  return ranges.flatMap(([first, last]) =>
+    Array.from({ length: last - first + 1 }, (_, step) => first + step),
+  );
+}
+
 /** Returns the version that the view sees. `versions` must be in ascending order of layer. */
 export function findVisible(view: View, versions: readonly Version[]): Version | undefined {
   return versions.findLast(({ layer }) => seesAny(view, layer, layer));

@@ -112,9 +112,8 @@ export class VolumeLock {
   }
 
   /** Whether the object is in a lost PG that has not been checked (invariant C15). */
-  mayHaveReverted({ pool, object }: ObjectAddress): boolean {
-    return this.#session.mayHaveReverted(pool, object);
-  }
+  readonly mayHaveReverted = ({ pool, object }: ObjectAddress): boolean =>
+    this.#session.mayHaveReverted(pool, object);
 
   throwIfEnded(): void {
     if (this.#endReason !== undefined) throw this.#endReason;
@@ -179,7 +178,7 @@ export class VolumeLock {
       new Semaphore(CONCURRENCY),
       async (number) => {
         const copies = (await map.readRecords(number)) ?? [];
-        if (copies.some(({ layer }) => layer > volume.layer))
+        if (copies.some((copy) => copy.layer > volume.layer || copy.objectSpan > volume.objectSpan))
           throw revertedError(this.catalog.address);
       },
     );

@@ -147,11 +147,8 @@ async function* flatten(
 ): AsyncGenerator<number> {
   const { parent, objectSize, objectSpan } = writer.volume;
   if (parent === undefined) return;
-  const source = new VolumeReader(
-    { client: lock.client, catalog: lock.catalog, cache },
-    parent,
-    objectSize,
-  );
+  const { client, catalog, mayHaveReverted } = lock;
+  const source = new VolumeReader({ client, catalog, cache, mayHaveReverted }, parent, objectSize);
   const copy = async (index: number): Promise<void> => {
     const versions = await writer.map.readVersions(index);
     const isInherited = writer.views.some(
@@ -170,9 +167,6 @@ async function* flatten(
   for (let start = from; start < objectSpan; ) {
     const end = Math.min(objectSpan, (pageOf(start) + 1) * PAGE_OBJECTS);
     const page = await source.resolver.page(pageOf(start));
-    // The map of any ancestor may lack objects, which the clone would then lose with its parent.
-    for (const address of source.resolver.listPageAddresses(pageOf(start)))
-      if (lock.mayHaveReverted(address)) throw revertedError(address);
     const batch: number[] = [];
     for (; start < end && batch.length < COPY_BATCH; start++)
       if (page.hasData(start)) batch.push(start);

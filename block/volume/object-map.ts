@@ -16,7 +16,7 @@ import { isMissing, REQUIRE_OBJECT, restoreObject } from "../../client/required-
 import { EMPTY_BYTES, successorOf } from "../../cluster/base/bytes.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
 import { MAX_OMAP_ENTRIES, type ObjectStep, type OmapEntry } from "../../cluster/message/osd-op.ts";
-import { decode, encode } from "../../cluster/wire/codec.ts";
+import { encode, tryDecode } from "../../cluster/wire/codec.ts";
 import {
   type BlockEnvironment,
   checkResult,
@@ -158,12 +158,22 @@ export class ObjectMap {
     return (await this.query(pageOf(index), versionsStep(index))).entries.map(decodeEntry);
   }
 
-  /** Returns a page's copies of the volume's record, or undefined if the page is missing. */
+  /** Whether the data object exists without a version, or has data although that is a whiteout. */
+  async isUnrecorded(object: ObjectId, version: Version | undefined): Promise<boolean> {
+    if (version?.hasData) return false;
+    const result = await this.client.operate(this.dataAddress(object), [{ type: "stat" }]);
+    const stat = checkResult(result, "NOT_FOUND")?.results[0];
+    return stat?.type === "stat" && (version === undefined || stat.size > 0);
+  }
+
+  /** Returns a page's intact copies of the volume's record, or undefined if the page is missing. */
   async readRecords(number: number): Promise<VolumeRecord[] | undefined> {
     const keys = [WRITER_RECORD_KEY, COMMAND_RECORD_KEY];
     const result = await this.operate(number, [{ type: "getOmapValues", keys }]);
     if (isMissing(result)) return undefined;
-    return omapEntriesOf(result).entries.map(({ value }) => decode(volumeRecord, value));
+    return omapEntriesOf(result).entries.flatMap(
+      ({ value }) => tryDecode(volumeRecord, value) ?? [],
+    );
   }
 
   /** Copies a committed record to the volume's first page, if it has one. */

@@ -8,6 +8,7 @@ import type { ObjectAddress } from "../../client/cluster-client.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
 import type { Catalog } from "./catalog.ts";
 import { MissingObjectError, type ObjectClient } from "./environment.ts";
+import { checkForHiddenData, type RevertContext } from "./hidden-data.ts";
 import { findVisible, type Version, type View, viewOf } from "./layers.ts";
 import { MAX_PAGES, type MapPage, ObjectMap, PAGE_OBJECTS, pageOf } from "./object-map.ts";
 import {
@@ -109,9 +110,8 @@ export class PageCache {
   }
 }
 
-export interface ReadContext {
+export interface ReadContext extends RevertContext {
   readonly client: ObjectClient;
-  readonly catalog: Catalog;
   readonly cache: PageCache;
 }
 
@@ -143,11 +143,6 @@ export class Resolver {
     (await cached?.catch(() => undefined))?.set(index, version);
   }
 
-  /** Returns the address of a loaded page in each volume of the lineage. */
-  listPageAddresses(number: number): ObjectAddress[] {
-    return this.#lineage?.map(({ map }) => map.pageAddress(number)) ?? [];
-  }
-
   invalidate(index: number): void {
     this.#context.cache.pages.delete(this.#firstKey + pageOf(index));
   }
@@ -159,7 +154,7 @@ export class Resolver {
   async #load(number: number): Promise<ResolvedPage> {
     for (;;) {
       const lineage = this.#lineage ?? (await readLineage(this.#context, this.#ref));
-      const pages = Promise.all(lineage.map(({ map }) => map.readPage(number)));
+      const pages = Promise.all(lineage.map((member) => this.#readPage(member, number)));
       // A missing page is an error only if its volume is still part of the lineage.
       await pages.catch((error: unknown) => {
         if (!(error instanceof MissingObjectError)) throw error;
@@ -168,6 +163,12 @@ export class Resolver {
       this.#lineage = isProtectedByLock ? lineage : await readLineage(this.#context, this.#ref);
       if (this.#lineage.length === lineage.length) return new ResolvedPage(lineage, await pages);
     }
+  }
+
+  async #readPage(member: Lineage[number], number: number): Promise<MapPage> {
+    const page = await member.map.readPage(number);
+    await checkForHiddenData(this.#context, member, page);
+    return page;
   }
 }
 

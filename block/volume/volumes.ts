@@ -80,6 +80,7 @@ export class Volumes {
     this.#context = scope?.context ?? {
       client: environment.client,
       catalog: this.catalog,
+      mayHaveReverted: environment.mayHaveReverted,
       cache: new PageCache(),
       copySlots: new Semaphore(MAX_COPY_UPS),
     };

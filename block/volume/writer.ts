@@ -14,12 +14,7 @@ import { forEachConcurrently, waitForAll } from "../../cluster/base/concurrency.
 import { isOperationError } from "../../cluster/base/operation-error.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
 import type { ObjectStep } from "../../cluster/message/osd-op.ts";
-import {
-  checkResult,
-  MissingObjectError,
-  type ObjectClient,
-  revertedError,
-} from "./environment.ts";
+import { checkResult, MissingObjectError, type ObjectClient } from "./environment.ts";
 import { findGarbage, listViews, type Version, type View } from "./layers.ts";
 import type { VolumeLock } from "./lock.ts";
 import { CONCURRENCY, type ObjectId, pageOf } from "./object-map.ts";
@@ -76,12 +71,12 @@ export class VolumeWriter {
     size = volume.size,
   ) {
     const { name, id, objectSize } = volume;
-    const { client, catalog } = lock;
+    const { client, catalog, mayHaveReverted } = lock;
     this.volume = { ...volume, size };
     this.views = listViews(this.volume);
     this.map = new WritableMap(lock, volume);
     const ref = { name, id, layer: undefined, map: this.map };
-    this.reader = new VolumeReader({ client, catalog, cache }, ref, objectSize);
+    this.reader = new VolumeReader({ client, catalog, cache, mayHaveReverted }, ref, objectSize);
     this.#lock = lock;
     this.#client = client;
     this.#copySlots = copySlots;
@@ -146,13 +141,6 @@ export class VolumeWriter {
     return addresses.find((address) => this.#lock.mayHaveReverted(address));
   }
 
-  /** A reverted map can lack an object with acknowledged data, which a copy-up would replace. */
-  async #checkUnused(object: ObjectId, suspect: ObjectAddress): Promise<void> {
-    const result = await this.#client.operate(this.map.dataAddress(object), [{ type: "stat" }]);
-    const stat = checkResult(result, "NOT_FOUND")?.results[0];
-    if (stat?.type === "stat" && stat.size > 0) throw revertedError(suspect);
-  }
-
   #isWhole(index: number, { offset, length }: ByteRange): boolean {
     const { objectSize, size } = this.volume;
     return offset === 0 && (length === objectSize || index * objectSize + length === size);
@@ -194,8 +182,6 @@ export class VolumeWriter {
         return;
       throw new MissingObjectError(address);
     }
-    const suspect = this.findSuspectMetadata(pageOf(index));
-    if (suspect !== undefined) await this.#checkUnused({ index, layer }, suspect);
     if (isWhole || !page.hasData(index))
       return await this.createVersion({ index, layer }, Promise.resolve(EMPTY_BYTES), edit);
     await this.#copySlots.acquire();
@@ -218,8 +204,10 @@ export class VolumeWriter {
     const others = existing.filter((version) => version.layer !== layer);
     const versions = [...others, added].sort((left, right) => left.layer - right.layer);
     const garbage = findGarbage(this.views, index, versions).filter((each) => each !== added);
+    // A repair may add versions to a suspect page, which the whiteout must then hide.
+    const isOptional = !hasData && this.findSuspectMetadata(pageOf(index)) === undefined;
     const hidesNothing =
-      !hasData && garbage.length === others.length && this.volume.parent === undefined;
+      isOptional && garbage.length === others.length && this.volume.parent === undefined;
     const intents = await this.map.commit(pageOf(index), {
       added: hidesNothing ? undefined : added,
       removed: (hidesNothing ? existing : garbage).map((each) => ({ index, layer: each.layer })),

@@ -17,6 +17,8 @@ export interface CatalogUpdate {
   readonly names: readonly string[] | undefined;
   /** Those records, unless they were deleted. They are at least as recent as `group`. */
   readonly records: readonly FileSystemRecord[];
+  /** The names of those that cannot be decoded. */
+  readonly corruptNames: readonly string[];
 }
 
 /** The end of the change log, and the marker of the transaction that ends there. */
@@ -49,15 +51,16 @@ export class CatalogFollower {
     const marker = digest ? changeMarker(digest) : formatVersion(stat.version);
     const position = { offset: stat.size, marker };
     const names = await this.#readLog(position);
-    const records = await (names ? this.#readRecords(names) : this.#catalog.readAll());
+    const { records, corrupt } = await this.#catalog.survey(names && (await this.#fetch(names)));
+    const corruptNames = [...corrupt.keys()];
     this.#position = position;
-    return { group: entry && tryDecode(groupRecord, entry.value), names, records };
+    return { group: entry && tryDecode(groupRecord, entry.value), names, records, corruptNames };
   }
 
   /** Returns the update for a cluster that has no catalog. */
   reset(): CatalogUpdate {
     this.#position = undefined;
-    return { group: undefined, names: undefined, records: [] };
+    return { group: undefined, names: undefined, records: [], corruptNames: [] };
   }
 
   /** Returns undefined if the log has been truncated, restored or reverted since the last read. */
@@ -74,9 +77,9 @@ export class CatalogFollower {
     return names.size <= MAX_CHANGED_RECORDS ? [...names] : undefined;
   }
 
-  async #readRecords(names: readonly string[]): Promise<FileSystemRecord[]> {
+  async #fetch(names: readonly string[]) {
     if (names.length === 0) return [];
     const result = await this.#catalog.operate([{ type: "getOmapValues", keys: names.map(utf8) }]);
-    return omapEntriesOf(result).entries.map((entry) => this.#catalog.decode(entry));
+    return omapEntriesOf(result).entries;
   }
 }

@@ -70,7 +70,7 @@ export async function rebuildRecords(
 
 /**
  * A lost PG may have continued with an outdated replica. Returns the records that are newer than the
- * catalog's, and those of the file systems that have objects but are not in the catalog.
+ * catalog's or corrupt in it, and those of the file systems that have objects but no record.
  */
 export async function findRevertedRecords(
   environment: FileSystemEnvironment,
@@ -80,13 +80,15 @@ export async function findRevertedRecords(
   const pool = catalog.requirePool();
   // The catalog is read twice, because file systems can be created and removed meanwhile.
   const revisions = new Map<string, number>();
-  for await (const { id } of catalog.list()) revisions.set(id, Number.POSITIVE_INFINITY);
+  for (const { id } of (await catalog.survey()).records)
+    revisions.set(id, Number.POSITIVE_INFINITY);
   const remains = await findRemains(environment, pool, context);
   const records = await rebuildRecords(environment, catalog, context, remains);
-  for await (const { id, revision } of catalog.list()) revisions.set(id, revision);
-  return records.filter(({ id, revision }) => {
+  const { records: intact, corrupt } = await catalog.survey();
+  for (const { id, revision } of intact) revisions.set(id, revision);
+  return records.filter(({ id, name, revision }) => {
     const current = revisions.get(id);
-    return current === undefined ? remains.has(id) : revision > current;
+    return current === undefined ? remains.has(id) || corrupt.has(name) : revision > current;
   });
 }
 
@@ -106,6 +108,8 @@ export async function mergeRecord(catalog: Catalog, record: FileSystemRecord): P
         ...current,
         revision,
         settings,
+        grants: record.grants,
+        provisioner: record.provisioner,
         generation,
         moveCount,
         isInitialized,

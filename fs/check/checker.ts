@@ -21,21 +21,32 @@ export function createFileSystemChecker(environment: FileSystemEnvironment): Che
     isCorrupt: (error) => error instanceof OperationError,
     onSuspect: () => markGroupsSuspect(environment),
 
-    async planRestore(context, isMissing) {
-      if (isMissing) return await rebuildRecords(environment, openCatalog(context), context);
+    async planRestore(context, state) {
+      if (state === "missing")
+        return await rebuildRecords(environment, openCatalog(context), context);
       const records = await findRevertedRecords(environment, openCatalog(context), context);
-      return records.length > 0 ? records : undefined;
+      return records.length > 0 || state === "corrupt" ? records : undefined;
     },
 
     describeRestore: (records) =>
-      `restore it with ${records.map(describeRecord).join(", ") || "no file systems"}`,
+      `repair it, and restore ${records.map(describeRecord).join(", ") || "no file systems"}`,
 
-    async restore(context, isMissing) {
+    async restore(context, state) {
       const catalog = new Catalog(environment);
-      if (isMissing)
+      if (state === "missing")
         return await catalog.restore(await rebuildRecords(environment, catalog, context));
-      for (const record of await findRevertedRecords(environment, openCatalog(context), context))
-        await mergeRecord(catalog, record);
+      const records = await findRevertedRecords(environment, openCatalog(context), context);
+      const byName = new Map(records.map((record) => [record.name, record]));
+      const { corrupt } = await openCatalog(context).survey();
+      for (const record of records)
+        if (!corrupt.has(record.name)) await mergeRecord(catalog, record);
+      // The corrupt entries go last, so that an interrupted repair is repeated.
+      for (const [name, entry] of corrupt) {
+        const record = byName.get(name);
+        // A server may have discarded the file system's locks, so none may be reclaimed (F11).
+        const moveCount = (record?.moveCount ?? 0) + 1;
+        await catalog.replaceCorrupt(entry, record && { ...record, moveCount });
+      }
     },
 
     async checkRecord(record, context) {

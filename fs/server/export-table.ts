@@ -36,6 +36,7 @@ export class CatalogExports implements ExportTable {
   /** All file systems in the catalog, including those of other groups. */
   readonly #byId = new Map<string, ServedExport>();
   readonly #byName = new Map<string, ServedExport>();
+  readonly #corruptNames = new Set<string>();
   /** The file systems that may have garbage, damage or an outdated copy of their record. */
   readonly #unvisited = new Set<ServedExport>();
   /** When to resume each unfinished removal, earliest first. */
@@ -124,13 +125,18 @@ export class CatalogExports implements ExportTable {
 
   async findByName(name: string): Promise<ServedExport | undefined> {
     await this.#refresh();
+    if (this.#corruptNames.has(name)) throw corruptRecordError();
     return ifExported(this.#byName.get(name));
   }
 
   findById(id: string): ServedExport | Promise<ServedExport | undefined> {
     const known = this.#byId.get(id);
     if (known?.isExported && this.isCurrent) return known;
-    return this.#refresh().then(() => ifExported(this.#byId.get(id)));
+    return this.#refresh().then(() => {
+      // An unknown ID may be that of a corrupt record, whose handles are not stale (invariant F16).
+      if (!this.#byId.has(id) && this.#corruptNames.size > 0) throw corruptRecordError();
+      return ifExported(this.#byId.get(id));
+    });
   }
 
   /** Finishes the running calls, releases the tenure, and closes. New calls wait meanwhile. */
@@ -225,13 +231,15 @@ export class CatalogExports implements ExportTable {
     });
   }
 
-  #apply({ names, records }: CatalogUpdate): void {
+  #apply({ names, records, corruptNames }: CatalogUpdate): void {
+    for (const name of names ?? this.#corruptNames) this.#corruptNames.delete(name);
+    for (const name of corruptNames) this.#corruptNames.add(name);
     const byName = new Map(records.map((record) => [record.name, record]));
     for (const name of names ?? this.#byName.keys()) {
       const [known, record] = [this.#byName.get(name), byName.get(name)];
       // A restored record can have another name or secret.
       if (known && !(record?.id === known.id && equalBytes(record.secret, known.secret)))
-        this.#forget(known, new FileError("STALE"));
+        this.#forget(known, new FileError(this.#corruptNames.has(name) ? "IO" : "STALE"));
     }
     for (const record of records) this.#applyRecord(record);
   }
@@ -331,6 +339,10 @@ export class CatalogExports implements ExportTable {
         this.#removals.set(served, clock.nowMs() + RESUME_REMOVAL_MS);
     }
   }
+}
+
+function corruptRecordError(): FileError {
+  return new FileError("IO", "a record of the catalog is corrupt; run kelp check --repair");
 }
 
 function ifExported(served: ServedExport | undefined): ServedExport | undefined {

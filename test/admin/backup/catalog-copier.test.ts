@@ -82,7 +82,7 @@ test("a backup follows its source, and outlives it", async () => {
   expect(await change({ type: "remove" })).toEqual(["b"]);
 });
 
-test("the backup of the volume catalog has neither CHAP secrets nor heartbeats", async () => {
+test("the backup of the volume catalog has no CHAP secret, heartbeat or corrupt record", async () => {
   const { change, load } = await setUp(
     "catalog",
     BACKUP_SOURCES.find(({ role }) => role === "nbd"),
@@ -97,8 +97,11 @@ test("the backup of the volume catalog has neither CHAP secrets nor heartbeats",
     { key: RECORDS_END, value: utf8("nonce") },
   ];
   await change({ type: "setOmapValues", entries });
+  const corrupt = entries.map(({ key, value }) => ({ key, value: value.subarray(0, -1) }));
+  await change({ type: "setOmapValues", entries: corrupt });
   const values = decodeBackup(await load())?.entries.map(({ value }) => toHex(value));
-  expect(values).toEqual([toHex(encode(volumeRecord, volume))]);
+  const redacted = new Map([["host", { access: "write", secret: "" } as const]]);
+  expect(values).toEqual([toHex(encode(volumeRecord, { ...volume, initiators: redacted }))]);
 });
 
 test("a volume catalog is read again after every change except a probe", async () => {

@@ -142,7 +142,6 @@ test("the objects that a reverted page lacks are kept until a repair records the
   const collect = () =>
     site.finish(volumes.catalog.update({ name: "a" }, (old) => ({ ...old, collectFrom: 0 })));
   await expect(collect()).rejects.toMatchObject(IO);
-  await expect(site.finish(volumes.flatten("b"))).rejects.toMatchObject(IO);
   await expect(site.write("a", "   x")).rejects.toMatchObject(IO);
   expect(summarize(await site.check())).toEqual([1, 2, 3].map((at) => `damaged a ${at}+1`));
   await site.repair();
@@ -162,6 +161,111 @@ test("a volume is not written under a record that has reverted to before a snaps
   expect(await site.read("b")).toBe(INTACT.b);
   await site.repair();
   expect(await site.readAll()).toEqual({ ...INTACT, a: "AB..e.", "a@t": INTACT.a });
+});
+
+describe("hidden data", () => {
+  test("of a reverted page fails only the views that see it, until a repair", async () => {
+    const { site, volumes, a } = await setUp();
+    const revert = site.save(`map.${a}.0`);
+    await site.write("a", " B D");
+    await volumes.snapshot("a", "t");
+    await volumes.clone("a", "t", "c");
+    const views = await site.readAll();
+    revert();
+    expect(await site.readAll()).toEqual({ ...INTACT, a: "!!!!e.", "a@t": "!!!!e.", c: "!!!!e." });
+    for (const pattern of [" .", "   x"])
+      await expect(site.write("a", pattern)).rejects.toMatchObject(IO);
+    await expect(site.finish(volumes.flatten("c"))).rejects.toMatchObject(IO);
+    await site.repair();
+    expect(await site.readAll()).toEqual(views);
+  });
+
+  test("is assumed in a suspect page of a view with too many layers to probe", async () => {
+    const { site, volumes, a } = await setUp();
+    await volumes.catalog.update({ name: "a" }, (volume) => ({ ...volume, layer: 100 }));
+    site.save(`map.${a}.0`)();
+    expect(await site.read("a")).toBe("!!!!e.");
+  });
+
+  test("in a page that a reverted catalog lacks is not read as zeros", async () => {
+    const site = new DamageFixture();
+    await site.create("a", "a");
+    const revert = site.save("catalog");
+    await site.write("a", "    e");
+    revert();
+    expect(await site.read("a")).toBe("a...!!");
+    await expect(site.write("a", "    x")).rejects.toMatchObject(IO);
+    await site.repair();
+    expect(await site.read("a")).toBe("a...e.");
+  });
+
+  test("beyond the size in a reverted catalog is restored", async () => {
+    const site = new DamageFixture();
+    await site.volumes.create("a", { size: OBJECT, objectSize: OBJECT });
+    await site.write("a", "a");
+    const revert = site.save("catalog");
+    await site.volumes.resize("a", SIZE);
+    await site.write("a", " b");
+    revert();
+    await site.repair();
+    expect(await site.read("a")).toBe("ab....");
+  });
+
+  test("does not return if a server with a cached page has discarded it", async () => {
+    const site = new DamageFixture();
+    const revert = site.save(`map.${await site.create("a", "a")}.0`);
+    await site.withDisk("a", async (disk) => {
+      await disk.write(OBJECT, Buffer.from("b"));
+      revert();
+      await disk.writeZeroes({ offset: OBJECT, length: OBJECT });
+    });
+    await site.repair();
+    expect(await site.read("a")).toBe("a.....");
+  });
+});
+
+test("a removed snapshot that a reverted catalog still has is not read as zeros", async () => {
+  const site = new DamageFixture();
+  await site.create("a", "a");
+  await site.volumes.snapshot("a", "s");
+  await site.write("a", "A");
+  const revert = site.save("catalog");
+  await site.finish(site.volumes.removeSnapshot("a", "s"));
+  revert();
+  expect(await site.readAll()).toEqual({ a: "A.....", "a@s": "!!!!.." });
+});
+
+test("a clone reports the data that its removed parent has lost with a page", async () => {
+  const { site, a } = await setUp();
+  await site.remove("a");
+  await site.lose(`map.${a}.0`, `data.${a}.2.1`);
+  await site.repair();
+  expect(await site.readAll()).toEqual({ b: ".X!.e." });
+  expect(summarize(await site.check())).toEqual(["damaged b 2+1"]);
+});
+
+test.each([
+  ["a lost catalog", ["a", "b"]],
+  ["an undecodable record", ["a"]],
+])("the repair of %s lists exactly the grants that it drops", async (damage, dropped) => {
+  const { site, volumes } = await setUp();
+  const initiatorOf = (name: string) => `iqn.2026-01.test:${name}`;
+  for (const name of "ab")
+    await volumes.grantInitiator(name, initiatorOf(name), { access: "write", newSecret: "CHAP" });
+  await site.backUp();
+  const entries = [{ key: Buffer.from("a"), value: Uint8Array.of(99) }];
+  if (damage === "a lost catalog") await site.lose("catalog");
+  else await site.operate("catalog", { type: "setOmapValues", entries });
+  const report = JSON.stringify(await site.check());
+  expect(report).not.toContain("CHAP");
+  await site.repair();
+  for (const name of "ab") {
+    const { initiators } = await volumes.catalog.require({ name });
+    expect(report.includes(initiatorOf(name))).toBe(dropped.includes(name));
+    expect(initiators === undefined).toBe(dropped.includes(name));
+  }
+  expect(await site.readAll()).toEqual(INTACT);
+  expect(await site.check()).toEqual([]);
 });
 
 test("a check covers the volumes of a lost catalog", async () => {

@@ -47,6 +47,7 @@ export class MemoryCluster {
       findPool: () => DATA_POOL,
       blocklist: async (name) => epoch(this.blocklist.add(name).size),
       openLockClient: () => this.#openLockClient(newId(), shared),
+      mayHaveReverted: ({ object }) => this.objects.lost.has(object),
       canReach: async () => true,
       wakeups: {
         send: (volume) => {

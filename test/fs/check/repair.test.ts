@@ -358,6 +358,7 @@ describe("a lost catalog", () => {
     await f.writeFile(f.active, "new");
     const tree = await f.readTree("new");
     await f.fileSystems.set("home", { clients: ["10.0.0.1"] });
+    await f.fileSystems.grant("home", "host", ["10.0.0.2"]);
     const context = { ...(await f.backUp()), isLost: () => true };
     expect(await f.check("damaged", context, CATALOG)).toEqual([]);
     await f.restartServer(async () => {
@@ -369,7 +370,7 @@ describe("a lost catalog", () => {
       await f.repair(CATALOG, context);
     });
     expect(await f.fileSystems.list()).toMatchObject([
-      { settings: { clients: ["10.0.0.1"] } },
+      { settings: { clients: ["10.0.0.1"] }, grants: new Map([["host", ["10.0.0.2"]]]) },
       { name: "new" },
     ]);
     expect(await f.readTree("new")).toEqual(tree);
@@ -421,4 +422,33 @@ test("a damaged file system can be removed without a repair", async () => {
   await f.until(f.fileSystems.finishRemoval(await f.fileSystems.startRemoval("home")));
   const pools = [f.record.metadataPool, f.record.dataPool];
   expect(pools.flatMap((pool) => f.cluster.objects.namesIn(pool))).toEqual(["catalog"]);
+});
+
+test("an undecodable record fails only its file system, until a repair replaces it", async () => {
+  const f = await Fixture.create();
+  await f.fileSystems.create("unused");
+  await f.fileSystems.create("other");
+  const backup = await f.backUp();
+  await f.fileSystems.set("home", { clients: ["10.0.0.1"] });
+  await f.readTree();
+  const value = Uint8Array.of(99);
+  const entries = ["home", "junk", "unused"].map((name) => ({ key: Buffer.from(name), value }));
+  await f.restartServer(() =>
+    f.objects.operate(CATALOG_ADDRESS, [{ type: "setOmapValues", entries }]),
+  );
+  const findHome = () => f.until(Promise.resolve(f.active.member.exports?.findById(f.record.id)));
+  await f.writeFile(f.active, "other");
+  await expect(f.readTree()).rejects.toMatchObject({ code: "IO" });
+  await expect(findHome()).rejects.toMatchObject({ code: "IO" });
+  expect(f.reportDamage).toHaveBeenCalledWith(CATALOG, expect.any(String));
+  expect(await f.check("damaged", backup, CATALOG)).toEqual(["all"]);
+  await f.repair(CATALOG, backup);
+  expect(await f.fileSystems.list()).toMatchObject([
+    { name: "home", settings: { clients: ["10.0.0.1"] }, moveCount: 1 },
+    { name: "other" },
+    { name: "unused" },
+  ]);
+  expect((await findHome())?.secret).toEqual(Uint8Array.from(f.record.secret));
+  expect(await f.readTree()).toEqual(FILES);
+  expect(await f.check("damaged", backup, CATALOG)).toEqual([]);
 });

@@ -158,7 +158,7 @@ describe("many file systems", () => {
     await catalog.operate([
       { type: "setOmapValues", entries: [{ key: utf8("a"), value: Uint8Array.of(9) }] },
     ]);
-    await expectRejection(follower.read(), "IO");
+    expect(await follower.read()).toMatchObject({ corruptNames: ["a"] });
     await expectRejection(catalog.read("a"), "IO");
   });
 

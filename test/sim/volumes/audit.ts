@@ -77,7 +77,12 @@ function checkCloneCounts({ world }: Actor, volume: VolumeRecord, all: VolumeRec
 
 /** Yields the names of the data objects that the volume's hidden snapshots see. */
 async function* listRetainedObjects({ connection, volumes }: Actor, volume: VolumeRecord) {
-  const context = { client: connection.client, catalog: volumes.catalog, cache: new PageCache() };
+  const context = {
+    client: connection.client,
+    catalog: volumes.catalog,
+    cache: new PageCache(),
+    mayHaveReverted: () => false,
+  };
   for (const { layer, size } of volume.snapshots.filter(isHidden)) {
     const reader = new VolumeReader(context, { ...volume, layer }, volume.objectSize);
     for await (const { address } of reader.listAllocated({ offset: 0, length: size }))

@@ -86,6 +86,7 @@ export class MemoryBackend implements Backend {
     const environment = {
       ...this.openFencing(env, options),
       wakeups: this.#openWakeups(env),
+      mayHaveReverted: () => false,
       canReach: async () => true,
     };
     return { volumes: new Volumes(environment), client: environment.client, pool: DATA_POOL };
