@@ -4,6 +4,7 @@ import type { Location, Problem } from "../../client/damage.ts";
 import { compareBytes, utf8 } from "../../cluster/base/bytes.ts";
 import type { ObjectStep } from "../../cluster/message/osd-op.ts";
 import { encode } from "../../cluster/wire/codec.ts";
+import { CodecError } from "../../cluster/wire/codec-error.ts";
 import { privateAcl } from "../s3/access/acl.ts";
 import { storedAcl, storedPublicAccessBlock } from "../s3/handlers/stored-settings.ts";
 import { BucketCatalog } from "../store/bucket-catalog.ts";
@@ -19,7 +20,7 @@ import {
   type StoredBucket,
 } from "../store/bucket-record.ts";
 import { MAX_TERM_TOKENS, readSite, storedSite } from "../store/bucket-replication.ts";
-import { failureToError } from "../store/operation.ts";
+import { failureToError, removeObject } from "../store/operation.ts";
 import { type Shard, ShardLocator } from "../store/shard-locator.ts";
 import { newToken } from "./roots.ts";
 import { findDependency, type Scan } from "./scan.ts";
@@ -46,11 +47,13 @@ export async function checkBucket(
   const report = (location: Location, problem: Problem | undefined) =>
     problem && scan.context.report({ subject, location, ...problem });
   report({ type: "all" }, findDependency(scan, bucketObjectName(name)));
-  const stored = await readBucket(scan, name);
-  const bucket = stored ?? (await findLost());
+  const replacement = await findCopyIfCorrupt(scan, name);
+  const stored = replacement ? undefined : await readBucket(scan, name);
+  const bucket = stored ?? replacement ?? (await findLost());
   if (bucket === undefined) return;
   if (stored === undefined || (await isReverted(scan, stored))) {
-    const message = `the bucket record ${stored ? "has reverted to an older version" : "is missing"}`;
+    const loss = replacement ? "cannot be decoded" : "is missing";
+    const message = `the bucket record ${stored ? "has reverted to an older version" : loss}`;
     const repair = "restore it from the bucket catalog; review the bucket's settings afterwards";
     report({ type: "all" }, { state: "damaged", message, repair });
   }
@@ -84,8 +87,21 @@ export async function checkBucket(
   });
 }
 
+/** Returns the catalog's copy of a record that cannot be decoded. */
+async function findCopyIfCorrupt(scan: Scan, name: BucketName): Promise<StoredBucket | undefined> {
+  try {
+    await readBucket(scan, name);
+    return undefined;
+  } catch (error) {
+    if (!(error instanceof CodecError)) throw error;
+    return await new BucketCatalog(scan).readCopy(name);
+  }
+}
+
 export async function repairBucket(scan: Scan, name: BucketName): Promise<void> {
   const newId = () => newToken(scan);
+  if (await findCopyIfCorrupt(scan, name))
+    await removeObject(scan.writer.client, { pool: scan.pool, object: bucketObjectName(name) });
   const stored = await readBucket(scan, name);
   if (stored === undefined || (await isReverted(scan, stored))) {
     const catalog = new BucketCatalog(scan);

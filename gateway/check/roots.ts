@@ -10,6 +10,7 @@ import { encode } from "../../cluster/wire/codec.ts";
 import {
   BucketCatalog,
   fromBucketEntry,
+  isCorruptEntry,
   toBucketEntry,
   toOwnerEntry,
 } from "../store/bucket-catalog.ts";
@@ -73,6 +74,10 @@ export async function checkRoot(
     const message = `${ROOT_TITLES[name]} is missing`;
     report({ state: "damaged", message, repair: await describeRestore(scan, name) });
     return;
+  }
+  for await (const entry of name === CATALOG_OBJECT ? listCatalog(scan) : []) {
+    const message = "the catalog has entries that cannot be decoded";
+    if (isCorruptEntry(entry)) return report({ state: "damaged", message, repair: "rebuild them" });
   }
   for await (const { object, entry } of findRevertedEntries(scan, name)) {
     const message = `${object} has reverted to a version without ${decodeUtf8(entry.key)}`;
@@ -188,6 +193,15 @@ export const ROOT_REPAIRS: Readonly<Record<RootName, (scan: Scan) => Promise<voi
       for await (const object of listObjectNames(scan.listing))
         await catalog.adopt(object, () => newToken(scan));
     };
+    // Removing a corrupt entry makes the catalog count as lost, so that it is rebuilt below.
+    for await (const entry of listCatalog(scan)) {
+      if (!isCorruptEntry(entry)) continue;
+      await operateOrThrow(scan.writer.client, { pool: scan.pool, object: CATALOG_OBJECT }, [
+        { type: "compareOmapValue", ...entry },
+        { type: "setAttributes", attributes: new Map([[RESTORING.name, RESTORING.value]]) },
+        { type: "removeOmapKeys", keys: [entry.key] },
+      ]);
+    }
     if (await isRootLost(scan, CATALOG_OBJECT)) {
       await createWithEntries(scan, CATALOG_OBJECT, await recoverLostEntries(scan), adoptSurvivors);
     } else await adoptSurvivors();
@@ -228,7 +242,8 @@ async function rebuildOwnerList(scan: Scan, owner: string): Promise<void> {
  * may be outdated, so an owner's list decides which buckets exist, unless its PG is lost too.
  */
 export async function recoverLostEntries(scan: Scan): Promise<OmapEntry[]> {
-  const backup = (await readBackup(scan, CATALOG_OBJECT)) ?? [];
+  const stored = (await readBackup(scan, CATALOG_OBJECT)) ?? [];
+  const backup = stored.filter((entry) => !isCorruptEntry(entry));
   const copies = new Map(
     backup.flatMap((entry) => fromBucketEntry(entry) ?? []).map((copy) => [copy.id, copy]),
   );

@@ -19,7 +19,17 @@ import { call } from "../../client/class/class-method.ts";
 import type { ObjectAddress } from "../../client/cluster-client.ts";
 import { decodeUtf8, equalBytes, prefixEnd, successorOf, utf8 } from "../../cluster/base/bytes.ts";
 import type { ObjectStep, OmapEntry } from "../../cluster/message/osd-op.ts";
-import { bytes, decode, encode, map, record, str, u53, union } from "../../cluster/wire/codec.ts";
+import {
+  bytes,
+  decode,
+  encode,
+  map,
+  record,
+  str,
+  tryDecode,
+  u53,
+  union,
+} from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
 import { readGrants } from "./bucket-grants.ts";
 import {
@@ -99,6 +109,10 @@ export function fromBucketEntry({ key, value }: OmapEntry): StoredBucket | undef
   return { ...name, ...entry.record, settings: entry.settings as StoredBucket["settings"] };
 }
 
+export function isCorruptEntry({ value }: OmapEntry): boolean {
+  return tryDecode(catalogEntry, value) === undefined;
+}
+
 export function toOwnerEntry(object: string): OmapEntry {
   return { key: utf8(object), value: encode(catalogEntry, { type: "owner" }) };
 }
@@ -121,16 +135,16 @@ export class BucketCatalog {
 
   /** Returns the copy of a bucket whose object is lost, and undefined in any other case. */
   async findLost(name: BucketName): Promise<StoredBucket | undefined> {
-    const before = await this.#readCopy(name);
+    const before = await this.readCopy(name);
     if (before === undefined || (await readBucket(this.#index, name))) return undefined;
     // The bucket may have been deleted since the first read.
-    const after = await this.#readCopy(name);
+    const after = await this.readCopy(name);
     return after?.id === before.id ? after : undefined;
   }
 
   /** Returns the bucket's copy if that is newer, and otherwise the bucket. */
   async findNewest(bucket: StoredBucket): Promise<StoredBucket> {
-    const copy = await this.#readCopy(bucket);
+    const copy = await this.readCopy(bucket);
     return copy?.id === bucket.id && copy.generation > bucket.generation ? copy : bucket;
   }
 
@@ -219,7 +233,7 @@ export class BucketCatalog {
     throw reportLoss(this.#index, rootSubject(CATALOG_OBJECT), problem);
   }
 
-  async #readCopy(name: BucketName): Promise<StoredBucket | undefined> {
+  async readCopy(name: BucketName): Promise<StoredBucket | undefined> {
     const [entry] = await this.#root.getOmapValues(utf8(bucketObjectName(name)));
     return entry && fromBucketEntry(entry);
   }

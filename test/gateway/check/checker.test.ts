@@ -13,7 +13,7 @@ import { UsageReporter } from "../../../gateway/jobs/usage-reporter.ts";
 import { acceptHandshake, startTerm } from "../../../gateway/service/sites.ts";
 import { transitionVersion } from "../../../gateway/service/transition.ts";
 import { storedGrants, userGranteeId } from "../../../gateway/store/bucket-grants.ts";
-import { createBucketSteps } from "../../../gateway/store/bucket-record.ts";
+import { createBucketSteps, RECORD_ATTRIBUTE } from "../../../gateway/store/bucket-record.ts";
 import { storedSite } from "../../../gateway/store/bucket-replication.ts";
 import { collectUnpinned } from "../../../gateway/store/collector.ts";
 import { JobAlerts } from "../../../gateway/store/job-alerts.ts";
@@ -866,3 +866,20 @@ test.each([
     expect(await s.check(s.client, { client })).toEqual(findings);
   },
 );
+
+test.each(["buckets", "bucket.bucket"])("repairs an undecodable record in %s", async (object) => {
+  const { fixture, client, alice, backUp, check, repair } = await start();
+  await alice.put("/bucket/a", "a");
+  const value = Uint8Array.of(99);
+  await client.operate({ pool: INDEX_POOL, object }, [
+    object === "buckets"
+      ? { type: "setOmapValues", entries: [{ key: Buffer.from("bucket.bucket"), value }] }
+      : { type: "setAttributes", attributes: new Map([[RECORD_ATTRIBUTE, value]]) },
+  ]);
+  await backUp();
+  expect(await repair()).toEqual([expect.stringContaining("damaged bucket")]);
+  fixture.clock.advance(CACHE_MS);
+  expect(await check()).toEqual([]);
+  expect((await alice.put("/bucket?versioning", ENABLE_VERSIONING)).status).toBe(200);
+  expect((await alice.get("/bucket/a")).text).toBe("a");
+});
