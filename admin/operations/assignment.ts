@@ -1,7 +1,9 @@
 /** Hands an existing volume or file system to a provisioner, for example after a restore. */
 
+import { setTimeout as delay } from "node:timers/promises";
 import { checkComplete } from "../../block/volume/record.ts";
 import { OperationError, usageError } from "../../cluster/base/operation-error.ts";
+import { LEASE_WAIT_MS } from "../../fs/catalog/record.ts";
 import { json, text } from "../view/json-schema.ts";
 import { openFileSystems } from "./file-systems.ts";
 import { defineOperation } from "./operation.ts";
@@ -18,12 +20,22 @@ export const assignToProvisioner = defineOperation({
     if (role !== "provisioner") throw usageError(`user ${user} is not a provisioner`);
     if (kind === "fs") {
       const { catalog } = (await openFileSystems(context)).fileSystems;
-      await catalog.update({ name }, (record) => ({ ...record, provisioner: owner }));
+      const seen = await catalog.require({ name });
+      if (seen.provisioner === owner) return { name, owner };
+      if (seen.provisioner && seen.grants?.size) throw attachedError(kind, name);
+      // A revocation takes effect within one lease.
+      if (seen.provisioner && seen.grants) await delay(LEASE_WAIT_MS);
+      await catalog.update(seen, (record) => {
+        if (record.provisioner && record.revision !== seen.revision)
+          throw new OperationError("BUSY", `file system ${name} changed meanwhile; try again`);
+        return { ...record, provisioner: owner };
+      });
       return { name, owner };
     }
     await (await openVolumes(context)).volumes.catalog.update({ name }, (volume) => {
       if (volume.owner === owner) return volume;
       checkComplete(volume);
+      if (volume.owner && volume.initiators?.size) throw attachedError(kind, name);
       // A provisioner must be able to read the records of all ancestors of its volumes.
       if (volume.parent !== undefined || volume.snapshots.some(({ cloneCount }) => cloneCount > 0))
         throw new OperationError(
@@ -36,3 +48,9 @@ export const assignToProvisioner = defineOperation({
   },
   audit: ({ kind, name }, { owner }) => `assigned ${kind} ${name} to provisioner ${owner}`,
 });
+
+/** The old provisioner's detach would find nothing to revoke, and report success (invariant K2). */
+function attachedError(kind: string, name: string): OperationError {
+  const hint = `detach it through its current provisioner, or run kelp ${kind} revoke`;
+  return new OperationError("BUSY", `${name} still has grants; ${hint}`);
+}

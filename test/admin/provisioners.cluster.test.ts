@@ -132,6 +132,18 @@ test.each([
   expect(await ann(`DELETE /${path}/b`)).toMatchObject({ status: 202, owner: "ann" });
 });
 
+test.each([
+  ["volume", "volumes", { size }, "initiators/iqn.2026-01.test:a", {}],
+  ["fs", "file-systems", {}, "grants/a", { addresses: ["10.0.0.1"] }],
+])("an attached %s stays with its provisioner", async (kind, path, fields, grant, body) => {
+  await ann(`POST /${path}`, { name: "used", ...fields });
+  await ann(`PUT /${path}/used/${grant}`, body);
+  await expect(cluster.kelp("user", "assign", "eve", kind, "used")).rejects.toThrow("revoke");
+  expect((await ann(`DELETE /${path}/used/${grant}`)).status).toBeLessThan(300);
+  await cluster.kelp("user", "assign", "eve", kind, "used");
+  expect(await eve(`DELETE /${path}/used`)).toMatchObject({ owner: "eve" });
+});
+
 test("an API admin cannot act as a provisioner", async () => {
   expect(await root("POST /users", { name: "csi", role: "provisioner" })).toMatchObject({
     status: 201,
