@@ -143,6 +143,8 @@ export class ServerChecks {
           yield `${role}.${name} is down`;
       }
     }
+    for (const { host, busyPortal } of this.#servers.nbd.daemons.values())
+      if (busyPortal) yield `iSCSI on ${host} is down: stop the program that uses ${busyPortal}`;
     // Without agents, as on Kubernetes, a credential is the only record of an NBD server.
     if (this.#servers.nbd.daemons.size > 0 || findPool(BLOCK_SERVICE, map) === undefined) return;
     const [name] =

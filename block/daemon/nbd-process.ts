@@ -5,6 +5,7 @@ import { requireHostNames } from "../../cluster/auth/https-certificate.ts";
 import { ClusterTlsPolicy } from "../../cluster/auth/tls-policy.ts";
 import { toHex } from "../../cluster/base/bytes.ts";
 import { configError, isClusterError } from "../../cluster/base/error.ts";
+import { Poller } from "../../cluster/base/poller.ts";
 import { listPortals, RegistrationWatch } from "../../cluster/coordination/registration.ts";
 import {
   announceService,
@@ -27,6 +28,7 @@ import { addRequestMetrics, addServerMetrics } from "./nbd-metrics.ts";
 import { PendingWorkSweep } from "./sweep.ts";
 
 export const NBD_SESSION_TIMEOUT_MS = 10_000;
+const LISTEN_RETRY_MS = 2_000;
 
 export interface RunNbdOptions extends ServiceOptions {
   readonly listen: string;
@@ -81,17 +83,28 @@ export async function runNbdServer(options: RunNbdOptions): Promise<RunningNbdSe
   const address = await server.listen(options.listen);
   shutdown.register({ name: "NBD port", phase: "stop accepting", close: () => server.close() });
   const shared = { volumes, budget: server.budget, observeAdmission };
-  const portal = await serveIscsi(options, zookeeper, metrics, shared);
+  const listenIscsi = prepareIscsi(options, zookeeper, metrics, shared);
+  const portal = await listenIscsi?.();
   const httpAddress = await serveMetrics(options, { metrics, whyNotReady: () => undefined });
   const name = toHex(randomBytes(8));
   const url = formatServiceUrl(options.tls ? "nbds" : "nbd", options, address);
-  announceService("nbd", options, zookeeper, {
-    name,
-    address,
-    publicUrl: url,
-    httpAddress,
-    portal,
-  });
+  const addresses = { name, address, publicUrl: url, httpAddress, portal };
+  const registration = announceService("nbd", options, zookeeper, addresses);
+  if (listenIscsi !== undefined && portal === undefined) {
+    log.error(`not serving iSCSI until ${options.iscsi} is free: address already in use`);
+    const poll = async (): Promise<void> => {
+      const bound = await listenIscsi();
+      if (bound !== undefined) retries.stop();
+      const isReported = bound === undefined && connection.client.map?.features.has("safeguards");
+      registration.update(isReported ? { busyPortal: options.iscsi } : { portal: bound });
+    };
+    const retries = new Poller(clock, { intervalMs: LISTEN_RETRY_MS, poll, onFailure: fail });
+    shutdown.register({
+      name: "iSCSI retry",
+      phase: "stop accepting",
+      close: () => retries.stop(),
+    });
+  }
   return { name, address, url, metrics, httpAddress };
 }
 
@@ -101,13 +114,13 @@ function checkPortal(portal: string): void {
     throw configError(`invalid iSCSI portal ${portal}: use the address that initiators connect to`);
 }
 
-/** Returns the advertised portal, or undefined if iSCSI is disabled or its port is in use. */
-async function serveIscsi(
+/** The result starts listening, and returns the advertised portal unless the port is in use. */
+function prepareIscsi(
   { iscsi, iscsiPortal, host, log, shutdown, fail }: RunNbdOptions,
   client: ZooKeeperClient,
   metrics: Metrics,
   shared: Pick<IscsiServerOptions, "volumes" | "budget" | "observeAdmission">,
-): Promise<string | undefined> {
+): (() => Promise<string | undefined>) | undefined {
   if (iscsi === undefined) return undefined;
   const peers = new RegistrationWatch({
     client,
@@ -127,13 +140,14 @@ async function serveIscsi(
     portalOf,
     listPortals: () => listPortals(peers.daemons),
   });
-  const address = await server.listen(iscsi).catch((error: unknown) => {
-    // An upgrade enables iSCSI on hosts that may already run another target. NBD must keep working.
-    if (!isClusterError(error) || Object(error.cause).code !== "EADDRINUSE") throw error;
-    log.error(`not serving iSCSI: ${error.message}; free the port and restart this server`);
-  });
-  if (address === undefined) return undefined;
   shutdown.register({ name: "iSCSI port", phase: "stop accepting", close: () => server.close() });
-  log.info(`serving iSCSI on ${address}`);
-  return portalOf(address);
+  return async () => {
+    const address = await server.listen(iscsi).catch((error: unknown) => {
+      // An upgrade enables iSCSI on hosts that may already run another target. NBD must keep working.
+      if (!isClusterError(error) || Object(error.cause).code !== "EADDRINUSE") throw error;
+    });
+    if (address === undefined) return undefined;
+    log.info(`serving iSCSI on ${address}`);
+    return portalOf(address);
+  };
 }

@@ -63,18 +63,21 @@ const withGroup = {
   /** Set only by NFS servers. */
   group: optional(nfsGroup),
 };
+const withPortal = {
+  ...withGroup,
+  /** The `host:port` at which initiators reach the iSCSI target of an NBD server. */
+  portal: optional(str),
+};
+const version3 = extended(
+  versioned(2, record(daemonFields)),
+  record(withGroup),
+  ({ group }) => group !== undefined,
+);
 export const registeredDaemon = extended(
-  extended(
-    versioned(2, record(daemonFields)),
-    record(withGroup),
-    ({ group }) => group !== undefined,
-  ),
-  record({
-    ...withGroup,
-    /** The `host:port` at which initiators reach the iSCSI target of an NBD server. */
-    portal: optional(str),
-  }),
-  ({ portal }) => portal !== undefined,
+  extended(version3, record(withPortal), ({ portal }) => portal !== undefined),
+  // `busyPortal` is an iSCSI listen address that is in use. It needs the feature "safeguards".
+  record({ ...withPortal, busyPortal: optional(str) }),
+  ({ busyPortal }) => busyPortal !== undefined,
 );
 export type RegisteredDaemon = TypeOf<typeof registeredDaemon>;
 

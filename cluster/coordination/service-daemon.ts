@@ -90,7 +90,7 @@ export function announceService(
   { host, version, log, shutdown, fail }: ServiceOptions,
   zookeeper: ZooKeeperClient,
   { name, address, publicUrl, httpAddress, group, portal }: ServiceAddresses,
-): { updateGroup(group: RegisteredDaemon["group"]): void } {
+): { update(state: Pick<RegisteredDaemon, "group" | "portal" | "busyPortal">): void } {
   const daemon = {
     address,
     nonce: randomInt(1, MAX_NONCE),
@@ -114,7 +114,5 @@ export function announceService(
   });
   const target = { name: `${kind}.${name}`, host, httpAddress, serviceAddress: address };
   advertiseMetrics(zookeeper, { ...target, kind, log, shutdown });
-  return {
-    updateGroup: (next) => registration.update(encodeRegistration({ ...daemon, group: next })),
-  };
+  return { update: (state) => registration.update(encodeRegistration({ ...daemon, ...state })) };
 }

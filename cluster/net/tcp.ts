@@ -85,15 +85,17 @@ export const tcpNetwork: StreamNetwork = {
 export function listenOn(server: Server, address: string): Promise<Listener> {
   return new Promise((resolve, reject) => {
     const { host, port } = parseAddress(address);
-    server.once("error", (cause: NodeJS.ErrnoException) => {
-      const hint = cause.code === "EADDRINUSE" ? "address already in use" : cause.message;
-      reject(new ClusterError("CANNOT_LISTEN", `cannot listen on ${address}: ${hint}`, { cause }));
-    });
-    server.listen({ host, port, backlog: LISTEN_BACKLOG }, () => {
+    const onListening = (): void => {
       // Later errors are failed accepts. Ignore them; the peer will reconnect.
       server.on("error", () => {});
       resolve(toListener(server));
+    };
+    server.once("error", (cause: NodeJS.ErrnoException) => {
+      server.off("listening", onListening);
+      const hint = cause.code === "EADDRINUSE" ? "address already in use" : cause.message;
+      reject(new ClusterError("CANNOT_LISTEN", `cannot listen on ${address}: ${hint}`, { cause }));
     });
+    server.listen({ host, port, backlog: LISTEN_BACKLOG }, onListening);
   });
 }
 

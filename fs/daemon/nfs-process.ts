@@ -114,11 +114,11 @@ export async function runNfsServer(options: RunNfsOptions): Promise<RunningNfsSe
     },
     onFailedChange: (ids) => {
       failedIds = ids;
-      registration?.updateGroup(describeGroup());
+      registration?.update({ group: describeGroup() });
     },
     onActiveChange: (isActive) => {
       state.isActive = isActive;
-      registration?.updateGroup(describeGroup());
+      registration?.update({ group: describeGroup() });
       options.onActiveChange?.(isActive);
     },
   });

@@ -149,6 +149,9 @@ function* jobChecks({ jobAlerts }: HealthInput): Generator<HealthCheck> {
     if (raised.length === 0 || isDiskCode(code)) continue;
     const count = raised.reduce((sum, alert) => sum + alert.count, 0);
     const details = raised.flatMap((alert) => alert.details);
-    yield healthCheck(code, { summary: JOB_SUMMARIES[code], count, details, detailCount: count });
+    const finding = { summary: JOB_SUMMARIES[code], count, details, detailCount: count };
+    // `kelp host ls` does not show a busy port, because the server's process is running.
+    const isPortBusy = code === "SERVER_DOWN" && details[0]?.startsWith("iSCSI ");
+    yield healthCheck(code, isPortBusy ? { ...finding, command: "kelp health --detail" } : finding);
   }
 }

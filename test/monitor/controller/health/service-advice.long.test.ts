@@ -1,10 +1,15 @@
 /** Provokes the health checks of servers and their background jobs, and follows their advice. */
+
+import { createServer } from "node:net";
 import { S3 } from "@aws-sdk/client-s3";
-import { onTestFinished, test } from "vitest";
+import { expect, onTestFinished, test } from "vitest";
+import { runNbdServer } from "../../../../block/daemon/nbd-process.ts";
 import { createHost, readHostTotals } from "../../../../cluster/coordination/host-store.ts";
 import { HOSTS_PATH } from "../../../../cluster/coordination/paths.ts";
+import { listPortals, readRegistrations } from "../../../../cluster/coordination/registration.ts";
 import { GATEWAY_POOL_NAMES } from "../../../../cluster/map/pool-info.ts";
 import { MARKS } from "../../../../cluster/message/object-mark.ts";
+import { listenOn } from "../../../../cluster/net/tcp.ts";
 import { realClock } from "../../../../cluster/runtime/real-clock.ts";
 import { ensurePath } from "../../../../cluster/zookeeper/recipe/ensure-path.ts";
 import { runNfsServer } from "../../../../fs/daemon/nfs-process.ts";
@@ -125,6 +130,16 @@ test("a host's agent and NFS server are not running", async () => {
     followAdvice(kelp, "SERVER_DOWN", { shows: /h0 .*agent down/, fix: start() }),
     followAdvice(kelp, "FS_OFFLINE", { shows: /home .*offline/, fix: start() }),
   ]);
+});
+
+test("another program uses the iSCSI port", async () => {
+  const cluster = await FaultyCluster.start(1);
+  const other = createServer();
+  onTestFinished(() => void other.close());
+  const { address: iscsi } = await listenOn(other, ANY_PORT);
+  await runNbdServer({ ...cluster.daemonOptions(), ...SERVER, tls: false, iscsi });
+  await followAdvice(cluster.kelp, "SERVER_DOWN", { shows: iscsi, fix: () => other.close() });
+  expect(listPortals(await readRegistrations(cluster.client, "nbd"))).toEqual([iscsi]);
 });
 
 test("the volume catalog was deleted", async () => {
