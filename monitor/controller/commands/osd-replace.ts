@@ -16,7 +16,7 @@ import { editCrush } from "./crush-tree.ts";
 import { formatList, isRejection } from "./format.ts";
 import { findDownOsd, osdDestroy, osdNew } from "./osd-lifecycle.ts";
 import { osdIn, osdOut } from "./osd-marks.ts";
-import { deferLoss, listPgsAtStake } from "./osd-safety.ts";
+import { deferLoss, isSettling, listPgsAtStake } from "./osd-safety.ts";
 
 export function osdReplace(
   pending: OsdMap,
@@ -35,7 +35,11 @@ export function osdReplace(
     ];
     if (pgs.length > 0) {
       const problem = `cannot replace osd.${osd}: PG ${formatList(pgs)} may need its data`;
-      const hint = `keep its disk, start the OSDs that are down, and repair damaged PGs. To give up the data, run "kelp osd lost ${osd}"`;
+      const settling = [...context.stats.reports()].filter(isSettling);
+      const names = new Set(settling.map(({ pg }) => formatPgId(pg)));
+      if (pgs.every((pg) => names.has(pg)))
+        return rejected("LATER", `${problem}; repeat this command after peering and recovery`);
+      const hint = `keep its disk, start the OSDs that are down, repair damaged PGs, and try again. To give up the data, run "kelp osd lost ${osd}"`;
       return rejected("UNSAFE", `${problem}; ${hint}`);
     }
   }

@@ -15,6 +15,7 @@ import { formatList, isOrAre, isRejection, osdNames } from "./format.ts";
 import { findOsds } from "./lookup.ts";
 
 const WAITING_STATES = pgState("down", "incomplete", "recovery_unfound", "backfill_unfound");
+const TRANSIENT_STATES = pgState("peering", "activating", "recovering");
 const PEERED_STATES = pgState("active", "peered");
 /** A running primary peers and reports a PG within this time, unless it has no copy of it. */
 const MAX_PEERING_MS = 10_000;
@@ -92,6 +93,12 @@ export function deferLoss(map: OsdMap, command: Command, stats: PgReports): Reje
   const pgs = [...stats.reports()].filter((report) => assessLoss(map, osd, report) === "undecided");
   if (pgs.length === 0) return undefined;
   return rejected("LATER", `${pgNames(pgs)} may still need osd.${osd}; try again after peering`);
+}
+
+/** Whether the PG is peering or recovering, and nothing blocks it so far. */
+export function isSettling({ state }: PgReport): boolean {
+  const isBlocked = (state & WAITING_STATES) !== 0 || isInState(state, "stale");
+  return !isBlocked && (state & TRANSIENT_STATES) !== 0;
 }
 
 /** Only a report from after the OSD went down can show that a PG does not need it. */

@@ -28,6 +28,9 @@ test.each([
   ["a PG has fewer than k fragments", CODED, { state: pgState("peered") }, "UNSAFE"],
   ["the last replica is unverified", DOWN, { acting: [1], unverified: [1] }, "UNSAFE"],
   ["one of k fragments is damaged", CODED, { state: pgState("active", "inconsistent") }, "UNSAFE"],
+  ["an inactive PG peers again", DOWN, { state: pgState("peering"), unsettledMs: 60_000 }, "LATER"],
+  ["recovery may need it", DOWN, { state: pgState("active", "recovering"), holders: [0] }, "LATER"],
+  ["a PG is stale", DOWN, { state: pgState("peering", "stale"), unsettledMs: 60_000 }, "UNSAFE"],
   ["the reports predate its failure", DOWN, { epoch: MAP.epoch }, "LATER"],
 ])("O14: a replacement is refused if %s", (_, map, change, code) => {
   for (const command of [REPLACE, { ...REPLACE, store: undefined }])
