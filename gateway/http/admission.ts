@@ -363,6 +363,8 @@ export class RequestTicket implements Ticket {
 
   async #reserveFloor(floorBytes: number): Promise<void> {
     const { memory, options } = this.#admission;
+    // An idle budget would admit a request of any size.
+    if (floorBytes > memory.limits.capacity) throw this.#refuse(MEMORY.resource);
     const account = new ClientAccount(this.#socket, this.principal, options.clock, this.#raw);
     if (this.#raw.method !== "GET" && memory.countWaiting(this.principal) >= MAX_WAITING_BODIES) {
       throw this.#refuse(MEMORY.resource);

@@ -19,6 +19,10 @@ import { corsHeaders, preflightHeaders } from "../s3/protocol/cors.ts";
 import { formatRequest, type HttpRequest } from "../s3/protocol/request.ts";
 import { type Route, routeRequest } from "../s3/protocol/route.ts";
 import { stubResponse } from "../s3/protocol/unimplemented.ts";
+import {
+  rejectUnsupportedHeaders,
+  rejectUnsupportedQuery,
+} from "../s3/protocol/unknown-requests.ts";
 import { routeWebsite } from "../s3/protocol/website.ts";
 import { isServiceError } from "../service-error.ts";
 import type { Bucket } from "../store/buckets.ts";
@@ -131,6 +135,7 @@ async function dispatch(
   const { request, body, ticket, trace } = incoming;
   const { operation } = route;
   if (operation === "Preflight") return await preflight(gateway, request, route);
+  rejectUnsupportedQuery(request, route);
   const nowMs = gateway.clock.wallMs();
   const { hostBucket } = route;
   const identity = gateway.authenticator.authenticate(request, { nowMs, hostBucket });
@@ -158,6 +163,7 @@ async function dispatch(
   // The call must be created before any wait, while its key and policies are those just verified.
   const delay = ticket.admit(user?.id);
   if (delay !== undefined) await delay;
+  rejectUnsupportedHeaders(call.options.request, route);
   const handler = HANDLERS[operation];
   if (handler !== undefined) {
     const isBulk = BULK_OPERATIONS.has(operation);

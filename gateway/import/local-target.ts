@@ -77,6 +77,7 @@ export class LocalTarget implements VersionTarget<ImportedVersion> {
     const { key, size, headers, tags, lock } = version;
     const storageClass = this.#chooseClass(version);
     if (version.lacksMetadata) job.omit(version, "the source withholds some of its metadata");
+    if (version.isSwiftManifest) job.omit(version, "its Swift manifest becomes a plain object");
     const target = { key, storageClass, encryption: await this.#chooseEncryption(version) };
     const parts = await this.#source.readParts(version);
     const body = new VerifiedBody({ parts, ...version }, read, job.onBytes);

@@ -5,7 +5,11 @@ import { CHECKSUM_ALGORITHMS, checksumHeaderName } from "../../client/s3/checksu
 import { ignoreStatus, S3ClientError } from "../../client/s3/client-error.ts";
 import { headObject, headVersion } from "../../client/s3/download.ts";
 import { listObjects, listVersions, type VersionEntry } from "../../client/s3/listing.ts";
-import { selectStoredHeaders } from "../../client/s3/protocol/object-headers.ts";
+import {
+  DYNAMIC_MANIFEST,
+  STATIC_MANIFEST,
+  selectStoredHeaders,
+} from "../../client/s3/protocol/object-headers.ts";
 import type { Headers, S3Client } from "../../client/s3/s3-client.ts";
 import type { HttpResponse } from "../../client/s3/transport.ts";
 import type { ByteRange } from "../../client/striping.ts";
@@ -26,6 +30,7 @@ export interface S3Version extends DescribedVersion {
   readonly storageClass?: string | undefined;
   /** The server has metadata that it cannot send as headers. */
   readonly lacksMetadata?: boolean;
+  readonly isSwiftManifest?: boolean;
 }
 
 export class S3Source implements VersionSource<ListedVersion, S3Version> {
@@ -84,6 +89,7 @@ export class S3Source implements VersionSource<ListedVersion, S3Version> {
       encryption: algorithm === undefined ? undefined : mode,
       keyId,
       storageClass: headers["x-amz-storage-class"],
+      isSwiftManifest: STATIC_MANIFEST in headers || DYNAMIC_MANIFEST in headers,
       lacksMetadata: Number(headers["x-amz-missing-meta"]) > 0,
     };
   }

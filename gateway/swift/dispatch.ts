@@ -1,5 +1,7 @@
 /** Authenticates a request to an account, and passes it to the handler of its operation. */
 import type { RequestTrace, S3Response } from "../s3/handlers/call.ts";
+import { isRead } from "../s3/protocol/request.ts";
+import { isSelector } from "../s3/protocol/unknown-requests.ts";
 import { runBulk } from "../ticket.ts";
 import { headAccount, listContainers, postAccount } from "./account.ts";
 import { SwiftCall, type SwiftRequest } from "./call.ts";
@@ -17,6 +19,7 @@ import { postForm } from "./form-post.ts";
 import { getObject, headObject } from "./get-object.ts";
 import { ANONYMOUS, type Principal } from "./principal.ts";
 import { copyObject, postObject, putObject } from "./put-object.ts";
+import type { StorageOperation } from "./route.ts";
 import { readBoolean } from "./settings.ts";
 import { unauthorized, unsupported } from "./swift-error.ts";
 import { TOKEN_PREFIX } from "./temp-auth.ts";
@@ -50,7 +53,22 @@ const BULK_OPERATIONS = new Set<keyof typeof HANDLERS>([
 
 /** Matches the headers that request an unsupported feature. Only writes are rejected for them. */
 const UNSUPPORTED_HEADER =
-  /^(?:x-(?:symlink-|container-sync-|container-meta-web-|account-access-control|account-quota-|if-delete-at|amz-)|if-match|if-unmodified-since)/;
+  /^(?:x-(?:symlink-|container-sync-|container-meta-web-|account-access-control|account-quota-|if-delete-at|amz-)|if-match|if-unmodified-since|content-range)/;
+/** Headers and query parameters that only certain writes may have (invariant G41). */
+const WRITES_BY_OPTION = new Map<string, readonly StorageOperation[]>([
+  ["destination", ["CopyObject"]],
+  ["if-none-match", ["PutObject", "CopyObject"]],
+  ["x-copy-from", ["CopyObject"]],
+  ["?bulk-delete", ["BulkDelete"]],
+  ["?extract-archive", ["ExtractArchive"]],
+  ["?version-id", ["PutObject", "CopyObject", "DeleteObject"]],
+]);
+const OPERATIONS_BY_MANIFEST_MODE = new Map<string, readonly StorageOperation[]>([
+  ["get", ["GetObject", "HeadObject", "CopyObject", "PostObject", "DeleteObject"]],
+  ["put", ["PutObject"]],
+  ["delete", ["DeleteObject"]],
+]);
+const HARMLESS_PARAMETERS = new Set(["async", "filename", "format", "heartbeat", "inline"]);
 
 export async function dispatch(incoming: SwiftRequest, trace?: RequestTrace): Promise<S3Response> {
   const { operation } = incoming.route;
@@ -82,19 +100,25 @@ function authenticate(incoming: SwiftRequest): Principal | Promise<Principal> {
   throw unauthorized("The token is not a TempAuth token, and Keystone is not configured.");
 }
 
-function rejectUnsupported({ request: { method, headers }, route }: SwiftRequest): void {
-  const { query, operation } = route;
+function rejectUnsupported({ request, route: { query, operation } }: SwiftRequest): void {
+  const { headers } = request;
   if (query.has("part-number")) throw unsupported("part-number");
-  if (method === "GET" || method === "HEAD") return;
+  const mode = query.get("multipart-manifest");
+  if (mode && !OPERATIONS_BY_MANIFEST_MODE.get(mode)?.includes(operation))
+    throw unsupported(`In ${operation}, multipart-manifest=${mode}`);
+  if (isRead(request)) return;
+  const accepts = (option: string) => WRITES_BY_OPTION.get(option)?.includes(operation);
   for (const name in headers) {
-    if (UNSUPPORTED_HEADER.test(name) && headers[name]) throw unsupported(`The header ${name}`);
+    const isAccepted = accepts(name) ?? !UNSUPPORTED_HEADER.test(name);
+    if (!isAccepted && headers[name]) throw unsupported(`In ${operation}, the header ${name}`);
+  }
+  for (const [name, value] of query) {
+    const isHarmless = HARMLESS_PARAMETERS.has(name) || !isSelector(name, value);
+    if (!(accepts(`?${name}`) ?? isHarmless)) throw unsupported(`In ${operation}, ${name}`);
   }
   if (readBoolean(query.get("heartbeat"))) throw unsupported("heartbeat");
-  if (operation === "ExtractArchive" && headers["if-none-match"] !== undefined) {
-    throw unsupported("If-None-Match with extract-archive");
-  }
   if (operation === "PutObject" && headers["x-static-large-object"] !== undefined) {
-    if (query.get("multipart-manifest") === "put") return;
+    if (mode === "put") return;
     throw unsupported("X-Static-Large-Object without multipart-manifest=put");
   }
 }

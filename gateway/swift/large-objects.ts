@@ -5,10 +5,16 @@
  *
  * A manifest grants nothing: each segment is read with the requester's permission (invariant G13).
  */
-import { createHash } from "node:crypto";
 import { buffer } from "node:stream/consumers";
 import type { IndexedVersion } from "../../client/class/bucket-index/index-values.ts";
 import type { ByteRange } from "../../client/striping.ts";
+import {
+  describeSegments,
+  MAX_STORED_MANIFEST_BYTES,
+  parseStoredManifest,
+  rangeOf,
+  type Segment,
+} from "../service/static-manifest.ts";
 import { MAX_UNRESERVED_BYTES, MIN_TRANSFER_BYTES } from "../ticket.ts";
 import type { SwiftCall } from "./call.ts";
 import { listEntries } from "./listing.ts";
@@ -25,22 +31,6 @@ const MIN_SHARED_CHUNK_BYTES = 64 << 10;
 
 /** Estimated memory of a listed segment, beyond its name. */
 const SEGMENT_BYTES = 200;
-
-/** An element of a stored manifest, in the format that `multipart-manifest=get` returns. */
-export interface ObjectSegment {
-  /** `/container/key`. */
-  readonly name: string;
-  readonly hash: string;
-  /** The size of the whole segment object. */
-  readonly bytes: number;
-  /** `first-last`, if only that part of the object is used. */
-  readonly range?: string | undefined;
-  readonly sub_slo?: true | undefined;
-  readonly content_type?: string | undefined;
-  readonly last_modified?: string;
-}
-/** A data segment holds its bytes in base64. */
-export type Segment = ObjectSegment | { readonly data: string };
 
 /** The bytes that a GET returns. */
 export interface Content {
@@ -79,10 +69,12 @@ export async function openContent(call: SwiftCall, object: FoundObject): Promise
   if (entries.length > MAX_DYNAMIC_SEGMENTS) {
     throw new SwiftError(409, `The object has more than ${MAX_DYNAMIC_SEGMENTS} segments.`);
   }
+  // A temporary URL acts as the owner, and the writer was not authorized for nested segments.
+  const mayNest = call.principal.type !== "signature" || undefined;
   const segments = entries.flatMap(({ name, version }) => {
     if (version === undefined) return [];
     const { etag, size } = describeVersion(version);
-    return { name: `/${container}/${name}`, hash: etag, bytes: size };
+    return { name: `/${container}/${name}`, hash: etag, bytes: size, sub_slo: mayNest };
   });
   await call.ticket.reserve(
     segments.reduce((sum, { name }) => sum + name.length + SEGMENT_BYTES, 0),
@@ -112,38 +104,23 @@ export function checkNesting(depth: number): void {
 
 /** The memory of a parsed manifest, and of the data segment that is being sent. */
 export function manifestBytes({ version }: FoundObject): number {
-  return version.extras?.largeObject === undefined ? 0 : 2 * version.summary.size;
+  if (version.extras?.largeObject === undefined) return 0;
+  if (version.summary.size > MAX_STORED_MANIFEST_BYTES) rejectManifest();
+  return 2 * version.summary.size;
 }
 
-/**
- * Reserves `manifestBytes`. The JSON needs no validation: a version is marked as a manifest only if
- * the gateway wrote it.
- */
+function rejectManifest(): never {
+  throw new SwiftError(409, "The object's manifest is not valid. Replace or delete the object.");
+}
+
+/** Reserves `manifestBytes`. */
 export async function readManifest(call: SwiftCall, object: FoundObject): Promise<Segment[]> {
-  if (object.version.extras?.largeObject === undefined) return [];
+  const largeObject = object.version.extras?.largeObject;
+  if (largeObject === undefined) return [];
   await call.ticket.reserve(manifestBytes(object), MIN_TRANSFER_BYTES);
-  const read = async () => JSON.parse((await buffer(readStored(call, object))).toString());
+  const read = async () => parseStoredManifest(await buffer(readStored(call, object)), largeObject);
   const isSmall = object.version.summary.size <= MAX_UNRESERVED_BYTES;
-  return await (isSmall ? read() : call.ticket.run("manifest", read));
-}
-
-/** Returns the size and ETag of the concatenation. */
-export function describeSegments(segments: readonly Segment[]): { size: number; etag: string } {
-  const hash = createHash("md5");
-  let size = 0;
-  for (const segment of segments) {
-    size += rangeOf(segment).length;
-    if ("data" in segment)
-      hash.update(createHash("md5").update(segment.data, "base64").digest("hex"));
-    else hash.update(segment.range ? `${segment.hash}:${segment.range};` : segment.hash);
-  }
-  return { size, etag: hash.digest("hex") };
-}
-
-function rangeOf(segment: Segment): ByteRange {
-  if ("data" in segment) return { offset: 0, length: Buffer.byteLength(segment.data, "base64") };
-  const [first = 0, last = segment.bytes - 1] = segment.range?.split("-").map(Number) ?? [];
-  return { offset: first, length: last + 1 - first };
+  return (await (isSmall ? read() : call.ticket.run("manifest", read))) ?? rejectManifest();
 }
 
 interface Manifest {
@@ -169,6 +146,8 @@ async function* readSegments(
       continue;
     }
     const found = await findSegment(call, object.bucket.owner, segment.name).catch(ignoreMissing);
+    if (found?.version.extras?.largeObject !== undefined && !segment.sub_slo)
+      throw new SwiftError(409, `Segment ${segment.name} must not be a static large object.`);
     const content = found && staticContent(call, found, depth + 1);
     if (content?.etag !== segment.hash || content.size !== segment.bytes) {
       throw new SwiftError(409, `Segment ${segment.name} is missing or has changed.`);

@@ -1,14 +1,19 @@
 /** Validates the manifest of a new static large object against its segments. */
 import { decodeUtf8Lossy, toWellFormed } from "../../cluster/base/bytes.ts";
 import { readRange, unquoteEtag } from "../s3/protocol/conditions.ts";
+import {
+  hasTooManyValues,
+  isSegmentData,
+  MAX_MANIFEST_SEGMENTS,
+  type Segment,
+} from "../service/static-manifest.ts";
 import { formatStatus } from "./bulk-report.ts";
 import type { SwiftCall } from "./call.ts";
-import { describeVersion, findSegment, type Segment } from "./large-objects.ts";
+import { describeVersion, findSegment } from "./large-objects.ts";
 import { formatListingTime } from "./listing.ts";
 import { parsePath } from "./names.ts";
 import { SwiftError, toSwiftError } from "./swift-error.ts";
 
-export const MAX_MANIFEST_SEGMENTS = 1_000;
 export const MAX_MANIFEST_BYTES = 2 << 20;
 
 interface RequestedObject {
@@ -40,6 +45,7 @@ export async function receiveManifest(call: SwiftCall): Promise<Segment[]> {
 }
 
 function parseManifest(bytes: Uint8Array): RequestedSegment[] {
+  if (hasTooManyValues(bytes)) throw tooManySegments();
   let json: unknown;
   try {
     json = JSON.parse(decodeUtf8Lossy(bytes));
@@ -70,10 +76,7 @@ function tooManySegments(): SwiftError {
 function isSegment(segment: unknown): segment is RequestedSegment {
   if (typeof segment !== "object" || segment === null) return false;
   const { data, ...fields } = segment as Record<string, unknown>;
-  if (typeof data === "string") {
-    const isBase64 = data !== "" && Buffer.from(data, "base64").toString("base64") === data;
-    return isBase64 && Object.keys(fields).length === 0;
-  }
+  if (typeof data === "string") return isSegmentData(data) && Object.keys(fields).length === 0;
   const { path, etag, size_bytes: size, range, ...unknown } = fields;
   return (
     data === undefined &&

@@ -6,19 +6,20 @@ import { formatHttpDate } from "../../client/s3/protocol/timestamp.ts";
 import { decodeUri, encodeUri } from "../../client/s3/protocol/uri.ts";
 import { utf8 } from "../../cluster/base/bytes.ts";
 import { privateAcl } from "../s3/access/acl.ts";
-import { hasExceptions } from "../s3/access/policy.ts";
+import { ANY_SUFFIX, hasExceptions } from "../s3/access/policy.ts";
 import { UploadBody, uploadLength } from "../s3/body/upload-body.ts";
 import type { Headers, S3Response } from "../s3/handlers/call.ts";
 import { MAX_UPLOAD_BYTES } from "../s3/handlers/put-object.ts";
 import { getAccessSettings } from "../s3/handlers/stored-settings.ts";
 import { quoteEtag, readRange, unquoteEtag } from "../s3/protocol/conditions.ts";
+import { describeSegments } from "../service/static-manifest.ts";
 import { isServiceError } from "../service-error.ts";
 import { readReplication, readSite } from "../store/bucket-replication.ts";
 import { MIN_TRANSFER_BYTES } from "../ticket.ts";
 import { putWithArchive } from "./archive.ts";
 import { type SwiftCall, UNSIGNED } from "./call.ts";
 import { toByteRange, wantsManifest } from "./get-object.ts";
-import { describeSegments, manifestBytes, openContent, storedContent } from "./large-objects.ts";
+import { manifestBytes, openContent, storedContent } from "./large-objects.ts";
 import { authorizeListing, MAX_LISTING_LIMIT } from "./listing.ts";
 import { receiveManifest } from "./manifest.ts";
 import { accountOfOwner, type ObjectPath, ownerOfAccount, readObjectHeader } from "./names.ts";
@@ -113,8 +114,7 @@ async function authorizeSegments(
   const { container, key: prefix } = manifest;
   const parent = await call.container(container, owner);
   authorizeListing(call, parent, { prefix, limit: MAX_LISTING_LIMIT });
-  // A pattern that matches both keys ends in a wildcard, and so covers the whole prefix.
-  for (const key of [prefix, `${prefix}\uffff`]) {
+  for (const key of [prefix, prefix + ANY_SUFFIX]) {
     call.authorize(parent, "s3:GetObject", { key, objectAcl: privateAcl(owner) });
   }
   const { identityPolicies } = call.principal.resolve(owner, parent);
@@ -156,8 +156,6 @@ function bothManifests(): SwiftError {
 export async function copyObject(call: SwiftCall): Promise<S3Response> {
   const { route, request, headers } = call;
   checkNoBody(call);
-  if (route.query.get("multipart-manifest") === "put")
-    throw unsupported("A copy with multipart-manifest=put");
   const isPut = request.method === "PUT";
   const header = isPut ? "x-copy-from" : "destination";
   const account = headers[`${header}-account`];
@@ -243,8 +241,7 @@ async function* whileConnected({ body }: SwiftCall, chunks: AsyncIterable<Uint8A
  */
 export async function postObject(call: SwiftCall): Promise<S3Response> {
   const { objects } = call.gateway;
-  const { key, query } = call.route;
-  if (query.has("version-id")) throw unsupported("Changing the metadata of a specific version");
+  const { key } = call.route;
   const bucket = await call.container();
   const { headers: requested, expiresAtMs } = readNewObject(call, { bucket, key });
   await authorizeSegments(call, { bucket, headers: requested });

@@ -11,13 +11,14 @@ import {
   type HttpRequest,
   isSecureRequest,
 } from "../s3/protocol/request.ts";
+import { MAX_MANIFEST_SEGMENTS } from "../service/static-manifest.ts";
 import { STORAGE_POLICY } from "./account.ts";
 import { MAX_FAILURES } from "./bulk-report.ts";
 import { MAX_DELETES } from "./delete-object.ts";
 import type { SwiftGateway } from "./gateway.ts";
 import { MAX_DYNAMIC_SEGMENTS } from "./large-objects.ts";
 import { MAX_LISTING_LIMIT, MAX_SCANNED_ENTRIES } from "./listing.ts";
-import { MAX_MANIFEST_BYTES, MAX_MANIFEST_SEGMENTS } from "./manifest.ts";
+import { MAX_MANIFEST_BYTES } from "./manifest.ts";
 import { MAX_CONTAINER_NAME_BYTES } from "./names.ts";
 import type { ServiceOperation } from "./route.ts";
 import {

@@ -10,17 +10,21 @@ import type { HttpResponse, S3Transport, SignedRequest } from "../../client/s3/t
 import { assert } from "../../cluster/base/assert.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
 import { randomChance, randomInt, randomPick } from "../../cluster/base/prng.ts";
-import { decode } from "../../cluster/wire/codec.ts";
+import { decode, encode } from "../../cluster/wire/codec.ts";
 import { importBucket } from "../../gateway/import/import-bucket.ts";
 import { connectRemote } from "../../gateway/remotes/remote.ts";
 import {
   DESCRIPTOR_HEADER,
   descriptorHeader,
+  encodeVersionRequest,
   REPLICA_HEADER,
   replicaHandshake,
   replicaVersion,
+  streamHeaders,
 } from "../../gateway/service/replica-protocol.ts";
+import { describeSegments } from "../../gateway/service/static-manifest.ts";
 import { ServiceError } from "../../gateway/service-error.ts";
+import { SwiftError } from "../../gateway/swift/swift-error.ts";
 import {
   ReplicatedBucket,
   taggingOf,
@@ -28,9 +32,11 @@ import {
 } from "../gateway/replication/replicated-bucket.ts";
 import { transportTo } from "../gateway/replication/transport.ts";
 import { SSE } from "../gateway/s3/handlers/customer-key.ts";
+import { ENABLE_VERSIONING } from "../gateway/s3/handlers/gateway-fixture.ts";
 import { DATA_POOL, FakeClock } from "../gateway/store/fake-cluster.ts";
+import { logIn, md5 } from "../gateway/swift/swift-caller.ts";
 import { mutateBody } from "./http-request.ts";
-import { mutatePairs, type Pairs } from "./mutate.ts";
+import { mutateJson, mutatePairs, mutateText, type Pairs } from "./mutate.ts";
 import { CORS, LIFECYCLE, LOCK_HEADERS, S3_DICTIONARY, WEBSITE } from "./s3-requests.ts";
 import { encodeInput, succeeds, type Trial, trialTarget } from "./trial.ts";
 
@@ -126,11 +132,14 @@ async function writeVersions(site: Site): Promise<void> {
 }
 
 /** Fails if the site has stored anything that it cannot serve. */
-async function readVersions({ s3, errors }: Site) {
+async function readVersions({ s3, gateway, errors }: Site) {
   const listing = await s3.get("/bucket?versions&encoding-type=url");
-  const ids = listing.all("VersionId").map(encodeURIComponent);
-  const reads = listing.all("Key").map((key, at) => s3.get(`/bucket/${key}?versionId=${ids[at]}`));
+  const [keys, ids] = [listing.all("Key"), listing.all("VersionId").map(encodeURIComponent)];
+  const reads = keys.map((key, at) => s3.get(`/bucket/${key}?versionId=${ids[at]}`));
   const responses = await Promise.all(reads);
+  const swift = await logIn(gateway, "alice");
+  await swift.get("/bucket?versions&format=json");
+  for (const [at, key] of keys.entries()) await swift.get(`/bucket/${key}?version-id=${ids[at]}`);
   deepStrictEqual(errors, []);
   return responses.map(({ status, text }) => (status === 200 ? text : status));
 }
@@ -267,9 +276,52 @@ function sendMutated(trial: Trial, { s3 }: Site, { path, headers }: SignedReques
   });
 }
 
+/** Replicates a mutated Swift manifest, and uses it through Swift. */
+async function fuzzManifest(trial: Trial): Promise<boolean> {
+  const { prng, isIntact } = trial;
+  const { s3, gateway, errors } = new ReplicatedBucket(new FakeClock());
+  for (const path of ["/bucket", "/parts"]) await s3.put(path);
+  await s3.put("/parts/a", "data");
+  await s3.put("/bucket?versioning", ENABLE_VERSIONING);
+  const site = { lineage: "a", term: 0, role: "source", tokens: ["b"] } as const;
+  const opened = await s3.post(
+    "/bucket?kelp-replica",
+    encode(replicaHandshake, { senderId: "a", site }),
+  );
+  const segments = [
+    { name: "/parts/a", hash: md5("data"), bytes: 4, range: "1-2" },
+    { data: "YQ==" },
+  ];
+  const isStatic = randomChance(prng, 0.8);
+  const [valid, mutate] = isStatic
+    ? [JSON.stringify(segments), mutateJson]
+    : ["parts/a", mutateText];
+  const data = Buffer.from(isIntact ? valid : mutate(prng, valid));
+  trial.bytes = data;
+  const { descriptor, headers } = encodeVersionRequest({
+    ...{ id: "0123456789abcdef-1", sequence: 1, revision: 0, modifiedAtMs: 1, tags: [] },
+    size: data.length,
+    etag: md5(data),
+    headers: new Map(isStatic ? [] : [["x-object-manifest", data.toString("latin1", 0, 9_000)]]),
+    largeObject: isStatic ? describeSegments(segments) : undefined,
+    content: { type: "data" },
+  });
+  const { status } = await s3.put("/bucket/m?kelp-replica", Buffer.concat([descriptor, data]), {
+    ...headers,
+    ...streamHeaders(opened.headers[REPLICA_HEADER] ?? "", site),
+  });
+  const swift = await logIn(gateway, "alice");
+  await succeeds(swift.get("/bucket/m"), SwiftError);
+  await swift.get("/bucket/m?multipart-manifest=get&format=raw");
+  await swift.delete("/bucket/m?multipart-manifest=delete");
+  deepStrictEqual(errors, []);
+  return status === 200;
+}
+
 export const remoteTarget = trialTarget({
   RemoteImport: fuzzImport,
   RemoteSender: fuzzReplica,
+  RemoteManifest: fuzzManifest,
   RemoteListings: fuzzListings,
   RemoteKelpTarget: (trial) => fuzzReplication(trial, true),
   RemotePlainTarget: (trial) => fuzzReplication(trial, false),

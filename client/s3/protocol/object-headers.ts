@@ -56,8 +56,19 @@ export function selectStoredHeaders(headers: Partial<ObjectHeaders>): ObjectHead
   return stored;
 }
 
-/** Whether an S3 or Swift request can store a header of this name. */
-export function isStoredHeader(name: string): boolean {
+/** Validates the headers of a replicated version. Invalid user metadata is kept, but not served. */
+export function checkCopiedHeaders(headers: ReadonlyMap<string, string>): void {
+  checkStoredSize(headers);
+  checkRedirect(headers.get(REDIRECT_HEADER));
+  for (const [name, value] of headers) {
+    if (name.startsWith(METADATA_PREFIX) || (isStoredHeader(name) && isValidHeaderValue(value)))
+      continue;
+    throw new S3Error("InvalidRequest", `The header ${JSON.stringify(name)} cannot be stored.`);
+  }
+}
+
+/** Whether an S3 or Swift request can store this header, other than as user metadata. */
+function isStoredHeader(name: string): boolean {
   const others = [
     "content-type",
     "content-encoding",
@@ -65,7 +76,7 @@ export function isStoredHeader(name: string): boolean {
     STATIC_MANIFEST,
     DYNAMIC_MANIFEST,
   ];
-  return name.startsWith(METADATA_PREFIX) || STORED_HEADERS.includes(name) || others.includes(name);
+  return STORED_HEADERS.includes(name) || others.includes(name);
 }
 
 export function checkStoredSize(headers: Iterable<readonly [string, string]>): void {

@@ -128,7 +128,9 @@ export function malformedXml(reason: string, cause?: unknown): S3Error {
 export function checkChildren(parent: XmlElement, ...names: readonly string[]): void {
   const unknown = parent.children.find(({ name }) => !names.includes(name));
   if (unknown === undefined) return;
-  throw malformedXml(`${parent.name} contains an unexpected element.`);
+  throw malformedXml(
+    `${parent.name} contains the unsupported element ${unknown.name.slice(0, 64)}.`,
+  );
 }
 
 export function childrenNamed(parent: XmlElement, name: string): readonly XmlElement[] {

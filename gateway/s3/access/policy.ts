@@ -48,6 +48,9 @@ export interface BucketPolicy extends Policy {
   readonly isPublic: boolean;
 }
 
+/** Longer than any key, so that only a pattern which ends in `*` matches it. */
+export const ANY_SUFFIX = "\uffff".repeat(1_025);
+
 /** Whether the policy can withhold `action` for some of the keys that one of its patterns allows. */
 export function hasExceptions({ statements }: Policy, action: IdentityAction): boolean {
   return statements.some(

@@ -25,7 +25,6 @@ import {
 import { readBucketsQuery } from "../protocol/listing-query.ts";
 import { checkBucketName } from "../protocol/names.ts";
 import { storedTags } from "../protocol/tagging.ts";
-import { rejectUnsupportedHeaders } from "../protocol/unimplemented.ts";
 import { type ApiCall, NO_CONTENT, OK, type S3Response, xmlResponse } from "./call.ts";
 import { getAccessSettings, storedAcl, storedOwnership } from "./stored-settings.ts";
 
@@ -56,7 +55,6 @@ export async function listBuckets(call: ApiCall): Promise<S3Response> {
 }
 
 export async function createBucket(call: ApiCall): Promise<S3Response> {
-  rejectUnsupportedHeaders(call.options.request);
   const { gateway, headers, requester } = call;
   const { bucket: name = "", tenant = requester.tenant } = call.options.route;
   checkBucketName(name);

@@ -5,15 +5,13 @@ import { allowsTarget } from "../../remotes/remote.ts";
 import { configureReplication, removeReplication } from "../../service/sites.ts";
 import { findRule, readReplication } from "../../store/bucket-replication.ts";
 import type { Bucket } from "../../store/buckets.ts";
-import { hasExceptions } from "../access/policy.ts";
+import { ANY_SUFFIX, hasExceptions } from "../access/policy.ts";
 import { MAX_REPLICATION_BYTES, readReplicationXml } from "../protocol/replication-xml.ts";
 import { type ApiCall, type Headers, NO_CONTENT, OK, type S3Response } from "./call.ts";
 import type { FoundObject } from "./find-object.ts";
 import { getAccessSettings } from "./stored-settings.ts";
 
 const READ_ACTIONS = ["s3:GetObject", "s3:GetObjectVersion", "s3:GetObjectVersionTagging"] as const;
-/** Longer than any key, so that only a pattern which ends in `*` matches it. */
-const ANY_SUFFIX = "\uffff".repeat(1_025);
 
 export async function getBucketReplication(call: ApiCall): Promise<S3Response> {
   const body = readReplication(await call.authorizeBucket())?.document;

@@ -39,7 +39,6 @@ import {
 } from "../protocol/notification-xml.ts";
 import { lockConfigurationXml, readLockConfiguration } from "../protocol/object-lock.ts";
 import { MAX_BUCKET_TAGS, readTagging, storedTags, taggingXml } from "../protocol/tagging.ts";
-import { rejectUnsupportedHeaders } from "../protocol/unimplemented.ts";
 import { MAX_WEBSITE_BYTES, readWebsite, storedWebsite, websiteXml } from "../protocol/website.ts";
 import { type ApiCall, NO_CONTENT, OK, type S3Response, xmlResponse } from "./call.ts";
 import {
@@ -192,7 +191,6 @@ export const bucketPolicy = {
   },
   async put(call: ApiCall): Promise<S3Response> {
     const bucket = await call.authorizeBucket();
-    rejectUnsupportedHeaders(call.options.request);
     const body = await call.readDocument(MAX_POLICY_BYTES);
     if (!isUtf8(body)) throw malformedPolicy("The policy is not valid UTF-8.");
     const text = decodeUtf8(body);

@@ -1,10 +1,12 @@
 /** CopyObject, and the handling of x-amz-copy-source that it shares with UploadPartCopy. */
 
+import { hasReplicationFields } from "../../../client/class/bucket-index/index-values.ts";
 import { formatVersionId } from "../../../client/class/bucket-index/version-id.ts";
 import { type ChecksumAlgorithm, startHash } from "../../../client/s3/checksums.ts";
 import { DYNAMIC_MANIFEST, REDIRECT_HEADER } from "../../../client/s3/protocol/object-headers.ts";
 import { S3Error } from "../../../client/s3/protocol/s3-error.ts";
 import { hasDefaultEncryption } from "../../service/encryption.ts";
+import { hasMd5Form } from "../../service/object-metadata.ts";
 import type { OpenRange, ReadableContent } from "../../service/object-service.ts";
 import { checkExpectedOwner } from "../access/authorize.ts";
 import { invalidValue, type ObjectChecksum, parseAlgorithm } from "../body/checksums.ts";
@@ -17,14 +19,12 @@ import {
 import { copiedXml } from "../protocol/multipart.ts";
 import { isReplacing, readCopySource } from "../protocol/names.ts";
 import { readTaggingHeader, type Tags, tagMap } from "../protocol/tagging.ts";
-import { rejectUnsupportedHeaders } from "../protocol/unimplemented.ts";
 import { type ApiCall, type S3Response, xmlResponse } from "./call.ts";
 import { type FoundObject, findObject, newVersionHeader } from "./find-object.ts";
 import { encodeSettings, MAX_UPLOAD_BYTES, readObjectSettings } from "./put-object.ts";
 import { getAccessSettings } from "./stored-settings.ts";
 
 export async function copyObject(call: ApiCall): Promise<S3Response> {
-  rejectUnsupportedHeaders(call.options.request);
   const { range, "x-amz-copy-source-range": sourceRange } = call.headers;
   if ((range ?? sourceRange) !== undefined)
     throw new S3Error("InvalidRequest", "CopyObject cannot copy a range. Use UploadPartCopy.");
@@ -75,7 +75,9 @@ async function copyToObject(
   if (!isSelf) inherited.delete(DYNAMIC_MANIFEST);
   const checksummer = startChecksum(checksumToCompute(call, source));
   // A copy is a single-part object, so clients expect its ETag to be the MD5 of its data.
-  const md5 = summary.etag.includes("-") ? startHash("MD5") : undefined;
+  // The ETag of an encrypted version from another server may only look like an MD5.
+  const mayBeForeign = source.metadata.envelope && hasReplicationFields(source.version);
+  const md5 = mayBeForeign || !hasMd5Form(summary.etag) ? startHash("MD5") : undefined;
   const hashes = [checksummer, md5].filter((hash) => hash !== undefined);
   const body = open({ offset: 0, length: summary.size }, hashes);
   const { newVersion, version, modifiedAtMs, envelope } = await gateway.objects.put(

@@ -22,7 +22,6 @@ import {
 } from "../protocol/encryption.ts";
 import { readPartNumber } from "../protocol/multipart.ts";
 import { attributesXml, readAttributesRequest } from "../protocol/object-attributes.ts";
-import { rejectUnsupportedHeaders } from "../protocol/unimplemented.ts";
 import { replicationHeader } from "./bucket-replication.ts";
 import { type ApiCall, type Headers, type S3Response, xmlResponse } from "./call.ts";
 import { type FoundObject, findTarget, versionHeader } from "./find-object.ts";
@@ -49,7 +48,6 @@ export async function headObject(call: ApiCall, inspect?: InspectObject): Promis
 /** Rejects encryption headers only after the lookup, so that 403 and 404 take precedence. */
 async function findReadable(call: ApiCall): Promise<FoundObject> {
   const object = await findTarget(call);
-  rejectUnsupportedHeaders(call.options.request);
   rejectEncryptionRequest(call.headers);
   return object;
 }

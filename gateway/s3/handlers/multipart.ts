@@ -58,7 +58,6 @@ import {
   type StoredObject,
 } from "../protocol/multipart.ts";
 import { storedTags } from "../protocol/tagging.ts";
-import { rejectUnsupportedHeaders } from "../protocol/unimplemented.ts";
 import { type ApiCall, NO_CONTENT, type S3Response, xmlResponse } from "./call.ts";
 import { findCopySource, sourceVersionHeader, startChecksum } from "./copy-object.ts";
 import { newVersionHeader } from "./find-object.ts";
@@ -78,7 +77,6 @@ interface FoundUpload {
 }
 
 export async function createMultipartUpload(call: ApiCall): Promise<S3Response> {
-  rejectUnsupportedHeaders(call.options.request);
   const bucket = await call.authorizeBucket();
   const { key, gateway } = call;
   const checksum = readUploadChecksum(call.headers);
@@ -161,7 +159,6 @@ export function toTarget(
 }
 
 export async function uploadPart(call: ApiCall): Promise<S3Response> {
-  rejectUnsupportedHeaders(call.options.request);
   const { gateway } = call;
   const number = requirePartNumber(call);
   const upload = await findUpload(call);
@@ -191,7 +188,6 @@ function requirePartNumber(call: ApiCall): number {
 }
 
 export async function uploadPartCopy(call: ApiCall): Promise<S3Response> {
-  rejectUnsupportedHeaders(call.options.request);
   const { gateway, headers } = call;
   const number = requirePartNumber(call);
   const upload = await findUpload(call);

@@ -13,7 +13,7 @@ import { encryptionHeaders } from "../protocol/encryption.ts";
 import { postedXml } from "../protocol/multipart.ts";
 import { checkKey } from "../protocol/names.ts";
 import { MAX_OBJECT_TAGS, readTagging } from "../protocol/tagging.ts";
-import { rejectUnsupportedHeaders } from "../protocol/unimplemented.ts";
+import { rejectUnsupportedHeaders } from "../protocol/unknown-requests.ts";
 import { ApiCall, type Headers, type S3Response, xmlResponse } from "./call.ts";
 import { newVersionHeader } from "./find-object.ts";
 import { encodeSettings, MAX_UPLOAD_BYTES, readObjectSettings } from "./put-object.ts";
@@ -39,7 +39,7 @@ export async function postObject(original: ApiCall): Promise<S3Response> {
   const call = callFromForm(original, identity, { fields, key });
   if (trace !== undefined) trace.user = call.options.user;
   await call.ticket.admit(call.options.user?.id);
-  rejectUnsupportedHeaders(call.options.request);
+  rejectUnsupportedHeaders(call.options.request, options.route);
   const tagging = fields.get("tagging");
   const tags = tagging === undefined ? [] : readTagging(tagging, MAX_OBJECT_TAGS);
   // The parameters include the bucket's default storage class.

@@ -19,7 +19,6 @@ import { UploadBody, uploadLength } from "../body/upload-body.ts";
 import { quoteEtag, toIndexCondition } from "../protocol/conditions.ts";
 import { encryptionHeaders, readEncryption } from "../protocol/encryption.ts";
 import { storedTags, type Tags } from "../protocol/tagging.ts";
-import { rejectUnsupportedHeaders } from "../protocol/unimplemented.ts";
 import type { ApiCall, S3Response } from "./call.ts";
 import { newVersionHeader } from "./find-object.ts";
 import { authorizeLock } from "./object-lock.ts";
@@ -29,7 +28,6 @@ import { expirationHeaders, getAccessSettings, storedAcl } from "./stored-settin
 export const MAX_UPLOAD_BYTES = 5 * 2 ** 30;
 
 export async function putObject(call: ApiCall): Promise<S3Response> {
-  rejectUnsupportedHeaders(call.options.request);
   const bucket = await call.authorizeBucket();
   const { key, gateway } = call;
   const settings = readObjectSettings(call, bucket);

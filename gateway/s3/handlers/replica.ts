@@ -2,10 +2,14 @@
 
 import { MAX_TIME_MS } from "../../../client/class/bucket-index/index-values.ts";
 import { termOfSequence } from "../../../client/class/bucket-index/version-id.ts";
-import { checkStoredSize, isStoredHeader } from "../../../client/s3/protocol/object-headers.ts";
+import {
+  checkCopiedHeaders,
+  DYNAMIC_MANIFEST,
+} from "../../../client/s3/protocol/object-headers.ts";
 import { S3Error } from "../../../client/s3/protocol/s3-error.ts";
 import { concatBytes } from "../../../cluster/base/bytes.ts";
 import { type Codec, encode, tryDecode } from "../../../cluster/wire/codec.ts";
+import { CopyReader } from "../../service/object-data.ts";
 import type { ObjectMetadata } from "../../service/object-metadata.ts";
 import type { NewVersion } from "../../service/object-service.ts";
 import {
@@ -17,6 +21,7 @@ import {
   replicaVersion,
 } from "../../service/replica-protocol.ts";
 import { acceptHandshake, checkStream } from "../../service/sites.ts";
+import { MAX_STORED_MANIFEST_BYTES, parseStoredManifest } from "../../service/static-manifest.ts";
 import { STANDARD } from "../../service/storage-classes.ts";
 import { isServiceError } from "../../service-error.ts";
 import { MAX_UNRESERVED_BYTES, MIN_TRANSFER_BYTES } from "../../ticket.ts";
@@ -26,6 +31,7 @@ import { MAX_OBJECT_TAGS, storedTags, validateTags } from "../protocol/tagging.t
 import type { ApiCall, S3Response } from "./call.ts";
 import { findUpload, listAllParts, matchParts, toManifest, toTarget } from "./multipart.ts";
 import { openBody } from "./put-object.ts";
+import { authorizeDynamicSegments, authorizeStaticSegments } from "./replica-segments.ts";
 import { BUCKET_OWNER_ACL } from "./stored-settings.ts";
 
 const MAX_HANDSHAKE_BYTES = 4 << 10;
@@ -60,6 +66,8 @@ export async function putReplica(call: ApiCall): Promise<S3Response> {
   if (isOwn(sequence)) return acknowledge(call);
   // The sender may have merged this site's revision with a lock that it had not sent yet.
   const version = isOwn(revision) ? { ...sent, revision: 0 } : sent;
+  const dynamic = content.type === "update" ? undefined : sent.headers.get(DYNAMIC_MANIFEST);
+  if (dynamic !== undefined) await authorizeDynamicSegments(call, dynamic);
   if (content.type === "data") await storeData(call, version, content, body);
   else if (content.type === "deleteMarker") await storeDeleteMarker(call, version);
   else if (upload !== undefined) await completeUpload(call, version, upload);
@@ -74,9 +82,7 @@ async function readDescriptor(call: ApiCall) {
   if (!(size > 0 && size <= MAX_DESCRIPTOR_BYTES)) throw invalid(`${DESCRIPTOR_HEADER} header`);
   if (size > MAX_UNRESERVED_BYTES) await call.ticket.reserve(size, MIN_TRANSFER_BYTES);
   const { source: body, size: bodySize } = openBody(call, undefined, size);
-  const expire = () => body.abandon(new S3Error("RequestTimeout"));
-  const timer = call.gateway.clock.after(DOCUMENT_TIMEOUT_MS, expire);
-  const descriptor = concatBytes(...(await body.next(size).finally(() => timer.cancel())));
+  const descriptor = await readBytes(call, body, size);
   if (descriptorHeader(descriptor) !== header) throw new S3Error("BadDigest");
   const version = decodeMessage(replicaVersion, descriptor);
   const hasData = version.content.type === "data";
@@ -86,11 +92,33 @@ async function readDescriptor(call: ApiCall) {
   return { version: { ...version, tags: validateTags(version.tags, MAX_OBJECT_TAGS) }, body };
 }
 
+async function readBytes(call: ApiCall, body: UploadBody, size: number): Promise<Uint8Array> {
+  const expire = () => body.abandon(new S3Error("RequestTimeout"));
+  const timer = call.gateway.clock.after(DOCUMENT_TIMEOUT_MS, expire);
+  return concatBytes(...(await body.next(size).finally(() => timer.cancel())));
+}
+
+/** Returns the version's data. A manifest is buffered and checked before any of it is stored. */
+async function openData(call: ApiCall, { size, largeObject }: ReplicaVersion, body: UploadBody) {
+  if (largeObject === undefined) return body;
+  await call.ticket.reserve(3 * size, MIN_TRANSFER_BYTES);
+  const json = await readBytes(call, body, size);
+  const parse = async () => parseStoredManifest(json, largeObject);
+  const segments = await call.ticket.run("manifest", parse);
+  if (segments === undefined) throw invalid("manifest");
+  await authorizeStaticSegments(call, segments);
+  return new CopyReader(json, []);
+}
+
 /** These fields appear in response headers and listings, and the sender may be hostile. */
 function checkVersion(version: ReplicaVersion): void {
   const { headers, content, modifiedAtMs, updatedAtMs, expiresAtMs, lock } = version;
-  checkStoredSize(headers);
-  if (![...headers.keys()].every(isStoredHeader)) throw invalid("object header");
+  checkCopiedHeaders(headers);
+  if (
+    version.largeObject &&
+    (content.type === "upload" || version.size > MAX_STORED_MANIFEST_BYTES)
+  )
+    throw invalid("manifest");
   const times = [modifiedAtMs, updatedAtMs, expiresAtMs, lock?.retention?.untilMs];
   if (times.some((timeMs = 0) => timeMs > MAX_TIME_MS)) throw invalid("time");
   const parts = content.type === "upload" ? content.parts : [];
@@ -101,7 +129,7 @@ function checkVersion(version: ReplicaVersion): void {
     throw invalid("ETag or checksum");
 }
 
-function storeData(
+async function storeData(
   call: ApiCall,
   version: ReplicaVersion,
   { md5 }: Content<"data">,
@@ -109,7 +137,8 @@ function storeData(
 ) {
   const { storageClass = STANDARD } = call.parameters;
   const target = { key: call.key, storageClass, encryption: readEncryption(call) };
-  return call.gateway.objects.put(call, target, { source, size: version.size }, async () => {
+  const data = { source: await openData(call, version, source), size: version.size };
+  await call.gateway.objects.put(call, target, data, async () => {
     const received = await source.finish();
     if (md5 !== undefined && received.md5 !== md5) throw new S3Error("BadDigest");
     return toNewVersion(version);

@@ -78,6 +78,7 @@ export function readBucketConfiguration(body: string | Uint8Array): BucketConfig
   const root = readXml(body, "CreateBucketConfiguration");
   checkChildren(root, "LocationConstraint", "Tags");
   const tags = optionalChild(root, "Tags");
+  if (tags) checkChildren(tags, "Tag");
   return {
     location: optionalText(root, "LocationConstraint")?.trim() || undefined,
     tags: validateTags(

@@ -145,6 +145,8 @@ export function readEncryptionRule(source: XmlSource): EncryptionRule {
   const root = readXml(source, ROOT);
   checkChildren(root, "Rule");
   const rule = requiredChild(root, "Rule");
+  if (rule.children.some(({ name }) => name === "BlockedEncryptionTypes"))
+    throw new S3Error("NotImplemented", "BlockedEncryptionTypes is not implemented.");
   checkChildren(rule, DEFAULTS, "BucketKeyEnabled");
   const defaults = requiredChild(rule, DEFAULTS);
   checkChildren(defaults, "SSEAlgorithm", "KMSMasterKeyID");

@@ -77,6 +77,7 @@ function readDestination(element: XmlElement) {
     throw new S3Error("InvalidArgument", "The destination must have the form arn:aws:s3:::BUCKET.");
   const storageClass = optionalText(element, "StorageClass");
   const encryption = optionalChild(element, "EncryptionConfiguration");
+  if (encryption) checkChildren(encryption, "ReplicaKmsKeyID");
   const keyId = encryption && requiredText(encryption, "ReplicaKmsKeyID");
   if ([storageClass, keyId].some((value) => value !== undefined && !/^[!-~]{1,256}$/.test(value)))
     throw new S3Error("InvalidArgument", "The destination's storage class or key ID is not valid.");

@@ -23,6 +23,10 @@ export interface HttpRequest {
   readonly tlsVersion?: string | undefined;
 }
 
+export function isRead({ method }: HttpRequest): boolean {
+  return method === "GET" || method === "HEAD";
+}
+
 const CREDENTIAL_PARAMETER =
   /((?:[?&;]|%3F|%26)(?:signature|x-amz-signature|x-amz-security-token|temp_url_sig)(?:=|%3D))[^&]*/gi;
 

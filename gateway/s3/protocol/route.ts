@@ -62,9 +62,6 @@ const BUCKET = {
     POST: "CreateBucketMetadataConfiguration",
     DELETE: "DeleteBucketMetadataConfiguration",
   },
-  // Listed so that a PUT with one of these subresources does not create a bucket.
-  metadataInventoryTable: {},
-  metadataJournalTable: {},
   metadataTable: {
     GET: "GetBucketMetadataTableConfiguration",
     POST: "CreateBucketMetadataTableConfiguration",
@@ -163,7 +160,9 @@ export const OPERATIONS: Readonly<Record<Level, OperationTable>> = {
 
 const COPY_SOURCE = "x-amz-copy-source";
 /** Subresources of all levels, so that `DELETE /bucket/key?policy` does not delete the object. */
-const SUBRESOURCES = new Set(Object.values(OPERATIONS).flatMap((table) => Object.keys(table)));
+export const SUBRESOURCES = new Set(
+  Object.values(OPERATIONS).flatMap((table) => Object.keys(table)),
+);
 
 export interface Route {
   readonly bucket?: string | undefined;
@@ -263,7 +262,7 @@ function isCopy(headers: HttpRequest["headers"], query: Query): boolean {
   return headers[COPY_SOURCE] !== undefined;
 }
 
-/** Unknown parameters are ignored, because SDKs add their own. Two subresources are an error. */
+/** For unknown parameters, see unknown-requests.ts. Two subresources are an error. */
 function findSubresource(query: Query): string {
   if (query.size === 0) return "";
   const names = [...query.keys()].filter((name) => name !== "" && SUBRESOURCES.has(name)).sort();

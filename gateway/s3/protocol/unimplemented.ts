@@ -2,13 +2,12 @@
  * Responses for S3 features that are not implemented.
  *
  * Tools such as Terraform read every bucket configuration, so reads return what AWS returns for a
- * feature that is not configured. Writes and request headers that would enable such a feature are
- * rejected: ignoring an append offset, for example, would overwrite the object.
+ * feature that is not configured. Writes that would enable such a feature are rejected.
  */
 
 import { S3Error, type S3ErrorCode } from "../../../client/s3/protocol/s3-error.ts";
 import type { XmlNode } from "../../../client/s3/protocol/xml-writer.ts";
-import type { HttpRequest, Query } from "./request.ts";
+import type { Query } from "./request.ts";
 import type { Operation } from "./route.ts";
 
 type FixedError = readonly [code: S3ErrorCode, message?: string];
@@ -80,20 +79,4 @@ export function stubResponse(operation: Operation, query: Query): XmlNode | unde
 
 function emptyList(root: string): XmlNode {
   return [root, [["IsTruncated", "false"]]];
-}
-
-const UNSUPPORTED_HEADERS: readonly string[] = [
-  "x-amz-confirm-remove-self-bucket-access",
-  "x-amz-server-side-encryption-context",
-  "x-amz-write-offset-bytes",
-];
-
-export function rejectUnsupportedHeaders({ headers }: HttpRequest): void {
-  for (const name of UNSUPPORTED_HEADERS) {
-    if ((headers[name] ?? "false").toLowerCase() !== "false") throw notImplemented(name);
-  }
-}
-
-function notImplemented(name: string): S3Error {
-  return new S3Error("NotImplemented", undefined, { details: { Header: name } });
 }

@@ -155,6 +155,16 @@ test("nested manifests are charged, and fail instead of waiting for each other",
   expect(admission.memory.used).toBeLessThan(8 * MIB);
 });
 
+test("an idle gateway refuses a reservation above its capacity", async () => {
+  const { gateway, events, as } = await start(1);
+  const swift = await logIn(gateway, "alice");
+  await swift.post("/box", "", { "x-container-read": ".r:*" });
+  const manifest = [{ path: "/box/large", range: "0-0" }, { data: "A".repeat(MIB) }];
+  await swift.put("/box/m?multipart-manifest=put", JSON.stringify(manifest));
+  expect(await statusOf(as("").get("/v1/AUTH_alice/box/m"))).toBe(503);
+  expect(events).toEqual(["refused memory"]);
+});
+
 test("more copies than fit in memory all complete", async () => {
   const { admission, as, waits } = await start(1);
   await as("alice").put("/box/source", LARGE.subarray(0, MIB));

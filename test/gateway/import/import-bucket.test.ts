@@ -4,11 +4,13 @@ import { Readable } from "node:stream";
 import { buffer } from "node:stream/consumers";
 import { beforeEach, expect, test, vi } from "vitest";
 import type { HttpResponse } from "../../../client/s3/transport.ts";
+import { poolId } from "../../../cluster/base/ids.ts";
 import { Secret } from "../../../cluster/config/config-value.ts";
 import { importBucket } from "../../../gateway/import/import-bucket.ts";
 import type { ImportJob } from "../../../gateway/import/import-job.ts";
 import { connectRemote } from "../../../gateway/remotes/remote.ts";
 import { groupByKey } from "../../../gateway/replication/copy.ts";
+import { transitionVersion } from "../../../gateway/service/transition.ts";
 import { transportTo } from "../replication/transport.ts";
 import {
   ENABLE_VERSIONING,
@@ -18,6 +20,7 @@ import {
 } from "../s3/handlers/gateway-fixture.ts";
 import { completionXml, type Part, type S3Caller } from "../s3/handlers/s3-caller.ts";
 import { DATA_POOL } from "../store/fake-cluster.ts";
+import { logIn } from "../swift/swift-caller.ts";
 
 const REMOTE = {
   name: "old",
@@ -260,6 +263,50 @@ test("copies and reports an object whose ETag is wrong at the source", async () 
   );
   expect(await run()).toEqual({ copied: ["a"], omitted: ["a"] });
   expect((await here.head("/bucket/a")).etag).toContain(hash("md5", "2"));
+});
+
+test("a multipart object without part sizes can change its storage class", async () => {
+  await uploadParts("a", 5 << 20, 1);
+  inject(/^HEAD .*partNumber/, failWith(501));
+  await run();
+  target.classPools.set("COLD", poolId(8));
+  const { gateway } = target;
+  const bucket = await gateway.buckets.get({ tenant: "", name: "bucket" });
+  const found = await gateway.objects.lookUp(bucket, "a", { type: "current" });
+  await transitionVersion(
+    { gateway, findPoolProblem: () => undefined, pace: async () => {} },
+    { bucket, key: "a", sequence: found?.version.sequence ?? 0, selectClass: () => "COLD" },
+  );
+  const [copy, original] = [await here.get("/bucket/a"), await there.get("/bucket/a")];
+  expect(copy.headers).toMatchObject({ etag: original.etag, "x-amz-storage-class": "COLD" });
+  expect(Buffer.compare(copy.bytes, original.bytes)).toBe(0);
+});
+
+test.each([
+  ["opaque", {}],
+  ["0".repeat(32), { [SSE]: "aws:kms", [`${SSE}-aws-kms-key-id`]: "default" }],
+])("a copy of an imported object replaces the ETag %s with its MD5", async (etag, headers) => {
+  await there.put("/bucket/a", "", headers);
+  inject(
+    LISTING,
+    rewrite((xml) => xml.replace(hash("md5", ""), etag)),
+    Infinity,
+  );
+  await run();
+  expect((await here.head("/bucket/a")).etag).toContain(etag);
+  await here.put("/bucket/b", "", { "x-amz-copy-source": "bucket/a" });
+  expect((await here.head("/bucket/b")).etag).toContain(hash("md5", ""));
+});
+
+test("reports Swift manifests, and stores them as plain objects", async () => {
+  const swift = await logIn(source.gateway, "alice");
+  await swift.put("/bucket/a", "segment");
+  await swift.put("/bucket/dynamic", "", { "x-object-manifest": "bucket/a" });
+  await swift.put("/bucket/static?multipart-manifest=put", '[{"path":"/bucket/a"}]');
+  expect(await run()).toMatchObject({ omitted: ["dynamic", "static"] });
+  const local = await logIn(target.gateway, "alice");
+  for (const path of ["/bucket/dynamic", "/bucket/static"])
+    expect((await local.get(path)).text).toBe((await there.get(path)).text);
 });
 
 test("replaces the upload that a crashed run has left", async () => {

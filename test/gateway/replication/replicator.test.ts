@@ -725,6 +725,8 @@ describe("a Swift POST", () => {
     await swift.post("/bucket/large", "", edit);
     const { text, headers } = await swift.get("/bucket/large");
     expect({ text, headers }).toMatchObject({ text: "firstfirst", headers: edit });
+    await sites.drain();
+    expect(await sites.statusOf("large")).toBe("COMPLETED");
   });
 
   test.each<[string, number, (s3: S3Caller) => Promise<unknown>]>([

@@ -114,7 +114,8 @@ describe("G13: Swift cannot bypass", () => {
       deny("s3:PutObject", "box/*", { Null: { "s3:if-none-match": true } }),
     );
     expect(await statusOf(alice.put("/box/b", "", { "if-none-match": "*" }))).toBe(201);
-    expect(await statusOf(alice.post("/box/a", "", { "if-none-match": "*" }))).toBe(403);
+    expect(await statusOf(alice.post("/box/a"))).toBe(403);
+    expect(await statusOf(alice.post("/box/a", "", { "if-none-match": "*" }))).toBe(400);
   });
 
   test("the public access block and BucketOwnerEnforced", async () => {

@@ -29,7 +29,8 @@ test("a write-once policy permits no overwrite", async () => {
     Bool: { "s3:ObjectCreationOperation": true },
   });
   const exclusive = { "if-none-match": "*" };
-  expect((await postForm(exclusive)).outcome).toBe(DENIED);
+  expect((await postForm({})).outcome).toBe(DENIED);
+  expect((await postForm(exclusive)).outcome).toBe("501 NotImplemented");
   expect((await alice.put("/bucket/key", "new", { "if-none-match": '"0"' })).outcome).toBe(DENIED);
   expect((await alice.put("/bucket/key", "new", exclusive)).status).toBe(412);
   expect((await alice.get("/bucket/key")).text).toBe("key");
@@ -43,7 +44,6 @@ test("a write-once policy permits no overwrite", async () => {
 test.each(
   Object.entries({
     ...COPY,
-    "if-match": "*",
     "x-amz-metadata-directive": "COPY",
     "x-amz-content-sha256": "0".repeat(64),
   }),
@@ -134,7 +134,7 @@ test("DeleteObjects is checked with each object's own version and condition", as
     StringEquals: { "s3:VersionId": "null" },
   });
   const body = "<Delete><Object><Key>key</Key><VersionId>null</VersionId></Object></Delete>";
-  const response = await alice.post("/bucket?delete&versionId=1", body, { "if-match": "*" });
+  const response = await alice.post("/bucket?delete", body);
   expect(response.all("Code")).toEqual(["AccessDenied"]);
 });
 

@@ -135,6 +135,8 @@ test.each<[string, Partial<ReplicaVersion>]>([
   ["corrupt data", { content: { type: "data", md5: md5("date") } }],
   ["a wrong size", { size: 3 }],
   ["a header that no client can store", { headers: new Map([["set-cookie", "a"]]) }],
+  ["a line break in a header", { headers: new Map([["content-type", "a\r\nb"]]) }],
+  ["an invalid redirect", { headers: new Map([["x-amz-website-redirect-location", "data:a"]]) }],
   ["a line break in the ETag", { etag: "a\r\nb" }],
   ["an unprintable time", { updatedAtMs: 2 ** 52 }],
   ["a future term", { sequence: 2 ** 52 }],

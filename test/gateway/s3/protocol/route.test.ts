@@ -80,7 +80,6 @@ test.each([
   ["POST /", "MethodNotAllowed"],
   ["PATCH /abc/a", "MethodNotAllowed"],
   ["DELETE /abc?versioning", "MethodNotAllowed"],
-  ["PUT /abc?metadataJournalTable", "MethodNotAllowed"],
   ["PUT /abc/a?uploads", "MethodNotAllowed"],
   ["POST /abc", "PreconditionFailed"],
   ["GET /abc?versioning&acl", "InvalidArgument"],

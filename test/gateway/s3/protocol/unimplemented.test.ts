@@ -2,11 +2,8 @@ import { expect, test } from "vitest";
 import { HANDLERS } from "../../../../gateway/s3/handlers/operations.ts";
 import { readQuery } from "../../../../gateway/s3/protocol/request.ts";
 import { OPERATIONS, type Operation } from "../../../../gateway/s3/protocol/route.ts";
-import {
-  rejectUnsupportedHeaders,
-  stubResponse,
-} from "../../../../gateway/s3/protocol/unimplemented.ts";
-import { expectXml, requestOf, withCode } from "./fixture.ts";
+import { stubResponse } from "../../../../gateway/s3/protocol/unimplemented.ts";
+import { expectXml } from "./fixture.ts";
 
 const ALL = Object.values(OPERATIONS).flatMap((table) =>
   Object.values(table).flatMap((methods) => Object.values(methods ?? {}) as Operation[]),
@@ -60,24 +57,4 @@ test.each<readonly [Operation, root: string, content: string]>([
   const response = stubResponse(operation, readQuery(""));
   if (response === undefined) throw new Error("expected a document");
   expectXml(response, `<${root} xmlns>${content}</${root}>`);
-});
-
-test.each([
-  ["PUT", "x-amz-server-side-encryption-context", "e30=", "NotImplemented"],
-  ["PUT", "x-amz-confirm-remove-self-bucket-access", "true", "NotImplemented"],
-  ["PUT", "x-amz-write-offset-bytes", "0", "NotImplemented"],
-])("%s with %s: %s fails with %s", (method, name, value, code) => {
-  const request = requestOf(`${method} /abc/a`, { [name]: value });
-  expect(() => rejectUnsupportedHeaders(request)).toThrow(withCode(code));
-});
-
-test("accepts other headers", () => {
-  const headers = {
-    // The AWS CLI and boto3 capitalized booleans until 2025.
-    "x-amz-server-side-encryption-bucket-key-enabled": "False",
-    "x-amz-meta-server-side-encryption": "AES256",
-    "x-amz-request-payer": "requester",
-    "x-something": "new",
-  };
-  expect(() => rejectUnsupportedHeaders(requestOf("PUT /abc/a", headers))).not.toThrow();
 });
