@@ -27,8 +27,8 @@ export function whyNotServing(state: ConsensusState, applied: number): string {
       return `bootstrapping the ensemble; waiting for the other members${describeMissingPeers(state)}`;
     case "rejoining":
       return rejoinTarget === undefined
-        ? `rejoining with an empty store; waiting for the other members${describeMissingPeers(state)}`
-        : `rejoining with an empty store; catching up to slot ${rejoinTarget.slot}`;
+        ? `rejoining with an empty or outdated store; waiting for the other members${describeMissingPeers(state)}`
+        : `rejoining with an empty or outdated store; catching up to slot ${rejoinTarget.slot}`;
     case "acceptor":
       break;
   }

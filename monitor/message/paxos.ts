@@ -55,7 +55,7 @@ export const membershipCodec = record({
 export type Membership = TypeOf<typeof membershipCodec>;
 
 export const MAX_STORE_EPOCHS = 1_024;
-/** The latest store epoch of each monitor that has rejoined (see paxos/store-epochs.ts). */
+/** The monitors' latest store epochs and generations (see paxos/store-epochs.ts). */
 export const storeEpochsCodec = map(u32, u53, { max: MAX_STORE_EPOCHS });
 export type StoreEpochs = TypeOf<typeof storeEpochsCodec>;
 

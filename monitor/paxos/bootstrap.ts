@@ -48,13 +48,21 @@
  * the two.
  */
 
+import { randomInt } from "../../cluster/base/prng.ts";
 import type { Write } from "../../cluster/kv/store.ts";
 import type { BallotPromise, MemberState, Membership } from "../message/paxos.ts";
+import {
+  generationTick,
+  isOlderImage,
+  REJOIN_GENERATION_STEP,
+  raiseGeneration,
+} from "./generations.ts";
 import { type Identity, identityWrite, promiseWrite } from "./keys.ts";
 import { resetFollower } from "./leader.ts";
 import { fetchFrom } from "./learner.ts";
 import { isVoter, majorityOf, setMembership } from "./membership.ts";
 import {
+  becomeFollower,
   type ConsensusEffect,
   type ConsensusState,
   type Effects,
@@ -70,6 +78,7 @@ import { ERROR_LOG_INTERVAL_MS } from "./validation.ts";
 
 export function memberStateTick(state: ConsensusState, nowMs: number, out: Effects): void {
   advanceMemberState(state, nowMs, out);
+  if (generationTick(state, nowMs, out)) broadcastHello(state, out);
   if (nowMs < state.helloDueAtMs) return;
   state.helloDueAtMs = nowMs + HELLO_INTERVAL_MS;
   // A non-voter keeps announcing itself, because any voter may become leader without knowing it.
@@ -133,6 +142,7 @@ export function onHello(
     return;
   }
   const message = checkSender(state, from, hello, nowMs, out);
+  if (isOlderImage(state, message)) rejoinFromImage(state, message, nowMs, out);
   const { incarnation, replyTo, helloSeq, peerIncarnation } = message;
   // Ignore responses addressed to an earlier incarnation of this member.
   if (replyTo !== 0 && replyTo !== state.incarnation) return;
@@ -164,12 +174,36 @@ export function onHello(
     bootstrapOrRejoin(state, out);
   if (isInSameEnsemble(state, from) && message.ensembleId === state.ensembleId) {
     peer.ourStoreEpoch = Math.max(peer.ourStoreEpoch, storeEpochOf(message, state.self));
-    const epochs = [...message.storeEpochs].filter(([node]) => node !== state.self);
-    if (recordStoreEpochs(state, epochs, out)) broadcastHello(state, out);
+    learnStoreEpochs(state, message, out);
   }
   if (message.memberState === "acceptor" && isInSameEnsemble(state, from))
     learnMembership(state, from, message.membership, nowMs, out);
   advanceMemberState(state, nowMs, out);
+}
+
+function learnStoreEpochs(state: ConsensusState, hello: MessageOf<"hello">, out: Effects): void {
+  const epochs = [...hello.storeEpochs].filter(([node]) => node !== state.self);
+  if (recordStoreEpochs(state, epochs, out)) broadcastHello(state, out);
+}
+
+/** Stops voting until this monitor has rejoined (invariant M11). */
+function rejoinFromImage(
+  state: ConsensusState,
+  hello: MessageOf<"hello">,
+  nowMs: number,
+  out: Effects,
+): void {
+  if (hello.ensembleId === undefined) return;
+  out.push(logEffect("warn", "the store is an older image; not voting until it has caught up"));
+  state.wasOlderImage = true;
+  state.leader = undefined;
+  state.rejoinTarget = undefined;
+  becomeFollower(state, nowMs);
+  // Peers consider an incarnation an acceptor for good, and must all report to the new one.
+  state.incarnation = 1 + randomInt(state.prng, Number.MAX_SAFE_INTEGER);
+  for (const peer of state.peers.values()) peer.knowsOurIncarnation = false;
+  setMemberState(state, { memberState: "rejoining", ensembleId: hello.ensembleId }, out);
+  learnStoreEpochs(state, hello, out);
 }
 
 /**
@@ -415,7 +449,9 @@ function rejoin(state: ConsensusState, nowMs: number, out: Effects): void {
   // After a restart, the commit index is the snapshot's slot. It must not precede the membership.
   if (state.snapshotSlot < state.membership.slot) return;
   // The old store is fenced last, so that it remains usable if this one cannot catch up.
-  if (recordStoreEpochs(state, [[state.self, storeEpoch + 1]], out)) broadcastHello(state, out);
+  // An image keeps its epoch, so that the same image can be restored again.
+  if (!state.wasOlderImage && recordStoreEpochs(state, [[state.self, storeEpoch + 1]], out))
+    broadcastHello(state, out);
   const ownEpoch = storeEpochOf(state, state.self);
   const informed = acceptors.filter(({ ourStoreEpoch }) => ourStoreEpoch >= ownEpoch);
   const required = isVoter(state, state.self) ? acceptors.length : majorityOf(state.membership);
@@ -426,6 +462,7 @@ function rejoin(state: ConsensusState, nowMs: number, out: Effects): void {
     state.promise = { round: promise.round, node: state.self };
     writes.push(promiseWrite(state.promise));
   }
+  raiseGeneration(state, REJOIN_GENERATION_STEP, out);
   setMemberState(state, { memberState: "acceptor", ensembleId }, out, writes);
   broadcastHello(state, out);
 }

@@ -4,7 +4,7 @@
  *   c i                          identity: ensemble id, own id, member state, member ids
  *   c m                          membership, unless it is still the one in the identity
  *   c p                          promise: round, node
- *   c s                          store epochs, unless all are 0
+ *   c s                          store epochs and generations, unless all are 0
  *   c l slot (u64, big-endian)   accepted entry: round, then the value
  */
 

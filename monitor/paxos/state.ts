@@ -170,7 +170,7 @@ export interface ConsensusState {
   membership: Membership;
   /** The monitors that this one exchanges messages with: the other members, and guests. */
   others: readonly NodeId[];
-  readonly incarnation: number;
+  incarnation: number;
   /** The random id to use if this member bootstraps the ensemble. */
   readonly newEnsembleId: number;
   /**
@@ -185,6 +185,10 @@ export interface ConsensusState {
   promise: BallotPromise;
   /** The entry for this monitor is the epoch of its own store. */
   storeEpochs: StoreEpochs;
+  /** The promised round and last slot when this process last raised its generation. */
+  generationStart?: { readonly round: number; readonly slot: number; readonly atMs: number };
+  /** This process has found its store to be an older image (invariant M11). */
+  wasOlderImage?: boolean;
   readonly log: Log;
   /** The commit index: all slots up to it are chosen, and are in the log or the snapshot. */
   commit: number;

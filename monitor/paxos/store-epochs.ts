@@ -14,6 +14,9 @@ import { MAX_STORE_EPOCHS } from "../message/paxos.ts";
 import { storeEpochsWrite } from "./keys.ts";
 import type { ConsensusState, Effects, MessageOf, NodeId } from "./state.ts";
 
+/** Above all server ids. The table holds a monitor's generation at its id plus this offset. */
+export const GENERATION_KEY_OFFSET = 2 ** 31;
+
 /** This monitor's state, or a peer's hello. */
 type MemberView = Pick<MessageOf<"hello">, "memberState" | "ensembleId" | "storeEpochs">;
 
@@ -27,7 +30,7 @@ export function isReplaced(node: NodeId, store: MemberView, other: MemberView): 
   return storeEpochOf(store, node) < storeEpochOf(other, node);
 }
 
-/** Durably records the given epochs, and returns whether any of them is new. */
+/** Durably records the given entries, and returns whether a store epoch among them is new. */
 export function recordStoreEpochs(
   state: ConsensusState,
   epochs: readonly (readonly [NodeId, number])[],
@@ -36,7 +39,8 @@ export function recordStoreEpochs(
   const later = epochs.filter(([node, epoch]) => epoch > storeEpochOf(state, node));
   if (later.length === 0) return false;
   // A full table keeps this monitor and its peers, and then its earliest entries.
-  const isInUse = (node: NodeId) => Number(node === state.self || state.others.includes(node));
+  const isInUse = (key: number) =>
+    Number([state.self, ...state.others].includes(key % GENERATION_KEY_OFFSET));
   const kept = [...new Map([...state.storeEpochs, ...later])]
     .sort(([left], [right]) => isInUse(right) - isInUse(left))
     .slice(0, MAX_STORE_EPOCHS);
@@ -44,5 +48,5 @@ export function recordStoreEpochs(
   // Hellos that wait for the disk refer to the old map, which must not change.
   state.storeEpochs = new Map(kept);
   out.push({ type: "persist", writes: [storeEpochsWrite(state.storeEpochs)], then: [] });
-  return true;
+  return later.some(([key]) => key < GENERATION_KEY_OFFSET);
 }

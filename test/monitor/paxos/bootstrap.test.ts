@@ -440,7 +440,8 @@ describe("a replaced store", () => {
   test("is fenced even if former members fill the table", () => {
     const cluster = withLeader();
     const former = Array.from({ length: MAX_STORE_EPOCHS }, (_, at) => [at + 10, 1] as const);
-    cluster.state(1).storeEpochs = new Map(former);
+    const state = cluster.state(1);
+    state.storeEpochs = new Map([...state.storeEpochs, ...former].slice(0, MAX_STORE_EPOCHS));
     replaceStore(cluster, 3)();
     run(cluster, 500);
     expect([...cluster.failed]).toEqual([3]);

@@ -288,6 +288,12 @@ export class ScriptedEnsemble {
     return () => this.#boot(node, host);
   }
 
+  /** Returns a function that restarts the member on a copy of what its disk holds now. */
+  takeImage(node: NodeId): () => void {
+    const image = { ...this.#host(node), disk: new Map(this.#host(node).disk) };
+    return () => this.#boot(node, { ...image, disk: new Map(image.disk) });
+  }
+
   /** Returns a function that resumes the member's present process, even after a wipe. */
   suspend(node: NodeId): () => void {
     const host = { ...this.#host(node) };

@@ -191,4 +191,20 @@ export const PAXOS_MUTANTS: readonly Mutant[] = [
       title: "3 members stay consistent and make progress (disk loss: false)",
     },
   },
+  {
+    name: "paxos/older-image-votes",
+    invariant: "A monitor from an older image rejoins before it votes (M11).",
+    file: "monitor/paxos/generations.ts",
+    find: "storeEpochOf(state, key) < storeEpochOf(hello, key)",
+    replace: "false",
+    killedBy: { test: "test/sim/invariants/monitor-images.test.ts", title: "with a lagging voter" },
+  },
+  {
+    name: "paxos/older-image-counts-up",
+    invariant: "An isolated monitor keeps its generation (M11).",
+    file: "monitor/paxos/generations.ts",
+    find: " || state.leader === undefined",
+    replace: "",
+    killedBy: { test: "test/sim/invariants/monitor-images.test.ts", title: "with a lagging voter" },
+  },
 ];
