@@ -18,6 +18,7 @@ export const PG_STATES = [
   "recovery_unfound",
   "backfill_unfound",
   "down",
+  /** Together with `down`: the PG waits only for running OSDs that have lost its latest writes. */
   "incomplete",
   "stale",
   "scrubbing",

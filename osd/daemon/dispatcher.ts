@@ -142,12 +142,13 @@ export class Dispatcher implements TransportHandler<OsdMessage> {
     { from, message, payload }: InboundMessage<OsdMessage> & { readonly message: PgMessage },
     context: RequestContext,
   ): Promise<OsdResponse> {
-    const { maps, peers, pgs, reservations } = this.#options;
+    const { host, maps, peers, pgs, reservations } = this.#options;
     await maps.waitForEpoch(message.sender.epoch, context);
     const osd = peers.identify(from, message.sender);
     if (osd === undefined) return { message: this.#staleResponse() };
+    const lostLog = pgs.imageCheck.lostLogOf(message.pg);
     if (message.type === "pullFragment")
-      return await serveFragmentPull(this.#options.host.store, pgs.get(message.pg)?.local, message);
+      return await serveFragmentPull(host.store, pgs.get(message.pg)?.local, message, lostLog);
     const pg = await this.#resolvePg(osd, message);
     if (pg === undefined) {
       // Peering must not mistake a copy that has lost its info for one that never saw a write (O12).
@@ -158,7 +159,8 @@ export class Dispatcher implements TransportHandler<OsdMessage> {
       ) {
         return await dormant.handleRequest(osd, message, payload);
       }
-      return { message: respondWithoutPg(message) ?? this.#staleResponse() };
+      if (message.type === "acceptLostLog") pgs.imageCheck.acceptLostLog(message.pg);
+      return { message: respondWithoutPg(message, lostLog) ?? this.#staleResponse() };
     }
     if (!pg.isCurrent(message.since)) return { message: this.#staleResponse() };
     const holder = `${osd} ${pg.local.name}`;

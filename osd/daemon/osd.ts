@@ -112,7 +112,7 @@ export class Osd {
   }
 
   private constructor(options: OsdOptions, stored: StoredState, space: StoreSpace) {
-    const { map, mapStore, localPgs } = stored;
+    const { map, mapStore, localPgs, imageCheck } = stored;
     const { osd, nonce, clock, log, fail, settings } = options;
     this.#options = options;
     this.#repairs = stored.repairs;
@@ -133,6 +133,7 @@ export class Osd {
       clock,
       mapStore,
       localPgs,
+      imageCheck,
       map: this.#maps.map,
       isUpIn: (newer) => this.#isUpIn(newer),
     });
@@ -424,7 +425,10 @@ export class Osd {
       call: (interval, peer, request, type, payload) =>
         this.#peers.call(interval, peer, request, type, payload),
       send: (peer, message, payload) => this.#peers.send(peer, message, payload),
-      requestUpThru: (since) => this.#requests.requestUpThru(since),
+      requestUpThru: (since) => {
+        // A crash must not leave up_thru above the stored epoch (invariant O15). The PG retries.
+        if (since <= this.pgs.persistedEpoch) this.#requests.requestUpThru(since);
+      },
       requestPgTemp: (pg, osds) => this.#requests.requestPgTemp(pg, osds),
       reportCreated: (pg) => this.#requests.reportCreated(pg),
       leaseUntilMs: (members, since) => {

@@ -9,6 +9,7 @@ import { assert } from "../../cluster/base/assert.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
 import type { Epoch, OsdId } from "../../cluster/base/ids.ts";
 import { Waiters } from "../../cluster/base/waiters.ts";
+import type { Write } from "../../cluster/kv/store.ts";
 import type { EpochRecord } from "../../cluster/map/epoch-record.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { formatPgId, type PgId } from "../../cluster/map/pg-id.ts";
@@ -18,6 +19,7 @@ import type { PgHost } from "../pg/backend/pg-host.ts";
 import { Pg } from "../pg/pg.ts";
 import { LocalPg } from "../pg/state/local-pg.ts";
 import { NOTHING_BACKFILLED, type PgInfo } from "../pg/state/pg-info.ts";
+import type { ImageCheck } from "./image-check.ts";
 import { GRANT_MS } from "./leases.ts";
 import type { MapStore } from "./map-store.ts";
 
@@ -25,6 +27,7 @@ export interface PgRegistryOptions {
   readonly host: PgHost;
   readonly clock: Clock;
   readonly mapStore: MapStore;
+  readonly imageCheck: ImageCheck;
   /** The PGs loaded from the store. All of them have processed `map`. */
   readonly localPgs: readonly LocalPg[];
   readonly map: OsdMap;
@@ -44,6 +47,7 @@ export interface PeerHistory {
 const RECENT_MAPS = 64;
 
 export class PgRegistry {
+  readonly imageCheck: ImageCheck;
   readonly #options: PgRegistryOptions;
   readonly #pgs = new Map<string, Pg>();
   /** PGs whose next interval starts once the given epoch is durable. */
@@ -58,6 +62,7 @@ export class PgRegistry {
   constructor(options: PgRegistryOptions) {
     const { host, clock, map, localPgs } = options;
     this.#options = options;
+    this.imageCheck = options.imageCheck;
     this.#map = map;
     this.#persistedEpoch = map.epoch;
     // Leases granted before the restart are unknown, so assume that one was granted just now
@@ -114,7 +119,10 @@ export class PgRegistry {
     const pgWrites: Promise<void>[] = [];
     const hasGap = record === undefined && before.epoch > 0;
     if (hasGap) pgWrites.push(...this.#resetAfterMapGap());
-    else if (mayMovePgs(before, map)) {
+    const isUp = isUpIn(map);
+    const records = this.imageCheck.advanceMap(host, { before, map, record, isUp });
+    if (isUp && !wasUp) records.push(...this.#markOutdatedPgs());
+    if (!hasGap && mayMovePgs(before, map)) {
       for (const pg of [...this.#pgs.values()]) {
         const ended = pg.advanceMap(before, map);
         if (ended === undefined) continue;
@@ -123,10 +131,9 @@ export class PgRegistry {
       }
     }
     pgWrites.push(...this.#create(map));
-    const isUp = isUpIn(map);
     if (!isUp) for (const pg of this.#pgs.values()) pg.endInterval();
     else if (!wasUp) for (const pg of this.#pgs.values()) this.#pendingStarts.set(pg, map.epoch);
-    const records = mapStore.writesFor(map, before.epoch === 0 ? undefined : record);
+    records.push(...mapStore.writesFor(map, before.epoch === 0 ? undefined : record));
     this.#persisting = this.#persisting
       .then(() => Promise.all(pgWrites))
       .then(() => host.store.commit({ sequencer: "map", records }))
@@ -154,6 +161,8 @@ export class PgRegistry {
       pastIntervals,
       lastBackfill: NOTHING_BACKFILLED,
     });
+    // This mark need not be durable, because every boot repeats it.
+    this.imageCheck.markPg(local);
     const created = existing ?? this.#register(local);
     created.startInterval();
     return created;
@@ -178,6 +187,13 @@ export class PgRegistry {
   /** Resolves when the effects of all maps so far are durable. */
   untilPersisted(): Promise<void> {
     return this.#persisting;
+  }
+
+  /** After a map gap only a primary is marked, because the mark would keep a stray from removal. */
+  #markOutdatedPgs(): Write[] {
+    return [...this.#pgs.values()]
+      .filter((pg) => pg.knowsInterval || this.primaryOf(pg.local.pg) === this.#options.host.self)
+      .flatMap(({ local }) => this.imageCheck.markPg(local));
   }
 
   #register(local: LocalPg): Pg {

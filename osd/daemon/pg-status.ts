@@ -92,6 +92,7 @@ function listStates(
   const states: PgStateName[] = [phase];
   if (isCreating) states.push("creating");
   if (blocker !== undefined) states.push(blocker.type);
+  if (primary.blockingLostLogs.length > 0) states.push("incomplete");
   if (countScrubErrors(local.damage.scrubErrors) > 0) states.push("inconsistent");
   if (phase === "peering" || phase === "activating") return states;
   if (phase === "active" && !primary.interval.hasMinSize) states.push("read_only");

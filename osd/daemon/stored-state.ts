@@ -9,6 +9,7 @@ import type { LocalPg } from "../pg/state/local-pg.ts";
 import { loadLocalPgs } from "../pg/state/pg-loader.ts";
 import type { ObjectStore } from "../store/object-store.ts";
 import type { DataIdentity } from "./data-directory.ts";
+import { ImageCheck } from "./image-check.ts";
 import { loadMap, type MapStore } from "./map-store.ts";
 import { RepairHistory } from "./repair-history.ts";
 
@@ -17,6 +18,7 @@ export interface StoredState {
   readonly mapStore: MapStore;
   readonly localPgs: readonly LocalPg[];
   readonly repairs: RepairHistory;
+  readonly imageCheck: ImageCheck;
 }
 
 export async function loadStoredState(
@@ -40,7 +42,8 @@ export async function loadStoredState(
     log.warn(`PG ${name}: its log or info on this OSD is corrupt; backfilling it from its peers`);
   }
   if (damagedPgs.length > 0) await repairs.add(damagedPgs.length);
-  return { map, mapStore, localPgs, repairs };
+  const imageCheck = await ImageCheck.load(store, map?.epoch ?? epoch(0));
+  return { map, mapStore, localPgs, repairs, imageCheck };
 }
 
 // Keeps an OSD from returning to the monitors that a recovery has replaced (invariant C10).

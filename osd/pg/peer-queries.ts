@@ -20,6 +20,7 @@ import {
 import { duplicate, MAX_DUPLICATES } from "./state/duplicates.ts";
 import type { LocalPg } from "./state/local-pg.ts";
 import { missingObject } from "./state/missing-set.ts";
+import type { LostLog } from "./state/pg-damage.ts";
 
 const PAGE_BYTES = 1 << 20;
 
@@ -33,8 +34,10 @@ export interface QueryContext {
  * Returns the response to a request for a PG that this OSD does not have, or undefined if the
  * request type defines none. Without a response, the requester would retry forever.
  */
-export function respondWithoutPg(message: OsdMessage): OsdMessage | undefined {
-  if (message.type === "queryInfo") return { type: "info", info: undefined, leaseRemainingMs: 0 };
+export function respondWithoutPg(message: OsdMessage, lostLog?: LostLog): OsdMessage | undefined {
+  if (message.type === "queryInfo")
+    return { type: "info", info: undefined, leaseRemainingMs: 0, lostLog };
+  if (message.type === "acceptLostLog") return { type: "done" };
   if (message.type === "queryVersion") return { type: "storedVersion", version: undefined };
   if (message.type === "pull") return { type: "pulled", chunk: undefined };
   if (message.type === "scan") return { type: "scanned", objects: [], until: message.until };

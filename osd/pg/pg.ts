@@ -94,7 +94,7 @@ export class Pg {
     return this.local.sameIntervalSince !== UNKNOWN_EPOCH;
   }
 
-  /** Whether the PG's metadata on this OSD has been found damaged (invariant O12). */
+  /** Whether the PG's metadata on this OSD has been found damaged or outdated (O12, O15). */
   get hasLostLog(): boolean {
     return this.local.damage.lostLog !== undefined;
   }

@@ -288,7 +288,12 @@ export class Replica {
   }
 
   tick(nowMs: number): void {
-    const { damage } = this.#local;
+    const { damage, log } = this.#local;
+    const { map, self } = this.#host;
+    const { since } = this.#interval;
+    // The map must show that this store has writes of the interval (invariant O15).
+    if (log.head.epoch >= since && (map.osds.get(self)?.upThru ?? 0) < since)
+      this.#host.requestUpThru(since);
     if (!this.#isActive || !isUnverified(damage) || nowMs < this.#nextScrubRequestAtMs) return;
     this.#nextScrubRequestAtMs = nowMs + SCRUB_REQUEST_MS;
     const header = requestHeader(this.#context);

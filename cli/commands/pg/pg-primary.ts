@@ -91,7 +91,7 @@ export function formatPgQuery(pg: PgDescription, options: TableOptions = {}): st
   if (pg.isLogLost) {
     fields.push([
       "",
-      `corrupt PG log; to continue without it, run kelp pg give-up-unfound ${pg.pg}`,
+      `older disk image or corrupt PG log; to accept the loss, run kelp pg give-up-unfound ${pg.pg}`,
     ]);
   }
   if (pg.missing > 0) fields.push([`osd.${primary} missing`, `${pg.missing} objects`]);

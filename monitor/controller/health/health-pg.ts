@@ -163,6 +163,8 @@ function stuckDetail(row: PgRow): string {
   const { pg, state, acting, troubleMs } = row;
   const isDownOrIncomplete = isInState(state, "down") || isInState(state, "incomplete");
   const stuckState = troubleMs.inactive === undefined ? "stale" : "inactive";
+  if (isInState(state, "down") && isInState(state, "incomplete"))
+    return `${stateDetail(row)}: its last copy is from an older disk image or has a corrupt log; to accept the loss, run "kelp pg give-up-unfound ${formatPgId(pg)}"`;
   if (isDownOrIncomplete) return stateDetail(row);
   const duration = formatDuration(troubleMs[stuckState] ?? 0);
   return `pg ${formatPgId(pg)} is stuck ${stuckState} for ${duration}, current state ${formatPgState(state)}, last acting ${formatOsds(acting)}`;

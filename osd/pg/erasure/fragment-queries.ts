@@ -9,23 +9,25 @@ import type { OsdMessageOf, ScannedObject } from "../../message/peer-messages.ts
 import type { ObjectStore } from "../../store/object-store.ts";
 import { readFragment, WHOLE_FRAGMENT } from "../backend/stored-fragment.ts";
 import type { LocalPg } from "../state/local-pg.ts";
-import { mayHaveLostObjects } from "../state/pg-damage.ts";
+import { type LostLog, mayHaveLostObjects } from "../state/pg-damage.ts";
 
 export interface PulledFragment {
   readonly message: OsdMessageOf<"pulledFragment">;
   readonly payload: readonly Uint8Array[];
 }
 
-/** `local` is undefined if this OSD does not have the PG. */
+/** `local` is undefined if this OSD does not have the PG. `storeLoss` applies to all its PGs. */
 export async function serveFragmentPull(
   store: ObjectStore,
   local: LocalPg | undefined,
   request: OsdMessageOf<"pullFragment">,
+  storeLoss?: LostLog,
 ): Promise<PulledFragment> {
   const { pg, object: name, hash, need } = request;
   const stored = await readFragment(store, { pool: pg.pool, hash, name }, WHOLE_FRAGMENT);
   const isFound = typeof stored === "object" && isSameVersion(stored.version, need);
-  const isUnwritten = !isFound && stored !== "corrupt" && explainsAbsence(local, request);
+  const mayBeLost = stored === "corrupt" || (storeLoss && storeLoss.epoch >= need.epoch);
+  const isUnwritten = !isFound && !mayBeLost && explainsAbsence(local, request);
   return {
     message: { type: "pulledFragment", found: isFound ? stored : undefined, isUnwritten },
     payload: isFound ? stored.parts : [],

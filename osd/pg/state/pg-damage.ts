@@ -52,8 +52,8 @@ export const scrubErrors = record({
 export type ScrubErrors = TypeOf<typeof scrubErrors>;
 
 /**
- * Records that an OSD found a PG's metadata damaged and discarded the log. The OSD knows nothing
- * about the writes of intervals that had begun by `epoch` (invariant O12).
+ * Records that an OSD discarded a damaged PG log, or returned from an older image. It may lack any
+ * write of the intervals that had begun by `epoch` (invariants O12 and O15).
  */
 export const lostLog = record({
   epoch: epochCodec,

@@ -130,4 +130,42 @@ export const PEERING_MUTANTS: readonly Mutant[] = [
       title: "serves no stale read when the OSDs that granted its lease have left the PG (O2)",
     },
   },
+  {
+    name: "peering/older-image-counts",
+    invariant: "An OSD from an older image does not count for past intervals (O15).",
+    file: "osd/daemon/image-check.ts",
+    find: "upThru > Math.max(start, born)",
+    replace: "false",
+    killedBy: { test: "test/sim/invariants/osd-images.test.ts", title: "withholds the only copy" },
+  },
+  {
+    name: "peering/older-image-catches-up",
+    invariant: "Catching up with the map does not hide an older image (O15).",
+    file: "osd/daemon/image-check.ts",
+    find: "stored.startEpoch ?? mapEpoch",
+    replace: "mapEpoch",
+    killedBy: {
+      test: "test/sim/invariants/osd-images.test.ts",
+      title: "between catching up and booting",
+    },
+  },
+  {
+    name: "peering/replica-leaves-no-evidence",
+    invariant: "The map records that a replica has stored writes (O15).",
+    file: "osd/pg/replica.ts",
+    find: "log.head.epoch >= since",
+    replace: "false",
+    killedBy: {
+      test: "test/sim/invariants/osd-images.test.ts",
+      title: "between catching up and booting",
+    },
+  },
+  {
+    name: "peering/older-image-proves-absence",
+    invariant: "An older image does not prove that a fragment was never written (O15).",
+    file: "osd/pg/erasure/fragment-queries.ts",
+    find: "storeLoss.epoch >= need.epoch",
+    replace: "false",
+    killedBy: { test: "test/sim/invariants/osd-images.test.ts", title: "never written" },
+  },
 ];

@@ -1,7 +1,9 @@
 import { expect, test, vi } from "vitest";
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import type { OsdId } from "../../../cluster/base/ids.ts";
+import { epoch } from "../../../cluster/base/ids.ts";
 import { messageSize } from "../../../cluster/net/transport.ts";
+import { withOsds } from "../../../monitor/controller/edit/osd-edits.ts";
 import { buildPgStat, describePg } from "../../../osd/daemon/pg-status.ts";
 import { osdRegistry } from "../../../osd/message/peer-messages.ts";
 import { PgCluster, pgStatus, primaryPg, type ThreeOsds, type TwoOsds } from "../pg/pg-cluster.ts";
@@ -128,6 +130,7 @@ test("a PG is incomplete if its prior set is up but no OSD is complete", async (
   cluster.stop(first);
   // The map does not record the disk loss. If it did, the PG would be down, not incomplete.
   cluster.disks.delete(first);
+  cluster.publish((map) => withOsds(map, [[first, { upThru: epoch(0) }]]));
   await cluster.restart(first);
   await cluster.until("blocked peering", () => cluster.primary?.blocker !== undefined);
   await cluster.advance(5_000);

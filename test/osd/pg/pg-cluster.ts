@@ -178,8 +178,8 @@ export class PgCluster implements OsdEnvironment {
     return this.osds.get(id)?.pgs.get(this.pg);
   }
 
-  publish(edit: (map: OsdMap) => OsdMap): void {
-    const published = publishEpoch(this.map, edit(this.map));
+  publish(edit: (map: OsdMap) => OsdMap, controller = ""): void {
+    const published = publishEpoch(this.map, edit(this.map), controller);
     if (published === undefined) return;
     this.#records.push(published);
     for (const osd of this.osds.values()) this.#deliverMaps(osd);
@@ -263,6 +263,23 @@ export class PgCluster implements OsdEnvironment {
     const { nonce } = this.map.osds.get(id) as OsdInfo;
     await this.#startOsd(id, overrides.nonce ?? nonce + 1);
     this.markUp(id, { ...overrides, ...(isEmpty && { born: nextEpoch(this.map) }) });
+  }
+
+  /** Lets a new incarnation store the newest map, and kills it before it boots. */
+  async crashBeforeBoot(id: OsdId): Promise<void> {
+    await this.#startOsd(id, 1);
+    await this.until("a stored map", () => this.osd(id).pgs.persistedEpoch === this.map.epoch);
+    this.kill(id);
+  }
+
+  /** Copies the OSD's disk. Returns a function that gives the copy to the OSD's next incarnation. */
+  async takeImage(id: OsdId): Promise<() => void> {
+    const image = new FakeDisk(this.scheduler);
+    for (const part of ["meta", "witness", "extents", "journal"] as const) {
+      for await (const [key, value] of this.diskOf(id)[part].iterate({}))
+        await image[part].damage({ type: "put", key, value });
+    }
+    return () => this.disks.set(id, image);
   }
 
   /** Restarts OSDs and waits until they rejoin, but drops pushes so that they stay stale. */
@@ -593,11 +610,15 @@ export interface PublishedMap {
 }
 
 /** Turns an edited map into the next epoch. Returns undefined if nothing has changed. */
-export function publishEpoch(before: OsdMap, edited: OsdMap): PublishedMap | undefined {
+export function publishEpoch(
+  before: OsdMap,
+  edited: OsdMap,
+  controller = "",
+): PublishedMap | undefined {
   const diff = diffMaps(before, edited);
   if (diff === undefined) return undefined;
   const { map, changes } = diff;
-  const metadata = { wallMs: 0, controller: "", causes: [], requests: [] };
+  const metadata = { wallMs: 0, controller, causes: [], requests: [] };
   const entries = toIncremental(changes);
   return { map, record: { ...metadata, epoch: map.epoch, digest: map.digest, entries } };
 }

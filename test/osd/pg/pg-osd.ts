@@ -334,7 +334,9 @@ export class PgOsd {
       call: (interval, osd, request, type, payload) =>
         peers.call(interval, osd, request, type, payload),
       send: (osd, message, payload) => peers.send(osd, message, payload),
-      requestUpThru: (since) => cluster.requestUpThru(self, since),
+      requestUpThru: (since) => {
+        if (since <= this.pgs.persistedEpoch) cluster.requestUpThru(self, since);
+      },
       requestPgTemp: (pg, osds) => cluster.requestPgTemp(pg, osds),
       reportCreated: (pg) => cluster.reportCreated(pg),
       leaseUntilMs: (members, since) =>

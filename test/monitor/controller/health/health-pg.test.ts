@@ -56,6 +56,11 @@ describe("availability", () => {
     expect(summary({ ...given, nowMs }, "PG_AVAILABILITY")).toBe(expected);
   });
 
+  test("names the way out for a PG whose last copy has lost writes", () => {
+    const check = checkOf(inStates({ "1.2": ["down", "incomplete"] }), "PG_AVAILABILITY");
+    expect(check?.details).toEqual([expect.stringContaining("kelp pg give-up-unfound 1.2")]);
+  });
+
   test("counts each PG once, with its duration and acting set", () => {
     const given = inStates({ "1.0": ["peering"], "1.1": ["active", "stale"], "1.2": ["down"] });
     const check = checkOf({ ...given, nowMs: 300_000 }, "PG_AVAILABILITY");
