@@ -7,7 +7,7 @@ export const PAXOS_MUTANTS: readonly Mutant[] = [
     file: "monitor/paxos/election.ts",
     find: " || entry.round > known.round",
     replace: "",
-    killedBy: { scenario: "monitors", seed: 7700000 },
+    killedBy: { scenario: "monitors", seed: 7700002 },
   },
   {
     name: "paxos/ignores-promised-values",
