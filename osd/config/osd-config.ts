@@ -40,6 +40,13 @@ export const osdConfig = defineConfig({
     max: 100,
     runtime: true,
   }),
+  unfoundMax: integer({
+    about: "Number of unfound objects, which are kept in memory, at which a PG's backfill pauses.",
+    default: 50_000,
+    min: 1,
+    max: 10_000_000,
+    runtime: true,
+  }),
   backgroundShare: ratio({
     about:
       "Share of a busy OSD given to recovery, backfill, scrub and trimming. They also use any capacity that clients leave idle.",

@@ -464,7 +464,7 @@ export class Primary {
     // norebalance defers backfill only if the PG is not degraded.
     if (flags.has("nobackfill") || (flags.has("norebalance") && priority === 0)) return false;
     const targetsWithSpace = targets.filter(({ osd }) => hasBackfillSpace(host, osd));
-    if (targetsWithSpace.length === 0) return false;
+    if (targetsWithSpace.length === 0 || recovery.isAtUnfoundLimit) return false;
     this.recoveryState = "backfill_wait";
     const osds = targetsWithSpace.map(({ osd }) => osd);
     const reservation = { kind: "backfill", osds, priority: () => priority } as const;

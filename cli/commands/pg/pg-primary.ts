@@ -114,7 +114,8 @@ export function formatPgQuery(pg: PgDescription, options: TableOptions = {}): st
 function adviseOnUnfound({ pg, state, mightHaveUnfound = [] }: PgDescription): string {
   if (mightHaveUnfound.length > 0)
     return `start ${mightHaveUnfound.join(", ")}; if that is impossible, see kelp osd lost`;
-  if (!state.split("+").includes("active")) return "wait until the PG is active";
+  if (!state.split("+").includes("active"))
+    return "wait until the PG is active; if backfill has paused, raise the setting unfound-max";
   return `if no old disk can return, see kelp pg give-up-unfound ${pg}`;
 }
 

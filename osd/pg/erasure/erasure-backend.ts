@@ -241,9 +241,15 @@ export class ErasureBackend implements PgBackend {
     if (steps.some(({ type }) => type === "read")) {
       await replication.untilObjectCommitted(key.name);
       const ref = { object: key.name, hash: key.hash };
-      const encoded = await this.#reads.run(() =>
-        this.#decode(new FragmentSearch(this.#context, ref, version), ref, version),
-      );
+      const isRecorded = !this.#recovery.isAtUnfoundLimit;
+      const encoded = await this.#reads.run(() => {
+        const search = new FragmentSearch(this.#context, ref, version);
+        return isRecorded ? this.#decode(search, ref, version) : search.decode();
+      });
+      if (encoded === undefined && !isRecorded) {
+        const detail = `object ${key.name} has too few fragments`;
+        return { type: "failed", failure: { code: "UNFOUND", step: 0, detail } };
+      }
       if (encoded === undefined) return { type: "corrupt" };
       data = Buffer.concat(
         encoded.fragments.map((fragment) => fragment.data),

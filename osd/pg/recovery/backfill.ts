@@ -13,8 +13,9 @@
  * object that its disk has lost would be absent from the target too, and so from a majority
  * (invariant O11).
  *
- * Unfound objects do not block backfill. Both OSDs keep whatever version they have, and the target
- * adds the object to its missing set.
+ * Backfill passes over unfound objects. Both OSDs keep whatever version they have, and the target
+ * adds the object to its missing set. At `unfound-max`, backfill pauses: skipping an object without
+ * recording it would make it read as absent from the target.
  */
 import { assert } from "../../../cluster/base/assert.ts";
 import type { OsdId } from "../../../cluster/base/ids.ts";
@@ -79,6 +80,10 @@ export class Backfill {
       // An OSD that came back may hold the unfound objects, so try recovery first.
       if (local.missing.size > 0 && host.map.epoch > epoch) await recovery.run();
       ({ epoch } = host.map);
+      if (recovery.isAtUnfoundLimit) {
+        host.log.error(`PG ${local.name}: too many unfound objects to backfill; raise unfound-max`);
+        return false;
+      }
       const unfoundBefore = recovery.unfound.size;
       const isDone = await this.#backfillChunk(peer, peer.lastBackfill);
       // After a loss, every chunk may reveal unfound objects. An immediate retry skips them.

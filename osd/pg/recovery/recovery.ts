@@ -234,6 +234,11 @@ export class Recovery {
     await Promise.all(Array.from({ length: host.settings.recoveriesMax }, work));
   }
 
+  /** Whether backfill and reads must stop adding unfound objects to the missing set. */
+  get isAtUnfoundLimit(): boolean {
+    return this.unfound.size >= this.#context.host.settings.unfoundMax;
+  }
+
   /** Whether any missing object is neither unfound nor blocked by a full OSD. */
   get hasWork(): boolean {
     return [...this.#recoverableObjects()].some(({ object }) => !this.unfound.has(object));

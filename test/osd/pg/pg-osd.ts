@@ -140,6 +140,7 @@ export class PgOsd {
   readonly incarnation: Incarnation;
   readonly failsafeFullOsds = new Set<OsdId>();
   readonly leases = new LeaseTable();
+  readonly settings: PgHost["settings"];
   readonly activity: OsdActivity;
   readonly repairs: StoredState["repairs"];
   /** Background work that PGs have reported to the scheduler. */
@@ -210,6 +211,7 @@ export class PgOsd {
       backfill: new Reservations(() => 1, clock),
       scrub: new Reservations(() => 1, clock),
     };
+    this.settings = host.settings;
     this.activity = new OsdActivity({ clock, settings: host.settings });
     const { pgs, leases, activity } = this;
     const services = { host, maps, peers, pgs, leases, activity, reservations };

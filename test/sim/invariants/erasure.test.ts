@@ -36,6 +36,10 @@ async function start(erasure = TWO_PLUS_TWO): Promise<PgCluster> {
   return cluster;
 }
 
+function setUnfoundMax(cluster: PgCluster, unfoundMax: number): void {
+  Object.assign(cluster.osd(A).settings, { unfoundMax });
+}
+
 async function expectHealed(cluster: PgCluster): Promise<void> {
   await cluster.untilClean();
   const storeOf = (osd: OsdId) => cluster.osd(osd).store;
@@ -214,6 +218,33 @@ describe("E1: objects are immutable and acknowledged with more than k fragments"
     expect(admit).not.toHaveBeenCalled();
     await cluster.runCommand("delete-unfound");
     await expectHealed(cluster);
+  });
+
+  test("backfill pauses at unfound-max without skipping an object, and can resume", async () => {
+    const cluster = await start({ k: 2, m: 1 });
+    const names = Array.from({ length: 3 * MAX_CHUNK_OBJECTS }, (_, index) => `object${index}`);
+    await cluster.putAll(names, DATA);
+    setUnfoundMax(cluster, 10);
+    await replaceDisks(cluster, [B, C]);
+    await cluster.advance(5_000);
+    expect(cluster.primary?.unfoundCount).toBeGreaterThanOrEqual(10);
+    expect(cluster.pgOn(A)?.local.missing.size).toBeLessThan(10 + MAX_CHUNK_OBJECTS);
+    expect(cluster.primary?.peers.map(({ isComplete }) => isComplete)).toEqual([false, false]);
+    setUnfoundMax(cluster, 1_000);
+    await cluster.until("a writable PG", () => cluster.acting.length === 3);
+    for (const name of names) expect(await cluster.get(name)).toBe("UNFOUND");
+  });
+
+  test("at unfound-max, reads of lost objects fail without being recorded", async () => {
+    const cluster = await start({ k: 2, m: 1 });
+    const names = ["a", "b", "c"];
+    await cluster.putAll(names, DATA);
+    setUnfoundMax(cluster, 1);
+    for (const name of names) {
+      for (const osd of [B, C]) await falsify(cluster, osd, name);
+      expect(await cluster.get(name)).toBe("UNFOUND");
+    }
+    expect([cluster.pgOn(A)?.local.missing.size, await cluster.get("old")]).toEqual([1, DATA]);
   });
 
   test("an object that an interrupted delete left unfound can be deleted again", async () => {
