@@ -10,17 +10,27 @@ import { restartPendingWork, type VolumeRecord } from "../volume/record.ts";
 import { WritableMap } from "../volume/writable-map.ts";
 import { listVolumeObjects } from "./rebuild.ts";
 
+const MAX_LISTED_OBJECTS = 2_000_000;
+
+/** The data objects of the pages in lost PGs, by page name. */
+interface Listing {
+  readonly pages: Map<string, { id: string; page: number; objects: ObjectId[] }>;
+  covers(volumeId: string, page: number): boolean;
+}
+
 export class UnrecordedObjects {
-  /**
-   * The data objects of the pages in lost PGs, by pool and page name. One listing serves all volumes
-   * and stays valid, because the unrecorded objects are older than the loss.
-   */
-  readonly #listings = new Map<PoolId, Map<string, ObjectId[]>>();
+  /** A listing stays valid, because the unrecorded objects are older than the loss. */
+  readonly #listings = new Map<PoolId, Listing>();
+  readonly #maxListed: number;
+
+  constructor(maxListed = MAX_LISTED_OBJECTS) {
+    this.#maxListed = maxListed;
+  }
 
   async report(context: CheckContext, volume: VolumeRecord): Promise<void> {
     const { name, objectSize: length } = volume;
     if (context.isSelected) return;
-    for (const { index } of await this.#find(context, volume)) {
+    for await (const { index } of this.#find(context, volume)) {
       context.report({
         subject: { kind: "volume", name },
         location: { type: "byte-range", offset: index * length, length },
@@ -32,15 +42,13 @@ export class UnrecordedObjects {
   }
 
   async adopt(environment: BlockEnvironment, context: CheckContext, current: VolumeRecord) {
-    const objects = await this.#find(context, current);
-    if (objects.length === 0) return;
+    if ((await this.#find(context, current).next()).done) return;
     const { signal } = context;
     const { lock, volume } = await VolumeLock.acquire(environment, current, { signal });
     try {
       await lock.update(restartPendingWork);
       const map = new WritableMap(lock, volume);
-      for (const object of objects) {
-        if (!(await isUnrecorded(map, object))) continue;
+      for await (const object of this.#find(context, volume)) {
         await map.commit(pageOf(object.index), {
           added: { hasData: true, ...object },
           removed: [],
@@ -51,35 +59,42 @@ export class UnrecordedObjects {
     }
   }
 
-  async #find(context: CheckContext, volume: VolumeRecord): Promise<ObjectId[]> {
+  async *#find(context: CheckContext, volume: VolumeRecord): AsyncGenerator<ObjectId> {
     const map = new ObjectMap(context.client, volume);
-    const found: ObjectId[] = [];
     for (const number of volume.isRemoving ? [] : listPageNumbers(volume)) {
       const { pool, object: page } = map.pageAddress(number);
       if (!map.usesPage(number) || !context.isLost(pool, page) || !(await map.readRecords(number)))
         continue;
-      const objects = (await this.#list(context, pool)).get(page) ?? [];
+      const objects = (await this.#list(context, volume, number)).pages.get(page)?.objects ?? [];
       const { versions } = await map.readPage(number);
       for (const object of objects) {
         if (findLayer(versions.get(object.index), object)?.hasData) continue;
-        if (await isUnrecorded(map, object)) found.push(object);
+        if (await isUnrecorded(map, object)) yield object;
       }
     }
-    return found;
   }
 
-  async #list(context: CheckContext, pool: PoolId): Promise<Map<string, ObjectId[]>> {
+  /** Covers all volumes if they fit, and otherwise this volume's pages from `first` on that do. */
+  async #list(context: CheckContext, volume: VolumeRecord, first: number): Promise<Listing> {
+    const { pool } = volume;
     const known = this.#listings.get(pool);
-    if (known !== undefined) return known;
-    const pages = new Map<string, ObjectId[]>();
+    if (known?.covers(volume.id, first)) return known;
+    const pages: Listing["pages"] = new Map();
+    let [count, span] = [0, Infinity];
+    const covers = (id: string, page: number) =>
+      span === Infinity || (id === volume.id && page >= first && page < first + span);
     for await (const { id, page, data } of listVolumeObjects(context, pool)) {
       const { object } = new ObjectMap(context.client, { pool, id }).pageAddress(page);
-      if (data === undefined || !context.isLost(pool, object)) continue;
-      if (!pages.has(object)) pages.set(object, []);
-      pages.get(object)?.push(data);
+      if (data === undefined || !covers(id, page) || !context.isLost(pool, object)) continue;
+      if (!pages.has(object)) pages.set(object, { id, page, objects: [] });
+      pages.get(object)?.objects.push(data);
+      if (++count <= this.#maxListed) continue;
+      span = Math.min(Math.ceil(span / 2), [...listPageNumbers(volume)].length);
+      for (const [name, each] of pages)
+        if (!covers(each.id, each.page) && pages.delete(name)) count -= each.objects.length;
     }
-    this.#listings.set(pool, pages);
-    return pages;
+    this.#listings.set(pool, { pages, covers });
+    return { pages, covers };
   }
 }
 

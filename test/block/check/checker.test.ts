@@ -1,4 +1,5 @@
 import { describe, expect, test, vi } from "vitest";
+import { UnrecordedObjects } from "../../../block/check/unrecorded.ts";
 import { withExport } from "../../../block/transfer/export.ts";
 import { encodeKey, INTENT_TAG } from "../../../block/volume/object-map.ts";
 import { ALLOW_WHEN_FULL } from "../../../client/class/space.ts";
@@ -149,6 +150,29 @@ test("the objects that a reverted page lacks are kept until a repair records the
   site.cluster.objects.lost.clear();
   await collect();
   expect(await site.readAll()).toEqual({ ...INTACT, a: "A.CDe." });
+});
+
+test.each([
+  [100, 1],
+  [6, 2],
+  [1, 4],
+])("with room for %i objects, %i listings find all unrecorded ones", async (room, listings) => {
+  const site = new DamageFixture();
+  for (const name of ["a", "b"]) {
+    const id = await site.create(name, "a   e");
+    const reverts = [0, 1].map((page) => site.save(`map.${id}.${page}`));
+    await site.write(name, " b   f");
+    for (const revert of reverts) revert();
+  }
+  const context = createCheckContext(site.client, { isLost: () => true });
+  const list = vi.spyOn(context.client, "list");
+  const unrecorded = new UnrecordedObjects(room);
+  for await (const volume of site.volumes.catalog.listVisible())
+    await unrecorded.report(context, volume);
+  expect(summarize(context.findings)).toEqual(
+    ["a 1", "a 1025", "b 1", "b 1025"].map((at) => `damaged ${at}+1`),
+  );
+  expect(list.mock.calls.filter(([, options]) => !options?.cursor)).toHaveLength(listings);
 });
 
 test("a volume is not written under a record that has reverted to before a snapshot", async () => {
