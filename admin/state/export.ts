@@ -12,7 +12,7 @@ import { assertDefined } from "../../cluster/base/assert.ts";
 import { decodeUtf8, EMPTY_BYTES } from "../../cluster/base/bytes.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import { isClusterError, messageOf } from "../../cluster/base/error.ts";
-import { isOperationError } from "../../cluster/base/operation-error.ts";
+import { isOperationError, OperationError } from "../../cluster/base/operation-error.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
 import { listCentralConfig } from "../../cluster/coordination/central-config.ts";
 import { readEndpoint, s3UrlOf } from "../../cluster/coordination/endpoint.ts";
@@ -43,6 +43,7 @@ import { readSite, storedReplication, storedSite } from "../../gateway/store/buc
 import type { Bucket } from "../../gateway/store/buckets.ts";
 import { storedNotification } from "../../gateway/store/notification-rules.ts";
 import { KEY_STORE_OBJECT } from "../../gateway/store/roots.ts";
+import { chargedSettingsBytes } from "../../gateway/store/settings-limit.ts";
 import { AccountStore } from "../../gateway/swift/account-store.ts";
 import { decodeBackup, loadBackup } from "../backup/catalog-backup.ts";
 import type { OperationContext } from "../operations/context.ts";
@@ -53,6 +54,8 @@ import { openUsers } from "../operations/users.ts";
 import { type ClusterState, clusterState, type SavedBucket } from "./archive.ts";
 
 const CONCURRENCY = 16;
+/** Maximum total of `chargedSettingsBytes` in a backup, which is built in memory. */
+const MAX_SETTINGS_BYTES = 128 << 20;
 
 /** A new setting does not compile until it is listed here. If it names users, see bucket-plan.ts. */
 const SETTING_CODECS: Readonly<Record<Exclude<BucketSetting, "policy">, Codec<unknown>>> = {
@@ -77,7 +80,7 @@ const SETTING_CODECS: Readonly<Record<Exclude<BucketSetting, "policy">, Codec<un
 
 /** The backup is incomplete if there are omissions. Throws if a record is merely unavailable. */
 export async function exportState(context: OperationContext) {
-  const state = await readState(context);
+  const state = await readState(context, MAX_SETTINGS_BYTES);
   return { data: encode(clusterState, state), omissions: [...state.omissions] };
 }
 
@@ -86,7 +89,10 @@ export async function openAccounts(context: OperationContext): Promise<AccountSt
   return new AccountStore(new BucketCatalog(index).ownerLists, index.clock);
 }
 
-export async function readState(context: OperationContext): Promise<ClusterState> {
+export async function readState(
+  context: OperationContext,
+  maxSettingsBytes = Infinity,
+): Promise<ClusterState> {
   const { client, keyring } = context.session;
   const omissions = await findReversions(context);
   const collect = createCollector(omissions);
@@ -98,12 +104,13 @@ export async function readState(context: OperationContext): Promise<ClusterState
     openAccounts(context),
     openFileSystems(context),
   ]);
+  const room = { bytes: maxSettingsBytes };
   // Buckets come first, so that the users, keys and webhooks that they refer to are included.
   // The catalog's copy of a bucket lacks large settings.
   const buckets = await collect(
     "bucket",
     () => store.listAll(),
-    async (name) => saveBucket(await store.get(name)),
+    async (name) => saveBucket(await store.get(name), room),
   );
   const users = await openUsers(context).list(({ message }) => omissions.push(message));
   const owners = new Set([
@@ -212,7 +219,10 @@ export function checkSettings(bucket: Omit<SavedBucket, "record">): void {
   }
 }
 
-function saveBucket(bucket: Bucket): SavedBucket {
+function saveBucket(bucket: Bucket, room: { bytes: number }): SavedBucket {
+  if (chargedSettingsBytes(bucket) > room.bytes)
+    throw new OperationError("IO", "the settings of all buckets are too large; reduce them");
+  room.bytes -= chargedSettingsBytes(bucket);
   checkSettings(bucket);
   const { tenant, name } = bucket;
   const settings = new Map(bucket.settings);

@@ -103,7 +103,7 @@ export class UsageReporter {
     return remaining.map(({ object }) => object);
   }
 
-  /** A bucket is read together with its first shard. */
+  /** A bucket is read together with its first shard. Its settings, which can be large, are omitted. */
   async #read(objects: readonly string[], alerts: JobAlerts) {
     const buckets: StoredBucket[] = [];
     const shards = new Map<string, Shard>();
@@ -111,7 +111,7 @@ export class UsageReporter {
       alerts.isolate("USAGE_UPDATE_FAILED", listed, async () => {
         const name = parseBucketObjectName(listed);
         const bucket = name && (await readBucket(this.#index, name));
-        if (bucket !== undefined) buckets.push(bucket);
+        if (bucket !== undefined) buckets.push({ ...bucket, settings: new Map() });
         else if (!parseIndexObject(listed)?.isShard) return;
         const object = bucket === undefined ? listed : firstShardName(bucket.id);
         const header = await readHeader(this.#index, object).catch(ignoreMissingShard);

@@ -19,7 +19,7 @@ const SERVICE_ERRORS: Record<ServiceErrorCode, { code: S3ErrorCode; keepsMessage
   INTENT_EXPIRED: { code: "RequestTimeout" },
   PRECONDITION_FAILED: { code: "PreconditionFailed" },
   CONFLICT: { code: "OperationAborted", keepsMessage: true },
-  QUOTA_EXCEEDED: { code: "QuotaExceeded" },
+  QUOTA_EXCEEDED: { code: "QuotaExceeded", keepsMessage: true },
   OBJECT_LOCKED: { code: "AccessDenied", keepsMessage: true },
   LOCK_NEEDS_VERSIONING: { code: "InvalidBucketState", keepsMessage: true },
   COPY_REJECTED: { code: "InvalidRequest", keepsMessage: true },

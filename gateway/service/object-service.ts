@@ -446,8 +446,17 @@ export class ObjectService {
     prepare: (current: Bucket) => Deletion | Promise<Deletion>,
   ) {
     return this.commit(guard, async (bucket) => {
-      const { version } = await this.#options.buckets
-        .mutate(bucket, indexClass.remove, key, await prepare(bucket), guard)
+      const { buckets, quotas, users } = this.#options;
+      const deletion = await prepare(bucket);
+      const { selector, copy } = deletion;
+      if (copy !== undefined || (selector.type === "current" && bucket.versioning !== "off")) {
+        // A copied marker can be placed below the current version, any number of times.
+        const deletes = async () =>
+          copy === undefined && (await this.lookUp(bucket, key, selector))?.content !== undefined;
+        await quotas.checkDeleteMarker(bucket, users.byId(bucket.owner), deletes);
+      }
+      const { version } = await buckets
+        .mutate(bucket, indexClass.remove, key, deletion, guard)
         .catch((error: unknown) => {
           throw toServiceError(error, key);
         });

@@ -54,6 +54,7 @@ import { type EventSource, selectEvent, storedNotification } from "./notificatio
 import { callIndex, failureToError, isIndexError } from "./operation.ts";
 import { RangeCache } from "./range-cache.ts";
 import { type RootedPool, reportLoss } from "./roots.ts";
+import { SettingsLimit, settingsBytes } from "./settings-limit.ts";
 import { firstShardName } from "./shard-directory.ts";
 import { createUploadPager, type UploadListingOptions } from "./upload-listing.ts";
 import { LEDGER_OBJECT, UsageReader } from "./usage-ledger.ts";
@@ -61,6 +62,9 @@ import { LEDGER_OBJECT, UsageReader } from "./usage-ledger.ts";
 /** How long a bucket record is cached, and so how stale another gateway's reads can be. */
 export const CACHE_TTL_MS = 1_000;
 const MAX_CACHED_BUCKETS = 10_000;
+/** Counts encoded settings. With their parsed forms, they take several times as much memory. */
+const MAX_CACHED_BYTES = 16 << 20;
+const CACHE_ENTRY_BYTES = 1_536;
 /** A deletion that has made no progress for this long is rolled back by the next reader. */
 const DELETE_TIMEOUT_MS = 30_000;
 /** Value of `closing.startedAtMs` during a rollback, which any gateway can then finish. */
@@ -146,15 +150,18 @@ export class Buckets {
    */
   readonly #indexes = new Map<string, { index: BucketIndex; isNamed: boolean }>();
   readonly #ranges = new RangeCache();
+  readonly #settingsLimit: SettingsLimit;
 
   constructor(options: BucketsOptions) {
     this.#options = options;
     this.#catalog = new BucketCatalog(options);
     this.#owned = new OwnedBuckets(this.#catalog.ownerLists);
+    this.#settingsLimit = new SettingsLimit(options, this.#owned);
     this.#usage = new UsageReader(options, options.clock);
     this.#cache = new PromiseCache(options.clock, {
       ttlMs: CACHE_TTL_MS,
-      maxSize: MAX_CACHED_BUCKETS,
+      maxSize: MAX_CACHED_BYTES,
+      sizeOf: (bucket) => CACHE_ENTRY_BYTES + settingsBytes(bucket),
     });
   }
 
@@ -238,7 +245,12 @@ export class Buckets {
   }
 
   /** `restored` has the values of the original, if the bucket is created from a backup. */
-  async create(
+  create(bucket: NewBucket, restored?: Pick<Bucket, "createdMs" | "versioning">): Promise<void> {
+    if (restored !== undefined) return this.#create(bucket, restored);
+    return this.#settingsLimit.admit(bucket, () => this.#create(bucket));
+  }
+
+  async #create(
     { tenant, name, owner, settings, bucketsMax }: NewBucket,
     restored?: Pick<Bucket, "createdMs" | "versioning">,
   ): Promise<void> {
@@ -298,7 +310,7 @@ export class Buckets {
     if (setting === "lifecycle" || setting === "replication")
       steps.push(markStep(setting, value !== undefined));
     if (setting === "lifecycle" || setting === "storageClass") steps.push(markStep("transitions"));
-    await this.#updateRecord(bucket, next, steps);
+    await this.#settingsLimit.admit(next, () => this.#updateRecord(bucket, next, steps), bucket);
     // Update the shards even if the value is unchanged: an earlier attempt may have reached only
     // some of them.
     if (!UNFENCED_SETTINGS.includes(setting)) await bucket.index.configure(next);
@@ -396,11 +408,11 @@ export class Buckets {
   totalUsage(owner?: string): Promise<Usage & { readonly buckets: number }> {
     const scope = { type: owner === undefined ? "cluster" : "owner", name: owner ?? "" } as const;
     const buckets = owner === undefined ? this.#catalog.listAll() : this.listOwnedBy(owner);
-    return this.#usage.read(scope, this.#listShardsOf(buckets));
+    return this.#usage.read(scope, this.listShardsOf(buckets));
   }
 
   /** Skips a bucket that is deleted during the listing. */
-  async *#listShardsOf(buckets: AsyncIterable<BucketName & Pick<Bucket, "id">>) {
+  async *listShardsOf(buckets: AsyncIterable<BucketName & Pick<Bucket, "id">>) {
     for await (const bucket of buckets) {
       try {
         yield* this.getIndex(bucket.id, bucket).shards();

@@ -12,8 +12,9 @@ import type { Clock } from "../../cluster/base/clock.ts";
 import { ClusterError, isClusterError, RequestError } from "../../cluster/base/error.ts";
 import { ServiceError } from "../service-error.ts";
 import type { User } from "../users/user.ts";
-import { getBucketQuota, isUnlimited, type Quota } from "./bucket-quota.ts";
+import { getBucketQuota, isUnlimited } from "./bucket-quota.ts";
 import type { Bucket, Buckets, Usage } from "./buckets.ts";
+import { type IndexHolder, IndexLimits } from "./index-limits.ts";
 import { IndexError, isIndexError } from "./operation.ts";
 import { LEDGER_DELAY_MS } from "./usage-ledger.ts";
 
@@ -27,11 +28,8 @@ const UNKNOWN_USAGE_ALLOWANCE = 0.01;
 export type ReserveQuota = (bytes: number) => Promise<void>;
 
 /** A user or a bucket that has a quota. */
-interface QuotaHolder {
-  /** Unique among users and buckets. */
-  readonly key: string;
+interface QuotaHolder extends IndexHolder {
   readonly title: string;
-  readonly quota: Quota;
   readUsage(): Promise<Usage>;
 }
 
@@ -54,16 +52,18 @@ interface Account {
   hasTimedOut?: boolean;
 }
 
-type UsageSource = Pick<Buckets, "usage" | "totalUsage">;
+type UsageSource = Pick<Buckets, "usage" | "totalUsage" | "listOwnedBy" | "listShardsOf">;
 
 export class Quotas {
   readonly #buckets: UsageSource;
   readonly #clock: Clock;
   readonly #accounts = new Map<string, Account>();
+  readonly #indexLimits: IndexLimits;
 
   constructor(buckets: UsageSource, clock: Clock) {
     this.#buckets = buckets;
     this.#clock = clock;
+    this.#indexLimits = new IndexLimits(clock);
   }
 
   /**
@@ -75,18 +75,7 @@ export class Quotas {
     objects: number,
     write: (reserve: ReserveQuota) => Promise<T>,
   ): Promise<T> {
-    const getHolder = (): QuotaHolder | undefined => {
-      const owner = getOwner();
-      if (owner === undefined || isUnlimited(owner.quota)) return undefined;
-      const { id, quota } = owner;
-      return {
-        key: `user ${id}`,
-        title: `User ${id}`,
-        quota,
-        readUsage: () => this.#buckets.totalUsage(id),
-      };
-    };
-    return this.#withReservation(getHolder, objects, write);
+    return this.#withReservation(() => this.#userHolder(getOwner()), objects, write);
   }
 
   /** Like `withReservation`, but also applies the quota that the bucket has when the write begins. */
@@ -96,19 +85,50 @@ export class Quotas {
     objects: number,
     write: (reserve: ReserveQuota) => Promise<T>,
   ): Promise<T> {
-    const quota = getBucketQuota(bucket);
-    if (isUnlimited(quota)) return this.withReservation(getOwner, objects, write);
-    const getHolder = (): QuotaHolder => ({
-      key: `bucket ${bucket.id}`,
-      title: `Bucket ${bucket.name}`,
-      quota,
-      readUsage: () => this.#buckets.usage(bucket).catch(ignoreDeleted),
-    });
+    const holder = this.#bucketHolder(bucket);
+    if (holder === undefined) return this.withReservation(getOwner, objects, write);
+    const getHolder = () => holder;
     return this.#withReservation(getHolder, objects, (reserveInBucket) =>
       this.withReservation(getOwner, objects, (reserve) =>
         write((bytes) => reserveInBucket(bytes).then(() => reserve(bytes))),
       ),
     );
+  }
+
+  /** Throws QUOTA_EXCEEDED if the index is full, unless the marker deletes an object. */
+  async checkDeleteMarker(
+    bucket: Bucket,
+    owner: Pick<User, "id" | "quota"> | undefined,
+    deletes: () => Promise<boolean>,
+  ) {
+    for (const holder of [this.#bucketHolder(bucket), this.#userHolder(owner)]) {
+      if (holder === undefined || (await this.#indexLimits.admit(holder))) continue;
+      if (!(await deletes())) throw indexFull(holder);
+    }
+  }
+
+  #userHolder(owner: Pick<User, "id" | "quota"> | undefined): QuotaHolder | undefined {
+    if (owner === undefined || isUnlimited(owner.quota)) return undefined;
+    const { id, quota } = owner;
+    return {
+      key: `user ${id}`,
+      title: `User ${id}`,
+      quota,
+      readUsage: () => this.#buckets.totalUsage(id),
+      listShards: () => this.#buckets.listShardsOf(this.#buckets.listOwnedBy(id)),
+    };
+  }
+
+  #bucketHolder(bucket: Bucket): QuotaHolder | undefined {
+    const quota = getBucketQuota(bucket);
+    if (isUnlimited(quota)) return undefined;
+    return {
+      key: `bucket ${bucket.id}`,
+      title: `Bucket ${bucket.name}`,
+      quota,
+      readUsage: () => this.#buckets.usage(bucket).catch(ignoreDeleted),
+      listShards: () => bucket.index.shards(),
+    };
   }
 
   async #withReservation<T>(
@@ -124,6 +144,8 @@ export class Quotas {
         const holder = getHolder();
         if (holder === undefined) return;
         const { bytesMax = Infinity, objectsMax = Infinity } = holder.quota;
+        if (account === undefined && !(await this.#indexLimits.admit(holder)))
+          throw indexFull(holder);
         account ??= this.#acquireAccount(holder.key);
         const baseline = await this.#getBaseline(holder, account);
         const reserved = add(subtract(account.reserved, reservation), { objects, bytes });
@@ -196,6 +218,11 @@ export class Quotas {
     });
     return account.hasTimedOut ? account.lastBaseline : usage;
   }
+}
+
+function indexFull({ title }: QuotaHolder): ServiceError {
+  const message = `${title} has more metadata than the quota allows. Remove delete markers, empty objects or incomplete uploads.`;
+  return new ServiceError("QUOTA_EXCEEDED", message);
 }
 
 /** The write that follows reports that the bucket was deleted. */

@@ -17,7 +17,8 @@ import { NO_SETTINGS, type Settings } from "./settings.ts";
 const ATTRIBUTE = "swift";
 /** How long another gateway may use an old TempURL key or account quota. */
 const CACHE_TTL_MS = 1_000;
-const MAX_CACHED_ACCOUNTS = 10_000;
+/** The metadata of an account has at most 4 KiB. */
+const MAX_CACHED_ACCOUNTS = 2_000;
 
 export class AccountStore {
   readonly #index: IndexPool;

@@ -226,6 +226,15 @@ test("another restore reports a revoked key and grant, and leaves them revoked",
   expect(await read(keyOf("bob"))).toBe("InvalidAccessKeyId");
 });
 
+test("a bucket whose settings do not fit is an omission", async () => {
+  const owner = connect(main);
+  const tags = Array.from({ length: 50 }, (_, at) => ({ Key: `${at}`, Value: "x".repeat(250) }));
+  await owner.putBucketTagging({ Bucket: "scratch", Tagging: { TagSet: tags } });
+  const { buckets, omissions } = await on(main, (context) => readState(context, 3_000));
+  expect(buckets.map(({ name }) => name)).toContain(Bucket);
+  expect(omissions).toEqual([expect.stringContaining("scratch")]);
+});
+
 test("each damaged record is an omission, which the restore reports too", async () => {
   const exported = await on(main, async (context) => {
     const { client, pool } = (await openIndex(context)).index;
