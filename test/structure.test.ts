@@ -106,7 +106,7 @@ const FILE_WRITERS = [
   // keepalived's disposable configuration, and a sysctl.
   /^agent\/address\/keeper\.ts$/,
   // Logs.
-  /^(?:agent\/supervisor\/supervisor|gateway\/daemon\/log-writer)\.ts$/,
+  /^(?:agent\/supervisor\/(?:supervisor|log-rotation)|gateway\/daemon\/log-writer)\.ts$/,
   // The output of commands.
   /^cli\/(?:main|args\/map-file|args\/output-file)\.ts$/,
   /^cli\/commands\/(?:bench\/|object\/object-io|s3\/copy-plan|volume\/files|znode\/migrate)/,

@@ -143,7 +143,7 @@ export async function readHostFiles(
   for (const path of paths) {
     const data = await readTail(path, share).catch((error: Error) => utf8(error.message));
     files.push({ name: basename(path), data });
-    // Logs rotate when a daemon starts, so the cause of a crash may be in the previous one.
+    // The log may just have been rotated, so the cause of a crash may be in the previous one.
     const rest = Math.max(0, share - data.byteLength);
     const older = await readTail(`${path}.1`, rest).catch(() => undefined);
     if (older?.byteLength) files.push({ name: `${basename(path)}.1`, data: older });

@@ -26,6 +26,7 @@ const COPY_INTERVAL_MS = 500;
 const KILL_TIMEOUT_MS = 2_000;
 /** Longer lines from a runner are truncated. */
 export const MAX_LINE_LENGTH = 64 << 10;
+const MAX_UNSENT_LOG_BYTES = 1 << 20;
 
 /** One line of JSON. The runner responds with the lines "ready TEXT", "log TEXT" and "exit TEXT". */
 interface RunnerRequest {
@@ -98,7 +99,9 @@ function readServerFiles(directory: string, name: string): Record<string, string
 /** The runner's side. Its standard input and output are the connection. */
 export async function runIsolated(program: readonly [string, ...string[]]): Promise<void> {
   const respond = (type: string) => (text: string) => process.stdout.write(`${type} ${text}\n`);
-  const events = { onReady: respond("ready"), onLog: respond("log"), onExit: respond("exit") };
+  const onLog = (text: string) =>
+    process.stdout.writableLength < MAX_UNSENT_LOG_BYTES && respond("log")(text);
+  const events = { onReady: respond("ready"), onLog, onExit: respond("exit") };
   const exit = () => process.stdout.write("", () => process.exit());
   let server: DaemonProcess | undefined;
   for await (const line of createInterface({ input: process.stdin })) {

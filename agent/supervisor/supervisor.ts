@@ -25,9 +25,9 @@ import {
   stepSupervision,
 } from "./supervision.ts";
 
-/** Size above which a log is rotated when its daemon starts. One old log is kept. */
-const MAX_LOG_BYTES = 8 << 20;
-const LOG_MODE = 0o600;
+/** Size above which a log is rotated. One old log is kept. */
+export const MAX_LOG_BYTES = 8 << 20;
+export const LOG_MODE = 0o600;
 
 export interface DaemonProcess {
   readonly pid?: number | undefined;

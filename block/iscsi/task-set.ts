@@ -15,7 +15,7 @@ import { uninitializedBytes } from "../../cluster/wire/writer.ts";
 import { commandOf, planCommand } from "../scsi/commands.ts";
 import { isOperation, type Nexus, type Operation, type Outcome } from "../scsi/nexus.ts";
 import type { Failure } from "../scsi/sense.ts";
-import { ERROR_LOG_INTERVAL_MS, OPERATION_COST } from "../serving/requests.ts";
+import { OPERATION_COST } from "../serving/requests.ts";
 import type { RequestOptions } from "../volume/attachment.ts";
 import type { Connection } from "./connection.ts";
 import { COMMAND_WINDOW, createHeader, FIELD, FLAG, NO_TAG, OPCODE } from "./protocol.ts";
@@ -76,7 +76,6 @@ export class TaskSet implements BudgetAccount {
   /** When the wait for a payload began, or the oldest one was completed. */
   #receivingSinceMs = 0;
   #lastTransferTag = 0;
-  #nextErrorLogAtMs = Number.NEGATIVE_INFINITY;
 
   constructor(connection: Connection, nexus: Nexus, options: TaskSetOptions) {
     const { clock, budget } = options;
@@ -276,9 +275,8 @@ export class TaskSet implements BudgetAccount {
   #fail(task: Task, error: unknown): void {
     // The outcome is unknown. Without a response, the initiator repeats the command.
     if (isOperationError(error, "DETACHED") || isClusterError(error)) this.close(messageOf(error));
-    const { clock, log } = this.#options;
-    if (!task.isAborted && clock.nowMs() >= this.#nextErrorLogAtMs) {
-      this.#nextErrorLogAtMs = clock.nowMs() + ERROR_LOG_INTERVAL_MS;
+    const { log } = this.#options;
+    if (!task.isAborted) {
       const { name } = this.#nexus.path.attachment.volume;
       log.warn(`a SCSI command for ${name} failed`, { command: task.request.name, error });
     }

@@ -16,7 +16,7 @@ import { type Budget, type BudgetAccount, MAX_STALL_MS } from "../../cluster/net
 import type { Channel } from "../../cluster/net/channel.ts";
 import { ReplyQueue } from "../../cluster/net/reply-queue.ts";
 import { uninitializedBytes } from "../../cluster/wire/writer.ts";
-import { ERROR_LOG_INTERVAL_MS, OPERATION_COST } from "../serving/requests.ts";
+import { OPERATION_COST } from "../serving/requests.ts";
 import type { RequestOptions } from "../volume/attachment.ts";
 import { type ParkedWrite, type Writer, type WriterState, waitForWriters } from "./barrier.ts";
 import { checkRequest, estimateCost, executeRequest, isChange } from "./commands.ts";
@@ -78,7 +78,6 @@ export class Transmission implements BudgetAccount, Writer {
   #receiving: { readonly cost: number; readonly sinceMs: number } | undefined;
   /** Set once no more requests are accepted. */
   #closeReason: string | undefined;
-  #nextErrorLogAtMs = Number.NEGATIVE_INFINITY;
 
   /** The channel must be open. */
   constructor(channel: Channel, session: Session, options: TransmissionOptions) {
@@ -273,9 +272,8 @@ export class Transmission implements BudgetAccount, Writer {
   #fail(task: Task, error: unknown): void {
     // The outcome is unknown. Without a reply, the client reconnects and sends the request again.
     if (isOperationError(error, "DETACHED")) this.close(error.message);
-    const { clock, log } = this.#options;
-    if (!this.#channel.signal.aborted && clock.nowMs() >= this.#nextErrorLogAtMs) {
-      this.#nextErrorLogAtMs = clock.nowMs() + ERROR_LOG_INTERVAL_MS;
+    const { log } = this.#options;
+    if (!this.#channel.signal.aborted) {
       const { command, offset, length } = task.request;
       log.warn(`a request for ${this.#session.name} failed`, { command, offset, length, error });
     }

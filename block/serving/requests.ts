@@ -8,8 +8,6 @@ export const OPERATION_COST = 16 << 10;
 export const MAX_CHARGED_OPERATIONS = 32;
 /** A list of extents covers at most this many objects. The client asks again for the rest. */
 export const MAX_STATUS_OBJECTS = 8_192;
-/** Each connection logs at most one failed request in this time. */
-export const ERROR_LOG_INTERVAL_MS = 10_000;
 /** Shared by all connections. Never modify it. */
 export const ZEROS = Buffer.alloc(4 << 20);
 

@@ -14,6 +14,8 @@ import { describeFailure, EXIT_CODE } from "../args/errors.ts";
 import { parseDuration, parseLogLevel } from "../args/parsers.ts";
 import { type FlagsOf, optionGroup } from "../args/subcommand.ts";
 
+const EXIT_TIMEOUT_MS = 2_000;
+
 export type DaemonFlags = FlagsOf<typeof addDaemonOptions>;
 
 /** Adds --session-timeout, with the daemon's own default, and --log-level. */
@@ -71,6 +73,10 @@ export async function runInForeground(
     await shutdown.close().catch(() => {});
     // A disconnect listener keeps the IPC channel, and so the process, alive.
     process.off("disconnect", orphaned);
+    // So does an error message that waits for a blocked pipe (invariant R15).
+    const isStuck = () => process.exitCode && process.stderr.writableLength > 0;
+    setTimeout(() => isStuck() && process.exit(), EXIT_TIMEOUT_MS).unref();
+    log.flush();
     throw error;
   }
 }

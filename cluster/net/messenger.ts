@@ -42,8 +42,6 @@ export const MAX_ACCEPTED_CONNECTIONS = 20_000;
 export const MAX_UNAUTHENTICATED_CONNECTIONS = 256;
 const GRACE_MS = 5_000;
 const MAX_REQUEST_TIMEOUT_MS = 24 * 3600 * 1000;
-/** Minimum time between logged rejections, which unauthenticated peers can trigger. */
-const REJECTION_LOG_INTERVAL_MS = 1_000;
 
 export interface MessengerOptions<Message> {
   readonly identity: HandshakeIdentity;
@@ -76,7 +74,6 @@ export class Messenger<Message> implements Transport<Message>, Connectivity {
   #closing: Promise<void> | undefined;
   /** Called whenever a connection closes, to wake up `close`. */
   #notifyClosed: () => void = () => {};
-  #rejections = { loggedAtMs: Number.NEGATIVE_INFINITY, unloggedCount: 0 };
 
   constructor(options: MessengerOptions<Message>) {
     this.#options = options;
@@ -280,14 +277,7 @@ export class Messenger<Message> implements Transport<Message>, Connectivity {
   }
 
   #logRejection(from: string, reason: string): void {
-    const { log, clock } = this.#options;
-    const nowMs = clock.nowMs();
-    if (nowMs - this.#rejections.loggedAtMs < REJECTION_LOG_INTERVAL_MS) {
-      this.#rejections.unloggedCount += 1;
-      return;
-    }
-    log.warn("refused a connection", { from, reason, notLogged: this.#rejections.unloggedCount });
-    this.#rejections = { loggedAtMs: nowMs, unloggedCount: 0 };
+    this.#options.log.warn("refused a connection", { from, reason });
   }
 
   #newestConnection(peer: PeerName): Connection<Message> | undefined {

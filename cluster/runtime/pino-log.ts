@@ -1,18 +1,24 @@
 /**
  * Process log: JSON lines written with pino, by default to stderr (stdout is for command output).
  *
- * - Writes are synchronous, so the last lines before a crash are not lost. In exchange, a blocked
- *   reader blocks the process.
+ * - Writes are synchronous, so the last lines before a crash are not lost.
+ * - Each kind of line has its own byte budget (invariant R15). A kind is a call site with its level
+ *   and field names, none of which a client can choose. Audit records, which have an `author`
+ *   field, are exempt, and so is a process that runs at level debug.
  * - log-fields.ts does the redaction, because pino can only redact a fixed list of paths.
  */
-import { type DestinationStream, type Logger, pino } from "pino";
+import { type Logger, pino } from "pino";
+import type { Clock } from "../base/clock.ts";
 import { LOG_LEVELS, type Log, type LogFields, type LogLevel } from "../base/log.ts";
 import { type SanitizedFields, sanitizeFields, truncateText } from "./log-fields.ts";
+import { realClock } from "./real-clock.ts";
+import { StandardError } from "./standard-error.ts";
 
-/** Maximum bytes buffered while log writes fail. Further lines are dropped. */
-const MAX_BUFFERED_BYTES = 1 << 20;
-
-const STANDARD_ERROR = 2;
+/** Each kind of line may use MAX_BURST_BYTES at once, and then one byte every MS_PER_BYTE. */
+const MAX_BURST_BYTES = 256 << 10;
+const MS_PER_BYTE = 16;
+/** Approximate size of the keys that pino adds. */
+const LINE_OVERHEAD_BYTES = 100;
 
 /** Keys that pino adds to each line. A field with one of these names gets an underscore suffix. */
 const RESERVED_KEYS = new Set(["level", "time", "pid", "hostname", "name", "msg"]);
@@ -22,6 +28,7 @@ export interface LogOptions {
   readonly name: string;
   readonly level: LogLevel;
   readonly destination?: LogDestination;
+  readonly clock?: Pick<Clock, "nowMs">;
 }
 
 export interface LogDestination {
@@ -36,7 +43,7 @@ export interface ProcessLog extends Log {
 }
 
 export function createLog(options: LogOptions): ProcessLog {
-  const destination = options.destination ?? standardError();
+  const destination = options.destination ?? new StandardError();
   const root: Root = {
     logger: pino(
       {
@@ -48,6 +55,8 @@ export function createLog(options: LogOptions): ProcessLog {
       destination,
     ),
     destination,
+    clock: options.clock ?? realClock,
+    budgets: new Map(),
     rank: LOG_LEVELS.indexOf(options.level),
   };
   return new PinoLog(root, {});
@@ -59,6 +68,9 @@ interface Root {
   readonly destination: LogDestination;
   /** Index of the level in LOG_LEVELS. */
   readonly rank: number;
+  readonly clock: Pick<Clock, "nowMs">;
+  /** For each kind of line, when its budget is full again, and the lines omitted since the last. */
+  readonly budgets: Map<string, { fullAtMs: number; suppressed: number }>;
 }
 
 class PinoLog implements ProcessLog {
@@ -98,10 +110,25 @@ class PinoLog implements ProcessLog {
     }
   }
 
-  #write(level: LogLevel, message: string, fields: LogFields | undefined): void {
+  #write(level: LogLevel, message: string, fields: LogFields = {}): void {
     if (LOG_LEVELS.indexOf(level) > this.#root.rank) return;
-    const sanitized = fields === undefined ? this.#fields : this.#mergeFields(fields);
-    this.#root.logger[level](sanitized, truncateText(message));
+    const { logger, rank, clock, budgets } = this.#root;
+    const text = truncateText(message);
+    if (LOG_LEVELS[rank] === "debug" || "author" in fields) {
+      logger[level](this.#mergeFields(fields), text);
+      return;
+    }
+    const kind = `${level} ${Object.keys(fields)} ${findCallSite(this[level])}`;
+    const nowMs = clock.nowMs();
+    const { fullAtMs = nowMs, suppressed = 0 } = budgets.get(kind) ?? {};
+    if (fullAtMs - nowMs > MAX_BURST_BYTES * MS_PER_BYTE) {
+      budgets.set(kind, { fullAtMs, suppressed: suppressed + 1 });
+      return;
+    }
+    const sanitized = this.#mergeFields(suppressed > 0 ? { suppressed, ...fields } : fields);
+    const size = LINE_OVERHEAD_BYTES + Buffer.byteLength(JSON.stringify([text, sanitized]));
+    budgets.set(kind, { fullAtMs: Math.max(fullAtMs, nowMs) + size * MS_PER_BYTE, suppressed: 0 });
+    logger[level](sanitized, text);
   }
 
   #mergeFields(fields: LogFields): SanitizedFields {
@@ -112,13 +139,12 @@ class PinoLog implements ProcessLog {
   }
 }
 
-function standardError(): LogDestination & DestinationStream {
-  const stream = pino.destination({
-    dest: STANDARD_ERROR,
-    sync: true,
-    maxLength: MAX_BUFFERED_BYTES,
-  });
-  // A full log disk must not crash the process. Lines are buffered or dropped.
-  stream.on("error", () => {});
-  return stream;
+/** Returns the stack frame that called `method`. */
+function findCallSite(method: Log["info"]): string {
+  const { stackTraceLimit } = Error;
+  const trace = { stack: "" };
+  Error.stackTraceLimit = 1;
+  Error.captureStackTrace(trace, method);
+  Error.stackTraceLimit = stackTraceLimit;
+  return trace.stack;
 }

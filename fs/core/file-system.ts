@@ -48,7 +48,6 @@ import {
 const MAX_CONCURRENT_LOADS = 16;
 /** This many calls since its previous batch throttle garbage collection. */
 const MIN_BUSY_CALLS = 16;
-const ERROR_LOG_INTERVAL_MS = 10_000;
 const NS_PER_MS = 1_000_000n;
 
 export class FileSystem {
@@ -63,7 +62,6 @@ export class FileSystem {
   #recentCount = 0;
   #isClosing = false;
   #lastTimeNs = 0n;
-  #nextErrorLogAtMs = Number.NEGATIVE_INFINITY;
 
   /** Replays the journal, or creates the root directory. The previous server must be fenced. */
   static async open(options: FileSystemOptions): Promise<FileSystem> {
@@ -326,9 +324,7 @@ export class FileSystem {
 
   /** NFS gives the client only an error code, so the log has to name the damaged object. */
   #logIoError({ message }: FileError): void {
-    const { clock, log, layout } = this.#options;
-    if (clock.nowMs() < this.#nextErrorLogAtMs) return;
-    this.#nextErrorLogAtMs = clock.nowMs() + ERROR_LOG_INTERVAL_MS;
+    const { log, layout } = this.#options;
     log.error(`I/O error: ${message}`, { fileSystem: layout.id });
   }
 

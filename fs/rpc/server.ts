@@ -21,7 +21,6 @@ export const MAX_CONNECTIONS = 576;
 export const UNAUTHORIZED_RESERVE = 64;
 /** Time that running calls have to finish when the server shuts down. */
 const DRAIN_TIMEOUT_MS = 5_000;
-const ERROR_LOG_INTERVAL_MS = 10_000;
 const SOCKET_OPTIONS = { noDelay: true, pauseOnConnect: true };
 const UNAUTHORIZED = "unauthorized";
 
@@ -40,7 +39,6 @@ export class RpcServer {
   readonly #table: ConnectionTable<RpcConnection>;
   readonly #connectionClosed = new Waiters();
   #closeFloating: (() => Promise<void>) | undefined;
-  #nextErrorLogAtMs = Number.NEGATIVE_INFINITY;
 
   constructor(options: RpcServerOptions) {
     this.budget = new Budget(options.clock, REQUEST_MEMORY, options.observeAdmission);
@@ -106,10 +104,7 @@ export class RpcServer {
   }
 
   readonly #logFailure = ({ procedure, peer }: Call, error: unknown): void => {
-    const { clock, log } = this.#options;
-    if (clock.nowMs() < this.#nextErrorLogAtMs) return;
-    this.#nextErrorLogAtMs = clock.nowMs() + ERROR_LOG_INTERVAL_MS;
     const message = `${procedure.name} failed; closing the connection so that the client retries`;
-    log.warn(message, { host: peer.host, error });
+    this.#options.log.warn(message, { host: peer.host, error });
   };
 }

@@ -7,6 +7,7 @@ import {
   ipRanges,
   type SettingType,
   setting,
+  size,
 } from "../../cluster/config/config-value.ts";
 
 const MAX_STORAGE_CLASSES = 32;
@@ -35,6 +36,12 @@ export const gatewayConfig = defineConfig({
     about:
       "Whether to log every S3 request, to the gateway's --access-log-file or standard output.",
     default: false,
+    runtime: true,
+  }),
+  accessLogSizeMax: size({
+    about: "Size at which the access log file is rotated. One old file is kept.",
+    default: "256MiB",
+    min: "1MiB",
     runtime: true,
   }),
   gcGracePeriod: duration({

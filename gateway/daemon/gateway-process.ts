@@ -409,7 +409,8 @@ async function openAccessLog(
   { accessLog: isForced, accessLogFile: path, log, shutdown }: AccessLogOptions,
   { config, metrics }: { config: GatewayConfig; metrics: Metrics },
 ): Promise<AccessLog> {
-  const destination = path === undefined ? standardOutput : fileDestination(path);
+  const maxBytes = () => config.values.accessLogSizeMax;
+  const destination = path === undefined ? standardOutput : fileDestination(path, maxBytes);
   if (isForced && path !== undefined) {
     await destination(new Uint8Array()).catch((cause: Error) => {
       const message = `cannot write the access log: ${cause.message}; check --access-log-file`;

@@ -55,7 +55,6 @@ const MAX_UNSCHEDULED_CONNECTIONS = 256;
 const PASSWORD_SIZE = 16;
 const DRAIN_REPORT_BYTES = 256 << 10;
 const MAX_CONNECTION_ID = 2 ** 32 - 1;
-const REJECTION_LOG_INTERVAL_MS = 1_000;
 /** Time that a provisional connection has to authenticate. */
 export const PROVISIONAL_TIMEOUT_MS = 5_000;
 /** Maximum provisional connections. At the limit, the address with the most loses its oldest. */
@@ -129,7 +128,6 @@ export class ClientPort {
   #waitingEvents: ServerEvent[] = [];
   readonly #pausedByQueue = new Set<Connection>();
   #rejectedCount = 0;
-  #rejectionLoggedAtMs = Number.NEGATIVE_INFINITY;
   #isClosed = false;
 
   constructor(options: ClientPortOptions) {
@@ -325,9 +323,6 @@ export class ClientPort {
   }
 
   #warn(stream: ByteStream, message: string): void {
-    const nowMs = this.#options.clock.nowMs();
-    if (nowMs - this.#rejectionLoggedAtMs < REJECTION_LOG_INTERVAL_MS) return;
-    this.#rejectionLoggedAtMs = nowMs;
     this.#options.log.warn(message, {
       address: stream.remoteAddress,
       rejectedCount: this.#rejectedCount,

@@ -523,7 +523,7 @@ function createPeers(
 function memberOnlyNetwork(network: StreamNetwork, cfg: ZooCfg, log: Log): StreamNetwork {
   const hosts = listServers(cfg).flatMap(({ addresses }) => addresses.map(({ host }) => host));
   const knownHosts = new KnownHosts(hosts, realClock);
-  return restrictToKnownHosts(network, { knownHosts, log, clock: realClock });
+  return restrictToKnownHosts(network, { knownHosts, log });
 }
 
 async function openHttp(

@@ -13,8 +13,6 @@ import { formatServer, type ServerLine } from "../config/zoo-cfg-server.ts";
 
 /** How long a lookup is reused. A member may move, and another host may then get its address. */
 const LOOKUP_TTL_MS = 5_000;
-/** Minimum interval between warnings. Rejections in between are only counted. */
-const REJECTION_LOG_INTERVAL_MS = 1_000;
 
 export class KnownHosts {
   readonly #hosts: readonly string[];
@@ -51,28 +49,11 @@ export class KnownHosts {
 /** Wraps a network so that it rejects incoming connections from unknown hosts. */
 export function restrictToKnownHosts(
   network: StreamNetwork,
-  options: {
-    readonly knownHosts: Pick<KnownHosts, "has">;
-    readonly log: Log;
-    readonly clock: Pick<Clock, "nowMs">;
-  },
+  { knownHosts, log }: { readonly knownHosts: Pick<KnownHosts, "has">; readonly log: Log },
 ): StreamNetwork {
-  const { knownHosts, log, clock } = options;
-  let loggedAtMs = Number.NEGATIVE_INFINITY;
-  let notLogged = 0;
   const reject = (stream: ByteStream, host: string): void => {
     stream.destroy();
-    const nowMs = clock.nowMs();
-    if (nowMs - loggedAtMs < REJECTION_LOG_INTERVAL_MS) {
-      notLogged += 1;
-      return;
-    }
-    log.warn("rejected a peer connection from an address that is not a member's", {
-      host,
-      notLogged,
-    });
-    loggedAtMs = nowMs;
-    notLogged = 0;
+    log.warn("rejected a peer connection from an address that is not a member's", { host });
   };
   return {
     connect: (address, signal) => network.connect(address, signal),

@@ -23,7 +23,6 @@ import { formatSubject } from "../tree/distinguished-name.ts";
  * copies must fit in MAX_IDENTITY_BYTES.
  */
 export const MAX_SUBJECT_BYTES = 4_096;
-const REFUSAL_LOG_INTERVAL_MS = 1_000;
 const PEM_BEGIN = "-----BEGIN CERTIFICATE-----";
 const ANONYMOUS: TlsSession = { certificate: undefined, principal: undefined };
 
@@ -38,7 +37,6 @@ export class SecurePortTlsPolicy implements TlsPolicy {
   readonly #clientAuth: SslSettings["clientAuth"];
   readonly #log: Log;
   #current: { readonly inputs: readonly unknown[]; readonly identity: TlsIdentity } | undefined;
-  #refusalLoggedAtMs = Number.NEGATIVE_INFINITY;
 
   private constructor(sources: Sources, clientAuth: SslSettings["clientAuth"], log: Log) {
     this.#sources = sources;
@@ -87,9 +85,7 @@ export class SecurePortTlsPolicy implements TlsPolicy {
   /** Java clients cannot display the reason for a refusal, so it is also logged. */
   admit(peer: TlsPeer): TlsSession | string {
     const result = this.#check(peer);
-    const nowMs = performance.now();
-    if (typeof result === "string" && nowMs - this.#refusalLoggedAtMs >= REFUSAL_LOG_INTERVAL_MS) {
-      this.#refusalLoggedAtMs = nowMs;
+    if (typeof result === "string") {
       const subject = peer.certificate?.subject?.slice(0, 200);
       this.#log.warn(`refused a client on secureClientPort: ${result}`, { subject });
     }

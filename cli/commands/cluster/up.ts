@@ -29,6 +29,7 @@ import { type ConnectionInfo, LocalCluster } from "../../../agent/local/local-cl
 import { hostCount } from "../../../agent/local/local-layout.ts";
 import { prepareDirectory } from "../../../agent/local/prepare-directory.ts";
 import { type Presets, takePresets } from "../../../agent/local/presets.ts";
+import { startLogRotation } from "../../../agent/supervisor/log-rotation.ts";
 import { formatQuantity } from "../../../cluster/base/format.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import { OperationError, usageError } from "../../../cluster/base/operation-error.ts";
@@ -154,6 +155,7 @@ async function run(
   const shutdown = new Shutdown(SILENT_LOG);
   const log = { ...SILENT_LOG, error: notify, flush: () => {} };
   exitOnSignals({ shutdown, process, clock: realClock, log, deadlineMs: SHUTDOWN_TIMEOUT_MS });
+  startLogRotation(directory);
   const supervisor = createSupervisor(directory, { notify, launch });
   shutdown.register({ name: "daemons", phase: "drain", close: () => supervisor.close() });
   const openAgent = async () => {

@@ -23,6 +23,7 @@ import {
   withDirectoryErrors,
 } from "../../../agent/layout/data-directory.ts";
 import { type JoinedLayout, RESTORE_ADVICE } from "../../../agent/layout/layout.ts";
+import { startLogRotation } from "../../../agent/supervisor/log-rotation.ts";
 import { errorWithHint } from "../../../cluster/base/operation-error.ts";
 import type { FlagsOf } from "../../args/subcommand.ts";
 import { subcommand } from "../../args/subcommand.ts";
@@ -83,6 +84,7 @@ async function run(flags: Flags, version: string): Promise<void> {
 }
 
 async function runAgent(directory: string, layout: JoinedLayout, version: string): Promise<void> {
+  startLogRotation(directory);
   // These modules are loaded here to keep them out of the parent process.
   const { runInForeground } = await import("../../connect/foreground.ts");
   const { openAgentKeyring } = await import("../../../agent/layout/keyring.ts");

@@ -19,9 +19,10 @@ function capture(level: LogLevel = "debug") {
       flushCount += 1;
     },
   };
-  const log = createLog({ name: "osd.3", level, destination });
+  const time = { ms: 0 };
+  const log = createLog({ name: "osd.3", level, destination, clock: { nowMs: () => time.ms } });
   const lines = (): Line[] => rawLines.map((line) => JSON.parse(line));
-  return { log, rawLines, lines, flushes: () => flushCount };
+  return { log, time, rawLines, lines, flushes: () => flushCount };
 }
 
 test("a line is one JSON object with time, level, process, message and fields", () => {
@@ -103,4 +104,23 @@ test("flush reaches the destination and never throws", () => {
   };
   createLog({ name: "osd.3", level: "info", destination: broken }).flush();
   createLog({ name: "osd.3", level: "info", destination: { write: () => {} } }).flush();
+});
+
+test("a flood with varying text is limited in bytes, counted, and hides no other line", () => {
+  const { log, time, rawLines, lines } = capture("info");
+  const relay = (text: string, fields = {}) => log.child({ text }).info(text, fields);
+  for (let count = 0; count < 1_000; count++) relay(`${count} ${"\x01".repeat(223)}`);
+  expect(rawLines.join("").length).toBeLessThan(300_000);
+  const suppressed = 1_000 - rawLines.splice(0).length;
+  log.info("another call site");
+  relay("other fields", { round: 1 });
+  time.ms += 60_000;
+  relay("later");
+  expect(lines()).toMatchObject([{ msg: "another call site" }, { round: 1 }, { suppressed }]);
+});
+
+test("audit records are never suppressed", () => {
+  const { log, rawLines } = capture("info");
+  for (let count = 0; count < 200; count++) log.info("x".repeat(4_000), { author: "alice" });
+  expect(rawLines).toHaveLength(200);
 });

@@ -1,5 +1,5 @@
 import { execFileSync } from "node:child_process";
-import { readFileSync, renameSync, truncateSync } from "node:fs";
+import { mkdirSync, readFileSync, renameSync, truncateSync, utimesSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test, vi } from "vitest";
 import type { Clock } from "../../../cluster/base/clock.ts";
@@ -37,7 +37,7 @@ const errorWithCode = (code: string) => Object.assign(new Error(code), { code })
 
 test("follows a file that is renamed or truncated", async () => {
   const path = join(temporaryDirectory(), "access.log");
-  const { writer } = createWriter(fileDestination(path));
+  const { writer } = createWriter(fileDestination(path, () => Infinity));
   const rotations = [() => {}, () => renameSync(path, `${path}.1`), () => truncateSync(path)];
   for (const [index, rotate] of rotations.entries()) {
     rotate();
@@ -96,8 +96,21 @@ test.runIf(process.platform === "linux")("survives /dev/full and an unread FIFO"
   const fifo = join(temporaryDirectory(), "fifo");
   execFileSync("mkfifo", [fifo]);
   for (const path of ["/dev/full", fifo]) {
-    const { writer, counts } = createWriter(fileDestination(path));
+    const { writer, counts } = createWriter(fileDestination(path, () => Infinity));
     writer.append("line");
     await expect.poll(() => counts.dropped, POLL).toBe(1);
   }
+});
+
+test("workers rotate a full file once, even after one has died while rotating", async () => {
+  const path = join(temporaryDirectory(), "access.log");
+  const write = (text: string) => fileDestination(path, () => 100)(Buffer.from(text));
+  await write("x".repeat(100));
+  mkdirSync(`${path}.lock`);
+  utimesSync(`${path}.lock`, 0, 0);
+  await write("y");
+  await Promise.all(Array.from({ length: 20 }, () => write("z")));
+  const [old, current] = [readFileSync(`${path}.old`, "utf8"), readFileSync(path, "utf8")];
+  expect(old + current).toMatch(/^x{100}yz{20}$/);
+  expect(current).toMatch(/^z+$/);
 });

@@ -52,7 +52,7 @@ test("an unresolvable name matches no address", async () => {
 });
 
 /** A fake network whose incoming connections the test triggers. */
-function createFakeNetwork(has: (host: string) => Promise<boolean>, clock = FROZEN_CLOCK) {
+function createFakeNetwork(has: (host: string) => Promise<boolean>) {
   const accepted: ByteStream[] = [];
   const rejected: string[] = [];
   const warnings: unknown[] = [];
@@ -65,7 +65,7 @@ function createFakeNetwork(has: (host: string) => Promise<boolean>, clock = FROZ
     },
   };
   const log: Log = { ...SILENT_LOG, warn: (_, fields) => warnings.push(fields) };
-  const network = restrictToKnownHosts(inner, { knownHosts: { has }, log, clock });
+  const network = restrictToKnownHosts(inner, { knownHosts: { has }, log });
   const connectFrom = async (remoteAddress: string): Promise<void> => {
     const stream = { remoteAddress, destroy: () => rejected.push(remoteAddress) };
     accept?.(stream as unknown as ByteStream);
@@ -83,7 +83,7 @@ test("accepts a member's connection, and closes and logs any other", async () =>
   await connectFrom("10.0.0.2:5000");
   expect(accepted.map(({ remoteAddress }) => remoteAddress)).toEqual(["10.0.0.1:5000"]);
   expect(rejected).toEqual(["10.0.0.2:5000"]);
-  expect(warnings).toEqual([{ host: "10.0.0.2", notLogged: 0 }]);
+  expect(warnings).toEqual([{ host: "10.0.0.2" }]);
 });
 
 test("rejects a connection if the lookup fails", async () => {
@@ -93,21 +93,6 @@ test("rejects a connection if the lookup fails", async () => {
   await network.listen("0.0.0.0:1", (stream) => accepted.push(stream));
   await connectFrom("10.0.0.1:5000");
   expect({ accepted, rejected }).toEqual({ accepted: [], rejected: ["10.0.0.1:5000"] });
-});
-
-test("rate-limits the rejection warnings", async () => {
-  let nowMs = 0;
-  const { network, connectFrom, warnings } = createFakeNetwork(() => Promise.resolve(false), {
-    nowMs: () => nowMs,
-  });
-  await network.listen("0.0.0.0:1", () => {});
-  for (let count = 0; count < 10; count++) await connectFrom("10.0.0.2:5000");
-  nowMs += 1_000;
-  await connectFrom("10.0.0.3:5000");
-  expect(warnings).toEqual([
-    { host: "10.0.0.2", notLogged: 0 },
-    { host: "10.0.0.3", notLogged: 9 },
-  ]);
 });
 
 describe("a key derived from server lines", () => {
