@@ -15,11 +15,14 @@ function newBucket(index: number, bytes: number, owner = "alice") {
 
 test("concurrent changes cannot take a user's settings over the limit", async () => {
   const { buckets } = (await startBucket()).gateway;
-  const grow = async (index: number) => {
+  const created = [];
+  for (let index = 0; index < 10; index++) {
     await buckets.create(newBucket(index, 1));
-    await buckets.set(await buckets.get(nameOf(index)), "lifecycle", new Uint8Array(MIB));
-  };
-  const results = await Promise.allSettled(Array.from({ length: 10 }, (_, index) => grow(index)));
+    created.push(await buckets.get(nameOf(index)));
+  }
+  const results = await Promise.allSettled(
+    created.map((bucket) => buckets.set(bucket, "lifecycle", new Uint8Array(MIB))),
+  );
   const refused = results.filter(({ status }) => status === "rejected");
   expect(refused).toMatchObject([{ reason: TOO_LARGE }, { reason: TOO_LARGE }]);
   await expect(buckets.create(newBucket(10, MIB))).rejects.toMatchObject(TOO_LARGE);
