@@ -19,10 +19,12 @@ const DIRECTORY_MODE = 0o700;
 export class LostAndFound {
   readonly #metadata: Metadata;
   readonly #nowNs: bigint;
+  readonly #generation: number | undefined;
 
-  constructor(metadata: Metadata, nowNs: bigint) {
+  constructor(metadata: Metadata, nowNs: bigint, generation: number | undefined) {
     this.#metadata = metadata;
     this.#nowNs = nowNs;
+    this.#generation = generation;
   }
 
   addInode(ino: number): void {
@@ -93,7 +95,7 @@ export class LostAndFound {
     const ino = counters.nextIno++;
     counters.inodeCount += 1;
     snapshot.putInode({
-      ...buildInode(ino, { type, mode, uid: 0, gid: 0 }, this.#nowNs),
+      ...buildInode(ino, { type, mode, uid: 0, gid: 0, generation: this.#generation }, this.#nowNs),
       size,
       usedBytes: size,
     });

@@ -128,7 +128,7 @@ class Repair {
     counters.nextIno = start ?? snapshot.counters.nextIno;
     counters.nextObject = start ?? snapshot.counters.nextObject;
     const nowNs = BigInt(Math.floor(this.#environment.clock.wallMs())) * 1_000_000n;
-    const lostAndFound = new LostAndFound(metadata, nowNs);
+    const lostAndFound = new LostAndFound(metadata, nowNs, this.#environment.inodeGeneration());
     for (const ino of metadata.orphans) {
       lostAndFound.addInode(ino);
       await this.#context.yieldTurn();

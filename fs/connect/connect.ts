@@ -33,6 +33,7 @@ export class FileSystemConnection extends ServiceConnection {
     const { zookeeper, io } = options;
     const { client } = this;
     this.#poolDfQueries = new PromiseCache(io.clock, { ttlMs: POOL_DF_TTL_MS, maxSize: 1 });
+    const generation = Buffer.from((options.randomBytes ?? randomBytes)(4)).readUInt32BE();
     this.environment = {
       ...this.fencing,
       client,
@@ -40,6 +41,7 @@ export class FileSystemConnection extends ServiceConnection {
       canConnect: (osd, timeoutMs) => this.canConnect(osd, timeoutMs),
       canReachCluster: (timeoutMs) => this.canReachCluster(timeoutMs),
       randomBytes: options.randomBytes ?? randomBytes,
+      inodeGeneration: () => (client.map?.features.has("safeguards") ? generation : undefined),
       syncMap: async () => {
         const { epoch } = await withRetries(zookeeper, async () => {
           await zookeeper.sync(PATHS.mapEpoch);

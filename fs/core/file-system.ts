@@ -13,7 +13,13 @@ import { Semaphore, Waiters } from "../../cluster/base/waiters.ts";
 import { DamageError, FileError } from "../store/errors.ts";
 import { MetadataStore } from "../store/metadata-store.ts";
 import type { Reply } from "../store/reply-cache.ts";
-import { type ByteString, type Counters, type Inode, ROOT_INO } from "../store/schema.ts";
+import {
+  type ByteString,
+  type Counters,
+  type Inode,
+  type InodeId,
+  ROOT_INO,
+} from "../store/schema.ts";
 import type { MetadataTransaction } from "../store/transaction.ts";
 import { findSlot, listEntries, type Slot } from "./directories.ts";
 import { FileData } from "./file-data.ts";
@@ -98,6 +104,27 @@ export class FileSystem {
 
   getAttributes(ino: number): Promise<Inode> {
     return this.#query((transaction) => requireInode(transaction, ino));
+  }
+
+  /**
+   * Fails with STALE if the number belongs to another file, or still can (invariant F15). A removed
+   * file passes, so that a retransmitted call gets its saved reply.
+   */
+  checkGeneration({ ino, generation }: InodeId): Promise<void> {
+    const check = (transaction: MetadataTransaction): void => {
+      const inode = findInode(transaction, ino);
+      if (inode ? inode.generation !== generation : ino >= transaction.counters.nextIno)
+        throw new FileError("STALE", `inode ${ino} of this generation does not exist`);
+      // A generation never changes, so the result need not wait for the journal.
+      transaction.readSequence = 0;
+    };
+    return this.#track(() => this.#store.transact(check), 0);
+  }
+
+  /** Identifies the file of a `create`, whose saved reply has only the inode number. */
+  async identifyCreated({ value: ino, file }: Outcome): Promise<InodeId> {
+    const inode = file?.after ?? (await this.#query((transaction) => findInode(transaction, ino)));
+    return { ino, generation: inode?.generation };
   }
 
   lookup(caller: Caller, location: Location): Promise<Pick<Slot, "directory" | "inode">> {
@@ -299,10 +326,10 @@ export class FileSystem {
     await this.#store.transact(({ replies }) => replies.push(reply));
   }
 
-  async #track<T>(execute: () => Promise<T>): Promise<T> {
+  async #track<T>(execute: () => Promise<T>, callCount = 1): Promise<T> {
     if (this.#isClosing) throw new ClusterError("INTERRUPTED", "the file system is closing");
     this.#runningCount += 1;
-    this.#recentCount += 1;
+    this.#recentCount += callCount;
     try {
       return await execute();
     } catch (error) {

@@ -25,7 +25,7 @@ export interface CallContext {
   readonly transaction: MetadataTransaction;
   readonly caller: Caller;
   readonly nowNs: bigint;
-  readonly limits: Pick<FileSystemOptions, "quota" | "isFull" | "isRetained">;
+  readonly limits: Pick<FileSystemOptions, "quota" | "isFull" | "isRetained" | "inodeGeneration">;
 }
 
 /** Journals the reply to a call together with its changes (invariant F3). */
@@ -47,7 +47,7 @@ export function requireInode(transaction: MetadataTransaction, ino: number): Ino
 
 type InodeFields = Pick<
   Inode,
-  "type" | "mode" | "uid" | "gid" | "parent" | "target" | "device" | "verifier"
+  "type" | "mode" | "uid" | "gid" | "parent" | "target" | "device" | "verifier" | "generation"
 >;
 
 /** Returns an inode with a new number. The caller stores it with `updateInode`. */
@@ -59,7 +59,7 @@ export function allocateInode({ transaction, nowNs }: CallContext, fields: Inode
 }
 
 export function buildInode(ino: number, fields: InodeFields, nowNs: bigint): Inode {
-  const { type, mode, uid, gid, parent, target, device, verifier } = fields;
+  const { type, mode, uid, gid, parent, target, device, verifier, generation } = fields;
   // The fields are in the codec's order, so that all inodes share one hidden class.
   return {
     ino,
@@ -79,6 +79,9 @@ export function buildInode(ino: number, fields: InodeFields, nowNs: bigint): Ino
     target,
     device,
     verifier,
+    hasLostExtents: undefined,
+    change: undefined,
+    generation,
   };
 }
 

@@ -46,6 +46,7 @@ export function create(context: CallContext, location: Location, newFile: NewFil
     uid: caller.uid,
     gid: inherited ? directory.gid : caller.gid,
     parent: type === "directory" ? directory.ino : undefined,
+    generation: context.limits.inodeGeneration(),
     ...newFile,
   });
   // Some clients always specify an owner, which is wrong if the caller has been squashed.

@@ -24,6 +24,8 @@ export interface FileSystemOptions extends StoreOptions {
   readonly isFull: () => boolean;
   /** Whether a client has the file open, or may still reclaim it (invariant F12). */
   readonly isRetained: (ino: number) => boolean;
+  /** Returns the generation of new inodes (invariant F15). */
+  readonly inodeGeneration: () => number | undefined;
   readonly readAhead: ReadAheadBudget;
 }
 

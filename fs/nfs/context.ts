@@ -48,14 +48,15 @@ export function createHandler<Args extends { readonly handle: Uint8Array }, Resu
       const refusal = checkOptions(exported, call, kind);
       if (refusal !== undefined) return refusal;
       const signer = signerOf(exported);
-      const ino = signer.verify(args.handle);
-      if (ino === undefined) return { status: "BADHANDLE" };
+      const file = signer.verify(args.handle);
+      if (file === undefined) return { status: "BADHANDLE" };
       const files = await exported.fileSystem(kind);
+      await files.checkGeneration(file);
       // During a takeover, the client may have given up and the options may have changed.
       call.peer.signal.throwIfAborted();
       const callId = kind === "modify" ? identifyCall(call) : undefined;
       const caller = callerOf(call, exported.options, callId);
-      const context = { exported, files, signer, caller, ino };
+      const context = { exported, files, signer, caller, ino: file.ino };
       return checkOptions(exported, call, kind) ?? (await operation(context, args));
     } catch (error) {
       return toFailure(error);

@@ -1,7 +1,7 @@
 /** The MOUNT protocol, which turns a path into a file handle. The server keeps no list of mounts. */
 import { AUTH_NONE, AUTH_SYS, type ResultOf } from "../rpc/message.ts";
 import { type Call, createService, type Service } from "../rpc/service.ts";
-import { ROOT_INO } from "../store/schema.ts";
+import { type InodeId, ROOT_INO } from "../store/schema.ts";
 import { allowsHost, allowsPeer, callerOf } from "./access.ts";
 import { toFailure } from "./context.ts";
 import type { ExportTable } from "./exports.ts";
@@ -50,13 +50,14 @@ async function mount(
   const exported = exportName === undefined ? undefined : await exports.findByName(exportName);
   if (exported === undefined) return { status: "NOENT" };
   if (!allowsPeer(exported.options, call.peer)) return { status: "ACCES" };
-  let directory = ROOT_INO;
+  let directory: InodeId = { ino: ROOT_INO };
   for (const name of names) {
     const files = await exported.fileSystem();
-    const { inode } = await files.lookup(callerOf(call, exported.options), { directory, name });
+    const location = { directory: directory.ino, name };
+    const { inode } = await files.lookup(callerOf(call, exported.options), location);
     if (inode === undefined) return { status: "NOENT" };
     if (inode.type !== "directory") return { status: "NOTDIR" };
-    directory = inode.ino;
+    directory = inode;
   }
   const handle = signerOf(exported).sign(directory);
   return { status: "OK", handle, flavors: [AUTH_SYS, AUTH_NONE] };

@@ -82,7 +82,7 @@ const lookup: Implementation<"lookup"> = async (context, { name }) => {
   const directory = attributesOf(context, found.directory);
   if (found.inode === undefined) return { status: "NOENT", directory };
   const attributes = attributesOf(context, found.inode);
-  return { status: "OK", handle: signer.sign(attributes.ino), attributes, directory };
+  return { status: "OK", handle: signer.sign(found.inode), attributes, directory };
 };
 
 const access: Implementation<"access"> = async (context, args) => {
@@ -128,10 +128,11 @@ const commit: Implementation<"commit"> = async (context) => {
 
 async function createFile(context: Context, name: string, newFile: NewFile) {
   const { files, signer, caller, ino } = context;
-  const { value, file, directory } = await files.create(caller, { directory: ino, name }, newFile);
+  const outcome = await files.create(caller, { directory: ino, name }, newFile);
+  const { file, directory } = outcome;
   return {
     status: "OK" as const,
-    handle: signer.sign(value),
+    handle: signer.sign(await files.identifyCreated(outcome)),
     attributes: file && attributesOf(context, file.after),
     wcc: wccOf(context, directory),
   };
@@ -169,14 +170,17 @@ const rmdir: Implementation<"rmdir"> = async (context, { name }) => {
 };
 
 /** Verifies the second handle of a call, and returns its inode number. */
-function verifyTarget({ exported, signer }: Context, handle: Uint8Array): number | Failure {
+async function verifyTarget(context: Context, handle: Uint8Array): Promise<number | Failure> {
   const id = fileSystemIdOf(handle);
-  if (id !== exported.id) return { status: id === undefined ? "BADHANDLE" : "XDEV" };
-  return signer.verify(handle) ?? { status: "BADHANDLE" };
+  if (id !== context.exported.id) return { status: id === undefined ? "BADHANDLE" : "XDEV" };
+  const target = context.signer.verify(handle);
+  if (target === undefined) return { status: "BADHANDLE" };
+  await context.files.checkGeneration(target);
+  return target.ino;
 }
 
 const rename: Implementation<"rename"> = async (context, { name, to }) => {
-  const directory = verifyTarget(context, to.handle);
+  const directory = await verifyTarget(context, to.handle);
   if (typeof directory !== "number") return directory;
   const from = { directory: context.ino, name };
   const outcome = await context.files.rename(context.caller, from, { directory, name: to.name });
@@ -186,7 +190,7 @@ const rename: Implementation<"rename"> = async (context, { name, to }) => {
 
 const link: Implementation<"link"> = async (context, { to }) => {
   const { files, caller, ino } = context;
-  const directory = verifyTarget(context, to.handle);
+  const directory = await verifyTarget(context, to.handle);
   if (typeof directory !== "number") return directory;
   const outcome = await files.link(caller, ino, { directory, name: to.name });
   const attributes = outcome.file && attributesOf(context, outcome.file.after);
@@ -201,7 +205,8 @@ async function listDirectory(
   const { files, signer, caller } = context;
   const cookie = Number(args.cookie);
   if (!Number.isSafeInteger(cookie)) return { status: "BAD_COOKIE" };
-  const inodeSize = 4 + ATTRIBUTES_SIZE + 8 + signer.handleSize + paddingOf(signer.handleSize);
+  const inodeSize =
+    4 + ATTRIBUTES_SIZE + 8 + signer.minHandleSize + paddingOf(signer.minHandleSize);
   const entrySize = ENTRY_OVERHEAD + (withInodes ? inodeSize : 0);
   let space = Math.min(args.count, MAX_LISTING_SIZE) - LISTING_OVERHEAD;
   if (space < 0) return { status: "TOOSMALL" };
@@ -209,11 +214,12 @@ async function listDirectory(
   const listing = await files.list(caller, context.ino, { cookie, limit, withInodes });
   const entries = [];
   for (const { ino, name, cookie, inode } of listing.entries) {
-    space -= entrySize + name.length + paddingOf(name.length);
-    if (space < 0) break;
     const attributes = inode && attributesOf(context, inode);
     // A caller without search permission gets no inodes, and must get no handles (invariant F5).
-    const handle = inode && signer.sign(ino);
+    const handle = inode && signer.sign(inode);
+    const generationSize = handle ? handle.length - signer.minHandleSize : 0;
+    space -= entrySize + generationSize + name.length + paddingOf(name.length);
+    if (space < 0) break;
     entries.push({ ino, name, cookie: BigInt(cookie), attributes, handle });
   }
   if (space < 0 && entries.length === 0) return { status: "TOOSMALL" };

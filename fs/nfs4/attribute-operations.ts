@@ -142,7 +142,7 @@ async function createEncoder({ file, slot }: CompoundContext, mask: Bitmap): Pro
   const leaseMs = slot?.session.client.leaseMs ?? 0;
   const hasHandle = overlaps(mask, HANDLE_MASK);
   return (inode) => {
-    const { ino } = inode;
+    const { ino, generation } = inode;
     // One literal is much faster than merging the constant attributes into each file's.
     const values: Omit<Attributes, "newAtimeNs" | "newMtimeNs"> = {
       type: inode.type,
@@ -159,7 +159,7 @@ async function createEncoder({ file, slot }: CompoundContext, mask: Bitmap): Pro
       mtimeNs: inode.mtimeNs,
       ino,
       mountedOnIno: exported && ino === ROOT_INO ? fsid.major : ino,
-      handle: hasHandle ? handleOf({ exported, ino }) : EMPTY_BYTES,
+      handle: hasHandle ? handleOf({ exported, ino, generation }) : EMPTY_BYTES,
       fsid,
       availableFiles: capacity.freeFiles,
       freeFiles: capacity.freeFiles,

@@ -5,7 +5,7 @@ import { assertDefined } from "../../cluster/base/assert.ts";
 import { equalBytes } from "../../cluster/base/bytes.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
 import type { FileSystem } from "../core/file-system.ts";
-import type { Caller } from "../core/types.ts";
+import type { Caller, NewFile, Outcome } from "../core/types.ts";
 import { callerOf, identifyClient } from "../nfs/access.ts";
 import { type AccessKind, checkOptions } from "../nfs/context.ts";
 import type { Export, ExportTable } from "../nfs/exports.ts";
@@ -94,8 +94,8 @@ export class CompoundContext {
   }
 
   setStateid(stateid: Stateid): { readonly stateid: Stateid } {
-    const { exported, ino } = this.file;
-    this.current = { exported, ino, stateid };
+    const { exported, ino, generation } = this.file;
+    this.current = { exported, ino, generation, stateid };
     return { stateid };
   }
 
@@ -127,13 +127,13 @@ export class CompoundContext {
   }
 
   async query<T>(action: FileAction<T>): Promise<T> {
-    const files = await this.authorize("read").fileSystem("read");
+    const files = await this.#openFileSystem("read");
     return await action(files, this.admit("read"), this.file.ino);
   }
 
   /** Makes a change, which the expiry of the client waits for. */
   async modify<T>(name: OperationName, action: FileAction<T>): Promise<T> {
-    const files = await this.authorize("modify").fileSystem("modify");
+    const files = await this.#openFileSystem("modify");
     return await this.client.run(() => action(files, this.admit(name), this.file.ino));
   }
 
@@ -142,11 +142,27 @@ export class CompoundContext {
     const kind = name === "read" ? "read" : "modify";
     const access = name === "read" ? SHARE.read : SHARE.write;
     const { client, fileId } = this;
-    const files = await this.authorize(kind).fileSystem(kind);
+    const files = await this.#openFileSystem(kind);
     const resolved = this.resolveStateid(stateid);
     return await this.server.state.runIo(client, fileId, resolved, access, (hasOpenAccess) =>
       action(files, { hasOpenAccess, ...this.admit(name) }, fileId.ino),
     );
+  }
+
+  /** Creates a file in the current directory, and makes it the current file. */
+  create(operation: OperationName, name: string, newFile: NewFile): Promise<Outcome> {
+    return this.modify(operation, async (files, caller, directory) => {
+      const outcome = await files.create(caller, { directory, name }, newFile);
+      const created = await files.identifyCreated(outcome);
+      this.select({ exported: this.file.exported, ...created }, outcome.file?.after);
+      return outcome;
+    });
+  }
+
+  async #openFileSystem(kind: AccessKind): Promise<FileSystem> {
+    const files = await this.authorize(kind).fileSystem(kind);
+    await files.checkGeneration(this.file);
+    return files;
   }
 
   /** While a file system was opening, the client may have given up or the options may have changed. */

@@ -5,7 +5,7 @@ import type { InodeChange } from "../core/types.ts";
 import { fileSystemIdOf, signerOf } from "../nfs/handles.ts";
 import { AUTH_NONE, AUTH_SYS } from "../rpc/message.ts";
 import { FileError } from "../store/errors.ts";
-import { type Inode, ROOT_INO } from "../store/schema.ts";
+import { type Inode, type InodeId, ROOT_INO } from "../store/schema.ts";
 import { decodeChanges } from "./attribute-operations.ts";
 import { type CompoundContext, type Implementations, requireHandle } from "./context.ts";
 import type { ChangeInfo } from "./protocol.ts";
@@ -20,9 +20,9 @@ export const NAMESPACE_OPERATIONS = {
     if (id === undefined) throw new StatusError("BADHANDLE");
     const exported = await context.server.exports.findById(id);
     if (exported === undefined) throw new StatusError("STALE");
-    const ino = signerOf(exported).verify(handle);
-    if (ino === undefined) throw new StatusError("BADHANDLE");
-    context.select({ exported, ino });
+    const file = signerOf(exported).verify(handle);
+    if (file === undefined) throw new StatusError("BADHANDLE");
+    context.select({ exported, ...file });
     return {};
   },
 
@@ -71,18 +71,16 @@ export const NAMESPACE_OPERATIONS = {
     )
       throw new StatusError("BADTYPE");
     const newFile = { attributes: decodeChanges(attributes), ...file };
-    const outcome = await context.modify("create", (files, caller, directory) =>
-      files.create(caller, { directory, name: checkName(name) }, newFile),
-    );
-    context.select({ exported: context.file.exported, ino: outcome.value }, outcome.file?.after);
+    const outcome = await context.create("create", checkName(name), newFile);
     return { changeInfo: changeInfoOf(outcome.directory), appliedMask: attributes.mask };
   },
 
   async link(context, { name }) {
-    const ino = savedInoOf(context);
-    const outcome = await context.modify("link", (files, caller, directory) =>
-      files.link(caller, ino, { directory, name: checkName(name) }),
-    );
+    const saved = savedFileOf(context);
+    const outcome = await context.modify("link", async (files, caller, directory) => {
+      await files.checkGeneration(saved);
+      return await files.link(caller, saved.ino, { directory, name: checkName(name) });
+    });
     return { changeInfo: changeInfoOf(outcome.directory) };
   },
 
@@ -94,10 +92,12 @@ export const NAMESPACE_OPERATIONS = {
   },
 
   async rename(context, { name, newName }) {
-    const from = { directory: savedInoOf(context), name: checkName(name) };
-    const outcome = await context.modify("rename", (files, caller, directory) =>
-      files.rename(caller, from, { directory, name: checkName(newName) }),
-    );
+    const saved = savedFileOf(context);
+    const from = { directory: saved.ino, name: checkName(name) };
+    const outcome = await context.modify("rename", async (files, caller, directory) => {
+      await files.checkGeneration(saved);
+      return await files.rename(caller, from, { directory, name: checkName(newName) });
+    });
     return {
       changeInfo: changeInfoOf(outcome.directory),
       targetChangeInfo: changeInfoOf(outcome.targetDirectory),
@@ -126,7 +126,7 @@ export async function selectChild(context: CompoundContext, name: string): Promi
       files.lookup(caller, { directory: ino, name }),
     );
     if (inode === undefined) throw new StatusError("NOENT");
-    context.select({ exported, ino: inode.ino }, inode);
+    context.select({ exported, ino: inode.ino, generation: inode.generation }, inode);
     return directory;
   } catch (error) {
     if (!(error instanceof FileError && error.code === "NOTDIR")) throw error;
@@ -164,8 +164,8 @@ function listFlavors(context: CompoundContext) {
 }
 
 /** The saved handle must belong to the current file's export, whose options then cover both. */
-function savedInoOf({ saved, file }: CompoundContext): number {
-  const { exported, ino } = requireHandle(saved);
+function savedFileOf({ saved, file }: CompoundContext): InodeId {
+  const { exported, ino, generation } = requireHandle(saved);
   if (exported?.id !== file.exported?.id) throw new StatusError("XDEV");
-  return ino;
+  return { ino, generation };
 }

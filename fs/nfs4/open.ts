@@ -104,11 +104,8 @@ async function createFile(
   const { size } = changes;
   const attributes = { ...changes, size: undefined };
   const verifier = "verifier" in how ? qualifyVerifier(context, how.verifier) : undefined;
-  const { value, file, directory } = await context.modify("open", (files, caller, ino) =>
-    files.create(caller, { directory: ino, name }, { type: "file", attributes, verifier }),
-  );
+  const { directory } = await context.create("open", name, { type: "file", attributes, verifier });
   context.hasChanged = true;
-  context.select({ exported: context.file.exported, ino: value }, file?.after);
   return { directory, appliedMask, trustsOwner: true, size: size || undefined };
 }
 

@@ -16,8 +16,8 @@ export const ROOT_HANDLE = new Uint8Array(4);
 /** The attributes of an entry that are known without opening its file system. */
 const LISTED_MASK = maskOf("type", "fsid", "readError", "ino", "mountedOnIno");
 
-export function handleOf({ exported, ino }: FileReference): Uint8Array {
-  return exported === undefined ? ROOT_HANDLE : signerOf(exported).sign(ino);
+export function handleOf(file: FileReference): Uint8Array {
+  return file.exported === undefined ? ROOT_HANDLE : signerOf(file.exported).sign(file);
 }
 
 /** The directory always appears to have just changed, so clients do not keep its entries cached. */

@@ -174,6 +174,7 @@ export class Activation {
       readAhead,
       root,
       quota: () => record().settings,
+      inodeGeneration: environment.inodeGeneration,
       isFull: () => isPoolFull(metadataPool),
       isRetained: (ino) =>
         !isExportedBy(group, record()) || tenure.state?.isRetained(id, ino) !== false,

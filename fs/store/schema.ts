@@ -91,8 +91,13 @@ export const inodeCodec = extendedRecord(
     /** The change attribute, if it differs from the ctime because a clock has gone backwards. */
     change: optional(u64),
   },
+  {
+    /** Tells apart the files that get one number before and after a rollback (invariant F15). */
+    generation: optional(u32),
+  },
 );
 export type Inode = TypeOf<typeof inodeCodec>;
+export type InodeId = Pick<Inode, "ino" | "generation">;
 
 const directoryEntry = versioned(1, record({ name: byteString, ino: u53 }));
 export type DirectoryEntry = TypeOf<typeof directoryEntry>;

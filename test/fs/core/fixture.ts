@@ -35,6 +35,7 @@ export class MemoryStorage {
       cache: new PageCache(),
       readAhead: new ReadAheadBudget(),
       isRetained: () => false,
+      inodeGeneration: () => 7,
       budget: new StoreBudget(),
       root: { uid: 0, gid: 0, mode: 0o777 },
       quota: () => ({ maxBytes: 0, maxFiles: 0 }),

@@ -15,18 +15,27 @@ const MODIFYING = "setattr write create mkdir symlink mknod link rename remove r
 
 describe("F5: handles", () => {
   test("keep their encoding, because clients hold them across upgrades", () => {
-    const handle = new HandleSigner({ id: "a1", secret: utf8("secret") }).sign(2 ** 32 + 2);
+    const signer = new HandleSigner({ id: "a1", secret: utf8("secret") });
+    const ino = 2 ** 32 + 2;
+    const withGeneration = signer.sign({ ino, generation: 2 ** 32 - 2 });
+    expect(toHex(withGeneration)).toBe("020000000100000002fffffffea404b48b3695d20207a2eea96131");
+    const handle = signer.sign({ ino });
     expect(toHex(handle)).toBe("0100000001000000029dfe66fdf842e132c3fececc6131");
   });
 
   test("are refused if any byte is changed or missing", async () => {
     const { client, root, statusOf } = await startNfsServer();
     const file = await client.create(root, "file");
-    for (const [index, byte] of file.entries()) {
-      const changed = await statusOf("getattr", { handle: file.with(index, byte ^ 3) });
-      expect(changed).toBe(index < 21 ? "BADHANDLE" : "STALE");
-      const truncated = await statusOf("getattr", { handle: file.subarray(0, index) });
-      expect(truncated).toBe(index <= 21 ? "BADHANDLE" : "STALE");
+    for (const [handle, idOffset] of [
+      [root, 21],
+      [file, 25],
+    ] as const) {
+      for (const [index, byte] of handle.entries()) {
+        const changed = await statusOf("getattr", { handle: handle.with(index, byte ^ 4) });
+        expect(changed).toBe(index < idOffset ? "BADHANDLE" : "STALE");
+        const truncated = await statusOf("getattr", { handle: handle.subarray(0, index) });
+        expect(truncated).toBe(index <= idOffset ? "BADHANDLE" : "STALE");
+      }
     }
     const transplanted = Buffer.concat([root.subarray(0, -4), utf8("work")]);
     expect(await statusOf("getattr", { handle: transplanted })).toBe("BADHANDLE");

@@ -133,6 +133,7 @@ export class ServerFixture extends ClientFixture {
       ensurePools: async (_, name) => (name === undefined ? INDEX_POOL : DATA_POOL),
       listPools: () => [INDEX_POOL, DATA_POOL],
       isPoolDeleted: (pool) => this.deletedPools.has(pool),
+      inodeGeneration: () => 7,
       isPoolFull: () => this.cluster.objects.isFull,
       readFreeBytes: async () => 1_000,
     };

@@ -123,6 +123,15 @@ export class FakeCluster {
     return () => this.#objects.set(`${pool}/${name}`, saved);
   }
 
+  /** Returns a function that reverts the whole cluster to its present state. */
+  saveImage(): () => void {
+    const saved = new Map(this.#objects);
+    return () => {
+      this.#objects.clear();
+      for (const [name, object] of saved) this.#objects.set(name, object);
+    };
+  }
+
   markOf(pool: PoolId, name: string, mark: Mark): number | undefined {
     const value = this.#objects.get(`${pool}/${name}`)?.attributes.get(MARK_XATTRS[mark]);
     return value && decodeMark(value);

@@ -63,8 +63,8 @@ export const NFS_MUTANTS: readonly Mutant[] = [
     name: "nfs/listing-leaks-handles",
     invariant: "F5: READDIRPLUS issues no handles without search permission.",
     file: "fs/nfs/procedures.ts",
-    find: "inode && signer.sign(ino)",
-    replace: "signer.sign(ino)",
+    find: "inode && signer.sign(inode)",
+    replace: "signer.sign({ ino })",
     killedBy: { test: TEST, title: "without search permission" },
   },
   {
@@ -154,5 +154,13 @@ export const NFS_MUTANTS: readonly Mutant[] = [
     find: "context.inode = undefined;",
     replace: "",
     killedBy: { test: "test/fs/nfs4/operations.test.ts", title: "removed after the lookup" },
+  },
+  {
+    name: "nfs/generation-ignored",
+    invariant: "F15: A handle never reaches a later file with the same inode number.",
+    file: "fs/core/file-system.ts",
+    find: "inode.generation !== generation",
+    replace: "false",
+    killedBy: { test: "test/fs/nfs4/rollback.test.ts", title: "never reaches a later file" },
   },
 ];
