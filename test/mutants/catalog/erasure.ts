@@ -179,4 +179,12 @@ export const ERASURE_MUTANTS: readonly Mutant[] = [
     replace: "existing.length > erasure.k",
     killedBy: { test, title: "minority of k" },
   },
+  {
+    name: "erasure/trimmed-log-is-witness",
+    invariant: "E4: a trimmed log does not prove that a fragment never arrived.",
+    file: "osd/pg/erasure/fragment-queries.ts",
+    find: "need.number > log.tail.number && ",
+    replace: "",
+    killedBy: { test: "test/osd/pg/erasure/fragment-queries.test.ts", title: "a log trimmed" },
+  },
 ];
