@@ -26,7 +26,8 @@ export function recordEvent(
   if (event === undefined) return;
   const { shard } = omap;
   const { size, etag } = version.summary;
-  const sequence = shard.nextSequence();
+  // Receivers remember sequence numbers that a restored shard has forgotten (invariant A10).
+  const sequence = shard.nextSequence(true);
   const value = encode(storedEvent, {
     event,
     sequence,

@@ -105,9 +105,9 @@ export class Shard {
   }
 
   /** A replica keeps the versions that a reverted shard has lost, so the counter follows the clock. */
-  nextSequence(): number {
+  nextSequence(followsClock = this.header.replication !== undefined): number {
     const { header, term, context } = this;
-    const floor = header.replication ? sequenceFloorAt(term, context.time.earliestMs) : 0;
+    const floor = followsClock ? sequenceFloorAt(term, context.time.earliestMs) : 0;
     header.sequence = Math.max(header.sequence + 1, floor);
     return header.sequence;
   }

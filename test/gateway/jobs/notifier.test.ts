@@ -101,6 +101,19 @@ test("delivers a write at once in S3's format, and only once", async () => {
   expect([accepted.length, fixture.errors]).toEqual([1, []]);
 });
 
+test("A10: an event after a rollback has a new ID and a greater sequencer", async () => {
+  const { fixture, alice, accepted } = await start();
+  const restoreImage = fixture.cluster.saveImage();
+  for (const text of ["before", "after"]) {
+    await alice.put("/bucket/a", text);
+    await settle();
+    restoreImage();
+    fixture.clock.advance(1);
+  }
+  const [before = "", after = ""] = accepted.map(({ s3 }) => s3.object.sequencer);
+  expect([after > before, new Set(accepted.map(({ id }) => id)).size]).toEqual([true, 2]);
+});
+
 test("every kind of mutation has its event type", async () => {
   const { fixture, alice, take } = await start();
   const expectEvent = async (work: Promise<unknown>, event: string) => {
