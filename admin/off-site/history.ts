@@ -3,13 +3,13 @@ import { formatTime } from "../../cluster/base/format.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
 import { tryDecode } from "../../cluster/wire/codec.ts";
 import { backupInventory, type Repository } from "./repository.ts";
-import { type BackupSummary, listKept, type Manifest, Series, STATE } from "./series.ts";
+import { type KeptBackup, listKept, type Manifest, Series, STATE } from "./series.ts";
 
 export interface History {
   readonly series: Series;
   readonly name: string;
   /** Oldest first. */
-  readonly backups: readonly BackupSummary[];
+  readonly backups: readonly KeptBackup[];
   /** The IDs of newer backups whose manifests are damaged. */
   readonly damaged: readonly number[];
   /** The series' entry in the inventory. */
@@ -76,7 +76,7 @@ export async function selectBackup(
     throw new OperationError("NOT_FOUND", problem);
   }
   if (name !== STATE && volume === undefined && last?.kind !== "complete") return undefined;
-  const isChosen = (each: BackupSummary) =>
+  const isChosen = (each: KeptBackup) =>
     each.kind === "complete" || (each.kind === "partial" && each.id === id);
   const backup = candidates.findLast(isChosen);
   if (backup === undefined)

@@ -50,6 +50,10 @@ export const backupPlan = extendedRecord(
     isKeySaved: bool,
   },
   { verifyMs: optional(u53) },
+  {
+    /** The retention of backups that do not record theirs. Needs the feature "safeguards". */
+    legacyKeepMs: optional(u53),
+  },
 );
 export type Plan = TypeOf<typeof backupPlan>;
 

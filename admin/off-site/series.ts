@@ -41,6 +41,15 @@ const backupSummary = record({
 });
 export type BackupSummary = TypeOf<typeof backupSummary>;
 
+const backupNote = record({
+  /** The retention that the backup was made with (invariant A11). */
+  keepMs: u53,
+  /** "unverified" may predate invariant A10. "suspect" adds that reused names were found. */
+  doubt: optional(oneOf("unverified", "suspect")),
+});
+export type BackupNote = TypeOf<typeof backupNote>;
+export type KeptBackup = BackupSummary & Partial<BackupNote>;
+
 export const backupManifest = extendedRecord(
   {
     name: str,
@@ -59,12 +68,20 @@ export const backupManifest = extendedRecord(
     /** How many backups have scrubbed their share of the chunks. It selects the next share. */
     scrubCount: optional(u53),
   },
+  {
+    /** Covers this backup and the earlier ones, by ID. Needs the feature "safeguards". */
+    notes: optional(map(u53, backupNote, { max: MAX_BACKUPS + 1 })),
+  },
 );
 export type Manifest = TypeOf<typeof backupManifest>;
 
 /** Oldest first. */
-export function listKept(newest: Manifest | undefined): BackupSummary[] {
-  return newest ? [...newest.earlier, newest.backup] : [];
+export function listKept(newest: Manifest | undefined): KeptBackup[] {
+  if (newest === undefined) return [];
+  const { name, earlier, backup, notes } = newest;
+  // Every backup of the state reads all of it.
+  const legacy = name === STATE ? {} : ({ doubt: "unverified" } as const);
+  return [...earlier, backup].map((each) => ({ ...each, ...(notes?.get(each.id) ?? legacy) }));
 }
 
 const indexEntry = record({

@@ -3,6 +3,7 @@
  *
  * A backup reads a temporary snapshot. No snapshot stays as the base for the next backup: objects of
  * frozen layers never change, so their names, which the index records, tell which chunks are new.
+ * A cluster that is restored from an image reuses names, so the index also records the timeline.
  */
 import { createHash, type Hash } from "node:crypto";
 import { ImportRun, identifySource } from "../../block/transfer/import-run.ts";
@@ -14,19 +15,22 @@ import { findNonZero } from "../../block/volume/writer.ts";
 import { splitRange } from "../../client/striping.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
 import { isOperationError } from "../../cluster/base/operation-error.ts";
+import type { Repository } from "./repository.ts";
 import { CHUNK_SIZE, type Manifest, PAGE_SIZE, type Series } from "./series.ts";
+import { advanceTimeline } from "./timeline.ts";
 import type { Source } from "./writer.ts";
 
 /** The snapshot is not attached, so users can still remove it or its volume, which fails `body`. */
 export async function withVolumeSource<T>(
   volumes: Volumes,
+  repository: Repository,
   { name, id, signal }: { name: string; id: number; signal?: AbortSignal | undefined },
   body: (source: Source) => Promise<T>,
 ): Promise<T> {
   const snapshot = `kelp-backup-${id}.tmp`;
   const volume = await volumes.snapshot(name, snapshot, signal);
   try {
-    return await body(openSource(volumes, volume, snapshot));
+    return await body(openSource(volumes, repository, volume, snapshot));
   } finally {
     await removeBackupSnapshots(volumes, volume, signal);
   }
@@ -49,7 +53,12 @@ export async function removeBackupSnapshots(
   }
 }
 
-function openSource(volumes: Volumes, volume: VolumeRecord, snapshot: string): Source {
+function openSource(
+  volumes: Volumes,
+  repository: Repository,
+  volume: VolumeRecord,
+  snapshot: string,
+): Source {
   const { name, objectSize, grants, branches } = volume;
   const { size, createdMs } = requireSnapshot(volume, snapshot);
   const reader = volumes.readSnapshot(volume, snapshot);
@@ -65,7 +74,10 @@ function openSource(volumes: Volumes, volume: VolumeRecord, snapshot: string): S
       parts.map((part) => (typeof part === "number" ? Buffer.alloc(part) : part)),
     );
   };
+  let timeline: string | undefined;
   const listChunks = async (page: number) => {
+    // This upload is deferred until the writer has made room on a full remote.
+    timeline ??= await advanceTimeline(volumes.catalog, repository);
     const origins = new Map<number, Hash>();
     for await (const { address, index, length } of reader.listAllocated(rangeOf(page, PAGE_SIZE))) {
       for (const part of splitRange({ offset: index * objectSize, length }, CHUNK_SIZE)) {
@@ -77,11 +89,15 @@ function openSource(volumes: Volumes, volume: VolumeRecord, snapshot: string): S
         origins.set(part.index, origin.update(`${address.object}\n`));
       }
     }
-    return [...origins].map(([position, origin]) => ({
-      position,
-      origin: origin.digest().toString("base64", 0, 18),
-      read: () => read(position),
-    }));
+    return [...origins].map(([position, hash]) => {
+      const legacyOrigin = hash.digest().toString("base64", 0, 18);
+      return {
+        position,
+        origin: legacyOrigin + timeline,
+        legacyOrigin,
+        read: () => read(position),
+      };
+    });
   };
   return { name, size, createdMs, kind: "complete", volume: { objectSize, grants }, listChunks };
 }

@@ -7,9 +7,12 @@
  */
 import { readAhead } from "../../block/transfer/changes.ts";
 import { findNonZero } from "../../block/volume/writer.ts";
+import { refusalError } from "../../cluster/base/operation-error.ts";
 import { encode } from "../../cluster/wire/codec.ts";
+import type { Plan } from "./plan.ts";
 import type { StoredObject } from "./repository.ts";
 import {
+  type BackupNote,
   type BackupSummary,
   backupIndex,
   backupManifest,
@@ -28,6 +31,8 @@ export interface SourceChunk {
   readonly position: number;
   /** Identifies immutable data. A chunk whose origin is unchanged is not read again. */
   readonly origin?: string;
+  /** The origin that builds without timelines recorded. It only serves to detect their errors. */
+  readonly legacyOrigin?: string;
   read(): Promise<Uint8Array>;
 }
 
@@ -58,7 +63,11 @@ export interface WriteOptions {
   readonly base: Manifest | undefined;
   /** Whether the writer of `base` is known to have held the lock after storing it (invariant B12). */
   readonly isBaseConfirmed?: boolean;
-  readonly retention: { readonly intervalMs: number; readonly keepMs: number };
+  readonly retention: Pick<Plan, "intervalMs" | "keepMs" | "legacyKeepMs">;
+  /** Applies `retention` also to the backups that were made with a longer one. */
+  readonly shortensRetention?: boolean | undefined;
+  /** Starts no notes, because an older build may have to read the manifest. */
+  readonly isLegacyFormat?: boolean;
   /** "source" ignores the origins of chunks. "all" also downloads each object that is reused. */
   readonly verify?: "source" | "all" | undefined;
   /** This many consecutive backups download each reused chunk once. With 0, none is downloaded. */
@@ -70,11 +79,14 @@ export interface WriteOptions {
   onPage?(fraction: number): Promise<void>;
 }
 
+type NotedBackup = BackupSummary & BackupNote;
+
 export class BackupWriter {
   /** `newBytes` is measured before compression. */
   readonly counts = { newBytes: 0, repairedObjects: 0 };
   readonly #series: Series;
   readonly #options: WriteOptions;
+  #hasReusedNames = false;
 
   constructor(series: Series, options: WriteOptions) {
     this.#series = series;
@@ -84,7 +96,8 @@ export class BackupWriter {
   async write(source: Source): Promise<Manifest> {
     const { id, base, retention, checkLock, onPage, scrubCycle } = this.#options;
     const { name, volume, pool, size, kind, createdMs } = source;
-    const history = await this.#trimHistory(createdMs);
+    const backup = { id, createdMs, size, kind };
+    const earlier = selectKept(await this.#trimHistory(createdMs), backup, retention);
     const pages = new Map<number, string>();
     for (let page = 0; page * PAGE_SIZE < size; page++) {
       const chunks = await source.listChunks(page);
@@ -92,10 +105,9 @@ export class BackupWriter {
       pages.set(page, await this.#writePage(page, chunks, size));
       if ((page + 1) * PAGE_SIZE < size) await onPage?.(((page + 1) * PAGE_SIZE) / size);
     }
-    const backup = { id, createdMs, size, kind };
-    const earlier = selectKept(history, backup, retention);
+    const notes = this.#buildNotes(earlier);
     const scrubCount = (base?.scrubCount ?? 0) + (scrubCycle ? 1 : 0);
-    const manifest = { name, backup, earlier, volume, pool, pages, scrubCount };
+    const manifest = { name, backup, earlier, volume, pool, pages, scrubCount, notes };
     await checkLock();
     await this.#series.repository.write(
       this.#series.pathOf("manifest", id),
@@ -113,17 +125,35 @@ export class BackupWriter {
     if (base === undefined) return;
     const { id } = earlier[0] ?? backup;
     if (id > (base.earlier[0] ?? base.backup).id) await this.#series.prune(id);
+    // The chunks of a backup that is dropped out of order stay until its predecessors expire.
+    const kept = new Set([...earlier, backup].map((each) => each.id));
+    for (const each of listKept(base))
+      if (each.id > id && !kept.has(each.id))
+        await this.#series.repository.store.remove([this.#series.pathOf("manifest", each.id)]);
     if (earlier.length === 0 && backup.kind === "absent")
       await this.#series.removeUpTo(id, "manifest");
   }
 
   /** Applies a shortened retention before any upload, so that it can free a full remote. */
-  async #trimHistory(createdMs: number): Promise<BackupSummary[]> {
-    const { base, isBaseConfirmed, retention } = this.#options;
-    if (base === undefined || !isBaseConfirmed) return listKept(base);
-    const earlier = selectKept(base.earlier, { ...base.backup, createdMs }, retention);
+  async #trimHistory(createdMs: number): Promise<NotedBackup[]> {
+    const { base, isBaseConfirmed, retention, shortensRetention } = this.#options;
+    const history = listKept(base).map(({ keepMs = retention.legacyKeepMs, ...backup }) => ({
+      ...backup,
+      keepMs: keepMs === undefined || shortensRetention ? retention.keepMs : keepMs,
+    }));
+    if (base === undefined || !isBaseConfirmed) return history;
+    const earlier = selectKept(history.slice(0, -1), { ...base.backup, createdMs }, retention);
     await this.prune({ ...base, earlier });
-    return [...earlier, base.backup];
+    return [...earlier, ...history.slice(-1)];
+  }
+
+  #buildNotes(earlier: readonly NotedBackup[]): Manifest["notes"] {
+    const { id, base, retention, isLegacyFormat } = this.#options;
+    if (isLegacyFormat && base?.notes === undefined) return undefined;
+    const notes = new Map<number, BackupNote>();
+    for (const { id, keepMs, doubt } of earlier)
+      notes.set(id, { keepMs, doubt: doubt && this.#hasReusedNames ? "suspect" : doubt });
+    return notes.set(id, { keepMs: retention.keepMs });
   }
 
   /** Downloads this backup's share of a page's chunks, and yields the names of the damaged ones. */
@@ -173,6 +203,10 @@ export class BackupWriter {
     });
     const entries: IndexEntry[] = [];
     for await (const entry of results) {
+      const { legacyOrigin } = chunks[entries.length] as SourceChunk;
+      const legacy = legacyOrigin && byOrigin.get(legacyOrigin);
+      if (legacy && suffixOf(legacy.object?.name) !== suffixOf(entry.object?.name))
+        this.#hasReusedNames = true;
       entries.push(entry);
       onProgress?.((entry.position * CHUNK_SIZE) / size);
     }
@@ -213,33 +247,40 @@ export class BackupWriter {
       listed: new Map(objects.map(({ name, etag }) => [name, etag])),
       known: entries.filter(({ object }) => object === undefined || names.has(object.name)),
       /** The reusable names, by the part after the ID. */
-      reusable: new Map([...names].map((name) => [name.slice(name.indexOf("-")), name])),
+      reusable: new Map([...names].map((name) => [suffixOf(name), name])),
       /** The reusable indexes, which have just been read. */
       indexes: [baseEntries && baseIndex, lastEntries && lastIndex].flatMap((name) => name ?? []),
     };
   }
 }
 
+const suffixOf = (name = "") => name.slice(name.indexOf("-"));
+
 /**
- * A backup expires once it is older than `keepMs` and also has as many successors as the schedule
- * makes in that time. Neither a wrong clock, an outage nor extra backups alone shorten the history.
+ * A backup expires once it is older than its retention and also has as many successors as the
+ * schedule makes in that time. Neither a wrong clock, an outage nor extra backups alone shorten the
+ * history, and the current settings can only extend it (invariant A11).
  */
 function selectKept(
-  history: readonly BackupSummary[],
+  history: readonly NotedBackup[],
   added: BackupSummary,
-  { intervalMs, keepMs }: WriteOptions["retention"],
-): BackupSummary[] {
+  retention: WriteOptions["retention"],
+): NotedBackup[] {
   const earlier = history.filter(({ kind }) => kind !== "partial");
   if (added.kind === "partial") return earlier;
-  const first = earlier.findIndex(({ createdMs, kind }, position) => {
-    const successors = earlier.length - position;
-    // The age is negative if one of the two clocks was wrong.
-    const isRecent = Math.abs(added.createdMs - createdMs) <= keepMs;
-    return (
-      kind !== "absent" &&
-      successors < MAX_BACKUPS &&
-      (isRecent || successors <= keepMs / intervalMs)
-    );
+  const keepMsOf = ({ keepMs }: NotedBackup) => Math.max(keepMs, retention.keepMs);
+  // The age is negative if one of the two clocks was wrong.
+  const isRecent = (backup: NotedBackup) =>
+    Math.abs(added.createdMs - backup.createdMs) <= keepMsOf(backup);
+  const first = earlier.findIndex((backup, position) => {
+    const scheduled = Math.min(keepMsOf(backup) / retention.intervalMs, MAX_BACKUPS - 1);
+    return backup.kind !== "absent" && (isRecent(backup) || earlier.length - position <= scheduled);
   });
-  return first < 0 ? [] : earlier.slice(first);
+  const kept = first < 0 ? [] : earlier.slice(first);
+  if (kept.length < MAX_BACKUPS) return kept;
+  const expired = kept.findLastIndex((backup) => backup.kind === "absent" || !isRecent(backup));
+  if (expired >= 0) return kept.toSpliced(expired, 1);
+  const hint =
+    "Lower --keep with kelp backup enable, then run kelp backup run --shorten-retention.";
+  throw refusalError(`cannot keep more than ${MAX_BACKUPS} backups, and none has expired`, hint);
 }

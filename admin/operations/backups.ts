@@ -32,6 +32,7 @@ import { count, json, text } from "../view/json-schema.ts";
 import type { OperationContext } from "./context.ts";
 import { defineOperation } from "./operation.ts";
 import { requireRemote } from "./remotes.ts";
+import { guardBackupRetention } from "./safeguards.ts";
 import { openVolumes } from "./volumes.ts";
 
 const DEFAULTS = {
@@ -85,12 +86,17 @@ export const enableBackups = defineOperation({
       });
     const settings = { isEnabled: true, target, intervalMs, keepMs, excluded };
     const sealedKey = sealBackupKey(keyring, randomBytes(BACKUP_KEY_SIZE));
+    const recordsRetention = (await context.map()).features.has("safeguards");
     await updatePlan(client, (plan) => {
+      const isShorter = keepMs < (plan?.keepMs ?? 0);
+      if (isShorter && !recordsRetention) guardBackupRetention(context);
       const kept = isNewKey ? undefined : plan;
       return {
         ...(kept ?? { sealedKey, isKeySaved: false }),
         ...settings,
         verifyMs: input.verifyMs ?? plan?.verifyMs,
+        legacyKeepMs:
+          kept?.legacyKeepMs ?? (isShorter && recordsRetention ? kept?.keepMs : undefined),
         repositoryId: kept?.target === target ? kept.repositoryId : randomUUID(),
         changedMs: Math.floor(client.clock.wallMs()),
       };

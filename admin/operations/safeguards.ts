@@ -36,6 +36,12 @@ export function guardUser({ caller }: OperationContext, before: User, after: Use
   return after;
 }
 
+/** Only the CLI can expire stored backups early, and it asks first (invariant A11). */
+export function guardBackupRetention({ caller }: OperationContext): void {
+  if (caller.role === "apiAdmin") refuse("shorten the retention of stored backups");
+  caller.confirm?.("this shortens the retention of the stored backups, and deletes the older ones");
+}
+
 export async function guardCommand(
   context: OperationContext,
   command: Command,

@@ -9,7 +9,7 @@ import {
 import { findLoss, type History, readHistories, selectBackup } from "../../off-site/history.ts";
 import { openBackupKey, readPlan } from "../../off-site/plan.ts";
 import { parseBackupKey, Repository } from "../../off-site/repository.ts";
-import { type BackupSummary, type Manifest, Series, STATE } from "../../off-site/series.ts";
+import { type KeptBackup, type Manifest, Series, STATE } from "../../off-site/series.ts";
 import { findResumableId, restoreVolume } from "../../off-site/volumes.ts";
 import type { RestoreReport } from "../../state/archive.ts";
 import { restoreState } from "../../state/restore.ts";
@@ -66,7 +66,7 @@ export const restoreBackup = defineOperation({
 async function restore(context: OperationContext, input: RestoreInput, isDryRun: boolean) {
   if (input.as !== undefined && input.volume === undefined) throw usageError("--as needs --volume");
   if (input.as !== undefined) checkName("volume", input.as);
-  const restored: (BackupSummary & { name: string })[] = [];
+  const restored: (KeptBackup & { name: string })[] = [];
   const [existing, problems]: [string[], string[]] = [[], []];
   let state: RestoreReport | undefined;
 
@@ -89,7 +89,11 @@ async function restore(context: OperationContext, input: RestoreInput, isDryRun:
       }
       if (!isDryRun) await createVolume(context, series, manifest, { ...input, name });
     }
-    restored.push({ name, ...manifest.backup });
+    const { id } = manifest.backup;
+    const doubt = history.backups.find((each) => each.id === id)?.doubt;
+    restored.push({ name, ...manifest.backup, doubt });
+    if (doubt === "suspect")
+      problems.push(`volume ${name}: backup ${id} is suspect; check the data before you use it`);
   };
 
   await withHistories(context, input, async (histories, hasInventory) => {

@@ -36,6 +36,7 @@ import { optionalFlag, type Shape } from "../../view/json-schema.ts";
 import { checkUnshared, describeSeries, notEnabledError, withStore } from "../backups.ts";
 import type { OperationContext } from "../context.ts";
 import { defineOperation } from "../operation.ts";
+import { guardBackupRetention } from "../safeguards.ts";
 import { openVolumes } from "../volumes.ts";
 
 const LOCK_POLL_MS = 1_000;
@@ -45,7 +46,7 @@ const DUE_FRACTION = 0.9;
 const MAX_PAUSED = 3;
 const MAX_PROBLEM_LENGTH = 500;
 
-const input = { onlyIfDue: optionalFlag, verify: optionalFlag };
+const input = { onlyIfDue: optionalFlag, verify: optionalFlag, shortensRetention: optionalFlag };
 
 export const runBackups = defineOperation({
   name: "backup.run",
@@ -54,11 +55,13 @@ export const runBackups = defineOperation({
   input,
   async run(context, options) {
     const { client } = context.session;
+    if (options.shortensRetention) guardBackupRetention(context);
     const lock = { directory: BACKUP_LOCK_PATH, id: randomUUID() };
     for (let attempt = 0; ; attempt++) {
       const report = await tryWithLock(client, lock, async () => {
         const plan = await readPlan(client);
         if (!plan?.isEnabled) throw notEnabledError();
+        if (options.shortensRetention) await context.audit("shortened the retention of backups");
         return await new BackupRun(context, plan, { ...options, lockId: lock.id }).run();
       });
       if (report !== undefined) return report;
@@ -172,7 +175,7 @@ class BackupRun {
       if (!(await this.#covers(volumes.catalog, volume)) || isFirstImport(volume)) continue;
       const pool = (await this.#context.map()).poolSettings.get(volume.pool)?.name;
       await this.#backUp(repository, volume, (writer, id) =>
-        withVolumeSource(volumes, { name, id, signal }, (source) =>
+        withVolumeSource(volumes, repository, { name, id, signal }, (source) =>
           writer.write({ ...source, pool }),
         ),
       );
@@ -257,16 +260,19 @@ class BackupRun {
     const { intervalMs, verifyMs = DEFAULT_VERIFY_MS } = this.#plan;
     const [title, expectedMs] = [describeSeries(name), last?.newestMs];
     const { newest: base } = await series.readNewest();
-    // The counter is behind after a recovery of the monitors from an older snapshot.
+    // The counter is behind after a restore of the monitors from an older snapshot or image.
     if (base !== undefined && base.backup.id >= this.#id) await this.#issueId(base.backup.id);
+    const { lostPgs, features } = await this.#context.map();
     await updateProgress(client, () => ({ activity: title }));
     // After the loss of a PG, an object's name may no longer identify its data.
-    const hasLoss = (await this.#context.map()).lostPgs.size > 0;
+    const hasLoss = lostPgs.size > 0;
     const writer = new BackupWriter(series, {
       id: this.#id,
       base,
       isBaseConfirmed: base?.backup.createdMs === expectedMs,
       retention: this.#plan,
+      shortensRetention: this.#options.shortensRetention,
+      isLegacyFormat: !features.has("safeguards"),
       // Retries are frequent, and would all download the same share.
       scrubCycle: last?.error === undefined ? Math.ceil(verifyMs / intervalMs) : 0,
       verify: this.#options.verify ? "all" : hasLoss ? "source" : undefined,
@@ -333,6 +339,7 @@ class BackupRun {
   }
 
   #isDue(newestMs: number | undefined): boolean {
+    if (this.#options.shortensRetention) return true;
     return ageOf(newestMs, this.#wallMs()) >= DUE_FRACTION * this.#plan.intervalMs;
   }
 

@@ -1,6 +1,6 @@
 /** `kelp backup`: encrypted off-site backups of the volumes and the cluster state. */
 import type { Command } from "@commander-js/extra-typings";
-import { STATE } from "../../../admin/off-site/series.ts";
+import { type KeptBackup, STATE } from "../../../admin/off-site/series.ts";
 import { listBackups, restoreBackup } from "../../../admin/operations/backup/restore.ts";
 import { runBackups } from "../../../admin/operations/backup/run.ts";
 import {
@@ -19,7 +19,7 @@ import { perform, withInterrupt } from "../../connect/controller.ts";
 import { addQueryOptions } from "../../connect/coordinator.ts";
 import { print, printLine } from "../../output/output.ts";
 import { formatRestoreReport } from "../../output/state-report.ts";
-import { numberColumn, tabulate, textColumn } from "../../output/table.ts";
+import { numberColumn, type TableOptions, tabulate, textColumn } from "../../output/table.ts";
 import { registerStatus } from "./status.ts";
 
 const SAVE_KEY = `
@@ -34,10 +34,14 @@ const COLUMNS = [
   numberColumn<{ id: number }>("ID", ({ id }) => id),
   numberColumn<{ size: number }>("SIZE", ({ size }) => formatBytes(size)),
 ];
-const TAKEN = textColumn<{ createdMs: number; kind: string }>(
-  "TAKEN (UTC)",
-  ({ createdMs, kind }) => formatTime(createdMs) + (kind === "partial" ? " (partial)" : ""),
-);
+const TAKEN = textColumn<KeptBackup>("TAKEN (UTC)", ({ createdMs, kind, doubt }) => {
+  const mark = kind === "partial" ? kind : doubt;
+  return formatTime(createdMs) + (mark ? ` (${mark})` : "");
+});
+const DOUBTS = {
+  unverified: "from an older build; may be wrong if the cluster had been restored from an image",
+  suspect: "may mix data from before and after the cluster was restored from an image",
+};
 
 const addSourceOptions = optionGroup((command) =>
   addQueryOptions(command)
@@ -65,11 +69,13 @@ export function registerBackup(program: Command): void {
       await perform(flags, checkBackupKey, { key: readKey(flags.check) });
       await printLine(flags, {}, "The key is correct. Keep it away from these servers.");
     });
-  addQueryOptions(subcommand(backup, "run", "make a backup now"))
+  addConfirmOption(addQueryOptions(subcommand(backup, "run", "make a backup now")))
     .option("--verify", "also read the unchanged data on both sides, and repair the remote's")
+    .option("--shorten-retention", "apply the current --keep to the stored backups too")
     .action(async (flags) => {
+      const input = { verify: flags.verify, shortensRetention: flags.shortenRetention };
       const report = await withInterrupt(flags, (context) =>
-        runOperation(context, runBackups, { verify: flags.verify }),
+        runOperation(context, runBackups, input),
       );
       await print(flags, report, ({ backups }, options) =>
         tabulate(backups, { ...options, omitHeader: backups.length === 0 }, [
@@ -84,9 +90,7 @@ export function registerBackup(program: Command): void {
     .argument("[volume]", "list only this volume's")
     .action(async (volume, flags) => {
       const report = await perform(flags, listBackups, { ...readSource(flags), volume });
-      await print(flags, report, ({ backups }, options) =>
-        tabulate(backups, options, [...COLUMNS, TAKEN]),
-      );
+      await print(flags, report, ({ backups }, options) => formatBackups(backups, options));
       failOnProblems(report);
     });
   declareRestore(backup).action(runRestore);
@@ -117,7 +121,7 @@ async function runEnable(target: string | undefined, flags: FlagsOf<typeof decla
   };
   await print(flags, await perform(flags, enableBackups, input), (schedule) => [
     `Backing up to ${schedule.target} every ${formatDuration(schedule.intervalMs)}.\n`,
-    `Backups are kept for ${formatDuration(schedule.keepMs)}. To follow them, run kelp backup status.\n`,
+    `New backups are kept for ${formatDuration(schedule.keepMs)}. To follow them, run kelp backup status.\n`,
     schedule.verifyMs > 0
       ? `They are downloaded and verified in the course of ${formatDuration(schedule.verifyMs)}.\n`
       : "",
@@ -150,12 +154,15 @@ async function runRestore(flags: FlagsOf<typeof declareRestore>): Promise<void> 
     ...existing.map((name) => `Skipped volume ${name}, which already exists.\n`),
     ...(restored.length === 0
       ? []
-      : [
-          dryRun ? "Would restore:\n" : "Restored:\n",
-          ...tabulate(restored, options, [...COLUMNS, TAKEN]),
-        ]),
+      : [dryRun ? "Would restore:\n" : "Restored:\n", ...formatBackups(restored, options)]),
   ]);
   failOnProblems(report);
+}
+
+function formatBackups(backups: readonly (KeptBackup & { name: string })[], options: TableOptions) {
+  const doubts = new Set(backups.flatMap(({ doubt }) => doubt ?? []));
+  const legend = [...doubts].map((doubt) => `${doubt}: ${DOUBTS[doubt]}\n`);
+  return [...tabulate(backups, options, [...COLUMNS, TAKEN]), ...legend];
 }
 
 function readSource({ from, backupKey }: FlagsOf<typeof addSourceOptions>) {

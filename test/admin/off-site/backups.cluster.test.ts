@@ -188,6 +188,7 @@ test.runIf(KELP_LONG)(
     await json(home, "volume rm a-slow --yes");
     await json(home, "remote set vault --bandwidth 0");
     await json(home, "backup enable --keep 2s");
+    await json(home, "backup run --shorten-retention --yes");
     await waitUntil("the backups expire", async () => (await listIds("a-slow")).length === 0);
     await json(home, "backup enable --every 1d --keep 30d");
   },
@@ -239,4 +240,19 @@ test("starts a new set of backups with a new key", async () => {
   await waitForBackup("disk");
   expect((await json(home, "backup ls disk")).backups).toHaveLength(1);
   expect((await json(home, "backup ls gone --backup-key ~/key")).backups).toHaveLength(1);
+});
+
+test("A11: only a confirmed command shortens the retention of stored backups", async () => {
+  const list = async () => (await json(home, "backup ls disk")).backups;
+  const before = await list();
+  expect(before).toMatchObject([{ keepMs: 30 * 86_400_000 }]);
+  const api = apiClient(home.info.dashboard, "root");
+  const settings = { intervalMs: 1_000, keepMs: 1_000, excluded: ["disk"] };
+  const headers = { "content-type": "application/json" };
+  expect((await api.put("/v1/backups", JSON.stringify(settings), headers)).status).toBe(200);
+  for (const _ of [1, 2]) await json(home, "backup run");
+  expect((await run(home, "backup run --shorten-retention")).exitCode).not.toBe(0);
+  expect(await list()).toEqual(before);
+  await json(home, "backup run --shorten-retention --yes");
+  await expect.poll(list, { timeout: 30_000, interval: 500 }).toEqual([]);
 });

@@ -1,8 +1,16 @@
 import { randomBytes } from "node:crypto";
-import { describe, expect, test } from "vitest";
+import { describe, expect, test, vi } from "vitest";
 import { findLoss, readHistories, selectBackup } from "../../../admin/off-site/history.ts";
 import { backupInventory, Repository } from "../../../admin/off-site/repository.ts";
-import { CHUNK_SIZE, type Manifest, PAGE_SIZE, Series } from "../../../admin/off-site/series.ts";
+import {
+  backupManifest,
+  CHUNK_SIZE,
+  listKept,
+  MAX_BACKUPS,
+  type Manifest,
+  PAGE_SIZE,
+  Series,
+} from "../../../admin/off-site/series.ts";
 import {
   findResumableId,
   restoreVolume,
@@ -10,6 +18,7 @@ import {
 } from "../../../admin/off-site/volumes.ts";
 import { BackupWriter, type Source, type WriteOptions } from "../../../admin/off-site/writer.ts";
 import { listRetiredSeries } from "../../../admin/operations/backup/run.ts";
+import { RESTORED_LAYER_GAP } from "../../../block/volume/layers.ts";
 import { MAX_SNAPSHOTS } from "../../../block/volume/record.ts";
 import { addSnapshot } from "../../../block/volume/snapshots.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
@@ -266,9 +275,48 @@ describe("retention", () => {
     };
     const retention = { intervalMs: DAY, keepMs: DAY };
     await expect(backups.add("d", { isBaseConfirmed: true })).rejects.toThrow("full");
-    await expect(backups.add("d", { retention })).rejects.toThrow("full");
-    await backups.add("d", { retention, isBaseConfirmed: true });
+    const shortened = { retention, shortensRetention: true };
+    await expect(backups.add("d", shortened)).rejects.toThrow("full");
+    await backups.add("d", { ...shortened, isBaseConfirmed: true });
     expect(await backups.readAll()).toEqual(["c", "d"]);
+  });
+
+  const brief = { intervalMs: 1, keepMs: 1 };
+
+  test.each(["complete", "absent"] as const)(
+    "A11: outlasts a shorter one, whose backups are %s",
+    async (kind) => {
+      const backups = new Backups();
+      await backups.add("a");
+      for (const createdMs of [10, 20, 30, 9_000 * DAY, 40])
+        await backups.add("b", { kind, createdMs, retention: brief, isBaseConfirmed: true });
+      expect(await backups.read(1)).toBe("a");
+      await backups.add("b", { createdMs: 3 * DAY, retention: { intervalMs: DAY, keepMs: DAY } });
+      expect(await backups.listIds()).not.toContain(1);
+    },
+  );
+
+  test("A11: is taken from the plan for the backups of an older build", async () => {
+    const backups = new Backups();
+    await backups.add("a", { isLegacyFormat: true });
+    await backups.add("b", { createdMs: 10, retention: { ...brief, legacyKeepMs: DAY } });
+    for (const createdMs of [20, 30]) await backups.add("b", { createdMs, retention: brief });
+    expect(await backups.read(1)).toBe("a");
+  });
+
+  test("A11: is not cut short by a flood of backups", async () => {
+    const backups = new Backups();
+    const { manifest } = await backups.add("a");
+    const { backup } = manifest;
+    const earlier = Array.from({ length: MAX_BACKUPS - 2 }, (_, at) => ({ ...backup, id: at + 1 }));
+    backups.lastId = MAX_BACKUPS - 1;
+    const base = { ...manifest, earlier, backup: { ...backup, id: backups.lastId } };
+    await backups.add("b", { base, createdMs: 1, retention: { ...brief, legacyKeepMs: DAY } });
+    for (const createdMs of [10, 20]) await backups.add("b", { createdMs, retention: brief });
+    await expect(backups.add("b", { createdMs: 30 })).rejects.toMatchObject({ code: "REJECTED" });
+    expect(await backups.listIds()).toHaveLength(MAX_BACKUPS);
+    expect(await backups.read(1)).toBe("a");
+    expect(backups.store.find("/manifest/")).toHaveLength(2);
   });
 
   test("lets no partial backup displace a complete one", async () => {
@@ -311,8 +359,10 @@ describe("a volume", () => {
   function setUp(objectSize = CHUNK_SIZE) {
     const [fixture, backups] = [new TransferFixture(objectSize), new Backups()];
     const { volumes, options } = fixture;
+    const withSource = <T>(body: (source: Source) => Promise<T>) =>
+      withVolumeSource(volumes, backups.series.repository, { name: "a", id: 1 }, body);
     const backUp = (during?: (source: Source) => Promise<unknown>) =>
-      withVolumeSource(volumes, { name: "a", id: 1 }, async (source) => {
+      withSource(async (source) => {
         await during?.(source);
         return await backups.write(source);
       });
@@ -321,8 +371,103 @@ describe("a volume", () => {
       await restoreVolume(volumes, backups.series, manifest, { ...options, name, onDamage });
       return digest(await fixture.read(name));
     };
-    return { fixture, volumes, backups, backUp, restore };
+    return { fixture, volumes, backups, backUp, restore, withSource };
   }
+
+  describe("A10", () => {
+    /** Runs `body` on a volume that has a chunk of "0". */
+    function withVolume(body: (setup: ReturnType<typeof createSetup>) => Promise<void>) {
+      const setup = createSetup();
+      return setup.fixture.run(async () => {
+        await setup.fixture.create("a", 512);
+        await setup.fill("0");
+        await body(setup);
+      });
+    }
+
+    function createSetup() {
+      const { fixture, backups, withSource, restore } = setUp();
+      const fill = (letter: string) => fixture.write("a", 0, Buffer.alloc(512, letter));
+      /** In the legacy format, it also records origins as builds without timelines did. */
+      const backUp = (options: Partial<WriteOptions> = {}) =>
+        withSource(async (source) => {
+          let readCount = 0;
+          const chunks = (await source.listChunks(0)).map((chunk) => ({
+            ...chunk,
+            ...(options.isLegacyFormat && { origin: assertDefined(chunk.legacyOrigin, "origin") }),
+            read: () => chunk.read().finally(() => readCount++),
+          }));
+          const result = await backups.write(
+            { ...source, listChunks: async () => chunks },
+            options,
+          );
+          const isCorrect = (await restore(result.manifest)) === digest(await fixture.read("a"));
+          const doubts = listKept((await backups.series.readNewest()).newest).map(
+            (each) => each.doubt,
+          );
+          return { ...result, readCount, isCorrect, doubts };
+        });
+      return { fixture, backups, fill, backUp };
+    }
+
+    test.each(["finished", "unfinished"])("trusts no %s backup from before a rollback", (how) =>
+      withVolume(async ({ fixture, fill, backUp }) => {
+        await backUp();
+        const restoreImage = fixture.cluster.objects.saveImage();
+        await fill("A");
+        if (how === "finished") await backUp();
+        else await expect(backUp({ checkLock: crash })).rejects.toThrow("crash");
+        restoreImage();
+        await fill("B");
+        expect(await backUp()).toMatchObject({ isCorrect: true, readCount: 1 });
+        const next = await backUp();
+        expect(next).toMatchObject({ isCorrect: true, readCount: 0 });
+        expect(next.doubts.filter(Boolean)).toEqual([]);
+      }),
+    );
+
+    test("stays incremental after failures, and rereads if the marker is lost", () =>
+      withVolume(async ({ backups: { store }, backUp }) => {
+        await expect(backUp({ checkLock: crash })).rejects.toThrow("crash");
+        const put = vi.spyOn(store, "put").mockImplementation(crash);
+        for (const _ of [1, 2]) await expect(backUp()).rejects.toThrow("crash");
+        put.mockRestore();
+        expect(await backUp()).toMatchObject({ isCorrect: true, readCount: 0 });
+        await store.remove(store.find("timeline"));
+        expect(await backUp()).toMatchObject({ readCount: 1, newBytes: 0 });
+      }));
+
+    test("continues an older build's intact backups without uploading them again", () =>
+      withVolume(async ({ backUp }) => {
+        const { manifest } = await backUp({ isLegacyFormat: true });
+        expect(encode(backupManifest, manifest)[0]).toBe(2);
+        expect(await backUp()).toMatchObject({ newBytes: 0, doubts: ["unverified", undefined] });
+      }));
+
+    test("heals an older build's wrong backups, and marks them", () =>
+      withVolume(async ({ fixture, fill, backUp }) => {
+        const restoreImage = fixture.cluster.objects.saveImage();
+        await backUp({ isLegacyFormat: true });
+        restoreImage();
+        await fill("B");
+        expect(await backUp({ isLegacyFormat: true })).toMatchObject({ isCorrect: false });
+        await expect(backUp({ checkLock: crash })).rejects.toThrow("crash");
+        expect(await backUp()).toMatchObject({ isCorrect: true });
+        expect((await backUp()).doubts).toEqual(["suspect", "suspect", undefined, undefined]);
+      }));
+
+    test("reads frozen layers again after a catalog repair", () =>
+      withVolume(async ({ fixture: { volumes }, fill, backUp }) => {
+        const older = await volumes.catalog.require({ name: "a" });
+        await backUp();
+        await volumes.catalog.update(older, (volume) => ({ ...volume, layer: older.layer }));
+        await fill("B");
+        const layer = older.layer + 1 + RESTORED_LAYER_GAP;
+        const branches = [{ layer, base: older.layer }];
+        await volumes.catalog.update(older, (volume) => ({ ...volume, layer, branches }));
+        expect(await backUp()).toMatchObject({ isCorrect: true });
+      }));
+  });
 
   test.each(KELP_LONG ? [4_096, 1 << 18, 1 << 21] : [4_096])(
     "is restored after clones, resizes and rollbacks, with objects of %i bytes",
