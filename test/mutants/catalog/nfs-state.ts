@@ -65,7 +65,7 @@ export const NFS_STATE_MUTANTS: readonly Mutant[] = [
     file: "fs/state/client-table.ts",
     find: "await this.#retryDeletion(client.syncRecord);",
     replace: "",
-    killedBy: { scenario: "fs-locks", seed: 2 },
+    killedBy: { scenario: "fs-locks", seed: 3 },
   },
   {
     name: "nfs-state/late-client-keeps-record",
@@ -81,7 +81,7 @@ export const NFS_STATE_MUTANTS: readonly Mutant[] = [
     file: "fs/state/state-table.ts",
     find: "if (!isReclaim) this.clients.checkGrace(file.fileSystem, LEVEL.lock);",
     replace: "",
-    killedBy: { scenario: "fs-locks", seed: 2 },
+    killedBy: { scenario: "fs-locks", seed: 1 },
   },
   {
     name: "nfs-state/open-during-grace",
@@ -97,7 +97,7 @@ export const NFS_STATE_MUTANTS: readonly Mutant[] = [
     file: "fs/state/state-table.ts",
     find: "isReclaim && (usage?.reclaimLevel ?? LEVEL.none) < level",
     replace: "false",
-    killedBy: { scenario: "fs-locks", seed: 6 },
+    killedBy: { scenario: "fs-locks", seed: 4 },
   },
   {
     name: "nfs-state/grant-before-record",
@@ -121,6 +121,6 @@ export const NFS_STATE_MUTANTS: readonly Mutant[] = [
     file: "fs/state/state-table.ts",
     find: " || grace.retains(fileSystem)",
     replace: "",
-    killedBy: { scenario: "fs-locks", seed: 6 },
+    killedBy: { scenario: "fs-locks", seed: 7 },
   },
 ];
