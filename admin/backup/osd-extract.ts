@@ -6,7 +6,9 @@
  *
  * An extract needs no key. The parts in it stay encrypted.
  */
-import { type FileHandle, open, stat } from "node:fs/promises";
+import { type FileHandle, mkdtemp, open, rm, stat } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
 import { concatBytes, equalBytes, utf8 } from "../../cluster/base/bytes.ts";
 import {
   ClusterError,
@@ -15,6 +17,8 @@ import {
   isClusterError,
 } from "../../cluster/base/error.ts";
 import type { OsdId } from "../../cluster/base/ids.ts";
+import { writeDurableFile } from "../../cluster/kv/durable-file.ts";
+import { asUser, type PathOwner } from "../../cluster/kv/path-owner.ts";
 import { type EpochRecord, epochRecord } from "../../cluster/map/epoch-record.ts";
 import { osdIdCodec } from "../../cluster/map/osd-info.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
@@ -35,7 +39,7 @@ import {
 import { CodecError } from "../../cluster/wire/codec-error.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
 import { requireBaseline } from "../../osd/daemon/baseline.ts";
-import { readIdentity, storeDirectory } from "../../osd/daemon/data-directory.ts";
+import { findDiskOwner, readIdentity, storeDirectory } from "../../osd/daemon/data-directory.ts";
 import {
   decodeCheckpoint,
   EPOCHS_KEPT,
@@ -99,11 +103,32 @@ const FOOTER_SIZE = 12;
 /** Opens an OSD's directory or an extract file. Throws STORE_LOCKED if the OSD is running. */
 export async function openExtract(path: string): Promise<OsdExtract> {
   try {
-    return await ((await stat(path)).isDirectory() ? openDirectory(path) : openFile(path));
+    if (!(await stat(path)).isDirectory()) return await openFile(path);
+    const owner = findDiskOwner(path);
+    return await (owner ? extractAs(owner, path) : openDirectory(path));
   } catch (cause) {
     if (!(cause instanceof Error && "syscall" in cause)) throw cause;
     const isMissing = "code" in cause && cause.code === "ENOENT";
     throw withCause(isMissing ? "CONFIG_INVALID" : "STORE_FAILED", `cannot read ${path}`, cause);
+  }
+}
+
+/** An open store keeps resolving paths, so root works from a complete extract (invariant S18). */
+async function extractAs(owner: PathOwner, directory: string): Promise<OsdExtract> {
+  const scratch = await mkdtemp(join(tmpdir(), "kelp-extract-"));
+  const copy = async (file: FileHandle): Promise<void> => {
+    const extract = await openDirectory(directory);
+    try {
+      for await (const chunk of encodeExtract(extract)) await file.writeFile(chunk);
+    } finally {
+      await extract.close();
+    }
+  };
+  try {
+    await writeDurableFile(join(scratch, "extract"), (file) => asUser(owner, () => copy(file)));
+    return await openFile(join(scratch, "extract"));
+  } finally {
+    await rm(scratch, { recursive: true });
   }
 }
 

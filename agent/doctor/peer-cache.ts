@@ -2,7 +2,6 @@
  * A copy of the host list and the revocation list, with which `kelp doctor` finds and authenticates
  * the agents while there is no quorum. Nothing else reads it, and an agent rewrites it at startup.
  */
-import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import {
   decodeRevocations,
@@ -11,6 +10,7 @@ import {
 } from "../../cluster/auth/revocations.ts";
 import { AGENT_PORT, type Hosts, MAX_JOINED_HOSTS } from "../../cluster/coordination/host-store.ts";
 import { writeDurableFile } from "../../cluster/kv/durable-file.ts";
+import { readConfinedFile } from "../../cluster/kv/path-owner.ts";
 import { formatAddress } from "../../cluster/net/tcp.ts";
 import { bytes, decode, encode, list, record, str } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
@@ -48,6 +48,6 @@ export class PeerCache {
 
 /** Throws if the file is missing or malformed. */
 export async function readPeerCache(directory: string) {
-  const { agents, revocations } = decode(peersFile, await readFile(peersPath(directory)));
+  const { agents, revocations } = decode(peersFile, readConfinedFile(peersPath(directory)));
   return { agents, revocations: decodeRevocations(revocations) };
 }

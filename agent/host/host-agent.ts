@@ -221,7 +221,8 @@ export class HostAgent extends DaemonAgent<JoinedLayout> {
     const { name } = layout.member;
     if (findEntry(layout, `osd.${osd}`)) return refuse(`${name} already has an osd.${osd}`);
     const disks = await this.#checkDisks(message, layout);
-    await this.saveLayout(await installOsd(this.options.directory, layout, disks, message));
+    await saveCredential(this.options.directory, `osd.${osd}`, message.credential);
+    await this.saveLayout(await installOsd(layout, disks, message));
     this.#disks.forget(osd);
     const lines = [`osd.${osd} added on ${name}`, ...(await listSystemDiskWarnings([disks.disk]))];
     return this.launch(`osd.${osd}`, lines.join("\n"), osd);
@@ -485,16 +486,14 @@ export class HostAgent extends DaemonAgent<JoinedLayout> {
   }
 }
 
-/** Initializes the disk and saves the OSD's credential. The caller saves the returned layout. */
+/** Initializes the disk. The caller saves the OSD's credential and the returned layout. */
 export async function installOsd(
-  directory: string,
   layout: JoinedLayout,
   { disk, metadataDisk }: OsdDisks,
-  { osd, uuid, credential }: EnrolledOsd,
+  { osd, uuid }: EnrolledOsd,
 ): Promise<JoinedLayout> {
   const name = `osd.${osd}`;
   const port = await findOsdPort(layout);
-  await saveCredential(directory, name, credential);
   const identity = await claimDirectory(disk, layout.cluster, layout.blobStore, uuid);
   const metadata = metadataDisk && (await attachMetadataDevice(disk, identity, metadataDisk));
   return withDaemon(

@@ -31,16 +31,22 @@ import {
 } from "../../cluster/coordination/join-tokens.ts";
 import { generationIdOf } from "../../cluster/coordination/key-rotation.ts";
 import { readLatestMap } from "../../cluster/coordination/map-reader.ts";
+import { asUser } from "../../cluster/kv/path-owner.ts";
 import { formatAddress } from "../../cluster/net/tcp.ts";
 import { restoreTree } from "../../monitor/backup/restore.ts";
 import { decodeSnapshot } from "../../monitor/backup/snapshot-file.ts";
 import { readZooCfg } from "../../monitor/daemon/monitor-process.ts";
 import { setStoreAside } from "../../monitor/daemon/store-admin.ts";
 import { restoreStore } from "../../monitor/daemon/store-backup.ts";
-import { readIdentity, storeDirectory } from "../../osd/daemon/data-directory.ts";
+import { findDiskOwner, readIdentity, storeDirectory } from "../../osd/daemon/data-directory.ts";
 import { locateMetadata } from "../../osd/store/metadata-device.ts";
 import { addressOf, portOf, serverLineOf } from "../layout/daemons.ts";
-import { listStores, readJoinedLayout, writeConfigFiles } from "../layout/data-directory.ts";
+import {
+  findHostOwner,
+  listStores,
+  readJoinedLayout,
+  writeConfigFiles,
+} from "../layout/data-directory.ts";
 import { findEntry, type JoinedLayout, keyPath } from "../layout/layout.ts";
 import { isDirectoryLocked } from "../layout/lock.ts";
 import { checkDisk, requireLocalAddress } from "../layout/preflight.ts";
@@ -169,10 +175,13 @@ async function inspectHost({ directory, disk: given }: SetupOptions) {
   if (paths.length > MAX_DISKS_PER_JOIN) {
     throw usageError(`at most ${MAX_DISKS_PER_JOIN} disks can be given`);
   }
-  const disks: Awaited<ReturnType<typeof inspectDisk>>[] = [];
+  const disks: (Awaited<ReturnType<typeof inspectDisk>> & SetupPlan["disks"][number])[] = [];
   for (const path of paths) {
     const others = disks.map(({ disk }) => disk);
-    disks.push(await inspectDisk(resolve(path), directory, others));
+    // The owner of host.json has chosen the paths in it.
+    const owner = (given ? undefined : findHostOwner(directory)) ?? findDiskOwner(path);
+    const found = await asUser(owner, () => inspectDisk(resolve(path), directory, others));
+    disks.push({ ...found, owner });
   }
   return { previous, marker, savedSecret, disks };
 }

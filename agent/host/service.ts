@@ -12,6 +12,7 @@ import { isAbsolute, join } from "node:path";
 import { SILENT_LOG } from "../../cluster/base/log.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
 import { writeDurableFile } from "../../cluster/kv/durable-file.ts";
+import { asUser, findOwner } from "../../cluster/kv/path-owner.ts";
 import { realClock } from "../../cluster/runtime/real-clock.ts";
 import { exitOnSignals, Shutdown } from "../../cluster/runtime/shutdown.ts";
 import { type Daemon, LAYER } from "../layout/daemons.ts";
@@ -103,7 +104,8 @@ export async function runService(directory: string, isolatesServers = false): Pr
 /** Returns undefined if the host's daemons are not running. */
 export async function findServicePid(directory: string): Promise<number | undefined> {
   if (!(await isDirectoryLocked(directory))) return undefined;
-  const pid = Number(await readFile(pidPath(directory), "utf8").catch(() => ""));
+  const read = () => readFile(pidPath(directory), "utf8").catch(() => "");
+  const pid = Number(await asUser(findOwner(pidPath(directory)), read));
   return pid > 0 ? pid : undefined;
 }
 

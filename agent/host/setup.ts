@@ -7,7 +7,7 @@
  */
 import { randomBytes, randomUUID, X509Certificate } from "node:crypto";
 import { existsSync } from "node:fs";
-import { readFile, realpath, rm, rmdir } from "node:fs/promises";
+import { realpath, rm, rmdir } from "node:fs/promises";
 import { hostname } from "node:os";
 import { join, resolve } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
@@ -34,12 +34,14 @@ import { listServerHosts, readRegistrations } from "../../cluster/coordination/r
 import { type ErasureProfile, formatProfile } from "../../cluster/erasure/profile.ts";
 import { createDirectory } from "../../cluster/kv/durable-directory.ts";
 import { writeDurableFile } from "../../cluster/kv/durable-file.ts";
+import { asUser, type PathOwner, readConfinedFile } from "../../cluster/kv/path-owner.ts";
 import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
 import { CLUSTER_KEY_SIZE } from "../../cluster/wire/handshake.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { parseConnectString } from "../../cluster/zookeeper/client/connect-string.ts";
 import { ensurePath } from "../../cluster/zookeeper/recipe/ensure-path.ts";
 import { type BlobStoreKind, DEFAULT_BLOB_STORE } from "../../osd/blob/blob-store.ts";
+import { findDiskOwner } from "../../osd/daemon/data-directory.ts";
 import {
   addressOf,
   connectStringOf,
@@ -51,6 +53,7 @@ import {
   serverLineOf,
 } from "../layout/daemons.ts";
 import {
+  findHostOwner,
   readJoinedLayout,
   saveCredential,
   writeConfigFiles,
@@ -132,7 +135,7 @@ export interface FirstHostOptions extends SetupOptions {
 export interface SetupPlan extends Pick<SetupOptions, "directory" | "notify"> {
   readonly marker: string;
   readonly applicant: Applicant;
-  readonly disks: readonly OsdDisks[];
+  readonly disks: readonly (OsdDisks & { readonly owner: PathOwner | undefined })[];
   /** The layout without membership, monitor and OSDs. */
   readonly draft: Layout;
   readonly isResumed: boolean;
@@ -142,7 +145,7 @@ export async function joinHost(token: JoinToken, options: SetupOptions): Promise
   const { directory } = options;
   const existing = readJoinedLayout(directory);
   if (existing !== undefined) {
-    const { publicKey } = new X509Certificate(await readFile(caPath(directory)));
+    const { publicKey } = new X509Certificate(readConfinedFile(caPath(directory)));
     if (keyIdOf(publicKey) === toHex(token.authority))
       return await requireSameHost(existing, options);
     const hint = "Remove the host from that cluster with kelp host rm first.";
@@ -298,13 +301,20 @@ async function planSetup(
   const saved = await readMarker(directory, marker);
   const hostSecret = saved ?? randomBytes(SECRET_SIZE);
   const applicant = { name, address, roles, disks: paths.length, hostSecret };
+  const owners = paths.map(findDiskOwner);
   const disks: string[] = [];
   for (const [index, uuid] of deriveStores(applicant).entries()) {
-    disks.push(await checkDisk(resolve(paths[index] ?? ""), { directory, others: disks, uuid }));
+    const check = () => checkDisk(resolve(paths[index] ?? ""), { directory, others: disks, uuid });
+    disks.push(await asUser(owners[index], check));
   }
   let { metadataDisk } = options;
   if (metadataDisk !== undefined) {
     if (disks.length === 0) throw usageError("--metadata-disk needs --disk");
+    const uid = findDiskOwner(metadataDisk)?.uid;
+    if (owners.some((owner) => owner?.uid !== uid))
+      throw usageError(
+        `${metadataDisk} and the disks have different owners; change them with chown`,
+      );
     metadataDisk = await checkDisk(resolve(metadataDisk), {
       directory,
       others: disks,
@@ -316,7 +326,7 @@ async function planSetup(
     notify,
     marker,
     applicant,
-    disks: disks.map((disk) => ({ disk, metadataDisk })),
+    disks: disks.map((disk, index) => ({ disk, metadataDisk, owner: owners[index] })),
     draft: await draftLayout(applicant, options),
     isResumed: saved !== undefined,
   };
@@ -370,7 +380,7 @@ export async function readMarker(
   directory: string,
   marker: string,
 ): Promise<Uint8Array | undefined> {
-  const secret = existsSync(marker) ? await readFile(marker) : undefined;
+  const secret = existsSync(marker) ? readConfinedFile(marker) : undefined;
   if (secret?.byteLength === SECRET_SIZE) return secret;
   const found = [...MARKERS, "key", "tls", "mon.1"].find((name) =>
     existsSync(join(directory, name)),
@@ -403,11 +413,12 @@ export async function completeSetup(
   const { directory, marker, applicant, disks, isResumed } = plan;
   const isNew = !existsSync(directory);
   const lock = new AbortController();
-  await createDirectory(directory);
+  const owner = findHostOwner(directory);
+  await asUser(owner, () => createDirectory(directory));
   if (!(await lockDirectory(directory, lock.signal))) {
     throw usageError(`another kelp command is using ${directory}`);
   }
-  try {
+  const obtainGrant = async () => {
     await writeDurableFile(marker, applicant.hostSecret);
     const grant = await admit(async () => {
       if (isResumed) return;
@@ -419,13 +430,18 @@ export async function completeSetup(
     await saveCredential(directory, "ca", authority);
     for (const [kind, pem] of credentials)
       await saveCredential(directory, `${kind}.${applicant.name}`, pem);
+    for (const { osd, credential } of osds)
+      await saveCredential(directory, `osd.${osd}`, credential);
+    return grant;
+  };
+  try {
+    const grant = await asUser(owner, obtainGrant);
     let layout = withMembership(plan, grant);
     for (const [index, disk] of disks.entries()) {
-      const osd = assertDefined(osds[index], "an OSD");
-      layout = await installOsd(directory, layout, disk, osd);
+      const osd = assertDefined(grant.osds[index], "an OSD");
+      layout = await asUser(disk.owner, () => installOsd(layout, disk, osd));
     }
-    await writeLayout(directory, layout);
-    await rm(marker);
+    await asUser(owner, () => writeLayout(directory, layout).then(() => rm(marker)));
     if (grant.s3Url) plan.notify(`clients reach the cluster at ${grant.s3Url}`);
     for (const osd of grant.absentOsds ?? []) {
       plan.notify(`osd.${osd} is on none of these disks; rejoin again with its disk, or run`);

@@ -1,20 +1,13 @@
 /** Finds, reads and writes the directory that holds a layout (see layout.ts). */
 
-import {
-  closeSync,
-  existsSync,
-  fstatSync,
-  openSync,
-  readdirSync,
-  readFileSync,
-  statSync,
-} from "node:fs";
+import { closeSync, existsSync, fstatSync, openSync, readdirSync, statSync } from "node:fs";
 import { readdir, rm } from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
 import { configError } from "../../cluster/base/error.ts";
 import { isSystemError, OperationError, usageError } from "../../cluster/base/operation-error.ts";
 import { createDirectory } from "../../cluster/kv/durable-directory.ts";
 import { renameDurably, writeDurableFile } from "../../cluster/kv/durable-file.ts";
+import { findOwner, readConfinedFile } from "../../cluster/kv/path-owner.ts";
 import { connectStringOf, definitionOf } from "./daemons.ts";
 import {
   caPath,
@@ -52,6 +45,8 @@ export function resolveDirectory(dir: string | undefined, fallback = DEFAULT_DIR
   if (dir === "") throw usageError("--dir must not be empty");
   return resolve(dir ?? (process.env[DIRECTORY_VARIABLE] || fallback));
 }
+
+export const findHostOwner = (directory: string) => findOwner(layoutPath(directory));
 
 /**
  * Calls `callback` when the directory is deleted or replaced, or its host.json is deleted. Other
@@ -101,7 +96,7 @@ export function readLayout(directory: string): Layout | undefined {
 
 function readIfPresent(path: string): string | undefined {
   try {
-    return readFileSync(path, "utf8");
+    return readConfinedFile(path).toString();
   } catch (cause) {
     const { code } = cause as NodeJS.ErrnoException;
     if (code === "ENOENT" || code === "ENOTDIR") return undefined;
@@ -168,7 +163,11 @@ export async function withDirectoryErrors<Result>(
 }
 
 function directoryError(path: string, cause: NodeJS.ErrnoException): OperationError {
-  const advice = cause.code === "EACCES" ? "; run this command as its owner, or with sudo" : "";
+  const remedy =
+    process.getuid?.() === 0
+      ? "root acts as the directory's owner, so give that user the file with chown"
+      : "run this command as its owner, or with sudo";
+  const advice = cause.code === "EACCES" ? `; ${remedy}` : "";
   return new OperationError("FAILED", `cannot use ${path}: ${cause.message}${advice}`, { cause });
 }
 

@@ -1,10 +1,10 @@
 /** Opens a key file with the TLS settings of its directory, or else those of the environment. */
 
 import { X509Certificate } from "node:crypto";
-import { readFile } from "node:fs/promises";
 import { dirname, resolve } from "node:path";
 import { Keyring, TLS_MODES, type TlsSettings } from "../../cluster/auth/keyring.ts";
 import { usageError } from "../../cluster/base/operation-error.ts";
+import { readConfinedFile } from "../../cluster/kv/path-owner.ts";
 import { isKelpDirectory, readLayout } from "./data-directory.ts";
 import { credentialPath, type JoinedLayout, keyPath, type Layout, tlsDirectory } from "./layout.ts";
 
@@ -61,7 +61,7 @@ export async function readTlsSettings(): Promise<TlsSettings> {
 /** Reads a PEM file of CA certificates. `problem` starts the message of the usage error. */
 export async function readAuthorities(path: string, problem: string): Promise<string> {
   try {
-    const ca = await readFile(path, "utf8");
+    const ca = readConfinedFile(path).toString();
     new X509Certificate(ca); // OpenSSL would silently ignore a file without certificates.
     return ca;
   } catch (cause) {

@@ -3,11 +3,12 @@ import { spawn } from "node:child_process";
 import { closeSync, fstatSync, readFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { kelpProgram } from "../../agent/host/service.ts";
-import { withDirectoryErrors } from "../../agent/layout/data-directory.ts";
+import { findHostOwner, withDirectoryErrors } from "../../agent/layout/data-directory.ts";
 import type { ConnectionInfo } from "../../agent/local/local-cluster.ts";
 import { openLog } from "../../agent/supervisor/supervisor.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
 import { createDirectory } from "../../cluster/kv/durable-directory.ts";
+import { becomeUser } from "../../cluster/kv/path-owner.ts";
 import { errorCodeOfExit } from "../args/errors.ts";
 
 /** IPC messages from the detached process to its parent. */
@@ -74,6 +75,7 @@ export function sendToParent(message: ChildMessage): void {
 }
 
 export async function startService(directory: string): Promise<void> {
+  becomeUser(findHostOwner(directory));
   const command = [...kelpProgram(), "agent", "--dir", directory] as const;
   await startDetached<object>({
     command,

@@ -7,10 +7,20 @@
  */
 
 import { randomBytes } from "node:crypto";
-import { type FileHandle, readFile, realpath, stat } from "node:fs/promises";
+import {
+  constants,
+  type FileHandle,
+  lstat,
+  open,
+  readFile,
+  realpath,
+  stat,
+} from "node:fs/promises";
+import { basename, dirname } from "node:path";
 import { toHex } from "../base/bytes.ts";
 import { type ClusterError, configError, messageOf } from "../base/error.ts";
 import { writeDurableFile } from "../kv/durable-file.ts";
+import { findOwner, isRoot, readConfinedFile } from "../kv/path-owner.ts";
 import { CLUSTER_KEY_SIZE } from "../wire/handshake.ts";
 import { type Credential, parseCredential } from "./credential.ts";
 import { isClusterKeySize } from "./secrets.ts";
@@ -69,7 +79,9 @@ export async function readKeyFile(path: string): Promise<string> {
     throw configError(`${path} holds a secret key and others may read it; run chmod 600 ${path}`);
   }
   if (size > MAX_FILE_SIZE) throw configError(`${path} is too large to be a key file`);
-  return await readFile(path, "utf8").catch(unreadable);
+  // Daemons reread their credential, and must not block on the disk.
+  const read = async () => (findOwner(path) ? readConfinedFile(path) : await readFile(path));
+  return await read().then(String, unreadable);
 }
 
 /**
@@ -102,17 +114,28 @@ export function parseKeyFile(path: string, text: string): Uint8Array | Credentia
 
 /** Replaces the contents atomically, unless they are no longer `expected`. */
 export async function replaceKeyFile(path: string, text: string, expected: string): Promise<void> {
+  let directory: FileHandle | undefined;
   try {
-    const target = await realpath(path);
-    const { uid, gid } = await stat(target);
+    let target = await realpath(path);
+    if (isRoot()) {
+      // Every step must use the same directory, even if its owner moves it (invariant S18).
+      directory = await open(dirname(target), constants.O_DIRECTORY);
+      target = `/proc/self/fd/${directory.fd}/${basename(target)}`;
+    }
+    const stats = await lstat(target);
+    const { uid, gid } = stats;
     const write = async (file: FileHandle): Promise<void> => {
       await file.writeFile(text);
       if (uid !== process.getuid?.()) await file.chown(uid, gid);
     };
-    const shouldCommit = async () => (await readFile(target, "utf8")) === expected;
-    await writeDurableFile(target, write, { shouldCommit });
+    const flag = constants.O_NOFOLLOW | constants.O_NONBLOCK;
+    const shouldCommit = async () => String(await readFile(target, { flag })) === expected;
+    if (stats.isFile() && (await shouldCommit()))
+      await writeDurableFile(target, write, { shouldCommit });
   } catch (cause) {
     throw configError(`cannot update ${path}: ${messageOf(cause)}`, cause);
+  } finally {
+    await directory?.close();
   }
 }
 

@@ -19,6 +19,7 @@ import { openChecksummedStore } from "../../cluster/kv/checksummed-store.ts";
 import { createDirectory } from "../../cluster/kv/durable-directory.ts";
 import { WORLD_READABLE, writeDurableFile } from "../../cluster/kv/durable-file.ts";
 import { type LevelStore, openLevelStore } from "../../cluster/kv/level-store.ts";
+import { asUser, findOwner } from "../../cluster/kv/path-owner.ts";
 import type { KvStore } from "../../cluster/kv/store.ts";
 import type { AdmissionObserver } from "../../cluster/net/ledger.ts";
 import { Messenger } from "../../cluster/net/messenger.ts";
@@ -90,6 +91,14 @@ export async function readZooCfg(path: string): Promise<ZooCfg> {
   const dynamic =
     dynamicPath === undefined ? undefined : await readText(resolve(dirname(path), dynamicPath));
   return parseZooCfg(main, dynamic);
+}
+
+/** Also returns the user as whom root must use the paths in the file (invariant S18). */
+export async function readOwnedZooCfg(path: string) {
+  const fileOwner = findOwner(path);
+  const service = fileOwner?.isService ? fileOwner : undefined;
+  const cfg = await asUser(service, () => readZooCfg(path));
+  return { cfg, owner: service ?? findOwner(cfg.storeDir) };
 }
 
 /**

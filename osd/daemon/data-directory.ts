@@ -15,6 +15,7 @@ import { ClusterError, configError, messageOf } from "../../cluster/base/error.t
 import { type OsdId, osdId } from "../../cluster/base/ids.ts";
 import { createDirectory } from "../../cluster/kv/durable-directory.ts";
 import { WORLD_READABLE, writeDurableFile } from "../../cluster/kv/durable-file.ts";
+import { findOwner } from "../../cluster/kv/path-owner.ts";
 import { BLOB_STORE_KINDS, type BlobStoreKind, DEFAULT_BLOB_STORE } from "../blob/blob-store.ts";
 import { DiskSpace } from "../store/disk-space.ts";
 import { linkMetadata, metadataPathOf } from "../store/metadata-device.ts";
@@ -38,6 +39,8 @@ export interface DataIdentity {
   /** The last disaster recovery that the OSD has joined, if any (invariant C10). */
   readonly recoveryZxid?: number;
 }
+
+export const findDiskOwner = (directory: string) => findOwner(join(directory, IDENTITY_FILE));
 
 export function storeDirectory(directory: string): string {
   return join(directory, STORE_DIRECTORY);

@@ -1,9 +1,9 @@
 /** `kelp auth rotate-cluster-key` and `kelp auth rekey-host`. */
 import { existsSync } from "node:fs";
-import { readFile, realpath } from "node:fs/promises";
+import { realpath } from "node:fs/promises";
 import type { Command } from "@commander-js/extra-typings";
 import { runOperation } from "../../../admin/operations/operation.ts";
-import { findLayout } from "../../../agent/layout/data-directory.ts";
+import { findHostOwner, findLayout } from "../../../agent/layout/data-directory.ts";
 import { fingerprintPath, listKeyNeeds, prepareKeyFiles } from "../../../agent/layout/key-files.ts";
 import { openKeyring } from "../../../agent/layout/keyring.ts";
 import { isDirectoryLocked } from "../../../agent/layout/lock.ts";
@@ -17,6 +17,7 @@ import {
   stageIdOf,
 } from "../../../cluster/coordination/key-rotation.ts";
 import { writeDurableFile } from "../../../cluster/kv/durable-file.ts";
+import { asUser, readConfinedFile } from "../../../cluster/kv/path-owner.ts";
 import { parseDuration } from "../../args/parsers.ts";
 import {
   addConfirmOption,
@@ -151,7 +152,7 @@ async function runStage(keyring: Keyring, flags: Flags, bothKeys?: Keyring) {
   const readLocalFingerprint = async (): Promise<string> => {
     const local = location.remedy === undefined ? undefined : findLayout(flags.dir);
     const path = local && fingerprintPath(local.directory);
-    return path && existsSync(path) ? (await readFile(path, "utf8")).trim() : "";
+    return path && existsSync(path) ? readConfinedFile(path).toString().trim() : "";
   };
   await keyring.certificate(); // Loads the X.509 library before any connection can time out.
   return await withSession(location, (client) =>
@@ -188,7 +189,8 @@ async function rekey(flags: MapFlags): Promise<void> {
     const { cluster, keyring } = context.session;
     if (cluster.id !== layout.cluster) throw usageError(`${directory} belongs to another cluster`);
     const files = await runOperation(context, rekeyHost, { host, id }, listKeyNeeds(layout));
-    await prepareKeyFiles(directory, layout, files, stageIdOf(keyring))();
+    const write = prepareKeyFiles(directory, layout, files, stageIdOf(keyring));
+    await asUser(findHostOwner(directory), write);
   });
   await printLine(flags, { host }, `replaced the key files of ${host}; start its daemons again`);
 }

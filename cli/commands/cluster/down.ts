@@ -5,12 +5,15 @@ import { findServicePid, SERVICE_STOP_TIMEOUT_MS } from "../../../agent/host/ser
 import {
   DEFAULT_DIRECTORY,
   DIRECTORY_VARIABLE,
+  findHostOwner,
   findLayout,
   resolveDirectory,
+  withDirectoryErrors,
 } from "../../../agent/layout/data-directory.ts";
 import { findRunningAgent } from "../../../agent/local/prepare-directory.ts";
 import { OperationError } from "../../../cluster/base/operation-error.ts";
 import { runAgentCommand } from "../../../cluster/coordination/agent-requests.ts";
+import { becomeUser } from "../../../cluster/kv/path-owner.ts";
 import { subcommand } from "../../args/subcommand.ts";
 
 /** How long to wait for the cluster to stop. Longer than every shutdown deadline. */
@@ -42,9 +45,10 @@ export function registerDown(program: Command): void {
 }
 
 async function stopHost(directory: string, name: string): Promise<void> {
+  becomeUser(findHostOwner(directory)); // The PID file could name any process.
   const pid = await findServicePid(directory);
   if (pid !== undefined) {
-    process.kill(pid, "SIGTERM");
+    await withDirectoryErrors(`process ${pid}`, () => process.kill(pid, "SIGTERM"));
     await waitForExit(pid);
   }
   process.stdout.write(`the daemons of ${name} are stopped; start them with kelp agent\n`);

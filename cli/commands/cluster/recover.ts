@@ -16,6 +16,7 @@ import {
 } from "../../../admin/backup/select-snapshot.ts";
 import { recoverHost } from "../../../agent/host/rejoin.ts";
 import {
+  findHostOwner,
   listStores,
   readLocalLayout,
   resolveDirectory,
@@ -34,6 +35,7 @@ import {
   toUsageError,
   usageError,
 } from "../../../cluster/base/operation-error.ts";
+import { becomeUser } from "../../../cluster/kv/path-owner.ts";
 import { validatePath } from "../../../cluster/zookeeper/protocol/path.ts";
 import { restoreTree } from "../../../monitor/backup/restore.ts";
 import { decodeSnapshot } from "../../../monitor/backup/snapshot-file.ts";
@@ -163,6 +165,7 @@ async function recoverLocalCluster(flags: RecoverFlags): Promise<void> {
       (extracts) => rebuild(extracts, keyring, flags),
     );
     const tree = restoreTree(await decodeSnapshot(file(), keyring));
+    becomeUser(findHostOwner(directory));
     if (!existsSync(keyPath(directory)))
       await writeNewKeyFile(keyPath(directory), keyring.exportClusterKeys());
     await writeLayout(directory, layout);

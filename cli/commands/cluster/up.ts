@@ -10,6 +10,7 @@ import {
   DEFAULT_DIRECTORY,
   DETACHED_LOG,
   DIRECTORY_VARIABLE,
+  findHostOwner,
   onDirectoryRemoved,
   readLayout,
   resolveDirectory,
@@ -33,6 +34,7 @@ import { startLogRotation } from "../../../agent/supervisor/log-rotation.ts";
 import { formatQuantity } from "../../../cluster/base/format.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import { OperationError, usageError } from "../../../cluster/base/operation-error.ts";
+import { becomeUser } from "../../../cluster/kv/path-owner.ts";
 import { isLoopbackHost } from "../../../cluster/net/tcp.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { exitOnSignals, Shutdown } from "../../../cluster/runtime/shutdown.ts";
@@ -104,6 +106,7 @@ function declareUp(program: Command) {
 async function up(flags: Flags, version: string): Promise<void> {
   const startMs = performance.now();
   const directory = resolveDirectory(flags.dir);
+  becomeUser(findHostOwner(directory));
   // A detached process needs to inherit the variables.
   const presets = takePresets(flags.detach ? { ...process.env } : process.env);
   if (flags.fresh && readLayout(directory) !== undefined) {

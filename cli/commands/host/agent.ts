@@ -17,6 +17,7 @@ import {
 } from "../../../agent/host/systemd.ts";
 import {
   DEFAULT_HOST_DIRECTORY,
+  findHostOwner,
   HOST_DIRECTORY_HELP,
   readJoinedLayout,
   resolveDirectory,
@@ -25,6 +26,7 @@ import {
 import { type JoinedLayout, RESTORE_ADVICE } from "../../../agent/layout/layout.ts";
 import { startLogRotation } from "../../../agent/supervisor/log-rotation.ts";
 import { errorWithHint } from "../../../cluster/base/operation-error.ts";
+import { asUser, becomeUser } from "../../../cluster/kv/path-owner.ts";
 import type { FlagsOf } from "../../args/subcommand.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import { sendToParent, startService } from "../../connect/detached.ts";
@@ -69,12 +71,14 @@ async function run(flags: Flags, version: string): Promise<void> {
   }
   if (flags.supervised) return await runAgent(directory, layout, version);
   const { refuseOutdatedOsds } = await import("../../../osd/daemon/baseline.ts");
-  await refuseOutdatedOsds(layout.daemons.flatMap(({ disk }) => disk ?? []));
+  const owner = findHostOwner(directory);
+  await asUser(owner, () => refuseOutdatedOsds(layout.daemons.flatMap(({ disk }) => disk ?? [])));
   if (flags.systemd) {
     requireSystemd();
     await installUnit(directory, layout);
   } else if (!flags.isolateServers && mustUseSystemd(directory)) startUnit();
   else if (!flags.detach) {
+    becomeUser(owner);
     await withDirectoryErrors(directory, () => runService(directory, flags.isolateServers));
     sendToParent({ type: "ready", ready: {} });
   } else if ((await findServicePid(directory)) === undefined) await startService(directory);

@@ -11,12 +11,13 @@ import type { Diagnosis } from "../../../admin/view/diagnosis.ts";
 import { readCredentials, readHostFiles } from "../../../agent/doctor/host-inspector.ts";
 import { readPeerCache } from "../../../agent/doctor/peer-cache.ts";
 import { addressOf } from "../../../agent/layout/daemons.ts";
-import { findLayout } from "../../../agent/layout/data-directory.ts";
+import { findHostOwner, findLayout } from "../../../agent/layout/data-directory.ts";
 import { openKeyring } from "../../../agent/layout/keyring.ts";
 import type { Keyring } from "../../../cluster/auth/keyring.ts";
 import { isClusterError } from "../../../cluster/base/error.ts";
 import { formatBytes, formatQuantity, sanitize } from "../../../cluster/base/format.ts";
 import { isOperationError, OperationError } from "../../../cluster/base/operation-error.ts";
+import { asUser } from "../../../cluster/kv/path-owner.ts";
 import { writeOutputFile } from "../../args/output-file.ts";
 import { type FlagsOf, subcommand } from "../../args/subcommand.ts";
 import { withContext } from "../../connect/controller.ts";
@@ -61,7 +62,10 @@ async function run(flags: Flags, version: string | undefined): Promise<void> {
       keyring,
       survey.hosts.filter((host) => host !== own),
     );
-    if (local) files.set(local.name, await readHostFiles(local.directory, local.layout));
+    if (local) {
+      const read = () => readHostFiles(local.directory, local.layout);
+      files.set(local.name, await asUser(findHostOwner(local.directory), read));
+    }
     const archive = formatBundle({ doctor: { version, ...diagnosis }, survey, ...state }, files);
     await writeOutputFile(flags.bundle, [archive]);
     const count = [...files.values()].filter((each) => typeof each !== "string").length;

@@ -19,6 +19,7 @@ import {
   usageError,
 } from "../../../cluster/base/operation-error.ts";
 import { loginOf } from "../../../cluster/coordination/identity.ts";
+import { asUser } from "../../../cluster/kv/path-owner.ts";
 import { parseConnectString } from "../../../cluster/zookeeper/client/connect-string.ts";
 import { BackupDownload } from "../../../monitor/backup/backup-service.ts";
 import type { ByteSource } from "../../../monitor/backup/byte-source.ts";
@@ -28,8 +29,7 @@ import {
   encodeSnapshot,
   type TreeSnapshot,
 } from "../../../monitor/backup/snapshot-file.ts";
-import type { ZooCfg } from "../../../monitor/config/zoo-cfg.ts";
-import { readZooCfg } from "../../../monitor/daemon/monitor-process.ts";
+import { readOwnedZooCfg } from "../../../monitor/daemon/monitor-process.ts";
 import { readStoppedTree, restoreStore } from "../../../monitor/daemon/store-backup.ts";
 import { readAdminWrappedKeys } from "../../../monitor/daemon/stored-credentials.ts";
 import { lastZxid } from "../../../monitor/tree/state.ts";
@@ -69,9 +69,8 @@ function registerBackup(monitor: Command): void {
           save(new BackupDownload({ ...source, client }), source.keyring),
         );
       } else {
-        const cfg = await readZooCfg(config);
-        const keyring = await openStoreKeyring(cfg, flags.keyFile);
-        const stopped = await readStoppedTree(cfg);
+        const { cfg, owner, keyring } = await openMonitor(config, flags.keyFile);
+        const stopped = await asUser(owner, () => readStoppedTree(cfg));
         const wrappedKeys = readAdminWrappedKeys(stopped, cfg.chroot);
         keyring.unlock(wrappedKeys);
         const { records } = extractZnodes(stopped);
@@ -162,8 +161,8 @@ async function restoreOnline(file: string, path: string, flags: RestoreFlags): P
 }
 
 async function restoreOffline(file: string, config: string, flags: RestoreFlags): Promise<void> {
-  const cfg = await readZooCfg(config);
-  const snapshot = await readSnapshotFile(file, await openStoreKeyring(cfg, flags.keyFile));
+  const { cfg, owner, keyring } = await openMonitor(config, flags.keyFile);
+  const snapshot = await readSnapshotFile(file, keyring);
   if (!snapshot.isRecovered && flags.force !== true && findClusterRoots(snapshot.tree).length > 0) {
     throw errorWithHint(
       "REJECTED",
@@ -173,7 +172,7 @@ async function restoreOffline(file: string, config: string, flags: RestoreFlags)
     );
   }
   const tree = restoreTree(snapshot);
-  const movedTo = await restoreStore(cfg, tree);
+  const movedTo = await asUser(owner, () => restoreStore(cfg, tree));
   const { records: _, ...summary } = tree;
   const result = { store: cfg.storeDir, movedTo, createdMs: snapshot.createdMs, ...summary };
   const sessions = formatQuantity(tree.droppedSessions, "session");
@@ -191,8 +190,11 @@ async function restoreOffline(file: string, config: string, flags: RestoreFlags)
   ]);
 }
 
-async function openStoreKeyring(cfg: ZooCfg, keyFile = cfg.clusterKeyFile): Promise<Keyring> {
-  if (keyFile !== undefined) return await openKeyring(keyFile);
+async function openMonitor(config: string, keyFile: string | undefined) {
+  const { cfg, owner } = await readOwnedZooCfg(config);
+  const path = keyFile ?? cfg.clusterKeyFile;
+  const reader = keyFile === undefined ? owner : undefined;
+  if (path) return { cfg, owner, keyring: await asUser(reader, () => openKeyring(path)) };
   throw usageError("no cluster key specified: use --key-file PATH or set kelp.clusterKeyFile");
 }
 

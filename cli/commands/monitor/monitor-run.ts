@@ -7,6 +7,7 @@ import type { LogLevel } from "../../../cluster/base/log.ts";
 import { OperationError, usageError } from "../../../cluster/base/operation-error.ts";
 import { FloatingIpWatch } from "../../../cluster/coordination/floating-address.ts";
 import { advertiseMetrics } from "../../../cluster/coordination/metrics-targets.ts";
+import { becomeUser } from "../../../cluster/kv/path-owner.ts";
 import { formatAddress } from "../../../cluster/net/tcp.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import {
@@ -27,6 +28,7 @@ import {
   openMonitorKeyring,
   type RunningMonitor,
   readMonitorConfig,
+  readOwnedZooCfg,
   runMonitor,
   STORE_MARKER_FILE,
 } from "../../../monitor/daemon/monitor-process.ts";
@@ -85,6 +87,7 @@ export function registerRun(monitor: Command, version: string, runDaemon = runIn
             : `--without is only valid with the "form" action, not "${action}"`;
         throw usageError(`${problem}; for example: ${example}`);
       }
+      becomeUser((await readOwnedZooCfg(config)).owner);
       if (action === "rejoin") await rejoin(options);
       else await run(version, options, runDaemon);
     });

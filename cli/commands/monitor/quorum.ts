@@ -14,6 +14,7 @@ import {
   type ProbedMember,
   probeMember,
 } from "../../../cluster/coordination/monitor-probe.ts";
+import { becomeUser, type PathOwner } from "../../../cluster/kv/path-owner.ts";
 import type { StreamNetwork } from "../../../cluster/net/stream.ts";
 import { formatAddress, parseAddress } from "../../../cluster/net/tcp.ts";
 import { DEFAULT_MACHINE } from "../../../cluster/runtime/machine.ts";
@@ -137,16 +138,16 @@ async function resolveMembers({
   if (flags.server !== undefined || flags.dir !== undefined) {
     throw usageError("--config cannot be used with --server or --dir");
   }
-  const { readZooCfg } = await loadMonitor();
-  const cfg = await readZooCfg(config);
+  const { readOwnedZooCfg } = await loadMonitor();
+  const { cfg, owner } = await readOwnedZooCfg(config);
   return {
     addresses: membersFromConfig(cfg, config),
-    network: await openConfigNetwork(cfg, flags),
+    network: await openConfigNetwork(cfg, flags, owner),
   };
 }
 
 /** If the members require TLS and nothing else names a key, uses the one in zoo.cfg. */
-async function openConfigNetwork(cfg: ZooCfg, flags: ServerFlags): Promise<StreamNetwork> {
+async function openConfigNetwork(cfg: ZooCfg, flags: ServerFlags, owner: PathOwner | undefined) {
   const { clusterKeyFile, secureClient } = cfg;
   const ports = [defaultClientAddress(cfg), ...listServers(cfg).map(({ client }) => client)];
   const isSecure = secureClient && ports.some((address) => address?.port === secureClient.port);
@@ -155,6 +156,7 @@ async function openConfigNetwork(cfg: ZooCfg, flags: ServerFlags): Promise<Strea
   if (clusterKeyFile === undefined || flags.keyFile || flags.tlsCa || fromEnvironment)
     return await openServerNetwork(flags, fromEnvironment);
   const { openMonitorKeyring } = await loadMonitor();
+  becomeUser(owner);
   return coordinatorNetwork(DEFAULT_MACHINE.network, await openMonitorKeyring(cfg, clusterKeyFile));
 }
 

@@ -12,10 +12,12 @@ import {
   toUsageError,
 } from "../../../cluster/base/operation-error.ts";
 import { createDirectory } from "../../../cluster/kv/durable-directory.ts";
+import { becomeUser } from "../../../cluster/kv/path-owner.ts";
 import {
   attachMetadataDevice,
   claimDirectory,
   type DataIdentity,
+  findDiskOwner,
   readIdentity,
   recordOsd,
   removeIdentity,
@@ -125,6 +127,7 @@ async function runMkfs(flags: MkfsFlags): Promise<void> {
   const { dir, metadataDir } = flags;
   if (metadataDir !== undefined) await requireMetadataMount(metadataDir);
   await withContext({ ...flags, dir: undefined }, async (context) => {
+    becomeUser(findDiskOwner(dir) ?? findDiskOwner(metadataDir ?? dir));
     const isEmpty = (await readIdentity(dir)) === undefined;
     const identity = await claimDirectory(dir, context.session.cluster.id, flags.blobStore);
     if (identity.osd !== undefined) {
@@ -180,6 +183,7 @@ async function createOsd(
 }
 
 async function runFsck({ dir, json, repair, trustMetadata }: FsckFlags): Promise<void> {
+  becomeUser(findDiskOwner(dir));
   const { osd, blobStore } = (await readIdentity(dir)) ?? {};
   if (osd === undefined) throw new OperationError("FAILED", `${dir} is not an OSD data directory`);
   const { requireBaseline } = await import("../../../osd/daemon/baseline.ts");

@@ -14,12 +14,13 @@ import { formatBytes } from "../../../cluster/base/format.ts";
 import { errorWithHint, withUsageErrors } from "../../../cluster/base/operation-error.ts";
 import { loadConfig } from "../../../cluster/config/config.ts";
 import { keyToName } from "../../../cluster/config/config-reader.ts";
+import { asUser, becomeUser } from "../../../cluster/kv/path-owner.ts";
 import { describeDisk } from "../../../cluster/message/disk.ts";
 import { formatAddress, parseAddress } from "../../../cluster/net/tcp.ts";
 import { tuneGarbageCollector } from "../../../cluster/runtime/gc-tuning.ts";
 import { osdConfig } from "../../../osd/config/osd-config.ts";
 import { MIN_OSD_MEMORY, memoryBudget } from "../../../osd/config/osd-memory.ts";
-import { readIdentity } from "../../../osd/daemon/data-directory.ts";
+import { findDiskOwner, readIdentity } from "../../../osd/daemon/data-directory.ts";
 import { directoryDisk } from "../../../osd/daemon/osd-disk.ts";
 import { OSD_SESSION_TIMEOUT_MS, runOsd } from "../../../osd/daemon/osd-process.ts";
 import { listDrives } from "../../../osd/store/block-devices.ts";
@@ -113,7 +114,8 @@ function parseMemory(text: string): number {
 
 async function startOsd(flags: Flags, version: string, runDaemon: DaemonRunner): Promise<void> {
   const { dir, listen, advertise, http, host, sessionTimeout, logLevel } = flags;
-  if (flags.existing && (await readIdentity(dir)) === undefined) {
+  const owner = findDiskOwner(dir) ?? findDiskOwner(flags.metadataDir ?? dir);
+  if (flags.existing && (await asUser(owner, () => readIdentity(dir))) === undefined) {
     const hint = "Mount its disk. To replace a lost disk, run kelp osd replace.";
     throw errorWithHint("FAILED", `${dir} holds no OSD`, hint);
   }
@@ -129,6 +131,7 @@ async function startOsd(flags: Flags, version: string, runDaemon: DaemonRunner):
   // On Kubernetes, the machine's name is that of the pod.
   const name = `${hostname()}:${describeDisk({ path, drives: await listDrives(path) })}`;
   const keyring = await openKeyring(location.keyFile);
+  becomeUser(owner);
   await runDaemon(
     { name: "osd", label: "the OSD", level: logLevel },
     async (foreground, announce) => {
