@@ -64,6 +64,7 @@ import {
   restartSelected,
 } from "./restart.ts";
 import { resealSecrets } from "./secret-registry.ts";
+import { openVolumes } from "./volumes.ts";
 
 /** The registration of a daemon that did not stop cleanly lasts until its session expires. */
 const REGISTRATION_WAIT_MS = 60_000;
@@ -119,7 +120,9 @@ export const rotateClusterKey = defineOperation({
       await withRetries(client, () => ignoreError("NONODE", client.delete(KEY_ROTATION_PATH)));
     }
     caller.progress?.printLine("waiting for the automatic backups");
-    return { stage, oldCredentials, hasSnapshot: await waitForBackups(context, input) };
+    const hasSnapshot = await waitForBackups(context, input);
+    const iscsiGrants = stage === "retire" ? await listIscsiGrants(context) : [];
+    return { stage, oldCredentials, hasSnapshot, iscsiGrants };
   },
   audit: (_, { stage }) => `completed the stage "${stage}" of a cluster key rotation`,
 });
@@ -141,6 +144,15 @@ export const rekeyHost = defineOperation({
   },
   audit: ({ host }) => `issued new key files for host ${host}`,
 });
+
+/** The old key could read their CHAP secrets. Replacing one would cut off a mounted volume. */
+async function listIscsiGrants(context: OperationContext) {
+  const grants: { volume: string; initiator: string }[] = [];
+  const { catalog } = (await openVolumes(context)).volumes;
+  for await (const { name, initiators = [] } of catalog.listVisible())
+    for (const [initiator] of initiators) grants.push({ volume: name, initiator });
+  return grants;
+}
 
 async function recordRotation({ client, keyring }: Session): Promise<void> {
   await withRetries(client, async () => {

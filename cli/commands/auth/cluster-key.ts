@@ -10,6 +10,7 @@ import { isDirectoryLocked } from "../../../agent/layout/lock.ts";
 import { writeNewKeyFile } from "../../../cluster/auth/key-file.ts";
 import { Keyring } from "../../../cluster/auth/keyring.ts";
 import { generateNextKey, isRotatedKey } from "../../../cluster/auth/secrets.ts";
+import { sanitize } from "../../../cluster/base/format.ts";
 import { refusalError, usageError } from "../../../cluster/base/operation-error.ts";
 import {
   generationIdOf,
@@ -104,6 +105,10 @@ async function rotate(file: string, flags: Flags): Promise<void> {
   await print(flags, { ...result, file }, () => [
     `The old key is retired. Back up the new one, ${file}.\n`,
     ...(bothKeys ? [`Keep ${oldFile} for as long as you keep older snapshots.\n`] : []),
+    ...(result.iscsiGrants ?? []).map(
+      ({ volume, initiator }) =>
+        `Revoke and grant ${sanitize(`${volume} ${initiator}`)} again: the old key could read its CHAP secret.\n`,
+    ),
     "If the old key was stolen, see docs/how-to/rotate-cluster-key.md#after-a-theft.\n",
   ]);
 }

@@ -35,17 +35,26 @@ test.each(KELP_LONG ? ["--tls", "--no-tls"] : ["--tls"])(
   { timeout: 600_000 },
   async (tls) => {
     onCleanup(() => kelp("down"));
-    const s3 = await up(`${tls} --monitors 1 --osds 1 --no-nbd --no-nfs`);
+    const s3 = await up(`${tls} --monitors 1 --osds 1 --no-nfs`);
     await kelp("kms create payroll");
     await kelp("webhook create audit https://example.com/ --allow *");
     await putEncryptedObjects(s3);
+    await kelp("volume create disk --size 1M");
+    await kelp("volume grant disk iqn.2026-01.test:a");
     await kelp("monitor backup --out old.snapshot");
     await kelp(ROTATE);
     await expectEncryptedObjects(s3);
-    await followAdvice(forced, "KEY_ROTATION_UNFINISHED", {
+    let output = "";
+    const run = async (...args: string[]) => {
+      const text = await forced(...args);
+      output += text;
+      return text;
+    };
+    await followAdvice(run, "KEY_ROTATION_UNFINISHED", {
       values: { FILE: "new.key" },
       confirm: true,
     });
+    expect(output).toContain("disk iqn.2026-01.test:a");
 
     await kelp("down");
     rmSync(join(root, "cluster/mon.1/kelp"), { recursive: true });
