@@ -12,6 +12,7 @@ import {
   readUndo,
 } from "../../cluster/coordination/map-reader.ts";
 import { readMetricsTargets } from "../../cluster/coordination/metrics-targets.ts";
+import { readSecurityLog } from "../../cluster/coordination/security-log.ts";
 import type { EpochRecord, UndoRecord } from "../../cluster/map/epoch-record.ts";
 import { sectionOf } from "../../cluster/map/incremental.ts";
 import { isReversible } from "../../cluster/map/undo.ts";
@@ -46,6 +47,11 @@ export function addCoordinatorRoutes(routes: RouteContext): void {
     "/v1/log",
     { schema: { summary: "Get the cluster log, oldest event first", response: { 200: logView } } },
     () => readClusterLog(context.zookeeper, MAX_EVENTS),
+  );
+  app.get(
+    "/v1/log/security",
+    { schema: { summary: "Get the security log, oldest event first", response: { 200: logView } } },
+    () => readSecurityLog(context.zookeeper),
   );
   const querystring = json.object({ path: json.string({ maxLength: 4_096 }) });
   app.get(

@@ -72,7 +72,7 @@ interface RouteOptions<Output> extends Partial<Responder<Output>> {
   readonly isCancellable?: boolean;
 }
 
-/** Limit per user, route and monitor, so that an ordinary user cannot flood the cluster log. */
+/** Limit per user, route and monitor, so that an ordinary user cannot flood the coordinator with writes. */
 export function limitChanges(access: Access) {
   return {
     max: 60,

@@ -13,6 +13,7 @@ import swagger, { type FastifyDynamicSwaggerOptions } from "@fastify/swagger";
 import fastify, { type FastifyPluginAsync, type FastifyRequest } from "fastify";
 import { OperationError, usageError } from "../../cluster/base/operation-error.ts";
 import { s3UrlOf } from "../../cluster/coordination/endpoint.ts";
+import { USER_AUTHOR_PREFIX } from "../../cluster/coordination/security-log.ts";
 import { ConnectionTable } from "../../cluster/net/connection-table.ts";
 import { addressPrincipal, userPrincipal } from "../../cluster/net/ledger.ts";
 import { Turns } from "../../cluster/net/turns.ts";
@@ -51,9 +52,9 @@ export async function createAdminApp(context: AdminContext): Promise<AdminApp> {
     handlerTimeout: HANDLER_TIMEOUT_MS,
     routerOptions: { maxParamLength: 512 },
   });
-  const { certificate, log } = context.options;
+  const { log } = context.options;
   const { endpoint } = context;
-  acceptHttps(app.server, { certificate, endpoint, handshakeMs: REQUEST_TIMEOUT_MS, log });
+  acceptHttps(app.server, { ...context.options, endpoint, handshakeMs: REQUEST_TIMEOUT_MS });
   // Fastify's trustProxy would also accept X-Forwarded-Host, and entries that are not addresses.
   app.addHook("onRequest", (request, _reply, done) => {
     const proxies = endpoint.listProxies(context.config.values.trustedProxies);
@@ -67,7 +68,8 @@ export async function createAdminApp(context: AdminContext): Promise<AdminApp> {
     context,
     access,
     contextOf(request, signal) {
-      const { user, role, author } = access.callerOf(request);
+      const { user, role, author: name } = access.callerOf(request);
+      const author = role === "admin" ? name : USER_AUTHOR_PREFIX + name;
       const onAudit = (text: string) => log.info(text, { author });
       const caller = { role: API_ROLES[role], userId: user.id, author, onAudit, signal };
       return new OperationContext(context.session, caller);

@@ -60,7 +60,7 @@ import { accessFields, fullBucketName, quota } from "../view/schemas.ts";
 import { readClasses } from "./config.ts";
 import type { OperationContext } from "./context.ts";
 import { openIndex } from "./gateway.ts";
-import { defineOperation } from "./operation.ts";
+import { auditedIf, defineOperation } from "./operation.ts";
 import { checkPrefix, findGrantee, mergeQuota, openUsers } from "./users.ts";
 
 const PAGE_SIZE = 20;
@@ -316,6 +316,7 @@ export const updateBucket = defineOperation({
       );
     const settings = encodeSettings(cors, tags);
     await checkStorageClass(context, storageClass);
+    const describe = await trackBucket(context, name);
     // Versioning comes first, because it is the only change that the bucket's state can forbid.
     if (isVersioned !== undefined) {
       await editBucket(context, name, (buckets, bucket) => {
@@ -337,7 +338,7 @@ export const updateBucket = defineOperation({
     }
     for (const [setting, value] of settings)
       await editBucket(context, name, (buckets, bucket) => buckets.set(bucket, setting, value));
-    return await describeBucket(context, name);
+    return await describe();
   },
   audit: ({ isVersioned, quota, cors, tags, storageClass }, bucket) => {
     const changes = {
@@ -382,6 +383,7 @@ export const grantAccess = defineOperation({
   async run(context, { bucket: name, access, prefix, ...grantee }) {
     if (access === "replicate" && prefix)
       throw usageError("a replication grant cannot have a prefix");
+    const describe = await trackBucket(context, name);
     await editBucket(context, name, async (buckets, bucket) => {
       const grant = {
         access,
@@ -393,7 +395,7 @@ export const grantAccess = defineOperation({
         throw usageError(`a bucket can have at most ${MAX_GRANTS_PER_BUCKET} grants; use a group`);
       await buckets.set(bucket, "grants", encode(storedGrants, [...others, grant]));
     });
-    return await describeBucket(context, name);
+    return await describe();
   },
   audit: ({ type, name, access, prefix }, bucket) =>
     `granted ${type} ${name} ${access} access to ${describeTarget(bucket, prefix)}`,
@@ -441,6 +443,16 @@ export const revokeAccess = defineOperation({
     `revoked the access of ${type} ${name} to ${describeTarget(bucket, prefix)}`,
 });
 
+/** Returns the function that describes the bucket as the output of an operation that may change it. */
+async function trackBucket(context: OperationContext, name: string) {
+  const { buckets, bucket } = await openManagedBucket(context, name);
+  return async () => {
+    const { id, generation } = await buckets.get(bucket);
+    const isChanged = id !== bucket.id || generation !== bucket.generation;
+    return auditedIf(isChanged, await describeBucket(context, name));
+  };
+}
+
 /** Authorizes each attempt, because another user may have created a bucket with the same name. */
 export function editBucket(
   context: OperationContext,
@@ -449,7 +461,7 @@ export function editBucket(
 ): Promise<void> {
   return retryOnConflict(async () => {
     const { buckets, bucket } = await openManagedBucket(context, name);
-    await edit(buckets, bucket);
+    await edit(buckets, { author: context.caller.author, ...bucket });
   });
 }
 

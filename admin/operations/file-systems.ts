@@ -97,8 +97,10 @@ export const grantFileSystem = defineOperation({
       addresses,
       context.caller.signal,
     ),
-  audit: ({ name, host, addresses }) =>
-    `gave ${host} access to file system ${name} from ${addresses.join(", ")}`,
+  audit: ({ name, host, addresses }, { isChanged }) =>
+    isChanged
+      ? `gave ${host} access to file system ${name} from ${addresses.join(", ")}`
+      : undefined,
 });
 
 export const revokeFileSystem = defineOperation({
@@ -113,7 +115,8 @@ export const revokeFileSystem = defineOperation({
       context.caller.signal,
     ),
   }),
-  audit: ({ name, host }) => `revoked the access of ${host} to file system ${name}`,
+  audit: ({ name, host }, { hadGrant }) =>
+    hadGrant ? `revoked the access of ${host} to file system ${name}` : undefined,
 });
 
 /** The caller passes the result to `finishRemoval`. Repeating it resumes an interrupted removal. */

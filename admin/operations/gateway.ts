@@ -1,6 +1,7 @@
 /** Operations on the gateways' index pool: master keys, webhooks and garbage collection. */
 
 import { randomBytes, randomUUID } from "node:crypto";
+import { hostname } from "node:os";
 import { deriveGatewaySecrets } from "../../cluster/auth/secrets.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
 import { formatBytes, sanitize } from "../../cluster/base/format.ts";
@@ -42,7 +43,7 @@ import { WebhookStore } from "../../gateway/webhooks/webhook-store.ts";
 import { unknownNameError } from "../view/did-you-mean.ts";
 import { json, optionalFlag, text } from "../view/json-schema.ts";
 import { type MasterKeyView, masterKeyName, masterKeyView, webhookView } from "../view/schemas.ts";
-import { type OperationContext, openOsds, perSession } from "./context.ts";
+import { OperationContext, openOsds, perSession } from "./context.ts";
 import { defineOperation } from "./operation.ts";
 
 const allow = ["apiAdmin", "gateway"] as const;
@@ -69,7 +70,9 @@ export const openIndex = perSession(async (session) => {
   };
   const marker = createRootMarker(zookeeper, pools.index);
   const index = { client: timed, pool: pools.index, marker, clock: zookeeper.clock };
-  const buckets = new Buckets({ ...index, newId });
+  const audit = (text: string, author = `kelp@${hostname()}`) =>
+    new OperationContext(session, { role: "admin", author }).audit(text);
+  const buckets = new Buckets({ ...index, newId, audit });
   const collector: CollectorOptions = { ...index, stripes: { client: timed, pool: pools.data } };
   return { client, pools, index, buckets, collector };
 });

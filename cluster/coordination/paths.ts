@@ -29,6 +29,7 @@
  *   /kelp/address/<host>      whether a host holds the floating address, or why it cannot
  *   /kelp/connections         the S3 clients that are connected to the floating address
  *   /kelp/event/<first>.<n>   cluster log
+ *   /kelp/security/<source>.<day>    security log
  *   /kelp/auth/<name>         issued credentials; /kelp/auth holds the revocation list
  *   /kelp/key-rotation        exists while a rotation of the cluster key is unfinished
  *   /kelp/host/<name>         hosts added by `kelp bootstrap` and `kelp join`
@@ -137,6 +138,8 @@ export const DAMAGE_PATH = `${KELP}/damage`;
 export function damagePath(role: ServiceRole): string {
   return `${DAMAGE_PATH}/${role}`;
 }
+
+export const SECURITY_LOG_PATH = `${KELP}/security`;
 
 /** The znodes that `initCluster` creates, parents first. */
 export const DIRECTORIES: readonly string[] = [

@@ -30,7 +30,7 @@ const MESSAGES = {
   ...QUERIES,
   ...QUERY_RESPONSES,
   ...MUTE_MESSAGES,
-  /** Adds a cluster log event for a change that does not affect the map. The response is `ack`. */
+  /** Records a change that does not affect the map. The response is `ack`. */
   audit: { id: 0x0382, body: messageBody({ author: str, text: str }) },
   /** Requests a new certificate for the key that the sender's connection uses. */
   renewCertificate: { id: 0x0383, body: messageBody({ willSave: bool }) },
@@ -46,7 +46,7 @@ export const controllerRegistry = createRegistry(MESSAGES, (principal, message) 
     case "osd":
       return permitsOsd(principal, message);
     case "gateway":
-      return message.type === "queryHealth" || isGatewayPoolSetup(message);
+      return ["queryHealth", "audit"].includes(message.type) || isGatewayPoolSetup(message);
     case "nbd":
     case "nfs":
       // A standby also uses this query to check that it can reach the controller.

@@ -9343,6 +9343,45 @@ paths:
             application/json:
               schema:
                 $ref: "#/components/schemas/Failure"
+  /v1/log/security:
+    get:
+      summary: Get the security log, oldest event first
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: array
+                items:
+                  type: object
+                  required:
+                    - number
+                    - wallMs
+                    - level
+                    - text
+                  properties:
+                    number:
+                      type: integer
+                      minimum: 0
+                      maximum: 9007199254740991
+                    wallMs:
+                      type: integer
+                      description: Milliseconds since 1970-01-01 UTC.
+                    level:
+                      enum:
+                        - info
+                        - warn
+                        - error
+                    text:
+                      type: string
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
   /v1/znodes:
     get:
       summary: Get a znode

@@ -4,7 +4,9 @@ import { randomBytes } from "node:crypto";
 import type { ClusterClient } from "../../client/cluster-client.ts";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { deriveGatewaySecrets } from "../../cluster/auth/secrets.ts";
+import { sleep } from "../../cluster/base/clock.ts";
 import type { Log } from "../../cluster/base/log.ts";
+import type { ControllerClient } from "../../cluster/coordination/controller-client.ts";
 import type { EndpointWatch } from "../../cluster/coordination/endpoint.ts";
 import type { Metrics } from "../../cluster/runtime/metrics.ts";
 import { realClock } from "../../cluster/runtime/real-clock.ts";
@@ -41,6 +43,8 @@ import {
 } from "./gateway-metrics.ts";
 import { findClassPool } from "./watch-config.ts";
 
+const MAX_REPORT_WAIT_MS = 1_000;
+
 export interface AssemblyOptions {
   readonly keyring: Keyring;
   /** Domains for virtual-hosted-style requests (`bucket.domain`). */
@@ -63,6 +67,7 @@ interface GatewayParts
   readonly roots: Required<Pick<RootedPool, "marker" | "reportDamage">>;
   readonly config: GatewayConfig;
   readonly metrics: Metrics;
+  readonly controller: ControllerClient;
 }
 
 export function assembleGateway(
@@ -85,6 +90,7 @@ export function assembleGateway(
     newId,
     delivery: notifier,
     onPending,
+    audit: (text, author = "gateway") => reportChange(parts.controller, log, { text, author }),
   });
   const shared = { buckets, quotas: new Quotas(buckets, clock), users, clock, log, newId };
   const readers = new ReadTracker({ client, clock, pool: pools.index, name, log });
@@ -164,6 +170,20 @@ export function createReplicationJob(
     failureCode: "REPLICATION_DELAYED",
     run: (signal, alerts) => replicator.run(signal, alerts),
   };
+}
+
+/** The wait paces the client. During a controller failover, the report outlives the request. */
+function reportChange(
+  controller: ControllerClient,
+  log: Log,
+  change: { text: string; author: string },
+) {
+  log.info(change.text, { author: change.author });
+  const report = controller.request({ type: "audit", ...change }).then(
+    () => {},
+    (error: unknown) => log.warn("cannot record a change in the security log", { error }),
+  );
+  return Promise.race([report, sleep(realClock, MAX_REPORT_WAIT_MS)]);
 }
 
 function startNotifier(

@@ -120,9 +120,8 @@ export async function runGateway(options: RunGatewayOptions): Promise<RunningGat
   const newId = (): string => `${name}.${(count++).toString(36).padStart(8, "0")}`;
   const config = await watchConfig(options, { client: zookeeper, daemon: endpoint.name });
   const isDataPoolOptional = config.values.storageClasses?.has(STANDARD) === true;
-  const pools = await withController({ endpoint, zookeeper }, (controller) =>
-    openPools({ zookeeper, client, controller, newId, isDataPoolOptional }),
-  );
+  const controller = openController(options, endpoint, zookeeper);
+  const pools = await openPools({ zookeeper, client, controller, newId, isDataPoolOptional });
   const users = await openUsers(options, zookeeper);
   const metrics = new Metrics();
   const served = await watchEndpoint(options, zookeeper);
@@ -132,9 +131,10 @@ export async function runGateway(options: RunGatewayOptions): Promise<RunningGat
     reportDamage: createDamageReporter({ client: zookeeper, role: "gateway", log }),
   };
   const issuers = openIssuers(zookeeper, log);
-  const parts = { name, client, pools, roots, users, issuers, config, metrics, dashboard, newId };
+  const cluster = { client, controller, pools, roots };
+  const parts = { ...cluster, name, users, issuers, config, metrics, dashboard, newId };
   const { gateway, stripes, readers, storage, sweepJob } = assembleGateway(options, parts, served);
-  const health = () => withController({ endpoint, zookeeper }, requestHealth);
+  const health = () => requestHealth(controller);
   const jobs = [
     ...createJobs(gateway, { client, pool: pools.index, stripes, ...roots }, health, config),
     ...createUsageJobs(gateway, { client, pool: pools.index, ...roots }),
@@ -367,26 +367,17 @@ async function requestHealth(controller: ControllerClient): Promise<HealthReport
   return response.health;
 }
 
-interface ControllerAccess {
-  readonly endpoint: Omit<Parameters<typeof createDeferredMessenger>[0], "registry">;
-  readonly zookeeper: ZooKeeperClient;
-}
-
-/** Opens a connection for one use, because the gateway rarely needs the controller. */
-async function withController<T>(
-  { endpoint, zookeeper: client }: ControllerAccess,
-  use: (controller: ControllerClient) => Promise<T>,
-): Promise<T> {
-  const { messenger: transport } = createDeferredMessenger({
+function openController(
+  { shutdown }: RunGatewayOptions,
+  endpoint: Omit<Parameters<typeof createDeferredMessenger>[0], "registry">,
+  client: ZooKeeperClient,
+): ControllerClient {
+  const transport = createDeferredMessenger({
     ...endpoint,
     registry: controllerRegistry,
-  });
-  const path = PATHS.controller;
-  try {
-    return await use(new ControllerClient({ client, transport, path, clock: realClock }));
-  } finally {
-    await transport.close(0);
-  }
+  }).messenger;
+  shutdown.register({ name: "controller client", phase: "drain", close: () => transport.close(0) });
+  return new ControllerClient({ client, transport, path: PATHS.controller, clock: realClock });
 }
 
 // Connects the S3 access log to its destination, its metric and the central configuration.

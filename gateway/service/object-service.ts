@@ -35,6 +35,7 @@ import { MAX_CLOCK_SKEW_MS } from "../../cluster/base/clock.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
 import { decode, encode } from "../../cluster/wire/codec.ts";
 import { retryOnConflict } from "../service-error.ts";
+import { formatRequester } from "../store/bucket-changes.ts";
 import type { Conversion } from "../store/bucket-class.ts";
 import { type BucketName, bucketSubject } from "../store/bucket-record.ts";
 import type { Bucket, Buckets } from "../store/buckets.ts";
@@ -518,6 +519,15 @@ export class ObjectService {
       const current = await this.#options.buckets.refresh(guard.boundBucket);
       guard.reauthorize(current);
       return await apply(current);
+    });
+  }
+
+  /** Like `commit`, for a change of the bucket itself, which is recorded with its requester. */
+  configure(guard: CommitGuard, apply: (current: Bucket) => Promise<void>): Promise<void> {
+    return this.commit(guard, (current) => {
+      const request = guard.describeRequest?.();
+      const author = request && formatRequester(request.principal, request.sourceAddress);
+      return apply({ author, ...current });
     });
   }
 

@@ -29,6 +29,7 @@ import {
 import { type Codec, decode, encode } from "../../cluster/wire/codec.ts";
 import { isServiceError, ServiceError } from "../service-error.ts";
 import { BucketCatalog, type ListedBucket } from "./bucket-catalog.ts";
+import { describeChange } from "./bucket-changes.ts";
 import { type Conversion, requestRescan, storedClass } from "./bucket-class.ts";
 import { type GrantRecipient, granteeIdsOf } from "./bucket-grants.ts";
 import { BucketIndex } from "./bucket-index.ts";
@@ -42,6 +43,7 @@ import {
   type OwnedBucket,
   OwnedBuckets,
   parseBucketObjectName,
+  qualifiedName,
   RECORD_ATTRIBUTE,
   readBucket,
   type StoredBucket,
@@ -80,6 +82,8 @@ export interface BucketsOptions extends RootedPool, UploadListingOptions {
   readonly delivery?: EventDelivery;
   /** Called after each mutation that may have queued a version for replication. */
   readonly onPending?: (bucket: Bucket, key?: string) => void;
+  /** Records each creation, deletion and change of settings (invariant S19). Must not reject. */
+  readonly audit?: (text: string, author: string | undefined) => Promise<void>;
 }
 
 /** Locates a key's events. The bucket may have been deleted since they were recorded. */
@@ -97,6 +101,8 @@ export interface EventDelivery {
 }
 
 export interface Bucket extends StoredBucket {
+  /** The author of the changes that are made through this object. Cached buckets have none. */
+  readonly author?: string | undefined;
   readonly index: BucketIndex;
 }
 
@@ -123,7 +129,7 @@ export const getNotificationRules = cachePerBucket(
   (bucket) => readSetting(bucket, "notification", storedNotification) ?? [],
 );
 
-export interface NewBucket extends BucketName {
+export interface NewBucket extends BucketName, Pick<Bucket, "author"> {
   readonly owner: string;
   /** The owner's bucket limit. */
   readonly bucketsMax: number;
@@ -183,10 +189,10 @@ export class Buckets {
   }
 
   /** Like `get`, but also throws BUCKET_NOT_FOUND if the bucket was deleted and created again. */
-  async refresh(bucket: BucketName & Pick<Bucket, "id">): Promise<Bucket> {
+  async refresh(bucket: BucketName & Pick<Bucket, "id" | "author">): Promise<Bucket> {
     const current = await this.get(bucket);
     if (current.id !== bucket.id) throw bucketNotFound(bucket);
-    return current;
+    return bucket.author === undefined ? current : { author: bucket.author, ...current };
   }
 
   /** Like `refresh`, but bypasses the cache. */
@@ -251,7 +257,7 @@ export class Buckets {
   }
 
   async #create(
-    { tenant, name, owner, settings, bucketsMax }: NewBucket,
+    { tenant, name, owner, settings, bucketsMax, author }: NewBucket,
     restored?: Pick<Bucket, "createdMs" | "versioning">,
   ): Promise<void> {
     const { client, clock, pool, newId } = this.#options;
@@ -287,6 +293,7 @@ export class Buckets {
       const code = isOwner ? "BUCKET_ALREADY_OWNED" : "BUCKET_EXISTS";
       throw new ServiceError(code, `Bucket ${name} already exists.`);
     }
+    await this.#options.audit?.(`created bucket ${qualifiedName({ tenant, name }, ":")}`, author);
     await this.#reconcileOwner(owner, { tenant, name, id });
     await this.#updateCatalog({ tenant, name });
   }
@@ -395,7 +402,8 @@ export class Buckets {
     await writeTombstone(this.#options, closing);
     await this.#updateCatalog(closing);
     // Fails if this deletion was so slow that another gateway has started to roll it back.
-    await this.#applyIfUnchanged(closing, [{ type: "remove" }]);
+    const change = `deleted bucket ${qualifiedName(bucket, ":")}`;
+    await this.#applyIfUnchanged(closing, change, [{ type: "remove" }]);
     await this.#reconcileOwner(owner, bucket);
   }
 
@@ -540,7 +548,7 @@ export class Buckets {
     steps: readonly ObjectStep[] = [],
   ): Promise<void> {
     const attributes = new Map([[RECORD_ATTRIBUTE, encode(bucketRecord, after)]]);
-    await this.#applyIfUnchanged(before, [
+    await this.#applyIfUnchanged(before, describeChange(before, after), [
       { type: "setAttributes", attributes },
       markStep("catalog"),
       ...steps,
@@ -548,13 +556,18 @@ export class Buckets {
   }
 
   /** Applies `steps` only if the stored record still equals `bucket`. Otherwise throws CONFLICT. */
-  async #applyIfUnchanged(bucket: Bucket, steps: readonly ObjectStep[]): Promise<void> {
-    const { client, pool } = this.#options;
+  async #applyIfUnchanged(bucket: Bucket, change: string | undefined, steps: ObjectStep[]) {
+    const { client, pool, audit } = this.#options;
     const address = { pool, object: bucketObjectName(bucket) };
     const value = encode(bucketRecord, bucket);
     const compare = { type: "compareAttribute", name: RECORD_ATTRIBUTE, value } as const;
-    const result = await client.operate(address, [compare, ...steps]);
+    const result = await client.operate(address, [compare, ...steps]).catch(async (error) => {
+      // The write may still commit, and a retry would then have no change to record.
+      if (change) await audit?.(`may have ${change}`, bucket.author);
+      throw error;
+    });
     this.#invalidate(bucket);
+    if (change && result.type === "done") await audit?.(change, bucket.author);
     if (result.type === "done") return;
     if (result.failure.code === "MISMATCH") throw conflict("The bucket");
     throw failureToError(result.failure, address);

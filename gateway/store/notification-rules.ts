@@ -60,7 +60,7 @@ export interface RequestDetails {
 }
 
 export interface EventSource {
-  /** Called only if the bucket has notification rules. */
+  /** Called only if the bucket has notification rules, or the request changes its settings. */
   describeRequest?(): RequestDetails;
 }
 

@@ -12,6 +12,7 @@ import { getAccessSettings, storedAcl } from "../s3/handlers/stored-settings.ts"
 import { quoteEtag } from "../s3/protocol/conditions.ts";
 import { hasObjectLock } from "../service/object-lock.ts";
 import { isServiceError } from "../service-error.ts";
+import { formatRequester } from "../store/bucket-changes.ts";
 import { getBucketQuota, storedSwiftSettings } from "../store/bucket-quota.ts";
 import type { BucketSetting } from "../store/bucket-record.ts";
 import type { Bucket } from "../store/buckets.ts";
@@ -242,6 +243,7 @@ export async function ensureContainer(
       owner,
       settings,
       bucketsMax,
+      author: formatRequester(owner, call.request.remoteAddress),
     });
     return true;
   } catch (error) {
@@ -267,7 +269,7 @@ async function updateContainer(call: SwiftCall, bucket: Bucket, changes: Contain
     resolveSettings(call, changes, current);
   });
   if (settings.size > 0) {
-    await objects.commit(guard, (current) =>
+    await objects.configure(guard, (current) =>
       buckets.set(
         current,
         "swift",
@@ -276,7 +278,7 @@ async function updateContainer(call: SwiftCall, bucket: Bucket, changes: Contain
     );
   }
   if (isVersioned === undefined) return;
-  await objects.commit(guard, async (current) => {
+  await objects.configure(guard, async (current) => {
     if (!isVersioned && current.versioning === "off") return;
     await buckets.setVersioning(current, isVersioned ? "enabled" : "suspended");
   });
@@ -290,7 +292,7 @@ export async function deleteContainer(call: SwiftCall): Promise<S3Response> {
 export async function removeContainer(call: SwiftCall, bucket: Bucket): Promise<void> {
   const { objects, buckets } = call.gateway;
   const guard = call.guard(bucket, (current) => call.authorize(current, "s3:DeleteBucket"));
-  await objects.commit(guard, async (current) => {
+  await objects.configure(guard, async (current) => {
     await removeExpiredObjects(call, current);
     await buckets.remove(current);
   });

@@ -194,6 +194,7 @@ function adminRequests(name: string, { accessKey, secretKey }: Credentials): Rec
     AdminListEpochs: createDraft("GET /v1/epochs?to=20"),
     AdminGetEpoch: createDraft("GET /v1/epochs/2"),
     AdminGetLog: createDraft("GET /v1/log"),
+    AdminGetSecurityLog: createDraft("GET /v1/log/security"),
     AdminGetZnode: createDraft("GET /v1/znodes?path=%2Fkelp"),
     DashboardPage: createDraft("GET /index.html", "", { host: "localhost" }),
   };

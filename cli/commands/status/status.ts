@@ -1,5 +1,5 @@
 /** `kelp status`, `health`, `progress` and `log`. */
-import type { Command } from "@commander-js/extra-typings";
+import { type Command, Option } from "@commander-js/extra-typings";
 import { muteHealthCheck, unmuteHealthCheck } from "../../../admin/operations/cluster.ts";
 import { formatUnknownName } from "../../../admin/view/did-you-mean.ts";
 import { formatQuantity } from "../../../cluster/base/format.ts";
@@ -11,6 +11,7 @@ import {
   readClusterLog,
 } from "../../../cluster/coordination/cluster-log.ts";
 import { readRegistrations } from "../../../cluster/coordination/registration.ts";
+import { readSecurityLog } from "../../../cluster/coordination/security-log.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import type { HealthReport } from "../../../cluster/message/query.ts";
 import { HEALTH_CODES } from "../../../monitor/controller/health/health-codes.ts";
@@ -97,11 +98,14 @@ function registerLog(program: Command): void {
   addQueryOptions(subcommand(program, "log", "print the cluster log"))
     .option("-n, --lines <n>", `number of events to print (default: ${LOG_LINES})`, parsePositive)
     .option("-f, --follow", "keep printing new events until Ctrl-C")
+    .addOption(new Option("--security", "print who changed what instead").conflicts("follow"))
     .action(async ({ lines = LOG_LINES, ...flags }) => {
       const format = (events: readonly NumberedEvent[]): string[] =>
         flags.json === true ? events.map(formatJsonLine) : formatLog(events, terminalOptions());
       await withCluster(flags, async ({ client }) => {
-        const events = await readClusterLog(client, Math.min(lines, MAX_EVENTS));
+        const events = flags.security
+          ? (await readSecurityLog(client)).slice(-lines)
+          : await readClusterLog(client, Math.min(lines, MAX_EVENTS));
         if (flags.follow !== true) {
           await print(flags, events, format);
           return;

@@ -4,12 +4,14 @@ import { capitalize, request } from "../../client/api.ts";
 import { live } from "../../client/live.ts";
 import { useStore } from "../../client/store.ts";
 import { useQuery } from "../../client/use-query.ts";
-import { Button, Icon, useInput } from "../../ui/controls.tsx";
+import { Button, Checkbox, Icon, useInput } from "../../ui/controls.tsx";
 import { Card, Loaded, Loading, Time, TONE_ICONS } from "../../ui/layout.tsx";
 import { Dialog, openDialog } from "../../ui/overlays.tsx";
 import "./activity.css";
+import { useState } from "preact/hooks";
 
 const RECENT_EVENTS = 5;
+const MAX_SHOWN = 1_000;
 const LEVEL_TONES = { info: "neutral", warn: "warning", error: "bad" } as const;
 
 /** One failure raises and clears several health checks, which would push its cause out of view. */
@@ -50,16 +52,21 @@ function EventList({ events }: { events: readonly NumberedEvent[] }) {
 }
 
 function LogDialog({ onClose }: { onClose: () => void }) {
-  const query = useQuery("log", () => request<NumberedEvent[]>("GET", "/log"));
+  const [isSecurity, setSecurity] = useState(false);
+  const path = isSecurity ? "log/security" : "log";
+  const query = useQuery(path, () => request<NumberedEvent[]>("GET", `/${path}`));
   const filter = useInput();
   const isMatch = ({ text }: NumberedEvent) =>
     text.toLowerCase().includes(filter.value.toLowerCase());
   return (
     <Dialog title="Cluster log" isWide onClose={onClose}>
       <input type="search" aria-label="Filter events" placeholder="Filter events" {...filter} />
+      <Checkbox label="Security log" checked={isSecurity} onChange={setSecurity} />
       {/* biome-ignore lint/a11y/noNoninteractiveTabindex: keyboard users must be able to scroll it. */}
       <section class="events-log" aria-label="All events" tabIndex={0}>
-        <Loaded query={query}>{(events) => <EventList events={events.filter(isMatch)} />}</Loaded>
+        <Loaded query={query}>
+          {(events) => <EventList events={events.filter(isMatch).slice(-MAX_SHOWN)} />}
+        </Loaded>
       </section>
     </Dialog>
   );

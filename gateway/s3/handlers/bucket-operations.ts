@@ -6,6 +6,7 @@ import { encode } from "../../../cluster/wire/codec.ts";
 import { hasObjectLock, lockConfiguration } from "../../service/object-lock.ts";
 import { REPLICA_HEADER } from "../../service/replica-protocol.ts";
 import { isServiceError } from "../../service-error.ts";
+import { formatRequester } from "../../store/bucket-changes.ts";
 import { type BucketSetting, bucketObjectName } from "../../store/bucket-record.ts";
 import { DEFAULT_MAX_BUCKETS } from "../../users/user.ts";
 import { toAclHeaders } from "../access/acl-headers.ts";
@@ -88,7 +89,8 @@ export async function createBucket(call: ApiCall): Promise<S3Response> {
   }
   const { bucketsMax } = requester;
   try {
-    await gateway.buckets.create({ tenant, name, owner, settings, bucketsMax });
+    const author = formatRequester(owner, call.describeRequest().sourceAddress);
+    await gateway.buckets.create({ tenant, name, owner, settings, bucketsMax, author });
   } catch (error) {
     if (!isServiceError(error, "BUCKET_ALREADY_OWNED")) throw error;
     // As in us-east-1, re-creating your own bucket succeeds, provided that the ACL is the same.
@@ -130,7 +132,7 @@ export async function getUsage(call: ApiCall): Promise<S3Response> {
 export async function deleteBucket(call: ApiCall): Promise<S3Response> {
   await call.authorizeBucket();
   const { objects, buckets } = call.gateway;
-  await objects.commit(call, (bucket) => buckets.remove(bucket));
+  await objects.configure(call, (bucket) => buckets.remove(bucket));
   return NO_CONTENT;
 }
 
@@ -150,6 +152,6 @@ export async function putBucketVersioning(call: ApiCall): Promise<S3Response> {
   const versioning = readVersioning(await call.readDocument());
   const state = versioning === "Enabled" ? "enabled" : "suspended";
   const { objects, buckets } = call.gateway;
-  await objects.commit(call, (bucket) => buckets.setVersioning(bucket, state));
+  await objects.configure(call, (bucket) => buckets.setVersioning(bucket, state));
   return OK;
 }

@@ -30,7 +30,7 @@ export async function putBucketReplication(call: ApiCall): Promise<S3Response> {
     const message = `The role must name a remote on which you may use bucket ${target}.`;
     throw invalidArgument("Role", name, message);
   }
-  await gateway.objects.commit(call, async (bucket) => {
+  await gateway.objects.configure(call, async (bucket) => {
     checkNotByOperator(bucket);
     if (call.requester.id !== bucket.owner)
       throw new S3Error("AccessDenied", "Only the bucket's owner can configure replication.");
@@ -45,7 +45,7 @@ export async function putBucketReplication(call: ApiCall): Promise<S3Response> {
 
 export async function deleteBucketReplication(call: ApiCall): Promise<S3Response> {
   await call.authorizeBucket();
-  await call.gateway.objects.commit(call, (bucket) => {
+  await call.gateway.objects.configure(call, (bucket) => {
     checkNotByOperator(bucket);
     return removeReplication(call.gateway, bucket);
   });

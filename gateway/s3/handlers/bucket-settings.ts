@@ -84,7 +84,7 @@ function commitSetting(
   getValue: (bucket: Bucket) => Uint8Array | undefined,
 ): Promise<void> {
   const { objects, buckets } = call.gateway;
-  return objects.commit(call, (bucket) => buckets.set(bucket, name, getValue(bucket)));
+  return objects.configure(call, (bucket) => buckets.set(bucket, name, getValue(bucket)));
 }
 
 async function removeSetting(call: ApiCall, name: BucketSetting): Promise<S3Response> {
@@ -255,6 +255,6 @@ export async function putBucketNotification(call: ApiCall): Promise<S3Response> 
     rules.push({ ...rule, webhook: { id: webhook.id, name } });
   }
   const value = rules.length === 0 ? undefined : encode(storedNotification, rules);
-  await objects.commit(call, (bucket) => buckets.set(bucket, "notification", value));
+  await objects.configure(call, (bucket) => buckets.set(bucket, "notification", value));
   return OK;
 }

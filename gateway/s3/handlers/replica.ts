@@ -45,7 +45,7 @@ export async function openReplica(call: ApiCall): Promise<S3Response> {
   await call.authorizeBucket({ key: "" });
   const { gateway } = call;
   const handshake = decodeMessage(replicaHandshake, await call.readDocument(MAX_HANDSHAKE_BYTES));
-  await gateway.objects.commit(call, (bucket) => acceptHandshake(gateway, bucket, handshake));
+  await gateway.objects.configure(call, (bucket) => acceptHandshake(gateway, bucket, handshake));
   return acknowledge(call);
 }
 

@@ -24,6 +24,10 @@ import {
   type RegistrationChange,
   RegistrationWatch,
 } from "../../../cluster/coordination/registration.ts";
+import {
+  SecurityLogWriter,
+  type SecuritySource,
+} from "../../../cluster/coordination/security-log.ts";
 import type { UndoRecord } from "../../../cluster/map/epoch-record.ts";
 import { outdatedDataError, predatesBaseline } from "../../../cluster/map/features.ts";
 import {
@@ -40,7 +44,7 @@ import { ANY_VERSION } from "../../../cluster/zookeeper/protocol/records.ts";
 import { withRetries } from "../../../cluster/zookeeper/recipe/retry.ts";
 import { MemberList } from "../../../cluster/zookeeper/recipe/service-registry.ts";
 import type { ControllerEvent, CoordinatorEffect } from "../core/controller-state.ts";
-import { toLogText } from "../core/log-text.ts";
+import { formatChange, toLogText } from "../core/log-text.ts";
 import { formatMutes, type Mute, parseMutes } from "../health/mutes.ts";
 import type { Registration } from "../membership/membership.ts";
 
@@ -67,6 +71,7 @@ export class ControllerTerm {
   readonly #options: TermOptions;
   readonly #abort = new AbortController();
   readonly #fence: LeaderTerm;
+  readonly #securityLogs: Partial<Record<SecuritySource, SecurityLogWriter>> = {};
   #resources: TermResources | undefined;
   /** The newest mutes that still have to be written. */
   #unwrittenMutes: readonly Mute[] | undefined;
@@ -109,6 +114,11 @@ export class ControllerTerm {
         return;
       }
     }
+  }
+
+  recordChange(source: SecuritySource, text: string, author: string): Promise<void> {
+    this.#securityLogs[source] ??= new SecurityLogWriter(this.#fence, source, this.#options.log);
+    return this.#securityLogs[source].append(author, formatChange(text, author));
   }
 
   /** Returns undefined if the record does not exist or is corrupt. */

@@ -12,6 +12,10 @@ import { peerName } from "../../../cluster/base/ids.ts";
 import type { Log } from "../../../cluster/base/log.ts";
 import { PATHS } from "../../../cluster/coordination/paths.ts";
 import { probe } from "../../../cluster/coordination/probe.ts";
+import {
+  type SecuritySource,
+  USER_AUTHOR_PREFIX,
+} from "../../../cluster/coordination/security-log.ts";
 import { MemoryStore } from "../../../cluster/kv/memory-store.ts";
 import type { UndoRecord } from "../../../cluster/map/epoch-record.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
@@ -41,6 +45,8 @@ import type {
   ControllerSettings,
   ControllerState,
 } from "../core/controller-state.ts";
+import { formatAuthor } from "../core/log-text.ts";
+import { acknowledgment } from "../core/propose-edit.ts";
 import { ControllerTerm } from "./controller-term.ts";
 
 /** Maximum outstanding requests. They pile up while the coordinator is unavailable. */
@@ -216,7 +222,30 @@ export class Controller {
     this.#options.log.info("no longer the active controller");
   }
 
-  async #handleRequest({
+  /** Serves a request, and records the change that it makes or reports (invariant S19). */
+  async #handleRequest(request: InboundMessage<ControllerMessage>) {
+    const { from, message } = request;
+    if (message.type !== "audit" && message.type !== "command") return await this.#serve(request);
+    const [leader, term] = [this.state.leader, this.#term?.term];
+    if (!leader || !term) return { message: { type: "notController" } } as const;
+    const author = formatAuthor(message.author, from);
+    const source = sourceOf(request, author);
+    if (message.type === "audit") {
+      await term.recordChange(source, message.text, author);
+      if (term.isOver) return { message: { type: "notController" } } as const;
+      // The other sources could flood the cluster log.
+      if (source === "admin") return await this.#serve(request);
+      return { message: acknowledgment(leader.pipeline.published.epoch) };
+    }
+    const isApplied = () => leader.requests.epochOf(message.requestId) !== undefined;
+    const isRetry = isApplied();
+    const response = await this.#serve(request);
+    if (response.message.type === "commandDone" && !isRetry && isApplied())
+      void term.recordChange(source, response.message.text, author);
+    return response;
+  }
+
+  async #serve({
     from,
     message,
   }: InboundMessage<ControllerMessage>): Promise<OutboundMessage<ControllerMessage>> {
@@ -313,6 +342,13 @@ export class Controller {
     };
     this.#wallClockTimer = clock.after(WALL_CLOCK_INTERVAL_MS, update, LONG_TICK_SLACK_MS);
   }
+}
+
+/** A daemon can name any author, so its credential decides. */
+function sourceOf({ from, principal }: InboundMessage<unknown>, author: string): SecuritySource {
+  const role = principal?.role ?? "admin";
+  if ((role !== "admin" && role !== "monitor") || from.startsWith("gateway.")) return "daemon";
+  return author.startsWith(USER_AUTHOR_PREFIX) ? "user" : "admin";
 }
 
 /** A preview can contain several commands, but only its first undo is supported. */

@@ -1,6 +1,6 @@
 /** Runs every mutation as a command, and then sends the same input to its route (invariant A2). */
 import { randomUUID } from "node:crypto";
-import { writeFileSync } from "node:fs";
+import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { beforeAll, expect, onTestFinished, test, vi } from "vitest";
 import { resolveCluster } from "../../../cli/connect/coordinator.ts";
@@ -9,7 +9,7 @@ import { runInProcess } from "../../cli/kelp-command.ts";
 import { PUBLIC_KEYS } from "../../gateway/oidc/fake-issuer.ts";
 import { useLocalCluster } from "../../support/cluster/local-cluster.ts";
 import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
-import { apiClient, createUser } from "../api-client.ts";
+import { apiClient, createUser, keyPairOf, signingClient } from "../api-client.ts";
 import { ALL_OPERATIONS } from "./all-operations.ts";
 
 const cluster = useLocalCluster("--monitors", "1", "--osds", "1");
@@ -53,7 +53,10 @@ const CASES: Record<string, string | [command: string, options: Options]> = {
   "user.provisioner.put": `user provisioner csi --access-key csi --secret-key ${"s".repeat(32)}`,
   "user.remove": "user rm one --yes",
   "bucket.change": ["", { input: { method: "PUT", bucket: "one" } }],
-  "bucket.update": "bucket set two --versioning --quota 1G --cors * --tags a=b",
+  "bucket.update": [
+    "bucket set two --versioning --quota 1G --cors * --tags a=b",
+    { undo: "bucket set two --quota 2G" },
+  ],
   "bucket.conversion.start": "bucket convert two --class STANDARD_IA --detach",
   "bucket.conversion.cancel": "bucket convert two --cancel",
   "bucket.replication.start": "bucket replicate two self/one-copy --prefix a/",
@@ -274,4 +277,43 @@ test("no record contains a secret", async () => {
   expect(log).not.toContain(SECRET);
   // Generated secret keys, tokens and PEM lines are all longer than any name.
   expect(log).not.toMatch(/[\w+/]{32}/);
+});
+
+test("the security log has each change of a bucket by any route, and no repeated request", async () => {
+  await createUser(cluster, "ann");
+  await kelp("volume create disk --size 1M");
+  const { s3, swift, dashboard } = cluster.info;
+  const ann = signingClient(s3.endpoint, "ann");
+  await expect.poll(async () => (await ann.send("PUT", "/audited", "")).status).toBe(200);
+  const { headers } = await fetch(swift.authUrl, {
+    headers: { "x-auth-user": "ann", "x-auth-key": keyPairOf("ann").secretKey },
+  });
+  const versioning = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
+  for (let round = 0; round < 2; round++) {
+    await ann.send("PUT", "/audited?versioning", versioning);
+    await fetch(`${headers.get("x-storage-url")}/audited`, {
+      method: "POST",
+      headers: { "x-auth-token": `${headers.get("x-auth-token")}`, "x-container-read": ".r:*" },
+    });
+    await kelp("bucket grant audited --group staff --write");
+    await kelp("volume grant disk iqn.2026-01.test:audited");
+  }
+  await apiClient(dashboard, "ann").send("PATCH", "/v1/buckets/audited", '{"isVersioned":false}');
+  await ann.send("DELETE", "/audited", "");
+  const read = async (part: string) => {
+    const events: { text: string }[] = JSON.parse(await kelp("log --security -n 1000"));
+    return events.map(({ text }) => text).filter((text) => text.includes(part));
+  };
+  const expected = [
+    ...["created", "enabled", "swift", "suspended", "isVersioned", "deleted"].map(
+      (word) => `${word}.*, by user ann@`,
+    ),
+    ...["grants", "group staff", "volume disk"],
+  ].map((pattern) => expect.stringMatching(pattern));
+  await expect.poll(() => read("audited")).toEqual(expect.arrayContaining(expected));
+  expect(await read("audited")).toHaveLength(expected.length);
+  const { text } = await apiClient(dashboard, "root").get("/v1/log/security");
+  expect(text).toMatch(/one-copy: role replica in term 0, by user /);
+  expect(text).not.toContain(SECRET);
+  expect(readFileSync(join(cluster.directory, "log/mon.1.log"), "utf8")).toContain("group staff");
 });

@@ -19,11 +19,11 @@ type Table = Readonly<Record<string, string>>;
 const CONTROLLER: Table = {
   "monitor admin osd gateway client nbd nfs": "renewCertificate",
   "monitor admin osd": "probe connectBack queryPgs",
-  "monitor admin gateway": "queryHealth",
+  "monitor admin gateway": "queryHealth audit",
   "monitor admin nbd nfs": "queryPoolDf",
   "monitor osd": "osdCreate boot failure alive upThru pgTemp pgsCreated stats stopping",
   "monitor admin": `
-    command preview mute unmute audit
+    command preview mute unmute
     queryStatus queryOsdDf queryProgress queryQuorum queryPgMap
     ack osdCreated rejected notController probed connectedBack commandDone impact certificate
     status health pgs osdDf poolDf progress quorum pgMap`,

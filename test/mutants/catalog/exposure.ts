@@ -2,8 +2,42 @@ import type { Mutant } from "../mutant.ts";
 
 const PROXIES = "test/gateway/http/client-address.test.ts";
 const BUNDLE = "test/admin/doctor/bundle.test.ts";
+const ROOT = "test/cluster/kv/path-owner.test.ts";
+const SECURITY_LOG = "test/monitor/controller/daemon/security-log.test.ts";
 
 export const EXPOSURE_MUTANTS: readonly Mutant[] = [
+  {
+    name: "exposure/join-writes-as-root",
+    invariant: "S18: root writes in a host's directory as its owner.",
+    file: "agent/host/setup.ts",
+    find: "asUser(owner, obtainGrant)",
+    replace: "obtainGrant()",
+    killedBy: { test: ROOT, title: "joining host" },
+  },
+  {
+    name: "exposure/renewal-resolves-twice",
+    invariant: "S18: a renewal stays in one directory.",
+    file: "cluster/auth/key-file.ts",
+    find: "if (isRoot()) {",
+    replace: "if (false) {",
+    killedBy: { test: ROOT, title: "renews a credential" },
+  },
+  {
+    name: "exposure/budget-per-address",
+    invariant: "S19: a principal has one budget.",
+    file: "cluster/coordination/security-log.ts",
+    find: 'author.includes("@")',
+    replace: "false",
+    killedBy: { test: SECURITY_LOG, title: "displaces nothing" },
+  },
+  {
+    name: "exposure/gateway-reports-as-admin",
+    invariant: "S19: a daemon cannot use an administrator's budget.",
+    file: "monitor/controller/daemon/controller.ts",
+    find: 'return "daemon";',
+    replace: 'return "admin";',
+    killedBy: { test: SECURITY_LOG, title: "a gateway cannot" },
+  },
   {
     name: "exposure/unredacted-bundle",
     invariant: "S15: a bundle holds no secrets.",
