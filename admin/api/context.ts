@@ -40,6 +40,8 @@ export interface ContextOptions {
   readonly publicUrl?: string | undefined;
   /** Serves HTTPS instead of HTTP. */
   readonly certificate?: CertificateSource | undefined;
+  /** Serves HTTP as well. */
+  readonly allowsPlain?: boolean;
   readonly log: Log;
   /** Resolves with undefined if the daemon has no metrics to offer. */
   readonly readMetrics: () => Promise<Awaited<ReturnType<Metrics["expose"]>> | undefined>;

@@ -16,10 +16,13 @@ let context: AdminContext | undefined;
 async function serve(settings: AdminSettings): Promise<void> {
   const log = createLog({ name: `${settings.name}.admin`, level: settings.logLevel });
   const keyring = Keyring.parse("the cluster key", settings.clusterKeys, settings.tls);
+  // Under Helm, the CSI controller uses HTTPS even if an Ingress uses plain HTTP.
+  const https = settings.https ?? ("KELP_DASHBOARD_HOST" in process.env ? "cluster" : undefined);
   context = await openContext({
     ...settings,
     keyring,
-    certificate: settings.https && (await openCertificate(settings.https, keyring, log)),
+    certificate: https && (await openCertificate(https, keyring, log)),
+    allowsPlain: settings.https === undefined,
     log,
     async readMetrics() {
       send({ type: "readMetrics" });

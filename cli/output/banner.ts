@@ -14,6 +14,8 @@ export interface BannerOptions {
   readonly osd: number | undefined;
   /** Keeps a secret key that the operator has chosen out of logs. */
   readonly hidesSecret?: boolean;
+  /** Keeps the sign-in link, which gives admin access, out of logs. */
+  readonly hidesLink?: boolean;
   /** True if the cluster runs in the background. */
   readonly isDetached: boolean;
 }
@@ -21,7 +23,7 @@ export interface BannerOptions {
 /** The banner must fit an 80x24 terminal. */
 export function formatBanner(info: ConnectionInfo, options: BannerOptions): string[] {
   const { dashboard, s3, swift, nbd, nfs, zookeeper, caFile } = info;
-  const { paint, tookMs, kelp, osd, isDetached, hidesSecret } = options;
+  const { paint, tookMs, kelp, osd, isDetached, hidesSecret, hidesLink } = options;
   const { endpoint, accessKey, secretKey } = s3;
   const seconds = (tookMs / 1_000).toFixed(1);
   const end = isDetached ? `Stop with ${kelp} down.` : "Press Ctrl-C to stop; data is kept.";
@@ -40,8 +42,10 @@ export function formatBanner(info: ConnectionInfo, options: BannerOptions): stri
     ...(caFile === undefined ? [] : [`  CA          ${caFile}`]),
     "",
     ...(caFile === undefined ? [] : ["Import the CA certificate into your browser first."]),
-    "Open the dashboard. The link works once; kelp dashboard prints another.",
-    `  ${paint("strong", dashboard)}`,
+    hidesLink
+      ? "Run kelp dashboard for a sign-in link to the dashboard at"
+      : "Open the dashboard. The link works once; kelp dashboard prints another.",
+    `  ${paint("strong", hidesLink ? new URL(dashboard).origin : dashboard)}`,
   ];
   const examples = [
     "",

@@ -29,7 +29,9 @@ const HTTPS_REQUIRED = [
 
 export interface HttpsOptions {
   /** The port's own certificate. Without one, any client may use plain HTTP. */
-  readonly certificate: CertificateSource | undefined;
+  readonly certificate?: CertificateSource | undefined;
+  /** Accepts plain HTTP even with a certificate. */
+  readonly allowsPlain?: boolean;
   readonly endpoint: ServedEndpoint | undefined;
   /** Time limit from accepting a connection to the end of its handshake. */
   readonly handshakeMs: number;
@@ -63,7 +65,7 @@ export function abortConnection(socket: Socket): void {
  * handshakes in progress.
  */
 export function acceptHttps(server: Server, options: HttpsOptions): () => void {
-  const { certificate, endpoint, handshakeMs, log } = options;
+  const { certificate, endpoint, handshakeMs, log, allowsPlain = !certificate } = options;
   const httpListeners = server.listeners("connection");
   const deadlines = new Map<Socket, NodeJS.Timeout>();
   const identities = new WeakMap<ServerCertificate, TlsIdentity>();
@@ -88,7 +90,7 @@ export function acceptHttps(server: Server, options: HttpsOptions): () => void {
     });
   };
   const servePlain = (socket: Socket): void => {
-    if (!certificate || isInRanges(socket.remoteAddress ?? "", endpoint?.listProxies())) {
+    if (allowsPlain || isInRanges(socket.remoteAddress ?? "", endpoint?.listProxies())) {
       clearDeadline(socket);
       socket.allowHalfOpen = true;
       serve(socket);

@@ -86,6 +86,7 @@ function describeChart(directory: string): void {
 
   test.each([
     "mode=full",
+    'nfs.enabled=true networkPolicy.storageClients=[{"ipBlock":{"cidr":"10.0.0.0/24"}}]',
     'trustedProxies={10.0.0.0/8,::1} networkPolicy.extraPeers=[{"ipBlock":{"cidr":"10.0.0.0/8"}}]',
     `dashboardUrl=https://kelp.example.com existingSecret=mine image.pullSecrets[0]=pull
      osd.storage.className=local osd.extraArgs[0]=--memory=1GiB osd.nodeSelector.disks=ssd

@@ -136,6 +136,8 @@ async function up(flags: Flags, version: string): Promise<void> {
     osd: flags.single ? undefined : osds[osds.length >> 1]?.id,
     isDetached: flags.detach === true,
     hidesSecret: presets.key !== undefined,
+    // A container's output is logged even if it has a terminal.
+    hidesLink: !process.stdout.isTTY || process.pid === 1,
   };
   // Bypass the pager: it would take over the terminal and swallow Ctrl-C.
   if (flags.json === true) await printJson(connection);

@@ -47,6 +47,9 @@ networkPolicy:
   enabled: true
   # Further NetworkPolicy peers, such as { podSelector: { matchLabels: { app: patroni } } }.
   extraPeers: []
+  # The peers that may reach NFS and iSCSI, such as { ipBlock: { cidr: 10.0.0.0/24 } }. Include the
+  # addresses from which Nodes reach pods. If empty, every pod can connect.
+  storageClients: []
 
 # Only for mode: external.
 zookeeper:

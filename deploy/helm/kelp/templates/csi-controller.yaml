@@ -70,8 +70,7 @@ spec:
             {{- if $isRemote }}
             - {{ print "--url=" (join "," $csi.urls) | quote }}
             {{- else }}
-            {{- /* With dashboardUrl, the port serves plain HTTP for the proxy. */}}
-            - --url={{ empty .Values.dashboardUrl | ternary "https" "http" }}://{{ include "kelp.adminHost" . }}:9080
+            - --url=https://{{ include "kelp.adminHost" . }}:9080
             {{- end }}
             {{- if or $csi.caSecret (not $isRemote) }}
             - --ca-file=/etc/kelp/ca/ca.crt

@@ -16,6 +16,7 @@ import type { ConnectionInfo } from "../../../../agent/local/local-cluster.ts";
 import { newLayout } from "../../../../agent/local/local-layout.ts";
 import { assertDefined } from "../../../../cluster/base/assert.ts";
 import { sendFourLetterWord } from "../../../../cluster/coordination/four-letter-word.ts";
+import { fetchBounded } from "../../../../cluster/net/bounded-fetch.ts";
 import { DEFAULT_MACHINE } from "../../../../cluster/runtime/machine.ts";
 import { signingClient } from "../../../admin/api-client.ts";
 import { spawnKelp } from "../../../support/cluster/daemon.ts";
@@ -185,7 +186,8 @@ test("--single serves preset buckets from one process, and takes new keys and ad
     const options = ["--single", "--tls", "--port", "0", "--dir", directory, ...args];
     const up = spawnKelp(["up", ...options], { env });
     onTestFinished(() => up.kill());
-    await up.waitForLine(/sign-in/);
+    await up.waitForLine(/^ {2}https:/);
+    expect(up.stdout).not.toContain("#/sign-in");
     expect(up.stdout + up.stderr).not.toContain(secret);
     return up;
   };
@@ -204,3 +206,16 @@ test("--single serves preset buckets from one process, and takes new keys and ad
   expect((await s3("first-secret", "ls s3://photos")).err).toContain("SignatureDoesNotMatch");
   await second.kill();
 }, 90_000);
+
+test("a plain dashboard port also serves HTTPS under the name of the chart's Service", async () => {
+  const args = ["up", "--single", "--json", "--port", "0", "--dir", directory];
+  const up = spawnKelp(args, { env: { KELP_DASHBOARD_HOST: "localhost" } });
+  onTestFinished(() => up.kill());
+  const url = new URL("/healthz", JSON.parse(await up.waitForLine(/^\{/)).dashboard);
+  const { out: ca } = await runInProcess(["auth", "ca", "--dir", directory]);
+  for (const protocol of ["http:", "https:"]) {
+    url.protocol = protocol;
+    expect((await fetchBounded(url, { ca }, 60_000)).ok).toBe(true);
+  }
+  await up.kill("SIGINT");
+}, 120_000);
