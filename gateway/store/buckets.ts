@@ -31,6 +31,13 @@ import { isServiceError, ServiceError } from "../service-error.ts";
 import { BucketCatalog, type ListedBucket } from "./bucket-catalog.ts";
 import { describeChange } from "./bucket-changes.ts";
 import { type Conversion, requestRescan, storedClass } from "./bucket-class.ts";
+import {
+  bucketBusy,
+  bucketNotEmpty,
+  bucketNotFound,
+  conflict,
+  lockNeedsVersioning,
+} from "./bucket-errors.ts";
 import { type GrantRecipient, granteeIdsOf } from "./bucket-grants.ts";
 import { BucketIndex } from "./bucket-index.ts";
 import {
@@ -605,27 +612,4 @@ function nextGeneration(bucket: Bucket, isSame: boolean): Bucket {
   // Sending a new generation to the shards would reopen those that DeleteBucket has closed.
   if (bucket.closing !== undefined) throw bucketBusy(bucket);
   return isSame ? bucket : { ...bucket, generation: bucket.generation + 1 };
-}
-
-function conflict(subject: string, cause?: Error): ServiceError {
-  return new ServiceError("CONFLICT", `${subject} was modified concurrently. Try again.`, {
-    cause,
-  });
-}
-
-function lockNeedsVersioning(): ServiceError {
-  const message = "Versioning must be enabled on a bucket with object lock.";
-  return new ServiceError("LOCK_NEEDS_VERSIONING", message);
-}
-
-function bucketNotFound({ name }: BucketName): ServiceError {
-  return new ServiceError("BUCKET_NOT_FOUND", `Bucket ${name} does not exist.`, { bucket: name });
-}
-
-function bucketNotEmpty({ name }: BucketName, cause?: Error): ServiceError {
-  return new ServiceError("BUCKET_NOT_EMPTY", `Bucket ${name} is not empty.`, { cause });
-}
-
-function bucketBusy({ name }: BucketName, cause?: Error): ServiceError {
-  return new ServiceError("BUCKET_BUSY", `Bucket ${name} is being deleted or split.`, { cause });
 }

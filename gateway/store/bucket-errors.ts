@@ -1,0 +1,26 @@
+/** The errors of operations on buckets. */
+import { ServiceError } from "../service-error.ts";
+import type { BucketName } from "./bucket-record.ts";
+
+export function conflict(subject: string, cause?: Error): ServiceError {
+  return new ServiceError("CONFLICT", `${subject} was modified concurrently. Try again.`, {
+    cause,
+  });
+}
+
+export function lockNeedsVersioning(): ServiceError {
+  const message = "Versioning must be enabled on a bucket with object lock.";
+  return new ServiceError("LOCK_NEEDS_VERSIONING", message);
+}
+
+export function bucketNotFound({ name }: BucketName): ServiceError {
+  return new ServiceError("BUCKET_NOT_FOUND", `Bucket ${name} does not exist.`, { bucket: name });
+}
+
+export function bucketNotEmpty({ name }: BucketName, cause?: Error): ServiceError {
+  return new ServiceError("BUCKET_NOT_EMPTY", `Bucket ${name} is not empty.`, { cause });
+}
+
+export function bucketBusy({ name }: BucketName, cause?: Error): ServiceError {
+  return new ServiceError("BUCKET_BUSY", `Bucket ${name} is being deleted or split.`, { cause });
+}
