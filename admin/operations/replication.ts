@@ -266,7 +266,7 @@ async function replicateTo(
     checkWritable(bucket);
     if (!(await prepareTarget(target, bucket))) return;
     const site = await ensureSource(options, bucket);
-    targetId = await sendHandshake(client, targetName, { senderId: bucket.id, site });
+    ({ targetId } = await sendHandshake(client, targetName, { senderId: bucket.id, site }));
   });
   await editBucket(context, name, async (buckets, bucket) => {
     if (bucket.versioning === "enabled") return;

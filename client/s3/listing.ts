@@ -102,8 +102,9 @@ export function listVersions(
   client: S3Client,
   bucket: string,
   afterKey?: string,
+  filter: Record<string, string> = {},
 ): AsyncGenerator<readonly VersionEntry[]> {
-  const query = { versions: "", ...(afterKey && { "key-marker": afterKey }) };
+  const query = { versions: "", ...filter, ...(afterKey && { "key-marker": afterKey }) };
   return paginate(client, listRequest(bucket, query), "ListVersionsResult", (root) => {
     const keyOf = keyReader(root);
     const versions = root.children.filter(

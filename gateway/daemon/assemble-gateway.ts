@@ -88,6 +88,7 @@ export function assembleGateway(
     lister: client,
     clock,
     newId,
+    features: () => client.map?.features,
     delivery: notifier,
     onPending,
     audit: (text, author = "gateway") => reportChange(parts.controller, log, { text, author }),

@@ -3,6 +3,7 @@
  * the target is unusable, it only retries the connection. The other follows the settings and stores
  * the status, so both stay current however slow the target is.
  */
+
 import { isDeepStrictEqual } from "node:util";
 import { NO_BACKLOG } from "../../client/class/bucket-index/index-values.ts";
 import { headVersion } from "../../client/s3/download.ts";
@@ -28,6 +29,7 @@ import type { Bucket, Buckets } from "../store/buckets.ts";
 import { settlePending } from "../store/pending-versions.ts";
 import type { ReplicationBoard, ReplicationReport } from "../store/replication-status.ts";
 import type { User } from "../users/user.ts";
+import { confirmCurrent } from "./current-version.ts";
 import { inspectTarget } from "./destination.ts";
 import { KelpTarget } from "./kelp-target.ts";
 import { formatReceipt, LocalSource, type LocalVersion } from "./local-source.ts";
@@ -73,6 +75,9 @@ interface Connection {
   readonly link: Link;
   readonly lifetime: AbortController;
   sender?: Sender;
+  checkTarget?: () => Promise<void>;
+  /** Whether a Kelp target's last checkpoint covers every copy that has been sent. */
+  isCheckpointed?: boolean;
   /** The latest copy on a plain target. It becomes the witness if the next check succeeds. */
   lastSent?: ReplicationReport["witness"];
 }
@@ -87,6 +92,7 @@ export class BucketStream {
   #connection: Connection | undefined;
   #error: string | undefined;
   #witness: ReplicationReport["witness"];
+  #checkpoint: ReplicationReport["checkpoint"];
   #scrub: ReplicationReport["scrub"];
   #offlineScan: Promise<void> | undefined;
 
@@ -116,6 +122,7 @@ export class BucketStream {
     const epoch = readReplication(this.bucket)?.epoch;
     if (epoch !== undefined) this.report = await this.#options.board.read(this.bucket.id, epoch);
     this.#witness = this.report?.witness;
+    this.#checkpoint = this.report?.checkpoint;
     this.#scrub = this.report?.scrub;
     this.#error = this.report?.problem?.message;
     const sending = this.#keepSending();
@@ -198,6 +205,7 @@ export class BucketStream {
     this.#error = undefined;
     const sender = this.#createSender(connection, checkTarget);
     connection.sender = sender;
+    connection.checkTarget = checkTarget;
     this.#startScrub(connection);
     const watchTarget = async (): Promise<void> => {
       while (!signal.aborted) await pause(clock, SWEEP_INTERVAL_MS, signal).then(checkTarget);
@@ -210,17 +218,16 @@ export class BucketStream {
    * Starts a new epoch if the target bucket has been replaced (invariant G38). S3 buckets have no ID,
    * so a plain target must still have a recent copy, the witness.
    */
-  async #checkTarget({ bucket, replication, link: { client }, lifetime, lastSent }: Connection) {
+  async #checkTarget(connection: Connection) {
+    const { bucket, replication, lifetime, lastSent } = connection;
+    const { client } = connection.link;
     const { buckets } = this.#options;
     const { isKelp } = await inspectTarget(client, replication.bucket);
-    const targetId = isKelp
-      ? await sendHandshake(client, replication.bucket, {
-          senderId: bucket.id,
-          site: siteOf(bucket),
-        })
-      : undefined;
+    const { targetId, hasReverted } = isKelp ? await this.#shakeHands(connection) : {};
     const witness = this.#witness?.epoch === replication.epoch ? this.#witness : undefined;
-    const isLost = witness && (isKelp || !(await headVersion(client, replication.bucket, witness)));
+    const isLost =
+      hasReverted ||
+      (witness && (isKelp || !(await headVersion(client, replication.bucket, witness))));
     if (!isLost && targetId === replication.targetId) {
       this.#witness = lastSent ?? this.#witness;
       return;
@@ -237,8 +244,29 @@ export class BucketStream {
     lifetime.abort();
   }
 
+  /** The checkpoint reveals a cluster that has been restored from an older image (invariant G45). */
+  async #shakeHands(connection: Connection) {
+    const { buckets, clock } = this.#options;
+    const { bucket, link, replication } = connection;
+    const { epoch, bucket: name } = replication;
+    const last = this.#checkpoint?.epoch === epoch ? this.#checkpoint.count : 0;
+    const from = connection.isCheckpointed ? undefined : last;
+    connection.isCheckpointed = true;
+    const handshake = { senderId: bucket.id, site: siteOf(bucket) };
+    const { targetId, checkpoint } = await sendHandshake(link.client, name, handshake, from);
+    if (checkpoint === undefined || handshake.site.role === "replica" || !buckets.hasSafeguards)
+      return { targetId };
+    if (checkpoint < last) return { targetId, hasReverted: true };
+    // Either cluster may have just been upgraded, or this one may have forgotten what it sent.
+    if (!connection.sender && (last === 0 || checkpoint > last + 1))
+      this.#scrub &&= { ...this.#scrub, dueAtMs: Math.floor(clock.wallMs()) };
+    this.#checkpoint = { epoch, count: checkpoint };
+    if (checkpoint > last) this.#reportDue.set();
+    return { targetId };
+  }
+
   #createSender(connection: Connection, checkTarget: () => Promise<void>): Sender {
-    const { objects, queue, clock, onReplicated } = this.#options;
+    const { buckets, objects, queue, clock, onReplicated } = this.#options;
     const {
       bucket,
       replication,
@@ -268,10 +296,12 @@ export class BucketStream {
       target: targetId
         ? new KelpTarget(options, streamHeaders(targetId, siteOf(bucket)))
         : new PlainTarget(options, clock),
+      confirmCurrent: (version) => confirmCurrent({ buckets, bucket, ...options }, version),
       onSettled: () => this.#reportDue.set(),
       onSent: ({ key, size, isDeleteMarker, isCurrent, indexed }, versionId) => {
         const lagMs = Math.max(0, clock.wallMs() - (indexed.delivery?.queuedAtMs ?? 0));
         onReplicated?.({ remote: link.remote.name, bytes: size, lagMs });
+        if (targetId) connection.isCheckpointed = false;
         // The expiry of a noncurrent witness would restore all that the target has expired.
         if (targetId || isDeleteMarker || !isCurrent || versionId === "null") return;
         connection.lastSent = { epoch, key, versionId };
@@ -317,7 +347,7 @@ export class BucketStream {
     for await (const { items } of queue.scan(bucket, "all", signal)) {
       if (this.#error === undefined) return;
       for (const item of items) {
-        const version = await source.describe(item);
+        const version = await source.describePending(item);
         if (version && !version.receipt.targetId && !isSelected(replication, version))
           await settlePending(bucket, [{ ...version, state: "skipped", receipt: undefined }]);
       }
@@ -339,6 +369,7 @@ export class BucketStream {
         return;
       }
       await this.#checkSettings(replication).catch((error: unknown) => this.#fail(error));
+      if (this.#connection?.isCheckpointed === false) void this.#connection.checkTarget?.();
       await this.#storeReport(replication.epoch);
       restMs = Math.min(REST_FACTOR * (clock.nowMs() - startMs), SWEEP_INTERVAL_MS);
       if (this.#error !== undefined) restMs = Math.max(restMs, 5 * REPORT_INTERVAL_MS);
@@ -381,7 +412,8 @@ export class BucketStream {
     const problem = message
       ? { message, sinceMs: old?.problem?.sinceMs ?? checkedAtMs }
       : undefined;
-    const report = { ...backlog, epoch, checkedAtMs, problem, scrub, witness: this.#witness };
+    const evidence = { witness: this.#witness, checkpoint: this.#checkpoint };
+    const report = { ...backlog, epoch, checkedAtMs, problem, scrub, ...evidence };
     const isRecent = Math.abs(checkedAtMs - (old?.checkedAtMs ?? 0)) < IDLE_REPORT_INTERVAL_MS;
     if (
       this.#lifetime.signal.aborted ||

@@ -1,20 +1,25 @@
 /** Reads the versions of a local bucket for replication. */
+
 import { indexClass } from "../../client/class/bucket-index/index-class.ts";
 import {
   type IndexPosition,
   positionOfKey,
   positionOfPrefix,
+  sequenceSuffix,
 } from "../../client/class/bucket-index/index-keys.ts";
 import {
   type IndexedVersion,
   MAX_PAGE_ITEMS,
+  toQueuedMarker,
 } from "../../client/class/bucket-index/index-values.ts";
 import { formatVersionId } from "../../client/class/bucket-index/version-id.ts";
 import type { ByteRange } from "../../client/striping.ts";
+import { concatBytes } from "../../cluster/base/bytes.ts";
 import { decode } from "../../cluster/wire/codec.ts";
 import { storedTags } from "../s3/protocol/tagging.ts";
 import type { FoundVersion, ObjectService, VersionContent } from "../service/object-service.ts";
 import type { Bucket } from "../store/buckets.ts";
+import { listPending } from "../store/pending-versions.ts";
 import { UNLIMITED_TICKET } from "../ticket.ts";
 import {
   type DescribedVersion,
@@ -86,6 +91,17 @@ export class LocalSource implements VersionSource<VersionRef, LocalVersion> {
       parts: content && partsOf(content),
       ...toEntry(key, version),
     };
+  }
+
+  /** Like `describe`, but also finds a delete marker that exists only in the queue. */
+  async describePending({ key, sequence }: VersionRef): Promise<LocalVersion | undefined> {
+    const version = await this.describe({ key, sequence });
+    if (version !== undefined) return version;
+    const from = concatBytes(positionOfKey(key), sequenceSuffix(sequence));
+    const [item] = (await listPending(this.#bucket, { from, limit: 1 })).items;
+    if (item?.key !== key || item.sequence !== sequence || !item.isDeleteMarker) return undefined;
+    const entry = toEntry(key, toQueuedMarker(sequence, item.queuedAtMs));
+    return { content: undefined, isCurrent: false, headers: new Map(), tags: [], ...entry };
   }
 
   async *read(version: LocalVersion, range: ByteRange): AsyncGenerator<Uint8Array> {

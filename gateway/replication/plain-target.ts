@@ -76,7 +76,9 @@ export class PlainTarget implements ReplicaTarget {
     // A receipt from an earlier target can be "null", which here names an unrelated object.
     if (versionId === "null") return false;
     const found = await headVersion(client, bucket, { key, versionId });
-    if (found === undefined || version.isDeleteMarker) return found !== undefined;
+    if (found === undefined) return false;
+    const readCurrent = () => ignoreStatus(client.send({ method: "HEAD", bucket, key }), 404, 405);
+    if (version.isDeleteMarker) return !version.isCurrent || !(await readCurrent());
     if (hasOtherMetadata(version, found)) return false;
     const set = async (subresource: string, document: XmlNode) => {
       const body = [encodeXml(document)];
@@ -93,8 +95,7 @@ export class PlainTarget implements ReplicaTarget {
     await ignoreStatus(set("tagging", taggingXml(tags)), ...(tags.length === 0 ? [501] : []));
     if (!version.isCurrent) return true;
     // After the source has deleted a newer version, this copy is noncurrent and could expire (G35).
-    const current = await ignoreStatus(client.send({ method: "HEAD", bucket, key }), 404, 405);
-    return current?.headers["x-amz-version-id"] === versionId;
+    return (await readCurrent())?.headers["x-amz-version-id"] === versionId;
   }
 
   /** MinIO does not version directory markers, and creates no delete marker for a key that it lacks. */

@@ -20,10 +20,10 @@ import type { Bucket } from "../store/buckets.ts";
 import { settlePending } from "../store/pending-versions.ts";
 import type { ScrubState } from "../store/replication-status.ts";
 import { isBefore } from "./copy.ts";
+import type { Copy } from "./current-version.ts";
 import type { LocalEntry, LocalSource } from "./local-source.ts";
 import { describeError } from "./sender.ts";
 import { findHidden } from "./verify.ts";
-import type { ListedVersion } from "./versions.ts";
 
 const PAGE_VERSIONS = 1_000;
 /** Limits a page on each side. The older versions of a key that has more are not compared. */
@@ -31,8 +31,6 @@ const MAX_LISTINGS = 5;
 const READS_PER_PAGE = 8;
 const PAGE_INTERVAL_MS = 5_000;
 const RETRY_INTERVAL_MS = 20_000;
-
-type Copy = Pick<ListedVersion, "id" | "etag">;
 
 export interface ScrubOptions {
   readonly bucket: Bucket;
@@ -93,8 +91,9 @@ async function scrubPage(options: ScrubOptions, { after, dueAtMs }: ScrubState) 
     const target = copies.get(key) ?? [];
     const ids = new Set(target.map(({ id }) => id));
     const completed = source.filter(isCompleted);
-    const hidden = replication.targetId ? undefined : findHidden(source, target);
-    if (hidden && isCompleted(hidden)) lost.push({ ...hidden, receipt: "" });
+    const hidden = findHidden(source, target, replication.targetId !== undefined);
+    if (hidden && isCompleted(hidden) && !(await options.source.findNewerCopy(hidden)))
+      lost.push({ ...hidden, receipt: replication.targetId ? undefined : "" });
     for (const [index, entry] of completed.entries()) {
       signal.throwIfAborted();
       const versionId = entry.receipt.targetId ?? entry.id;
@@ -140,7 +139,8 @@ async function listTarget(options: ScrubOptions, after: string | undefined, last
   const copies = new Map<string, Copy[]>();
   let count = 0;
   for await (const page of listVersions(options.client, options.replication.bucket, after)) {
-    for (const { key, versionId, etag } of page) prepend(copies, key, { id: versionId, etag });
+    for (const { key, versionId, etag, isDeleteMarker } of page)
+      prepend(copies, key, { id: versionId, etag, isDeleteMarker });
     const cutAt = page.at(-1)?.key ?? "";
     if (isBefore(lastKey, cutAt)) break;
     if (++count === MAX_LISTINGS) return { copies, cutAt };

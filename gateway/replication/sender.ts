@@ -38,6 +38,7 @@ export interface SenderOptions extends SchedulerOptions {
   readonly target: ReplicaTarget;
   /** Aborts the signal if the whole target is unusable. */
   checkTarget(): Promise<void>;
+  confirmCurrent(version: LocalVersion): Promise<void>;
   onSettled(): void;
   onSent(version: LocalVersion, targetId: string): void;
 }
@@ -81,7 +82,7 @@ export class Sender {
 
   async #send(item: PendingVersion, order: { isChecked: boolean }): Promise<undefined> {
     const { source, target, replication, onSent } = this.#options;
-    const version = await source.describe(item);
+    const version = await source.describePending(item);
     // The page can be older than the outcome of the key's previous task.
     if (version === undefined || !isQueued(version.indexed.delivery)) return;
     const earlierId = version.receipt.targetId;
@@ -91,6 +92,7 @@ export class Sender {
       return;
     }
     const targetId = await this.#copier.send(version, earlierId);
+    if (target.keepsOrder) await this.#options.confirmCurrent(version);
     if (!target.keepsOrder && !version.isCurrent && targetId !== earlierId && !order.isChecked) {
       // This copy now hides any newer one, which must therefore be sent again (invariant G39).
       const hidden = await source.findNewerCopy(version);

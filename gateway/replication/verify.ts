@@ -2,6 +2,7 @@
  * Compares a bucket with its replica, and queues the versions that differ. It only reads from the
  * target, and leaves the repairs to the replicator, so any process can run it at any time.
  */
+
 import { isDeepStrictEqual } from "node:util";
 import { replicationStatus } from "../../client/class/bucket-index/index-values.ts";
 import { headVersion } from "../../client/s3/download.ts";
@@ -14,12 +15,13 @@ import { Semaphore } from "../../cluster/base/waiters.ts";
 import { connectRemote, type Remote } from "../remotes/remote.ts";
 import type { RemoteStore } from "../remotes/remote-store.ts";
 import type { ObjectService } from "../service/object-service.ts";
-import { readReplication, shardReplicationOf } from "../store/bucket-replication.ts";
+import { findRule, readReplication, shardReplicationOf } from "../store/bucket-replication.ts";
 import type { Bucket } from "../store/buckets.ts";
 import type { IndexPool } from "../store/operation.ts";
 import { settlePending } from "../store/pending-versions.ts";
 import { ReplicationBoard } from "../store/replication-status.ts";
 import { type KeyVersions, MAX_CONCURRENT_KEYS, mergeListings } from "./copy.ts";
+import { type Copy, servesOther } from "./current-version.ts";
 import { findRemote, inspectTarget } from "./destination.ts";
 import { type LocalEntry, LocalSource } from "./local-source.ts";
 import { extendRetention } from "./plain-target.ts";
@@ -43,6 +45,8 @@ export interface VerifyCounts {
   pending: number;
   /** The versions that only the target has. They are kept. */
   extra: number;
+  /** The keys for which a GET without a version ID has another result at the target. */
+  divergedKeys: number;
   /** The keys with so many versions that only the newest were compared. */
   truncatedKeys: number;
 }
@@ -66,7 +70,8 @@ export async function verifyReplica(
   const replication = readReplication(bucket);
   if (replication === undefined) throw usageError(`bucket ${bucket.name} is not replicated`);
   const client = connect(await findRemote(remotes, replication));
-  const counts = { checked: 0, missing: 0, different: 0, pending: 0, extra: 0, truncatedKeys: 0 };
+  const keyCounts = { divergedKeys: 0, truncatedKeys: 0 };
+  const counts = { checked: 0, missing: 0, different: 0, pending: 0, extra: 0, ...keyCounts };
   try {
     const { isKelp } = await inspectTarget(client, replication.bucket);
     const local = new LocalSource(objects, bucket, signal);
@@ -90,7 +95,12 @@ async function verifyKey(comparison: Comparison, versions: KeyVersions<LocalEntr
   const { bucket, counts, isKelp } = comparison;
   const epoch = shardReplicationOf(bucket)?.epoch;
   const copies = new Map(versions.target.map((copy) => [copy.id, copy]));
-  const hidden = isKelp ? undefined : findHidden(versions.source, versions.target);
+  const hidden = findHidden(versions.source, versions.target, isKelp);
+  const current = versions.source.at(-1);
+  const mustAgree = current
+    ? ["COMPLETED", "FAILED"].includes(replicationStatus(current.indexed, epoch) ?? "")
+    : findRule(readReplication(bucket)?.rules ?? [], versions.key, undefined);
+  if (mustAgree && servesOther(current, versions.target)) counts.divergedKeys += 1;
   for (const entry of versions.source) {
     const requeue = (receipt?: string) =>
       settlePending(bucket, [{ ...entry, state: "pending", receipt }]);
@@ -105,26 +115,29 @@ async function verifyKey(comparison: Comparison, versions: KeyVersions<LocalEntr
     const difference = entry === hidden ? "content" : await compare(comparison, entry, copy);
     if (difference === undefined) continue;
     counts[difference === "missing" ? "missing" : "different"] += 1;
-    await requeue(difference === "content" ? "" : undefined);
+    await requeue(difference === "content" && !isKelp ? "" : undefined);
   }
   counts.extra += copies.size;
   counts.truncatedKeys += Number(versions.isTruncated);
 }
 
-/** Returns the newest copied version if a delayed request has put an older one above it. */
+/** Returns the newest copied version if it must be sent again to become current at the target. */
 export function findHidden(
   source: readonly LocalEntry[],
-  target: readonly Pick<ListedVersion, "id" | "etag">[],
+  target: readonly Copy[],
+  isKelp: boolean,
 ): LocalEntry | undefined {
   const newest = source.findLast(({ receipt }) => receipt.targetId !== undefined);
   const current = target.at(-1);
   if (newest === undefined || current === undefined) return undefined;
   const copy = target.find(({ id }) => id === newest.receipt.targetId);
-  if (copy === undefined || copy.etag === current.etag) return undefined;
+  if (copy === undefined || !servesOther(newest, target)) return undefined;
+  if (isKelp) return newest === source.at(-1) ? newest : undefined;
+  // A delayed request can put an older version on top, or a removed one above a restored one.
   const isOlder = source.some(
     ({ etag, sequence }) => etag === current.etag && sequence < newest.sequence,
   );
-  return isOlder ? newest : undefined;
+  return isOlder || newest.revision > 0 ? newest : undefined;
 }
 
 /** "state" is a difference that an update of the existing copy repairs. */

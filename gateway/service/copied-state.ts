@@ -1,4 +1,4 @@
-/** Updates the tags and lock of a copied version, but never its metadata (invariant G33). */
+/** Updates the order, tags and lock of a copied version, but never its metadata (invariant G33). */
 import { isDeepStrictEqual } from "node:util";
 import { indexClass } from "../../client/class/bucket-index/index-class.ts";
 import type { ObjectLock } from "../../client/class/bucket-index/index-values.ts";
@@ -13,6 +13,10 @@ import { type ObjectMetadata, objectMetadata } from "./object-metadata.ts";
 export interface CopiedState {
   /** The version ID, or "null". */
   readonly id: string;
+  /** A higher number than the stored one raises the version (invariant G44). */
+  readonly sequence?: number | undefined;
+  /** Must be set to raise a delete marker, which needs a permission of its own. */
+  readonly isDeleteMarker?: boolean;
   /** An older revision can only add to the lock. An import has none. */
   readonly revision?: number | undefined;
   /** The ETag and the time tell different null versions apart. */
@@ -31,7 +35,7 @@ export async function applyCopiedState(
   buckets: Buckets,
   current: Bucket,
   key: string,
-  { id, revision, etag, modifiedAtMs, tags, lock, headers, expiresAtMs }: CopiedState,
+  { id, revision, etag, modifiedAtMs, tags, lock, headers, expiresAtMs, ...order }: CopiedState,
 ): Promise<boolean> {
   if (id !== "null" && !isValidVersionId(id)) return false;
   checkCopiedLock(current, lock);
@@ -40,14 +44,13 @@ export async function applyCopiedState(
     const { version, stored } = await current.index.callByKey(indexClass.get, key, { selector });
     if (etag !== undefined && etag !== version.summary.etag) return false;
     if (modifiedAtMs !== undefined && modifiedAtMs !== version.modifiedAtMs) return false;
+    const { sequence } = version;
+    const state = { sequence, revision, tags, lock, clearsExpiry: expiresAtMs === undefined };
+    if (stored !== undefined) await buckets.mutate(current, indexClass.updateCopy, key, state);
+    const { sequence: to = 0, isDeleteMarker = false } = order;
+    if (to > sequence && isDeleteMarker === version.isDeleteMarker && buckets.hasSafeguards)
+      await buckets.mutate(current, indexClass.raiseVersion, key, { sequence, to, isCopy: true });
     if (stored === undefined) return true;
-    await buckets.mutate(current, indexClass.updateCopy, key, {
-      sequence: version.sequence,
-      revision,
-      tags,
-      lock,
-      clearsExpiry: expiresAtMs === undefined,
-    });
     if (revision === undefined || revision < (version.revision ?? 0)) return true;
     const hasOtherExpiry = expiresAtMs !== undefined && expiresAtMs !== version.extras?.expiresAtMs;
     const kept = decode(objectMetadata, stored.details.metadata).headers;

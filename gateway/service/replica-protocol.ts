@@ -35,6 +35,8 @@ import { CHECKSUM_TYPES } from "./object-metadata.ts";
 export const REPLICA_HEADER = "x-amz-kelp-replica";
 /** The size and SHA-256 of the `replicaVersion`, so that it is signed even if the data is not. */
 export const DESCRIPTOR_HEADER = "x-amz-kelp-descriptor";
+/** A handshake with the source's last checkpoint advances it. Each response has the target's. */
+export const CHECKPOINT_HEADER = "x-kelp-checkpoint";
 const QUERY = { "kelp-replica": "" };
 
 export const replicaHandshake = versioned(
@@ -93,14 +95,22 @@ export const replicaVersion = versioned(
 );
 export type ReplicaVersion = TypeOf<typeof replicaVersion>;
 
-/** Makes the target a replica if it may become one, and returns its bucket ID. */
+/** Makes the target a replica if it may become one. Targets of earlier builds have no checkpoint. */
 export async function sendHandshake(
   client: Pick<S3Client, "send">,
   bucket: string,
   handshake: ReplicaHandshake,
-): Promise<string> {
+  advanceFrom?: number,
+) {
   const body = [encode(replicaHandshake, handshake)];
-  return checkAcknowledged(await client.send({ method: "POST", bucket, query: QUERY, body }));
+  const headers = advanceFrom === undefined ? {} : { [CHECKPOINT_HEADER]: `${advanceFrom}` };
+  const response = await client.send({ method: "POST", bucket, query: QUERY, headers, body });
+  return { targetId: checkAcknowledged(response), checkpoint: readCheckpoint(response.headers) };
+}
+
+export function readCheckpoint(headers: Readonly<Record<string, unknown>>): number | undefined {
+  const text = String(headers[CHECKPOINT_HEADER]);
+  return /^\d{1,15}$/.test(text) ? Number(text) : undefined;
 }
 
 /** Returns the target's ID. Status 200 alone could be a proxy's maintenance page (invariant G38). */

@@ -98,6 +98,7 @@ interface MutationInput {
   readonly key: string;
   readonly copy?: { readonly sequence?: number };
   readonly revision?: number;
+  readonly replication?: { readonly isReplica: boolean } | undefined;
   readonly selector?: { readonly type: string };
   readonly role?: { readonly type: string };
 }
@@ -108,6 +109,9 @@ const STORAGE_METHODS = ["beginUpload", "putPart", "abortUpload", "expireUpload"
 export function isAllowedOnReplica(method: string, input: MutationInput): boolean {
   if (input.copy?.sequence !== undefined || STORAGE_METHODS.includes(method)) return true;
   if (method === "updateCopy") return input.revision !== undefined;
+  if (method === "raiseVersion") return true;
+  // The successor of a retiring bucket might not learn of the removal (invariant G44).
+  if (method === "remove" && !input.replication?.isReplica) return false;
   const isRemoval = method === "remove" || method === "expireVersion";
   return isRemoval && (input.selector ?? input.role)?.type !== "current";
 }

@@ -21,6 +21,7 @@ import { assert } from "../../cluster/base/assert.ts";
 import { EMPTY_BYTES, equalBytes, utf8, utf8Size } from "../../cluster/base/bytes.ts";
 import { PromiseCache } from "../../cluster/base/cache.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
+import type { Feature } from "../../cluster/map/features.ts";
 import {
   MAX_OBJECT_NAME_SIZE,
   MAX_OMAP_VALUE_SIZE,
@@ -62,6 +63,7 @@ import { markStep, parseIndexObject } from "./marks.ts";
 import { type EventSource, selectEvent, storedNotification } from "./notification-rules.ts";
 import { callIndex, failureToError, isIndexError } from "./operation.ts";
 import { RangeCache } from "./range-cache.ts";
+import { advanceCheckpoint } from "./replication-status.ts";
 import { type RootedPool, reportLoss } from "./roots.ts";
 import { SettingsLimit, settingsBytes } from "./settings-limit.ts";
 import { firstShardName } from "./shard-directory.ts";
@@ -85,6 +87,7 @@ export interface BucketsOptions extends RootedPool, UploadListingOptions {
   readonly clock: Clock;
   /** Returns an ID that is unique across all gateways. */
   readonly newId: () => string;
+  readonly features?: () => ReadonlySet<Feature> | undefined;
   /** Delivers events at once. If it is omitted, events are still recorded, for the next sweep. */
   readonly delivery?: EventDelivery;
   /** Called after each mutation that may have queued a version for replication. */
@@ -365,6 +368,14 @@ export class Buckets {
 
   requestRescan(bucket: BucketName): Promise<void> {
     return requestRescan(this.#options, bucket, this.#options.newId());
+  }
+
+  get hasSafeguards(): boolean {
+    return this.#options.features?.()?.has("safeguards") ?? false;
+  }
+
+  advanceCheckpoint(bucket: BucketName, from: number): Promise<number> {
+    return advanceCheckpoint(this.#options, bucket, from);
   }
 
   /** Once this returns, every shard applies the new versioning state (invariant G1). */

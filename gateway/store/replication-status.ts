@@ -27,10 +27,12 @@ import {
 import { extendedRecord } from "../../cluster/wire/versioned.ts";
 import { type BucketName, bucketObjectName } from "./bucket-record.ts";
 import {
+  attributesOf,
   type IndexPool,
   listOmapEntries,
   omapEntriesOf,
   operateIfExists,
+  operateIfMatches,
   operateOrThrow,
 } from "./operation.ts";
 
@@ -47,6 +49,7 @@ const MAX_WAKEUPS_PER_POLL = 500;
 const MAX_WAKEUP_ROWS = 16;
 /** If the keys of a wakeup have more characters, it omits them all. */
 const MAX_WAKEUP_LENGTH = 32 << 10;
+const CHECKPOINT_XATTR = "replica-checkpoint";
 const SENDER_KEY = utf8("s");
 
 /** The object name of a bucket, and the keys that were written. Without keys, any may have changed. */
@@ -85,6 +88,8 @@ export const replicationReport = extendedRecord(
     witness: optional(record({ epoch: u32, key: str, versionId: str })),
   },
   { scrub: optional(scrubState) },
+  /** The last checkpoint of a Kelp target. Needs the feature "safeguards". */
+  { checkpoint: optional(record({ epoch: u32, count: u53 })) },
 );
 export type ReplicationReport = TypeOf<typeof replicationReport>;
 
@@ -180,4 +185,26 @@ export function createWaker(index: IndexPool, clock: Clock, gatewayName: string)
     }
     batches.delete(bucket.id);
   };
+}
+
+/**
+ * Returns a replica's checkpoint, after incrementing it if it has reached `from`. A checkpoint that has
+ * gone back therefore stays low until the source has noticed (invariant G45).
+ */
+export async function advanceCheckpoint(
+  { client, pool }: IndexPool,
+  bucket: BucketName,
+  from: number,
+) {
+  const address = { pool, object: bucketObjectName(bucket) };
+  const results = await operateIfExists(client, address, [{ type: "getAttributes" }]);
+  const value = attributesOf(results?.[0]).get(CHECKPOINT_XATTR);
+  const count = (value && tryDecode(u53, value)) ?? 0;
+  if (count < from) return count;
+  // If the comparison fails, a concurrent handshake has incremented it.
+  await operateIfMatches(client, address, [
+    value ? { type: "compareAttribute", name: CHECKPOINT_XATTR, value } : { type: "assertExists" },
+    { type: "setAttributes", attributes: new Map([[CHECKPOINT_XATTR, encode(u53, count + 1)]]) },
+  ]);
+  return count + 1;
 }

@@ -408,7 +408,12 @@ export class Osd {
       clock,
       log,
       store,
-      planner: createPlanner(store, this.#options.classes, () => this.#clusterClock.read(), log),
+      planner: createPlanner(
+        store,
+        this.#options.classes,
+        { time: () => this.#clusterClock.read(), features: () => this.#maps.map.features },
+        log,
+      ),
       get settings() {
         return osd.#settings;
       },

@@ -14,6 +14,7 @@ import { toWellFormed, utf8Size } from "../../cluster/base/bytes.ts";
 import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
 import type { PeerName } from "../../cluster/base/ids.ts";
 import type { Log } from "../../cluster/base/log.ts";
+import type { Feature } from "../../cluster/map/features.ts";
 import {
   type Failure,
   MAX_OBJECT_NAME_SIZE,
@@ -60,6 +61,7 @@ export interface PlanContext {
   /** The object's data, if the store has only a fragment of it. */
   readonly decoded?: Uint8Array | undefined;
   readonly time: ClusterTime;
+  readonly features: ReadonlySet<Feature>;
   /** Reports an unexpected exception in a class method. The operation fails with CLASS_FAILED. */
   readonly onMethodError: (method: string, error: unknown) => void;
 }
@@ -196,12 +198,13 @@ async function readData(
 
 async function callMethod(
   step: StepOf<"call">,
-  { draft, context: { classes, client, time, onMethodError } }: PlanState,
+  { draft, context: { classes, client, time, features, onMethodError } }: PlanState,
 ): Promise<StepResult> {
   const method = findMethod(step, classes);
   const name = `${step.class}.${step.method}`;
   if (method === undefined) return fail("NO_CLASS", `unknown class method ${JSON.stringify(name)}`);
-  const context = new DraftMethodContext(draft, { client, time, isMutation: method.isMutation });
+  const { isMutation } = method;
+  const context = new DraftMethodContext(draft, { client, time, features, isMutation });
   try {
     const output = await method.run(context, step.input);
     draft.omap.throwIfStoreFailed();
@@ -255,7 +258,7 @@ export interface OperationPlanner {
 export function createPlanner(
   store: ObjectStore,
   classes: ClassRegistry,
-  readTime: () => ClusterTime,
+  cluster: { time(): ClusterTime; features(): ReadonlySet<Feature> },
   log: Log,
 ): OperationPlanner {
   return {
@@ -265,7 +268,8 @@ export function createPlanner(
         classes,
         client,
         decoded,
-        time: readTime(),
+        time: cluster.time(),
+        features: cluster.features(),
         onMethodError: (method, error) =>
           log.error(`class method ${method} failed`, { object: object.key.name, client, error }),
       }),

@@ -33,12 +33,10 @@ const copy = { id: "0000000000000005a", modifiedAtMs: 5, sequence: 5, revision: 
 function fuzzMethod<Input>(method: ClassMethod<Input, unknown>, valid: NoInfer<Input>): RunTrial {
   return async (trial) => {
     const shard = await IndexFixture.start();
-    const { sequence } = (
-      await shard.callOk(indexClass.put, {
-        ...PUT,
-        copy: { ...copy, id: "null", sequence: 1, revision: 0 },
-      })
-    ).version;
+    await shard.callOk(indexClass.put, {
+      ...PUT,
+      copy: { ...copy, id: "null", sequence: 1, revision: 0 },
+    });
     await shard.callOk(indexClass.backfillPending, BACKFILL);
     const input = encodeInput(trial, method.input, valid);
     const outcome = await shard.operate([{ ...call(method, valid), input }]);
@@ -46,7 +44,7 @@ function fuzzMethod<Input>(method: ClassMethod<Input, unknown>, valid: NoInfer<I
     else assert(outcome.code !== "CLASS_FAILED", outcome.detail);
     await shard.callOk(indexClass.listPending, PAGE);
     await shard.callOk(indexClass.listVersions, PAGE);
-    const selector = { type: "sequence", sequence } as const;
+    const selector = { type: "null" } as const;
     const { version } = await shard.callOk(indexClass.get, { ...KEY, selector });
     const { untilMs = 0 } = version.extras?.lock?.retention ?? {};
     assert(untilMs >= lock.retention.untilMs, "the retention was shortened");
@@ -70,6 +68,7 @@ export const indexTarget = trialTarget({
     lock,
     clearsExpiry: true,
   }),
+  IndexRaise: fuzzMethod(indexClass.raiseVersion, { ...KEY, sequence: 1, to: 9, isCopy: true }),
   IndexListPending: fuzzMethod(indexClass.listPending, { ...PAGE, until: Buffer.from("z") }),
   IndexBackfill: fuzzMethod(indexClass.backfillPending, {
     ...BACKFILL,

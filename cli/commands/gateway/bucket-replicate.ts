@@ -114,6 +114,7 @@ function formatCounts(counts: VerifyCounts, options: TableOptions): string[] {
       ["compared", describe(counts.checked, "")],
       ["missing", describe(counts.missing, "; queued again")],
       ["different", describe(counts.different, "; queued again")],
+      ["other current version", formatQuantity(counts.divergedKeys, "key")],
       ["pending", describe(counts.pending, "; not compared")],
       ["only in copy", describe(counts.extra, "; kept")],
       ...(counts.truncatedKeys > 0 ? listField("skipped", [truncated]) : []),

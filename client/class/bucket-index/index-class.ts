@@ -405,6 +405,11 @@ const replicationMethods = {
     },
     {},
   ),
+  /**
+   * Moves a version up in its key's order (invariant G44). A copy moves to `to`; otherwise the version
+   * must be current, and moves at least that far. Needs the feature "safeguards".
+   */
+  raiseVersion: cleanup({ ...mutationFields, sequence: u53, to: u53, isCopy: bool }, {}),
   listPending: query(
     { bucket: id, ...settingFields, from: position, until: optional(position), limit: u32 },
     { items: list(pendingVersion, { max: MAX_PAGE_ITEMS }), needsBackfill: bool, ...pageEndFields },

@@ -18,7 +18,7 @@ import {
 } from "../../../cluster/wire/codec.ts";
 import { extended, extendedRecord, versioned } from "../../../cluster/wire/versioned.ts";
 import { boundedString } from "../class-method.ts";
-import { MAX_TERM } from "./version-id.ts";
+import { createVersionId, MAX_TERM } from "./version-id.ts";
 
 export const MAX_PAGE_ITEMS = 1_000;
 export const MAX_ID_SIZE = 64;
@@ -424,3 +424,18 @@ export const storedEvent = extendedRecord(
   { versionId: optional(str) },
 );
 export type StoredEvent = TypeOf<typeof storedEvent>;
+
+/** The delete marker that a target gets after the removal of a key's last version (invariant G44). */
+export function toQueuedMarker(sequence: number, queuedAtMs: number): IndexedVersion {
+  return {
+    summary: { size: 0, etag: "", owner: "", storageClass: "", checksum: "" },
+    sequence,
+    id: createVersionId(sequence, queuedAtMs.toString(16)),
+    modifiedAtMs: queuedAtMs,
+    isNull: false,
+    isDeleteMarker: true,
+    isStriped: false,
+    detailsSize: 0,
+    delivery: { epoch: "", state: "pending", queuedAtMs },
+  };
+}

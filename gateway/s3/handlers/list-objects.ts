@@ -139,15 +139,19 @@ export async function positionAfterVersionCursor(
   // The version has been deleted. Repeating some versions is better than skipping them.
   const from = positionOfKey(key);
   if (hint === undefined) return from;
-  if (versionId.endsWith(POSITION_SUFFIX)) return positionAfterVersion(key, hint);
-  // Swift clients send a version's ID. If that was imported, its hint can be below older imports.
-  const query = { bucket: bucket.id, from, prefix: key, delimiter: "", limit: MAX_PAGE_ITEMS };
+  const isPosition = versionId.endsWith(POSITION_SUFFIX);
+  const limit = isPosition ? 2 : MAX_PAGE_ITEMS;
+  const query = { bucket: bucket.id, from, prefix: key, delimiter: "", limit };
   const { items } = await bucket.index.listPage(indexClass.listVersions, query);
-  const above = items.flatMap((item) =>
-    item.type === "version" && item.key === key && hasAlias(item.version)
-      ? item.version.sequence + 1
-      : [],
+  const versions = items.flatMap((item) =>
+    item.type === "version" && item.key === key ? item.version : [],
   );
+  // Deleting the listed versions has raised the next one above the marker (invariant G44).
+  const [current, next] = versions;
+  const mayBeRaised = current?.revision && (current.isNull || hasAlias(current));
+  if (mayBeRaised && current.sequence > hint && (next?.sequence ?? 0) < hint) return from;
+  // Swift clients send a version's ID. If that was imported, its hint can be below older imports.
+  const above = isPosition ? [] : versions.filter(hasAlias).map(({ sequence }) => sequence + 1);
   return positionAfterVersion(key, Math.max(hint, ...above));
 }
 

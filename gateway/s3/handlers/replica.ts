@@ -1,11 +1,15 @@
 /** The receiving side of replication between Kelp clusters (service/replica-protocol.ts). */
 
 import { MAX_TIME_MS } from "../../../client/class/bucket-index/index-values.ts";
-import { termOfSequence } from "../../../client/class/bucket-index/version-id.ts";
 import {
   checkCopiedHeaders,
   DYNAMIC_MANIFEST,
 } from "../../../client/s3/protocol/object-headers.ts";
+import {
+  formatVersionId,
+  sequenceHintOf,
+  termOfSequence,
+} from "../../../client/class/bucket-index/version-id.ts";
 import { S3Error } from "../../../client/s3/protocol/s3-error.ts";
 import { concatBytes } from "../../../cluster/base/bytes.ts";
 import { type Codec, encode, tryDecode } from "../../../cluster/wire/codec.ts";
@@ -13,10 +17,12 @@ import { CopyReader } from "../../service/object-data.ts";
 import type { ObjectMetadata } from "../../service/object-metadata.ts";
 import type { NewVersion } from "../../service/object-service.ts";
 import {
+  CHECKPOINT_HEADER,
   DESCRIPTOR_HEADER,
   descriptorHeader,
   REPLICA_HEADER,
   type ReplicaVersion,
+  readCheckpoint,
   replicaHandshake,
   replicaVersion,
 } from "../../service/replica-protocol.ts";
@@ -46,11 +52,13 @@ export async function openReplica(call: ApiCall): Promise<S3Response> {
   const { gateway } = call;
   const handshake = decodeMessage(replicaHandshake, await call.readDocument(MAX_HANDSHAKE_BYTES));
   await gateway.objects.configure(call, (bucket) => acceptHandshake(gateway, bucket, handshake));
-  return acknowledge(call);
+  const from = readCheckpoint(call.headers) ?? Infinity;
+  const checkpoint = await gateway.buckets.advanceCheckpoint(call.boundBucket, from);
+  return acknowledge(call, { [CHECKPOINT_HEADER]: `${checkpoint}` });
 }
 
-function acknowledge({ boundBucket }: ApiCall): S3Response {
-  return { status: 200, headers: { [REPLICA_HEADER]: boundBucket.id } };
+function acknowledge({ boundBucket }: ApiCall, headers = {}): S3Response {
+  return { status: 200, headers: { [REPLICA_HEADER]: boundBucket.id, ...headers } };
 }
 
 export async function putReplica(call: ApiCall): Promise<S3Response> {
@@ -63,12 +71,15 @@ export async function putReplica(call: ApiCall): Promise<S3Response> {
   await call.authorizeBucket({}, [call.action, implied]);
   // A source takes only the late writes of earlier terms. It made those of its own term itself.
   const isOwn = (number: number) => site.role === "source" && termOfSequence(number) >= site.term;
-  if (isOwn(sequence)) return acknowledge(call);
   // The sender may have merged this site's revision with a lock that it had not sent yet.
   const version = isOwn(revision) ? { ...sent, revision: 0 } : sent;
-  const dynamic = content.type === "update" ? undefined : sent.headers.get(DYNAMIC_MANIFEST);
+  const isUpdate = content.type === "update" || isOwn(sequence);
+  const dynamic = isUpdate ? undefined : sent.headers.get(DYNAMIC_MANIFEST);
   if (dynamic !== undefined) await authorizeDynamicSegments(call, dynamic);
-  if (content.type === "data") await storeData(call, version, content, body);
+  if (isOwn(sequence)) {
+    // An earlier term's version that this site has raised can still have an unsent lock.
+    if (!isOwn(sequenceHintOf(sent.id) ?? 0)) await updateCopy(call, { ...version, sequence: 0 });
+  } else if (content.type === "data") await storeData(call, version, content, body);
   else if (content.type === "deleteMarker") await storeDeleteMarker(call, version);
   else if (upload !== undefined) await completeUpload(call, version, upload);
   else if (!(await updateCopy(call, version)))
@@ -145,9 +156,12 @@ async function storeData(
   });
 }
 
-function storeDeleteMarker(call: ApiCall, copy: ReplicaVersion) {
+async function storeDeleteMarker(call: ApiCall, copy: ReplicaVersion) {
   const deletion = { selector: { type: "current" }, condition: undefined, copy } as const;
-  return call.gateway.objects.delete(call, call.key, ({ owner }) => ({ owner, ...deletion }));
+  const { objects } = call.gateway;
+  const { version } = await objects.delete(call, call.key, ({ owner }) => ({ owner, ...deletion }));
+  if (version && version.sequence < copy.sequence)
+    await updateCopy(call, { ...copy, id: formatVersionId(version) });
 }
 
 /** Returns undefined if the upload is gone, for example because an earlier attempt completed it. */
@@ -178,7 +192,8 @@ async function completeUpload(
 
 function updateCopy(call: ApiCall, version: ReplicaVersion): Promise<boolean> {
   const tags = encode(storedTags, version.tags);
-  return call.gateway.objects.updateCopy(call, call.key, { ...version, tags });
+  const isDeleteMarker = version.content.type === "deleteMarker";
+  return call.gateway.objects.updateCopy(call, call.key, { ...version, tags, isDeleteMarker });
 }
 
 function toNewVersion(copy: ReplicaVersion, upload?: ObjectMetadata["upload"]): NewVersion {

@@ -5,6 +5,7 @@
 
 import { createHash } from "node:crypto";
 import type { CopiedVersion, indexClass } from "../../../client/class/bucket-index/index-class.ts";
+import { sequenceSuffix } from "../../../client/class/bucket-index/index-keys.ts";
 import {
   type IndexedVersion,
   MAX_TIME_MS,
@@ -13,7 +14,11 @@ import {
   type StoredDetails,
   type VersionSummary,
 } from "../../../client/class/bucket-index/index-values.ts";
-import { isValidVersionId, termOfSequence } from "../../../client/class/bucket-index/version-id.ts";
+import {
+  isValidVersionId,
+  sequenceFloorAt,
+  termOfSequence,
+} from "../../../client/class/bucket-index/version-id.ts";
 import { equalBytes } from "../../../cluster/base/bytes.ts";
 import { decode } from "../../../cluster/wire/codec.ts";
 import type { MethodsOf } from "../object-class.ts";
@@ -23,6 +28,8 @@ import {
   IMPORT_GAP,
   KeyVersions,
   noncurrentCodec,
+  pendingCodec,
+  replacePending,
   type VersionMutation,
 } from "./key-versions.ts";
 import { findBindingRetention } from "./object-lock.ts";
@@ -108,7 +115,15 @@ async function addCopy(
     isImported: copy.sequence === undefined || undefined,
     receivedAtMs: copy.sequence === undefined ? undefined : shard.timestampOf(write),
   };
+  await releaseSequence(omap, fields.sequence);
   return { version: versions.create(fields, stored), isExisting: false };
+}
+
+/** Drops a queued marker with this number. The other site can send it back before it is settled. */
+async function releaseSequence(omap: KeyOmap, sequence: number): Promise<void> {
+  const suffix = sequenceSuffix(sequence);
+  const marker = omap.shard.header.backlog && (await omap.read(pendingCodec, "r", suffix));
+  if (marker) replacePending(omap.shard, omap.omapKey("r", suffix), marker);
 }
 
 function reject({ context }: Shard, reason: string): never {
@@ -170,6 +185,26 @@ async function chooseSequence(
 }
 
 export const copyMethods = {
+  async raiseVersion(context, { sequence, to, isCopy, ...request }) {
+    const omap = openForMutation(context, request);
+    const { shard } = omap;
+    checkTerm(shard, to);
+    const versions = await KeyVersions.read(omap);
+    const version = await versions.find({ type: "sequence", sequence });
+    if (version === undefined || to <= sequence) return failWith(context, "CONFLICT");
+    if (!isCopy) {
+      // The target chose this number, which must leave room for the term's writes.
+      if (to > sequenceFloorAt(shard.term, Infinity)) reject(shard, `${to} is out of range`);
+      if (version === versions.current) await versions.raiseCurrent({ ...version, sequence: to });
+    } else if (!(await versions.find({ type: "sequence", sequence: to }))) {
+      await releaseSequence(omap, to);
+      // The noncurrent days of the version that it replaces start now (invariant G35).
+      await versions.move(version, { sequence: to, receivedAtMs: shard.timestampOf(request) });
+    }
+    shard.save();
+    return {};
+  },
+
   async updateCopy(context, { sequence, revision, tags, lock, clearsExpiry, ...request }) {
     const omap = openForMutation(context, request);
     const { shard } = omap;

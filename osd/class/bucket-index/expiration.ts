@@ -108,11 +108,11 @@ async function openForExpiry(
 }
 
 /**
- * Whether the other site revised the version after writing its successor. That site may have deleted
- * the successor, which makes this version its current one (invariant G35).
+ * Whether the version was revised after its successor was written. A site without the feature
+ * "safeguards" may have deleted the successor, which makes this version current (invariant G35).
  */
 function mayBeRestored(shard: Shard, version: IndexedVersion, successor: IndexedVersion): boolean {
-  const { revision = 0, receivedAtMs } = version;
+  const { revision = 0, receivedAtMs = successor.receivedAtMs } = version;
   const predatesFailover = receivedAtMs !== undefined && termOfSequence(revision) < shard.term;
   if (!shard.header.replication?.isReplica && !predatesFailover) return false;
   return revision > sequenceAtTime(termOfSequence(successor.sequence), successor.modifiedAtMs);

@@ -26,6 +26,7 @@ import {
   keyEntryV1,
   keyEntryV2,
   pendingFields,
+  replicationStatus,
   type Segment,
   STRIPE_BYTES,
   type StoredDetails,
@@ -42,8 +43,16 @@ import {
 } from "../../../client/class/bucket-index/version-id.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { prefixEnd, utf8 } from "../../../cluster/base/bytes.ts";
-import { decode, encode, record, type TypeOf, u53 } from "../../../cluster/wire/codec.ts";
-import { extended, versioned } from "../../../cluster/wire/versioned.ts";
+import {
+  bool,
+  decode,
+  encode,
+  optional,
+  record,
+  type TypeOf,
+  u53,
+} from "../../../cluster/wire/codec.ts";
+import { extended, extendedRecord, versioned } from "../../../cluster/wire/versioned.ts";
 import { checkDeletable, type LockOverride } from "./object-lock.ts";
 import { checkGatewayClock, type KeyOmap, type Shard } from "./shard.ts";
 
@@ -58,7 +67,8 @@ export const noncurrentCodec = extended(
   hasReplicationFields,
 );
 export const aliasCodec = versioned(1, u53);
-export const pendingCodec = versioned(1, record(pendingFields));
+/** A queued marker is a delete marker for the target only, and has no version here. */
+export const pendingCodec = extendedRecord(pendingFields, { isQueuedMarker: optional(bool) });
 type PendingEntry = TypeOf<typeof pendingCodec>;
 export const expiryCodec = versioned(1, record({ expiresAtMs: u53 }));
 const EXPIRY_ENTRY_SIZE = encode(expiryCodec, { expiresAtMs: 0 }).byteLength;
@@ -230,24 +240,44 @@ export class KeyVersions {
     checkDeletable(this.#omap.shard.context, version, mutation);
     const stored = version.isStriped ? await this.details(version) : undefined;
     if (stored?.data.type === "striped") deferSegments(this.#omap, stored.data.segments);
+    const { replication } = this.#omap.shard.header;
+    const wasCurrent = version.sequence === this.current?.sequence;
     await this.unlink(version);
-    this.#requeueRestored(version);
+    if (!wasCurrent || replication === undefined || replication.isReplica) return;
+    if (this.current === undefined) this.#queueMarker(version, replication.epoch);
+    else await this.raiseCurrent(version);
   }
 
-  /**
-   * Queues the version that a removal has made current. The replica still has the removed version,
-   * and needs a later revision to keep the restored one (invariant G35).
-   */
-  #requeueRestored(removed: IndexedVersion): void {
-    const { current } = this;
-    const { header, wallMs } = this.#omap.shard;
-    if (header.replication === undefined || header.replication.isReplica) return;
-    if (current === undefined || current.isDeleteMarker || current.sequence > removed.sequence)
-      return;
-    // A retiring bucket is already in its successor's term, whose revisions it must not outrank.
-    const atMs = Math.max(wallMs, removed.modifiedAtMs + 1);
-    const floor = sequenceAtTime(termOfSequence(removed.sequence), atMs);
+  /** Queues the current version to replace `rival`, which only the target has (invariant G44). */
+  async raiseCurrent(rival: Pick<IndexedVersion, "sequence" | "modifiedAtMs">): Promise<void> {
+    const { context, wallMs } = this.#omap.shard;
+    let current = assertDefined(this.current, "the current version");
+    if (context.features.has("safeguards"))
+      current = await this.move(current, { sequence: this.nextSequence(rival.sequence) });
+    // A revision in a later term would outrank the old site's unsent tags.
+    const atMs = Math.max(wallMs, rival.modifiedAtMs + 1);
+    const floor = sequenceAtTime(termOfSequence(rival.sequence), atMs);
     this.revise(current, { revision: Math.max((current.revision ?? 0) + 1, floor) });
+  }
+
+  /** Gives a version an unused sequence number. Its ID and its data stay the same. */
+  async move(version: IndexedVersion, to: Pick<IndexedVersion, "sequence" | "receivedAtMs">) {
+    const stored = await this.details(version);
+    await this.unlink(version);
+    const id = version.isNull ? undefined : formatVersionId(version);
+    const moved = { ...version, ...to, id, delivery: this.toQueued(version.delivery) };
+    this.insert(moved, stored);
+    return moved;
+  }
+
+  #queueMarker(removed: IndexedVersion, epoch: string | undefined): void {
+    const { context, wallMs: queuedAtMs } = this.#omap.shard;
+    if (epoch === undefined || !context.features.has("safeguards")) return;
+    const isSent = replicationStatus(removed, epoch) === "COMPLETED";
+    if (removed.isDeleteMarker && isSent && !removed.revision) return;
+    const entry = { revision: 0, size: 0, isDeleteMarker: true, queuedAtMs, isQueuedMarker: true };
+    const key = this.#omap.omapKey("r", sequenceSuffix(this.nextSequence(removed.sequence)));
+    replacePending(this.#omap.shard, key, undefined, entry);
   }
 
   /** Removes a version's entries, but keeps its stripes. */
@@ -340,15 +370,7 @@ export class KeyVersions {
     const old = before && toPendingEntry(before);
     const entry = after && toPendingEntry(after);
     if (old === undefined && entry === undefined) return;
-    const { shard } = this.#omap;
-    const key = this.#omap.omapKey("r", sequenceSuffix(sequence));
-    const oldSize = old === undefined ? 0 : encode(pendingCodec, old).byteLength;
-    if (old !== undefined) countPending(shard, old, -1);
-    if (entry === undefined) shard.removeOmapKey(key, oldSize);
-    else {
-      countPending(shard, entry, 1);
-      shard.setOmapValue(key, encode(pendingCodec, entry), oldSize);
-    }
+    replacePending(this.#omap.shard, this.#omap.omapKey("r", sequenceSuffix(sequence)), old, entry);
   }
 
   #updateAlias({ id, sequence }: IndexedVersion, isLinked: boolean): void {
@@ -412,6 +434,21 @@ function toPendingEntry(version: IndexedVersion): PendingEntry | undefined {
   if (!isQueued(delivery)) return undefined;
   const error = delivery.state === "failed" ? (delivery.error ?? "") : undefined;
   return { revision, size: summary.size, isDeleteMarker, queuedAtMs: delivery.queuedAtMs, error };
+}
+
+export function replacePending(
+  shard: Shard,
+  key: Uint8Array,
+  old?: PendingEntry,
+  entry?: PendingEntry,
+): void {
+  const oldSize = old === undefined ? 0 : encode(pendingCodec, old).byteLength;
+  if (old !== undefined) countPending(shard, old, -1);
+  if (entry === undefined) shard.removeOmapKey(key, oldSize);
+  else {
+    countPending(shard, entry, 1);
+    shard.setOmapValue(key, encode(pendingCodec, entry), oldSize);
+  }
 }
 
 export function countPending(shard: Shard, { size, error }: PendingEntry, sign: 1 | -1): void {

@@ -3,21 +3,22 @@
  * each pending entry from its version, in the transaction that changes the version.
  */
 
-import type { indexClass } from "../../../client/class/bucket-index/index-class.ts";
+import type { indexClass, PendingOutcome } from "../../../client/class/bucket-index/index-class.ts";
 import {
   objectKeyOf,
   omapKey,
   positionOfEntry,
   positionOfKey,
+  sequenceSuffix,
   suffixOfEntry,
 } from "../../../client/class/bucket-index/index-keys.ts";
-import { isQueued } from "../../../client/class/bucket-index/index-values.ts";
+import { isQueued, toQueuedMarker } from "../../../client/class/bucket-index/index-values.ts";
 import { compareBytes, readU53BE } from "../../../cluster/base/bytes.ts";
 import { decode } from "../../../cluster/wire/codec.ts";
 import type { MethodsOf } from "../object-class.ts";
-import { KeyVersions, pendingCodec } from "./key-versions.ts";
+import { KeyVersions, pendingCodec, replacePending } from "./key-versions.ts";
 import { listingMethods } from "./listings.ts";
-import { KeyOmap, openForKey, openShardAt, readPage } from "./shard.ts";
+import { KeyOmap, openForKey, openShardAt, readPage, type Shard } from "./shard.ts";
 
 /** Bounds the time for which one step of a backfill delays the shard's clients. */
 const BACKFILL_PAGE_VERSIONS = 200;
@@ -64,6 +65,8 @@ export const pendingMethods = {
         versions.amend(item.version, { delivery: versions.toQueued(delivery) });
       }
     }
+    const hasStopped = replication?.epoch === undefined && header.backfillFrom === undefined;
+    if (hasStopped && (await dropQueuedMarkers(shard))) header.backfillFrom = from;
     shard.save();
     return {};
   },
@@ -71,13 +74,17 @@ export const pendingMethods = {
   async settlePending(context, { epoch, outcomes, ...first }) {
     const { shard } = openForKey(context, first);
     let count = 0;
-    for (const { key, sequence, revision, state, error, receipt } of outcomes) {
+    for (const outcome of outcomes) {
+      const { key, sequence, revision, state, error, receipt } = outcome;
       const position = positionOfKey(key);
       if (!shard.owns(position)) break;
       count += 1;
       const versions = await KeyVersions.read(new KeyOmap(shard, position));
       const version = await versions.find({ type: "sequence", sequence });
-      if (version === undefined) continue;
+      if (version === undefined) {
+        await settleQueuedMarker(new KeyOmap(shard, position), epoch, outcome);
+        continue;
+      }
       const old = version.delivery;
       const isCurrent =
         epoch === shard.header.replication?.epoch && revision === (version.revision ?? 0);
@@ -94,3 +101,23 @@ export const pendingMethods = {
     return { count };
   },
 } satisfies Partial<MethodsOf<typeof indexClass>>;
+
+async function settleQueuedMarker(omap: KeyOmap, epoch: string, outcome: PendingOutcome) {
+  const { sequence, state, error } = outcome;
+  const old = await omap.read(pendingCodec, "r", sequenceSuffix(sequence));
+  if (old === undefined || epoch !== omap.shard.header.replication?.epoch) return;
+  const entry = state === "completed" || state === "skipped" ? undefined : { ...old, error };
+  replacePending(omap.shard, omap.omapKey("r", sequenceSuffix(sequence)), old, entry);
+  const versions = await KeyVersions.read(omap);
+  // A failback has brought the removed versions back, so this site needs the marker too.
+  if (state === "completed" && (versions.current?.sequence ?? Infinity) < sequence)
+    versions.insert(toQueuedMarker(sequence, old.queuedAtMs), undefined);
+}
+
+/** Drops a page of markers after the shard's versions have left the queue. Returns false if it had none. */
+export async function dropQueuedMarkers(shard: Shard): Promise<boolean> {
+  const { entries } = await readPage(shard, "r", { limit: BACKFILL_PAGE_VERSIONS });
+  const markers = entries.filter(({ value }) => decode(pendingCodec, value).isQueuedMarker);
+  for (const { key, value } of markers) replacePending(shard, key, decode(pendingCodec, value));
+  return markers.length > 0;
+}

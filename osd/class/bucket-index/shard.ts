@@ -97,7 +97,7 @@ export class Shard {
     if (generation <= header.generation) return false;
     const state = header.state === "closing" ? "open" : header.state;
     if (replication?.epoch !== header.replication?.epoch)
-      header.backfillFrom = header.counts.keys > 0 ? header.from : undefined;
+      header.backfillFrom = header.counts.keys > 0 || header.backlog ? header.from : undefined;
     Object.assign(header, { generation, versioning, replication, state });
     // The target shard of a split copied the old header, so abort the split.
     this.endSplit();

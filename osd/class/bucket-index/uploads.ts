@@ -30,6 +30,7 @@ import { deferSegments, KeyVersions } from "./key-versions.ts";
 import { uploadCodec } from "./listings.ts";
 import { setMark } from "./marks.ts";
 import { checkWrite, consumeIntent } from "./objects.ts";
+import { dropQueuedMarkers } from "./pending.ts";
 import {
   failWith,
   KeyOmap,
@@ -149,8 +150,9 @@ export const uploadMethods = {
         return { isDone: false };
       }
     }
+    const isDone = isComplete && !(await dropQueuedMarkers(shard));
     shard.save();
-    return { isDone: isComplete };
+    return { isDone };
   },
 } satisfies Partial<MethodsOf<typeof indexClass>>;
 

@@ -9,6 +9,7 @@ import type { PoolId } from "../../../cluster/base/ids.ts";
 import type { Log } from "../../../cluster/base/log.ts";
 import { createPrng, randomBytes as seededBytes } from "../../../cluster/base/prng.ts";
 import { Secret } from "../../../cluster/config/config-value.ts";
+import { ALL_FEATURES } from "../../../cluster/map/features.ts";
 import { respond } from "../../../gateway/http/respond.ts";
 import { Notifier, type NotifierOptions } from "../../../gateway/jobs/notifier.ts";
 import { Issuers } from "../../../gateway/oidc/issuers.ts";
@@ -40,7 +41,7 @@ import { newUser } from "../../../gateway/users/user.ts";
 import { UserIndex } from "../../../gateway/users/user-directory.ts";
 import { WebhookStore } from "../../../gateway/webhooks/webhook-store.ts";
 import { type RawResponse, S3Caller, type Send } from "../s3/handlers/s3-caller.ts";
-import { createMemoryMarker } from "../store/fake-cluster.ts";
+import { createMemoryMarker, FakeClient } from "../store/fake-cluster.ts";
 
 export const KEYRING = new Keyring(Buffer.alloc(32, "secret"));
 const HOST = "s3.test";
@@ -109,6 +110,7 @@ export function assembleGateway<Client extends CollectorOptions["client"] & Data
     lister: client,
     clock,
     newId,
+    features: () => (client instanceof FakeClient ? client.features : ALL_FEATURES),
     delivery: notifier,
     onPending,
   });

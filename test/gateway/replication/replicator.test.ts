@@ -2,7 +2,6 @@ import { hash, randomBytes } from "node:crypto";
 import { once } from "node:events";
 import { Readable } from "node:stream";
 import { describe, expect, test, vi } from "vitest";
-import { rateBucket } from "../../../admin/operations/protection.ts";
 import type { HttpResponse, SignedRequest } from "../../../client/s3/transport.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { sleep } from "../../../cluster/base/clock.ts";
@@ -12,129 +11,14 @@ import { REPLICA_HEADER } from "../../../gateway/service/replica-protocol.ts";
 import { removeObject } from "../../../gateway/store/operation.ts";
 import { REPLICATION_OBJECT } from "../../../gateway/store/replication-status.ts";
 import { firstShardName } from "../../../gateway/store/shard-directory.ts";
-import { DAY_MS, ENABLE_VERSIONING, GatewayFixture } from "../s3/handlers/gateway-fixture.ts";
+import { DAY_MS, ENABLE_VERSIONING } from "../s3/handlers/gateway-fixture.ts";
 import type { S3Caller } from "../s3/handlers/s3-caller.ts";
-import { DATA_POOL, FakeClock, INDEX_POOL } from "../store/fake-cluster.ts";
+import { DATA_POOL, INDEX_POOL } from "../store/fake-cluster.ts";
 import { logIn } from "../swift/swift-caller.ts";
-import { ReplicatedBucket, retentionUntil, taggingOf, WITH_LOCK } from "./replicated-bucket.ts";
-import { transportTo } from "./transport.ts";
+import { retentionUntil, taggingOf, WITH_LOCK } from "./replicated-bucket.ts";
+import { createBucket, EXPIRE_HISTORY, type Kind, listPaths, Sites } from "./two-sites.ts";
 
-type Kind = "Kelp" | "plain";
-type Fault = (
-  request: SignedRequest,
-  send: () => Promise<HttpResponse>,
-) => Promise<HttpResponse> | false;
-const STEP_MS = 250;
-const EXPIRE_HISTORY = `<LifecycleConfiguration><Rule><Status>Enabled</Status><Filter/>
-  <Expiration><ExpiredObjectDeleteMarker>true</ExpiredObjectDeleteMarker></Expiration>
-  <NoncurrentVersionExpiration><NoncurrentDays>5</NoncurrentDays></NoncurrentVersionExpiration>
-</Rule></LifecycleConfiguration>`;
 const { KELP_LONG } = process.env;
-
-/** A plain target is a Kelp gateway that does not identify itself. */
-class Sites extends ReplicatedBucket<FakeClock> {
-  readonly far = new GatewayFixture(this.clock);
-  readonly target = this.far.caller();
-  readonly requests: string[] = [];
-  fault: Fault | undefined;
-
-  static async create(kind: Kind, headers = {}): Promise<Sites> {
-    const sites = new Sites(new FakeClock());
-    const transport = transportTo(sites.far.gateway);
-    const send = async (request: SignedRequest) => {
-      sites.requests.push(`${request.method} ${request.path}`);
-      const forward = () => transport.send(request);
-      const response = await (sites.fault?.(request, forward) || forward());
-      if (kind === "plain") response.headers = { ...response.headers, [REPLICA_HEADER]: undefined };
-      return response;
-    };
-    sites.clientOptions = { transport: { ...transport, send } };
-    // Both clusters would otherwise give their bucket the same ID.
-    sites.far.gateway.newId();
-    for (const caller of [sites.s3, sites.target]) await createBucket(caller, headers);
-    return sites;
-  }
-
-  static async start(kind: Kind, headers = {}) {
-    const sites = await Sites.create(kind, headers);
-    await sites.configure();
-    const replicator = sites.startReplicator();
-    await sites.s3.put("/bucket/first", "first");
-    await sites.drain();
-    return Object.assign(sites, { replicator });
-  }
-
-  async runFor(durationMs: number): Promise<void> {
-    for (let elapsedMs = 0; elapsedMs < durationMs; elapsedMs += STEP_MS) {
-      for (let turn = 0; turn < 3; turn++) await new Promise(setImmediate);
-      this.clock.advance(STEP_MS);
-    }
-  }
-
-  /** Returns the time taken. */
-  async runUntil(isDone: () => unknown): Promise<number> {
-    for (let elapsedMs = 0; elapsedMs < 400_000; elapsedMs += STEP_MS) {
-      if (await isDone()) return elapsedMs;
-      await this.runFor(STEP_MS);
-    }
-    throw new Error(`timed out: ${JSON.stringify(await this.readReport())} ${this.alerts}`);
-  }
-
-  drain(): Promise<number> {
-    return this.runUntil(() => this.isDrained());
-  }
-
-  async expectSame(): Promise<void> {
-    await this.drain();
-    expect(await readHistory(this.target)).toEqual(await readHistory(this.s3));
-  }
-
-  /** Skips some days, applies the target's lifecycle rules, and waits until the scrub ends or fails. */
-  async scrubAfter(days: number): Promise<void> {
-    await this.drain();
-    await this.runFor(2_000);
-    this.clock.advance(days * DAY_MS);
-    await this.far.runLifecycle();
-    await this.runUntil(async () => {
-      const { dueAtMs = 0, error } = (await this.readReport())?.scrub ?? {};
-      return error ?? dueAtMs > this.clock.wallMs();
-    });
-  }
-
-  async rate() {
-    return rateBucket(await this.getBucket(), await this.readReport(), this.clock.wallMs()).state;
-  }
-
-  async deleteTarget(): Promise<void> {
-    for (const path of await listPaths(this.target)) await this.target.delete(path);
-    expect((await this.target.delete("/bucket")).status).toBe(204);
-  }
-}
-
-async function createBucket(caller: S3Caller, headers = {}, name = "bucket"): Promise<void> {
-  await caller.put(`/${name}`, "", headers);
-  await caller.put(`/${name}?versioning`, ENABLE_VERSIONING);
-}
-
-async function listPaths(caller: S3Caller): Promise<string[]> {
-  const listing = await caller.get("/bucket?versions");
-  const ids = listing.all("VersionId");
-  return listing.all("Key").map((key, index) => `/bucket/${key}?versionId=${ids[index]}`);
-}
-
-async function readHistory(caller: S3Caller) {
-  const describeVersion = async (path: string) => {
-    const { status, bytes, headers } = await caller.get(path);
-    const kept = /^(etag|content-type|x-amz-(meta|object-lock|server-side))/;
-    return {
-      key: path.split("?")[0],
-      data: status === 200 ? hash("md5", bytes) : status,
-      headers: Object.fromEntries(Object.entries(headers).filter(([name]) => kept.test(name))),
-      tags: (await caller.get(`${path}&tagging`)).all("Value"),
-    };
-  };
-  return await Promise.all((await listPaths(caller)).map(describeVersion));
-}
 
 async function respondWith(statusCode: number, code: string): Promise<HttpResponse> {
   const body = Readable.from([Buffer.from(`<Error><Code>${code}</Code></Error>`)]);
@@ -169,7 +53,7 @@ describe.each<Kind>(["Kelp", "plain"])("replication to a %s target", (kind) => {
     await s3.delete(`/bucket/b?versionId=${versionId}`);
     await sites.drain();
     expect((await target.get("/bucket/a?retention")).one("RetainUntilDate")).toMatch(/^2040/);
-    expect(await sites.verify()).toMatchObject({ checked: 4, missing: 0, different: 0, extra: 1 });
+    expect(await sites.verify()).toMatchObject({ checked: 4, missing: 0, different: 0, extra: 2 });
   });
 
   test("a shorter compliance period does not make a longer retention irrevocable", async () => {
@@ -599,7 +483,7 @@ test.each([
     const [newest = "", restored] = await listPaths(s3);
     if (hasExpired) expect(await expire()).toEqual([newest]);
     await s3.delete(newest);
-    expect(await expire()).toEqual([newest, restored]);
+    expect(await expire()).toEqual([restored]);
     expect(await sites.statusOf("first")).toBe("COMPLETED");
     await s3.put("/bucket/first", "replacement");
     expect(await expire()).toEqual((await listPaths(s3)).slice(0, 1));

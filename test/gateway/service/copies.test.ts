@@ -197,7 +197,7 @@ describe("a copied version", () => {
     expect(page.all("VersionId")).toEqual([imported(1).id]);
   });
 
-  test("that is restored during a failback still takes the new source's tags", async () => {
+  test("that is restored after a failover still takes the new source's tags", async () => {
     const { alice, copy, read, setTerm } = await start();
     for (const sequence of [1, 2]) await copy("data", replica(sequence));
     await setTerm(1);
@@ -293,7 +293,7 @@ describe("the replication queue", () => {
     );
     expect(await listQueue()).toHaveLength(1);
     await alice.delete(`/bucket/k?versionId=${versionId}`);
-    expect(await listQueue()).toEqual([]);
+    expect(await listQueue()).toMatchObject([{ isDeleteMarker: true }]);
   });
 
   test("holds off lifecycle, even in a shard that a crashed gateway did not configure", async () => {

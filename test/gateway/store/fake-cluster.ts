@@ -13,6 +13,7 @@ import { concatBytes } from "../../../cluster/base/bytes.ts";
 import type { Clock, Timer } from "../../../cluster/base/clock.ts";
 import { ClusterError } from "../../../cluster/base/error.ts";
 import { type PoolId, poolId } from "../../../cluster/base/ids.ts";
+import { ALL_FEATURES } from "../../../cluster/map/features.ts";
 import { decodeMark, MARK_XATTRS, type Mark } from "../../../cluster/message/object-mark.ts";
 import type { ObjectStep } from "../../../cluster/message/osd-op.ts";
 import type { RootMarker } from "../../../gateway/store/roots.ts";
@@ -94,6 +95,7 @@ export class FakeCluster {
   marker = createMemoryMarker();
   /** How far the OSD clocks are ahead of the gateway's. */
   skewMs = 0;
+  features = ALL_FEATURES;
   /** Returns the time that an OSD derives from its own clock and those of other hosts. */
   readTime = exactTime;
   /** Rejects the omap writes that a full OSD would. */
@@ -166,7 +168,11 @@ export class FakeCluster {
   async #execute(name: string, steps: readonly ObjectStep[], payload: Uint8Array): Promise<Result> {
     const object = this.#objects.get(name);
     const wallMs = Math.floor(this.#clock.wallMs()) + this.skewMs;
-    const planned = await planFake(object, steps, { payload, time: this.readTime(wallMs) });
+    const planned = await planFake(object, steps, {
+      payload,
+      features: this.features,
+      time: this.readTime(wallMs),
+    });
     if (planned.type === "corrupt") throw new Error("unexpected corrupt object");
     if (planned.type === "failed") return planned;
     if (planned.type === "change") {
@@ -198,6 +204,10 @@ export class FakeClient implements Client {
 
   readonly mayHaveReverted = (_: PoolId, object?: string): boolean =>
     object === undefined ? this.#cluster.lost.size > 0 : this.#cluster.lost.has(object);
+
+  get features() {
+    return this.#cluster.features;
+  }
 
   readonly isErasureCoded = (pool: PoolId): boolean => this.#cluster.erasurePools.has(pool);
 

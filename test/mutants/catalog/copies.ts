@@ -50,7 +50,7 @@ export const COPY_MUTANTS: readonly Mutant[] = [
     file: "osd/class/bucket-index/copies.ts",
     find: "revision < oldRevision",
     replace: "false",
-    killedBy: { scenario, seed: 2 },
+    killedBy: { scenario, seed: 7 },
   },
   {
     name: "copies/retention-shortened",
@@ -66,7 +66,7 @@ export const COPY_MUTANTS: readonly Mutant[] = [
     file: "osd/class/bucket-index/pending.ts",
     find: " && revision === (version.revision ?? 0)",
     replace: "",
-    killedBy: { scenario, seed: 1 },
+    killedBy: { scenario, seed: 2 },
   },
   {
     name: "copies/backfill-skips-completed",

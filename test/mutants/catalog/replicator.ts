@@ -1,6 +1,7 @@
 import type { Mutant } from "../mutant.ts";
 
 const test = "test/gateway/replication/replicator.test.ts";
+const currentVersionTest = "test/gateway/replication/current-version.test.ts";
 
 export const REPLICATOR_MUTANTS: readonly Mutant[] = [
   {
@@ -63,8 +64,8 @@ export const REPLICATOR_MUTANTS: readonly Mutant[] = [
     name: "replicator/restored-version-stays-hidden",
     invariant: "G35: a restored version becomes current on a plain target.",
     file: "gateway/replication/plain-target.ts",
-    find: "!version.isCurrent",
-    replace: "version.size > 0",
+    find: "if (!version.isCurrent)",
+    replace: "if (version.size > 0)",
     killedBy: { test, title: "undoing a put" },
   },
   {
@@ -97,6 +98,38 @@ export const REPLICATOR_MUTANTS: readonly Mutant[] = [
     file: "gateway/replication/scrub.ts",
     find: 'state: "pending"',
     replace: 'state: "completed"',
-    killedBy: { scenario: "sites-plain", seed: 1 },
+    killedBy: { scenario: "sites-plain", seed: 4 },
+  },
+  {
+    name: "replicator/removed-key-stays-visible",
+    invariant: "G44: removing a key's last version hides the key at the target.",
+    file: "osd/class/bucket-index/key-versions.ts",
+    find: "removed.isDeleteMarker && isSent",
+    replace: "isSent",
+    killedBy: { test: currentVersionTest, title: "erases nothing" },
+  },
+  {
+    name: "replicator/raise-expires-early",
+    invariant: "G35: a raised copy starts the noncurrent days of the version that it replaces.",
+    file: "osd/class/bucket-index/copies.ts",
+    find: "to, receivedAtMs: shard.timestampOf(request)",
+    replace: "to",
+    killedBy: { test: currentVersionTest, title: "whole noncurrent period" },
+  },
+  {
+    name: "replicator/reverted-target-unnoticed",
+    invariant: "G45: a replica that is restored from an older image gets every change again.",
+    file: "gateway/replication/bucket-stream.ts",
+    find: "checkpoint < last",
+    replace: "checkpoint < 0",
+    killedBy: { test: currentVersionTest, title: "if it is the replica" },
+  },
+  {
+    name: "replicator/lost-write-hidden",
+    invariant: "G45: a restored source does not hide the writes that it has lost.",
+    file: "gateway/replication/current-version.ts",
+    find: "Date.parse(served.modified)",
+    replace: "0",
+    killedBy: { test: currentVersionTest, title: "if it is the source" },
   },
 ];

@@ -9,6 +9,7 @@ import { loadConfig } from "../../../cluster/config/config.ts";
 import { MemoryStore } from "../../../cluster/kv/memory-store.ts";
 import type { Write } from "../../../cluster/kv/store.ts";
 import type { EpochRecord } from "../../../cluster/map/epoch-record.ts";
+import { ALL_FEATURES } from "../../../cluster/map/features.ts";
 import { EMPTY_MAP } from "../../../cluster/map/incremental.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import type { PgId } from "../../../cluster/map/pg-id.ts";
@@ -302,7 +303,13 @@ export class PgOsd {
     const { cluster } = this.#options;
     const [maps, peers, store] = [this.#maps, this.peers, this.store];
     const classes = OBJECT_CLASSES;
-    const planContext = { store, classes, time: exactTime(0), onMethodError: rethrow };
+    const planContext = {
+      store,
+      classes,
+      features: ALL_FEATURES,
+      time: exactTime(0),
+      onMethodError: rethrow,
+    };
     const { logEntries = 1_000 } = cluster.options;
     const settings = {
       ...loadConfig(osdConfig, {}).values,

@@ -115,6 +115,12 @@ async function sendRequest(env: Env, world: World, caller: S3Caller): Promise<vo
         .then(() => sleepRandom(env, 200))
         .then(tag),
     () => caller.delete(randomChance(prng, 0.7) ? path : version),
+    // Undoes the newest changes, or all of them.
+    async () => {
+      const ids = (await caller.get(`/bucket?versions&prefix=${key}`)).all("VersionId");
+      for (const id of ids.slice(0, randomPick(prng, [1, 1, 9])))
+        await caller.delete(`${path}?versionId=${id}`);
+    },
     () => caller.put(`${version}&legal-hold`, `<LegalHold><Status>${hold}</Status></LegalHold>`),
     () =>
       caller.put(

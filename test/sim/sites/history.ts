@@ -8,7 +8,7 @@ import {
   type IndexedVersion,
   MAX_PAGE_ITEMS,
 } from "../../../client/class/bucket-index/index-values.ts";
-import { formatVersionId } from "../../../client/class/bucket-index/version-id.ts";
+import { formatVersionId, termOfSequence } from "../../../client/class/bucket-index/version-id.ts";
 import type { ClassMethod } from "../../../client/class/class-method.ts";
 import type { ObjectStep } from "../../../cluster/message/osd-op.ts";
 import { type Codec, decode } from "../../../cluster/wire/codec.ts";
@@ -19,19 +19,43 @@ export const otherThan = (site: SiteName): SiteName => (site === "a" ? "b" : "a"
 
 export type CallShard = <In, Out>(method: ClassMethod<In, Out>, input: In) => Promise<Out>;
 
-type Mutation = KeyMutation & { readonly copy?: unknown; readonly sequence?: number };
+type Mutation = KeyMutation & {
+  readonly isCopy?: boolean;
+  readonly copy?: unknown;
+  readonly sequence?: number;
+};
 const { put, completeUpload, remove, expireVersion, amend, setLock, updateCopy } = indexClass;
 const MUTATIONS = new Map(
-  [put, completeUpload, remove, expireVersion, amend, setLock, updateCopy].map(
-    ({ method, input }) => [method, input as Codec<Mutation>],
-  ),
+  [
+    put,
+    completeUpload,
+    remove,
+    expireVersion,
+    amend,
+    setLock,
+    updateCopy,
+    indexClass.raiseVersion,
+  ].map(({ method, input }) => [method, input as Codec<Mutation>]),
 );
 
+const MAX_COMMITS = 1e9;
+
 export interface WrittenVersion {
+  /** Only the target needs this marker. */
+  isQueuedMarker?: true;
+  /** A restored image has undone a change, whose acknowledgment may still be on its way. */
+  isReverted?: true;
+  /**
+   * The other site may keep serving the version: a replica removed it, or a source without a target
+   * emptied its key, or a restored image brought it back.
+   */
+  hasUnreplicatedRemoval?: true;
   readonly id: string;
   readonly term: number;
   readonly original: IndexedVersion;
   readonly copies: Map<SiteName, IndexedVersion>;
+  /** For each sequence number that the version has had: the term and the order of that commit. */
+  readonly ranks: Map<number, number>;
   /** The sites that have had the version at any time. */
   readonly reached: Set<SiteName>;
   /** The sites whose present cluster has deleted or expired the version. */
@@ -48,6 +72,9 @@ export class History {
   readonly #keys = new Map<string, Map<string, WrittenVersion>>();
   readonly #report: (reason: string) => void;
   readonly #isPlain: boolean;
+  /** The ranks of the markers that were queued when a key lost its last version. */
+  readonly #queuedMarkers = new Map<string, number>();
+  #commitCount = 0;
 
   constructor(report: (reason: string) => void, isPlain: boolean) {
     this.#isPlain = isPlain;
@@ -58,7 +85,7 @@ export class History {
     this.counts.set(what, (this.counts.get(what) ?? 0) + 1);
   }
 
-  /** Returns the versions in the order that every listing must have: by term, and newest first. */
+  /** Returns the versions in the order of their writes: by term, and newest first. */
   versionsOf(key: string): WrittenVersion[] {
     const all = [...(this.#keys.get(key)?.values() ?? [])];
     return all.sort((left, right) => left.term - right.term).reverse();
@@ -74,6 +101,22 @@ export class History {
     }
   }
 
+  /** Returns a function that makes the model follow a restore of the site's present image. */
+  saveImage(site: SiteName): () => void {
+    const all = () => [...this.#keys.values()].flatMap((versions) => [...versions.values()]);
+    const saved = new Map(all().map((written) => [written, written.copies.get(site)]));
+    return () => {
+      for (const written of all()) {
+        const copy = saved.get(written);
+        if (written.deletedAt.has(otherThan(site))) written.hasUnreplicatedRemoval = true;
+        if (copy?.revision !== written.copies.get(site)?.revision) written.isReverted = true;
+        if (copy?.sequence !== written.copies.get(site)?.sequence) written.isReverted = true;
+        if (copy === undefined) written.copies.delete(site);
+        else written.copies.set(site, copy);
+      }
+    };
+  }
+
   /** Call this after each successful operation, before any other runs. */
   async observe(site: SiteName, step: ObjectStep | undefined, call: CallShard): Promise<void> {
     if (step?.type !== "call") return;
@@ -85,6 +128,7 @@ export class History {
       const written = this.#keys.get(key)?.get(id);
       const isNew = written?.copies.get(site)?.delivery?.state !== "completed";
       written?.copies.set(site, version);
+      written?.reached.add(site);
       if (written && isNew && version.delivery?.state === "completed")
         this.#checkCompleted(site, written, version);
     }
@@ -96,9 +140,10 @@ export class History {
     const theirs = written.copies.get(target);
     const subject = `version ${written.id} is COMPLETED at ${site}`;
     if (!written.reached.has(target)) this.#report(`${subject}, but was never copied`);
-    if (theirs === undefined || written.deletedAt.size > 0) return;
+    if (theirs === undefined || written.deletedAt.size > 0 || written.isReverted) return;
     if (
-      (theirs.revision ?? 0) < (ours.revision ?? 0) ||
+      theirs.sequence < ours.sequence ||
+      (!ours.isDeleteMarker && (theirs.revision ?? 0) < (ours.revision ?? 0)) ||
       retainedUntil(theirs) < retainedUntil(ours)
     )
       this.#report(`${subject}, but its copy is out of date`);
@@ -109,21 +154,41 @@ export class History {
     if (this.#isPlain && site === "b")
       return this.#onPlainCopy(key, await listKey(call, bucket, key));
     const term = replication?.term ?? 0;
-    const isCopy = input.copy !== undefined || method === "updateCopy";
+    const isCopy = input.copy !== undefined || method === "updateCopy" || input.isCopy;
     if (isCopy && this.fenced === site) this.#report(`${site} accepted a copy after its failover`);
     const known = this.#keys.get(key) ?? new Map<string, WrittenVersion>();
     this.#keys.set(key, known);
     if (input.versioning === "off") known.clear();
     const listed = await listKey(call, bucket, key);
+    const rank = term * MAX_COMMITS + this.#commitCount++;
+    if (listed.length === 0) {
+      if (replication?.epoch === undefined)
+        for (const written of known.values()) written.hasUnreplicatedRemoval = true;
+      const { header } = await call(indexClass.header, {});
+      const marker = `${key} ${header.sequence}`;
+      if (!this.#queuedMarkers.has(marker)) this.#queuedMarkers.set(marker, rank);
+    }
     for (const [id, version] of listed) {
-      if (isCopy && !known.has(id)) this.#report(`a copy created the unknown version ${id}`);
-      const written = known.get(id) ?? newVersion(id, term, version);
-      known.set(id, written);
       const { sequence } = version;
+      const markerRank = this.#queuedMarkers.get(`${key} ${sequence}`);
+      if (isCopy && !known.has(id) && markerRank === undefined)
+        this.#report(`a copy created the unknown version ${id}`);
+      const written = known.get(id) ?? newVersion(id, termOfSequence(sequence), version);
+      known.set(id, written);
+      if (markerRank !== undefined) {
+        written.ranks.set(sequence, markerRank);
+        written.isQueuedMarker = true;
+        written.reached.add(otherThan(site));
+      } else if (!written.ranks.has(sequence)) {
+        if (isCopy) this.#report(`a copy gave version ${id} the unknown position ${sequence}`);
+        if (written.ranks.size > 0) this.count("restores");
+        written.ranks.set(sequence, rank);
+      }
       const isEdited = sequence === input.sequence && method !== "expireVersion";
       // Restoring a version revises it (G35). After a failover, either site's tag can then win.
       const isRestored =
-        method === "remove" && version.revision !== written.copies.get(site)?.revision;
+        ["remove", "raiseVersion"].includes(method) &&
+        version.revision !== written.copies.get(site)?.revision;
       this.#recordCopy(site, written, version, term);
       if (isCopy || !(isEdited || isRestored)) continue;
       if (term < (written.lastChange?.term ?? 0)) continue;
@@ -132,9 +197,11 @@ export class History {
       const tag = stored && (decode(storedTags, stored.details.tags)[0]?.value ?? "");
       written.lastChange = { term, site, tag: isRestored && term > 0 ? undefined : tag };
     }
-    for (const { id, copies, reached, deletedAt } of known.values()) {
+    for (const written of known.values()) {
+      const { id, copies, reached, deletedAt } = written;
       if (listed.some(([other]) => other === id) || !copies.delete(site)) continue;
       deletedAt.add(site);
+      if (replication?.isReplica) written.hasUnreplicatedRemoval = true;
       if (isCopy) this.#report(`a copy removed version ${id}`);
       if (method !== "expireVersion") continue;
       this.count("expirations");
@@ -143,7 +210,12 @@ export class History {
         this.#report(`lifecycle expired version ${id} before it was copied`);
     }
     const found = listed.map(([id]) => id).join();
-    const expected = this.versionsOf(key).flatMap(({ id, copies }) => (copies.has(site) ? id : []));
+    const rankOf = ({ ranks, copies }: WrittenVersion) =>
+      ranks.get(copies.get(site)?.sequence ?? 0) ?? 0;
+    const expected = [...known.values()]
+      .filter(({ copies }) => copies.has(site))
+      .sort((left, right) => rankOf(right) - rankOf(left))
+      .map(({ id }) => id);
     if (found !== expected.join())
       this.#report(`${site} lists ${key} as ${found}, expected ${expected}`);
   }
@@ -173,7 +245,15 @@ export class History {
 }
 
 function newVersion(id: string, term: number, original: IndexedVersion): WrittenVersion {
-  return { id, term, original, copies: new Map(), reached: new Set(), deletedAt: new Set() };
+  return {
+    id,
+    term,
+    original,
+    ranks: new Map(),
+    copies: new Map(),
+    reached: new Set(),
+    deletedAt: new Set(),
+  };
 }
 
 function retainedUntil({ extras }: IndexedVersion): number {

@@ -101,7 +101,7 @@ const COMMANDS = {
     await configureReplication(gateway, bucket, {
       remote: REMOTE,
       bucket: BUCKET.name,
-      targetId: await sendHandshake(world.connect(env, site), BUCKET.name, handshake),
+      targetId: (await sendHandshake(world.connect(env, site), BUCKET.name, handshake)).targetId,
       isByOperator: true,
       rules: [WHOLE],
       document: EMPTY_BYTES,
@@ -139,6 +139,18 @@ const COMMANDS = {
 
   async destroy({ world, site }: Context) {
     world.replaceCluster(site);
+  },
+
+  /** Restores the replica from an image that predates a checkpoint which the source has stored. */
+  async restoreImage({ env, world, site, gateway }: Context) {
+    const restore = world.saveImage(site);
+    const saved = await gateway.buckets.advanceCheckpoint(BUCKET, Infinity);
+    await sleepRandom(env, WAIT_MS_MEAN);
+    const source = { ...world.openGateway(env, otherThan(site)), pool: INDEX_POOL };
+    const [report] = (await new ReplicationBoard(source).readAll()).values();
+    if ((report?.checkpoint?.count ?? 0) <= saved) return;
+    restore();
+    world.history.count("restored images");
   },
 
   async failOver({ world, site, gateway }: Context) {
@@ -209,6 +221,8 @@ export class Operator {
         add(source, "replicate");
       } else source = replica;
     }
+    if (!this.#script.some(([, command]) => command === "failOver"))
+      add("b", "restoreImage", "restoreImage");
     this.finalSource = source;
   }
 

@@ -41,15 +41,12 @@ export async function auditPlainTarget(env: Env, world: World): Promise<void> {
     if (!world.isLossy && copy.state !== ours.state) report(`has ${copy.state}, not ${ours.state}`);
     if (entries[index - 1]?.key === key) continue;
     const etag = (await target.head(`/bucket/${key}`)).etag.slice(1, -1);
-    // A deleted version can stay current, because the source cannot tell it from a foreign write.
-    const isKnown = entries.some((other) => other.key === key && other.etag === etag);
-    const isAmbiguous =
-      etag === "" &&
-      world.history
-        .versionsOf(key)
-        .some(({ original, deletedAt }) => original.isDeleteMarker && deletedAt.size > 0);
-    if (etag !== indexed.summary.etag && isKnown && !isAmbiguous)
-      report("is hidden by an older version");
+    // The source cannot tell a delayed copy of a removed version from a foreign write.
+    const isKnown =
+      etag !== "" && entries.some((other) => other.key === key && other.etag === etag);
+    const hasRemovals = world.history.versionsOf(key).some(({ deletedAt }) => deletedAt.size > 0);
+    const mayBeDelayed = world.isLossy && hasRemovals && !isKnown;
+    if (etag !== indexed.summary.etag && !mayBeDelayed) report("is not current at the target");
   }
 }
 

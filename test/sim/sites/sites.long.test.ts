@@ -7,7 +7,7 @@ test("the sites scenario passes its first seeds, which exercise every kind of ev
   const summaries = await runSeeds(sites, seedsUpTo(IS_LONG_RUN ? 100 : 8));
   for (const name of ["completions", "late copies", "lost responses", "expirations", "shards"])
     expect(sumCounter(summaries, name), name).toBeGreaterThan(summaries.length);
-  for (const name of ["failOver", "failBack", "destroy"])
+  for (const name of ["failOver", "failBack", "destroy", "restores", "restored images"])
     expect(sumCounter(summaries, name), name).toBeGreaterThan(0);
 });
 

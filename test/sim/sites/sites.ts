@@ -16,7 +16,7 @@ import { runGateway } from "./gateway-node.ts";
 import { otherThan, type SiteName, type WrittenVersion } from "./history.ts";
 import { isDrained, Operator, POLL_MS } from "./operator.ts";
 import { auditPlainTarget } from "./plain-audit.ts";
-import { BUCKET, type Env, type Gateway, OWNER, World } from "./world.ts";
+import { BUCKET, type Env, type Gateway, OWNER, SCRUB_INTERVAL_MS, World } from "./world.ts";
 
 const SITES = ["a", "b"] as const;
 const LINK_CHANGE_MS_MEAN = 6_000;
@@ -96,6 +96,8 @@ function build(simulation: Simulation, isPlain: boolean): Workload {
 async function audit(env: Env, world: World, sourceName: SiteName): Promise<void> {
   const gateways = { a: world.openGateway(env, "a"), b: world.openGateway(env, "b") };
   const [source, replica] = [gateways[sourceName], gateways[otherThan(sourceName)]];
+  // A scrub restores the current versions that the replica's owner has deleted.
+  await sleep(env, 3 * SCRUB_INTERVAL_MS);
   // The replica's late writes enter the source's queue, so that is checked last.
   for (let isSettled = false; !isSettled; ) {
     await sleep(env, POLL_MS);
@@ -108,6 +110,14 @@ async function audit(env: Env, world: World, sourceName: SiteName): Promise<void
   for await (const _ of (await source.buckets.get(BUCKET)).index.shards())
     world.history.count("shards");
   for (const key of world.keys) {
+    const [ours, theirs] = [await readCurrent(source, key), await readCurrent(replica, key)];
+    const newest = (await callerTo(replica, OWNER).get(`/bucket?versions&prefix=${key}`)).all(
+      "VersionId",
+    )[0];
+    const hiding = world.history.versionsOf(key).find(({ id }) => id === newest);
+    if (ours === theirs) world.history.count("agreeing keys");
+    else if (!hiding?.hasUnreplicatedRemoval)
+      world.simulation.reportViolation(`GET ${key} returns ${ours}, but ${theirs} at the replica`);
     for (const version of world.history.versionsOf(key)) {
       const problem = await compareCopies(gateways, key, version);
       if (problem) world.simulation.reportViolation(`version ${version.id} of ${key} ${problem}`);
@@ -115,14 +125,19 @@ async function audit(env: Env, world: World, sourceName: SiteName): Promise<void
   }
 }
 
+async function readCurrent(gateway: Gateway, key: string): Promise<string> {
+  const { status, versionId, etag } = await callerTo(gateway, OWNER).get(`/bucket/${key}`);
+  return status === 200 ? `${versionId} ${etag}` : `${status}`;
+}
+
 /** Deleting a version is not replicated, so it excuses any difference other than wrong data. */
 async function compareCopies(
   gateways: Record<SiteName, Gateway>,
   key: string,
-  { id, original, copies, deletedAt, lastChange }: WrittenVersion,
+  { id, original, copies, deletedAt, lastChange, isQueuedMarker }: WrittenVersion,
 ): Promise<string | undefined> {
   const missing = SITES.find((site) => !copies.has(site) && !deletedAt.has(site));
-  if (missing && copies.size > 0) return `is missing at ${missing}`;
+  if (missing && copies.size > 0 && !isQueuedMarker) return `is missing at ${missing}`;
   const views = [];
   for (const site of copies.keys()) {
     const caller = callerTo(gateways[site], OWNER);

@@ -109,6 +109,17 @@ export class World {
     for (const node of site.nodes) node.start();
   }
 
+  /** Returns a function that stops the site's cluster, and starts it from its present state. */
+  saveImage(name: SiteName): () => void {
+    const { cluster, nodes } = this.sites[name];
+    const steps = [cluster.saveImage(), this.history.saveImage(name)];
+    return () => {
+      for (const node of nodes) node.crash("silence");
+      for (const restore of steps) restore();
+      for (const node of nodes) node.start();
+    };
+  }
+
   /** Assembles a gateway with empty caches. */
   openGateway(env: Env, site: SiteName): Gateway {
     const { cluster } = this.sites[site];
