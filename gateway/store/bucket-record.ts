@@ -194,6 +194,15 @@ export async function annotateBucket(
   return await operateIfMatches(client, address, [compare, ...steps]);
 }
 
+export function toSettingStep(setting: BucketSetting, value: Uint8Array | undefined): ObjectStep {
+  const key = utf8(setting);
+  if (value === undefined) return { type: "removeOmapKeys", keys: [key] };
+  // On a full cluster, an operator must be able to stop the user who is filling it, or move away.
+  if (["grants", "quota", "replication", "site"].includes(setting))
+    return call(indexClass.setRowEvenIfFull, { key, value });
+  return { type: "setOmapValues", entries: [{ key, value }] };
+}
+
 function tombstoneName(id: string): string {
   return `gone.${id}`;
 }

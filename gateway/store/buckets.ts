@@ -16,9 +16,9 @@ import {
   type WebhookRef,
 } from "../../client/class/bucket-index/index-values.ts";
 import { ledgerClass } from "../../client/class/bucket-index/usage-ledger.ts";
-import { type ClassMethod, call } from "../../client/class/class-method.ts";
+import type { ClassMethod } from "../../client/class/class-method.ts";
 import { assert } from "../../cluster/base/assert.ts";
-import { EMPTY_BYTES, equalBytes, utf8, utf8Size } from "../../cluster/base/bytes.ts";
+import { EMPTY_BYTES, equalBytes, utf8Size } from "../../cluster/base/bytes.ts";
 import { PromiseCache } from "../../cluster/base/cache.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
 import type { Feature } from "../../cluster/map/features.ts";
@@ -56,6 +56,7 @@ import {
   readBucket,
   type StoredBucket,
   settingMarkSteps,
+  toSettingStep,
   writeTombstone,
 } from "./bucket-record.ts";
 import { checkWritable, isAllowedOnReplica, shardReplicationOf } from "./bucket-replication.ts";
@@ -607,15 +608,6 @@ export const NEW_SHARD = {
 
 function toIdSuffix(unique: string): string {
   return createHash("sha256").update(unique).digest("hex").slice(0, 16);
-}
-
-function toSettingStep(setting: BucketSetting, value: Uint8Array | undefined): ObjectStep {
-  const key = utf8(setting);
-  if (value === undefined) return { type: "removeOmapKeys", keys: [key] };
-  // On a full cluster, an operator must be able to stop the user who is filling it, or move away.
-  if (["grants", "quota", "replication", "site"].includes(setting))
-    return call(indexClass.setRowEvenIfFull, { key, value });
-  return { type: "setOmapValues", entries: [{ key, value }] };
 }
 
 /** Rewriting the same value keeps the generation, so identical requests do not conflict. */

@@ -2,14 +2,14 @@
 
 import { MAX_TIME_MS } from "../../../client/class/bucket-index/index-values.ts";
 import {
-  checkCopiedHeaders,
-  DYNAMIC_MANIFEST,
-} from "../../../client/s3/protocol/object-headers.ts";
-import {
   formatVersionId,
   sequenceHintOf,
   termOfSequence,
 } from "../../../client/class/bucket-index/version-id.ts";
+import {
+  checkCopiedHeaders,
+  DYNAMIC_MANIFEST,
+} from "../../../client/s3/protocol/object-headers.ts";
 import { S3Error } from "../../../client/s3/protocol/s3-error.ts";
 import { concatBytes } from "../../../cluster/base/bytes.ts";
 import { type Codec, encode, tryDecode } from "../../../cluster/wire/codec.ts";
