@@ -170,6 +170,8 @@ class AdminChild {
     this.#log = log;
     this.#timeout = timeout;
     this.#process = fork(CHILD_MODULE, {
+      // Linux may divide the CPU between sessions, and the child must not use up the daemon's share.
+      detached: true,
       execArgv: [],
       serialization: "advanced",
       stdio: ["ignore", "ignore", "inherit", "ipc"],

@@ -90,6 +90,7 @@ export class BackupScheduler {
   #startRunner(): ChildProcess {
     const { name, coordinator, keyring, log } = this.#context;
     const child = fork(CHILD_MODULE, {
+      detached: true, // Gets its own share of the CPU, like the admin API.
       execArgv: [],
       serialization: "advanced",
       stdio: ["ignore", "ignore", "inherit", "ipc"],

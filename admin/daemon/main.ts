@@ -54,8 +54,6 @@ function drainAndExit(): void {
 process.on("message", (message: ToChild, socket) => messages.emit(message.type, message, socket));
 process.on("disconnect", drainAndExit);
 process.on("SIGTERM", drainAndExit);
-// Ctrl-C reaches the whole process group. The daemon ends this process when it shuts down.
-process.on("SIGINT", () => {});
 if (!process.connected) process.exit();
 const [{ settings }] = await once(messages, "start");
 await serve(settings);

@@ -179,8 +179,9 @@ export class AddressCandidate {
     )
       return lasting(`its gateway does not use port ${port}`);
     const gateway = gateways.find((each) => each === addressOf(layout, `gateway.${host}`));
-    const hasQuorum = client.status === "connected";
-    return await this.#eligibility.findFault({ host, hasQuorum, gateway, map });
+    const { status, wantedTimeoutMs: sessionTimeoutMs } = client;
+    const view = { host, hasQuorum: status === "connected", sessionTimeoutMs, gateway, map };
+    return await this.#eligibility.findFault(view);
   }
 
   async #release(): Promise<void> {

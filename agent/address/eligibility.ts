@@ -20,6 +20,8 @@ const MAX_PROBED_HOSTS = 8;
 export interface HostView {
   readonly host: string;
   readonly hasQuorum: boolean;
+  /** The agent's session timeout, which is longer while the monitors are slow. */
+  readonly sessionTimeoutMs: number;
   /** The address of the host's gateway, if it is registered. */
   readonly gateway: string | undefined;
   readonly map: Pick<OsdMap, "osds"> | undefined;
@@ -45,7 +47,8 @@ export class Eligibility {
     this.#probe = probe;
   }
 
-  async findFault({ host, hasQuorum, gateway, map }: HostView): Promise<Fault | undefined> {
+  async findFault(view: HostView): Promise<Fault | undefined> {
+    const { host, hasQuorum, sessionTimeoutMs, gateway, map } = view;
     const osds = [...(map?.osds.values() ?? [])];
     const upByHost = new Map(osds.filter(({ up }) => up).map((osd) => [osd.host, osd.address]));
     // The controller marks one end of a broken link down, so a host with an up OSD reaches the others.
@@ -65,6 +68,8 @@ export class Eligibility {
       );
     }
     const nowMs = this.#nowMs();
+    // A reconnection may take as long as the session lasts.
+    if (hasQuorum) this.#quorumGrace.observe(sessionTimeoutMs / 2, nowMs);
     for (const [text, { sinceMs, grace }] of this.#faults) {
       if (graces.has(text)) continue;
       grace.observe(nowMs - sinceMs, nowMs);

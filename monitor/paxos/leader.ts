@@ -39,6 +39,8 @@ import {
  * got the resent entries.
  */
 const DUPLICATE_GAP_WINDOW_MS = 50;
+/** Saves a slow leader's CPU, and still suits a follower whose timeout has not backed off. */
+const SLOW_HEARTBEAT_INTERVAL_MS = 300;
 /** Maximum unconfirmed heartbeats to track. Older ones are dropped. */
 const MAX_PENDING_HEARTBEATS = MAX_ELECTION_TIMEOUT_MS / HEARTBEAT_INTERVAL_MS;
 /** How far a follower may be behind the commit index and still count as caught up. */
@@ -355,7 +357,8 @@ function sendHeartbeats(
   out: Effects,
 ): void {
   role.sequence += 1;
-  role.heartbeatDueAtMs = nowMs + HEARTBEAT_INTERVAL_MS;
+  const isSlow = state.electionTimeout.currentMs(nowMs) > 2 * state.electionTimeout.minMs;
+  role.heartbeatDueAtMs = nowMs + (isSlow ? SLOW_HEARTBEAT_INTERVAL_MS : HEARTBEAT_INTERVAL_MS);
   const heartbeat = {
     sequence: role.sequence,
     sentAtMs: nowMs,

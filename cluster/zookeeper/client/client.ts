@@ -170,6 +170,11 @@ export class ZooKeeperClient {
     return this.#state.session.timeoutMs;
   }
 
+  /** The session timeout that the next connection will request. It grows while servers are slow. */
+  get wantedTimeoutMs(): number {
+    return this.#state.wantedTimeout.currentMs(this.clock.nowMs());
+  }
+
   /** The highest zxid seen in a response. */
   get lastZxid(): number {
     return this.#state.lastZxid;

@@ -18,7 +18,7 @@
  *   fate of the session's ephemeral znodes is unknown.
  */
 import { unreachable } from "../../base/assert.ts";
-import { randomShuffle } from "../../base/prng.ts";
+import { randomInt, randomShuffle } from "../../base/prng.ts";
 import type { Tick } from "../../runtime/core.ts";
 import { CodecError } from "../../wire/codec-error.ts";
 import { Reader } from "../../wire/reader.ts";
@@ -46,6 +46,9 @@ import type { SessionEffect, SessionEvent, SessionState } from "./session-state.
 
 const MIN_CONNECT_TIMEOUT_MS = 200;
 const MAX_CLOSE_WAIT_MS = 5000;
+const PROMPT_MS = 500;
+/** Clients renegotiate after one in this many responses, so that they do not all reconnect at once. */
+const RENEGOTIATION_SPREAD = 4;
 
 export function stepSession(
   state: SessionState,
@@ -157,14 +160,14 @@ function isCurrent({ link }: SessionState, attempt: number): boolean {
 }
 
 function connect(state: SessionState, nowMs: number, effects: SessionEffect[]): void {
-  const { servers, session } = state;
+  const { servers, session, wantedTimeout } = state;
   const server = servers[state.nextServer % servers.length] as string;
   state.nextServer = (state.nextServer + 1) % servers.length;
   state.attempt += 1;
   // If every server has timed out, they may all be slow. Each pass then allows twice the time.
   const share = Math.min(2 ** Math.floor(state.timeoutCount / servers.length) / servers.length, 1);
-  const sessionMs =
-    state.timeoutCount < servers.length ? session.timeoutMs : state.wantedTimeout.currentMs(nowMs);
+  const wantedMs = wantedTimeout.currentMs(nowMs);
+  const sessionMs = wantedMs > 2 * wantedTimeout.minMs ? wantedMs : session.timeoutMs;
   const timeoutMs = Math.max(share * sessionMs, MIN_CONNECT_TIMEOUT_MS);
   const { attempt } = state;
   state.link = {
@@ -202,11 +205,10 @@ function receiveReply(
 ): void {
   const { link } = state;
   const header = replyHeader.decode(input);
-  if (link.type === "live") {
-    if (header.xid !== XIDS.notification)
-      observeLatency(state, Math.max(link.lastSentAtMs, link.lastReceivedAtMs), nowMs);
-    link.lastReceivedAtMs = nowMs;
-  }
+  if (link.type !== "live") return;
+  const sentAtMs = Math.max(link.lastSentAtMs, link.lastReceivedAtMs);
+  if (header.xid !== XIDS.notification) observeLatency(state, sentAtMs, nowMs);
+  link.lastReceivedAtMs = nowMs;
   switch (header.xid) {
     case XIDS.ping:
       break;
@@ -219,10 +221,22 @@ function receiveReply(
     default:
       receiveResponse(state, { header, input }, nowMs, effects);
   }
-  // Only a new connection can change the timeout. The server has just responded, so this is a good time.
-  const isIdle = state.inFlight.size === 0 && state.closeDeadlineMs === undefined;
-  if (isIdle && state.wantedTimeout.currentMs(nowMs) < state.requestedTimeoutMs)
-    dropConnection(state, "shortening the session timeout", nowMs, effects);
+  if (shouldRenegotiate(state, nowMs - sentAtMs, nowMs))
+    dropConnection(state, "renegotiating the session timeout", nowMs, effects);
+}
+
+/**
+ * Only a new connection can change the timeout. That is expensive for a slow server, so it waits for
+ * repeated delays or a full recovery, and then for a prompt response.
+ */
+function shouldRenegotiate(state: SessionState, latencyMs: number, nowMs: number): boolean {
+  const { wantedTimeout, requestedTimeoutMs, inFlight, closeDeadlineMs, prng } = state;
+  if (inFlight.size > 0 || closeDeadlineMs !== undefined || latencyMs > PROMPT_MS) return false;
+  const wantedMs = wantedTimeout.currentMs(nowMs);
+  const isAtLimit = wantedMs === wantedTimeout.minMs || wantedMs === wantedTimeout.maxMs;
+  return (
+    isAtLimit && wantedMs !== requestedTimeoutMs && randomInt(prng, RENEGOTIATION_SPREAD) === 0
+  );
 }
 
 function receiveResponse(

@@ -28,6 +28,7 @@ import { toLogText } from "../core/log-text.ts";
 // four-letter command that Apache ZooKeeper enables by default (invariant C3).
 
 const POLL_INTERVAL_MS = 2_000;
+const MAX_POLL_INTERVAL_MS = 30_000;
 const POLL_TIMEOUT_MS = 1_500;
 const MAX_POLL_TIMEOUT_MS = 12_000;
 const LEADER_MODES = ["leader", "standalone"];
@@ -73,7 +74,8 @@ export class QuorumWatch {
     this.#wasLastPollDiscarded = lateMs > STALL_THRESHOLD_MS && !this.#wasLastPollDiscarded;
     if (!this.#wasLastPollDiscarded) onStatus(monitors);
     // Each query costs a TLS handshake, so slow monitors are also polled less often.
-    const intervalMs = POLL_INTERVAL_MS * (this.#timeout.currentMs(endMs) / POLL_TIMEOUT_MS);
+    const backoff = this.#timeout.currentMs(endMs) / POLL_TIMEOUT_MS;
+    const intervalMs = Math.min(POLL_INTERVAL_MS * backoff ** 2, MAX_POLL_INTERVAL_MS);
     this.#timer = clock.after(intervalMs, () => void this.#poll(endMs + intervalMs));
   }
 

@@ -25,7 +25,7 @@ function setUp() {
   const healthy = { host: "own", hasQuorum: true, gateway: "own", map: mapOf({ own: true }) };
   return (elapsedMs: number, changes: Partial<HostView>) => {
     nowMs += elapsedMs;
-    return eligibility.findFault({ ...healthy, ...changes });
+    return eligibility.findFault({ sessionTimeoutMs: 10_000, ...healthy, ...changes });
   };
 }
 
@@ -46,6 +46,14 @@ test.each<[string, number, Partial<HostView>]>([
   expect(await check(0, view)).toMatchObject({ isLasting: false });
   expect(await check(graceMs - 1, view)).toMatchObject({ isLasting: false });
   expect(await check(1, view)).toMatchObject({ isLasting: true });
+});
+
+test("a host whose monitors were slow gets longer to reconnect", async () => {
+  const check = setUp();
+  await check(0, { sessionTimeoutMs: 20_000 });
+  await check(0, { hasQuorum: false });
+  expect(await check(19_999, { hasQuorum: false })).toMatchObject({ isLasting: false });
+  expect(await check(1, { hasQuorum: false })).toMatchObject({ isLasting: true });
 });
 
 test("a gateway that recovers by itself gets a longer grace period for a while", async () => {

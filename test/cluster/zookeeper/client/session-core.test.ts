@@ -94,10 +94,11 @@ describe("timeouts", () => {
     expect(session.reply("ping", -2)).toEqual([]);
 
     const recoveredAtMs = session.nowMs + TIMEOUT_RECOVERY_MS;
-    while (session.nowMs < recoveredAtMs) {
+    while (session.state.status === "connected" && session.nowMs < 10 * recoveredAtMs) {
       expect(session.tickAt(wakeAtMs(session.state))).toEqual(["send -2 ping"]);
       session.reply("ping", -2);
     }
+    expect(session.nowMs).toBeGreaterThanOrEqual(recoveredAtMs);
     expect(reconnect()).toBe("send ConnectRequest 100000000000007 0 9000");
   });
 
