@@ -60,7 +60,7 @@ import { accessFields, fullBucketName, quota } from "../view/schemas.ts";
 import { readClasses } from "./config.ts";
 import type { OperationContext } from "./context.ts";
 import { openIndex } from "./gateway.ts";
-import { auditedIf, defineOperation } from "./operation.ts";
+import { defineOperation } from "./operation.ts";
 import { checkPrefix, findGrantee, mergeQuota, openUsers } from "./users.ts";
 
 const PAGE_SIZE = 20;
@@ -316,7 +316,6 @@ export const updateBucket = defineOperation({
       );
     const settings = encodeSettings(cors, tags);
     await checkStorageClass(context, storageClass);
-    const describe = await trackBucket(context, name);
     // Versioning comes first, because it is the only change that the bucket's state can forbid.
     if (isVersioned !== undefined) {
       await editBucket(context, name, (buckets, bucket) => {
@@ -338,7 +337,7 @@ export const updateBucket = defineOperation({
     }
     for (const [setting, value] of settings)
       await editBucket(context, name, (buckets, bucket) => buckets.set(bucket, setting, value));
-    return await describe();
+    return await describeBucket(context, name);
   },
   audit: ({ isVersioned, quota, cors, tags, storageClass }, bucket) => {
     const changes = {
@@ -383,7 +382,6 @@ export const grantAccess = defineOperation({
   async run(context, { bucket: name, access, prefix, ...grantee }) {
     if (access === "replicate" && prefix)
       throw usageError("a replication grant cannot have a prefix");
-    const describe = await trackBucket(context, name);
     await editBucket(context, name, async (buckets, bucket) => {
       const grant = {
         access,
@@ -395,7 +393,7 @@ export const grantAccess = defineOperation({
         throw usageError(`a bucket can have at most ${MAX_GRANTS_PER_BUCKET} grants; use a group`);
       await buckets.set(bucket, "grants", encode(storedGrants, [...others, grant]));
     });
-    return await describe();
+    return await describeBucket(context, name);
   },
   audit: ({ type, name, access, prefix }, bucket) =>
     `granted ${type} ${name} ${access} access to ${describeTarget(bucket, prefix)}`,
@@ -442,16 +440,6 @@ export const revokeAccess = defineOperation({
   audit: ({ type, name, prefix }, bucket) =>
     `revoked the access of ${type} ${name} to ${describeTarget(bucket, prefix)}`,
 });
-
-/** Returns the function that describes the bucket as the output of an operation that may change it. */
-async function trackBucket(context: OperationContext, name: string) {
-  const { buckets, bucket } = await openManagedBucket(context, name);
-  return async () => {
-    const { id, generation } = await buckets.get(bucket);
-    const isChanged = id !== bucket.id || generation !== bucket.generation;
-    return auditedIf(isChanged, await describeBucket(context, name));
-  };
-}
 
 /** Authorizes each attempt, because another user may have created a bucket with the same name. */
 export function editBucket(

@@ -97,10 +97,8 @@ export const grantFileSystem = defineOperation({
       addresses,
       context.caller.signal,
     ),
-  audit: ({ name, host, addresses }, { isChanged }) =>
-    isChanged
-      ? `gave ${host} access to file system ${name} from ${addresses.join(", ")}`
-      : undefined,
+  audit: ({ name, host, addresses }) =>
+    `gave ${host} access to file system ${name} from ${addresses.join(", ")}`,
 });
 
 export const revokeFileSystem = defineOperation({
@@ -115,8 +113,7 @@ export const revokeFileSystem = defineOperation({
       context.caller.signal,
     ),
   }),
-  audit: ({ name, host }, { hadGrant }) =>
-    hadGrant ? `revoked the access of ${host} to file system ${name}` : undefined,
+  audit: ({ name, host }) => `revoked the access of ${host} to file system ${name}`,
 });
 
 /** The caller passes the result to `finishRemoval`. Repeating it resumes an interrupted removal. */

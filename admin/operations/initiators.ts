@@ -6,7 +6,7 @@ import { errorWithHint } from "../../cluster/base/operation-error.ts";
 import { listPortals, readRegistrations } from "../../cluster/coordination/registration.ts";
 import { json, text } from "../view/json-schema.ts";
 import { iscsiAccess } from "../view/volume-schemas.ts";
-import { auditedIf, defineOperation } from "./operation.ts";
+import { defineOperation } from "./operation.ts";
 import { DATA_ROLES, openVolumes } from "./volumes.ts";
 
 /** Encodes to 16 characters, the longest CHAP secret that some initiators accept. */
@@ -39,16 +39,14 @@ export const grantInitiator = defineOperation({
         "no iSCSI server is running",
         "Give a host the role nbd, or run kelp nbd run --iscsi ADDRESS.",
       );
-    let isChanged = false;
     const request = {
       access,
       newSecret: randomBytes(SECRET_BYTES).toString("base64"),
       isExclusive,
-      onChange: () => (isChanged = true),
     };
     const record = await volumes.grantInitiator(volume, initiator, request, context.caller.signal);
     const { secret } = assertDefined(record.initiators?.get(initiator), "the new grant");
-    return auditedIf(isChanged, describeAccess(record, { initiator, secret }, portals));
+    return describeAccess(record, { initiator, secret }, portals);
   },
   audit: ({ volume, initiator, access = "write" }) =>
     `gave ${initiator} ${access} access to volume ${volume}`,

@@ -50,14 +50,6 @@ export function defineOperation<
   return operation;
 }
 
-const unchangedOutputs = new WeakSet<object>();
-
-/** Returns an operation's output, and omits its audit record if it has changed nothing. */
-export function auditedIf<Output extends object>(isChanged: boolean, output: Output): Output {
-  if (!isChanged) unchangedOutputs.add(output);
-  return output;
-}
-
 export async function runOperation<F extends Fields, Output, Io extends unknown[]>(
   context: OperationContext,
   operation: Operation<F, Output, unknown, Io>,
@@ -66,7 +58,6 @@ export async function runOperation<F extends Fields, Output, Io extends unknown[
 ): Promise<Output> {
   admit(context, operation, input);
   const output = await operation.run(context, input, ...io);
-  if (unchangedOutputs.has(Object(output))) return output;
   const change = typeof operation.audit === "string" ? undefined : operation.audit(input, output);
   if (change !== undefined) await context.audit(change);
   return output;

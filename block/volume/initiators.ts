@@ -38,7 +38,6 @@ export interface GrantRequest {
   readonly isExclusive?: boolean | undefined;
   /** Used unless the initiator has a grant. It must differ from all earlier secrets (invariant B17). */
   readonly newSecret: string;
-  readonly onChange?: () => void;
 }
 
 /**
@@ -102,7 +101,6 @@ export function addInitiator(
     );
   if (initiators.set(initiator, { access, secret }).size > MAX_GRANTS)
     throw usageError(`volume ${name} already has ${MAX_GRANTS} initiators; revoke one first`);
-  request.onChange?.();
   return { ...volume, initiators };
 }
 

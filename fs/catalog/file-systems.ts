@@ -132,20 +132,17 @@ export class FileSystems {
     host: string,
     addresses: readonly string[],
     signal?: AbortSignal,
-  ): Promise<{ isChanged: boolean }> {
+  ): Promise<void> {
     checkGrant(host, addresses);
-    let isChanged = false;
     await this.#changeGrants(name, (grants, record) => {
       signal?.throwIfAborted();
       checkNotRemoving(record);
-      isChanged ||= grants.get(host)?.join() !== addresses.join();
       if (grants.set(host, addresses).size > MAX_GRANTS)
         throw new OperationError(
           "FULL",
           `file system ${name} already has ${MAX_GRANTS} grants; revoke one first`,
         );
     });
-    return { isChanged };
   }
 
   /** Returns whether the host had a grant, once no server admits calls under it (invariant K2). */
