@@ -334,7 +334,10 @@ export class FileSystem {
       return await execute();
     } catch (error) {
       if (error instanceof DamageError) this.#options.onDamage(error.message);
-      if (error instanceof FileError && error.code === "IO") this.#logIoError(error);
+      const { log, layout } = this.#options;
+      // NFS gives the client only an error code, so the log has to name the damaged object.
+      if (error instanceof FileError && error.code === "IO")
+        log.error(`I/O error: ${error.message}`, { fileSystem: layout.id });
       throw error;
     } finally {
       this.#runningCount -= 1;
@@ -347,12 +350,6 @@ export class FileSystem {
     const isBusy = this.#runningCount > 0 || this.#recentCount >= MIN_BUSY_CALLS;
     this.#recentCount = 0;
     return isBusy;
-  }
-
-  /** NFS gives the client only an error code, so the log has to name the damaged object. */
-  #logIoError({ message }: FileError): void {
-    const { log, layout } = this.#options;
-    log.error(`I/O error: ${message}`, { fileSystem: layout.id });
   }
 
   /** Clients detect changes by timestamp, so changes within one millisecond get distinct ones. */
