@@ -4,12 +4,11 @@ import { randomBytes } from "node:crypto";
 import type { ClusterClient } from "../../client/cluster-client.ts";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { deriveGatewaySecrets } from "../../cluster/auth/secrets.ts";
-import { sleep } from "../../cluster/base/clock.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import type { ControllerClient } from "../../cluster/coordination/controller-client.ts";
 import type { EndpointWatch } from "../../cluster/coordination/endpoint.ts";
 import type { Metrics } from "../../cluster/runtime/metrics.ts";
-import { realClock } from "../../cluster/runtime/real-clock.ts";
+import { realClock, withDeadline } from "../../cluster/runtime/real-clock.ts";
 import type { Shutdown } from "../../cluster/runtime/shutdown.ts";
 import type { Job } from "../jobs/job-runner.ts";
 import { SWEEP_INTERVAL_MS, sweepNotifications } from "../jobs/notification-sweep.ts";
@@ -91,7 +90,7 @@ export function assembleGateway(
     features: () => client.map?.features,
     delivery: notifier,
     onPending,
-    audit: (text, author = "gateway") => reportChange(parts.controller, log, { text, author }),
+    audit: (text, author = "gateway") => reportChange(parts.controller, log, text, author),
   });
   const shared = { buckets, quotas: new Quotas(buckets, clock), users, clock, log, newId };
   const readers = new ReadTracker({ client, clock, pool: pools.index, name, log });
@@ -174,17 +173,12 @@ export function createReplicationJob(
 }
 
 /** The wait paces the client. During a controller failover, the report outlives the request. */
-function reportChange(
-  controller: ControllerClient,
-  log: Log,
-  change: { text: string; author: string },
-) {
-  log.info(change.text, { author: change.author });
-  const report = controller.request({ type: "audit", ...change }).then(
-    () => {},
-    (error: unknown) => log.warn("cannot record a change in the security log", { error }),
-  );
-  return Promise.race([report, sleep(realClock, MAX_REPORT_WAIT_MS)]);
+async function reportChange(controller: ControllerClient, log: Log, text: string, author: string) {
+  log.info(text, { author });
+  const report = controller
+    .request({ type: "audit", text, author })
+    .catch((error: unknown) => log.warn("cannot record a change in the security log", { error }));
+  await withDeadline(report, MAX_REPORT_WAIT_MS);
 }
 
 function startNotifier(
