@@ -6,6 +6,7 @@ import { listParts } from "../../client/s3/listing.ts";
 import { type Headers, type S3Client, type S3Request, textOf } from "../../client/s3/s3-client.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
+import { hasMd5Form } from "../service/object-metadata.ts";
 import type { Replication } from "../store/bucket-replication.ts";
 import { LARGE_BYTES } from "./copy.ts";
 import type { LocalVersion } from "./local-source.ts";
@@ -71,7 +72,7 @@ export async function sendWhole<T>(
     return await send(chunks, await md5Of(chunks));
   }
   try {
-    if (encryption !== "SSE-KMS" && /^[0-9a-f]{32}$/.test(etag))
+    if (encryption !== "SSE-KMS" && hasMd5Form(etag))
       return await transfers.run(() => send({ size, open }, Buffer.from(etag, "hex")));
   } catch (error) {
     // The ETag of an imported version may only look like an MD5.
