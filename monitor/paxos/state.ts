@@ -41,7 +41,7 @@ export type MessageOf<Type extends ConsensusMessage["type"]> = ConsensusMessage 
 };
 
 export const HEARTBEAT_INTERVAL_MS = 100;
-export const MIN_ELECTION_TIMEOUT_MS = 600;
+const MIN_ELECTION_TIMEOUT_MS = 600;
 export const MAX_ELECTION_TIMEOUT_MS = 16 * MIN_ELECTION_TIMEOUT_MS;
 /**
  * Unit of the election delay after the connection to the leader breaks. Each member waits half a
