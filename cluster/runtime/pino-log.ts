@@ -12,7 +12,7 @@ import type { Clock } from "../base/clock.ts";
 import { LOG_LEVELS, type Log, type LogFields, type LogLevel } from "../base/log.ts";
 import { type SanitizedFields, sanitizeFields, truncateText } from "./log-fields.ts";
 import { realClock } from "./real-clock.ts";
-import { StandardError } from "./standard-error.ts";
+import { StderrDestination } from "./standard-error.ts";
 
 /** Each kind of line may use MAX_BURST_BYTES at once, and then one byte every MS_PER_BYTE. */
 const MAX_BURST_BYTES = 256 << 10;
@@ -43,7 +43,7 @@ export interface ProcessLog extends Log {
 }
 
 export function createLog(options: LogOptions): ProcessLog {
-  const destination = options.destination ?? new StandardError();
+  const destination = options.destination ?? new StderrDestination();
   const root: Root = {
     logger: pino(
       {

@@ -7,7 +7,7 @@ const RETRY_INTERVAL_MS = 50;
 const MAX_FLUSH_RETRIES = 20;
 const STANDARD_ERROR = 2;
 
-export class StandardError {
+export class StderrDestination {
   readonly #lines: Buffer[] = [];
   #bufferedBytes = 0;
   readonly #retry = setTimeout(() => this.#drain(), RETRY_INTERVAL_MS).unref();
