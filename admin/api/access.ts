@@ -35,7 +35,7 @@ export interface Caller extends SignIn {
   readonly role: UserRole;
   /** The session token. Undefined if the request carries a key. */
   readonly session?: string;
-  /** How the caller appears in the cluster log and the map history. */
+  /** How the caller appears in the security log and the map history. */
   readonly author: string;
 }
 

@@ -3,7 +3,7 @@
  *
  * The dashboard never holds a secret key. It asks for presigned URLs and sends its S3 requests
  * directly to a gateway, which authorizes them as it does for any client. Only changes to a bucket
- * itself are forwarded from here, so that their outcome can be recorded in the cluster log.
+ * itself are forwarded from here, so that the security log names the person who is signed in.
  */
 import type { FastifyRequest } from "fastify";
 import { presignUrl } from "../../client/s3/protocol/signing.ts";

@@ -44,7 +44,7 @@ export function credentialsOf(keyring: Keyring, user: User, lifetimeS = PRESIGNE
 
 export const changeBucket = defineOperation({
   name: "bucket.change",
-  summary: "Create, configure or delete a bucket, and record that in the cluster log",
+  summary: "Create, configure or delete a bucket",
   allow: ["apiAdmin", "apiUser"],
   input: bucketChangeBody.properties,
   output: s3ResponseView,

@@ -70,7 +70,7 @@ export interface OperationCaller {
   readonly role: CallerRole;
   /** The ID of the user who called the admin API. Undefined in the CLI. */
   readonly userId?: string;
-  /** How the caller appears in the cluster log and the map history. */
+  /** How the caller appears in the security log and the map history. */
   readonly author: string;
   /** Stops a long operation at the next point from which it can be repeated. */
   readonly signal?: AbortSignal | undefined;
@@ -80,7 +80,7 @@ export interface OperationCaller {
   };
   /** Called before data is destroyed. Throws unless the caller accepts the consequence. */
   readonly confirm?: (consequence: string) => void;
-  /** Receives each audit record, before the cluster log does. */
+  /** Receives each audit record, before the security log does. */
   readonly onAudit?: (text: string) => void;
 }
 
@@ -193,7 +193,7 @@ export class OperationContext<
   }
 
   /**
-   * Records a change in the cluster log. A failure is only a warning: the change is already made,
+   * Records a change in the security log. A failure is only a warning: the change is already made,
    * and a cluster without a controller must remain repairable.
    */
   async audit(text: string): Promise<void> {
@@ -207,7 +207,7 @@ export class OperationContext<
       await this.request({ type: "audit", author, text }, "ack");
     } catch (error) {
       const [reason] = messageOf(error).split("\n");
-      log.warn(`${text}, but cannot record that in the cluster log: ${reason}`);
+      log.warn(`${text}, but cannot record that in the security log: ${reason}`);
     }
   }
 

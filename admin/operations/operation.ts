@@ -28,7 +28,7 @@ export interface Operation<F extends Fields, Output, Preview = unknown, Io exten
   /** Makes the checks of `run` and predicts its effect, without changing anything. */
   dryRun?(context: OperationContext, input: Shape<F>): Promise<Preview>;
   /**
-   * Describes the change for the cluster log, without secrets, or returns undefined if there was
+   * Describes the change for the security log, without secrets, or returns undefined if there was
    * none. "controller" is for map changes, which the controller records as it applies them.
    */
   readonly audit:

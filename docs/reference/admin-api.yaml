@@ -5806,7 +5806,7 @@ paths:
                 $ref: "#/components/schemas/Failure"
   /v1/s3/bucket-changes:
     post:
-      summary: Create, configure or delete a bucket, and record that in the cluster log
+      summary: Create, configure or delete a bucket
       requestBody:
         required: true
         content:

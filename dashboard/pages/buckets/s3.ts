@@ -209,7 +209,7 @@ async function sleep(delayMs: number, signal: AbortSignal): Promise<void> {
   signal.throwIfAborted();
 }
 
-/** Creates, configures or deletes a bucket. The admin API records that in the cluster log. */
+/** Creates, configures or deletes a bucket. The admin API records that in the security log. */
 export async function changeBucket(bucket: Bucket, change: Omit<BucketChange, "user" | "bucket">) {
   const body: BucketChange = { ...change, user: actingUser(bucket.owner), bucket: bucket.name };
   const { status, document } = await request<{ status: number; document: string }>(

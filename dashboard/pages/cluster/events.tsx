@@ -1,4 +1,5 @@
-/** The cluster log, newest event first. */
+/** The cluster log and the security log, newest event first. */
+import { useState } from "preact/hooks";
 import type { NumberedEvent } from "../../../cluster/coordination/cluster-log.ts";
 import { capitalize, request } from "../../client/api.ts";
 import { live } from "../../client/live.ts";
@@ -8,7 +9,6 @@ import { Button, Checkbox, Icon, useInput } from "../../ui/controls.tsx";
 import { Card, Loaded, Loading, Time, TONE_ICONS } from "../../ui/layout.tsx";
 import { Dialog, openDialog } from "../../ui/overlays.tsx";
 import "./activity.css";
-import { useState } from "preact/hooks";
 
 const RECENT_EVENTS = 5;
 const MAX_SHOWN = 1_000;
