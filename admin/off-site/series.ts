@@ -44,7 +44,7 @@ export type BackupSummary = TypeOf<typeof backupSummary>;
 const backupNote = record({
   /** The retention that the backup was made with (invariant A11). */
   keepMs: u53,
-  /** "unverified" may predate invariant A10. "suspect" adds that reused names were found. */
+  /** "unverified": made without a timeline (invariant A10). "suspect": names were also reused. */
   doubt: optional(oneOf("unverified", "suspect")),
 });
 export type BackupNote = TypeOf<typeof backupNote>;

@@ -66,7 +66,7 @@ export interface WriteOptions {
   readonly retention: Pick<Plan, "intervalMs" | "keepMs" | "legacyKeepMs">;
   /** Applies `retention` also to the backups that were made with a longer one. */
   readonly shortensRetention?: boolean | undefined;
-  /** Starts no notes, because an older build may have to read the manifest. */
+  /** Omits `notes` unless `base` has them, so that an older build can read the manifest. */
   readonly isLegacyFormat?: boolean;
   /** "source" ignores the origins of chunks. "all" also downloads each object that is reused. */
   readonly verify?: "source" | "all" | undefined;

@@ -145,7 +145,7 @@ export const rekeyHost = defineOperation({
   audit: ({ host }) => `issued new key files for host ${host}`,
 });
 
-/** The old key could read their CHAP secrets. Replacing one would cut off a mounted volume. */
+/** Lists the grants whose CHAP secrets the old key could read. Replacing them here would cut off clients. */
 async function listIscsiGrants(context: OperationContext) {
   const grants: { volume: string; initiator: string }[] = [];
   const { catalog } = (await openVolumes(context)).volumes;

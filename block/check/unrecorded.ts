@@ -74,7 +74,7 @@ export class UnrecordedObjects {
     }
   }
 
-  /** Covers all volumes if they fit, and otherwise this volume's pages from `first` on that do. */
+  /** Lists the whole pool, or if that is too large, a range of this volume's pages from `first`. */
   async #list(context: CheckContext, volume: VolumeRecord, first: number): Promise<Listing> {
     const { pool } = volume;
     const known = this.#listings.get(pool);

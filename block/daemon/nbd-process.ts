@@ -114,7 +114,7 @@ function checkPortal(portal: string): void {
     throw configError(`invalid iSCSI portal ${portal}: use the address that initiators connect to`);
 }
 
-/** The result starts listening, and returns the advertised portal unless the port is in use. */
+/** Returns a function that listens, and yields the portal, or undefined if the port is in use. */
 function prepareIscsi(
   { iscsi, iscsiPortal, host, log, shutdown, fail }: RunNbdOptions,
   client: ZooKeeperClient,

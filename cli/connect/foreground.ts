@@ -73,7 +73,7 @@ export async function runInForeground(
     await shutdown.close().catch(() => {});
     // A disconnect listener keeps the IPC channel, and so the process, alive.
     process.off("disconnect", orphaned);
-    // So does an error message that waits for a blocked pipe (invariant R15).
+    // An error message that waits for a blocked pipe would prevent the exit (invariant R15).
     const isStuck = () => process.exitCode && process.stderr.writableLength > 0;
     setTimeout(() => isStuck() && process.exit(), EXIT_TIMEOUT_MS).unref();
     log.flush();

@@ -3,7 +3,7 @@
  *
  * The caller reports how long a peer was silent before it turned out to be alive. A delay above half
  * of the timeout doubles it, so most false suspicions are avoided before they occur. A dead peer
- * reports nothing, and is detected as quickly as before.
+ * causes no report, so it does not lengthen the timeout.
  */
 
 /** The timeout halves after this long without a delay that needs it. */

@@ -1,5 +1,5 @@
 /**
- * The security log: who changed what (invariant S19). Only the active controller writes it.
+ * The security log: each change and its author (invariant S19). The active controller writes it.
  *
  * Each source has one znode, called a page, for each UTC day on which it has events:
  *
@@ -21,7 +21,7 @@ import { guardedWrite, type LeaderTerm } from "./guarded-write.ts";
 import { SECURITY_LOG_PATH } from "./paths.ts";
 import { readChildNodes } from "./read-many.ts";
 
-/** Begins the author of a change by an ordinary user or a provisioner. */
+/** Prefix of the author if an ordinary user or a provisioner has made the change. */
 export const USER_AUTHOR_PREFIX = "user ";
 
 /** Pages are counted instead of dated, so that a controller with a wrong clock cannot expire all. */
@@ -127,7 +127,7 @@ class Page {
     for (const each of entries) this.#push(each);
   }
 
-  /** Returns false if it only increased a count. */
+  /** Returns false if the event only increased a count. */
   add(event: Entry, budgetBytes: number): boolean {
     const usedBytes = this.#usedBytes.get(event.principal) ?? 0;
     const isFull = this.#totalBytes >= MAX_PAGE_BYTES;

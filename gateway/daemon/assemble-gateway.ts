@@ -172,7 +172,7 @@ export function createReplicationJob(
   };
 }
 
-/** The wait paces the client. During a controller failover, the report outlives the request. */
+/** Waits briefly for the controller, to slow a flood of changes. The report continues afterwards. */
 async function reportChange(controller: ControllerClient, log: Log, text: string, author: string) {
   log.info(text, { author });
   const report = controller

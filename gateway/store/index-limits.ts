@@ -41,7 +41,7 @@ export class IndexLimits {
     this.#clock = clock;
   }
 
-  /** Counts a write, and returns whether the index has room for it. Waits only if it had none. */
+  /** Counts a write, and returns whether the index has room. Waits only if the index was full. */
   admit(holder: IndexHolder): boolean | Promise<boolean> {
     const { bytesMax = Infinity, objectsMax = Infinity } = holder.quota;
     const limit = BASE_BYTES + Math.min(bytesMax, objectsMax * BYTES_PER_OBJECT);

@@ -107,7 +107,7 @@ async function rotate(file: string, flags: Flags): Promise<void> {
     ...(bothKeys ? [`Keep ${oldFile} for as long as you keep older snapshots.\n`] : []),
     ...(result.iscsiGrants ?? []).map(
       ({ volume, initiator }) =>
-        `Revoke and grant ${sanitize(`${volume} ${initiator}`)} again: the old key could read its CHAP secret.\n`,
+        `Replace the iSCSI grant ${sanitize(`${volume} ${initiator}`)}: the old key could read its CHAP secret.\n`,
     ),
     "If the old key was stolen, see docs/how-to/rotate-cluster-key.md#after-a-theft.\n",
   ]);
