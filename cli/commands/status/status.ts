@@ -98,7 +98,7 @@ function registerLog(program: Command): void {
   addQueryOptions(subcommand(program, "log", "print the cluster log"))
     .option("-n, --lines <n>", `number of events to print (default: ${LOG_LINES})`, parsePositive)
     .option("-f, --follow", "keep printing new events until Ctrl-C")
-    .addOption(new Option("--security", "print the security log: each change and its author").conflicts("follow"))
+    .addOption(new Option("--security", "print the security log instead").conflicts("follow"))
     .action(async ({ lines = LOG_LINES, ...flags }) => {
       const format = (events: readonly NumberedEvent[]): string[] =>
         flags.json === true ? events.map(formatJsonLine) : formatLog(events, terminalOptions());
