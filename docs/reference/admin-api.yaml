@@ -2376,6 +2376,9 @@ paths:
                   - problems
                   - groups
                 properties:
+                  error:
+                    type: string
+                    description: Why the schedule could not be read.
                   schedule:
                     type: object
                     required:
