@@ -9,7 +9,7 @@ import { type Codec, str } from "../wire/codec.ts";
 import { CodecError } from "../wire/codec-error.ts";
 
 /** The features that every supported cluster has. Code uses them without a check. */
-const BASELINE = [
+export const BASELINE = [
   "pg-split",
   "host-maintenance",
   "gateway-extensions",

@@ -1,4 +1,5 @@
 import { describe, expect, test } from "vitest";
+import { BASELINE } from "../../../cluster/map/features.ts";
 import { epoch, osdId, poolId } from "../../../cluster/base/ids.ts";
 import { applyIncremental, computeDigest, EMPTY_MAP } from "../../../cluster/map/incremental.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
@@ -231,6 +232,7 @@ describe("the sections of the OSD map", () => {
     const pg = { pool: poolId(1), seed: 3 };
     const map: OsdMap = {
       ...startMap(),
+      features: new Set(BASELINE),
       flags: new Set(["pause"]),
       maintenance: new Set(["h0"]),
       pgUpmap: pgTable([[pg, [osdId(1)]]]),
