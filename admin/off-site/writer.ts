@@ -270,15 +270,16 @@ function selectKept(
   if (added.kind === "partial") return earlier;
   const keepMsOf = ({ keepMs }: NotedBackup) => Math.max(keepMs, retention.keepMs);
   // The age is negative if one of the two clocks was wrong.
-  const isRecent = (backup: NotedBackup) =>
-    Math.abs(added.createdMs - backup.createdMs) <= keepMsOf(backup);
+  const ageOf = ({ createdMs }: NotedBackup) => Math.abs(added.createdMs - createdMs);
+  const isRecent = (backup: NotedBackup) => ageOf(backup) <= keepMsOf(backup);
   const first = earlier.findIndex((backup, position) => {
     const scheduled = Math.min(keepMsOf(backup) / retention.intervalMs, MAX_BACKUPS - 1);
     return backup.kind !== "absent" && (isRecent(backup) || earlier.length - position <= scheduled);
   });
   const kept = first < 0 ? [] : earlier.slice(first);
   if (kept.length < MAX_BACKUPS) return kept;
-  const expired = kept.findLastIndex((backup) => backup.kind === "absent" || !isRecent(backup));
+  // A full series extends no retention, or a burst of short-lived backups would block all later ones.
+  const expired = kept.findLastIndex((each) => each.kind === "absent" || ageOf(each) > each.keepMs);
   if (expired >= 0) return kept.toSpliced(expired, 1);
   const hint =
     "Lower --keep with kelp backup enable, then run kelp backup run --shorten-retention.";

@@ -313,7 +313,9 @@ describe("retention", () => {
     const base = { ...manifest, earlier, backup: { ...backup, id: backups.lastId } };
     await backups.add("b", { base, createdMs: 1, retention: { ...brief, legacyKeepMs: DAY } });
     for (const createdMs of [10, 20]) await backups.add("b", { createdMs, retention: brief });
-    await expect(backups.add("b", { createdMs: 30 })).rejects.toMatchObject({ code: "REJECTED" });
+    // The longer retention does not make the last brief backup hold its slot.
+    await backups.add("b", { createdMs: 30 });
+    await expect(backups.add("b", { createdMs: 40 })).rejects.toMatchObject({ code: "REJECTED" });
     expect(await backups.listIds()).toHaveLength(MAX_BACKUPS);
     expect(await backups.read(1)).toBe("a");
     expect(backups.store.find("/manifest/")).toHaveLength(2);
