@@ -27,7 +27,7 @@ export function whyNotServing(state: ConsensusState, applied: number): string {
       return `bootstrapping the ensemble; waiting for the other members${describeMissingPeers(state)}`;
     case "rejoining":
       return rejoinTarget === undefined
-        ? `rejoining with an empty or outdated store; waiting for the other members${describeMissingPeers(state)}`
+        ? `rejoining with an empty or outdated store; waiting for the other members (start a lost one with an empty store)${describeMissingPeers(state)}`
         : `rejoining with an empty or outdated store; catching up to slot ${rejoinTarget.slot}`;
     case "acceptor":
       break;

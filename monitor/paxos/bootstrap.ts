@@ -54,6 +54,7 @@ import type { BallotPromise, MemberState, Membership } from "../message/paxos.ts
 import {
   generationTick,
   isOlderImage,
+  listImages,
   REJOIN_GENERATION_STEP,
   raiseGeneration,
 } from "./generations.ts";
@@ -425,7 +426,9 @@ function rejoin(state: ConsensusState, nowMs: number, out: Effects): void {
   const isCurrentAcceptor = (peer: PeerInfo): boolean =>
     hasReported(peer, "acceptor") && peer.commit >= state.membership.slot;
   const acceptors = peers.filter(isCurrentAcceptor);
-  if (acceptors.length < majorityOf(state.membership)) return;
+  const vacancies = majorityOf(state.membership) - acceptors.length;
+  const hasQuorum = vacancies <= 0;
+  if (!hasQuorum && !listImages(state).slice(0, vacancies).includes(state.self)) return;
   // A peer that also lost its disk has nothing to report, and the promises and prepares of its old
   // incarnation no longer count.
   const haveAllReported = peers.every(
@@ -434,10 +437,12 @@ function rejoin(state: ConsensusState, nowMs: number, out: Effects): void {
   if (!haveAllReported && isVoter(state, state.self)) return;
   state.rejoinTarget ??= {
     slot: Math.max(state.membership.slot, ...acceptors.map(({ last }) => last)),
-    promise: highestPromise(acceptors),
+    promise: highestPromise(hasQuorum ? acceptors : peers),
     storeEpoch: Math.max(...peers.map(({ ourStoreEpoch }) => ourStoreEpoch)),
   };
-  const { slot, promise, storeEpoch } = state.rejoinTarget;
+  const { promise, storeEpoch } = state.rejoinTarget;
+  // Without a quorum, nothing more is chosen. The next election recovers the acceptors' later slots.
+  const slot = hasQuorum ? state.rejoinTarget.slot : Math.max(...peers.map(({ commit }) => commit));
   if (state.commit < slot) {
     // The holder of the highest promise is probably the leader. Switching to the leader later would
     // restart a snapshot transfer.

@@ -8,7 +8,13 @@
  * that do not use them still store and relay them.
  */
 import { isVoter } from "./membership.ts";
-import { type ConsensusState, type Effects, isAcceptor, type MessageOf } from "./state.ts";
+import {
+  type ConsensusState,
+  type Effects,
+  isAcceptor,
+  type MessageOf,
+  type NodeId,
+} from "./state.ts";
 import { GENERATION_KEY_OFFSET, recordStoreEpochs, storeEpochOf } from "./store-epochs.ts";
 
 /** Minimum time between two generations. Each costs every member one sync. */
@@ -25,6 +31,18 @@ export function isOlderImage(state: ConsensusState, hello: MessageOf<"hello">): 
   if (membership.voters.length < MIN_VOTERS) return false;
   const key = GENERATION_KEY_OFFSET + state.self;
   return storeEpochOf(state, key) < storeEpochOf(hello, key);
+}
+
+/**
+ * Lists the voters that are rejoining from an image: an empty store has no promise. If too few
+ * acceptors remain, only as many of these vote again as a majority needs, so that the first quorum
+ * includes every intact store.
+ */
+export function listImages(state: ConsensusState): NodeId[] {
+  return state.membership.voters.filter((node) => {
+    const member = node === state.self ? state : state.peers.get(node);
+    return member?.memberState === "rejoining" && member.promise.round > 0;
+  });
 }
 
 export function raiseGeneration(state: ConsensusState, step: number, out: Effects): void {

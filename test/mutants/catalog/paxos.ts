@@ -200,6 +200,14 @@ export const PAXOS_MUTANTS: readonly Mutant[] = [
     killedBy: { test: "test/sim/invariants/monitor-images.test.ts", title: "with a lagging voter" },
   },
   {
+    name: "paxos/older-images-all-resume",
+    invariant: "Images form no quorum that omits an intact store (M11).",
+    file: "monitor/paxos/bootstrap.ts",
+    find: ".slice(0, vacancies)",
+    replace: "",
+    killedBy: { test: "test/sim/invariants/monitor-images.test.ts", title: "omits the intact" },
+  },
+  {
     name: "paxos/older-image-counts-up",
     invariant: "An isolated monitor keeps its generation (M11).",
     file: "monitor/paxos/generations.ts",

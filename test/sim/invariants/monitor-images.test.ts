@@ -64,16 +64,54 @@ describe("M11: a monitor from an older image", () => {
     }
   });
 
-  test("does not count towards the rejoin of another image", () => {
-    const script = withLeader();
-    const images = [2, 3].map((node) => script.takeImage(node));
-    write(script, "kept");
+  test.each([[THREE], [[1, 2, 3, 4, 5]]])("recovers from staggered images of %j", (members) => {
+    const script = withLeader(members);
+    const images = members.map((node) => {
+      write(script, `before ${node}`);
+      return script.takeImage(node);
+    });
     for (const restore of images) restore();
-    script.heartbeats(2 * SETTLE_ROUNDS);
-    for (const node of [2, 3]) {
-      expect(script.state(node).memberState).toBe("rejoining");
-      expect(script.state(1).peers.get(node)?.memberState).toBe("rejoining");
+    expectAllToVote(script, `before ${members.length}`);
+  });
+
+  test("forms no quorum with another image that omits the intact store", () => {
+    const script = withLeader();
+    const images = [1, 2].map((node) => script.takeImage(node));
+    write(script, "known to all");
+    script.propose(1, "kept");
+    script.deliverAll();
+    script.restart(3);
+    for (const restore of images) restore();
+    // Monitor 2 is the first to have the reports of all voters.
+    for (const [node, peer] of [
+      [1, 3],
+      [2, 3],
+      [2, 1],
+    ] as const) {
+      script.lose();
+      script.step(node, { type: "linkChanged", node: peer, isUp: true });
+      script.exchange(node, peer);
     }
+    script.connectAll();
+    script.crash(3);
+    script.heartbeats(2 * SETTLE_ROUNDS);
+    expect(leadersOf(script)).toEqual([]);
+    script.restart(3);
+    expectAllToVote(script, "kept");
+  });
+
+  test("restores the quorum of a survivor once the third voter is back with an empty store", () => {
+    const script = withLeader();
+    const restore = script.takeImage(3);
+    write(script, "kept");
+    script.crash(2);
+    for (const start of [restore, () => script.restart(3)]) {
+      start();
+      script.heartbeats(2 * SETTLE_ROUNDS);
+      expect(leadersOf(script)).toEqual([]);
+    }
+    script.wipe(2);
+    expectAllToVote(script, "kept");
   });
 
   test("catches up without a rejoin if every quorum includes the other voter", () => {
