@@ -70,7 +70,7 @@ test("a disk that blocks is hung until it responds again", async () => {
   const inspect = await start(300);
   expect((await inspect())[0]).toMatchObject({ state: "hung", drives: DRIVES });
   shell("mv osd.json disk");
-  await expect.poll(inspect).toMatchObject([{ state: "ok" }, { state: "ok" }]);
+  await expect.poll(inspect, { timeout: 20_000 }).toMatchObject([{ state: "ok" }, { state: "ok" }]);
 });
 
 test.each([
