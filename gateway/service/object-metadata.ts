@@ -67,7 +67,7 @@ export const uploadMetadata = extendedRecord(
     initiator: str,
   },
   { lock: optional(objectLock), envelope: optional(envelope) },
-  /** The headers that requested the ACL, for the policy checks of later requests. */
+  /** The ACL and condition headers of the first request, which apply to the later ones. */
   { aclHeaders: optional(map(str, str, { max: MAX_HEADERS })) },
 );
 export type UploadMetadata = TypeOf<typeof uploadMetadata>;

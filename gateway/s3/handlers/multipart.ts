@@ -38,7 +38,13 @@ import {
   combinePartChecksums,
   readUploadChecksum,
 } from "../body/checksums.ts";
-import { quoteEtag, readCopyRange, toIndexCondition } from "../protocol/conditions.ts";
+import {
+  CONDITION_HEADERS,
+  quoteEtag,
+  readCopyRange,
+  readWriteCondition,
+  toIndexCondition,
+} from "../protocol/conditions.ts";
 import {
   encryptionHeaders,
   encryptionParameters,
@@ -80,6 +86,8 @@ export async function createMultipartUpload(call: ApiCall): Promise<S3Response> 
   const bucket = await call.authorizeBucket();
   const { key, gateway } = call;
   const checksum = readUploadChecksum(call.headers);
+  // The MinIO SDKs send the upload's condition only with this request.
+  const requestHeaders = new Map([...(call.parameters.acl ?? []), ...readConditionHeaders(call)]);
   const upload = gateway.newId();
   const envelope = await gateway.objects.commit(call, async (current) => {
     const settings = readObjectSettings(call, current);
@@ -93,7 +101,7 @@ export async function createMultipartUpload(call: ApiCall): Promise<S3Response> 
         initiator,
         lock,
         envelope,
-        aclHeaders: call.parameters.acl,
+        aclHeaders: requestHeaders.size > 0 ? requestHeaders : undefined,
       }),
       acl: encode(storedAcl, acl),
       tags: encode(storedTags, tags),
@@ -110,6 +118,14 @@ export async function createMultipartUpload(call: ApiCall): Promise<S3Response> 
       "x-amz-checksum-type": checksum.type,
     }),
   });
+}
+
+/** Throws if the condition is malformed. */
+function readConditionHeaders({ headers }: ApiCall) {
+  readWriteCondition({ headers });
+  return CONDITION_HEADERS.flatMap((name) =>
+    headers[name] ? [[name, headers[name]] as const] : [],
+  );
 }
 
 export async function findUpload(
@@ -137,6 +153,10 @@ export async function findUpload(
     tags: decode(storedTags, record.details.tags),
     lock: metadata.lock,
   });
+  if (call.parameters.createsObject) {
+    const headers = { ...Object.fromEntries(metadata.aclHeaders ?? []), ...call.headers };
+    call.addParameters({ condition: readWriteCondition({ headers }) });
+  }
   await call.authorizeBucket({ uploaderId: metadata.initiator });
   return { bucket, id, record, metadata };
 }
@@ -162,6 +182,10 @@ export async function uploadPart(call: ApiCall): Promise<S3Response> {
   const { gateway } = call;
   const number = requirePartNumber(call);
   const upload = await findUpload(call);
+  for (const [name, value] of readConditionHeaders(call)) {
+    if (value !== upload.metadata.aclHeaders?.get(name))
+      throw new S3Error("NotImplemented", `A part can only repeat the ${name} of its upload.`);
+  }
   const body = openBody(call, upload.metadata.checksum);
   const { newPart } = await gateway.objects.putPart(
     call,

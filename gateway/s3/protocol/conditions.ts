@@ -109,8 +109,10 @@ export interface DeleteCondition {
   readonly size?: number;
 }
 
-/** For PutObject, CopyObject and CompleteMultipartUpload. */
-export function readWriteCondition({ headers }: HttpRequest): WriteCondition {
+export const CONDITION_HEADERS = ["if-match", "if-none-match"];
+
+/** For PutObject, CopyObject and multipart uploads. */
+export function readWriteCondition({ headers }: Pick<HttpRequest, "headers">): WriteCondition {
   const { "if-match": match, "if-none-match": noneMatch } = headers;
   return {
     ...(match === undefined ? {} : { ifMatch: readBoundedEtags(match) }),

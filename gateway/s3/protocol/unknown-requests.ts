@@ -67,11 +67,18 @@ const IMPLEMENTED_HEADERS = [
   /^x-amz-server-side-encryption(?:-aws-kms-key-id|-bucket-key-enabled)?$/,
   /^x-amz-(?:copy-source-)?server-side-encryption-customer-(?:algorithm|key|key-md5)$/,
 ];
+const CONDITIONAL_WRITES: readonly Operation[] = [
+  "PutObject",
+  "CopyObject",
+  "CreateMultipartUpload",
+  "UploadPart",
+  "CompleteMultipartUpload",
+];
 /** Guarded headers that only certain writes may have. */
 const WRITES_BY_HEADER: Readonly<Record<string, readonly Operation[]>> = {
   "content-range": ["UploadPart"],
-  "if-match": ["PutObject", "CopyObject", "CompleteMultipartUpload", "DeleteObject"],
-  "if-none-match": ["PutObject", "CopyObject", "CompleteMultipartUpload"],
+  "if-match": [...CONDITIONAL_WRITES, "DeleteObject"],
+  "if-none-match": CONDITIONAL_WRITES,
   "x-amz-if-match-last-modified-time": ["DeleteObject"],
   "x-amz-if-match-size": ["DeleteObject"],
 };

@@ -6,6 +6,7 @@ import { REQUEST_IDS } from "../../http/assembled-gateway.ts";
 import { FORM_TYPE, formBody, startContainer } from "../../swift/swift-caller.ts";
 import { httpRequest, presignV4 } from "../auth/signer.ts";
 import { startBucket } from "../handlers/gateway-fixture.ts";
+import { startOnePartUpload } from "../handlers/s3-caller.ts";
 
 type Case = [method: string, path: string, headers?: Record<string, string>];
 
@@ -39,7 +40,6 @@ describe("S3", () => {
     ["DELETE", "/bucket/key", { "if-none-match": "*" }],
     ["DELETE", "/bucket/key?tagging", { "if-match": "a" }],
     ["POST", "/bucket?delete", { "if-match": "a" }],
-    ["POST", "/bucket/key?uploads", { "if-none-match": "*" }],
   ])("refuses %s %s %j", async (method, path, headers = {}) => {
     const alice = (await startBucket("key")).caller();
     await alice.put("/empty");
@@ -47,6 +47,21 @@ describe("S3", () => {
     expect((await alice.get("/bucket/key")).text).toBe("key");
     expect((await alice.get("/")).all("Name")).toEqual(["bucket", "empty"]);
   });
+
+  test.each(["if-match", "if-none-match"])(
+    "an upload keeps the %s that it began with",
+    async (name) => {
+      const alice = (await startBucket()).caller();
+      const headers = { [name]: name === "if-match" ? (await alice.put("/bucket/key")).etag : "*" };
+      const first = await startOnePartUpload(alice, "/bucket/key", { headers });
+      const second = await startOnePartUpload(alice, "/bucket/key", { headers, body: "late" });
+      const other = await alice.put(`${first.path}&partNumber=1`, "other", { [name]: "other" });
+      expect(other.outcome).toBe(REFUSED);
+      expect((await alice.post(first.path, first.completion)).status).toBe(200);
+      expect((await alice.post(second.path, second.completion)).status).toBe(412);
+      expect((await alice.get("/bucket/key")).text).toBe("part");
+    },
+  );
 
   test.each([
     ["ON", 501],
