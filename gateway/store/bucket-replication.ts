@@ -2,6 +2,8 @@
  * The two bucket settings of replication. "replication" says where the bucket sends its versions.
  * "site" is its role among the Kelp buckets that hold the same data (service/sites.ts).
  */
+import type { IndexedVersion } from "../../client/class/bucket-index/index-values.ts";
+import { formatVersionId, sequenceHintOf } from "../../client/class/bucket-index/version-id.ts";
 import { boundedString } from "../../client/class/class-method.ts";
 import {
   bool,
@@ -132,6 +134,19 @@ export function findRule(
 
 export function selectsAllObjects({ rules }: Replication): boolean {
   return rules.some(({ prefix, tags }) => prefix === "" && tags.length === 0);
+}
+
+/** Whether the version may have been raised from below `position` to above it (invariant G44). */
+export function mayBeRaisedPast(
+  bucket: Settings,
+  version: IndexedVersion,
+  position: number,
+): boolean {
+  const { revision, sequence } = version;
+  if (!revision || sequence <= position || readSite(bucket) === undefined) return false;
+  const original = sequenceHintOf(formatVersionId(version)) ?? 0;
+  // The hint in an imported ID can be any number.
+  return original < position || original > sequence;
 }
 
 /** The part of both settings that the index shards need. */

@@ -24,6 +24,7 @@ import {
 import { CHECKSUM_ALGORITHMS } from "../../../client/s3/checksums.ts";
 import { CHECKSUM_TYPES } from "../../service/object-metadata.ts";
 import { collectPages } from "../../store/bucket-index.ts";
+import { mayBeRaisedPast, readSite } from "../../store/bucket-replication.ts";
 import type { Bucket } from "../../store/buckets.ts";
 import { isIndexError } from "../../store/operation.ts";
 import {
@@ -148,10 +149,14 @@ export async function positionAfterVersionCursor(
   );
   // Deleting the listed versions has raised the next one above the marker (invariant G44).
   const [current, next] = versions;
-  const mayBeRaised = current?.revision && (current.isNull || hasAlias(current));
-  if (mayBeRaised && current.sequence > hint && (next?.sequence ?? 0) < hint) return from;
+  if (current && mayBeRaisedPast(bucket, current, hint) && (next?.sequence ?? 0) < hint)
+    return from;
   // Swift clients send a version's ID. If that was imported, its hint can be below older imports.
-  const above = isPosition ? [] : versions.filter(hasAlias).map(({ sequence }) => sequence + 1);
+  const mayBeOlder = (version: IndexedVersion) =>
+    version.revision && readSite(bucket)
+      ? mayBeRaisedPast(bucket, version, hint)
+      : hasAlias(version);
+  const above = isPosition ? [] : versions.filter(mayBeOlder).map(({ sequence }) => sequence + 1);
   return positionAfterVersion(key, Math.max(hint, ...above));
 }
 

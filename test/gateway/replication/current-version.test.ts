@@ -154,6 +154,16 @@ describe("removing the current version", () => {
     expect(await listPaths(sites.s3)).toEqual([]);
   });
 
+  test("does not make a paginated listing repeat the restored version", async () => {
+    const { s3 } = await Sites.start("Kelp");
+    for (const body of "12") await s3.put("/bucket/first", body);
+    await s3.delete(`/bucket/first?versionId=${(await s3.delete("/bucket/first")).versionId}`);
+    const marker = (await s3.get("/bucket?versions&max-keys=2")).one("NextVersionIdMarker");
+    await s3.delete(`/bucket/first?versionId=${marker}`);
+    const rest = await s3.get(`/bucket?versions&key-marker=first&version-id-marker=${marker}`);
+    expect(rest.all("IsLatest")).toEqual(["false"]);
+  });
+
   test.each(["stopped", "deleted"])("leaves no marker queued in a %s bucket", async (end) => {
     const sites = await Sites.create("Kelp");
     await sites.configure();
