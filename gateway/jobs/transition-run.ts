@@ -6,11 +6,12 @@
  * one time slice and saves its progress. The value of the bucket's mark is the time of the next scan.
  */
 import { indexClass } from "../../client/class/bucket-index/index-class.ts";
-import { positionAfterVersion } from "../../client/class/bucket-index/index-keys.ts";
+import { positionAfterVersion, positionOfKey } from "../../client/class/bucket-index/index-keys.ts";
 import {
   type IndexedVersion,
   MAX_PAGE_ITEMS,
 } from "../../client/class/bucket-index/index-values.ts";
+import { formatVersionId } from "../../client/class/bucket-index/version-id.ts";
 import { AssertionError } from "../../cluster/base/assert.ts";
 import { EMPTY_BYTES, equalBytes } from "../../cluster/base/bytes.ts";
 import { waitForAll } from "../../cluster/base/concurrency.ts";
@@ -20,6 +21,7 @@ import {
   type LifecycleVersion,
   selectTransition,
 } from "../s3/protocol/lifecycle.ts";
+import { parseVersionId } from "../s3/protocol/names.ts";
 import { storedTags, type Tags } from "../s3/protocol/tagging.ts";
 import { getClassSetting } from "../service/storage-classes.ts";
 import {
@@ -39,6 +41,7 @@ import {
 } from "../store/bucket-class.ts";
 import { collectPages } from "../store/bucket-index.ts";
 import { annotateBucket, parseBucketObjectName } from "../store/bucket-record.ts";
+import { mayBeRaisedPast, readSite } from "../store/bucket-replication.ts";
 import type { Bucket } from "../store/buckets.ts";
 import type { CollectorOptions } from "../store/collector.ts";
 import type { JobAlerts } from "../store/job-alerts.ts";
@@ -259,7 +262,11 @@ class BucketScan {
       {
         bucket,
         key,
-        sequence: version.sequence,
+        // In a replicated bucket, an undelete changes the sequence number (invariant G44).
+        selector:
+          readSite(bucket) && (bucket.versioning === "enabled" || !version.isNull)
+            ? parseVersionId(formatVersionId(version))
+            : { type: "sequence", sequence: version.sequence },
         selectClass: (current, tags) =>
           this.#selectClass(current, scanned, decode(storedTags, tags)),
       },
@@ -333,6 +340,7 @@ async function* listVersions(
       fetchPage: (query) => bucket.index.listPage(indexClass.listVersions, query),
     });
     isComplete = page.isComplete;
+    if (cursor && readSite(bucket)) yield* listRaised(bucket, cursor);
     for (const item of page.items) {
       if (item.type !== "version") continue;
       const { key, version, isCurrent } = item;
@@ -351,6 +359,16 @@ async function* listVersions(
       yield { key, version, cursor, ...(noncurrent && { noncurrent }) };
     }
   }
+}
+
+/** Yields the current version of the cursor's key, if an undelete has moved it behind the cursor. */
+async function* listRaised(bucket: Bucket, cursor: ScanCursor): AsyncGenerator<ScannedVersion> {
+  const { key, sequence } = cursor;
+  const query = { bucket: bucket.id, from: positionOfKey(key), prefix: key, delimiter: "" };
+  const [item] = (await bucket.index.listPage(indexClass.listVersions, { ...query, limit: 1 }))
+    .items;
+  if (item?.type !== "version" || item.key !== key) return;
+  if (mayBeRaisedPast(bucket, item.version, sequence)) yield { key, version: item.version, cursor };
 }
 
 /** Yields either one version, or several that fit in a window together. */

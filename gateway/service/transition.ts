@@ -8,7 +8,11 @@
  * collection removes the copies of a failed batch when their intents expire.
  */
 import { createHash } from "node:crypto";
-import { indexClass, MAX_MOVED_SEGMENTS } from "../../client/class/bucket-index/index-class.ts";
+import {
+  indexClass,
+  MAX_MOVED_SEGMENTS,
+  type VersionSelector,
+} from "../../client/class/bucket-index/index-class.ts";
 import {
   type IndexedVersion,
   originalStripesId,
@@ -62,7 +66,7 @@ export interface TransitionOptions {
 export interface TransitionRequest {
   readonly bucket: Bucket;
   readonly key: string;
-  readonly sequence: number;
+  readonly selector: VersionSelector;
   /** Returns the class that the version should have, or undefined to leave it alone. */
   selectClass(current: Bucket, tags: Uint8Array): string | undefined;
 }
@@ -91,10 +95,9 @@ export async function transitionVersion(
   request: TransitionRequest,
 ): Promise<number | undefined> {
   const { readers } = options.gateway;
-  const { bucket, key, sequence } = request;
+  const { bucket, key, selector } = request;
   try {
     return await readers.withRead(async (read) => {
-      const selector = { type: "sequence", sequence } as const;
       const { version, stored } = await bucket.index.callByKey(indexClass.get, key, { selector });
       if (stored === undefined)
         throw new ServiceError("DATA_DAMAGED", "The version has no manifest.");
@@ -206,8 +209,12 @@ class Transition {
   /** Returns false if the target has changed, or another gateway has moved a segment first. */
   async #commit(moved: ReadonlyMap<string, string>, isLast: boolean): Promise<boolean> {
     const { buckets } = this.#options.gateway;
-    const { bucket, key, sequence, stored, storageClass, selectClass } = this.#plan;
-    const input = { sequence, moved, storageClass: isLast ? storageClass : undefined };
+    const { bucket, key, selector, version, stored, storageClass, selectClass } = this.#plan;
+    const input = {
+      sequence: version.sequence,
+      moved,
+      storageClass: isLast ? storageClass : undefined,
+    };
     await this.#options.pace();
     try {
       return await retryOnConflict(async () => {
@@ -218,7 +225,8 @@ class Transition {
         return true;
       });
     } catch (error) {
-      if (!isIndexError(error, "PRECONDITION")) throw error;
+      const mayBeRaised = selector.type !== "sequence" && isIndexError(error, "NO_VERSION");
+      if (!mayBeRaised && !isIndexError(error, "PRECONDITION")) throw error;
       return false;
     }
   }

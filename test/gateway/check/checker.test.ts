@@ -795,7 +795,7 @@ describe("stripes", () => {
         {
           bucket: await gateway.buckets.get(NAME),
           key: "a",
-          sequence: 1,
+          selector: { type: "current" },
           selectClass: () => "COLD",
         },
       );

@@ -272,10 +272,9 @@ test("a multipart object without part sizes can change its storage class", async
   target.classPools.set("COLD", poolId(8));
   const { gateway } = target;
   const bucket = await gateway.buckets.get({ tenant: "", name: "bucket" });
-  const found = await gateway.objects.lookUp(bucket, "a", { type: "current" });
   await transitionVersion(
     { gateway, findPoolProblem: () => undefined, pace: async () => {} },
-    { bucket, key: "a", sequence: found?.version.sequence ?? 0, selectClass: () => "COLD" },
+    { bucket, key: "a", selector: { type: "current" }, selectClass: () => "COLD" },
   );
   const [copy, original] = [await here.get("/bucket/a"), await there.get("/bucket/a")];
   expect(copy.headers).toMatchObject({ etag: original.etag, "x-amz-storage-class": "COLD" });

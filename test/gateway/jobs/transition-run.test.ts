@@ -8,6 +8,7 @@ import { MAX_OMAP_VALUE_SIZE, type ObjectStep } from "../../../cluster/message/o
 import { encode } from "../../../cluster/wire/codec.ts";
 import { runTransitions, type TransitionRunOptions } from "../../../gateway/jobs/transition-run.ts";
 import { objectMetadata } from "../../../gateway/service/object-metadata.ts";
+import { ensureSource } from "../../../gateway/service/sites.ts";
 import { PROGRESS_XATTR } from "../../../gateway/store/bucket-class.ts";
 import { collectUnpinned } from "../../../gateway/store/collector.ts";
 import { JobAlerts } from "../../../gateway/store/job-alerts.ts";
@@ -190,6 +191,29 @@ describe("conversion", () => {
     await run(beforeCommit(async () => fixture.classPools.set("COLD", FROZEN_POOL)));
     await run();
     expect(await collect()).toEqual([0, 0, 1]);
+  });
+
+  test.each([
+    ["during its copy", 1, 0],
+    ["after its listing", 16, 0],
+    ["between two time slices", 16, 60_000],
+  ])("includes a replicated version that is restored %s", async (_, newerCount, delayMs) => {
+    const { fixture, alice, convert, run, collect, beforeCommit } = await start();
+    const { gateway, clock } = fixture;
+    await alice.put("/bucket?versioning", ENABLE_VERSIONING);
+    await ensureSource({ ...gateway, randomBytes }, await gateway.buckets.get(NAME));
+    await alice.put("/bucket/a", BODY);
+    const newer: string[] = [];
+    if (newerCount > 1) newer.push((await alice.put("/bucket/a", BODY)).versionId);
+    while (newer.length < newerCount) newer.push((await alice.delete("/bucket/a")).versionId);
+    await convert();
+    const restore = async () => {
+      for (const id of newer) await alice.delete(`/bucket/a?versionId=${id}`);
+    };
+    if (delayMs === 0) await run(beforeCommit(restore));
+    else await run(beforeCommit(async () => clock.advance(delayMs))).then(restore);
+    await run();
+    expect(await collect()).toEqual([0, 1, 0]);
   });
 
   test("includes uploads that were in progress", async () => {
