@@ -454,7 +454,7 @@ export class ObjectService {
         // A copied marker can be placed below the current version, any number of times.
         const deletes = async () =>
           copy === undefined && (await this.lookUp(bucket, key, selector))?.content !== undefined;
-        await quotas.checkDeleteMarker(bucket, users.byId(bucket.owner), deletes);
+        await quotas.checkIndexRoom(bucket, users.byId(bucket.owner), deletes);
       }
       const { version } = await buckets
         .mutate(bucket, indexClass.remove, key, deletion, guard)

@@ -95,15 +95,15 @@ export class Quotas {
     );
   }
 
-  /** Throws QUOTA_EXCEEDED if the index is full, unless the marker deletes an object. */
-  async checkDeleteMarker(
+  /** Throws QUOTA_EXCEEDED if the index is full, unless the change is exempt (invariant G43). */
+  async checkIndexRoom(
     bucket: Bucket,
     owner: Pick<User, "id" | "quota"> | undefined,
-    deletes: () => Promise<boolean>,
+    isExempt?: () => Promise<boolean>,
   ) {
     for (const holder of [this.#bucketHolder(bucket), this.#userHolder(owner)]) {
       if (holder === undefined || (await this.#indexLimits.admit(holder))) continue;
-      if (!(await deletes())) throw indexFull(holder);
+      if (!(await isExempt?.())) throw indexFull(holder);
     }
   }
 

@@ -69,6 +69,9 @@ async function updateVersion(
     const object = await findObject(call, { bucket, key, versionId }, action);
     const { version, details } = object;
     const input = { sequence: version.sequence, expected: details, ...getChanges(object) };
+    const { acl = details.acl, tags = details.tags } = input;
+    if (acl.length + tags.length > details.acl.length + details.tags.length)
+      await gateway.quotas.checkIndexRoom(bucket, gateway.users.byId(bucket.owner));
     await gateway.buckets.mutate(bucket, indexClass.amend, key, input, call);
     return versionHeader(bucket, version);
   });

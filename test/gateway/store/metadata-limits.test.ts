@@ -1,6 +1,7 @@
 import { expect, test } from "vitest";
 import { NO_COUNTS } from "../../../client/class/bucket-index/index-values.ts";
 import { IndexLimits } from "../../../gateway/store/index-limits.ts";
+import { taggingOf } from "../replication/replicated-bucket.ts";
 import { setQuota, startBucket } from "../s3/handlers/gateway-fixture.ts";
 
 const MIB = 1 << 20;
@@ -50,7 +51,7 @@ test("delete markers fill the index of a user with a quota, who can still delete
   const { buckets } = fixture.gateway;
   const alice = fixture.caller();
   await buckets.setVersioning(await buckets.get({ tenant: "", name: "bucket" }), "enabled");
-  await alice.put("/bucket/object", "data");
+  await alice.put("/bucket/object", "data", { "x-amz-tagging": "a=b" });
   setQuota(fixture, { bytesMax: 1_024 });
   // Another shard stands in for the first 16 MiB of markers.
   const listShards = buckets.listShardsOf.bind(buckets);
@@ -68,6 +69,8 @@ test("delete markers fill the index of a user with a quota, who can still delete
   }
   expect((await alice.put("/bucket/empty", "")).outcome).toBe(REFUSED);
   expect((await alice.post("/bucket/empty?uploads")).outcome).toBe(REFUSED);
+  expect((await alice.put("/bucket/object?tagging", taggingOf("longer"))).outcome).toBe(REFUSED);
+  expect((await alice.delete("/bucket/object?tagging")).outcome).toBe("204");
   expect((await alice.delete("/bucket/object")).outcome).toBe("204");
   expect((await alice.delete("/bucket/object")).outcome).toBe(REFUSED);
   for (const id of markers) await alice.delete(`/bucket/missing?versionId=${id}`);

@@ -119,8 +119,8 @@ export const INPUT_MUTANTS: readonly Mutant[] = [
     name: "input/delete-markers-unlimited",
     invariant: "A user with a quota cannot add delete markers without limit.",
     file: "gateway/store/quotas.ts",
-    find: "if (!(await deletes())) throw indexFull(holder);",
-    replace: "await deletes();",
+    find: "if (!(await isExempt?.())) throw indexFull(holder);",
+    replace: "await isExempt?.();",
     killedBy: { test: "test/gateway/store/metadata-limits.test.ts", title: "delete markers fill" },
   },
   {
