@@ -257,6 +257,11 @@ export class BucketStream {
     if (checkpoint === undefined || handshake.site.role === "replica" || !buckets.hasSafeguards)
       return { targetId };
     if (checkpoint < last) return { targetId, hasReverted: true };
+    if (connection.sender && this.#checkpoint?.epoch !== epoch) {
+      // An upgrade has finished during this connection. The next one starts a scrub.
+      connection.lifetime.abort();
+      return { targetId };
+    }
     // Either cluster may have just been upgraded, or this one may have forgotten what it sent.
     if (!connection.sender && (last === 0 || checkpoint > last + 1))
       this.#scrub &&= { ...this.#scrub, dueAtMs: Math.floor(clock.wallMs()) };

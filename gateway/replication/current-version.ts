@@ -51,7 +51,7 @@ export async function confirmCurrent(
   // Hiding a write that this cluster has lost would let its only copy expire (invariant G45).
   if (rival < sequence || !(changedAtMs > Date.parse(served.modified))) {
     throw new UncopyableError(
-      "the target has a later change that this bucket has lost; fail over and back, or write the key again",
+      "the target has a later change that this bucket has lost; fail over and back, or write or delete the key",
     );
   }
   if (!buckets.hasSafeguards)

@@ -109,11 +109,13 @@ describe("removing the current version", () => {
     expect(await readCurrent(sites.target)).toEqual(UNDONE);
   });
 
-  test.each(["scrub", "verification"])(
+  test.each(["scrub", "verification", "finished upgrade"])(
     "under an earlier build is repaired by a %s",
     async (repair) => {
-      const sites = await Sites.start("Kelp");
+      const sites = await Sites.create("Kelp");
       sites.cluster.features = new Set();
+      await sites.configure();
+      sites.startReplicator();
       await changeAndUndo(sites);
       // Earlier builds did not check what the target serves.
       const bucket = await sites.getBucket();
@@ -124,6 +126,7 @@ describe("removing the current version", () => {
       );
       sites.cluster.features = ALL_FEATURES;
       if (repair === "scrub") await sites.scrubAfter(1);
+      else if (repair === "finished upgrade") await sites.runFor(60_000);
       else expect(await sites.verify()).toMatchObject({ different: 3, divergedKeys: 4 });
       await sites.drain();
       // A key without versions could also have been lost, so it is only reported.
