@@ -19,8 +19,10 @@ const MAY_BE_EMPTY = new Set([
 const UNSUPPORTED_READS = new Set(["annotation", "default-storage-class", "part", "session"]);
 
 const normalize = (name: string) => name.toLowerCase().replaceAll(/[-_]/g, "");
-/** Parameters whose value narrows the target of a request. */
-const SELECTORS = new Set(["annotationName", "partNumber", "uploadId", "versionId"].map(normalize));
+/** Parameters that narrow the target of a request, whatever their value. */
+const SELECTORS = new Set(
+  ["annotation", "annotationName", "partNumber", "uploadId", "versionId"].map(normalize),
+);
 
 /** Whether a parameter that the operation does not read appears to select another target. */
 export function isSelector(name: string, value: string): boolean {

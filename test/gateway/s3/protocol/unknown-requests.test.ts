@@ -26,6 +26,7 @@ describe("S3", () => {
     ["DELETE", "/bucket/key?tagging&future"],
     ["DELETE", "/bucket/key?version-id=1"],
     ["DELETE", "/bucket/key?partNumber=1"],
+    ["DELETE", "/bucket/key?annotation=null"],
     ["GET", "/bucket/key?annotation"],
     ["GET", "/bucket?futureSetting"],
     ["GET", "/bucket?list-type=3"],
