@@ -162,11 +162,13 @@ export async function withDirectoryErrors<Result>(
   }
 }
 
+/** Evaluated before a command can give up root. */
+const WAS_STARTED_BY_ROOT = process.getuid?.() === 0;
+
 function directoryError(path: string, cause: NodeJS.ErrnoException): OperationError {
-  const remedy =
-    process.getuid?.() === 0
-      ? "root acts as the directory's owner, so give that user the file with chown"
-      : "run this command as its owner, or with sudo";
+  const remedy = WAS_STARTED_BY_ROOT
+    ? "root acts as the directory's owner, so give that user the file with chown"
+    : "run this command as its owner, or with sudo";
   const advice = cause.code === "EACCES" ? `; ${remedy}` : "";
   return new OperationError("FAILED", `cannot use ${path}: ${cause.message}${advice}`, { cause });
 }

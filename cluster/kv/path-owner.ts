@@ -12,13 +12,12 @@ import { configError } from "../base/error.ts";
 /** Linux: resolves a path without opening the file, which could be a device or a FIFO. */
 const O_PATH = 0o10000000;
 const MAX_LINKS = 40;
-const FIRST_LOGIN_UID = 1_000;
 const NO_GROUP = 65_534;
 
 export interface PathOwner {
   readonly uid: number;
   readonly gid: number;
-  /** True for system accounts and the user kelp. */
+  /** True for the user kelp. */
   readonly isService: boolean;
   /** The absolute path, with only root's own links resolved. */
   readonly path: string;
@@ -28,8 +27,8 @@ export const isRoot = (): boolean => process.platform === "linux" && process.get
 
 /**
  * Returns the user who controls the path, or undefined if this process can use it as it is.
- * A service account controls everything below its directories. Other users control their own files
- * and links, so that root can keep files in the home directory of an operator who uses sudo.
+ * The user kelp controls everything below its directories. Other users control their own files and
+ * links, so that root can keep its data in an operator's home or on another account's volume.
  */
 export function findOwner(target: string, linksLeft = MAX_LINKS): PathOwner | undefined {
   if (!isRoot()) return undefined;
@@ -52,7 +51,7 @@ export function findOwner(target: string, linksLeft = MAX_LINKS): PathOwner | un
 }
 
 function isServiceAccount(uid: number): boolean {
-  return uid < FIRST_LOGIN_UID || readFileSync("/etc/passwd", "utf8").includes(`\nkelp:x:${uid}:`);
+  return uid !== 0 && readFileSync("/etc/passwd", "utf8").includes(`\nkelp:x:${uid}:`);
 }
 
 /** Gives up root for good. Signals and child processes need this, because they use the real UID. */

@@ -8,9 +8,10 @@ import { lockDirectory } from "../../agent/layout/lock.ts";
 import { isRoot } from "../../cluster/kv/path-owner.ts";
 import { useCleanup } from "../support/cleanup.ts";
 import { KELP_SCRIPT } from "../support/kelp-script.ts";
+import { SERVICE_UID, SERVICE_USER_ENV } from "../support/service-user.ts";
 import { useTemporaryDirectory } from "../support/temporary-directory.ts";
 
-const uid = 901;
+const uid = SERVICE_UID;
 const canServiceRunKelp = () =>
   spawnSync(process.execPath, [KELP_SCRIPT, "--version"], { uid, gid: uid }).status === 0;
 
@@ -18,7 +19,7 @@ describe.runIf(isRoot() && canServiceRunKelp())("root", { timeout: 300_000 }, ()
   const cwd = useTemporaryDirectory(beforeEach);
   const onCleanup = useCleanup();
   const host = join(cwd, "host");
-  const env = { ...process.env, KELP_DIR: host };
+  const env = { ...process.env, ...SERVICE_USER_ENV, KELP_DIR: host };
   const kelp = (line: string) =>
     promisify(execFile)(process.execPath, [KELP_SCRIPT, ...line.split(" ")], { cwd, env });
 

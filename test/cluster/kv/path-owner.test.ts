@@ -1,16 +1,18 @@
 /** Invariant S18. */
 import { execFileSync } from "node:child_process";
-import * as fs from "node:fs";
+import fs from "node:fs";
 import { open, writeFile } from "node:fs/promises";
+import { syncBuiltinESMExports } from "node:module";
 import { join } from "node:path";
 import { beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
 import { completeSetup, readMarker, type SetupPlan } from "../../../agent/host/setup.ts";
 import { readKeyFile, replaceKeyFile } from "../../../cluster/auth/key-file.ts";
 import { SECRET_SIZE } from "../../../cluster/coordination/join-tokens.ts";
 import { asUser, findOwner, isRoot } from "../../../cluster/kv/path-owner.ts";
+import { PASSWD, SERVICE_UID } from "../../support/service-user.ts";
 import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
 
-const [SERVICE, OPERATOR] = [901, 12_345];
+const [SERVICE, OPERATOR] = [SERVICE_UID, 12_345];
 const SECRET = "s".repeat(SECRET_SIZE);
 const REFUSED = { code: "CONFIG_INVALID" };
 
@@ -30,6 +32,22 @@ describe.runIf(isRoot())("root in another user's directory", () => {
     create("etc", 0);
     fs.chmodSync(at("etc"), 0o770);
     create("etc/file", 0, SECRET);
+    const read = fs.readFileSync;
+    const spy = vi.spyOn(fs, "readFileSync");
+    spy.mockImplementation((path, options) =>
+      path === "/etc/passwd" ? PASSWD : read(path, options),
+    );
+    syncBuiltinESMExports();
+    return () => {
+      spy.mockRestore();
+      syncBuiltinESMExports();
+    };
+  });
+
+  test("keeps its own data on a volume of an unrelated system account", () => {
+    create("apps", 568);
+    create("apps/data", 0);
+    expect(findOwner(at("apps/data/host.json"))).toBeUndefined();
   });
 
   test("attributes everything below a service's directory to it, but not below an operator's", () => {
