@@ -7,6 +7,7 @@
  *
  * An event is never removed from its page. One that exceeds its principal's budget is only counted.
  */
+import { principalOf } from "../base/author.ts";
 import { utf8Size } from "../base/bytes.ts";
 import type { Timer } from "../base/clock.ts";
 import type { Log } from "../base/log.ts";
@@ -20,9 +21,6 @@ import type { NumberedEvent } from "./cluster-log.ts";
 import { guardedWrite, type LeaderTerm } from "./guarded-write.ts";
 import { SECURITY_LOG_PATH } from "./paths.ts";
 import { readChildNodes } from "./read-many.ts";
-
-/** Prefix of the author if an ordinary user or a provisioner has made the change. */
-export const USER_AUTHOR_PREFIX = "user ";
 
 /** Pages are counted instead of dated, so that a controller with a wrong clock cannot expire all. */
 export const DAYS_KEPT = 30;
@@ -64,8 +62,7 @@ export class SecurityLogWriter {
     const { clock } = this.#term.client;
     const wallMs = Math.floor(clock.wallMs());
     const name = `${this.#source}.${new Date(wallMs).toISOString().slice(0, 10)}`;
-    // A principal does not get another budget by changing its address.
-    const principal = author.includes("@") ? author.slice(0, author.lastIndexOf("@")) : author;
+    const principal = principalOf(author);
     // Other sources have logged the event themselves, and must not be able to flood this log file.
     if (this.#source === "admin") this.#log.info(text, { author });
     return this.#enqueue(async () => {

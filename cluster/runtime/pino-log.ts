@@ -4,10 +4,12 @@
  * - Writes are synchronous, so the last lines before a crash are not lost.
  * - Each kind of line has its own byte budget (invariant R15). A kind is a call site with its level
  *   and field names, none of which a client can choose. Audit records, which have an `author`
- *   field, are exempt, and so is a process that runs at level debug.
+ *   field, have a budget for each ordinary user. Those of administrators are exempt, and so is a
+ *   process that runs at level debug.
  * - log-fields.ts does the redaction, because pino can only redact a fixed list of paths.
  */
 import { type Logger, pino } from "pino";
+import { principalOf, USER_AUTHOR_PREFIX } from "../base/author.ts";
 import type { Clock } from "../base/clock.ts";
 import { LOG_LEVELS, type Log, type LogFields, type LogLevel } from "../base/log.ts";
 import { type SanitizedFields, sanitizeFields, truncateText } from "./log-fields.ts";
@@ -19,6 +21,7 @@ const MAX_BURST_BYTES = 256 << 10;
 const MS_PER_BYTE = 16;
 /** Approximate size of the keys that pino adds. */
 const LINE_OVERHEAD_BYTES = 100;
+const MAX_BUDGETS = 10_000;
 
 /** Keys that pino adds to each line. A field with one of these names gets an underscore suffix. */
 const RESERVED_KEYS = new Set(["level", "time", "pid", "hostname", "name", "msg"]);
@@ -114,11 +117,14 @@ class PinoLog implements ProcessLog {
     if (LOG_LEVELS.indexOf(level) > this.#root.rank) return;
     const { logger, rank, clock, budgets } = this.#root;
     const text = truncateText(message);
-    if (LOG_LEVELS[rank] === "debug" || "author" in fields) {
+    const { author = "" } = fields;
+    const principal = principalOf(String(author));
+    if (LOG_LEVELS[rank] === "debug" || (principal && !principal.startsWith(USER_AUTHOR_PREFIX))) {
       logger[level](this.#mergeFields(fields), text);
       return;
     }
-    const kind = `${level} ${Object.keys(fields)} ${findCallSite(this[level])}`;
+    if (budgets.size > MAX_BUDGETS) budgets.clear();
+    const kind = principal || `${level} ${Object.keys(fields)} ${findCallSite(this[level])}`;
     const nowMs = clock.nowMs();
     const { fullAtMs = nowMs, suppressed = 0 } = budgets.get(kind) ?? {};
     if (fullAtMs - nowMs > MAX_BURST_BYTES * MS_PER_BYTE) {

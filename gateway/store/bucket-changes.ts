@@ -1,6 +1,7 @@
 /** Describes changes of buckets for the security log (invariant S19). */
+
+import { USER_AUTHOR_PREFIX } from "../../cluster/base/author.ts";
 import { EMPTY_BYTES, equalBytes } from "../../cluster/base/bytes.ts";
-import { USER_AUTHOR_PREFIX } from "../../cluster/coordination/security-log.ts";
 import { BUCKET_SETTINGS, qualifiedName, type StoredBucket } from "./bucket-record.ts";
 import { readSite } from "./bucket-replication.ts";
 

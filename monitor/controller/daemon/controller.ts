@@ -5,6 +5,7 @@
 
 import type { UpmapChanges } from "../../../cluster/balancer/upmap-changes.ts";
 import { unreachable } from "../../../cluster/base/assert.ts";
+import { USER_AUTHOR_PREFIX } from "../../../cluster/base/author.ts";
 import type { Clock, Timer } from "../../../cluster/base/clock.ts";
 import { ClusterError, isClusterError } from "../../../cluster/base/error.ts";
 import type { Epoch, PeerName } from "../../../cluster/base/ids.ts";
@@ -12,10 +13,7 @@ import { peerName } from "../../../cluster/base/ids.ts";
 import type { Log } from "../../../cluster/base/log.ts";
 import { PATHS } from "../../../cluster/coordination/paths.ts";
 import { probe } from "../../../cluster/coordination/probe.ts";
-import {
-  type SecuritySource,
-  USER_AUTHOR_PREFIX,
-} from "../../../cluster/coordination/security-log.ts";
+import type { SecuritySource } from "../../../cluster/coordination/security-log.ts";
 import { MemoryStore } from "../../../cluster/kv/memory-store.ts";
 import type { UndoRecord } from "../../../cluster/map/epoch-record.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";

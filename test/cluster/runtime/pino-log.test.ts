@@ -119,7 +119,16 @@ test("a flood with varying text is limited in bytes, counted, and hides no other
   expect(lines()).toMatchObject([{ msg: "another call site" }, { round: 1 }, { suppressed }]);
 });
 
-test("audit records are never suppressed", () => {
+test("a user's audit records have their own budget, whatever the address", () => {
+  const { log, rawLines, lines } = capture("info");
+  const audit = (author: string) => log.info("x".repeat(4_000), { author });
+  for (let count = 0; count < 200; count++) audit(`user ann@::${count}`);
+  expect(rawLines.splice(0).join("").length).toBeLessThan(300_000);
+  audit("user bob@::1");
+  expect(lines()).toMatchObject([{ author: "user bob@::1" }]);
+});
+
+test("an administrator's audit records are never suppressed", () => {
   const { log, rawLines } = capture("info");
   for (let count = 0; count < 200; count++) log.info("x".repeat(4_000), { author: "alice" });
   expect(rawLines).toHaveLength(200);

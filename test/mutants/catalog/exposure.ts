@@ -25,7 +25,7 @@ export const EXPOSURE_MUTANTS: readonly Mutant[] = [
   {
     name: "exposure/budget-per-address",
     invariant: "S19: a principal has one budget.",
-    file: "cluster/coordination/security-log.ts",
+    file: "cluster/base/author.ts",
     find: 'author.includes("@")',
     replace: "false",
     killedBy: { test: SECURITY_LOG, title: "displaces nothing" },
