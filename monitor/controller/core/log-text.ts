@@ -1,4 +1,5 @@
 /** Formats an operator's change for the cluster log. */
+import { principalOf } from "../../../cluster/base/author.ts";
 import { toWellFormed } from "../../../cluster/base/bytes.ts";
 import type { PeerName } from "../../../cluster/base/ids.ts";
 
@@ -11,7 +12,10 @@ export function formatChange(text: string, author: string): string {
 }
 
 export function formatAuthor(author: string, from: PeerName): string {
-  return toLogText(author, MAX_AUTHOR_LENGTH) || from;
+  // A name can contain "@", so cutting off the address would turn it into another principal's.
+  const name = principalOf(author);
+  const shortened = toLogText(name, MAX_AUTHOR_LENGTH - "@...".length) + author.slice(name.length);
+  return toLogText(shortened, MAX_AUTHOR_LENGTH) || from;
 }
 
 /** Removes control characters, so that the text cannot forge a log line or drive a terminal. */

@@ -58,6 +58,15 @@ test("a flood from changing addresses is counted, and displaces nothing", async 
   expect(routine.map(({ text }) => text)).toContain(others[0]);
 });
 
+test("a truncated name does not use the budget of the name before its @", async () => {
+  await fixture.leader();
+  const report = reporter("client.api");
+  for (let index = 0; index < 50; index++)
+    await report(`user ann@${"x".repeat(124)}@10.0.0.1`, "x".repeat(360));
+  await report("user ann@h", "real");
+  expect(await readTexts()).toContain("real, by user ann@h");
+});
+
 test("a gateway cannot use the budget or the name of an administrator", async () => {
   await fixture.leader();
   const forge = reporter("gateway.1");
