@@ -78,7 +78,7 @@ export const addOsd = defineOperation({
     await findAgentForNewOsd(context, input);
     return await context.preview({ commands: [], addOsd: { host: input.host } });
   },
-  audit: (_, { text }) => text,
+  audit: (_, { text }) => text.replaceAll("\n", "; "),
 });
 
 export const controlOsd = defineOperation({
@@ -97,7 +97,7 @@ export const controlOsd = defineOperation({
     });
     return { osd: done.osd, text: done.text };
   },
-  audit: (_, { text }) => text,
+  audit: (_, { text }) => text.replaceAll("\n", "; "),
 });
 
 type RemovalOptions = Partial<Record<"drain" | "reduceRedundancy", boolean | undefined>>;
