@@ -8,7 +8,7 @@ import { type HttpRequest, isRead } from "./request.ts";
 import { type Operation, type Route, SUBRESOURCES } from "./route.ts";
 
 /** S3 reserves the prefix "x-" for applications. */
-const SUBRESOURCE_FORM = /^(?!x-|nocache$)[a-z][a-z\d-]{2,}$/i;
+const SUBRESOURCE_FORM = /^(?!x-|utm_|nocache$)[a-z][\w-]{2,}$/i;
 /** Ordinary parameters that clients send with an empty value. */
 const MAY_BE_EMPTY = new Set([
   ...["prefix", "delimiter", "marker", "start-after", "continuation-token", "encoding-type"],
@@ -21,7 +21,9 @@ const UNSUPPORTED_READS = new Set(["annotation", "default-storage-class", "part"
 const normalize = (name: string) => name.toLowerCase().replaceAll(/[-_]/g, "");
 /** Parameters that narrow the target of a request, whatever their value. */
 const SELECTORS = new Set(
-  ["annotation", "annotationName", "partNumber", "uploadId", "versionId"].map(normalize),
+  ["annotation", "annotationName", "generation", "partNumber", "uploadId", "versionId"].map(
+    normalize,
+  ),
 );
 
 /** Whether a parameter that the operation does not read appears to select another target. */
@@ -49,7 +51,8 @@ function acceptsParameter(request: HttpRequest, route: Route, name: string, valu
   const isDownload = operation === "GetObject" || operation === "HeadObject";
   // In a link, any word can be a cache buster.
   const mayBeLink = isDownload || (isRead(request) && authorization === undefined);
-  return mayBeLink ? value !== "" || !UNSUPPORTED_READS.has(name) : !isSelector(name, value);
+  if (mayBeLink) return value !== "" || !UNSUPPORTED_READS.has(name);
+  return !isSelector(name, value) && !SUBRESOURCES.has(name.toLowerCase());
 }
 
 /** The AWS SDKs name some operations in x-id. */
