@@ -2,6 +2,8 @@
  * Connection life cycle of a session: the connect handshake, authentication, watch restoration,
  * reconnect backoff, expiry and close.
  */
+
+import { STALL_THRESHOLD_MS } from "../../base/clock.ts";
 import { randomBetween } from "../../base/prng.ts";
 import type { Reader } from "../../wire/reader.ts";
 import { ERRORS } from "../protocol/errors.ts";
@@ -43,8 +45,13 @@ const STABLE_MS = 1000;
 const ROUND_TRIPS_PER_TIMEOUT = 6;
 
 /** Makes the next connection request a longer session timeout if a response was slow. */
-export function observeLatency({ wantedTimeout }: SessionState, sentAtMs: number, nowMs: number) {
-  const neededMs = ROUND_TRIPS_PER_TIMEOUT * (nowMs - sentAtMs);
+export function observeLatency(state: SessionState, sentAtMs: number, nowMs: number): void {
+  const { wantedTimeout, requestedTimeoutMs } = state;
+  const latencyMs = nowMs - sentAtMs;
+  // A lengthened session stays so until all responses are fast again.
+  if (requestedTimeoutMs > wantedTimeout.minMs && latencyMs > STALL_THRESHOLD_MS)
+    wantedTimeout.observe(wantedTimeout.minMs, nowMs);
+  const neededMs = ROUND_TRIPS_PER_TIMEOUT * latencyMs;
   wantedTimeout.observe(Math.min(neededMs, wantedTimeout.maxMs), nowMs);
 }
 
