@@ -118,6 +118,7 @@ describe("znodes", () => {
     recoveries: [EVERYONE, OWNERS],
     repair: [OWNERS, OWNERS],
     replace: [OWNERS, OWNERS],
+    security: [OWNERS, OWNERS],
     "sign-in": [OWNERS, OWNERS],
     token: [OWNERS, OWNERS],
     user: [GATEWAYS, OWNERS],
