@@ -82,6 +82,21 @@ export function dropConnection(
   if (state.closeDeadlineMs !== undefined) endSession(state, "closed", state.lastFailure, effects);
 }
 
+/** Replaces an idle connection. The status stays "connected" until `handoverDeadlineMs`. */
+export function startHandover(state: SessionState, nowMs: number, effects: SessionEffect[]): void {
+  effects.push({ type: "disconnect", attempt: state.attempt });
+  state.link = { type: "waiting", retryAtMs: nowMs };
+  state.authsInFlight = [];
+  state.lastContactAtMs = nowMs;
+}
+
+/** The read deadline of the replaced connection, under the shorter of the two session timeouts. */
+export function handoverDeadlineMs(state: SessionState): number {
+  const { status, link, session, wantedTimeout, lastContactAtMs } = state;
+  if (status !== "connected" || link.type === "live") return Number.POSITIVE_INFINITY;
+  return lastContactAtMs + (Math.min(session.timeoutMs, wantedTimeout.minMs) * 2) / 3;
+}
+
 /**
  * The first pass over the servers has no delay. Later passes back off exponentially. With an open
  * session, a pass must stay well within its timeout, because only one server may accept the client.
@@ -140,7 +155,7 @@ function clearWatches(state: SessionState, effects: SessionEffect[]): void {
   }
 }
 
-function changeStatus(
+export function changeStatus(
   state: SessionState,
   status: SessionStatus,
   reason: string,

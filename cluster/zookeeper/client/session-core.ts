@@ -26,12 +26,15 @@ import { ERRORS, errorName } from "../protocol/errors.ts";
 import { NO_SESSION, type ReplyHeader, replyHeader, XIDS } from "../protocol/records.ts";
 import {
   addAuth,
+  changeStatus,
   dropConnection,
   endSession,
+  handoverDeadlineMs,
   observeLatency,
   receiveAuthReply,
   receiveConnectResponse,
   sendConnectRequest,
+  startHandover,
 } from "./session-connection.ts";
 import {
   completeRequest,
@@ -67,9 +70,9 @@ export function wakeAtMs(state: SessionState): number {
   const queueDeadlineMs = state.queue.peek()?.deadlineMs ?? Number.POSITIVE_INFINITY;
   switch (link.type) {
     case "waiting":
-      return Math.min(link.retryAtMs, queueDeadlineMs, closeDeadlineMs);
+      return Math.min(link.retryAtMs, queueDeadlineMs, closeDeadlineMs, handoverDeadlineMs(state));
     case "connecting":
-      return Math.min(link.deadlineMs, queueDeadlineMs, closeDeadlineMs);
+      return Math.min(link.deadlineMs, queueDeadlineMs, closeDeadlineMs, handoverDeadlineMs(state));
     case "live":
       return Math.min(nextPingAtMs(state), readDeadlineMs(state), closeDeadlineMs);
     case "ended":
@@ -119,6 +122,9 @@ function handleEvent(
 function advance(state: SessionState, nowMs: number, effects: SessionEffect[]): void {
   if (state.closeDeadlineMs !== undefined && nowMs >= state.closeDeadlineMs) {
     endSession(state, "closed", "timed out waiting for the server to close the session", effects);
+  }
+  if (nowMs >= handoverDeadlineMs(state)) {
+    changeStatus(state, "disconnected", "timed out renegotiating the session timeout", effects);
   }
   if (state.link.type === "connecting" && nowMs >= state.link.deadlineMs) {
     dropConnection(state, "connection attempt timed out", nowMs, effects);
@@ -221,8 +227,8 @@ function receiveReply(
     default:
       receiveResponse(state, { header, input }, nowMs, effects);
   }
-  if (shouldRenegotiate(state, nowMs - sentAtMs, nowMs))
-    dropConnection(state, "renegotiating the session timeout", nowMs, effects);
+  if (state.link === link && shouldRenegotiate(state, nowMs - sentAtMs, nowMs))
+    startHandover(state, nowMs, effects);
 }
 
 /**

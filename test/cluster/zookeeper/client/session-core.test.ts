@@ -94,12 +94,16 @@ describe("timeouts", () => {
     expect(session.reply("ping", -2)).toEqual([]);
 
     const recoveredAtMs = session.nowMs + TIMEOUT_RECOVERY_MS;
-    while (session.state.status === "connected" && session.nowMs < 10 * recoveredAtMs) {
+    while (session.state.link.type === "live" && session.nowMs < 10 * recoveredAtMs) {
       expect(session.tickAt(wakeAtMs(session.state))).toEqual(["send -2 ping"]);
       session.reply("ping", -2);
     }
     expect(session.nowMs).toBeGreaterThanOrEqual(recoveredAtMs);
     expect(reconnect()).toBe("send ConnectRequest 100000000000007 0 9000");
+    // Callers notice the handover only if it takes so long that the session is in doubt.
+    expect(session.state.status).toBe("connected");
+    expect(wakeAtMs(session.state)).toBe(session.state.lastContactAtMs + 6000);
+    expect(session.tickAt(wakeAtMs(session.state))).toEqual(["disconnected"]);
   });
 
   test("connection attempts get more time once every server has timed out", () => {
