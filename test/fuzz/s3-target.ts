@@ -1,5 +1,11 @@
 /** Fuzzes the S3 API. Each session works on a bucket of its own that anonymous users may write. */
-import { forkPrng, type Prng, randomChance, randomPick } from "../../cluster/base/prng.ts";
+import {
+  createPrng,
+  forkPrng,
+  type Prng,
+  randomChance,
+  randomPick,
+} from "../../cluster/base/prng.ts";
 import { HANDLERS } from "../../gateway/s3/handlers/operations.ts";
 import type { HttpRequest } from "../../gateway/s3/protocol/request.ts";
 import type { Operation } from "../../gateway/s3/protocol/route.ts";
@@ -125,6 +131,15 @@ function* requests(
   const handshake = validRequest(sessionPrng, "OpenReplica", state, signing);
   for (const draft of [createDraft(`PUT /${bucket}-replica`, "", locked), handshake])
     yield prepare(sessionPrng, sign(sessionPrng, draft, "v4", signing), false);
+  // A random DeleteBucket rarely finds an empty bucket, so some sessions delete one that they create.
+  for (const method of number % 8 === 1 ? ["PUT", "DELETE"] : []) {
+    const prng = createPrng(number);
+    yield prepare(
+      prng,
+      sign(prng, createDraft(`${method} /${bucket}-empty`), "v4", signing),
+      false,
+    );
+  }
   // Each session runs one workflow intact, so that covering its last steps does not depend on luck.
   for (const operation of WORKFLOWS[number % WORKFLOWS.length] ?? []) {
     const prng = forkPrng(sessionPrng);
