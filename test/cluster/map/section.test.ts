@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
-import { BASELINE } from "../../../cluster/map/features.ts";
 import { epoch, osdId, poolId } from "../../../cluster/base/ids.ts";
+import { BASELINE } from "../../../cluster/map/features.ts";
 import { applyIncremental, computeDigest, EMPTY_MAP } from "../../../cluster/map/incremental.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { SECTIONS } from "../../../cluster/map/osd-map-sections.ts";
