@@ -43,7 +43,7 @@ const MAX_COMMITS = 1e9;
 export interface WrittenVersion {
   /** Only the target needs this marker. */
   isQueuedMarker?: true;
-  /** A restored image has undone a change, whose acknowledgment may still be on its way. */
+  /** A restored image has undone a change, whose response may still be in flight. */
   isReverted?: true;
   /**
    * The other site may keep serving the version: a replica removed it, or a source without a target
