@@ -27,7 +27,7 @@ const PARTITION_COUNT = 256n;
 const MAX_TRANSACTION_BYTES = 768 << 10;
 
 /** The data of a backup's parent znode, which is empty until the first backup is complete. */
-const header = versioned(1, record({ createdMs: u53 }));
+const catalogBackupHeader = versioned(1, record({ createdMs: u53 }));
 const partition = versioned(
   1,
   record({ entries: list(record({ key: bytes, value: bytes }), { max: MAX_OMAP_ENTRIES }) }),
@@ -92,7 +92,7 @@ export async function storeBackup(
   for (const name of old.partitions.keys()) {
     if (!partitions.has(name)) transaction.delete(childPath(path, name));
   }
-  const data = encode(header, { createdMs: Math.floor(client.clock.wallMs()) });
+  const data = encode(catalogBackupHeader, { createdMs: Math.floor(client.clock.wallMs()) });
   await transaction.setData(path, data, version++).commit();
   return { path, header: data, version, partitions };
 }

@@ -35,7 +35,7 @@ const MAX_CHECKPOINT_BYTES = 256 << 10;
 
 /** A subject is intact before `position`, or entirely if there is none. */
 const progress = record({ key: str, position: optional(bytes), elapsedMs: f64 });
-const checkpoint = versioned(
+const checkerCheckpoint = versioned(
   1,
   record({ startedMs: f64, digest: u64, subjects: list(progress, { max: MAX_CHECKPOINT_BYTES }) }),
 );
@@ -62,7 +62,7 @@ export class Checkpoint {
       await this.#zookeeper.sync(CHECK_PATH);
       return await this.#zookeeper.getData(CHECK_PATH);
     });
-    const saved = node && tryDecode(checkpoint, node.data);
+    const saved = node && tryDecode(checkerCheckpoint, node.data);
     if (saved?.digest !== digestLosses(this.#map)) return undefined;
     if (Math.abs(this.#startedMs - saved.startedMs) > MAX_AGE_MS) return undefined;
     if (await this.#hasDefects(client)) return undefined;
@@ -103,7 +103,7 @@ export class Checkpoint {
       if (size > MAX_CHECKPOINT_BYTES) this.#subjects.delete(subject.key);
     }
     const [digest, subjects] = [digestLosses(this.#map), [...this.#subjects.values()]];
-    const data = encode(checkpoint, { startedMs: this.#startedMs, digest, subjects });
+    const data = encode(checkerCheckpoint, { startedMs: this.#startedMs, digest, subjects });
     await this.#request(async () => {
       await ensurePath(this.#zookeeper, CHECK_PATH);
       await this.#zookeeper.setData(CHECK_PATH, data);

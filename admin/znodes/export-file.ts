@@ -23,12 +23,12 @@ const MAX_PACKET_BYTES = 128 << 20;
 /** A batch that is read from a file ends once its packets reach this size. */
 const MAX_BATCH_BYTES = 4 << 20;
 
-const header = record({
+const exportFileHeader = record({
   root: ustring,
   /** A random password, with which an import keeps access to the znodes that it has created. */
   password: ustring,
 });
-export type ExportHeader = TypeOf<typeof header>;
+export type ExportHeader = TypeOf<typeof exportFileHeader>;
 
 const znode = record({
   path: ustring,
@@ -58,7 +58,7 @@ export async function* encodeExport(
     encoder.append((out) => out.raw(body));
   };
   append(SIGNATURE);
-  append(encode(header, exportHeader));
+  append(encode(exportFileHeader, exportHeader));
   for await (const batch of batches) {
     for (const each of batch) append(encode(packet, { type: "znode", ...each }));
     yield encoder.take();
@@ -156,7 +156,7 @@ class ExportParser {
     if (expected === "nothing") throw this.#corrupt("data follows the checksum");
     if (expected === "root" || expected === "descendant") return this.#parseZnodeOrEnd(body);
     this.#hash.update(body);
-    if (expected === "header") this.#header = decode(header, body);
+    if (expected === "header") this.#header = decode(exportFileHeader, body);
     else if (!equalBytes(body, SIGNATURE)) throw this.#fail(NOT_AN_EXPORT);
     this.#expected = expected === "header" ? "root" : "header";
     return undefined;

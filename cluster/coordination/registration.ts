@@ -68,13 +68,13 @@ const withPortal = {
   /** The `host:port` at which initiators reach the iSCSI target of an NBD server. */
   portal: optional(str),
 };
-const version3 = extended(
+const registrationV3 = extended(
   versioned(2, record(daemonFields)),
   record(withGroup),
   ({ group }) => group !== undefined,
 );
 export const registeredDaemon = extended(
-  extended(version3, record(withPortal), ({ portal }) => portal !== undefined),
+  extended(registrationV3, record(withPortal), ({ portal }) => portal !== undefined),
   // `busyPortal` is an iSCSI listen address that is in use. It needs the feature "safeguards".
   record({ ...withPortal, busyPortal: optional(str) }),
   ({ busyPortal }) => busyPortal !== undefined,

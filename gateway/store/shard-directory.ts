@@ -44,7 +44,7 @@ const shardSuffix = versioned(1, id);
 
 const CHECKPOINT_ATTRIBUTE = "checkpoint";
 /** Every position at or after `from` has at least this generation of the bucket's settings. */
-const checkpoint = versioned(1, record({ generation: u32, from: bytes }));
+const directoryCheckpoint = versioned(1, record({ generation: u32, from: bytes }));
 
 export interface IndexAddress extends IndexPool {
   /** The bucket ID. */
@@ -156,12 +156,17 @@ export class ShardDirectory {
   /** Returns the position from which an interrupted change of the settings has been applied. */
   async readCheckpoint(generation: number): Promise<IndexPosition | undefined> {
     const attributes = attributesOf(await this.#read({ type: "getAttributes" }));
-    const saved = tryDecode(checkpoint, attributes.get(CHECKPOINT_ATTRIBUTE) ?? EMPTY_BYTES);
+    const saved = tryDecode(
+      directoryCheckpoint,
+      attributes.get(CHECKPOINT_ATTRIBUTE) ?? EMPTY_BYTES,
+    );
     return saved?.generation === generation ? saved.from : undefined;
   }
 
   async saveCheckpoint(generation: number, from: IndexPosition): Promise<void> {
-    const attributes = new Map([[CHECKPOINT_ATTRIBUTE, encode(checkpoint, { generation, from })]]);
+    const attributes = new Map([
+      [CHECKPOINT_ATTRIBUTE, encode(directoryCheckpoint, { generation, from })],
+    ]);
     await this.#update({ type: "setAttributes", attributes });
   }
 

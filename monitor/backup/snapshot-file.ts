@@ -50,7 +50,10 @@ const MAX_FRAME_RECORDS = 4_096;
 /** Leaves room for a znode with the largest possible data and ACL. */
 const MAX_FRAME_BYTES = 32 << 20;
 
-const header = versioned(1, list(record({ id: str, wrapped: bytes }), { max: MAX_KEYS }));
+const snapshotFileHeader = versioned(
+  1,
+  list(record({ id: str, wrapped: bytes }), { max: MAX_KEYS }),
+);
 const framePrefix = record({ size: u32, isLast: bool });
 const FRAME_PREFIX_SIZE = 5;
 const frameRecords = list(tuple(bytes, bytes), { max: MAX_FRAME_RECORDS });
@@ -79,7 +82,7 @@ export async function* encodeSnapshot(
   const dataKey = randomBytes(KEY_SIZE);
   const wrapped = wrapKey(keyring.secret("snapshots"), dataKey);
   const wrappedKeys = [{ id: clusterKeyId(keyring), wrapped }, ...adminKeys];
-  yield concatBytes(MAGIC, encode(bytes, encode(header, wrappedKeys)));
+  yield concatBytes(MAGIC, encode(bytes, encode(snapshotFileHeader, wrappedKeys)));
   let index = 0;
   const encryptFrame = (plaintext: Uint8Array, isLast: boolean): Uint8Array => {
     const nonce = frameNonce(index, isLast);
@@ -131,7 +134,7 @@ async function readDataKey(input: ByteReader, keyring: Keyring): Promise<Uint8Ar
   }
   const size = decode(u32, await readExactly(input, 4));
   if (size > MAX_HEADER_BYTES) throw invalid("the snapshot's header is corrupt");
-  const entries = decode(header, await readExactly(input, size));
+  const entries = decode(snapshotFileHeader, await readExactly(input, size));
   keyring.unlock(entries);
   if (!keyring.hasClusterKey) {
     throw invalid(

@@ -36,7 +36,7 @@ const ALL_KEYS = { gte: Uint8Array.of(TAG), lt: Uint8Array.of(TAG + 1) };
 const CHECKPOINT_KEY = Uint8Array.of(TAG, 0);
 const INCREMENTAL_PREFIX = Uint8Array.of(TAG, 1);
 
-const checkpoint = versioned(
+const mapCheckpoint = versioned(
   1,
   record({
     epoch: epochCodec,
@@ -128,11 +128,11 @@ export function encodeCheckpoint(map: OsdMap): Uint8Array {
     key,
     value,
   }));
-  return encode(checkpoint, { epoch: map.epoch, digest: map.digest, entries });
+  return encode(mapCheckpoint, { epoch: map.epoch, digest: map.digest, entries });
 }
 
 export function decodeCheckpoint(value: Uint8Array): OsdMap {
-  const { epoch, digest, entries } = decode(checkpoint, Uint8Array.from(value));
+  const { epoch, digest, entries } = decode(mapCheckpoint, Uint8Array.from(value));
   const map = mapFromEntries(epoch, entries as readonly MapEntry[]);
   if (map.digest === digest) return map;
   throw new CodecError("BAD_CHECKSUM", `digest mismatch in the checkpoint of epoch ${epoch}`, 0);

@@ -24,9 +24,13 @@ interface Format {
   listPrefixes(): Uint8Array[];
 }
 
-/** Returns the formats by module and constant. Needs the hook of expose-constants.ts. */
+/** Returns the formats by the names of their constants. Needs the hook of expose-constants.ts. */
 export async function findFormats(): Promise<Map<string, Format>> {
   const formats = new Map<string, Format>();
+  const add = (name: string, format: Format): void => {
+    if (formats.has(name)) throw new Error(`two formats are named ${name}; rename the new one`);
+    formats.set(name, format);
+  };
   for (const module of FOLDERS.flatMap(listModules)) {
     const exported = await import(`../../${module}.js`);
     const source = readFileSync(`${module}.ts`, "utf8");
@@ -34,16 +38,15 @@ export async function findFormats(): Promise<Map<string, Format>> {
     const standsAlone = (constant: string) =>
       constant in exported ||
       [`code(${constant},`, `${constant}.encode(`].some((call) => source.includes(call));
-    for (const [constant, value] of Object.entries(exported.listConstants())) {
-      const name = `${module}:${constant}`;
-      if (FOREIGN.test(name)) continue;
-      if (has<Registry<unknown>>(value, "permits", "decode")) formats.set(name, ofRegistry(value));
-      else if (isCodec(value) && ("version" in value || standsAlone(constant)))
-        formats.set(name, ofCodec(value));
-      else if (constant.endsWith("Class")) {
+    for (const [name, value] of Object.entries(exported.listConstants())) {
+      if (FOREIGN.test(`${module}:${name}`)) continue;
+      if (has<Registry<unknown>>(value, "permits", "decode")) add(name, ofRegistry(value));
+      else if (isCodec(value) && ("version" in value || standsAlone(name)))
+        add(name, ofCodec(value));
+      else if (name.endsWith("Class")) {
         for (const [method, signature] of Object.entries(Object(value)))
           for (const [side, codec] of Object.entries(Object(signature)))
-            if (isCodec(codec)) formats.set(`${name}.${method}.${side}`, ofCodec(codec));
+            if (isCodec(codec)) add(`${name}.${method}.${side}`, ofCodec(codec));
       }
     }
   }

@@ -25,7 +25,7 @@ import { MissingSet, missingObject } from "./missing-set.ts";
 import { NO_DAMAGE, type PgDamage, pgDamage } from "./pg-damage.ts";
 import { EMPTY_PG_INFO, type PgCounts, type PgInfo, pgInfo } from "./pg-info.ts";
 import { PgKeys } from "./pg-keys.ts";
-import { entryCodec, PgLog } from "./pg-log.ts";
+import { storedLogEntry, PgLog } from "./pg-log.ts";
 
 export const duplicateCodec = versioned(1, duplicate);
 
@@ -291,7 +291,7 @@ export class LocalPg {
     return this.#writeMissing(object);
   }
 
-  #putEntry(entry: LogEntry, value = encode(entryCodec, entry)): Write {
+  #putEntry(entry: LogEntry, value = encode(storedLogEntry, entry)): Write {
     return { type: "put", key: this.#keys.entry(entry.version.number), value };
   }
 

@@ -18,7 +18,7 @@ import { MissingSet, missingObject } from "./missing-set.ts";
 import { NO_DAMAGE, pgDamage } from "./pg-damage.ts";
 import { EMPTY_PG_INFO, NOTHING_BACKFILLED, type PgInfo, pgInfo } from "./pg-info.ts";
 import { ALL_PG_KEYS, PG_KEY_KINDS, parsePgKey } from "./pg-keys.ts";
-import { entryCodec, PgLog } from "./pg-log.ts";
+import { storedLogEntry, PgLog } from "./pg-log.ts";
 
 export interface LoadedPgs {
   readonly localPgs: readonly LocalPg[];
@@ -79,7 +79,7 @@ class PgLoader {
     const bytes = value && Uint8Array.from(value);
     if (bytes === undefined) this.#hasCorruptRecord = true;
     else if (kind === PG_KEY_KINDS.info) this.#info = decode(pgInfo, bytes);
-    else if (kind === PG_KEY_KINDS.entry) this.#entries.push(decode(entryCodec, bytes));
+    else if (kind === PG_KEY_KINDS.entry) this.#entries.push(decode(storedLogEntry, bytes));
     else if (kind === PG_KEY_KINDS.missing) this.#missing.set(decode(missingObject, bytes));
     else if (kind === PG_KEY_KINDS.duplicate) this.#duplicates.push(decode(duplicateCodec, bytes));
     else if (kind === PG_KEY_KINDS.damage) this.#damage = decode(pgDamage, bytes);

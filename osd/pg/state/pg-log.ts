@@ -17,7 +17,7 @@ import { versioned } from "../../../cluster/wire/versioned.ts";
 import { Writer } from "../../../cluster/wire/writer.ts";
 import { type LogEntry, logEntry, type RequestId } from "../../types/log-entry.ts";
 
-export const entryCodec = versioned(1, logEntry);
+export const storedLogEntry = versioned(1, logEntry);
 const SLAB_SIZE = 4096;
 
 /**
@@ -29,7 +29,7 @@ interface PackedEntry extends Pick<LogEntry, "version" | "object" | "isRemoval">
 }
 
 function unpack({ encoded }: PackedEntry): LogEntry {
-  return decode(entryCodec, encoded);
+  return decode(storedLogEntry, encoded);
 }
 
 export class PgLog {
@@ -69,7 +69,7 @@ export class PgLog {
       entry.version.epoch >= head.epoch,
       "a log entry must not be from an earlier epoch than its predecessor",
     );
-    entryCodec.encode(this.#writer, entry);
+    storedLogEntry.encode(this.#writer, entry);
     const { version, object, isRemoval, request } = entry;
     const packed = { version, object, isRemoval, encoded: this.#writer.finish() };
     this.#entries.push(packed);

@@ -25,7 +25,7 @@ import type { OsdMessage, OsdMessageOf } from "../../../osd/message/peer-message
 import { isMutation } from "../../../osd/op/plan.ts";
 import { type PgInfo, pgInfo } from "../../../osd/pg/state/pg-info.ts";
 import { PgKeys } from "../../../osd/pg/state/pg-keys.ts";
-import { entryCodec } from "../../../osd/pg/state/pg-log.ts";
+import { storedLogEntry } from "../../../osd/pg/state/pg-log.ts";
 import { decodeHead, type StoredHead } from "../../../osd/store/head-record.ts";
 import { allocatorState } from "../../../osd/store/id-allocator.ts";
 import { findEntries } from "../../../osd/store/journal.ts";
@@ -303,7 +303,7 @@ class DurableState {
   }
 
   logEntry(pg: PgId, number: number): LogEntry | undefined {
-    return decodeValue(entryCodec, this.#read(callerKey(new PgKeys(pg).entry(number))));
+    return decodeValue(storedLogEntry, this.#read(callerKey(new PgKeys(pg).entry(number))));
   }
 
   isMissing(pg: PgId, { object }: ObjectRef): boolean {
