@@ -1,7 +1,7 @@
 import { availableParallelism } from "node:os";
 import { defineConfig } from "vitest/config";
-import { compiledModules } from "./test/support/compiled-modules.ts";
-import { OverdueTests } from "./test/support/overdue-tests.ts";
+import { compiledModules } from "./test/harness/compiled-modules.ts";
+import { OverdueTests } from "./test/harness/overdue-tests.ts";
 
 /** A test file's suffix selects its tier. See CONTRIBUTING.md. */
 const CLUSTER = "test/**/*.{cluster,long,prop,crash}.test.ts";
@@ -16,7 +16,8 @@ const SLOW = {
   expect: { poll: { timeout: 60_000 } },
 };
 
-const PRODUCT = "admin,agent,block,cli,client,cluster,crush,csi,fs,gateway,monitor,osd".split(",");
+const PRODUCT =
+  "admin,agent,block,cli,client,cluster,controller,crush,csi,fs,gateway,monitor,osd".split(",");
 
 /** These files of the cluster tier mock product modules, so they must load them from source. */
 const MOCKING = [
@@ -24,7 +25,7 @@ const MOCKING = [
   "test/agent/host/host-agent.long.test.ts",
   "test/agent/local/replica-corruption.long.test.ts",
   "test/crush/simd/simd.long.test.ts",
-  "test/monitor/controller/health/osd-advice.long.test.ts",
+  "test/controller/health/osd-advice.long.test.ts",
 ];
 
 /** Only the test scripts of package.json guarantee that dist is current. */
@@ -62,7 +63,7 @@ export default defineConfig({
         test: { name: "browser", include: [BROWSER], ...SLOW, fileParallelism: false },
       },
     ],
-    setupFiles: ["test/support/setup.ts"],
+    setupFiles: ["test/harness/setup.ts"],
     testTimeout: 30_000,
     // Test files in one worker share imported modules, which saves a third of the run time. Tests
     // must therefore not leave state in a module.

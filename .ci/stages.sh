@@ -12,7 +12,7 @@ SLOW_TESTS=(
   cli/commands/{auth/cluster-key,cluster/recover,cluster/up-tls,dry-run,osd/osd-corrupt}.cluster
   {monitor/process/membership,monitor/process/standalone,osd/reclaim}.cluster
   sim/{cluster/cluster,fs/file-systems,gateway/gateway,main,sites/sites,volumes/volumes}.long
-  {agent/host/services,cli/commands/operators,monitor/controller/daemon/controller-process}.interop
+  {agent/host/services,cli/commands/operators,controller/daemon/controller-process}.interop
   interop/{openstack/openstack,prometheus/prometheus,s3/guides}.interop
   interop/vm/{csi,iscsi-failover,iscsi-map}.interop
   csi/controller.cluster
@@ -50,7 +50,7 @@ list_test_files() {
       interop/vm/libvirt.interop) owner=$(sampled none vm) ;;
       interop/vm/nfs-locks.interop | interop/vm/iscsi-failover.interop) owner=locks ;;
       interop/vm/*.interop) owner=vm ;;
-      story/*.interop) owner=story ;;
+      campaigns/story/*.interop) owner=story ;;
       bench/smoke.interop) owner=benchmarks ;;
       *.interop) owner=interop ;;
       *.browser) owner=browser ;;

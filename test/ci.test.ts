@@ -4,7 +4,7 @@ import { spawnSync } from "node:child_process";
 import { cpSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { temporaryDirectory } from "./support/temporary-directory.ts";
+import { temporaryDirectory } from "./harness/temporary-directory.ts";
 
 const file = (status: string, ...tests: string[]) => ({
   name: "a.test.ts",

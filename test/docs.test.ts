@@ -5,15 +5,15 @@ import { describe, expect, test } from "vitest";
 import { createProgram } from "../cli/program.ts";
 import { S3Error } from "../client/s3/protocol/s3-error.ts";
 import { assertDefined } from "../cluster/base/assert.ts";
+import { HEALTH_CODES } from "../controller/health/health-codes.ts";
 import { HANDLERS } from "../gateway/s3/handlers/operations.ts";
 import { OPERATIONS, type Operation } from "../gateway/s3/protocol/route.ts";
 import { stubResponse } from "../gateway/s3/protocol/unimplemented.ts";
-import { HEALTH_CODES } from "../monitor/controller/health/health-codes.ts";
+import { type DocumentedCommand, extractCommands } from "./harness/document-commands.ts";
+import { renderMetricsReference } from "./harness/metrics-reference.ts";
+import { renderCliReference, renderConfigReference } from "./harness/reference-docs.ts";
+import { readTree } from "./harness/structure.ts";
 import { readTable, skipReason } from "./interop/s3-tests/outcomes.ts";
-import { type DocumentedCommand, extractCommands } from "./support/document-commands.ts";
-import { renderMetricsReference } from "./support/metrics-reference.ts";
-import { renderCliReference, renderConfigReference } from "./support/reference-docs.ts";
-import { readTree } from "./support/structure.ts";
 
 const DOCUMENTS = [
   "README.md",

@@ -15,6 +15,7 @@ const PRODUCT_FOLDERS = [
   "fs",
   "gateway",
   "monitor",
+  "controller",
   "osd",
 ];
 

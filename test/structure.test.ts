@@ -9,7 +9,7 @@ import {
   findUnreachableFiles,
   type Layers,
   readTree,
-} from "./support/structure.ts";
+} from "./harness/structure.ts";
 
 const cluster = (names: string): string[] => names.split(" ").map((name) => `cluster/${name}`);
 
@@ -19,7 +19,7 @@ const COMMON = cluster(
 );
 
 const LIBRARIES = ["crush", ...COMMON, ...cluster("kv balancer"), "client"];
-const DAEMONS = ["monitor", "osd", "gateway", "block", "fs"];
+const DAEMONS = ["monitor", "controller", "osd", "gateway", "block", "fs"];
 
 const LAYERS: Layers = {
   crush: [],
@@ -38,7 +38,8 @@ const LAYERS: Layers = {
   "cluster/zookeeper": cluster("base wire net runtime"),
   "cluster/coordination": COMMON,
   client: COMMON,
-  monitor: ["crush", ...COMMON, ...cluster("kv balancer")],
+  monitor: [...COMMON, "cluster/kv"],
+  controller: ["crush", ...COMMON, ...cluster("kv balancer")],
   osd: [...COMMON, "cluster/kv", "client"],
   gateway: [...COMMON, "client"],
   block: [...COMMON, "cluster/kv", "client"],
@@ -75,22 +76,22 @@ const OTHER_ENTRY_POINTS = [
   "bench/load/main.ts",
   "bench/run.ts",
   "deploy/package/main.ts",
-  "test/chaos/main.ts",
+  "test/campaigns/chaos/main.ts",
   "test/cluster/kv/crash-writer.ts",
   "test/cluster/runtime/shutdown-process.ts",
-  "test/damage/main.ts",
-  "test/damage/preload.ts",
-  "test/fuzz/client-record.ts",
-  "test/fuzz/main.ts",
+  "test/campaigns/damage/main.ts",
+  "test/campaigns/damage/preload.ts",
+  "test/campaigns/fuzz/client-record.ts",
+  "test/campaigns/fuzz/main.ts",
   "test/interop/s3-tests/main.ts",
   "test/interop/zookeeper/main.ts",
-  "test/mutants/main.ts",
+  "test/campaigns/mutants/main.ts",
   "test/sim/main.ts",
-  "test/support/osd-stub-process.ts",
-  "test/support/setup.ts",
-  "test/upgrade/expose-constants.ts",
-  "test/upgrade/record-release.ts",
-  "test/upgrade/samples.ts",
+  "test/harness/osd-stub-process.ts",
+  "test/harness/setup.ts",
+  "test/campaigns/upgrade/expose-constants.ts",
+  "test/campaigns/upgrade/record-release.ts",
+  "test/campaigns/upgrade/samples.ts",
   "vitest.config.ts",
 ];
 
@@ -126,7 +127,7 @@ const DAEMON_DEFINITIONS = [
   /[/-](?:config|zoo-cfg|record|protocol|port|format|health-codes|service-error|byte-source)\.ts$/,
   /^gateway\/(?:s3\/(?:protocol|auth)\/|store\/notification-rules|webhooks\/webhook\.ts|service\/object-lock)/,
   /^block\/(?:transfer\/(?:export|transfer)|volume\/(?:usage|initiators)|nbd\/negotiation|initiator\/initiator)\.ts$/,
-  /^monitor\/controller\/edit\/crush-/,
+  /^controller\/edit\/crush-/,
 ];
 
 /** Ways to change the coordinator or the cluster map without an operation. */

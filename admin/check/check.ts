@@ -29,7 +29,7 @@ import { pgEntries } from "../../cluster/map/pg-table.ts";
 import { APPLICATION_BY_ROLE } from "../../cluster/map/pool-info.ts";
 import type { Command } from "../../cluster/message/command.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
-import { decodeBackup, loadBackup } from "../backup/catalog-backup.ts";
+import { decodeBackup, loadBackup } from "../recovery/catalog-backup.ts";
 import { Checkpoint } from "./checkpoint.ts";
 
 const CATALOG_NAMES = { gateway: "buckets", nbd: "volumes", nfs: "file-systems" } as const;

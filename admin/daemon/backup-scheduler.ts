@@ -9,8 +9,8 @@ import type { TlsSettings } from "../../cluster/auth/keyring.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
 import { AlertReporter } from "../../cluster/coordination/job-alert.ts";
 import { BACKUP_PLAN_PATH } from "../../cluster/coordination/paths.ts";
-import type { LeaderJobContext } from "../../monitor/controller/daemon/controller-process.ts";
-import { ageOf, listProblems, type Plan, readPlan, readProgress } from "../off-site/plan.ts";
+import type { LeaderJobContext } from "../../controller/daemon/controller-process.ts";
+import { ageOf, listProblems, type Plan, readPlan, readProgress } from "../backup/plan.ts";
 
 /** The minimum time between two runs of an unchanged plan, unless its interval is shorter. */
 const RETRY_MS = 10 * 60_000;

@@ -14,9 +14,9 @@ import { AlertReporter } from "../../cluster/coordination/job-alert.ts";
 import { readRotation } from "../../cluster/coordination/key-rotation.ts";
 import type { JobHealthCode } from "../../cluster/message/job-report.ts";
 import { clientRegistry } from "../../cluster/message/osd-op.ts";
-import type { LeaderJobContext } from "../../monitor/controller/daemon/controller-process.ts";
-import type { CatalogCopier } from "../backup/catalog-copier.ts";
-import { SnapshotScheduler } from "../backup/snapshot-scheduler.ts";
+import type { LeaderJobContext } from "../../controller/daemon/controller-process.ts";
+import type { CatalogCopier } from "../recovery/catalog-copier.ts";
+import { SnapshotScheduler } from "../recovery/snapshot-scheduler.ts";
 import { BackupScheduler } from "./backup-scheduler.ts";
 
 /** The pause between copies of a catalog is ten times the last one's duration, within these bounds. */
@@ -58,7 +58,7 @@ export class LeaderJobs {
   async #runLoops(): Promise<void> {
     await this.#pause(MIN_PAUSE_MS);
     if (this.#isStopped) return;
-    const { BACKUP_SOURCES, CatalogCopier } = await import("../backup/catalog-copier.ts");
+    const { BACKUP_SOURCES, CatalogCopier } = await import("../recovery/catalog-copier.ts");
     const context = { ...this.#context, openOsds: this.#openOsds };
     const loops = BACKUP_SOURCES.map((source) => {
       const alert = new AlertReporter({

@@ -25,10 +25,10 @@ import type { JobHealthCode } from "../../cluster/message/job-report.ts";
 import { MAX_HEALTH_DETAILS } from "../../cluster/message/query.ts";
 import { tryDecode } from "../../cluster/wire/codec.ts";
 import { MemberList } from "../../cluster/zookeeper/recipe/service-registry.ts";
+import type { LeaderJobContext } from "../../controller/daemon/controller-process.ts";
 import { FS_SERVICE } from "../../fs/catalog/environment.ts";
 import { type FileSystemRecord, fileSystemRecord } from "../../fs/catalog/record.ts";
-import type { LeaderJobContext } from "../../monitor/controller/daemon/controller-process.ts";
-import { decodeBackup, type StoredBackup } from "../backup/catalog-backup.ts";
+import { decodeBackup, type StoredBackup } from "../recovery/catalog-backup.ts";
 
 /** A server may be absent for this long, which covers a restart or a failover. */
 export const SERVER_GRACE_MS = 15_000;

@@ -23,10 +23,10 @@ import {
   sealBackupKey,
   updatePlan,
   updateProgress,
-} from "../off-site/plan.ts";
-import { BACKUP_KEY_SIZE, formatBackupKey, parseBackupKey } from "../off-site/repository.ts";
-import { S3Store } from "../off-site/s3-store.ts";
-import { MAX_BACKUPS, STATE } from "../off-site/series.ts";
+} from "../backup/plan.ts";
+import { BACKUP_KEY_SIZE, formatBackupKey, parseBackupKey } from "../backup/repository.ts";
+import { S3Store } from "../backup/s3-store.ts";
+import { MAX_BACKUPS, STATE } from "../backup/series.ts";
 import { backupScheduleView, backupStatusView } from "../view/backup-schemas.ts";
 import { count, json, text } from "../view/json-schema.ts";
 import type { OperationContext } from "./context.ts";

@@ -32,6 +32,7 @@ import { KEY_ROTATION_PATH, PATHS } from "../../cluster/coordination/paths.ts";
 import { GATEWAY_APPLICATION, GATEWAY_POOL_NAMES } from "../../cluster/map/pool-info.ts";
 import type { KeyNeeds } from "../../cluster/message/agent.ts";
 import { ignoreError, withRetries } from "../../cluster/zookeeper/recipe/retry.ts";
+import { controllerConfig } from "../../controller/daemon/controller-config.ts";
 import { parseKeyEntry } from "../../gateway/store/key-store.ts";
 import { readRecordedPools } from "../../gateway/store/pools.ts";
 import {
@@ -40,9 +41,8 @@ import {
   RootObject,
   WEBHOOKS_OBJECT,
 } from "../../gateway/store/roots.ts";
-import { controllerConfig } from "../../monitor/controller/daemon/controller-config.ts";
-import { decodeBackup, loadBackup } from "../backup/catalog-backup.ts";
-import { findSnapshotPool, SnapshotPool } from "../backup/snapshot-pool.ts";
+import { decodeBackup, loadBackup } from "../recovery/catalog-backup.ts";
+import { findSnapshotPool, SnapshotPool } from "../recovery/snapshot-pool.ts";
 import { count, json, type Shape, text } from "../view/json-schema.ts";
 import { resolveSettings } from "../view/settings.ts";
 import { type OperationContext, openOsds, type Session, waitUntil } from "./context.ts";

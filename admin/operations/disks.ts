@@ -8,7 +8,7 @@ import {
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import type { AgentMessage } from "../../cluster/message/agent.ts";
 import { cleanDiskText, type DiskReport } from "../../cluster/message/disk.ts";
-import { findOsdByUuid } from "../../monitor/controller/membership/boot.ts";
+import { findOsdByUuid } from "../../controller/membership/boot.ts";
 import { json } from "../view/json-schema.ts";
 import { type DiskView, diskView } from "../view/schemas.ts";
 import type { OperationContext } from "./context.ts";

@@ -5,7 +5,7 @@ import { listCentralConfig } from "../../cluster/coordination/central-config.ts"
 import { readClusterLog } from "../../cluster/coordination/cluster-log.ts";
 import { readEndpoint } from "../../cluster/coordination/endpoint.ts";
 import { MAX_PG_PAGE_SIZE } from "../../cluster/message/query.ts";
-import { controllerConfig } from "../../monitor/controller/daemon/controller-config.ts";
+import { controllerConfig } from "../../controller/daemon/controller-config.ts";
 import { attempt, probeEndpoint, STEP_TIMEOUT_MS } from "../doctor/probes.ts";
 import { LOCAL_HOST, type NamedAgent, type Survey, surveyHosts } from "../doctor/survey.ts";
 import { listPools } from "../view/pools.ts";

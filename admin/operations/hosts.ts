@@ -40,7 +40,7 @@ import { formatAddress, isLoopbackHost } from "../../cluster/net/tcp.ts";
 import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
 import { tryDecode } from "../../cluster/wire/codec.ts";
 import { withRetries } from "../../cluster/zookeeper/recipe/retry.ts";
-import { formatList } from "../../monitor/controller/commands/format.ts";
+import { formatList } from "../../controller/commands/format.ts";
 import { count, json, optionalFlag, type Shape, text } from "../view/json-schema.ts";
 import { hostView } from "../view/schemas.ts";
 import type { OperationContext, Session } from "./context.ts";

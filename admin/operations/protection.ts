@@ -13,8 +13,8 @@ import {
   type ReplicationReport,
   STALE_STATUS_MS,
 } from "../../gateway/store/replication-status.ts";
+import { ageOf } from "../backup/plan.ts";
 import { attempt } from "../doctor/probes.ts";
-import { ageOf } from "../off-site/plan.ts";
 import type { BackupStatusView } from "../view/backup-schemas.ts";
 import { formatBucketName } from "../view/buckets.ts";
 import {

@@ -22,7 +22,7 @@ import {
 } from "../../gateway/remotes/remote.ts";
 import { RemoteStore } from "../../gateway/remotes/remote-store.ts";
 import { readReplication } from "../../gateway/store/bucket-replication.ts";
-import { readPlan } from "../off-site/plan.ts";
+import { readPlan } from "../backup/plan.ts";
 import { formatBucketName } from "../view/buckets.ts";
 import { unknownNameError } from "../view/did-you-mean.ts";
 import { count, json, text } from "../view/json-schema.ts";

@@ -14,7 +14,7 @@ import {
   updateProviders,
 } from "../../gateway/oidc/provider.ts";
 import { MAX_KEY_VERSIONS } from "../../gateway/store/key-store.ts";
-import { resealBackupKey } from "../off-site/plan.ts";
+import { resealBackupKey } from "../backup/plan.ts";
 import type { Session } from "./context.ts";
 import { openMasterKeys, openWebhooks } from "./gateway.ts";
 import { openRemotes } from "./remotes.ts";

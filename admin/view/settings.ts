@@ -8,10 +8,10 @@ import {
   type EffectiveSetting,
   resolveSetting,
 } from "../../cluster/coordination/config-scopes.ts";
+import { controllerConfig } from "../../controller/daemon/controller-config.ts";
 import { nfsConfig } from "../../fs/daemon/nfs-config.ts";
 import { gatewayConfig } from "../../gateway/daemon/gateway-config.ts";
 import { monitorConfig } from "../../monitor/config/monitor-config.ts";
-import { controllerConfig } from "../../monitor/controller/daemon/controller-config.ts";
 import { osdConfig } from "../../osd/config/osd-config.ts";
 import type { ConfigView } from "./schemas.ts";
 

@@ -32,8 +32,8 @@ import {
 import { readLatestMap } from "../../cluster/coordination/map-reader.ts";
 import { SERVICE_ROLES, type ServiceRole } from "../../cluster/coordination/paths.ts";
 import { withRetries } from "../../cluster/zookeeper/recipe/retry.ts";
+import { DEFAULT_ROOT } from "../../controller/edit/crush-location.ts";
 import { findIdByName } from "../../crush/map/map-draft.ts";
-import { DEFAULT_ROOT } from "../../monitor/controller/edit/crush-location.ts";
 import {
   type Applicant,
   deriveStores,

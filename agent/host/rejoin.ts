@@ -8,8 +8,8 @@
 import { randomBytes } from "node:crypto";
 import { existsSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
-import type { RecoveredCluster, TreeEdit } from "../../admin/backup/recover.ts";
 import { probePorts } from "../../admin/doctor/probes.ts";
+import type { RecoveredCluster, TreeEdit } from "../../admin/recovery/recover.ts";
 import { Keyring } from "../../cluster/auth/keyring.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import { errorWithHint, refusalError, usageError } from "../../cluster/base/operation-error.ts";

@@ -15,6 +15,7 @@ import { initCluster } from "../../cluster/coordination/cluster-node.ts";
 import { CredentialStore, readCredential } from "../../cluster/coordination/credential-store.ts";
 import { issueDaemonCredential } from "../../cluster/coordination/host-osds.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
+import { controllerConfig } from "../../controller/daemon/controller-config.ts";
 import {
   createKeyPair,
   DEFAULT_USER,
@@ -26,7 +27,6 @@ import {
 import type { KeyHolder } from "../../gateway/users/user-directory.ts";
 import { UserSeal } from "../../gateway/users/user-seal.ts";
 import { UserStore } from "../../gateway/users/user-store.ts";
-import { controllerConfig } from "../../monitor/controller/daemon/controller-config.ts";
 import { osdConfig } from "../../osd/config/osd-config.ts";
 import { DAEMON_KINDS, type Daemon, definitionOf, ipOf } from "../layout/daemons.ts";
 import { saveCredential } from "../layout/data-directory.ts";

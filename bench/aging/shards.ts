@@ -34,8 +34,8 @@ import {
   createUserIndex,
 } from "../../test/gateway/http/assembled-gateway.ts";
 import { createMemoryMarker } from "../../test/gateway/store/fake-cluster.ts";
+import { TestCluster } from "../../test/harness/cluster/test-cluster.ts";
 import { NOTIFICATION_RULES, WEBHOOK } from "../../test/sim/gateway/notifications.ts";
-import { TestCluster } from "../../test/support/cluster/test-cluster.ts";
 import { type Bench, elapsedMs, type Measurement, type Progress } from "../support/bench.ts";
 
 const { BENCH_SHARDS = "100000" } = process.env;

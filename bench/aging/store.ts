@@ -18,7 +18,7 @@ import { SegmentIndex } from "../../osd/blob/segment-index.ts";
 import { SEGMENT_BYTES } from "../../osd/blob/segment-log.ts";
 import { MAX_PARTITION_BYTES } from "../../osd/store/disk-space.ts";
 import { closeLevelStores, openLevelStores } from "../../osd/store/level-object-store.ts";
-import { compiledPath } from "../../test/support/kelp-script.ts";
+import { compiledPath } from "../../test/harness/kelp-script.ts";
 import { type Bench, type Measurement, selectCases, withDirectory } from "../support/bench.ts";
 import type { ProbeRequest, ProbeResult } from "./store-probe.ts";
 

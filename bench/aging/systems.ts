@@ -3,7 +3,7 @@ import { mkdtemp } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { BlobStoreKind } from "../../osd/blob/blob-store.ts";
-import { TestCluster } from "../../test/support/cluster/test-cluster.ts";
+import { TestCluster } from "../../test/harness/cluster/test-cluster.ts";
 import { Deployment, spawnMinio } from "../s3/servers.ts";
 import { SIDES, type Side } from "../s3/sides.ts";
 import type { LoadEndpoint } from "../s3-load/connection.ts";

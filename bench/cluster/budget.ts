@@ -4,7 +4,7 @@ import { connect } from "node:net";
 import { text } from "node:stream/consumers";
 import { pathToFileURL } from "node:url";
 import { formatTable, RIGHT } from "../../cli/output/table.ts";
-import { compiledPath } from "../../test/support/kelp-script.ts";
+import { compiledPath } from "../../test/harness/kelp-script.ts";
 import { COUNTERS, type Counts, PASSES } from "../budget/counters.ts";
 import { type S3Server, startS3Cluster } from "../load/s3-cluster.ts";
 import { startFloor } from "../s3/servers.ts";

@@ -8,9 +8,9 @@ import { promisify } from "node:util";
 import { S3 } from "@aws-sdk/client-s3";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import { Machine } from "../../test/agent/host/machine.ts";
-import { checkNamespaceSupport, NetHosts } from "../../test/support/cluster/net-hosts.ts";
-import { waitFor } from "../../test/support/cluster/wait.ts";
-import { KELP_SCRIPT } from "../../test/support/kelp-script.ts";
+import { checkNamespaceSupport, NetHosts } from "../../test/harness/cluster/net-hosts.ts";
+import { waitFor } from "../../test/harness/cluster/wait.ts";
+import { KELP_SCRIPT } from "../../test/harness/kelp-script.ts";
 import {
   type Bench,
   elapsedMs,

@@ -5,7 +5,7 @@
  */
 
 import { createPrng, randomBytes } from "../../cluster/base/prng.ts";
-import { TestCluster } from "../../test/support/cluster/test-cluster.ts";
+import { TestCluster } from "../../test/harness/cluster/test-cluster.ts";
 import { PerformanceBaseline } from "../load/baseline.ts";
 import { type Rate, runLoad } from "../load/closed-loop.ts";
 import { PoolClient } from "../load/recovery-objects.ts";

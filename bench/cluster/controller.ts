@@ -10,21 +10,18 @@ import { SILENT_LOG } from "../../cluster/base/log.ts";
 import { MapSubscription } from "../../cluster/coordination/map-subscription.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
-import { applyBalancerPlan } from "../../monitor/controller/commands/balancer-plan.ts";
-import {
-  BalancerThread,
-  buildBalanceTask,
-} from "../../monitor/controller/daemon/balancer-worker.ts";
+import { applyBalancerPlan } from "../../controller/commands/balancer-plan.ts";
+import { BalancerThread, buildBalanceTask } from "../../controller/daemon/balancer-worker.ts";
 import { buildOsdMap } from "../../test/cluster/map/osd-map-fixture.ts";
-import { Ensemble } from "../../test/support/cluster/ensemble.ts";
+import { Ensemble } from "../../test/harness/cluster/ensemble.ts";
 import {
   APACHE_AS_SHIPPED,
   BENCH_SETTINGS,
   checkApacheInstalled,
   KELP,
   type ServerKind,
-} from "../../test/support/cluster/server-kind.ts";
-import { SESSION_TIMEOUT_MS, TestCluster } from "../../test/support/cluster/test-cluster.ts";
+} from "../../test/harness/cluster/server-kind.ts";
+import { SESSION_TIMEOUT_MS, TestCluster } from "../../test/harness/cluster/test-cluster.ts";
 import {
   type Bench,
   type Measurement,

@@ -6,7 +6,7 @@ import type { ErasureProfile } from "../../cluster/erasure/profile.ts";
 import { computeFragments } from "../../cluster/erasure/reed-solomon.ts";
 import { GATEWAY_POOL_NAMES } from "../../cluster/map/pool-info.ts";
 import type { BlobStoreKind } from "../../osd/blob/blob-store.ts";
-import { TestCluster } from "../../test/support/cluster/test-cluster.ts";
+import { TestCluster } from "../../test/harness/cluster/test-cluster.ts";
 import { countRemappedBytes, type PgReplicas } from "../load/local-kelp.ts";
 import { addGateway } from "../load/s3-cluster.ts";
 import { measureSides, SIZES as ROUND_SIZES } from "../s3/rounds.ts";

@@ -3,7 +3,7 @@
 import { storeUsage } from "../../admin/operations/osds.ts";
 import { osdId } from "../../cluster/base/ids.ts";
 import type { OsdDf } from "../../cluster/message/query.ts";
-import { TestCluster } from "../../test/support/cluster/test-cluster.ts";
+import { TestCluster } from "../../test/harness/cluster/test-cluster.ts";
 import { anonymousMiB, sampleDuring } from "../load/processes.ts";
 import { addGateway, type S3Cluster } from "../load/s3-cluster.ts";
 import { LoadGenerator, workloadName } from "../s3-load/load-generator.ts";

@@ -10,7 +10,7 @@ import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
 import { MAX_FILE_SYSTEMS } from "../../cluster/map/pool-info.ts";
 import { Nfs4Client, type OpenFile } from "../../test/fs/nfs4/nfs4-client.ts";
-import { waitFor } from "../../test/support/cluster/wait.ts";
+import { waitFor } from "../../test/harness/cluster/wait.ts";
 import { startKelp } from "../load/ceph-comparison.ts";
 import { type LocalKelp, withLocalKelp } from "../load/local-kelp.ts";
 import { peakResidentMiB, processesWith, waitUntilIdle } from "../load/processes.ts";

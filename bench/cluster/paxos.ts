@@ -6,7 +6,7 @@
 
 import { execFile } from "node:child_process";
 import { promisify } from "node:util";
-import { Ensemble } from "../../test/support/cluster/ensemble.ts";
+import { Ensemble } from "../../test/harness/cluster/ensemble.ts";
 import {
   APACHE,
   APACHE_AS_SHIPPED,
@@ -14,8 +14,8 @@ import {
   checkApacheInstalled,
   KELP,
   type ServerKind,
-} from "../../test/support/cluster/server-kind.ts";
-import { compiledPath } from "../../test/support/kelp-script.ts";
+} from "../../test/harness/cluster/server-kind.ts";
+import { compiledPath } from "../../test/harness/kelp-script.ts";
 import { type FailoverResult, failoverLoad } from "../load/failover-load.ts";
 import type { Address } from "../load/load-session.ts";
 import type { LoadRequest } from "../load/main.ts";

@@ -6,7 +6,7 @@
  */
 
 import { osdId } from "../../cluster/base/ids.ts";
-import { TestCluster } from "../../test/support/cluster/test-cluster.ts";
+import { TestCluster } from "../../test/harness/cluster/test-cluster.ts";
 import type { Rate } from "../load/closed-loop.ts";
 import { anonymousMiB, sampleDuring } from "../load/processes.ts";
 import {

@@ -20,7 +20,7 @@ import { versioningXml } from "../../gateway/s3/protocol/bucket-xml.ts";
 import { BucketIndex, shardSettingsOf } from "../../gateway/store/bucket-index.ts";
 import { readBucket } from "../../gateway/store/bucket-record.ts";
 import { operateOrThrow } from "../../gateway/store/operation.ts";
-import { waitFor } from "../../test/support/cluster/wait.ts";
+import { waitFor } from "../../test/harness/cluster/wait.ts";
 import { residentMiB, sampleDuring, waitUntilIdle } from "../load/processes.ts";
 import { type S3Cluster, startS3Cluster } from "../load/s3-cluster.ts";
 import { SlowLink } from "../load/slow-link.ts";

@@ -9,7 +9,7 @@ import { openKeyring } from "../../agent/layout/keyring.ts";
 import { keyPath } from "../../agent/layout/layout.ts";
 import { openCoordinator } from "../../cluster/coordination/identity.ts";
 import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
-import { compiledPath } from "../../test/support/kelp-script.ts";
+import { compiledPath } from "../../test/harness/kelp-script.ts";
 import { startKelp } from "../load/ceph-comparison.ts";
 import { runLoad } from "../load/closed-loop.ts";
 import { type LocalKelp, withLocalKelp } from "../load/local-kelp.ts";

@@ -12,7 +12,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { assertDefined } from "../../cluster/base/assert.ts";
-import { compiledPath } from "../../test/support/kelp-script.ts";
+import { compiledPath } from "../../test/harness/kelp-script.ts";
 
 const STORE_COUNT = 3;
 /** Size of the reused receive buffer. Values are discarded. */

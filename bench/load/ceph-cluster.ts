@@ -13,7 +13,7 @@ import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { promisify } from "node:util";
 import { assertDefined } from "../../cluster/base/assert.ts";
-import { freePorts } from "../../test/support/free-ports.ts";
+import { freePorts } from "../../test/harness/free-ports.ts";
 import type { S3Server } from "./s3-cluster.ts";
 
 const execute = promisify(execFile);

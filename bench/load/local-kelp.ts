@@ -8,8 +8,8 @@ import { join } from "node:path";
 import { promisify } from "node:util";
 import type { ConnectionInfo } from "../../agent/local/local-cluster.ts";
 import type { S3Endpoint } from "../../client/s3/s3-client.ts";
-import { directoryBytes } from "../../test/support/directory-bytes.ts";
-import { KELP_SCRIPT } from "../../test/support/kelp-script.ts";
+import { directoryBytes } from "../../test/harness/directory-bytes.ts";
+import { KELP_SCRIPT } from "../../test/harness/kelp-script.ts";
 import { processesWith } from "./processes.ts";
 import type { S3Server } from "./s3-cluster.ts";
 

@@ -6,7 +6,7 @@ import type { OsdId, PoolId } from "../../cluster/base/ids.ts";
 import { createPrng, randomBytes } from "../../cluster/base/prng.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { membersOf } from "../../cluster/map/pg-interval.ts";
-import type { TestCluster } from "../../test/support/cluster/test-cluster.ts";
+import type { TestCluster } from "../../test/harness/cluster/test-cluster.ts";
 import { type Rate, runLoad } from "./closed-loop.ts";
 
 const SMALL = 4 << 10;

@@ -4,7 +4,7 @@ import type { PoolId } from "../../cluster/base/ids.ts";
 import type { ErasureProfile } from "../../cluster/erasure/profile.ts";
 import { GATEWAY_POOL_NAMES } from "../../cluster/map/pool-info.ts";
 import type { BlobStoreKind } from "../../osd/blob/blob-store.ts";
-import { TestCluster } from "../../test/support/cluster/test-cluster.ts";
+import { TestCluster } from "../../test/harness/cluster/test-cluster.ts";
 import type { LoadEndpoint } from "../s3-load/connection.ts";
 import { processesWith } from "./processes.ts";
 

@@ -7,9 +7,9 @@ import { mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir, userInfo } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
-import { Daemon } from "../../test/support/cluster/daemon.ts";
-import { freePorts } from "../../test/support/free-ports.ts";
-import { formatIni, type Ini } from "../../test/support/ini.ts";
+import { Daemon } from "../../test/harness/cluster/daemon.ts";
+import { freePorts } from "../../test/harness/free-ports.ts";
+import { formatIni, type Ini } from "../../test/harness/ini.ts";
 import { processesWith } from "./processes.ts";
 
 export const SWIFT_PACKAGES = [

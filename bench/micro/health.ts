@@ -7,17 +7,17 @@ import { type OsdId, osdId, type PoolId } from "../../cluster/base/ids.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { placementOf } from "../../cluster/map/osd-map-placement.ts";
 import type { PgStateName } from "../../cluster/map/pg-state.ts";
-import { healthChecks } from "../../monitor/controller/health/health.ts";
-import { refreshMappings } from "../../monitor/controller/stats/mapping-cache.ts";
-import { computeOsdDf, computeOsdLoads } from "../../monitor/controller/stats/osd-df.ts";
+import { healthChecks } from "../../controller/health/health.ts";
+import { refreshMappings } from "../../controller/stats/mapping-cache.ts";
+import { computeOsdDf, computeOsdLoads } from "../../controller/stats/osd-df.ts";
 import {
   createOsdStats,
   type OsdStatsTable,
   recordOsdStat,
   syncOsdStats,
-} from "../../monitor/controller/stats/osd-stats.ts";
-import { recommendPgNum } from "../../monitor/controller/stats/pg-num-recommendation.ts";
-import { listPgPage } from "../../monitor/controller/stats/pg-query.ts";
+} from "../../controller/stats/osd-stats.ts";
+import { recommendPgNum } from "../../controller/stats/pg-num-recommendation.ts";
+import { listPgPage } from "../../controller/stats/pg-query.ts";
 import {
   createPgStats,
   findMinRequiredEpoch,
@@ -28,14 +28,14 @@ import {
   summarizePgs,
   syncPgStats,
   tickPgStats,
-} from "../../monitor/controller/stats/pg-stats.ts";
-import { computePoolDf } from "../../monitor/controller/stats/pool-df.ts";
+} from "../../controller/stats/pg-stats.ts";
+import { computePoolDf } from "../../controller/stats/pool-df.ts";
 import {
   createProgress,
   syncProgress,
   tickProgress,
   updateRemainingWork,
-} from "../../monitor/controller/stats/progress.ts";
+} from "../../controller/stats/progress.ts";
 import {
   next,
   osdMap,
@@ -43,7 +43,7 @@ import {
   report,
   withDown,
   withOut,
-} from "../../test/monitor/controller/stats/stats-fixture.ts";
+} from "../../test/controller/stats/stats-fixture.ts";
 import { median } from "../placement/statistics.ts";
 import {
   type Bench,

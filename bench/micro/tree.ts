@@ -11,7 +11,7 @@ import { assert } from "../../cluster/base/assert.ts";
 import { encode } from "../../cluster/wire/codec.ts";
 import { OPERATIONS } from "../../cluster/zookeeper/client/operations.ts";
 import { read } from "../../monitor/tree/read.ts";
-import { compiledPath } from "../../test/support/kelp-script.ts";
+import { compiledPath } from "../../test/harness/kelp-script.ts";
 import {
   type Bench,
   type Measurement,

@@ -16,7 +16,7 @@ import {
   RULES,
   type Tree,
 } from "../../test/cluster/map/placement-fixture.ts";
-import { Osdmaptool, parseUpmapCommands } from "../../test/support/osdmaptool.ts";
+import { Osdmaptool, parseUpmapCommands } from "../../test/harness/osdmaptool.ts";
 import { median } from "../placement/statistics.ts";
 import { type Bench, type Measurement, type Scale, summarize, timed } from "../support/bench.ts";
 

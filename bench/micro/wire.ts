@@ -23,7 +23,7 @@ import {
 import { encodeFrame, type Frame, FrameDecoder } from "../../cluster/wire/frame.ts";
 import { createRegistry } from "../../cluster/wire/registry.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
-import { compiledPath } from "../../test/support/kelp-script.ts";
+import { compiledPath } from "../../test/harness/kelp-script.ts";
 import {
   type Bench,
   type Measurement,

@@ -1,6 +1,6 @@
 /** Runs workloads against several S3 servers, which take turns in short rounds. */
 
-import { waitFor } from "../../test/support/cluster/wait.ts";
+import { waitFor } from "../../test/harness/cluster/wait.ts";
 import { totalCpuSeconds, waitUntilIdle } from "../load/processes.ts";
 import type { S3Server } from "../load/s3-cluster.ts";
 import { S3RequestError } from "../s3-load/connection.ts";

@@ -15,7 +15,7 @@ import {
   PINGING_HOSTS,
   REPORT_REPEAT_MS,
 } from "../../osd/heartbeat/heartbeats.ts";
-import { osdStat } from "../../test/monitor/controller/stats/stats-fixture.ts";
+import { osdStat } from "../../test/controller/stats/stats-fixture.ts";
 import type { ControllerPort } from "./controller-port.ts";
 import { PgModel } from "./pg-model.ts";
 

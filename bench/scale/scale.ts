@@ -4,7 +4,7 @@
  */
 import { formatTable } from "../../cli/output/table.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
-import { MAX_OSDS_IN_MAP } from "../../monitor/controller/membership/boot.ts";
+import { MAX_OSDS_IN_MAP } from "../../controller/membership/boot.ts";
 import type { Bench, Measurement } from "../support/bench.ts";
 import { formatFigure, verdict } from "../support/report.ts";
 import { type Figure, measureRackFailure } from "./rack-failure.ts";

@@ -25,13 +25,10 @@ import type { StreamNetwork } from "../../cluster/net/stream.ts";
 import { encode } from "../../cluster/wire/codec.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { ANY_VERSION } from "../../cluster/zookeeper/protocol/records.ts";
-import type {
-  ControllerSettings,
-  LeaderState,
-} from "../../monitor/controller/core/controller-state.ts";
-import { buildBalanceTask, work } from "../../monitor/controller/daemon/balancer-worker.ts";
-import { Controller } from "../../monitor/controller/daemon/controller.ts";
-import { controllerConfig } from "../../monitor/controller/daemon/controller-config.ts";
+import type { ControllerSettings, LeaderState } from "../../controller/core/controller-state.ts";
+import { buildBalanceTask, work } from "../../controller/daemon/balancer-worker.ts";
+import { Controller } from "../../controller/daemon/controller.ts";
+import { controllerConfig } from "../../controller/daemon/controller-config.ts";
 import { monitorName } from "../../monitor/daemon/monitor.ts";
 import { monitorRegistry } from "../../monitor/message/registry.ts";
 import {

@@ -1,5 +1,5 @@
 /** Formats the result of restoring the cluster's state. */
-import type { RestoreReport } from "../../admin/state/archive.ts";
+import type { RestoreReport } from "../../admin/backup/state/archive.ts";
 import { sanitize } from "../../cluster/base/format.ts";
 import { wrapHanging } from "./text.ts";
 

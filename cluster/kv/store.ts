@@ -1,6 +1,6 @@
 /**
  * The key-value store interface: ordered byte keys and atomic batches. LevelDB, the in-memory store
- * and the simulated disk implement it and pass test/conformance/kv-store-suite.ts.
+ * and the simulated disk implement it and pass test/harness/conformance/kv-store-suite.ts.
  *
  * - A batch is atomic across crashes.
  * - Once a durable batch resolves, it survives a power loss. Earlier non-durable batches may still

@@ -1,5 +1,5 @@
 /**
- * Operator commands to the controller, implemented in monitor/controller/commands/.
+ * Operator commands to the controller, implemented in controller/commands/.
  *
  * All commands share one message type, so the code that sends and records them is generic. The
  * request ID makes a command idempotent (invariant C2). Arguments are sent unvalidated; the

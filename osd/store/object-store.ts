@@ -1,6 +1,6 @@
 /**
  * The interface to an OSD's local storage, after Ceph's ObjectStore. kv-object-store.ts implements
- * it, and test/conformance/object-store-suite.ts tests this contract:
+ * it, and test/harness/conformance/object-store-suite.ts tests this contract:
  *
  * - A transaction is atomic across crashes.
  * - A transaction is visible through open objects as soon as it is submitted, although a crash can

@@ -12,8 +12,8 @@ import { UserSeal } from "../../gateway/users/user-seal.ts";
 import { UserStore } from "../../gateway/users/user-store.ts";
 import { sendHttp } from "../gateway/http/http-fixture.ts";
 import { S3Caller, type Send } from "../gateway/s3/handlers/s3-caller.ts";
-import type { LocalCluster } from "../support/cluster/local-cluster.ts";
-import { waitFor } from "../support/cluster/wait.ts";
+import type { LocalCluster } from "../harness/cluster/local-cluster.ts";
+import { waitFor } from "../harness/cluster/wait.ts";
 
 /** The access key of a test user is its name. */
 export function keyPairOf(name: string) {

@@ -1,6 +1,6 @@
 /** The role provisioner (invariants A8 and A9). */
 import { beforeAll, expect, test, vi } from "vitest";
-import { useLocalCluster } from "../support/cluster/local-cluster.ts";
+import { useLocalCluster } from "../harness/cluster/local-cluster.ts";
 import { apiClient, apiKeyOf, CookieClient, createUser, signingClient } from "./api-client.ts";
 
 vi.setConfig({ testTimeout: 120_000, hookTimeout: 120_000 });

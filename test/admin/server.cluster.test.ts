@@ -13,7 +13,7 @@ import { userPath } from "../../gateway/users/user-journal.ts";
 import { UserSeal } from "../../gateway/users/user-seal.ts";
 import type { ClientResponse } from "../gateway/s3/handlers/s3-caller.ts";
 import { startReceiver } from "../gateway/webhooks/receiver.ts";
-import { useLocalCluster } from "../support/cluster/local-cluster.ts";
+import { useLocalCluster } from "../harness/cluster/local-cluster.ts";
 import { apiClient, createUser, signingClient } from "./api-client.ts";
 
 const cluster = useLocalCluster("--monitors", "1", "--osds", "1");

@@ -6,7 +6,7 @@ import { formatBasic } from "../../client/s3/protocol/timestamp.ts";
 import { sendHttp } from "../gateway/http/http-fixture.ts";
 import { identityPolicyJson } from "../gateway/s3/access/fixture.ts";
 import { S3Caller } from "../gateway/s3/handlers/s3-caller.ts";
-import { useLocalCluster } from "../support/cluster/local-cluster.ts";
+import { useLocalCluster } from "../harness/cluster/local-cluster.ts";
 import {
   apiClient,
   apiKeyOf,

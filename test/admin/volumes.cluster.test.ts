@@ -10,7 +10,7 @@ import { SILENT_LOG } from "../../cluster/base/log.ts";
 import { openCoordinator } from "../../cluster/coordination/identity.ts";
 import { registerDaemon } from "../../cluster/coordination/registration.ts";
 import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
-import { useLocalCluster } from "../support/cluster/local-cluster.ts";
+import { useLocalCluster } from "../harness/cluster/local-cluster.ts";
 import { apiClient, apiKeyOf, basicHeader, createUser } from "./api-client.ts";
 
 const MIB = 1 << 20;

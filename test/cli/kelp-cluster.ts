@@ -26,12 +26,12 @@ import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
 import { realClock } from "../../cluster/runtime/real-clock.ts";
 import type { Registry } from "../../cluster/wire/registry.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
-import { Controller } from "../../monitor/controller/daemon/controller.ts";
-import { controllerConfig } from "../../monitor/controller/daemon/controller-config.ts";
-import { fullReports, osdStat, report } from "../monitor/controller/stats/stats-fixture.ts";
-import { freePorts } from "../support/free-ports.ts";
-import type { BeforeHook } from "../support/temporary-directory.ts";
-import { uuidOf } from "../support/uuid-of.ts";
+import { Controller } from "../../controller/daemon/controller.ts";
+import { controllerConfig } from "../../controller/daemon/controller-config.ts";
+import { fullReports, osdStat, report } from "../controller/stats/stats-fixture.ts";
+import { freePorts } from "../harness/free-ports.ts";
+import type { BeforeHook } from "../harness/temporary-directory.ts";
+import { uuidOf } from "../harness/uuid-of.ts";
 import { FakeCoordinator, type Outcome, runInProcess } from "./kelp-command.ts";
 
 export const CLUSTER_ID = "6b1d1a0e-93a5-4f0c-8f0e-2d9c3c1b7a55";

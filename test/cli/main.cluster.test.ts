@@ -3,7 +3,7 @@ import { spawnSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import { expect, test } from "vitest";
-import { type RunResult, runKelp } from "../support/run-kelp.ts";
+import { type RunResult, runKelp } from "../harness/run-kelp.ts";
 
 const ROOT = fileURLToPath(new URL("../..", import.meta.url));
 const PACKAGE = JSON.parse(readFileSync(`${ROOT}/package.json`, "utf8"));

@@ -6,10 +6,10 @@ import { promisify } from "node:util";
 import { beforeEach, describe, expect, test } from "vitest";
 import { lockDirectory } from "../../agent/layout/lock.ts";
 import { isRoot } from "../../cluster/kv/path-owner.ts";
-import { useCleanup } from "../support/cleanup.ts";
-import { KELP_SCRIPT } from "../support/kelp-script.ts";
-import { SERVICE_UID, SERVICE_USER_ENV } from "../support/service-user.ts";
-import { useTemporaryDirectory } from "../support/temporary-directory.ts";
+import { useCleanup } from "../harness/cleanup.ts";
+import { KELP_SCRIPT } from "../harness/kelp-script.ts";
+import { SERVICE_UID, SERVICE_USER_ENV } from "../harness/service-user.ts";
+import { useTemporaryDirectory } from "../harness/temporary-directory.ts";
 
 const uid = SERVICE_UID;
 const canServiceRunKelp = () =>

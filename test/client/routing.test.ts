@@ -12,8 +12,8 @@ import { pgTable } from "../../cluster/map/pg-table.ts";
 import { hashRangeOf, reverseBits } from "../../cluster/map/pool.ts";
 import type { ClientMessage } from "../../cluster/message/osd-op.ts";
 import { published } from "../cluster/map/osd-map-fixture.ts";
+import { virtualClock } from "../harness/virtual-clock.ts";
 import { Scheduler } from "../sim/engine/scheduler.ts";
-import { virtualClock } from "../support/virtual-clock.ts";
 import { MAP, POOL, withFlags, withOsdUp } from "./fake-osds.ts";
 
 test("keeps a route to each OSD in use for as long as it is up", () => {

@@ -6,9 +6,9 @@ import { onTestFinished } from "vitest";
 import type { Outgoing, Service } from "../../csi/protocol/protobuf.ts";
 import type { RequestOf, ResponseOf } from "../../csi/protocol/server.ts";
 import { CONTROLLER } from "../../csi/protocol/services.ts";
-import { spawnKelp } from "../support/cluster/daemon.ts";
-import type { LocalCluster } from "../support/cluster/local-cluster.ts";
-import { temporaryDirectory } from "../support/temporary-directory.ts";
+import { spawnKelp } from "../harness/cluster/daemon.ts";
+import type { LocalCluster } from "../harness/cluster/local-cluster.ts";
+import { temporaryDirectory } from "../harness/temporary-directory.ts";
 
 export const MIB = 1 << 20;
 

@@ -3,8 +3,8 @@ import { randomBytes } from "node:crypto";
 import { readFileSync, writeFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import { formatBlockNodeId } from "../../csi/protocol/names.ts";
-import { useLocalCluster } from "../support/cluster/local-cluster.ts";
-import { expectRejection } from "../support/expect-rejection.ts";
+import { useLocalCluster } from "../harness/cluster/local-cluster.ts";
+import { expectRejection } from "../harness/expect-rejection.ts";
 import { EXT4, MIB, RAW, SHARED, startController } from "./client.ts";
 
 const cluster = useLocalCluster("--monitors=1", "--osds=1", "--hosts=1", "--tls");

@@ -13,8 +13,8 @@ import { startControllers } from "../../csi/drivers.ts";
 import { CONTROLLER } from "../../csi/protocol/services.ts";
 import { FS_SERVICE } from "../../fs/catalog/environment.ts";
 import { DATA_POOL } from "../gateway/store/fake-cluster.ts";
-import { expectRejection } from "../support/expect-rejection.ts";
-import { temporaryDirectory } from "../support/temporary-directory.ts";
+import { expectRejection } from "../harness/expect-rejection.ts";
+import { temporaryDirectory } from "../harness/temporary-directory.ts";
 import { connect, EXT4, MIB, RAW, SHARED } from "./client.ts";
 
 type Reply = readonly [status: number, body: object | string];

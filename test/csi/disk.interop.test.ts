@@ -13,8 +13,8 @@ import { expect, test } from "vitest";
 import { type Run, runProgram } from "../../block/initiator/programs.ts";
 import { Disk } from "../../csi/node/disk.ts";
 import { Host } from "../../csi/node/host.ts";
-import { interopTool } from "../support/interop.ts";
-import { temporaryDirectory } from "../support/temporary-directory.ts";
+import { interopTool } from "../harness/interop.ts";
+import { temporaryDirectory } from "../harness/temporary-directory.ts";
 import { MIB } from "./client.ts";
 
 const SIZE = 32 * MIB;

@@ -10,8 +10,8 @@ import { Host } from "../../csi/node/host.ts";
 import { createSharedNode } from "../../csi/node/shared.ts";
 import { DriverServer } from "../../csi/protocol/server.ts";
 import { NODE, REGISTRATION } from "../../csi/protocol/services.ts";
-import { expectRejection } from "../support/expect-rejection.ts";
-import { temporaryDirectory } from "../support/temporary-directory.ts";
+import { expectRejection } from "../harness/expect-rejection.ts";
+import { temporaryDirectory } from "../harness/temporary-directory.ts";
 import { connect, SHARED } from "./client.ts";
 
 type Programs = Record<string, (args: readonly string[]) => string | Promise<string>>;

@@ -7,8 +7,8 @@ import {
 import type { Locator, Page } from "playwright-core";
 import { expect, onTestFinished, test } from "vitest";
 import { Nfs4Client } from "../fs/nfs4/nfs4-client.ts";
-import { useLocalCluster } from "../support/cluster/local-cluster.ts";
-import { waitFor } from "../support/cluster/wait.ts";
+import { useLocalCluster } from "../harness/cluster/local-cluster.ts";
+import { waitFor } from "../harness/cluster/wait.ts";
 import { describeInBrowser, expectPresentable, useBrowser } from "./browser.ts";
 
 const HOSTILE = '<img src=x onerror="alert(1)">';

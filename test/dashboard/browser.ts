@@ -4,8 +4,8 @@ import axe from "axe-core";
 import { type Browser, chromium, type Page } from "playwright-core";
 import { afterAll, beforeAll, expect, onTestFinished } from "vitest";
 import { assertDefined } from "../../cluster/base/assert.ts";
-import type { LocalCluster } from "../support/cluster/local-cluster.ts";
-import { interopTool } from "../support/interop.ts";
+import type { LocalCluster } from "../harness/cluster/local-cluster.ts";
+import { interopTool } from "../harness/interop.ts";
 
 const CHROMIUM = "/usr/bin/chromium";
 const TIMEOUT_MS = 120_000;

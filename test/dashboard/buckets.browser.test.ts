@@ -5,8 +5,8 @@ import { buffer } from "node:stream/consumers";
 import { S3 } from "@aws-sdk/client-s3";
 import type { Locator, Page } from "playwright-core";
 import { beforeAll, expect, test } from "vitest";
-import { useLocalCluster } from "../support/cluster/local-cluster.ts";
-import { useTemporaryDirectory } from "../support/temporary-directory.ts";
+import { useLocalCluster } from "../harness/cluster/local-cluster.ts";
+import { useTemporaryDirectory } from "../harness/temporary-directory.ts";
 import { describeInBrowser, expectPresentable, useBrowser } from "./browser.ts";
 
 const SCRIPT = "<script>localStorage.ran = 1; alert(1)</script>";

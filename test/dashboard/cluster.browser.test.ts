@@ -6,7 +6,7 @@ import type { Page } from "playwright-core";
 import { expect, onTestFinished, test } from "vitest";
 import type { PgMapping } from "../../cli/commands/pg/pg-mapping.ts";
 import type { HealthReport, OsdDf } from "../../cluster/message/query.ts";
-import { useLocalCluster } from "../support/cluster/local-cluster.ts";
+import { useLocalCluster } from "../harness/cluster/local-cluster.ts";
 import { describeInBrowser, expectPresentable, useBrowser } from "./browser.ts";
 
 describeInBrowser("the dashboard", () => {

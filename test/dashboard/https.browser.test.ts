@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import { useLocalCluster } from "../support/cluster/local-cluster.ts";
-import { createThirdPartyCa } from "../support/third-party-ca.ts";
+import { useLocalCluster } from "../harness/cluster/local-cluster.ts";
+import { createThirdPartyCa } from "../harness/third-party-ca.ts";
 import { describeInBrowser, expectPresentable, useBrowser } from "./browser.ts";
 import { startOidcProvider } from "./oidc-provider.ts";
 

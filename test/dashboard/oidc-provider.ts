@@ -6,8 +6,8 @@ import type { AddressInfo } from "node:net";
 import { join } from "node:path";
 import Provider from "oidc-provider";
 import { onTestFinished } from "vitest";
-import { temporaryDirectory } from "../support/temporary-directory.ts";
-import { createThirdPartyCa } from "../support/third-party-ca.ts";
+import { temporaryDirectory } from "../harness/temporary-directory.ts";
+import { createThirdPartyCa } from "../harness/third-party-ca.ts";
 
 /** Returns the arguments for `kelp oidc create NAME`. Every login is in the group "ops". */
 export async function startOidcProvider(redirectUri: string): Promise<string[]> {

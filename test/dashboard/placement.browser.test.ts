@@ -3,7 +3,7 @@ import { expect, test } from "vitest";
 import { figure } from "../../bench/placement/figure.ts";
 import type { PlacementReport } from "../../bench/placement/report.ts";
 import { formatPercent } from "../../cluster/base/format.ts";
-import { useLocalCluster } from "../support/cluster/local-cluster.ts";
+import { useLocalCluster } from "../harness/cluster/local-cluster.ts";
 import { describeInBrowser, expectPresentable, useBrowser } from "./browser.ts";
 
 const POLL = { timeout: 60_000 };

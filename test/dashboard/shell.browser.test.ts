@@ -1,7 +1,7 @@
 import { readFileSync } from "node:fs";
 import { gzipSync } from "node:zlib";
 import { expect, test } from "vitest";
-import { useLocalCluster } from "../support/cluster/local-cluster.ts";
+import { useLocalCluster } from "../harness/cluster/local-cluster.ts";
 import { describeInBrowser, expectPresentable, useBrowser } from "./browser.ts";
 
 const MAX_FIRST_PAGE_BYTES = 250_000;

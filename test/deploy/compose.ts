@@ -1,7 +1,7 @@
 /** Runs the services of deploy/compose/compose.yaml under podman, in the order of `depends_on`. */
 import { parse } from "yaml";
 import { assertDefined } from "../../cluster/base/assert.ts";
-import type { NetHost } from "../support/cluster/net-hosts.ts";
+import type { NetHost } from "../harness/cluster/net-hosts.ts";
 import { type Containers, run } from "./containers.ts";
 
 interface Service {

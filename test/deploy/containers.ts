@@ -7,8 +7,8 @@ import { execFile, spawnSync } from "node:child_process";
 import { cpSync, existsSync, mkdirSync, readdirSync, realpathSync, writeFileSync } from "node:fs";
 import { basename, dirname, join } from "node:path";
 import { promisify } from "node:util";
-import { Daemon } from "../support/cluster/daemon.ts";
-import { type NetHost, NetHosts } from "../support/cluster/net-hosts.ts";
+import { Daemon } from "../harness/cluster/daemon.ts";
+import { type NetHost, NetHosts } from "../harness/cluster/net-hosts.ts";
 
 const MAX_HOSTS = 40;
 const BASE_PACKAGES = "base-files,coreutils,dash,libc-bin,libstdc++6,util-linux";

@@ -2,8 +2,8 @@
 import { randomUUID } from "node:crypto";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { Daemon } from "../support/cluster/daemon.ts";
-import type { NetHost } from "../support/cluster/net-hosts.ts";
+import { Daemon } from "../harness/cluster/daemon.ts";
+import type { NetHost } from "../harness/cluster/net-hosts.ts";
 import { run } from "./containers.ts";
 
 const { KELP_CONDA_TOOLS = "/usr/local" } = process.env;

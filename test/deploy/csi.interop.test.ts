@@ -5,8 +5,8 @@
  */
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
+import { Daemon } from "../harness/cluster/daemon.ts";
 import type { Guest } from "../interop/vm/guest.ts";
-import { Daemon } from "../support/cluster/daemon.ts";
 import { waitUntilHealthy } from "./checks.ts";
 import type { Containers } from "./containers.ts";
 import { bootGuestNode } from "./guest-node.ts";

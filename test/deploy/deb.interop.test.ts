@@ -2,9 +2,9 @@
 import { execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
 import { afterAll, beforeAll, describe, expect, test, vi } from "vitest";
-import { checkNamespaceSupport } from "../support/cluster/net-hosts.ts";
-import { interopTool } from "../support/interop.ts";
-import { useTemporaryDirectory } from "../support/temporary-directory.ts";
+import { checkNamespaceSupport } from "../harness/cluster/net-hosts.ts";
+import { interopTool } from "../harness/interop.ts";
+import { useTemporaryDirectory } from "../harness/temporary-directory.ts";
 import { run } from "./containers.ts";
 import { buildDebs } from "./debs.ts";
 

@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { GetObjectCommand, PutObjectCommand, S3Client } from "@aws-sdk/client-s3";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import { parse } from "yaml";
-import { interopTool } from "../support/interop.ts";
+import { interopTool } from "../harness/interop.ts";
 import {
   BODY,
   checkPortals,

@@ -1,8 +1,8 @@
 /** A Kubernetes Node in User-Mode Linux, whose kernel can attach iSCSI and NFS volumes. */
 import { join } from "node:path";
+import type { NetHosts } from "../harness/cluster/net-hosts.ts";
 import type { Guest } from "../interop/vm/guest.ts";
 import { bootLinux, startIscsi, startMultipath } from "../interop/vm/linux-guest.ts";
-import type { NetHosts } from "../support/cluster/net-hosts.ts";
 import { run } from "./containers.ts";
 import type { Kubernetes } from "./kubernetes.ts";
 import { configureNode } from "./node.ts";

@@ -3,7 +3,7 @@ import { execFileSync, spawn } from "node:child_process";
 import { cpSync, mkdirSync, readdirSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { beforeEach, describe, expect, onTestFinished, test } from "vitest";
-import { useTemporaryDirectory } from "../support/temporary-directory.ts";
+import { useTemporaryDirectory } from "../harness/temporary-directory.ts";
 
 const directory = useTemporaryDirectory(beforeEach);
 const prefix = join(directory, "a prefix");

@@ -2,7 +2,7 @@
 import { mkdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { assert, assertDefined } from "../../cluster/base/assert.ts";
-import type { NetHost } from "../support/cluster/net-hosts.ts";
+import type { NetHost } from "../harness/cluster/net-hosts.ts";
 import { type Containers, run } from "./containers.ts";
 import { ControlPlane } from "./control-plane.ts";
 import { Node, type NodeOptions } from "./node.ts";

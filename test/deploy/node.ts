@@ -11,9 +11,9 @@ import {
   writeFileSync,
 } from "node:fs";
 import { join } from "node:path";
-import { Daemon } from "../support/cluster/daemon.ts";
-import type { NetHost } from "../support/cluster/net-hosts.ts";
-import { waitFor } from "../support/cluster/wait.ts";
+import { Daemon } from "../harness/cluster/daemon.ts";
+import type { NetHost } from "../harness/cluster/net-hosts.ts";
+import { waitFor } from "../harness/cluster/wait.ts";
 import { toolPath } from "./control-plane.ts";
 
 const CGROUPS = "/sys/fs/cgroup";

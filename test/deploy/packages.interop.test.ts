@@ -2,8 +2,8 @@
 import { readdirSync } from "node:fs";
 import { join } from "node:path";
 import { beforeEach, describe, expect, test } from "vitest";
-import { Daemon } from "../support/cluster/daemon.ts";
-import { useTemporaryDirectory } from "../support/temporary-directory.ts";
+import { Daemon } from "../harness/cluster/daemon.ts";
+import { useTemporaryDirectory } from "../harness/temporary-directory.ts";
 import { run } from "./containers.ts";
 
 const { KELP_LONG } = process.env;

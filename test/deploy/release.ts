@@ -1,7 +1,7 @@
 /** A release of the chart named kelp, in a namespace of its own. */
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
-import { waitFor } from "../support/cluster/wait.ts";
+import { waitFor } from "../harness/cluster/wait.ts";
 import { fetchStatus } from "./checks.ts";
 import type { Shell } from "./containers.ts";
 import type { Kubernetes } from "./kubernetes.ts";

@@ -1,7 +1,7 @@
 import { afterAll, afterEach, beforeAll, describe } from "vitest";
-import { checkNamespaceSupport } from "../support/cluster/net-hosts.ts";
-import { interopTool } from "../support/interop.ts";
-import { useTemporaryDirectory } from "../support/temporary-directory.ts";
+import { checkNamespaceSupport } from "../harness/cluster/net-hosts.ts";
+import { interopTool } from "../harness/interop.ts";
+import { useTemporaryDirectory } from "../harness/temporary-directory.ts";
 import { Containers } from "./containers.ts";
 import { toolPath } from "./control-plane.ts";
 

@@ -2,8 +2,8 @@
 import { randomBytes } from "node:crypto";
 import { S3 } from "@aws-sdk/client-s3";
 import { expect, test } from "vitest";
-import { useCleanup } from "../support/cleanup.ts";
-import { TestCluster } from "../support/cluster/test-cluster.ts";
+import { useCleanup } from "../harness/cleanup.ts";
+import { TestCluster } from "../harness/cluster/test-cluster.ts";
 
 const cleanUp = useCleanup();
 

@@ -5,8 +5,8 @@ import { join } from "node:path";
 import { S3 } from "@aws-sdk/client-s3";
 import { beforeEach, expect, test } from "vitest";
 import { LocalKelp } from "../../bench/load/local-kelp.ts";
-import { useCleanup } from "../support/cleanup.ts";
-import { useTemporaryDirectory } from "../support/temporary-directory.ts";
+import { useCleanup } from "../harness/cleanup.ts";
+import { useTemporaryDirectory } from "../harness/temporary-directory.ts";
 
 const directory = useTemporaryDirectory(beforeEach);
 const cleanUp = useCleanup();

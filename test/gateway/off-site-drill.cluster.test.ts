@@ -8,10 +8,10 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { S3 } from "@aws-sdk/client-s3";
 import { beforeAll, expect, test } from "vitest";
 import type { ReplicationView } from "../../admin/view/replication-schemas.ts";
-import { useCleanup } from "../support/cleanup.ts";
-import { type LocalCluster, useLocalCluster } from "../support/cluster/local-cluster.ts";
-import { waitFor } from "../support/cluster/wait.ts";
-import { useTemporaryDirectory } from "../support/temporary-directory.ts";
+import { useCleanup } from "../harness/cleanup.ts";
+import { type LocalCluster, useLocalCluster } from "../harness/cluster/local-cluster.ts";
+import { waitFor } from "../harness/cluster/wait.ts";
+import { useTemporaryDirectory } from "../harness/temporary-directory.ts";
 
 const { KELP_LONG } = process.env;
 const OSDS = KELP_LONG ? "3" : "1";

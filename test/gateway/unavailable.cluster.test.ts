@@ -4,7 +4,7 @@ import { expect, onTestFinished, test, vi } from "vitest";
 import { formatStatus } from "../../cli/commands/status/status-screen.ts";
 import { assert } from "../../cluster/base/assert.ts";
 import { GATEWAY_POOL_NAMES } from "../../cluster/map/pool-info.ts";
-import { TestCluster } from "../support/cluster/test-cluster.ts";
+import { TestCluster } from "../harness/cluster/test-cluster.ts";
 import { httpRequest, signV4 } from "./s3/auth/signer.ts";
 
 test("returns 503 within 30 s for unavailable data, and kelp status reports PG_AVAILABILITY first", {

@@ -2,7 +2,7 @@
 
 import { test } from "vitest";
 import { createPrng, randomShuffle } from "../../cluster/base/prng.ts";
-import type { OsdProcess } from "../support/cluster/test-cluster.ts";
+import type { OsdProcess } from "../harness/cluster/test-cluster.ts";
 import { type LoadedCluster, underLoad } from "./process/under-load.ts";
 
 /** Generous, for loaded machines. The timeouts matter only when a test fails. */

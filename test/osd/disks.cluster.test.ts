@@ -8,9 +8,9 @@ import { describe, test } from "vitest";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import { osdId } from "../../cluster/base/ids.ts";
 import { BLOB_STORE_KINDS, type BlobStoreKind } from "../../osd/blob/blob-store.ts";
+import { deepScrub } from "../harness/cluster/scrub.ts";
+import type { TestCluster } from "../harness/cluster/test-cluster.ts";
 import { canMountTmpfs, SmallDisk } from "../monitor/process/small-disk.ts";
-import { deepScrub } from "../support/cluster/scrub.ts";
-import type { TestCluster } from "../support/cluster/test-cluster.ts";
 import { type Corruption, corruptTable } from "./process/corrupt-table.ts";
 import { type LoadedCluster, underLoad } from "./process/under-load.ts";
 

@@ -4,9 +4,9 @@ import { randomBytes } from "node:crypto";
 import { expect, onTestFinished, test } from "vitest";
 import { osdId } from "../../cluster/base/ids.ts";
 import { BLOB_STORE_KINDS } from "../../osd/blob/blob-store.ts";
-import { deepScrub } from "../support/cluster/scrub.ts";
-import { TestCluster } from "../support/cluster/test-cluster.ts";
-import { directoryBytes } from "../support/directory-bytes.ts";
+import { deepScrub } from "../harness/cluster/scrub.ts";
+import { TestCluster } from "../harness/cluster/test-cluster.ts";
+import { directoryBytes } from "../harness/directory-bytes.ts";
 
 const SIZES = [1 << 20, 1 << 20, (1 << 20) + 1, 3_000_001];
 

@@ -5,8 +5,8 @@
 
 import { setTimeout as delay } from "node:timers/promises";
 import { describe, onTestFinished, test } from "vitest";
-import { checkNamespaceSupport, NetHosts } from "../support/cluster/net-hosts.ts";
-import { type OsdProcess, TestCluster } from "../support/cluster/test-cluster.ts";
+import { checkNamespaceSupport, NetHosts } from "../harness/cluster/net-hosts.ts";
+import { type OsdProcess, TestCluster } from "../harness/cluster/test-cluster.ts";
 import { expectNothingLost } from "./process/object-audit.ts";
 import { ObjectLoad } from "./process/object-load.ts";
 import { SlowRelay } from "./process/slow-relay.ts";

@@ -8,9 +8,9 @@ import { expectStatus, S3Connection } from "../../bench/s3-load/connection.ts";
 import { osdId } from "../../cluster/base/ids.ts";
 import { BLOB_STORE_KINDS, type BlobStoreKind } from "../../osd/blob/blob-store.ts";
 import { ENABLE_VERSIONING } from "../gateway/s3/handlers/gateway-fixture.ts";
+import { TestCluster } from "../harness/cluster/test-cluster.ts";
+import { directoryBytes } from "../harness/directory-bytes.ts";
 import { canMountTmpfs, SmallDisk } from "../monitor/process/small-disk.ts";
-import { TestCluster } from "../support/cluster/test-cluster.ts";
-import { directoryBytes } from "../support/directory-bytes.ts";
 
 const { KELP_LONG } = process.env;
 const MIB = 1 << 20;

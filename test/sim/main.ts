@@ -8,7 +8,7 @@
  */
 
 import { Command, CommanderError, InvalidArgumentError, Option } from "commander";
-import { parseCount, parseMinutes, randomSeed, SEED_BOUND } from "../support/run-options.ts";
+import { parseCount, parseMinutes, randomSeed, SEED_BOUND } from "../harness/run-options.ts";
 import { cluster } from "./cluster/cluster.ts";
 import { grayFailure } from "./cluster/gray-failure.ts";
 import { controllers } from "./controller/controllers.ts";

@@ -6,13 +6,13 @@ import {
   OperationError,
   usageError,
 } from "../../../cluster/base/operation-error.ts";
-import { findLoss, type History, readHistories, selectBackup } from "../../off-site/history.ts";
-import { openBackupKey, readPlan } from "../../off-site/plan.ts";
-import { parseBackupKey, Repository } from "../../off-site/repository.ts";
-import { type KeptBackup, type Manifest, Series, STATE } from "../../off-site/series.ts";
-import { findResumableId, restoreVolume } from "../../off-site/volumes.ts";
-import type { RestoreReport } from "../../state/archive.ts";
-import { restoreState } from "../../state/restore.ts";
+import { findLoss, type History, readHistories, selectBackup } from "../../backup/history.ts";
+import { openBackupKey, readPlan } from "../../backup/plan.ts";
+import { parseBackupKey, Repository } from "../../backup/repository.ts";
+import { type KeptBackup, type Manifest, Series, STATE } from "../../backup/series.ts";
+import type { RestoreReport } from "../../backup/state/archive.ts";
+import { restoreState } from "../../backup/state/restore.ts";
+import { findResumableId, restoreVolume } from "../../backup/volumes.ts";
 import { count, json, optionalFlag, optionalText, type Shape } from "../../view/json-schema.ts";
 import { checkTarget, describeSeries, withStore } from "../backups.ts";
 import { isExpected, type OperationContext } from "../context.ts";

@@ -26,12 +26,12 @@ import {
   readPlan,
   readResults,
   updateProgress,
-} from "../../off-site/plan.ts";
-import { backupInventory, Repository } from "../../off-site/repository.ts";
-import { listKept, type Manifest, Series, STATE } from "../../off-site/series.ts";
-import { removeBackupSnapshots, withVolumeSource } from "../../off-site/volumes.ts";
-import { BackupWriter, sourceFromBytes } from "../../off-site/writer.ts";
-import { exportState } from "../../state/export.ts";
+} from "../../backup/plan.ts";
+import { backupInventory, Repository } from "../../backup/repository.ts";
+import { listKept, type Manifest, Series, STATE } from "../../backup/series.ts";
+import { exportState } from "../../backup/state/export.ts";
+import { removeBackupSnapshots, withVolumeSource } from "../../backup/volumes.ts";
+import { BackupWriter, sourceFromBytes } from "../../backup/writer.ts";
 import { optionalFlag, type Shape } from "../../view/json-schema.ts";
 import { checkUnshared, describeSeries, notEnabledError, withStore } from "../backups.ts";
 import type { OperationContext } from "../context.ts";

@@ -1,6 +1,6 @@
 /** `kelp backup`: encrypted off-site backups of the volumes and the cluster state. */
 import type { Command } from "@commander-js/extra-typings";
-import { type KeptBackup, STATE } from "../../../admin/off-site/series.ts";
+import { type KeptBackup, STATE } from "../../../admin/backup/series.ts";
 import { listBackups, restoreBackup } from "../../../admin/operations/backup/restore.ts";
 import { runBackups } from "../../../admin/operations/backup/run.ts";
 import {

@@ -10,13 +10,13 @@ import { FloatingIpWatch } from "../../../cluster/coordination/floating-address.
 import { advertiseMetrics } from "../../../cluster/coordination/metrics-targets.ts";
 import { serveMetrics } from "../../../cluster/runtime/http-port.ts";
 import { Metrics } from "../../../cluster/runtime/metrics.ts";
-import { parseOrigin } from "../../../monitor/config/zoo-cfg.ts";
-import { addClusterMetrics } from "../../../monitor/controller/daemon/cluster-metrics.ts";
+import { addClusterMetrics } from "../../../controller/daemon/cluster-metrics.ts";
 import {
   CONTROLLER_SESSION_TIMEOUT_MS,
   type RunningController,
   runController,
-} from "../../../monitor/controller/daemon/controller-process.ts";
+} from "../../../controller/daemon/controller-process.ts";
+import { parseOrigin } from "../../../monitor/config/zoo-cfg.ts";
 import { addCertificateOptions, readCertificatePaths } from "../../args/certificate-options.ts";
 import type { FlagsOf } from "../../args/subcommand.ts";
 import { addClusterOptions, resolveCluster } from "../../connect/coordinator.ts";

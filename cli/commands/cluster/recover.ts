@@ -1,19 +1,19 @@
 /** `kelp cluster recover`: rebuilds the monitors from the OSDs, or repairs the map's history. */
 import { existsSync } from "node:fs";
 import { join } from "node:path";
-import { repairIncrementals } from "../../../admin/backup/map-history.ts";
-import { type OsdExtract, openExtract } from "../../../admin/backup/osd-extract.ts";
+import { repairIncrementals } from "../../../admin/recovery/map-history.ts";
+import { type OsdExtract, openExtract } from "../../../admin/recovery/osd-extract.ts";
 import {
   checkSameCluster,
   type RecoveryReport,
   recoverCluster,
   type TreeEdit,
-} from "../../../admin/backup/recover.ts";
+} from "../../../admin/recovery/recover.ts";
 import {
   type SkippedSnapshot,
   type SnapshotSelection,
   selectSnapshot,
-} from "../../../admin/backup/select-snapshot.ts";
+} from "../../../admin/recovery/select-snapshot.ts";
 import { recoverHost } from "../../../agent/host/rejoin.ts";
 import {
   findHostOwner,

@@ -1,10 +1,10 @@
 /** `kelp cluster snapshots`: lists the snapshots of the znode tree that are stored in a pool. */
-import { findSnapshotPool, SnapshotPool } from "../../../admin/backup/snapshot-pool.ts";
+import { findSnapshotPool, SnapshotPool } from "../../../admin/recovery/snapshot-pool.ts";
 import { resolveSettings } from "../../../admin/view/settings.ts";
 import { formatBytes, formatTime } from "../../../cluster/base/format.ts";
 import { errorWithHint } from "../../../cluster/base/operation-error.ts";
 import { listCentralConfig } from "../../../cluster/coordination/central-config.ts";
-import { controllerConfig } from "../../../monitor/controller/daemon/controller-config.ts";
+import { controllerConfig } from "../../../controller/daemon/controller-config.ts";
 import { withOsds } from "../../connect/controller.ts";
 import type { MapFlags } from "../../connect/coordinator.ts";
 import { print } from "../../output/output.ts";

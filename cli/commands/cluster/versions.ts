@@ -14,7 +14,7 @@ import { FEATURES, type Feature } from "../../../cluster/map/features.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { DEFAULT_MACHINE } from "../../../cluster/runtime/machine.ts";
 import { withRetries } from "../../../cluster/zookeeper/recipe/retry.ts";
-import { formatList } from "../../../monitor/controller/commands/format.ts";
+import { formatList } from "../../../controller/commands/format.ts";
 import {
   addConfirmOption,
   type ConfirmFlags,

@@ -10,18 +10,18 @@ import { advertiseMetrics } from "../../../cluster/coordination/metrics-targets.
 import { becomeUser } from "../../../cluster/kv/path-owner.ts";
 import { formatAddress } from "../../../cluster/net/tcp.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
-import {
-  advertisedControllerAddress,
-  buildConnectString,
-} from "../../../monitor/config/zoo-cfg.ts";
-import { parseServerId } from "../../../monitor/config/zoo-cfg-server.ts";
-import { addClusterMetrics } from "../../../monitor/controller/daemon/cluster-metrics.ts";
+import { addClusterMetrics } from "../../../controller/daemon/cluster-metrics.ts";
 import {
   CONTROLLER_SESSION_TIMEOUT_MS,
   type RunControllerOptions,
   type RunningController,
   runController as runControllerIn,
-} from "../../../monitor/controller/daemon/controller-process.ts";
+} from "../../../controller/daemon/controller-process.ts";
+import {
+  advertisedControllerAddress,
+  buildConnectString,
+} from "../../../monitor/config/zoo-cfg.ts";
+import { parseServerId } from "../../../monitor/config/zoo-cfg-server.ts";
 import { superviseController } from "../../../monitor/daemon/embedded-controller.ts";
 import {
   type MonitorConfig,

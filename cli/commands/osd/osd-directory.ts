@@ -108,7 +108,7 @@ function registerExtract(osd: Command): void {
 }
 
 async function writeExtract(source: string, out: string, isDirectory: boolean) {
-  const { encodeExtract, openExtract } = await import("../../../admin/backup/osd-extract.ts");
+  const { encodeExtract, openExtract } = await import("../../../admin/recovery/osd-extract.ts");
   const extract = await openExtract(source).catch((error: unknown) => {
     throw toUsageError(error);
   });

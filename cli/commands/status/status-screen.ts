@@ -31,7 +31,7 @@ import {
 } from "../../../cluster/map/pg-state.ts";
 import { describeTolerance } from "../../../cluster/map/tolerance.ts";
 import type { ClusterStatus, OsdDfRow, ProgressEvent } from "../../../cluster/message/query.ts";
-import { HEALTH_CHECK_PREFIX } from "../../../monitor/controller/health/health-codes.ts";
+import { HEALTH_CHECK_PREFIX } from "../../../controller/health/health-codes.ts";
 import {
   type Cell,
   type ItemColumn,

@@ -14,7 +14,7 @@ import { readRegistrations } from "../../../cluster/coordination/registration.ts
 import { readSecurityLog } from "../../../cluster/coordination/security-log.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import type { HealthReport } from "../../../cluster/message/query.ts";
-import { HEALTH_CODES } from "../../../monitor/controller/health/health-codes.ts";
+import { HEALTH_CODES } from "../../../controller/health/health-codes.ts";
 import { EXIT_CODE } from "../../args/errors.ts";
 import { parseDuration, parsePositive } from "../../args/parsers.ts";
 import { type FlagsOf, subcommand } from "../../args/subcommand.ts";

@@ -25,7 +25,7 @@ import { MissingSet, missingObject } from "./missing-set.ts";
 import { NO_DAMAGE, type PgDamage, pgDamage } from "./pg-damage.ts";
 import { EMPTY_PG_INFO, type PgCounts, type PgInfo, pgInfo } from "./pg-info.ts";
 import { PgKeys } from "./pg-keys.ts";
-import { storedLogEntry, PgLog } from "./pg-log.ts";
+import { PgLog, storedLogEntry } from "./pg-log.ts";
 
 export const duplicateCodec = versioned(1, duplicate);
 

@@ -18,7 +18,7 @@ import { MissingSet, missingObject } from "./missing-set.ts";
 import { NO_DAMAGE, pgDamage } from "./pg-damage.ts";
 import { EMPTY_PG_INFO, NOTHING_BACKFILLED, type PgInfo, pgInfo } from "./pg-info.ts";
 import { ALL_PG_KEYS, PG_KEY_KINDS, parsePgKey } from "./pg-keys.ts";
-import { storedLogEntry, PgLog } from "./pg-log.ts";
+import { PgLog, storedLogEntry } from "./pg-log.ts";
 
 export interface LoadedPgs {
   readonly localPgs: readonly LocalPg[];

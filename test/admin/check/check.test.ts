@@ -13,7 +13,7 @@ import { CHECK_PATH } from "../../../cluster/coordination/paths.ts";
 import { withLostPgs } from "../../../cluster/map/lost-pgs.ts";
 import type { PgId } from "../../../cluster/map/pg-id.ts";
 import { BLOCK_APPLICATION } from "../../../cluster/map/pool-info.ts";
-import { watchDamage } from "../../../monitor/controller/daemon/watches.ts";
+import { watchDamage } from "../../../controller/daemon/watches.ts";
 import { MapFixture } from "../../cluster/coordination/map-fixture.ts";
 import { buildOsdMap } from "../../cluster/map/osd-map-fixture.ts";
 

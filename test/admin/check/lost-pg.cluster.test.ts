@@ -13,7 +13,7 @@ import { SERVICE_ROLES } from "../../../cluster/coordination/paths.ts";
 import { NbdClient } from "../../block/nbd/nbd-client.ts";
 import { runInProcess } from "../../cli/kelp-command.ts";
 import { NfsClient } from "../../fs/nfs/nfs-client.ts";
-import { useLocalCluster } from "../../support/cluster/local-cluster.ts";
+import { useLocalCluster } from "../../harness/cluster/local-cluster.ts";
 
 const YES = "--yes";
 const POLL = { timeout: 90_000, interval: 250 };

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import { encodePartitions } from "../../../admin/backup/catalog-backup.ts";
 import { SERVER_GRACE_MS, ServerChecks } from "../../../admin/daemon/server-checks.ts";
+import { encodePartitions } from "../../../admin/recovery/catalog-backup.ts";
 import { BLOCK_SERVICE } from "../../../block/volume/environment.ts";
 import type { Service } from "../../../client/service.ts";
 import { utf8 } from "../../../cluster/base/bytes.ts";

@@ -10,7 +10,7 @@ import { newLayout } from "../../../agent/local/local-layout.ts";
 import { formatPrivateKey } from "../../../cluster/auth/credential.ts";
 import { DOCTOR_MESSAGES } from "../../../cluster/message/doctor.ts";
 import { encode, tryDecode } from "../../../cluster/wire/codec.ts";
-import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
+import { useTemporaryDirectory } from "../../harness/temporary-directory.ts";
 
 const directory = useTemporaryDirectory(beforeEach);
 

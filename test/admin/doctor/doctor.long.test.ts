@@ -38,8 +38,8 @@ import type { AgentMessage } from "../../../cluster/message/agent.ts";
 import { ensurePath } from "../../../cluster/zookeeper/recipe/ensure-path.ts";
 import { startStubAgent } from "../../agent/local/stub-agent.ts";
 import { CLUSTER_ID, KelpCluster } from "../../cli/kelp-cluster.ts";
-import { waitForCheck } from "../../support/health-advice.ts";
-import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
+import { waitForCheck } from "../../harness/health-advice.ts";
+import { useTemporaryDirectory } from "../../harness/temporary-directory.ts";
 
 const DAY_MS = 86_400_000;
 const OSD_PORT = 6_800;

@@ -3,9 +3,9 @@ import { readFileSync, statSync, writeFileSync } from "node:fs";
 import { beforeAll, expect, onTestFinished, test } from "vitest";
 import type { Diagnosis } from "../../../admin/view/diagnosis.ts";
 import { Machine } from "../../agent/host/machine.ts";
-import { checkNamespaceSupport, NetHosts } from "../../support/cluster/net-hosts.ts";
-import { KELP_SCRIPT } from "../../support/kelp-script.ts";
-import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
+import { checkNamespaceSupport, NetHosts } from "../../harness/cluster/net-hosts.ts";
+import { KELP_SCRIPT } from "../../harness/kelp-script.ts";
+import { useTemporaryDirectory } from "../../harness/temporary-directory.ts";
 
 const root = useTemporaryDirectory(beforeAll);
 const { KELP_LONG } = process.env;

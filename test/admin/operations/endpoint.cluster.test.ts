@@ -9,10 +9,10 @@ import { beforeAll, expect, test } from "vitest";
 import { withCluster } from "../../../cli/connect/coordinator.ts";
 import { updateEndpoint } from "../../../cluster/coordination/endpoint.ts";
 import { runInProcess } from "../../cli/kelp-command.ts";
-import { useLocalCluster } from "../../support/cluster/local-cluster.ts";
-import { followAdvice } from "../../support/health-advice.ts";
-import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
-import { createThirdPartyCa } from "../../support/third-party-ca.ts";
+import { useLocalCluster } from "../../harness/cluster/local-cluster.ts";
+import { followAdvice } from "../../harness/health-advice.ts";
+import { useTemporaryDirectory } from "../../harness/temporary-directory.ts";
+import { createThirdPartyCa } from "../../harness/third-party-ca.ts";
 
 const NAME = "s3.kelp.test";
 const cluster = useLocalCluster("--tls", "--monitors", "1", "--osds", "1");

@@ -34,8 +34,8 @@ import { acceptHttps } from "../../../gateway/http/https.ts";
 import { ServedEndpoint } from "../../../gateway/http/served-endpoint.ts";
 import { KelpCluster } from "../../cli/kelp-cluster.ts";
 import { issueKeyring, rotationStages } from "../../cluster/auth/credential-fixture.ts";
-import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
-import { createThirdPartyCa, type LeafOptions } from "../../support/third-party-ca.ts";
+import { useTemporaryDirectory } from "../../harness/temporary-directory.ts";
+import { createThirdPartyCa, type LeafOptions } from "../../harness/third-party-ca.ts";
 
 const NAME = "s3.kelp.test";
 const DAY_MS = 86_400_000;

@@ -7,8 +7,8 @@ import { resolveCluster } from "../../../cli/connect/coordinator.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { runInProcess } from "../../cli/kelp-command.ts";
 import { PUBLIC_KEYS } from "../../gateway/oidc/fake-issuer.ts";
-import { useLocalCluster } from "../../support/cluster/local-cluster.ts";
-import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
+import { useLocalCluster } from "../../harness/cluster/local-cluster.ts";
+import { useTemporaryDirectory } from "../../harness/temporary-directory.ts";
 import { apiClient, createUser, keyPairOf, signingClient } from "../api-client.ts";
 import { ALL_OPERATIONS } from "./all-operations.ts";
 

@@ -11,7 +11,7 @@ import { newUser } from "../../../gateway/users/user.ts";
 import { UserStore } from "../../../gateway/users/user-store.ts";
 import { KelpCluster } from "../../cli/kelp-cluster.ts";
 import { rotationStages } from "../../cluster/auth/credential-fixture.ts";
-import { readTree } from "../../support/structure.ts";
+import { readTree } from "../../harness/structure.ts";
 
 test("a gateway keeps only the secrets that are listed as inherited", () => {
   const { before, retire } = rotationStages();

@@ -1,4 +1,4 @@
-/** The keeper's side of the systemd watchdog. The test plays systemd; test/story uses the real one. */
+/** The keeper's side of the systemd watchdog. The test plays systemd; test/campaigns/story uses the real one. */
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { readFileSync, writeFileSync } from "node:fs";
@@ -6,8 +6,8 @@ import { createServer } from "node:net";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { formatKeeperUnits } from "../../../agent/host/systemd.ts";
-import { KELP_SCRIPT } from "../../support/kelp-script.ts";
-import { temporaryDirectory } from "../../support/temporary-directory.ts";
+import { KELP_SCRIPT } from "../../harness/kelp-script.ts";
+import { temporaryDirectory } from "../../harness/temporary-directory.ts";
 
 test("the keeper's unit has a watchdog, which a running keeper keeps resetting", async () => {
   const unit = formatKeeperUnits().flat().join("\n");

@@ -7,10 +7,10 @@ import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { describe, expect, test, vi } from "vitest";
 import { LEASE_MS, OK, SOCKET_FILE } from "../../../agent/address/keeper-client.ts";
-import { useCleanup } from "../../support/cleanup.ts";
-import { checkNamespaceSupport, type NetHost, NetHosts } from "../../support/cluster/net-hosts.ts";
-import { interopTool } from "../../support/interop.ts";
-import { temporaryDirectory } from "../../support/temporary-directory.ts";
+import { useCleanup } from "../../harness/cleanup.ts";
+import { checkNamespaceSupport, type NetHost, NetHosts } from "../../harness/cluster/net-hosts.ts";
+import { interopTool } from "../../harness/interop.ts";
+import { temporaryDirectory } from "../../harness/temporary-directory.ts";
 
 const { KELP_LONG } = process.env;
 /** Shorter than the lease, whose end would also remove the address. */

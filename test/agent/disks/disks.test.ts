@@ -7,7 +7,7 @@ import { whyNotTransferable } from "../../../agent/disks/helper.ts";
 import { supportsSmart } from "../../../agent/disks/probe.ts";
 import { osdId } from "../../../cluster/base/ids.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
-import { temporaryDirectory } from "../../support/temporary-directory.ts";
+import { temporaryDirectory } from "../../harness/temporary-directory.ts";
 
 const DRIVES = [{ device: "/dev/sdzz", model: "ST8000", serial: "ZA1" }];
 const CREATE_HOST = String.raw`

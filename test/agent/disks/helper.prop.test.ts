@@ -4,7 +4,7 @@ import { Readable } from "node:stream";
 import fc from "fast-check";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { runDiskHelper } from "../../../agent/disks/helper.ts";
-import { temporaryDirectory } from "../../support/temporary-directory.ts";
+import { temporaryDirectory } from "../../harness/temporary-directory.ts";
 
 const send = (chunks: Iterable<Uint8Array | string>) =>
   runDiskHelper(Readable.from(chunks, { objectMode: false }), "nobody");

@@ -1,8 +1,8 @@
 import { beforeEach, expect, test } from "vitest";
 import { osdId } from "../../../cluster/base/ids.ts";
 import { KelpCluster } from "../../cli/kelp-cluster.ts";
-import { followAdvice } from "../../support/health-advice.ts";
-import { uuidOf } from "../../support/uuid-of.ts";
+import { followAdvice } from "../../harness/health-advice.ts";
+import { uuidOf } from "../../harness/uuid-of.ts";
 
 const kelp = KelpCluster.use(beforeEach);
 const run = (...args: string[]) => kelp.out(...args);

@@ -34,9 +34,9 @@ import {
   storeDirectory,
 } from "../../../osd/daemon/data-directory.ts";
 import { CLUSTER_ID, KelpCluster } from "../../cli/kelp-cluster.ts";
-import { followAdvice, waitForCheck } from "../../support/health-advice.ts";
-import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
-import { uuidOf } from "../../support/uuid-of.ts";
+import { followAdvice, waitForCheck } from "../../harness/health-advice.ts";
+import { useTemporaryDirectory } from "../../harness/temporary-directory.ts";
+import { uuidOf } from "../../harness/uuid-of.ts";
 
 const kelp = KelpCluster.use(beforeEach, { osds: 4 });
 const root = useTemporaryDirectory(beforeEach);

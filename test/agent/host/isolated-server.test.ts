@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { beforeEach, expect, onTestFinished, test, vi } from "vitest";
 import { launchIsolated, MAX_LINE_LENGTH } from "../../../agent/host/isolated-server.ts";
-import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
+import { useTemporaryDirectory } from "../../harness/temporary-directory.ts";
 
 const directory = useTemporaryDirectory(beforeEach);
 const path = (name: string) => join(directory, name);

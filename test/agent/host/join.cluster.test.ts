@@ -45,7 +45,7 @@ import { readChildNodes } from "../../../cluster/coordination/read-many.ts";
 import { ensurePath } from "../../../cluster/zookeeper/recipe/ensure-path.ts";
 import { runInProcess, unwrap } from "../../cli/kelp-command.ts";
 import { SecureCluster } from "../../cluster/auth/secure-cluster.ts";
-import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
+import { useTemporaryDirectory } from "../../harness/temporary-directory.ts";
 
 const directory = useTemporaryDirectory(beforeEach);
 let cluster: SecureCluster;

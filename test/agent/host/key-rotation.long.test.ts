@@ -13,11 +13,11 @@ import {
   openS3,
   putEncryptedObjects,
 } from "../../cli/commands/auth/encrypted-objects.ts";
-import { useCleanup } from "../../support/cleanup.ts";
-import { checkNamespaceSupport, NetHosts } from "../../support/cluster/net-hosts.ts";
-import { waitFor } from "../../support/cluster/wait.ts";
-import { KELP_SCRIPT } from "../../support/kelp-script.ts";
-import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
+import { useCleanup } from "../../harness/cleanup.ts";
+import { checkNamespaceSupport, NetHosts } from "../../harness/cluster/net-hosts.ts";
+import { waitFor } from "../../harness/cluster/wait.ts";
+import { KELP_SCRIPT } from "../../harness/kelp-script.ts";
+import { useTemporaryDirectory } from "../../harness/temporary-directory.ts";
 import { Machine } from "./machine.ts";
 import { S3Load } from "./s3-load.ts";
 

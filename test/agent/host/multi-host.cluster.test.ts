@@ -7,11 +7,11 @@ import { assertDefined } from "../../../cluster/base/assert.ts";
 import { readIdentity } from "../../../osd/daemon/data-directory.ts";
 import { NbdClient } from "../../block/nbd/nbd-client.ts";
 import { NfsClient } from "../../fs/nfs/nfs-client.ts";
-import { useCleanup } from "../../support/cleanup.ts";
-import { checkNamespaceSupport, NetHosts } from "../../support/cluster/net-hosts.ts";
-import { DEFAULT_TIMEOUT_MS, waitFor } from "../../support/cluster/wait.ts";
-import { copyBuild, NEXT_RELEASE, patchToNextBuild } from "../../support/next-build.ts";
-import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
+import { useCleanup } from "../../harness/cleanup.ts";
+import { checkNamespaceSupport, NetHosts } from "../../harness/cluster/net-hosts.ts";
+import { DEFAULT_TIMEOUT_MS, waitFor } from "../../harness/cluster/wait.ts";
+import { copyBuild, NEXT_RELEASE, patchToNextBuild } from "../../harness/next-build.ts";
+import { useTemporaryDirectory } from "../../harness/temporary-directory.ts";
 import { Machine } from "./machine.ts";
 import { S3Load } from "./s3-load.ts";
 

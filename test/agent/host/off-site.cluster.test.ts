@@ -2,10 +2,10 @@
 import { readFileSync } from "node:fs";
 import { beforeEach, expect, test } from "vitest";
 import { assertDefined } from "../../../cluster/base/assert.ts";
-import { useCleanup } from "../../support/cleanup.ts";
-import { checkNamespaceSupport, NetHosts } from "../../support/cluster/net-hosts.ts";
-import { KELP_SCRIPT } from "../../support/kelp-script.ts";
-import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
+import { useCleanup } from "../../harness/cleanup.ts";
+import { checkNamespaceSupport, NetHosts } from "../../harness/cluster/net-hosts.ts";
+import { KELP_SCRIPT } from "../../harness/kelp-script.ts";
+import { useTemporaryDirectory } from "../../harness/temporary-directory.ts";
 import { Machine } from "./machine.ts";
 
 const { KELP_LONG } = process.env;

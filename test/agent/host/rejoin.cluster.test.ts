@@ -6,11 +6,11 @@ import { join } from "node:path";
 import { beforeEach, describe, expect, test } from "vitest";
 import { Keyring } from "../../../cluster/auth/keyring.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
-import { useCleanup } from "../../support/cleanup.ts";
-import { checkNamespaceSupport } from "../../support/cluster/net-hosts.ts";
-import { waitFor } from "../../support/cluster/wait.ts";
-import { KELP_SCRIPT } from "../../support/kelp-script.ts";
-import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
+import { useCleanup } from "../../harness/cleanup.ts";
+import { checkNamespaceSupport } from "../../harness/cluster/net-hosts.ts";
+import { waitFor } from "../../harness/cluster/wait.ts";
+import { KELP_SCRIPT } from "../../harness/kelp-script.ts";
+import { useTemporaryDirectory } from "../../harness/temporary-directory.ts";
 import { Machine } from "./machine.ts";
 
 const { KELP_LONG } = process.env;

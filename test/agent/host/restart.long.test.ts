@@ -6,8 +6,8 @@ import { executeCommand } from "../../../cluster/coordination/host-osds.ts";
 import { readLatestMap } from "../../../cluster/coordination/map-reader.ts";
 import { KelpCluster } from "../../cli/kelp-cluster.ts";
 import { unwrap } from "../../cli/kelp-command.ts";
-import { freePorts } from "../../support/free-ports.ts";
-import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
+import { freePorts } from "../../harness/free-ports.ts";
+import { useTemporaryDirectory } from "../../harness/temporary-directory.ts";
 import { startStubAgent } from "../local/stub-agent.ts";
 
 const kelp = KelpCluster.use(beforeEach, { osds: 3 });

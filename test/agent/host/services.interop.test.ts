@@ -2,11 +2,11 @@
 import { spawnSync } from "node:child_process";
 import { existsSync } from "node:fs";
 import { beforeEach, expect, test } from "vitest";
-import { useCleanup } from "../../support/cleanup.ts";
-import { Ensemble } from "../../support/cluster/ensemble.ts";
-import { APACHE, APACHE_TOOL, INTEROP_SETTINGS } from "../../support/cluster/server-kind.ts";
-import { interopTool } from "../../support/interop.ts";
-import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
+import { useCleanup } from "../../harness/cleanup.ts";
+import { Ensemble } from "../../harness/cluster/ensemble.ts";
+import { APACHE, APACHE_TOOL, INTEROP_SETTINGS } from "../../harness/cluster/server-kind.ts";
+import { interopTool } from "../../harness/interop.ts";
+import { useTemporaryDirectory } from "../../harness/temporary-directory.ts";
 import { Machine } from "./machine.ts";
 
 const OPTIONS = { timeout: 240_000, skip: spawnSync("unshare", ["-mu", "true"]).status !== 0 };

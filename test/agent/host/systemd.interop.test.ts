@@ -4,11 +4,11 @@ import { once } from "node:events";
 import { promisify } from "node:util";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from "vitest";
 import { SERVICE_ROLES } from "../../../cluster/coordination/paths.ts";
-import { checkNamespaceSupport } from "../../support/cluster/net-hosts.ts";
-import { followAdvice } from "../../support/health-advice.ts";
-import { interopTool } from "../../support/interop.ts";
-import { temporaryDirectory, useTemporaryDirectory } from "../../support/temporary-directory.ts";
-import { createThirdPartyCa } from "../../support/third-party-ca.ts";
+import { checkNamespaceSupport } from "../../harness/cluster/net-hosts.ts";
+import { followAdvice } from "../../harness/health-advice.ts";
+import { interopTool } from "../../harness/interop.ts";
+import { temporaryDirectory, useTemporaryDirectory } from "../../harness/temporary-directory.ts";
+import { createThirdPartyCa } from "../../harness/third-party-ca.ts";
 
 const { KELP_LONG } = process.env;
 const WAIT = { timeout: 120_000, interval: 250 };

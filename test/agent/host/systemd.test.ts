@@ -13,7 +13,7 @@ import {
 import { newLayout } from "../../../agent/local/local-layout.ts";
 import { claimDirectory } from "../../../osd/daemon/data-directory.ts";
 import { metadataPathOf } from "../../../osd/store/metadata-device.ts";
-import { temporaryDirectory } from "../../support/temporary-directory.ts";
+import { temporaryDirectory } from "../../harness/temporary-directory.ts";
 
 const layoutOf = (...disks: string[]) => ({
   ...newLayout("x", {}),

@@ -1,10 +1,10 @@
 /** Grows one disk into two hosts and a witness by following the advice of `kelp health`. */
 import { spawnSync } from "node:child_process";
 import { beforeEach, expect, test } from "vitest";
+import { useCleanup } from "../../harness/cleanup.ts";
+import { followAdvice } from "../../harness/health-advice.ts";
+import { useTemporaryDirectory } from "../../harness/temporary-directory.ts";
 import { IS_LONG_RUN } from "../../sim/engine/seeds.ts";
-import { useCleanup } from "../../support/cleanup.ts";
-import { followAdvice } from "../../support/health-advice.ts";
-import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
 import { Machine } from "./machine.ts";
 
 const OPTIONS = { timeout: 240_000, skip: spawnSync("unshare", ["-mu", "true"]).status !== 0 };

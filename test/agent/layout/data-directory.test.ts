@@ -13,7 +13,7 @@ import { RESTORE_ADVICE } from "../../../agent/layout/layout.ts";
 import { newLayout } from "../../../agent/local/local-layout.ts";
 import { readMonitorConfig } from "../../../monitor/daemon/monitor-process.ts";
 import { inodeOf, recordSyncs } from "../../cluster/kv/recorded-syncs.ts";
-import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
+import { useTemporaryDirectory } from "../../harness/temporary-directory.ts";
 
 const directory = useTemporaryDirectory(beforeEach);
 afterEach(() => void vi.unstubAllEnvs());

@@ -5,8 +5,8 @@ import { join } from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { isDirectoryLocked, lockDirectory } from "../../../agent/layout/lock.ts";
 import { findRunningAgent, prepareDirectory } from "../../../agent/local/prepare-directory.ts";
-import { compiledPath } from "../../support/kelp-script.ts";
-import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
+import { compiledPath } from "../../harness/kelp-script.ts";
+import { useTemporaryDirectory } from "../../harness/temporary-directory.ts";
 
 const directory = useTemporaryDirectory(beforeEach);
 let holder: ChildProcess | undefined;

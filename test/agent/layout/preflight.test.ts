@@ -1,7 +1,7 @@
 import { createServer } from "node:net";
 import { expect, test } from "vitest";
 import { assignPorts } from "../../../agent/layout/preflight.ts";
-import { freePorts } from "../../support/free-ports.ts";
+import { freePorts } from "../../harness/free-ports.ts";
 
 const isFreeExcept = (busyPorts: readonly number[]) => async (port: number) =>
   !busyPorts.includes(port);

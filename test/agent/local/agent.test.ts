@@ -11,8 +11,8 @@ import { assertDefined } from "../../../cluster/base/assert.ts";
 import { osdId } from "../../../cluster/base/ids.ts";
 import { requestAgent, runAgentCommand } from "../../../cluster/coordination/agent-requests.ts";
 import type { AgentMessage } from "../../../cluster/message/agent.ts";
-import { freePorts } from "../../support/free-ports.ts";
-import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
+import { freePorts } from "../../harness/free-ports.ts";
+import { useTemporaryDirectory } from "../../harness/temporary-directory.ts";
 import { startStubAgent } from "./stub-agent.ts";
 
 const keyring = new Keyring(new Uint8Array(32).fill(7));

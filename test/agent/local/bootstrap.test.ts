@@ -12,7 +12,7 @@ import { openCoordinator } from "../../../cluster/coordination/identity.ts";
 import { configPath, PATHS } from "../../../cluster/coordination/paths.ts";
 import { DEFAULT_MACHINE } from "../../../cluster/runtime/machine.ts";
 import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
-import { controllerConfig } from "../../../monitor/controller/daemon/controller-config.ts";
+import { controllerConfig } from "../../../controller/daemon/controller-config.ts";
 import { FakeCoordinator } from "../../cli/kelp-command.ts";
 
 const keyring = new Keyring(new Uint8Array(32).fill(7));

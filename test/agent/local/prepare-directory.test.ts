@@ -11,7 +11,7 @@ import { findRunningAgent, prepareDirectory } from "../../../agent/local/prepare
 import { Keyring } from "../../../cluster/auth/keyring.ts";
 import { requireBaseline } from "../../../osd/daemon/baseline.ts";
 import { runInProcess } from "../../cli/kelp-command.ts";
-import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
+import { useTemporaryDirectory } from "../../harness/temporary-directory.ts";
 import { OLD_CLUSTER_JSON, OLD_HOST_JSON } from "../layout/format-1.ts";
 import { startStubAgent } from "./stub-agent.ts";
 

@@ -5,8 +5,8 @@ import * as corruption from "../../../agent/local/replica-corruption.ts";
 import { osdId, poolId } from "../../../cluster/base/ids.ts";
 import { runAgentCommand } from "../../../cluster/coordination/agent-requests.ts";
 import { KelpCluster } from "../../cli/kelp-cluster.ts";
-import { freePorts } from "../../support/free-ports.ts";
-import { temporaryDirectory } from "../../support/temporary-directory.ts";
+import { freePorts } from "../../harness/free-ports.ts";
+import { temporaryDirectory } from "../../harness/temporary-directory.ts";
 import { startStubAgent } from "./stub-agent.ts";
 
 const kelp = KelpCluster.use(beforeAll, { osds: 3 });

@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { expect, test } from "vitest";
 import { rotateLogs } from "../../../agent/supervisor/log-rotation.ts";
 import { MAX_LOG_BYTES, openLog } from "../../../agent/supervisor/supervisor.ts";
-import { temporaryDirectory } from "../../support/temporary-directory.ts";
+import { temporaryDirectory } from "../../harness/temporary-directory.ts";
 
 test.each(["log/nbd.log", "up.log"])("rotates %s while its writer keeps it open", async (name) => {
   const directory = temporaryDirectory();

@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { Supervisor } from "../../../agent/supervisor/supervisor.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
-import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
+import { useTemporaryDirectory } from "../../harness/temporary-directory.ts";
 
 /** A stub daemon that prints its PID and exits on SIGTERM or disconnect. */
 const PROGRAM = `

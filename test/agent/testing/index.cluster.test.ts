@@ -18,7 +18,7 @@ import { sendFourLetterWord } from "../../../cluster/coordination/four-letter-wo
 import { tcpNetwork } from "../../../cluster/net/tcp.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
-import { temporaryDirectory } from "../../support/temporary-directory.ts";
+import { temporaryDirectory } from "../../harness/temporary-directory.ts";
 
 /** The compiled library, for use in a child process. */
 const LIBRARY = new URL("../../../dist/agent/testing/index.js", import.meta.url).href;

@@ -5,7 +5,7 @@ import { createMemoryStorage } from "../../../agent/testing/storage.ts";
 import { epoch, osdId } from "../../../cluster/base/ids.ts";
 import type { OsdDisk } from "../../../osd/daemon/osd-disk.ts";
 import type { PgRegistry } from "../../../osd/daemon/pg-registry.ts";
-import { osdMap, withOsd } from "../../monitor/controller/stats/stats-fixture.ts";
+import { osdMap, withOsd } from "../../controller/stats/stats-fixture.ts";
 
 const REGION = "us-east-1";
 

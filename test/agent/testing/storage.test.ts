@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { findLocalCluster } from "../../../agent/layout/data-directory.ts";
 import { osdsOf } from "../../../agent/layout/layout.ts";
 import { createMemoryStorage, openDirectoryStorage } from "../../../agent/testing/storage.ts";
-import { temporaryDirectory } from "../../support/temporary-directory.ts";
+import { temporaryDirectory } from "../../harness/temporary-directory.ts";
 
 test("in-memory clusters have distinct IDs and keys", async () => {
   const [one, other] = [

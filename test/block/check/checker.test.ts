@@ -6,7 +6,7 @@ import { ALLOW_WHEN_FULL } from "../../../client/class/space.ts";
 import type { CheckContext } from "../../../client/damage.ts";
 import { ClusterError } from "../../../cluster/base/error.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
-import { createCheckContext } from "../../support/check-context.ts";
+import { createCheckContext } from "../../harness/check-context.ts";
 import { DamageFixture, OBJECT, SIZE, summarize } from "./fixture.ts";
 
 const IO = { code: "IO" };

@@ -14,7 +14,7 @@ import type { Clock } from "../../../cluster/base/clock.ts";
 import { isOperationError } from "../../../cluster/base/operation-error.ts";
 import type { ObjectStep } from "../../../cluster/message/osd-op.ts";
 import { DATA_POOL, FakeClient } from "../../gateway/store/fake-cluster.ts";
-import { createCheckContext } from "../../support/check-context.ts";
+import { createCheckContext } from "../../harness/check-context.ts";
 import { joinParts, MemoryCluster } from "../volume/memory-cluster.ts";
 
 export const OBJECT = 4_096;

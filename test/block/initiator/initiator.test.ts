@@ -6,7 +6,7 @@ import { Initiator } from "../../../block/initiator/initiator.ts";
 import { NOT_INSTALLED, type Run, runProgram } from "../../../block/initiator/programs.ts";
 import { MULTIPATH_CONFIG, SESSION_SETTINGS } from "../../../block/initiator/settings.ts";
 import { targetNameOf } from "../../../block/volume/initiators.ts";
-import { temporaryDirectory } from "../../support/temporary-directory.ts";
+import { temporaryDirectory } from "../../harness/temporary-directory.ts";
 
 const target = targetNameOf({ name: "data", id: "1" });
 const ACCESS = {

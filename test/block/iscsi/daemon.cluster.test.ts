@@ -5,7 +5,7 @@ import { expect, onTestFinished, test } from "vitest";
 import type { IscsiAccess } from "../../../block/volume/initiators.ts";
 import { parseAddress } from "../../../cluster/net/tcp.ts";
 import { SecureCluster } from "../../cluster/auth/secure-cluster.ts";
-import { KELP_SCRIPT } from "../../support/kelp-script.ts";
+import { KELP_SCRIPT } from "../../harness/kelp-script.ts";
 import { IscsiClient } from "./iscsi-client.ts";
 import { HOST, NEW } from "./server-fixture.ts";
 

@@ -2,7 +2,7 @@
 import { execFile } from "node:child_process";
 import { promisify } from "node:util";
 import { expect, test } from "vitest";
-import { interopTool } from "../../support/interop.ts";
+import { interopTool } from "../../harness/interop.ts";
 import type { Account } from "./iscsi-client.ts";
 import { OTHER_HOST, startTarget } from "./server-fixture.ts";
 

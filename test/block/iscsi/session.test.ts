@@ -3,7 +3,7 @@ import { describe, expect, test, vi } from "vitest";
 import { COMMAND_WINDOW, NO_TAG, OPCODE } from "../../../block/iscsi/protocol.ts";
 import { MAX_SILENT_TICKS, PING_AFTER_TICKS, TICK_MS } from "../../../block/iscsi/session.ts";
 import { MAX_STALL_MS } from "../../../cluster/net/budget.ts";
-import { PgOutage } from "../../support/pg-outage.ts";
+import { PgOutage } from "../../harness/pg-outage.ts";
 import { until } from "../nbd/server-fixture.ts";
 import { BLOCK, type Pdu, TMF } from "./iscsi-client.ts";
 import { NEW, OTHER_HOST, startTarget, ZERO } from "./server-fixture.ts";

@@ -3,7 +3,7 @@ import { describe, expect, test } from "vitest";
 import { PING_AFTER_TICKS, TICK_MS } from "../../../block/iscsi/session.ts";
 import { removeInitiator } from "../../../block/volume/initiators.ts";
 import { Latch } from "../../../cluster/base/waiters.ts";
-import { PgOutage } from "../../support/pg-outage.ts";
+import { PgOutage } from "../../harness/pg-outage.ts";
 import { until } from "../nbd/server-fixture.ts";
 import { type IscsiClient, LOGIN, TMF } from "./iscsi-client.ts";
 import { HOST, NEW, OLD, OTHER_HOST, startTarget, ZERO } from "./server-fixture.ts";

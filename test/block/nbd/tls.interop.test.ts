@@ -5,9 +5,9 @@ import { readdir, readFile, writeFile } from "node:fs/promises";
 import { promisify } from "node:util";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { SecureCluster } from "../../cluster/auth/secure-cluster.ts";
-import { waitFor } from "../../support/cluster/wait.ts";
-import { interopTool } from "../../support/interop.ts";
-import { KELP_SCRIPT } from "../../support/kelp-script.ts";
+import { waitFor } from "../../harness/cluster/wait.ts";
+import { interopTool } from "../../harness/interop.ts";
+import { KELP_SCRIPT } from "../../harness/kelp-script.ts";
 
 const withQemu = interopTool({ command: "qemu-img", debianPackage: "qemu-utils" });
 const withLibnbd = interopTool({ command: "nbdinfo", debianPackage: "libnbd-bin" });

@@ -3,7 +3,7 @@ import { COMMAND } from "../../../block/nbd/protocol.ts";
 import { Volumes } from "../../../block/volume/volumes.ts";
 import { Latch } from "../../../cluster/base/waiters.ts";
 import { FakeClient, FakeClock } from "../../gateway/store/fake-cluster.ts";
-import { PgOutage } from "../../support/pg-outage.ts";
+import { PgOutage } from "../../harness/pg-outage.ts";
 import { joinParts } from "../volume/memory-cluster.ts";
 import { CLOSED } from "./nbd-client.ts";
 import { OBJECT_SIZE, startServer, until } from "./server-fixture.ts";

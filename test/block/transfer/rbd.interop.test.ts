@@ -5,8 +5,8 @@ import { join } from "node:path";
 import { expect, test } from "vitest";
 import { importDiff } from "../../../block/transfer/import-diff.ts";
 import { createPrng } from "../../../cluster/base/prng.ts";
-import { interopTool } from "../../support/interop.ts";
-import { temporaryDirectory } from "../../support/temporary-directory.ts";
+import { interopTool } from "../../harness/interop.ts";
+import { temporaryDirectory } from "../../harness/temporary-directory.ts";
 import { digest, fileOf, TransferFixture } from "./fixture.ts";
 import { createHistory } from "./history.ts";
 

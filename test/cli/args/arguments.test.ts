@@ -23,7 +23,7 @@ import type { Command } from "../../../cluster/message/command.ts";
 import { encodeBinary } from "../../../crush/format/binary.ts";
 import { printText } from "../../../crush/format/text-printer.ts";
 import { buildOsdMap } from "../../cluster/map/osd-map-fixture.ts";
-import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
+import { useTemporaryDirectory } from "../../harness/temporary-directory.ts";
 
 describe("argument parsers", () => {
   test.each<[(text: string) => unknown, string, unknown]>([

@@ -5,8 +5,8 @@ import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { expect, onTestFinished, test } from "vitest";
 import { writeOutputFile } from "../../../cli/args/output-file.ts";
-import { compiledPath } from "../../support/kelp-script.ts";
-import { temporaryDirectory } from "../../support/temporary-directory.ts";
+import { compiledPath } from "../../harness/kelp-script.ts";
+import { temporaryDirectory } from "../../harness/temporary-directory.ts";
 
 test("does not replace a pipe or a device", async () => {
   const path = join(temporaryDirectory(), "pipe");

@@ -11,8 +11,8 @@ import {
   generateZshScript,
 } from "../../../cli/commands/completion.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
-import { interopTool } from "../../support/interop.ts";
-import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
+import { interopTool } from "../../harness/interop.ts";
+import { useTemporaryDirectory } from "../../harness/temporary-directory.ts";
 import { runInProcess, unwrap } from "../kelp-command.ts";
 
 const folder = useTemporaryDirectory(beforeAll);

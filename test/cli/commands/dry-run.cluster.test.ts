@@ -18,8 +18,8 @@ import type { PoolId } from "../../../cluster/base/ids.ts";
 import type { Impact } from "../../../cluster/message/command.ts";
 import { storeDirectory } from "../../../osd/daemon/data-directory.ts";
 import { openLevelObjectStore } from "../../../osd/store/level-object-store.ts";
-import { KELP_SCRIPT } from "../../support/kelp-script.ts";
-import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
+import { KELP_SCRIPT } from "../../harness/kelp-script.ts";
+import { useTemporaryDirectory } from "../../harness/temporary-directory.ts";
 import { runInProcess } from "../kelp-command.ts";
 
 const KIB = 1 << 10;

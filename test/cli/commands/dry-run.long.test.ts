@@ -4,8 +4,8 @@ import { beforeAll, expect, test, vi } from "vitest";
 import { newLayout } from "../../../agent/local/local-layout.ts";
 import { createProgram } from "../../../cli/program.ts";
 import { startStubAgent } from "../../agent/local/stub-agent.ts";
-import { freePorts } from "../../support/free-ports.ts";
-import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
+import { freePorts } from "../../harness/free-ports.ts";
+import { useTemporaryDirectory } from "../../harness/temporary-directory.ts";
 import { KelpCluster } from "../kelp-cluster.ts";
 
 const kelp = KelpCluster.use(beforeAll, { osds: 5 });

@@ -6,12 +6,12 @@ import { once } from "node:events";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { assertDefined } from "../../../cluster/base/assert.ts";
+import { Daemon } from "../../harness/cluster/daemon.ts";
+import { STUB_OSD_SCRIPT } from "../../harness/cluster/test-cluster.ts";
+import { KELP_SCRIPT } from "../../harness/kelp-script.ts";
+import { type RunResult, runKelp } from "../../harness/run-kelp.ts";
+import { useTemporaryDirectory } from "../../harness/temporary-directory.ts";
 import { eachServer } from "../../interop/zookeeper/each-server.ts";
-import { Daemon } from "../../support/cluster/daemon.ts";
-import { STUB_OSD_SCRIPT } from "../../support/cluster/test-cluster.ts";
-import { KELP_SCRIPT } from "../../support/kelp-script.ts";
-import { type RunResult, runKelp } from "../../support/run-kelp.ts";
-import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
 
 const SESSION = ["--session-timeout", "4s"];
 const TEST_MS = 300_000;

@@ -11,7 +11,7 @@ import {
   withCluster,
 } from "../../../cli/connect/coordinator.ts";
 import { createKeyFile } from "../../../cluster/auth/key-file.ts";
-import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
+import { useTemporaryDirectory } from "../../harness/temporary-directory.ts";
 import { FakeFourLetterServer } from "../commands/monitor/fake-four-letter-server.ts";
 import { FakeCoordinator, runInProcess } from "../kelp-command.ts";
 

@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { afterEach, beforeEach, expect, onTestFinished, test, vi } from "vitest";
 import { type Foreground, runInForeground } from "../../../cli/connect/foreground.ts";
 import { ClusterError } from "../../../cluster/base/error.ts";
-import { compiledPath } from "../../support/kelp-script.ts";
+import { compiledPath } from "../../harness/kelp-script.ts";
 import { runInProcess } from "../kelp-command.ts";
 
 const EVENTS = ["SIGINT", "SIGTERM", "uncaughtException", "unhandledRejection", "disconnect"];

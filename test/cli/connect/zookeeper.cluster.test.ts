@@ -2,7 +2,7 @@ import { expect, onTestFinished, test, vi } from "vitest";
 import { writeLayout } from "../../../agent/layout/data-directory.ts";
 import { newLayout } from "../../../agent/local/local-layout.ts";
 import { withClient } from "../../../cli/connect/zookeeper.ts";
-import { temporaryDirectory } from "../../support/temporary-directory.ts";
+import { temporaryDirectory } from "../../harness/temporary-directory.ts";
 import { FakeCoordinator, runInProcess } from "../kelp-command.ts";
 
 const coordinator = FakeCoordinator.forEachTest();

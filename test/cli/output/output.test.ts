@@ -12,7 +12,7 @@ import {
   writeOut,
   writeOutAsync,
 } from "../../../cli/output/output.ts";
-import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
+import { useTemporaryDirectory } from "../../harness/temporary-directory.ts";
 
 let out = "";
 function captureStdout(): void {

@@ -1,7 +1,7 @@
 import { spawnSync } from "node:child_process";
 import { beforeAll, expect, test } from "vitest";
-import { KELP_SCRIPT } from "../../support/kelp-script.ts";
-import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
+import { KELP_SCRIPT } from "../../harness/kelp-script.ts";
+import { useTemporaryDirectory } from "../../harness/temporary-directory.ts";
 
 const directory = useTemporaryDirectory(beforeAll);
 

@@ -4,8 +4,8 @@ import { beforeEach, describe, expect, test } from "vitest";
 import { createKeyFile, isPrivate } from "../../../cluster/auth/key-file.ts";
 import { Keyring } from "../../../cluster/auth/keyring.ts";
 import { CLUSTER_KEY_SIZE } from "../../../cluster/wire/handshake.ts";
-import { expectRejection } from "../../support/expect-rejection.ts";
-import { temporaryDirectory } from "../../support/temporary-directory.ts";
+import { expectRejection } from "../../harness/expect-rejection.ts";
+import { temporaryDirectory } from "../../harness/temporary-directory.ts";
 
 const readClusterKey = async (path: string) => (await Keyring.open(path)).clusterKey;
 

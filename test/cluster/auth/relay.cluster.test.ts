@@ -10,7 +10,7 @@ import { assertDefined } from "../../../cluster/base/assert.ts";
 import { loginOf } from "../../../cluster/coordination/identity.ts";
 import type { ByteStream, StreamNetwork } from "../../../cluster/net/stream.ts";
 import { parseAddress, tcpNetwork } from "../../../cluster/net/tcp.ts";
-import { waitFor } from "../../support/cluster/wait.ts";
+import { waitFor } from "../../harness/cluster/wait.ts";
 import { SecureCluster } from "./secure-cluster.ts";
 
 /** One relayed connection. */

@@ -6,9 +6,9 @@ import { assertDefined } from "../../../cluster/base/assert.ts";
 import type { PoolId } from "../../../cluster/base/ids.ts";
 import { CredentialStore } from "../../../cluster/coordination/credential-store.ts";
 import { controllerRegistry } from "../../../cluster/message/controller.ts";
-import { waitFor } from "../../support/cluster/wait.ts";
-import { expectRejection } from "../../support/expect-rejection.ts";
-import { followAdvice } from "../../support/health-advice.ts";
+import { waitFor } from "../../harness/cluster/wait.ts";
+import { expectRejection } from "../../harness/expect-rejection.ts";
+import { followAdvice } from "../../harness/health-advice.ts";
 import { credentialText, newClusterKeyring } from "./credential-fixture.ts";
 import { SecureCluster } from "./secure-cluster.ts";
 

@@ -22,8 +22,8 @@ import { backupRegistry } from "../../../monitor/backup/backup-service.ts";
 import { monitorRegistry } from "../../../monitor/message/registry.ts";
 import type { RunningOsd } from "../../../osd/daemon/osd-process.ts";
 import { osdRegistry } from "../../../osd/message/peer-messages.ts";
-import { waitFor } from "../../support/cluster/wait.ts";
-import { expectRejection } from "../../support/expect-rejection.ts";
+import { waitFor } from "../../harness/cluster/wait.ts";
+import { expectRejection } from "../../harness/expect-rejection.ts";
 import { SecureCluster } from "./secure-cluster.ts";
 
 let cluster: SecureCluster;

@@ -41,14 +41,14 @@ import type { Registry } from "../../../cluster/wire/registry.ts";
 import {
   type RunningController,
   runController,
-} from "../../../monitor/controller/daemon/controller-process.ts";
+} from "../../../controller/daemon/controller-process.ts";
 import { runMonitor } from "../../../monitor/daemon/monitor-process.ts";
 import { osdConfig } from "../../../osd/config/osd-config.ts";
 import { memoryDisk } from "../../../osd/daemon/osd-disk.ts";
 import { type RunningOsd, runOsd } from "../../../osd/daemon/osd-process.ts";
 import { type Outcome, runInProcess } from "../../cli/kelp-command.ts";
-import { waitFor } from "../../support/cluster/wait.ts";
-import { monitorLayout } from "../../support/free-ports.ts";
+import { waitFor } from "../../harness/cluster/wait.ts";
+import { monitorLayout } from "../../harness/free-ports.ts";
 import { HOUR_MS, openMessenger } from "./credential-fixture.ts";
 
 const ANY_PORT = "127.0.0.1:0";

@@ -12,7 +12,7 @@ import { peerName } from "../../../cluster/base/ids.ts";
 import { parseAddress, tcpNetwork } from "../../../cluster/net/tcp.ts";
 import type { TransportHandler } from "../../../cluster/net/transport.ts";
 import { createRegistry, type MessageOf, messageBody } from "../../../cluster/wire/registry.ts";
-import { expectRejection } from "../../support/expect-rejection.ts";
+import { expectRejection } from "../../harness/expect-rejection.ts";
 import {
   HOUR_MS,
   issueKeyring,

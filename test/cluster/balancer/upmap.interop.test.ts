@@ -5,8 +5,8 @@ import { withUpmapChanges } from "../../../cluster/balancer/upmap-changes.ts";
 import { poolId } from "../../../cluster/base/ids.ts";
 import type { PlacementMap } from "../../../cluster/map/placement.ts";
 import { Placement } from "../../../cluster/map/placement.ts";
-import { interopTool } from "../../support/interop.ts";
-import { Osdmaptool, parseUpmapCommands } from "../../support/osdmaptool.ts";
+import { interopTool } from "../../harness/interop.ts";
+import { Osdmaptool, parseUpmapCommands } from "../../harness/osdmaptool.ts";
 import {
   buildPlacementMap,
   countsOf,

@@ -8,7 +8,7 @@ import { BoundedQueue } from "../../../cluster/base/bounded-queue.ts";
 import { Heap } from "../../../cluster/base/heap.ts";
 import { TransientMap } from "../../../cluster/base/transient-map.ts";
 import { Waiters } from "../../../cluster/base/waiters.ts";
-import { KELP_SCRIPT } from "../../support/kelp-script.ts";
+import { KELP_SCRIPT } from "../../harness/kelp-script.ts";
 
 describe("BoundedQueue", () => {
   test("rejects a push when full and keeps its items", () => {

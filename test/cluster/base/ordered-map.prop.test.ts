@@ -5,7 +5,7 @@ import { OrderedMap } from "../../../cluster/base/ordered-map.ts";
 import { createPrng, type Prng, randomInt } from "../../../cluster/base/prng.ts";
 import { MemoryStore } from "../../../cluster/kv/memory-store.ts";
 import type { ScanOptions } from "../../../cluster/kv/store.ts";
-import { kvStoreSuite, referenceScan } from "../../conformance/kv-store-suite.ts";
+import { kvStoreSuite, referenceScan } from "../../harness/conformance/kv-store-suite.ts";
 
 /** Enough different keys for many chunks. */
 const KEY_COUNT = 2000;

@@ -7,8 +7,8 @@ import { advertiseBuild } from "../../../cluster/map/build.ts";
 import { DEFAULT_MACHINE } from "../../../cluster/runtime/machine.ts";
 import { encode } from "../../../cluster/wire/codec.ts";
 import { KelpCluster } from "../../cli/kelp-cluster.ts";
-import { freePorts } from "../../support/free-ports.ts";
-import { serveSrvr } from "../../support/srvr-server.ts";
+import { freePorts } from "../../harness/free-ports.ts";
+import { serveSrvr } from "../../harness/srvr-server.ts";
 
 const kelp = KelpCluster.use(beforeEach, { withController: false });
 

@@ -29,7 +29,7 @@ import { EMPTY_MAP } from "../../../cluster/map/incremental.ts";
 import { Shutdown } from "../../../cluster/runtime/shutdown.ts";
 import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
 import { nameOf, parentOf, validatePath } from "../../../cluster/zookeeper/protocol/path.ts";
-import { expectRejection } from "../../support/expect-rejection.ts";
+import { expectRejection } from "../../harness/expect-rejection.ts";
 import { ADDRESSES } from "../zookeeper/client/client-fixture.ts";
 import { KEYRING, MapFixture } from "./map-fixture.ts";
 

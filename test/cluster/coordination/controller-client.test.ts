@@ -2,7 +2,7 @@ import { beforeEach, describe, expect, test } from "vitest";
 import { ClusterError } from "../../../cluster/base/error.ts";
 import { peerName } from "../../../cluster/base/ids.ts";
 import type { ControllerMessage } from "../../../cluster/message/controller.ts";
-import { ControllerFixture } from "../../monitor/controller/daemon/controller-fixture.ts";
+import { ControllerFixture } from "../../controller/daemon/controller-fixture.ts";
 
 const A = peerName("mon.1");
 const B = peerName("mon.2");

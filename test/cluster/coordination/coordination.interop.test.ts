@@ -42,10 +42,10 @@ import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
 import { childPath } from "../../../cluster/zookeeper/protocol/path.ts";
 import { LeaderElection } from "../../../cluster/zookeeper/recipe/leader-election.ts";
+import { expectRejection } from "../../harness/expect-rejection.ts";
+import { GatedNetwork } from "../../harness/gated-network.ts";
 import { eachServer } from "../../interop/zookeeper/each-server.ts";
 import { InteractiveProcess } from "../../interop/zookeeper/interactive-process.ts";
-import { expectRejection } from "../../support/expect-rejection.ts";
-import { GatedNetwork } from "../../support/gated-network.ts";
 import { Recorder, rethrow } from "../zookeeper/interop-fixture.ts";
 import { ACL, changeHost, KEYRING, toggleNoout } from "./map-fixture.ts";
 

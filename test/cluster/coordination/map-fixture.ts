@@ -17,7 +17,7 @@ import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { selectUndoEntries } from "../../../cluster/map/undo.ts";
 import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
 import { LeaderElection } from "../../../cluster/zookeeper/recipe/leader-election.ts";
-import { GatedNetwork } from "../../support/gated-network.ts";
+import { GatedNetwork } from "../../harness/gated-network.ts";
 import { ADDRESSES, ClientFixture } from "../zookeeper/client/client-fixture.ts";
 
 export const KEYRING = new Keyring(new Uint8Array(32).fill(7));

@@ -16,7 +16,7 @@ import { NEW_OSD } from "../../../cluster/map/osd-info.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { CodecError } from "../../../cluster/wire/codec-error.ts";
 import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
-import { expectRejection } from "../../support/expect-rejection.ts";
+import { expectRejection } from "../../harness/expect-rejection.ts";
 import { ADDRESSES } from "../zookeeper/client/client-fixture.ts";
 import { ACL, type Controller, changeHost, MapFixture, publicationOf } from "./map-fixture.ts";
 

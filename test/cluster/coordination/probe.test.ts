@@ -7,10 +7,7 @@ import type { ByteStream } from "../../../cluster/net/stream.ts";
 import { tcpNetwork } from "../../../cluster/net/tcp.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { FakeFourLetterServer } from "../../cli/commands/monitor/fake-four-letter-server.ts";
-import {
-  addressOf,
-  ControllerFixture,
-} from "../../monitor/controller/daemon/controller-fixture.ts";
+import { addressOf, ControllerFixture } from "../../controller/daemon/controller-fixture.ts";
 
 describe("probe", () => {
   const PEER = peerName("osd.1");

@@ -4,7 +4,7 @@ import { machine } from "node:os";
 import { expect, test } from "vitest";
 import { createPrng, randomBytes } from "../../../cluster/base/prng.ts";
 import { computeFragments } from "../../../cluster/erasure/reed-solomon.ts";
-import { interopTool } from "../../support/interop.ts";
+import { interopTool } from "../../harness/interop.ts";
 
 const LIBRARY = `/usr/lib/${machine()}-linux-gnu/libisal.so.2`;
 const ENCODER = `

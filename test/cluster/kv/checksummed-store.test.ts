@@ -23,9 +23,9 @@ import {
 } from "../../../cluster/kv/record-checksum.ts";
 import type { KeyValue, KvStore, Write } from "../../../cluster/kv/store.ts";
 import { xxh64OfChunks } from "../../../cluster/wire/checksum.ts";
-import { collect, kvStoreSuite, put } from "../../conformance/kv-store-suite.ts";
-import { expectRejection } from "../../support/expect-rejection.ts";
-import { temporaryDirectory } from "../../support/temporary-directory.ts";
+import { collect, kvStoreSuite, put } from "../../harness/conformance/kv-store-suite.ts";
+import { expectRejection } from "../../harness/expect-rejection.ts";
+import { temporaryDirectory } from "../../harness/temporary-directory.ts";
 
 const OPTIONS = { name: "the store under test", remedy: "restore it" };
 const DURABLE = { durable: true };

@@ -2,8 +2,8 @@ import { chmod, mkdir, stat, writeFile } from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
 import { beforeEach, describe, expect, test } from "vitest";
 import { createDirectory, syncDirectory } from "../../../cluster/kv/durable-directory.ts";
-import { expectRejection } from "../../support/expect-rejection.ts";
-import { temporaryDirectory } from "../../support/temporary-directory.ts";
+import { expectRejection } from "../../harness/expect-rejection.ts";
+import { temporaryDirectory } from "../../harness/temporary-directory.ts";
 import { inodeOf, recordSyncs } from "./recorded-syncs.ts";
 
 describe("durable directories", () => {

@@ -10,7 +10,7 @@ import {
   MAX_PENDING_BYTES,
 } from "../../../cluster/kv/group-commit.ts";
 import type { Write } from "../../../cluster/kv/store.ts";
-import { expectRejection } from "../../support/expect-rejection.ts";
+import { expectRejection } from "../../harness/expect-rejection.ts";
 
 describe("GroupCommit", () => {
   let disk: ManualDisk;

@@ -9,7 +9,7 @@ import { checkFiles, verifyLog } from "../../../cluster/kv/level-check.ts";
 import { readLogRecords } from "../../../cluster/kv/level-log.ts";
 import { parseManifest, readDatabaseFiles } from "../../../cluster/kv/level-manifest.ts";
 import { openLevelStore } from "../../../cluster/kv/level-store.ts";
-import { expectRejection } from "../../support/expect-rejection.ts";
+import { expectRejection } from "../../harness/expect-rejection.ts";
 import { LevelFiles, logFragment } from "./level-files.ts";
 
 let files: LevelFiles;

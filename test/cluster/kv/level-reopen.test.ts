@@ -4,9 +4,9 @@ import { expect, onTestFinished, test } from "vitest";
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import { measureManifest } from "../../../cluster/kv/level-manifest.ts";
 import { openLevelStore } from "../../../cluster/kv/level-store.ts";
-import { flipBit } from "../../support/corrupt-file.ts";
-import { expectRejection } from "../../support/expect-rejection.ts";
-import { temporaryDirectory } from "../../support/temporary-directory.ts";
+import { flipBit } from "../../harness/corrupt-file.ts";
+import { expectRejection } from "../../harness/expect-rejection.ts";
+import { temporaryDirectory } from "../../harness/temporary-directory.ts";
 
 const key = utf8("counter");
 const parse = (value: Uint8Array | undefined) => Number(Buffer.from(value ?? []).toString());

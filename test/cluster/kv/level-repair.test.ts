@@ -11,9 +11,9 @@ import {
   type LevelStoreOptions,
   openLevelStore,
 } from "../../../cluster/kv/level-store.ts";
-import { flipBit, hashFiles, largestFile, overwriteBytes } from "../../support/corrupt-file.ts";
-import { expectRejection } from "../../support/expect-rejection.ts";
-import { temporaryDirectory } from "../../support/temporary-directory.ts";
+import { flipBit, hashFiles, largestFile, overwriteBytes } from "../../harness/corrupt-file.ts";
+import { expectRejection } from "../../harness/expect-rejection.ts";
+import { temporaryDirectory } from "../../harness/temporary-directory.ts";
 
 /** Four of these records fill a block. The long keys have to be shortened to fit the index. */
 const KEYS = Array.from({ length: 40 }, (_, index) =>

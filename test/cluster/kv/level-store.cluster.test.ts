@@ -7,7 +7,7 @@ import { expect, test } from "vitest";
 import { equalBytes } from "../../../cluster/base/bytes.ts";
 import { openLevelStore } from "../../../cluster/kv/level-store.ts";
 import type { KvStore } from "../../../cluster/kv/store.ts";
-import { temporaryDirectory } from "../../support/temporary-directory.ts";
+import { temporaryDirectory } from "../../harness/temporary-directory.ts";
 import { BATCH_WRITES, bytesOf, keyOf, STREAMS } from "./crash-batches.ts";
 
 const WRITER = fileURLToPath(

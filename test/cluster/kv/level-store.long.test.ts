@@ -6,10 +6,10 @@ import { decodeUtf8, utf8 } from "../../../cluster/base/bytes.ts";
 import { openChecksummedStore } from "../../../cluster/kv/checksummed-store.ts";
 import { openLevelStore } from "../../../cluster/kv/level-store.ts";
 import type { KvStore } from "../../../cluster/kv/store.ts";
-import { kvStoreSuite, put } from "../../conformance/kv-store-suite.ts";
+import { kvStoreSuite, put } from "../../harness/conformance/kv-store-suite.ts";
+import { flipBit, largestFile } from "../../harness/corrupt-file.ts";
+import { temporaryDirectory } from "../../harness/temporary-directory.ts";
 import { DiskFixture } from "../../sim/engine/disk-fixture.ts";
-import { flipBit, largestFile } from "../../support/corrupt-file.ts";
-import { temporaryDirectory } from "../../support/temporary-directory.ts";
 
 const OPTIONS = { name: "the store under test", remedy: "restore it" };
 const DURABLE = { durable: true };

@@ -9,9 +9,9 @@ import { beforeEach, describe, expect, test, vi } from "vitest";
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import { isDiskFull, openLevelStore } from "../../../cluster/kv/level-store.ts";
 import type { KvStore, Write } from "../../../cluster/kv/store.ts";
-import { put } from "../../conformance/kv-store-suite.ts";
-import { expectRejection } from "../../support/expect-rejection.ts";
-import { temporaryDirectory } from "../../support/temporary-directory.ts";
+import { put } from "../../harness/conformance/kv-store-suite.ts";
+import { expectRejection } from "../../harness/expect-rejection.ts";
+import { temporaryDirectory } from "../../harness/temporary-directory.ts";
 import { inodeOf, syncsOnPlatform } from "./recorded-syncs.ts";
 
 const run = promisify(execFile);

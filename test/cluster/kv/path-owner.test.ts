@@ -9,8 +9,8 @@ import { completeSetup, readMarker, type SetupPlan } from "../../../agent/host/s
 import { readKeyFile, replaceKeyFile } from "../../../cluster/auth/key-file.ts";
 import { SECRET_SIZE } from "../../../cluster/coordination/join-tokens.ts";
 import { asUser, findOwner, isRoot } from "../../../cluster/kv/path-owner.ts";
-import { PASSWD, SERVICE_UID } from "../../support/service-user.ts";
-import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
+import { PASSWD, SERVICE_UID } from "../../harness/service-user.ts";
+import { useTemporaryDirectory } from "../../harness/temporary-directory.ts";
 
 const [SERVICE, OPERATOR] = [SERVICE_UID, 12_345];
 const SECRET = "s".repeat(SECRET_SIZE);

@@ -8,7 +8,7 @@ import { MemoryStore } from "../../../cluster/kv/memory-store.ts";
 import { appendChecksum } from "../../../cluster/kv/record-checksum.ts";
 import type { Write } from "../../../cluster/kv/store.ts";
 import { openWitnessedStore, trustRecords } from "../../../cluster/kv/witnessed-store.ts";
-import { kvStoreSuite } from "../../conformance/kv-store-suite.ts";
+import { kvStoreSuite } from "../../harness/conformance/kv-store-suite.ts";
 
 const OPTIONS = { name: "a store", remedy: "replace it" };
 const DURABLE = { durable: true };

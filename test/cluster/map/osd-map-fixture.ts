@@ -13,7 +13,7 @@ import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import type { PoolInfo, PoolSettings } from "../../../cluster/map/pool-info.ts";
 import { compileText } from "../../../crush/format/text.ts";
 import { STRING_HASH } from "../../../crush/mapper/hash.ts";
-import { uuidOf } from "../../support/uuid-of.ts";
+import { uuidOf } from "../../harness/uuid-of.ts";
 import { crushText, hostOf, osdCountOf, type Tree } from "./placement-fixture.ts";
 
 /** Omitted fields get default values. */

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { epoch, osdId } from "../../../cluster/base/ids.ts";
 import { placementMapOf } from "../../../cluster/map/osd-map-placement.ts";
-import { withOsds } from "../../../monitor/controller/edit/osd-edits.ts";
+import { withOsds } from "../../../controller/edit/osd-edits.ts";
 import { buildOsdMap } from "./osd-map-fixture.ts";
 
 test("maps share their per-OSD placement input until an OSD goes up or down", () => {

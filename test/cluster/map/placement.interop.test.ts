@@ -18,9 +18,9 @@ import { objectToPg, type PlacementPool } from "../../../cluster/map/pool.ts";
 import { type CrushMap, NONE, RULE_TYPE } from "../../../crush/map/types.ts";
 import { STRING_HASH } from "../../../crush/mapper/hash.ts";
 import { randomMapText, tryCompile } from "../../crush/random-text.ts";
+import { interopTool } from "../../harness/interop.ts";
+import { Osdmaptool } from "../../harness/osdmaptool.ts";
 import { RANDOM_SEED } from "../../sim/engine/seeds.ts";
-import { interopTool } from "../../support/interop.ts";
-import { Osdmaptool } from "../../support/osdmaptool.ts";
 
 const FIXED_SEEDS = 24;
 const OBJECTS_PER_MAP = 3;

@@ -7,12 +7,12 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { beforeEach, describe, expect, test } from "vitest";
 import { createKeyFile } from "../../../cluster/auth/key-file.ts";
-import { useCleanup } from "../../support/cleanup.ts";
-import { Daemon } from "../../support/cluster/daemon.ts";
-import { waitFor } from "../../support/cluster/wait.ts";
-import { freePorts } from "../../support/free-ports.ts";
-import { compiledPath, KELP_SCRIPT } from "../../support/kelp-script.ts";
-import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
+import { useCleanup } from "../../harness/cleanup.ts";
+import { Daemon } from "../../harness/cluster/daemon.ts";
+import { waitFor } from "../../harness/cluster/wait.ts";
+import { freePorts } from "../../harness/free-ports.ts";
+import { compiledPath, KELP_SCRIPT } from "../../harness/kelp-script.ts";
+import { useTemporaryDirectory } from "../../harness/temporary-directory.ts";
 
 const MOUNT = 'for f in hosts nsswitch.conf; do mount --bind "$0/$f" /etc/$f || exit; done';
 const canMount = spawnSync("unshare", ["--mount", "true"]).status === 0;

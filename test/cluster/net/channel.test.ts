@@ -2,7 +2,7 @@ import { execFile } from "node:child_process";
 import { pathToFileURL } from "node:url";
 import { promisify } from "node:util";
 import { expect, test } from "vitest";
-import { compiledPath } from "../../support/kelp-script.ts";
+import { compiledPath } from "../../harness/kelp-script.ts";
 
 test("a closed channel does not keep its unread input", async () => {
   const module = pathToFileURL(compiledPath("cluster/net/channel.js"));

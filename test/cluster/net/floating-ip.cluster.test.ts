@@ -2,8 +2,8 @@
 import { execFile } from "node:child_process";
 import { promisify } from "node:util";
 import { describe, expect, test } from "vitest";
-import { checkNamespaceSupport } from "../../support/cluster/net-hosts.ts";
-import { compiledPath } from "../../support/kelp-script.ts";
+import { checkNamespaceSupport } from "../../harness/cluster/net-hosts.ts";
+import { compiledPath } from "../../harness/kelp-script.ts";
 
 const { KELP_LONG } = process.env;
 const TIMEOUT_MS = 120_000;
@@ -40,7 +40,7 @@ describe.skipIf(checkNamespaceSupport())("as root", { timeout: TIMEOUT_MS }, () 
   });
 
   test("no record of clients keeps the next holder from serving", async () => {
-    const fuzzer = compiledPath("test/fuzz/client-record.js");
+    const fuzzer = compiledPath("test/campaigns/fuzz/client-record.js");
     await expect(
       runNode("", fuzzer, OWN_IP, FLOATING_IP, KELP_LONG ? "2000" : "200"),
     ).resolves.toBe("");

@@ -15,9 +15,9 @@ import type { HandshakeIdentity } from "../../../cluster/wire/handshake.ts";
 import { SUPPORTED_PROTOCOL } from "../../../cluster/wire/handshake.ts";
 import { createRegistry, type MessageOf } from "../../../cluster/wire/registry.ts";
 import { versioned } from "../../../cluster/wire/versioned.ts";
+import { virtualClock } from "../../harness/virtual-clock.ts";
 import { Scheduler } from "../../sim/engine/scheduler.ts";
 import { NO_STREAM_FAULTS, SimStreamNetwork } from "../../sim/engine/stream-network.ts";
-import { virtualClock } from "../../support/virtual-clock.ts";
 
 export const noteRegistry = createRegistry({
   note: { id: 0x0100, body: versioned(1, record({ text: str })) },

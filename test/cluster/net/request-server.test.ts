@@ -11,8 +11,8 @@ import {
 import { RequestTable } from "../../../cluster/net/request-table.ts";
 import type { RequestContext, TransportHandler } from "../../../cluster/net/transport.ts";
 import { CodecError } from "../../../cluster/wire/codec-error.ts";
+import { virtualClock } from "../../harness/virtual-clock.ts";
 import { Scheduler } from "../../sim/engine/scheduler.ts";
-import { virtualClock } from "../../support/virtual-clock.ts";
 
 type Handler = Pick<TransportHandler<string>, "receive" | "handleRequest">;
 

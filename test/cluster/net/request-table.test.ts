@@ -1,8 +1,8 @@
 import { beforeEach, expect, test } from "vitest";
 import { ClusterError } from "../../../cluster/base/error.ts";
 import { RequestTable } from "../../../cluster/net/request-table.ts";
+import { virtualClock } from "../../harness/virtual-clock.ts";
 import { Scheduler } from "../../sim/engine/scheduler.ts";
-import { virtualClock } from "../../support/virtual-clock.ts";
 
 let scheduler: Scheduler;
 let table: RequestTable<string>;

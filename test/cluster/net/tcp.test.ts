@@ -8,7 +8,7 @@ import {
   isConnectionRefused,
 } from "../../../cluster/net/stream.ts";
 import { formatAddress, parseAddress, tcpNetwork } from "../../../cluster/net/tcp.ts";
-import { expectRejection } from "../../support/expect-rejection.ts";
+import { expectRejection } from "../../harness/expect-rejection.ts";
 
 const NEVER_ABORTED = new AbortController().signal;
 

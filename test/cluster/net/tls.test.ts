@@ -8,7 +8,7 @@ import { ClusterTlsPolicy } from "../../../cluster/auth/tls-policy.ts";
 import type { ByteStream } from "../../../cluster/net/stream.ts";
 import { parseAddress, tcpNetwork } from "../../../cluster/net/tcp.ts";
 import { acceptTls, HANDSHAKE_RECORD, MAX_HANDSHAKES } from "../../../cluster/net/tls.ts";
-import { waitFor } from "../../support/cluster/wait.ts";
+import { waitFor } from "../../harness/cluster/wait.ts";
 import { newClusterKeyring } from "../auth/credential-fixture.ts";
 
 /** More than the kernel buffers. */

@@ -1,7 +1,7 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import type { Persist } from "../../../cluster/runtime/core.ts";
-import { persist, type Say, type Script, say, startedLoop } from "../../support/scripted-loop.ts";
+import { persist, type Say, type Script, say, startedLoop } from "../../harness/scripted-loop.ts";
 
 /** The structure of a generated effect, before names are assigned. */
 type Shape = "say" | { readonly writeCount: number; readonly then: readonly Shape[] };

@@ -8,7 +8,7 @@ import {
   script,
   scriptedLoop,
   startedLoop,
-} from "../../support/scripted-loop.ts";
+} from "../../harness/scripted-loop.ts";
 
 /** Advances time, then runs the timers that are due and the round that they schedule. */
 function elapse(clock: ScriptedLoop["clock"], durationMs: number): void {

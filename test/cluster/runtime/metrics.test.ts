@@ -12,7 +12,7 @@ import {
   Metrics,
   OTHER,
 } from "../../../cluster/runtime/metrics.ts";
-import { expectRejection } from "../../support/expect-rejection.ts";
+import { expectRejection } from "../../harness/expect-rejection.ts";
 
 const table = {
   operations: counter({

@@ -14,8 +14,8 @@ import {
   type ProcessLike,
   Shutdown,
 } from "../../../cluster/runtime/shutdown.ts";
+import { virtualClock } from "../../harness/virtual-clock.ts";
 import { Scheduler } from "../../sim/engine/scheduler.ts";
-import { virtualClock } from "../../support/virtual-clock.ts";
 
 describe("closing", () => {
   let shutdown: Shutdown;

@@ -8,8 +8,8 @@ import {
   ZooKeeperClient,
   type ZooKeeperClientOptions,
 } from "../../../cluster/zookeeper/client/client.ts";
-import { Ensemble } from "../../support/cluster/ensemble.ts";
-import { APACHE, SHORT_SESSION_SETTINGS } from "../../support/cluster/server-kind.ts";
+import { Ensemble } from "../../harness/cluster/ensemble.ts";
+import { APACHE, SHORT_SESSION_SETTINGS } from "../../harness/cluster/server-kind.ts";
 
 /** Runs an Apache ZooKeeper ensemble for the enclosing suite, and closes its clients afterwards. */
 export function useApacheEnsemble(size: 1 | 3, defaults: Partial<ZooKeeperClientOptions> = {}) {

@@ -16,7 +16,7 @@ import { decodeBinary, encodeBinary } from "../../../crush/format/binary.ts";
 import { printText } from "../../../crush/format/text-printer.ts";
 import { addDevice, moveItem, removeItem, reweightItem } from "../../../crush/map/builder.ts";
 import { bucketOf, type CrushMap, OPCODE } from "../../../crush/map/types.ts";
-import { interopTool } from "../../support/interop.ts";
+import { interopTool } from "../../harness/interop.ts";
 import { randomMapText, tryCompile } from "../random-text.ts";
 
 const MAPS = 12;

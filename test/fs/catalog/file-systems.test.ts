@@ -3,7 +3,7 @@ import type { CreateOptions, RemovalProgress } from "../../../fs/catalog/file-sy
 import { DEFAULT_SETTINGS } from "../../../fs/catalog/record.ts";
 import { RESUME_REMOVAL_MS } from "../../../fs/server/export-table.ts";
 import { DATA_POOL, INDEX_POOL } from "../../gateway/store/fake-cluster.ts";
-import { expectRejection } from "../../support/expect-rejection.ts";
+import { expectRejection } from "../../harness/expect-rejection.ts";
 import { ServerFixture, startServing } from "../server/fixture.ts";
 
 function listObjects({ cluster }: ServerFixture): string[] {

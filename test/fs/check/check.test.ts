@@ -31,7 +31,7 @@ import {
   type Table,
 } from "../../../fs/store/schema.ts";
 import { FakeClient } from "../../gateway/store/fake-cluster.ts";
-import { createCheckContext } from "../../support/check-context.ts";
+import { createCheckContext } from "../../harness/check-context.ts";
 import { LAYOUT, MemoryStorage, ROOT } from "../core/fixture.ts";
 import { ServerFixture } from "../server/fixture.ts";
 

@@ -19,7 +19,7 @@ import {
   shardAddress,
 } from "../../../fs/store/schema.ts";
 import { FakeClient, INDEX_POOL } from "../../gateway/store/fake-cluster.ts";
-import { createCheckContext } from "../../support/check-context.ts";
+import { createCheckContext } from "../../harness/check-context.ts";
 import { ROOT, skipToNextShard } from "../core/fixture.ts";
 import { type Server, ServerFixture } from "../server/fixture.ts";
 

@@ -10,10 +10,10 @@ import { FileSystems } from "../../../fs/catalog/file-systems.ts";
 import { fileSystemRecord } from "../../../fs/catalog/record.ts";
 import { FileSystemConnection } from "../../../fs/connect/connect.ts";
 import { SecureCluster } from "../../cluster/auth/secure-cluster.ts";
-import { spawnKelp } from "../../support/cluster/daemon.ts";
-import { waitFor } from "../../support/cluster/wait.ts";
-import { expectRejection } from "../../support/expect-rejection.ts";
-import { freePorts } from "../../support/free-ports.ts";
+import { spawnKelp } from "../../harness/cluster/daemon.ts";
+import { waitFor } from "../../harness/cluster/wait.ts";
+import { expectRejection } from "../../harness/expect-rejection.ts";
+import { freePorts } from "../../harness/free-ports.ts";
 import { NfsClient } from "../nfs/nfs-client.ts";
 
 let cluster: SecureCluster;

@@ -1,6 +1,6 @@
 import { expect, test, vi } from "vitest";
 import { REQUEST_MEMORY } from "../../../cluster/net/budget.ts";
-import { PgOutage } from "../../support/pg-outage.ts";
+import { PgOutage } from "../../harness/pg-outage.ts";
 import { startNfsServer } from "./server-fixture.ts";
 
 const DATA = Buffer.alloc(1 << 20, "x");

@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { MOUNT, NFS } from "../../../fs/nfs/protocol.ts";
 import { registerPrograms } from "../../../fs/rpc/rpcbind.ts";
-import { interopTool } from "../../support/interop.ts";
+import { interopTool } from "../../harness/interop.ts";
 
 /** The shell stays root, so its namespaces remain accessible after rpcbind drops its privileges. */
 const SCRIPT = `mount -t tmpfs none /run; ip link set lo up; echo ready

@@ -4,7 +4,7 @@ import { epoch, type PoolId, peerName } from "../../../cluster/base/ids.ts";
 import { LEASE_MS } from "../../../fs/catalog/record.ts";
 import { journalAddress, ROOT_INO } from "../../../fs/store/schema.ts";
 import { FakeClient, INDEX_POOL } from "../../gateway/store/fake-cluster.ts";
-import { expectRejection } from "../../support/expect-rejection.ts";
+import { expectRejection } from "../../harness/expect-rejection.ts";
 import { ROOT } from "../core/fixture.ts";
 import { CONTROLLER_NODE, type Server, ServerFixture, startServing } from "./fixture.ts";
 

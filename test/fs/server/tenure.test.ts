@@ -12,8 +12,8 @@ import { SHARE } from "../../../fs/state/types.ts";
 import { ROOT_INO } from "../../../fs/store/schema.ts";
 import { StoreBudget } from "../../../fs/store/store-budget.ts";
 import { DATA_POOL, FakeClient, INDEX_POOL } from "../../gateway/store/fake-cluster.ts";
-import { createCheckContext } from "../../support/check-context.ts";
-import { expectRejection } from "../../support/expect-rejection.ts";
+import { createCheckContext } from "../../harness/check-context.ts";
+import { expectRejection } from "../../harness/expect-rejection.ts";
 import { ROOT } from "../core/fixture.ts";
 import { type Server, ServerFixture, startServing } from "./fixture.ts";
 

@@ -23,8 +23,8 @@ import { ROOT_OBJECTS } from "../../../gateway/store/roots.ts";
 import { ShardDirectory } from "../../../gateway/store/shard-directory.ts";
 import { recoverSplit } from "../../../gateway/store/splitter.ts";
 import { writeStripe } from "../../../gateway/store/stripes.ts";
+import { createCheckContext } from "../../harness/check-context.ts";
 import { WEBHOOK } from "../../sim/gateway/notifications.ts";
-import { createCheckContext } from "../../support/check-context.ts";
 import { KEYRING } from "../http/assembled-gateway.ts";
 import {
   DAY_MS,

@@ -2,8 +2,8 @@ import { afterAll, beforeAll, expect, test } from "vitest";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import { RegistrationWatch } from "../../../cluster/coordination/registration.ts";
-import type { Daemon } from "../../support/cluster/daemon.ts";
-import { TestCluster } from "../../support/cluster/test-cluster.ts";
+import type { Daemon } from "../../harness/cluster/daemon.ts";
+import { TestCluster } from "../../harness/cluster/test-cluster.ts";
 import { httpRequest, signV4 } from "../s3/auth/signer.ts";
 
 let cluster: TestCluster;

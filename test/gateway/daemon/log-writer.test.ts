@@ -11,7 +11,7 @@ import {
   LogWriter,
   MAX_BUFFERED_BYTES,
 } from "../../../gateway/daemon/log-writer.ts";
-import { temporaryDirectory } from "../../support/temporary-directory.ts";
+import { temporaryDirectory } from "../../harness/temporary-directory.ts";
 
 const FAST_CLOCK: Clock = {
   ...realClock,

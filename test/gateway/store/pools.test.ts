@@ -2,14 +2,14 @@ import { expect, test } from "vitest";
 import { epoch, poolId } from "../../../cluster/base/ids.ts";
 import { GATEWAY_POOL_NAMES } from "../../../cluster/map/pool-info.ts";
 import type { Command } from "../../../cluster/message/command.ts";
+import { applyCommand } from "../../../controller/commands/apply-command.ts";
 import {
   createRootMarker,
   type OpenPoolsOptions,
   openPools,
 } from "../../../gateway/store/pools.ts";
-import { applyCommand } from "../../../monitor/controller/commands/apply-command.ts";
 import { MapFixture } from "../../cluster/coordination/map-fixture.ts";
-import { MAP, makeContext } from "../../monitor/controller/commands/fixture.ts";
+import { MAP, makeContext } from "../../controller/commands/fixture.ts";
 
 /** A cluster with pools 1 and 2. Each new map arrives before the controller's response. */
 async function startCluster() {

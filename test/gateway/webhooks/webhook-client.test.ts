@@ -3,7 +3,7 @@ import { Latch } from "../../../cluster/base/waiters.ts";
 import { Secret } from "../../../cluster/config/config-value.ts";
 import type { Webhook } from "../../../gateway/webhooks/webhook.ts";
 import { WEBHOOK_TIMEOUT_MS, WebhookClient } from "../../../gateway/webhooks/webhook-client.ts";
-import { createThirdPartyCa } from "../../support/third-party-ca.ts";
+import { createThirdPartyCa } from "../../harness/third-party-ca.ts";
 import { FakeClock } from "../store/fake-cluster.ts";
 import { startReceiver } from "./receiver.ts";
 

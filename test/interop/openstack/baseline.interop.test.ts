@@ -1,8 +1,8 @@
 /** Checks what Tempest passes on OpenStack Swift. This does not test Kelp, so it needs KELP_LONG=1. */
 import { expect, onTestFinished, test } from "vitest";
 import { SwiftCluster } from "../../../bench/load/swift-cluster.ts";
+import { temporaryDirectory } from "../../harness/temporary-directory.ts";
 import { IS_LONG_RUN } from "../../sim/engine/seeds.ts";
-import { temporaryDirectory } from "../../support/temporary-directory.ts";
 import { Keystone, PASSWORD } from "./keystone.ts";
 import { runTempest, TEMPEST_TEST_COUNT, TEMPEST_TIMEOUT_MS } from "./tempest.ts";
 

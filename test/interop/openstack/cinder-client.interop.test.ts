@@ -7,8 +7,8 @@ import type { AddressInfo } from "node:net";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { expect, onTestFinished, test } from "vitest";
-import { interopTool } from "../../support/interop.ts";
-import { temporaryDirectory } from "../../support/temporary-directory.ts";
+import { interopTool } from "../../harness/interop.ts";
+import { temporaryDirectory } from "../../harness/temporary-directory.ts";
 import { pythonCommand } from "./cinder.ts";
 import { pythonPackage } from "./keystone.ts";
 

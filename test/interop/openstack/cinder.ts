@@ -3,10 +3,10 @@ import { readFileSync } from "node:fs";
 import { writeFile } from "node:fs/promises";
 import { join, resolve } from "node:path";
 import { assertDefined } from "../../../cluster/base/assert.ts";
-import { Daemon } from "../../support/cluster/daemon.ts";
-import { waitFor } from "../../support/cluster/wait.ts";
-import { freePorts } from "../../support/free-ports.ts";
-import { formatIni, type Ini } from "../../support/ini.ts";
+import { Daemon } from "../../harness/cluster/daemon.ts";
+import { waitFor } from "../../harness/cluster/wait.ts";
+import { freePorts } from "../../harness/free-ports.ts";
+import { formatIni, type Ini } from "../../harness/ini.ts";
 import { type Keystone, PASSWORD, PYTHON } from "./keystone.ts";
 
 export const GUIDE = readFileSync("docs/how-to/cinder.md", "utf8");

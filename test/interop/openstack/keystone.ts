@@ -4,10 +4,10 @@ import { mkdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { assertDefined } from "../../../cluster/base/assert.ts";
-import { Daemon } from "../../support/cluster/daemon.ts";
-import { freePorts } from "../../support/free-ports.ts";
-import { formatIni } from "../../support/ini.ts";
-import type { InteropTool } from "../../support/interop.ts";
+import { Daemon } from "../../harness/cluster/daemon.ts";
+import { freePorts } from "../../harness/free-ports.ts";
+import { formatIni } from "../../harness/ini.ts";
+import type { InteropTool } from "../../harness/interop.ts";
 
 /** Debian's Python packages are installed for this interpreter, which may not be first in PATH. */
 export const PYTHON = "/usr/bin/python3";

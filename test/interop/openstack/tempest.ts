@@ -4,7 +4,7 @@ import { readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
-import { formatIni, type Ini } from "../../support/ini.ts";
+import { formatIni, type Ini } from "../../harness/ini.ts";
 import { type Keystone, PASSWORD, PYTHON } from "./keystone.ts";
 
 const SCRIPT = fileURLToPath(new URL("run-tempest.py", import.meta.url));

@@ -4,12 +4,12 @@ import { copyFileSync, readFileSync, renameSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { assertDefined } from "../../../cluster/base/assert.ts";
-import { Daemon, spawnKelp } from "../../support/cluster/daemon.ts";
-import { useLocalCluster } from "../../support/cluster/local-cluster.ts";
-import { waitFor } from "../../support/cluster/wait.ts";
-import { freePorts } from "../../support/free-ports.ts";
-import { interopTool } from "../../support/interop.ts";
-import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
+import { Daemon, spawnKelp } from "../../harness/cluster/daemon.ts";
+import { useLocalCluster } from "../../harness/cluster/local-cluster.ts";
+import { waitFor } from "../../harness/cluster/wait.ts";
+import { freePorts } from "../../harness/free-ports.ts";
+import { interopTool } from "../../harness/interop.ts";
+import { useTemporaryDirectory } from "../../harness/temporary-directory.ts";
 
 const PROMTOOL = { command: "promtool", debianPackage: "prometheus" };
 const POLL = { timeout: 60_000, interval: 250 };

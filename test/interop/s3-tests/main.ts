@@ -15,7 +15,7 @@ import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { parseArgs } from "node:util";
 import { GATEWAY_POOL_NAMES } from "../../../cluster/map/pool-info.ts";
-import { TestCluster } from "../../support/cluster/test-cluster.ts";
+import { TestCluster } from "../../harness/cluster/test-cluster.ts";
 import {
   collectedTests,
   findRegressions,

@@ -2,7 +2,7 @@
 import { readFileSync } from "node:fs";
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
 import { signToken, startFakeIssuer } from "../../gateway/oidc/fake-issuer.ts";
-import { interopTool } from "../../support/interop.ts";
+import { interopTool } from "../../harness/interop.ts";
 import { S3Cluster } from "./s3-cluster.ts";
 
 vi.setConfig({ testTimeout: 180_000, hookTimeout: 180_000 });

@@ -15,12 +15,12 @@ import {
   taggingOf,
   WITH_LOCK,
 } from "../../gateway/replication/replicated-bucket.ts";
-import { Daemon } from "../../support/cluster/daemon.ts";
-import { type LocalCluster, useLocalCluster } from "../../support/cluster/local-cluster.ts";
-import { freePorts } from "../../support/free-ports.ts";
-import { interopTool } from "../../support/interop.ts";
-import { KELP_SCRIPT } from "../../support/kelp-script.ts";
-import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
+import { Daemon } from "../../harness/cluster/daemon.ts";
+import { type LocalCluster, useLocalCluster } from "../../harness/cluster/local-cluster.ts";
+import { freePorts } from "../../harness/free-ports.ts";
+import { interopTool } from "../../harness/interop.ts";
+import { KELP_SCRIPT } from "../../harness/kelp-script.ts";
+import { useTemporaryDirectory } from "../../harness/temporary-directory.ts";
 
 vi.setConfig({ testTimeout: 180_000, hookTimeout: 180_000 });
 

@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { promisify } from "node:util";
 import { expect } from "vitest";
 import { assertDefined } from "../../../cluster/base/assert.ts";
-import { TestCluster } from "../../support/cluster/test-cluster.ts";
+import { TestCluster } from "../../harness/cluster/test-cluster.ts";
 
 const execute = promisify(execFile);
 /** Above every client's default multipart threshold. */

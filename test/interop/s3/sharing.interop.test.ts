@@ -1,6 +1,6 @@
 /** Shares a bucket and backs up all buckets with rclone, as in docs/how-to/sharing.md. */
 import { expect, onTestFinished, test } from "vitest";
-import { interopTool } from "../../support/interop.ts";
+import { interopTool } from "../../harness/interop.ts";
 import { S3Cluster } from "./s3-cluster.ts";
 
 interopTool({ command: "rclone", debianPackage: "rclone" })("rclone", () => {

@@ -4,10 +4,10 @@ import { formatBlockNodeId } from "../../../csi/protocol/names.ts";
 import type { Outgoing } from "../../../csi/protocol/protobuf.ts";
 import { type Capability, type ContentSource, NODE } from "../../../csi/protocol/services.ts";
 import { connect, EXT4, MIB, RAW, SHARED, startController, XFS } from "../../csi/client.ts";
-import { spawnKelp } from "../../support/cluster/daemon.ts";
-import { type LocalCluster, useLocalCluster } from "../../support/cluster/local-cluster.ts";
-import { NetHosts } from "../../support/cluster/net-hosts.ts";
-import { expectRejection } from "../../support/expect-rejection.ts";
+import { spawnKelp } from "../../harness/cluster/daemon.ts";
+import { type LocalCluster, useLocalCluster } from "../../harness/cluster/local-cluster.ts";
+import { NetHosts } from "../../harness/cluster/net-hosts.ts";
+import { expectRejection } from "../../harness/expect-rejection.ts";
 import { bootLinux, describeWithLinux, startIscsi, startMultipath } from "./linux-guest.ts";
 
 const GUEST = 61;

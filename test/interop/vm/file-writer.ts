@@ -4,8 +4,8 @@ import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { expect } from "vitest";
-import { waitFor } from "../../support/cluster/wait.ts";
-import { temporaryDirectory } from "../../support/temporary-directory.ts";
+import { waitFor } from "../../harness/cluster/wait.ts";
+import { temporaryDirectory } from "../../harness/temporary-directory.ts";
 import { GUEST_TIMEOUT_MS, type Guest } from "./guest.ts";
 import { extractRootPartition } from "./guest-image.ts";
 

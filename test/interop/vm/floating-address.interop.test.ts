@@ -2,7 +2,7 @@
 import { readFileSync } from "node:fs";
 import { expect, test, vi } from "vitest";
 import { S3Load } from "../../agent/host/s3-load.ts";
-import { useCleanup } from "../../support/cleanup.ts";
+import { useCleanup } from "../../harness/cleanup.ts";
 import { bootLinux, describeWithLinux } from "./linux-guest.ts";
 import { Site } from "./site.ts";
 

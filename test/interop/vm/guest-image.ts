@@ -10,7 +10,7 @@ import { cp, mkdir, open, readdir, readFile, symlink, writeFile } from "node:fs/
 import { basename, dirname, join } from "node:path";
 import { promisify } from "node:util";
 import { assertDefined } from "../../../cluster/base/assert.ts";
-import { interopTool } from "../../support/interop.ts";
+import { interopTool } from "../../harness/interop.ts";
 
 const execute = promisify(execFile);
 const MIB = 2 ** 20;

@@ -4,8 +4,8 @@ import { closeSync, constants, openSync } from "node:fs";
 import type { Duplex } from "node:stream";
 import { ReadStream } from "node:tty";
 import { onTestFinished } from "vitest";
-import { Daemon } from "../../support/cluster/daemon.ts";
-import { waitFor } from "../../support/cluster/wait.ts";
+import { Daemon } from "../../harness/cluster/daemon.ts";
+import { waitFor } from "../../harness/cluster/wait.ts";
 
 /** The guest is emulated, and other test files compete with it for the CPU. */
 export const GUEST_TIMEOUT_MS = 240_000;

@@ -2,7 +2,7 @@
 import { expect, test } from "vitest";
 import { MULTIPATH_CONFIG_PATH } from "../../../block/initiator/settings.ts";
 import type { IscsiAccess } from "../../../block/volume/initiators.ts";
-import { waitFor } from "../../support/cluster/wait.ts";
+import { waitFor } from "../../harness/cluster/wait.ts";
 import type { Guest } from "./guest.ts";
 import { type IscsiSite, readGuide, startIscsiSite } from "./iscsi-site.ts";
 import { describeWithLinux, startMultipath } from "./linux-guest.ts";

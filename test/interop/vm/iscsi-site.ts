@@ -3,10 +3,10 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { onTestFinished } from "vitest";
 import { assertDefined } from "../../../cluster/base/assert.ts";
-import type { Daemon } from "../../support/cluster/daemon.ts";
-import { NetHosts } from "../../support/cluster/net-hosts.ts";
-import { TestCluster } from "../../support/cluster/test-cluster.ts";
-import { temporaryDirectory } from "../../support/temporary-directory.ts";
+import type { Daemon } from "../../harness/cluster/daemon.ts";
+import { NetHosts } from "../../harness/cluster/net-hosts.ts";
+import { TestCluster } from "../../harness/cluster/test-cluster.ts";
+import { temporaryDirectory } from "../../harness/temporary-directory.ts";
 import { bootLinux, startIscsi } from "./linux-guest.ts";
 
 export type IscsiSite = Awaited<ReturnType<typeof startIscsiSite>>;

@@ -10,8 +10,8 @@ import { existsSync } from "node:fs";
 import { mkdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { onTestFinished } from "vitest";
-import { Daemon } from "../../support/cluster/daemon.ts";
-import { freePorts } from "../../support/free-ports.ts";
+import { Daemon } from "../../harness/cluster/daemon.ts";
+import { freePorts } from "../../harness/free-ports.ts";
 
 const LIBVIRTD = "/usr/sbin/libvirtd";
 /** libvirt does not accept 127.0.0.1 as the address of a migration's destination. */

@@ -5,11 +5,11 @@ import { writeFileSync } from "node:fs";
 import { type AddressInfo, createServer } from "node:net";
 import { dirname, join } from "node:path";
 import { describe, onTestFinished } from "vitest";
-import { Daemon } from "../../support/cluster/daemon.ts";
-import { checkNamespaceSupport, type NetHosts } from "../../support/cluster/net-hosts.ts";
-import { interopTool, type Suite } from "../../support/interop.ts";
-import { KELP_SCRIPT } from "../../support/kelp-script.ts";
-import { temporaryDirectory } from "../../support/temporary-directory.ts";
+import { Daemon } from "../../harness/cluster/daemon.ts";
+import { checkNamespaceSupport, type NetHosts } from "../../harness/cluster/net-hosts.ts";
+import { interopTool, type Suite } from "../../harness/interop.ts";
+import { KELP_SCRIPT } from "../../harness/kelp-script.ts";
+import { temporaryDirectory } from "../../harness/temporary-directory.ts";
 import { GUEST_TIMEOUT_MS, Guest } from "./guest.ts";
 
 /** Declares a suite that calls `bootLinux`. */

@@ -1,7 +1,7 @@
 /** Two Linux NFSv4 clients share files on three joined hosts, while servers fail (F10 to F12). */
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { waitFor } from "../../support/cluster/wait.ts";
+import { waitFor } from "../../harness/cluster/wait.ts";
 import { GUEST_TIMEOUT_MS, type Guest } from "./guest.ts";
 import { bootLinux, describeWithLinux } from "./linux-guest.ts";
 import { Site } from "./site.ts";

@@ -6,10 +6,10 @@ import { join } from "node:path";
 import { promisify } from "node:util";
 import { expect, test, vi } from "vitest";
 import { parseAddress } from "../../../cluster/net/tcp.ts";
-import { useLocalCluster } from "../../support/cluster/local-cluster.ts";
-import { waitFor } from "../../support/cluster/wait.ts";
-import { interopTool } from "../../support/interop.ts";
-import { temporaryDirectory } from "../../support/temporary-directory.ts";
+import { useLocalCluster } from "../../harness/cluster/local-cluster.ts";
+import { waitFor } from "../../harness/cluster/wait.ts";
+import { interopTool } from "../../harness/interop.ts";
+import { temporaryDirectory } from "../../harness/temporary-directory.ts";
 import { bootGuest, GUEST_TIMEOUT_MS, type Guest } from "./guest.ts";
 import { buildGuestImage, describeWithGuest, NFS_MODULES } from "./guest-image.ts";
 

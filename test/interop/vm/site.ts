@@ -7,8 +7,8 @@ import { assertDefined } from "../../../cluster/base/assert.ts";
 import { runAgentCommand } from "../../../cluster/coordination/agent-requests.ts";
 import { AGENT_PORT } from "../../../cluster/coordination/host-store.ts";
 import { Machine } from "../../agent/host/machine.ts";
-import { NetHosts } from "../../support/cluster/net-hosts.ts";
-import { temporaryDirectory } from "../../support/temporary-directory.ts";
+import { NetHosts } from "../../harness/cluster/net-hosts.ts";
+import { temporaryDirectory } from "../../harness/temporary-directory.ts";
 
 export class Site {
   readonly #root = temporaryDirectory();

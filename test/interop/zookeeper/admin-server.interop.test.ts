@@ -2,16 +2,16 @@
 import { readFile, writeFile } from "node:fs/promises";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { assertDefined } from "../../../cluster/base/assert.ts";
-import { Ensemble, type Member } from "../../support/cluster/ensemble.ts";
+import { Ensemble, type Member } from "../../harness/cluster/ensemble.ts";
 import {
   APACHE,
   APACHE_TOOL,
   INTEROP_SETTINGS,
   KELP,
   type ServerKind,
-} from "../../support/cluster/server-kind.ts";
-import { freePorts } from "../../support/free-ports.ts";
-import { interopTool } from "../../support/interop.ts";
+} from "../../harness/cluster/server-kind.ts";
+import { freePorts } from "../../harness/free-ports.ts";
+import { interopTool } from "../../harness/interop.ts";
 
 const COMMANDS = `
   configuration conf config connections cons dirs dump get_trace_mask gtmk is_read_only isro leader

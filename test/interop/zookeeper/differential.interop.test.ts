@@ -5,16 +5,16 @@
 
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { assertDefined } from "../../../cluster/base/assert.ts";
-import { RANDOM_SEED } from "../../sim/engine/seeds.ts";
-import { Ensemble } from "../../support/cluster/ensemble.ts";
+import { Ensemble } from "../../harness/cluster/ensemble.ts";
 import {
   APACHE,
   APACHE_TOOL,
   INTEROP_SETTINGS,
   KELP,
   type ServerKind,
-} from "../../support/cluster/server-kind.ts";
-import { interopTool } from "../../support/interop.ts";
+} from "../../harness/cluster/server-kind.ts";
+import { interopTool } from "../../harness/interop.ts";
+import { RANDOM_SEED } from "../../sim/engine/seeds.ts";
 import { Differential } from "./differential.ts";
 import { printScript } from "./script.ts";
 import { targetOf } from "./script-run.ts";

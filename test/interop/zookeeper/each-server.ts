@@ -2,9 +2,9 @@
 
 import { afterAll, beforeAll, describe } from "vitest";
 import { assertDefined } from "../../../cluster/base/assert.ts";
-import { Ensemble } from "../../support/cluster/ensemble.ts";
-import { APACHE, APACHE_TOOL, INTEROP_SETTINGS, KELP } from "../../support/cluster/server-kind.ts";
-import { type InteropTool, interopTool } from "../../support/interop.ts";
+import { Ensemble } from "../../harness/cluster/ensemble.ts";
+import { APACHE, APACHE_TOOL, INTEROP_SETTINGS, KELP } from "../../harness/cluster/server-kind.ts";
+import { type InteropTool, interopTool } from "../../harness/interop.ts";
 
 const START_TIMEOUT_MS = 60_000;
 

@@ -18,7 +18,7 @@ import {
 import { type Acl, digestId, OPEN_ACL, PERMS } from "../../../cluster/zookeeper/protocol/acl.ts";
 import type { MultiOp } from "../../../cluster/zookeeper/protocol/multi-records.ts";
 import { CREATE_FLAGS, OPCODES } from "../../../cluster/zookeeper/protocol/records.ts";
-import { SUPER_CREDENTIALS } from "../../support/cluster/server-kind.ts";
+import { SUPER_CREDENTIALS } from "../../harness/cluster/server-kind.ts";
 import {
   LAST_SEEN_ZXID,
   ROOT_PLACEHOLDER,

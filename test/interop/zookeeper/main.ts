@@ -7,14 +7,14 @@
  */
 
 import { Command, CommanderError, Option } from "commander";
-import { Ensemble } from "../../support/cluster/ensemble.ts";
+import { Ensemble } from "../../harness/cluster/ensemble.ts";
 import {
   APACHE,
   checkApacheInstalled,
   INTEROP_SETTINGS,
   KELP,
-} from "../../support/cluster/server-kind.ts";
-import { parseCount, randomSeed } from "../../support/run-options.ts";
+} from "../../harness/cluster/server-kind.ts";
+import { parseCount, randomSeed } from "../../harness/run-options.ts";
 import { Differential } from "./differential.ts";
 import { type Target, targetOf } from "./script-run.ts";
 

@@ -5,12 +5,12 @@ import { join } from "node:path";
 import { promisify } from "node:util";
 import { expect, onTestFinished, test } from "vitest";
 import { decodeUtf8 } from "../../../cluster/base/bytes.ts";
-import { Daemon } from "../../support/cluster/daemon.ts";
-import { Ensemble } from "../../support/cluster/ensemble.ts";
-import { waitFor } from "../../support/cluster/wait.ts";
-import { freePorts } from "../../support/free-ports.ts";
-import { interopTool } from "../../support/interop.ts";
-import { temporaryDirectory } from "../../support/temporary-directory.ts";
+import { Daemon } from "../../harness/cluster/daemon.ts";
+import { Ensemble } from "../../harness/cluster/ensemble.ts";
+import { waitFor } from "../../harness/cluster/wait.ts";
+import { freePorts } from "../../harness/free-ports.ts";
+import { interopTool } from "../../harness/interop.ts";
+import { temporaryDirectory } from "../../harness/temporary-directory.ts";
 
 const BIN_DIR = "/usr/lib/postgresql/15/bin";
 const PATRONI = { command: "/usr/bin/patroni", debianPackage: "patroni" };

@@ -2,8 +2,8 @@
 import { expect, test } from "vitest";
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import { OPEN_ACL } from "../../../cluster/zookeeper/protocol/acl.ts";
-import { APACHE_TOOL } from "../../support/cluster/server-kind.ts";
-import { interopTool } from "../../support/interop.ts";
+import { APACHE_TOOL } from "../../harness/cluster/server-kind.ts";
+import { interopTool } from "../../harness/interop.ts";
 import { generateScript } from "./generate-script.ts";
 import { startProgram } from "./interactive-process.ts";
 import type { Script, ScriptRequest, Step } from "./script.ts";

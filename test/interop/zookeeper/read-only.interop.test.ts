@@ -2,11 +2,11 @@
 import { expect, test } from "vitest";
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import { OPEN_ACL } from "../../../cluster/zookeeper/protocol/acl.ts";
-import type { Ensemble } from "../../support/cluster/ensemble.ts";
-import { fourLetterWord } from "../../support/cluster/four-letter-word.ts";
-import { APACHE_TOOL } from "../../support/cluster/server-kind.ts";
-import { waitFor } from "../../support/cluster/wait.ts";
-import { interopTool } from "../../support/interop.ts";
+import type { Ensemble } from "../../harness/cluster/ensemble.ts";
+import { fourLetterWord } from "../../harness/cluster/four-letter-word.ts";
+import { APACHE_TOOL } from "../../harness/cluster/server-kind.ts";
+import { waitFor } from "../../harness/cluster/wait.ts";
+import { interopTool } from "../../harness/interop.ts";
 import { startProgram } from "./interactive-process.ts";
 import { connectRaw } from "./raw-session.ts";
 import type { ScriptRequest } from "./script.ts";

@@ -1,10 +1,10 @@
 /** The same `reconfig` commands from zkCli.sh, against Apache ZooKeeper and Kelp. */
 import { expect, onTestFinished, test } from "vitest";
 import { digestId } from "../../../cluster/zookeeper/protocol/acl.ts";
-import { Ensemble } from "../../support/cluster/ensemble.ts";
-import { APACHE, KELP, SUPER_CREDENTIALS } from "../../support/cluster/server-kind.ts";
-import { waitFor } from "../../support/cluster/wait.ts";
-import { interopTool } from "../../support/interop.ts";
+import { Ensemble } from "../../harness/cluster/ensemble.ts";
+import { APACHE, KELP, SUPER_CREDENTIALS } from "../../harness/cluster/server-kind.ts";
+import { waitFor } from "../../harness/cluster/wait.ts";
+import { interopTool } from "../../harness/interop.ts";
 import { startProgram } from "./interactive-process.ts";
 
 const ZK_CLI = "/usr/share/zookeeper/bin/zkCli.sh";

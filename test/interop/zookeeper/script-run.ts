@@ -20,8 +20,8 @@ import {
   getDataRequest,
   OPCODES,
 } from "../../../cluster/zookeeper/protocol/records.ts";
-import type { Ensemble } from "../../support/cluster/ensemble.ts";
-import { KELP, SUPER_CREDENTIALS } from "../../support/cluster/server-kind.ts";
+import type { Ensemble } from "../../harness/cluster/ensemble.ts";
+import { KELP, SUPER_CREDENTIALS } from "../../harness/cluster/server-kind.ts";
 import {
   type Arrival,
   type ConnectOptions,

@@ -4,8 +4,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect } from "vitest";
 import { assertDefined } from "../../../cluster/base/assert.ts";
-import { Ensemble, type EnsembleOptions } from "../../support/cluster/ensemble.ts";
-import { APACHE, INTEROP_SETTINGS, KELP } from "../../support/cluster/server-kind.ts";
+import { Ensemble, type EnsembleOptions } from "../../harness/cluster/ensemble.ts";
+import { APACHE, INTEROP_SETTINGS, KELP } from "../../harness/cluster/server-kind.ts";
 import type { RawReply, RawSession } from "./raw-session.ts";
 import { type ScriptRequest, toRaw } from "./script.ts";
 

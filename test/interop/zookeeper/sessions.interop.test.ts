@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { expect, test } from "vitest";
 import { XIDS } from "../../../cluster/zookeeper/protocol/records.ts";
-import { waitFor } from "../../support/cluster/wait.ts";
+import { waitFor } from "../../harness/cluster/wait.ts";
 import { eachServer } from "./each-server.ts";
 import { expectDone, startProgram } from "./interactive-process.ts";
 import { connectRaw, HARNESS_PING } from "./raw-session.ts";

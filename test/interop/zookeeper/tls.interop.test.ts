@@ -13,13 +13,13 @@ import { DEFAULT_MACHINE } from "../../../cluster/runtime/machine.ts";
 import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
 import { PERMS } from "../../../cluster/zookeeper/protocol/acl.ts";
 import { runInProcess } from "../../cli/kelp-command.ts";
-import { spawnKelp } from "../../support/cluster/daemon.ts";
-import { Ensemble } from "../../support/cluster/ensemble.ts";
-import { APACHE, APACHE_TOOL, KELP } from "../../support/cluster/server-kind.ts";
-import { freePorts } from "../../support/free-ports.ts";
-import { interopTool } from "../../support/interop.ts";
-import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
-import { createThirdPartyCa } from "../../support/third-party-ca.ts";
+import { spawnKelp } from "../../harness/cluster/daemon.ts";
+import { Ensemble } from "../../harness/cluster/ensemble.ts";
+import { APACHE, APACHE_TOOL, KELP } from "../../harness/cluster/server-kind.ts";
+import { freePorts } from "../../harness/free-ports.ts";
+import { interopTool } from "../../harness/interop.ts";
+import { useTemporaryDirectory } from "../../harness/temporary-directory.ts";
+import { createThirdPartyCa } from "../../harness/third-party-ca.ts";
 import { expectDone, startProgram } from "./interactive-process.ts";
 
 const KAZOO = {

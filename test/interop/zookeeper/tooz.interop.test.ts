@@ -1,8 +1,8 @@
 /** Runs the coordination tests of OpenStack's tooz, as installed by Debian, against a monitor. */
 import { expect, onTestFinished, test } from "vitest";
-import { Daemon } from "../../support/cluster/daemon.ts";
-import { Ensemble } from "../../support/cluster/ensemble.ts";
-import { interopTool } from "../../support/interop.ts";
+import { Daemon } from "../../harness/cluster/daemon.ts";
+import { Ensemble } from "../../harness/cluster/ensemble.ts";
+import { interopTool } from "../../harness/interop.ts";
 
 const TOOZ = {
   command: "/usr/lib/python3/dist-packages/tooz/tests/test_coordination.py",

@@ -18,9 +18,9 @@ import {
   type Stat,
   stat,
 } from "../../../cluster/zookeeper/protocol/records.ts";
-import { Ensemble, type Member } from "../../support/cluster/ensemble.ts";
-import { APACHE, APACHE_TOOL } from "../../support/cluster/server-kind.ts";
-import { interopTool } from "../../support/interop.ts";
+import { Ensemble, type Member } from "../../harness/cluster/ensemble.ts";
+import { APACHE, APACHE_TOOL } from "../../harness/cluster/server-kind.ts";
+import { interopTool } from "../../harness/interop.ts";
 import { connectPacket, rawPacket } from "../zookeeper/server-fixture.ts";
 import { RawClient } from "./raw-client.ts";
 import { type SingleMonitor, startSingleMonitor } from "./single-monitor.ts";

@@ -6,8 +6,8 @@ import { DEFAULT_MACHINE } from "../../../cluster/runtime/machine.ts";
 import { encode } from "../../../cluster/wire/codec.ts";
 import { existsRequest, OPCODES } from "../../../cluster/zookeeper/protocol/records.ts";
 import { PROVISIONAL_TIMEOUT_MS } from "../../../monitor/daemon/client-port.ts";
+import { virtualClock } from "../../harness/virtual-clock.ts";
 import { Scheduler } from "../../sim/engine/scheduler.ts";
-import { virtualClock } from "../../support/virtual-clock.ts";
 import { rawPacket } from "../zookeeper/server-fixture.ts";
 import { RawClient } from "./raw-client.ts";
 import {

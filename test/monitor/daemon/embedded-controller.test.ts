@@ -8,8 +8,8 @@ import {
   CONTROLLER_RESTART_MS,
   superviseController,
 } from "../../../monitor/daemon/embedded-controller.ts";
+import { virtualClock } from "../../harness/virtual-clock.ts";
 import { Scheduler } from "../../sim/engine/scheduler.ts";
-import { virtualClock } from "../../support/virtual-clock.ts";
 
 interface Attempt {
   readonly fail: (error: unknown) => void;

@@ -19,9 +19,9 @@ import {
   readZooCfg,
   runMonitor,
 } from "../../../monitor/daemon/monitor-process.ts";
-import { fourLetterWord } from "../../support/cluster/four-letter-word.ts";
-import { freePorts } from "../../support/free-ports.ts";
-import { temporaryDirectory } from "../../support/temporary-directory.ts";
+import { fourLetterWord } from "../../harness/cluster/four-letter-word.ts";
+import { freePorts } from "../../harness/free-ports.ts";
+import { temporaryDirectory } from "../../harness/temporary-directory.ts";
 import { RawClient } from "./raw-client.ts";
 
 let directory: string;

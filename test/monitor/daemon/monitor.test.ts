@@ -10,8 +10,8 @@ import { Monitor, monitorName, parseMonitorName } from "../../../monitor/daemon/
 import type { MonitorMessage } from "../../../monitor/message/registry.ts";
 import { encodeSnapshotChunk } from "../../../monitor/message/registry.ts";
 import { DEFAULT_SETTINGS } from "../../../monitor/tree/settings.ts";
+import { virtualClock } from "../../harness/virtual-clock.ts";
 import { Scheduler } from "../../sim/engine/scheduler.ts";
-import { virtualClock } from "../../support/virtual-clock.ts";
 import { hello } from "../paxos/builders.ts";
 
 const CONTEXT = { signal: new AbortController().signal, deadlineMs: 0 };

@@ -17,11 +17,11 @@ import { Shutdown } from "../../../cluster/runtime/shutdown.ts";
 import { readMonitorConfig, runMonitor } from "../../../monitor/daemon/monitor-process.ts";
 import { MAX_SUBJECT_BYTES } from "../../../monitor/daemon/secure-port.ts";
 import { runInProcess } from "../../cli/kelp-command.ts";
-import { useCleanup } from "../../support/cleanup.ts";
-import { spawnKelp } from "../../support/cluster/daemon.ts";
-import { freePorts } from "../../support/free-ports.ts";
-import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
-import { createThirdPartyCa } from "../../support/third-party-ca.ts";
+import { useCleanup } from "../../harness/cleanup.ts";
+import { spawnKelp } from "../../harness/cluster/daemon.ts";
+import { freePorts } from "../../harness/free-ports.ts";
+import { useTemporaryDirectory } from "../../harness/temporary-directory.ts";
+import { createThirdPartyCa } from "../../harness/third-party-ca.ts";
 
 const directory = useTemporaryDirectory(beforeEach);
 const cleanUp = useCleanup();

@@ -14,7 +14,7 @@ import { ServerInfoCollector } from "../../../monitor/daemon/server-info.ts";
 import { addServerMetrics } from "../../../monitor/daemon/server-metrics.ts";
 import { becomeLeader } from "../../../monitor/paxos/leader.ts";
 import { type LeaderRole, progressOf } from "../../../monitor/paxos/state.ts";
-import { temporaryDirectory } from "../../support/temporary-directory.ts";
+import { temporaryDirectory } from "../../harness/temporary-directory.ts";
 import { CoreFixture } from "../core/core-fixture.ts";
 import { runCommand } from "../zookeeper/command-helpers.ts";
 import { ServerFixture } from "../zookeeper/server-fixture.ts";

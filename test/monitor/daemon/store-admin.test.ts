@@ -5,7 +5,7 @@ import { openLevelStore } from "../../../cluster/kv/level-store.ts";
 import { MemoryStore } from "../../../cluster/kv/memory-store.ts";
 import { setStoreAside, verifyMembers } from "../../../monitor/daemon/store-admin.ts";
 import { IDENTITY_KEY, type Identity, readIdentity } from "../../../monitor/paxos/keys.ts";
-import { temporaryDirectory } from "../../support/temporary-directory.ts";
+import { temporaryDirectory } from "../../harness/temporary-directory.ts";
 
 const MEMBER: Identity = { ensembleId: 258, node: 3, memberState: "acceptor", members: [1, 2, 3] };
 

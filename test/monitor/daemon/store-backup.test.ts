@@ -5,7 +5,7 @@ import { openStore } from "../../../monitor/daemon/monitor-process.ts";
 import { readStoppedTree } from "../../../monitor/daemon/store-backup.ts";
 import { entryWrite } from "../../../monitor/paxos/keys.ts";
 import { encodeChange } from "../../../monitor/paxos/membership.ts";
-import { useTemporaryDirectory } from "../../support/temporary-directory.ts";
+import { useTemporaryDirectory } from "../../harness/temporary-directory.ts";
 
 const directory = useTemporaryDirectory(beforeEach);
 

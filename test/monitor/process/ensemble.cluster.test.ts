@@ -14,7 +14,7 @@ import {
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import { isClusterError } from "../../../cluster/base/error.ts";
 import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
-import { Ensemble, servingDeadlineMs } from "../../support/cluster/ensemble.ts";
+import { Ensemble, servingDeadlineMs } from "../../harness/cluster/ensemble.ts";
 
 /** Creates znodes sequentially through server failures, and records which were acknowledged. */
 class Writer {

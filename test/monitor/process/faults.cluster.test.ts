@@ -21,8 +21,8 @@ import { assertDefined } from "../../../cluster/base/assert.ts";
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
 import { withRetries } from "../../../cluster/zookeeper/recipe/retry.ts";
-import { Ensemble, type Member } from "../../support/cluster/ensemble.ts";
-import { flipBit, largestFile } from "../../support/corrupt-file.ts";
+import { Ensemble, type Member } from "../../harness/cluster/ensemble.ts";
+import { flipBit, largestFile } from "../../harness/corrupt-file.ts";
 import { canMountTmpfs, SmallDisk } from "./small-disk.ts";
 import { expectStartFailure } from "./start-failure.ts";
 

@@ -7,7 +7,7 @@ import { rm } from "node:fs/promises";
 import { expect, onTestFinished, test } from "vitest";
 import { isClusterError } from "../../../cluster/base/error.ts";
 import { MAX_REQUEST_BYTES } from "../../../monitor/message/limits.ts";
-import { Ensemble, type Member } from "../../support/cluster/ensemble.ts";
+import { Ensemble, type Member } from "../../harness/cluster/ensemble.ts";
 import { expectStartFailure } from "./start-failure.ts";
 
 const PATHS = ["/a", "/b", "/c", "/d"];

@@ -6,10 +6,10 @@ import { createKeyFile } from "../../../cluster/auth/key-file.ts";
 import { isClusterError } from "../../../cluster/base/error.ts";
 import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
 import type { EnsembleConfig } from "../../../cluster/zookeeper/client/ensemble-config.ts";
-import { type ProcessExit, spawnKelp } from "../../support/cluster/daemon.ts";
-import { Ensemble, type Member } from "../../support/cluster/ensemble.ts";
-import { waitFor } from "../../support/cluster/wait.ts";
-import { freePorts } from "../../support/free-ports.ts";
+import { type ProcessExit, spawnKelp } from "../../harness/cluster/daemon.ts";
+import { Ensemble, type Member } from "../../harness/cluster/ensemble.ts";
+import { waitFor } from "../../harness/cluster/wait.ts";
+import { freePorts } from "../../harness/free-ports.ts";
 
 /** Creates sequential znodes one after another, and measures the longest gap between them. */
 class Writer {

@@ -7,8 +7,8 @@ import { connect } from "node:net";
 import { join } from "node:path";
 import { afterEach, describe, expect, onTestFinished, test } from "vitest";
 import { utf8 } from "../../../cluster/base/bytes.ts";
-import { Ensemble, type Member, servingDeadlineMs } from "../../support/cluster/ensemble.ts";
-import { flipBit, largestFile } from "../../support/corrupt-file.ts";
+import { Ensemble, type Member, servingDeadlineMs } from "../../harness/cluster/ensemble.ts";
+import { flipBit, largestFile } from "../../harness/corrupt-file.ts";
 import { expectStartFailure } from "./start-failure.ts";
 
 let ensemble: Ensemble;

@@ -1,5 +1,5 @@
 import { expect } from "vitest";
-import type { Member } from "../../support/cluster/ensemble.ts";
+import type { Member } from "../../harness/cluster/ensemble.ts";
 
 /** Starts a member that must exit with code 1, and returns its error output. */
 export async function expectStartFailure(member: Member): Promise<string> {

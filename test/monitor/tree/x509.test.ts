@@ -3,7 +3,7 @@ import fc from "fast-check";
 import { expect, test } from "vitest";
 import { PERMS } from "../../../cluster/zookeeper/protocol/acl.ts";
 import { formatSubject } from "../../../monitor/tree/distinguished-name.ts";
-import { createThirdPartyCa } from "../../support/third-party-ca.ts";
+import { createThirdPartyCa } from "../../harness/third-party-ca.ts";
 import { TreeFixture } from "./tree-fixture.ts";
 
 const aclOf = (scheme: string, id: string) => ({ acl: [{ perms: PERMS.ALL, id: { scheme, id } }] });

@@ -19,8 +19,8 @@ import {
 import { convertExtentDatabase, openIndexDatabase } from "../../../osd/blob/partition-recovery.ts";
 import { PartitionedBlobStore } from "../../../osd/blob/partitioned-blob-store.ts";
 import { recordSyncs } from "../../cluster/kv/recorded-syncs.ts";
-import { largestFile } from "../../support/corrupt-file.ts";
-import { temporaryDirectory } from "../../support/temporary-directory.ts";
+import { largestFile } from "../../harness/corrupt-file.ts";
+import { temporaryDirectory } from "../../harness/temporary-directory.ts";
 
 const BLOB_BYTES = 1000;
 const DURABLE = { durable: true };

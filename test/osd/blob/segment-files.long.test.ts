@@ -3,8 +3,8 @@ import { expect, onTestFinished, test } from "vitest";
 import { MAX_OPEN_FILES } from "../../../osd/blob/file-reader.ts";
 import { SegmentDirectory } from "../../../osd/blob/segment-files.ts";
 import { inodeOf, recordSyncs } from "../../cluster/kv/recorded-syncs.ts";
+import { temporaryDirectory } from "../../harness/temporary-directory.ts";
 import { canMountTmpfs, SmallDisk } from "../../monitor/process/small-disk.ts";
-import { temporaryDirectory } from "../../support/temporary-directory.ts";
 
 async function openDirectory(directory: string): Promise<SegmentDirectory> {
   const files = await SegmentDirectory.open(directory);

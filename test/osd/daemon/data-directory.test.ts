@@ -9,7 +9,7 @@ import {
   removeIdentity,
   storeDirectory,
 } from "../../../osd/daemon/data-directory.ts";
-import { temporaryDirectory } from "../../support/temporary-directory.ts";
+import { temporaryDirectory } from "../../harness/temporary-directory.ts";
 
 /** Returns a path that does not exist yet. */
 const newPath = (): string => join(temporaryDirectory(), "osd");

@@ -7,8 +7,8 @@ import { DiskWatchdog, HANG_TIMEOUT_MS } from "../../../osd/daemon/disk-watchdog
 import { directoryDisk, memoryDisk } from "../../../osd/daemon/osd-disk.ts";
 import { SpaceReclaimer } from "../../../osd/daemon/space-reclaimer.ts";
 import type { ObjectStore, ReclaimOptions } from "../../../osd/store/object-store.ts";
-import { objectStoreSuite } from "../../conformance/object-store-suite.ts";
-import { temporaryDirectory } from "../../support/temporary-directory.ts";
+import { objectStoreSuite } from "../../harness/conformance/object-store-suite.ts";
+import { temporaryDirectory } from "../../harness/temporary-directory.ts";
 
 describe("DiskWatchdog", () => {
   const TICK_MS = 100;

@@ -13,8 +13,8 @@ import {
   ControllerFixture,
   type RunningController,
   type RunningOsd,
-} from "../../monitor/controller/daemon/controller-fixture.ts";
-import { uuidOf } from "../../support/uuid-of.ts";
+} from "../../controller/daemon/controller-fixture.ts";
+import { uuidOf } from "../../harness/uuid-of.ts";
 
 let fixture: ControllerFixture;
 let leader: RunningController;

@@ -26,7 +26,7 @@ import { buildPgStat } from "../../../osd/daemon/pg-status.ts";
 import { osdRegistry } from "../../../osd/message/peer-messages.ts";
 import type { ObjectStore } from "../../../osd/store/object-store.ts";
 import { KelpCluster } from "../../cli/kelp-cluster.ts";
-import { uuidOf } from "../../support/uuid-of.ts";
+import { uuidOf } from "../../harness/uuid-of.ts";
 import { createMemoryObjectStore } from "../store/memory-object-store.ts";
 
 interface RunningOsd {

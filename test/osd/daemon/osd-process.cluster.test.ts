@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { utf8 } from "../../../cluster/base/bytes.ts";
-import { TestCluster } from "../../support/cluster/test-cluster.ts";
+import { TestCluster } from "../../harness/cluster/test-cluster.ts";
 
 const START_TIMEOUT_MS = 60_000;
 

@@ -21,9 +21,9 @@ import { Interval, IntervalEnded } from "../../../osd/pg/backend/interval.ts";
 import { MAP, withOsdUp } from "../../client/fake-osds.ts";
 import { buildOsdMap } from "../../cluster/map/osd-map-fixture.ts";
 import { osdIds } from "../../cluster/map/placement-fixture.ts";
-import { ControllerFixture } from "../../monitor/controller/daemon/controller-fixture.ts";
+import { ControllerFixture } from "../../controller/daemon/controller-fixture.ts";
+import { virtualClock } from "../../harness/virtual-clock.ts";
 import { Scheduler } from "../../sim/engine/scheduler.ts";
-import { virtualClock } from "../../support/virtual-clock.ts";
 import { MAPPING } from "../pg/entries.ts";
 import { PgCluster, type TwoOsds } from "../pg/pg-cluster.ts";
 

@@ -3,7 +3,7 @@ import { utf8 } from "../../../cluster/base/bytes.ts";
 import type { OsdId } from "../../../cluster/base/ids.ts";
 import { epoch } from "../../../cluster/base/ids.ts";
 import { messageSize } from "../../../cluster/net/transport.ts";
-import { withOsds } from "../../../monitor/controller/edit/osd-edits.ts";
+import { withOsds } from "../../../controller/edit/osd-edits.ts";
 import { buildPgStat, describePg } from "../../../osd/daemon/pg-status.ts";
 import { osdRegistry } from "../../../osd/message/peer-messages.ts";
 import { PgCluster, pgStatus, primaryPg, type ThreeOsds, type TwoOsds } from "../pg/pg-cluster.ts";

@@ -30,7 +30,7 @@ import { pgTable, updatePgTable } from "../../../cluster/map/pg-table.ts";
 import { objectHashOf, pgOfHash } from "../../../cluster/map/pool.ts";
 import type { ObjectStep, Operate, PgCommand } from "../../../cluster/message/osd-op.ts";
 import type { PgStat } from "../../../cluster/message/osd-report.ts";
-import { movePgs, splitPgs } from "../../../monitor/controller/edit/pg-split.ts";
+import { movePgs, splitPgs } from "../../../controller/edit/pg-split.ts";
 import type { OsdSettings } from "../../../osd/config/osd-config.ts";
 import { buildPgStat, type PrimaryPg } from "../../../osd/daemon/pg-status.ts";
 import type { OsdMessage } from "../../../osd/message/peer-messages.ts";
@@ -40,8 +40,8 @@ import { objectKey } from "../../../osd/store/meta-keys.ts";
 import type { ObjectKey } from "../../../osd/store/object-store.ts";
 import { positionOf } from "../../../osd/store/position.ts";
 import { buildOsdMap } from "../../cluster/map/osd-map-fixture.ts";
+import { virtualClock } from "../../harness/virtual-clock.ts";
 import { Scheduler } from "../../sim/engine/scheduler.ts";
-import { virtualClock } from "../../support/virtual-clock.ts";
 import { FakeDisk, type OsdEnvironment, PgOsd, type WireMessage } from "./pg-osd.ts";
 
 const POOL = poolId(1);

@@ -36,9 +36,9 @@ import { isMutation, plan } from "../../../osd/op/plan.ts";
 import type { PgHost } from "../../../osd/pg/backend/pg-host.ts";
 import { Reservations } from "../../../osd/scheduler/reservations.ts";
 import { type KvObjectStore, openObjectStore } from "../../../osd/store/kv-object-store.ts";
+import { virtualClock } from "../../harness/virtual-clock.ts";
 import { Incarnation } from "../../sim/engine/incarnation.ts";
 import type { Scheduler } from "../../sim/engine/scheduler.ts";
-import { virtualClock } from "../../support/virtual-clock.ts";
 import { exactTime, rethrow } from "../op/fake-object.ts";
 import { storedJournalFile } from "../store/stored-journal-file.ts";
 

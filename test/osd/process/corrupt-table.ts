@@ -2,8 +2,8 @@
 
 import { join } from "node:path";
 import { storeDirectory } from "../../../osd/daemon/data-directory.ts";
-import type { OsdProcess } from "../../support/cluster/test-cluster.ts";
-import { flipBit, largestFile } from "../../support/corrupt-file.ts";
+import type { OsdProcess } from "../../harness/cluster/test-cluster.ts";
+import { flipBit, largestFile } from "../../harness/corrupt-file.ts";
 
 /** A table's index block ends where its footer begins. */
 const FOOTER_SIZE = 48;

@@ -13,7 +13,7 @@ import { membersOf } from "../../../cluster/map/pg-interval.ts";
 import { readIdentity, storeDirectory } from "../../../osd/daemon/data-directory.ts";
 import { openLevelObjectStore } from "../../../osd/store/level-object-store.ts";
 import type { ObjectKey, ObjectStore } from "../../../osd/store/object-store.ts";
-import type { OsdProcess, TestCluster } from "../../support/cluster/test-cluster.ts";
+import type { OsdProcess, TestCluster } from "../../harness/cluster/test-cluster.ts";
 import { expectPossible, type ObjectLoad, readContent } from "./object-load.ts";
 import { type Content, describeContent, isSame } from "./object-record.ts";
 

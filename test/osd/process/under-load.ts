@@ -2,7 +2,7 @@
 
 import type { ClusterClient } from "../../../client/cluster-client.ts";
 import { BLOB_STORE_KINDS } from "../../../osd/blob/blob-store.ts";
-import { TestCluster, type TestClusterOptions } from "../../support/cluster/test-cluster.ts";
+import { TestCluster, type TestClusterOptions } from "../../harness/cluster/test-cluster.ts";
 import { expectNothingLost } from "./object-audit.ts";
 import { ObjectLoad, type ObjectLoadOptions } from "./object-load.ts";
 

@@ -5,8 +5,8 @@ import type { OsdMessage } from "../../../osd/message/peer-messages.ts";
 import { Interval, IntervalEnded } from "../../../osd/pg/backend/interval.ts";
 import { backfillPriority } from "../../../osd/pg/backend/pg-host.ts";
 import { acquireReservations, Reservations } from "../../../osd/scheduler/reservations.ts";
+import { virtualClock } from "../../harness/virtual-clock.ts";
 import { Scheduler } from "../../sim/engine/scheduler.ts";
-import { virtualClock } from "../../support/virtual-clock.ts";
 import { MAPPING } from "../pg/entries.ts";
 
 const needed = (): boolean => true;

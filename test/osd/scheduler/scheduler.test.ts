@@ -7,8 +7,8 @@ import { loadConfig } from "../../../cluster/config/config.ts";
 import { osdConfig } from "../../../osd/config/osd-config.ts";
 import { BACKGROUND_KINDS, type BackgroundKind } from "../../../osd/scheduler/background.ts";
 import { MAX_QUEUED_ITEMS, Scheduler } from "../../../osd/scheduler/scheduler.ts";
+import { virtualClock } from "../../harness/virtual-clock.ts";
 import { Scheduler as VirtualTime } from "../../sim/engine/scheduler.ts";
-import { virtualClock } from "../../support/virtual-clock.ts";
 
 const MIB = 2 ** 20;
 const SETTINGS = loadConfig(osdConfig, {}).values;

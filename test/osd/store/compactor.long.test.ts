@@ -16,8 +16,8 @@ import {
   patternOf,
   SEQUENCER,
   writeFull,
-} from "../../conformance/object-store-suite.ts";
-import { directoryBytes } from "../../support/directory-bytes.ts";
+} from "../../harness/conformance/object-store-suite.ts";
+import { directoryBytes } from "../../harness/directory-bytes.ts";
 
 const MIB = 1 << 20;
 

@@ -17,10 +17,10 @@ import {
 } from "../../../osd/store/level-object-store.ts";
 import type { ObjectStore } from "../../../osd/store/object-store.ts";
 import { fsckDirectory, openStoreCopy } from "../../../osd/store/offline-store.ts";
-import { keyOf, patternOf, writeFull } from "../../conformance/object-store-suite.ts";
-import { flipBit, hashFiles, largestFile, overwriteBytes } from "../../support/corrupt-file.ts";
-import { expectRejection } from "../../support/expect-rejection.ts";
-import { temporaryDirectory } from "../../support/temporary-directory.ts";
+import { keyOf, patternOf, writeFull } from "../../harness/conformance/object-store-suite.ts";
+import { flipBit, hashFiles, largestFile, overwriteBytes } from "../../harness/corrupt-file.ts";
+import { expectRejection } from "../../harness/expect-rejection.ts";
+import { temporaryDirectory } from "../../harness/temporary-directory.ts";
 
 const blobStore = "files";
 /** The last object is in a segment, and the others are in a partition. */

@@ -5,7 +5,12 @@ import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import { BLOB_STORE_KINDS } from "../../../osd/blob/blob-store.ts";
 import { DiskSpace } from "../../../osd/store/disk-space.ts";
 import { openLevelObjectStore } from "../../../osd/store/level-object-store.ts";
-import { expectBytes, keyOf, patternOf, writeFull } from "../../conformance/object-store-suite.ts";
+import {
+  expectBytes,
+  keyOf,
+  patternOf,
+  writeFull,
+} from "../../harness/conformance/object-store-suite.ts";
 import { canMountTmpfs, SmallDisk } from "../../monitor/process/small-disk.ts";
 
 const MIB = 1 << 20;

@@ -19,7 +19,7 @@ import {
   keyOf,
   patternOf,
   writeFull,
-} from "../../conformance/object-store-suite.ts";
+} from "../../harness/conformance/object-store-suite.ts";
 import { openStoredSegments } from "../blob/stored-segment-files.ts";
 import { createMemoryObjectStore } from "./memory-object-store.ts";
 import { storedJournalFile } from "./stored-journal-file.ts";

@@ -16,7 +16,7 @@ import {
 import { BLOB_STORE_KINDS, type BlobStoreKind } from "../../../osd/blob/blob-store.ts";
 import { BLOCK_BYTES } from "../../../osd/store/journal-file.ts";
 import type { KvObjectStore } from "../../../osd/store/kv-object-store.ts";
-import { findDifference, RandomWorkload } from "../../conformance/object-store-model.ts";
+import { findDifference, RandomWorkload } from "../../harness/conformance/object-store-model.ts";
 import { RANDOM_SEED } from "../../sim/engine/seeds.ts";
 import { SimStoreHost } from "./sim-object-store.ts";
 

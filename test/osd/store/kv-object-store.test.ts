@@ -15,7 +15,7 @@ import {
   objectStoreSuite,
   patternOf,
   writeFull,
-} from "../../conformance/object-store-suite.ts";
+} from "../../harness/conformance/object-store-suite.ts";
 import { NO_DISK_FAULTS } from "../../sim/engine/disk.ts";
 import { createMemoryObjectStore } from "./memory-object-store.ts";
 import { diskKeyOf, SimStoreHost } from "./sim-object-store.ts";

@@ -12,8 +12,8 @@ import {
   objectStoreSuite,
   patternOf,
   writeFull,
-} from "../../conformance/object-store-suite.ts";
-import { temporaryDirectory } from "../../support/temporary-directory.ts";
+} from "../../harness/conformance/object-store-suite.ts";
+import { temporaryDirectory } from "../../harness/temporary-directory.ts";
 
 for (const blobStore of BLOB_STORE_KINDS) {
   objectStoreSuite(`object store on disk (${blobStore})`, async () => {

@@ -4,7 +4,7 @@ import { expect, test, vi } from "vitest";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import { openLevelStore } from "../../../cluster/kv/level-store.ts";
 import { MetaCompactor } from "../../../osd/store/meta-compactor.ts";
-import { temporaryDirectory } from "../../support/temporary-directory.ts";
+import { temporaryDirectory } from "../../harness/temporary-directory.ts";
 
 const WINDOW_BYTES = 4096;
 

@@ -7,11 +7,16 @@ import { storeDirectory } from "../../../osd/daemon/data-directory.ts";
 import { directoryDisk } from "../../../osd/daemon/osd-disk.ts";
 import { metadataPathOf } from "../../../osd/store/metadata-device.ts";
 import { fsckDirectory, openStoreCopy } from "../../../osd/store/offline-store.ts";
-import { expectBytes, keyOf, patternOf, writeFull } from "../../conformance/object-store-suite.ts";
+import {
+  expectBytes,
+  keyOf,
+  patternOf,
+  writeFull,
+} from "../../harness/conformance/object-store-suite.ts";
+import { hashFiles } from "../../harness/corrupt-file.ts";
+import { expectRejection } from "../../harness/expect-rejection.ts";
+import { temporaryDirectory } from "../../harness/temporary-directory.ts";
 import { canMountTmpfs, SmallDisk } from "../../monitor/process/small-disk.ts";
-import { hashFiles } from "../../support/corrupt-file.ts";
-import { expectRejection } from "../../support/expect-rejection.ts";
-import { temporaryDirectory } from "../../support/temporary-directory.ts";
 
 const DATA = patternOf(100_000, 1);
 

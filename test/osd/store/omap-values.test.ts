@@ -15,7 +15,7 @@ import {
   MAX_INLINE_VALUE_BYTES,
   referencedExtent,
 } from "../../../osd/store/omap-values.ts";
-import { changeOf, keyOf, SEQUENCER } from "../../conformance/object-store-suite.ts";
+import { changeOf, keyOf, SEQUENCER } from "../../harness/conformance/object-store-suite.ts";
 import { createMemoryObjectStore } from "./memory-object-store.ts";
 
 const LARGE = new Uint8Array(MAX_INLINE_VALUE_BYTES + 1).fill(7);

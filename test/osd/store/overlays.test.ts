@@ -6,7 +6,7 @@ import { writeSize } from "../../../cluster/kv/store.ts";
 import { blobKey, KvBlobStore } from "../../../osd/blob/kv-blob-store.ts";
 import { fsck } from "../../../osd/store/fsck.ts";
 import { EXTENT_BYTES, MAX_OVERLAYS_PER_CHUNK } from "../../../osd/store/object-data.ts";
-import { changeOf, keyOf, write, writeFull } from "../../conformance/object-store-suite.ts";
+import { changeOf, keyOf, write, writeFull } from "../../harness/conformance/object-store-suite.ts";
 import { createMemoryObjectStore } from "./memory-object-store.ts";
 import { storedJournalFile } from "./stored-journal-file.ts";
 

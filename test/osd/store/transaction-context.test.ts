@@ -13,7 +13,7 @@ import type { PendingOmap } from "../../../osd/store/omap-store.ts";
 import { OmapValues } from "../../../osd/store/omap-values.ts";
 import { StoredObject } from "../../../osd/store/open-objects.ts";
 import { TransactionContext } from "../../../osd/store/transaction-context.ts";
-import { changeOf } from "../../conformance/object-store-suite.ts";
+import { changeOf } from "../../harness/conformance/object-store-suite.ts";
 
 let allocator: IdAllocator;
 let pending: Map<number, PendingOmap>;

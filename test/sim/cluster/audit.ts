@@ -12,7 +12,7 @@ import { formatPgId, type PgId } from "../../../cluster/map/pg-id.ts";
 import { membersOf, pgMappingOf } from "../../../cluster/map/pg-interval.ts";
 import { pgEntry } from "../../../cluster/map/pg-table.ts";
 import { formatVersion } from "../../../cluster/message/object-version.ts";
-import { isScaling } from "../../../monitor/controller/core/pg-scaling.ts";
+import { isScaling } from "../../../controller/core/pg-scaling.ts";
 import { IntervalEnded } from "../../../osd/pg/backend/interval.ts";
 import type { Pg } from "../../../osd/pg/pg.ts";
 import type { ListedObject, ObjectStore, OpenObject } from "../../../osd/store/object-store.ts";

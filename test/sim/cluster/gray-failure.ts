@@ -13,7 +13,7 @@ import type { ClusterClient, ObjectAddress } from "../../../client/cluster-clien
 import { type OsdId, peerName } from "../../../cluster/base/ids.ts";
 import { randomBetween, randomPick } from "../../../cluster/base/prng.ts";
 import { loadConfig } from "../../../cluster/config/config.ts";
-import { controllerConfig } from "../../../monitor/controller/daemon/controller-config.ts";
+import { controllerConfig } from "../../../controller/daemon/controller-config.ts";
 import { osdConfig } from "../../../osd/config/osd-config.ts";
 import { poolCreateCommand } from "../controller/daemons.ts";
 import { type SimEnv, type SimNode, sleep } from "../engine/process.ts";

@@ -4,7 +4,7 @@ import type { ClusterClient } from "../../../client/cluster-client.ts";
 import { osdId, type PeerName, peerName, poolId } from "../../../cluster/base/ids.ts";
 import { loadConfig } from "../../../cluster/config/config.ts";
 import { membersOf } from "../../../cluster/map/pg-interval.ts";
-import { controllerConfig } from "../../../monitor/controller/daemon/controller-config.ts";
+import { controllerConfig } from "../../../controller/daemon/controller-config.ts";
 import { monitorName } from "../../../monitor/daemon/monitor.ts";
 import { monitorRegistry } from "../../../monitor/message/registry.ts";
 import { osdConfig } from "../../../osd/config/osd-config.ts";

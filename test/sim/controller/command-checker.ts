@@ -10,8 +10,8 @@ import { diffMaps, sectionOf } from "../../../cluster/map/incremental.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { placementOf } from "../../../cluster/map/osd-map-placement.ts";
 import type { Command } from "../../../cluster/message/command.ts";
-import { applyCommand } from "../../../monitor/controller/commands/apply-command.ts";
-import type { CommandSettings } from "../../../monitor/controller/commands/command-context.ts";
+import { applyCommand } from "../../../controller/commands/apply-command.ts";
+import type { CommandSettings } from "../../../controller/commands/command-context.ts";
 import { pgsOf } from "./daemons.ts";
 
 interface Undo {

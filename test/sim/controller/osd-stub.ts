@@ -19,8 +19,8 @@ import type { Messenger } from "../../../cluster/net/messenger.ts";
 import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
 import { isZooKeeperError } from "../../../cluster/zookeeper/protocol/errors.ts";
 import { OsdMembership } from "../../../osd/daemon/membership.ts";
-import { lazyConnectivity } from "../../support/lazy-connectivity.ts";
-import { uuidOf } from "../../support/uuid-of.ts";
+import { lazyConnectivity } from "../../harness/lazy-connectivity.ts";
+import { uuidOf } from "../../harness/uuid-of.ts";
 import { type SimEnv, sleepRandom } from "../engine/process.ts";
 import {
   addressOf,

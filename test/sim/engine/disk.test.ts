@@ -5,7 +5,7 @@ import { decodeUtf8, toHex, utf8 } from "../../../cluster/base/bytes.ts";
 import { isClusterError } from "../../../cluster/base/error.ts";
 import { MemoryStore } from "../../../cluster/kv/memory-store.ts";
 import type { KvStore, Write } from "../../../cluster/kv/store.ts";
-import { kvStoreSuite, put } from "../../conformance/kv-store-suite.ts";
+import { kvStoreSuite, put } from "../../harness/conformance/kv-store-suite.ts";
 import { type DiskFaults, NO_DISK_FAULTS } from "./disk.ts";
 import { DiskFixture } from "./disk-fixture.ts";
 import { prefixedStore } from "./prefixed-store.ts";

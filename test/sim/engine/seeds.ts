@@ -1,7 +1,7 @@
 /** Helpers for tests that run a scenario over many seeds. */
 
 import { expect } from "vitest";
-import { randomSeed } from "../../support/run-options.ts";
+import { randomSeed } from "../../harness/run-options.ts";
 import { runSimulation, type Scenario, type SimulationResult } from "./simulation.ts";
 
 const { KELP_LONG, KELP_PROPERTY_SEED } = process.env;

@@ -3,7 +3,7 @@ import type { FileSystemEnvironment } from "../../../fs/catalog/environment.ts";
 import { checkFileSystem } from "../../../fs/check/check.ts";
 import { readUsage } from "../../../fs/store/journal.ts";
 import { ROOT_INO } from "../../../fs/store/schema.ts";
-import { createCheckContext } from "../../support/check-context.ts";
+import { createCheckContext } from "../../harness/check-context.ts";
 import { ZEROS } from "./data-model.ts";
 import type { Mount } from "./mount.ts";
 import { callForEach } from "./workload.ts";

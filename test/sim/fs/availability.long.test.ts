@@ -1,7 +1,7 @@
 /** How long calls wait after a failure, on a full simulated cluster with default settings. */
 import { expect, test } from "vitest";
 import { loadConfig } from "../../../cluster/config/config.ts";
-import { controllerConfig } from "../../../monitor/controller/daemon/controller-config.ts";
+import { controllerConfig } from "../../../controller/daemon/controller-config.ts";
 import { osdConfig } from "../../../osd/config/osd-config.ts";
 import { runSeeds } from "../engine/seeds.ts";
 import type { Scenario } from "../engine/simulation.ts";

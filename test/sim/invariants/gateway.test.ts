@@ -1,6 +1,6 @@
 /**
  * Directed tests of the gateway and bucket index invariants. Each test stages the sequence of
- * events that goes wrong without the invariant; test/mutants/ checks that it then fails. G2 is
+ * events that goes wrong without the invariant; test/campaigns/mutants/ checks that it then fails. G2 is
  * covered by property tests in test/osd/class/bucket-index.
  */
 import { describe, expect, test } from "vitest";

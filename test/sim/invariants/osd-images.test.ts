@@ -4,7 +4,7 @@ import { assertDefined } from "../../../cluster/base/assert.ts";
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import { osdId } from "../../../cluster/base/ids.ts";
 import { RECOVERY_AUTHOR } from "../../../cluster/coordination/recoveries.ts";
-import { withOsds } from "../../../monitor/controller/edit/osd-edits.ts";
+import { withOsds } from "../../../controller/edit/osd-edits.ts";
 import { PgCluster, pgStatus, READ } from "../../osd/pg/pg-cluster.ts";
 
 const [A, B, C, D, E] = [osdId(0), osdId(1), osdId(2), osdId(3), osdId(4)];

@@ -1,6 +1,6 @@
 /**
  * Directed tests of the peering invariants. Each test stages the sequence of events that loses an
- * acknowledged write without the invariant; test/mutants/ checks that it then fails.
+ * acknowledged write without the invariant; test/campaigns/mutants/ checks that it then fails.
  */
 import { describe, expect, test } from "vitest";
 import { assertDefined } from "../../../cluster/base/assert.ts";

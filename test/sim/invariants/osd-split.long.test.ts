@@ -1,11 +1,11 @@
-/** Directed tests of PG splitting (invariant O9). test/mutants/ checks that they can fail. */
+/** Directed tests of PG splitting (invariant O9). test/campaigns/mutants/ checks that they can fail. */
 import { describe, expect, test } from "vitest";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { type OsdId, peerName } from "../../../cluster/base/ids.ts";
 import { placementOf } from "../../../cluster/map/osd-map-placement.ts";
 import type { PgId } from "../../../cluster/map/pg-id.ts";
+import { splitPoolsToLimit } from "../../../controller/edit/pg-split.ts";
 import { WEIGHT_ONE } from "../../../crush/map/weight.ts";
-import { splitPoolsToLimit } from "../../../monitor/controller/edit/pg-split.ts";
 import type { LocalPg } from "../../../osd/pg/state/local-pg.ts";
 import { APPEND, PgCluster, READ, type ThreeOsds } from "../../osd/pg/pg-cluster.ts";
 

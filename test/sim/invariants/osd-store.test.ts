@@ -9,7 +9,7 @@ import { decodeUtf8, utf8 } from "../../../cluster/base/bytes.ts";
 import { ClusterError, isClusterError } from "../../../cluster/base/error.ts";
 import { type OsdId, poolId } from "../../../cluster/base/ids.ts";
 import { BLOB_STORE_KINDS, type BlobStoreKind } from "../../../osd/blob/blob-store.ts";
-import { keyOf, patternOf, writeFull } from "../../conformance/object-store-suite.ts";
+import { keyOf, patternOf, writeFull } from "../../harness/conformance/object-store-suite.ts";
 import { PgCluster, READ, type ThreeOsds, type TwoOsds } from "../../osd/pg/pg-cluster.ts";
 import { SimStoreHost } from "../../osd/store/sim-object-store.ts";
 

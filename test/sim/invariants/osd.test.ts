@@ -1,6 +1,6 @@
 /**
  * Directed tests of the replication invariants (O2 to O7). Each test stages the sequence of events
- * that goes wrong without the invariant; test/mutants/ checks that it then fails. O1 is covered by
+ * that goes wrong without the invariant; test/campaigns/mutants/ checks that it then fails. O1 is covered by
  * a property test in test/osd/store/position.test.ts.
  */
 import { describe, expect, test } from "vitest";

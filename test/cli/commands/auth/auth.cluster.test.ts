@@ -23,8 +23,8 @@ import {
   newClusterKeyring,
 } from "../../../cluster/auth/credential-fixture.ts";
 import { SecureCluster } from "../../../cluster/auth/secure-cluster.ts";
-import { expectRejection } from "../../../support/expect-rejection.ts";
-import { freePorts } from "../../../support/free-ports.ts";
+import { expectRejection } from "../../../harness/expect-rejection.ts";
+import { freePorts } from "../../../harness/free-ports.ts";
 import { runInProcess } from "../../kelp-command.ts";
 
 let cluster: SecureCluster;

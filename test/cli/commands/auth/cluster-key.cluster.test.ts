@@ -4,10 +4,10 @@ import { copyFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { beforeEach, expect, test } from "vitest";
-import { useCleanup } from "../../../support/cleanup.ts";
-import { followAdvice } from "../../../support/health-advice.ts";
-import { KELP_SCRIPT } from "../../../support/kelp-script.ts";
-import { useTemporaryDirectory } from "../../../support/temporary-directory.ts";
+import { useCleanup } from "../../../harness/cleanup.ts";
+import { followAdvice } from "../../../harness/health-advice.ts";
+import { KELP_SCRIPT } from "../../../harness/kelp-script.ts";
+import { useTemporaryDirectory } from "../../../harness/temporary-directory.ts";
 import { expectEncryptedObjects, openS3, putEncryptedObjects } from "./encrypted-objects.ts";
 
 const { KELP_LONG } = process.env;

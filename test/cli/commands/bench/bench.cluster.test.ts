@@ -5,8 +5,8 @@ import { join } from "node:path";
 import { beforeAll, describe, expect, test } from "vitest";
 import { printText } from "../../../../crush/format/text-printer.ts";
 import { generateMap } from "../../../bench/placement/topology-fixture.ts";
-import { type RunResult, runKelp } from "../../../support/run-kelp.ts";
-import { useTemporaryDirectory } from "../../../support/temporary-directory.ts";
+import { type RunResult, runKelp } from "../../../harness/run-kelp.ts";
+import { useTemporaryDirectory } from "../../../harness/temporary-directory.ts";
 import { unwrap } from "../../kelp-command.ts";
 
 const TINY = ["--racks", "2", "--hosts", "2", "--osds", "2", "--pgs", "64", "--replicas", "2"];

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { compareWithCrushtool, parseTimes } from "../../../../cli/commands/bench/crushtool.ts";
 import { generateCluster } from "../../../bench/placement/topology-fixture.ts";
-import { interopTool } from "../../../support/interop.ts";
+import { interopTool } from "../../../harness/interop.ts";
 
 describe("parseTimes", () => {
   test.each([

@@ -3,9 +3,9 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { beforeEach, expect, test } from "vitest";
+import { type RunResult, runKelp } from "../../../harness/run-kelp.ts";
+import { useTemporaryDirectory } from "../../../harness/temporary-directory.ts";
 import { eachServer } from "../../../interop/zookeeper/each-server.ts";
-import { type RunResult, runKelp } from "../../../support/run-kelp.ts";
-import { useTemporaryDirectory } from "../../../support/temporary-directory.ts";
 
 eachServer({ name: "kelp cluster", size: 1, tools: [] }, (ensemble) => {
   const directory = useTemporaryDirectory(beforeEach);

@@ -5,7 +5,7 @@ import { beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
 import { createKeyFile } from "../../../../cluster/auth/key-file.ts";
 import { Keyring } from "../../../../cluster/auth/keyring.ts";
 import { createAclPolicy } from "../../../../cluster/coordination/identity.ts";
-import { useTemporaryDirectory } from "../../../support/temporary-directory.ts";
+import { useTemporaryDirectory } from "../../../harness/temporary-directory.ts";
 import { FakeCoordinator, type Outcome, runInProcess } from "../../kelp-command.ts";
 
 const coordinator = FakeCoordinator.forEachTest();

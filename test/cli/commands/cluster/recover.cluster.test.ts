@@ -9,12 +9,12 @@ import { beforeEach, expect, test } from "vitest";
 import type { ConnectionInfo } from "../../../../agent/local/local-cluster.ts";
 import { withCluster } from "../../../../cli/connect/coordinator.ts";
 import { type Acl, PERMS } from "../../../../cluster/zookeeper/protocol/acl.ts";
-import { useCleanup } from "../../../support/cleanup.ts";
-import { spawnKelp } from "../../../support/cluster/daemon.ts";
-import { waitFor } from "../../../support/cluster/wait.ts";
-import { followAdvice, waitForCheck } from "../../../support/health-advice.ts";
-import { KELP_SCRIPT } from "../../../support/kelp-script.ts";
-import { useTemporaryDirectory } from "../../../support/temporary-directory.ts";
+import { useCleanup } from "../../../harness/cleanup.ts";
+import { spawnKelp } from "../../../harness/cluster/daemon.ts";
+import { waitFor } from "../../../harness/cluster/wait.ts";
+import { followAdvice, waitForCheck } from "../../../harness/health-advice.ts";
+import { KELP_SCRIPT } from "../../../harness/kelp-script.ts";
+import { useTemporaryDirectory } from "../../../harness/temporary-directory.ts";
 import { runInProcess } from "../../kelp-command.ts";
 
 const MIB = 1 << 20;

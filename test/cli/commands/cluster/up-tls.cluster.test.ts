@@ -15,9 +15,9 @@ import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import { readLayout } from "../../../../agent/layout/data-directory.ts";
 import type { ConnectionInfo } from "../../../../agent/local/local-cluster.ts";
 import { RawConnection } from "../../../gateway/http/http-fixture.ts";
-import { spawnKelp } from "../../../support/cluster/daemon.ts";
-import { KELP_SCRIPT } from "../../../support/kelp-script.ts";
-import { useTemporaryDirectory } from "../../../support/temporary-directory.ts";
+import { spawnKelp } from "../../../harness/cluster/daemon.ts";
+import { KELP_SCRIPT } from "../../../harness/kelp-script.ts";
+import { useTemporaryDirectory } from "../../../harness/temporary-directory.ts";
 
 const TIMEOUT_MS = 120_000;
 const BODY = randomBytes(5 << 20);

@@ -19,9 +19,9 @@ import { sendFourLetterWord } from "../../../../cluster/coordination/four-letter
 import { fetchBounded } from "../../../../cluster/net/bounded-fetch.ts";
 import { DEFAULT_MACHINE } from "../../../../cluster/runtime/machine.ts";
 import { signingClient } from "../../../admin/api-client.ts";
-import { spawnKelp } from "../../../support/cluster/daemon.ts";
-import { KELP_SCRIPT } from "../../../support/kelp-script.ts";
-import { useTemporaryDirectory } from "../../../support/temporary-directory.ts";
+import { spawnKelp } from "../../../harness/cluster/daemon.ts";
+import { KELP_SCRIPT } from "../../../harness/kelp-script.ts";
+import { useTemporaryDirectory } from "../../../harness/temporary-directory.ts";
 import { runInProcess } from "../../kelp-command.ts";
 
 const directory = useTemporaryDirectory(beforeEach);

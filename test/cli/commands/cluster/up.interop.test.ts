@@ -6,9 +6,9 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { type Daemon, spawnKelp } from "../../../support/cluster/daemon.ts";
-import { interopTool } from "../../../support/interop.ts";
-import { KELP_SCRIPT } from "../../../support/kelp-script.ts";
+import { type Daemon, spawnKelp } from "../../../harness/cluster/daemon.ts";
+import { interopTool } from "../../../harness/interop.ts";
+import { KELP_SCRIPT } from "../../../harness/kelp-script.ts";
 
 const README = "what is stored\n";
 const START_TIMEOUT_MS = 60_000;

@@ -4,8 +4,8 @@ import { execFileSync } from "node:child_process";
 import { join } from "node:path";
 import { beforeAll, expect, test } from "vitest";
 import { placementOf } from "../../../../cluster/map/osd-map-placement.ts";
-import { interopTool } from "../../../support/interop.ts";
-import { useTemporaryDirectory } from "../../../support/temporary-directory.ts";
+import { interopTool } from "../../../harness/interop.ts";
+import { useTemporaryDirectory } from "../../../harness/temporary-directory.ts";
 import { CLUSTER_ID, KelpCluster } from "../../kelp-cluster.ts";
 
 interopTool({ command: "osdmaptool", debianPackage: "ceph-base" })("an exported map", () => {

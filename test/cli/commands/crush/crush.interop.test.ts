@@ -17,9 +17,9 @@ import {
 } from "../../../../cluster/base/prng.ts";
 import { SAMPLE } from "../../../crush/map-texts.ts";
 import { randomMapText, tryCompile } from "../../../crush/random-text.ts";
+import { interopTool } from "../../../harness/interop.ts";
+import { useTemporaryDirectory } from "../../../harness/temporary-directory.ts";
 import { RANDOM_SEED } from "../../../sim/engine/seeds.ts";
-import { interopTool } from "../../../support/interop.ts";
-import { useTemporaryDirectory } from "../../../support/temporary-directory.ts";
 import { runInProcess } from "../../kelp-command.ts";
 
 const FIXED_SEEDS = 30;

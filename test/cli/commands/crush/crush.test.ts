@@ -7,7 +7,7 @@ import { encodeBinary } from "../../../../crush/format/binary.ts";
 import { compileText } from "../../../../crush/format/text.ts";
 import { printText } from "../../../../crush/format/text-printer.ts";
 import { SAMPLE } from "../../../crush/map-texts.ts";
-import { useTemporaryDirectory } from "../../../support/temporary-directory.ts";
+import { useTemporaryDirectory } from "../../../harness/temporary-directory.ts";
 import { type Outcome, runInProcess, unwrap } from "../../kelp-command.ts";
 
 const folder = useTemporaryDirectory(beforeEach);

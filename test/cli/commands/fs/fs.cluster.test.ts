@@ -5,8 +5,8 @@ import { withContext } from "../../../../cli/connect/controller.ts";
 import { apiClient, createUser } from "../../../admin/api-client.ts";
 import { NfsClient } from "../../../fs/nfs/nfs-client.ts";
 import { Nfs4Client } from "../../../fs/nfs4/nfs4-client.ts";
-import { useLocalCluster } from "../../../support/cluster/local-cluster.ts";
-import { followAdvice } from "../../../support/health-advice.ts";
+import { useLocalCluster } from "../../../harness/cluster/local-cluster.ts";
+import { followAdvice } from "../../../harness/health-advice.ts";
 import { runInProcess } from "../../kelp-command.ts";
 
 const cluster = useLocalCluster("--monitors", "1", "--osds", "1", "--no-nbd");

@@ -3,7 +3,7 @@ import { startS3Cluster } from "../../../../bench/load/s3-cluster.ts";
 import { expectStatus, S3Connection } from "../../../../bench/s3-load/connection.ts";
 import { EXIT_CODE } from "../../../../cli/args/errors.ts";
 import { assertDefined } from "../../../../cluster/base/assert.ts";
-import { TestCluster } from "../../../support/cluster/test-cluster.ts";
+import { TestCluster } from "../../../harness/cluster/test-cluster.ts";
 
 test("workers share one port and exit with the primary process", async () => {
   const cluster = await TestCluster.start({ osds: 1 });

@@ -2,7 +2,7 @@ import { execFile } from "node:child_process";
 import { promisify } from "node:util";
 import { expect, test } from "vitest";
 import { shellQuote } from "../../../../cli/output/banner.ts";
-import { compiledPath } from "../../../support/kelp-script.ts";
+import { compiledPath } from "../../../harness/kelp-script.ts";
 
 const run = promisify(execFile);
 const SCRIPT = `import(process.argv[1]).then(({ readSecret }) =>

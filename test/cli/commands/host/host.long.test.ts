@@ -3,8 +3,8 @@ import { readHosts, whyMonitorsCannotStop } from "../../../../admin/operations/h
 import { withContext } from "../../../../cli/connect/controller.ts";
 import { assertDefined } from "../../../../cluster/base/assert.ts";
 import { osdId } from "../../../../cluster/base/ids.ts";
-import { withOsd } from "../../../monitor/controller/stats/stats-fixture.ts";
-import { serveSrvr } from "../../../support/srvr-server.ts";
+import { withOsd } from "../../../controller/stats/stats-fixture.ts";
+import { serveSrvr } from "../../../harness/srvr-server.ts";
 import { KelpCluster } from "../../kelp-cluster.ts";
 
 const kelp = KelpCluster.use(beforeEach, { osds: 4 });

@@ -8,7 +8,7 @@ import { assertDefined } from "../../../../cluster/base/assert.ts";
 import { placementMapOf, placementOf } from "../../../../cluster/map/osd-map-placement.ts";
 import { updatePgTable } from "../../../../cluster/map/pg-table.ts";
 import { buildOsdMap } from "../../../cluster/map/osd-map-fixture.ts";
-import { withDown } from "../../../monitor/controller/stats/stats-fixture.ts";
+import { withDown } from "../../../controller/stats/stats-fixture.ts";
 import { KelpCluster } from "../../kelp-cluster.ts";
 
 const cluster = KelpCluster.use(beforeAll, { osds: 3 });

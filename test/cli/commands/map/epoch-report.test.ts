@@ -16,11 +16,7 @@ import { pgTable } from "../../../../cluster/map/pg-table.ts";
 import { selectUndoEntries } from "../../../../cluster/map/undo.ts";
 import { setDeviceClass } from "../../../../crush/map/builder.ts";
 import { buildOsdMap } from "../../../cluster/map/osd-map-fixture.ts";
-import {
-  withOsd,
-  withPool,
-  withReweight,
-} from "../../../monitor/controller/stats/stats-fixture.ts";
+import { withOsd, withPool, withReweight } from "../../../controller/stats/stats-fixture.ts";
 
 const MAP = buildOsdMap({ racks: 1, hosts: 2, osds: 1 }, { pools: [{ pgNum: 4 }] });
 

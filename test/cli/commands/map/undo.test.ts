@@ -1,6 +1,6 @@
 import { beforeEach, expect, test } from "vitest";
 import { osdId } from "../../../../cluster/base/ids.ts";
-import { uuidOf } from "../../../support/uuid-of.ts";
+import { uuidOf } from "../../../harness/uuid-of.ts";
 import { KelpCluster } from "../../kelp-cluster.ts";
 
 const kelp = KelpCluster.use(beforeEach, { osds: 1 });

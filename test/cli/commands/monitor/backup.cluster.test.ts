@@ -18,11 +18,11 @@ import { BackupDownload, MAX_BACKUPS } from "../../../../monitor/backup/backup-s
 import { decodeSnapshot } from "../../../../monitor/backup/snapshot-file.ts";
 import { readMonitorConfig, runMonitor } from "../../../../monitor/daemon/monitor-process.ts";
 import { unpackBytes } from "../../../../monitor/tree/znode.ts";
-import { useCleanup } from "../../../support/cleanup.ts";
-import { createZooKeeperClient } from "../../../support/cluster/ensemble.ts";
-import { waitFor } from "../../../support/cluster/wait.ts";
-import { freePorts } from "../../../support/free-ports.ts";
-import { useTemporaryDirectory } from "../../../support/temporary-directory.ts";
+import { useCleanup } from "../../../harness/cleanup.ts";
+import { createZooKeeperClient } from "../../../harness/cluster/ensemble.ts";
+import { waitFor } from "../../../harness/cluster/wait.ts";
+import { freePorts } from "../../../harness/free-ports.ts";
+import { useTemporaryDirectory } from "../../../harness/temporary-directory.ts";
 import { runInProcess } from "../../kelp-command.ts";
 import {
   createSampleTree,

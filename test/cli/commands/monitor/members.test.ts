@@ -2,7 +2,7 @@
 import { beforeEach, expect, test } from "vitest";
 import { writeLayout } from "../../../../agent/layout/data-directory.ts";
 import { newLayout } from "../../../../agent/local/local-layout.ts";
-import { useTemporaryDirectory } from "../../../support/temporary-directory.ts";
+import { useTemporaryDirectory } from "../../../harness/temporary-directory.ts";
 import { runInProcess } from "../../kelp-command.ts";
 
 const directory = useTemporaryDirectory(beforeEach);

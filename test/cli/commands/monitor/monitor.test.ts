@@ -2,7 +2,7 @@ import { existsSync } from "node:fs";
 import { mkdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { beforeEach, expect, test } from "vitest";
-import { useTemporaryDirectory } from "../../../support/temporary-directory.ts";
+import { useTemporaryDirectory } from "../../../harness/temporary-directory.ts";
 import { runInProcess } from "../../kelp-command.ts";
 
 const directory = useTemporaryDirectory(beforeEach);

@@ -10,7 +10,7 @@ import {
 } from "../../../../cli/commands/monitor/quorum.ts";
 import type { ProbedMember } from "../../../../cluster/coordination/monitor-probe.ts";
 import { parseZooCfg } from "../../../../monitor/config/zoo-cfg.ts";
-import { useTemporaryDirectory } from "../../../support/temporary-directory.ts";
+import { useTemporaryDirectory } from "../../../harness/temporary-directory.ts";
 import { runInProcess } from "../../kelp-command.ts";
 import { FakeFourLetterServer } from "./fake-four-letter-server.ts";
 

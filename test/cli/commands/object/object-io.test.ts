@@ -9,7 +9,7 @@ import {
   withSource,
 } from "../../../../cli/commands/object/object-io.ts";
 import { MAX_OBJECT_SIZE, MAX_OPERATION_BYTES } from "../../../../cluster/message/osd-op.ts";
-import { useTemporaryDirectory } from "../../../support/temporary-directory.ts";
+import { useTemporaryDirectory } from "../../../harness/temporary-directory.ts";
 
 const directory = useTemporaryDirectory(beforeAll);
 

@@ -11,8 +11,8 @@ import {
   type OperationFailure,
 } from "../../../../cluster/message/osd-op.ts";
 import { FakeCluster, handlerOf, POOL } from "../../../client/fake-osds.ts";
-import { useTemporaryDirectory } from "../../../support/temporary-directory.ts";
-import { uuidOf } from "../../../support/uuid-of.ts";
+import { useTemporaryDirectory } from "../../../harness/temporary-directory.ts";
+import { uuidOf } from "../../../harness/uuid-of.ts";
 import { KelpCluster } from "../../kelp-cluster.ts";
 
 const kelp = KelpCluster.use(beforeAll);

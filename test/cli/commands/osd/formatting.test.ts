@@ -12,10 +12,10 @@ import { epoch, osdId } from "../../../../cluster/base/ids.ts";
 import { NEW_OSD } from "../../../../cluster/map/osd-info.ts";
 import type { OsdMap } from "../../../../cluster/map/osd-map.ts";
 import type { OsdDfRow } from "../../../../cluster/message/query.ts";
+import { noRates } from "../../../../controller/stats/osd-stats.ts";
 import { renameItem, setDeviceClass, unlinkItem } from "../../../../crush/map/builder.ts";
-import { noRates } from "../../../../monitor/controller/stats/osd-stats.ts";
 import { buildOsdMap } from "../../../cluster/map/osd-map-fixture.ts";
-import { withOsd, withReweight } from "../../../monitor/controller/stats/stats-fixture.ts";
+import { withOsd, withReweight } from "../../../controller/stats/stats-fixture.ts";
 
 const TREE = { racks: 1, hosts: 2, osds: 2 };
 const drawTree = (map: OsdMap, ...filters: OsdFilter[]): string =>

@@ -1,8 +1,8 @@
 import { beforeEach, expect, test } from "vitest";
 import { newLayout } from "../../../../agent/local/local-layout.ts";
 import { startStubAgent } from "../../../agent/local/stub-agent.ts";
-import { freePorts } from "../../../support/free-ports.ts";
-import { temporaryDirectory } from "../../../support/temporary-directory.ts";
+import { freePorts } from "../../../harness/free-ports.ts";
+import { temporaryDirectory } from "../../../harness/temporary-directory.ts";
 import { KelpCluster } from "../../kelp-cluster.ts";
 
 const kelp = KelpCluster.use(beforeEach, { osds: 3 });

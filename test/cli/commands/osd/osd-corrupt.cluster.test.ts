@@ -12,8 +12,8 @@ import {
 import { beforeEach, expect, onTestFinished, test } from "vitest";
 import { readLayout } from "../../../../agent/layout/data-directory.ts";
 import type { ConnectionInfo } from "../../../../agent/local/local-cluster.ts";
-import { KELP_SCRIPT } from "../../../support/kelp-script.ts";
-import { useTemporaryDirectory } from "../../../support/temporary-directory.ts";
+import { KELP_SCRIPT } from "../../../harness/kelp-script.ts";
+import { useTemporaryDirectory } from "../../../harness/temporary-directory.ts";
 import { runInProcess } from "../../kelp-command.ts";
 
 const OBJECT = { Bucket: "photos", Key: "one" };

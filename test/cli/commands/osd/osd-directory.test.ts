@@ -8,7 +8,7 @@ import {
   openLevelObjectStore,
   openLevelStores,
 } from "../../../../osd/store/level-object-store.ts";
-import { useTemporaryDirectory } from "../../../support/temporary-directory.ts";
+import { useTemporaryDirectory } from "../../../harness/temporary-directory.ts";
 import { KelpCluster } from "../../kelp-cluster.ts";
 
 const CHANGE = {

@@ -8,9 +8,9 @@ import { osdId } from "../../../../cluster/base/ids.ts";
 import { readLatestMap } from "../../../../cluster/coordination/map-reader.ts";
 import { startStubAgent } from "../../../agent/local/stub-agent.ts";
 import { buildOsdMap } from "../../../cluster/map/osd-map-fixture.ts";
-import { withOut } from "../../../monitor/controller/stats/stats-fixture.ts";
-import { freePorts } from "../../../support/free-ports.ts";
-import { temporaryDirectory } from "../../../support/temporary-directory.ts";
+import { withOut } from "../../../controller/stats/stats-fixture.ts";
+import { freePorts } from "../../../harness/free-ports.ts";
+import { temporaryDirectory } from "../../../harness/temporary-directory.ts";
 import { KelpCluster } from "../../kelp-cluster.ts";
 
 const kelp = KelpCluster.use(beforeEach, { osds: 4 });

@@ -12,11 +12,7 @@ import { placementOf } from "../../../../cluster/map/osd-map-placement.ts";
 import { parsePgId } from "../../../../cluster/map/pg-id.ts";
 import { pgTable } from "../../../../cluster/map/pg-table.ts";
 import { buildOsdMap } from "../../../cluster/map/osd-map-fixture.ts";
-import {
-  withDown,
-  withOut,
-  withReweight,
-} from "../../../monitor/controller/stats/stats-fixture.ts";
+import { withDown, withOut, withReweight } from "../../../controller/stats/stats-fixture.ts";
 
 const MAP = buildOsdMap({ racks: 1, hosts: 5, osds: 1 }, { pools: [{ pgNum: 64, name: "rbd" }] });
 const PG = assertDefined(parsePgId("1.2f"), "PG 1.2f");

@@ -7,10 +7,10 @@ import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import { listHolders } from "../../../../admin/view/fragments.ts";
 import type { ObjectLocation } from "../../../../admin/view/schemas.ts";
 import { assertDefined } from "../../../../cluster/base/assert.ts";
-import { type Daemon, spawnKelp } from "../../../support/cluster/daemon.ts";
-import { waitFor } from "../../../support/cluster/wait.ts";
-import { KELP_SCRIPT } from "../../../support/kelp-script.ts";
-import { useTemporaryDirectory } from "../../../support/temporary-directory.ts";
+import { type Daemon, spawnKelp } from "../../../harness/cluster/daemon.ts";
+import { waitFor } from "../../../harness/cluster/wait.ts";
+import { KELP_SCRIPT } from "../../../harness/kelp-script.ts";
+import { useTemporaryDirectory } from "../../../harness/temporary-directory.ts";
 
 const MIB = 1 << 20;
 const START_TIMEOUT_MS = 120_000;

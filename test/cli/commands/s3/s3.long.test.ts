@@ -12,7 +12,7 @@ import {
   type S3Caller,
   startOnePartUpload,
 } from "../../../gateway/s3/handlers/s3-caller.ts";
-import { useTemporaryDirectory } from "../../../support/temporary-directory.ts";
+import { useTemporaryDirectory } from "../../../harness/temporary-directory.ts";
 import { runInProcess } from "../../kelp-command.ts";
 import { type Exchange, errorResponse, FaultyProxy } from "./faulty-proxy.ts";
 

@@ -26,11 +26,8 @@ import type {
   OsdDfRow,
   ProgressEvent,
 } from "../../../../cluster/message/query.ts";
-import {
-  type HealthCode,
-  healthCheck,
-} from "../../../../monitor/controller/health/health-codes.ts";
-import { noRates } from "../../../../monitor/controller/stats/osd-stats.ts";
+import { type HealthCode, healthCheck } from "../../../../controller/health/health-codes.ts";
+import { noRates } from "../../../../controller/stats/osd-stats.ts";
 
 const GIB = 2 ** 30;
 

@@ -3,7 +3,7 @@ import type { WatchedCluster } from "../../../../cli/commands/status/cluster-fee
 import { diffSnapshots, formatChange } from "../../../../cli/commands/status/watch.ts";
 import { pgState } from "../../../../cluster/map/pg-state.ts";
 import type { ClusterStatus } from "../../../../cluster/message/query.ts";
-import { spawnKelp } from "../../../support/cluster/daemon.ts";
+import { spawnKelp } from "../../../harness/cluster/daemon.ts";
 import { KelpCluster } from "../../kelp-cluster.ts";
 
 const kelp = KelpCluster.use(beforeAll, { osds: 3 });

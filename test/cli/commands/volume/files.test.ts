@@ -4,7 +4,7 @@ import { buffer } from "node:stream/consumers";
 import { expect, test } from "vitest";
 import { fillHoles, withInput, writeImageFile } from "../../../../cli/commands/volume/files.ts";
 import { dataAt, digest, noise } from "../../../block/transfer/fixture.ts";
-import { temporaryDirectory } from "../../../support/temporary-directory.ts";
+import { temporaryDirectory } from "../../../harness/temporary-directory.ts";
 
 const MIB = 1 << 20;
 const EXTENTS = [dataAt(512, noise(1_024)), dataAt(2 * MIB, noise(4_096, 2))];

@@ -8,9 +8,9 @@ import { promisify } from "node:util";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import { EXIT_CODE } from "../../../../cli/args/errors.ts";
 import { withVolumes } from "../../../../cli/commands/volume/session.ts";
-import { type Daemon, spawnKelp } from "../../../support/cluster/daemon.ts";
-import { KELP_SCRIPT } from "../../../support/kelp-script.ts";
-import { useTemporaryDirectory } from "../../../support/temporary-directory.ts";
+import { type Daemon, spawnKelp } from "../../../harness/cluster/daemon.ts";
+import { KELP_SCRIPT } from "../../../harness/kelp-script.ts";
+import { useTemporaryDirectory } from "../../../harness/temporary-directory.ts";
 import { runInProcess } from "../../kelp-command.ts";
 
 const START_TIMEOUT_MS = 120_000;

@@ -5,8 +5,8 @@ import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { assertDefined } from "../../../../cluster/base/assert.ts";
 import { sequenceOf } from "../../../../cluster/zookeeper/protocol/path.ts";
-import { Daemon, type ProcessExit } from "../../../support/cluster/daemon.ts";
-import { Ensemble } from "../../../support/cluster/ensemble.ts";
+import { Daemon, type ProcessExit } from "../../../harness/cluster/daemon.ts";
+import { Ensemble } from "../../../harness/cluster/ensemble.ts";
 import {
   APACHE,
   APACHE_TOOL,
@@ -14,10 +14,10 @@ import {
   KELP,
   type ServerKind,
   SUPER_CREDENTIALS,
-} from "../../../support/cluster/server-kind.ts";
-import { interopTool } from "../../../support/interop.ts";
-import { KELP_SCRIPT } from "../../../support/kelp-script.ts";
-import { temporaryDirectory } from "../../../support/temporary-directory.ts";
+} from "../../../harness/cluster/server-kind.ts";
+import { interopTool } from "../../../harness/interop.ts";
+import { KELP_SCRIPT } from "../../../harness/kelp-script.ts";
+import { temporaryDirectory } from "../../../harness/temporary-directory.ts";
 import {
   createSampleTree,
   describeTree,

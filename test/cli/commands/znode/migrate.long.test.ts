@@ -9,9 +9,9 @@ import { ClusterError } from "../../../../cluster/base/error.ts";
 import { ZooKeeperClient } from "../../../../cluster/zookeeper/client/client.ts";
 import { OPEN_ACL } from "../../../../cluster/zookeeper/protocol/acl.ts";
 import { sequenceOf } from "../../../../cluster/zookeeper/protocol/path.ts";
+import { createZooKeeperClient } from "../../../harness/cluster/ensemble.ts";
+import { temporaryDirectory } from "../../../harness/temporary-directory.ts";
 import { startSingleMonitor } from "../../../monitor/daemon/single-monitor.ts";
-import { createZooKeeperClient } from "../../../support/cluster/ensemble.ts";
-import { temporaryDirectory } from "../../../support/temporary-directory.ts";
 import { runInProcess } from "../../kelp-command.ts";
 import {
   createSampleTree,

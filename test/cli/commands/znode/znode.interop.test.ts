@@ -2,14 +2,14 @@
 
 import { randomBytes } from "node:crypto";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { Ensemble } from "../../../support/cluster/ensemble.ts";
+import { Ensemble } from "../../../harness/cluster/ensemble.ts";
 import {
   APACHE,
   APACHE_TOOL,
   SHORT_SESSION_SETTINGS,
-} from "../../../support/cluster/server-kind.ts";
-import { interopTool } from "../../../support/interop.ts";
-import { type RunResult, runKelp } from "../../../support/run-kelp.ts";
+} from "../../../harness/cluster/server-kind.ts";
+import { interopTool } from "../../../harness/interop.ts";
+import { type RunResult, runKelp } from "../../../harness/run-kelp.ts";
 
 interopTool(APACHE_TOOL)("with Apache ZooKeeper", () => {
   let server: Ensemble;

@@ -4,7 +4,7 @@ import { beforeEach, describe, expect, test } from "vitest";
 import { type WatchOptions, watchZnode } from "../../../../cli/commands/znode/znode.ts";
 import { utf8 } from "../../../../cluster/base/bytes.ts";
 import { ADDRESSES, ClientFixture } from "../../../cluster/zookeeper/client/client-fixture.ts";
-import { useTemporaryDirectory } from "../../../support/temporary-directory.ts";
+import { useTemporaryDirectory } from "../../../harness/temporary-directory.ts";
 import { FakeCoordinator, runInProcess } from "../../kelp-command.ts";
 
 const coordinator = FakeCoordinator.forEachTest();

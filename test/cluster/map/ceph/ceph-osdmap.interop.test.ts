@@ -10,10 +10,10 @@ import { placementMapOf, placementOf } from "../../../../cluster/map/osd-map-pla
 import { formatPgId } from "../../../../cluster/map/pg-id.ts";
 import { pgTable, updatePgTable } from "../../../../cluster/map/pg-table.ts";
 import { validateMap } from "../../../../cluster/map/validate.ts";
-import { movePgs, splitPgs } from "../../../../monitor/controller/edit/pg-split.ts";
+import { movePgs, splitPgs } from "../../../../controller/edit/pg-split.ts";
+import { interopTool } from "../../../harness/interop.ts";
+import { Osdmaptool } from "../../../harness/osdmaptool.ts";
 import { RANDOM_SEED } from "../../../sim/engine/seeds.ts";
-import { interopTool } from "../../../support/interop.ts";
-import { Osdmaptool } from "../../../support/osdmaptool.ts";
 import { buildOsdMap } from "../osd-map-fixture.ts";
 import {
   applyStep,

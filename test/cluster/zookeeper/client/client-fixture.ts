@@ -6,9 +6,9 @@ import {
   ZooKeeperClient,
   type ZooKeeperClientOptions,
 } from "../../../../cluster/zookeeper/client/client.ts";
+import { virtualClock } from "../../../harness/virtual-clock.ts";
 import { Scheduler } from "../../../sim/engine/scheduler.ts";
 import { NO_STREAM_FAULTS, SimStreamNetwork } from "../../../sim/engine/stream-network.ts";
-import { virtualClock } from "../../../support/virtual-clock.ts";
 import { FakeServer } from "./fake-server.ts";
 
 export const ADDRESSES = ["a:2181", "b:2181", "c:2181"] as const;

@@ -13,9 +13,9 @@ import {
   PERMS,
 } from "../../../../cluster/zookeeper/protocol/acl.ts";
 import { isZooKeeperError } from "../../../../cluster/zookeeper/protocol/errors.ts";
-import { APACHE_TOOL } from "../../../support/cluster/server-kind.ts";
-import { GatedNetwork } from "../../../support/gated-network.ts";
-import { interopTool } from "../../../support/interop.ts";
+import { APACHE_TOOL } from "../../../harness/cluster/server-kind.ts";
+import { GatedNetwork } from "../../../harness/gated-network.ts";
+import { interopTool } from "../../../harness/interop.ts";
 import { useApacheEnsemble } from "../interop-fixture.ts";
 
 interopTool(APACHE_TOOL)("with Apache ZooKeeper", () => {

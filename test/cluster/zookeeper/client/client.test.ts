@@ -15,7 +15,7 @@ import {
 } from "../../../../cluster/zookeeper/client/transaction.ts";
 import { OPEN_ACL, PERMS } from "../../../../cluster/zookeeper/protocol/acl.ts";
 import type { MultiOp } from "../../../../cluster/zookeeper/protocol/multi-records.ts";
-import { expectRejection } from "../../../support/expect-rejection.ts";
+import { expectRejection } from "../../../harness/expect-rejection.ts";
 import { ADDRESSES, ClientFixture, connectedClient } from "./client-fixture.ts";
 
 const [A, B] = ADDRESSES;

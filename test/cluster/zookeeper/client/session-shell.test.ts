@@ -3,8 +3,8 @@ import { createPrng } from "../../../../cluster/base/prng.ts";
 import type { ByteStream, StreamHandler } from "../../../../cluster/net/stream.ts";
 import { SessionShell } from "../../../../cluster/zookeeper/client/session-shell.ts";
 import { createSessionState } from "../../../../cluster/zookeeper/client/session-state.ts";
+import { virtualClock } from "../../../harness/virtual-clock.ts";
 import { Scheduler } from "../../../sim/engine/scheduler.ts";
-import { virtualClock } from "../../../support/virtual-clock.ts";
 import { connectResponsePacket, eventPacket, replyPacket } from "./scripted-session.ts";
 
 function createHarness() {

@@ -10,9 +10,9 @@ import {
   LeaderElection,
 } from "../../../../cluster/zookeeper/recipe/leader-election.ts";
 import { MemberList, Registration } from "../../../../cluster/zookeeper/recipe/service-registry.ts";
-import { APACHE_TOOL } from "../../../support/cluster/server-kind.ts";
-import { GatedNetwork } from "../../../support/gated-network.ts";
-import { interopTool } from "../../../support/interop.ts";
+import { APACHE_TOOL } from "../../../harness/cluster/server-kind.ts";
+import { GatedNetwork } from "../../../harness/gated-network.ts";
+import { interopTool } from "../../../harness/interop.ts";
 import { Recorder, rethrow, useApacheEnsemble } from "../interop-fixture.ts";
 import { acquireLock } from "./lock.ts";
 import { WatchedValue } from "./watched-value.ts";

@@ -20,8 +20,8 @@ import {
   type UploadBodyOptions,
   uploadLength,
 } from "../../../../gateway/s3/body/upload-body.ts";
+import { virtualClock } from "../../../harness/virtual-clock.ts";
 import { Scheduler } from "../../../sim/engine/scheduler.ts";
-import { virtualClock } from "../../../support/virtual-clock.ts";
 import { FakeClock } from "../../store/fake-cluster.ts";
 import { withCode } from "../protocol/fixture.ts";
 

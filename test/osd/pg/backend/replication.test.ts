@@ -17,8 +17,8 @@ import { LocalPg } from "../../../../osd/pg/state/local-pg.ts";
 import { NOTHING_BACKFILLED } from "../../../../osd/pg/state/pg-info.ts";
 import type { OpenObject } from "../../../../osd/store/object-store.ts";
 import type { ObjectChange } from "../../../../osd/types/object-change.ts";
+import { virtualClock } from "../../../harness/virtual-clock.ts";
 import { Scheduler } from "../../../sim/engine/scheduler.ts";
-import { virtualClock } from "../../../support/virtual-clock.ts";
 import { entry, MAPPING } from "../entries.ts";
 import { changeOf, POOL } from "../stored-objects.ts";
 

@@ -1,0 +1,73 @@
+/** The format of the cluster's state in a backup, and of the report of its restore. */
+import {
+  bytes,
+  type Codec,
+  list,
+  map,
+  optional,
+  record,
+  str,
+  type TypeOf,
+} from "../../../cluster/wire/codec.ts";
+import { versioned } from "../../../cluster/wire/versioned.ts";
+import { fileSystemRecord } from "../../../fs/catalog/record.ts";
+import { providerRecord } from "../../../gateway/oidc/provider.ts";
+import { remoteRecord } from "../../../gateway/remotes/remote.ts";
+import { storedSwiftSettings } from "../../../gateway/store/bucket-quota.ts";
+import {
+  BUCKET_SETTINGS,
+  type BucketSetting,
+  bucketRecord,
+} from "../../../gateway/store/bucket-record.ts";
+import { exportedKey } from "../../../gateway/store/key-store.ts";
+import { userRecord } from "../../../gateway/users/user.ts";
+import { webhookRecord } from "../../../gateway/webhooks/webhook.ts";
+
+const MAX_STATE_RECORDS = 1_000_000;
+const many = <T>(codec: Codec<T>) => list(codec, { max: MAX_STATE_RECORDS });
+
+const savedBucket = record({
+  tenant: str,
+  name: str,
+  record: bucketRecord,
+  settings: map(str as Codec<BucketSetting>, bytes, { max: BUCKET_SETTINGS.length }),
+});
+export type SavedBucket = TypeOf<typeof savedBucket>;
+
+export const savedProvider = record({ settings: providerRecord, secret: optional(str) });
+
+export const clusterState = versioned(
+  1,
+  record({
+    users: many(userRecord),
+    /** Swift account metadata, named by the owner's ID. */
+    accounts: many(record({ name: str, settings: storedSwiftSettings })),
+    buckets: many(savedBucket),
+    masterKeys: many(exportedKey),
+    webhooks: many(webhookRecord),
+    remotes: many(remoteRecord),
+    providers: many(savedProvider),
+    fileSystems: many(fileSystemRecord),
+    /** These settings depend on the hardware and the network, so a restore only lists them. */
+    config: many(record({ name: str, text: str })),
+    /** Describes the records that were damaged, and are therefore missing. */
+    omissions: many(str),
+  }),
+);
+export type ClusterState = TypeOf<typeof clusterState>;
+
+export interface RestoredItem {
+  readonly kind: string;
+  readonly name: string;
+  /** In a conflict, the cluster keeps what it has. */
+  readonly outcome: "restored" | "unchanged" | "conflict" | "skipped";
+  /** How the result differs from the backup. Contains no secrets. */
+  readonly notes: readonly string[];
+}
+
+export interface RestoreReport {
+  readonly isDryRun: boolean;
+  readonly items: readonly RestoredItem[];
+  /** The records that the backup lacks. */
+  readonly omissions: readonly string[];
+}

@@ -1,0 +1,355 @@
+/**
+ * Decides what a restore does with each bucket of a backup (invariant A7).
+ *
+ * A missing bucket is created empty. A replica is transferred to the original owner, and gains the
+ * settings that it lacks. Both get the original's creation time, which marks them as restored, so
+ * that a second restore does not bring back a grant that was revoked in between.
+ */
+import { S3Error } from "../../../client/s3/protocol/s3-error.ts";
+import { decodeUtf8, EMPTY_BYTES, equalBytes } from "../../../cluster/base/bytes.ts";
+import { type Codec, encode } from "../../../cluster/wire/codec.ts";
+import { findForeignGrant } from "../../../gateway/remotes/remote.ts";
+import { grantTo, privateAcl } from "../../../gateway/s3/access/acl.ts";
+import { policyOf } from "../../../gateway/s3/access/identity-policy.ts";
+import { parseBucketPolicy } from "../../../gateway/s3/access/policy.ts";
+import { storedAcl } from "../../../gateway/s3/handlers/stored-settings.ts";
+import { storedLifecycle } from "../../../gateway/s3/protocol/lifecycle.ts";
+import { lockConfiguration } from "../../../gateway/service/object-lock.ts";
+import { STANDARD } from "../../../gateway/service/storage-classes.ts";
+import { storedClass } from "../../../gateway/store/bucket-class.ts";
+import {
+  type BucketGrant,
+  MAX_GRANTS_PER_BUCKET,
+  readGrants,
+  storedGrants,
+  userGranteeId,
+} from "../../../gateway/store/bucket-grants.ts";
+import { storedSwiftSettings } from "../../../gateway/store/bucket-quota.ts";
+import type { BucketSetting } from "../../../gateway/store/bucket-record.ts";
+import { readReplication, readSite } from "../../../gateway/store/bucket-replication.ts";
+import { readSetting } from "../../../gateway/store/buckets.ts";
+import { storedNotification } from "../../../gateway/store/notification-rules.ts";
+import { isIdOrWildcard, isProjectOwner, parseAccount } from "../../../gateway/swift/names.ts";
+import { READ_ACL, WRITE_ACL } from "../../../gateway/swift/settings.ts";
+import { DEFAULT_USER } from "../../../gateway/users/user.ts";
+import { formatBucketName } from "../../view/buckets.ts";
+import type { ClusterState, RestoredItem, SavedBucket } from "./archive.ts";
+import { type Identities, proofOfKey, testsIdentity } from "./identities.ts";
+import { mayAllowMore } from "./renamed-bucket.ts";
+
+export interface BucketPlan extends Pick<RestoredItem, "outcome" | "notes"> {
+  /** Creates the bucket, or transfers `replica`. */
+  readonly change?: Pick<SavedBucket, "settings"> & {
+    readonly owner: string;
+    readonly replica: SavedBucket | undefined;
+  };
+}
+
+/** The restoring cluster. */
+interface Destination extends Pick<ClusterState, "buckets" | "users"> {
+  readonly identities: Identities;
+  readonly webhookIds: readonly string[];
+  readonly storageClasses: readonly string[];
+}
+
+/** A bucket's settings while they are adapted to the destination. */
+class Draft {
+  readonly settings: Map<BucketSetting, Uint8Array>;
+  readonly notes: string[] = [];
+
+  constructor(saved: SavedBucket) {
+    this.settings = new Map(saved.settings);
+  }
+
+  /** Does nothing if the bucket lacks the setting. Adds the note if the value changes. */
+  edit<T>(name: BucketSetting, codec: Codec<T>, change: (value: T) => T, note?: string): void {
+    const value = readSetting(this, name, codec);
+    if (value === undefined) return;
+    const changed = encode(codec, change(value));
+    if (note && !equalBytes(changed, encode(codec, value))) this.notes.push(note);
+    this.settings.set(name, changed);
+  }
+}
+
+export class BucketPlanner {
+  readonly #destination: Destination;
+  readonly #byName = new Map<string, SavedBucket>();
+  readonly #byLineage = new Map<string, SavedBucket[]>();
+  readonly #backup: ClusterState;
+  /** The IDs of the local users whose keys the lost cluster's remotes had. */
+  readonly #senders: readonly string[];
+
+  constructor(destination: Destination, backup: ClusterState) {
+    this.#destination = destination;
+    this.#backup = backup;
+    const proofs = new Set(backup.remotes.map(proofOfKey));
+    this.#senders = destination.users
+      .filter(({ keys }) => keys.some((key) => proofs.has(proofOfKey(key))))
+      .map(({ id }) => id);
+    for (const bucket of destination.buckets) {
+      this.#byName.set(formatBucketName(bucket), bucket);
+      const lineage = readSite(bucket)?.lineage;
+      if (lineage) this.#byLineage.set(lineage, [...(this.#byLineage.get(lineage) ?? []), bucket]);
+    }
+  }
+
+  plan(saved: SavedBucket): BucketPlan {
+    const refuse = (note: string): BucketPlan => ({ outcome: "conflict", notes: [note] });
+    if (readSite(saved)?.role === "replica")
+      return { outcome: "skipped", notes: ["it was a replica; restore the state of its source"] };
+    const owner = this.#destination.identities.mapId(saved.record.owner);
+    if (owner === undefined) return refuse(`its owner ${saved.record.owner} is not in the backup`);
+    const replica = this.#findReplica(saved) ?? this.#findLaterReplica(saved, owner);
+    const local = replica ?? this.#byName.get(formatBucketName(saved));
+    const draft = this.#adapt(saved, owner, local ?? saved);
+    const { settings, notes } = draft;
+    if (local === undefined) {
+      return {
+        outcome: "restored",
+        notes: ["created without objects", ...notes],
+        change: { owner, settings, replica },
+      };
+    }
+    if (local.tenant !== saved.tenant)
+      return refuse(`its replica ${formatBucketName(local)} is in another tenant`);
+    const isOriginal = local.record.id === readSite(local)?.lineage;
+    if (replica && !isOriginal && replica.record.createdMs !== saved.record.createdMs) {
+      const holders = this.#listWidenedPolicies(saved.name, replica.name).join(", ");
+      if (holders !== "")
+        return refuse(
+          `the policies of ${holders} may allow more on its replica ${replica.name}; give both buckets the same resources in them, and restore again`,
+        );
+      this.#mergeInto(draft, replica, owner);
+      if (replica.name !== saved.name)
+        notes.push(`update the user and key policies that name ${saved.name}`);
+      return { outcome: "restored", notes, change: { owner, settings, replica } };
+    }
+    if (local.record.owner !== owner)
+      return refuse(`the name belongs to a bucket of user ${local.record.owner}`);
+    if (replica) disableLifecycle(draft);
+    const different = listDifferences(draft, local).filter((name) => !hasSame(saved, local, name));
+    if (saved.settings.has("policy") && !settings.has("policy") && !hasSame(saved, local, "policy"))
+      return { outcome: "conflict", notes };
+    return different.length === 0
+      ? { outcome: "unchanged", notes: [] }
+      : refuse(describeKept(different));
+  }
+
+  /** Lists the replicas of buckets that the lost cluster created after the backup. */
+  *listNewerReplicas(): Generator<RestoredItem> {
+    const known = new Set(
+      this.#backup.buckets.map((each) => readSite(each)?.lineage ?? each.record.id),
+    );
+    for (const [name, local] of this.#byName) {
+      const site = readSite(local);
+      if (site?.role !== "replica" || known.has(site.lineage) || !this.#isSent(local)) continue;
+      const notes = ["newer than the backup; fail it over, and share it with kelp bucket grant"];
+      yield { kind: "bucket", name, outcome: "skipped", notes };
+    }
+  }
+
+  /** A backup from before the replication began has no token, so the sender vouches for the lineage. */
+  #findLaterReplica(saved: SavedBucket, owner: string): SavedBucket | undefined {
+    const local = this.#byName.get(formatBucketName(saved));
+    if (!local || readSite(saved) || readSite(local)?.lineage !== saved.record.id) return undefined;
+    const { remotes } = this.#backup;
+    const isShared = remotes.some((each) => findForeignGrant(each, saved.record.owner, saved.name));
+    return !isShared && this.#isSent(local, owner) ? local : undefined;
+  }
+
+  /** Whether the lost cluster may replicate to the bucket, and no other user but the operator or `owner`. */
+  #isSent(local: SavedBucket, owner?: string): boolean {
+    const grantees = readGrants(local)
+      .filter(({ access }) => access === "replicate")
+      .map(
+        ({ granteeId }) =>
+          this.#destination.users.find((user) => userGranteeId(user) === granteeId)?.id ?? "",
+      );
+    const writers = [local.record.owner, ...grantees];
+    const others = writers.filter((id) => !this.#senders.includes(id));
+    return (
+      others.length < writers.length && others.every((id) => id === DEFAULT_USER || id === owner)
+    );
+  }
+
+  /** A user can give its own bucket any lineage, so a match needs a token, which only the sites know. */
+  #findReplica(saved: SavedBucket): SavedBucket | undefined {
+    const { lineage = saved.record.id, tokens = [] } = readSite(saved) ?? {};
+    const matches = (this.#byLineage.get(lineage) ?? []).filter((local) =>
+      readSite(local)?.tokens.some((token) => tokens.includes(token)),
+    );
+    const name = readReplication(saved)?.bucket ?? saved.name;
+    return (
+      matches.find(({ record }) => record.id === saved.record.id) ??
+      matches.find((local) => local.name === name) ??
+      matches[0]
+    );
+  }
+
+  /** Names the users and keys that could escape their policy through the replica's name. */
+  #listWidenedPolicies(oldName: string, newName: string): string[] {
+    if (oldName === newName) return [];
+    return [...this.#destination.identities.people.values()]
+      .flatMap(({ user, existing = user }) => [existing, ...existing.keys])
+      .filter((holder) => policyOf(holder).some((policy) => mayAllowMore(policy, oldName, newName)))
+      .map((holder) => ("accessKey" in holder ? `key ${holder.accessKey}` : `user ${holder.name}`));
+  }
+
+  #adapt(saved: SavedBucket, owner: string, target: SavedBucket): Draft {
+    const { identities, webhookIds, storageClasses } = this.#destination;
+    const draft = new Draft(saved);
+    const replication = readReplication(saved);
+    if (replication)
+      draft.notes.push(
+        `replication to ${replication.remote.name}/${replication.bucket} is not restored`,
+      );
+    for (const name of ["replication", "site", "import"] as const) draft.settings.delete(name);
+    draft.edit("grants", storedGrants, (grants) => identities.mapGrants(grants));
+    draft.edit("acl", storedAcl, ({ grants }) => ({
+      owner,
+      grants: grants.flatMap((grant) => {
+        if (grant.grantee.type === "group") return grant;
+        const id = identities.mapId(grant.grantee.id);
+        return id === undefined ? [] : grantTo(id, grant.permission);
+      }),
+    }));
+    draft.edit(
+      "notification",
+      storedNotification,
+      (rules) => rules.filter(({ webhook }) => webhookIds.includes(webhook.id)),
+      "dropped the notification rules whose webhook is missing",
+    );
+    draft.edit("storageClass", storedClass, ({ name }) => {
+      if (storageClasses.includes(name)) return { name };
+      draft.notes.push(`storage class ${name} is not defined here`);
+      return { name: STANDARD };
+    });
+    const keepsEntry = (entry: string) => {
+      const [first = ""] = entry.split(":");
+      const isGlobal = entry.startsWith(".") || (entry.includes(":") && isIdOrWildcard(first));
+      const id = parseAccount(entry) ?? (isGlobal || isProjectOwner(owner) ? undefined : first);
+      return id === undefined || identities.keepsMeaning(id);
+    };
+    filterContainerAcls(
+      draft,
+      keepsEntry,
+      "dropped the Swift ACL entries of renamed or missing users",
+    );
+    const policy = saved.settings.get("policy");
+    const isDisplaced = target.settings.has("policy") && !hasSame(saved, target, "policy");
+    if (policy && (isDisplaced || !this.#keepsMeaning(decodeUtf8(policy), saved.name, target))) {
+      // The policy may deny what the other settings allow, so they must not apply without it.
+      draft.settings.delete("policy");
+      draft.settings.delete("grants");
+      draft.settings.set("acl", encode(storedAcl, privateAcl(owner)));
+      filterContainerAcls(draft, () => false);
+      const grants = readGrants(saved).map(
+        ({ type, name, access, prefix }) => `${type} ${name} ${access} ${prefix}*`,
+      );
+      draft.notes.push(
+        "its policy does not fit the users or the bucket here, so it is left out with the ACLs and grants",
+        `the policy was ${JSON.stringify(JSON.parse(decodeUtf8(policy)))}`,
+        `the grants were ${grants.join(", ") || "empty"}`,
+      );
+    }
+    return draft;
+  }
+
+  /** Conditions and variables can match users by a pattern, so a policy is never rewritten. */
+  #keepsMeaning(policy: string, oldName: string, target: SavedBucket): boolean {
+    const { identities } = this.#destination;
+    if (testsIdentity(policy) && identities.strangers.length > 0) return false;
+    try {
+      const parsed = parseBucketPolicy(policy, target);
+      if (mayAllowMore(parsed, oldName, target.name)) return false;
+      return parsed.statements
+        .flatMap(({ principals: { value } }) => [...value.userIds, ...value.accounts])
+        .every((account) => identities.keepsMeaning(account));
+    } catch (error) {
+      // The policy's resources are invalid for a replica with another name.
+      if (error instanceof S3Error) return false;
+      throw error;
+    }
+  }
+
+  #mergeInto(draft: Draft, replica: SavedBucket, owner: string): void {
+    const { settings, notes } = draft;
+    const hasRetention = readSetting(replica, "objectLock", lockConfiguration)?.defaultRetention;
+    const merged = ["acl", "grants", !hasRetention && "objectLock"];
+    const kept = listDifferences(draft, replica).filter(
+      (name) => replica.settings.has(name) && !merged.includes(name),
+    );
+    for (const name of kept) settings.delete(name);
+    if (kept.length > 0) notes.push(describeKept(kept));
+    if (!replica.settings.has("lifecycle")) disableLifecycle(draft);
+
+    // The old site may still have writes to send with the previous owner's key.
+    const previous = this.#destination.users.find(({ id }) => id === replica.record.owner);
+    const grants = [...readGrants(replica), ...readGrants(draft)];
+    const hasSender = readGrants(replica).some(({ access }) => access === "replicate");
+    if (previous && previous.id !== owner && !hasSender)
+      grants.unshift({
+        type: "user",
+        name: previous.name,
+        granteeId: userGranteeId(previous),
+        access: "replicate",
+        prefix: "",
+      });
+    const unique = [...new Map(grants.map((grant) => [keyOf(grant), grant])).values()];
+    for (const { name } of unique.splice(MAX_GRANTS_PER_BUCKET))
+      notes.push(`no room for the grant of ${name}`);
+    settings.set("grants", encode(storedGrants, unique));
+    const name = formatBucketName(replica);
+    notes.unshift(`the replica ${name} now belongs to ${owner}`);
+    if (readSite(replica)?.role === "replica")
+      notes.push(`it is read-only until kelp bucket failover ${name}`);
+  }
+}
+
+/** Otherwise, a rule that was set with a stolen key on the lost cluster would erase the replica. */
+function disableLifecycle(draft: Draft): void {
+  draft.edit(
+    "lifecycle",
+    storedLifecycle,
+    (rules) =>
+      rules.map((rule) =>
+        rule.noncurrentDays === undefined ? rule : { ...rule, isEnabled: false },
+      ),
+    "lifecycle rules that delete old versions are disabled until you enable them",
+  );
+}
+
+function filterContainerAcls(draft: Draft, keeps: (entry: string) => boolean, note?: string): void {
+  const filter = ([name, value]: [string, string]) =>
+    [
+      name,
+      name === READ_ACL || name === WRITE_ACL ? value.split(",").filter(keeps).join() : value,
+    ] as const;
+  draft.edit("swift", storedSwiftSettings, (settings) => new Map([...settings].map(filter)), note);
+}
+
+function keyOf({ granteeId, access, prefix }: BucketGrant): string {
+  return `${granteeId}|${access}|${prefix}`;
+}
+
+function hasSame(
+  wanted: Pick<SavedBucket, "settings">,
+  local: SavedBucket,
+  name: BucketSetting,
+): boolean {
+  if (name !== "grants")
+    return equalBytes(
+      wanted.settings.get(name) ?? EMPTY_BYTES,
+      local.settings.get(name) ?? EMPTY_BYTES,
+    );
+  const present = new Set(readGrants(local).map(keyOf));
+  return readGrants(wanted).every((grant) => present.has(keyOf(grant)));
+}
+
+function listDifferences(draft: Draft, local: SavedBucket): BucketSetting[] {
+  return [...draft.settings.keys()].filter((name) => !hasSame(draft, local, name));
+}
+
+function describeKept(settings: readonly string[]): string {
+  return `kept this cluster's ${settings.join(", ")}`;
+}

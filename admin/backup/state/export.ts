@@ -1,0 +1,249 @@
+/**
+ * Reads the cluster's own state for an off-site backup (invariant A7).
+ *
+ * Unlike a snapshot of the znode tree, the result does not depend on the cluster key: it holds its
+ * secrets in plaintext, and the caller must encrypt it. Records are read one by one, so a change
+ * during the export may be only partly included.
+ */
+
+import { hash } from "node:crypto";
+import { S3Error } from "../../../client/s3/protocol/s3-error.ts";
+import { assertDefined } from "../../../cluster/base/assert.ts";
+import { decodeUtf8, EMPTY_BYTES } from "../../../cluster/base/bytes.ts";
+import { forEachConcurrently } from "../../../cluster/base/concurrency.ts";
+import { isClusterError, messageOf } from "../../../cluster/base/error.ts";
+import { isOperationError, OperationError } from "../../../cluster/base/operation-error.ts";
+import { Semaphore } from "../../../cluster/base/waiters.ts";
+import { listCentralConfig } from "../../../cluster/coordination/central-config.ts";
+import { readEndpoint, s3UrlOf } from "../../../cluster/coordination/endpoint.ts";
+import { type Codec, decode, encode } from "../../../cluster/wire/codec.ts";
+import { CodecError } from "../../../cluster/wire/codec-error.ts";
+import { FS_SERVICE } from "../../../fs/catalog/environment.ts";
+import { storedImport } from "../../../gateway/import/settings.ts";
+import { openClientSecret, readProviders } from "../../../gateway/oidc/provider.ts";
+import { parseBucketPolicy } from "../../../gateway/s3/access/policy.ts";
+import {
+  storedAcl,
+  storedCors,
+  storedOwnership,
+  storedPublicAccessBlock,
+} from "../../../gateway/s3/handlers/stored-settings.ts";
+import { storedLifecycle } from "../../../gateway/s3/protocol/lifecycle.ts";
+import { storedTags } from "../../../gateway/s3/protocol/tagging.ts";
+import { storedWebsite } from "../../../gateway/s3/protocol/website.ts";
+import { encryptionRule } from "../../../gateway/service/encryption.ts";
+import { lockConfiguration } from "../../../gateway/service/object-lock.ts";
+import { isServiceError } from "../../../gateway/service-error.ts";
+import { BucketCatalog } from "../../../gateway/store/bucket-catalog.ts";
+import { storedClass } from "../../../gateway/store/bucket-class.ts";
+import { storedGrants } from "../../../gateway/store/bucket-grants.ts";
+import { storedQuota, storedSwiftSettings } from "../../../gateway/store/bucket-quota.ts";
+import type { BucketSetting } from "../../../gateway/store/bucket-record.ts";
+import {
+  readSite,
+  storedReplication,
+  storedSite,
+} from "../../../gateway/store/bucket-replication.ts";
+import type { Bucket } from "../../../gateway/store/buckets.ts";
+import { storedNotification } from "../../../gateway/store/notification-rules.ts";
+import { KEY_STORE_OBJECT } from "../../../gateway/store/roots.ts";
+import { chargedSettingsBytes } from "../../../gateway/store/settings-limit.ts";
+import { AccountStore } from "../../../gateway/swift/account-store.ts";
+import type { OperationContext } from "../../operations/context.ts";
+import { openFileSystems } from "../../operations/file-systems.ts";
+import { openIndex, openMasterKeys, openWebhooks } from "../../operations/gateway.ts";
+import { openRemotes } from "../../operations/remotes.ts";
+import { openUsers } from "../../operations/users.ts";
+import { decodeBackup, loadBackup } from "../../recovery/catalog-backup.ts";
+import { type ClusterState, clusterState, type SavedBucket } from "./archive.ts";
+
+const CONCURRENCY = 16;
+/** Maximum total of `chargedSettingsBytes` in a backup, which is built in memory. */
+const MAX_SETTINGS_BYTES = 128 << 20;
+
+/** A new setting does not compile until it is listed here. If it names users, see bucket-plan.ts. */
+const SETTING_CODECS: Readonly<Record<Exclude<BucketSetting, "policy">, Codec<unknown>>> = {
+  acl: storedAcl,
+  cors: storedCors,
+  encryption: encryptionRule,
+  grants: storedGrants,
+  import: storedImport,
+  lifecycle: storedLifecycle,
+  notification: storedNotification,
+  objectLock: lockConfiguration,
+  ownership: storedOwnership,
+  publicAccessBlock: storedPublicAccessBlock,
+  quota: storedQuota,
+  replication: storedReplication,
+  site: storedSite,
+  storageClass: storedClass,
+  swift: storedSwiftSettings,
+  tags: storedTags,
+  website: storedWebsite,
+};
+
+/** The backup is incomplete if there are omissions. Throws if a record is merely unavailable. */
+export async function exportState(context: OperationContext) {
+  const state = await readState(context, MAX_SETTINGS_BYTES);
+  return { data: encode(clusterState, state), omissions: [...state.omissions] };
+}
+
+export async function openAccounts(context: OperationContext): Promise<AccountStore> {
+  const { index } = await openIndex(context);
+  return new AccountStore(new BucketCatalog(index).ownerLists, index.clock);
+}
+
+export async function readState(
+  context: OperationContext,
+  maxSettingsBytes = Infinity,
+): Promise<ClusterState> {
+  const { client, keyring } = context.session;
+  const omissions = await findReversions(context);
+  const collect = createCollector(omissions);
+  const { buckets: store } = await openIndex(context);
+  const [keys, webhooks, remotes, accounts, { fileSystems }] = await Promise.all([
+    openMasterKeys(context),
+    openWebhooks(context),
+    openRemotes(context),
+    openAccounts(context),
+    openFileSystems(context),
+  ]);
+  const room = { bytes: maxSettingsBytes };
+  // Buckets come first, so that the users, keys and webhooks that they refer to are included.
+  // The catalog's copy of a bucket lacks large settings.
+  const buckets = await collect(
+    "bucket",
+    () => store.listAll(),
+    async (name) => saveBucket(await store.get(name), room),
+  );
+  const users = await openUsers(context).list(({ message }) => omissions.push(message));
+  const owners = new Set([
+    ...users.map(({ id }) => id),
+    ...buckets.map(({ record }) => record.owner),
+  ]);
+  const config = await listCentralConfig(client);
+  return {
+    buckets,
+    users,
+    accounts: await collect(
+      "Swift account",
+      async () => Array.from(owners, (name) => ({ name })),
+      async ({ name }) => ({ name, settings: await accounts.get(name) }),
+    ),
+    masterKeys: await collect(
+      "master key",
+      () => keys.list(),
+      ({ name }) => keys.export(name),
+    ),
+    webhooks: await collect(
+      "webhook",
+      () => webhooks.records.list(),
+      (webhook) => webhook,
+    ),
+    remotes: await collect(
+      "remote",
+      () => remotes.list(),
+      (remote) => remote,
+    ),
+    providers: await collect(
+      "OIDC provider",
+      () => readProviders(client),
+      (provider) => ({
+        settings: { ...provider, sealedSecret: undefined },
+        secret: openClientSecret(keyring, provider),
+      }),
+    ),
+    fileSystems: await collect(
+      "file system",
+      async () => (await fileSystems.list()).filter(({ isRemoving }) => !isRemoving),
+      (record) => ({ ...record, secret: EMPTY_BYTES }),
+    ),
+    config: [
+      ...config.map(({ who, name, text }) => ({ name: `${who} ${name}`, text })),
+      ...(await collect(
+        "endpoint",
+        async () => [(await readEndpoint(client)) ?? []].flat(),
+        (endpoint) => ({ name: "endpoint", text: s3UrlOf(endpoint) }),
+      )),
+    ],
+    omissions,
+  };
+}
+
+/** Returns a function that converts each item of a listing, and records the damaged ones. */
+function createCollector(omissions: string[]) {
+  return async function collect<Item extends { readonly name: string }, T>(
+    noun: string,
+    listItems: () => Promise<Iterable<Item>> | AsyncIterable<Item>,
+    read: (item: Item) => T | Promise<T>,
+  ): Promise<T[]> {
+    const skip = (subject: string) => (error: unknown) => {
+      if (isDamage(error)) omissions.push(`${subject}: ${messageOf(error).split("\n")[0]}`);
+      else if (!isServiceError(error, "BUCKET_NOT_FOUND")) throw error;
+    };
+    const results: T[] = [];
+    const add = async (item: Item) => results.push(await read(item));
+    const addAll = async () =>
+      forEachConcurrently(await listItems(), new Semaphore(CONCURRENCY), (item) =>
+        add(item).catch(skip(`${noun} ${item.name}`)),
+      );
+    await addAll().catch(skip(`the list of ${noun}s`));
+    return results;
+  };
+}
+
+/** Finds the signs that an intact object lacks some of its entries. */
+async function findReversions(context: OperationContext): Promise<string[]> {
+  const { client } = context.session;
+  const { pools } = await openIndex(context);
+  const { lostPgs, poolSettings } = await context.map();
+  const found = [...lostPgs.keys()]
+    .filter((pool) => pool === pools.index || poolSettings.get(pool)?.name === FS_SERVICE.poolName)
+    .map((pool) => `pool ${pool} has a lost PG, so its records may be outdated`);
+  const keys = await openMasterKeys(context);
+  try {
+    const backup = await loadBackup(client, { pool: pools.index, object: KEY_STORE_OBJECT });
+    for (const entry of decodeBackup(backup)?.entries ?? []) {
+      if (!(await keys.includes(entry)))
+        found.push(`master key ${decodeUtf8(entry.key)} has lost versions`);
+    }
+  } catch (error) {
+    if (!isDamage(error)) throw error;
+    found.push(`cannot verify the master keys: ${messageOf(error)}`);
+  }
+  return found;
+}
+
+/** Throws unless the bucket has an ACL, and this build can read all its settings. */
+export function checkSettings(bucket: Omit<SavedBucket, "record">): void {
+  const settings = new Map<BucketSetting, Uint8Array>([["acl", EMPTY_BYTES], ...bucket.settings]);
+  for (const [name, value] of settings) {
+    if (name === "policy") parseBucketPolicy(decodeUtf8(value), bucket);
+    else decode(assertDefined(SETTING_CODECS[name], `a codec for ${name}`), value);
+  }
+}
+
+function saveBucket(bucket: Bucket, room: { bytes: number }): SavedBucket {
+  if (chargedSettingsBytes(bucket) > room.bytes)
+    throw new OperationError("IO", "the settings of all buckets are too large; reduce them");
+  room.bytes -= chargedSettingsBytes(bucket);
+  checkSettings(bucket);
+  const { tenant, name } = bucket;
+  const settings = new Map(bucket.settings);
+  // The tokens authorize a change of roles. Their hashes are enough to recognize a replica.
+  const site = readSite(bucket);
+  const tokens = site?.tokens.map((token) => hash("sha256", token)) ?? [];
+  if (site) settings.set("site", encode(storedSite, { ...site, tokens }));
+  return { tenant, name, record: bucket, settings };
+}
+
+function isDamage(error: unknown): boolean {
+  return (
+    error instanceof CodecError ||
+    error instanceof S3Error ||
+    isServiceError(error, "DATA_DAMAGED") ||
+    isServiceError(error, "DECRYPTION_FAILED") ||
+    isClusterError(error, "CONFIG_INVALID") ||
+    isOperationError(error, "IO")
+  );
+}

@@ -1,0 +1,211 @@
+/**
+ * Maps the users and groups of a backup to those of the cluster that restores it (invariant A7).
+ *
+ * A local user that is not in the backup is a *stranger*. A user or group whose name a stranger has
+ * is restored under a new name, so that neither side gains the other's rights. The exception is an
+ * unused default user, which the saved one replaces.
+ */
+import { EMPTY_BYTES, equalBytes } from "../../../cluster/base/bytes.ts";
+import { encode } from "../../../cluster/wire/codec.ts";
+import { groupGranteeId, readGrants, userGranteeId } from "../../../gateway/store/bucket-grants.ts";
+import { readSite } from "../../../gateway/store/bucket-replication.ts";
+import { isProjectOwner } from "../../../gateway/swift/names.ts";
+import {
+  DEFAULT_USER,
+  formatIdentity,
+  isScopedKey,
+  MAX_KEYS_PER_USER,
+  newUser,
+  type User,
+  type UserKey,
+  userRecord,
+} from "../../../gateway/users/user.ts";
+import type { ClusterState } from "./archive.ts";
+
+/** Leaves room for the suffix within the 128 characters of a name. */
+const MAX_STEM_LENGTH = 112;
+/** The bucket settings that can name a user. The ACL includes the owner. */
+const ACCESS_SETTINGS = ["acl", "grants", "policy", "swift"] as const;
+
+const stemOf = (name: string) => name.replace(/-restored\d{0,6}$/, "").slice(0, MAX_STEM_LENGTH);
+
+/** Returns an unused variant of the name, and adds it to `taken`. */
+function rename(name: string, taken: Set<string>): string {
+  for (let count = 1; ; count++) {
+    const candidate = `${stemOf(name)}-restored${count === 1 ? "" : count}`;
+    if (taken.has(candidate)) continue;
+    taken.add(candidate);
+    return candidate;
+  }
+}
+
+export const proofOfKey = (key: Pick<UserKey, "accessKey" | "secretKey">) =>
+  `key ${key.accessKey} ${key.secretKey.reveal()}`;
+
+/** Two users are the same person if they share one of these values. */
+function proofsOf({ id, createdMs, oidc, keys }: User): [string, ...string[]] {
+  return [
+    `created ${stemOf(id)} ${createdMs}`,
+    ...(oidc ? [`oidc ${formatIdentity(oidc)}`] : []),
+    ...keys.filter((key) => !isScopedKey(key)).map(proofOfKey),
+  ];
+}
+
+/** Whether a policy has a condition or a variable that depends on the requester's name or ID. */
+export function testsIdentity(policy: string): boolean {
+  const unescaped = JSON.stringify(JSON.parse(policy));
+  return /aws:(?:userid|username|principalarn|principalaccount)/i.test(unescaped);
+}
+
+/** Whether a Deny in the policy of the user or of a key could stop matching after a rename. */
+export function mayEscapePolicy(saved: User, { id, name }: Pick<User, "id" | "name">): boolean {
+  if (id === saved.id && name === saved.name) return false;
+  return [saved, ...saved.keys].some(({ policy }) => policy && testsIdentity(policy));
+}
+
+export interface Person {
+  readonly saved: User;
+  /** The saved user with its local name, ID and groups. */
+  readonly user: User;
+  readonly existing: User | undefined;
+  /** The unused default user that `user` replaces. */
+  readonly replaced?: User | undefined;
+}
+
+export class Identities {
+  /** Keyed by the ID in the backup. */
+  readonly people = new Map<string, Person>();
+  readonly strangers: readonly User[];
+  /** The local groups that have members or grants, none of which came from the backup. */
+  readonly foreignGroups: ReadonlySet<string>;
+  readonly #renamedGroups = new Map<string, string>();
+  readonly #grantees = new Map<string, User>();
+
+  /** `retiredIds` belonged to removed local users, whose buckets and permissions may remain. */
+  constructor(backup: ClusterState, local: ClusterState, retiredIds: ReadonlySet<string>) {
+    const byProof = new Map(
+      local.users.flatMap((user) => proofsOf(user).map((proof) => [proof, user])),
+    );
+    const find = (saved: User) => proofsOf(saved).flatMap((proof) => byProof.get(proof) ?? [])[0];
+    const replaced = findReplaceableDefault(backup, local, find);
+    const known = new Set([replaced, ...backup.users.map(find)]);
+    this.strangers = local.users.filter((user) => !known.has(user));
+
+    const restored = backup.users.flatMap((saved) => byProof.get(proofsOf(saved)[0]) ?? []);
+    const foreignGroups = findForeignGroups(local, restored);
+    this.foreignGroups = foreignGroups;
+    const savedGroups = listGroups(backup);
+    const takenGroups = new Set([...foreignGroups, ...savedGroups]);
+    for (const group of savedGroups) {
+      if (foreignGroups.has(group)) this.#renamedGroups.set(group, rename(group, takenGroups));
+    }
+
+    const namesOf = ({ users }: ClusterState) => users.flatMap(({ name, id }) => [name, id]);
+    const localNames = new Set([...namesOf(local), ...retiredIds]);
+    const taken = new Set([...localNames, ...namesOf(backup)]);
+    const choose = (name: string) => (localNames.has(name) ? rename(name, taken) : name);
+    for (const saved of backup.users) {
+      const existing = find(saved);
+      const groups = saved.groups.map((group) => this.#renamedGroups.get(group) ?? group);
+      if (saved.id === replaced?.id) {
+        // The saved creation time identifies the user in later restores, even without its keys.
+        const user = { ...saved, groups, keys: mergeKeys(replaced, saved) };
+        this.#add({ saved, user, existing: undefined, replaced });
+        continue;
+      }
+      const id = existing?.id ?? choose(saved.id);
+      const name = existing?.name ?? (saved.name === saved.id ? id : choose(saved.name));
+      // The removed user may be this person, whose keys must not start working again unnoticed.
+      const isSuspended =
+        existing?.isSuspended ??
+        (saved.isSuspended || retiredIds.has(saved.id) || mayEscapePolicy(saved, { id, name }));
+      const { createdMs } = existing ?? saved;
+      const keys = existing?.id === DEFAULT_USER ? mergeKeys(existing, saved) : saved.keys;
+      const user = { ...saved, id, name, groups, isSuspended, createdMs, keys };
+      this.#add({ saved, user, existing });
+    }
+  }
+
+  #add(person: Person): void {
+    this.people.set(person.saved.id, person);
+    this.#grantees.set(userGranteeId(person.saved), person.user);
+  }
+
+  /** Returns undefined for a user that the backup lacks. Keystone's project IDs are global. */
+  mapId(id: string): string | undefined {
+    return this.people.get(id)?.user.id ?? (isProjectOwner(id) ? id : undefined);
+  }
+
+  /** Whether a user ID or a tenant means the same people on both clusters. */
+  keepsMeaning(account: string): boolean {
+    if (this.strangers.some(({ id, tenant }) => account === id || account === tenant)) return false;
+    if (this.people.has(account) || isProjectOwner(account)) return this.mapId(account) === account;
+    return [...this.people.values()].some(({ user }) => user.tenant === account);
+  }
+
+  /** Drops the grants of users that the backup lacks. */
+  mapGrants<T extends { type: string; name: string; granteeId: string }>(
+    grants: readonly T[],
+  ): T[] {
+    return grants.flatMap((grant) => {
+      if (grant.type === "group") {
+        const name = this.#renamedGroups.get(grant.name) ?? grant.name;
+        return { ...grant, name, granteeId: groupGranteeId(name) };
+      }
+      const user = this.#grantees.get(grant.granteeId);
+      return user ? { ...grant, name: user.name, granteeId: userGranteeId(user) } : [];
+    });
+  }
+}
+
+/** Returns the local default user if it has only its initial key, and no record refers to it. */
+function findReplaceableDefault(
+  backup: ClusterState,
+  local: ClusterState,
+  findLocal: (saved: User) => User | undefined,
+): User | undefined {
+  const isDefault = ({ id, name }: User) => id === DEFAULT_USER && name === DEFAULT_USER;
+  const [saved, user] = [backup.users.find(isDefault), local.users.find(isDefault)];
+  if (!saved || !user || saved.keys.length === MAX_KEYS_PER_USER) return undefined;
+  if (findLocal(saved) || backup.users.some((other) => findLocal(other) === user)) return undefined;
+  const { name, createdMs, keys } = user;
+  const initial = newUser({ name, createdMs, role: "admin", keys: keys.slice(0, 1) });
+  // The operator may have created replicas, which the saved user is about to own in any case.
+  const owned = backup.buckets.filter(({ record }) => record.owner === name);
+  const tokens = new Map(owned.map((bucket) => [bucket.name, readSite(bucket)?.tokens[0]]));
+  const others = local.buckets.filter(
+    (bucket) => !readSite(bucket)?.tokens.some((token) => token === tokens.get(bucket.name)),
+  );
+  // An accidental match only causes a rename.
+  const mentions = (value: Uint8Array = EMPTY_BYTES) => Buffer.from(value).includes(name);
+  const isUsed =
+    local.omissions.length > 0 ||
+    backup.remotes.some(({ accessKey }) => accessKey === keys[0]?.accessKey) ||
+    !equalBytes(encode(userRecord, user), encode(userRecord, initial)) ||
+    others.some(({ settings }) => ACCESS_SETTINGS.some((key) => mentions(settings.get(key)))) ||
+    local.remotes.some(({ grants }) => grants.some((grant) => grant.name === name)) ||
+    local.webhooks.some(({ owners }) => owners.includes(name));
+  return isUsed ? undefined : user;
+}
+
+/** Local keys come first, because `kelp s3` uses the first key, and `kelp up` may replace it. */
+function mergeKeys({ keys }: User, saved: User): User["keys"] {
+  const isMissing = (key: UserKey) => keys.every(({ accessKey }) => accessKey !== key.accessKey);
+  return [...keys, ...saved.keys.filter(isMissing)].slice(0, MAX_KEYS_PER_USER);
+}
+
+/** `restored` are the local users that an earlier restore has created, with their groups. */
+function findForeignGroups(local: ClusterState, restored: readonly User[]): Set<string> {
+  const ids = new Set(restored.map(({ id }) => id));
+  const buckets = local.buckets.filter(({ record }) => !ids.has(record.owner));
+  const foreign = listGroups({ ...local, buckets });
+  const own = new Set(restored.flatMap(({ groups }) => groups));
+  for (const group of own) if (!own.has(`${group}-restored`)) foreign.delete(group);
+  return foreign;
+}
+
+function listGroups({ users, buckets, remotes }: ClusterState): Set<string> {
+  const grants = [...buckets.flatMap(readGrants), ...remotes.flatMap((remote) => remote.grants)];
+  const granted = grants.filter(({ type }) => type === "group").map(({ name }) => name);
+  return new Set([...users.flatMap(({ groups }) => groups), ...granted].sort());
+}

@@ -1,0 +1,339 @@
+/**
+ * Merges the state from a backup into a running cluster (invariant A7).
+ *
+ * A restore adds what is missing, and reports what differs. It stores no progress: after an
+ * interruption, the next restore finds the records that are still missing.
+ */
+import { randomBytes } from "node:crypto";
+import { assertDefined } from "../../../cluster/base/assert.ts";
+import { equalBytes, toHex } from "../../../cluster/base/bytes.ts";
+import { messageOf } from "../../../cluster/base/error.ts";
+import { isOperationError, OperationError } from "../../../cluster/base/operation-error.ts";
+import { type Codec, decode, encode } from "../../../cluster/wire/codec.ts";
+import { settingsRecord } from "../../../fs/catalog/record.ts";
+import { sealClientSecret, updateProviders } from "../../../gateway/oidc/provider.ts";
+import { MAX_REMOTES, remoteRecord } from "../../../gateway/remotes/remote.ts";
+import { BUILT_IN_CLASSES } from "../../../gateway/service/storage-classes.ts";
+import { ServiceError } from "../../../gateway/service-error.ts";
+import { storedSwiftSettings } from "../../../gateway/store/bucket-quota.ts";
+import type { SealedRecords } from "../../../gateway/store/sealed-records.ts";
+import {
+  type Claim,
+  claimOf,
+  claimsOf,
+  claimsWithout,
+  describeClaim,
+  type User,
+  userRecord,
+} from "../../../gateway/users/user.ts";
+import { MAX_WEBHOOKS, webhookRecord } from "../../../gateway/webhooks/webhook.ts";
+import { readClasses } from "../../operations/config.ts";
+import type { OperationContext } from "../../operations/context.ts";
+import { openFileSystems } from "../../operations/file-systems.ts";
+import { openIndex, openMasterKeys, openWebhooks } from "../../operations/gateway.ts";
+import { openRemotes } from "../../operations/remotes.ts";
+import { openUsers } from "../../operations/users.ts";
+import { formatBucketName } from "../../view/buckets.ts";
+import {
+  type ClusterState,
+  clusterState,
+  type RestoredItem,
+  type RestoreReport,
+  savedProvider,
+} from "./archive.ts";
+import { BucketPlanner } from "./bucket-plan.ts";
+import { checkSettings, openAccounts, readState } from "./export.ts";
+import { Identities, mayEscapePolicy } from "./identities.ts";
+
+interface Step extends RestoredItem {
+  /** Runs only if the outcome is "restored". */
+  readonly apply?: () => Promise<unknown>;
+}
+
+interface Merge {
+  readonly context: OperationContext;
+  readonly backup: ClusterState;
+  readonly local: ClusterState;
+  readonly identities: Identities;
+}
+
+export async function restoreState(
+  context: OperationContext,
+  data: Uint8Array,
+  { isDryRun }: { readonly isDryRun: boolean },
+): Promise<RestoreReport> {
+  const backup = decode(clusterState, data);
+  const store = openUsers(context);
+  // An unreadable user could be a member of any group.
+  const users = await store.list((error) => {
+    throw error;
+  });
+  const local = { ...(await readState(context)), users };
+  const retiredIds = new Set<string>();
+  let identities: Identities;
+  let retiredCount: number;
+  // The new ID of a renamed user can be retired too.
+  do {
+    retiredCount = retiredIds.size;
+    identities = new Identities(backup, local, retiredIds);
+    for (const { user } of identities.people.values())
+      if (await store.isRetired(user)) retiredIds.add(user.id);
+  } while (retiredIds.size > retiredCount);
+
+  const merge = { context, backup, local, identities };
+  const steps = [
+    ...planAccounts(merge),
+    ...planUsers(merge, retiredIds),
+    ...planMasterKeys(merge),
+    ...planProviders(merge),
+    ...(await planServers(merge)),
+    ...(await planBuckets(merge)),
+    ...planFileSystems(merge),
+    ...planConfig(merge),
+  ];
+  const items: RestoredItem[] = [];
+  for (const { apply, ...item } of steps) {
+    context.caller.signal?.throwIfAborted();
+    context.caller.progress?.showFraction("restoring the state", items.length / steps.length);
+    try {
+      if (!isDryRun && item.outcome === "restored") await apply?.();
+      items.push(item);
+    } catch (error) {
+      // Later steps give rights to each user's ID, which a stranger may just have taken.
+      if (item.kind === "user" || !(isOperationError(error) || error instanceof ServiceError))
+        throw error;
+      items.push({ ...item, outcome: "conflict", notes: [messageOf(error)] });
+    }
+  }
+  return { isDryRun, items, omissions: backup.omissions };
+}
+
+const conflict = (note: string) => ({ outcome: "conflict", notes: [note] }) as const;
+
+/** `notes` apply if the record is missing. */
+function compare<T extends object>(
+  codec: Codec<T>,
+  saved: T,
+  local: T | undefined,
+  notes: string[] = [],
+) {
+  if (local === undefined) return { outcome: "restored", notes } as const;
+  const isLocal = (value: T) => equalBytes(encode(codec, value), encode(codec, local));
+  if (isLocal(saved)) return { outcome: "unchanged", notes: [] } as const;
+  const fields = Object.keys({ ...saved, ...local }).filter(
+    (field) => !isLocal({ ...local, [field]: saved[field as keyof T] }),
+  );
+  return conflict(`kept this cluster's ${fields.join(", ") || "settings"}`);
+}
+
+function findNamed<T extends { readonly name: string }>(records: readonly T[], name: string) {
+  return records.find((record) => record.name === name);
+}
+
+/** Accounts precede their users, because an existing user may have removed a TempURL key. */
+function* planAccounts({ context, backup, local, identities }: Merge): Generator<Step> {
+  for (const { name, settings } of backup.accounts) {
+    const owner = identities.mapId(name);
+    if (owner === undefined || settings.size === 0) continue;
+    const apply = async () =>
+      (await openAccounts(context)).update(owner, (old) => (old.size === 0 ? settings : old));
+    const result = compare(
+      storedSwiftSettings,
+      settings,
+      findNamed(local.accounts, owner)?.settings,
+    );
+    yield { kind: "Swift account", name, ...result, apply };
+  }
+}
+
+function* planUsers(
+  { context, local, identities }: Merge,
+  retiredIds: ReadonlySet<string>,
+): Generator<Step> {
+  const holders = new Map(
+    local.users.flatMap((user) => claimsOf(user).map((claim) => [describeClaim(claim), user])),
+  );
+  for (const { saved, user: mapped, existing, replaced } of identities.people.values()) {
+    const isFree = (kind: Claim["kind"], text: string) =>
+      [undefined, existing, replaced].includes(holders.get(describeClaim(claimOf(kind, text))));
+    const user: User = {
+      ...mapped,
+      email: isFree("email", mapped.email) ? mapped.email : "",
+      keys: mapped.keys.filter(({ accessKey }) => isFree("accessKey", accessKey)),
+      apiKeys: mapped.apiKeys.filter(({ accessKey }) => isFree("accessKey", accessKey)),
+    };
+    const notes = claimsWithout(mapped, user).map(
+      (claim) => `another user has its ${describeClaim(claim)}`,
+    );
+    if (user.id !== saved.id || user.name !== saved.name)
+      notes.push(
+        `the name or ID is taken, so it is ${user.name === saved.name ? user.id : user.name} here`,
+      );
+    if (mayEscapePolicy(saved, user))
+      notes.push("suspended, because its user or key policies depend on its old name or ID");
+    if (retiredIds.has(saved.id))
+      notes.push("suspended, because a user with its ID was removed here");
+    for (const group of user.groups)
+      if (!saved.groups.includes(group)) notes.push(`its group is named ${group} here`);
+    if (replaced) notes.push("merged with the unused one here; the keys of both work");
+    const replace = (current: User) => {
+      if (compare(userRecord, current, replaced).outcome === "unchanged") return user;
+      throw new OperationError("BUSY", `user ${user.name} has just changed; restore again`);
+    };
+    const store = openUsers(context);
+    const apply = () => (replaced ? store.update(user.id, replace) : store.create(user));
+    yield { kind: "user", name: saved.name, ...compare(userRecord, user, existing, notes), apply };
+  }
+}
+
+function* planMasterKeys({ context, backup, local }: Merge): Generator<Step> {
+  for (const key of backup.masterKeys) {
+    const existing = findNamed(local.masterKeys, key.name);
+    const materials = new Map(existing?.versions.map(({ id, material }) => [id, material]));
+    const item = { kind: "master key", name: key.name };
+    if (
+      key.versions.some(({ id, material }) => !equalBytes(materials.get(id) ?? material, material))
+    ) {
+      yield { ...item, ...conflict("a version has other key material here") };
+      continue;
+    }
+    const outcome = key.versions.every(({ id }) => materials.has(id)) ? "unchanged" : "restored";
+    const notes =
+      existing?.isEnabled === !key.isEnabled
+        ? [`it stays ${key.isEnabled ? "disabled" : "enabled"} here`]
+        : [];
+    yield {
+      ...item,
+      outcome,
+      notes,
+      apply: async () => (await openMasterKeys(context)).import(key),
+    };
+  }
+}
+
+function* planProviders({ context, backup, local, identities }: Merge): Generator<Step> {
+  const { client, keyring } = context.session;
+  for (const saved of backup.providers) {
+    const { settings, secret } = saved;
+    const { name, issuer, groupPrefix, adminGroups, readOnlyGroups, userGroups } = settings;
+    const isRival = (other: typeof settings) => other.name === name || other.issuer === issuer;
+    const existing = local.providers.find((other) => isRival(other.settings));
+    const setsGroups = adminGroups.length + readOnlyGroups.length + userGroups.length > 0;
+    const group = [...identities.foreignGroups].find((each) => each.startsWith(groupPrefix));
+    const result =
+      !existing && setsGroups && group !== undefined
+        ? conflict(
+            `${issuer} could add people to this cluster's group ${group}; create it with a --group-prefix`,
+          )
+        : compare(savedProvider, saved, existing);
+    const sealedSecret =
+      secret === undefined ? undefined : sealClientSecret(keyring, issuer, secret);
+    const apply = () =>
+      updateProviders(client, (all) =>
+        all.some(isRival) ? all : [...all, { ...settings, sealedSecret }],
+      );
+    yield { kind: "OIDC provider", name, ...result, apply };
+  }
+}
+
+/** Webhooks keep their IDs, to which notification rules refer. */
+async function planServers({ context, backup, local, identities }: Merge): Promise<Step[]> {
+  const [webhooks, remotes] = [(await openWebhooks(context)).records, await openRemotes(context)];
+  const add = async <T extends { name: string }>(
+    store: SealedRecords<T>,
+    record: T,
+    max: number,
+  ) => {
+    if ((await store.list()).length < max && (await store.create(record))) return;
+    throw new OperationError("REJECTED", `the name is taken, or the limit of ${max} is reached`);
+  };
+  return [
+    ...backup.webhooks.map(({ name, ...saved }) => {
+      const owners = saved.owners.flatMap((id) =>
+        id.endsWith("*") ? id : (identities.mapId(id) ?? []),
+      );
+      const webhook = { ...saved, name, owners };
+      const result = compare(webhookRecord, webhook, findNamed(local.webhooks, name));
+      return {
+        kind: "webhook",
+        name,
+        ...result,
+        apply: () => add(webhooks, webhook, MAX_WEBHOOKS),
+      };
+    }),
+    ...backup.remotes.map(({ name, ...saved }) => {
+      const existing = findNamed(local.remotes, name);
+      // A new ID keeps a bucket that used a removed remote from sending again.
+      const remote = {
+        ...saved,
+        name,
+        id: existing?.id ?? toHex(randomBytes(8)),
+        grants: identities.mapGrants(saved.grants),
+      };
+      return {
+        kind: "remote",
+        name,
+        ...compare(remoteRecord, remote, existing),
+        apply: () => add(remotes, remote, MAX_REMOTES),
+      };
+    }),
+  ];
+}
+
+async function planBuckets({ context, backup, local, identities }: Merge): Promise<Step[]> {
+  const { buckets } = await openIndex(context);
+  const storageClasses = [
+    ...BUILT_IN_CLASSES,
+    ...(await readClasses(context.session.client)).keys(),
+  ];
+  const webhookIds = backup.webhooks.map(
+    (saved) => (findNamed(local.webhooks, saved.name) ?? saved).id,
+  );
+  const planner = new BucketPlanner({ ...local, identities, storageClasses, webhookIds }, backup);
+  const steps = backup.buckets.map((saved) => {
+    try {
+      checkSettings(saved);
+    } catch (error) {
+      const note = `this build cannot read its settings: ${messageOf(error)}`;
+      return { kind: "bucket", name: formatBucketName(saved), ...conflict(note) };
+    }
+    const { change, ...result } = planner.plan(saved);
+    const { createdMs, versioning } = saved.record;
+    const apply = async () => {
+      const { replica, ...fields } = assertDefined(change, "the change of a restored bucket");
+      if (replica === undefined)
+        return await buckets.create(
+          { ...saved, ...fields, bucketsMax: Infinity },
+          { createdMs, versioning },
+        );
+      const current = await buckets.get(replica);
+      // The record that the plan was made for, so that the transfer fails if it has changed since.
+      const { id, generation } = replica.record;
+      await buckets.transfer({ ...current, id, generation }, { ...fields, createdMs });
+    };
+    return { kind: "bucket", name: formatBucketName(saved), ...result, apply };
+  });
+  return [...steps, ...planner.listNewerReplicas()];
+}
+
+function* planFileSystems({ context, backup, local }: Merge): Generator<Step> {
+  for (const { name, settings, root } of backup.fileSystems) {
+    const notes = [`created without files, for the clients ${settings.clients.join(", ")}`];
+    const result = compare(
+      settingsRecord,
+      settings,
+      findNamed(local.fileSystems, name)?.settings,
+      notes,
+    );
+    const options = { settings, root, author: context.caller.author };
+    const apply = async () => (await openFileSystems(context)).fileSystems.create(name, options);
+    yield { kind: "file system", name, ...result, apply };
+  }
+}
+
+function* planConfig({ backup, local }: Merge): Generator<Step> {
+  for (const { name, text } of backup.config) {
+    if (findNamed(local.config, name)?.text !== text)
+      yield { kind: "setting", name, outcome: "skipped", notes: [`it was ${text}`] };
+  }
+}

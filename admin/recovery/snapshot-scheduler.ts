@@ -1,0 +1,166 @@
+/**
+ * Stores snapshots of the znode tree in a pool, for as long as its controller is the active one.
+ *
+ * The schedule is derived from the newest stored snapshot, so it survives a controller failover.
+ * Failures are reported like those of a gateway's background jobs.
+ */
+
+import type { ClusterClient } from "../../client/cluster-client.ts";
+import { isClusterError } from "../../cluster/base/error.ts";
+import { formatTime } from "../../cluster/base/format.ts";
+import type { PoolId } from "../../cluster/base/ids.ts";
+import { Waiters } from "../../cluster/base/waiters.ts";
+import { AlertReporter } from "../../cluster/coordination/job-alert.ts";
+import {
+  BACKUP_PLAN_PATH,
+  CREDENTIALS_PATH,
+  ENDPOINT_PATH,
+  HOSTS_PATH,
+  PATHS,
+} from "../../cluster/coordination/paths.ts";
+import type { OsdMap } from "../../cluster/map/osd-map.ts";
+import { isZooKeeperError } from "../../cluster/zookeeper/protocol/errors.ts";
+import { childPath } from "../../cluster/zookeeper/protocol/path.ts";
+import { ignoreError } from "../../cluster/zookeeper/recipe/retry.ts";
+import type { LeaderJobContext } from "../../controller/daemon/controller-process.ts";
+import { BackupDownload } from "../../monitor/backup/backup-service.ts";
+import { findSnapshotPool, SnapshotPool, type StoredSnapshot } from "./snapshot-pool.ts";
+
+const CHECK_INTERVAL_MS = 2_000;
+const MIN_PAUSE_MS = 5_000;
+/**
+ * Limits the average rate of snapshots. The pause depends on a snapshot's size and not on its
+ * duration, which includes any wait for an inactive PG.
+ */
+const BYTES_PER_MS = 1_000;
+/** The pause after a failed attempt is this many times the attempt, within limits. */
+const FAILURE_PAUSE_FACTOR = 10;
+const MAX_FAILURE_PAUSE_MS = 30_000;
+/** A snapshot that is overdue by this much, or by a whole interval, raises SNAPSHOT_STALE. */
+const MAX_OVERDUE_MS = 5 * 60_000;
+/**
+ * A snapshot is due after this many map epochs. OSDs keep twice as many, so the snapshot and the
+ * OSDs together have the whole map history (invariant C10).
+ */
+const MAX_EPOCHS_BEHIND = 250;
+
+export class SnapshotScheduler {
+  readonly #context: LeaderJobContext;
+  readonly #stopWaiters = new Waiters();
+  #isStopped = false;
+  /** The newest snapshot in `pool`, once that pool has been listed. */
+  #known: { readonly pool: PoolId; readonly newest: StoredSnapshot | undefined } | undefined;
+  /** The zxid of the last change to hosts, users, credentials or settings. Cleared when a watch fires. */
+  #changedZxid: Promise<number> | undefined;
+  #failingSinceMs: number | undefined;
+  readonly #alert: AlertReporter;
+  readonly #openOsds: () => Promise<ClusterClient>;
+
+  constructor(context: LeaderJobContext, openOsds: () => Promise<ClusterClient>) {
+    this.#openOsds = openOsds;
+    this.#context = context;
+    this.#alert = new AlertReporter(context);
+    this.#run().catch(context.fail);
+  }
+
+  stop(): void {
+    this.#isStopped = true;
+    this.#stopWaiters.wakeAll();
+    this.#alert.clear();
+  }
+
+  async #run(): Promise<void> {
+    const { clock } = this.#context.client;
+    for (let pauseMs = CHECK_INTERVAL_MS; ; ) {
+      await this.#stopWaiters.waitWithTimeout(clock, pauseMs);
+      if (this.#isStopped) return;
+      const startMs = clock.nowMs();
+      try {
+        const stored = await this.#snapshotIfDue();
+        pauseMs = stored ? Math.max(MIN_PAUSE_MS, stored.size / BYTES_PER_MS) : CHECK_INTERVAL_MS;
+        this.#failingSinceMs = undefined;
+        this.#alert.clear();
+      } catch (error) {
+        if (!isClusterError(error) && !isZooKeeperError(error)) throw error;
+        this.#changedZxid = undefined;
+        if (!this.#isStopped) this.#reportFailure(error, startMs);
+        const backoffMs = FAILURE_PAUSE_FACTOR * (clock.nowMs() - startMs);
+        pauseMs = Math.min(Math.max(MIN_PAUSE_MS, backoffMs), MAX_FAILURE_PAUSE_MS);
+      }
+      if (this.#isStopped) return;
+    }
+  }
+
+  async #snapshotIfDue(): Promise<StoredSnapshot | undefined> {
+    const { client, log } = this.#context;
+    const { snapshotPool, snapshotsKept } = this.#context.settings();
+    const map = this.#context.map();
+    if (snapshotPool === undefined || map === undefined) return undefined;
+    const pool = findSnapshotPool(map, snapshotPool);
+    if (this.#known?.pool !== pool) {
+      const [newest] = await (await this.#openPool(pool)).list();
+      this.#known = { pool, newest };
+    }
+    if (!(await this.#isDue(this.#known.newest, map))) return undefined;
+    const details = { createdMs: Math.floor(client.clock.wallMs()), mapEpoch: map.epoch };
+    const snapshots = await this.#openPool(pool);
+    const newest = await snapshots.add(new BackupDownload(this.#context), details, snapshotsKept);
+    this.#known = { pool, newest };
+    log.info(`stored a snapshot of the znode tree in pool ${snapshotPool}`, { ...newest });
+    return newest;
+  }
+
+  async #isDue(newest: StoredSnapshot | undefined, map: OsdMap): Promise<boolean> {
+    if (newest === undefined || map.epoch - newest.mapEpoch >= MAX_EPOCHS_BEHIND) return true;
+    // The age is negative if the clock was ahead when the snapshot was taken.
+    const ageMs = Math.abs(this.#context.client.clock.wallMs() - newest.createdMs);
+    if (ageMs >= this.#context.settings().snapshotInterval) return true;
+    this.#changedZxid ??= Promise.all([
+      this.#watchChanges(HOSTS_PATH, 0),
+      this.#watchChanges(ENDPOINT_PATH, 0),
+      this.#watchChanges(BACKUP_PLAN_PATH, 0),
+      this.#watchChanges(PATHS.user, 0),
+      this.#watchChanges(PATHS.config, 2),
+      this.#watchChanges(CREDENTIALS_PATH, 0),
+    ]).then((zxids) => Math.max(...zxids));
+    return (await this.#changedZxid) > newest.zxid;
+  }
+
+  /** Returns the zxid of the last change to a znode or to `depth` levels of its descendants. */
+  async #watchChanges(path: string, depth: number): Promise<number> {
+    const { client } = this.#context;
+    const watch = this.#onChange;
+    let zxid = (await client.exists(path, { watch }))?.mzxid ?? 0;
+    if (depth === 0) return zxid;
+    const listing = await ignoreError("NONODE", client.getChildren(path, { watch }));
+    for (const name of listing?.children ?? []) {
+      zxid = Math.max(zxid, await this.#watchChanges(childPath(path, name), depth - 1));
+    }
+    return Math.max(zxid, listing?.stat.pzxid ?? 0);
+  }
+
+  readonly #onChange = (): void => {
+    this.#changedZxid = undefined;
+  };
+
+  async #openPool(pool: PoolId): Promise<SnapshotPool> {
+    return new SnapshotPool(await this.#openOsds(), pool);
+  }
+
+  #reportFailure(error: Error, attemptAtMs: number): void {
+    const { client, log, settings } = this.#context;
+    this.#failingSinceMs ??= attemptAtMs;
+    const overdueMs = client.clock.nowMs() - this.#failingSinceMs;
+    if (overdueMs < Math.min(settings().snapshotInterval, MAX_OVERDUE_MS)) {
+      log.info("cannot store a snapshot of the znode tree yet", { reason: error.message });
+      return;
+    }
+    const newest = this.#known?.newest;
+    const details = [
+      `the last attempt failed: ${error.message}`,
+      ...(newest ? [`the newest snapshot is from ${formatTime(newest.createdMs)} UTC`] : []),
+    ];
+    log.warn("cannot store a snapshot of the znode tree", { error });
+    this.#alert.raise({ code: "SNAPSHOT_STALE", count: 1, details });
+  }
+}

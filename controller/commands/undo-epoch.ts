@@ -1,0 +1,64 @@
+/** The undo command: reverts the configuration changes made in an epoch (invariant C8). */
+import type { OsdMap } from "../../cluster/map/osd-map.ts";
+import { formatPgId } from "../../cluster/map/pg-id.ts";
+import { pgEntries } from "../../cluster/map/pg-table.ts";
+import { describeUndo, type UndoEntries, type UndoResult, undo } from "../../cluster/map/undo.ts";
+import type { CommandOf } from "../../cluster/message/command.ts";
+import { CodecError } from "../../cluster/wire/codec-error.ts";
+import { edit, rejected } from "../edit/edit.ts";
+import type { CommandContext, CommandResult } from "./command-context.ts";
+import { formatList } from "./format.ts";
+
+export function undoEpoch(
+  pending: OsdMap,
+  { epoch }: CommandOf<"undo">,
+  { findUndoEntries }: CommandContext,
+): CommandResult {
+  if (epoch > pending.epoch) {
+    return rejected(
+      "NOT_FOUND",
+      `epoch ${epoch} does not exist; the current epoch is ${pending.epoch}`,
+    );
+  }
+  const undoEntries = findUndoEntries(epoch);
+  if (undoEntries === undefined) {
+    return rejected(
+      "NOT_FOUND",
+      `undo information for epoch ${epoch} is no longer available; see "kelp epochs"`,
+    );
+  }
+  if (undoEntries.length === 0) {
+    return edit(pending, `epoch ${epoch} changed nothing that can be undone`);
+  }
+  const result = tryUndo(pending, undoEntries);
+  const conflicts =
+    result.type === "rejected" ? result.conflicts : findNewOversizedUpmaps(pending, result.map);
+  if (result.type === "undone" && conflicts.length === 0) {
+    return edit(result.map, describeUndo(epoch));
+  }
+  return rejected("IN_USE", `cannot undo epoch ${epoch}: ${formatList(conflicts)}`);
+}
+
+function findNewOversizedUpmaps(pending: OsdMap, map: OsdMap): string[] {
+  const before = new Set(findOversizedUpmaps(pending));
+  return [...findOversizedUpmaps(map)].filter((conflict) => !before.has(conflict));
+}
+
+/** Finds upmaps that list more OSDs than their pool's size. */
+function* findOversizedUpmaps({ poolSettings, pgUpmap }: OsdMap): Generator<string> {
+  for (const [pg, { length }] of pgEntries(pgUpmap)) {
+    const size = poolSettings.get(pg.pool)?.size ?? 0;
+    if (length <= size) continue;
+    yield `upmap of PG ${formatPgId(pg)} has ${length} OSDs, but the pool would have size ${size}`;
+  }
+}
+
+function tryUndo(pending: OsdMap, undoEntries: UndoEntries): UndoResult {
+  try {
+    return undo(pending, undoEntries);
+  } catch (error) {
+    if (!(error instanceof CodecError)) throw error;
+    const conflicts = [`it was written by a different version of Kelp (${error.message})`];
+    return { type: "rejected", conflicts };
+  }
+}

@@ -1,0 +1,137 @@
+/**
+ * Runs the balancer on a worker thread. The main thread pays for copying the input, so a task holds
+ * only what placement needs, with the large tables packed into typed arrays.
+ */
+
+import type { Tinypool } from "tinypool";
+import { balanceUpmaps } from "../../cluster/balancer/upmap.ts";
+import type { UpmapChanges } from "../../cluster/balancer/upmap-changes.ts";
+import { ClusterError, messageOf } from "../../cluster/base/error.ts";
+import { type OsdId, osdId, type PoolId, poolId } from "../../cluster/base/ids.ts";
+import type { OsdMap } from "../../cluster/map/osd-map.ts";
+import { placementMapOf } from "../../cluster/map/osd-map-placement.ts";
+import type { PgId } from "../../cluster/map/pg-id.ts";
+import { pgEntries, pgTable } from "../../cluster/map/pg-table.ts";
+import { CrushMapper, type PlacementOsd, type UpmapPair } from "../../cluster/map/placement.ts";
+import type { PlacementPool } from "../../cluster/map/pool.ts";
+import type { CrushMap } from "../../crush/map/types.ts";
+
+export interface BalanceTask {
+  readonly crush: CrushMap;
+  /** Per OSD: exists, up, reweight, primary affinity. */
+  readonly osds: Uint32Array;
+  readonly pools: readonly PlacementPool[];
+  /** Per PG: pool, seed, count, then that many OSD IDs. */
+  readonly upmaps: Float64Array;
+  /** Per PG: pool, seed, count, then that many numbers forming from/to pairs. */
+  readonly items: Float64Array;
+  readonly maxMisplacedRatio: number;
+}
+
+const OSD_FIELDS = 4;
+/**
+ * Maximum PGs changed per balancer run. Each change is rechecked on the main thread and then moves
+ * data.
+ */
+export const MAX_CHANGES_PER_RUN = 1_000;
+
+/** `order` lists all pools, starting with the one to balance first. */
+export function buildBalanceTask(
+  map: OsdMap,
+  maxMisplacedRatio: number,
+  order: readonly PoolId[] = [...map.pools.keys()],
+): BalanceTask {
+  const { crush, osds, pools, pgUpmap, pgUpmapItems } = placementMapOf(map);
+  const columns = new Uint32Array(osds.length * OSD_FIELDS);
+  for (const [id, { exists, up, weight, primaryAffinity }] of osds.entries()) {
+    columns.set([Number(exists), Number(up), weight, primaryAffinity], id * OSD_FIELDS);
+  }
+  const none = new Map();
+  return {
+    crush: { ...crush.map, itemNames: none, ruleNames: none },
+    osds: columns,
+    pools: order.flatMap((id) => pools.get(id) ?? []),
+    upmaps: pack(pgEntries(pgUpmap), (osdList) => osdList),
+    items: pack(pgEntries(pgUpmapItems), (pairs) => pairs.flatMap(({ from, to }) => [from, to])),
+    maxMisplacedRatio,
+  };
+}
+
+export function work(task: BalanceTask): UpmapChanges {
+  const { crush, osds: columns, pools, maxMisplacedRatio } = task;
+  const osds: PlacementOsd[] = [];
+  for (let at = 0; at < columns.length; at += OSD_FIELDS) {
+    const [exists, up, weight = 0, primaryAffinity = 0] = columns.subarray(at, at + OSD_FIELDS);
+    osds.push({ exists: exists === 1, up: up === 1, weight, primaryAffinity });
+  }
+  const map = {
+    crush: new CrushMapper(crush),
+    osds,
+    pools: new Map(pools.map((pool) => [pool.id, pool])),
+    pgUpmap: pgTable(unpack(task.upmaps, (numbers) => numbers.map(osdId))),
+    pgUpmapItems: pgTable(unpack(task.items, toPairs)),
+    pgTemp: pgTable<readonly OsdId[]>(),
+    primaryTemp: pgTable<OsdId>(),
+  };
+  return balanceUpmaps(map, { maxMisplacedRatio, maxChanges: MAX_CHANGES_PER_RUN }).changes;
+}
+
+function pack<T>(
+  entries: Iterable<readonly [PgId, T]>,
+  numbersOf: (value: T) => readonly number[],
+): Float64Array {
+  const numbers: number[] = [];
+  for (const [{ pool, seed }, value] of entries) {
+    const values = numbersOf(value);
+    numbers.push(pool, seed, values.length, ...values);
+  }
+  return Float64Array.from(numbers);
+}
+
+function* unpack<T>(
+  numbers: Float64Array,
+  valueFrom: (numbers: number[]) => T,
+): Generator<readonly [PgId, T]> {
+  for (let at = 0; at < numbers.length; ) {
+    const [pool = 0, seed = 0, count = 0] = numbers.subarray(at, at + 3);
+    yield [{ pool: poolId(pool), seed }, valueFrom([...numbers.subarray(at + 3, at + 3 + count)])];
+    at += 3 + count;
+  }
+}
+
+function toPairs(numbers: readonly number[]): UpmapPair[] {
+  const pairs: UpmapPair[] = [];
+  for (let at = 0; at < numbers.length; at += 2) {
+    pairs.push({ from: osdId(numbers[at] ?? 0), to: osdId(numbers[at + 1] ?? 0) });
+  }
+  return pairs;
+}
+
+/** Runs `work` on a thread that starts with the first task. At most one further task may wait. */
+export class BalancerThread {
+  readonly #filename: string;
+  #pool: Tinypool | undefined;
+  #isClosed = false;
+
+  /** `module` is the compiled form of this file. */
+  constructor(module = new URL("./balancer-worker.js", import.meta.url)) {
+    this.#filename = module.href;
+  }
+
+  /** Rejects only with a ClusterError. */
+  async run(task: BalanceTask): Promise<UpmapChanges> {
+    const { Tinypool } = await import("tinypool");
+    if (this.#isClosed) throw new ClusterError("INTERRUPTED", "the balancer has stopped");
+    const options = { filename: this.#filename, name: "work", maxThreads: 1, maxQueue: 1 };
+    // The pool replaces a thread that fails while it is idle.
+    this.#pool ??= new Tinypool(options).on("error", () => {});
+    return await this.#pool.run(task).catch((cause: unknown) => {
+      throw new ClusterError("REMOTE_FAILED", messageOf(cause), { cause });
+    });
+  }
+
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    await this.#pool?.destroy();
+  }
+}

@@ -1,0 +1,194 @@
+/**
+ * Starts a controller: its coordinator session, request port, central configuration watch and
+ * balancer thread. The controller is an election candidate for as long as it runs.
+ */
+
+import { randomBytes } from "node:crypto";
+import type { Keyring } from "../../cluster/auth/keyring.ts";
+import { type PeerName, peerName } from "../../cluster/base/ids.ts";
+import type { Log } from "../../cluster/base/log.ts";
+import { type Config, loadConfig } from "../../cluster/config/config.ts";
+import { registerControllerBuild } from "../../cluster/coordination/build-survey.ts";
+import { CentralConfigWatch } from "../../cluster/coordination/central-config.ts";
+import type { ClusterIdentity } from "../../cluster/coordination/cluster-node.ts";
+import {
+  type CredentialRecord,
+  CredentialStore,
+} from "../../cluster/coordination/credential-store.ts";
+import { coordinatorNetwork } from "../../cluster/coordination/identity.ts";
+import { openDaemonSession } from "../../cluster/coordination/service-daemon.ts";
+import type { OsdMap } from "../../cluster/map/osd-map.ts";
+import { controllerRegistry } from "../../cluster/message/controller.ts";
+import { createDeferredMessenger } from "../../cluster/runtime/deferred-messenger.ts";
+import { DEFAULT_MACHINE, type Machine } from "../../cluster/runtime/machine.ts";
+import type { Shutdown } from "../../cluster/runtime/shutdown.ts";
+import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
+import { parseConnectString } from "../../cluster/zookeeper/client/connect-string.ts";
+import { listEnsembleServers } from "../../cluster/zookeeper/client/ensemble-config.ts";
+import { BalancerThread, buildBalanceTask } from "./balancer-worker.ts";
+import { ExpiryWatch, withRenewals } from "./certificates.ts";
+import { Controller } from "./controller.ts";
+import { controllerConfig } from "./controller-config.ts";
+import { BuildWatch, QuorumWatch, watchDamage } from "./watches.ts";
+
+/**
+ * The OSDs of the active controller's host are marked down only after its session has expired, so
+ * this is no longer than the default heartbeat grace.
+ */
+export const CONTROLLER_SESSION_TIMEOUT_MS = 5_000;
+const ID_SIZE = 8;
+
+export interface RunControllerOptions {
+  /** The clock and network to run on. */
+  readonly machine?: Machine;
+  /** The name after "controller.", such as "a" or "mon.1". Recorded in the map history. */
+  readonly name: string;
+  /**
+   * The election ID; random by default. With a stable ID, a restarted controller can delete its
+   * predecessor's election znode at once. Two live processes must never share an ID.
+   */
+  readonly id?: string;
+  readonly coordinator: string;
+  readonly keyring: Keyring;
+  /** `host:port`. Port 0 picks a free port. */
+  readonly listen: string;
+  /** The address to publish, if it differs from `listen`. */
+  readonly advertise?: string;
+  readonly sessionTimeoutMs: number;
+  readonly log: Log;
+  readonly shutdown: Shutdown;
+  /** Called on a fatal error. Must end the process. */
+  readonly fail: (error: unknown) => void;
+  /** Starts background work that runs for as long as this controller is the active one. */
+  readonly startLeaderJob?: (context: LeaderJobContext) => LeaderJob;
+}
+
+interface LeaderJob {
+  /** The time of the newest complete off-site backup, if this job schedules them. */
+  readonly backupTimeMs?: number | undefined;
+  stop(): void;
+}
+
+export interface LeaderJobContext
+  extends Pick<RunControllerOptions, "coordinator" | "keyring" | "log" | "fail"> {
+  readonly name: PeerName;
+  readonly client: ZooKeeperClient;
+  readonly settings: () => Config<typeof controllerConfig>["values"];
+  /** The published map, or undefined until the controller has loaded it. */
+  readonly map: () => OsdMap | undefined;
+}
+
+export interface RunningController {
+  readonly controller: Controller;
+  readonly address: string;
+  readonly client: ZooKeeperClient;
+  /** Returns the issued credentials. Only the active controller knows them. */
+  readonly listCredentials: () => readonly CredentialRecord[];
+  readonly backupTimeMs: () => number | undefined;
+}
+
+export async function runController(options: RunControllerOptions): Promise<RunningController> {
+  options.keyring.requireRole("monitor");
+  const { client, cluster } = await openDaemonSession(options, options.machine);
+  return await start(client, cluster, options);
+}
+
+async function start(
+  client: ZooKeeperClient,
+  cluster: ClusterIdentity,
+  options: RunControllerOptions,
+): Promise<RunningController> {
+  const { machine = DEFAULT_MACHINE, keyring, log, shutdown, fail } = options;
+  const name = peerName(`controller.${options.name}`);
+  const config = loadConfig(controllerConfig, {});
+  const balancer = new BalancerThread();
+  shutdown.register({ name: "balancer", phase: "drain", close: () => balancer.close() });
+  // The election znode contains the address, so listen first. Early requests are queued.
+  const { attach, messenger } = createDeferredMessenger({
+    machine,
+    name,
+    keyring,
+    registry: controllerRegistry,
+    log,
+    fail,
+  });
+  const boundAddress = await messenger.listen(options.listen);
+  const address = options.advertise ?? boundAddress;
+  let leaderJobs: readonly LeaderJob[] = [];
+  const context = { ...options, name, client, settings: () => config.values };
+  const id = options.id ?? randomBytes(ID_SIZE).toString("hex");
+  const build = registerControllerBuild(client, id, fail);
+  const controller: Controller = new Controller({
+    name,
+    id,
+    clusterId: cluster.id,
+    client,
+    clock: machine.clock,
+    log,
+    network: machine.network,
+    address,
+    attach: (handler) => attach(withRenewals(handler, new CredentialStore({ client, keyring }))),
+    // Do nothing irreversible until the central configuration, which may forbid it, has been read.
+    settings: { ...config.values, autoEnableFeatures: false, autoscaler: "off" },
+    balance: (map, { maxMisplacedRatio, pools }) =>
+      balancer.run(buildBalanceTask(map, maxMisplacedRatio, pools)),
+    onLeading: (isLeading) => {
+      for (const job of leaderJobs) job.stop();
+      leaderJobs = isLeading ? startLeaderJobs(controller, context) : [];
+    },
+    fail,
+  });
+  const settings = new CentralConfigWatch({
+    client,
+    daemon: name,
+    table: controllerConfig,
+    config,
+    log,
+    onUpdate: () => controller.submit({ type: "settingsChanged", settings: config.values }),
+    onFailure: fail,
+  });
+  shutdown.register({
+    name: "controller",
+    phase: "drain",
+    close: async () => {
+      await controller.close();
+      await Promise.all([settings.stop(), build.stop()]);
+      await messenger.close();
+    },
+  });
+  const listCredentials = () => leaderJobs.find((job) => job instanceof ExpiryWatch)?.records ?? [];
+  const backupTimeMs = () => leaderJobs.flatMap((job) => job.backupTimeMs ?? [])[0];
+  return { controller, address, client, listCredentials, backupTimeMs };
+}
+
+function startLeaderJobs(
+  controller: Controller,
+  context: Omit<LeaderJobContext, "map"> & Pick<RunControllerOptions, "machine" | "startLeaderJob">,
+): LeaderJob[] {
+  const { machine = DEFAULT_MACHINE, client, coordinator, keyring, startLeaderJob } = context;
+  controller.submit({ type: "monitorPollStarted" });
+  const quorum = new QuorumWatch({
+    get servers() {
+      // Apache ZooKeeper's server lines name its plaintext ports, which a TLS client cannot use.
+      if (typeof keyring.tls.coordinator === "object")
+        return parseConnectString(coordinator).servers;
+      return listEnsembleServers(client, coordinator);
+    },
+    network: coordinatorNetwork(machine.network, keyring),
+    clock: machine.clock,
+    onStatus: (monitors) => controller.submit({ type: "monitorsPolled", monitors }),
+  });
+  const map = (): OsdMap | undefined => controller.state.leader?.pipeline.published;
+  const builds = new BuildWatch({
+    ...context,
+    machine,
+    map,
+    onSurvey: (daemons) => controller.submit({ type: "buildsSurveyed", daemons }),
+  });
+  const damageWatch = watchDamage({
+    ...context,
+    onChange: (damage) => controller.submit({ type: "damageChanged", damage }),
+  });
+  const jobs = [quorum, builds, damageWatch, new ExpiryWatch(context)];
+  return startLeaderJob === undefined ? jobs : [...jobs, startLeaderJob({ ...context, map })];
+}

@@ -1,0 +1,169 @@
+/** The controller's observers of the quorum, the daemons' builds and the services' damage lists. */
+
+import { AdaptiveTimeout } from "../../cluster/base/adaptive-timeout.ts";
+import { type Clock, STALL_THRESHOLD_MS, type Timer } from "../../cluster/base/clock.ts";
+import { isClusterError } from "../../cluster/base/error.ts";
+import { surveyBuilds } from "../../cluster/coordination/build-survey.ts";
+import {
+  decodeDamageList,
+  MAX_DAMAGE_TEXT_LENGTH,
+} from "../../cluster/coordination/damage-list.ts";
+import { sendFourLetterWord } from "../../cluster/coordination/four-letter-word.ts";
+import type { CoordinatorSession } from "../../cluster/coordination/monitor-list.ts";
+import { damagePath, SERVICE_ROLES } from "../../cluster/coordination/paths.ts";
+import type { DaemonBuild } from "../../cluster/map/build.ts";
+import { FEATURES } from "../../cluster/map/features.ts";
+import type { OsdMap } from "../../cluster/map/osd-map.ts";
+import type { MonitorStatus } from "../../cluster/message/query.ts";
+import type { StreamNetwork } from "../../cluster/net/stream.ts";
+import type { Machine } from "../../cluster/runtime/machine.ts";
+import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
+import { isZooKeeperError } from "../../cluster/zookeeper/protocol/errors.ts";
+import { ensurePath } from "../../cluster/zookeeper/recipe/ensure-path.ts";
+import { Reconciler } from "../../cluster/zookeeper/recipe/reconciler.ts";
+import { ignoreError } from "../../cluster/zookeeper/recipe/retry.ts";
+import { toLogText } from "../core/log-text.ts";
+
+// Polls the coordinator's servers to find out which are in the quorum. It uses `srvr`, the only
+// four-letter command that Apache ZooKeeper enables by default (invariant C3).
+
+const POLL_INTERVAL_MS = 2_000;
+const MAX_POLL_INTERVAL_MS = 30_000;
+const POLL_TIMEOUT_MS = 1_500;
+const MAX_POLL_TIMEOUT_MS = 12_000;
+const LEADER_MODES = ["leader", "standalone"];
+const QUORUM_MODES = [...LEADER_MODES, "follower", "observer"];
+
+export interface QuorumWatchOptions {
+  /** The `host:port` of each server. It is read again for every poll. */
+  readonly servers: readonly string[];
+  readonly network: StreamNetwork;
+  readonly clock: Clock;
+  readonly onStatus: (monitors: readonly MonitorStatus[]) => void;
+}
+
+export class QuorumWatch {
+  readonly #options: QuorumWatchOptions;
+  readonly #timeout = new AdaptiveTimeout(POLL_TIMEOUT_MS, MAX_POLL_TIMEOUT_MS);
+  #timer: Timer | undefined;
+  #isStopped = false;
+  #wasLastPollDiscarded = false;
+
+  constructor(options: QuorumWatchOptions) {
+    this.#options = options;
+    void this.#poll(options.clock.nowMs());
+  }
+
+  stop(): void {
+    this.#isStopped = true;
+    this.#timer?.cancel();
+  }
+
+  async #poll(dueMs: number): Promise<void> {
+    const { servers, clock, onStatus } = this.#options;
+    const startMs = clock.nowMs();
+    const timeoutMs = this.#timeout.currentMs(startMs);
+    const monitors = await Promise.all(servers.map((server) => this.#query(server, timeoutMs)));
+    if (this.#isStopped) return;
+    const endMs = clock.nowMs();
+    // If this process was paused (for example, the machine slept), its queries time out, and
+    // monitors that were paused with it need time to renew their leases. Discard the result of a
+    // late poll, but never twice in a row.
+    const lateMs = Math.max(startMs - dueMs, endMs - startMs - timeoutMs);
+    if (lateMs > STALL_THRESHOLD_MS) this.#timeout.observe(endMs - startMs, endMs);
+    this.#wasLastPollDiscarded = lateMs > STALL_THRESHOLD_MS && !this.#wasLastPollDiscarded;
+    if (!this.#wasLastPollDiscarded) onStatus(monitors);
+    // Each query costs a TLS handshake, so slow monitors are also polled less often.
+    const backoff = this.#timeout.currentMs(endMs) / POLL_TIMEOUT_MS;
+    const intervalMs = Math.min(POLL_INTERVAL_MS * backoff ** 2, MAX_POLL_INTERVAL_MS);
+    this.#timer = clock.after(intervalMs, () => void this.#poll(endMs + intervalMs));
+  }
+
+  async #query(server: string, timeoutMs: number): Promise<MonitorStatus> {
+    const { network, clock } = this.#options;
+    const startMs = clock.nowMs();
+    const response = await sendFourLetterWord(server, "srvr", { network, clock, timeoutMs });
+    if ("text" in response) this.#timeout.observe(clock.nowMs() - startMs, clock.nowMs());
+    const mode = "text" in response ? (/^Mode: (\w+)/m.exec(response.text)?.[1] ?? "") : "";
+    return {
+      name: server,
+      isInQuorum: QUORUM_MODES.includes(mode),
+      isLeader: LEADER_MODES.includes(mode),
+    };
+  }
+}
+
+// Repeats the survey of the daemons' builds for as long as the controller is active.
+
+const UPGRADE_INTERVAL_MS = 2_000;
+/** Once all features are enabled, only a health check depends on the survey. */
+const IDLE_INTERVAL_MS = 30_000;
+
+interface BuildWatchOptions extends CoordinatorSession {
+  readonly machine: Machine;
+  readonly map: () => OsdMap | undefined;
+  /** `daemons` is undefined if the survey failed. */
+  readonly onSurvey: (daemons: readonly DaemonBuild[] | undefined) => void;
+  readonly fail: (error: unknown) => void;
+}
+
+export class BuildWatch {
+  readonly #options: BuildWatchOptions;
+  #timer: Timer | undefined;
+  #isStopped = false;
+
+  constructor(options: BuildWatchOptions) {
+    this.#options = options;
+    this.#schedule(UPGRADE_INTERVAL_MS);
+  }
+
+  stop(): void {
+    this.#isStopped = true;
+    this.#timer?.cancel();
+  }
+
+  #schedule(afterMs: number): void {
+    const { machine, fail } = this.#options;
+    this.#timer = machine.clock.after(afterMs, () => void this.#poll().catch(fail));
+  }
+
+  async #poll(): Promise<void> {
+    const { machine, map, onSurvey } = this.#options;
+    const daemons = await surveyBuilds(this.#options, machine).catch((error: unknown) => {
+      if (isZooKeeperError(error) || isClusterError(error)) return undefined;
+      throw error;
+    });
+    if (this.#isStopped) return;
+    onSurvey(daemons);
+    const isIdle = map()?.features.size === FEATURES.length;
+    this.#schedule(isIdle ? IDLE_INTERVAL_MS : UPGRADE_INTERVAL_MS);
+  }
+}
+
+// Creates the services' damage lists and watches them, for DATA_DAMAGED.
+
+interface DamageWatchOptions {
+  readonly client: ZooKeeperClient;
+  /** Receives one line for each damaged subject. */
+  readonly onChange: (damage: readonly string[]) => void;
+  readonly fail: (error: unknown) => void;
+}
+
+export function watchDamage({ client, onChange, fail }: DamageWatchOptions): { stop(): void } {
+  const read = async (path: string): Promise<string[]> => {
+    const node = await ignoreError("NONODE", client.getData(path, { watch: reconciler.trigger }));
+    if (node === undefined) return ensurePath(client, path).then(() => read(path));
+    return decodeDamageList(node.data).map(({ subject, message }) =>
+      toLogText(`${subject}: ${message}`, MAX_DAMAGE_TEXT_LENGTH),
+    );
+  };
+  const reconciler: Reconciler = new Reconciler({
+    client,
+    reconcile: async () => {
+      const lists = await Promise.all(SERVICE_ROLES.map(damagePath).map(read));
+      if (!reconciler.isStopped) onChange(lists.flat());
+    },
+    onFailure: fail,
+  });
+  return reconciler;
+}

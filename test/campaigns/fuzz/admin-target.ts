@@ -1,0 +1,323 @@
+/** Fuzzes the admin API. Each session works on a user, a bucket and volumes of its own. */
+import { forkPrng, randomChance, randomPick } from "../../../cluster/base/prng.ts";
+import { basicHeader } from "../../admin/api-client.ts";
+import { PUBLIC_KEYS } from "../../gateway/oidc/fake-issuer.ts";
+import type { Credentials } from "../../gateway/s3/auth/signer.ts";
+import { HttpConnection } from "./http-connection.ts";
+import {
+  createDraft,
+  type Draft,
+  frame,
+  frameMalformed,
+  mutateDraft,
+  sign,
+} from "./http-request.ts";
+import type { Target } from "./runner.ts";
+
+const DICTIONARY = {
+  query: Object.entries({ after: "1.6162", tenant: "acme", force: "true", to: "0", path: "/" }),
+  headers: Object.entries({
+    "content-type": "application/json",
+    expect: "100-continue",
+    origin: "http://localhost",
+    cookie: "kelp=1; kelp=2",
+    range: "bytes=5-1",
+    "sec-fetch-site": "same-site",
+  }),
+};
+
+function json(line: string, body: object): Draft {
+  return createDraft(line, JSON.stringify(body), { "content-type": "application/json" });
+}
+
+/** Replaced after the mutation, so that no mutated URL makes the server contact another host. */
+const REMOTE_URL = "REMOTE_URL";
+
+function withRemoteUrl(draft: Draft, url: string): Draft {
+  const text = draft.body.toString("latin1").replace(`"${REMOTE_URL}"`, `"${url}"`);
+  return { ...draft, body: Buffer.from(text, "latin1") };
+}
+
+function adminRequests(name: string, { accessKey, secretKey }: Credentials): Record<string, Draft> {
+  const user = `/v1/users/${name}`;
+  const volume = `/v1/volumes/${name}`;
+  const clone = `${volume}-clone`;
+  const settings = {
+    displayName: "Fuzz",
+    email: `${name}@example.com`,
+    groups: ["a", "b c"],
+    rateLimit: { requestsPerSecond: 1_000 },
+    bucketsMax: 5,
+    quota: { bytesMax: 1_000, objectsMax: 10 },
+  };
+  const remote = {
+    url: REMOTE_URL,
+    region: "us-east-1",
+    ca: "",
+    accessKey,
+    secretKey,
+    grants: [{ type: "user", name: "default", buckets: `${name}-granted*` }],
+    bytesPerSecond: 1 << 20,
+  };
+  const policy = '{"Statement":{"Effect":"Allow","Action":"s3:Get*","Resource":"*"}}';
+  return {
+    AdminCreateUser: json("POST /v1/users", {
+      name,
+      id: name,
+      tenant: "",
+      reuseId: true,
+      ...settings,
+    }),
+    AdminBind: json(`PUT ${user}/oidc`, { provider: "fuzz", subject: name }),
+    AdminUnbind: createDraft(`DELETE ${user}/oidc`),
+    AdminCreateApiKey: createDraft(`POST ${user}/api-keys`),
+    AdminDiagnose: createDraft("GET /v1/diagnosis"),
+    AdminListProviders: createDraft("GET /v1/oidc/providers"),
+    AdminGetUser: createDraft(`GET ${user}`),
+    AdminUpdateUser: json(`PATCH ${user}`, { isSuspended: true, ...settings }),
+    AdminGetUsage: createDraft(`GET ${user}/usage`),
+    AdminCreateKey: json(`POST ${user}/keys`, { accessKey: name, secretKey: "fuzz-secret" }),
+    AdminSetKeyPolicy: json(`PUT ${user}/keys/${name}/policy`, { policy }),
+    AdminRemoveKeyPolicy: createDraft(`DELETE ${user}/keys/${name}/policy`),
+    AdminSetUserPolicy: json(`PUT ${user}/policy`, { policy }),
+    AdminRemoveUserPolicy: createDraft(`DELETE ${user}/policy`),
+    AdminDeleteKey: createDraft(`DELETE ${user}/keys/${name}`),
+    AdminDeleteUser: createDraft(`DELETE ${user}`),
+    AdminListUsers: createDraft("GET /v1/users"),
+    AdminCreateMasterKey: json("POST /v1/kms/keys", { name: `acme:${name}` }),
+    AdminRotateMasterKey: createDraft(`POST /v1/kms/keys/acme:${name}/versions`),
+    AdminDisableMasterKey: json(`PATCH /v1/kms/keys/acme:${name}`, { isEnabled: false }),
+    AdminListMasterKeys: createDraft("GET /v1/kms/keys"),
+    AdminListBuckets: createDraft("GET /v1/buckets?after=acme:a"),
+    AdminListWebhooks: createDraft("GET /v1/webhooks"),
+    AdminCreateRemote: json("POST /v1/remotes", { name, ...remote }),
+    AdminUpdateRemote: json(`PATCH /v1/remotes/${name}`, remote),
+    AdminListRemotes: createDraft("GET /v1/remotes"),
+    AdminRemoveRemote: createDraft(`DELETE /v1/remotes/${name}`),
+    AdminCreateVolume: json("POST /v1/volumes", { name, size: 1 << 20, objectSize: 1 << 20 }),
+    AdminResizeVolume: json(`PATCH ${volume}`, { size: 4_096, allowShrink: true }),
+    AdminCreateSnapshot: json(`POST ${volume}/snapshots`, { name: "a" }),
+    AdminRollBack: createDraft(`POST ${volume}/snapshots/a/rollback`),
+    AdminRemoveSnapshot: createDraft(`DELETE ${volume}/snapshots/a`),
+    AdminCreateTemplate: json(`POST ${volume}/snapshots`, { name: "b" }),
+    AdminClone: json(`POST ${volume}/snapshots/b/clones`, { name: `${name}-clone` }),
+    AdminFlatten: createDraft(`POST ${clone}/flatten`),
+    AdminResumeWork: createDraft(`POST ${clone}/resume`),
+    AdminCloneVolume: json(`POST ${clone}/clones`, { name: `${name}-live`, size: 1 << 20 }),
+    AdminEnsureVolume: json(`PUT ${volume}-put`, { source: `${name}@b`, size: 1 << 20 }),
+    AdminEnsureSnapshot: json(`PUT ${volume}/snapshots/c`, {}),
+    AdminRemoveVolume: createDraft(`DELETE ${clone}`),
+    AdminListVolumes: createDraft("GET /v1/volumes?prefix=fuzz&after=fuzz1"),
+    AdminGetVolume: createDraft(`GET ${volume}`),
+    AdminMeasureVolume: createDraft(`GET ${volume}/usage`),
+    ProvisionerEnsureVolume: json(`PUT ${volume}-own`, { size: 1 << 20, pool: "volumes" }),
+    ProvisionerRevoke: createDraft(`DELETE ${volume}-own/initiators/iqn.2000-01.test:a`),
+    ProvisionerListVolumes: createDraft("GET /v1/volumes?prefix=fuzz"),
+    AdminListFileSystems: createDraft("GET /v1/file-systems?prefix=fuzz&after=fuzz1"),
+    AdminCreateFileSystem: json("POST /v1/file-systems", { name, maxBytes: 1 << 20 }),
+    AdminGrantFileSystem: json(`PUT /v1/file-systems/${name}/grants/a`, {
+      addresses: ["10.0.0.1"],
+    }),
+    AdminRevokeFileSystem: createDraft(`DELETE /v1/file-systems/${name}/grants/a`),
+    AdminListNfsClients: createDraft("GET /v1/nfs-clients"),
+    AdminGetHealth: createDraft("GET /v1/health"),
+    AdminGetMetrics: createDraft("GET /v1/metrics"),
+    AdminGetOpenApi: createDraft("GET /v1/openapi.json"),
+    AdminGetSession: createDraft("GET /v1/session"),
+    AdminSignOut: createDraft("DELETE /v1/session"),
+    AdminPresign: json("POST /v1/s3/presigned-urls", {
+      method: "PUT",
+      bucket: name,
+      key: "a/b c",
+      query: { partNumber: "1" },
+    }),
+    AdminChangeBucket: json("POST /v1/s3/bucket-changes", { method: "PUT", bucket: name }),
+    AdminGetBucket: createDraft(`GET /v1/buckets/${name}`),
+    AdminUpdateBucket: json(`PATCH /v1/buckets/${name}`, {
+      isVersioned: true,
+      quota: { bytesMax: 1 << 20 },
+      cors: [{ origins: ["*"], methods: ["GET"], headers: [], exposedHeaders: ["ETag"] }],
+      tags: [{ key: "a", value: "b" }],
+    }),
+    AdminConvert: json(`POST /v1/buckets/${name}/conversion`, { storageClass: "STANDARD_IA" }),
+    AdminReplicate: json(`PUT /v1/buckets/${name}/replication`, {
+      target: `self/${name}-copy`,
+      prefix: "a",
+    }),
+    AdminGetReplication: createDraft(`GET /v1/buckets/${name}/replication`),
+    AdminStopReplication: createDraft(`DELETE /v1/buckets/${name}/replication`),
+    AdminFailOver: json(`POST /v1/buckets/${name}-copy/failover`, {}),
+    AdminCancelConversion: createDraft(`DELETE /v1/buckets/${name}/conversion`),
+    AdminGrant: json(`POST /v1/buckets/${name}/grants`, {
+      type: "group",
+      name,
+      access: "write",
+      prefix: "a*/",
+    }),
+    AdminRevoke: json(`POST /v1/buckets/${name}/revocations`, { type: "group", name }),
+    AdminSumUsage: createDraft("GET /v1/s3/usage"),
+    AdminListGateways: createDraft("GET /v1/s3/gateways"),
+    AdminGetAccount: createDraft("GET /v1/account"),
+    AdminGetBucketOptions: createDraft(`GET /v1/buckets/${name}/options`),
+    AdminGetStatus: createDraft("GET /v1/status"),
+    AdminListOsds: createDraft("GET /v1/osds"),
+    AdminListDisks: createDraft("GET /v1/disks"),
+    AdminListHosts: createDraft("GET /v1/hosts"),
+    AdminListPools: createDraft("GET /v1/pools"),
+    AdminGetPlacement: createDraft("GET /v1/placement"),
+    AdminGetPg: createDraft("GET /v1/pools/1/pgs/1"),
+    AdminMute: json("PUT /v1/health/mutes/OSD_DOWN", { durationMs: 1_000 }),
+    AdminUnmute: createDraft("DELETE /v1/health/mutes/OSD_DOWN"),
+    // Mutations of this command cannot make the cluster unavailable.
+    AdminCommand: json("POST /v1/commands", { type: "flagUnset", flags: ["noout"] }),
+    AdminPreviewPool: json("POST /v1/previews/command?force=true", {
+      type: "poolCreate",
+      name,
+      pgNum: 8,
+      size: 1,
+      application: "",
+      confirm: true,
+    }),
+    AdminPreviewWeight: json("POST /v1/previews/command", {
+      type: "osdReweight",
+      osd: 0,
+      weight: 0.999,
+    }),
+    AdminPreviewNewOsd: json("POST /v1/previews/new-osd", { host: "h9" }),
+    AdminPreviewFailure: createDraft("POST /v1/previews/failed-osd/0"),
+    AdminGetConfig: createDraft("GET /v1/config"),
+    AdminSetConfig: json("PUT /v1/config/controller.none/down-out-interval", { text: "10m" }),
+    AdminSetRanges: json("PUT /v1/config/monitor.none/anonymous-clients", {
+      text: "10.0.0.0/8,::1",
+    }),
+    AdminRemoveConfig: createDraft("DELETE /v1/config/controller.none/down-out-interval"),
+    AdminListEpochs: createDraft("GET /v1/epochs?to=20"),
+    AdminGetEpoch: createDraft("GET /v1/epochs/2"),
+    AdminGetLog: createDraft("GET /v1/log"),
+    AdminGetSecurityLog: createDraft("GET /v1/log/security"),
+    AdminGetZnode: createDraft("GET /v1/znodes?path=%2Fkelp"),
+    DashboardPage: createDraft("GET /index.html", "", { host: "localhost" }),
+  };
+}
+
+/** These can fail even when intact: they are rate-limited, or need an agent, an object or a token. */
+function optionalRequests(name: string): Record<string, Draft> {
+  return {
+    AdminSignIn: json("POST /v1/session", { token: "none", accessKey: "a", secretKey: "b" }),
+    AdminStartOidc: createDraft("POST /v1/session/oidc/fuzz"),
+    // Answers with a redirect, which does not count as a success.
+    OidcCallback: createDraft("GET /oidc/fuzz?code=a&state=b", "", { host: "localhost" }),
+    AdminFinishOidc: json("POST /v1/session", {
+      oidc: { provider: "fuzz", seed: "a".repeat(32), query: "code=a&state=b" },
+    }),
+    AdminPutProvider: json(`PUT /v1/oidc/providers/p-${name}`, {
+      issuer: `urn:${name}`,
+      audiences: ["a"],
+      jwks: PUBLIC_KEYS,
+      replace: true,
+    }),
+    AdminGetEndpoint: createDraft("GET /v1/endpoint"),
+    AdminSetEndpoint: json("PATCH /v1/endpoint", {
+      name: "s3.fuzz.test",
+      address: "",
+      proxies: ["192.0.2.0/24"],
+      dashboardUrl: "https://fuzz.test",
+      cert: "",
+      key: "",
+    }),
+    AdminRemoveEndpoint: createDraft("DELETE /v1/endpoint"),
+    ProvisionerGrant: json(`PUT /v1/volumes/${name}-own/initiators/iqn.2000-01.test:a`, {
+      access: "read",
+      isExclusive: true,
+    }),
+    AdminGetCapacity: createDraft("GET /v1/capacity?pool=volumes"),
+    AdminGetProtection: createDraft("GET /v1/protection"),
+    AdminGetBackups: createDraft("GET /v1/backups"),
+    AdminEnableBackups: json("PUT /v1/backups", {
+      target: "none/a/b",
+      intervalMs: 60_000,
+      keepMs: 600_000,
+      excluded: [name],
+    }),
+    AdminDisableBackups: createDraft("DELETE /v1/backups"),
+    AdminRemoveProvider: createDraft(`DELETE /v1/oidc/providers/p-${name}`),
+    AdminRemoveApiKey: createDraft(`DELETE /v1/users/${name}/api-keys/none`),
+    AdminListTargets: createDraft("GET /v1/prometheus/targets", "", { authorization: "Bearer a" }),
+    AdminCreateOwnKey: json("POST /v1/account/keys", {
+      scope: { bucket: name, access: "read", prefix: "a/" },
+    }),
+    AdminRemoveOwnKey: createDraft(`DELETE /v1/account/keys/missing-${name}`),
+    AdminAddOsd: json("POST /v1/osds", { host: "h9" }),
+    AdminAddDisk: json("POST /v1/osds", { host: "h9", disk: "/disk", metadataDisk: "/ssd" }),
+    AdminRemoveWebhook: createDraft(`DELETE /v1/webhooks/missing-${name}`),
+    AdminEvictNfsClient: createDraft("DELETE /v1/nfs-clients/0123456789abcdef"),
+    AdminDrainHost: createDraft(`PUT /v1/hosts/${name}/drain`),
+    AdminCancelDrain: createDraft(`DELETE /v1/hosts/${name}/drain`),
+    AdminEnterMaintenance: json(`PUT /v1/hosts/${name}/maintenance`, { force: false }),
+    AdminExitMaintenance: createDraft(`DELETE /v1/hosts/${name}/maintenance`),
+    AdminReplaceOsd: json("POST /v1/osds/0/replace", { disk: "/disk", force: true }),
+    AdminStartOsd: createDraft("POST /v1/osds/0/start"),
+    AdminLocate: createDraft(`GET /v1/buckets/${name}/location?key=a&versionId=null`),
+  };
+}
+
+/** Returns the headers that the dashboard sends after it has signed in. */
+async function signIn(address: string, { accessKey, secretKey }: Credentials) {
+  const origin = `http://${address}`;
+  const body = JSON.stringify({ accessKey, secretKey });
+  const response = await fetch(`${origin}/v1/session`, {
+    method: "POST",
+    headers: { origin },
+    body,
+  });
+  if (!response.ok) throw new Error(`cannot sign in: ${await response.text()}`);
+  const { secret } = (await response.json()) as { secret: string };
+  const cookies = response.headers.getSetCookie().map((each) => each.split(";")[0]);
+  return { host: address, origin, cookie: cookies.join("; "), "x-session-secret": secret };
+}
+
+export async function adminTarget(
+  address: string,
+  credentials: Credentials,
+  apiKeys: Readonly<Record<"admin" | "provisioner", Credentials>>,
+  remoteUrl: string,
+): Promise<Target> {
+  const browserHeaders = Object.entries(await signIn(address, apiKeys.admin));
+  const fromBrowser = (draft: Draft): Draft => ({
+    ...draft,
+    headers: [...draft.headers.filter(([name]) => name !== "host"), ...browserHeaders],
+  });
+  const fromScript = (draft: Draft, apiKey: Credentials): Draft => ({
+    ...draft,
+    headers: [...draft.headers, ...Object.entries(basicHeader(apiKey))],
+  });
+  return {
+    weight: 4,
+    requiredOperations: Object.keys(adminRequests("", credentials)),
+    *session(sessionPrng, number) {
+      const connection = new HttpConnection(address);
+      const name = `fuzz${number}`;
+      const requests = { ...adminRequests(name, credentials), ...optionalRequests(name) };
+      try {
+        for (let round = 0; ; round++) {
+          for (const [operation, valid] of Object.entries(requests)) {
+            const prng = forkPrng(sessionPrng);
+            const chance = (probability: number) => round > 0 && randomChance(prng, probability);
+            // All fuzz sessions share one sign-in, so they must not sign out with its cookie.
+            const hasCookie = operation !== "AdminSignOut" && chance(0.3);
+            const apiKey = apiKeys[operation.startsWith("Provisioner") ? "provisioner" : "admin"];
+            const intact = hasCookie ? fromBrowser(valid) : fromScript(valid, apiKey);
+            const mutated = chance(0.6) ? mutateDraft(prng, intact, DICTIONARY) : intact;
+            const draft = withRemoteUrl(mutated, remoteUrl);
+            const scheme = chance(0.1) ? randomPick(prng, ["v4", "v2"] as const) : "anonymous";
+            const signed = sign(prng, draft, scheme, { ...credentials, nowMs: Date.now() });
+            const wire = chance(0.1) ? frameMalformed(prng, signed) : frame(prng, signed);
+            yield { operation, bytes: wire.bytes, send: () => connection.send(wire) };
+          }
+        }
+      } finally {
+        connection.close();
+      }
+    },
+  };
+}

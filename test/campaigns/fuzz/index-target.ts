@@ -1,0 +1,83 @@
+/** Fuzzes the bucket index methods that store copies and track pending versions. */
+import { indexClass } from "../../../client/class/bucket-index/index-class.ts";
+import { type ClassMethod, call, decodeOutput } from "../../../client/class/class-method.ts";
+import { assert } from "../../../cluster/base/assert.ts";
+import { EMPTY_BYTES } from "../../../cluster/base/bytes.ts";
+import {
+  AUTHORIZED,
+  BUCKET,
+  CURRENT,
+  IndexFixture,
+  inline,
+  NO_DETAILS,
+  summaryOf,
+} from "../../osd/class/bucket-index/index-fixture.ts";
+import { encodeInput, type RunTrial, trialTarget } from "./trial.ts";
+
+const replication = { epoch: "e", term: 0, isReplica: false };
+const SHARD = { bucket: BUCKET, generation: 2, versioning: "enabled", replication } as const;
+const KEY = { ...AUTHORIZED, ...SHARD, key: "a", idSuffix: "suffix" };
+const PAGE = { ...SHARD, from: EMPTY_BYTES, prefix: "", delimiter: "", limit: 10 };
+const BACKFILL = { ...SHARD, at: EMPTY_BYTES };
+const lock = { retention: { mode: "COMPLIANCE", untilMs: 2e12 }, hasLegalHold: true } as const;
+const PUT = {
+  ...KEY,
+  summary: summaryOf("x", 1),
+  details: NO_DETAILS,
+  data: inline("x"),
+  extras: { lock },
+};
+const copy = { id: "0000000000000005a", modifiedAtMs: 5, sequence: 5, revision: 6 };
+
+/** A method may refuse its input, but must not throw, or lose the shard's locked version. */
+function fuzzMethod<Input>(method: ClassMethod<Input, unknown>, valid: NoInfer<Input>): RunTrial {
+  return async (trial) => {
+    const shard = await IndexFixture.start();
+    await shard.callOk(indexClass.put, {
+      ...PUT,
+      copy: { ...copy, id: "null", sequence: 1, revision: 0 },
+    });
+    await shard.callOk(indexClass.backfillPending, BACKFILL);
+    const input = encodeInput(trial, method.input, valid);
+    const outcome = await shard.operate([{ ...call(method, valid), input }]);
+    if (Array.isArray(outcome)) decodeOutput(method, outcome[0]);
+    else assert(outcome.code !== "CLASS_FAILED", outcome.detail);
+    await shard.callOk(indexClass.listPending, PAGE);
+    await shard.callOk(indexClass.listVersions, PAGE);
+    const selector = { type: "null" } as const;
+    const { version } = await shard.callOk(indexClass.get, { ...KEY, selector });
+    const { untilMs = 0 } = version.extras?.lock?.retention ?? {};
+    assert(untilMs >= lock.retention.untilMs, "the retention was shortened");
+    return Array.isArray(outcome);
+  };
+}
+
+export const indexTarget = trialTarget({
+  IndexConfigure: fuzzMethod(indexClass.configure, { ...SHARD, generation: 3 }),
+  IndexPutCopy: fuzzMethod(indexClass.put, { ...PUT, copy }),
+  IndexImport: fuzzMethod(indexClass.put, {
+    ...PUT,
+    copy: { id: "null", modifiedAtMs: 5, orderTimeMs: 6 },
+  }),
+  IndexCopyMarker: fuzzMethod(indexClass.remove, { ...KEY, selector: CURRENT, owner: "a", copy }),
+  IndexUpdateCopy: fuzzMethod(indexClass.updateCopy, {
+    ...KEY,
+    sequence: 1,
+    revision: 9,
+    tags: EMPTY_BYTES,
+    lock,
+    clearsExpiry: true,
+  }),
+  IndexRaise: fuzzMethod(indexClass.raiseVersion, { ...KEY, sequence: 1, to: 9, isCopy: true }),
+  IndexListPending: fuzzMethod(indexClass.listPending, { ...PAGE, until: Buffer.from("z") }),
+  IndexBackfill: fuzzMethod(indexClass.backfillPending, {
+    ...BACKFILL,
+    generation: 3,
+    replication: { ...replication, epoch: "f" },
+  }),
+  IndexSettle: fuzzMethod(indexClass.settlePending, {
+    ...KEY,
+    epoch: "e",
+    outcomes: [{ key: "a", sequence: 1, revision: 0, state: "failed", error: "e", receipt: "r" }],
+  }),
+});

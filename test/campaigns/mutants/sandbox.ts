@@ -1,0 +1,151 @@
+/** A temporary copy of the checkout. Mutants are applied here, never to the working tree. */
+import { type ChildProcess, execFile, execFileSync, fork } from "node:child_process";
+import * as fs from "node:fs";
+import { tmpdir } from "node:os";
+import { join, resolve } from "node:path";
+import type { JsonTestResults } from "vitest/reporters";
+import { compiledPath } from "../../harness/kelp-script.ts";
+import { type Mutant, mutateSource } from "./mutant.ts";
+import type { TestRequest } from "./vitest-server.ts";
+
+const VITEST_SERVER = compiledPath("test/campaigns/mutants/vitest-server.js");
+const COMMAND_TIMEOUT_MS = 15 * 60_000;
+const MAX_OUTPUT_BYTES = 256 * 2 ** 20;
+/** Removing a check often leaves a name unused, which is not an error in a mutant. */
+const COMPILER_FLAGS = ["--noUnusedLocals", "false", "--noUnusedParameters", "false"];
+/** A sandbox is compiled once, and only the JavaScript is used. */
+const OUTPUT_FLAGS = ["--declaration", "false", "--incremental", "false", "--sourceMap", "false"];
+
+/** File contents by path, relative to the root of the checkout. */
+export type Overlay = Readonly<Record<string, string>>;
+
+export interface CommandResult {
+  readonly succeeded: boolean;
+  readonly output: string;
+}
+
+export class Sandbox {
+  readonly #root = fs.mkdtempSync(join(tmpdir(), "kelp-mutants-"));
+  readonly #changedFiles = new Set<string>();
+  #vitest: ChildProcess | undefined;
+
+  /** Copies the files of `checkout` that git does not ignore. */
+  static fromCheckout(checkout: string): Sandbox {
+    const sandbox = new Sandbox();
+    const listing = execFileSync(
+      "git",
+      ["-c", "safe.directory=*", "ls-files", "-z", "--cached", "--others", "--exclude-standard"],
+      { cwd: checkout, encoding: "utf8" },
+    );
+    for (const path of listing.split("\0").filter(Boolean)) {
+      const source = join(checkout, path);
+      if (fs.existsSync(source)) fs.cpSync(source, join(sandbox.#root, path));
+    }
+    fs.symlinkSync(resolve(checkout, "node_modules"), join(sandbox.#root, "node_modules"));
+    return sandbox;
+  }
+
+  clone(): Sandbox {
+    const copy = new Sandbox();
+    fs.cpSync(this.#root, copy.#root, { recursive: true });
+    return copy;
+  }
+
+  /**
+   * Returns the source and compiled file of each mutant, and leaves an unmutated build behind.
+   * Throws if a mutant does not apply or has a type error.
+   *
+   * Each mutant is compiled as a copy next to its original, so one compiler run covers them all.
+   */
+  async compile(mutants: readonly Mutant[]): Promise<Map<Mutant, Overlay>> {
+    const copies = mutants.map((mutant, index) => ({
+      mutant,
+      path: mutant.file.replace(/\.ts$/, `.mutant-${index}.ts`),
+      source: mutateSource(this.read(mutant.file), mutant),
+    }));
+    this.#write(Object.fromEntries(copies.map(({ path, source }) => [path, source])));
+    const flags = [...COMPILER_FLAGS, ...OUTPUT_FLAGS];
+    const { succeeded, output } = await this.run("node_modules/.bin/tsc", flags);
+    for (const { path } of copies) fs.rmSync(join(this.#root, path));
+    if (!succeeded) {
+      const broken = copies.filter(({ path }) => output.includes(path));
+      const names = broken.map(({ mutant }) => mutant.name).join(", ");
+      throw new Error(`${names || "the checkout"} failed to compile:\n${output}`);
+    }
+    return new Map(
+      copies.map(({ mutant, path, source }) => {
+        const compiled = this.read(outputPath(path));
+        return [mutant, { [mutant.file]: source, [outputPath(mutant.file)]: compiled }];
+      }),
+    );
+  }
+
+  /** Replaces files for the duration of `action`. */
+  async withOverlay<T>(overlay: Overlay, action: () => Promise<T>): Promise<T> {
+    const originals = Object.keys(overlay).map((path) => [path, this.read(path)]);
+    this.#write(overlay);
+    try {
+      return await action();
+    } finally {
+      this.#write(Object.fromEntries(originals));
+    }
+  }
+
+  run(command: string, args: readonly string[]): Promise<CommandResult> {
+    const options = { cwd: this.#root, timeout: COMMAND_TIMEOUT_MS, maxBuffer: MAX_OUTPUT_BYTES };
+    return new Promise((settle) => {
+      execFile(command, args, options, (error, stdout, stderr) => {
+        settle({ succeeded: error === null, output: stdout + stderr });
+      });
+    });
+  }
+
+  /** Runs tests up to the first failure. Returns no results if Vitest crashes or hangs. */
+  runTests(path: string, namePattern: string): Promise<JsonTestResults["testResults"]> {
+    const vitest = this.#vitest?.connected ? this.#vitest : this.#startVitest();
+    const request: TestRequest = { path, namePattern, changedFiles: [...this.#changedFiles] };
+    this.#changedFiles.clear();
+    return new Promise((settle) => {
+      const timer = setTimeout(() => vitest.kill(), COMMAND_TIMEOUT_MS);
+      const finish = (report?: JsonTestResults) => {
+        clearTimeout(timer);
+        vitest.off("message", finish).off("disconnect", finish);
+        settle(report?.testResults ?? []);
+      };
+      vitest.on("message", finish).on("disconnect", finish).send(request);
+    });
+  }
+
+  #startVitest(): ChildProcess {
+    // The vitest command sets the first three variables, but createVitest does not.
+    const env = { TEST: "true", VITEST: "true", NODE_ENV: "test", KELP_PROPERTY_SEED: "1" };
+    const vitest = fork(VITEST_SERVER, {
+      cwd: this.#root,
+      env: { ...process.env, ...env },
+      execArgv: [],
+      stdio: "ignore",
+    });
+    this.#vitest = vitest;
+    return vitest.on("error", () => vitest.kill());
+  }
+
+  read(path: string): string {
+    return fs.readFileSync(join(this.#root, path), "utf8");
+  }
+
+  #write(files: Overlay): void {
+    for (const [path, text] of Object.entries(files)) {
+      fs.writeFileSync(join(this.#root, path), text);
+      this.#changedFiles.add(path);
+    }
+  }
+
+  remove(): void {
+    if (this.#vitest?.connected) this.#vitest.disconnect();
+    fs.rmSync(this.#root, { recursive: true, force: true });
+  }
+}
+
+function outputPath(source: string): string {
+  return join("dist", source.replace(/\.ts$/, ".js"));
+}

@@ -1,0 +1,80 @@
+/** Starts this build on the data directories of earlier builds (see record-release.ts). */
+import { execFileSync } from "node:child_process";
+import { hash } from "node:crypto";
+import { readdirSync } from "node:fs";
+import { expect, onTestFinished, test } from "vitest";
+import { osdDirectory } from "../../../agent/layout/layout.ts";
+import { directoryDisk } from "../../../osd/daemon/osd-disk.ts";
+import { runKelp } from "../../harness/run-kelp.ts";
+import { temporaryDirectory } from "../../harness/temporary-directory.ts";
+import { verifyLaterData } from "./later-data.ts";
+import { startCluster, verifySampleData } from "./sample-data.ts";
+import { changeServiceData, verifyServiceData } from "./service-data.ts";
+
+const DIRECTORY = "test/campaigns/upgrade/releases";
+/** This cluster has two OSDs instead of three, and predates later-data.ts. */
+const OLDEST = "0.1.0-a499f06c.tar.gz";
+
+test.each(readdirSync(DIRECTORY).filter((name) => name.endsWith(".tar.gz")))(
+  "each blob store serves all data in %s, and accepts writes",
+  async (archive) => {
+    const directory = temporaryDirectory();
+    execFileSync("tar", ["-xzf", `${DIRECTORY}/${archive}`, "--no-same-owner", "-C", directory]);
+    const checkStores = (): void => {
+      for (const osd of [0, 1])
+        expect(runKelp(["osd", "fsck", "--dir", osdDirectory(directory, osd)])).toMatchObject({
+          status: 0,
+        });
+    };
+    const start = async () => {
+      const cluster = await startCluster(directory);
+      onTestFinished(() => cluster.up.kill("SIGINT"));
+      return cluster;
+    };
+    // Check the stores first: once the cluster runs, one could be repaired from the other.
+    checkStores();
+    const upgraded = await start();
+    if (archive !== OLDEST) {
+      await verifyLaterData(upgraded);
+      upgraded.kelp("osd", "primary-affinity", "2", "0");
+    }
+    for (const osd of [0, 1]) {
+      upgraded.kelp("osd", "primary-affinity", `${osd}`, "1");
+      upgraded.kelp("osd", "primary-affinity", `${1 - osd}`, "0");
+      await verifySampleData(upgraded.s3);
+      await verifyServiceData(upgraded, "original");
+    }
+    const added = { Bucket: "fixture", Key: "new" };
+    await upgraded.s3.putObject({ ...added, Body: "written after the upgrade" });
+    await changeServiceData(upgraded);
+    await upgraded.up.kill("SIGINT");
+
+    checkStores();
+    const restarted = await start();
+    const { Body } = await restarted.s3.getObject(added);
+    expect(await Body?.transformToString()).toBe("written after the upgrade");
+    await restarted.s3.deleteObject(added);
+    await verifySampleData(restarted.s3);
+    await verifyServiceData(restarted, "changed");
+    restarted.kelp("fs", "check", "home");
+  },
+  480_000,
+);
+
+test("a directory from before commit a499f06c is refused and left unchanged", async () => {
+  const directory = temporaryDirectory();
+  execFileSync("tar", [
+    "-xzf",
+    "test/campaigns/upgrade/before-baseline.tar.gz",
+    "--no-same-owner",
+    "-C",
+    directory,
+  ]);
+  const hashFiles = () => hash("sha256", execFileSync("tar", ["-cz", "-C", directory, "."]));
+  const original = hashFiles();
+  const osd = osdDirectory(directory, 1);
+  await expect(directoryDisk(osd).claim("")).rejects.toMatchObject({ code: "DATA_OUTDATED" });
+  expect(runKelp(["osd", "fsck", "--repair", "--dir", osd]).err).toContain("DATA_OUTDATED");
+  expect(runKelp(["up", "--dir", directory]).err).toContain("DATA_OUTDATED");
+  expect(hashFiles()).toBe(original);
+});

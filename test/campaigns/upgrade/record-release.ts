@@ -1,0 +1,51 @@
+/** `npm run record-release -- [NAME]`: adds this build's data directory and new formats to releases/. */
+import { execFileSync } from "node:child_process";
+import { existsSync } from "node:fs";
+import { mkdtemp, rm, writeFile } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { keyPath, osdDirectory } from "../../../agent/layout/layout.ts";
+import { prepareDirectory } from "../../../agent/local/prepare-directory.ts";
+import { RELEASE } from "../../../cluster/map/build.ts";
+import { claimDirectory } from "../../../osd/daemon/data-directory.ts";
+import { waitFor } from "../../harness/cluster/wait.ts";
+import { createLaterData } from "./later-data.ts";
+import { listNewSamples } from "./recorded-samples.ts";
+import { startCluster, USER, writeSampleData } from "./sample-data.ts";
+import { createServiceData } from "./service-data.ts";
+
+const TEST_ONLY_KEY = "7e57".repeat(16);
+
+/** The cluster has one monitor, and OSDs of both blob stores. Each holds every replicated object. */
+async function recordDataDirectory(archive: string): Promise<void> {
+  const parent = await mkdtemp(join(tmpdir(), "kelp-release-"));
+  const directory = join(parent, "cluster");
+  const { cluster: id } = await prepareDirectory(
+    directory,
+    { monitors: 1, osds: 3, port: 0 },
+    () => {},
+  );
+  await writeFile(keyPath(directory), `${TEST_ONLY_KEY}\n`);
+  await claimDirectory(osdDirectory(directory, 0), id, "leveldb");
+  await claimDirectory(osdDirectory(directory, 1), id, "files");
+  const cluster = await startCluster(directory);
+  const { up, s3, kelp } = cluster;
+  const keys = ["--access-key", USER.accessKey, "--secret-key", USER.secretKey];
+  kelp("user", "create", USER.name, ...keys);
+  await waitFor("the gateway knows the user", () => s3.listBuckets().catch(() => undefined));
+  await writeSampleData(s3);
+  await createServiceData(cluster);
+  await createLaterData(cluster);
+  s3.destroy();
+  await up.kill("SIGINT");
+  const flags = ["--owner=0", "--group=0", "--exclude=./log", "--exclude=LOG", "--exclude=zoo.cfg"];
+  execFileSync("tar", ["-czf", archive, ...flags, "-C", directory, "."]);
+  await rm(parent, { recursive: true });
+}
+
+const [name = RELEASE] = process.argv.slice(2);
+const base = `test/campaigns/upgrade/releases/${name}`;
+if (existsSync(`${base}.tar.gz`)) throw new Error(`${name} is already recorded; use another name`);
+const samples = await listNewSamples();
+if (samples.length > 0) await writeFile(`${base}.tsv`, samples.join(""), { flag: "a" });
+await recordDataDirectory(`${base}.tar.gz`);

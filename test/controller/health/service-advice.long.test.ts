@@ -1,0 +1,156 @@
+/** Provokes the health checks of servers and their background jobs, and follows their advice. */
+
+import { createServer } from "node:net";
+import { S3 } from "@aws-sdk/client-s3";
+import { expect, onTestFinished, test } from "vitest";
+import { runNbdServer } from "../../../block/daemon/nbd-process.ts";
+import { createHost, readHostTotals } from "../../../cluster/coordination/host-store.ts";
+import { HOSTS_PATH } from "../../../cluster/coordination/paths.ts";
+import { listPortals, readRegistrations } from "../../../cluster/coordination/registration.ts";
+import { GATEWAY_POOL_NAMES } from "../../../cluster/map/pool-info.ts";
+import { MARKS } from "../../../cluster/message/object-mark.ts";
+import { listenOn } from "../../../cluster/net/tcp.ts";
+import { realClock } from "../../../cluster/runtime/real-clock.ts";
+import { ensurePath } from "../../../cluster/zookeeper/recipe/ensure-path.ts";
+import { runNfsServer } from "../../../fs/daemon/nfs-process.ts";
+import { runGateway } from "../../../gateway/daemon/gateway-process.ts";
+import { clockCheck } from "../../../gateway/jobs/clock-check.ts";
+import { JobRunner } from "../../../gateway/jobs/job-runner.ts";
+import { markStep } from "../../../gateway/store/marks.ts";
+import { followAdvice } from "../../harness/health-advice.ts";
+import { ANY_PORT, FaultyCluster, shareFix, skipTime } from "./faulty-cluster.ts";
+
+const SERVER = { listen: ANY_PORT, http: undefined, host: "h0" };
+const SMALL_POOL = "1 --size 1 --yes";
+const region = "us-east-1";
+
+async function startGateway(cluster: FaultyCluster) {
+  for (const pool of Object.values(GATEWAY_POOL_NAMES))
+    await cluster.run(`pool create ${pool} ${SMALL_POOL} --application s3`);
+  const options = { domains: [], publicUrls: [], region, dayMs: 100_000 };
+  return await runGateway({ ...cluster.daemonOptions(), ...SERVER, ...options });
+}
+
+test("a bucket has no record, and an index shard has a malformed header", async () => {
+  const cluster = await FaultyCluster.start(1);
+  const { kelp, run } = cluster;
+  await startGateway(cluster);
+  await skipTime(10_000);
+  const [bucket, shard] = ["bucket.broken", "index.broken.1"];
+  for (const object of [bucket, shard]) {
+    await cluster.operate(GATEWAY_POOL_NAMES.index, object, [
+      { type: "setAttributes", attributes: new Map([["shard", Uint8Array.of(1)]]) },
+      ...MARKS.map((mark) => markStep(mark)),
+    ]);
+  }
+  await skipTime(60_000);
+  const remove = shareFix(async () => {
+    for (const object of [bucket, shard]) await run(`object rm gateway.index ${object}`);
+    await skipTime(60_000);
+  });
+  await Promise.all([
+    followAdvice(kelp, "CATALOG_UPDATE_FAILED", { shows: bucket, fix: remove() }),
+    followAdvice(kelp, "USAGE_UPDATE_FAILED", { shows: bucket, fix: remove() }),
+    followAdvice(kelp, "LIFECYCLE_FAILED", { shows: "bucket broken", fix: remove() }),
+    followAdvice(kelp, "TRANSITION_FAILED", { shows: "bucket broken", fix: remove() }),
+    followAdvice(kelp, "GC_FAILED", { shows: shard, fix: remove() }),
+  ]);
+});
+
+test("a webhook refuses connections", async () => {
+  const cluster = await FaultyCluster.start(1);
+  const { kelp, run } = cluster;
+  const { accessKey, secretKey } = JSON.parse(await run("user create alice --json"));
+  const { address } = await startGateway(cluster);
+  const credentials = { accessKeyId: accessKey, secretAccessKey: secretKey };
+  const s3 = new S3({ endpoint: `http://${address}`, region, forcePathStyle: true, credentials });
+  onTestFinished(() => s3.destroy());
+  const TopicArn = (await run("webhook create audit http://127.0.0.1:1/ --allow *")).trim();
+  const Bucket = "photos";
+  await s3.createBucket({ Bucket });
+  await s3.putBucketNotificationConfiguration({
+    Bucket,
+    SkipDestinationValidation: true,
+    NotificationConfiguration: {
+      TopicConfigurations: [{ TopicArn, Events: ["s3:ObjectCreated:*"] }],
+    },
+  });
+  await s3.putObject({ Bucket, Key: "a", Body: "a" });
+  await skipTime(60_000);
+  await followAdvice(kelp, "NOTIFICATIONS_DELAYED", {
+    shows: /audit: .*ECONNREFUSED/,
+    fix: "kelp webhook rm NAME",
+    values: { NAME: "audit" },
+    confirm: true,
+  });
+});
+
+test("a replication target has suspended versioning", async () => {
+  const cluster = await FaultyCluster.start(1);
+  const { kelp, run } = cluster;
+  const { accessKey, secretKey } = JSON.parse(await run("user create alice --json"));
+  const endpoint = `http://${(await startGateway(cluster)).address}`;
+  const credentials = { accessKeyId: accessKey, secretAccessKey: secretKey };
+  const s3 = new S3({ endpoint, region, forcePathStyle: true, credentials });
+  onTestFinished(() => s3.destroy());
+  await s3.createBucket({ Bucket: "photos" });
+  await run(`remote create far ${endpoint} --access-key ${accessKey} --secret-key=${secretKey}`);
+  await run("bucket replicate photos far/copy");
+  const setVersioning = (Status: "Enabled" | "Suspended") =>
+    s3.putBucketVersioning({ Bucket: "copy", VersioningConfiguration: { Status } });
+  await setVersioning("Suspended");
+  await skipTime(80_000);
+  await followAdvice(kelp, "REPLICATION_DELAYED", {
+    shows: "bucket photos: versioning",
+    fix: () => setVersioning("Enabled").then(() => skipTime(25_000)),
+  });
+});
+
+test("a gateway has a wrong clock", async () => {
+  const cluster = await FaultyCluster.start(0);
+  const { kelp, client: zookeeper } = cluster;
+  const { shutdown, ...options } = cluster.daemonOptions();
+  let skewMs = 300_000;
+  const jobs = [clockCheck(zookeeper, { wallMs: () => Date.now() + skewMs }, "h7")];
+  const runner = new JobRunner({ ...options, zookeeper, clock: realClock, name: "a", jobs });
+  shutdown.register({ name: "jobs", phase: "drain", close: () => runner.stop() });
+  await followAdvice(kelp, "GATEWAY_CLOCK_SKEW", { shows: "h7", fix: () => (skewMs = 0) });
+});
+
+test("a host's agent and NFS server are not running", async () => {
+  const cluster = await FaultyCluster.start(1);
+  const { kelp, run, client } = cluster;
+  await run(`pool create filesystems ${SMALL_POOL}`);
+  await run("fs create home");
+  await ensurePath(client, HOSTS_PATH);
+  const host = { address: "127.0.0.1", secretHash: "", stores: [], isLeaving: false };
+  await createHost(client, "h0", { ...host, roles: ["osd", "nfs"] }, await readHostTotals(client));
+  const start = shareFix(() => runNfsServer({ ...cluster.daemonOptions(), ...SERVER }));
+  await Promise.all([
+    followAdvice(kelp, "SERVER_DOWN", { shows: /h0 .*agent down/, fix: start() }),
+    followAdvice(kelp, "FS_OFFLINE", { shows: /home .*offline/, fix: start() }),
+  ]);
+});
+
+test("another program uses the iSCSI port", async () => {
+  const cluster = await FaultyCluster.start(1);
+  const other = createServer();
+  onTestFinished(() => void other.close());
+  const { address: iscsi } = await listenOn(other, ANY_PORT);
+  await runNbdServer({ ...cluster.daemonOptions(), ...SERVER, tls: false, iscsi });
+  await followAdvice(cluster.kelp, "SERVER_DOWN", { shows: iscsi, fix: () => other.close() });
+  expect(listPortals(await readRegistrations(cluster.client, "nbd"))).toEqual([iscsi]);
+});
+
+test("the volume catalog was deleted", async () => {
+  const { kelp, run } = await FaultyCluster.start(1);
+  await run(`pool create volumes ${SMALL_POOL}`);
+  await run("volume create disk --size 4M");
+  await skipTime(15_000);
+  await run("object rm volumes catalog");
+  await followAdvice(kelp, "DATA_DAMAGED", {
+    shows: "catalog of volumes",
+    fix: "kelp check --repair",
+    confirm: true,
+  });
+});
