@@ -1,5 +1,6 @@
 import { availableParallelism } from "node:os";
 import { defineConfig } from "vitest/config";
+import type { ProjectConfig } from "vitest/node";
 import { compiledModules } from "./test/harness/compiled-modules.ts";
 import { OverdueTests } from "./test/harness/overdue-tests.ts";
 
@@ -28,40 +29,31 @@ const MOCKING = [
   "test/controller/health/osd-advice.long.test.ts",
 ];
 
-/** Only the test scripts of package.json guarantee that dist is current. */
-const compiled = () =>
-  process.env.npm_lifecycle_event?.startsWith("test")
-    ? [compiledModules(import.meta.dirname, PRODUCT)]
-    : [];
+/** Watch mode and coverage must see the sources. */
+const NEEDS_SOURCES = !process.argv.includes("run") || process.argv.includes("--coverage");
+
+function defineTier(test: ProjectConfig, needsSources = NEEDS_SOURCES) {
+  return {
+    extends: true as const,
+    plugins: needsSources ? [] : [compiledModules(import.meta.dirname, PRODUCT)],
+    test: { globalSetup: "test/harness/global-setup.ts", ...test },
+  };
+}
 
 export default defineConfig({
+  server: { watch: { ignored: [`${import.meta.dirname}/{build,dist,.kelp}/**`] } },
   test: {
     projects: [
-      {
-        extends: true,
-        plugins: compiled(),
-        test: {
-          name: "unit",
-          include: ["test/**/*.test.ts"],
-          exclude: [CLUSTER, INTEROP, BROWSER],
-        },
-      },
-      {
-        extends: true,
-        plugins: compiled(),
-        test: { name: "cluster", include: [CLUSTER], exclude: MOCKING, ...SLOW },
-      },
-      { extends: true, test: { name: "cluster-mocks", include: MOCKING, ...SLOW } },
-      {
-        extends: true,
-        plugins: compiled(),
-        test: { name: "interop", include: [INTEROP], ...SLOW },
-      },
-      {
-        extends: true,
-        // One cluster and one Chromium already keep two cores busy.
-        test: { name: "browser", include: [BROWSER], ...SLOW, fileParallelism: false },
-      },
+      defineTier({
+        name: "unit",
+        include: ["test/**/*.test.ts"],
+        exclude: [CLUSTER, INTEROP, BROWSER],
+      }),
+      defineTier({ name: "cluster", include: [CLUSTER], exclude: MOCKING, ...SLOW }),
+      defineTier({ name: "cluster-mocks", include: MOCKING, ...SLOW }, true),
+      defineTier({ name: "interop", include: [INTEROP], ...SLOW }),
+      // One cluster and one Chromium already keep two cores busy.
+      defineTier({ name: "browser", include: [BROWSER], ...SLOW, fileParallelism: false }),
     ],
     setupFiles: ["test/harness/setup.ts"],
     testTimeout: 30_000,

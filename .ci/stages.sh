@@ -66,23 +66,22 @@ run_interop_tests() {
 }
 
 stage_build() {
-  # The build regenerates this file if it is stale, which stage_generated must still notice.
-  cp crush/simd/simd-binary.ts "$SCRATCH"
   if cmp --silent package-lock.json node_modules/.installed-lock.json; then
     npm run build
   else
     npm ci
     cp package-lock.json node_modules/.installed-lock.json
   fi
+  node deploy/build/main.mjs modules
 }
 
 stage_lint() {
   npx biome check
+  npm run typecheck
 }
 
 stage_generated() {
   local status=0
-  cmp crush/simd/simd-binary.ts "$SCRATCH/simd-binary.ts" || status=1
   node crush/simd/assembly/build.mjs --check || status=1
   node cluster/build-kernels.mjs --check || status=1
   # Other stages count these tests, so they write no report here.
@@ -97,7 +96,7 @@ stage_unit() {
 
 stage_simulations() {
   # A simulation uses one core. xargs fails if any of them does. The long stage runs lower seeds.
-  xargs --max-lines=1 --max-procs="$(nproc)" node dist/test/sim/main.js <<EOF
+  xargs --max-lines=1 --max-procs="$(nproc)" node build/test/sim/main.js <<EOF
 --scenario cluster --seed 13 --seeds $(sampled 5 200)
 --scenario splits --seed 13 --seeds $(sampled 4 100)
 --scenario erasure --seed 1 --seeds $(sampled 1 100)

@@ -6,13 +6,13 @@
 import { fstatSync, readFileSync, writeFileSync } from "node:fs";
 import { isatty } from "node:tty";
 import { OperationError } from "../cluster/base/operation-error.ts";
+import { locateInstalledFile } from "../cluster/runtime/installation.ts";
 import { describeFailure } from "./args/errors.ts";
 import { wrapHanging } from "./output/text.ts";
 import { runProgram } from "./program.ts";
 
-/** Resolved relative to dist/cli/main.js, both in a checkout and in an installed package. */
 function packageVersion(): string {
-  const text = readFileSync(new URL("../../package.json", import.meta.url), "utf8");
+  const text = readFileSync(locateInstalledFile("package.json"), "utf8");
   return String(JSON.parse(text).version);
 }
 

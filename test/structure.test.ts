@@ -87,6 +87,7 @@ const OTHER_ENTRY_POINTS = [
   "test/interop/zookeeper/main.ts",
   "test/campaigns/mutants/main.ts",
   "test/sim/main.ts",
+  "test/harness/global-setup.ts",
   "test/harness/osd-stub-process.ts",
   "test/harness/setup.ts",
   "test/campaigns/upgrade/expose-constants.ts",
@@ -182,6 +183,13 @@ describe("the repository", () => {
         ),
       );
     expect(violations).toEqual([]);
+  });
+
+  test("locates installed files in one module, because bundles move the others", () => {
+    const locates = (path: string) =>
+      /new URL\([^()]*import\.meta|import\.meta\.dirname/.test(tree.get(path) ?? "");
+    const modules = [...product.keys()].filter((path) => !path.startsWith("dashboard/"));
+    expect(modules.filter(locates)).toEqual(["cluster/runtime/installation.ts"]);
   });
 
   test("has no broken Markdown links", () => {

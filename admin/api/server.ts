@@ -17,6 +17,7 @@ import { s3UrlOf } from "../../cluster/coordination/endpoint.ts";
 import { ConnectionTable } from "../../cluster/net/connection-table.ts";
 import { addressPrincipal, userPrincipal } from "../../cluster/net/ledger.ts";
 import { Turns } from "../../cluster/net/turns.ts";
+import { locateInstalledFile } from "../../cluster/runtime/installation.ts";
 import { realClock } from "../../cluster/runtime/real-clock.ts";
 import { resolveClient } from "../../gateway/http/client-address.ts";
 import { acceptHttps, tcpSocketOf } from "../../gateway/http/https.ts";
@@ -43,7 +44,7 @@ const REQUEST_TIMEOUT_MS = 20_000;
 /** How often Node checks for requests that have exceeded REQUEST_TIMEOUT_MS. */
 const TIMEOUT_POLL_MS = 2_000;
 const HANDLER_TIMEOUT_MS = 45_000;
-const DASHBOARD_DIRECTORY = fileURLToPath(new URL("../../dashboard", import.meta.url));
+const DASHBOARD_DIRECTORY = fileURLToPath(locateInstalledFile("dist/dashboard"));
 
 export async function createAdminApp(context: AdminContext): Promise<AdminApp> {
   const app: AdminApp = fastify({

@@ -24,6 +24,7 @@ import { registerDaemon } from "../../cluster/coordination/registration.ts";
 import { ConnectionTable } from "../../cluster/net/connection-table.ts";
 import { type FloatingIp, listenOnFloatingIp } from "../../cluster/net/floating-ip.ts";
 import { formatAddress, isLoopbackHost, parseAddress } from "../../cluster/net/tcp.ts";
+import { locateEntryPoint } from "../../cluster/runtime/installation.ts";
 import type { Metrics } from "../../cluster/runtime/metrics.ts";
 import type { Shutdown } from "../../cluster/runtime/shutdown.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
@@ -36,7 +37,7 @@ const MIN_CHILD_TIMEOUT_MS = 30_000;
 const MAX_CHILD_TIMEOUT_MS = 8 * MIN_CHILD_TIMEOUT_MS;
 /** How long the child may take to release its volume locks when the daemon shuts down. */
 export const CHILD_DRAIN_MS = 3_000;
-const CHILD_MODULE = new URL("./main.js", import.meta.url);
+const CHILD_MODULE = locateEntryPoint("admin/daemon/main.js");
 
 export interface AdminSettings {
   /** The name of the daemon, such as "mon.1". */

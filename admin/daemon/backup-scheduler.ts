@@ -9,12 +9,13 @@ import type { TlsSettings } from "../../cluster/auth/keyring.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
 import { AlertReporter } from "../../cluster/coordination/job-alert.ts";
 import { BACKUP_PLAN_PATH } from "../../cluster/coordination/paths.ts";
+import { locateEntryPoint } from "../../cluster/runtime/installation.ts";
 import type { LeaderJobContext } from "../../controller/daemon/controller-process.ts";
 import { ageOf, listProblems, type Plan, readPlan, readProgress } from "../backup/plan.ts";
 
 /** The minimum time between two runs of an unchanged plan, unless its interval is shorter. */
 const RETRY_MS = 10 * 60_000;
-const CHILD_MODULE = new URL("./backup-main.js", import.meta.url);
+const CHILD_MODULE = locateEntryPoint("admin/daemon/backup-main.js");
 
 export interface RunnerSettings {
   readonly name: string;

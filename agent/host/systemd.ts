@@ -9,6 +9,7 @@ import { errorWithHint, OperationError, usageError } from "../../cluster/base/op
 import { SERVICE_ROLES, type ServiceRole } from "../../cluster/coordination/paths.ts";
 import { WORLD_READABLE, writeDurableFile } from "../../cluster/kv/durable-file.ts";
 import { formatAddress } from "../../cluster/net/tcp.ts";
+import { locateInstalledFile } from "../../cluster/runtime/installation.ts";
 import { IDENTITY_FILE } from "../../osd/daemon/data-directory.ts";
 import { isMetadataName } from "../../osd/store/metadata-device.ts";
 import { CLEANUP_FILE, KEEPER_NAME, KEEPER_SOCKET } from "../address/keeper-client.ts";
@@ -50,7 +51,7 @@ export function mustUseSystemd(directory: string): boolean {
 
 /** A package with its own Node uses systemd, unless the unit belongs to another directory. */
 export function usesSystemdByDefault(directory: string): boolean {
-  const bundledNode = fileURLToPath(new URL("../../../libexec/node", import.meta.url));
+  const bundledNode = fileURLToPath(locateInstalledFile("libexec/node"));
   if (readInstalledUnit() !== undefined) return mustUseSystemd(directory);
   return canManageUnits() && process.execPath === bundledNode;
 }

@@ -37,9 +37,13 @@ export const busyHostsBench: Bench = {
     spawnSync("keepalived", ["--version"]).error ? "needs keepalived" : checkNamespaceSupport(),
   run: (scale, progress) =>
     withDirectory("kelp-busy-", async (root) => {
-      using site = new BusySite(root);
-      progress("joining three hosts");
-      return await measure(site, await site.form(), PLANS[scale], progress);
+      const site = new BusySite(root);
+      try {
+        progress("joining three hosts");
+        return await measure(site, await site.form(), PLANS[scale], progress);
+      } finally {
+        site.remove();
+      }
     }),
 };
 
@@ -116,7 +120,7 @@ class BusySite {
     );
   }
 
-  [Symbol.dispose](): void {
+  remove(): void {
     for (const each of [...this.#loops, ...this.#machines]) each.kill();
     this.#net.remove();
   }

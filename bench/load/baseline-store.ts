@@ -1,5 +1,5 @@
 /**
- * node dist/bench/load/baseline-store.js DIRECTORY SIZE: one of the three bare LevelDB stores of the
+ * node build/bench/load/baseline-store.js DIRECTORY SIZE: one of the three bare LevelDB stores of the
  * performance baseline (baseline.ts). Prints its two port numbers.
  *
  * - The write port receives a 4-byte id and a value of SIZE bytes, syncs the value and a log entry

@@ -1,5 +1,5 @@
 /**
- * node dist/bench/load/main.js JSON: runs a ZooKeeper workload and prints the result as JSON.
+ * node build/bench/load/main.js JSON: runs a ZooKeeper workload and prints the result as JSON.
  * bench/cluster/paxos.ts starts it.
  *
  *   {"load":"steady","mode":"create","servers":[{"host":"127.0.0.1","port":2181}],...}

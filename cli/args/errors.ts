@@ -7,6 +7,7 @@ import {
   isSystemError,
   type OperationErrorCode,
 } from "../../cluster/base/operation-error.ts";
+import { mapStackTrace } from "../../cluster/runtime/installation.ts";
 import { EXIT_BUG, EXIT_FAILED } from "../../cluster/runtime/shutdown.ts";
 import { isZooKeeperError } from "../../cluster/zookeeper/protocol/errors.ts";
 import { ServiceError } from "../../gateway/service-error.ts";
@@ -141,7 +142,9 @@ function formatCauses(error: Error): string[] {
 
 function formatBugReport(error: unknown): string {
   const stack =
-    error instanceof Error ? (error.stack ?? error.message) : `thrown: ${String(error)}`;
+    error instanceof Error
+      ? mapStackTrace(error.stack ?? error.message)
+      : `thrown: ${String(error)}`;
   return [
     stack,
     ...(error instanceof Error ? formatCauses(error) : []),

@@ -10,6 +10,7 @@
  * Redaction goes by name only, so never put a secret in a log message.
  */
 import { toHex } from "../base/bytes.ts";
+import { mapStackTrace } from "./installation.ts";
 
 export const MAX_TEXT_LENGTH = 4096;
 export const MAX_BYTES_SHOWN = 32;
@@ -135,7 +136,7 @@ class FieldSanitizer {
     return {
       type: error.name,
       message: truncateText(error.message),
-      stack: truncateText(error.stack ?? ""),
+      stack: mapStackTrace(truncateText(error.stack ?? "")),
       ...this.entries(error, depth),
       ...(cause === undefined ? {} : { cause: this.#value(cause, depth + 1) }),
       ...(error instanceof AggregateError ? { errors: this.#items(error.errors, depth) } : {}),

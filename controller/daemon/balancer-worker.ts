@@ -14,6 +14,7 @@ import type { PgId } from "../../cluster/map/pg-id.ts";
 import { pgEntries, pgTable } from "../../cluster/map/pg-table.ts";
 import { CrushMapper, type PlacementOsd, type UpmapPair } from "../../cluster/map/placement.ts";
 import type { PlacementPool } from "../../cluster/map/pool.ts";
+import { locateEntryPoint } from "../../cluster/runtime/installation.ts";
 import type { CrushMap } from "../../crush/map/types.ts";
 
 export interface BalanceTask {
@@ -114,7 +115,7 @@ export class BalancerThread {
   #isClosed = false;
 
   /** `module` is the compiled form of this file. */
-  constructor(module = new URL("./balancer-worker.js", import.meta.url)) {
+  constructor(module = locateEntryPoint("controller/daemon/balancer-worker.js")) {
     this.#filename = module.href;
   }
 

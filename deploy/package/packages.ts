@@ -37,7 +37,7 @@ export function buildTarball(out: string): string {
 export function stageRelease(tarball: string, release: string): void {
   const license = findNodeLicense();
   mkdirSync(release);
-  run("tar", "-xzf", tarball, "-C", release, "--strip-components=1", "--exclude=*.js.map");
+  run("tar", "-xzf", tarball, "-C", release, "--strip-components=1");
   copyDependencies(release);
   cpSync(process.execPath, join(release, "libexec/node"));
   cpSync(license, join(release, "LICENSE.node"));

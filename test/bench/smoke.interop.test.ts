@@ -38,7 +38,7 @@ test("benchmark names are unique", () => {
 
 describe("npm run bench", () => {
   function bench(...args: string[]): { status: number | null; stdout: string; stderr: string } {
-    const script = fileURLToPath(new URL("../../dist/bench/run.js", import.meta.url));
+    const script = fileURLToPath(new URL("../../build/bench/run.js", import.meta.url));
     return spawnSync(process.execPath, [script, ...args], { encoding: "utf8" });
   }
 

@@ -1,8 +1,9 @@
-/** Runs the compiled `kelp` binary as a process. Requires a prior build. */
+/** Runs the compiled `kelp` binary as a process. */
 import { spawnSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import { expect, test } from "vitest";
+import { UNBUNDLED_SCRIPT } from "../harness/kelp-script.ts";
 import { type RunResult, runKelp } from "../harness/run-kelp.ts";
 
 const ROOT = fileURLToPath(new URL("../..", import.meta.url));
@@ -55,7 +56,7 @@ test("a closed stderr pipe does not change the exit code", () => {
 /** Returns the files that a command line imports, from the debug log of Node's module loader. */
 function listModules(line: string): string[] {
   const env = { ...process.env, NODE_DEBUG: "esm" };
-  const { stderr } = spawnSync(process.execPath, [BIN, ...line.split(" ")], {
+  const { stderr } = spawnSync(process.execPath, [UNBUNDLED_SCRIPT, ...line.split(" ")], {
     env,
     encoding: "utf8",
     maxBuffer: 2 ** 28,

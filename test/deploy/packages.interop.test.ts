@@ -23,7 +23,7 @@ describe.runIf(KELP_LONG)("a server runs from", { timeout: 600_000 }, () => {
   }
 
   test("the archive", async () => {
-    await run([process.execPath, "dist/deploy/package/main.js", "--out", directory]);
+    await run([process.execPath, "build/deploy/package/main.js", "--out", directory]);
     const shell = (script: string) => run(["sh", "-ec", `cd ${directory}; ${script}`]);
     expect(readdirSync(directory)).toHaveLength(4);
     expect((await shell("sha256sum --check SHA256SUMS")).match(/OK$/gm)).toHaveLength(3);

@@ -1,11 +1,13 @@
 import { fileURLToPath } from "node:url";
+import { locateInstalledFile } from "../../cluster/runtime/installation.ts";
 
-/** Tests load this module from source; benchmarks and runners load it from dist/. */
-const DIST = new URL(import.meta.url.endsWith(".ts") ? "../../dist/" : "../../", import.meta.url);
-
-/** Returns the absolute path of a file in dist/, for running it in a child process. */
+/** Returns the absolute path of a module in build/, for running it in a child process. */
 export function compiledPath(path: string): string {
-  return fileURLToPath(new URL(path, DIST));
+  return fileURLToPath(locateInstalledFile(`build/${path}`));
 }
 
-export const KELP_SCRIPT = compiledPath("cli/main.js");
+/** The `kelp` command as it ships. */
+export const KELP_SCRIPT = fileURLToPath(locateInstalledFile("dist/cli/main.js"));
+
+/** The same command from single modules, which a preloaded script can observe and patch. */
+export const UNBUNDLED_SCRIPT = compiledPath("cli/main.js");

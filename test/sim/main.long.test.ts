@@ -4,7 +4,7 @@ import { describe, expect, test } from "vitest";
 import { replicatedCounter } from "./demo/replicated-counter.ts";
 import { runSimulation } from "./engine/simulation.ts";
 
-const PROGRAM = fileURLToPath(new URL("../../dist/test/sim/main.js", import.meta.url));
+const PROGRAM = fileURLToPath(new URL("../../build/test/sim/main.js", import.meta.url));
 
 function sim(...args: string[]): Promise<{ exitCode: number; output: string; errors: string }> {
   return new Promise((resolve) => {

@@ -36,6 +36,7 @@ import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import { OperationError, usageError } from "../../../cluster/base/operation-error.ts";
 import { becomeUser } from "../../../cluster/kv/path-owner.ts";
 import { isLoopbackHost } from "../../../cluster/net/tcp.ts";
+import { locateInstalledFile } from "../../../cluster/runtime/installation.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { exitOnSignals, Shutdown } from "../../../cluster/runtime/shutdown.ts";
 import { blobStoreOption } from "../../args/blob-store-option.ts";
@@ -55,7 +56,7 @@ const SHUTDOWN_TIMEOUT_MS = 40_000;
 const DEREGISTER_TIMEOUT_MS = 1_000;
 /** Highest S3 port, leaving room for the ports of additional gateways. */
 const MAX_S3_PORT = 65_000;
-const CHECKOUT_MARKER = new URL("../../../../tsconfig.json", import.meta.url);
+const CHECKOUT_MARKER = locateInstalledFile("tsconfig.json");
 
 export function registerUp(program: Command): void {
   declareUp(program).action((flags) => up(flags, program.version() ?? ""));

@@ -95,7 +95,7 @@ describe.skipIf(checkNamespaceSupport())("as root", { timeout: 60_000 }, () => {
         };
         const server = net.createServer((socket) => socket.on("error", () => {}).write("hello"));
         server.listen(9000, os.networkInterfaces().eth0[0].address, async () => {
-          const { listenOnFloatingIp } = await import("./dist/cluster/net/floating-ip.js");
+          const { listenOnFloatingIp } = await import("./build/cluster/net/floating-ip.js");
           listenOnFloatingIp(server, { current: ip, clients }, { log: console });
           setImmediate(console.log);
         });`;

@@ -13,8 +13,7 @@ const COMMAND_TIMEOUT_MS = 15 * 60_000;
 const MAX_OUTPUT_BYTES = 256 * 2 ** 20;
 /** Removing a check often leaves a name unused, which is not an error in a mutant. */
 const COMPILER_FLAGS = ["--noUnusedLocals", "false", "--noUnusedParameters", "false"];
-/** A sandbox is compiled once, and only the JavaScript is used. */
-const OUTPUT_FLAGS = ["--declaration", "false", "--incremental", "false", "--sourceMap", "false"];
+const OUTPUT_FLAGS = ["--noEmit", "false", "--outDir", "build"];
 
 /** File contents by path, relative to the root of the checkout. */
 export type Overlay = Readonly<Record<string, string>>;
@@ -42,12 +41,15 @@ export class Sandbox {
       if (fs.existsSync(source)) fs.cpSync(source, join(sandbox.#root, path));
     }
     fs.symlinkSync(resolve(checkout, "node_modules"), join(sandbox.#root, "node_modules"));
+    // Bundling each mutant would take longer than its test, so daemons run from single modules.
+    fs.symlinkSync("build", join(sandbox.#root, "dist"));
+    sandbox.#write({ "deploy/build/main.mjs": "" });
     return sandbox;
   }
 
   clone(): Sandbox {
     const copy = new Sandbox();
-    fs.cpSync(this.#root, copy.#root, { recursive: true });
+    fs.cpSync(this.#root, copy.#root, { recursive: true, verbatimSymlinks: true });
     return copy;
   }
 
@@ -147,5 +149,5 @@ export class Sandbox {
 }
 
 function outputPath(source: string): string {
-  return join("dist", source.replace(/\.ts$/, ".js"));
+  return join("build", source.replace(/\.ts$/, ".js"));
 }

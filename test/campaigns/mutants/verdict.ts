@@ -66,7 +66,7 @@ async function runSeedKiller(
 ): Promise<Verdict> {
   const simulate = (first: number, count: number) =>
     sandbox.run(process.execPath, [
-      "dist/test/sim/main.js",
+      "build/test/sim/main.js",
       `--scenario=${scenario}`,
       `--seed=${first}`,
       `--seeds=${count}`,

@@ -25,7 +25,7 @@ export async function listNewSamples(): Promise<string[]> {
 }
 
 async function runScript(files: readonly string[]): Promise<string[]> {
-  const args = ["dist/test/campaigns/upgrade/samples.js", ...files];
+  const args = ["build/test/campaigns/upgrade/samples.js", ...files];
   return toLines(
     (await promisify(execFile)(process.execPath, args, { maxBuffer: 64 << 20 })).stdout,
   );

@@ -8,7 +8,7 @@ import { BoundedQueue } from "../../../cluster/base/bounded-queue.ts";
 import { Heap } from "../../../cluster/base/heap.ts";
 import { TransientMap } from "../../../cluster/base/transient-map.ts";
 import { Waiters } from "../../../cluster/base/waiters.ts";
-import { KELP_SCRIPT } from "../../harness/kelp-script.ts";
+import { compiledPath } from "../../harness/kelp-script.ts";
 
 describe("BoundedQueue", () => {
   test("rejects a push when full and keeps its items", () => {
@@ -147,7 +147,7 @@ test("TransientMap behaves like a Map, including iteration order", () => {
 });
 
 test("a minor GC frees the values deleted from a TransientMap", async () => {
-  const module = new URL("../cluster/base/transient-map.js", pathToFileURL(KELP_SCRIPT));
+  const module = pathToFileURL(compiledPath("cluster/base/transient-map.js"));
   const script = `
     import { TransientMap } from "${module}";
     const map = new TransientMap();

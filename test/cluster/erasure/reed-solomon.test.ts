@@ -34,7 +34,7 @@ describe("computeFragments", () => {
 
   test("gives the same result on a CPU without SIMD", () => {
     const fragments = createFragments({ k: 3, m: 2 }, 100).map(toHex);
-    const module = new URL("../../../dist/cluster/erasure/reed-solomon.js", import.meta.url);
+    const module = new URL("../../../build/cluster/erasure/reed-solomon.js", import.meta.url);
     const script = `
       const { computeFragments } = await import("${module}");
       const known = new Map(process.argv.slice(1).map((hex, at) => [at, Buffer.from(hex, "hex")]));

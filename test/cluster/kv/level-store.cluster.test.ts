@@ -11,7 +11,7 @@ import { temporaryDirectory } from "../../harness/temporary-directory.ts";
 import { BATCH_WRITES, bytesOf, keyOf, STREAMS } from "./crash-batches.ts";
 
 const WRITER = fileURLToPath(
-  new URL("../../../dist/test/cluster/kv/crash-writer.js", import.meta.url),
+  new URL("../../../build/test/cluster/kv/crash-writer.js", import.meta.url),
 );
 
 test("SIGKILL loses no acknowledged batch and leaves no partial one", async () => {

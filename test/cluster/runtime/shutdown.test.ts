@@ -201,7 +201,7 @@ describe("a real process", () => {
   /** Runs the child, calling `onLine` for each line of output. Resolves when it exits. */
   function run(mode: string, onLine: (line: string, child: ChildProcess) => void) {
     const script = new URL(
-      "../../../dist/test/cluster/runtime/shutdown-process.js",
+      "../../../build/test/cluster/runtime/shutdown-process.js",
       import.meta.url,
     );
     const child = spawn(process.execPath, [fileURLToPath(script), mode]);

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { temporaryDirectory } from "../../harness/temporary-directory.ts";
 
-const FOREGROUND = join(process.cwd(), "dist/cli/connect/foreground.js");
+const FOREGROUND = join(process.cwd(), "build/cli/connect/foreground.js");
 
 /** Starts a daemon that shares its standard error with a child, logs 4 MB and runs `ending`. */
 function start(stderr: number | "pipe", ending: string) {

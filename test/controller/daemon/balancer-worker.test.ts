@@ -14,7 +14,7 @@ import {
 import { buildOsdMap } from "../../cluster/map/osd-map-fixture.ts";
 import { expectRejection } from "../../harness/expect-rejection.ts";
 
-const DIST = new URL("../../../dist/", import.meta.url);
+const BUILD = new URL("../../../build/", import.meta.url);
 const TREE = { racks: 3, hosts: 3, osds: 2 };
 
 /** A map with both kinds of upmaps, and with a down, an out and a reweighted OSD. */
@@ -51,7 +51,7 @@ test("a balancer task includes the misplaced ratio limit", () => {
 });
 
 test("the thread survives a failed task, bounds its queue and computes the same plan", async () => {
-  const thread = new BalancerThread(new URL("controller/daemon/balancer-worker.js", DIST));
+  const thread = new BalancerThread(new URL("controller/daemon/balancer-worker.js", BUILD));
   await expectRejection(thread.run({} as BalanceTask), "REMOTE_FAILED");
   const task = buildBalanceTask(unevenMap(), 1);
   const results = await Promise.allSettled([task, task, task].map((each) => thread.run(each)));

@@ -2,7 +2,7 @@
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
 import { assertDefined } from "../../../cluster/base/assert.ts";
-import { KELP_SCRIPT } from "../kelp-script.ts";
+import { KELP_SCRIPT, UNBUNDLED_SCRIPT } from "../kelp-script.ts";
 import { type WaitOptions, waitFor } from "./wait.ts";
 
 /** Older stderr output is discarded, to bound memory use in long benchmarks. */
@@ -33,7 +33,10 @@ export function spawnKelp(
   args: readonly string[],
   options?: DaemonOptions & { readonly script?: string | undefined },
 ): Daemon {
-  return new Daemon([process.execPath, options?.script ?? KELP_SCRIPT, ...args], options);
+  // A preloaded script cannot reach the modules inside a bundle.
+  const { NODE_OPTIONS = "" } = { ...process.env, ...options?.env };
+  const script = NODE_OPTIONS.includes("--import") ? UNBUNDLED_SCRIPT : KELP_SCRIPT;
+  return new Daemon([process.execPath, options?.script ?? script, ...args], options);
 }
 
 export class Daemon {

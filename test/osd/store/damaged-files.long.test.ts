@@ -25,7 +25,7 @@ import { temporaryDirectory } from "../../harness/temporary-directory.ts";
 const blobStore = "files";
 /** The last object is in a segment, and the others are in a partition. */
 const SIZES = [8_000, 8_001, 8_002, 20_000];
-const LEVEL_STORE = new URL("../../../dist/cluster/kv/level-store.js", import.meta.url);
+const LEVEL_STORE = new URL("../../../build/cluster/kv/level-store.js", import.meta.url);
 
 let directory: string;
 const open = () => openLevelObjectStore({ directory, blobStore });

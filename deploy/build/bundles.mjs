@@ -1,0 +1,149 @@
+/**
+ * Bundles the programs that ship into dist/. Node spends most of a start on finding and linking
+ * modules, so each daemon and frequent command has a bundle of its own. The other commands share
+ * one that is split into many small chunks.
+ *
+ * Every chunk is two folders below dist/, which cluster/runtime/installation.ts relies on.
+ */
+import { rmSync } from "node:fs";
+import { basename, dirname, isAbsolute, join, relative } from "node:path";
+import {
+  BUILD_INPUTS,
+  fingerprint,
+  listFiles,
+  ROOT,
+  readManifest,
+  readText,
+  writeOutput,
+} from "./sources.mjs";
+
+const MANIFEST = "dist/.bundles.json";
+
+/** The modules of cli/commands that have their own bundle, and how their command lines start. */
+const COMMANDS = {
+  "osd-run": ["osd run"],
+  "monitor-run": ["monitor run", "monitor --config"],
+  "gateway-run": ["gateway run"],
+  "nbd-run": ["nbd run"],
+  "nfs-run": ["nfs run"],
+  controller: ["controller"],
+  agent: ["agent"],
+  up: ["up"],
+  status: ["status", "-s", "health", "log", "progress"],
+  s3: ["s3"],
+};
+
+/** Child processes, threads and libraries. Each keeps the path of its source. */
+const ENTRY_POINTS = [
+  "admin/daemon/main.ts",
+  "admin/daemon/backup-main.ts",
+  "controller/daemon/balancer-worker.ts",
+  "agent/testing/index.ts",
+];
+
+/** These packages locate files of their own, or are large and loaded only on demand. */
+const EXTERNAL = /^(?:level|tinypool|jose|openid-client|reflect-metadata|@peculiar\/.*|@grpc\/.*)$/;
+
+export async function buildBundles() {
+  const previous = readManifest(MANIFEST);
+  const isUnchanged = ([path, recorded]) => fingerprint(path) === recorded;
+  if (previous && Object.entries(previous).every(isUnchanged)) return;
+
+  // Sources are recorded before they are read, so that an edit during the build is noticed.
+  const manifest = {};
+  const record = (path) => {
+    manifest[path] ??= fingerprint(path);
+  };
+  BUILD_INPUTS.forEach(record);
+  const files = [];
+  for (const name of [...Object.keys(COMMANDS), "all"])
+    files.push(...(await bundle("cli/main.ts", `dist/cli/${name}`, record, name)));
+  for (const source of ENTRY_POINTS)
+    files.push(...(await bundle(source, `dist/${dirname(source)}`, record)));
+  files.push(["dist/agent/testing/index.d.ts", await declareTypes("agent/testing/index.ts")]);
+  files.push(["dist/cli/main.js", createLauncher(), 0o755]);
+  for (const file of files) writeOutput(...file);
+  for (const [path] of files) record(path);
+
+  // The files of the previous build stay, because its daemons may still load them.
+  for (const path of previous ? listFiles("dist") : []) {
+    if (!(path in manifest || path in previous || path.startsWith("dist/dashboard/")))
+      rmSync(join(ROOT, path), { force: true });
+  }
+  writeOutput(MANIFEST, JSON.stringify(manifest));
+}
+
+/** Returns the path and content of each file, with the entry point after the chunks that it loads. */
+async function bundle(source, folder, recordSource, command = "all") {
+  const { build } = await import("rolldown");
+  const { output } = await build({
+    cwd: ROOT,
+    input: source,
+    platform: "node",
+    external: EXTERNAL,
+    plugins: [omitOtherCommands(command), observeSources(recordSource)],
+    optimization: { inlineConst: false },
+    checks: { pluginTimings: false, ineffectiveDynamicImport: false },
+    write: false,
+    output: {
+      dir: folder,
+      comments: false,
+      // One character beyond Latin-1 would double the memory in which V8 keeps the source.
+      minify: {
+        compress: false,
+        mangle: false,
+        codegen: { removeWhitespace: false, asciiOnly: true },
+      },
+      sourcemap: true,
+      sourcemapExcludeSources: true,
+    },
+  });
+  const chunks = output
+    .filter(({ type }) => type === "chunk")
+    .sort((a, b) => a.isEntry - b.isEntry);
+  const { decode, encode } = await import("@jridgewell/sourcemap-codec");
+  return chunks.flatMap(({ fileName, code, map }) => {
+    // A map of lines, without columns and names, is small enough for a daemon to load.
+    const lines = decode(map?.mappings ?? "").map((segments) =>
+      segments.slice(0, 1).map(([, file, line]) => [0, file, line, 0]),
+    );
+    const lineMap = { version: 3, sources: map?.sources ?? [], names: [], mappings: encode(lines) };
+    return [
+      [`${folder}/${fileName}.map`, JSON.stringify(lineMap)],
+      [`${folder}/${fileName}`, code],
+    ];
+  });
+}
+
+/** Leaves out the modules that cli/program.ts loads for other commands. */
+function omitOtherCommands(command) {
+  const handler = (id) =>
+    command === "all" || basename(id, ".ts") === command ? null : { id, external: true };
+  return { name: "omit-other-commands", resolveId: { filter: { id: /^\.\/commands\// }, handler } };
+}
+
+function observeSources(onSource) {
+  const handler = (id) => void (isAbsolute(id) && onSource(relative(ROOT, id)));
+  return { name: "observe-sources", load: { filter: { id: /\.ts$/ }, handler } };
+}
+
+async function declareTypes(source) {
+  const { isolatedDeclaration } = await import("rolldown/experimental");
+  const { code, errors } = await isolatedDeclaration(source, readText(source));
+  if (errors.length > 0) throw new Error(`cannot declare ${source}: ${errors[0].message}`);
+  return code;
+}
+
+/** Returns the `kelp` script. Installed systemd units name its path, so that must not change. */
+function createLauncher() {
+  const bundles = Object.entries(COMMANDS).flatMap(([name, lines]) =>
+    lines.map((line) => [line, name]),
+  );
+  return `#!/usr/bin/env node
+// Generated by deploy/build/bundles.mjs. Loads the smallest bundle that has the command.
+const bundles = new Map(${JSON.stringify(bundles)});
+const [, , command, verb] = process.argv;
+const name = bundles.get(command + " " + verb) ?? bundles.get(command) ?? "all";
+await import("./" + name + "/main.js");
+`;
+}
