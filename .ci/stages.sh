@@ -82,8 +82,7 @@ stage_lint() {
 
 stage_generated() {
   local status=0
-  node crush/simd/assembly/build.mjs --check || status=1
-  node cluster/build-kernels.mjs --check || status=1
+  npm run kernels -- --check || status=1
   # Other stages count these tests, so they write no report here.
   npx vitest run --reporter=default test/docs.test.ts || status=1
   npx vitest run --reporter=default test/admin/server.cluster -t admin-api.yaml || status=1

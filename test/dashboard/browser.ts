@@ -7,7 +7,7 @@ import { assertDefined } from "../../cluster/base/assert.ts";
 import type { LocalCluster } from "../harness/cluster/local-cluster.ts";
 import { interopTool } from "../harness/interop.ts";
 
-const CHROMIUM = "/usr/bin/chromium";
+export const CHROMIUM = "/usr/bin/chromium";
 const TIMEOUT_MS = 120_000;
 const DESKTOP = { width: 1440, height: 900 };
 const PHONE = { width: 390, height: 844 };

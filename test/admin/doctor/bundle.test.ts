@@ -74,6 +74,7 @@ test("redacts every kind of secret in logs and in documents", async () => {
 
 test.each([
   "at async Journal.sync (file:///usr/lib/kelp/current/dist/osd/store/object-store.js:10:3)",
+  "at async Journal.sync (osd/store/object-store.ts:10)",
   '{"name":"osd.3","cluster":"6b1d1a0e-93a5-4f0c-8f0e-2d9c3c1b7a55","msg":"10.0.0.1:6800 is down"}',
 ])("keeps %s", (line) => expect(redact(line)).toBe(line));
 

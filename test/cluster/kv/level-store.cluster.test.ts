@@ -1,6 +1,5 @@
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { existsSync } from "node:fs";
 import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
 import { expect, test } from "vitest";
@@ -15,7 +14,6 @@ const WRITER = fileURLToPath(
 );
 
 test("SIGKILL loses no acknowledged batch and leaves no partial one", async () => {
-  expect(existsSync(WRITER), `${WRITER} is missing: run "npm run build" first`).toBe(true);
   const directory = temporaryDirectory();
   let from = 0;
   for (const acknowledgements of [1, 50, 400]) {
