@@ -10,6 +10,7 @@ import { HANDLERS } from "../gateway/s3/handlers/operations.ts";
 import { OPERATIONS, type Operation } from "../gateway/s3/protocol/route.ts";
 import { stubResponse } from "../gateway/s3/protocol/unimplemented.ts";
 import { type DocumentedCommand, extractCommands } from "./harness/document-commands.ts";
+import { renderLimitsReference } from "./harness/limits-reference.ts";
 import { renderMetricsReference } from "./harness/metrics-reference.ts";
 import { renderCliReference, renderConfigReference } from "./harness/reference-docs.ts";
 import { readTree } from "./harness/structure.ts";
@@ -25,6 +26,8 @@ const DOCUMENTS = [
 ];
 /** Commander errors that also count for an incomplete command in inline code. */
 const UNKNOWN = ["unknownCommand", "unknownOption", "excessArguments"];
+
+const tree = readTree();
 
 /** Parses a command without running it, and returns the usage error, if any. */
 async function findUsageError({
@@ -52,23 +55,34 @@ test("the generated references are up to date (npm run docs)", async () => {
   await expect(await renderCliReference()).toMatchFileSnapshot("../docs/reference/cli.md");
   await expect(renderConfigReference()).toMatchFileSnapshot("../docs/reference/configuration.md");
   await expect(renderMetricsReference()).toMatchFileSnapshot("../docs/reference/metrics.md");
+  await expect(renderLimitsReference()).toMatchFileSnapshot("../docs/reference/limits.md");
 });
 
-test("docs/invariants.md defines every invariant that the code cites", () => {
-  const tree = readTree();
-  const headings = assertDefined(tree.get("docs/invariants.md"), "invariants").matchAll(
-    /^### (\w+)\./gm,
-  );
-  const defined = new Set([...headings].map(([, id]) => id));
-  const cited = [...tree].flatMap(([path, text]) =>
-    path.endsWith(".ts") ? [...text.matchAll(/invariants?[\s*/]+([A-Z]\d+)\b/g)] : [],
-  );
-  expect(cited).not.toEqual([]);
-  expect(cited.map(([, id]) => id).filter((id) => !defined.has(id))).toEqual([]);
+describe("invariants", () => {
+  const sections = [...tree]
+    .filter(([path]) => path.startsWith("docs/"))
+    .flatMap(([, text]) => text.split(/^#+ /m))
+    .filter((section) => /^[A-Z]\d+\n\n\*\*/.test(section));
+  const defined = sections.map((section) => section.slice(0, section.indexOf("\n")));
+
+  test("are defined once, with the failure that they prevent", () => {
+    expect(defined.filter((id, index) => defined.indexOf(id) !== index)).toEqual([]);
+    expect(sections.filter((section) => !section.includes("**Without this rule,**"))).toEqual([]);
+  });
+
+  test("exist wherever code, tests, mutants and documents cite them", () => {
+    // An ID is a word in prose, or starts the title of a test or mutant.
+    const citation = /(?<=[\s([])[ABCEFGKMORS][1-9]\d*\b|(?<=")[A-Z]\d+(?=[:,] | and )/g;
+    const cited = [...tree]
+      .filter(([path]) => /\.(?:tsx?|md)$/.test(path))
+      .flatMap(([path, text]) => (text.match(citation) ?? []).map((id) => ({ path, id })));
+    expect(cited).not.toEqual([]);
+    expect(cited.filter(({ id }) => !defined.includes(id))).toEqual([]);
+  });
 });
 
 test("a test follows the advice of every health check", () => {
-  const tests = [...readTree()].filter(([path]) => path.endsWith(".test.ts"));
+  const tests = [...tree].filter(([path]) => path.endsWith(".test.ts"));
   const calls = tests.flatMap(([, text]) => text.split(/followAdvice\(\s*[\w.]+,\s*/).slice(1));
   for (const [code, { explanation }] of Object.entries(HEALTH_CODES)) {
     const own = calls.filter((call) => call.startsWith(`"${code}"`)).join();

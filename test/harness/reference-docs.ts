@@ -12,7 +12,7 @@ import { nfsConfig } from "../../fs/daemon/nfs-config.ts";
 import { gatewayConfig } from "../../gateway/daemon/gateway-config.ts";
 import { osdConfig } from "../../osd/config/osd-config.ts";
 
-const NOTICE = "<!-- Generated from the code by `npm run docs`. Do not edit. -->";
+export const NOTICE = "<!-- Generated from the code by `npm run docs`. Do not edit. -->";
 
 /** The options of this command are shared by many others, so the reference lists them only once. */
 const COMMON_OPTIONS_SOURCE = "status";
