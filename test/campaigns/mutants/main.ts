@@ -17,12 +17,14 @@ const command = new Command("npm run mutants --")
   .description("Injects each bug of the catalog and checks that the tests detect it.")
   .argument("[name...]", "run only the mutants whose name contains one of these")
   .option("--sample <count>", "run only this many of them", parseCount)
+  .option("--check-types", "only check that the mutants have no type errors")
   .option("--test <path>", "run these tests instead of the recorded killer")
   .option("--scenario <name>", "run this simulation instead of the recorded killer")
   .option("--seed <n>", "first seed for --scenario", parseCount, 1)
   .parse();
-const { sample, test, scenario, seed } = command.opts<{
+const { sample, checkTypes, test, scenario, seed } = command.opts<{
   sample?: number;
+  checkTypes?: true;
   test?: string;
   scenario?: string;
   seed: number;
@@ -78,6 +80,10 @@ process.once("exit", () => {
 for (const signal of ["SIGINT", "SIGTERM"]) process.once(signal, () => process.exit(1));
 
 print(`compiling ${mutants.length} mutants`);
+if (checkTypes) {
+  await first.checkTypes(mutants).catch((error) => command.error(error.message));
+  process.exit(0);
+}
 const overlays = await first.compile(mutants).catch((error) => command.error(error.message));
 const parallelism = Math.min(availableParallelism(), MAX_SANDBOXES, mutants.length);
 while (sandboxes.length < parallelism) sandboxes.push(first.clone());

@@ -1,4 +1,3 @@
-import { execFileSync } from "node:child_process";
 import * as fs from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join, resolve } from "node:path";
@@ -13,13 +12,14 @@ describe("the mutant runner", () => {
     ".gitignore": "node_modules",
     "package.json": '{ "type": "module" }',
     "tsconfig.json": JSON.stringify({
-      compilerOptions: { rootDir: ".", outDir: "dist", lib: ["es2023"], types: [] },
-      include: ["*.ts"],
+      compilerOptions: { noEmit: true, lib: ["es2023"], types: [] },
+      include: ["src"],
+      exclude: [],
     }),
-    "quorum.ts": "export const quorum = (size: number): number => (size >> 1) + 1;",
+    "src/quorum.ts": "export const quorum = (size: number): number => (size >> 1) + 1;",
     "test/quorum.test.ts": `
       import { expect, test } from "vitest";
-      import { quorum } from "../quorum.ts";
+      import { quorum } from "../src/quorum.ts";
       test("exact (3)", () => expect(quorum(3)).toBe(2));
       test("weak", () => expect(quorum(3)).toBeLessThan(4));
       test("broken", () => expect(quorum(3)).toBe(7));
@@ -31,7 +31,7 @@ describe("the mutant runner", () => {
   const MINORITY: Mutant = {
     name: "minority",
     invariant: "A quorum is a majority.",
-    file: "quorum.ts",
+    file: "src/quorum.ts",
     find: " + 1",
     replace: "",
     killedBy: { test: "test/quorum.test.ts", title: "exact" },
@@ -46,7 +46,7 @@ describe("the mutant runner", () => {
       fs.writeFileSync(join(checkout, path), text);
     }
     fs.symlinkSync(resolve("node_modules"), join(checkout, "node_modules"));
-    execFileSync("git", ["init", "--quiet"], { cwd: checkout });
+    fs.cpSync("deploy/build", join(checkout, "deploy/build"), { recursive: true });
     sandbox = Sandbox.fromCheckout(checkout);
   });
 
@@ -73,8 +73,14 @@ describe("the mutant runner", () => {
   test.each([
     [{ find: " + 2" }, "found 0"],
     [{ find: "size" }, "found 2"],
-    [{ replace: ' + "1"' }, "minority failed to compile"],
+    [{ replace: " +" }, "minority failed to compile"],
   ])("rejects a mutant with %j", async (change, message) => {
     await expect(sandbox.compile([{ ...MINORITY, ...change }])).rejects.toThrow(message);
+  });
+
+  test("checks the types of mutants", async () => {
+    await sandbox.checkTypes([MINORITY]);
+    const mistyped = { ...MINORITY, replace: ' + "1"' };
+    await expect(sandbox.checkTypes([mistyped])).rejects.toThrow("minority failed to compile");
   });
 });

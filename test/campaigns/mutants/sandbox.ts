@@ -13,7 +13,8 @@ const COMMAND_TIMEOUT_MS = 15 * 60_000;
 const MAX_OUTPUT_BYTES = 256 * 2 ** 20;
 /** Removing a check often leaves a name unused, which is not an error in a mutant. */
 const COMPILER_FLAGS = ["--noUnusedLocals", "false", "--noUnusedParameters", "false"];
-const OUTPUT_FLAGS = ["--noEmit", "false", "--outDir", "build"];
+const BUILD_SCRIPT = "deploy/build/main.mjs";
+const MOVED_BUILD_SCRIPT = "deploy/build/sandbox.mjs";
 
 /** File contents by path, relative to the root of the checkout. */
 export type Overlay = Readonly<Record<string, string>>;
@@ -31,19 +32,23 @@ export class Sandbox {
   /** Copies the files of `checkout` that git does not ignore. */
   static fromCheckout(checkout: string): Sandbox {
     const sandbox = new Sandbox();
-    const listing = execFileSync(
-      "git",
-      ["-c", "safe.directory=*", "ls-files", "-z", "--cached", "--others", "--exclude-standard"],
-      { cwd: checkout, encoding: "utf8" },
-    );
+    const git = (...args: string[]) =>
+      execFileSync("git", args, { cwd: sandbox.#root, encoding: "utf8" });
+    // An empty repository lists the files, because the checkout may be an unpacked archive.
+    git("init", "--quiet");
+    const workTree = `--work-tree=${resolve(checkout)}`;
+    const listing = git(workTree, "ls-files", "-z", "--others", "--exclude-standard");
     for (const path of listing.split("\0").filter(Boolean)) {
-      const source = join(checkout, path);
-      if (fs.existsSync(source)) fs.cpSync(source, join(sandbox.#root, path));
+      fs.cpSync(join(checkout, path), join(sandbox.#root, path));
     }
     fs.symlinkSync(resolve(checkout, "node_modules"), join(sandbox.#root, "node_modules"));
     // Bundling each mutant would take longer than its test, so daemons run from single modules.
     fs.symlinkSync("build", join(sandbox.#root, "dist"));
-    sandbox.#write({ "deploy/build/main.mjs": "" });
+    const dashboard = join(checkout, "dist/dashboard");
+    if (fs.existsSync(dashboard))
+      fs.cpSync(dashboard, join(sandbox.#root, "build/dashboard"), { recursive: true });
+    // Vitest's global setup must not write bundles over the modules.
+    sandbox.#write({ [MOVED_BUILD_SCRIPT]: sandbox.read(BUILD_SCRIPT), [BUILD_SCRIPT]: "" });
     return sandbox;
   }
 
@@ -55,31 +60,42 @@ export class Sandbox {
 
   /**
    * Returns the source and compiled file of each mutant, and leaves an unmutated build behind.
-   * Throws if a mutant does not apply or has a type error.
-   *
-   * Each mutant is compiled as a copy next to its original, so one compiler run covers them all.
+   * Throws if a mutant does not apply or has a syntax error.
    */
   async compile(mutants: readonly Mutant[]): Promise<Map<Mutant, Overlay>> {
-    const copies = mutants.map((mutant, index) => ({
-      mutant,
-      path: mutant.file.replace(/\.ts$/, `.mutant-${index}.ts`),
-      source: mutateSource(this.read(mutant.file), mutant),
-    }));
-    this.#write(Object.fromEntries(copies.map(({ path, source }) => [path, source])));
-    const flags = [...COMPILER_FLAGS, ...OUTPUT_FLAGS];
-    const { succeeded, output } = await this.run("node_modules/.bin/tsc", flags);
-    for (const { path } of copies) fs.rmSync(join(this.#root, path));
-    if (!succeeded) {
-      const broken = copies.filter(({ path }) => output.includes(path));
-      const names = broken.map(({ mutant }) => mutant.name).join(", ");
-      throw new Error(`${names || "the checkout"} failed to compile:\n${output}`);
-    }
+    const copies = await this.#runCompiler(mutants, process.execPath, [
+      MOVED_BUILD_SCRIPT,
+      "modules",
+    ]);
     return new Map(
       copies.map(({ mutant, path, source }) => {
         const compiled = this.read(outputPath(path));
         return [mutant, { [mutant.file]: source, [outputPath(mutant.file)]: compiled }];
       }),
     );
+  }
+
+  /** Throws if a mutant has a type error, which could fail its killer for the wrong reason. */
+  async checkTypes(mutants: readonly Mutant[]): Promise<void> {
+    await this.#runCompiler(mutants, "node_modules/.bin/tsc", COMPILER_FLAGS);
+  }
+
+  /** Each mutant is compiled as a copy next to its original, so one run covers them all. */
+  async #runCompiler(mutants: readonly Mutant[], command: string, args: readonly string[]) {
+    const copies = mutants.map((mutant, index) => ({
+      mutant,
+      path: mutant.file.replace(/\.ts$/, `.mutant-${index}.ts`),
+      source: mutateSource(this.read(mutant.file), mutant),
+    }));
+    this.#write(Object.fromEntries(copies.map(({ path, source }) => [path, source])));
+    const { succeeded, output } = await this.run(command, args);
+    for (const { path } of copies) fs.rmSync(join(this.#root, path));
+    if (!succeeded) {
+      const broken = copies.filter(({ path }) => output.includes(path));
+      const names = broken.map(({ mutant }) => mutant.name).join(", ");
+      throw new Error(`${names || "the checkout"} failed to compile:\n${output}`);
+    }
+    return copies;
   }
 
   /** Replaces files for the duration of `action`. */

@@ -14,6 +14,7 @@ import { encodeMark, MARK_XATTRS, type Mark } from "../../../cluster/message/obj
 import type { ObjectKey, ObjectStore, OpenObject } from "../../../osd/store/object-store.ts";
 import { positionOf } from "../../../osd/store/position.ts";
 import type { ObjectChange } from "../../../osd/types/object-change.ts";
+import { RANDOM_SEED } from "../../sim/engine/seeds.ts";
 import { findDifference, RandomWorkload } from "./object-store-model.ts";
 
 export interface ObjectStoreHarness {
@@ -424,7 +425,7 @@ function closing(check: DefineTest): void {
 }
 
 function againstModel(check: DefineTest): void {
-  const seeds = [1, 2, 3, Math.floor(Math.random() * 2 ** 32)];
+  const seeds = [1, 2, 3, RANDOM_SEED];
   for (const seed of seeds) {
     check(
       `random transactions match the model before and after reopening: seed ${seed}`,
