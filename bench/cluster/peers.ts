@@ -9,7 +9,13 @@ import { compareWithCrushtool } from "../../cli/commands/bench/crushtool.ts";
 import { createCluster } from "../placement/cluster.ts";
 import type { KelpTimings, TimingSummary } from "../placement/report.ts";
 import { buildMap, RULE_ID } from "../placement/topology.ts";
-import { CHART_FILE, drawS3Chart, formatS3Section } from "../s3/report.ts";
+import {
+  CHART_FILE,
+  drawS3Chart,
+  formatS3Section,
+  formatTargets,
+  omitFloors,
+} from "../s3/report.ts";
 import {
   type Bench,
   type Measurement,
@@ -49,8 +55,10 @@ const PARTS: Readonly<Record<string, Part>> = {
     async run(scale, progress) {
       const results = await measureS3(scale, progress);
       if (scale === "full" && IS_COMPLETE_RUN) {
-        await writeFile(join(dirname(DOCUMENT), CHART_FILE), drawS3Chart(results));
-        await writeSection("S3", formatS3Section(results));
+        const published = omitFloors(results);
+        await writeFile(join(dirname(DOCUMENT), CHART_FILE), drawS3Chart(published));
+        await writeSection("S3", formatS3Section(published));
+        process.stderr.write(`\n${formatTargets(results)}\n`);
       }
       return toMeasurements(results);
     },

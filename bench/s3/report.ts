@@ -10,10 +10,24 @@ import { evaluateTarget, type Ratio } from "./targets.ts";
 
 export const CHART_FILE = "benchmarks-s3.svg";
 
+const isServer = ({ kind }: Side): boolean => kind !== "floor";
+
+/** The floor is a baseline for developers, so the published comparison leaves it out. */
+export function omitFloors({ sides, workloads, failures }: S3Results): S3Results {
+  return {
+    sides: sides.filter(isServer),
+    workloads: workloads.map(({ workload, rounds }) => ({
+      workload,
+      rounds: new Map([...rounds].filter(([side]) => isServer(side))),
+    })),
+    failures,
+  };
+}
+
 export function formatS3Section(results: S3Results): string {
   const { sides, failures } = results;
   const { roundCount, readMs, writeMs } = SIZES.full;
-  const absent = Object.values(SIDES).filter((side) => !sides.includes(side));
+  const absent = Object.values(SIDES).filter((side) => isServer(side) && !sides.includes(side));
   const notes = [
     ...absent.map(({ title }) => `${title} was not measured.`),
     ...failures.map((failure) => `Failed: ${failure.split("\n")[0]}`),
@@ -39,10 +53,6 @@ export function formatS3Section(results: S3Results): string {
     "### CPU time per request in ms",
     "Summed over all daemons, including up to a second of background work after each round of writes.",
     formatField(results, "cpuMs"),
-    "### Targets",
-    "Most targets are relative to the best of Ceph RGW, MinIO and Garage for the workload. A PUT or GET " +
-      "target is also met by\ncoming close to the floor with the same kind of store.",
-    formatTargets(results),
   ].join("\n\n");
 }
 
@@ -61,7 +71,7 @@ function formatField(
   return markdownTable(["", ...sides.map(({ title }) => title)], rows, "right");
 }
 
-function formatTargets({ sides, workloads }: S3Results): string {
+export function formatTargets({ sides, workloads }: S3Results): string {
   const formatRatio = ({ other, value, atLeast }: Ratio) =>
     `${figure(value)} x ${other.title} (target ${atLeast})`;
   const rows = sides

@@ -80,7 +80,7 @@ export const SIDES = {
     kind: "reference",
     setUp:
       "A master, 3 volume servers and a filer. Stores 3 copies of the data with `-fsync`, but " +
-      "only one copy of the metadata, so it does not count as the best peer.",
+      "only one copy of the metadata.",
     program: {
       findVersion: () => readOutput("weed", "version")?.match(/ (\d+\.\d+) /)?.[1],
       hint: "put weed on PATH (conda-forge package seaweedfs)",

@@ -1,8 +1,11 @@
 /**
  * Runs Tempest and Nova's attachment requests against real Cinder services with Kelp's driver.
- * The driver's settings and Tempest's expected results come from docs/how-to/cinder.md.
+ * The driver's settings come from docs/how-to/cinder.md, and Tempest's expected results from
+ * docs/reference/support.md.
  */
+
 import { randomUUID } from "node:crypto";
+import { readFileSync } from "node:fs";
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test, vi } from "vitest";
@@ -11,7 +14,7 @@ import { useLocalCluster } from "../../harness/cluster/local-cluster.ts";
 import { freePorts } from "../../harness/free-ports.ts";
 import { interopTool } from "../../harness/interop.ts";
 import { temporaryDirectory, useTemporaryDirectory } from "../../harness/temporary-directory.ts";
-import { BACKENDS, Cinder, GUIDE, MICROVERSION } from "./cinder.ts";
+import { BACKENDS, Cinder, MICROVERSION } from "./cinder.ts";
 import { Keystone, pythonPackage } from "./keystone.ts";
 import { runTempestPackage, TEMPEST_TIMEOUT_MS } from "./tempest.ts";
 
@@ -108,7 +111,7 @@ interopTool(pythonPackage("cinder"))("Cinder", () => {
           countOf(/backup/),
         ];
         expect(reasons).toHaveLength(nova + glance + backups);
-        expect(GUIDE).toContain(
+        expect(readFileSync("docs/reference/support.md", "utf8")).toContain(
           `| \`tempest.api.${name}\` | ${passed.length} | ${nova} | ${glance} | ${backups} |`,
         );
         await expect.poll(() => readKelp(""), { timeout: 60_000 }).toEqual({ volumes: [] });

@@ -9,7 +9,7 @@ import { freePorts } from "../../harness/free-ports.ts";
 import { formatIni, type Ini } from "../../harness/ini.ts";
 import { type Keystone, PASSWORD, PYTHON } from "./keystone.ts";
 
-export const GUIDE = readFileSync("docs/how-to/cinder.md", "utf8");
+const GUIDE = readFileSync("docs/how-to/cinder.md", "utf8");
 export const BACKENDS = ["kelp", "kelp2"];
 export const MICROVERSION = "3.70";
 const TIMEOUT_MS = 180_000;

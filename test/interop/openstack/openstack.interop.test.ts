@@ -63,10 +63,11 @@ function tempest(): void {
   }, async () => {
     const { passed, failed, skipped } = await runTempest(keystone, cluster.endpoint, directory);
     expect(failed).toEqual({});
-    const documented = [...GUIDE.matchAll(/^\| `(\w+\.test_\w+)` \| \S/gm)].map(([, name]) => name);
+    const page = readFileSync("docs/reference/support.md", "utf8");
+    const documented = [...page.matchAll(/^\| `(\w+\.test_\w+)` \| \S/gm)].map(([, name]) => name);
     expect(Object.keys(skipped).toSorted()).toEqual(documented);
     expect(passed).toHaveLength(TEMPEST_TEST_COUNT - documented.length);
-    expect(GUIDE).toContain(`${TEMPEST_TEST_COUNT} object storage tests, ${passed.length} pass`);
+    expect(page).toContain(`${TEMPEST_TEST_COUNT} object storage tests, ${passed.length} pass`);
   });
 }
 
