@@ -98,7 +98,7 @@ export interface ObjectServiceOptions extends DataOptions {
   readonly findClassPool: FindClassPool;
 }
 
-/** Authorizes a request again at commit time, which can be long after it was first authorized. */
+/** Authorizes a request again at commit time, which can be much later (invariant G8). */
 export interface CommitGuard extends EventSource {
   /**
    * The bucket that the request first resolved. The request never commits to a bucket that was

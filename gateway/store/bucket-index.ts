@@ -3,7 +3,7 @@
  *
  * Each shard holds a contiguous range of keys. A call goes to the shard that the range cache or the
  * shard directory suggests. That shard checks the call against its own range (invariant G3), and the
- * gateway retries when a split or a merge has moved the key or is moving it.
+ * gateway retries when a split or a merge has moved the key or is moving it (invariant G5).
  *
  * If a shard is lost, requests for its keys fail (invariant G18). The directory still leads to the
  * shards after it.

@@ -1,7 +1,7 @@
 /**
  * Deletions by lifecycle rules and by expiry times. The gateway evaluates the rules; the shard
  * verifies, in the deleting transaction, that every input of that evaluation still holds
- * (invariant G6).
+ * (invariants G6 and G9).
  */
 
 import type {

@@ -1,6 +1,7 @@
 /**
  * Runs Tempest, Swift clients and OpenStack's storage drivers against one cluster and a real Keystone.
- * Their settings and Tempest's expected results come from docs/how-to/openstack.md.
+ * Their settings come from docs/how-to/openstack.md, and Tempest's expected results from
+ * docs/reference/support.md.
  */
 import { readFileSync } from "node:fs";
 import { writeFile } from "node:fs/promises";
