@@ -1,16 +1,19 @@
 import { availableParallelism } from "node:os";
 import { defineConfig } from "vitest/config";
 import type { ProjectConfig } from "vitest/node";
+import { BriefReporter } from "./test/harness/brief-reporter.ts";
 import { compiledModules } from "./test/harness/compiled-modules.ts";
 import { OverdueTests } from "./test/harness/overdue-tests.ts";
 
 /** A test file's suffix selects its tier. See CONTRIBUTING.md. */
+const SMOKE = "test/smoke.test.ts";
+const SLOW = "test/**/*.slow.test.ts";
 const CLUSTER = "test/**/*.{cluster,long,prop,crash}.test.ts";
 const INTEROP = "test/**/*.interop.test.ts";
 const BROWSER = "test/**/*.browser.test.ts";
 
 /** These limits end a test that hangs. A busy machine slows process-based tests down threefold. */
-const SLOW = {
+const LONG_TIMEOUTS = {
   // A long run has up to 25 times as many seeds in one test.
   testTimeout: process.env.KELP_LONG ? 3_600_000 : 300_000,
   hookTimeout: 300_000,
@@ -32,28 +35,41 @@ const MOCKING = [
 /** Watch mode and coverage must see the sources. */
 const NEEDS_SOURCES = !process.argv.includes("run") || process.argv.includes("--coverage");
 
-function defineTier(test: ProjectConfig, needsSources = NEEDS_SOURCES) {
+/** Node loads the folders in `compiled` from build/. Vitest transforms the others. */
+function defineTier(test: ProjectConfig, compiled = PRODUCT) {
   return {
     extends: true as const,
-    plugins: needsSources ? [] : [compiledModules(import.meta.dirname, PRODUCT)],
+    plugins:
+      NEEDS_SOURCES || compiled.length === 0
+        ? []
+        : [compiledModules(import.meta.dirname, compiled)],
     test: { globalSetup: "test/harness/global-setup.ts", ...test },
   };
+}
+
+/** Defines a tier whose time goes into computing in the workers, not into waiting for daemons. */
+function defineInProcessTier(test: ProjectConfig) {
+  // By default, a third of a worker's time goes to V8's background compiler and garbage collector.
+  const execArgv = ["--no-turbo-inlining", "--no-flush-bytecode", "--max-semi-space-size=64"];
+  return defineTier({ execArgv, ...test }, [...PRODUCT, "bench", "test"]);
 }
 
 export default defineConfig({
   server: { watch: { ignored: [`${import.meta.dirname}/{build,dist,.kelp}/**`] } },
   test: {
     projects: [
-      defineTier({
+      defineInProcessTier({
         name: "unit",
         include: ["test/**/*.test.ts"],
-        exclude: [CLUSTER, INTEROP, BROWSER],
+        exclude: [SMOKE, SLOW, CLUSTER, INTEROP, BROWSER],
       }),
-      defineTier({ name: "cluster", include: [CLUSTER], exclude: MOCKING, ...SLOW }),
-      defineTier({ name: "cluster-mocks", include: MOCKING, ...SLOW }, true),
-      defineTier({ name: "interop", include: [INTEROP], ...SLOW }),
+      defineTier({ name: "smoke", include: [SMOKE], ...LONG_TIMEOUTS }),
+      defineInProcessTier({ name: "slow", include: [SLOW], testTimeout: 120_000 }),
+      defineTier({ name: "cluster", include: [CLUSTER], exclude: MOCKING, ...LONG_TIMEOUTS }),
+      defineTier({ name: "cluster-mocks", include: MOCKING, ...LONG_TIMEOUTS }, []),
+      defineTier({ name: "interop", include: [INTEROP], ...LONG_TIMEOUTS }),
       // One cluster and one Chromium already keep two cores busy.
-      defineTier({ name: "browser", include: [BROWSER], ...SLOW, fileParallelism: false }),
+      defineTier({ name: "browser", include: [BROWSER], ...LONG_TIMEOUTS, fileParallelism: false }),
     ],
     setupFiles: ["test/harness/setup.ts"],
     testTimeout: 30_000,
@@ -62,7 +78,7 @@ export default defineConfig({
     isolate: false,
     // One extra worker, because many tests spend their time waiting for I/O.
     maxWorkers: availableParallelism() + 1,
-    reporters: ["default", new OverdueTests(), ...(process.env.CI ? ["json"] : [])],
+    reporters: [new BriefReporter(), new OverdueTests(), ...(process.env.CI ? ["json"] : [])],
     // Not an option of the reporter, which would take precedence over --outputFile.
     outputFile: { json: ".ci/out/vitest.json" },
     coverage: {

@@ -220,7 +220,9 @@ describe("confirmation", () => {
       await runInProcess(args("create"));
       expect((await runInProcess(args("deleteall"))).exitCode).toBe(EXIT_CODE.rejected);
       const ask = vi.fn(async () => answer);
+      const stdout = vi.spyOn(process.stdout, "write").mockReturnValue(true);
       const error = await runProgram("1.2.3", args("deleteall"), ask).catch((thrown) => thrown);
+      stdout.mockRestore();
       expect(ask.mock.calls).toEqual([[expect.stringContaining("/a")]]);
       expect(error?.code).toBe(answer ? undefined : "REJECTED");
       expect((await runInProcess(args("info"))).exitCode === 0).toBe(!answer);

@@ -2,6 +2,7 @@
 import { readdirSync, readFileSync } from "node:fs";
 import fc from "fast-check";
 import { CrushError, type CrushErrorCode, type CrushErrorLocation } from "../../crush/map/error.ts";
+import { sourcePath } from "../harness/kelp-script.ts";
 
 /** Two hosts, four devices in two classes, one rule for all devices and one for a class. */
 export const SAMPLE = `tunable choose_total_tries 50
@@ -146,10 +147,10 @@ step take default step chooseleaf firstn 0 type host step emit
 
 /** Returns the contents of the golden files whose name matches, each with its file name. */
 export function readGoldenFiles(pattern: RegExp) {
-  const folder = new URL("../golden/crush/", import.meta.url);
+  const folder = sourcePath("test/golden/crush");
   const files = readdirSync(folder).filter((name) => pattern.test(name));
   return files.map((file) => ({
-    ...JSON.parse(readFileSync(new URL(file, folder), "utf8")),
+    ...JSON.parse(readFileSync(`${folder}/${file}`, "utf8")),
     file,
   }));
 }

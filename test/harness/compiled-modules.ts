@@ -1,5 +1,5 @@
 /**
- * Vite plugin that has Node load product modules from build/. Tests run faster, because Vitest neither
+ * Vite plugin that has Node load modules from build/. Tests run faster, because Vitest neither
  * transforms those modules nor routes their imports through getters. It cannot mock them either.
  */
 import { dirname, join, relative, resolve } from "node:path";

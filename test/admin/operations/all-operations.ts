@@ -6,7 +6,7 @@ import type { Fields } from "../../../admin/view/json-schema.ts";
 const directory = new URL("../../../admin/operations/", import.meta.url);
 const modules: object[] = await Promise.all(
   readdirSync(directory, { recursive: true, encoding: "utf8" })
-    .filter((file) => file.endsWith(".ts"))
+    .filter((file) => /\.[jt]s$/.test(file))
     .map((file) => import(new URL(file, directory).pathname)),
 );
 

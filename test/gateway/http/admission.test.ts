@@ -67,7 +67,6 @@ async function start(memoryMiB: number) {
     createCaller(gateway, name, (request) => new Promise(() => stall(headerText(request))));
   const owner = callerTo(gateway, "alice");
   await owner.put("/box", "", { "x-amz-acl": "public-read-write" });
-  await owner.put("/box/large", LARGE, { "x-amz-acl": "public-read" });
   const waits = vi.spyOn(admission.memory, "wait");
   return {
     fixture,
@@ -84,8 +83,15 @@ async function start(memoryMiB: number) {
   };
 }
 
+/** Adds /box/large, which is too large for the socket buffers of a stalled download. */
+async function startWithLargeObject(memoryMiB: number) {
+  const started = await start(memoryMiB);
+  await callerTo(started.gateway, "alice").put("/box/large", LARGE, { "x-amz-acl": "public-read" });
+  return started;
+}
+
 test("idle downloads leave memory for users and other clients of the same proxy", async () => {
-  const { admission, clock, events, waits, as, stalledAs } = await start(4);
+  const { admission, clock, events, waits, as, stalledAs } = await startWithLargeObject(4);
   times(40, () => stalledAs("").get("/box/large", { "x-forwarded-for": "203.0.113.1" }));
   await until(() => expect(waits.mock.calls.length).toBeGreaterThanOrEqual(28));
   // Anonymous clients together have 3 MiB.
@@ -103,7 +109,7 @@ test("idle downloads leave memory for users and other clients of the same proxy"
 });
 
 test("anonymous clients from many addresses neither block nor evict a user", async () => {
-  const { admission, clock, waits, as, stalledAs } = await start(8);
+  const { admission, clock, waits, as, stalledAs } = await startWithLargeObject(8);
   const slowUser = { principal: userPrincipal("slow"), stalledSinceMs: () => 0, close: vi.fn() };
   admission.memory.charge(slowUser, 1);
   times(40, (host) => stalledAs("").get("/box/large", { "x-forwarded-for": `203.0.113.${host}` }));
@@ -118,7 +124,7 @@ test("anonymous clients from many addresses neither block nor evict a user", asy
 test.each(["GET", "PUT"])(
   "a stalled %s is evicted only when another user waits",
   async (method) => {
-    const { admission, clock, events, waits, as, stalledAs } = await start(0.25);
+    const { admission, clock, events, waits, as, stalledAs } = await startWithLargeObject(0.25);
     void stalledAs("alice").send(method, "/box/large", method === "PUT" ? Buffer.alloc(MIB) : "");
     await until(() => expect(admission.memory.used).toBeGreaterThan(0));
     clock.advance(600_000);
@@ -138,7 +144,7 @@ test.each(["GET", "PUT"])(
 );
 
 test("nested manifests are charged, and fail instead of waiting for each other", async () => {
-  const { gateway, admission, events, as, stalledAs } = await start(8);
+  const { gateway, admission, events, as, stalledAs } = await startWithLargeObject(8);
   const swift = await logIn(gateway, "alice");
   await swift.post("/box", "", { "x-container-read": ".r:*" });
   for (let depth = 0; depth < 9; depth++) {
@@ -156,7 +162,7 @@ test("nested manifests are charged, and fail instead of waiting for each other",
 });
 
 test("an idle gateway refuses a reservation above its capacity", async () => {
-  const { gateway, events, as } = await start(1);
+  const { gateway, events, as } = await startWithLargeObject(1);
   const swift = await logIn(gateway, "alice");
   await swift.post("/box", "", { "x-container-read": ".r:*" });
   const manifest = [{ path: "/box/large", range: "0-0" }, { data: "A".repeat(MIB) }];
@@ -213,7 +219,7 @@ test("listings that wait for an OSD give up their slots", async () => {
 });
 
 test("a flood is limited only while another user is active", async () => {
-  const { gateway, admission, clock, as } = await start(1);
+  const { gateway, admission, clock, as } = await startWithLargeObject(1);
   await as("alice").head("/box/large");
   await as("bob").put("/other");
   await as("bob").head("/other");
@@ -256,7 +262,7 @@ test("a user can transfer while other users hold all the memory", async () => {
 });
 
 test("pipelined requests are charged", async () => {
-  const { keystone, stall, events } = await start(1);
+  const { keystone, stall, events } = await startWithLargeObject(1);
   keystone.state = "hanging";
   const request = httpRequest("GET", "http://s3.test/box/large", { padding: "x".repeat(30_000) });
   const blocker = httpRequest("HEAD", `http://s3.test/v1/AUTH_${PROJECT}`, {
@@ -321,7 +327,7 @@ test.each([60_000, MIB])("the bandwidth limit delays both transfers of %i bytes"
 });
 
 test("an aborted download does not leave its user in debt for unsent bytes", async () => {
-  const { fixture, admission, sockets, as, stalledAs } = await start(16);
+  const { fixture, admission, sockets, as, stalledAs } = await startWithLargeObject(16);
   fixture.changeUser("alice", { rateLimit: { bytesPerSecond: 1_000 } });
   const spend = vi.spyOn(admission.rates, "spend");
   void stalledAs("alice").get("/box/large");

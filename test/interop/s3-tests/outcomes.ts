@@ -1,11 +1,9 @@
 /** Reads and writes the recorded results of ceph/s3-tests. */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import { fileURLToPath } from "node:url";
+import { sourcePath } from "../../harness/kelp-script.ts";
 
-const ROOT = fileURLToPath(new URL("../../../", import.meta.url));
-
-export const HERE: string = join(ROOT.replace(/dist\/$/, ""), "test/interop/s3-tests");
+export const HERE: string = sourcePath("test/interop/s3-tests");
 
 /** Values by test name, such as `test_s3.py::test_bucket_list_empty`. */
 export type TestTable = ReadonlyMap<string, string>;

@@ -179,10 +179,17 @@ function signatureV2(
   return createHmac("sha1", secretKey).update(lines.join("\n")).digest("base64");
 }
 
+/** Deriving a signing key costs four times as much as signing a request with it. */
+let lastKey: { readonly inputs: string; readonly key: Buffer } | undefined;
+
 export function keyOf({ secretKey, nowMs, region = "us-east-1", service = "s3" }: Signing): Buffer {
   const day = timestampOf(nowMs).slice(0, 8);
-  const dateKey = hmac(Buffer.from(`AWS4${secretKey}`), day);
-  return hmac(hmac(hmac(dateKey, region), service), "aws4_request");
+  const inputs = JSON.stringify([secretKey, day, region, service]);
+  if (lastKey?.inputs !== inputs) {
+    const dateKey = hmac(Buffer.from(`AWS4${secretKey}`), day);
+    lastKey = { inputs, key: hmac(hmac(hmac(dateKey, region), service), "aws4_request") };
+  }
+  return lastKey.key;
 }
 
 export function scopeOf({ nowMs, region = "us-east-1", service = "s3" }: Signing): string {
