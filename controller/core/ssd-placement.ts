@@ -33,7 +33,7 @@ export const SETTLE_MS = 5 * 60_000;
 export const RETURN_DELAY_MS = 24 * 3_600_000;
 /** After a move, each SSD must be below this share of the nearfull ratio and of the PG limit. */
 const MAX_LOAD_SHARE = 0.7;
-/** Disk space reserved per byte of a pool, for keys, witnesses, garbage and growth. */
+/** Disk space reserved per byte of a pool, for keys, guards, garbage and growth. */
 const SPACE_FACTOR = 3;
 
 interface PoolContext {

@@ -78,8 +78,8 @@ interface Connection {
   checkTarget?: () => Promise<void>;
   /** Whether a Kelp target's last checkpoint covers every copy that has been sent. */
   isCheckpointed?: boolean;
-  /** The latest copy on a plain target. It becomes the witness if the next check succeeds. */
-  lastSent?: ReplicationReport["witness"];
+  /** The latest copy on a plain target. It becomes the sentinel if the next check succeeds. */
+  lastSent?: ReplicationReport["sentinel"];
 }
 
 export class BucketStream {
@@ -91,7 +91,7 @@ export class BucketStream {
   readonly #reportDue: Wakeup;
   #connection: Connection | undefined;
   #error: string | undefined;
-  #witness: ReplicationReport["witness"];
+  #sentinel: ReplicationReport["sentinel"];
   #checkpoint: ReplicationReport["checkpoint"];
   #scrub: ReplicationReport["scrub"];
   #offlineScan: Promise<void> | undefined;
@@ -121,7 +121,7 @@ export class BucketStream {
   async run(): Promise<void> {
     const epoch = readReplication(this.bucket)?.epoch;
     if (epoch !== undefined) this.report = await this.#options.board.read(this.bucket.id, epoch);
-    this.#witness = this.report?.witness;
+    this.#sentinel = this.report?.sentinel;
     this.#checkpoint = this.report?.checkpoint;
     this.#scrub = this.report?.scrub;
     this.#error = this.report?.problem?.message;
@@ -216,7 +216,7 @@ export class BucketStream {
 
   /**
    * Starts a new epoch if the target bucket has been replaced (invariant G38). S3 buckets have no ID,
-   * so a plain target must still have a recent copy, the witness.
+   * so a plain target must still have a recent copy, the sentinel.
    */
   async #checkTarget(connection: Connection) {
     const { bucket, replication, lifetime, lastSent } = connection;
@@ -224,12 +224,12 @@ export class BucketStream {
     const { buckets } = this.#options;
     const { isKelp } = await inspectTarget(client, replication.bucket);
     const { targetId, hasReverted } = isKelp ? await this.#shakeHands(connection) : {};
-    const witness = this.#witness?.epoch === replication.epoch ? this.#witness : undefined;
+    const sentinel = this.#sentinel?.epoch === replication.epoch ? this.#sentinel : undefined;
     const isLost =
       hasReverted ||
-      (witness && (isKelp || !(await headVersion(client, replication.bucket, witness))));
+      (sentinel && (isKelp || !(await headVersion(client, replication.bucket, sentinel))));
     if (!isLost && targetId === replication.targetId) {
-      this.#witness = lastSent ?? this.#witness;
+      this.#sentinel = lastSent ?? this.#sentinel;
       return;
     }
     const current = await buckets.reload(bucket);
@@ -307,10 +307,10 @@ export class BucketStream {
         const lagMs = Math.max(0, clock.wallMs() - (indexed.delivery?.queuedAtMs ?? 0));
         onReplicated?.({ remote: link.remote.name, bytes: size, lagMs });
         if (targetId) connection.isCheckpointed = false;
-        // The expiry of a noncurrent witness would restore all that the target has expired.
+        // The expiry of a noncurrent sentinel would restore all that the target has expired.
         if (targetId || isDeleteMarker || !isCurrent || versionId === "null") return;
         connection.lastSent = { epoch, key, versionId };
-        if (this.#witness?.epoch !== epoch) this.#witness = connection.lastSent;
+        if (this.#sentinel?.epoch !== epoch) this.#sentinel = connection.lastSent;
       },
     });
   }
@@ -417,7 +417,7 @@ export class BucketStream {
     const problem = message
       ? { message, sinceMs: old?.problem?.sinceMs ?? checkedAtMs }
       : undefined;
-    const evidence = { witness: this.#witness, checkpoint: this.#checkpoint };
+    const evidence = { sentinel: this.#sentinel, checkpoint: this.#checkpoint };
     const report = { ...backlog, epoch, checkedAtMs, problem, scrub, ...evidence };
     const isRecent = Math.abs(checkedAtMs - (old?.checkedAtMs ?? 0)) < IDLE_REPORT_INTERVAL_MS;
     if (

@@ -85,7 +85,7 @@ export const replicationReport = extendedRecord(
     /** The error that stops the whole bucket. */
     problem: optional(record({ message: str, sinceMs: u53 })),
     /** A recent copy on a plain S3 target. If it disappears, the bucket may have been replaced. */
-    witness: optional(record({ epoch: u32, key: str, versionId: str })),
+    sentinel: optional(record({ epoch: u32, key: str, versionId: str })),
   },
   { scrub: optional(scrubState) },
   /** The last checkpoint of a Kelp target. Needs the feature "safeguards". */

@@ -14,7 +14,7 @@ import { loadMap } from "./map-store.ts";
 
 /**
  * Throws DATA_OUTDATED if an OSD's directory is too old, and changes nothing. Opening a store adds
- * the witness database and locks out the build that wrote it, so call this first.
+ * the guard database and locks out the build that wrote it, so call this first.
  */
 export async function requireBaseline(directory: string): Promise<void> {
   const store = storeDirectory(directory);

@@ -96,7 +96,7 @@ const NO_JOURNAL: JournalFile = {
 export function memoryDisk(name: string): OsdDisk {
   let identity: DataIdentity | undefined;
   let meta = new MemoryStore();
-  let witness = new MemoryStore();
+  let guards = new MemoryStore();
   let extents = new MemoryStore();
   return {
     name,
@@ -106,11 +106,11 @@ export function memoryDisk(name: string): OsdDisk {
     },
     async open() {
       meta = new MemoryStore(meta);
-      witness = new MemoryStore(witness);
+      guards = new MemoryStore(guards);
       extents = new MemoryStore(extents);
       return await openObjectStore({
         meta,
-        witness,
+        guards,
         blobs: new KvBlobStore(extents),
         journal: NO_JOURNAL,
         name: `the store of ${name}`,

@@ -11,8 +11,8 @@ import type { ReclaimOptions } from "./object-store.ts";
 
 export interface CompactionTarget {
   readonly meta: LevelStore;
-  readonly witness: LevelStore;
-  /** Replaces `freeBytes` for `meta` and `witness`, which may be on another device. */
+  readonly guards: LevelStore;
+  /** Replaces `freeBytes` for `meta` and `guards`, which may be on another device. */
   readonly metaFreeBytes?: (neededBytes: number) => Promise<number>;
   readonly extents: CleanableStore;
   readonly segments?: CleanableStore | undefined;

@@ -2,7 +2,7 @@
  * Offline corruption of one object, for `kelp osd corrupt`. Like Ceph's ceph-objectstore-tool, it
  * works on the store of a stopped OSD. The daemon does not use it.
  */
-import { openWitnessedStore } from "../../cluster/kv/witnessed-store.ts";
+import { openGuardedStore } from "../../cluster/kv/guarded-store.ts";
 import { decodeHead } from "./head-record.ts";
 import type { ObjectStoreOptions } from "./kv-object-store.ts";
 import { objectKey } from "./meta-keys.ts";
@@ -18,11 +18,11 @@ const STORE_OPTIONS = { name: "the object store", remedy: "run kelp osd fsck" };
  * changed in a LevelDB file could damage other objects too.
  */
 export async function corruptObject(
-  stores: Pick<ObjectStoreOptions, "meta" | "witness" | "blobs" | "journal">,
+  stores: Pick<ObjectStoreOptions, "meta" | "guards" | "blobs" | "journal">,
   key: ObjectKey,
 ): Promise<boolean> {
   const { blobs } = stores;
-  const meta = await openWitnessedStore(stores.meta, stores.witness, STORE_OPTIONS);
+  const meta = await openGuardedStore(stores.meta, stores.guards, STORE_OPTIONS);
   // Replay first, or the next start would restore the extent from the journal.
   await recoverJournal(stores.journal, { meta, blobs });
   const record = await meta.get(objectKey(key.pool, positionOf(key)));

@@ -17,8 +17,8 @@ import {
   openChecksummedStore,
   verifyBatchMarkers,
 } from "../../cluster/kv/checksummed-store.ts";
+import { GuardedStore } from "../../cluster/kv/guarded-store.ts";
 import type { KvStore, Write } from "../../cluster/kv/store.ts";
-import { WitnessedStore } from "../../cluster/kv/witnessed-store.ts";
 import type { BlobStore } from "../blob/blob-store.ts";
 import { type DeleteList, decodeDeleteList, listReferences } from "./deferred-deletes.ts";
 import { ExtentStore } from "./extent-store.ts";
@@ -107,7 +107,7 @@ export interface FsckProgress {
 
 export interface FsckOptions {
   readonly meta: KvStore;
-  readonly witness: KvStore;
+  readonly guards: KvStore;
   readonly blobs: BlobStore;
   readonly journal: JournalFile;
   readonly fileRepairCount?: number;
@@ -117,9 +117,9 @@ export interface FsckOptions {
 }
 
 export async function* fsck(stores: FsckOptions): AsyncGenerator<Finding> {
-  const meta = await WitnessedStore.open(stores.meta, stores.witness);
+  const meta = await GuardedStore.open(stores.meta, stores.guards);
   if (meta === undefined) {
-    yield createFinding("store", "the witness database is missing or damaged");
+    yield createFinding("store", "the guard database is missing or damaged");
     return;
   }
   const options = { ...stores, meta };

@@ -15,8 +15,8 @@ import { concatBytes, EMPTY_BYTES } from "../../cluster/base/bytes.ts";
 import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
 import { poolId } from "../../cluster/base/ids.ts";
 import type { ChecksummedStore } from "../../cluster/kv/checksummed-store.ts";
+import { openGuardedStore } from "../../cluster/kv/guarded-store.ts";
 import type { KeyRange, KvStore } from "../../cluster/kv/store.ts";
-import { openWitnessedStore } from "../../cluster/kv/witnessed-store.ts";
 import { decodeMark, type Mark } from "../../cluster/message/object-mark.ts";
 import { VERSION_ZERO } from "../../cluster/message/object-version.ts";
 import type { OmapEntry } from "../../cluster/message/osd-op.ts";
@@ -75,8 +75,8 @@ const DISCARD_SEQUENCER = "discarded temporary objects";
 
 export interface ObjectStoreOptions {
   readonly meta: KvStore;
-  /** Holds the checksum of each record of `meta`. See witnessed-store.ts. */
-  readonly witness: KvStore;
+  /** Holds the checksum of each record of `meta`. See guarded-store.ts. */
+  readonly guards: KvStore;
   readonly blobs: BlobStore;
   readonly journal: JournalFile;
   /** Limits concurrent reads of `blobs`. Unlimited by default. */
@@ -96,12 +96,12 @@ export interface ObjectStoreOptions {
 
 /**
  * Opens the store and recovers from any crash. On success the store takes ownership of `meta`,
- * `witness`, `blobs` and `journal`; on failure the caller must close them.
+ * `guards`, `blobs` and `journal`; on failure the caller must close them.
  */
 export async function openObjectStore(options: ObjectStoreOptions): Promise<KvObjectStore> {
   const { blobs, name = DEFAULT_NAME } = options;
   const hasRepairedFiles = (options.fileRepairCount ?? 0) > 0;
-  const meta = await openWitnessedStore(options.meta, options.witness, {
+  const meta = await openGuardedStore(options.meta, options.guards, {
     name,
     remedy: REMEDY,
     hasRepairedFiles,

@@ -5,7 +5,7 @@
  * Everything except the extents can be on a second device (metadata-device.ts).
  *
  * LevelDB does not verify what it reads. Each metadata record is therefore verified against its
- * witness, and each extent against the record that references it (invariant R4).
+ * guard, and each extent against the record that references it (invariant R4).
  */
 
 import { readFile, rm, stat } from "node:fs/promises";
@@ -14,12 +14,12 @@ import { join } from "node:path";
 import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
 import { exists, ignoreMissing } from "../../cluster/kv/durable-directory.ts";
 import { writeDurableFile } from "../../cluster/kv/durable-file.ts";
+import { GuardedStore } from "../../cluster/kv/guarded-store.ts";
 import {
   type LevelStore,
   type LevelStoreOptions,
   openLevelStore,
 } from "../../cluster/kv/level-store.ts";
-import { WitnessedStore } from "../../cluster/kv/witnessed-store.ts";
 import type { BlobStore, BlobStoreKind } from "../blob/blob-store.ts";
 import { removeDirectory } from "../blob/partition-files.ts";
 import { convertExtentDatabase, openIndexDatabase } from "../blob/partition-recovery.ts";
@@ -90,7 +90,7 @@ export interface LevelStores {
   /** Holds the journal and the metadata. It differs from the store's directory on a second device. */
   readonly metadataDirectory: string;
   readonly meta: LevelStore;
-  readonly witness: LevelStore;
+  readonly guards: LevelStore;
   /** All extents, wherever they are kept. Closing it closes `extents` and `segments`. */
   readonly blobs: BlobStore;
   readonly extents: PartitionedBlobStore;
@@ -153,13 +153,14 @@ class StoreOpener {
   async open(): Promise<LevelStores> {
     const { directory, memory, blobStore, create = false } = this.#options;
     const writeBufferBytes = memory?.metaBufferBytes ?? META_STORE_OPTIONS.writeBufferBytes;
-    const witness = await this.#openMetadata("witness", {
+    // The directory of the guard database is part of the on-disk format.
+    const guards = await this.#openMetadata("witness", {
       ...META_STORE_OPTIONS,
       writeBufferBytes: writeBufferBytes / 4,
-      // An older store has none. `meta/` records whether it must exist (witnessed-store.ts).
+      // An older store has none. `meta/` records whether it must exist (guarded-store.ts).
       create: true,
     });
-    const meta = await this.#openMeta(writeBufferBytes, await WitnessedStore.isBuilt(witness));
+    const meta = await this.#openMeta(writeBufferBytes, await GuardedStore.isBuilt(guards));
     const metadataDirectory = this.#metadata.directory;
     await advanceGeneration(directory, metadataDirectory);
     const extents = await this.#openPartitions();
@@ -173,7 +174,7 @@ class StoreOpener {
     return {
       metadataDirectory,
       meta,
-      witness,
+      guards,
       blobs,
       extents,
       segments,
@@ -188,12 +189,12 @@ class StoreOpener {
   }
 
   /**
-   * New witnesses would confirm any damage, and the records that a repair drops would look deleted.
-   * A store without witnesses is therefore verified in full, and only fsck repairs it.
+   * New guards would confirm any damage, and the records that a repair drops would look deleted.
+   * A store without guards is therefore verified in full, and only fsck repairs it.
    */
-  async #openMeta(writeBufferBytes: number, hasWitness: boolean): Promise<LevelStore> {
+  async #openMeta(writeBufferBytes: number, hasGuards: boolean): Promise<LevelStore> {
     const options = { ...META_STORE_OPTIONS, writeBufferBytes };
-    if (hasWitness || this.#options.verifyAll) return await this.#openMetadata("meta", options);
+    if (hasGuards || this.#options.verifyAll) return await this.#openMetadata("meta", options);
     const verified = { ...options, verifyFiles: "all", beforeRepair: undefined } as const;
     return await this.#openMetadata("meta", verified).catch((cause: unknown) => {
       if (!isClusterError(cause, "STORE_CORRUPT")) throw cause;
@@ -289,15 +290,15 @@ async function readRepairCount(directory: string): Promise<number> {
 }
 
 export async function closeLevelStores(stores: LevelStores): Promise<void> {
-  const { meta, witness, blobs, journal } = stores;
-  await Promise.all([meta, witness, blobs, journal].map((store) => store.close()));
+  const { meta, guards, blobs, journal } = stores;
+  await Promise.all([meta, guards, blobs, journal].map((store) => store.close()));
 }
 
 export function openLevelObjectStore(options: LevelObjectStoreOptions): Promise<KvObjectStore> {
   const { directory, memory } = options;
   return openWith(options, async (stores) => {
     const disk = new DiskSpace(directory);
-    const { meta, witness, journal, metadataDirectory } = stores;
+    const { meta, guards, journal, metadataDirectory } = stores;
     const metadataDisk = metadataDirectory === directory ? disk : new DiskSpace(metadataDirectory);
     const diskId = await identifyDisk(directory);
     return await openObjectStore({
@@ -313,7 +314,7 @@ export function openLevelObjectStore(options: LevelObjectStoreOptions): Promise<
         // The watchdog writes only to the journal, so it does not notice a failed data disk.
         await disk.requireOnline(GENERATION_FILE);
         const metadataBytes =
-          (await meta.tableBytes()) + (await witness.tableBytes()) + journal.size;
+          (await meta.tableBytes()) + (await guards.tableBytes()) + journal.size;
         const metadata = await metadataDisk.measure(metadataBytes);
         return {
           diskId,
@@ -338,10 +339,10 @@ async function identifyDisk(directory: string): Promise<string> {
 
 /** Returns the disk space of the databases and segment files. */
 export async function measureStores(stores: LevelStores): Promise<number> {
-  const { meta, witness, extents, segments } = stores;
+  const { meta, guards, extents, segments } = stores;
   const sizes = await Promise.all([
     meta.tableBytes(),
-    witness.tableBytes(),
+    guards.tableBytes(),
     extents.diskBytes(),
     segments?.diskBytes(),
   ]);

@@ -51,7 +51,7 @@ const MAX_ATTEMPTS = 3;
 export interface MetaCompactionTarget {
   readonly meta: LevelStore;
   /** Has the same keys as `meta`, and is compacted with it. */
-  readonly witness: LevelStore;
+  readonly guards: LevelStore;
   /** Free space on the databases' file system. May release its ballast file. */
   readonly metaFreeBytes: (neededBytes: number) => Promise<number>;
 }
@@ -150,7 +150,7 @@ export class MetaCompactor {
 
   /** Compacts a window if that is worthwhile and fits. Returns undefined if it is unreadable. */
   async #reclaimWindow(from: Uint8Array, options: ReclaimOptions): Promise<MetaWindow | undefined> {
-    const { meta, witness } = this.#target;
+    const { meta, guards } = this.#target;
     const window = await measureMetaWindow(meta, from, this.#windowBytes).catch(asReadError);
     // Compacting a corrupt table would make LevelDB refuse all further writes.
     if (window instanceof ClusterError) {
@@ -168,7 +168,7 @@ export class MetaCompactor {
       if (size - liveBytes < garbageThreshold(size, options)) break;
       await options.throttle(liveBytes);
       if (!(await this.#hasSpaceFor(outputBytes + SPARE_BYTES, options))) break;
-      for (const database of [meta, witness]) {
+      for (const database of [meta, guards]) {
         await database.compact(from, to, anchors);
         await database.flush();
       }

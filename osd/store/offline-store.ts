@@ -19,8 +19,8 @@ import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
 import { ignoreMissing } from "../../cluster/kv/durable-directory.ts";
+import { GuardedStore, trustRecords } from "../../cluster/kv/guarded-store.ts";
 import { readDatabaseFiles } from "../../cluster/kv/level-manifest.ts";
-import { trustRecords, WitnessedStore } from "../../cluster/kv/witnessed-store.ts";
 import { type Finding, type FsckProgress, fsck } from "./fsck.ts";
 import {
   closeLevelStores,
@@ -69,7 +69,7 @@ export async function openStoreCopy({ directory, blobStore }: StoreLocation): Pr
 export interface DirectoryFsckOptions extends StoreLocation {
   /** Works on the store itself, to repair its tables and delete orphans. */
   readonly shouldRepair?: boolean;
-  /** Accepts metadata records that are intact but disagree with their witnesses. */
+  /** Accepts metadata records that are intact but disagree with their guards. */
   readonly trustMetadata?: boolean | undefined;
   readonly onProgress?: (progress: FsckProgress, totalBytes: number) => void;
 }
@@ -87,15 +87,15 @@ export async function* fsckDirectory(options: DirectoryFsckOptions): AsyncGenera
   try {
     const { directory } = copy ?? options;
     stores = await openLevelStores(directory, { blobStore, verifyAll: true, onRepair });
-    if ((await WitnessedStore.open(stores.meta, stores.witness)) === undefined) {
+    if ((await GuardedStore.open(stores.meta, stores.guards)) === undefined) {
       // This accepts the metadata unverified, so the OSD itself never does it.
       await countRepair(directory);
-      await WitnessedStore.build(stores.meta, stores.witness);
-      onRepair("the witness database is missing or damaged");
+      await GuardedStore.build(stores.meta, stores.guards);
+      onRepair("the guard database is missing or damaged");
     } else if (options.trustMetadata) {
       await countRepair(directory);
-      await trustRecords(stores.meta, stores.witness);
-      onRepair("the witness database is assumed to be damaged");
+      await trustRecords(stores.meta, stores.guards);
+      onRepair("the guard database is assumed to be damaged");
     }
     const deletesOrphans = shouldRepair && fileFindings.length === 0;
     yield* fileFindings.splice(0);

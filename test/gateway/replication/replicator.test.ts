@@ -231,7 +231,7 @@ describe.each<Kind>(["Kelp", "plain"])("replication to a %s target", (kind) => {
       await sites.s3.put(`/bucket/${key}`, `${index}`);
     await sites.s3.delete("/bucket/b");
     await sites.drain();
-    await sites.s3.put("/bucket/witness");
+    await sites.s3.put("/bucket/sentinel");
     await sites.runFor(20_000);
     for (const path of (await listPaths(sites.target)).slice(0, 4)) await sites.target.delete(path);
     const stall = new Latch();

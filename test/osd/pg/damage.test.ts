@@ -3,7 +3,7 @@ import { describe, expect, test } from "vitest";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { EMPTY_BYTES } from "../../../cluster/base/bytes.ts";
 import { type OsdId, peerName } from "../../../cluster/base/ids.ts";
-import { trustRecords } from "../../../cluster/kv/witnessed-store.ts";
+import { trustRecords } from "../../../cluster/kv/guarded-store.ts";
 import type { PgCommand } from "../../../cluster/message/osd-op.ts";
 import { PgKeys } from "../../../osd/pg/state/pg-keys.ts";
 import { callerKey, kindRange } from "../../../osd/store/meta-keys.ts";
@@ -439,16 +439,16 @@ test.each([0, 2])("omap records that a file repair drops on member %i return", a
   expect(cluster.osd(damaged).repairs.count).toBe(2);
 });
 
-test.each([true, false])("the only copy survives lost witnesses (logged: %s)", async (isLogged) => {
+test.each([true, false])("the only copy survives lost guards (logged: %s)", async (isLogged) => {
   const { cluster, osds } = await start({ size: 1, isLogged });
-  const { meta, witness } = assertDefined(cluster.disks.get(osds[0]), "a disk");
+  const { meta, guards } = assertDefined(cluster.disks.get(osds[0]), "a disk");
   await cluster.flushJournal(osds[0]);
-  const heads = await witness.getRange(kindRange("o"));
-  await cluster.waitFor(witness.batch(heads.map(([key]) => ({ type: "delete", key }))));
+  const heads = await guards.getRange(kindRange("o"));
+  await cluster.waitFor(guards.batch(heads.map(([key]) => ({ type: "delete", key }))));
   await restart(cluster, osds);
   expect(await cluster.get("a")).toBe("UNFOUND");
   cluster.stop(osds[0]);
-  await cluster.waitFor(trustRecords(meta, witness));
+  await cluster.waitFor(trustRecords(meta, guards));
   await restart(cluster, osds);
   await cluster.runCommand("revert-unfound");
   expect(await cluster.get("a")).toBe("one");

@@ -275,7 +275,7 @@ export class PgCluster implements OsdEnvironment {
   /** Copies the OSD's disk. Returns a function that gives the copy to the OSD's next incarnation. */
   async takeImage(id: OsdId): Promise<() => void> {
     const image = new FakeDisk(this.scheduler);
-    for (const part of ["meta", "witness", "extents", "journal"] as const) {
+    for (const part of ["meta", "guards", "extents", "journal"] as const) {
       for await (const [key, value] of this.diskOf(id)[part].iterate({}))
         await image[part].damage({ type: "put", key, value });
     }

@@ -55,21 +55,21 @@ export interface WireMessage {
  */
 export class FakeDisk {
   readonly meta: SlowStore;
-  readonly witness: SlowStore;
+  readonly guards: SlowStore;
   readonly extents: SlowStore;
   readonly journal: SlowStore;
   fileRepairCount = 0;
 
   constructor(scheduler: Scheduler) {
     this.meta = new SlowStore(scheduler);
-    this.witness = new SlowStore(scheduler);
+    this.guards = new SlowStore(scheduler);
     this.extents = new SlowStore(scheduler);
     this.journal = new SlowStore(scheduler);
   }
 
   dropInFlight(): void {
     this.meta.dropInFlight();
-    this.witness.dropInFlight();
+    this.guards.dropInFlight();
     this.extents.dropInFlight();
     this.journal.dropInFlight();
   }
@@ -155,12 +155,12 @@ export class PgOsd {
 
   static async start(options: PgOsdOptions): Promise<PgOsd> {
     const { cluster, disk } = options;
-    const { meta, witness, extents } = disk;
+    const { meta, guards, extents } = disk;
     const space = async () => ({ totalBytes: 1 << 30, usedBytes: 0 });
     const journal = storedJournalFile(disk.journal);
     const store = await openObjectStore({
       meta,
-      witness,
+      guards,
       blobs: new KvBlobStore(extents),
       journal,
       space,

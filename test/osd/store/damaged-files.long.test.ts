@@ -105,21 +105,21 @@ describe("offline readers", () => {
     expect(await hashFiles(directory)).toEqual(before);
   });
 
-  test("fsck rebuilds lost witnesses on request", async () => {
+  test("fsck rebuilds lost guards on request", async () => {
     await rm(join(directory, "witness"), { recursive: true });
     await expectRejection(open(), "STORE_CORRUPT");
     expect(await runFsck(true)).toEqual(["store"]);
     await expectAfterStart(4, 1);
   });
 
-  test("fsck accepts records that have lost their witnesses only on request", async () => {
-    const witness = await openLevelStore({ directory: join(directory, "witness") });
-    const lost = await witness.getRange({ gt: Uint8Array.of(0) });
-    await witness.batch(
+  test("fsck accepts records that have lost their guards only on request", async () => {
+    const guards = await openLevelStore({ directory: join(directory, "witness") });
+    const lost = await guards.getRange({ gt: Uint8Array.of(0) });
+    await guards.batch(
       lost.map(([key]) => ({ type: "delete", key })),
       { durable: true },
     );
-    await witness.close();
+    await guards.close();
     expect(await runFsck(false, true)).toEqual(["store"]);
     expect(await runFsck(true)).toContain("object");
     expect([await runFsck(true, true), await runFsck()]).toEqual([["store"], []]);
@@ -144,7 +144,7 @@ describe("a damaged table", () => {
     },
   );
 
-  test("of meta is not repaired without witnesses", async () => {
+  test("of meta is not repaired without guards", async () => {
     await rm(join(directory, "witness"), { recursive: true });
     const { path } = await tableOf("meta");
     await truncate(path, 100);
@@ -156,9 +156,9 @@ describe("a damaged table", () => {
     const meta = await openLevelStore({ directory: join(directory, "meta") });
     await meta.batch([{ type: "delete", key: Uint8Array.of(0) }], { durable: true });
     await meta.close();
-    const witness = join(directory, "witness");
-    await rm(witness, { recursive: true });
-    if (isInterrupted) await (await openLevelStore({ directory: witness, create: true })).close();
+    const guards = join(directory, "witness");
+    await rm(guards, { recursive: true });
+    if (isInterrupted) await (await openLevelStore({ directory: guards, create: true })).close();
     const { path } = await tableOf("meta");
     const nameAt = (await readFile(path)).lastIndexOf("20000");
     await flipBit(path, nameAt + 4);

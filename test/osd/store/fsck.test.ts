@@ -2,9 +2,9 @@ import fc from "fast-check";
 import { beforeEach, describe, expect, test } from "vitest";
 import { EMPTY_BYTES, utf8 } from "../../../cluster/base/bytes.ts";
 import { poolId } from "../../../cluster/base/ids.ts";
+import { openGuardedStore } from "../../../cluster/kv/guarded-store.ts";
 import { MemoryStore } from "../../../cluster/kv/memory-store.ts";
 import type { KvStore } from "../../../cluster/kv/store.ts";
-import { openWitnessedStore } from "../../../cluster/kv/witnessed-store.ts";
 import { BLOB_STORE_KINDS, type BlobStore } from "../../../osd/blob/blob-store.ts";
 import { KvBlobStore } from "../../../osd/blob/kv-blob-store.ts";
 import { corruptObject } from "../../../osd/store/corrupt-object.ts";
@@ -29,13 +29,13 @@ const LARGE_KEY = objectKey(poolId(1), positionOf(keyOf("large")));
 
 describe.each(BLOB_STORE_KINDS)("with the %s blob store", (blobStore) => {
   let meta: MemoryStore;
-  let witness: MemoryStore;
+  let guards: MemoryStore;
   let blobs: BlobStore;
   let journal: JournalFile;
   let store: KvObjectStore;
   beforeEach(async () => {
     meta = new MemoryStore();
-    witness = new MemoryStore();
+    guards = new MemoryStore();
     const extents = new MemoryStore();
     blobs = blobStore === "files" ? await openStoredSegments(extents) : new KvBlobStore(extents);
     journal = storedJournalFile(new MemoryStore());
@@ -61,8 +61,8 @@ describe.each(BLOB_STORE_KINDS)("with the %s blob store", (blobStore) => {
     await flushJournal();
   });
 
-  const openMeta = () => openWitnessedStore(meta, witness, { name: "x", remedy: "y" });
-  const openStore = () => createMemoryObjectStore({ meta, witness, blobs, journal });
+  const openMeta = () => openGuardedStore(meta, guards, { name: "x", remedy: "y" });
+  const openStore = () => createMemoryObjectStore({ meta, guards, blobs, journal });
 
   /** Flushes the journal to the databases. Listing objects forces that flush. */
   async function flushJournal(): Promise<void> {
@@ -74,7 +74,7 @@ describe.each(BLOB_STORE_KINDS)("with the %s blob store", (blobStore) => {
     shouldRepair = false,
   ): Promise<string[]> {
     const found: string[] = [];
-    const options = { meta, witness, blobs, journal, shouldRepair, onProgress };
+    const options = { meta, guards, blobs, journal, shouldRepair, onProgress };
     for await (const { kind, text } of fsck(options)) found.push(`${kind}: ${text}`);
     return found;
   }
@@ -123,7 +123,7 @@ describe.each(BLOB_STORE_KINDS)("with the %s blob store", (blobStore) => {
 
     test("the one extent that corruptObject has changed", async () => {
       const corrupt = (name: string) =>
-        corruptObject({ meta, witness, blobs, journal }, keyOf(name));
+        corruptObject({ meta, guards, blobs, journal }, keyOf(name));
       expect([await corrupt("small"), await corrupt("gone")]).toEqual([false, false]);
       expect(await runFsck()).toEqual([]);
       expect(await corrupt("large")).toBe(true);
@@ -180,7 +180,7 @@ describe.each(BLOB_STORE_KINDS)("with the %s blob store", (blobStore) => {
         await store.commit({ sequencer: "1", records: [record] });
         await flushJournal();
       }
-      for (const database of [meta, witness])
+      for (const database of [meta, guards])
         await database.batch([{ type: "delete", key: Buffer.of(0, 0, 0, 0, 0, 0, 0, 0, 0, 66) }]);
       expect((await runFsck())[0]).toMatch(
         /^store: a synced batch is missing between batches 65 and 67/,

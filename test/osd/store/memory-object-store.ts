@@ -14,7 +14,7 @@ export function createMemoryObjectStore(
 ): Promise<KvObjectStore> {
   return openObjectStore({
     meta: new MemoryStore(),
-    witness: new MemoryStore(),
+    guards: new MemoryStore(),
     blobs: new KvBlobStore(new MemoryStore()),
     journal: storedJournalFile(new MemoryStore()),
     name: "the in-memory store",

@@ -19,7 +19,7 @@ test("a restart resumes a scan, and starts one only if the saved state is lost",
     const meta = await openLevelStore(options);
     const scan = vi.spyOn(meta, "iterate");
     const compactor = new MetaCompactor(
-      { meta, witness: meta, metaFreeBytes: async () => 0 },
+      { meta, guards: meta, metaFreeBytes: async () => 0 },
       WINDOW_BYTES,
     );
     await compactor.run({

@@ -20,7 +20,7 @@ const FIRST_OVERLAY = FIRST_BASE + SIZE / EXTENT_BYTES;
 async function createFixture() {
   const [meta, extents] = [new MemoryStore(), new MemoryStore()];
   const journal = storedJournalFile(new MemoryStore(), 1 << 20);
-  const disks = { meta, witness: new MemoryStore(), blobs: new KvBlobStore(extents), journal };
+  const disks = { meta, guards: new MemoryStore(), blobs: new KvBlobStore(extents), journal };
   const store = await createMemoryObjectStore(disks);
   const object = await store.open(keyOf("a"));
   await writeFull(store, object, new Uint8Array(SIZE).fill(1));

@@ -16,7 +16,7 @@ import { storedJournalFile } from "./stored-journal-file.ts";
 const META = Uint8Array.of(1);
 const EXTENTS = Uint8Array.of(2);
 const JOURNAL = Uint8Array.of(3);
-const WITNESS = Uint8Array.of(4);
+const GUARDS = Uint8Array.of(4);
 
 /** Returns the disk's key for a key of one of the databases. */
 export function diskKeyOf(store: "meta" | "extents", key: Uint8Array): Uint8Array {
@@ -87,7 +87,7 @@ export class SimStoreHost extends DiskFixture {
     const extents = prefixedStore(disk, EXTENTS);
     return {
       meta: prefixedStore(disk, META),
-      witness: prefixedStore(disk, WITNESS),
+      guards: prefixedStore(disk, GUARDS),
       blobs: blobStore === "files" ? await openStoredSegments(extents) : new KvBlobStore(extents),
       journal: storedJournalFile(prefixedStore(disk, JOURNAL), journalBytes),
     };

@@ -43,7 +43,7 @@ const DISK_BYTES = 2 ** 40;
 const RETRY_MS = 300;
 /** Key prefixes that divide the simulated disk among the OSD's stores. */
 export const META = utf8("m");
-export const WITNESS = utf8("w");
+export const GUARDS = utf8("w");
 export const EXTENTS = utf8("x");
 export const JOURNAL = utf8("j");
 
@@ -159,7 +159,7 @@ async function openStore(
       // OSDs with odd IDs use synchronous reads, as on LevelDB. The others yield, for more
       // interleavings.
       meta: prefixedStore(env.store, META, { hasSyncReads: osdNode.osd % 2 === 1 }),
-      witness: prefixedStore(env.store, WITNESS),
+      guards: prefixedStore(env.store, GUARDS),
       blobs:
         osdNode.blobStore === "files"
           ? await openStoredSegments(extents)

@@ -45,12 +45,12 @@ export const DISK_MUTANTS: readonly Mutant[] = [
     killedBy: { test: LEVEL_TEST, title: "cannot be recorded" },
   },
   {
-    name: "disk/repairs-without-witnesses",
-    invariant: "R9: metadata is dropped only if witnesses reveal the loss.",
+    name: "disk/repairs-without-guards",
+    invariant: "R9: metadata is dropped only if guards reveal the loss.",
     file: "osd/store/level-object-store.ts",
-    find: "hasWitness || this.#options.verifyAll",
+    find: "hasGuards || this.#options.verifyAll",
     replace: "true",
-    killedBy: { test: STORE_TEST, title: "without witnesses" },
+    killedBy: { test: STORE_TEST, title: "without guards" },
   },
   {
     name: "disk/ignores-commit-mark",

@@ -84,7 +84,7 @@ export const ERASURE_MUTANTS: readonly Mutant[] = [
     killedBy: { test, title: "keeps its log" },
   },
   {
-    name: "erasure/rollback-without-witness",
+    name: "erasure/rollback-without-evidence",
     invariant: "E4: a rollback needs a member that never stored the object.",
     file: "osd/pg/erasure/fragment-search.ts",
     find: "isUnwrittenOn.get(osd)",
@@ -92,7 +92,7 @@ export const ERASURE_MUTANTS: readonly Mutant[] = [
     killedBy: { test, title: "fragments are wiped" },
   },
   {
-    name: "erasure/new-store-is-witness",
+    name: "erasure/new-store-is-evidence",
     invariant: "E4: a replaced store does not prove that a create was interrupted.",
     file: "osd/pg/erasure/fragment-search.ts",
     find: 'state === "up" && isUnwrittenOn.get',
@@ -100,7 +100,7 @@ export const ERASURE_MUTANTS: readonly Mutant[] = [
     killedBy: { test, title: "fragments are wiped" },
   },
   {
-    name: "erasure/lost-fragment-is-witness",
+    name: "erasure/lost-fragment-is-evidence",
     invariant: "E4: a lost fragment does not prove that a create was interrupted.",
     file: "osd/pg/erasure/fragment-queries.ts",
     find: "return missing.isUnwritten === true",
@@ -108,7 +108,7 @@ export const ERASURE_MUTANTS: readonly Mutant[] = [
     killedBy: { test, title: "fragments are hidden" },
   },
   {
-    name: "erasure/damaged-target-is-witness",
+    name: "erasure/damaged-target-is-evidence",
     invariant: "E4: backfill does not make a lost fragment look unwritten.",
     file: "osd/pg/state/pg-damage.ts",
     find: "return faults > 0",
@@ -180,7 +180,7 @@ export const ERASURE_MUTANTS: readonly Mutant[] = [
     killedBy: { test, title: "minority of k" },
   },
   {
-    name: "erasure/trimmed-log-is-witness",
+    name: "erasure/trimmed-log-is-evidence",
     invariant: "E4: a trimmed log does not prove that a fragment never arrived.",
     file: "osd/pg/erasure/fragment-queries.ts",
     find: "need.number > log.tail.number && ",

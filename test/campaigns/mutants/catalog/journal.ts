@@ -148,7 +148,7 @@ export const JOURNAL_MUTANTS: readonly Mutant[] = [
   {
     name: "journal/metadata-applied-without-sync",
     invariant: "LevelDB is synced before the journal records are released.",
-    file: "cluster/kv/witnessed-store.ts",
+    file: "cluster/kv/guarded-store.ts",
     find: "putRedo(redo)], DURABLE)",
     replace: "putRedo(redo)], { durable: false })",
     killedBy: {

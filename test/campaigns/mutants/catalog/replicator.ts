@@ -85,7 +85,7 @@ export const REPLICATOR_MUTANTS: readonly Mutant[] = [
     killedBy: { test, title: "restores lost versions" },
   },
   {
-    name: "replicator/noncurrent-witness",
+    name: "replicator/noncurrent-sentinel",
     invariant: "G38: an expired version does not look like a replaced target.",
     file: "gateway/replication/bucket-stream.ts",
     find: "!isCurrent ||",

@@ -4,10 +4,10 @@ import {
   type ChecksummedStore,
   openChecksummedStore,
 } from "../../../cluster/kv/checksummed-store.ts";
+import { openGuardedStore, trustRecords } from "../../../cluster/kv/guarded-store.ts";
 import { MemoryStore } from "../../../cluster/kv/memory-store.ts";
 import { appendChecksum } from "../../../cluster/kv/record-checksum.ts";
 import type { Write } from "../../../cluster/kv/store.ts";
-import { openWitnessedStore, trustRecords } from "../../../cluster/kv/witnessed-store.ts";
 import { kvStoreSuite } from "../../harness/conformance/kv-store-suite.ts";
 
 const OPTIONS = { name: "a store", remedy: "replace it" };
@@ -28,10 +28,10 @@ const stored = (key: string, value: string): Write => ({
 });
 
 let records: MemoryStore;
-let witnesses: MemoryStore;
+let guards: MemoryStore;
 let store: ChecksummedStore;
 
-const open = () => openWitnessedStore(records, witnesses, OPTIONS);
+const open = () => openGuardedStore(records, guards, OPTIONS);
 
 async function scan(source = store): Promise<string> {
   const found: string[] = [];
@@ -41,14 +41,14 @@ async function scan(source = store): Promise<string> {
 }
 
 beforeEach(async () => {
-  [records, witnesses] = [new MemoryStore(), new MemoryStore()];
+  [records, guards] = [new MemoryStore(), new MemoryStore()];
   store = await open();
   await store.batch([put("a", "1"), put("c", "2"), put("e", "3")], DURABLE);
 });
 
-kvStoreSuite("WitnessedStore", () => ({
+kvStoreSuite("GuardedStore", () => ({
   persistent: false,
-  open: () => openWitnessedStore(new MemoryStore(), new MemoryStore(), OPTIONS),
+  open: () => openGuardedStore(new MemoryStore(), new MemoryStore(), OPTIONS),
 }));
 
 test.each([
@@ -56,7 +56,7 @@ test.each([
   ["a hidden last record", "e", () => records.batch([remove("e")]), "a=1 c=2 e=?"],
   ["a stale record", "c", () => records.batch([stored("c", "0")]), "a=1 c=? e=3"],
   ["a resurfaced record", "d", () => records.batch([stored("d", "0")]), "a=1 c=2 d=? e=3"],
-  ["a hidden witness", "c", () => witnesses.batch([remove("c")]), "a=1 c=? e=3"],
+  ["a hidden guard", "c", () => guards.batch([remove("c")]), "a=1 c=? e=3"],
   [
     "a changed key",
     "c",
@@ -76,18 +76,18 @@ test.each([
   expect(await scan()).toBe("a=1 c=2 e=3");
 });
 
-test("trusting the records heals damaged witnesses, but does not hide a lost record", async () => {
-  await witnesses.batch([remove("a"), put("b", "garbage"), stored("c", "outdated")]);
+test("trusting the records heals damaged guards, but does not hide a lost record", async () => {
+  await guards.batch([remove("a"), put("b", "garbage"), stored("c", "outdated")]);
   await records.batch([remove("e"), put("f", "garbage")]);
-  await trustRecords(records, witnesses);
+  await trustRecords(records, guards);
   expect(await scan(await open())).toBe("a=1 c=2 e=?");
   expect(await store.getRange({ limit: 2 })).toHaveLength(2);
 });
 
-/** Starts a batch that reaches the records, but never the witnesses. */
+/** Starts a batch that reaches the records, but never the guards. */
 function writeRecordsOnly(writes: readonly Write[]): Promise<void> {
   return new Promise((resolve) => {
-    vi.spyOn(witnesses, "batch").mockImplementationOnce(() => new Promise(() => resolve()));
+    vi.spyOn(guards, "batch").mockImplementationOnce(() => new Promise(() => resolve()));
     void store.batch(writes, DURABLE);
   });
 }
@@ -106,22 +106,22 @@ test("a crash between the two databases is not damage", async () => {
   expect(await scan(await open())).toBe("c=4 e=3 f=5");
 });
 
-test("does not open without its witnesses or its records", async () => {
+test("does not open without its guards or its records", async () => {
   const empty = () => new MemoryStore();
-  await expect(openWitnessedStore(records, empty(), OPTIONS)).rejects.toMatchObject(CORRUPT);
-  await expect(openWitnessedStore(empty(), witnesses, OPTIONS)).rejects.toMatchObject(CORRUPT);
+  await expect(openGuardedStore(records, empty(), OPTIONS)).rejects.toMatchObject(CORRUPT);
+  await expect(openGuardedStore(empty(), guards, OPTIONS)).rejects.toMatchObject(CORRUPT);
 });
 
-test.each([0, 1, 2])("an older store gets witnesses despite a crash at write %i", async (count) => {
-  [records, witnesses] = [new MemoryStore(), new MemoryStore()];
+test.each([0, 1, 2])("an older store gets guards despite a crash at write %i", async (count) => {
+  [records, guards] = [new MemoryStore(), new MemoryStore()];
   await (await openChecksummedStore(records, OPTIONS)).batch([put("a", "1")], DURABLE);
-  const write = witnesses.batch.bind(witnesses);
+  const write = guards.batch.bind(guards);
   let remaining = count;
-  vi.spyOn(witnesses, "batch").mockImplementation((writes) =>
+  vi.spyOn(guards, "batch").mockImplementation((writes) =>
     remaining-- === 0 ? Promise.reject(new Error("crash")) : write(writes),
   );
   await expect(open()).rejects.toThrow("crash");
   expect(await scan(await open())).toBe("a=1");
-  // An older build would write records without witnesses.
+  // An older build would write records without guards.
   await expect(openChecksummedStore(records, OPTIONS)).rejects.toMatchObject(CORRUPT);
 });
