@@ -145,13 +145,14 @@ export class ServerChecks {
     }
     for (const { host, busyPortal } of this.#servers.nbd.daemons.values())
       if (busyPortal) yield `iSCSI on ${host} is down: stop the program that uses ${busyPortal}`;
-    // Without agents, as on Kubernetes, a credential is the only record of an NBD server.
+    // Without agents, as on Kubernetes, a credential is the only record of a block server.
     if (this.#servers.nbd.daemons.size > 0 || findPool(BLOCK_SERVICE, map) === undefined) return;
     const [name] =
       [...this.#credentials.members].find(
         ([, data]) => tryDecode(credentialRecord, data)?.role === "nbd",
       ) ?? [];
-    if (name !== undefined) yield `no NBD server is running, although credential "${name}" exists`;
+    if (name !== undefined)
+      yield `no block server is running, although credential "${name}" exists`;
   }
 }
 

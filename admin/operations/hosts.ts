@@ -58,7 +58,7 @@ export interface Host {
   /** Excludes destroyed OSDs. */
   readonly osds: readonly OsdId[];
   readonly monitors: readonly MonitorAddress[];
-  /** The kind of each running gateway, NBD and NFS server. */
+  /** The kind of each running gateway, block and NFS server. */
   readonly servers: readonly ServiceRole[];
   readonly hasAgent: boolean;
 }
@@ -84,7 +84,7 @@ const serverChanges = {
 /** A role is recorded before its credential is issued and until it is revoked, so this can be repeated. */
 export const setHostServers = defineOperation({
   name: "host.set",
-  summary: "Add or remove the S3, NBD or NFS server of a joined host",
+  summary: "Add or remove the S3, block or NFS server of a joined host",
   allow: [],
   input: serverChanges,
   async run(context, input) {

@@ -56,7 +56,7 @@ export const volumeDetail = json.object({
   initiators: json.array(json.object({ initiator: text, access: json.enum(["read", "write"]) })),
   target: json.string({ description: "The name of the volume's iSCSI target." }),
   activePortal: json.optional(json.string({ description: "The active iSCSI server." })),
-  urls: json.array(text, { description: "The volume's URL at each running NBD server." }),
+  urls: json.array(text, { description: "The volume's URL at each running block server." }),
 });
 export type VolumeDetail = View<typeof volumeDetail>;
 

@@ -1,5 +1,5 @@
 /**
- * Runs a gateway, NBD or NFS server as its own Unix user, without giving the supervisor the
+ * Runs a gateway, block or NFS server as its own Unix user, without giving the supervisor the
  * privilege to change users (invariant S8).
  *
  *   supervisor (kelp) --- /run/kelp-ROLE.sock ---> runner (kelp-ROLE) ---> server

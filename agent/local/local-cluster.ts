@@ -2,7 +2,7 @@
  * Starts a local cluster and waits until it is ready. All daemons are launched in parallel and
  * retry until their dependencies are up, because module loading dominates their startup time. With
  * TLS, the OSDs and gateways start later, because their credentials are recorded in the monitors.
- * The NBD and NFS servers start last, so that they load while the others wait for the new cluster.
+ * The block and NFS servers start last, so that they load while the others wait for the new cluster.
  */
 
 import { setTimeout as delay } from "node:timers/promises";
@@ -76,7 +76,7 @@ export interface ConnectionInfo {
   };
   /** TempAuth credentials, which are the S3 keys. */
   readonly swift: { readonly authUrl: string; readonly user: string; readonly key: string };
-  /** URL of the NBD server, unless it is turned off. Append `/VOLUME` to select a volume. */
+  /** URL of the block server, unless it is turned off. Append `/VOLUME` to select a volume. */
   readonly nbd?: string;
   /** `host:port` of the NFS server, unless it is turned off. Export paths are `/NAME`. */
   readonly nfs?: string;

@@ -153,7 +153,7 @@ async function runWorkloads(
   return [
     ...measurements,
     {
-      what: "NBD server, peak memory",
+      what: "block server, peak memory",
       value: Math.max(...memory),
       unit: "MiB",
       atMost: MAX_SERVER_MIB,

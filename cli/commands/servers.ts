@@ -18,7 +18,7 @@ export function registerGateway(program: Command): void {
 }
 
 export function registerNbd(program: Command): void {
-  registerCredential(addServerGroup(program, "nbd", "NBD servers"));
+  registerCredential(addServerGroup(program, "nbd", "block servers"));
 }
 
 export function registerNfs(program: Command): void {

@@ -1,7 +1,7 @@
 /**
  * Finds out which builds the daemons run. OSDs are not surveyed, because the map has their builds.
  *
- * Gateways, NBD and NFS servers, agents and dashboards advertise in their registrations, and
+ * Gateways, block and NFS servers, agents and dashboards advertise in their registrations, and
  * monitors in the response to `srvr`. A controller's election znode has no version field, so each
  * candidate also holds a znode under /kelp/build.
  */

@@ -3,7 +3,7 @@
  *
  * The accounts are users of ZooKeeper's digest scheme, so the same ACLs work on Apache ZooKeeper.
  * The cluster key signs in as the owner. A credential signs in as the reader and, for an OSD, a
- * gateway or an NBD or NFS server, as the account of its role. Only a key rotation signs in as "super",
+ * gateway or a block or NFS server, as the account of its role. Only a key rotation signs in as "super",
  * which Kelp's monitors exempt from ACLs.
  */
 import { randomInt } from "node:crypto";

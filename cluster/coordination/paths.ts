@@ -8,7 +8,7 @@
  *   /kelp/map/undo/<e>        undo record of epoch e
  *   /kelp/map/chunk/<name>    chunks of large incrementals and undo records
  *   /kelp/osd/<id>, /kelp/gateway/<name>, /kelp/monitor/<name>, /kelp/agent/<host>    live daemons
- *   /kelp/nbd/<name>          live NBD servers
+ *   /kelp/nbd/<name>          live block servers
  *   /kelp/nfs/<name>          live NFS servers
  *   /kelp/nfs-group/<group>/...    election of the group's active NFS server
  *   /kelp/nfs-request/<server>.<id>    an admin request to an NFS server, and then its response

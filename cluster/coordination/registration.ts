@@ -65,7 +65,7 @@ const withGroup = {
 };
 const withPortal = {
   ...withGroup,
-  /** The `host:port` at which initiators reach the iSCSI target of an NBD server. */
+  /** The `host:port` at which initiators reach the iSCSI target of a block server. */
   portal: optional(str),
 };
 const registrationV3 = extended(
@@ -82,7 +82,7 @@ export const registeredDaemon = extended(
 export type RegisteredDaemon = TypeOf<typeof registeredDaemon>;
 
 /**
- * Returns the base URL of a gateway, dashboard, NBD or NFS server. For a daemon that listens on
+ * Returns the base URL of a gateway, dashboard, block or NFS server. For a daemon that listens on
  * all addresses, `hostName` replaces the wildcard.
  */
 export function httpUrlOf(daemon: RegisteredDaemon, hostName = daemon.host): string {
@@ -90,7 +90,7 @@ export function httpUrlOf(daemon: RegisteredDaemon, hostName = daemon.host): str
   return url.replace(/^([a-z]+:\/\/)(?:0\.0\.0\.0|\[::\])(?=:)/, (_, scheme) => scheme + hostName);
 }
 
-/** Returns the IP addresses or host names in the URLs of gateways, NBD or NFS servers. */
+/** Returns the IP addresses or host names in the URLs of gateways, block or NFS servers. */
 export function listServerHosts(servers: ReadonlyMap<string, RegisteredDaemon>): Set<string> {
   const urls = Array.from(servers.values(), (each) => httpUrlOf(each)).filter((url) =>
     URL.canParse(url),
@@ -98,7 +98,7 @@ export function listServerHosts(servers: ReadonlyMap<string, RegisteredDaemon>):
   return new Set(urls.map((url) => new URL(url).hostname.replace(/^\[|\]$/g, "")));
 }
 
-/** Returns the iSCSI portals of NBD servers. A restarted server can be registered twice. */
+/** Returns the iSCSI portals of block servers. A restarted server can be registered twice. */
 export function listPortals(servers: ReadonlyMap<string, RegisteredDaemon>): string[] {
   return [...new Set([...servers.values()].flatMap(({ portal }) => portal ?? []))];
 }

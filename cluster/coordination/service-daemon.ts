@@ -1,4 +1,4 @@
-/** Startup steps of gateways, NBD and NFS servers. OSDs and controllers share the first one. */
+/** Startup steps of gateways, block and NFS servers. OSDs and controllers share the first one. */
 import { randomInt } from "node:crypto";
 import { toCertificateHosts } from "../auth/https-certificate.ts";
 import type { Keyring } from "../auth/keyring.ts";

@@ -42,7 +42,7 @@ export interface BudgetLimits {
   readonly maxOwnStallMs?: number;
 }
 
-/** The request memory of an NBD or NFS server, in bytes. Each connection is an account. */
+/** The request memory of a block or NFS server, in bytes. Each connection is an account. */
 export const REQUEST_MEMORY = {
   resource: "memory",
   capacity: 64 << 20,

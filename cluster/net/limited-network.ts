@@ -1,5 +1,5 @@
 /**
- * The network of an NBD or NFS server. Each volume or file system has its own connections to the
+ * The network of a block or NFS server. Each volume or file system has its own connections to the
  * OSDs, so the server has hundreds of them, and dials them all at once after a restart.
  */
 import type { StreamNetwork } from "./stream.ts";

@@ -367,7 +367,7 @@ export const HEALTH_CODES = {
   SERVER_DOWN: {
     severity: WARN,
     explanation:
-      "A gateway, NBD or NFS server that should be running is not. Clients that use its address wait or get errors.",
+      "A gateway, block or NFS server that should be running is not. Clients that use its address wait or get errors.",
     command: "kelp host ls",
   },
   ADDRESS_UNAVAILABLE: {

@@ -135,7 +135,7 @@ const JOB_SUMMARIES: Readonly<Record<Exclude<JobHealthCode, DiskCode>, string>> 
   CATALOG_UPDATE_FAILED: "the last update of the bucket catalog had errors",
   ENDPOINT_CERTIFICATE: "the endpoint's certificate is not being renewed",
   CERTIFICATE_EXPIRING: "certificates were not renewed in time",
-  SERVER_DOWN: "S3, NBD or NFS servers are down",
+  SERVER_DOWN: "S3, block or NFS servers are down",
   ADDRESS_UNAVAILABLE: "no host holds the floating address",
   ADDRESS_DEGRADED: "the floating address may not fail over",
   FS_OFFLINE: "file systems have no NFS server",

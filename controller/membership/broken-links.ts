@@ -152,7 +152,7 @@ export interface CoverOptions {
   /** OSDs that cannot reach the controller either are marked down first: they could not peer. */
   readonly isResponsive: (osd: OsdId) => boolean;
   /**
-   * Breaks ties: an OSD on the host of a gateway, NBD server or active NFS server stays up.
+   * Breaks ties: an OSD on the host of a gateway, block server or active NFS server stays up.
    * The broken link affects that server too, so it could not use the OSD at the other end.
    */
   readonly isOnServerHost: (osd: OsdId) => boolean;

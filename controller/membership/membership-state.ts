@@ -86,7 +86,7 @@ export interface Membership {
   readonly lastStalledAtMs: Map<OsdId, number>;
   readonly unreachable: Map<OsdId, UnreachableOsd>;
   readonly backoffs: Map<OsdId, ReadmissionBackoff>;
-  /** The registered gateways, NBD servers and active NFS servers. */
+  /** The registered gateways, block servers and active NFS servers. */
   servers: readonly Pick<RegisteredDaemon, "host" | "address" | "group">[];
   /** When the controller last received a message from any OSD. */
   lastContactAtMs: number | undefined;

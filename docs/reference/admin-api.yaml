@@ -3970,7 +3970,7 @@ paths:
                     type: array
                     items:
                       type: string
-                    description: The volume's URL at each running NBD server.
+                    description: The volume's URL at each running block server.
         default:
           description: Default Response
           content:

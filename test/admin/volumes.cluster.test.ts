@@ -1,4 +1,4 @@
-/** The admin API's volume routes. The tests attach volumes as an NBD server does. */
+/** The admin API's volume routes. The tests attach volumes as a block server does. */
 import { beforeAll, expect, onTestFinished, test } from "vitest";
 import { openKeyring } from "../../agent/layout/keyring.ts";
 import { keyPath } from "../../agent/layout/layout.ts";

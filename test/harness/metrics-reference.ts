@@ -44,7 +44,7 @@ ${renderTable(Object.values(OSD_METRICS))}
 
 ${renderTable([...Object.values(GATEWAY_METRICS), NOTIFICATIONS, ...Object.values(REPLICATION_METRICS), CERTIFICATE_EXPIRY, DROPPED_LINES])}
 
-## NBD servers
+## Block servers
 
 ${renderTable([...Object.values(NBD_REQUEST_METRICS), ...Object.values(NBD_SERVER_METRICS), ...Object.values(ISCSI_COMMAND_METRICS), ...Object.values(ISCSI_SERVER_METRICS)])}
 
@@ -54,7 +54,7 @@ ${renderTable([...Object.values(NFS_REQUEST_METRICS), ...Object.values(NFS_SERVE
 
 ## Admission control
 
-Monitors, gateways, NBD servers and NFS servers export these.
+Monitors, gateways, block servers and NFS servers export these.
 
 ${renderTable(Object.values(ADMISSION_METRICS))}
 `;

@@ -50,7 +50,7 @@ Roles:
   osd      replicate data and report to the controller; a credential named
            osd.N works only for that OSD
   gateway  read S3 users, and use the pools of the S3 gateway
-  nbd      use the pools that hold volumes, and fence other NBD servers
+  nbd      use the pools that hold volumes, and fence other block servers
   nfs      use the pools that hold file systems, and fence other NFS servers
   client   connect to the ZooKeeper port, and use the pools given with --pool
   admin    run every command, including disaster recovery

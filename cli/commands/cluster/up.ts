@@ -69,7 +69,7 @@ function declareUp(program: Command) {
     .summary("start a complete cluster on this machine")
     .description(
       "Start a complete cluster on this machine: monitors, OSDs on simulated hosts, an S3 " +
-        "gateway, and NBD and NFS servers, each as a separate process. Prints the endpoints, " +
+        "gateway, and block and NFS servers, each as a separate process. Prints the endpoints, " +
         "credentials and example commands. Daemons that crash are restarted. Ctrl-C stops " +
         "the cluster; its data is kept for the next start. KELP_ACCESS_KEY and " +
         "KELP_SECRET_KEY set the S3 keys, and KELP_BUCKETS lists buckets to create. Append " +
@@ -95,8 +95,8 @@ function declareUp(program: Command) {
     .addOption(blobStoreOption())
     .option("--tls", "require TLS on every port except NFS, and give the daemons credentials")
     .option("--no-tls", "turn TLS off again for an existing cluster")
-    .option("--nbd", "run an NBD server for block volumes (default for a new cluster)")
-    .option("--no-nbd", "turn the NBD server off")
+    .option("--nbd", "run a block server for block volumes (default for a new cluster)")
+    .option("--no-nbd", "turn the block server off")
     .option("--nfs", "run an NFS server for file systems (default for a new cluster)")
     .option("--no-nfs", "turn the NFS server off")
     .option("--fresh", "delete the existing cluster and create a new one")

@@ -66,12 +66,12 @@ export function registerHost(program: Command): void {
       });
       await print(flags, result, ({ text }) => [`${text}\n`]);
     });
-  addQueryOptions(subcommand(host, "set", "add or remove a joined host's S3, NBD or NFS server"))
+  addQueryOptions(subcommand(host, "set", "add or remove a joined host's S3, block or NFS server"))
     .argument("<host>", "host name")
     .option("--gateway", "run an S3 gateway")
     .option("--no-gateway", "remove the S3 gateway")
-    .option("--nbd", "run an NBD server")
-    .option("--no-nbd", "remove the NBD server")
+    .option("--nbd", "run a block server")
+    .option("--no-nbd", "remove the block server")
     .option("--nfs", "run an NFS server")
     .option("--no-nfs", "remove the NFS server")
     .option("--nfs-listen <address>", "run it at IP:PORT")

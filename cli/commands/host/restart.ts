@@ -13,7 +13,7 @@ export function registerRestart(program: Command): void {
     .summary("restart all daemons without downtime, e.g. to upgrade")
     .description(
       "Restart every daemon with the build that is now installed on its host: the monitors " +
-        "with the leader last, then the OSDs, gateways, NBD and NFS servers, and agents. A " +
+        "with the leader last, then the OSDs, gateways, block and NFS servers, and agents. A " +
         "monitor waits for a full quorum, and an OSD until it is ok to stop. It is safe to " +
         "interrupt this command and to run it again.",
     )

@@ -61,7 +61,7 @@ const addSetupOptions = optionGroup((command) =>
     .option("--name <name>", "name of this host (default: its short host name)")
     .option("--port <port>", `S3 port (default: ${S3_PORT})`, integerParser(65_535))
     .addOption(blobStoreOption())
-    .option("--no-nbd", "run no NBD server for volumes")
+    .option("--no-nbd", "run no block server for volumes")
     .option("--no-nfs", "run no NFS server for file systems")
     .option("--dir <path>", HOST_DIRECTORY_HELP)
     .option(
@@ -87,7 +87,7 @@ export function registerBootstrap(program: Command): void {
     .summary("create a cluster with this machine as its first host")
     .description(
       "Create a cluster with this machine as its first host. Starts a monitor, an OSD for " +
-        "each disk, and S3, NBD and NFS servers in the background. Prints S3 keys and the " +
+        "each disk, and S3, block and NFS servers in the background. Prints S3 keys and the " +
         "kelp join command for the other hosts. If it is interrupted, run it again.",
     )
     .requiredOption(

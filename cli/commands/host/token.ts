@@ -27,7 +27,7 @@ Roles:
            when the cluster needs one
   osd      run an OSD on each disk
   gateway  run an S3 gateway, which can read every S3 secret key
-  nbd      run an NBD server, which can read and write every volume
+  nbd      run a block server, which can read and write every volume
   nfs      run an NFS server, which can read and write every file system
 
 Only the token is printed to standard output.`;

@@ -1,8 +1,8 @@
-/** `kelp nbd run`: runs an NBD server in the foreground. */
+/** `kelp nbd run`: runs a block server in the foreground. */
 import { hostname } from "node:os";
 import { type Command, Option } from "@commander-js/extra-typings";
 import { openKeyring } from "../../../agent/layout/keyring.ts";
-import { NBD_SESSION_TIMEOUT_MS, runNbdServer } from "../../../block/daemon/nbd-process.ts";
+import { BLOCK_SESSION_TIMEOUT_MS, runBlockServer } from "../../../block/daemon/block-process.ts";
 import { DEFAULT_NBD_PORT } from "../../../block/nbd/protocol.ts";
 import { toCertificateHosts } from "../../../cluster/auth/https-certificate.ts";
 import { parseAddress } from "../../../cluster/net/tcp.ts";
@@ -11,11 +11,11 @@ import { addClusterOptions, resolveCluster } from "../../connect/coordinator.ts"
 import { addDaemonOptions, runInForeground } from "../../connect/foreground.ts";
 
 export function registerRun(nbd: Command, version: string): void {
-  addDaemonOptions(addClusterOptions(nbd.command("run")), NBD_SESSION_TIMEOUT_MS)
-    .summary("run an NBD server")
+  addDaemonOptions(addClusterOptions(nbd.command("run")), BLOCK_SESSION_TIMEOUT_MS)
+    .summary("run a block server")
     .description(
-      "Run an NBD server in the foreground. It exports each volume as NAME and each snapshot " +
-        "as NAME@SNAPSHOT. A cluster can have any number of NBD servers. Prints one line when " +
+      "Run a block server in the foreground. It exports each volume as NAME and each snapshot " +
+        "as NAME@SNAPSHOT. A cluster can have any number of block servers. Prints one line when " +
         "ready and logs to standard error.",
     )
     .option(
@@ -42,10 +42,10 @@ export function registerRun(nbd: Command, version: string): void {
       const { coordinator, keyFile } = resolveCluster(flags);
       const hosts = toCertificateHosts([host, parseAddress(listen).host, ...publicHost]);
       const keyring = await openKeyring(keyFile, hosts);
-      const daemon = { name: "nbd", label: "the NBD server", level: flags.logLevel };
+      const daemon = { name: "nbd", label: "the block server", level: flags.logLevel };
       await runInForeground(daemon, async (foreground) => {
         tuneGarbageCollector();
-        const { name, url, metrics, httpAddress } = await runNbdServer({
+        const { name, url, metrics, httpAddress } = await runBlockServer({
           ...foreground,
           coordinator,
           keyring,

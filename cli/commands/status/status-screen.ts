@@ -160,7 +160,7 @@ export interface Snapshot {
   readonly osds: readonly OsdDfRow[];
   /** Oldest first. */
   readonly events: readonly ClusterEvent[];
-  /** The URLs of the running NBD servers. */
+  /** The URLs of the running block servers. */
   readonly nbdServers?: readonly string[];
   readonly iscsiPortals?: readonly string[];
   readonly nfsServers?: readonly NfsServerEntry[];

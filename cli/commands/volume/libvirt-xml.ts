@@ -68,7 +68,7 @@ export function chooseServer(
   if (server !== undefined) return server;
   throw errorWithHint(
     "REJECTED",
-    "no running NBD server can be reached from this host",
+    "no running block server can be reached from this host",
     "Start one with kelp host set HOST --nbd or kelp nbd run, or name one with --server.",
   );
 }

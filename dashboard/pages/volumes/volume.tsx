@@ -231,7 +231,7 @@ function ConnectionsCard({ volume }: VolumeProps) {
         ))}
         {urls.length === 0 && (
           <p class="muted">
-            No NBD server is running. Start one with <code>kelp nbd run</code>.
+            No block server is running. Start one with <code>kelp nbd run</code>.
           </p>
         )}
       </div>

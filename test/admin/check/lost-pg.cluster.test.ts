@@ -164,7 +164,7 @@ async function createVictim(
   }
 }
 
-/** Empties the caches of the gateway and of the NBD and NFS servers. */
+/** Empties the caches of the gateway and of the block and NFS servers. */
 async function restartServers(): Promise<void> {
   for (const role of SERVICE_ROLES) process.kill(await cluster.pidOf(`${role}.1`), "SIGKILL");
   await vi.waitFor(() => s3.headBucket({ Bucket: "striped" }), POLL);

@@ -155,7 +155,7 @@ test("without agents, reports a file system whose group has no active server", a
   expect(await listAlerts()).toEqual([]);
 });
 
-test("without agents, expects an NBD server once it has a credential", async () => {
+test("without agents, expects a block server once it has a credential", async () => {
   const { fixture, client, listAlerts, register } = await setUp(BLOCK_SERVICE);
   expect(await listAlerts()).toEqual([]);
   const store = new CredentialStore({ client, keyring: KEYRING });

@@ -163,7 +163,7 @@ describe("the daemons of a layout", () => {
     [{}, "nbd://127.0.0.1:10809"],
     [{ tls: true }, "nbds://127.0.0.1:10809"],
     [{ address: "10.0.0.1" }, "nbds://10.0.0.1:10809"],
-  ])("with %j, the NBD server is at %s", (change, url) => {
+  ])("with %j, the block server is at %s", (change, url) => {
     const changed = { ...layout, ...change };
     expect(endpointsOf(changed).nbd).toBe(url);
     expect(buildDaemon({ name: "nbd.1" }, changed, "/d").args.includes("--tls")).toBe(

@@ -67,7 +67,7 @@ import { withTimeout } from "./timeout.ts";
 
 const HOSTS = 4;
 const GATEWAYS = 2;
-/** `kelp up` runs one NBD and one NFS server. A second of each takes over and fences the first. */
+/** `kelp up` runs one block and one NFS server. A second of each takes over and fences the first. */
 const SERVERS = [
   { kind: "nbd", name: "nbd.1", host: 0 },
   { kind: "nbd", name: "nbd.2", host: 2 },
@@ -205,7 +205,7 @@ export class ChaosCluster {
       osds: osdsOf(this.#layout).map(({ id }) => id),
       monitors: daemonsOf(this.#layout, "mon").length,
       gateways: GATEWAYS,
-      nbdServers: this.addressesOf("nbd").length,
+      blockServers: this.addressesOf("nbd").length,
       hosts: HOSTS,
       hasDisks: this.#hasDisks,
       hasNetworks: this.net !== undefined,

@@ -111,7 +111,7 @@ export function describeFault(fault: Fault): string {
 function nounOf(daemon: string): string {
   if (daemon === CONTROLLER || daemon === NFS_SERVER) return daemon;
   if (daemon.startsWith("osd")) return "an OSD";
-  if (daemon.startsWith("nbd")) return "an NBD server";
+  if (daemon.startsWith("nbd")) return "a block server";
   return daemon.startsWith("mon") ? "a monitor" : "a gateway";
 }
 

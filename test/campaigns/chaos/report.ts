@@ -7,7 +7,7 @@ import { hasWritten, type OperationRecord, PROTOCOLS, type Protocol } from "./hi
 
 /** Target for the longest write outage after the failure of one process, disk or host. */
 export const WAIT_TARGET_MS = 10_000;
-/** A gray failure takes longer to diagnose, and NBD and NFS servers wait for a lease to expire. */
+/** A gray failure takes longer to diagnose, and block and NFS servers wait for a lease to expire. */
 export const LONG_WAIT_TARGET_MS = 15_000;
 const SAMPLE_MS = 1_000;
 

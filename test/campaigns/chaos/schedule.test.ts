@@ -8,7 +8,7 @@ const TOPOLOGY: Topology = {
   osds: [0, 1, 2, 3],
   monitors: 3,
   gateways: 2,
-  nbdServers: 2,
+  blockServers: 2,
   hosts: 4,
   hasDisks: true,
   hasNetworks: true,

@@ -39,7 +39,7 @@ export interface Topology {
   readonly osds: readonly number[];
   readonly monitors: number;
   readonly gateways: number;
-  readonly nbdServers: number;
+  readonly blockServers: number;
   readonly hosts: number;
   /** Whether each OSD has its own disk that can be filled. */
   readonly hasDisks: boolean;
@@ -71,7 +71,7 @@ const BASIC_FAULTS: readonly Draw[] = [
   (prng, { monitors }) => ({ type: "kill", daemon: randomDaemon(prng, "mon", monitors) }),
   () => ({ type: "kill", daemon: CONTROLLER }),
   (prng, { gateways }) => ({ type: "kill", daemon: randomDaemon(prng, "gateway", gateways) }),
-  (prng, { nbdServers }) => ({ type: "kill", daemon: randomDaemon(prng, "nbd", nbdServers) }),
+  (prng, { blockServers }) => ({ type: "kill", daemon: randomDaemon(prng, "nbd", blockServers) }),
   () => ({ type: "kill", daemon: NFS_SERVER }),
   () => ({ type: "killAll" }),
   (prng, topology) => ({
@@ -88,9 +88,9 @@ const BASIC_FAULTS: readonly Draw[] = [
     daemon: randomDaemon(prng, "gateway", gateways),
     forMs: drawDurationMs(prng),
   }),
-  (prng, { nbdServers }) => ({
+  (prng, { blockServers }) => ({
     type: "stop",
-    daemon: randomDaemon(prng, "nbd", nbdServers),
+    daemon: randomDaemon(prng, "nbd", blockServers),
     forMs: drawDurationMs(prng),
   }),
   (prng) => ({ type: "stop", daemon: NFS_SERVER, forMs: drawDurationMs(prng) }),

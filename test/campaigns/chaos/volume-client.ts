@@ -22,7 +22,7 @@ export interface Volume {
   readonly tls: ConnectionOptions;
 }
 
-/** Creates one volume per NBD server. */
+/** Creates one volume per block server. */
 export async function createVolumes(cluster: ChaosCluster): Promise<Volume[]> {
   const directory = join(cluster.directory, CLIENT_NAME);
   await cluster.kelp("nbd", "credential", CLIENT_NAME, "--out", directory);

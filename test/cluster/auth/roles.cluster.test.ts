@@ -71,7 +71,7 @@ const OWNERS = "monitor admin";
 describe("znodes", () => {
   const OSDS = "monitor admin osd";
   const GATEWAYS = "monitor admin gateway";
-  const NBD_SERVERS = "monitor admin nbd";
+  const BLOCK_SERVERS = "monitor admin nbd";
   const NFS_SERVERS = "monitor admin nfs";
   /** For each child of /kelp: its readers, its writers and, if fewer, who can add children. */
   const ACCESS: Record<string, readonly [string, string, string?]> = {
@@ -101,12 +101,12 @@ describe("znodes", () => {
     map: [EVERYONE, OWNERS],
     "metrics-gateway": [GATEWAYS, GATEWAYS],
     "metrics-monitor": [OWNERS, OWNERS],
-    "metrics-nbd": [NBD_SERVERS, NBD_SERVERS],
+    "metrics-nbd": [BLOCK_SERVERS, BLOCK_SERVERS],
     "metrics-nfs": [NFS_SERVERS, NFS_SERVERS],
     "metrics-osd": [OSDS, OSDS],
     monitor: [OWNERS, OWNERS],
     mutes: [OWNERS, OWNERS],
-    nbd: [NBD_SERVERS, NBD_SERVERS],
+    nbd: [BLOCK_SERVERS, BLOCK_SERVERS],
     nfs: [NFS_SERVERS, NFS_SERVERS],
     "nfs-group": [NFS_SERVERS, NFS_SERVERS],
     "nfs-request": [NFS_SERVERS, NFS_SERVERS, OWNERS],
@@ -122,7 +122,7 @@ describe("znodes", () => {
     "sign-in": [OWNERS, OWNERS],
     token: [OWNERS, OWNERS],
     user: [GATEWAYS, OWNERS],
-    "volume-wakeup": [NBD_SERVERS, NBD_SERVERS, OWNERS],
+    "volume-wakeup": [BLOCK_SERVERS, BLOCK_SERVERS, OWNERS],
   };
 
   test("the table covers every child of /kelp", () => {

@@ -321,7 +321,7 @@ test("reports a failing gateway job until a retry succeeds", async () => {
   await fixture.until(jobRunner.stop());
 });
 
-test("reports gateways, NBD servers and active NFS servers to the controller", async () => {
+test("reports gateways, block servers and active NFS servers to the controller", async () => {
   const running = await startLoadedTerm();
   const client = fixture.connect();
   for (const [kind, name, group] of [

@@ -3,7 +3,7 @@
 import { createServer } from "node:net";
 import { S3 } from "@aws-sdk/client-s3";
 import { expect, onTestFinished, test } from "vitest";
-import { runNbdServer } from "../../../block/daemon/nbd-process.ts";
+import { runBlockServer } from "../../../block/daemon/block-process.ts";
 import { createHost, readHostTotals } from "../../../cluster/coordination/host-store.ts";
 import { HOSTS_PATH } from "../../../cluster/coordination/paths.ts";
 import { listPortals, readRegistrations } from "../../../cluster/coordination/registration.ts";
@@ -137,7 +137,7 @@ test("another program uses the iSCSI port", async () => {
   const other = createServer();
   onTestFinished(() => void other.close());
   const { address: iscsi } = await listenOn(other, ANY_PORT);
-  await runNbdServer({ ...cluster.daemonOptions(), ...SERVER, tls: false, iscsi });
+  await runBlockServer({ ...cluster.daemonOptions(), ...SERVER, tls: false, iscsi });
   await followAdvice(cluster.kelp, "SERVER_DOWN", { shows: iscsi, fix: () => other.close() });
   expect(listPortals(await readRegistrations(cluster.client, "nbd"))).toEqual([iscsi]);
 });

@@ -1,4 +1,4 @@
-/** QEMU, libnbd and fio against NBD servers and three OSDs, also while those processes fail. */
+/** QEMU, libnbd and fio against block servers and three OSDs, also while those processes fail. */
 import { execFile } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { open, readFile } from "node:fs/promises";
@@ -161,7 +161,7 @@ interopTool({ command: "qemu-img", debianPackage: "qemu-utils" })("NBD clients",
   });
 
   describeWithGuest("a guest that writes to ext4", () => {
-    test("loses no synced file when an OSD and its NBD server are killed", async () => {
+    test("loses no synced file when an OSD and its block server are killed", async () => {
       const directory = temporaryDirectory();
       await cluster.kelp("volume", "import", await buildGuestImage(directory), "guest");
       const address = `server.type=inet,server.host=127.0.0.1,server.port=${server.port}`;

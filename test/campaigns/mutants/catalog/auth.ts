@@ -48,7 +48,7 @@ export const AUTH_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "auth/nbd-uses-any-pool",
-    invariant: "An NBD server can use only the pools that hold volumes.",
+    invariant: "A block server can use only the pools that hold volumes.",
     file: "cluster/map/pool-info.ts",
     find: "  nbd: BLOCK_APPLICATION,",
     replace: "",
@@ -56,7 +56,7 @@ export const AUTH_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "auth/nbd-blocklists-any-client",
-    invariant: "An NBD server can blocklist only the holder of a volume lock.",
+    invariant: "A block server can blocklist only the holder of a volume lock.",
     file: "cluster/message/controller.ts",
     find: "isFenceable(message.command.address) && ",
     replace: "",
@@ -64,7 +64,7 @@ export const AUTH_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "auth/nbd-chooses-blocklist-duration",
-    invariant: "An NBD server cannot choose how long a blocklist entry lasts.",
+    invariant: "A block server cannot choose how long a blocklist entry lasts.",
     file: "cluster/message/controller.ts",
     find: " && message.command.durationMs === undefined",
     replace: "",

@@ -94,7 +94,7 @@ test("the NFS server has its own credential", async () => {
   expect(await listCredentials()).toContain("nfs.1");
 });
 
-test("the NBD server has its own credential, and requires TLS", async () => {
+test("the block server has its own credential, and requires TLS", async () => {
   expect(await listCredentials()).toContain("nbd.1");
   const { protocol, hostname, port } = new URL(info.nbd ?? "");
   expect(protocol).toBe("nbds:");

@@ -47,6 +47,6 @@ describe("the default server", () => {
 
   test("is never on the loopback interface of another host", () => {
     expect(chooseServer(daemons, "d")).toEqual({ host: "b", port: 2, tls: true });
-    expect(() => chooseServer([loopback], "d")).toThrow("no running NBD server");
+    expect(() => chooseServer([loopback], "d")).toThrow("no running block server");
   });
 });

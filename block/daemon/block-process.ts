@@ -1,4 +1,4 @@
-/** Assembles and starts an NBD server process. It keeps no local state. */
+/** Assembles and starts a block server process. It keeps no local state. */
 import { randomBytes } from "node:crypto";
 import { processIo } from "../../client/service-connection.ts";
 import { requireHostNames } from "../../cluster/auth/https-certificate.ts";
@@ -27,10 +27,10 @@ import { createMeteredIscsiServer } from "./iscsi-metrics.ts";
 import { addRequestMetrics, addServerMetrics } from "./nbd-metrics.ts";
 import { PendingWorkSweep } from "./sweep.ts";
 
-export const NBD_SESSION_TIMEOUT_MS = 10_000;
+export const BLOCK_SESSION_TIMEOUT_MS = 10_000;
 const LISTEN_RETRY_MS = 2_000;
 
-export interface RunNbdOptions extends ServiceOptions {
+export interface RunBlockServerOptions extends ServiceOptions {
   readonly listen: string;
   /** Requires STARTTLS with a client certificate. */
   readonly tls: boolean;
@@ -42,7 +42,7 @@ export interface RunNbdOptions extends ServiceOptions {
   readonly iscsiPortal?: string | undefined;
 }
 
-export interface RunningNbdServer {
+export interface RunningBlockServer {
   readonly name: string;
   readonly address: string;
   /** `nbd://host:port`, or `nbds://host:port` with TLS. */
@@ -52,7 +52,7 @@ export interface RunningNbdServer {
 }
 
 /** Resolves when the server is accepting connections. */
-export async function runNbdServer(options: RunNbdOptions): Promise<RunningNbdServer> {
+export async function runBlockServer(options: RunBlockServerOptions): Promise<RunningBlockServer> {
   const { keyring, log, shutdown, fail, host } = options;
   checkListenAddress(options.listen, options.tls);
   if (options.iscsiPortal !== undefined) checkPortal(options.iscsiPortal);
@@ -116,7 +116,7 @@ function checkPortal(portal: string): void {
 
 /** Returns a function that listens, and yields the portal, or undefined if the port is in use. */
 function prepareIscsi(
-  { iscsi, iscsiPortal, host, log, shutdown, fail }: RunNbdOptions,
+  { iscsi, iscsiPortal, host, log, shutdown, fail }: RunBlockServerOptions,
   client: ZooKeeperClient,
   metrics: Metrics,
   shared: Pick<IscsiServerOptions, "volumes" | "budget" | "observeAdmission">,
