@@ -48,7 +48,8 @@ export function registerCrush(program: Command): void {
   registerConversions(crush);
   registerTest(crush);
   registerViews(crush);
-  subcommand(crush, "serve-vectors", "evaluate test vectors from standard input")
+  crush
+    .command("serve-vectors", { hidden: true })
     .description(
       "Evaluate CRUSH test vectors: read one JSON request per line from standard " +
         "input and print one JSON response for each.",
