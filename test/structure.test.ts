@@ -107,6 +107,8 @@ const FILE_WRITERS = [
   /^osd\/blob\/partition-recovery\.ts$/,
   // keepalived's disposable configuration, and a sysctl.
   /^agent\/address\/keeper\.ts$/,
+  // The temporary map that crushtool reads.
+  /^bench\/placement\/crushtool\.ts$/,
   // Logs.
   /^(?:agent\/supervisor\/(?:supervisor|log-rotation)|gateway\/daemon\/log-writer)\.ts$/,
   // The output of commands.
@@ -154,6 +156,17 @@ describe("the repository", () => {
 
   test("has no import cycles between folders outside test/", () => {
     expect(findFolderCycles(select(/^(?!test\/)/))).toEqual([]);
+  });
+
+  test("keeps cli/ and dashboard/ out of the benchmarks, and of the test code that they use", () => {
+    const unused = new Set(findUnreachableFiles(graph, [...select(/^bench\//).keys()]));
+    const isFrontEnd = (path: string) => /^(?:cli|dashboard)\//.test(path);
+    const violations = [...graph]
+      .filter(([path]) => !unused.has(path) && !isFrontEnd(path))
+      .flatMap(([path, imports]) =>
+        imports.filter(isFrontEnd).map((to) => `${path} imports ${to}`),
+      );
+    expect(violations).toEqual([]);
   });
 
   test("has no product file that only tests use", () => {

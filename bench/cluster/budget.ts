@@ -3,7 +3,6 @@ import { once } from "node:events";
 import { connect } from "node:net";
 import { text } from "node:stream/consumers";
 import { pathToFileURL } from "node:url";
-import { formatTable, RIGHT } from "../../cli/output/table.ts";
 import { compiledPath } from "../../test/harness/kelp-script.ts";
 import { COUNTERS, type Counts, PASSES } from "../budget/counters.ts";
 import { type S3Server, startS3Cluster } from "../load/s3-cluster.ts";
@@ -11,7 +10,7 @@ import { startFloor } from "../s3/servers.ts";
 import { WORKLOADS } from "../s3/workloads.ts";
 import { LoadGenerator, type Workload, workloadName } from "../s3-load/load-generator.ts";
 import { type Bench, type Measurement, type Progress, withDirectory } from "../support/bench.ts";
-import { formatFigure } from "../support/report.ts";
+import { alignColumns, formatFigure } from "../support/report.ts";
 
 const SIZES = {
   full: { warmUpMs: 12_000, passMs: 4_000, pgNum: 32, objectCount: undefined },
@@ -138,7 +137,7 @@ function formatBudget(workload: Workload, measurements: readonly Measurement[]):
   const columns = cells.map(({ role, subject }) => ({
     title: subject === "Kelp" ? role : subject,
     minWidth: 7,
-    ...RIGHT,
+    align: "right" as const,
   }));
   const rows = COUNTERS.map((counter) => [
     counter,
@@ -147,5 +146,5 @@ function formatBudget(workload: Workload, measurements: readonly Measurement[]):
       return value < 1 ? String(Number(value.toFixed(2))) : formatFigure(value);
     }),
   ]);
-  return formatTable([{ title: workloadName(workload) }, ...columns], rows).join("");
+  return `${alignColumns([{ title: workloadName(workload) }, ...columns], rows)}\n`;
 }

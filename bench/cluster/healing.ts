@@ -9,17 +9,16 @@
 import { writeFile } from "node:fs/promises";
 import { setTimeout as delay } from "node:timers/promises";
 import { startCluster } from "../../agent/testing/index.ts";
-import { followCluster, type WatchedCluster } from "../../cli/commands/status/cluster-feed.ts";
-import { formatStatus } from "../../cli/commands/status/status-screen.ts";
-import { paintFor } from "../../cli/output/text.ts";
 import type { S3Endpoint } from "../../client/s3/s3-client.ts";
 import { createPrng, randomBytes } from "../../cluster/base/prng.ts";
-import type { ClusterEvent } from "../../cluster/coordination/cluster-log.ts";
+import { type ClusterEvent, readClusterLog } from "../../cluster/coordination/cluster-log.ts";
 import { countPgKinds } from "../../cluster/map/pg-state.ts";
+import type { ClusterStatus } from "../../cluster/message/query.ts";
+import { withLocalContext } from "../load/local-context.ts";
 import { countRemappedBytes, type LocalKelp, withLocalKelp } from "../load/local-kelp.ts";
 import { cpuSeconds, processesWith, proportionalMiB } from "../load/processes.ts";
 import { createBucket, SteadyClients } from "../load/steady-clients.ts";
-import { type TerminalScreen, terminalSvg } from "../load/terminal-svg.ts";
+import { recordWatch } from "../load/watch-recording.ts";
 import { expectStatus, S3Connection } from "../s3-load/connection.ts";
 import type { Bench, Measurement, Progress } from "../support/bench.ts";
 
@@ -28,8 +27,8 @@ const MIB = 1 << 20;
 const LARGE = 4 * MIB;
 const FILL_CONNECTIONS = 4;
 const WAIT_TIMEOUT_MS = 300_000;
-const PICTURE = { columns: 80, rows: 24, screenMs: 700 } as const;
-const MAX_PICTURE_SCREENS = 32;
+const POLL_INTERVAL_MS = 1_000;
+const RECENT_EVENTS = 100;
 const PICTURE_AFTER_MS = 4_000;
 
 const MAX_TEST_CLUSTER_SECONDS = 2;
@@ -121,6 +120,7 @@ async function killOsd(
   { kelp, watcher, recordElapsed, waitForHealthOk }: HealingRun,
   sizes: Sizes,
 ): Promise<void> {
+  const finishRecording = picture && (await recordWatch(kelp.directory));
   let startMs = performance.now();
   await kelp.run("osd", "kill", "1");
   await watcher.until(({ status }) => status.osds.up === 3);
@@ -128,10 +128,10 @@ async function killOsd(
   if (sizes.movesData) {
     await watcher.until(({ status }) => status.osds.in === 3);
     await waitForHealthOk("kelp osd kill", startMs);
-    if (picture !== undefined) {
-      await delay(PICTURE_AFTER_MS);
-      await writeFile(picture, watcher.picture("An OSD is killed and the cluster recovers"));
-    }
+  }
+  if (picture && finishRecording) {
+    await delay(PICTURE_AFTER_MS);
+    await writeFile(picture, await finishRecording("An OSD is killed and the cluster recovers"));
   }
   startMs = performance.now();
   await kelp.run("osd", "start", "1");
@@ -214,6 +214,11 @@ async function fillBucket(endpoint: S3Endpoint, count: number): Promise<void> {
   await Promise.all(connections.map(work));
 }
 
+interface WatchedCluster {
+  readonly status: ClusterStatus;
+  readonly events: readonly ClusterEvent[];
+}
+
 /** Also checks the PGs, because health is computed once a second and may be stale. */
 const isHealthy = ({ status }: WatchedCluster): boolean =>
   status.health.status === "HEALTH_OK" && countPgKinds(status.pgStates).clean === status.pgCount;
@@ -226,15 +231,21 @@ const isIdle = (cluster: WatchedCluster): boolean =>
 class StatusWatcher {
   readonly #abort = new AbortController();
   readonly #following: Promise<void>;
-  readonly #screens: TerminalScreen[] = [];
   #lastReportAtMs = performance.now();
   #recoveredBytes = 0;
   #onNextStatus: ((cluster: WatchedCluster) => void) | undefined;
 
-  constructor(dir: string) {
-    this.#following = followCluster({ dir }, this.#abort.signal, (cluster) =>
-      this.#onStatus(cluster),
-    );
+  constructor(directory: string) {
+    this.#following = withLocalContext(directory, async (context) => {
+      while (!this.#abort.signal.aborted) {
+        const events = await readClusterLog(context.session.client, RECENT_EVENTS);
+        const { status } = await context.request({ type: "queryStatus" }, "status");
+        this.#onStatus({ status, events });
+        await delay(POLL_INTERVAL_MS);
+      }
+    });
+    // `until` and `end` report a failure.
+    this.#following.catch(() => {});
   }
 
   /** Bytes recovered since the watch began. Integrated from rates, so accurate to a few percent. */
@@ -246,6 +257,7 @@ class StatusWatcher {
   async until(condition: (cluster: WatchedCluster) => boolean): Promise<void> {
     const timer = AbortSignal.timeout(WAIT_TIMEOUT_MS);
     await new Promise<void>((resolve, reject) => {
+      this.#following.catch(reject);
       timer.addEventListener("abort", () =>
         reject(new Error(`timed out waiting for ${condition}`)),
       );
@@ -254,13 +266,6 @@ class StatusWatcher {
       };
     });
     this.#onNextStatus = undefined;
-  }
-
-  /** Renders evenly spaced screens as an animated SVG. */
-  picture(title: string): string {
-    const step = Math.ceil(this.#screens.length / MAX_PICTURE_SCREENS);
-    const shown = this.#screens.filter((_, at) => at % step === 0);
-    return terminalSvg(shown, { ...PICTURE, title });
   }
 
   async end(): Promise<void> {
@@ -272,10 +277,6 @@ class StatusWatcher {
     this.#recoveredBytes +=
       cluster.status.rates.recoveredBytes * secondsSince(this.#lastReportAtMs);
     this.#lastReportAtMs = performance.now();
-    if (picture !== undefined) {
-      const paint = paintFor({ isTTY: true }, {});
-      this.#screens.push(formatStatus(cluster, { ...PICTURE, paint }));
-    }
     this.#onNextStatus?.(cluster);
   }
 }

@@ -10,12 +10,12 @@ import { grantInitiator } from "../../admin/operations/initiators.ts";
 import { runOperation } from "../../admin/operations/operation.ts";
 import { createVolume } from "../../admin/operations/volumes.ts";
 import type { IscsiAccess } from "../../block/volume/initiators.ts";
-import { withContext } from "../../cli/connect/controller.ts";
 import { assert, assertDefined } from "../../cluster/base/assert.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
 import { IscsiClient } from "../../test/block/iscsi/iscsi-client.ts";
 import { ratioOf, startKelp } from "../load/ceph-comparison.ts";
+import { withLocalContext } from "../load/local-context.ts";
 import { type LocalKelp, withLocalKelp } from "../load/local-kelp.ts";
 import {
   peakResidentMiB,
@@ -174,7 +174,7 @@ async function attachMany(
 }
 
 function createTargets(kelp: LocalKelp, count: number, size: number): Promise<IscsiAccess[]> {
-  return withContext({ dir: kelp.directory }, async (context) => {
+  return withLocalContext(kelp.directory, async (context) => {
     const targets: IscsiAccess[] = [];
     while (targets.length < count) {
       const name = `volume-${targets.length}`;

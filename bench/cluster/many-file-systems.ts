@@ -4,7 +4,6 @@
  */
 import { randomBytes } from "node:crypto";
 import { openFileSystems } from "../../admin/operations/file-systems.ts";
-import { withContext } from "../../cli/connect/controller.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
@@ -12,6 +11,7 @@ import { MAX_FILE_SYSTEMS } from "../../cluster/map/pool-info.ts";
 import { Nfs4Client, type OpenFile } from "../../test/fs/nfs4/nfs4-client.ts";
 import { waitFor } from "../../test/harness/cluster/wait.ts";
 import { startKelp } from "../load/ceph-comparison.ts";
+import { withLocalContext } from "../load/local-context.ts";
 import { type LocalKelp, withLocalKelp } from "../load/local-kelp.ts";
 import { peakResidentMiB, processesWith, waitUntilIdle } from "../load/processes.ts";
 import { type Bench, elapsedMs, type Measurement, type Progress } from "../support/bench.ts";
@@ -77,7 +77,7 @@ async function measure(
 }
 
 function createAll(kelp: LocalKelp, [first = "", ...others]: readonly string[]): Promise<void> {
-  return withContext({ dir: kelp.directory }, async (context) => {
+  return withLocalContext(kelp.directory, async (context) => {
     const { fileSystems } = await openFileSystems(context);
     await fileSystems.create(first);
     const slots = new Semaphore(MAX_CONCURRENT_CREATES);

@@ -5,8 +5,8 @@
  */
 import { readFile, writeFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
-import { compareWithCrushtool } from "../../cli/commands/bench/crushtool.ts";
 import { createCluster } from "../placement/cluster.ts";
+import { compareWithCrushtool } from "../placement/crushtool.ts";
 import type { KelpTimings, TimingSummary } from "../placement/report.ts";
 import { buildMap, RULE_ID } from "../placement/topology.ts";
 import {

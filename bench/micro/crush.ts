@@ -5,7 +5,6 @@
 import { spawnSync } from "node:child_process";
 import { availableParallelism } from "node:os";
 import { Tinypool } from "tinypool";
-import { compareWithCrushtool } from "../../cli/commands/bench/crushtool.ts";
 import { poolId } from "../../cluster/base/ids.ts";
 import type { PlacementPool } from "../../cluster/map/pool.ts";
 import { compileText } from "../../crush/format/text.ts";
@@ -13,6 +12,7 @@ import type { CrushMap } from "../../crush/map/types.ts";
 import { compile } from "../../crush/mapper/compiled.ts";
 import { type BulkMapper, scalarMapper, simdMapper } from "../../crush/simd/simd.ts";
 import { createCluster } from "../placement/cluster.ts";
+import { compareWithCrushtool } from "../placement/crushtool.ts";
 import type { KelpTimings } from "../placement/report.ts";
 import { type Bench, type Measurement, type Scale, summarize } from "../support/bench.ts";
 import { type PoolMappingTask, work } from "./crush-worker.ts";

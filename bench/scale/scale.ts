@@ -2,11 +2,10 @@
  * The cost of a rack failure for the controller and the OSDs, at several cluster sizes. See
  * docs/internals/scaling.md for what is measured and what is modelled.
  */
-import { formatTable } from "../../cli/output/table.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import { MAX_OSDS_IN_MAP } from "../../controller/membership/boot.ts";
 import type { Bench, Measurement } from "../support/bench.ts";
-import { formatFigure, verdict } from "../support/report.ts";
+import { alignColumns, formatFigure, verdict } from "../support/report.ts";
 import { type Figure, measureRackFailure } from "./rack-failure.ts";
 import { measureSocketCost } from "./socket-cost.ts";
 
@@ -99,5 +98,5 @@ function format(measurements: readonly Measurement[]): string {
       ...(growth === undefined ? [] : [formatFigure(growth.value), verdict(growth)]),
     ];
   });
-  return [formatTable(columns, lines).join("").trimEnd(), ...notes].join("\n");
+  return [alignColumns(columns, lines), ...notes].join("\n");
 }

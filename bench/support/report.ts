@@ -1,7 +1,6 @@
 /** Formats measurements as 80-column tables with three significant digits. */
 
 import { availableParallelism, cpus, totalmem } from "node:os";
-import { type Column, formatTable } from "../../cli/output/table.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import { median, spread } from "../placement/statistics.ts";
 import type { Bench, Measurement } from "./bench.ts";
@@ -10,6 +9,12 @@ const WIDTH = 80;
 const GAP = "  ";
 /** Minimum width of the label column, even if the table then exceeds 80 columns. */
 const MIN_LABEL_WIDTH = 20;
+
+interface Column {
+  readonly title: string;
+  readonly align?: "right";
+  readonly minWidth?: number;
+}
 
 const COLUMNS: readonly Column[] = [
   { title: "what" },
@@ -112,7 +117,18 @@ export function table(measurements: readonly Measurement[]): string {
   );
   const minWidth = Math.min(labelWidth, widths[0] ?? 0);
   const columns = COLUMNS.map((column, at) => (at === 0 ? { ...column, minWidth } : column));
-  return formatTable(columns, wrappedRows).join("").trimEnd();
+  return alignColumns(columns, wrappedRows);
+}
+
+/** Returns the titles and the rows, without a final newline. */
+export function alignColumns(columns: readonly Column[], rows: readonly string[][]): string {
+  const lines = [columns.map(({ title }) => title), ...rows];
+  const widths = columns.map(({ minWidth = 0 }, at) =>
+    Math.max(minWidth, ...lines.map((line) => line[at]?.length ?? 0)),
+  );
+  const pad = (cell: string, at: number): string =>
+    columns[at]?.align === "right" ? cell.padStart(widths[at] ?? 0) : cell.padEnd(widths[at] ?? 0);
+  return lines.map((line) => line.map(pad).join(GAP).trimEnd()).join("\n");
 }
 
 /** Wraps at spaces with a hanging indent. Long words are not split. */

@@ -66,8 +66,3 @@ export function formatBanner(info: ConnectionInfo, options: BannerOptions): stri
     (line) => `${line}\n`,
   );
 }
-
-/** Quotes text as a single POSIX shell word. */
-export function shellQuote(text: string): string {
-  return /^[\w%+,./:=@-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
-}

@@ -112,3 +112,8 @@ export function formatRateLimit(limit: {
   ];
   return parts.filter(Boolean).join(", ");
 }
+
+/** Quotes text as a single POSIX shell word. */
+export function shellQuote(text: string): string {
+  return /^[\w%+,./:=@-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
+}

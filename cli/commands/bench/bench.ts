@@ -10,6 +10,7 @@ import {
   createCluster,
   requireDevices,
 } from "../../../bench/placement/cluster.ts";
+import { compareWithCrushtool, requireCrushtool } from "../../../bench/placement/crushtool.ts";
 import { measurePlacement, type Step } from "../../../bench/placement/measure.ts";
 import type { PlacementReport, PlacementResults } from "../../../bench/placement/report.ts";
 import { catchCrushError } from "../../../bench/placement/scheme.ts";
@@ -24,7 +25,6 @@ import { integerParser } from "../../args/parsers.ts";
 import type { FlagsOf } from "../../args/subcommand.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import { Progress } from "../../output/progress.ts";
-import { compareWithCrushtool, requireCrushtool } from "./crushtool.ts";
 import { formatHtmlReport } from "./html-report.ts";
 import { registerS3Bench } from "./s3.ts";
 import { formatPartialReport, formatReport } from "./text-report.ts";

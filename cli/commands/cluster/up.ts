@@ -31,7 +31,7 @@ import { hostCount } from "../../../agent/local/local-layout.ts";
 import { prepareDirectory } from "../../../agent/local/prepare-directory.ts";
 import { type Presets, takePresets } from "../../../agent/local/presets.ts";
 import { startLogRotation } from "../../../agent/supervisor/log-rotation.ts";
-import { formatQuantity } from "../../../cluster/base/format.ts";
+import { formatQuantity, shellQuote } from "../../../cluster/base/format.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import { OperationError, usageError } from "../../../cluster/base/operation-error.ts";
 import { becomeUser } from "../../../cluster/kv/path-owner.ts";
@@ -45,7 +45,7 @@ import { parseCount, parseErasure, parsePositive, parseSize } from "../../args/p
 import { addConfirmOption, type FlagsOf, requireConfirmation } from "../../args/subcommand.ts";
 import { sendToParent, startDetached } from "../../connect/detached.ts";
 import { onParentExit } from "../../connect/foreground.ts";
-import { formatBanner, shellQuote } from "../../output/banner.ts";
+import { formatBanner } from "../../output/banner.ts";
 import { printJson, terminalOptions, writeOut } from "../../output/output.ts";
 
 /**

@@ -22,6 +22,7 @@ import {
   formatCount,
   formatQuantity,
   formatTime,
+  shellQuote,
 } from "../../../cluster/base/format.ts";
 import { errorWithHint, usageError } from "../../../cluster/base/operation-error.ts";
 import { isLoopbackHost } from "../../../cluster/net/tcp.ts";
@@ -37,7 +38,6 @@ import {
 } from "../../args/subcommand.ts";
 import { perform, withContext, withInterrupt } from "../../connect/controller.ts";
 import { addQueryOptions, type MapFlags } from "../../connect/coordinator.ts";
-import { shellQuote } from "../../output/banner.ts";
 import { print, printLine } from "../../output/output.ts";
 import {
   formatFields,

@@ -1,9 +1,9 @@
 /** `kelp env`: prints the variables that point the aws CLI and SDKs at the local cluster. */
 import type { Command } from "@commander-js/extra-typings";
 import { DIRECTORY_HELP } from "../../../agent/layout/data-directory.ts";
+import { shellQuote } from "../../../cluster/base/format.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import { resolveEndpoint } from "../../connect/s3-endpoint.ts";
-import { shellQuote } from "../../output/banner.ts";
 import { printJson, writeOut } from "../../output/output.ts";
 
 /** Variables that would override the exported ones, or be sent along with the wrong keys. */

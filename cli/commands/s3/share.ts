@@ -4,9 +4,9 @@ import { type PublicAccess, withPublicAccess } from "../../../admin/view/public-
 import { ignoreStatus } from "../../../client/s3/client-error.ts";
 import { formatS3Url, type S3Url } from "../../../client/s3/protocol/uri.ts";
 import { type S3Client, textOf } from "../../../client/s3/s3-client.ts";
+import { shellQuote } from "../../../cluster/base/format.ts";
 import { MAX_EXPIRES_SECONDS } from "../../../gateway/s3/auth/signature-v4.ts";
 import { parseDuration } from "../../args/parsers.ts";
-import { shellQuote } from "../../output/banner.ts";
 import { print, printJson, writeOut } from "../../output/output.ts";
 import { JSON_OPTION, s3Subcommand, withS3 } from "./connect.ts";
 import { parseBucketUrl, parseObjectUrl } from "./s3-url.ts";

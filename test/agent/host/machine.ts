@@ -5,7 +5,7 @@
 import { execFile, execFileSync } from "node:child_process";
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { shellQuote } from "../../../cli/output/banner.ts";
+import { shellQuote } from "../../../cluster/base/format.ts";
 import type { NetHost } from "../../harness/cluster/net-hosts.ts";
 
 export interface MachineOptions {

@@ -1,7 +1,8 @@
 import { execFileSync } from "node:child_process";
 import { expect, test } from "vitest";
-import { formatBanner, shellQuote } from "../../../cli/output/banner.ts";
+import { formatBanner } from "../../../cli/output/banner.ts";
 import { plain } from "../../../cli/output/text.ts";
+import { shellQuote } from "../../../cluster/base/format.ts";
 
 const READY = {
   s3: {

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { compareWithCrushtool, parseTimes } from "../../../../cli/commands/bench/crushtool.ts";
+import { compareWithCrushtool, parseTimes } from "../../../../bench/placement/crushtool.ts";
 import { generateCluster } from "../../../bench/placement/topology-fixture.ts";
 import { interopTool } from "../../../harness/interop.ts";
 

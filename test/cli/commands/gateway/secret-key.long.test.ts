@@ -1,7 +1,7 @@
 import { execFile } from "node:child_process";
 import { promisify } from "node:util";
 import { expect, test } from "vitest";
-import { shellQuote } from "../../../../cli/output/banner.ts";
+import { shellQuote } from "../../../../cluster/base/format.ts";
 import { compiledPath } from "../../../harness/kelp-script.ts";
 
 const run = promisify(execFile);

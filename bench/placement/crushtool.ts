@@ -6,17 +6,13 @@ import { execFileSync, spawnSync } from "node:child_process";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import type { Cluster } from "../../../bench/placement/cluster.ts";
-import {
-  type PeerComparison,
-  type PeerRound,
-  summarizeRounds,
-} from "../../../bench/placement/report.ts";
-import { OperationError } from "../../../cluster/base/operation-error.ts";
-import { encodeBinary } from "../../../crush/format/binary.ts";
-import { chooseArgsFor, DEFAULT_CHOOSE_ARGS } from "../../../crush/map/types.ts";
-import { compile } from "../../../crush/mapper/compiled.ts";
-import { simdMapper } from "../../../crush/simd/simd.ts";
+import { OperationError } from "../../cluster/base/operation-error.ts";
+import { encodeBinary } from "../../crush/format/binary.ts";
+import { chooseArgsFor, DEFAULT_CHOOSE_ARGS } from "../../crush/map/types.ts";
+import { compile } from "../../crush/mapper/compiled.ts";
+import { type BulkMapper, scalarMapper, simdMapper } from "../../crush/simd/simd.ts";
+import type { Cluster } from "./cluster.ts";
+import { type PeerComparison, type PeerRound, summarizeRounds } from "./report.ts";
 
 export interface PeerRun {
   readonly mappingCount: number;
@@ -40,10 +36,10 @@ export function compareWithCrushtool(
   try {
     const file = join(directory, "map");
     writeFileSync(file, encodeBinary(cluster.map));
-    const scalar = scalarMapper(cluster);
-    const vector = vectorMapper(cluster);
+    const { scalar, vector } = createMappers(cluster);
     // Warm up, to keep JIT compilation out of the measurement.
-    for (const mapper of [scalar, vector]) mapper?.(Math.min(mappingCount, WARM_UP_COUNT));
+    for (const mapper of [scalar, vector])
+      mapper?.mapRange(0, Math.min(mappingCount, WARM_UP_COUNT));
     const rounds: PeerRound[] = [];
     for (let round = 0; round < roundCount; round++) {
       progress(round);
@@ -100,29 +96,17 @@ export function parseTimes(text: string): number {
   return Number(minutes) * 60 + Number(seconds);
 }
 
-type RangeMapper = (count: number) => void;
-
-function scalarMapper({ map, ruleId, replicas, deviceWeights }: Cluster): RangeMapper {
-  const compiled = compile(map, chooseArgsFor(map, DEFAULT_CHOOSE_ARGS));
-  const result = new Int32Array(replicas);
-  return (count) => {
-    for (let x = 0; x < count; x++) {
-      compiled.mapInto(ruleId, x, replicas, deviceWeights, result, 0);
-    }
-  };
-}
-
-/** Returns undefined if the runtime lacks SIMD support or the SIMD mapper cannot run the rule. */
-function vectorMapper({ map, ...cluster }: Cluster): RangeMapper | undefined {
+/** `vector` is undefined if the runtime lacks SIMD support or the SIMD mapper cannot run the rule. */
+function createMappers({ map, ...cluster }: Cluster) {
   const { ruleId, replicas: maxResults, deviceWeights } = cluster;
   const chooseArgs = chooseArgsFor(map, DEFAULT_CHOOSE_ARGS);
   const request = { map, chooseArgs, ruleId, maxResults, deviceWeights };
-  const mapper = simdMapper(request, compile(map, chooseArgs));
-  return mapper && ((count) => mapper.mapRange(0, count));
+  const compiled = compile(map, chooseArgs);
+  return { scalar: scalarMapper(request, compiled), vector: simdMapper(request, compiled) };
 }
 
-function timeMapper(map: RangeMapper, mappingCount: number): number {
+function timeMapper(mapper: BulkMapper, mappingCount: number): number {
   const start = process.cpuUsage();
-  map(mappingCount);
+  mapper.mapRange(0, mappingCount);
   return (process.cpuUsage(start).user * 1000) / mappingCount;
 }

@@ -1,0 +1,46 @@
+import { OperationContext, type Session } from "../../admin/operations/context.ts";
+import { connectStringOf } from "../../agent/layout/daemons.ts";
+import { readLayout } from "../../agent/layout/data-directory.ts";
+import { openKeyring } from "../../agent/layout/keyring.ts";
+import { keyPath } from "../../agent/layout/layout.ts";
+import { assertDefined } from "../../cluster/base/assert.ts";
+import { SILENT_LOG } from "../../cluster/base/log.ts";
+import { openCoordinator } from "../../cluster/coordination/identity.ts";
+import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
+
+const SESSION_TIMEOUT_MS = 30_000;
+
+/** Runs admin operations in this process, against the `kelp up` cluster in `directory`. */
+export async function withLocalContext<T>(
+  directory: string,
+  body: (context: OperationContext) => Promise<T>,
+): Promise<T> {
+  const coordinator = connectStringOf(assertDefined(readLayout(directory), "the cluster's layout"));
+  const keyring = await openKeyring(keyPath(directory));
+  const client = openCoordinator({
+    ...DEFAULT_MACHINE,
+    coordinator,
+    keyring,
+    sessionTimeoutMs: SESSION_TIMEOUT_MS,
+  });
+  const closers: (() => Promise<void>)[] = [];
+  const onClose: Session["onClose"] = (close) => closers.push(close);
+  try {
+    await client.connected();
+    return await new Promise((resolve, fail) => {
+      const session = {
+        coordinator,
+        client,
+        keyring,
+        label: "bench",
+        log: SILENT_LOG,
+        fail,
+        onClose,
+      };
+      body(new OperationContext(session, { role: "admin", author: "bench" })).then(resolve, fail);
+    });
+  } finally {
+    await Promise.all(closers.map((close) => close()));
+    await client.close();
+  }
+}
