@@ -7,7 +7,7 @@ import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { utf8 } from "../../cluster/base/bytes.ts";
 import { configError } from "../../cluster/base/error.ts";
 import { formatDuration } from "../../cluster/base/format.ts";
-import { DURATION_UNITS } from "../../cluster/base/units.ts";
+import { DAY_MS } from "../../cluster/base/units.ts";
 import { BACKUP_PLAN_PATH, BACKUP_RESULTS_PATH } from "../../cluster/coordination/paths.ts";
 import { readChildNodes } from "../../cluster/coordination/read-many.ts";
 import { MAX_HEALTH_DETAILS } from "../../cluster/message/query.ts";
@@ -29,7 +29,7 @@ import { readNode, updateNode } from "../../cluster/zookeeper/recipe/update-node
 
 export const MAX_EXCLUDED = 1_000;
 /** The time in which the backups download and check all data that they reuse. 0 turns that off. */
-export const DEFAULT_VERIFY_MS = 90 * DURATION_UNITS.d;
+export const DEFAULT_VERIFY_MS = 90 * DAY_MS;
 const KEY_CONTEXT = utf8("backup key");
 const DAMAGED = `${BACKUP_PLAN_PATH} is damaged; run kelp backup disable, and enable backups again`;
 

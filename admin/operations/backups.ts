@@ -5,7 +5,7 @@ import { EMPTY_BYTES, equalBytes, trimTrailing } from "../../cluster/base/bytes.
 import { isClusterError } from "../../cluster/base/error.ts";
 import { formatDuration } from "../../cluster/base/format.ts";
 import { errorWithHint, refusalError, usageError } from "../../cluster/base/operation-error.ts";
-import { DURATION_UNITS } from "../../cluster/base/units.ts";
+import { DAY_MS } from "../../cluster/base/units.ts";
 import { BACKUP_LOCK_PATH, BACKUP_PLAN_PATH } from "../../cluster/coordination/paths.ts";
 import { currentLeader } from "../../cluster/zookeeper/recipe/leader-election.ts";
 import { deleteIfExists } from "../../cluster/zookeeper/recipe/protected-node.ts";
@@ -38,8 +38,8 @@ import { openVolumes } from "./volumes.ts";
 const DEFAULTS = {
   isEnabled: false,
   target: "",
-  intervalMs: DURATION_UNITS.d,
-  keepMs: 30 * DURATION_UNITS.d,
+  intervalMs: DAY_MS,
+  keepMs: 30 * DAY_MS,
   excluded: [],
 };
 const MIN_INTERVAL_MS = 1_000;

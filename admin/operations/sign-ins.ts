@@ -8,6 +8,7 @@
 import { createHmac, randomBytes } from "node:crypto";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
 import type { UserRole } from "../../cluster/base/principal.ts";
+import { DAY_MS } from "../../cluster/base/units.ts";
 import { SIGN_INS_PATH } from "../../cluster/coordination/paths.ts";
 import { readExistingNodes } from "../../cluster/coordination/read-many.ts";
 import {
@@ -27,7 +28,6 @@ import { ensurePath } from "../../cluster/zookeeper/recipe/ensure-path.ts";
 import { ignoreError, withRetries } from "../../cluster/zookeeper/recipe/retry.ts";
 import { formatIdentity, isScopedKey, type User } from "../../gateway/users/user.ts";
 
-const DAY_MS = 86_400_000;
 export const LIFETIME_MS = { session: 7 * DAY_MS, link: DAY_MS } as const;
 /** Bounds how long a person keeps a role after the identity provider has withdrawn it. */
 export const OIDC_LIFETIME_MS = 8 * 3_600_000;

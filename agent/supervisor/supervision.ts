@@ -8,6 +8,7 @@
  * - A daemon that does not stop in time is killed.
  */
 import { assert } from "../../cluster/base/assert.ts";
+import { exponentialBackoffMs } from "../../cluster/base/clock.ts";
 import { SHUTDOWN_TIMEOUT_MS } from "../../cluster/runtime/shutdown.ts";
 
 const INITIAL_BACKOFF_MS = 500;
@@ -137,7 +138,7 @@ function handleExit(
 function backoffFor(crashCount: number): number {
   return crashCount === 0
     ? 0
-    : Math.min(INITIAL_BACKOFF_MS * 2 ** (crashCount - 1), MAX_BACKOFF_MS);
+    : exponentialBackoffMs(crashCount - 1, INITIAL_BACKOFF_MS, MAX_BACKOFF_MS);
 }
 
 function startDueDaemons({ daemons, isClosing }: Supervision, nowMs: number): SupervisionEffect[] {

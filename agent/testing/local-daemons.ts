@@ -4,6 +4,7 @@ import { assert } from "../../cluster/base/assert.ts";
 import { ClusterError, combineErrors, configError } from "../../cluster/base/error.ts";
 import { type OsdId, osdId } from "../../cluster/base/ids.ts";
 import { SILENT_LOG } from "../../cluster/base/log.ts";
+import { DAY_MS } from "../../cluster/base/units.ts";
 import { loadConfig } from "../../cluster/config/config.ts";
 import { withControllerClient } from "../../cluster/coordination/client-messenger.ts";
 import { openCoordinator } from "../../cluster/coordination/identity.ts";
@@ -57,7 +58,6 @@ export function whyNotClean({ running, killed }: OsdStates): string | undefined 
 }
 
 const POLL_INTERVAL_MS = 5;
-const DAY_MS = 86_400_000;
 const ANY_PORT = `${LOOPBACK}:0`;
 const VERSION = "testing";
 /**

@@ -3,7 +3,7 @@ import { createHash } from "node:crypto";
 import { setMaxListeners } from "node:events";
 import type { IncomingHttpHeaders } from "node:http";
 import { sizeOf } from "../../cluster/base/bytes.ts";
-import type { Clock } from "../../cluster/base/clock.ts";
+import { type Clock, exponentialBackoffMs } from "../../cluster/base/clock.ts";
 import { errorWithHint, OperationError } from "../../cluster/base/operation-error.ts";
 import { pause } from "../../cluster/base/waiters.ts";
 import { realClock } from "../../cluster/runtime/real-clock.ts";
@@ -226,7 +226,7 @@ export class S3Client {
       this.#hasWarned = true;
       this.onRetry(error);
     }
-    const delayMs = Math.min(FIRST_BACKOFF_MS * 2 ** (failures - 1), MAX_BACKOFF_MS);
+    const delayMs = exponentialBackoffMs(failures - 1, FIRST_BACKOFF_MS, MAX_BACKOFF_MS);
     await pause(clock, delayMs * (0.5 + random() / 2), signal);
     signal.throwIfAborted();
   }

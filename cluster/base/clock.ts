@@ -29,3 +29,8 @@ export const STALL_THRESHOLD_MS = 200;
 export function sleep(clock: Clock, delayMs: number): Promise<void> {
   return new Promise((resolve) => clock.after(delayMs, resolve));
 }
+
+/** Returns `firstMs` for retry 0, and twice as much for each further retry, up to `maxMs`. */
+export function exponentialBackoffMs(retry: number, firstMs: number, maxMs: number): number {
+  return Math.min(firstMs * 2 ** retry, maxMs);
+}

@@ -1,10 +1,8 @@
 /** Formats sizes, counts, ratios, durations, times, quotas and weights for display. */
+import { DAY_MS, HOUR_MS, MINUTE_MS } from "./units.ts";
 
 const BYTE_UNITS = ["B", "KiB", "MiB", "GiB", "TiB", "PiB", "EiB"];
 const BYTE_STEP = 1024;
-const MINUTE_MS = 60_000;
-const HOUR_MS = 60 * MINUTE_MS;
-const DAY_MS = 24 * HOUR_MS;
 
 /** Examples: "512 B", "1.5 GiB", "15 GiB". */
 export function formatBytes(bytes: number): string {

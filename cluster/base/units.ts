@@ -3,8 +3,12 @@
  * parser returns undefined for invalid text.
  */
 
+export const MINUTE_MS = 60_000;
+export const HOUR_MS = 60 * MINUTE_MS;
+export const DAY_MS = 24 * HOUR_MS;
+
 /** Milliseconds per unit, in descending order. */
-export const DURATION_UNITS = { d: 86_400_000, h: 3_600_000, m: 60_000, s: 1_000, ms: 1 };
+export const DURATION_UNITS = { d: DAY_MS, h: HOUR_MS, m: MINUTE_MS, s: 1_000, ms: 1 };
 
 /** Returns bytes. As in GNU coreutils, "1G" and "1GiB" are powers of 1,024, and "1GB" of 1,000. */
 export function parseSize(text: string): number | undefined {

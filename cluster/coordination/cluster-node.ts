@@ -4,7 +4,7 @@
  * key.
  */
 
-import { type Clock, sleep } from "../base/clock.ts";
+import { type Clock, exponentialBackoffMs, sleep } from "../base/clock.ts";
 import { ClusterError, configError, isClusterError } from "../base/error.ts";
 import type { Log } from "../base/log.ts";
 import { EMPTY_MAP } from "../map/incremental.ts";
@@ -162,11 +162,7 @@ export async function waitForCluster(
       isShuttingDown = true;
     },
   });
-  for (
-    let pauseMs = MIN_POLL_INTERVAL_MS;
-    ;
-    pauseMs = Math.min(2 * pauseMs, MAX_POLL_INTERVAL_MS)
-  ) {
+  for (let retry = 0; ; retry++) {
     let problem = "no cluster found at the coordinator yet; run kelp cluster init";
     const cluster = await readCluster(client).catch((error: unknown) => {
       if (!isClusterError(error, "UNREACHABLE")) throw error;
@@ -178,6 +174,6 @@ export async function waitForCluster(
       loggedAtMs = clock.nowMs();
       log.warn(problem);
     }
-    await sleep(clock, pauseMs);
+    await sleep(clock, exponentialBackoffMs(retry, MIN_POLL_INTERVAL_MS, MAX_POLL_INTERVAL_MS));
   }
 }

@@ -23,6 +23,7 @@ import {
 } from "../auth/secrets.ts";
 import { ClusterError } from "../base/error.ts";
 import { describePrincipal, type Principal, ROLES, type Role } from "../base/principal.ts";
+import { DAY_MS } from "../base/units.ts";
 import {
   bytes,
   decode,
@@ -46,7 +47,6 @@ import { generationIdOf } from "./key-rotation.ts";
 import { CREDENTIALS_PATH, PATHS, ROLE_DIRECTORIES, SERVER_PATHS } from "./paths.ts";
 import { readChildNodes } from "./read-many.ts";
 
-const DAY_MS = 86_400_000;
 export const DEFAULT_LIFETIME_MS = 365 * DAY_MS;
 export const MAX_LIFETIME_MS = 3_650 * DAY_MS;
 export const MAX_POOLS = 256;

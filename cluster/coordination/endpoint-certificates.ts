@@ -13,12 +13,12 @@ import { deriveGatewaySecrets } from "../auth/secrets.ts";
 import { decodeUtf8, utf8 } from "../base/bytes.ts";
 import { configError } from "../base/error.ts";
 import { formatTime, truncate } from "../base/format.ts";
+import { DAY_MS } from "../base/units.ts";
 import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
 import { type Endpoint, floatingIpOf, type SealedCertificate, updateEndpoint } from "./endpoint.ts";
 
 /** Maximum length of a PEM chain or key. Both must fit in one request to the admin API. */
 export const MAX_PEM_LENGTH = 24 << 10;
-const DAY_MS = 86_400_000;
 const CLUSTER_LIFETIME_MS = 90 * DAY_MS;
 /** Health warns in the last quarter of a certificate's lifetime, but for no longer than this. */
 const MAX_WARNING_MS = 30 * DAY_MS;

@@ -5,7 +5,7 @@
  * Messages sent while disconnected are queued in order until the next attempt ends: they are sent
  * if it succeeds and fail with UNREACHABLE otherwise. The queue is bounded in count and bytes.
  */
-import type { Clock, Timer } from "../base/clock.ts";
+import { type Clock, exponentialBackoffMs, type Timer } from "../base/clock.ts";
 import { ClusterError } from "../base/error.ts";
 import type { PeerName } from "../base/ids.ts";
 import { type Prng, randomFloat } from "../base/prng.ts";
@@ -236,10 +236,7 @@ export class PeerLink<Message> {
 
   #attemptFailed(reason: string): void {
     if (this.#stopError !== undefined) return;
-    const backoffMs = Math.min(
-      MAX_BACKOFF_MS,
-      MIN_BACKOFF_MS * 2 ** Math.min(this.#failureCount, 10),
-    );
+    const backoffMs = exponentialBackoffMs(this.#failureCount, MIN_BACKOFF_MS, MAX_BACKOFF_MS);
     this.#failureCount += 1;
     this.#lastFailure = reason;
     const jitteredMs = backoffMs * (0.5 + randomFloat(this.#options.prng) / 2);

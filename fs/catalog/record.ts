@@ -93,7 +93,6 @@ const owner = record({
   server: str,
   label: str,
 });
-export type Owner = TypeOf<typeof owner>;
 
 const recordFields = {
   name: str,

@@ -5,12 +5,11 @@ import {
   type VersionExtras,
 } from "../../client/class/bucket-index/index-values.ts";
 import { DYNAMIC_MANIFEST } from "../../client/s3/protocol/object-headers.ts";
+import { DAY_MS } from "../../cluster/base/units.ts";
 import { oneOf, optional, record, type TypeOf, u32 } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
 import { ServiceError } from "../service-error.ts";
 import { type Bucket, readSetting } from "../store/buckets.ts";
-
-const DAY_MS = 86_400_000;
 
 /** Object lock is enabled if the bucket has this setting, which is never removed. */
 export const lockConfiguration = versioned(

@@ -10,6 +10,7 @@ import {
   toCertificateHosts,
 } from "../../../cluster/auth/https-certificate.ts";
 import { usageError } from "../../../cluster/base/operation-error.ts";
+import { DAY_MS } from "../../../cluster/base/units.ts";
 import { parseAddress } from "../../../cluster/net/tcp.ts";
 import { tuneGarbageCollector } from "../../../cluster/runtime/gc-tuning.ts";
 import { GATEWAY_SESSION_TIMEOUT_MS, runGateway } from "../../../gateway/daemon/gateway-process.ts";
@@ -22,7 +23,6 @@ import type { FlagsOf } from "../../args/subcommand.ts";
 import { addClusterOptions, resolveCluster } from "../../connect/coordinator.ts";
 import { addDaemonOptions, type DaemonRunner, runInForeground } from "../../connect/foreground.ts";
 
-const DAY_MS = 86_400_000;
 const ADMIN_ADDRESS = "127.0.0.1:9001";
 
 export function registerRun(gateway: Command, version: string, runDaemon = runInForeground): void {

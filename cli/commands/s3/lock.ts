@@ -8,6 +8,7 @@ import { formatS3Url, type S3Url } from "../../../client/s3/protocol/uri.ts";
 import type { S3Client } from "../../../client/s3/s3-client.ts";
 import { formatQuantity, formatTime } from "../../../cluster/base/format.ts";
 import { usageError } from "../../../cluster/base/operation-error.ts";
+import { DAY_MS } from "../../../cluster/base/units.ts";
 import { legalHoldXml, retentionXml } from "../../../gateway/s3/protocol/object-lock.ts";
 import type { LockConfiguration } from "../../../gateway/service/object-lock.ts";
 import { integerParser } from "../../args/parsers.ts";
@@ -25,7 +26,6 @@ import {
 import { parseObjectUrl, parseS3Url } from "./s3-url.ts";
 import { bucketLock, bucketVersioning, putXml } from "./subresources.ts";
 
-const DAY_MS = 86_400_000;
 const MAX_DAYS = 36_500;
 const MODES = { governance: "GOVERNANCE", compliance: "COMPLIANCE" } as const;
 

@@ -6,8 +6,8 @@
  * Howard Hinnant's days_from_civil and civil_from_days.
  */
 import { memoize } from "../../../cluster/base/cache.ts";
+import { DAY_MS } from "../../../cluster/base/units.ts";
 
-export const DAY_MS = 86_400_000;
 const DAYS_PER_ERA = 146_097; // 400 years
 const DAYS_TO_1970 = 719_468; // from 1 March of year 0
 

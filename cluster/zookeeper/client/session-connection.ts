@@ -3,7 +3,7 @@
  * reconnect backoff, expiry and close.
  */
 
-import { STALL_THRESHOLD_MS } from "../../base/clock.ts";
+import { exponentialBackoffMs, STALL_THRESHOLD_MS } from "../../base/clock.ts";
 import { randomBetween } from "../../base/prng.ts";
 import type { Reader } from "../../wire/reader.ts";
 import { ERRORS } from "../protocol/errors.ts";
@@ -104,15 +104,11 @@ export function handoverDeadlineMs(state: SessionState): number {
 function backoffMs({ failureCount, servers, session, prng }: SessionState): number {
   const round = Math.floor(failureCount / servers.length);
   if (round === 0) return 0;
-  const sessionBound =
+  const limitMs =
     session.id === NO_SESSION
       ? MAX_BACKOFF_MS
       : Math.max(MIN_BACKOFF_MS, Math.floor(session.timeoutMs / 3 / servers.length));
-  const bound = Math.min(
-    MIN_BACKOFF_MS * 2 ** Math.min(round - 1, 10),
-    MAX_BACKOFF_MS,
-    sessionBound,
-  );
+  const bound = exponentialBackoffMs(round - 1, MIN_BACKOFF_MS, Math.min(MAX_BACKOFF_MS, limitMs));
   return randomBetween(prng, Math.ceil(bound / 2), bound);
 }
 

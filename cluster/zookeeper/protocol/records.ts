@@ -159,15 +159,6 @@ export const OPCODES = {
 
 export type OpName = keyof typeof OPCODES;
 
-const OP_NAMES: ReadonlyMap<number, OpName> = new Map(
-  (Object.keys(OPCODES) as OpName[]).map((name) => [OPCODES[name], name]),
-);
-
-/** Returns undefined for an unknown opcode. */
-export function opName(code: number): OpName | undefined {
-  return OP_NAMES.get(code);
-}
-
 // Packet headers, used once a session is established.
 
 /** Reserved xids. Ordinary requests count up from 1 and are answered in order. */

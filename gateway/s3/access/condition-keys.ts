@@ -3,7 +3,8 @@
  * not apply, and possibly several for a multivalued key.
  */
 
-import { DAY_MS, formatIsoTime } from "../../../client/s3/protocol/timestamp.ts";
+import { formatIsoTime } from "../../../client/s3/protocol/timestamp.ts";
+import { DAY_MS } from "../../../cluster/base/units.ts";
 import type { GrantRecipient } from "../../store/bucket-grants.ts";
 import type { User } from "../../users/user.ts";
 import { formatPayloadMode, type PayloadMode } from "../auth/payload-mode.ts";

@@ -1,7 +1,7 @@
 /** Parses, validates and writes lifecycle configuration XML. */
 
 import { S3Error } from "../../../client/s3/protocol/s3-error.ts";
-import { DAY_MS, formatIsoTime, parseTime } from "../../../client/s3/protocol/timestamp.ts";
+import { formatIsoTime, parseTime } from "../../../client/s3/protocol/timestamp.ts";
 import {
   checkChildren,
   childrenNamed,
@@ -14,6 +14,7 @@ import {
   type XmlSource,
 } from "../../../client/s3/protocol/xml-reader.ts";
 import { optionalNode, type XmlNode } from "../../../client/s3/protocol/xml-writer.ts";
+import { DAY_MS } from "../../../cluster/base/units.ts";
 import {
   type LifecycleFilter,
   type LifecycleRule,

@@ -1,7 +1,8 @@
 /** Lifecycle rules: their stored form, and whether they expire or move a given version or upload. */
 
-import { DAY_MS, formatHttpDate } from "../../../client/s3/protocol/timestamp.ts";
+import { formatHttpDate } from "../../../client/s3/protocol/timestamp.ts";
 import { encodeUri } from "../../../client/s3/protocol/uri.ts";
+import { DAY_MS } from "../../../cluster/base/units.ts";
 import {
   bool,
   list,

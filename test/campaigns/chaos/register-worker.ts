@@ -1,6 +1,7 @@
 /** Runs and records random reads, writes and deletes through Swift, NBD, iSCSI or NFS. */
 import { setTimeout as delay } from "node:timers/promises";
-import { type Prng, randomChance, randomExponential } from "../../../cluster/base/prng.ts";
+import { type Prng, randomChance } from "../../../cluster/base/prng.ts";
+import { randomExponential } from "../../harness/exponential.ts";
 import type { RegisterOperation, RegisterOutcome } from "../../sim/checker/linearizability.ts";
 import { type Method, NotSentError, type Protocol, type WorkerOptions } from "./history.ts";
 import { type ChosenKey, chooseKey, keysUntil } from "./key-names.ts";

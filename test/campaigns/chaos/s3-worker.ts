@@ -3,12 +3,7 @@ import { createHash } from "node:crypto";
 import { Agent, request as httpRequest, type IncomingMessage } from "node:http";
 import { buffer } from "node:stream/consumers";
 import { setTimeout as delay } from "node:timers/promises";
-import {
-  type Prng,
-  randomChance,
-  randomExponential,
-  randomPick,
-} from "../../../cluster/base/prng.ts";
+import { type Prng, randomChance, randomPick } from "../../../cluster/base/prng.ts";
 import type { HttpRequest } from "../../../gateway/s3/protocol/request.ts";
 import type { Credentials } from "../../gateway/s3/auth/signer.ts";
 import {
@@ -16,6 +11,7 @@ import {
   type RawResponse,
   S3Caller,
 } from "../../gateway/s3/handlers/s3-caller.ts";
+import { randomExponential } from "../../harness/exponential.ts";
 import type { RegisterOperation, RegisterOutcome } from "../../sim/checker/linearizability.ts";
 import { Failover, REQUEST_TIMEOUT_MS } from "./failover.ts";
 import type { Attempt, Method, WorkerOptions } from "./history.ts";

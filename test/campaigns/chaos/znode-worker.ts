@@ -4,9 +4,10 @@
  */
 import { setTimeout as delay } from "node:timers/promises";
 import { isClusterError } from "../../../cluster/base/error.ts";
-import { randomChance, randomExponential } from "../../../cluster/base/prng.ts";
+import { randomChance } from "../../../cluster/base/prng.ts";
 import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
 import { isZooKeeperError } from "../../../cluster/zookeeper/protocol/errors.ts";
+import { randomExponential } from "../../harness/exponential.ts";
 import type { RegisterOperation, RegisterOutcome } from "../../sim/checker/linearizability.ts";
 import type { Attempt, Method, WorkerOptions } from "./history.ts";
 import { type ChosenKey, chooseKey, keysUntil } from "./key-names.ts";

@@ -4,18 +4,17 @@ import { AssertionError } from "../../../cluster/base/assert.ts";
 import {
   createPrng,
   forkPrng,
-  naturalLog,
   type Prng,
   randomBetween,
   randomBytes,
   randomChance,
-  randomExponential,
   randomFloat,
   randomInt,
   randomPick,
   randomShuffle,
   randomU32,
 } from "../../../cluster/base/prng.ts";
+import { naturalLog, randomExponential } from "../../harness/exponential.ts";
 
 const times = <T>(count: number, draw: (index: number) => T): T[] =>
   Array.from({ length: count }, (_, index) => draw(index));

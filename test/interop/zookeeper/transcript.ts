@@ -10,7 +10,8 @@ import { decode } from "../../../cluster/wire/codec.ts";
 import { CodecError } from "../../../cluster/wire/codec-error.ts";
 import { OPERATIONS } from "../../../cluster/zookeeper/client/operations.ts";
 import { errorName } from "../../../cluster/zookeeper/protocol/errors.ts";
-import { eventTypeOf, opName } from "../../../cluster/zookeeper/protocol/records.ts";
+import { eventTypeOf } from "../../../cluster/zookeeper/protocol/records.ts";
+import { opName } from "../../cluster/zookeeper/protocol/op-name.ts";
 import type { Arrival, RawReply } from "./raw-session.ts";
 import { printValue, ROOT_PLACEHOLDER } from "./script.ts";
 

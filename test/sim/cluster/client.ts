@@ -9,11 +9,11 @@ import { peerName } from "../../../cluster/base/ids.ts";
 import {
   randomBetween,
   randomChance,
-  randomExponential,
   randomFloat,
   randomPick,
 } from "../../../cluster/base/prng.ts";
 import { clientRegistry } from "../../../cluster/message/osd-op.ts";
+import { randomExponential } from "../../harness/exponential.ts";
 import { connectZooKeeper, createMessenger, randomNonce } from "../controller/daemons.ts";
 import { type SimEnv, type SimNode, sleep } from "../engine/process.ts";
 import type { Simulation } from "../engine/simulation.ts";

@@ -3,14 +3,9 @@
  * After healing it restores them, so that all PGs can become clean.
  */
 import type { OsdId } from "../../../cluster/base/ids.ts";
-import {
-  type Prng,
-  randomBetween,
-  randomChance,
-  randomExponential,
-  randomPick,
-} from "../../../cluster/base/prng.ts";
+import { type Prng, randomBetween, randomChance, randomPick } from "../../../cluster/base/prng.ts";
 import type { Command, CommandOf } from "../../../cluster/message/command.ts";
+import { randomExponential } from "../../harness/exponential.ts";
 import { connectZooKeeper, sendCommand, withRetry } from "../controller/daemons.ts";
 import { type SimEnv, sleep } from "../engine/process.ts";
 

@@ -11,11 +11,11 @@ import type { PeerName } from "../../../cluster/base/ids.ts";
 import {
   randomBetween,
   randomChance,
-  randomExponential,
   randomPick,
   randomShuffle,
 } from "../../../cluster/base/prng.ts";
 import { BLOCK_BYTES } from "../../../osd/store/journal-file.ts";
+import { randomExponential } from "../../harness/exponential.ts";
 import type { SimNode } from "../engine/process.ts";
 import type { Simulation } from "../engine/simulation.ts";
 import type { SimStreamNetwork } from "../engine/stream-network.ts";

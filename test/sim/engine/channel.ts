@@ -6,7 +6,8 @@
  * exerts backpressure on the sender, as in TCP.
  */
 import type { PeerName } from "../../../cluster/base/ids.ts";
-import { type Prng, randomChance, randomExponential } from "../../../cluster/base/prng.ts";
+import { type Prng, randomChance } from "../../../cluster/base/prng.ts";
+import { randomExponential } from "../../harness/exponential.ts";
 import type { Scheduler } from "./scheduler.ts";
 
 export interface NetworkFaults {

@@ -11,12 +11,7 @@ import { assert, assertDefined } from "../../../cluster/base/assert.ts";
 import { equalBytes, prefixEnd } from "../../../cluster/base/bytes.ts";
 import { ClusterError } from "../../../cluster/base/error.ts";
 import { OrderedMap } from "../../../cluster/base/ordered-map.ts";
-import {
-  type Prng,
-  randomChance,
-  randomExponential,
-  randomPick,
-} from "../../../cluster/base/prng.ts";
+import { type Prng, randomChance, randomPick } from "../../../cluster/base/prng.ts";
 import {
   type KeyValue,
   type KvStore,
@@ -24,6 +19,7 @@ import {
   type Write,
   writeSize,
 } from "../../../cluster/kv/store.ts";
+import { randomExponential } from "../../harness/exponential.ts";
 import { applyWrite, DiskImage, flipBit, type LogRecord } from "./disk-image.ts";
 import type { Scheduler } from "./scheduler.ts";
 import type { TraceSink } from "./trace.ts";

@@ -7,10 +7,10 @@ import {
   type Prng,
   randomBetween,
   randomChance,
-  randomExponential,
   randomPick,
   randomShuffle,
 } from "../../../cluster/base/prng.ts";
+import { randomExponential } from "../../harness/exponential.ts";
 import { NO_NETWORK_FAULTS } from "./channel.ts";
 import { NO_DISK_FAULTS } from "./disk.ts";
 import type { SimNetwork } from "./network.ts";

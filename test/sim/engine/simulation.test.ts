@@ -1,10 +1,11 @@
 import { describe, expect, test } from "vitest";
 import { assert } from "../../../cluster/base/assert.ts";
 import { peerName } from "../../../cluster/base/ids.ts";
-import { createPrng, randomExponential } from "../../../cluster/base/prng.ts";
+import { createPrng } from "../../../cluster/base/prng.ts";
 import { record } from "../../../cluster/wire/codec.ts";
 import { createRegistry, type MessageOf } from "../../../cluster/wire/registry.ts";
 import { versioned } from "../../../cluster/wire/versioned.ts";
+import { randomExponential } from "../../harness/exponential.ts";
 import { replicatedCounter } from "../demo/replicated-counter.ts";
 import { NO_NETWORK_FAULTS } from "./channel.ts";
 import { NO_DISK_FAULTS } from "./disk.ts";

@@ -8,14 +8,9 @@
  */
 import { assert } from "../../../cluster/base/assert.ts";
 import type { PeerName } from "../../../cluster/base/ids.ts";
-import {
-  createPrng,
-  forkPrng,
-  type Prng,
-  randomBetween,
-  randomExponential,
-} from "../../../cluster/base/prng.ts";
+import { createPrng, forkPrng, type Prng, randomBetween } from "../../../cluster/base/prng.ts";
 import type { Registry } from "../../../cluster/wire/registry.ts";
+import { randomExponential } from "../../harness/exponential.ts";
 import { SimDisk } from "./disk.ts";
 import type { ClockSkew } from "./incarnation.ts";
 import type { TypedMessage } from "./link.ts";

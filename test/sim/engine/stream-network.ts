@@ -10,7 +10,7 @@
  */
 import { ClusterError } from "../../../cluster/base/error.ts";
 import type { PeerName } from "../../../cluster/base/ids.ts";
-import { type Prng, randomBetween, randomExponential } from "../../../cluster/base/prng.ts";
+import { type Prng, randomBetween } from "../../../cluster/base/prng.ts";
 import {
   type ByteStream,
   CONNECTION_REFUSED,
@@ -18,6 +18,7 @@ import {
   type StreamNetwork,
 } from "../../../cluster/net/stream.ts";
 import { formatAddress, parseAddress } from "../../../cluster/net/tcp.ts";
+import { randomExponential } from "../../harness/exponential.ts";
 import { type CrashMode, Partition, type PartitionMode } from "./channel.ts";
 import type { Scheduler } from "./scheduler.ts";
 import { SimStream, type StreamContext } from "./stream.ts";

@@ -4,14 +4,10 @@
  */
 
 import { assertDefined } from "../../../cluster/base/assert.ts";
-import {
-  randomBetween,
-  randomChance,
-  randomExponential,
-  randomPick,
-} from "../../../cluster/base/prng.ts";
+import { randomBetween, randomChance, randomPick } from "../../../cluster/base/prng.ts";
 import { formatVersion } from "../../../cluster/message/object-version.ts";
 import { describePg } from "../../../osd/daemon/pg-status.ts";
+import { randomExponential } from "../../harness/exponential.ts";
 import { READ_WITHOUT_OMAP, REMOVAL } from "../cluster/random-operation.ts";
 import type { Scenario, Simulation, Workload } from "../engine/simulation.ts";
 import { Faults } from "./faults.ts";

@@ -2,10 +2,11 @@
 
 import type { OsdId } from "../../../cluster/base/ids.ts";
 import type { Log } from "../../../cluster/base/log.ts";
-import { randomChance, randomExponential } from "../../../cluster/base/prng.ts";
+import { randomChance } from "../../../cluster/base/prng.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { formatPgId } from "../../../cluster/map/pg-id.ts";
 import { membersOf, pgMappingOf } from "../../../cluster/map/pg-interval.ts";
+import { randomExponential } from "../../harness/exponential.ts";
 import { PgCluster, type PgClusterOptions } from "../../osd/pg/pg-cluster.ts";
 import type { Simulation } from "../engine/simulation.ts";
 

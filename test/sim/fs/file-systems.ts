@@ -6,8 +6,9 @@
  * - every copy of a modifying call gets the same reply (transport.ts);
  * - the check never finds a problem, and no data object outlives its file (audit.ts).
  */
-import { randomExponential, randomPick } from "../../../cluster/base/prng.ts";
+import { randomPick } from "../../../cluster/base/prng.ts";
 import { OBJECT_SIZE } from "../../../fs/store/schema.ts";
+import { randomExponential } from "../../harness/exponential.ts";
 import { sleep } from "../engine/process.ts";
 import type { Scenario, Workload } from "../engine/simulation.ts";
 import { FAULTS_EXCEPT_CORRUPTION } from "../engine/swarm.ts";

@@ -2,10 +2,11 @@
  * One boot of an NFSv4.1 host. It recovers as Linux does: after BADSESSION it registers again, tries to
  * reclaim every open and lock, gives up those that are refused, and sends RECLAIM_COMPLETE.
  */
-import { randomChance, randomExponential } from "../../../cluster/base/prng.ts";
+import { randomChance } from "../../../cluster/base/prng.ts";
 import { type Args, type CompoundResult, NFS4 } from "../../../fs/nfs4/protocol.ts";
 import { StatusError } from "../../../fs/nfs4/status.ts";
 import { Nfs4Client, type OpenFile } from "../../fs/nfs4/nfs4-client.ts";
+import { randomExponential } from "../../harness/exponential.ts";
 import type { Hold, LockOracle } from "./lock-oracle.ts";
 import { RpcLink } from "./rpc-link.ts";
 import { CLIENT_LEASE_MS, type World } from "./world.ts";

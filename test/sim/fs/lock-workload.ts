@@ -1,16 +1,12 @@
 /** The application on a host of the lock scenarios. */
 import { assertDefined } from "../../../cluster/base/assert.ts";
-import {
-  randomBetween,
-  randomChance,
-  randomExponential,
-  randomPick,
-} from "../../../cluster/base/prng.ts";
+import { randomBetween, randomChance, randomPick } from "../../../cluster/base/prng.ts";
 import { decode, encode, u32 } from "../../../cluster/wire/codec.ts";
 import { NFS } from "../../../fs/nfs/protocol.ts";
 import { encodeAttributes } from "../../../fs/nfs4/attributes.ts";
 import { SHARE, TO_END } from "../../../fs/state/types.ts";
 import type { OpenFile } from "../../fs/nfs4/nfs4-client.ts";
+import { randomExponential } from "../../harness/exponential.ts";
 import type { Descriptor, HeldLock, LockClient } from "./lock-client.ts";
 import type { LockOracle } from "./lock-oracle.ts";
 import { CLIENT_LEASE_MS, type World } from "./world.ts";

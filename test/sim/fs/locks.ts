@@ -8,8 +8,9 @@
  * - a removed file is readable while it is open, and is freed afterwards.
  */
 import { assertDefined } from "../../../cluster/base/assert.ts";
-import { randomChance, randomExponential, randomPick } from "../../../cluster/base/prng.ts";
+import { randomChance, randomPick } from "../../../cluster/base/prng.ts";
 import { Latch } from "../../../cluster/base/waiters.ts";
+import { randomExponential } from "../../harness/exponential.ts";
 import type { Scenario } from "../engine/simulation.ts";
 import { FAULTS_EXCEPT_CORRUPTION } from "../engine/swarm.ts";
 import { expectEmpty } from "./audit.ts";

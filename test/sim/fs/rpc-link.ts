@@ -6,7 +6,7 @@
  */
 import { assert } from "../../../cluster/base/assert.ts";
 import { concatBytes } from "../../../cluster/base/bytes.ts";
-import { randomChance, randomExponential } from "../../../cluster/base/prng.ts";
+import { randomChance } from "../../../cluster/base/prng.ts";
 import { Reader } from "../../../cluster/wire/reader.ts";
 import {
   type ArgsOf,
@@ -21,6 +21,7 @@ import {
 } from "../../../fs/rpc/message.ts";
 import { decodeCall, type Peer } from "../../../fs/rpc/service.ts";
 import { credentialOf } from "../../fs/rpc/rpc-client.ts";
+import { randomExponential } from "../../harness/exponential.ts";
 import { isExpected, type Server, type World } from "./world.ts";
 
 const LATENCY_MS_MEAN = 1;

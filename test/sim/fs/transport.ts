@@ -1,10 +1,11 @@
 /** Retransmits each call to any server until one replies, as a hard NFS mount does. */
 import { isClusterError, PgUnavailableError } from "../../../cluster/base/error.ts";
-import { randomChance, randomExponential, randomPick } from "../../../cluster/base/prng.ts";
+import { randomChance, randomPick } from "../../../cluster/base/prng.ts";
 import type { FileSystemRecord } from "../../../fs/catalog/record.ts";
 import type { FileSystem } from "../../../fs/core/file-system.ts";
 import type { Caller, Outcome } from "../../../fs/core/types.ts";
 import { FileError } from "../../../fs/store/errors.ts";
+import { randomExponential } from "../../harness/exponential.ts";
 import { isExpected, type Server, type World } from "./world.ts";
 
 const LATENCY_MS_MEAN = 1;

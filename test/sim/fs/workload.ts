@@ -4,13 +4,13 @@ import {
   type Prng,
   randomBetween,
   randomChance,
-  randomExponential,
   randomInt,
   randomPick,
 } from "../../../cluster/base/prng.ts";
 import { Semaphore } from "../../../cluster/base/waiters.ts";
 import type { Location } from "../../../fs/core/types.ts";
 import { OBJECT_SIZE, ROOT_INO } from "../../../fs/store/schema.ts";
+import { randomExponential } from "../../harness/exponential.ts";
 import { type Mount, NAMES } from "./mount.ts";
 import type { NodeSpec, Outcome } from "./tree-model.ts";
 

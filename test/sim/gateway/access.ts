@@ -13,12 +13,7 @@ import { assert, assertDefined } from "../../../cluster/base/assert.ts";
 import { toHex } from "../../../cluster/base/bytes.ts";
 import { peerName } from "../../../cluster/base/ids.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
-import {
-  randomBytes,
-  randomChance,
-  randomExponential,
-  randomPick,
-} from "../../../cluster/base/prng.ts";
+import { randomBytes, randomChance, randomPick } from "../../../cluster/base/prng.ts";
 import type { ObjectStep } from "../../../cluster/message/osd-op.ts";
 import { decode } from "../../../cluster/wire/codec.ts";
 import { runLifecycle } from "../../../gateway/jobs/lifecycle-run.ts";
@@ -40,6 +35,7 @@ import {
   FakeCluster,
   INDEX_POOL,
 } from "../../gateway/store/fake-cluster.ts";
+import { randomExponential } from "../../harness/exponential.ts";
 import { WALL_START_MS } from "../engine/incarnation.ts";
 import { type SimEnv, sleep, sleepRandom } from "../engine/process.ts";
 import type { Scenario, Simulation, Workload } from "../engine/simulation.ts";

@@ -9,12 +9,8 @@
  * - each version of the versioned bucket is notified to a webhook (notifications.ts).
  */
 import { peerName } from "../../../cluster/base/ids.ts";
-import {
-  randomBetween,
-  randomChance,
-  randomExponential,
-  randomPick,
-} from "../../../cluster/base/prng.ts";
+import { randomBetween, randomChance, randomPick } from "../../../cluster/base/prng.ts";
+import { randomExponential } from "../../harness/exponential.ts";
 import { ClientGroup } from "../cluster/client.ts";
 import type { SimEnv, SimNode } from "../engine/process.ts";
 import type { Scenario, Simulation, Workload } from "../engine/simulation.ts";

@@ -8,7 +8,6 @@ import { ClusterError, isClusterError } from "../../../cluster/base/error.ts";
 import {
   randomBetween,
   randomChance,
-  randomExponential,
   randomInt,
   randomPick,
   randomU32,
@@ -17,6 +16,7 @@ import { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
 import type { CreateMode } from "../../../cluster/zookeeper/client/transaction.ts";
 import { isZooKeeperError } from "../../../cluster/zookeeper/protocol/errors.ts";
 import { acquireLock } from "../../cluster/zookeeper/recipe/lock.ts";
+import { randomExponential } from "../../harness/exponential.ts";
 import { type SimEnv, sleepRandom } from "../engine/process.ts";
 import { type ClientHistory, isWithoutEffect } from "./client-history.ts";
 import { MAX_SESSION_TIMEOUT_MS, MIN_SESSION_TIMEOUT_MS } from "./member.ts";

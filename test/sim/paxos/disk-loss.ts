@@ -5,8 +5,9 @@
  * again.
  */
 import { assertDefined } from "../../../cluster/base/assert.ts";
-import { randomChance, randomExponential, randomPick } from "../../../cluster/base/prng.ts";
+import { randomChance, randomPick } from "../../../cluster/base/prng.ts";
 import type { ConsensusState, NodeId } from "../../../monitor/paxos/state.ts";
+import { randomExponential } from "../../harness/exponential.ts";
 import type { SimNode } from "../engine/process.ts";
 import type { Simulation } from "../engine/simulation.ts";
 

@@ -5,10 +5,11 @@
  */
 import { isDeepStrictEqual } from "node:util";
 import { peerName } from "../../../cluster/base/ids.ts";
-import { randomChance, randomExponential, randomPick } from "../../../cluster/base/prng.ts";
+import { randomChance, randomPick } from "../../../cluster/base/prng.ts";
 import { roleOf } from "../../../gateway/service/sites.ts";
 import { readReplication } from "../../../gateway/store/bucket-replication.ts";
 import { callerTo } from "../../gateway/http/assembled-gateway.ts";
+import { randomExponential } from "../../harness/exponential.ts";
 import { sleep } from "../engine/process.ts";
 import type { Scenario, Simulation, Workload } from "../engine/simulation.ts";
 import { computeEtag } from "../gateway/workload.ts";

@@ -2,13 +2,7 @@
 import type { S3Client } from "../../../client/s3/s3-client.ts";
 import type { HttpResponse, SignedRequest } from "../../../client/s3/transport.ts";
 import { toHex } from "../../../cluster/base/bytes.ts";
-import {
-  randomBytes,
-  randomChance,
-  randomExponential,
-  randomFloat,
-  randomPick,
-} from "../../../cluster/base/prng.ts";
+import { randomBytes, randomChance, randomFloat, randomPick } from "../../../cluster/base/prng.ts";
 import { Secret } from "../../../cluster/config/config-value.ts";
 import { connectRemote, type Remote } from "../../../gateway/remotes/remote.ts";
 import { REPLICA_HEADER } from "../../../gateway/service/replica-protocol.ts";
@@ -25,6 +19,7 @@ import {
   FakeCluster,
   INDEX_POOL,
 } from "../../gateway/store/fake-cluster.ts";
+import { randomExponential } from "../../harness/exponential.ts";
 import { WALL_START_MS } from "../engine/incarnation.ts";
 import { type SimEnv, type SimNode, sleepRandom } from "../engine/process.ts";
 import type { Simulation } from "../engine/simulation.ts";

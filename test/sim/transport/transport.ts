@@ -15,7 +15,6 @@ import {
   randomBetween,
   randomBytes,
   randomChance,
-  randomExponential,
   randomPick,
 } from "../../../cluster/base/prng.ts";
 import { Messenger } from "../../../cluster/net/messenger.ts";
@@ -28,6 +27,7 @@ import type {
 } from "../../../cluster/net/transport.ts";
 import { CodecError } from "../../../cluster/wire/codec-error.ts";
 import { SUPPORTED_PROTOCOL } from "../../../cluster/wire/handshake.ts";
+import { randomExponential } from "../../harness/exponential.ts";
 import { type SimEnv, sleep } from "../engine/process.ts";
 import type { Scenario, Simulation, Workload } from "../engine/simulation.ts";
 import { interceptStream } from "../engine/stream.ts";

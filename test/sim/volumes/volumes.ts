@@ -8,7 +8,8 @@
  * - after healing, all requests finish, and the pool holds exactly the objects in use (audit.ts).
  */
 import { peerName } from "../../../cluster/base/ids.ts";
-import { randomChance, randomExponential, randomPick } from "../../../cluster/base/prng.ts";
+import { randomChance, randomPick } from "../../../cluster/base/prng.ts";
+import { randomExponential } from "../../harness/exponential.ts";
 import { ClientGroup } from "../cluster/client.ts";
 import { type SimEnv, type SimNode, sleep } from "../engine/process.ts";
 import type { Scenario, Simulation, Workload } from "../engine/simulation.ts";

@@ -26,7 +26,6 @@ import {
   EVENT_TYPES,
   type EventType,
   KEEPER_STATES,
-  opName,
   replyHeader,
   requestHeader,
   type SetWatches2,
@@ -34,6 +33,7 @@ import {
   watcherEvent,
   XIDS,
 } from "../../../../cluster/zookeeper/protocol/records.ts";
+import { opName } from "../protocol/op-name.ts";
 
 interface Node {
   data: Uint8Array;

@@ -19,12 +19,12 @@ import {
   EVENT_TYPES,
   type EventType,
   KEEPER_STATES,
-  opName,
   replyHeader,
   requestHeader,
   watcherEvent,
   XIDS,
 } from "../../../../cluster/zookeeper/protocol/records.ts";
+import { opName } from "../protocol/op-name.ts";
 
 const SESSION = 0x0100_0000_0000_0007n;
 

@@ -35,12 +35,12 @@ import {
   errorResponse,
   eventTypeOf,
   OPCODES,
-  opName,
   replyHeader,
   requestHeader,
   type Stat,
   watcherEvent,
 } from "../../../../cluster/zookeeper/protocol/records.ts";
+import { opName } from "./op-name.ts";
 
 const PATH = "00000002 2f61"; // "/a"
 const DATA = "00000003 010203";

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { DAY_MS } from "../../../../client/s3/protocol/timestamp.ts";
+import { DAY_MS } from "../../../../cluster/base/units.ts";
 import { decode, encode } from "../../../../cluster/wire/codec.ts";
 import {
   expirationHeader,
