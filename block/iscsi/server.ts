@@ -1,12 +1,12 @@
 /** The iSCSI server: accepts connections, and takes each through its login to a session. */
-import { createServer, type Server, type Socket } from "node:net";
+import type { Socket } from "node:net";
 import { assert } from "../../cluster/base/assert.ts";
 import type { Clock, Timer } from "../../cluster/base/clock.ts";
 import { messageOf } from "../../cluster/base/error.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import { Budget } from "../../cluster/net/budget.ts";
 import { Channel } from "../../cluster/net/channel.ts";
-import { ConnectionTable } from "../../cluster/net/connection-table.ts";
+import { ChannelServer } from "../../cluster/net/channel-server.ts";
 import {
   type AdmissionObserver,
   addressPrincipal,
@@ -53,9 +53,7 @@ export interface IscsiServerOptions {
 
 export class IscsiServer {
   readonly #options: IscsiServerOptions;
-  readonly #server: Server;
-  readonly #channels = new Set<Channel>();
-  readonly #table: ConnectionTable<Channel>;
+  readonly #server: ChannelServer<Channel>;
   /** By volume ID. */
   readonly #targets = new Map<string, Target>();
   readonly #discovery: Discovery;
@@ -75,20 +73,17 @@ export class IscsiServer {
     this.#discovery = new Discovery(volumes.catalog, clock, () => [
       ...new Set([this.#portal, ...listPortals()]),
     ]);
-    this.#table = new ConnectionTable({
+    this.#server = new ChannelServer({
+      clock,
       capacity: MAX_SESSIONS + LOGIN_RESERVE,
       anonymousReserve: LOGIN_RESERVE,
       observe: observeAdmission,
-      close: (channel, reason) => channel.close(reason),
+      accept: (socket) => void this.#serve(socket),
     });
-    this.#server = createServer(
-      { noDelay: true, pauseOnConnect: true },
-      (socket) => void this.#serve(socket),
-    );
   }
 
   get connectionCount(): number {
-    return this.#channels.size;
+    return this.#server.connections.size;
   }
 
   countPaths(): { active: number; standby: number } {
@@ -98,7 +93,7 @@ export class IscsiServer {
 
   /** Resolves with the bound address. */
   async listen(address: string): Promise<string> {
-    const bound = (await listenOn(this.#server, address)).address;
+    const bound = (await listenOn(this.#server.listener, address)).address;
     this.#portal = this.#options.portalOf(bound);
     return bound;
   }
@@ -108,8 +103,7 @@ export class IscsiServer {
    * over at once. Initiators repeat the commands that were not answered.
    */
   async close(): Promise<void> {
-    this.#server.close();
-    for (const channel of this.#channels) channel.close("the server is shutting down");
+    await this.#server.close((channel, reason) => channel.close(reason));
     await Promise.all([...this.#targets.values()].map(({ closed }) => closed.wait()));
     this.#ticker?.cancel();
   }
@@ -119,13 +113,8 @@ export class IscsiServer {
     const host = socket.remoteAddress;
     const channel = new Channel(socket);
     const deadline = clock.after(LOGIN_TIMEOUT_MS, () => channel.close("the login timed out"));
-    this.#table.add(channel, host);
-    this.#channels.add(channel);
-    channel.signal.addEventListener("abort", () => {
-      deadline.cancel();
-      this.#channels.delete(channel);
-      this.#table.delete(channel);
-    });
+    this.#server.add(channel, host);
+    channel.signal.addEventListener("abort", () => deadline.cancel());
     const connection = new Connection(channel);
     const anonymous = addressPrincipal(host);
     const login = new Login(connection, {
@@ -142,7 +131,7 @@ export class IscsiServer {
         );
         return channel.close("the initiator logged out");
       }
-      this.#table.assign(channel, userPrincipal(initiator));
+      this.#server.table.assign(channel, userPrincipal(initiator));
       const session = await withSlot(this.#logins, initiator, channel, () =>
         this.#openSession(connection, initiator, volume),
       );

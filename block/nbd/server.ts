@@ -1,12 +1,11 @@
 /** The NBD server: accepts connections, and takes each through negotiation to transmission. */
-import { createServer, type Server, type Socket } from "node:net";
+import type { Socket } from "node:net";
 import type { Clock } from "../../cluster/base/clock.ts";
 import { configError, messageOf } from "../../cluster/base/error.ts";
 import type { Log } from "../../cluster/base/log.ts";
-import { Waiters } from "../../cluster/base/waiters.ts";
 import { Budget, REQUEST_MEMORY } from "../../cluster/net/budget.ts";
 import { Channel } from "../../cluster/net/channel.ts";
-import { ConnectionTable } from "../../cluster/net/connection-table.ts";
+import { ChannelServer } from "../../cluster/net/channel-server.ts";
 import {
   type AdmissionObserver,
   addressPrincipal,
@@ -23,8 +22,6 @@ export const MAX_CONNECTIONS = 320;
 /** The part of MAX_CONNECTIONS that is left for negotiations. */
 const NEGOTIATION_RESERVE = 64;
 export const NEGOTIATION_TIMEOUT_MS = 30_000;
-/** Time that running requests have to finish when the server shuts down. */
-const DRAIN_TIMEOUT_MS = 5_000;
 
 export interface NbdServerOptions {
   readonly volumes: Volumes;
@@ -49,67 +46,46 @@ export class NbdServer {
   readonly exports: Exports;
   readonly budget: Budget;
   readonly #options: NbdServerOptions;
-  readonly #server: Server;
-  /** The value is undefined during negotiation. */
-  readonly #connections = new Map<Channel, Transmission | undefined>();
-  readonly #table: ConnectionTable<Channel>;
-  readonly #connectionClosed = new Waiters();
+  readonly #server: ChannelServer<Channel>;
+  readonly #transmissions = new WeakMap<Channel, Transmission>();
 
   constructor(options: NbdServerOptions) {
     this.#options = options;
     this.exports = new Exports(options.volumes, options.log);
     this.budget = new Budget(options.clock, REQUEST_MEMORY, options.observeAdmission);
-    this.#table = new ConnectionTable({
+    this.#server = new ChannelServer({
+      clock: options.clock,
       capacity: MAX_CONNECTIONS,
       anonymousReserve: NEGOTIATION_RESERVE,
       observe: options.observeAdmission,
-      close: (channel, reason) => channel.close(reason),
+      accept: (socket) => void this.#serve(socket),
     });
-    this.#server = createServer({ noDelay: true, pauseOnConnect: true }, (socket) =>
-      this.#accept(socket),
-    );
   }
 
   get connectionCount(): number {
-    return this.#connections.size;
+    return this.#server.connections.size;
   }
 
   /** Resolves with the bound address. */
   async listen(address: string): Promise<string> {
     checkListenAddress(address, this.#options.tls !== undefined);
-    return (await listenOn(this.#server, address)).address;
+    return (await listenOn(this.#server.listener, address)).address;
   }
 
   /** Answers the running requests, closes all connections and releases the volumes' locks. */
   async close(): Promise<void> {
-    const reason = "the server is shutting down";
-    this.#server.close();
-    for (const [channel, transmission] of this.#connections) {
+    await this.#server.close((channel, reason) => {
+      const transmission = this.#transmissions.get(channel);
       if (transmission === undefined) channel.close(reason);
       else transmission.finish(reason);
-    }
-    const deadline = this.#options.clock.after(DRAIN_TIMEOUT_MS, () => {
-      for (const channel of this.#connections.keys()) channel.close(reason);
     });
-    while (this.#connections.size > 0) await this.#connectionClosed.wait();
-    deadline.cancel();
     await this.exports.settle();
   }
 
-  #accept(socket: Socket): void {
+  async #serve(socket: Socket): Promise<void> {
     const host = socket.remoteAddress;
     const channel = new Channel(socket);
-    this.#table.add(channel, host);
-    this.#connections.set(channel, undefined);
-    channel.signal.addEventListener("abort", () => {
-      this.#connections.delete(channel);
-      this.#table.delete(channel);
-      this.#connectionClosed.wakeAll();
-    });
-    void this.#serve(channel, host);
-  }
-
-  async #serve(channel: Channel, host: string | undefined): Promise<void> {
+    this.#server.add(channel, host);
     const { clock, log, tls, observe = () => {} } = this.#options;
     const { signal, remoteAddress: address } = channel;
     const deadline = clock.after(NEGOTIATION_TIMEOUT_MS, () =>
@@ -127,12 +103,11 @@ export class NbdServer {
         log.info(`closed ${name}: ${signal.reason.message}`, { address, client }),
       );
       const owner = client === undefined ? addressPrincipal(host) : userPrincipal(client);
-      this.#table.assign(channel, owner);
+      this.#server.table.assign(channel, owner);
       if (signal.aborted) return;
       // One hypervisor runs the guests of many tenants, so each export has its own share of memory.
       const options = { clock, log, observe, budget: this.budget, principal: `${owner} ${name}` };
-      const transmission = new Transmission(channel, session, options);
-      if (!signal.aborted) this.#connections.set(channel, transmission);
+      this.#transmissions.set(channel, new Transmission(channel, session, options));
     } catch (error) {
       const reason = messageOf(error);
       log[error === signal.reason ? "debug" : "info"](`negotiation failed: ${reason}`, { address });
