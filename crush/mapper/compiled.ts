@@ -1,7 +1,7 @@
 /**
  * A map compiled for fast scalar mapping, at about a microsecond per x. Results are identical to
- * `doRule`: the search code is shared, and only the straw2 and uniform bucket choices are
- * optimized.
+ * those of bucket.ts: the search code is shared, and only the straw2 and uniform bucket choices
+ * are optimized.
  */
 
 import type { ChooseArgs, CrushBucket, CrushMap } from "../map/types.ts";

@@ -1,6 +1,6 @@
 /**
  * Bulk mapping of many inputs with one rule. Uses the SIMD kernel if the engine and the rule allow
- * it, and the scalar mapper otherwise. Both give exactly the results of `doRule`.
+ * it, and the scalar mapper otherwise. Both give exactly the same results.
  */
 
 import type { ChooseArgs, CrushMap } from "../map/types.ts";

@@ -7,7 +7,7 @@ import { describe, expect, test } from "vitest";
 import { compileText } from "../../crush/format/text.ts";
 import { type CrushMap, chooseArgsFor } from "../../crush/map/types.ts";
 import { compile } from "../../crush/mapper/compiled.ts";
-import { doRule } from "../../crush/mapper/rule.ts";
+import { doRule } from "./mapper/reference.ts";
 
 interface Case {
   readonly rule: number;

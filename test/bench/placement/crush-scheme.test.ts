@@ -13,7 +13,7 @@ import { CrushError } from "../../../crush/map/error.ts";
 import { itemWeightsOf } from "../../../crush/map/make-bucket.ts";
 import { ALGORITHM, type Algorithm, type CrushMap } from "../../../crush/map/types.ts";
 import { findProblem } from "../../../crush/map/validate.ts";
-import { doRule } from "../../../crush/mapper/rule.ts";
+import { doRule } from "../../crush/mapper/reference.ts";
 import { generateCluster, generateMap } from "./topology-fixture.ts";
 
 const TOPOLOGY = { racks: 3, hosts: 3, osds: 3, weights: "uneven", seed: 2 } as const;

@@ -32,9 +32,9 @@ import {
   type CrushBucket,
   type CrushMap,
 } from "../../../crush/map/types.ts";
-import { doRule } from "../../../crush/mapper/rule.ts";
 import { ONE, straw2Bucket } from "../map-fixtures.ts";
 import { casesByCode, failureOf, SAMPLE } from "../map-texts.ts";
+import { doRule } from "../mapper/reference.ts";
 
 const MAP = compileText(SAMPLE);
 

@@ -4,9 +4,9 @@ import { createPrng, randomU32 } from "../../../cluster/base/prng.ts";
 import type { CrushMap } from "../../../crush/map/types.ts";
 import { compile } from "../../../crush/mapper/compiled.ts";
 import { LN_STEP } from "../../../crush/mapper/ln-table.ts";
-import { doRule } from "../../../crush/mapper/rule.ts";
 import { flatMap, ONE, ruleOf, step } from "../map-fixtures.ts";
 import { randomMap } from "../random-map.ts";
+import { doRule } from "./reference.ts";
 
 const UNTOUCHED = 123456789;
 

@@ -7,8 +7,8 @@ import {
   type RuleStep,
   type Tunables,
 } from "../../../crush/map/types.ts";
-import { doRule } from "../../../crush/mapper/rule.ts";
 import { mapOf, ONE, ruleOf, step, straw2Bucket } from "../map-fixtures.ts";
+import { doRule } from "./reference.ts";
 
 const HOST = 1;
 const ROOT = -1;

@@ -4,7 +4,6 @@ import { assertDefined } from "../../../cluster/base/assert.ts";
 import { createPrng, randomU32 } from "../../../cluster/base/prng.ts";
 import { compile } from "../../../crush/mapper/compiled.ts";
 import { LN_STEP } from "../../../crush/mapper/ln-table.ts";
-import { doRule } from "../../../crush/mapper/rule.ts";
 import {
   type BulkRequest,
   bulkMapper,
@@ -14,6 +13,7 @@ import {
 } from "../../../crush/simd/simd.ts";
 import { loadKernel, simdProgram } from "../../../crush/simd/simd-kernel.ts";
 import { flatMap, ONE, ruleOf, step } from "../map-fixtures.ts";
+import { doRule } from "../mapper/reference.ts";
 import { randomCluster } from "../random-cluster.ts";
 import { type RandomMap, randomMap } from "../random-map.ts";
 
