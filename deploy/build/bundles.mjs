@@ -1,12 +1,12 @@
 /**
  * Bundles the programs that ship into dist/. Node spends most of a start on finding and linking
- * modules, so each daemon and frequent command has a bundle of its own. The other commands share
+ * modules, so each daemon and frequent command has a bundle of its own. Everything else shares
  * one that is split into many small chunks.
  *
  * Every chunk is two folders below dist/, which cluster/runtime/installation.ts relies on.
  */
 import { rmSync } from "node:fs";
-import { basename, dirname, isAbsolute, join, relative } from "node:path";
+import { basename, isAbsolute, join, relative } from "node:path";
 import {
   BUILD_INPUTS,
   fingerprint,
@@ -55,11 +55,8 @@ export async function buildBundles() {
     manifest[path] ??= fingerprint(path);
   };
   BUILD_INPUTS.forEach(record);
-  const files = [];
-  for (const name of [...Object.keys(COMMANDS), "all"])
-    files.push(...(await bundle("cli/main.ts", `dist/cli/${name}`, record, name)));
-  for (const source of ENTRY_POINTS)
-    files.push(...(await bundle(source, `dist/${dirname(source)}`, record)));
+  const files = await bundle("all", ENTRY_POINTS, record);
+  for (const command of Object.keys(COMMANDS)) files.push(...(await bundle(command, [], record)));
   files.push(["dist/agent/testing/index.d.ts", await declareTypes("agent/testing/index.ts")]);
   files.push(["dist/cli/main.js", createLauncher(), 0o755]);
   for (const file of files) writeOutput(...file);
@@ -73,12 +70,15 @@ export async function buildBundles() {
   writeOutput(MANIFEST, JSON.stringify(manifest));
 }
 
-/** Returns the path and content of each file, with the entry point after the chunks that it loads. */
-async function bundle(source, folder, recordSource, command = "all") {
+/** Returns the path and content of each file, with entry points after the chunks that they load. */
+async function bundle(command, entryPoints, recordSource) {
   const { build } = await import("rolldown");
   const { output } = await build({
     cwd: ROOT,
-    input: source,
+    input: {
+      [`cli/${command}/main`]: "cli/main.ts",
+      ...Object.fromEntries(entryPoints.map((path) => [path.replace(/\.ts$/, ""), path])),
+    },
     platform: "node",
     external: EXTERNAL,
     plugins: [omitOtherCommands(command), observeSources(recordSource)],
@@ -86,7 +86,8 @@ async function bundle(source, folder, recordSource, command = "all") {
     checks: { pluginTimings: false, ineffectiveDynamicImport: false },
     write: false,
     output: {
-      dir: folder,
+      dir: "dist",
+      chunkFileNames: `cli/${command}/[name]-[hash].js`,
       comments: false,
       // One character beyond Latin-1 would double the memory in which V8 keeps the source.
       minify: {
@@ -109,8 +110,8 @@ async function bundle(source, folder, recordSource, command = "all") {
     );
     const lineMap = { version: 3, sources: map?.sources ?? [], names: [], mappings: encode(lines) };
     return [
-      [`${folder}/${fileName}.map`, JSON.stringify(lineMap)],
-      [`${folder}/${fileName}`, code],
+      [`dist/${fileName}.map`, JSON.stringify(lineMap)],
+      [`dist/${fileName}`, code],
     ];
   });
 }

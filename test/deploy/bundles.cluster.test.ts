@@ -30,7 +30,7 @@ test("no chunk imports its entry point, whose top-level await may be waiting for
   const chunks = files.filter((path) => path.endsWith(".js"));
   expect(chunks.map((path) => basename(path))).toContain("backup-main.js");
   const importsEntry = (path: string) =>
-    /"\.\/(?:backup-)?main\.js"/.test(readFileSync(path, "utf8"));
+    /"\.[\w./-]*[/-]main\.js"/.test(readFileSync(path, "utf8"));
   expect(chunks.filter(importsEntry)).toEqual([]);
 });
 
