@@ -1,6 +1,7 @@
 import { availableParallelism } from "node:os";
 import { defineConfig } from "vitest/config";
 import type { ProjectConfig } from "vitest/node";
+import { DurationReporter } from "./test/ci/durations.ts";
 import { BriefReporter } from "./test/harness/brief-reporter.ts";
 import { compiledModules } from "./test/harness/compiled-modules.ts";
 import { OverdueTests } from "./test/harness/overdue-tests.ts";
@@ -78,7 +79,11 @@ export default defineConfig({
     isolate: false,
     // One extra worker, because many tests spend their time waiting for I/O.
     maxWorkers: availableParallelism() + 1,
-    reporters: [new BriefReporter(), new OverdueTests(), ...(process.env.CI ? ["json"] : [])],
+    reporters: [
+      new BriefReporter(),
+      new OverdueTests(),
+      ...(process.env.CI ? ["json", new DurationReporter()] : []),
+    ],
     // Not an option of the reporter, which would take precedence over --outputFile.
     outputFile: { json: ".ci/out/vitest.json" },
     coverage: {

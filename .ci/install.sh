@@ -1,5 +1,5 @@
 # Installs what the stages need. Everything but Debian packages goes into $SCRATCH, which .ci/run
-# removes when it exits.
+# removes when it exits. Later batches of a run reuse it.
 
 # Stages run in the background, where sudo cannot ask for a password.
 as_root() {
@@ -49,7 +49,8 @@ install_debian_packages() {
 # they are installed outside the checkout.
 install_zookeeper_clients() {
   export KELP_ZOOKEEPER_CLIENTS=$SCRATCH/zookeeper-clients
-  mkdir "$KELP_ZOOKEEPER_CLIENTS"
+  [[ -d $KELP_ZOOKEEPER_CLIENTS/node_modules/zookeeper ]] && return
+  mkdir -p "$KELP_ZOOKEEPER_CLIENTS"
   npm install --prefix "$KELP_ZOOKEEPER_CLIENTS" --no-audit --no-fund \
     node-zookeeper-client@1.1.3 zookeeper@7.3.0
 }
@@ -57,6 +58,7 @@ install_zookeeper_clients() {
 # Kubernetes and Helm for test/deploy. Debian does not package them.
 install_kubernetes_tools() {
   export KELP_CONDA_TOOLS=$SCRATCH/kubernetes
+  [[ -x $KELP_CONDA_TOOLS/bin/helm ]] && return
   micromamba create --yes --quiet -p "$KELP_CONDA_TOOLS" -c conda-forge \
     kubernetes-{server,node,client}=1.34.3 kubernetes-helm=4.2.0 etcd=3.4.16 coredns=1.8.4
 }
@@ -73,6 +75,7 @@ install_minio() {
 unpack_guest_kernel() {
   local package
   export KELP_GUEST_KERNEL=$SCRATCH/kernel
+  [[ -d $KELP_GUEST_KERNEL ]] && return
   # The package's name contains its version, and mirrors drop superseded versions.
   update_package_lists
   package=$(apt-cache depends linux-image-cloud-amd64 | awk '/Depends: linux-image/ { print $2 }')

@@ -77,6 +77,7 @@ const OTHER_ENTRY_POINTS = [
   "bench/run.ts",
   "deploy/package/main.ts",
   "test/campaigns/chaos/main.ts",
+  "test/ci/main.ts",
   "test/cluster/kv/crash-writer.ts",
   "test/cluster/runtime/shutdown-process.ts",
   "test/campaigns/damage/main.ts",

@@ -1,0 +1,75 @@
+/**
+ * Turns a batch's exit status and Vitest report into test results. Without a report, the batch counts
+ * as one test. A broken run must never look like a good one, so these are failures too: a file that
+ * did not load or run, an empty or unreadable report, and a batch that failed although no test did.
+ */
+import { relative } from "node:path";
+import type { JsonTestResult, JsonTestResults } from "vitest/reporters";
+import type { Batch } from "./plan.ts";
+
+export interface Result {
+  readonly outcome: "passed" | "failed" | "skipped";
+  readonly name: string;
+  readonly message?: string | undefined;
+}
+
+/** Any other status, including "pending", is a failure. */
+const OUTCOMES: Record<string, Result["outcome"]> = {
+  passed: "passed",
+  skipped: "skipped",
+  todo: "skipped",
+};
+/** The exit status of timeout(1). */
+export const TIMED_OUT = 124;
+
+export function selectResults(results: readonly Result[], outcome: Result["outcome"]): Result[] {
+  return results.filter((result) => result.outcome === outcome);
+}
+
+export function listResults(batch: Batch, status: number, report: string | undefined): Result[] {
+  const results = report === undefined ? [] : listReportResults(batch, report);
+  if (status === TIMED_OUT) return [...results, { outcome: "failed", name: "out of time" }];
+  if (status !== 0) return withFailure(results, `exit status ${status}`);
+  return report === undefined ? [{ outcome: "passed", name: batch.stage.name }] : results;
+}
+
+function listReportResults({ stage, suites }: Batch, text: string): Result[] {
+  const { success, testResults = [] } = parseReport(text);
+  const titlePattern = suites[0]?.titlePattern;
+  const results = testResults.flatMap((file) =>
+    listFileResults(file, new RegExp(titlePattern ?? "")),
+  );
+  // A small batch may consist of tests that are skipped because they need root.
+  const proof = stage.isGate ? selectResults(results, "passed") : results;
+  if (!success || proof.length === 0) return withFailure(results, "no successful test report");
+  const reported = testResults.map(({ name }) => relative(".", name));
+  const missing = suites.find(({ testFile }) => testFile && !reported.includes(testFile));
+  return missing === undefined ? results : withFailure(results, `${missing.name} did not run`);
+}
+
+function parseReport(text: string): Partial<JsonTestResults> {
+  try {
+    return JSON.parse(text);
+  } catch {
+    return {};
+  }
+}
+
+function listFileResults(file: JsonTestResult, titles: RegExp): Result[] {
+  const path = relative(".", file.name);
+  const results = file.assertionResults
+    // Vitest reports the tests of a file's other parts as skipped.
+    .filter(({ status, fullName }) => status !== "skipped" || titles.test(fullName))
+    .map(({ status, fullName, failureMessages }) => ({
+      outcome: OUTCOMES[status] ?? "failed",
+      name: `${path} > ${fullName}`,
+      message: failureMessages?.[0],
+    }));
+  // A file that failed without a failed test did not load, or failed in a hook.
+  return file.status === "passed" ? results : withFailure(results, path, file.message);
+}
+
+function withFailure(results: Result[], name: string, message?: string): Result[] {
+  if (selectResults(results, "failed").length > 0) return results;
+  return [...results, { outcome: "failed", name, message }];
+}
