@@ -135,6 +135,7 @@ export class Monitor {
     const consensus = createConsensus({
       ...options,
       recovered: verified,
+      quorumLeaseMs: Math.max(options.server.minSessionTimeoutMs / 3, MIN_QUORUM_LEASE_MS),
       incarnation: randomNumber(),
       seed: randomNumber(),
       newEnsembleId: randomNumber(),
@@ -161,7 +162,7 @@ export class Monitor {
       settings: options.settings,
       reconfig: options.reconfig,
       reapIntervalMs: options.reapIntervalMs ?? REAP_INTERVAL_MS,
-      quorumLeaseMs: Math.max(options.server.minSessionTimeoutMs / 3, MIN_QUORUM_LEASE_MS),
+      quorumLeaseMs: consensus.quorumLeaseMs,
       syncIdSeed: randomNumber(),
       nowMs,
     });

@@ -128,6 +128,8 @@ export function onHeartbeat(
     state.catchUpRound = round;
     state.catchUpSlot = message.commit;
   }
+  // Catching up after a restart delays the next heartbeat even on an idle machine.
+  if (state.applied.slot < state.catchUpSlot) peer.lastLead = undefined;
   // `lastAckAtMs` is a reading of the clock of `message.incarnation`, so it is usable only if that
   // is this member's current incarnation.
   if (message.incarnation === state.incarnation) {

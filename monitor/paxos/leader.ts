@@ -358,7 +358,9 @@ function sendHeartbeats(
 ): void {
   role.sequence += 1;
   const isSlow = state.electionTimeout.currentMs(nowMs) > 2 * state.electionTimeout.minMs;
-  role.heartbeatDueAtMs = nowMs + (isSlow ? SLOW_HEARTBEAT_INTERVAL_MS : HEARTBEAT_INTERVAL_MS);
+  // A follower's last confirmed quorum is up to three intervals old, which must fit into its lease.
+  const slowMs = Math.min(SLOW_HEARTBEAT_INTERVAL_MS, state.quorumLeaseMs / 4);
+  role.heartbeatDueAtMs = nowMs + (isSlow ? slowMs : HEARTBEAT_INTERVAL_MS);
   const heartbeat = {
     sequence: role.sequence,
     sentAtMs: nowMs,

@@ -203,6 +203,7 @@ export interface ConsensusState {
   leaderContactAtMs: number;
   /** A leader steps down after this long without a quorum. A follower waits up to twice as long. */
   readonly electionTimeout: AdaptiveTimeout;
+  readonly quorumLeaseMs: number;
   electionDueAtMs: number;
   /** The latest local time at which the leader is known to have had a quorum. */
   quorumConfirmedAtMs: number;
@@ -319,6 +320,8 @@ export function createConsensus(
   options: ConfiguredMembers & {
     readonly incarnation: number;
     readonly seed: number;
+    /** The quorum lease before any backoff (invariant M7). */
+    readonly quorumLeaseMs?: number;
     readonly newEnsembleId: number;
     readonly absent?: readonly NodeId[];
     readonly recovered: RecoveredConsensus;
@@ -358,6 +361,7 @@ export function createConsensus(
     leader: undefined,
     leaderContactAtMs: Number.NEGATIVE_INFINITY,
     electionTimeout: new AdaptiveTimeout(MIN_ELECTION_TIMEOUT_MS, MAX_ELECTION_TIMEOUT_MS),
+    quorumLeaseMs: options.quorumLeaseMs ?? Number.POSITIVE_INFINITY,
     electionDueAtMs: nowMs + electionDelayMs,
     quorumConfirmedAtMs: Number.NEGATIVE_INFINITY,
     helloDueAtMs: nowMs,

@@ -109,6 +109,7 @@ export function flushOutputs(state: ServerState): void {
       continue;
     }
     client.output = undefined;
+    client.wasServed = true;
     setUnsent(state, client, client.unsentBytes + output.bytes);
     if (client.unsentBytes > state.limits.maxOutputBytes) {
       closeSlowClient(state, client);

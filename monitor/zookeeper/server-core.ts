@@ -51,6 +51,11 @@ export const HANDSHAKE_TIMEOUT_MS = 10_000;
 /** Time allowed for a client to read its final response. */
 export const CLOSE_TIMEOUT_MS = 5_000;
 const SCAN_INTERVAL_MS = 1_000;
+/**
+ * The share of a session's timeout after the last confirmed quorum at which it is disconnected. Its
+ * last reported ping may be a third of the timeout older, so it can expire at two thirds.
+ */
+const MAX_UNCONFIRMED_SHARE = 0.6;
 
 export type ServerEvent =
   | {
@@ -256,6 +261,7 @@ function tick(state: ServerState, lateMs: number, nowMs: number): void {
     // This process stalled, so client packets may be waiting unread (invariant R6).
     for (const client of state.clients.values()) client.lastActivityAtMs += lateMs;
   }
+  if (state.minServedTimeoutMs > 0) closeUnconfirmedSessions(state);
   startReadOnlyIfDue(state, nowMs);
   resumeExpensiveReads(state, nowMs);
   resendSkipped(state, nowMs);
@@ -267,6 +273,15 @@ function tick(state: ServerState, lateMs: number, nowMs: number): void {
     if (client.isPaused && isThrottled(state, client) && !isOutputFull(state, client))
       touchSession(state, client, nowMs);
     closeIfIdle(state, client, nowMs);
+  }
+}
+
+/** A client's own timeout runs from its last response, and may outlast the session (invariant M7). */
+function closeUnconfirmedSessions(state: ServerState): void {
+  const quorumAgeMs = state.minServedTimeoutMs / 3;
+  for (const client of state.clientsBySession.values()) {
+    if (client.wasServed && quorumAgeMs > MAX_UNCONFIRMED_SHARE * client.timeoutMs)
+      destroyClient(state, client, "this server has no quorum", "debug");
   }
 }
 

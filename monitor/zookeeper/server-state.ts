@@ -129,6 +129,8 @@ export interface Client {
   closingAtMs: number | undefined;
   /** The session is already in `touchedSessions`. */
   isTouched: boolean;
+  /** False until the connect response is sent, which may be held. */
+  wasServed: boolean;
   lastResentAtMs: number;
   output: Output | undefined;
   /** Output bytes still buffered in the socket, as last reported by the client port. */
@@ -326,6 +328,7 @@ export function newClient(
     lastActivityAtMs: nowMs,
     closingAtMs: undefined,
     isTouched: false,
+    wasServed: false,
     lastResentAtMs: Number.NEGATIVE_INFINITY,
     output: undefined,
     unsentBytes: 0,

@@ -110,6 +110,11 @@ export class MonitorFixture {
     return this.#durableBatches.get(node) ?? 0;
   }
 
+  /** Returns undefined while the member is starting. */
+  findMember(node: number): Member | undefined {
+    return this.#members.get(node);
+  }
+
   member(node: number): Member {
     return assertDefined(this.#members.get(node), `member ${node}`);
   }

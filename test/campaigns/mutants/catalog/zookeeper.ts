@@ -87,6 +87,14 @@ export const ZOOKEEPER_MUTANTS: readonly Mutant[] = [
     killedBy: { test: "test/sim/invariants/timeouts.test.ts", title: "a third of its timeout" },
   },
   {
+    name: "zookeeper/connection-outlives-session",
+    invariant: "A partitioned monitor disconnects a client before its session can expire (M7).",
+    file: "monitor/zookeeper/server-core.ts",
+    find: "MAX_UNCONFIRMED_SHARE = 0.6",
+    replace: "MAX_UNCONFIRMED_SHARE = 1",
+    killedBy: { test: "test/sim/invariants/timeouts.test.ts", title: "before its session expires" },
+  },
+  {
     name: "zookeeper/election-timeout-fixed",
     invariant: "The election timeout backs off while the members are slow (R16).",
     file: "monitor/paxos/state.ts",
