@@ -84,17 +84,22 @@ export function dropConnection(
 
 /** Replaces an idle connection. The status stays "connected" until `handoverDeadlineMs`. */
 export function startHandover(state: SessionState, nowMs: number, effects: SessionEffect[]): void {
+  // Reuse the server that has just responded. An attempt at a dead one could outlast the session.
+  state.nextServer += state.servers.length - 1;
   effects.push({ type: "disconnect", attempt: state.attempt });
   state.link = { type: "waiting", retryAtMs: nowMs };
   state.authsInFlight = [];
   state.lastContactAtMs = nowMs;
 }
 
-/** The read deadline of the replaced connection, under the shorter of the two session timeouts. */
+/**
+ * The last response proves the session for only a third of its timeout (invariant M7). The new
+ * connection may also have shortened the timeout already.
+ */
 export function handoverDeadlineMs(state: SessionState): number {
   const { status, link, session, wantedTimeout, lastContactAtMs } = state;
   if (status !== "connected" || link.type === "live") return Number.POSITIVE_INFINITY;
-  return lastContactAtMs + (Math.min(session.timeoutMs, wantedTimeout.minMs) * 2) / 3;
+  return lastContactAtMs + Math.min(session.timeoutMs, 2 * wantedTimeout.minMs) / 3;
 }
 
 /**

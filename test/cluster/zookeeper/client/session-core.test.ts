@@ -106,6 +106,18 @@ describe("timeouts", () => {
     expect(session.tickAt(wakeAtMs(session.state))).toEqual(["disconnected"]);
   });
 
+  test("a handover stays with its server, and is reported after a third of the timeout", () => {
+    const servers = ["a:1", "b:1", "c:1"];
+    const session = connectedSession({ servers, renews: true, sessionTimeoutMs: 9000 });
+    const { state } = session;
+    for (const delayMs of [9000, 18_000]) state.wantedTimeout.observe(delayMs, 0);
+    for (let count = 0; count < 100 && state.link.type === "live"; count++)
+      session.reply("ping", -2);
+    expect.soft(state.link).toMatchObject({ type: "connecting", server: state.servers[0] });
+    expect(session.tickAt(2999)).toEqual([]);
+    expect(session.tickAt(3000)).toEqual(["disconnected"]);
+  });
+
   test("connection attempts get more time once every server has timed out", () => {
     const servers = ["a:1", "b:1", "c:1"];
     const session = new ScriptedSession({ servers, sessionTimeoutMs: 9000 });
