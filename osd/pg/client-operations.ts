@@ -114,7 +114,7 @@ export class ClientOperations {
     let { until } = range;
     const hadMissing = local.missing.size > 0;
     let found = await host.store.list({ pool, from, until, limit });
-    const corrupt = findCorruptHeads(found);
+    const corrupt = recovery.isAtUnfoundLimit ? [] : findCorruptHeads(found);
     for (const object of corrupt) {
       await locks.acquire(object.object, true);
       await recovery.markCorrupt(object).finally(() => locks.release(object.object));
@@ -222,6 +222,7 @@ class RunningOperation {
   readonly #object: ObjectRef;
   /** The members have voted on the object's version during this operation. */
   #hasVoted = false;
+  #isRepairRefused = false;
 
   constructor(context: ActiveContext, request: ClientRequest, isMutation: boolean) {
     this.#isMutation = isMutation;
@@ -243,6 +244,10 @@ class RunningOperation {
       }
       const recorded = isMutation ? this.#replayDuplicate() : undefined;
       if (recorded !== undefined) return await recorded;
+      if (this.#isRepairRefused) {
+        const detail = `object ${name} is corrupt, and PG ${local.name} has too many unfound objects to repair it; raise unfound-max`;
+        return { message: { type: "failed", code: "UNFOUND", step: 0, detail } };
+      }
       const key = { pool: local.pg.pool, hash, name };
       const object = host.store.openNow(key) ?? (await this.#open(key));
       if (object === undefined) continue;
@@ -255,7 +260,7 @@ class RunningOperation {
         if (hasLossSince(host.map, key.pool, this.#request.operation.epoch))
           return this.#askToRetry();
         if (plan.type === "corrupt") {
-          await recovery.markCorrupt(this.#object, object.head?.version);
+          await this.#markCorrupt(object.head?.version);
           continue;
         }
         if (plan.type === "change") {
@@ -282,15 +287,22 @@ class RunningOperation {
    * log does not cover the object. Returns false if the operation must start over after a repair.
    */
   #verifyVersion({ head }: OpenObject): true | Promise<boolean> {
-    const { local, recovery } = this.#context;
+    const { local } = this.#context;
     const stored = head?.version ?? VERSION_ZERO;
     const logged = local.log.expectedVersionOf(this.#object.object);
     if (logged !== undefined) {
-      return isSameVersion(logged, stored) || recovery.markCorrupt(this.#object).then(() => false);
+      return isSameVersion(logged, stored) || this.#markCorrupt().then(() => false);
     }
     const [first] = this.#request.operation.steps;
     if (head === undefined && first?.type === "writeFull" && first.isNewName) return true;
     return !this.#isMutation || this.#hasVoted || this.#confirmWithReplicas(stored);
+  }
+
+  /** At `unfound-max`, the operation fails instead, because the object might stay missing. */
+  async #markCorrupt(stored?: ObjectVersion): Promise<void> {
+    const { local, recovery } = this.#context;
+    this.#isRepairRefused = recovery.isAtUnfoundLimit && !local.missing.has(this.#object.object);
+    if (!this.#isRepairRefused) await recovery.markCorrupt(this.#object, stored);
   }
 
   async #confirmWithReplicas(stored: ObjectVersion): Promise<boolean> {
@@ -437,14 +449,14 @@ class RunningOperation {
 
   /** Opens the object. If it is corrupt, marks it missing and returns undefined. */
   async #open(key: OpenObject["key"]): Promise<OpenObject | undefined> {
-    const { host, recovery, interval } = this.#context;
+    const { host, interval } = this.#context;
     try {
       const object = await host.store.open(key);
       if (!interval.hasEnded) return object;
       object.close();
     } catch (error) {
       if (!isClusterError(error, "STORE_CORRUPT")) throw error;
-      await recovery.markCorrupt(this.#object);
+      await this.#markCorrupt();
     }
     interval.throwIfEnded();
     return undefined;

@@ -100,6 +100,29 @@ test.each([
   expect(await cluster.copiesOf(name)).toEqual(["two", "two", "two"]);
 });
 
+test("at unfound-max, corrupt copies fail operations without being recorded", async () => {
+  const { cluster, osds } = await start();
+  await cluster.putAll(["b", "c"], "one");
+  for (const osd of osds) {
+    await falsify(cluster, osd, "a");
+    await cluster.flushJournal(osd);
+    await cluster.corruptMetadata(osd, "b");
+  }
+  await restart(cluster, osds);
+  await falsify(cluster, osds[0], "c", "old");
+  const { settings } = cluster.osd(osds[0]);
+  Object.assign(settings, { unfoundMax: 1 });
+  for (const name of ["a", "b", "c"]) expect(await cluster.get(name)).toBe("UNFOUND");
+  const listing = assertDefined(cluster.primary, "the primary").list(
+    positionsOfPg(cluster.pg, 1),
+    9,
+  );
+  expect((await cluster.waitFor(listing)).objects).toHaveLength(3);
+  expect(cluster.pgOn(osds[0])?.local.missing.size).toBe(1);
+  Object.assign(settings, { unfoundMax: 2 });
+  expect(await cluster.get("c")).toBe("one");
+});
+
 describe("O11: absence", () => {
   test.each([
     ["a", undefined, "one"],
