@@ -90,14 +90,15 @@ async function repairMissingPages(
   if (missing.size === 0) return;
   search.setMissingPages(current, missing);
   // A listing can take minutes, during which the volume's client keeps the lock.
-  const survivors = await search.take(context, current);
-  const { signal } = context;
-  const { lock, volume } = await VolumeLock.acquire(environment, current, { signal });
-  try {
-    // An unfinished flatten must replace the copies that were lost.
-    await lock.update(restartPendingWork);
-    await rebuildPages(context, new ObjectMap(lock.client, volume), volume, survivors);
-  } finally {
-    await lock.release();
+  for await (const survivors of search.take(context, current)) {
+    const { signal } = context;
+    const { lock, volume } = await VolumeLock.acquire(environment, current, { signal });
+    try {
+      // An unfinished flatten must replace the copies that were lost.
+      await lock.update(restartPendingWork);
+      await rebuildPages(context, new ObjectMap(lock.client, volume), volume, survivors);
+    } finally {
+      await lock.release();
+    }
   }
 }

@@ -11,11 +11,14 @@ import {
 } from "../volume/object-map.ts";
 import type { VolumeRecord } from "../volume/record.ts";
 
+/** Maximum data objects kept in memory from one listing of a pool. */
+export const MAX_LISTED_OBJECTS = 2_000_000;
+
 interface MissingPages {
   readonly pool: PoolId;
-  readonly numbers: ReadonlySet<number>;
-  /** The data objects by page number, once the pool has been listed. */
-  survivors?: Map<number, ObjectId[]>;
+  readonly numbers: Set<number>;
+  /** The data objects by page number, for the pages that fitted into the last listing. */
+  survivors: Map<number, ObjectId[]>;
 }
 
 /** Yields the pages and data objects of all volumes in a pool. */
@@ -29,29 +32,50 @@ export function listVolumeObjects(context: CheckContext, pool: PoolId) {
  */
 export class SurvivorSearch {
   readonly #volumes = new Map<string, MissingPages>();
+  readonly #maxListed: number;
+
+  constructor(maxListed = MAX_LISTED_OBJECTS) {
+    this.#maxListed = maxListed;
+  }
 
   setMissingPages({ id, pool }: VolumeRecord, numbers: ReadonlySet<number>): void {
     const known = this.#volumes.get(id)?.numbers;
     if (numbers.size === 0) this.#volumes.delete(id);
     else if (known?.size !== numbers.size || [...numbers].some((number) => !known.has(number)))
-      this.#volumes.set(id, { pool, numbers });
+      this.#volumes.set(id, { pool, numbers: new Set(numbers), survivors: new Map() });
   }
 
-  /** Returns the data objects of each of the volume's missing pages, and forgets the volume. */
-  async take(context: CheckContext, { id, pool }: VolumeRecord): Promise<Map<number, ObjectId[]>> {
+  /** Yields the data objects of the volume's missing pages in batches, and forgets the volume. */
+  async *take(context: CheckContext, { id }: VolumeRecord) {
     const missing = this.#volumes.get(id);
-    if (missing !== undefined && missing.survivors === undefined) await this.#list(context, pool);
     this.#volumes.delete(id);
-    return missing?.survivors ?? new Map();
+    while (missing !== undefined && missing.numbers.size > 0) {
+      if (missing.survivors.size === 0) await this.#list(context, id, missing);
+      yield missing.survivors;
+      for (const number of missing.survivors.keys()) missing.numbers.delete(number);
+      missing.survivors = new Map();
+    }
   }
 
-  async #list(context: CheckContext, pool: PoolId): Promise<void> {
+  /** Pages that do not fit are left for another listing. The first page of `first` always stays. */
+  async #list(context: CheckContext, firstId: string, first: MissingPages): Promise<void> {
     const found = new Map<string, { missing: MissingPages; pages: Map<number, ObjectId[]> }>();
-    for (const [id, missing] of this.#volumes)
-      if (missing.pool === pool)
+    for (const [id, missing] of [[firstId, first] as const, ...this.#volumes])
+      if (missing.pool === first.pool)
         found.set(id, { missing, pages: new Map([...missing.numbers].map((each) => [each, []])) });
-    for await (const { id, page, data } of listVolumeObjects(context, pool))
-      if (data !== undefined) found.get(id)?.pages.get(page)?.push(data);
+    const [, ...evictable] = [...found.values()].flatMap(({ pages }) =>
+      Array.from(pages, ([number, objects]) => ({ pages, number, objects })),
+    );
+    let count = 0;
+    for await (const { id, page, data } of listVolumeObjects(context, first.pool)) {
+      if (data !== undefined && found.get(id)?.pages.get(page)?.push(data)) count += 1;
+      while (count > this.#maxListed) {
+        const last = evictable.pop();
+        if (last === undefined) break;
+        last.pages.delete(last.number);
+        count -= last.objects.length;
+      }
+    }
     for (const { missing, pages } of found.values()) missing.survivors = pages;
   }
 }

@@ -129,12 +129,8 @@ export async function restoreCatalog(
     records.set(volume.id, withPages(volume, lost));
   }
   for (const volume of records.values())
-    await rebuildPages(
-      context,
-      new ObjectMap(client, volume),
-      volume,
-      await search.take(context, volume),
-    );
+    for await (const survivors of search.take(context, volume))
+      await rebuildPages(context, new ObjectMap(client, volume), volume, survivors);
   context.signal.throwIfAborted();
   const current = findCurrentRecords(context, catalog, suspended);
   const restored = [...records].map(([id, volume]) => resetRecord(volume, current.get(id)));

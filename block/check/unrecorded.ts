@@ -8,9 +8,7 @@ import { VolumeLock } from "../volume/lock.ts";
 import { listPageNumbers, type ObjectId, ObjectMap, pageOf } from "../volume/object-map.ts";
 import { restartPendingWork, type VolumeRecord } from "../volume/record.ts";
 import { WritableMap } from "../volume/writable-map.ts";
-import { listVolumeObjects } from "./rebuild.ts";
-
-const MAX_LISTED_OBJECTS = 2_000_000;
+import { listVolumeObjects, MAX_LISTED_OBJECTS } from "./rebuild.ts";
 
 /** The data objects of the pages in lost PGs, by page name. */
 interface Listing {

@@ -1,4 +1,5 @@
 import { describe, expect, test, vi } from "vitest";
+import { SurvivorSearch } from "../../../block/check/rebuild.ts";
 import { UnrecordedObjects } from "../../../block/check/unrecorded.ts";
 import { withExport } from "../../../block/transfer/export.ts";
 import { encodeKey, INTENT_TAG } from "../../../block/volume/object-map.ts";
@@ -172,6 +173,26 @@ test.each([
   expect(summarize(context.findings)).toEqual(
     ["a 1", "a 1025", "b 1", "b 1025"].map((at) => `damaged ${at}+1`),
   );
+  expect(list.mock.calls.filter(([, options]) => !options?.cursor)).toHaveLength(listings);
+});
+
+test.each([
+  [8, 1],
+  [6, 2],
+  [1, 4],
+])("with room for %i objects, %i listings find all survivors", async (room, listings) => {
+  const site = new DamageFixture();
+  for (const name of ["a", "b"]) await site.create(name, "ab  ef");
+  const context = createCheckContext(site.client, {});
+  const list = vi.spyOn(context.client, "list");
+  const search = new SurvivorSearch(room);
+  const { catalog } = site.volumes;
+  for await (const volume of catalog.listVisible()) search.setMissingPages(volume, new Set([0, 1]));
+  const pages: number[][] = [];
+  for await (const volume of catalog.listVisible())
+    for await (const batch of search.take(context, volume))
+      for (const objects of batch.values()) pages.push(objects.map(({ index }) => index).sort());
+  expect(pages).toEqual([0, 1_024, 0, 1_024].map((first) => [first, first + 1]));
   expect(list.mock.calls.filter(([, options]) => !options?.cursor)).toHaveLength(listings);
 });
 
