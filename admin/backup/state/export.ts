@@ -84,7 +84,7 @@ const SETTING_CODECS: Readonly<Record<Exclude<BucketSetting, "policy">, Codec<un
 
 /** The backup is incomplete if there are omissions. Throws if a record is merely unavailable. */
 export async function exportState(context: OperationContext) {
-  const state = await readState(context, MAX_SETTINGS_BYTES);
+  const state = await readState(context, MAX_SETTINGS_BYTES, "omit");
   return { data: encode(clusterState, state), omissions: [...state.omissions] };
 }
 
@@ -93,9 +93,14 @@ export async function openAccounts(context: OperationContext): Promise<AccountSt
   return new AccountStore(new BucketCatalog(index).ownerLists, index.clock);
 }
 
+/**
+ * The defaults suit a restore: the limit leaves room for the buckets of an earlier restore, and an
+ * omitted bucket could hide a grant to a group that the backup also has.
+ */
 export async function readState(
   context: OperationContext,
-  maxSettingsBytes = Infinity,
+  maxSettingsBytes = 2 * MAX_SETTINGS_BYTES,
+  onOverflow: "omit" | "fail" = "fail",
 ): Promise<ClusterState> {
   const { client, keyring } = context.session;
   const omissions = await findReversions(context);
@@ -108,7 +113,7 @@ export async function readState(
     openAccounts(context),
     openFileSystems(context),
   ]);
-  const room = { bytes: maxSettingsBytes };
+  const room = { bytes: maxSettingsBytes, mayOmit: onOverflow === "omit" };
   // Buckets come first, so that the users, keys and webhooks that they refer to are included.
   // The catalog's copy of a bucket lacks large settings.
   const buckets = await collect(
@@ -223,9 +228,10 @@ export function checkSettings(bucket: Omit<SavedBucket, "record">): void {
   }
 }
 
-function saveBucket(bucket: Bucket, room: { bytes: number }): SavedBucket {
+function saveBucket(bucket: Bucket, room: { bytes: number; mayOmit: boolean }): SavedBucket {
+  const code = room.mayOmit ? "IO" : "REJECTED";
   if (chargedSettingsBytes(bucket) > room.bytes)
-    throw new OperationError("IO", "the settings of all buckets are too large; reduce them");
+    throw new OperationError(code, "the settings of all buckets are too large; reduce them");
   room.bytes -= chargedSettingsBytes(bucket);
   checkSettings(bucket);
   const { tenant, name } = bucket;

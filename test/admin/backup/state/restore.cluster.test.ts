@@ -226,13 +226,15 @@ test("another restore reports a revoked key and grant, and leaves them revoked",
   expect(await read(keyOf("bob"))).toBe("InvalidAccessKeyId");
 });
 
-test("a bucket whose settings do not fit is an omission", async () => {
+test("a bucket whose settings do not fit is an omission, or an error for a restore", async () => {
   const owner = connect(main);
   const tags = Array.from({ length: 50 }, (_, at) => ({ Key: `${at}`, Value: "x".repeat(250) }));
   await owner.putBucketTagging({ Bucket: "scratch", Tagging: { TagSet: tags } });
-  const { buckets, omissions } = await on(main, (context) => readState(context, 3_000));
+  const { buckets, omissions } = await on(main, (context) => readState(context, 3_000, "omit"));
   expect(buckets.map(({ name }) => name)).toContain(Bucket);
   expect(omissions).toEqual([expect.stringContaining("scratch")]);
+  const complete = on(main, (context) => readState(context, 3_000));
+  await expect(complete).rejects.toMatchObject({ code: "REJECTED" });
 });
 
 test("each damaged record is an omission, which the restore reports too", async () => {
