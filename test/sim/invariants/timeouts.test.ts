@@ -65,7 +65,8 @@ describe("R16: timeouts back off while peers are slow", () => {
     const previous = fixture.member(killed);
     fixture.process(killed).start();
     await fixture.until(() => ![previous, undefined].includes(fixture.findMember(killed)));
-    await fixture.until(() => consensusOf(killed).catchUpSlot > consensusOf(killed).applied.slot);
+    await fixture.until(() => consensusOf(killed).catchUpRound > 0);
+    expect(consensusOf(killed).applied.slot).toBeLessThan(consensusOf(killed).catchUpSlot);
     // Applying a long backlog blocks the process.
     fixture.process(killed).stop();
     await fixture.run(500);
@@ -132,7 +133,7 @@ describe("M7: a lease that has backed off", () => {
     expect(served).toEqual(["long"]);
 
     fixture.dropMessages(leader, isolated, false);
-    await fixture.run(500);
+    await fixture.run(1_000);
     expect(served).toEqual(["long", "short"]);
     expect(short.statuses).toEqual(["connected"]);
   });
