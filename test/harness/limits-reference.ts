@@ -61,7 +61,7 @@ A request that exceeds a limit fails, unless noted. Connections and memory are
 | PGs | ${count("cluster/map/validate.ts", "MAX_PG_COUNT")}; ${count("controller/commands/pool.ts", "MAX_PG_NUM")} per pool; ${setting(controllerConfig, "pgs-per-osd-max")} per OSD |
 | Erasure profile | ${count("cluster/erasure/profile.ts", "MAX_DATA_FRAGMENTS")}+${count("cluster/erasure/profile.ts", "MAX_PARITY_FRAGMENTS")} |
 | Object in a replicated pool | ${bytes("cluster/message/osd-op.ts", "MAX_OBJECT_SIZE")} |
-| Unfound objects per PG | ${setting(osdConfig, "unfound-max")}; then backfill pauses |
+| Unfound objects per PG | ${setting(osdConfig, "unfound-max")}; then backfill pauses, and requests that find a corrupt copy fail instead of repairing it |
 | Join tokens | ${count("cluster/coordination/join-tokens.ts", "MAX_TOKENS")} |
 | Admin credentials | ${count("cluster/coordination/credential-store.ts", "MAX_ADMINS")} |
 | Revoked credentials | ${count("cluster/auth/revocations.ts", "MAX_REVOCATIONS")} |
