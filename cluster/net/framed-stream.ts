@@ -21,11 +21,13 @@ import {
 } from "../wire/frame.ts";
 import type { ByteStream } from "./stream.ts";
 
-export const KEEPALIVE_MS = 2_000;
+/** Below half of the timeout, at which a peer counts as slow (invariant R16). */
+export const KEEPALIVE_MS = 2_100;
 export const IDLE_TIMEOUT_MS = 5_000;
 const MAX_IDLE_TIMEOUT_MS = 20_000;
 /** Timer slack, so that an idle process checks all its connections in one wakeup. */
 const SLACK_MS = 500;
+const PING_AFTER_MS = KEEPALIVE_MS - SLACK_MS;
 /**
  * Flush early at these thresholds. Otherwise the receiver would be idle while the sender processes
  * a long run of requests.
@@ -72,7 +74,7 @@ export class FramedStream {
     this.#lastSentAtMs = clock.nowMs();
     this.#lastReceivedAtMs = clock.nowMs();
     this.#lastProgressAtMs = clock.nowMs();
-    this.#keepaliveTimer = this.#scheduleKeepalive();
+    this.#keepaliveTimer = this.#scheduleKeepalive(PING_AFTER_MS);
   }
 
   /** Separate from the constructor, because callbacks may need a reference to this object. */
@@ -193,9 +195,9 @@ export class FramedStream {
     this.#flushedBytes = flushedBytes;
   }
 
-  #scheduleKeepalive(): Timer {
-    const latestAtMs = this.#clock.nowMs() + KEEPALIVE_MS / 2 + SLACK_MS;
-    return this.#clock.after(KEEPALIVE_MS / 2, () => this.#checkKeepalive(latestAtMs), SLACK_MS);
+  #scheduleKeepalive(delayMs: number): Timer {
+    const latestAtMs = this.#clock.nowMs() + delayMs + SLACK_MS;
+    return this.#clock.after(delayMs, () => this.#checkKeepalive(latestAtMs), SLACK_MS);
   }
 
   /** `latestAtMs` is the latest time at which the timer should have fired. */
@@ -208,15 +210,16 @@ export class FramedStream {
       this.#lastProgressAtMs = nowMs;
     }
     const timeoutMs = this.#idleTimeout.currentMs(nowMs);
-    if (nowMs - (this.#isReading ? this.#lastReceivedAtMs : this.#lastProgressAtMs) > timeoutMs) {
+    const silentMs = nowMs - (this.#isReading ? this.#lastReceivedAtMs : this.#lastProgressAtMs);
+    if (silentMs >= timeoutMs) {
       const verb = this.#isReading ? "sent" : "read";
       this.close(`the peer ${verb} nothing for ${timeoutMs} ms`);
       return;
     }
-    // Ping now if waiting for the next check could exceed KEEPALIVE_MS.
-    const isDue = nowMs - this.#lastSentAtMs >= KEEPALIVE_MS / 2 - SLACK_MS;
-    if (isDue && this.queuedBytes === 0) this.write(PING);
-    this.#keepaliveTimer = this.#scheduleKeepalive();
+    const untilPingMs = this.#lastSentAtMs + PING_AFTER_MS - nowMs;
+    if (untilPingMs <= 0 && this.queuedBytes === 0) this.write(PING);
+    const delayMs = Math.min(untilPingMs > 0 ? untilPingMs : PING_AFTER_MS, timeoutMs - silentMs);
+    this.#keepaliveTimer = this.#scheduleKeepalive(Math.ceil(delayMs));
   }
 }
 

@@ -107,9 +107,22 @@ test("sends keepalives when idle", async () => {
   }
 });
 
+test("sends few keepalives when idle, and none beside a message every second", async () => {
+  const { framed, stream, receive, advanceClock } = setUp();
+  const countWrites = async (everySecond: () => void): Promise<number> => {
+    for (let second = 0; second < 60; second++) {
+      everySecond();
+      receive(frameOf(TRANSPORT_FRAMES.PING));
+      await advanceClock(1_000);
+    }
+    return stream.log.splice(0).length;
+  };
+  expect(await countWrites(() => framed.write([frameOf(300)]))).toBe(60);
+  expect(await countWrites(() => {})).toBeLessThan(40);
+});
+
 test("sends a keepalive in time even if timers use all their slack", async () => {
   const { framed, stream, advanceClock } = setUp({ slackUsed: 1 });
-  // The next check is less than half a keepalive interval away.
   await advanceClock(KEEPALIVE_MS + 10);
   framed.write([frameOf(300)]);
   await advanceClock(1);
