@@ -102,6 +102,7 @@ export interface MapSubscriptionOptions {
   readonly isStrict?: boolean;
   /** `record` is undefined if epochs were skipped. */
   readonly onMap: (map: OsdMap, record: EpochRecord | undefined) => void;
+  readonly onCaughtUp?: () => void;
   /** Called when the subscription stops on a corrupt map or another non-transient error. */
   readonly onFailure: (error: unknown) => void;
   readonly cacheLimits?: RecordLimits;
@@ -177,6 +178,7 @@ export class MapSubscription {
     const node = await readEpochNode(client, this.#reconciler.trigger);
     try {
       await this.#catchUp(node);
+      this.#options.onCaughtUp?.();
     } catch (error) {
       if (!isCorruption(error)) throw error;
       if (this.#options.isStrict === true && this.#map !== undefined) {

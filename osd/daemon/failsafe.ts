@@ -13,6 +13,9 @@ import type { ObjectStore, StoreSpace } from "../store/object-store.ts";
 const NOTICE_VALID_MS = 3_000;
 /** The disk is measured again after writes of this share of the headroom, however fast they are. */
 const MEASURE_SHARE = 1 / 8;
+const MAX_IDLE_MEASURE_MS = 4_000;
+/** The rate at which another program is assumed to be able to fill the disk. */
+const MAX_FILL_BYTES_PER_MS = 1 << 20;
 
 export interface FailsafeOptions {
   readonly self: OsdId;
@@ -32,6 +35,7 @@ export class Failsafe {
   /** Bytes written since the start of the last completed measurement. */
   #unmeasuredBytes = 0;
   #measuring: Promise<StoreSpace> | undefined;
+  #last: { readonly space: StoreSpace; readonly atMs: number } | undefined;
   #isFull = false;
 
   constructor(options: FailsafeOptions, space: StoreSpace) {
@@ -62,10 +66,17 @@ export class Failsafe {
   }
 
   /** Call this periodically too, to notice freed space and the writes of other programs. */
+  async measureIfStale(): Promise<StoreSpace> {
+    const maxAgeMs = Math.min(this.#headroomBytes / MAX_FILL_BYTES_PER_MS, MAX_IDLE_MEASURE_MS);
+    const last = this.#unmeasuredBytes === 0 && this.#last;
+    return last && this.#options.clock.nowMs() - last.atMs < maxAgeMs ? last.space : this.measure();
+  }
+
   measure(): Promise<StoreSpace> {
     const measuredBytes = this.#unmeasuredBytes;
     this.#measuring ??= this.#options.store.space().then((space) => {
       this.#measuring = undefined;
+      this.#last = { space, atMs: this.#options.clock.nowMs() };
       this.#headroomBytes = this.#headroomOf(space);
       this.#unmeasuredBytes -= measuredBytes;
       this.#update();

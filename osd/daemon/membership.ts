@@ -158,10 +158,10 @@ export class OsdMembership {
       // A reload looks like trimmed history, after which the OSD discards its PGs (invariant C11).
       isStrict: true,
       onMap: (map, record) => this.#mapChanged(map, record),
+      // If the stored map is still the newest, no map change will trigger the boot.
+      onCaughtUp: () => this.#maybeBoot(),
       onFailure: (error) => this.#fail(error),
     });
-    // If the stored map is still the newest, no map change will trigger the boot.
-    this.#bootTimer = clock.after(BOOT_PAUSE_MS, () => this.#maybeBoot());
   }
 
   get map(): OsdMap | undefined {

@@ -81,7 +81,6 @@ export class OsdActivity {
     this.#reportedCounts = { ...counts };
     const commits = counts.commits - before.commits;
     return {
-      ...this.operations.slow,
       readOps: counts.readOps - before.readOps,
       writeOps: counts.writeOps - before.writeOps,
       readBytes: counts.readBytes - before.readBytes,
@@ -91,6 +90,7 @@ export class OsdActivity {
       readMs: counts.readMs - before.readMs,
       writeMs: counts.writeMs - before.writeMs,
       commitMs: commits === 0 ? 0 : (counts.commitMs - before.commitMs) / commits,
+      ...this.operations.slow,
     };
   }
 

@@ -87,7 +87,7 @@ export class Osd {
   readonly #localReservations: Record<"backfill" | "scrub", Reservations>;
   readonly #renewalsInFlight = new Set<OsdId>();
   /** The last report of each PG for which this OSD is the primary, by PG name. */
-  readonly #reportedStats = new Map<string, { readonly state: PgState; readonly json: string }>();
+  readonly #reportedStats = new Map<string, { state: PgState; json: string; version: string }>();
   #settings: OsdSettings;
   #timer: Timer | undefined;
   #isClosed = false;
@@ -323,13 +323,13 @@ export class Osd {
     const { map } = this.#maps;
     const isFullReport = this.#reportCount % FULL_REPORT_EVERY === 0;
     this.#reportCount += 1;
-    const space = await this.#failsafe.measure();
+    const space = await this.#failsafe.measureIfStale();
     this.#reclaimer.recordSpace(space, map.ratios.nearfull);
     const untilFullBytes = space.totalBytes * map.ratios.full - space.usedBytes;
     if (untilFullBytes > 0)
       this.#bytesUntilReport = Math.max(MIN_EARLY_REPORT_BYTES, untilFullBytes / 2);
     const disk = { repairs: this.#repairs.count, diskName: this.#options.diskName };
-    const stat = { ...this.activity.report(), ...space, ...disk, wallMs: clock.wallMs() };
+    const stat = { wallMs: clock.wallMs(), ...this.activity.report(), ...space, ...disk };
     const pgs = this.#pgStats(isFullReport);
     try {
       const response = await this.membership.controller.request(
@@ -352,10 +352,15 @@ export class Osd {
         this.#reportedStats.delete(local.name);
         continue;
       }
+      const reported = this.#reportedStats.get(local.name);
+      const { objects, bytes } = local.info.counts;
+      const version = `${primary.interval.since} ${objects} ${bytes}`;
+      const isUnchanged = reported?.version === version && reported.state === ACTIVE_CLEAN;
+      if (!isFullReport && isUnchanged && primary.isIdle) continue;
       const stat = this.#buildPgStat(local, primary);
       const json = JSON.stringify(stat);
-      if (!isFullReport && this.#reportedStats.get(local.name)?.json === json) continue;
-      this.#reportedStats.set(local.name, { state: stat.state, json });
+      if (!isFullReport && reported?.json === json) continue;
+      this.#reportedStats.set(local.name, { state: stat.state, json, version });
       this.#sequence += 1;
       const lastClean = this.#oldestNeededEpoch(primary, stat);
       stats.push({ ...stat, lastClean, sequence: this.#sequence });
@@ -436,6 +441,10 @@ export class Osd {
       },
       requestPgTemp: (pg, osds) => this.#requests.requestPgTemp(pg, osds),
       reportCreated: (pg) => this.#requests.reportCreated(pg),
+      reportClean: () => {
+        // Starts and rolling restarts wait for the last PG, so that one does not wait for a tick.
+        if ([...this.pgs].every(({ primary }) => primary?.isClean !== false)) this.#startReport();
+      },
       leaseUntilMs: (members, since) => {
         this.#leaseNeededAtMs = clock.nowMs();
         return this.#leases.untilMs(members, { since, mapEpoch: this.#maps.map.epoch });

@@ -9,6 +9,7 @@ import type { ObjectStore, StoreSpace } from "../store/object-store.ts";
  */
 const QUIET_MS = 3_000;
 const ROUND_INTERVAL_MS = 1_000;
+const MAX_ROUND_INTERVAL_MS = 10_000;
 /**
  * Bytes per admission request. Larger work is split, because the scheduler caps the cost that it
  * charges per request.
@@ -48,7 +49,8 @@ export class SpaceReclaimer {
     this.#isUrgent = isUrgent;
     if (this.#isRunning) return;
     this.#msSinceLastRound += elapsedMs;
-    if (this.#msSinceLastRound >= ROUND_INTERVAL_MS) this.#startRound();
+    const backoffMs = isUrgent ? 0 : Math.min(this.#idleMs / 4, MAX_ROUND_INTERVAL_MS);
+    if (this.#msSinceLastRound >= Math.max(ROUND_INTERVAL_MS, backoffMs)) this.#startRound();
   }
 
   recordSpace({ totalBytes, usedBytes, garbageBytes = 0 }: StoreSpace, nearfull: number): void {

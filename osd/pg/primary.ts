@@ -34,6 +34,7 @@ import {
   type PeeringContext,
   type PeeringResult,
   runPeering,
+  waitForMap,
 } from "./peering/peering.ts";
 import { recountPg } from "./recount.ts";
 import { Backfill, hasBackfillSpace } from "./recovery/backfill.ts";
@@ -69,7 +70,7 @@ export class Primary {
   readonly #notifiers = new Set<OsdId>();
   readonly #lostLogs = new Map<OsdId, LostLog>();
   readonly #locks = new ObjectLocks();
-  /** Woken when the PG becomes active or the interval ends. */
+  /** Woken when the PG becomes active, stops being idle, or the interval ends. */
   readonly #waiting = new Waiters();
   #services: ActiveServices | undefined;
   #probedOsds: readonly OsdId[] = [];
@@ -101,6 +102,14 @@ export class Primary {
   /** Whether an OSD with missing objects is full. */
   get isRecoveryTooFull(): boolean {
     return this.#services?.recovery.isTooFull === true;
+  }
+
+  /** Whether the PG is clean and has no background work. An idle PG has no timer of its own. */
+  get isIdle(): boolean {
+    const { host, local } = this.#context;
+    if (!this.isClean || this.#services?.recovery.hasMissing) return false;
+    if (pgEntry(host.map.creating, local.pg) !== undefined) return false;
+    return !local.info.counts.isEstimate && this.scrubScheduler?.isIdle === true;
   }
 
   /** Undefined until the replicas have been activated. */
@@ -236,6 +245,7 @@ export class Primary {
   tick(nowMs: number): void {
     this.#services?.replication.tick(nowMs);
     this.#services?.scrubScheduler.tick(nowMs);
+    if (this.phase === "active" && !this.isIdle) this.#waiting.wakeAll();
   }
 
   async #whenActive(): Promise<ActiveServices> {
@@ -384,7 +394,7 @@ export class Primary {
     const isRecorded = (): boolean => (host.map.osds.get(host.self)?.upThru ?? 0) >= interval.since;
     while (!isRecorded()) {
       host.requestUpThru(interval.since);
-      await this.#waitForMap();
+      await waitForMap(this.#context);
     }
   }
 
@@ -396,7 +406,7 @@ export class Primary {
     const { host, local } = this.#context;
     while (pgEntry(host.map.creating, local.pg) !== undefined) {
       host.reportCreated(local.pg);
-      await this.#waitForMap();
+      await waitForMap(this.#context);
     }
   }
 
@@ -404,11 +414,6 @@ export class Primary {
     const { host, interval } = this.#context;
     const remainingMs = leasesExpireAtMs - host.clock.nowMs();
     if (remainingMs > 0) await interval.sleep(remainingMs);
-  }
-
-  async #waitForMap(): Promise<void> {
-    const { host, interval } = this.#context;
-    await interval.waitFor(host.waitForMap(RETRY_MS));
   }
 
   /**
@@ -424,7 +429,7 @@ export class Primary {
       if (await this.#recoverOnce(services)) await this.#finishRecovery(services);
       if (this.#context.local.info.counts.isEstimate) await recountPg(services);
       if (this.#canScrub(services)) await services.scrubScheduler.runDue();
-      await this.#waitForMap();
+      await (this.isIdle ? interval.waitFor(this.#waiting.wait()) : waitForMap(this.#context));
     }
   }
 
@@ -518,6 +523,7 @@ export class Primary {
       "backfill must finish before a PG becomes clean",
     );
     this.isClean = true;
+    host.reportClean();
     const history = { lastIntervalStarted: interval.since, lastIntervalClean: interval.since };
     await writer.updateInfo({ history, pastIntervals: [] });
     this.#shareHistory(peers);

@@ -11,7 +11,7 @@
  */
 
 import { assert } from "../../cluster/base/assert.ts";
-import { concatBytes, EMPTY_BYTES } from "../../cluster/base/bytes.ts";
+import { concatBytes, EMPTY_BYTES, toHex } from "../../cluster/base/bytes.ts";
 import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
 import { poolId } from "../../cluster/base/ids.ts";
 import type { ChecksummedStore } from "../../cluster/kv/checksummed-store.ts";
@@ -69,6 +69,7 @@ const DEFAULT_CACHE_BYTES = 32 << 20;
  * save event loop turns, during which a scrub or recovery blocks writes to the object.
  */
 const EXTENT_GROUP = { firstCount: 8, maxCount: 128, bytes: 2 << 20 } as const;
+const MAX_UNMARKED_RANGES = 4_096;
 const REMEDY = "stop the OSD and run kelp osd fsck";
 /** Sequencer for the removal of abandoned temporary objects. */
 const DISCARD_SEQUENCER = "discarded temporary objects";
@@ -137,6 +138,8 @@ export class KvObjectStore implements ObjectStore {
   readonly #wal: WriteAheadLog;
   readonly #sequencers: Sequencers;
   readonly #compactor: Compactor | undefined;
+  /** Empty ranges of the index of marks, each with the `appliedWriteCount` at which it was read. */
+  readonly #unmarkedRanges = new Map<string, number>();
   #transactionCount = 0;
   #failure: { readonly error: unknown } | undefined;
   #closed: Promise<void> | undefined;
@@ -336,11 +339,15 @@ export class KvObjectStore implements ObjectStore {
     await this.#wal.flush();
     const { gte, lt } = headRange(bounds);
     const range = { gte: markKey(mark, gte), lt: markKey(mark, lt), limit };
+    const [id, { appliedWriteCount }] = [`${mark} ${toHex(gte)} ${toHex(lt)}`, this.#wal];
+    if (this.#unmarkedRanges.get(id) === appliedWriteCount) return [];
     const listed: MarkedObject[] = [];
     for await (const [key, value] of this.#meta.iterateLenient(range)) {
       const position = positionOfKey(stripMarkPrefix(key));
       listed.push({ name: decodePosition(position).name, position, markMs: decodeMark(value) });
     }
+    if (this.#unmarkedRanges.size >= MAX_UNMARKED_RANGES) this.#unmarkedRanges.clear();
+    if (listed.length === 0) this.#unmarkedRanges.set(id, appliedWriteCount);
     return listed;
   }
 

@@ -124,6 +124,8 @@ export interface WriteAheadLogOptions {
 }
 
 export class WriteAheadLog {
+  /** Counts the transactions' writes that have reached the metadata database. */
+  appliedWriteCount = 0;
   readonly #options: WriteAheadLogOptions;
   /** Batches that wait to be journaled. New transactions join the last one. */
   readonly #queue: QueuedBatch[] = [];
@@ -237,12 +239,14 @@ export class WriteAheadLog {
     const { meta, extents, allocator, deferredDeletes } = this.#options;
     await extents.write(batch.extents);
     const { allocated, writes, onApplied } = batch;
+    const writeCount = writes.length;
     const freed = { extents: await findReplacedExtents(meta, writes), omaps: [] };
     const freedKey = numberedKey("l", allocator.allocateId());
     if (freed.extents.length > 0) writes.push(putDeleteList(freedKey, freed));
     writes.push(...allocator.advanceLowWaterMark(allocated, until));
     await meta.batch(writes, DURABLE);
     this.#appliedSequence = until;
+    this.appliedWriteCount += writeCount;
     if (freed.extents.length > 0) deferredDeletes.add(freedKey, freed);
     for (const callback of onApplied) callback();
   }

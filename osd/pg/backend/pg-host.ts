@@ -74,6 +74,7 @@ export interface PgHost {
   requestPgTemp(pg: PgId, osds: readonly OsdId[]): void;
   /** Tells the controller that a PG has been created. */
   reportCreated(pg: PgId): void;
+  reportClean(): void;
   /** Local time until which all of `members` have granted this OSD a read lease (invariant O2). */
   leaseUntilMs(members: readonly OsdId[], since: Epoch): number;
   /** Local time until which this OSD has granted `osd` a read lease. */

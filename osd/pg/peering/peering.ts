@@ -357,6 +357,6 @@ function isUp({ map }: PgHost, osd: OsdId): boolean {
   return map.osds.get(osd)?.up === true;
 }
 
-async function waitForMap({ host, interval }: PgContext): Promise<void> {
+export async function waitForMap({ host, interval }: PgContext): Promise<void> {
   await interval.waitFor(host.waitForMap(RETRY_MS));
 }

@@ -71,6 +71,13 @@ export class ScrubScheduler {
     return isUnverified(local.damage) || peers.some(({ damage }) => isUnverified(damage));
   }
 
+  /** Whether there are no errors to recheck, and no scrub is running, requested or due. */
+  get isIdle(): boolean {
+    const { scrubErrors, scrubProgress } = this.#context.local.damage;
+    if (this.runningScrub || this.isRequested || this.hasUnverifiedCopy) return false;
+    return countScrubErrors(scrubErrors) === 0 && !this.#findDueScrub(scrubProgress !== undefined);
+  }
+
   get isOverdue(): boolean {
     return this.#lateForMs >= LATE_GRACE_MS;
   }

@@ -6,9 +6,9 @@ import type { StoreSpace } from "../../../osd/store/object-store.ts";
 const self = osdId(0);
 const spaceOf = (usedBytes: number) => ({ totalBytes: 1_000, usedBytes });
 
-function createFailsafe(space: () => Promise<StoreSpace>) {
+function createFailsafe(space: () => Promise<StoreSpace>, nowMs = () => 0) {
   const [notifyPeers, fail] = [vi.fn(), vi.fn()];
-  const options = { self, clock: { nowMs: () => 0 }, store: { space }, notifyPeers, fail };
+  const options = { self, clock: { nowMs }, store: { space }, notifyPeers, fail };
   return { failsafe: new Failsafe({ fullRatio: () => 0.9, ...options }, spaceOf(0)), notifyPeers };
 }
 
@@ -39,4 +39,19 @@ test("applies the limit to a metadata device too", async () => {
   const { failsafe } = createFailsafe(async () => ({ metadata: spaceOf(951), ...spaceOf(0) }));
   await failsafe.measure();
   expect(failsafe.isFull(self)).toBe(true);
+});
+
+test.each([
+  ["idle and roomy", 2 ** 40, 0, 15],
+  ["being written", 2 ** 40, 1, 60],
+  ["idle and small", 2 ** 29, 0, 60],
+])("limits the measurements of a disk that is %s", async (_, totalBytes, bytes, perMinute) => {
+  let nowMs = 0;
+  const space = vi.fn(async () => ({ totalBytes, usedBytes: 0 }));
+  const { failsafe } = createFailsafe(space, () => nowMs);
+  for (; nowMs < 60_000; nowMs += 1_000) {
+    failsafe.recordWrite(bytes);
+    await failsafe.measureIfStale();
+  }
+  expect(space).toHaveBeenCalledTimes(perMinute);
 });

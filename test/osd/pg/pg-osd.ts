@@ -348,6 +348,7 @@ export class PgOsd {
       },
       requestPgTemp: (pg, osds) => cluster.requestPgTemp(pg, osds),
       reportCreated: (pg) => cluster.reportCreated(pg),
+      reportClean: () => {},
       leaseUntilMs: (members, since) =>
         this.leases.untilMs(members, { since, mapEpoch: maps.map.epoch }),
       grantedUntilMs: (osd) => this.leases.grantedUntilMs(osd),

@@ -1,4 +1,4 @@
-import { describe, expect, test } from "vitest";
+import { describe, expect, test, vi } from "vitest";
 import { EMPTY_BYTES, utf8 } from "../../../cluster/base/bytes.ts";
 import { poolId } from "../../../cluster/base/ids.ts";
 import { MemoryStore } from "../../../cluster/kv/memory-store.ts";
@@ -45,6 +45,23 @@ async function writeAndRestart(bytes: Uint8Array) {
   host.disk.crash();
   return { host, store: await host.open() };
 }
+
+test("an empty listing by mark reads the database again only after a write", async () => {
+  const meta = new MemoryStore();
+  const store = await createMemoryObjectStore({ meta });
+  const iterate = vi.spyOn(meta, "iterate");
+  const readsDatabase = async (): Promise<boolean> => {
+    iterate.mockClear();
+    await store.listMarked({ pool: poolId(1), limit: 10 }, "usage");
+    return iterate.mock.calls.length > 0;
+  };
+  expect(await readsDatabase()).toBe(true);
+  await store.commit({ sequencer: "disk watchdog" });
+  expect(await readsDatabase()).toBe(false);
+  await writeFull(store, await store.open(keyOf("a")), utf8("x"));
+  expect(await readsDatabase()).toBe(true);
+  await store.close();
+});
 
 describe("corruption (invariant R4)", () => {
   test("an object with corrupt metadata fails to open, is listed as version zero, and can be replaced", async () => {

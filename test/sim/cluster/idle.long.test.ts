@@ -1,6 +1,8 @@
-/** Read leases in an idle cluster (invariant O2). */
-import { expect, test } from "vitest";
+/** Traffic and read leases (invariant O2) in an idle cluster. */
+import { expect, test, vi } from "vitest";
 import { peerName } from "../../../cluster/base/ids.ts";
+import { FramedStream } from "../../../cluster/net/framed-stream.ts";
+import { MapTracker } from "../../../osd/daemon/peer-client.ts";
 import { poolCreateCommand } from "../controller/daemons.ts";
 import { type SimEnv, sleep } from "../engine/process.ts";
 import { runSimulation, type Simulation, type Workload } from "../engine/simulation.ts";
@@ -28,17 +30,24 @@ test("idle OSDs stop renewing leases, and the next read reacquires them quickly"
   expect(idle.leasesDuringReads).toBeGreaterThan(0);
   expect(idle.leasesWhileIdle).toBe(0);
   expect(idle.firstReadMs).toBeLessThan(MAX_FIRST_READ_MS);
+  expect(idle.pgWakeupsWhileIdle).toBe(0);
+  expect(idle.framesPerSecond).toBeGreaterThan(0);
+  // Each OSD exchanges a heartbeat and keepalives with each peer, and a report with the controller.
+  expect(idle.framesPerSecond / idle.osdCount).toBeLessThan(3.3 * (idle.osdCount - 1) + 3);
 });
 
 class IdleWorkload {
   leasesDuringReads = 0;
   leasesWhileIdle = 0;
+  pgWakeupsWhileIdle = 0;
+  framesPerSecond = 0;
+  osdCount = 0;
   firstReadMs = Number.POSITIVE_INFINITY;
   #leaseRequestCount = 0;
 
   build(simulation: Simulation): Workload {
     const streams = simulation.streamNetwork({ maxSegmentBytes: 64 << 10 });
-    startSingleMonitorCluster(simulation, streams, {
+    const { osds } = startSingleMonitorCluster(simulation, streams, {
       wrapHandler: (_, handler) => ({
         receive: (received) => handler.receive(received),
         handleRequest: (received, context) => {
@@ -47,6 +56,7 @@ class IdleWorkload {
         },
       }),
     });
+    this.osdCount = osds.size;
     const start = (name: string, boot: (env: SimEnv<never>) => Promise<void>): void => {
       simulation.process<never>({ name: peerName(name), streams, boot });
     };
@@ -67,7 +77,12 @@ class IdleWorkload {
     this.leasesDuringReads = this.#leaseRequestCount;
     await sleep(env, LEASE_IDLE_MS);
     const before = this.#leaseRequestCount;
+    const frames = vi.spyOn(FramedStream.prototype, "write");
+    const wakeups = vi.spyOn(MapTracker.prototype, "waitForNextMap");
     await sleep(env, OBSERVATION_MS);
+    this.framesPerSecond = (1_000 * frames.mock.calls.length) / OBSERVATION_MS;
+    this.pgWakeupsWhileIdle = wakeups.mock.calls.length;
+    vi.restoreAllMocks();
     this.leasesWhileIdle = this.#leaseRequestCount - before;
     const startedAtMs = env.clock.nowMs();
     await read();
