@@ -3,7 +3,7 @@
  * on the store, the peer transport and the client port. This class makes no decisions of its own.
  */
 import { assertDefined, unreachable } from "../../cluster/base/assert.ts";
-import type { Clock, Timer } from "../../cluster/base/clock.ts";
+import type { Clock } from "../../cluster/base/clock.ts";
 import { ClusterError, configError } from "../../cluster/base/error.ts";
 import { type PeerName, peerName } from "../../cluster/base/ids.ts";
 import type { Log } from "../../cluster/base/log.ts";
@@ -14,7 +14,6 @@ import type {
   Transport,
   TransportHandler,
 } from "../../cluster/net/transport.ts";
-import { LONG_TICK_SLACK_MS } from "../../cluster/runtime/core.ts";
 import { Loop } from "../../cluster/runtime/loop.ts";
 import { REAP_INTERVAL_MS } from "../config/zoo-cfg-keys.ts";
 import { createMonitor, stepMonitor } from "../core/monitor-core.ts";
@@ -46,10 +45,7 @@ import { type MembersOptions, verifyMembers } from "./store-admin.ts";
 
 /** Maximum queued events. When the queue is full, connections are paused. */
 const QUEUE_CAPACITY = 65_536;
-const WALL_CLOCK_UPDATE_MS = 1_000;
-/**
- * How long a tick may be delayed to coalesce timers. Heartbeats wake the loop every 100 ms anyway.
- */
+/** How long a tick may be delayed. Heartbeats wake the loop every 100 ms anyway. */
 const TICK_SLACK_MS = 128;
 const DELETE_BATCH_SIZE = 1_000;
 /**
@@ -92,7 +88,6 @@ export class Monitor {
   readonly #loop: Loop<MonitorState, MonitorEvent, MonitorEffect>;
   readonly #snapshotCalls = new Map<number, (ok: boolean) => void>();
   #lastSnapshotCallId = 0;
-  #wallClockTimer: Timer | undefined;
   #onResigned: (() => void) | undefined;
   #isClosed = false;
 
@@ -109,7 +104,10 @@ export class Monitor {
     });
     this.#loop = new Loop<MonitorState, MonitorEvent, MonitorEffect>({
       state,
-      step: stepMonitor,
+      step: (_, event, nowMs) => {
+        if (event.type === "tick") state.replica.wallOffsetMs = options.clock.wallMs() - nowMs;
+        return stepMonitor(state, event, nowMs);
+      },
       perform: (effect) => this.#perform(effect),
       store: options.store,
       clock: options.clock,
@@ -169,7 +167,6 @@ export class Monitor {
     const monitor = new Monitor(options, state);
     for (const generation of recovered.staleGenerations) monitor.#deleteSnapshot(generation);
     monitor.#loop.start();
-    monitor.#scheduleWallClockUpdate();
     return monitor;
   }
 
@@ -195,7 +192,6 @@ export class Monitor {
   async close(): Promise<void> {
     if (this.#isClosed) return;
     this.#isClosed = true;
-    this.#wallClockTimer?.cancel();
     await new Promise<void>((resolve) => {
       const timer = this.#options.clock.after(RESIGN_TIMEOUT_MS, resolve);
       this.#onResigned = () => {
@@ -338,15 +334,6 @@ export class Monitor {
     deleteAll().catch((error: unknown) => {
       if (!this.#isClosed) fail(error);
     });
-  }
-
-  #scheduleWallClockUpdate(): void {
-    const { clock } = this.#options;
-    const update = (): void => {
-      this.#submit({ type: "wallClock", offsetMs: clock.wallMs() - clock.nowMs() });
-      this.#scheduleWallClockUpdate();
-    };
-    this.#wallClockTimer = clock.after(WALL_CLOCK_UPDATE_MS, update, LONG_TICK_SLACK_MS);
   }
 }
 

@@ -51,10 +51,8 @@ export function electionTick(state: ConsensusState, nowMs: number, out: Effects)
   maybePrepare(state, nowMs, out);
 }
 
-/**
- * Starts an election early because the connection to the leader broke. Lower member ids go first.
- */
-export function onLeaderDisconnected(state: ConsensusState, nowMs: number): void {
+/** Starts an election early, because no leader is connected. Lower member ids go first. */
+export function expediteElection(state: ConsensusState, nowMs: number): void {
   state.leader = undefined;
   state.leaderContactAtMs = Number.NEGATIVE_INFINITY;
   const rank = state.membership.voters.indexOf(state.self);

@@ -11,7 +11,7 @@ import { onAccept, onHeartbeat, onPrepare } from "./acceptor.ts";
 import { isInSameEnsemble, memberStateTick, onForm, onHello, sendHello } from "./bootstrap.ts";
 import {
   electionTick,
-  onLeaderDisconnected,
+  expediteElection,
   onNack,
   onPreVote,
   onPreVoteReply,
@@ -191,10 +191,13 @@ function onLinkChanged(
 ): void {
   if (!state.others.includes(node)) return;
   if (!isUp) {
-    if (state.leader === node) onLeaderDisconnected(state, nowMs);
+    if (state.leader === node) expediteElection(state, nowMs);
     return;
   }
   sendHello(state, node, out);
+  // A member that has just started may now reach a quorum.
+  const isWaiting = state.role.type === "follower" || state.role.type === "preCandidate";
+  if (isWaiting && state.leaderContactAtMs === -Infinity) expediteElection(state, nowMs);
   retryTransfer(state, node);
   resetFollower(state, node, { isNewIncarnation: false, nowMs });
 }

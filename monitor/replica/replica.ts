@@ -88,7 +88,6 @@ export type ReplicaEvent =
   | ConsensusEvent
   /** The result of a `flushSoon` effect. */
   | { readonly type: "flush" }
-  | { readonly type: "wallClock"; readonly offsetMs: number }
   | SnapshotChunkEvent;
 
 export type ReplicaEffect =
@@ -148,9 +147,6 @@ export function stepReplica<Entry>(
       state.isFlushScheduled = false;
       proposePendingEntries(state, nowMs, out);
       advanceLeader(state.consensus, out);
-      break;
-    case "wallClock":
-      state.wallOffsetMs = event.offsetMs;
       break;
     case "snapshotChunk":
       receiveSnapshotChunk(state, event, nowMs, out);

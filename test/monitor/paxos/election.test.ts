@@ -218,6 +218,19 @@ describe("leader failure detection", () => {
     expect(delaysMs[1]).toBeLessThan(100);
   });
 
+  test("starts an election early when a link comes up, unless there is a leader", () => {
+    const cluster = withLeader();
+    cluster.restart(2);
+    cluster.advanceClock(600);
+    cluster.tick(2);
+    cluster.lose();
+    const { electionDueAtMs } = cluster.state(3);
+    cluster.step(2, { type: "linkChanged", node: 3, isUp: true });
+    cluster.step(3, { type: "linkChanged", node: 2, isUp: true });
+    expect(cluster.state(2).electionDueAtMs - cluster.clockOf(2)).toBeLessThan(100);
+    expect(cluster.state(3)).toMatchObject({ leader: 1, electionDueAtMs });
+  });
+
   test("does not blame the leader for the follower's own stall", () => {
     const cluster = withLeader();
     cluster.advanceClock(6_000);

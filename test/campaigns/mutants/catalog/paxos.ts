@@ -7,7 +7,10 @@ export const PAXOS_MUTANTS: readonly Mutant[] = [
     file: "monitor/paxos/election.ts",
     find: " || entry.round > known.round",
     replace: "",
-    killedBy: { scenario: "monitors", seed: 7700002 },
+    killedBy: {
+      test: "test/monitor/paxos/election.test.ts",
+      title: "recovers the value of the highest round",
+    },
   },
   {
     name: "paxos/ignores-promised-values",
