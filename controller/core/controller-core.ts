@@ -107,7 +107,9 @@ export function stepController(
       break;
     case "settingsChanged":
       state.settings = event.settings;
-      if (state.leader !== undefined) state.leader.membership.options = event.settings;
+      if (state.leader === undefined) break;
+      state.leader.membership.options = event.settings;
+      state.leader.balancedMap = undefined;
       break;
     case "monitorPollStarted":
       state.isAwaitingMonitors = true;
@@ -117,9 +119,6 @@ export function stepController(
       break;
     case "damageChanged":
       state.damage = event.damage;
-      break;
-    case "wallClock":
-      state.wallOffsetMs = event.offsetMs;
       break;
     default:
       if (state.leader !== undefined) handleLeaderEvent(state, state.leader, event, nowMs);
@@ -298,6 +297,7 @@ function onBalanced(
 ): void {
   leader.isBalancing = false;
   if (changes === undefined) return;
+  if (Object.values(changes).every(({ length }) => length === 0)) leader.balancedMap = base;
   const author = `${state.name} balancer`;
   const makeEdit = (pending: OsdMap): Edit => applyBalancerPlan(pending, base, changes);
   proposeEdit(state, leader, makeEdit, { author }, nowMs);

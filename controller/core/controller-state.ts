@@ -95,7 +95,6 @@ export type ControllerEvent =
   | { readonly type: "monitorPollStarted" }
   | { readonly type: "monitorsPolled"; readonly monitors: readonly MonitorStatus[] }
   | { readonly type: "damageChanged"; readonly damage: readonly string[] }
-  | { readonly type: "wallClock"; readonly offsetMs: number }
   | Exclude<LeaderEvent, Tick>;
 
 /** Writes to the coordinator, fenced by the leader's election znode. */
@@ -198,6 +197,8 @@ export interface LeaderState {
   isBalancing: boolean;
   /** When the balancer interval last elapsed. Initially the time of the election. */
   lastBalanceAtMs: number;
+  /** The last map that the balancer could not improve with the current settings. */
+  balancedMap?: OsdMap | undefined;
   lastPgMove: PgMove | undefined;
   nextSsdCheckAtMs: number;
   /** The reweights at the last check that moved no pool. */

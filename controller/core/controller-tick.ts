@@ -109,6 +109,7 @@ function maybeBalance(
   const { published } = leader.pipeline;
   const { misplaced, degraded } = summary.sums;
   const isBusy = summary.copies > 0 && misplaced / summary.copies >= settings.maxMisplacedRatio;
+  if (published === leader.balancedMap) return;
   if (published.flags.has("norebalance") || isBusy || degraded > 0) return;
   if (summary.pgCount === 0 || published.osds.size === 0 || isScaling(published)) return;
   leader.isBalancing = true;

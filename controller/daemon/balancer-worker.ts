@@ -108,7 +108,7 @@ function toPairs(numbers: readonly number[]): UpmapPair[] {
   return pairs;
 }
 
-/** Runs `work` on a thread that starts with the first task. At most one further task may wait. */
+/** Runs `work` on a thread that exits when it is idle. At most one further task may wait. */
 export class BalancerThread {
   readonly #filename: string;
   #pool: Tinypool | undefined;
@@ -123,9 +123,9 @@ export class BalancerThread {
   async run(task: BalanceTask): Promise<UpmapChanges> {
     const { Tinypool } = await import("tinypool");
     if (this.#isClosed) throw new ClusterError("INTERRUPTED", "the balancer has stopped");
-    const options = { filename: this.#filename, name: "work", maxThreads: 1, maxQueue: 1 };
+    const options = { name: "work", minThreads: 0, maxThreads: 1, maxQueue: 1 };
     // The pool replaces a thread that fails while it is idle.
-    this.#pool ??= new Tinypool(options).on("error", () => {});
+    this.#pool ??= new Tinypool({ filename: this.#filename, ...options }).on("error", () => {});
     return await this.#pool.run(task).catch((cause: unknown) => {
       throw new ClusterError("REMOTE_FAILED", messageOf(cause), { cause });
     });

@@ -6,7 +6,7 @@
 import type { UpmapChanges } from "../../cluster/balancer/upmap-changes.ts";
 import { unreachable } from "../../cluster/base/assert.ts";
 import { USER_AUTHOR_PREFIX } from "../../cluster/base/author.ts";
-import type { Clock, Timer } from "../../cluster/base/clock.ts";
+import type { Clock } from "../../cluster/base/clock.ts";
 import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
 import type { Epoch, PeerName } from "../../cluster/base/ids.ts";
 import { peerName } from "../../cluster/base/ids.ts";
@@ -51,7 +51,6 @@ import { ControllerTerm } from "./controller-term.ts";
 export const MAX_OUTSTANDING_REQUESTS = 16_384;
 const QUEUE_CAPACITY = 2 * MAX_OUTSTANDING_REQUESTS;
 const MAX_UNDO_READS = 32;
-const WALL_CLOCK_INTERVAL_MS = 1_000;
 /**
  * The delay before resuming leadership after a term ended while the election znode may still exist.
  */
@@ -93,7 +92,6 @@ export class Controller {
   #lastCallId = 0;
   #undoReadCount = 0;
   #term: { readonly term: ControllerTerm; readonly path: string } | undefined;
-  #wallClockTimer: Timer | undefined;
 
   constructor(options: ControllerOptions) {
     const { clock, client, name, address, settings } = options;
@@ -110,7 +108,10 @@ export class Controller {
     });
     this.#loop = new Loop<ControllerState, ControllerEvent, ControllerEffect>({
       state: this.state,
-      step: stepController,
+      step: (state, event, nowMs) => {
+        if (event.type === "tick") state.wallOffsetMs = clock.wallMs() - nowMs;
+        return stepController(state, event, nowMs);
+      },
       perform: (effect) => this.#perform(effect),
       // All durable state is in the coordinator.
       store: new MemoryStore(),
@@ -120,7 +121,6 @@ export class Controller {
       tickSlackMs: LONG_TICK_SLACK_MS,
     });
     this.#loop.start();
-    this.#scheduleWallClockUpdate();
     this.#election = new LeaderElection({
       client,
       path: PATHS.controller,
@@ -158,7 +158,6 @@ export class Controller {
 
   /** Resigns, so that the next candidate takes over immediately. */
   async close(): Promise<void> {
-    this.#wallClockTimer?.cancel();
     this.#endTerm();
     await this.#election.stop();
     this.#loop.stop();
@@ -330,15 +329,6 @@ export class Controller {
       log.warn("the balancer failed", { error });
       this.submit({ type: "balanced", base: map, changes: undefined });
     }
-  }
-
-  #scheduleWallClockUpdate(): void {
-    const { clock } = this.#options;
-    const update = (): void => {
-      this.submit({ type: "wallClock", offsetMs: clock.wallMs() - clock.nowMs() });
-      this.#scheduleWallClockUpdate();
-    };
-    this.#wallClockTimer = clock.after(WALL_CLOCK_INTERVAL_MS, update, LONG_TICK_SLACK_MS);
   }
 }
 

@@ -252,7 +252,7 @@ describe("changed settings", () => {
   test("are kept between terms, as is the wall clock offset", () => {
     harness.step({ type: "deposed" });
     harness.step({ type: "settingsChanged", settings: { ...SETTINGS, balancer: "off" } });
-    harness.step({ type: "wallClock", offsetMs: 5_000_000 });
+    harness.state.wallOffsetMs = 5_000_000;
     harness.elect();
     harness.reportAllStats();
     harness.sendCommand(NOOUT);
@@ -297,6 +297,21 @@ describe("a balancer plan", () => {
     harness.step({ type: "balanced", base: MAP, changes });
     harness.publishAll();
     expect(harness.map.pgUpmapItems.size).toBe(0);
+  });
+
+  test("without changes is not computed again until the map or the settings change", () => {
+    const countAfter = (change: () => unknown): number => {
+      harness.step({ type: "balanced", base: harness.map, changes: { ...changes, set: [] } });
+      change();
+      harness.publishAll();
+      harness.reportAllStats();
+      harness.runFor(3_000);
+      return harness.effectsOf("balance").length;
+    };
+    const settings = { ...harness.state.settings, maxMisplacedRatio: 0.5 };
+    expect(countAfter(() => {})).toBe(1);
+    expect(countAfter(() => harness.sendCommand(NOOUT))).toBe(2);
+    expect(countAfter(() => harness.step({ type: "settingsChanged", settings }))).toBe(3);
   });
 
   test("that fails does not block the next one", () => {

@@ -50,7 +50,7 @@ describe("the cluster log", () => {
   });
 
   test("records a check with its level and wall-clock time", () => {
-    harness.step({ type: "wallClock", offsetMs: 7_000_000 });
+    harness.state.wallOffsetMs = 7_000_000;
     harness.sendOsdDown(3);
     harness.runFor(2_000);
     const event = harness.effectsOf("event").find(({ text }) => text === DOWN);

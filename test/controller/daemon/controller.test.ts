@@ -176,21 +176,19 @@ describe("a controller", () => {
   test("processes events in order when its queue overflows", async () => {
     const { controller } = await fixture.run(SECOND);
     const { state } = controller;
-    for (let offsetMs = 1; offsetMs <= 3 * MAX_OUTSTANDING_REQUESTS; offsetMs++) {
-      controller.submit({ type: "wallClock", offsetMs });
-    }
-    const offsets: number[] = [];
+    const submit = (id: number) => controller.submit({ type: "damageChanged", damage: [`${id}`] });
+    for (let id = 1; id <= 3 * MAX_OUTSTANDING_REQUESTS; id++) submit(id);
+    const ids: number[] = [];
     await fixture.untilTrue(() => {
-      const { wallOffsetMs } = state;
-      if (offsets.at(-1) !== wallOffsetMs) {
-        offsets.push(wallOffsetMs);
+      const id = Number(state.damage[0] ?? 0);
+      if (ids.at(-1) !== id) {
+        ids.push(id);
         // Keep submitting while it catches up.
-        const offsetMs = 100_000 + offsets.length;
-        if (offsetMs < 100_030) controller.submit({ type: "wallClock", offsetMs });
+        if (ids.length < 30) submit(100_000 + ids.length);
       }
-      return wallOffsetMs === 100_029;
+      return id === 100_029;
     });
-    expect(offsets).toEqual(offsets.toSorted((left, right) => left - right));
+    expect(ids).toEqual(ids.toSorted((left, right) => left - right));
   });
 
   test("marks an OSD down if it has no session and refuses a probe", async () => {
