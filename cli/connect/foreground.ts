@@ -6,6 +6,7 @@ import type { Log } from "../../cluster/base/log.ts";
 import { LOG_LEVELS, type LogLevel } from "../../cluster/base/log.ts";
 import { usageError } from "../../cluster/base/operation-error.ts";
 import { isLoopbackHost, parseAddress } from "../../cluster/net/tcp.ts";
+import { deferIdleOptimization } from "../../cluster/runtime/gc-tuning.ts";
 import { createLog } from "../../cluster/runtime/pino-log.ts";
 import { realClock } from "../../cluster/runtime/real-clock.ts";
 import { exitOnSignals, Shutdown } from "../../cluster/runtime/shutdown.ts";
@@ -54,6 +55,7 @@ export async function runInForeground(
   { name, label, level }: { name: string; label: string; level: LogLevel },
   start: (foreground: Foreground, announce: (readyLine: string) => void) => Promise<void>,
 ): Promise<void> {
+  deferIdleOptimization();
   const log = createLog({ name, level });
   const shutdown = new Shutdown(log);
   exitOnSignals({ shutdown, process, clock: realClock, log });

@@ -11,6 +11,8 @@ import { runInNewContext } from "node:vm";
 const MAX_GROWING_PERCENT = 400;
 /** Factor by which the heap limit may exceed its target before a collection is forced. */
 const MAX_OVERSHOOT = 1.25;
+const LOAD_SAMPLE_MS = 2_000;
+const BUSY_UTILIZATION = 0.2;
 
 export interface HeapTarget {
   /** Heap size at which to collect. */
@@ -44,6 +46,18 @@ export function tuneGarbageCollector(target = DEFAULT_HEAP_TARGET): void {
   observer.observe({ entryTypes: ["gc"] });
   // V8 applies the percentage only after the first major collection.
   collect();
+}
+
+/**
+ * Node 20 has no mid-tier compiler, and would spend a third of an idle daemon's CPU time on
+ * optimizing its heartbeats. This raises V8's threshold from 3 to 30 unless the daemon is busy.
+ */
+export function deferIdleOptimization(since = performance.eventLoopUtilization()): void {
+  if (!process.version.startsWith("v20.")) return;
+  const { active } = performance.eventLoopUtilization(since);
+  const isBusy = active > BUSY_UTILIZATION * LOAD_SAMPLE_MS;
+  setFlagsFromString(`--ticks-before-optimization=${isBusy ? 3 : 30}`);
+  setTimeout(deferIdleOptimization, LOAD_SAMPLE_MS, performance.eventLoopUtilization()).unref();
 }
 
 class GcTuner {
