@@ -51,11 +51,11 @@ export async function listPage(options: ListPageOptions): Promise<ListedPage<Lis
   const objects: ListedObject[] = [];
   let { start, pgCursor }: ListCursor = options.cursor ?? { start: 0, pgCursor: undefined };
   // Start with one PG, which may fill the page on its own, and double the concurrency until the
-  // page is full.
+  // page is full. A listing by mark is usually empty, and then needs few round trips.
   for (
     let concurrency = 1;
     start < HASH_COUNT && objects.length < maxCount;
-    concurrency = Math.min(concurrency * 2, MAX_CONCURRENT_PGS)
+    concurrency = Math.min(objects.length > 0 ? concurrency * 2 : Infinity, MAX_CONCURRENT_PGS)
   ) {
     const queriedPgNum = pgNum();
     const request = { cursor: pgCursor, limit: maxCount - objects.length };

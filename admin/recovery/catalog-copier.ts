@@ -49,7 +49,7 @@ export interface BackupSource {
   readonly until?: Uint8Array;
   /** Removes unencrypted secrets from a value. Returns undefined if the value is corrupt. */
   readonly redact?: (value: Uint8Array) => Uint8Array | undefined;
-  findPool(map: OsdMap, client: ZooKeeperClient): Promise<PoolId | undefined>;
+  findPool(map: OsdMap, client: ZooKeeperClient, last?: PoolId): Promise<PoolId | undefined>;
 }
 
 export const BACKUP_SOURCES: readonly BackupSource[] = [
@@ -58,7 +58,9 @@ export const BACKUP_SOURCES: readonly BackupSource[] = [
       subject: rootSubject(object),
       role: "gateway",
       object,
-      findPool: async (_, client) => (await readRecordedPools(client))?.index,
+      // The record changes only after its pool has been deleted.
+      findPool: async (map, client, last) =>
+        last !== undefined && map.pools.has(last) ? last : (await readRecordedPools(client))?.index,
     }),
   ),
   {
@@ -119,7 +121,7 @@ export class CatalogCopier {
     const { client } = this.#context;
     const { subject, object } = this.#source;
     const map = this.#context.map();
-    const pool = map && (await this.#source.findPool(map, client));
+    const pool = map && (await this.#source.findPool(map, client, this.#known?.pool));
     if (pool === undefined || !map?.pools.has(pool)) return;
     const address = { pool, object };
     if (this.#known?.pool !== pool)

@@ -103,6 +103,7 @@ export class HostAgent extends DaemonAgent<JoinedLayout> {
   #hosts: Hosts | undefined;
   #running: ReadonlySet<string> | undefined;
   #isClosing = false;
+  #syncedSession: bigint | undefined;
 
   constructor(options: HostAgentOptions) {
     const { layout, keyring, log } = options;
@@ -437,7 +438,9 @@ export class HostAgent extends DaemonAgent<JoinedLayout> {
 
   async #reconcileMonitors(): Promise<void> {
     const client = this.#client;
-    await client.sync();
+    // Reads within a session never go back in time, so only the first could predate the layout.
+    if (this.#syncedSession !== client.sessionId) await client.sync();
+    this.#syncedSession = client.sessionId;
     const config = await client.getConfig();
     const { version, servers } = readEnsembleConfig(config);
     const members = servers.map(({ id }) => id);

@@ -1,8 +1,8 @@
 /**
  * Starts a local cluster and waits until it is ready. All daemons are launched in parallel and
  * retry until their dependencies are up, because module loading dominates their startup time. With
- * TLS, the OSDs and gateways start later, because their credentials are recorded in the monitors.
- * The block and NFS servers start last, so that they load while the others wait for the new cluster.
+ * TLS, the OSDs start later, because their credentials are recorded in the monitors.
+ * The servers start last, so that they do not compete with the OSDs for the CPU.
  */
 
 import { setTimeout as delay } from "node:timers/promises";
@@ -25,8 +25,8 @@ import { AUTH_PATH } from "../../gateway/swift/route.ts";
 import type { KeyHolder } from "../../gateway/users/user-directory.ts";
 import {
   connectStringOf,
-  definitionOf,
   endpointsOf,
+  LAYER,
   listDaemons,
   SESSION_MS,
   urlOf,
@@ -56,7 +56,7 @@ export function whyNotReady(
 }
 
 /** Interval for polling PG states. */
-const POLL_INTERVAL_MS = 100;
+const POLL_INTERVAL_MS = 50;
 /** How long to wait for clean PGs before reporting ready anyway; they may be recovering. */
 const CLEAN_TIMEOUT_MS = 30_000;
 const MAX_START_ATTEMPTS = 3;
@@ -159,10 +159,7 @@ export class LocalCluster {
     const daemons = listDaemons(layout, directory);
     const startups = daemons.map(({ name }) => this.#waitForStartup(name));
     Promise.all(startups).catch(abort);
-    const deferred = daemons.filter(({ name }) => {
-      const { role, isOptional } = definitionOf(name);
-      return isOptional || role === "gateway" || (layout.tls && role !== undefined);
-    });
+    const deferred = daemons.filter(({ layer }) => layer >= LAYER[layout.tls ? "osd" : "server"]);
     for (const daemon of daemons) if (!deferred.includes(daemon)) supervisor.run(daemon);
     const access = { client: this.#zookeeper, keyring };
     await access.client.connected();
@@ -175,12 +172,12 @@ export class LocalCluster {
     });
     if (layout.tls) await saveCredential(directory, "ca", await keyring.exportAuthorities());
     await withDirectoryErrors(directory, () => reconcileCredentials(access, directory, layout));
-    for (const daemon of deferred) if (kindOf(daemon.name) !== "gateway") supervisor.run(daemon);
+    for (const daemon of deferred) if (daemon.layer < LAYER.server) supervisor.run(daemon);
     // The first gateway creates the pools, with the redundancy that the running OSDs allow.
     if ((await readRecordedPools(access.client)) === undefined) {
       await Promise.all(startups.filter((_, at) => kindOf(daemons[at]?.name ?? "") === "osd"));
     }
-    for (const daemon of deferred) if (kindOf(daemon.name) === "gateway") supervisor.run(daemon);
+    for (const daemon of deferred) if (daemon.layer === LAYER.server) supervisor.run(daemon);
     agent.register(access.client);
     await Promise.all(startups);
     for (const bucket of presets?.buckets ?? []) {

@@ -3,9 +3,10 @@
  * again after a failure or a "notController" response, until the deadline. Requests may therefore
  * execute twice: commands carry an ID for deduplication, and OSD reports are idempotent.
  */
-import { type Clock, sleep, type Timer } from "../base/clock.ts";
+import { type Clock, sleep } from "../base/clock.ts";
 import { ClusterError, isClusterError } from "../base/error.ts";
 import { type PeerName, parsePeerName } from "../base/ids.ts";
+import { Poller } from "../base/poller.ts";
 import { type ControllerMessage, controllerAddress } from "../message/controller.ts";
 import type { Transport } from "../net/transport.ts";
 import { tryDecode } from "../wire/codec.ts";
@@ -14,8 +15,9 @@ import { isZooKeeperError } from "../zookeeper/protocol/errors.ts";
 import { currentLeader } from "../zookeeper/recipe/leader-election.ts";
 import { isTransient } from "../zookeeper/recipe/retry.ts";
 
-/** Delay between attempts. The client polls instead of watching the election. */
-const RETRY_DELAY_MS = 200;
+/** Bounds of the delay between attempts, which grows with the time spent so far. */
+const MIN_RETRY_MS = 20;
+const MAX_RETRY_MS = 200;
 /** Timeout of the first attempt. It doubles after each attempt that times out. */
 const ATTEMPT_TIMEOUT_MS = 5_000;
 /** How often to check for a new leader during an attempt, in case the old one is partitioned. */
@@ -57,7 +59,7 @@ export class ControllerClient {
         failure = error.message;
       }
       this.#controller = undefined;
-      await sleep(clock, RETRY_DELAY_MS);
+      await sleep(clock, Math.min(MIN_RETRY_MS + (timeoutMs - remainingMs) / 4, MAX_RETRY_MS));
     }
     throw new ClusterError("TIMEOUT", `no controller responded within ${timeoutMs} ms: ${failure}`);
   }
@@ -70,9 +72,15 @@ export class ControllerClient {
     const controller = this.#controller ?? (await this.#findLeader());
     if (controller === undefined) return undefined;
     this.#controller = controller;
-    const { transport } = this.#options;
-    const leaderWatch = this.#watchForNewLeader(controller);
-    const { signal } = leaderWatch;
+    const { transport, clock } = this.#options;
+    const abort = new AbortController();
+    const { signal } = abort;
+    const poll = async (): Promise<void> => {
+      const leader = await this.#findLeader().catch(() => undefined); // Retried at the next poll.
+      if (leader !== undefined && leader !== controller) abort.abort();
+    };
+    const onFailure = () => abort.abort();
+    const leaderWatch = new Poller(clock, { intervalMs: LEADER_POLL_MS, poll, onFailure });
     try {
       const options = { timeoutMs, signal };
       const { message: response } = await transport.request(controller, { message }, options);
@@ -83,25 +91,6 @@ export class ControllerClient {
     } finally {
       leaderWatch.stop();
     }
-  }
-
-  /** Polls the election until `stop`. The signal aborts if another controller takes over. */
-  #watchForNewLeader(controller: PeerName): { readonly signal: AbortSignal; stop(): void } {
-    const { clock } = this.#options;
-    const abort = new AbortController();
-    const poll = async (): Promise<void> => {
-      const leader = await this.#findLeader().catch(() => undefined); // Retried at the next poll.
-      if (timer === undefined) return;
-      if (leader !== undefined && leader !== controller) abort.abort();
-      else timer = schedule();
-    };
-    const schedule = (): Timer => clock.after(LEADER_POLL_MS, () => void poll());
-    let timer: Timer | undefined = schedule();
-    const stop = (): void => {
-      timer?.cancel();
-      timer = undefined;
-    };
-    return { signal: abort.signal, stop };
   }
 
   async #findLeader(): Promise<PeerName | undefined> {

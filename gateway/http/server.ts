@@ -14,6 +14,7 @@ import fastify, { type FastifyInstance } from "fastify";
 import { S3Error } from "../../client/s3/protocol/s3-error.ts";
 import { writeXml } from "../../client/s3/protocol/xml-writer.ts";
 import type { CertificateSource } from "../../cluster/auth/https-certificate.ts";
+import { assertDefined } from "../../cluster/base/assert.ts";
 import { toHex } from "../../cluster/base/bytes.ts";
 import { type FloatingIp, listenOnFloatingIp } from "../../cluster/net/floating-ip.ts";
 import type { IpRange } from "../../cluster/net/ip-range.ts";
@@ -107,6 +108,7 @@ export class S3Server {
     this.#options = options;
     this.#timeouts = { ...TIMEOUTS, ...options.timeouts };
     const { headersMs, lingerMs } = this.#timeouts;
+    const unused = () => assertDefined<never>(undefined, "the schema compiler");
     this.#app = fastify({
       http: {
         maxHeaderSize: MAX_HEADER_BYTES,
@@ -117,6 +119,8 @@ export class S3Server {
       // Uploads have no overall time limit. Stalled ones time out in upload-body.ts.
       requestTimeout: 0,
       bodyLimit: Number.MAX_SAFE_INTEGER,
+      // No route has a schema, and loading the default compilers is a tenth of a gateway's start.
+      schemaController: { compilersFactory: { buildValidator: unused, buildSerializer: unused } },
       rewriteUrl: () => "/",
       return503OnClosing: false,
       forceCloseConnections: "idle",

@@ -46,6 +46,7 @@ export class Registration {
 
   /** Replaces the member's data. */
   update(data: Uint8Array): void {
+    if (equalBytes(data, this.#data)) return;
     this.#data = data;
     this.#reconciler.trigger();
   }

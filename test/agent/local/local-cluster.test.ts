@@ -28,7 +28,7 @@ test("start resolves with the default user's key once all PGs are clean", async 
   expect(isReady).toBe(false);
   await kelp.reportStats();
   const { s3, nbd, nfs, zookeeper } = await starting;
-  expect(started.slice(-3)).toEqual(["nbd.1", "nfs.1", "gateway.1"]);
+  expect(started.slice(-3)).toEqual(["gateway.1", "nbd.1", "nfs.1"]);
   expect([nbd, nfs]).toEqual(["nbd://127.0.0.1:10809", "127.0.0.1:2049"]);
   expect([s3.endpoint, zookeeper]).toEqual(["http://127.0.0.1:9000", address]);
   const { keys } = await kelp.json("user", "info", "default", "--secrets");

@@ -1,4 +1,4 @@
-import { describe, expect, test } from "vitest";
+import { describe, expect, test, vi } from "vitest";
 import { decodeUtf8, utf8 } from "../../../../cluster/base/bytes.ts";
 import {
   MemberList,
@@ -46,6 +46,19 @@ async function start() {
 }
 
 describe("a registry", () => {
+  test("sends nothing for an update with the same data", async () => {
+    const { register, waitForListing } = await start();
+    const { registration, client } = register("0", "a");
+    await waitForListing("0=a");
+    register("1", "b");
+    await waitForListing("0=a 1=b");
+    const getData = vi.spyOn(client, "getData");
+    registration.update(utf8("a"));
+    register("2", "c");
+    await waitForListing("0=a 1=b 2=c");
+    expect(getData).not.toHaveBeenCalled();
+  });
+
   test("reports members joining, changing and leaving", async () => {
     const { register, waitForListing, list, fixture } = await start();
     await waitForListing("");
