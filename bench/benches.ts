@@ -10,6 +10,7 @@ import { encryptionBench } from "./cluster/encryption.ts";
 import { erasureBench } from "./cluster/erasure.ts";
 import { expansionBench } from "./cluster/expansion.ts";
 import { filesBench } from "./cluster/files.ts";
+import { footprintBench } from "./cluster/footprint.ts";
 import { growthBench } from "./cluster/growth.ts";
 import { healingBench } from "./cluster/healing.ts";
 import { iscsiBench } from "./cluster/iscsi.ts";
@@ -73,6 +74,7 @@ export const BENCHES: readonly Bench[] = [
   agingBench,
   agingShardsBench,
   bucketsBench,
+  footprintBench,
   healingBench,
   busyHostsBench,
   expansionBench,

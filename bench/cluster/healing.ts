@@ -1,6 +1,5 @@
 /**
- * Startup time, idle cost and recovery time of a default `kelp up` cluster under S3 load. The first
- * measurement is the startup time of `startCluster()`.
+ * Recovery time of a default `kelp up` cluster under S3 load.
  *
  * BENCH_MIB sets the amount of stored data. BENCH_PICTURE=docs/healing.svg records the recovery as
  * an animation.
@@ -8,7 +7,6 @@
 
 import { writeFile } from "node:fs/promises";
 import { setTimeout as delay } from "node:timers/promises";
-import { startCluster } from "../../agent/testing/index.ts";
 import type { S3Endpoint } from "../../client/s3/s3-client.ts";
 import { createPrng, randomBytes } from "../../cluster/base/prng.ts";
 import { type ClusterEvent, readClusterLog } from "../../cluster/coordination/cluster-log.ts";
@@ -16,7 +14,6 @@ import { countPgKinds } from "../../cluster/map/pg-state.ts";
 import type { ClusterStatus } from "../../cluster/message/query.ts";
 import { withLocalContext } from "../load/local-context.ts";
 import { countRemappedBytes, type LocalKelp, withLocalKelp } from "../load/local-kelp.ts";
-import { cpuSeconds, processesWith, proportionalMiB } from "../load/processes.ts";
 import { createBucket, SteadyClients } from "../load/steady-clients.ts";
 import { recordWatch } from "../load/watch-recording.ts";
 import { expectStatus, S3Connection } from "../s3-load/connection.ts";
@@ -31,10 +28,6 @@ const POLL_INTERVAL_MS = 1_000;
 const RECENT_EVENTS = 100;
 const PICTURE_AFTER_MS = 4_000;
 
-const MAX_TEST_CLUSTER_SECONDS = 2;
-const MAX_READY_SECONDS = 10;
-const MAX_MEMORY_MIB = 600;
-const MAX_IDLE_CORES = 0.05;
 const MAX_DOWN_SECONDS = 6;
 const MAX_UP_SECONDS = 10;
 const MAX_RECOVERY_SECONDS = 90;
@@ -46,19 +39,18 @@ const { BENCH_MIB = "1024", BENCH_PICTURE: picture } = process.env;
 const SIZES = {
   full: {
     largeCount: Number(BENCH_MIB) / 4,
-    // Warm-up time, in which JIT compilation and the balancer finish.
-    settleMs: 300_000,
-    idleMs: 60_000,
+    // The balancer must finish first, or its moves would count as recovery.
+    settleMs: 150_000,
     // Whether to wait for backfill after the kill, and to add an OSD.
     movesData: true,
   },
-  tiny: { largeCount: 1, settleMs: 1_000, idleMs: 1_000, movesData: false },
+  tiny: { largeCount: 1, settleMs: 0, movesData: false },
 };
 type Sizes = typeof SIZES.full;
 
 export const healingBench: Bench = {
   name: "healing",
-  about: "kelp up: startup time, idle cost and recovery under S3 load",
+  about: "kelp up: recovery under S3 load",
   run: (scale, progress) => withLocalKelp((kelp) => measure(kelp, SIZES[scale], progress)),
 };
 
@@ -68,15 +60,8 @@ async function measure(kelp: LocalKelp, sizes: Sizes, progress: Progress): Promi
     measured.push({ what, value: secondsSince(startMs), unit: "s", atMost });
   };
   progress("starting a cluster");
-  const testStartMs = performance.now();
-  const testCluster = await startCluster();
-  recordElapsed("startCluster() in a test, until ready", testStartMs, MAX_TEST_CLUSTER_SECONDS);
-  await testCluster.stop();
-  const upStartMs = performance.now();
   const endpoint = await kelp.up();
-  recordElapsed("kelp up, until ready", upStartMs, MAX_READY_SECONDS);
-  progress("measuring idle cost");
-  measured.push(...(await measureIdleCost(kelp, sizes)));
+  await delay(sizes.settleMs);
 
   progress("storing objects");
   await fillBucket(endpoint, sizes.largeCount);
@@ -175,27 +160,6 @@ async function addOsd({
       unit: "x",
       atMost: MAX_MOVED_RATIO,
     },
-  ];
-}
-
-async function measureIdleCost(
-  kelp: LocalKelp,
-  { settleMs, idleMs }: Sizes,
-): Promise<Measurement[]> {
-  const pids = processesWith(kelp.directory);
-  const cpu = (): number => pids.reduce((sum, pid) => sum + cpuSeconds(pid), 0);
-  const measureCores = async (ms: number): Promise<number> => {
-    const [startMs, before] = [performance.now(), cpu()];
-    await delay(ms);
-    return (cpu() - before) / secondsSince(startMs);
-  };
-  const warmUpCores = await measureCores(settleMs);
-  const idle = await measureCores(idleMs);
-  const memory = pids.reduce((sum, pid) => sum + proportionalMiB(pid), 0);
-  return [
-    { what: "idle CPU, first 5 min", value: warmUpCores, unit: "cores", atMost: MAX_IDLE_CORES },
-    { what: "idle CPU, after 5 min", value: idle, unit: "cores", atMost: MAX_IDLE_CORES },
-    { what: "idle memory", value: memory, unit: "MiB", atMost: MAX_MEMORY_MIB },
   ];
 }
 

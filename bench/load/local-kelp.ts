@@ -38,13 +38,15 @@ const execute = promisify(execFile);
 /** The `kelp` CLI, bound to one cluster directory. */
 export class LocalKelp {
   readonly directory: string;
+  readonly #script: string;
 
-  constructor(directory: string) {
+  constructor(directory: string, script = KELP_SCRIPT) {
+    this.#script = script;
     this.directory = directory;
   }
 
   async run(...args: string[]): Promise<string> {
-    const all = [KELP_SCRIPT, ...args, "--dir", this.directory];
+    const all = [this.#script, ...args, "--dir", this.directory];
     return (await execute(process.execPath, all)).stdout;
   }
 

@@ -7,12 +7,18 @@ const IDLE_CORES = 0.25;
 const TICKS_PER_SECOND = 100;
 /** Field indexes in /proc/PID/stat, counted after the command name, which may contain spaces. */
 const USER_TICKS = 11;
-const SYSTEM_TICKS = 12;
+const CHILD_USER_TICKS = 13;
 
-export function cpuSeconds(pid: number): number {
+export const cpuSeconds = (pid: number) => readSeconds(pid, USER_TICKS);
+
+/** The CPU time of this process's children that have exited. */
+export const childCpuSeconds = () => readSeconds(process.pid, CHILD_USER_TICKS);
+
+/** Adds the user time at `index` and the system time that follows it. */
+function readSeconds(pid: number, index: number): number {
   const stat = readProc(`/proc/${pid}/stat`);
   const fields = stat.slice(stat.lastIndexOf(")") + 2).split(" ");
-  return (Number(fields[USER_TICKS]) + Number(fields[SYSTEM_TICKS])) / TICKS_PER_SECOND;
+  return (Number(fields[index]) + Number(fields[index + 1])) / TICKS_PER_SECOND;
 }
 
 export function totalCpuSeconds(pids: readonly number[]): number {
