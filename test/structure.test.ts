@@ -174,6 +174,16 @@ describe("the repository", () => {
     expect(findUnreachableFiles(product, PRODUCT_ENTRY_POINTS)).toEqual([]);
   });
 
+  test("tests every layer in the unit tier, except the dashboard, which needs a browser", () => {
+    const unitTests = [...select(/^test\/[^.]+\.test\.ts$/)];
+    const isTested = (layer: string) =>
+      unitTests.some(
+        ([path, imports]) =>
+          path.startsWith(`test/${layer}/`) && imports.some((each) => each.startsWith(`${layer}/`)),
+      );
+    expect(Object.keys(LAYERS).filter((layer) => !isTested(layer))).toEqual(["dashboard"]);
+  });
+
   test("has no unused test or benchmark file", () => {
     const roots = [...select(/\.test\.ts$/).keys(), ...PRODUCT_ENTRY_POINTS, ...OTHER_ENTRY_POINTS];
     expect(findUnreachableFiles(graph, roots)).toEqual([]);

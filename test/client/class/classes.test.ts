@@ -27,6 +27,7 @@ import {
 import { compareBytes, utf8 } from "../../../cluster/base/bytes.ts";
 import { decode, encode, record, u32, u53 } from "../../../cluster/wire/codec.ts";
 import { CodecError } from "../../../cluster/wire/codec-error.ts";
+import { unicodeString } from "../../harness/unicode-string.ts";
 
 const number = record({ number: u32 });
 const fakeClass = declareClass("fake", {
@@ -93,7 +94,7 @@ describe("bucket index keys", () => {
 });
 
 describe("bucket index listing pages", () => {
-  const text = fc.string({ unit: "binary", maxLength: 40 });
+  const text = unicodeString(40);
   const number = fc.maxSafeNat();
   const summary = fc.record({
     size: number,

@@ -37,6 +37,7 @@ import {
 } from "../../../cluster/wire/registry.ts";
 import { versioned } from "../../../cluster/wire/versioned.ts";
 import { Writer } from "../../../cluster/wire/writer.ts";
+import { unicodeString } from "../../harness/unicode-string.ts";
 
 const name = checked(str, parsePeerName);
 const change = union({
@@ -189,7 +190,7 @@ describe("any value", () => {
     index: map(str, list(u8, { max: 3 }), { max: 5 }),
     change,
   });
-  const text = fc.string({ unit: "binary", maxLength: 40 });
+  const text = unicodeString(40);
   const raw = fc.uint8Array({ maxLength: 20 });
   const values: fc.Arbitrary<TypeOf<typeof everything>> = fc.record({
     numbers: fc.tuple(

@@ -3,6 +3,7 @@ import { describe, expect, test } from "vitest";
 import { fromHex, utf8 } from "../../../cluster/base/bytes.ts";
 import { Reader } from "../../../cluster/wire/reader.ts";
 import { Writer } from "../../../cluster/wire/writer.ts";
+import { unicodeString } from "../../harness/unicode-string.ts";
 
 function readerOf(hex: string): Reader {
   return new Reader(fromHex(hex) ?? new Uint8Array());
@@ -78,7 +79,7 @@ test("Reader round-trips Writer's output", () => {
     u64: fc.bigInt({ min: 0n, max: 2n ** 64n - 1n }),
     i64: fc.bigInt({ min: -(2n ** 63n), max: 2n ** 63n - 1n }),
     f64: fc.double(),
-    str: fc.string({ unit: "binary", maxLength: 60 }),
+    str: unicodeString(60),
     bytes: fc.uint8Array({ maxLength: 40 }),
   });
   fc.assert(

@@ -3,6 +3,7 @@ import { describe, expect, test } from "vitest";
 import { AssertionError } from "../../../cluster/base/assert.ts";
 import { toHex, utf8 } from "../../../cluster/base/bytes.ts";
 import { Writer } from "../../../cluster/wire/writer.ts";
+import { unicodeString } from "../../harness/unicode-string.ts";
 
 function hexOf(write: (out: Writer) => void): string {
   const out = new Writer();
@@ -155,7 +156,7 @@ describe("Writer", () => {
 });
 
 test("strings are encoded like TextEncoder", () => {
-  const text = fc.string({ unit: "binary", maxLength: 80 });
+  const text = unicodeString(80);
   fc.assert(
     fc.property(text, (value) => {
       const out = new Writer(16);

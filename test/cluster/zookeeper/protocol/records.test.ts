@@ -41,6 +41,7 @@ import {
   watcherEvent,
 } from "../../../../cluster/zookeeper/protocol/records.ts";
 import { opName } from "./op-name.ts";
+import { unicodeString } from "../../../harness/unicode-string.ts";
 
 const PATH = "00000002 2f61"; // "/a"
 const DATA = "00000003 010203";
@@ -375,7 +376,7 @@ describe("Jute", () => {
     });
 
     test("every string round-trips", () => {
-      const text = fc.string({ unit: "binary", maxLength: 60 });
+      const text = unicodeString(60);
       fc.assert(fc.property(text, (value) => decode(ustring, encode(ustring, value)) === value));
     });
 

@@ -14,6 +14,7 @@ import { encode, record, type TypeOf, u53 } from "../../../../cluster/wire/codec
 import { entryCodec } from "../../../../osd/class/bucket-index/key-versions.ts";
 import { isDeleteMarker, sliceListedFields } from "../../../../osd/class/bucket-index/listings.ts";
 import { AUTHORIZED, BUCKET, IndexFixture, listObjects, NO_DETAILS } from "./index-fixture.ts";
+import { unicodeString } from "../../../harness/unicode-string.ts";
 
 /** "a/" is a common prefix, "a@2" a version ("!" if current), and "a+u" an upload. */
 type Listed = readonly string[];
@@ -137,7 +138,7 @@ test("a page stops at the shard's end and names the next shard", async () => {
   expect(page).toMatchObject({ items: [{ key: "a" }, { prefix: "b/" }] });
 });
 
-const text = fc.string({ unit: "binary", maxLength: 300 });
+const text = unicodeString(300);
 const number = fc.maxSafeNat();
 const anyVersion = fc.record({
   summary: fc.record({ size: number, etag: text, owner: text, storageClass: text, checksum: text }),
