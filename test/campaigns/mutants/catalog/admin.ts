@@ -42,7 +42,7 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
     find: "!isAllowed",
     replace: "allow.length === 0",
     killedBy: {
-      test: "test/admin/operations/operation.test.ts",
+      test: "test/admin/operations/operation.slow.test.ts",
       title: "authorizes and validates",
     },
   },
@@ -52,7 +52,7 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
     file: "admin/operations/operation.ts",
     find: "if (change !== undefined) await",
     replace: 'if (change === "") await',
-    killedBy: { test: "test/admin/operations/operation.test.ts", title: "records a change" },
+    killedBy: { test: "test/admin/operations/operation.slow.test.ts", title: "records a change" },
   },
   {
     name: "admin/silent-audit-failure",
@@ -60,7 +60,10 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
     file: "admin/operations/context.ts",
     find: "log.warn(",
     replace: "log.debug(",
-    killedBy: { test: "test/admin/operations/operation.test.ts", title: "without a controller" },
+    killedBy: {
+      test: "test/admin/operations/operation.slow.test.ts",
+      title: "without a controller",
+    },
   },
   {
     name: "admin/backup-forgets-keys",
@@ -103,7 +106,10 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
     file: "gateway/store/collector.ts",
     find: "  if (client.mayHaveReverted(pool)) return;\n",
     replace: "",
-    killedBy: { test: "test/gateway/check/checker.test.ts", title: "aborted before the repair" },
+    killedBy: {
+      test: "test/gateway/check/checker.slow.test.ts",
+      title: "aborted before the repair",
+    },
   },
   {
     name: "admin/serves-client-that-missed-loss",
@@ -111,7 +117,7 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
     file: "cluster/map/lost-pgs.ts",
     find: "loss.epoch > epoch",
     replace: "loss.epoch > epoch + 1",
-    killedBy: { test: "test/osd/pg/recovery/unfound.test.ts", title: "predates a loss" },
+    killedBy: { test: "test/osd/pg/recovery/unfound.slow.test.ts", title: "predates a loss" },
   },
   {
     name: "admin/jobs-ignore-loss",
@@ -127,7 +133,7 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
     file: "block/volume/resolver.ts",
     find: "await checkForHiddenData(this.#context, member, page);",
     replace: "",
-    killedBy: { test: "test/block/check/checker.test.ts", title: "fails only the views" },
+    killedBy: { test: "test/block/check/checker.slow.test.ts", title: "fails only the views" },
   },
   {
     name: "admin/corrupt-record-is-stale",
@@ -135,7 +141,7 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
     file: "fs/server/export-table.ts",
     find: "this.#corruptNames.size > 0",
     replace: "false",
-    killedBy: { test: "test/fs/check/repair.test.ts", title: "an undecodable record" },
+    killedBy: { test: "test/fs/check/repair.slow.test.ts", title: "an undecodable record" },
   },
   {
     name: "admin/merge-keeps-stale-intent",
@@ -143,7 +149,10 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
     file: "osd/class/bucket-index/merging.ts",
     find: 'omap.list("i")',
     replace: 'omap.list("m")',
-    killedBy: { test: "test/gateway/check/checker.test.ts", title: "an intent that reappears" },
+    killedBy: {
+      test: "test/gateway/check/checker.slow.test.ts",
+      title: "an intent that reappears",
+    },
   },
   {
     name: "admin/collects-reverted-page",
@@ -151,7 +160,7 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
     file: "block/volume/maintenance.ts",
     find: "&& !volume.isRemoving) throw",
     replace: "&& volume.isRemoving) throw",
-    killedBy: { test: "test/block/check/checker.test.ts", title: "a reverted page lacks" },
+    killedBy: { test: "test/block/check/checker.slow.test.ts", title: "a reverted page lacks" },
   },
   {
     name: "admin/collects-reverted-reservations",
@@ -159,7 +168,7 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
     file: "fs/core/object-allocator.ts",
     find: "keys.length > 0 && this",
     replace: "keys.length < 0 && this",
-    killedBy: { test: "test/fs/check/repair.test.ts", title: "objects that were reserved" },
+    killedBy: { test: "test/fs/check/repair.slow.test.ts", title: "objects that were reserved" },
   },
   {
     name: "admin/repairs-unavailable-data",
@@ -242,7 +251,7 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
     file: "osd/class/bucket-index/merging.ts",
     find: "? ownAcl : fallbackAcl",
     replace: "? ownAcl : stored.details.acl",
-    killedBy: { test: "test/gateway/check/checker.test.ts", title: "does not restore access" },
+    killedBy: { test: "test/gateway/check/checker.slow.test.ts", title: "does not restore access" },
   },
   {
     name: "admin/merge-drops-locked-version",
@@ -250,6 +259,9 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
     file: "osd/class/bucket-index/merging.ts",
     find: "if (locked !== undefined) versions",
     replace: "if (locked !== undefined && !rival.isNull) versions",
-    killedBy: { test: "test/gateway/check/checker.test.ts", title: "keeps a locked null version" },
+    killedBy: {
+      test: "test/gateway/check/checker.slow.test.ts",
+      title: "keeps a locked null version",
+    },
   },
 ];

@@ -1,6 +1,6 @@
 import type { Mutant } from "../mutant.ts";
 
-const TLS_POLICY = "test/cluster/auth/tls-policy.test.ts";
+const TLS_POLICY = "test/cluster/auth/tls-policy.slow.test.ts";
 const PERMISSIONS = "test/cluster/auth/permissions.test.ts";
 const ROLES = "test/cluster/auth/roles.cluster.test.ts";
 const COMMANDS = "test/cli/commands/auth/auth.cluster.test.ts";

@@ -18,7 +18,7 @@ export const BUCKET_INDEX_MUTANTS: readonly Mutant[] = [
     file: "osd/class/bucket-index/shard.ts",
     find: "= openForKey(context, mutation);",
     replace: "= new KeyOmap(openShard(context, mutation.bucket), positionOfKey(mutation.key));",
-    killedBy: { test: "test/sim/invariants/gateway.test.ts", title: "a key that has moved" },
+    killedBy: { test: "test/sim/invariants/gateway.slow.test.ts", title: "a key that has moved" },
   },
   {
     name: "bucket-index/split-skips-last-changes",
@@ -26,7 +26,10 @@ export const BUCKET_INDEX_MUTANTS: readonly Mutant[] = [
     file: "gateway/store/splitter.ts",
     find: "await copyChanges(callShard, split, { from: lastChange, backlog: 0 });",
     replace: "",
-    killedBy: { test: "test/sim/invariants/gateway.test.ts", title: "while a shard is copied" },
+    killedBy: {
+      test: "test/sim/invariants/gateway.slow.test.ts",
+      title: "while a shard is copied",
+    },
   },
   {
     name: "bucket-index/commits-without-intent",
@@ -34,7 +37,7 @@ export const BUCKET_INDEX_MUTANTS: readonly Mutant[] = [
     file: "osd/class/bucket-index/objects.ts",
     find: 'failWith(omap.shard.context, "NO_INTENT", id);',
     replace: "return;",
-    killedBy: { test: "test/sim/invariants/gateway.test.ts", title: "G4:" },
+    killedBy: { test: "test/sim/invariants/gateway.slow.test.ts", title: "G4:" },
   },
   {
     name: "bucket-index/expires-replacement",
@@ -42,7 +45,7 @@ export const BUCKET_INDEX_MUTANTS: readonly Mutant[] = [
     file: "osd/class/bucket-index/expiration.ts",
     find: 'versions.find({ type: "sequence", sequence })',
     replace: 'versions.find({ type: "current" })',
-    killedBy: { test: "test/sim/invariants/gateway.test.ts", title: "G6:" },
+    killedBy: { test: "test/sim/invariants/gateway.slow.test.ts", title: "G6:" },
   },
   {
     name: "bucket-index/sequence-reused-after-split",
@@ -121,7 +124,7 @@ export const BUCKET_INDEX_MUTANTS: readonly Mutant[] = [
     file: "osd/class/bucket-index/sealing.ts",
     find: "if (!canSeal)",
     replace: "if (!canSeal && header.counts.keys > 0)",
-    killedBy: { test: "test/gateway/store/shard-merger.test.ts", title: "gains an intent" },
+    killedBy: { test: "test/gateway/store/shard-merger.slow.test.ts", title: "gains an intent" },
   },
   {
     name: "shards/sealed-shard-serves",
@@ -129,7 +132,7 @@ export const BUCKET_INDEX_MUTANTS: readonly Mutant[] = [
     file: "osd/class/bucket-index/shard.ts",
     find: 'if (state === "sealed") return false;',
     replace: 'if (state === "detached") return false;',
-    killedBy: { test: "test/gateway/store/shard-merger.test.ts", title: "before a write" },
+    killedBy: { test: "test/gateway/store/shard-merger.slow.test.ts", title: "before a write" },
   },
   {
     name: "shards/sequence-reused",
@@ -138,7 +141,7 @@ export const BUCKET_INDEX_MUTANTS: readonly Mutant[] = [
     find: "Math.max(header.sequence, sealed.sequence)",
     replace: "header.sequence",
     killedBy: {
-      test: "test/gateway/store/shard-merger.test.ts",
+      test: "test/gateway/store/shard-merger.slow.test.ts",
       title: "reuses no sequence number",
     },
   },
@@ -148,7 +151,7 @@ export const BUCKET_INDEX_MUTANTS: readonly Mutant[] = [
     file: "osd/class/bucket-index/sealing.ts",
     find: "shard.applySettings(sealed);",
     replace: "",
-    killedBy: { test: "test/gateway/store/shard-merger.test.ts", title: "newer settings" },
+    killedBy: { test: "test/gateway/store/shard-merger.slow.test.ts", title: "newer settings" },
   },
   {
     name: "shards/revives-moved-entries",
@@ -156,7 +159,7 @@ export const BUCKET_INDEX_MUTANTS: readonly Mutant[] = [
     file: "osd/class/bucket-index/sealing.ts",
     find: "await hasEntries(context, sealed)",
     replace: "sealed.counts.entries > 0",
-    killedBy: { test: "test/gateway/store/shard-merger.test.ts", title: "does not revive" },
+    killedBy: { test: "test/gateway/store/shard-merger.slow.test.ts", title: "does not revive" },
   },
   {
     name: "shards/split-survives",
@@ -164,7 +167,10 @@ export const BUCKET_INDEX_MUTANTS: readonly Mutant[] = [
     file: "osd/class/bucket-index/sealing.ts",
     find: "shard.endSplit();\n    header.to",
     replace: "header.to",
-    killedBy: { test: "test/gateway/store/shard-merger.test.ts", title: "splits during a merge" },
+    killedBy: {
+      test: "test/gateway/store/shard-merger.slow.test.ts",
+      title: "splits during a merge",
+    },
   },
   {
     name: "shards/absorbs-twice",
@@ -172,7 +178,10 @@ export const BUCKET_INDEX_MUTANTS: readonly Mutant[] = [
     file: "osd/class/bucket-index/sealing.ts",
     find: "header.next !== object",
     replace: 'object === ""',
-    killedBy: { test: "test/gateway/store/shard-merger.test.ts", title: "may pause at any step" },
+    killedBy: {
+      test: "test/gateway/store/shard-merger.slow.test.ts",
+      title: "may pause at any step",
+    },
   },
   {
     name: "shards/merged-shard-is-lost",
@@ -180,7 +189,10 @@ export const BUCKET_INDEX_MUTANTS: readonly Mutant[] = [
     file: "gateway/store/shard-locator.ts",
     find: "found.object !== missing",
     replace: 'missing === ""',
-    killedBy: { test: "test/gateway/store/shard-merger.test.ts", title: "not reported as lost" },
+    killedBy: {
+      test: "test/gateway/store/shard-merger.slow.test.ts",
+      title: "not reported as lost",
+    },
   },
   {
     name: "shards/hint-opens-target",
@@ -188,7 +200,10 @@ export const BUCKET_INDEX_MUTANTS: readonly Mutant[] = [
     file: "gateway/store/shard-locator.ts",
     find: "header && isInService(header) && ",
     replace: "header && ",
-    killedBy: { test: "test/gateway/store/shard-directory.test.ts", title: "a hint does not open" },
+    killedBy: {
+      test: "test/gateway/store/shard-directory.slow.test.ts",
+      title: "a hint does not open",
+    },
   },
   {
     name: "shards/fan-out-trusts-directory",
@@ -196,7 +211,7 @@ export const BUCKET_INDEX_MUTANTS: readonly Mutant[] = [
     file: "gateway/store/shard-fan-out.ts",
     find: "(await visit(shard)).to ?? LAST_POSITION",
     replace: "(await visit(shard)) && LAST_POSITION",
-    killedBy: { test: "test/gateway/store/shard-directory.test.ts", title: "settings reach" },
+    killedBy: { test: "test/gateway/store/shard-directory.slow.test.ts", title: "settings reach" },
   },
   {
     name: "shards/old-checkpoint-resumed",
@@ -204,7 +219,7 @@ export const BUCKET_INDEX_MUTANTS: readonly Mutant[] = [
     file: "gateway/store/shard-directory.ts",
     find: "saved?.generation === generation",
     replace: "saved !== undefined && saved.generation <= generation",
-    killedBy: { test: "test/gateway/store/shard-directory.test.ts", title: "a retry resumes" },
+    killedBy: { test: "test/gateway/store/shard-directory.slow.test.ts", title: "a retry resumes" },
   },
   {
     name: "shards/fence-dropped",
@@ -212,6 +227,6 @@ export const BUCKET_INDEX_MUTANTS: readonly Mutant[] = [
     file: "osd/class/bucket-index/sealing.ts",
     find: "= sealed.fencedThroughMs;",
     replace: "= undefined;",
-    killedBy: { test: "test/gateway/store/shard-merger.test.ts", title: "its fence" },
+    killedBy: { test: "test/gateway/store/shard-merger.slow.test.ts", title: "its fence" },
   },
 ];

@@ -7,7 +7,10 @@ export const COLLECTOR_MUTANTS: readonly Mutant[] = [
     file: "osd/class/bucket-index/mark-methods.ts",
     find: "return earliestMs;",
     replace: "return undefined;",
-    killedBy: { test: "test/gateway/store/collector.test.ts", title: "keeps the mark of garbage" },
+    killedBy: {
+      test: "test/gateway/store/collector.slow.test.ts",
+      title: "keeps the mark of garbage",
+    },
   },
   {
     name: "collector/long-read-recorded-late",
@@ -16,7 +19,7 @@ export const COLLECTOR_MUTANTS: readonly Mutant[] = [
     find: "LONG_READ_MS = 10_000",
     replace: "LONG_READ_MS = 60_000",
     killedBy: {
-      test: "test/gateway/store/collector.test.ts",
+      test: "test/gateway/store/collector.slow.test.ts",
       title: "with the shortest grace period",
     },
   },
@@ -26,7 +29,10 @@ export const COLLECTOR_MUTANTS: readonly Mutant[] = [
     file: "osd/class/usage-ledger.ts",
     find: "if (revision !== readRevision(context)) return {};",
     replace: "",
-    killedBy: { test: "test/gateway/jobs/usage-reporter.test.ts", title: "the ledger converges" },
+    killedBy: {
+      test: "test/gateway/jobs/usage-reporter.slow.test.ts",
+      title: "the ledger converges",
+    },
   },
   {
     name: "collector/unreported-usage-confirmed",
@@ -35,7 +41,7 @@ export const COLLECTOR_MUTANTS: readonly Mutant[] = [
     find: "markUnreportedUsage(context, header);",
     replace: "",
     killedBy: {
-      test: "test/gateway/jobs/usage-reporter.test.ts",
+      test: "test/gateway/jobs/usage-reporter.slow.test.ts",
       title: "a write between a report",
     },
   },
@@ -46,7 +52,7 @@ export const COLLECTOR_MUTANTS: readonly Mutant[] = [
     find: " && tryDecode(auditState, audit)?.isComplete === true",
     replace: "",
     killedBy: {
-      test: "test/gateway/jobs/usage-reporter.test.ts",
+      test: "test/gateway/jobs/usage-reporter.slow.test.ts",
       title: "a lost ledger is not used",
     },
   },
@@ -57,7 +63,7 @@ export const COLLECTOR_MUTANTS: readonly Mutant[] = [
     find: "await removeObject(client, address)",
     replace: "undefined",
     killedBy: {
-      test: "test/gateway/jobs/usage-reporter.test.ts",
+      test: "test/gateway/jobs/usage-reporter.slow.test.ts",
       title: "a ledger that may have reverted",
     },
   },
@@ -67,7 +73,7 @@ export const COLLECTOR_MUTANTS: readonly Mutant[] = [
     file: "osd/class/bucket-index/bucket-index.ts",
     find: "counts.entries === 0",
     replace: "counts.entries >= 0",
-    killedBy: { test: "test/sim/invariants/gateway.test.ts", title: "a shard stays until" },
+    killedBy: { test: "test/sim/invariants/gateway.slow.test.ts", title: "a shard stays until" },
   },
   {
     name: "collector/skips-grace-period",
@@ -76,7 +82,7 @@ export const COLLECTOR_MUTANTS: readonly Mutant[] = [
     find: "Math.max(gracePeriodMs,",
     replace: "Math.max(0,",
     killedBy: {
-      test: "test/gateway/store/collector.test.ts",
+      test: "test/gateway/store/collector.slow.test.ts",
       title: "with the shortest grace period",
     },
   },
@@ -86,7 +92,10 @@ export const COLLECTOR_MUTANTS: readonly Mutant[] = [
     file: "gateway/store/collector.ts",
     find: "yield omitPinned(deletes, pinned)",
     replace: "yield deletes",
-    killedBy: { test: "test/sim/invariants/gateway.test.ts", title: "a reader that takes longer" },
+    killedBy: {
+      test: "test/sim/invariants/gateway.slow.test.ts",
+      title: "a reader that takes longer",
+    },
   },
   {
     name: "collector/abandoned-intent-renewed",
@@ -129,7 +138,7 @@ export const COLLECTOR_MUTANTS: readonly Mutant[] = [
     find: "if (owner.header.split?.target === object) return;",
     replace: "",
     killedBy: {
-      test: "test/gateway/store/collector.test.ts",
+      test: "test/gateway/store/collector.slow.test.ts",
       title: "removes the target of an abandoned split, even if its bucket is deleted",
     },
   },
@@ -151,7 +160,10 @@ export const COLLECTOR_MUTANTS: readonly Mutant[] = [
     file: "gateway/store/collector.ts",
     find: "tombstones.clear()",
     replace: "undefined",
-    killedBy: { test: "test/gateway/store/collector.test.ts", title: "keeps a tombstone while" },
+    killedBy: {
+      test: "test/gateway/store/collector.slow.test.ts",
+      title: "keeps a tombstone while",
+    },
   },
   {
     name: "collector/partial-count-lowers-backlog",
@@ -159,7 +171,10 @@ export const COLLECTOR_MUTANTS: readonly Mutant[] = [
     file: "gateway/jobs/notification-sweep.ts",
     find: "isComplete = false;",
     replace: "isComplete = true;",
-    killedBy: { test: "test/gateway/jobs/notifier.test.ts", title: "does not lower a backlog" },
+    killedBy: {
+      test: "test/gateway/jobs/notifier.slow.test.ts",
+      title: "does not lower a backlog",
+    },
   },
   {
     name: "collector/unknown-usage-taken-for-zero",
@@ -168,7 +183,7 @@ export const COLLECTOR_MUTANTS: readonly Mutant[] = [
     find: "ALLOWANCE = 0.01",
     replace: "ALLOWANCE = 1",
     killedBy: {
-      test: "test/gateway/jobs/usage-reporter.test.ts",
+      test: "test/gateway/jobs/usage-reporter.slow.test.ts",
       title: "while the ledger is down",
     },
   },
@@ -178,6 +193,9 @@ export const COLLECTOR_MUTANTS: readonly Mutant[] = [
     file: "gateway/store/read-tracker.ts",
     find: "earliestMs - oldestAgeMs",
     replace: "earliestMs",
-    killedBy: { test: "test/gateway/store/collector.test.ts", title: "does not fit in the lease" },
+    killedBy: {
+      test: "test/gateway/store/collector.slow.test.ts",
+      title: "does not fit in the lease",
+    },
   },
 ];

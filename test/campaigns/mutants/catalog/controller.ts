@@ -8,7 +8,7 @@ export const CONTROLLER_MUTANTS: readonly Mutant[] = [
     find: "(reports.length > 0 || probe",
     replace: "(reports.length >= 0 || probe",
     killedBy: {
-      test: "test/controller/membership/membership.test.ts",
+      test: "test/controller/membership/membership.slow.test.ts",
       title: "healthy OSDs stay up",
     },
   },
@@ -20,7 +20,7 @@ export const CONTROLLER_MUTANTS: readonly Mutant[] = [
     replace:
       'callId !== undefined && { sent: state.out.push({ type: "respond", callId, message: respondAt(baseMapOf(pipeline).epoch) }) }',
     killedBy: {
-      test: "test/controller/core/controller-core.test.ts",
+      test: "test/controller/core/controller-core.slow.test.ts",
       title: "gets its response only after its epoch is published",
     },
   },
@@ -31,7 +31,7 @@ export const CONTROLLER_MUTANTS: readonly Mutant[] = [
     find: "requests.epochOf(requestId)",
     replace: "requests.epochOf(author)",
     killedBy: {
-      test: "test/controller/core/controller-core.test.ts",
+      test: "test/controller/core/controller-core.slow.test.ts",
       title: "returns its original epoch, even from a new controller",
     },
   },
@@ -101,7 +101,7 @@ export const CONTROLLER_MUTANTS: readonly Mutant[] = [
     file: "controller/commands/replication.ts",
     find: "each, current) > 0",
     replace: "each, current) !== 0",
-    killedBy: { test: "test/controller/core/redundancy.test.ts", title: "shrinks only" },
+    killedBy: { test: "test/controller/core/redundancy.slow.test.ts", title: "shrinks only" },
   },
   {
     name: "controller/ignores-out-weight",
@@ -109,7 +109,7 @@ export const CONTROLLER_MUTANTS: readonly Mutant[] = [
     file: "controller/commands/replication.ts",
     find: 'base, "all")',
     replace: 'base, "in")',
-    killedBy: { test: "test/controller/core/redundancy.test.ts", title: "much larger" },
+    killedBy: { test: "test/controller/core/redundancy.slow.test.ts", title: "much larger" },
   },
   {
     name: "controller/lowers-min-size",
@@ -118,7 +118,7 @@ export const CONTROLLER_MUTANTS: readonly Mutant[] = [
     find: "size: target.size }",
     replace: "size: target.size, minSize: minSizeOf(target) }",
     killedBy: {
-      test: "test/controller/core/redundancy.test.ts",
+      test: "test/controller/core/redundancy.slow.test.ts",
       title: "keeps min_size 2",
     },
   },
@@ -129,7 +129,7 @@ export const CONTROLLER_MUTANTS: readonly Mutant[] = [
     find: "checkPrimaries(before, after, pool) ??",
     replace: "",
     killedBy: {
-      test: "test/controller/core/redundancy.test.ts",
+      test: "test/controller/core/redundancy.slow.test.ts",
       title: "last running OSDs",
     },
   },
@@ -139,7 +139,7 @@ export const CONTROLLER_MUTANTS: readonly Mutant[] = [
     file: "controller/edit/pool-overrides.ts",
     find: "choice?.[key] !== undefined || ",
     replace: "",
-    killedBy: { test: "test/controller/core/redundancy.test.ts", title: "until auto" },
+    killedBy: { test: "test/controller/core/redundancy.slow.test.ts", title: "until auto" },
   },
   {
     name: "controller/grows-without-room",
@@ -147,7 +147,7 @@ export const CONTROLLER_MUTANTS: readonly Mutant[] = [
     file: "controller/core/pool-layouts.ts",
     find: "sums.bytes * rawFactor(moved, id)",
     replace: "(id === pool ? sums.bytes : 0) * rawFactor(moved, id)",
-    killedBy: { test: "test/controller/core/redundancy.test.ts", title: "same free space" },
+    killedBy: { test: "test/controller/core/redundancy.slow.test.ts", title: "same free space" },
   },
   {
     name: "controller/raises-min-size-on-old-report",
@@ -155,7 +155,7 @@ export const CONTROLLER_MUTANTS: readonly Mutant[] = [
     file: "controller/core/pool-layouts.ts",
     find: "epoch < pgs.remappedAt",
     replace: "epoch < 0",
-    killedBy: { test: "test/controller/core/redundancy.test.ts", title: "raises min_size" },
+    killedBy: { test: "test/controller/core/redundancy.slow.test.ts", title: "raises min_size" },
   },
   {
     name: "controller/accepts-blocking-size",
@@ -163,7 +163,7 @@ export const CONTROLLER_MUTANTS: readonly Mutant[] = [
     file: "controller/commands/pool-hazards.ts",
     find: "oldCount < oldMinSize && ",
     replace: "",
-    killedBy: { test: "test/controller/core/redundancy.test.ts", title: "too few hosts" },
+    killedBy: { test: "test/controller/core/redundancy.slow.test.ts", title: "too few hosts" },
   },
   {
     name: "controller/counts-recovering-replica",
@@ -172,7 +172,7 @@ export const CONTROLLER_MUTANTS: readonly Mutant[] = [
     find: "!transfers.some(({ to }) => to === osd) && ",
     replace: "",
     killedBy: {
-      test: "test/controller/core/redundancy.test.ts",
+      test: "test/controller/core/redundancy.slow.test.ts",
       title: "recovering replica",
     },
   },

@@ -1,7 +1,7 @@
 import type { Mutant } from "../mutant.ts";
 
 const scenario = "sites";
-const test = "test/gateway/service/copies.test.ts";
+const test = "test/gateway/service/copies.slow.test.ts";
 
 export const COPY_MUTANTS: readonly Mutant[] = [
   {
@@ -18,7 +18,10 @@ export const COPY_MUTANTS: readonly Mutant[] = [
     file: "osd/class/bucket-index/shard.ts",
     find: "context.time.earliestMs)",
     replace: "0 * context.time.earliestMs)",
-    killedBy: { test: "test/gateway/replication/replicator.test.ts", title: "a reverted shard" },
+    killedBy: {
+      test: "test/gateway/replication/replicator.slow.test.ts",
+      title: "a reverted shard",
+    },
   },
   {
     name: "copies/ordered-by-arrival",
@@ -34,7 +37,7 @@ export const COPY_MUTANTS: readonly Mutant[] = [
     file: "gateway/swift/put-object.ts",
     find: "readSite(current) ?? readReplication(current)",
     replace: "readSite(bucket) ?? readReplication(bucket)",
-    killedBy: { test: "test/gateway/replication/replicator.test.ts", title: "cache predates" },
+    killedBy: { test: "test/gateway/replication/replicator.slow.test.ts", title: "cache predates" },
   },
   {
     name: "copies/retry-duplicates",
@@ -90,6 +93,6 @@ export const COPY_MUTANTS: readonly Mutant[] = [
     file: "gateway/s3/handlers/replica.ts",
     find: "if (isOwn(sequence))",
     replace: "if (isOwn(sequence) || isOwn(revision))",
-    killedBy: { test: "test/gateway/s3/handlers/replica.test.ts", title: "has merged" },
+    killedBy: { test: "test/gateway/s3/handlers/replica.slow.test.ts", title: "has merged" },
   },
 ];

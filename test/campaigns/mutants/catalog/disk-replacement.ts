@@ -2,7 +2,7 @@ import type { Mutant } from "../mutant.ts";
 
 const COMMANDS = "test/controller/commands/osd-replace.test.ts";
 const AGENT = "test/agent/host/host-agent.long.test.ts";
-const DISKS = "test/agent/disks/disks.test.ts";
+const DISKS = "test/agent/disks/disks.slow.test.ts";
 
 export const DISK_REPLACEMENT_MUTANTS: readonly Mutant[] = [
   {
@@ -68,7 +68,7 @@ export const DISK_REPLACEMENT_MUTANTS: readonly Mutant[] = [
     find: "GATEWAY_HEALTH_CODES.includes(code)",
     replace: "true",
     killedBy: {
-      test: "test/controller/daemon/controller-term.test.ts",
+      test: "test/controller/daemon/controller-term.slow.test.ts",
       title: "disk alert",
     },
   },

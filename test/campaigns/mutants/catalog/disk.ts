@@ -1,6 +1,6 @@
 import type { Mutant } from "../mutant.ts";
 
-const LEVEL_TEST = "test/cluster/kv/level-repair.test.ts";
+const LEVEL_TEST = "test/cluster/kv/level-repair.slow.test.ts";
 const STORE_TEST = "test/osd/store/damaged-files.long.test.ts";
 
 export const DISK_MUTANTS: readonly Mutant[] = [
@@ -75,7 +75,7 @@ export const DISK_MUTANTS: readonly Mutant[] = [
     find: "host.isFailsafeFull(osd)",
     replace: "false",
     killedBy: {
-      test: "test/osd/pg/recovery/backfill.test.ts",
+      test: "test/osd/pg/recovery/backfill.slow.test.ts",
       title: "Recovery waits for a target",
     },
   },
@@ -101,6 +101,6 @@ export const DISK_MUTANTS: readonly Mutant[] = [
     file: "cluster/kv/level-repair.ts",
     find: "this.#deferredTables.push(table);",
     replace: "",
-    killedBy: { test: "test/cluster/kv/level-repair.test.ts", title: "in the background" },
+    killedBy: { test: "test/cluster/kv/level-repair.slow.test.ts", title: "in the background" },
   },
 ];

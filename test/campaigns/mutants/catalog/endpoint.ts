@@ -1,6 +1,6 @@
 import type { Mutant } from "../mutant.ts";
 
-const test = "test/admin/operations/endpoint.test.ts";
+const test = "test/admin/operations/endpoint.slow.test.ts";
 
 export const ENDPOINT_MUTANTS: readonly Mutant[] = [
   {

@@ -3,7 +3,7 @@ import type { Mutant } from "../mutant.ts";
 const PROXIES = "test/gateway/http/client-address.test.ts";
 const BUNDLE = "test/admin/doctor/bundle.test.ts";
 const ROOT = "test/cluster/kv/path-owner.test.ts";
-const SECURITY_LOG = "test/controller/daemon/security-log.test.ts";
+const SECURITY_LOG = "test/controller/daemon/security-log.slow.test.ts";
 
 export const EXPOSURE_MUTANTS: readonly Mutant[] = [
   {

@@ -23,7 +23,7 @@ export const IDENTITY_MUTANTS: readonly Mutant[] = [
     file: "admin/operations/operation.ts",
     find: ' && audit === "read-only"',
     replace: "",
-    killedBy: { test: "test/admin/operations/operation.test.ts", title: "apiReadOnly" },
+    killedBy: { test: "test/admin/operations/operation.slow.test.ts", title: "apiReadOnly" },
   },
   {
     name: "identity/provisioner-changes-any-record",
@@ -91,7 +91,7 @@ export const IDENTITY_MUTANTS: readonly Mutant[] = [
     file: "admin/operations/sign-ins.ts",
     find: "await signIn.revalidate?.();",
     replace: "",
-    killedBy: { test: "test/admin/oidc-sign-in.test.ts", title: "no session is created" },
+    killedBy: { test: "test/admin/oidc-sign-in.slow.test.ts", title: "no session is created" },
   },
   {
     name: "identity/any-state",
@@ -99,7 +99,7 @@ export const IDENTITY_MUTANTS: readonly Mutant[] = [
     file: "admin/api/oidc-sign-in.ts",
     find: "expectedState: state",
     replace: "expectedState: oidc.skipStateCheck as typeof oidc.skipStateCheck",
-    killedBy: { test: "test/admin/oidc-sign-in.test.ts", title: "another state" },
+    killedBy: { test: "test/admin/oidc-sign-in.slow.test.ts", title: "another state" },
   },
   {
     name: "identity/restore-keeps-taken-name",

@@ -40,7 +40,10 @@ export const INPUT_MUTANTS: readonly Mutant[] = [
     file: "gateway/s3/protocol/unknown-requests.ts",
     find: 'value === "" && SUBRESOURCE_FORM',
     replace: 'value === "?" && SUBRESOURCE_FORM',
-    killedBy: { test: "test/gateway/s3/protocol/unknown-requests.test.ts", title: "futureSetting" },
+    killedBy: {
+      test: "test/gateway/s3/protocol/unknown-requests.slow.test.ts",
+      title: "futureSetting",
+    },
   },
   {
     name: "input/ignores-unknown-lock-header",
@@ -48,7 +51,10 @@ export const INPUT_MUTANTS: readonly Mutant[] = [
     file: "gateway/s3/protocol/unknown-requests.ts",
     find: "object-if|object-lock|",
     replace: "object-if|",
-    killedBy: { test: "test/gateway/s3/protocol/unknown-requests.test.ts", title: "an event hold" },
+    killedBy: {
+      test: "test/gateway/s3/protocol/unknown-requests.slow.test.ts",
+      title: "an event hold",
+    },
   },
   {
     name: "input/replicates-foreign-segments",
@@ -57,7 +63,7 @@ export const INPUT_MUTANTS: readonly Mutant[] = [
     find: "authorizeStaticSegments(call, segments)",
     replace: "authorizeStaticSegments(call, segments.slice(0, 1))",
     killedBy: {
-      test: "test/gateway/s3/handlers/replica-segments.test.ts",
+      test: "test/gateway/s3/handlers/replica-segments.slow.test.ts",
       title: "only the segments that it can read",
     },
   },
@@ -68,7 +74,7 @@ export const INPUT_MUTANTS: readonly Mutant[] = [
     find: "&& !segment.sub_slo)",
     replace: "&& !segment.name)",
     killedBy: {
-      test: "test/gateway/s3/handlers/replica-segments.test.ts",
+      test: "test/gateway/s3/handlers/replica-segments.slow.test.ts",
       title: "cannot reach a private segment",
     },
   },
@@ -79,7 +85,7 @@ export const INPUT_MUTANTS: readonly Mutant[] = [
     find: "size > MAX_STORED_MANIFEST_BYTES",
     replace: "size > 2 * MAX_STORED_MANIFEST_BYTES",
     killedBy: {
-      test: "test/gateway/s3/handlers/replica-segments.test.ts",
+      test: "test/gateway/s3/handlers/replica-segments.slow.test.ts",
       title: "is not used if it is already stored",
     },
   },
@@ -113,7 +119,10 @@ export const INPUT_MUTANTS: readonly Mutant[] = [
     file: "gateway/store/settings-limit.ts",
     find: "ownerLocks.acquire(owner, true)",
     replace: "ownerLocks.acquire(owner, false)",
-    killedBy: { test: "test/gateway/store/metadata-limits.test.ts", title: "concurrent changes" },
+    killedBy: {
+      test: "test/gateway/store/metadata-limits.slow.test.ts",
+      title: "concurrent changes",
+    },
   },
   {
     name: "input/delete-markers-unlimited",
@@ -121,7 +130,10 @@ export const INPUT_MUTANTS: readonly Mutant[] = [
     file: "gateway/store/quotas.ts",
     find: "if (!(await isExempt?.())) throw indexFull(holder);",
     replace: "await isExempt?.();",
-    killedBy: { test: "test/gateway/store/metadata-limits.test.ts", title: "delete markers fill" },
+    killedBy: {
+      test: "test/gateway/store/metadata-limits.slow.test.ts",
+      title: "delete markers fill",
+    },
   },
   {
     name: "input/access-log-unescaped",

@@ -7,7 +7,7 @@ export const JOURNAL_MUTANTS: readonly Mutant[] = [
     file: "osd/store/sequencer.ts",
     find: "await Promise.all([written, expanded]);",
     replace: "void Promise.all([written, expanded]);",
-    killedBy: { test: "test/sim/invariants/osd-store.test.ts", title: "R3:" },
+    killedBy: { test: "test/sim/invariants/osd-store.slow.test.ts", title: "R3:" },
   },
   {
     name: "journal/applies-metadata-before-extents",
@@ -27,7 +27,7 @@ export const JOURNAL_MUTANTS: readonly Mutant[] = [
     find: "if (bodies.length > 0) {",
     replace: "if (bodies.length < 0) {",
     killedBy: {
-      test: "test/sim/invariants/osd.test.ts",
+      test: "test/sim/invariants/osd.slow.test.ts",
       title: "the write survives a power failure and the loss of the primary",
     },
   },
@@ -46,7 +46,7 @@ export const JOURNAL_MUTANTS: readonly Mutant[] = [
     find: "if (problem !== undefined) throw meta.corruptionError(problem);",
     replace: "",
     killedBy: {
-      test: "test/sim/invariants/osd-store.test.ts",
+      test: "test/sim/invariants/osd-store.slow.test.ts",
       title: "lost a batch from the middle",
     },
   },
@@ -75,7 +75,10 @@ export const JOURNAL_MUTANTS: readonly Mutant[] = [
     file: "osd/store/extent-store.ts",
     find: "=== checksum ? bytes : undefined",
     replace: "=== checksum ? bytes : bytes",
-    killedBy: { test: "test/sim/invariants/osd-store.test.ts", title: "a large object's extent" },
+    killedBy: {
+      test: "test/sim/invariants/osd-store.slow.test.ts",
+      title: "a large object's extent",
+    },
   },
   {
     name: "journal/forgets-overlay-references",
@@ -95,7 +98,7 @@ export const JOURNAL_MUTANTS: readonly Mutant[] = [
     find: "return !found.includes(undefined);",
     replace: "return found.length > 0;",
     killedBy: {
-      test: "test/osd/pg/recovery/recovery.test.ts",
+      test: "test/osd/pg/recovery/recovery.slow.test.ts",
       title: "does not block other objects when every copy is corrupt",
     },
   },
@@ -105,7 +108,7 @@ export const JOURNAL_MUTANTS: readonly Mutant[] = [
     file: "osd/store/journal-file.ts",
     find: "this.#writes.run(() => this.#markHandle.write(mark, 0, MARK_SIZE, MARK_OFFSET))",
     replace: "this.#markHandle.write(mark, 0, MARK_SIZE, MARK_OFFSET)",
-    killedBy: { test: "test/osd/store/journal-file.test.ts", title: "commit mark waits" },
+    killedBy: { test: "test/osd/store/journal-file.slow.test.ts", title: "commit mark waits" },
   },
   {
     name: "journal/reopened-without-dsync",
@@ -114,7 +117,7 @@ export const JOURNAL_MUTANTS: readonly Mutant[] = [
     find: "constants.O_RDWR | constants.O_DSYNC",
     replace: "constants.O_RDWR",
     killedBy: {
-      test: "test/osd/store/journal-file.test.ts",
+      test: "test/osd/store/journal-file.slow.test.ts",
       title: "reopened journal are synchronous",
     },
   },
@@ -124,7 +127,10 @@ export const JOURNAL_MUTANTS: readonly Mutant[] = [
     file: "osd/store/journal-file.ts",
     find: "await this.#handle.sync();",
     replace: "void this.#handle.sync();",
-    killedBy: { test: "test/osd/store/journal-file.test.ts", title: "flushes the drive cache" },
+    killedBy: {
+      test: "test/osd/store/journal-file.slow.test.ts",
+      title: "flushes the drive cache",
+    },
   },
   {
     name: "journal/leveldb-skips-drive-flush",
@@ -213,7 +219,7 @@ export const JOURNAL_MUTANTS: readonly Mutant[] = [
     find: "if (pending !== undefined || getNow === undefined) return pending;",
     replace: "if (getNow === undefined) return pending;",
     killedBy: {
-      test: "test/osd/store/kv-object-store.test.ts",
+      test: "test/osd/store/kv-object-store.slow.test.ts",
       title: "getOmapValue returns the current value",
     },
   },

@@ -1,6 +1,9 @@
 import type { Mutant } from "../mutant.ts";
 
-const inMemory = (title: string) => ({ test: "test/sim/invariants/volume-paths.test.ts", title });
+const inMemory = (title: string) => ({
+  test: "test/sim/invariants/volume-paths.slow.test.ts",
+  title,
+});
 
 export const PATH_MUTANTS: readonly Mutant[] = [
   {
@@ -57,6 +60,9 @@ export const PATH_MUTANTS: readonly Mutant[] = [
     file: "block/initiator/initiator.ts",
     find: "session.secret !== secret",
     replace: "session.secret === secret.repeat(2)",
-    killedBy: { test: "test/block/initiator/initiator.test.ts", title: "a new grant never reuses" },
+    killedBy: {
+      test: "test/block/initiator/initiator.slow.test.ts",
+      title: "a new grant never reuses",
+    },
   },
 ];

@@ -7,7 +7,7 @@ export const PEERING_MUTANTS: readonly Mutant[] = [
     file: "osd/pg/primary.ts",
     find: "await interval.sleep(remainingMs);",
     replace: "await interval.sleep(0);",
-    killedBy: { test: "test/sim/invariants/osd.test.ts", title: "O2:" },
+    killedBy: { test: "test/sim/invariants/osd.slow.test.ts", title: "O2:" },
   },
   {
     name: "peering/ignores-past-intervals",
@@ -15,7 +15,10 @@ export const PEERING_MUTANTS: readonly Mutant[] = [
     file: "osd/pg/peering/peering.ts",
     find: "intervals: local.info.pastIntervals",
     replace: "intervals: []",
-    killedBy: { test: "test/sim/invariants/osd-peering.test.ts", title: "waits for the one OSD" },
+    killedBy: {
+      test: "test/sim/invariants/osd-peering.slow.test.ts",
+      title: "waits for the one OSD",
+    },
   },
   {
     name: "peering/skips-survivor-that-fails",
@@ -24,7 +27,7 @@ export const PEERING_MUTANTS: readonly Mutant[] = [
     find: " && !priorSet.probe.has(osd)",
     replace: "",
     killedBy: {
-      test: "test/sim/invariants/osd-peering.test.ts",
+      test: "test/sim/invariants/osd-peering.slow.test.ts",
       title: "while it is being queried",
     },
   },
@@ -34,7 +37,7 @@ export const PEERING_MUTANTS: readonly Mutant[] = [
     file: "osd/pg/peering/peering.ts",
     find: "if (findLostOsds(priorSetInput(context)).down.size > 0) continue;",
     replace: "",
-    killedBy: { test: "test/osd/pg/peering/peering.test.ts", title: "while it is queried" },
+    killedBy: { test: "test/osd/pg/peering/peering.slow.test.ts", title: "while it is queried" },
   },
   {
     name: "peering/activation-acked-before-sync",
@@ -51,7 +54,7 @@ export const PEERING_MUTANTS: readonly Mutant[] = [
     find: "await this.#writer.write(this.local.reset(EMPTY_STATE));",
     replace: "await this.#writer.write([]);",
     killedBy: {
-      test: "test/sim/invariants/osd.test.ts",
+      test: "test/sim/invariants/osd.slow.test.ts",
       title: "a half-removed PG is backfilled from scratch",
     },
   },
@@ -61,7 +64,7 @@ export const PEERING_MUTANTS: readonly Mutant[] = [
     file: "osd/pg/state/past-intervals.ts",
     find: "info.born <= first",
     replace: "true",
-    killedBy: { test: "test/sim/invariants/osd-peering.test.ts", title: "C6:" },
+    killedBy: { test: "test/sim/invariants/osd-peering.slow.test.ts", title: "C6:" },
   },
   {
     name: "peering/recreates-existing-pg",
@@ -71,7 +74,7 @@ export const PEERING_MUTANTS: readonly Mutant[] = [
     replace:
       "of [...pgEntries(map.creating), ...[...map.pools.keys()].map((pool) => [{ pool, seed: 0 }] as const)]",
     killedBy: {
-      test: "test/sim/invariants/osd-peering.test.ts",
+      test: "test/sim/invariants/osd-peering.slow.test.ts",
       title: "three new OSDs wait for an OSD that has the PG",
     },
   },
@@ -82,7 +85,7 @@ export const PEERING_MUTANTS: readonly Mutant[] = [
     find: "before.epoch > 0;",
     replace: "before.epoch < 0;",
     killedBy: {
-      test: "test/osd/pg/pg.test.ts",
+      test: "test/osd/pg/pg.slow.test.ts",
       title: "an OSD with a gap in its map history (C7)",
     },
   },
@@ -126,7 +129,7 @@ export const PEERING_MUTANTS: readonly Mutant[] = [
     find: "leasesExpireAtMs = Math.max(leasesExpireAtMs, host.clock.nowMs() + leaseRemainingMs);",
     replace: "",
     killedBy: {
-      test: "test/osd/pg/peering/peering.test.ts",
+      test: "test/osd/pg/peering/peering.slow.test.ts",
       title: "serves no stale read when the OSDs that granted its lease have left the PG (O2)",
     },
   },
@@ -136,7 +139,10 @@ export const PEERING_MUTANTS: readonly Mutant[] = [
     file: "osd/daemon/image-check.ts",
     find: "upThru > Math.max(start, born)",
     replace: "false",
-    killedBy: { test: "test/sim/invariants/osd-images.test.ts", title: "withholds the only copy" },
+    killedBy: {
+      test: "test/sim/invariants/osd-images.slow.test.ts",
+      title: "withholds the only copy",
+    },
   },
   {
     name: "peering/older-image-catches-up",
@@ -145,7 +151,7 @@ export const PEERING_MUTANTS: readonly Mutant[] = [
     find: "stored.startEpoch ?? mapEpoch",
     replace: "mapEpoch",
     killedBy: {
-      test: "test/sim/invariants/osd-images.test.ts",
+      test: "test/sim/invariants/osd-images.slow.test.ts",
       title: "between catching up and booting",
     },
   },
@@ -156,7 +162,7 @@ export const PEERING_MUTANTS: readonly Mutant[] = [
     find: "log.head.epoch >= since",
     replace: "false",
     killedBy: {
-      test: "test/sim/invariants/osd-images.test.ts",
+      test: "test/sim/invariants/osd-images.slow.test.ts",
       title: "between catching up and booting",
     },
   },
@@ -166,6 +172,6 @@ export const PEERING_MUTANTS: readonly Mutant[] = [
     file: "osd/pg/erasure/fragment-queries.ts",
     find: "storeLoss.epoch >= need.epoch",
     replace: "false",
-    killedBy: { test: "test/sim/invariants/osd-images.test.ts", title: "never written" },
+    killedBy: { test: "test/sim/invariants/osd-images.slow.test.ts", title: "never written" },
   },
 ];

@@ -10,7 +10,7 @@ export const RECLAIM_MUTANTS: readonly Mutant[] = [
     find: "pinned.has(originalStripesId(id))",
     replace: "pinned.has(id.slice(1))",
     killedBy: {
-      test: "test/gateway/store/collector.test.ts",
+      test: "test/gateway/store/collector.slow.test.ts",
       title: "keeps only the version that a GET is reading",
     },
   },

@@ -35,7 +35,10 @@ export const RECOVERY_MUTANTS: readonly Mutant[] = [
     file: "cluster/coordination/map-subscription.ts",
     find: "this.#options.isStrict === true && this.#map !== undefined",
     replace: "this.#options.isStrict === false && this.#map !== undefined",
-    killedBy: { test: "test/cluster/coordination/map-subscription.test.ts", title: "if strict" },
+    killedBy: {
+      test: "test/cluster/coordination/map-subscription.slow.test.ts",
+      title: "if strict",
+    },
   },
   {
     name: "disaster/last-interval-ignored",
@@ -51,6 +54,6 @@ export const RECOVERY_MUTANTS: readonly Mutant[] = [
     file: "client/cluster-client.ts",
     find: " && record.controller !== RECOVERY_AUTHOR",
     replace: "",
-    killedBy: { test: "test/client/cluster-client.test.ts", title: "disaster recovery" },
+    killedBy: { test: "test/client/cluster-client.slow.test.ts", title: "disaster recovery" },
   },
 ];

@@ -8,7 +8,7 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
     find: "await committed;",
     replace: "committed.catch(() => {});",
     killedBy: {
-      test: "test/sim/invariants/osd.test.ts",
+      test: "test/sim/invariants/osd.slow.test.ts",
       title: "the write survives a power failure and the loss of the primary",
     },
   },
@@ -34,7 +34,7 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
     file: "osd/pg/client-operations.ts",
     find: "return replicas.length === 0 ||",
     replace: "return replicas.length >= 0 ||",
-    killedBy: { test: "test/sim/invariants/osd.test.ts", title: "O2:" },
+    killedBy: { test: "test/sim/invariants/osd.slow.test.ts", title: "O2:" },
   },
   {
     name: "replication/reads-uncommitted-write",
@@ -42,7 +42,7 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
     file: "osd/pg/client-operations.ts",
     find: "if (observedWrites !== undefined) await observedWrites;",
     replace: "observedWrites?.catch(() => {});",
-    killedBy: { test: "test/sim/invariants/osd.test.ts", title: "O3:" },
+    killedBy: { test: "test/sim/invariants/osd.slow.test.ts", title: "O3:" },
   },
   {
     name: "replication/retry-acked-before-commit",
@@ -50,7 +50,7 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
     file: "osd/pg/client-operations.ts",
     find: "replication.untilCommitted(recorded.version.number)",
     replace: "replication.untilCommitted(0)",
-    killedBy: { test: "test/sim/invariants/osd.test.ts", title: "O3:" },
+    killedBy: { test: "test/sim/invariants/osd.slow.test.ts", title: "O3:" },
   },
   {
     name: "replication/retry-applied-twice",
@@ -58,7 +58,7 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
     file: "osd/pg/client-operations.ts",
     find: "if (recorded !== undefined) return await recorded;",
     replace: "",
-    killedBy: { test: "test/sim/invariants/osd.test.ts", title: "O4:" },
+    killedBy: { test: "test/sim/invariants/osd.slow.test.ts", title: "O4:" },
   },
   {
     name: "replication/accepts-old-interval",
@@ -66,7 +66,7 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
     file: "osd/daemon/dispatcher.ts",
     find: "if (!pg.isCurrent(message.since)) return;",
     replace: "",
-    killedBy: { test: "test/sim/invariants/osd.test.ts", title: "O5:" },
+    killedBy: { test: "test/sim/invariants/osd.slow.test.ts", title: "O5:" },
   },
   {
     name: "replication/trim-forgets-missing",
@@ -76,7 +76,7 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
     replace:
       "return [...records, ...trimmed.flatMap(({ object }) => this.clearMissing(object)), this.infoWrite()];",
     killedBy: {
-      test: "test/sim/invariants/osd-peering.test.ts",
+      test: "test/sim/invariants/osd-peering.slow.test.ts",
       title: "the new primary pulls the object before it responds",
     },
   },
@@ -87,7 +87,7 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
     find: "remove(removed, records)",
     replace: "remove([], records)",
     killedBy: {
-      test: "test/sim/invariants/osd.test.ts",
+      test: "test/sim/invariants/osd.slow.test.ts",
       title: "an object removed during backfill does not reappear",
     },
   },
@@ -97,7 +97,7 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
     file: "osd/pg/recovery/replicated-backend.ts",
     find: "{ omapKeys: missing.omapKeys }",
     replace: "undefined",
-    killedBy: { test: "test/sim/invariants/osd.test.ts", title: "O7:" },
+    killedBy: { test: "test/sim/invariants/osd.slow.test.ts", title: "O7:" },
   },
   {
     name: "replication/pulls-all-entries",
@@ -105,7 +105,7 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
     file: "osd/pg/recovery/replicated-backend.ts",
     find: "let isPartial = have !== undefined;",
     replace: "let isPartial = false;",
-    killedBy: { test: "test/sim/invariants/osd.test.ts", title: "O7:" },
+    killedBy: { test: "test/sim/invariants/osd.slow.test.ts", title: "O7:" },
   },
   {
     name: "replication/primary-disk-not-awaited",
@@ -174,7 +174,7 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
     find: "Math.min(loggedUpTo, ...corrupt.map((object) => object.number - 1))",
     replace: "loggedUpTo",
     killedBy: {
-      test: "test/osd/pg/recovery/recovery.test.ts",
+      test: "test/osd/pg/recovery/recovery.slow.test.ts",
       title: "completes if the ack after the repair is lost",
     },
   },
@@ -185,7 +185,7 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
     find: "this.#context.recovery.unfound.has(this.#object.object)",
     replace: "false",
     killedBy: {
-      test: "test/osd/pg/recovery/unfound.test.ts",
+      test: "test/osd/pg/recovery/unfound.slow.test.ts",
       title: "is not revealed by its response",
     },
   },
@@ -196,7 +196,7 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
     find: "request = giveUpRequestId(name),",
     replace: "request?: RequestId,",
     killedBy: {
-      test: "test/osd/pg/recovery/unfound.test.ts",
+      test: "test/osd/pg/recovery/unfound.slow.test.ts",
       title: "a retry of a reverted write",
     },
   },
@@ -222,7 +222,7 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
     file: "osd/pg/client-operations.ts",
     find: "  #hasVoted = false;",
     replace: "  #hasVoted = true;",
-    killedBy: { test: "test/osd/pg/damage.test.ts", title: "copies on member 0" },
+    killedBy: { test: "test/osd/pg/damage.slow.test.ts", title: "copies on member 0" },
   },
   {
     name: "replication/any-name-counts-as-new",
@@ -230,7 +230,7 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
     file: "osd/pg/client-operations.ts",
     find: " && first.isNewName",
     replace: "",
-    killedBy: { test: "test/osd/pg/damage.test.ts", title: "absence of a new name" },
+    killedBy: { test: "test/osd/pg/damage.slow.test.ts", title: "absence of a new name" },
   },
   {
     name: "replication/stored-version-overrides-log",
@@ -238,7 +238,7 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
     file: "osd/pg/client-operations.ts",
     find: "isSameVersion(logged, stored)",
     replace: "isSameVersion(stored, stored)",
-    killedBy: { test: "test/osd/pg/damage.test.ts", title: "copies on member 0" },
+    killedBy: { test: "test/osd/pg/damage.slow.test.ts", title: "copies on member 0" },
   },
   {
     name: "replication/replica-ignores-prior-version",
@@ -246,7 +246,7 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
     file: "osd/pg/replica.ts",
     find: "isCorrupt ||= ",
     replace: "isCorrupt &&= ",
-    killedBy: { test: "test/osd/pg/damage.test.ts", title: "copies on member 2" },
+    killedBy: { test: "test/osd/pg/damage.slow.test.ts", title: "copies on member 2" },
   },
   {
     name: "replication/unopposed-absence-wins",
@@ -254,7 +254,7 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
     file: "osd/pg/recovery/version-vote.ts",
     find: " && version.number > 0",
     replace: "",
-    killedBy: { test: "test/osd/pg/damage.test.ts", title: "against a corrupt copy" },
+    killedBy: { test: "test/osd/pg/damage.slow.test.ts", title: "against a corrupt copy" },
   },
   {
     name: "replication/backfill-trusts-primary",
@@ -262,7 +262,7 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
     file: "osd/pg/recovery/backfill.ts",
     find: "byName(reference ?? own)",
     replace: "byName(own)",
-    killedBy: { test: "test/osd/pg/damage.test.ts", title: "is not copied by backfill" },
+    killedBy: { test: "test/osd/pg/damage.slow.test.ts", title: "is not copied by backfill" },
   },
   {
     name: "replication/lost-log-counts-as-survivor",
@@ -270,7 +270,7 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
     file: "osd/pg/state/past-intervals.ts",
     find: "lostLog.epoch >= first",
     replace: "lostLog.epoch < 0",
-    killedBy: { test: "test/osd/pg/damage.test.ts", title: "does not vouch" },
+    killedBy: { test: "test/osd/pg/damage.slow.test.ts", title: "does not vouch" },
   },
   {
     name: "replication/unrelated-logs-merged",
@@ -278,7 +278,7 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
     file: "osd/pg/peering/unrelated-logs.ts",
     find: "result.set(osd, NEEDS_BACKFILL)",
     replace: "result.set(osd, { ...NEEDS_BACKFILL, ...info })",
-    killedBy: { test: "test/osd/pg/damage.test.ts", title: "writes last and wins" },
+    killedBy: { test: "test/osd/pg/damage.slow.test.ts", title: "writes last and wins" },
   },
   {
     name: "replication/resumed-scrub-covers-later-faults",
@@ -286,7 +286,10 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
     file: "osd/pg/scrub/scrub-scheduler.ts",
     find: "damage.scrubProgress.faults",
     replace: "damage.faults",
-    killedBy: { test: "test/osd/pg/scrub/scrub.test.ts", title: "had a fault after the start" },
+    killedBy: {
+      test: "test/osd/pg/scrub/scrub.slow.test.ts",
+      title: "had a fault after the start",
+    },
   },
   {
     name: "replication/resumed-scrub-forgets-errors",
@@ -294,7 +297,7 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
     file: "osd/pg/scrub/scrub-scheduler.ts",
     find: "DEEP, faults, found,",
     replace: "DEEP, faults, found: NO_DAMAGE.scrubErrors,",
-    killedBy: { test: "test/osd/pg/scrub/scrub.test.ts", title: "keeps the errors" },
+    killedBy: { test: "test/osd/pg/scrub/scrub.slow.test.ts", title: "keeps the errors" },
   },
   {
     name: "replication/shallow-scrub-clears-errors",
@@ -302,6 +305,6 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
     file: "osd/pg/scrub/scrub-scheduler.ts",
     find: "[local.damage.scrubErrors, found]",
     replace: "[found]",
-    killedBy: { test: "test/osd/pg/damage.test.ts", title: "stays reported" },
+    killedBy: { test: "test/osd/pg/damage.slow.test.ts", title: "stays reported" },
   },
 ];

@@ -1,7 +1,7 @@
 import type { Mutant } from "../mutant.ts";
 
 const STORE = "osd/blob/segment-blob-store.ts";
-const TEST = "test/osd/blob/segment-blob-store.test.ts";
+const TEST = "test/osd/blob/segment-blob-store.slow.test.ts";
 
 export const SEGMENT_MUTANTS: readonly Mutant[] = [
   {

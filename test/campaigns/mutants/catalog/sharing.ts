@@ -42,7 +42,7 @@ export const SHARING_MUTANTS: readonly Mutant[] = [
     file: "gateway/check/buckets.ts",
     find: '["grants", ',
     replace: "[",
-    killedBy: { test: "test/gateway/check/checker.test.ts", title: "restores a grant" },
+    killedBy: { test: "test/gateway/check/checker.slow.test.ts", title: "restores a grant" },
   },
   {
     name: "sharing/backup-key-writes",

@@ -1,7 +1,7 @@
 import type { Mutant } from "../mutant.ts";
 
-const layout = "test/gateway/store/stripe-layout.test.ts";
-const reader = "test/client/fragment-reader.test.ts";
+const layout = "test/gateway/store/stripe-layout.slow.test.ts";
+const reader = "test/client/fragment-reader.slow.test.ts";
 
 export const STRIPE_MUTANTS: readonly Mutant[] = [
   {
@@ -58,7 +58,10 @@ export const STRIPE_MUTANTS: readonly Mutant[] = [
     file: "gateway/jobs/reservation-sweep.ts",
     find: "errors.length > 0",
     replace: "errors.length < 0",
-    killedBy: { test: "test/gateway/store/reservations.test.ts", title: "past an unfound stripe" },
+    killedBy: {
+      test: "test/gateway/store/reservations.slow.test.ts",
+      title: "past an unfound stripe",
+    },
   },
   {
     name: "stripes/mixes-writes",

@@ -1,8 +1,8 @@
 import type { Mutant } from "../mutant.ts";
 
-const inMemory = (title: string) => ({ test: "test/sim/invariants/volumes.test.ts", title });
-const afterLoss = (title: string) => ({ test: "test/block/check/checker.test.ts", title });
-const withClones = (title: string) => ({ test: "test/block/volume/clones.test.ts", title });
+const inMemory = (title: string) => ({ test: "test/sim/invariants/volumes.slow.test.ts", title });
+const afterLoss = (title: string) => ({ test: "test/block/check/checker.slow.test.ts", title });
+const withClones = (title: string) => ({ test: "test/block/volume/clones.slow.test.ts", title });
 
 export const VOLUME_MUTANTS: readonly Mutant[] = [
   {
@@ -83,7 +83,7 @@ export const VOLUME_MUTANTS: readonly Mutant[] = [
     file: "client/cluster-client.ts",
     find: "if (!hasSkipped && !map.blocklist.has(name)) return;",
     replace: "if (!hasSkipped && map.epoch > 0) return;",
-    killedBy: { test: "test/client/cluster-client.test.ts", title: "stays closed after" },
+    killedBy: { test: "test/client/cluster-client.slow.test.ts", title: "stays closed after" },
   },
   {
     name: "volumes/lineage-not-rechecked",

@@ -40,8 +40,8 @@ import {
   type Stat,
   watcherEvent,
 } from "../../../../cluster/zookeeper/protocol/records.ts";
-import { opName } from "./op-name.ts";
 import { unicodeString } from "../../../harness/unicode-string.ts";
+import { opName } from "./op-name.ts";
 
 const PATH = "00000002 2f61"; // "/a"
 const DATA = "00000003 010203";
