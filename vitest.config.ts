@@ -44,7 +44,8 @@ function defineTier(test: ProjectConfig, compiled = PRODUCT) {
       NEEDS_SOURCES || compiled.length === 0
         ? []
         : [compiledModules(import.meta.dirname, compiled)],
-    test: { globalSetup: "test/harness/global-setup.ts", ...test },
+    // A project that inherits `maxWorkers` ignores --maxWorkers. With 0, it uses the root's value.
+    test: { globalSetup: "test/harness/global-setup.ts", maxWorkers: 0, ...test },
   };
 }
 
