@@ -67,6 +67,8 @@ async function start(memoryMiB: number) {
     createCaller(gateway, name, (request) => new Promise(() => stall(headerText(request))));
   const owner = callerTo(gateway, "alice");
   await owner.put("/box", "", { "x-amz-acl": "public-read-write" });
+  // Fills the bucket and shard caches, so that concurrent requests do not share one lookup.
+  await owner.put("/box/first", "");
   const waits = vi.spyOn(admission.memory, "wait");
   return {
     fixture,
