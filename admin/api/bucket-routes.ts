@@ -5,7 +5,6 @@
  * directly to a gateway, which authorizes them as it does for any client. Only changes to a bucket
  * itself are forwarded from here, so that the security log names the person who is signed in.
  */
-import type { FastifyRequest } from "fastify";
 import { presignUrl } from "../../client/s3/protocol/signing.ts";
 import { PromiseCache } from "../../cluster/base/cache.ts";
 import { OperationError, usageError } from "../../cluster/base/operation-error.ts";
@@ -21,17 +20,7 @@ import { formatWebsiteUrl } from "../../gateway/s3/protocol/website.ts";
 import { STANDARD } from "../../gateway/service/storage-classes.ts";
 import type { Bucket } from "../../gateway/store/buckets.ts";
 import { allowsOwner } from "../../gateway/webhooks/webhook.ts";
-import {
-  cancelConversion,
-  convertBucket,
-  getBucket,
-  grantAccess,
-  listBuckets,
-  openManagedBucket,
-  revokeAccess,
-  sumBucketUsage,
-  updateBucket,
-} from "../operations/bucket-settings.ts";
+import * as buckets from "../operations/bucket-settings.ts";
 import {
   changeBucket,
   credentialsOf,
@@ -40,30 +29,15 @@ import {
 } from "../operations/buckets.ts";
 import { openIndex, openMasterKeys, openWebhooks } from "../operations/gateway.ts";
 import { runOperation } from "../operations/operation.ts";
-import {
-  failOver,
-  getReplication,
-  startReplication,
-  stopReplication,
-} from "../operations/replication.ts";
+import * as replication from "../operations/replication.ts";
 import { getUser } from "../operations/users.ts";
 import type { TotalUsage } from "../view/bucket-schemas.ts";
 import { json } from "../view/json-schema.ts";
 import { locateObject } from "../view/object-location.ts";
-import {
-  type BucketOptions,
-  bucketChangeBody,
-  bucketOptionsView,
-  gatewayView,
-  objectLocationView,
-  presignBody,
-  s3ResponseView,
-  usageView,
-} from "../view/schemas.ts";
+import * as views from "../view/schemas.ts";
 import { accessDenied } from "./access.ts";
 import type { AdminContext } from "./context.ts";
-import type { RouteContext } from "./routing.ts";
-import { addRoute, describeOperation, limitChanges } from "./routing.ts";
+import { defineRoute, describeOperation, type RequestContext, serve } from "./routing.ts";
 import { listUrls } from "./session-routes.ts";
 
 const TOTAL_USAGE_TTL_MS = 30_000;
@@ -71,97 +45,74 @@ const MAX_LOCATED_STRIPES = 1_000;
 const MAX_LOCATED_ERASURE_STRIPES = 50;
 const USER_ROUTE = { audience: "user" } as const;
 
-const params = json.object(getBucket.input);
-
-export function addBucketRoutes(routes: RouteContext): void {
-  const { app, context, contextOf } = routes;
-  addRoute(routes, "GET /v1/buckets", listBuckets);
-  addRoute(routes, "GET /v1/buckets/:bucket", getBucket);
-  addRoute(routes, "PATCH /v1/buckets/:bucket", updateBucket);
-  addRoute(routes, "POST /v1/buckets/:bucket/conversion", convertBucket);
-  addRoute(routes, "DELETE /v1/buckets/:bucket/conversion", cancelConversion);
-  addRoute(routes, "GET /v1/buckets/:bucket/replication", getReplication);
-  addRoute(routes, "PUT /v1/buckets/:bucket/replication", startReplication);
-  addRoute(routes, "DELETE /v1/buckets/:bucket/replication", stopReplication);
-  addRoute(routes, "POST /v1/buckets/:bucket/failover", failOver);
-  addRoute(routes, "POST /v1/buckets/:bucket/grants", grantAccess);
-  addRoute(routes, "POST /v1/buckets/:bucket/revocations", revokeAccess);
-  // Every open overview page polls this route, which reads the index of each bucket.
+export function createBucketRoutes() {
+  // Every open overview page polls the total usage, which reads the index of each bucket.
   const totals = new PromiseCache<TotalUsage>(realClock, { ttlMs: TOTAL_USAGE_TTL_MS, maxSize: 1 });
-  addRoute(routes, "GET /v1/s3/usage", sumBucketUsage, { respond: (run) => totals.get("", run) });
-  app.get(
-    "/v1/s3/gateways",
-    {
-      schema: { summary: "List the running gateways", response: { 200: json.array(gatewayView) } },
+  return {
+    "GET /buckets": serve(buckets.listBuckets),
+    "GET /buckets/:bucket": serve(buckets.getBucket),
+    "PATCH /buckets/:bucket": serve(buckets.updateBucket),
+    "POST /buckets/:bucket/conversion": serve(buckets.convertBucket),
+    "DELETE /buckets/:bucket/conversion": serve(buckets.cancelConversion),
+    "GET /buckets/:bucket/replication": serve(replication.getReplication),
+    "PUT /buckets/:bucket/replication": serve(replication.startReplication),
+    "DELETE /buckets/:bucket/replication": serve(replication.stopReplication),
+    "POST /buckets/:bucket/failover": serve(replication.failOver),
+    "POST /buckets/:bucket/grants": serve(buckets.grantAccess),
+    "POST /buckets/:bucket/revocations": serve(buckets.revokeAccess),
+    "GET /s3/usage": serve(buckets.sumBucketUsage, { respond: (run) => totals.get("", run) }),
+  };
+}
+
+export const S3_ROUTES = {
+  "GET /s3/gateways": defineRoute({
+    summary: "List the running gateways",
+    input: {},
+    output: json.array(views.gatewayView),
+    handle: async (_, { context, request }) => listUrls(context.gateways, request.host),
+  }),
+  "GET /buckets/:bucket/location": defineRoute({
+    summary: "Get the stripes, PGs and OSDs of an object",
+    config: { ...USER_ROUTE, allowsReadOnly: false },
+    input: {
+      ...buckets.getBucket.input,
+      key: json.string({ minLength: 1 }),
+      versionId: json.optional(json.string({ maxLength: 256 })),
     },
-    async (request) => listUrls(context.gateways, request.host),
-  );
-  app.get(
-    "/v1/buckets/:bucket/location",
-    {
-      config: { ...USER_ROUTE, allowsReadOnly: false },
-      schema: {
-        summary: "Get the stripes, PGs and OSDs of an object",
-        params,
-        querystring: json.object({
-          key: json.string({ minLength: 1 }),
-          versionId: json.optional(json.string({ maxLength: 256 })),
-        }),
-        response: { 200: objectLocationView },
-      },
+    output: views.objectLocationView,
+    async handle({ bucket, ...object }, { contextOf, request }) {
+      checkKey(object.key);
+      const source = await buckets.openManagedBucket(contextOf(request), bucket);
+      return await locateObject(source, object, MAX_LOCATED_STRIPES, MAX_LOCATED_ERASURE_STRIPES);
     },
-    async (request) => {
-      checkKey(request.query.key);
-      const source = await openManagedBucket(contextOf(request), request.params.bucket);
-      return await locateObject(
-        source,
-        request.query,
-        MAX_LOCATED_STRIPES,
-        MAX_LOCATED_ERASURE_STRIPES,
-      );
-    },
-  );
-  app.get(
-    "/v1/buckets/:bucket/options",
-    {
-      config: USER_ROUTE,
-      schema: {
-        summary: "List the storage classes, KMS keys and webhooks that a bucket can use",
-        params,
-        response: { 200: bucketOptionsView },
-      },
-    },
-    async (request) => {
-      const { bucket } = await openManagedBucket(contextOf(request), request.params.bucket);
+  }),
+  "GET /buckets/:bucket/options": defineRoute({
+    summary: "List the storage classes, KMS keys and webhooks that a bucket can use",
+    config: USER_ROUTE,
+    input: buckets.getBucket.input,
+    output: views.bucketOptionsView,
+    async handle(input, { context, contextOf, request }) {
+      const { bucket } = await buckets.openManagedBucket(contextOf(request), input.bucket);
       return await listBucketOptions(context, bucket);
     },
-  );
-  addUsageRoute(routes);
-  addPresignRoute(routes);
-  addBucketChangeRoute(routes);
-}
-
-function addUsageRoute({ app, context, contextOf }: RouteContext): void {
-  const summary = "Get the total usage of a user's buckets";
-  const schema = { summary, params: json.object(getUser.input), response: { 200: usageView } };
-  app.get("/v1/users/:user/usage", { schema }, async (request) => {
-    const { id } = await runOperation(contextOf(request), getUser, request.params);
-    const { objects, bytes } = await (await openIndex(context)).buckets.totalUsage(id);
-    return { objects, bytes };
-  });
-}
-
-function addPresignRoute(routes: RouteContext): void {
-  const { app, context, access } = routes;
-  const response = { 200: json.object({ url: json.string() }) };
-  app.post(
-    "/v1/s3/presigned-urls",
-    {
-      config: USER_ROUTE,
-      schema: { summary: "Presign an S3 request", body: presignBody, response },
+  }),
+  "GET /users/:user/usage": defineRoute({
+    summary: "Get the total usage of a user's buckets",
+    input: getUser.input,
+    output: views.usageView,
+    async handle({ user }, { context, contextOf, request }) {
+      const { id } = await runOperation(contextOf(request), getUser, { user });
+      const { objects, bytes } = await (await openIndex(context)).buckets.totalUsage(id);
+      return { objects, bytes };
     },
-    async (request) => {
-      const { user, shareSeconds, ...target } = request.body;
+  }),
+  "POST /s3/presigned-urls": defineRoute({
+    summary: "Presign an S3 request",
+    config: USER_ROUTE,
+    input: views.presignFields,
+    output: json.object({ url: json.string() }),
+    async handle({ user, shareSeconds, ...target }, call) {
+      const { context, access, request } = call;
       const { method, key } = target;
       if ((method === "PUT" || method === "DELETE") && !(target.bucket && key)) {
         throw usageError("To change a bucket, use POST /v1/s3/bucket-changes.");
@@ -186,41 +137,28 @@ function addPresignRoute(routes: RouteContext): void {
         );
       }
       const validity = { nowMs: Date.now(), expiresSeconds: shareSeconds ?? PRESIGNED_SECONDS };
-      const credentials = selectCredentials(routes, request, user, shareSeconds);
-      return {
-        url: presignUrl({ ...target, ...validity, query, endpoint }, credentials),
-      };
+      const credentials = selectCredentials(call, user, shareSeconds);
+      return { url: presignUrl({ ...target, ...validity, query, endpoint }, credentials) };
     },
-  );
-}
-
-function addBucketChangeRoute(routes: RouteContext): void {
-  const { app, context, access, contextOf } = routes;
-  app.post(
-    "/v1/s3/bucket-changes",
-    {
-      config: { ...USER_ROUTE, rateLimit: limitChanges(access) },
-      schema: {
-        ...describeOperation(changeBucket),
-        body: bucketChangeBody,
-        response: { 200: s3ResponseView },
-      },
-    },
-    async (request) => {
-      const { user } = request.body;
+  }),
+  "POST /s3/bucket-changes": defineRoute({
+    ...describeOperation(changeBucket),
+    async handle(change, call) {
+      const { context, access, contextOf, request } = call;
+      const { user } = change;
       // Use the gateway that the browser reads from, whose cache then has the new setting.
       const gateway = context.gateways.daemons.get(listUrls(context.gateways)[0]?.name ?? "");
       if (gateway === undefined) throw gatewayError();
       const ip = floatingIpOf(context.findEndpointAt(request.host));
       const holder = ip && `https://${formatAddress(ip, parseAddress(gateway.address).port)}`;
-      return await runOperation(contextOf(request), changeBucket, request.body, {
+      return await runOperation(contextOf(request), changeBucket, change, {
         endpoint: holder ?? httpUrlOf(gateway),
-        credentials: selectCredentials(routes, request, user),
+        credentials: selectCredentials(call, user),
         tenant: context.users.byId(user ?? access.callerOf(request).user.id)?.tenant,
       });
     },
-  );
-}
+  }),
+};
 
 /** Browsers do not let an HTTPS page send plain HTTP requests, except to loopback. */
 function rejectMixedContent({ protocol, hostname, host }: URL): void {
@@ -235,8 +173,7 @@ function rejectMixedContent({ protocol, hostname, host }: URL): void {
  * still applies the user's policy.
  */
 function selectCredentials(
-  { context, access }: RouteContext,
-  request: FastifyRequest,
+  { context, access, request }: RequestContext,
   userId: string | undefined,
   lifetimeS?: number,
 ) {
@@ -254,7 +191,10 @@ function selectCredentials(
 }
 
 /** Lists the storage classes, KMS keys and webhooks that a bucket can use. S3 cannot list them. */
-async function listBucketOptions(context: AdminContext, bucket: Bucket): Promise<BucketOptions> {
+async function listBucketOptions(
+  context: AdminContext,
+  bucket: Bucket,
+): Promise<views.BucketOptions> {
   const [entries, keys, webhooks = []] = await Promise.all([
     listCentralConfig(context.zookeeper),
     openMasterKeys(context).then((store) => store.list()),

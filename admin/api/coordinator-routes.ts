@@ -22,16 +22,9 @@ import { validatePath } from "../../cluster/zookeeper/protocol/path.ts";
 import { ignoreError } from "../../cluster/zookeeper/recipe/retry.ts";
 import { buildEpochReport } from "../view/epochs.ts";
 import { json } from "../view/json-schema.ts";
-import {
-  configView,
-  epochListView,
-  epochView,
-  logView,
-  type ZnodeView,
-  znodeView,
-} from "../view/schemas.ts";
+import * as views from "../view/schemas.ts";
 import { CONFIG_TABLES, describeSettings } from "../view/settings.ts";
-import { decimal, type RouteContext } from "./routing.ts";
+import { decimal, defineQuery, defineRoute } from "./routing.ts";
 
 const EPOCHS_PER_PAGE = 50;
 const MAX_EPOCH_ENTRIES = 500;
@@ -39,56 +32,30 @@ const MAX_ZNODE_BYTES = 16 << 10;
 /** A longer list could exceed the coordinator's packet size, which closes the connection. */
 const MAX_ZNODE_CHILDREN = 10_000;
 
-export function addCoordinatorRoutes(routes: RouteContext): void {
-  const { app, context } = routes;
-  addConfigRoutes(routes);
-  addHistoryRoutes(routes);
-  app.get(
-    "/v1/log",
-    { schema: { summary: "Get the cluster log, oldest event first", response: { 200: logView } } },
-    () => readClusterLog(context.zookeeper, MAX_EVENTS),
-  );
-  app.get(
-    "/v1/log/security",
-    { schema: { summary: "Get the security log, oldest event first", response: { 200: logView } } },
-    () => readSecurityLog(context.zookeeper),
-  );
-  const querystring = json.object({ path: json.string({ maxLength: 4_096 }) });
-  app.get(
-    "/v1/znodes",
-    {
-      // Znodes hold wrapped keys, password digests and the data of other applications.
-      config: { allowsReadOnly: false },
-      schema: { summary: "Get a znode", querystring, response: { 200: znodeView } },
-    },
-    ({ query }) => readZnode(context.zookeeper, query.path),
-  );
-}
+const targetGroups = json.array(
+  json.object({
+    targets: json.array(json.string({ description: "The host and port that serve /metrics." })),
+    // The label is not named "kind", because several metrics have a label of that name.
+    labels: json.object({ daemon: json.string(), daemon_kind: json.string(), host: json.string() }),
+  }),
+);
 
-function addConfigRoutes({ app, context: { zookeeper } }: RouteContext): void {
-  app.get(
-    "/v1/config",
-    { schema: { summary: "List all settings and their values", response: { 200: configView } } },
-    async () => ({
+export const COORDINATOR_ROUTES = {
+  "GET /config": defineQuery(
+    "List all settings and their values",
+    views.configView,
+    async (context) => ({
       settings: describeSettings(CONFIG_TABLES),
-      entries: await listCentralConfig(zookeeper),
+      entries: await listCentralConfig(context.zookeeper),
     }),
-  );
-}
-
-function addHistoryRoutes({ app, context: { zookeeper } }: RouteContext): void {
-  app.get(
-    "/v1/epochs",
-    {
-      schema: {
-        summary: "List changes to the cluster map, newest first",
-        querystring: json.object({ to: json.optional(decimal("The newest epoch to list.")) }),
-        response: { 200: epochListView },
-      },
-    },
-    async ({ query }) => {
+  ),
+  "GET /epochs": defineRoute({
+    summary: "List changes to the cluster map, newest first",
+    input: { to: json.optional(decimal("The newest epoch to list.")) },
+    output: views.epochListView,
+    async handle(input, { context: { zookeeper } }) {
       await zookeeper.sync();
-      const to = Number(query.to ?? (await readEpochNode(zookeeper)).epoch);
+      const to = Number(input.to ?? (await readEpochNode(zookeeper)).epoch);
       const range = { from: epoch(Math.max(0, to - EPOCHS_PER_PAGE + 1)), to: epoch(to) };
       const records: EpochRecord[] = [];
       for await (const record of readHistory(zookeeper, range)) records.push(record);
@@ -98,31 +65,57 @@ function addHistoryRoutes({ app, context: { zookeeper } }: RouteContext): void {
       });
       return await Promise.all(summaries);
     },
-  );
-  app.get(
-    "/v1/epochs/:epoch",
-    {
-      schema: {
-        summary: "Get the map entries that an epoch changed",
-        params: json.object({ epoch: decimal("Epoch number.") }),
-        response: { 200: epochView },
-      },
-    },
-    async ({ params }) => {
-      const record = await readEpoch(zookeeper, epoch(Number(params.epoch)));
+  }),
+  "GET /epochs/:epoch": defineRoute({
+    summary: "Get the map entries that an epoch changed",
+    input: { epoch: decimal("Epoch number.") },
+    output: views.epochView,
+    async handle(input, { context: { zookeeper } }) {
+      const record = await readEpoch(zookeeper, epoch(Number(input.epoch)));
       if (record === undefined) {
-        throw new OperationError(
-          "NOT_FOUND",
-          `epoch ${params.epoch} does not exist or was trimmed`,
-        );
+        throw new OperationError("NOT_FOUND", `epoch ${input.epoch} does not exist or was trimmed`);
       }
       const shown = { ...record, entries: record.entries.slice(0, MAX_EPOCH_ENTRIES) };
       const undo = await readUndo(zookeeper, record.epoch);
       const report = buildEpochReport(shown, undo);
       return { ...report, ...summarizeEpoch(record, undo), rowCount: record.entries.length };
     },
-  );
-}
+  }),
+  "GET /log": defineQuery("Get the cluster log, oldest event first", views.logView, (context) =>
+    readClusterLog(context.zookeeper, MAX_EVENTS),
+  ),
+  "GET /log/security": defineQuery(
+    "Get the security log, oldest event first",
+    views.logView,
+    (context) => readSecurityLog(context.zookeeper),
+  ),
+  "GET /znodes": defineRoute({
+    summary: "Get a znode",
+    // Znodes hold wrapped keys, password digests and the data of other applications.
+    config: { allowsReadOnly: false },
+    input: { path: json.string({ maxLength: 4_096 }) },
+    output: views.znodeView,
+    handle: ({ path }, { context }) => readZnode(context.zookeeper, path),
+  }),
+  "GET /prometheus/targets": defineRoute({
+    summary: "List the metrics addresses of all daemons, for Prometheus service discovery",
+    config: { audience: "prometheus" },
+    openApi: { security: [{ prometheusToken: [] }] },
+    input: {},
+    output: targetGroups,
+    async handle(_, { context }) {
+      // On an error, Prometheus keeps its previous targets.
+      context.requireQuorum();
+      const { zookeeper } = context;
+      const map = await readLatestMap(zookeeper);
+      const targets = await readMetricsTargets(zookeeper, { map, ensemble: zookeeper.ensemble });
+      return targets.map(({ address, name, kind, host }) => ({
+        targets: [address],
+        labels: { daemon: name, daemon_kind: kind, host },
+      }));
+    },
+  }),
+};
 
 function isConfiguration({ entries }: EpochRecord): boolean {
   return entries.some(({ section }) => sectionOf(section).isUndoable);
@@ -141,7 +134,7 @@ function summarizeEpoch(record: EpochRecord, undo: UndoRecord | undefined) {
   };
 }
 
-async function readZnode(client: ZooKeeperClient, path: string): Promise<ZnodeView> {
+async function readZnode(client: ZooKeeperClient, path: string): Promise<views.ZnodeView> {
   const problem = validatePath(path);
   if (problem !== undefined) throw usageError(`invalid znode path: ${problem}`);
   const stat = await ignoreError(
@@ -175,31 +168,4 @@ async function readZnode(client: ZooKeeperClient, path: string): Promise<ZnodeVi
     acl: acl?.acl.map(({ id, perms }) => ({ ...id, permissions: formatPerms(perms) })),
     children: listing?.children.toSorted(),
   };
-}
-
-const targetGroups = json.array(
-  json.object({
-    targets: json.array(json.string({ description: "The host and port that serve /metrics." })),
-    // The label is not named "kind", because several metrics have a label of that name.
-    labels: json.object({ daemon: json.string(), daemon_kind: json.string(), host: json.string() }),
-  }),
-);
-
-export function addPrometheusRoutes({ app, context }: RouteContext): void {
-  const schema = {
-    summary: "List the metrics addresses of all daemons, for Prometheus service discovery",
-    security: [{ prometheusToken: [] }],
-    response: { 200: targetGroups },
-  };
-  app.get("/v1/prometheus/targets", { schema, config: { audience: "prometheus" } }, async () => {
-    // On an error, Prometheus keeps its previous targets.
-    context.requireQuorum();
-    const { zookeeper } = context;
-    const map = await readLatestMap(zookeeper);
-    const targets = await readMetricsTargets(zookeeper, { map, ensemble: zookeeper.ensemble });
-    return targets.map(({ address, name, kind, host }) => ({
-      targets: [address],
-      labels: { daemon: name, daemon_kind: kind, host },
-    }));
-  });
 }

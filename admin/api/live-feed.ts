@@ -14,7 +14,7 @@ import { json } from "../view/json-schema.ts";
 import { HEARTBEAT_INTERVAL_MS, type LiveTopics } from "../view/live.ts";
 import type { AdminContext } from "./context.ts";
 import { toErrorResponse } from "./errors.ts";
-import type { RouteContext } from "./routing.ts";
+import { defineRoute } from "./routing.ts";
 
 const POLL_INTERVAL_MS = 250;
 /** The values count as stale if no poll has finished for this long. */
@@ -134,46 +134,49 @@ function formatEvent<Name extends Topic>(topic: Name, value: LiveTopics[Name]): 
 const DESCRIPTION =
   "Each event holds the latest value of one topic: status (as /v1/status), osds (as /v1/osds), pgs, log (the end of /v1/log) or heartbeat. A heartbeat with a problem means that the other values are stale. The role user receives only heartbeats.";
 
-export function addLiveFeed({ app, context, access }: RouteContext): void {
+export function createEventsRoute(context: AdminContext) {
   const feed = new LiveFeed(context);
-  const content = { "text/event-stream": { schema: json.string() } };
-  const schema = {
+  return defineRoute({
     summary: "Follow the cluster's state",
-    description: DESCRIPTION,
-    response: { 200: { content } },
-  };
-  const options = { config: { audience: "user" }, exposeHeadRoute: false, schema } as const;
-  app.get("/v1/events", options, async (request, reply) => {
-    const { user, role } = access.callerOf(request);
-    // The streams of an admin's S3 key must not use up those of the admin.
-    const holder = `${role} ${user.id}`;
-    if ([...feed.streams].filter((each) => each.holder === holder).length >= MAX_STREAMS_PER_USER) {
-      const message = `User ${user.name} already has ${MAX_STREAMS_PER_USER} event streams open.`;
-      throw new OperationError("OVERLOADED", message);
-    }
-    const response = reply.hijack().raw;
-    response.writeHead(200, {
-      "content-type": "text/event-stream",
-      "cache-control": "no-store",
-      "x-accel-buffering": "no",
-    });
-    response.setTimeout(SEND_TIMEOUT_MS);
-    const stream = { holder, seesCluster: role !== "user", response, sent: new Map() };
-    feed.add(stream);
-    // Heartbeats have their own timer, because `authorize` can wait for a stalled coordinator.
-    const timer = setInterval(() => feed.sendHeartbeat(stream), HEARTBEAT_INTERVAL_MS);
-    try {
-      // The stream ends when the caller's permissions change. The client then reconnects.
-      while (!request.socket.destroyed && access.callerOf(request).role === role) {
-        await delay(HEARTBEAT_INTERVAL_MS);
-        await access.authorize(request);
+    openApi: { description: DESCRIPTION },
+    config: { audience: "user" },
+    options: { exposeHeadRoute: false },
+    input: {},
+    output: json.raw<void>({ content: { "text/event-stream": { schema: json.string() } } }),
+    async handle(_, { access, request, reply }) {
+      const { user, role } = access.callerOf(request);
+      // The streams of an admin's S3 key must not use up those of the admin.
+      const holder = `${role} ${user.id}`;
+      if (
+        [...feed.streams].filter((each) => each.holder === holder).length >= MAX_STREAMS_PER_USER
+      ) {
+        const message = `User ${user.name} already has ${MAX_STREAMS_PER_USER} event streams open.`;
+        throw new OperationError("OVERLOADED", message);
       }
-    } catch {
-      // The client gets the same error when it reconnects.
-    } finally {
-      clearInterval(timer);
-      feed.streams.delete(stream);
-      response.end();
-    }
+      const response = reply.hijack().raw;
+      response.writeHead(200, {
+        "content-type": "text/event-stream",
+        "cache-control": "no-store",
+        "x-accel-buffering": "no",
+      });
+      response.setTimeout(SEND_TIMEOUT_MS);
+      const stream = { holder, seesCluster: role !== "user", response, sent: new Map() };
+      feed.add(stream);
+      // Heartbeats have their own timer, because `authorize` can wait for a stalled coordinator.
+      const timer = setInterval(() => feed.sendHeartbeat(stream), HEARTBEAT_INTERVAL_MS);
+      try {
+        // The stream ends when the caller's permissions change. The client then reconnects.
+        while (!request.socket.destroyed && access.callerOf(request).role === role) {
+          await delay(HEARTBEAT_INTERVAL_MS);
+          await access.authorize(request);
+        }
+      } catch {
+        // The client gets the same error when it reconnects.
+      } finally {
+        clearInterval(timer);
+        feed.streams.delete(stream);
+        response.end();
+      }
+    },
   });
 }

@@ -1,16 +1,7 @@
-/** The types that all routes of the admin API share, and the adapter from routes to operations. */
-import type {
-  FastifyBaseLogger,
-  FastifyInstance,
-  FastifyReply,
-  FastifyRequest,
-  FastifySchema,
-  FastifyTypeProvider,
-  RawReplyDefaultExpression,
-  RawRequestDefaultExpression,
-  RawServerDefault,
-} from "fastify";
-import { assertDefined } from "../../cluster/base/assert.ts";
+/** Declares the routes of the admin API, and registers them with Fastify. */
+/// <reference types="@fastify/cookie" />
+/// <reference types="@fastify/rate-limit" />
+import type { FastifyInstance, FastifyReply, FastifyRequest, RouteShorthandOptions } from "fastify";
 import { OperationError } from "../../cluster/base/operation-error.ts";
 import type { OperationContext } from "../operations/context.ts";
 import { type Operation, runOperation } from "../operations/operation.ts";
@@ -19,52 +10,60 @@ import {
   json,
   noExtraProperties,
   type Schema,
-  type View,
+  type Shape,
 } from "../view/json-schema.ts";
 import type { Access } from "./access.ts";
 import type { AdminContext } from "./context.ts";
 
 const MAX_OPERATIONS = 32;
 
-/** Derives the types of a route's request and response from the route's schemas. */
-interface SchemaTypeProvider extends FastifyTypeProvider {
-  readonly validator: this["schema"] extends Schema ? View<this["schema"]> : unknown;
-  readonly serializer: this["schema"] extends Schema ? View<this["schema"]> : unknown;
-}
-
-export type AdminApp = FastifyInstance<
-  RawServerDefault,
-  RawRequestDefaultExpression,
-  RawReplyDefaultExpression,
-  FastifyBaseLogger,
-  SchemaTypeProvider
->;
-
 export interface RouteContext {
-  readonly app: AdminApp;
+  readonly app: FastifyInstance;
   readonly context: AdminContext;
   readonly access: Access;
   /** Returns the context in which operations run on behalf of the request's caller. */
   readonly contextOf: (request: FastifyRequest, signal?: AbortSignal) => OperationContext;
 }
 
-export const NO_CONTENT = { 204: json.raw<null>({ type: "null", description: "Done." }) };
+export interface RequestContext extends RouteContext {
+  readonly request: FastifyRequest;
+  readonly reply: FastifyReply;
+}
+
+export interface Route<F extends Fields = Fields, Result = unknown> {
+  readonly summary: string;
+  /**
+   * The fields that the path does not name are in the query of a GET, or else in the JSON body.
+   * A field called `body` is the whole body, and the others are then in the query.
+   */
+  readonly input: F;
+  readonly output: Schema<Result>;
+  readonly status?: 200 | 201 | 202 | 204;
+  /** Who may call the route (see `Audience`), and how often. */
+  readonly config?: RouteShorthandOptions["config"];
+  readonly options?: Pick<RouteShorthandOptions, "handlerTimeout" | "exposeHeadRoute">;
+  /** More fields for the route's entry in the OpenAPI document. */
+  readonly openApi?: object;
+  /** The operation that `handle` runs. Its `allow` list determines the default `config`. */
+  readonly operation?: Pick<Operation<Fields, unknown>, "name" | "allow">;
+  handle(input: Shape<F>, call: RequestContext): Promise<NoInfer<Result>>;
+}
+
+export const NO_CONTENT = {
+  status: 204,
+  output: json.raw<void>({ type: "null", description: "Done." }),
+} as const;
 
 /** A number in a path or a query. */
 export function decimal(description: string) {
   return json.matching(/^[0-9]{1,15}$/, { description });
 }
 
-export type Route = `${"GET" | "POST" | "PUT" | "PATCH" | "DELETE"} /v1/${string}`;
+/** Runs a route's operation, and turns its result into the response. */
+type Responder<Output, Result> = (run: () => Promise<Output>, userId: string) => Promise<Result>;
 
-/** Runs the operations of a route, and turns their results into responses. */
-interface Responder<Output> {
-  readonly output?: Schema;
-  respond(run: () => Promise<Output>, userId: string): Promise<unknown>;
-}
-
-interface RouteOptions<Output> extends Partial<Responder<Output>> {
-  readonly status?: number;
+export interface ServeOptions extends Pick<Route, "options"> {
+  readonly status?: 200 | 201 | 202;
   /**
    * Cancels the operation if its client disconnects or the request times out. The client may have
    * retried on another server, and a late change could then undo its later ones.
@@ -73,7 +72,7 @@ interface RouteOptions<Output> extends Partial<Responder<Output>> {
 }
 
 /** Limit per user, route and monitor, so that an ordinary user cannot flood the coordinator with writes. */
-export function limitChanges(access: Access) {
+function limitChanges(access: Access) {
   return {
     max: 60,
     timeWindow: 60_000,
@@ -98,51 +97,109 @@ export function limitOperations() {
   };
 }
 
-/** Serves an operation. The path has some fields of its input, and the body or query the others. */
-export function addRoute<F extends Fields, Output>(
-  { app, access, contextOf }: RouteContext,
-  route: Route,
+/** Infers the types of a route that has its own handler. */
+export function defineRoute<F extends Fields, Result>(route: Route<F, Result>): Route<F, Result> {
+  return route;
+}
+
+/** Declares a route without input, whose response is the same for every caller. */
+export function defineQuery<Result>(
+  summary: string,
+  output: Schema<Result>,
+  read: (context: AdminContext) => Promise<NoInfer<Result>>,
+) {
+  return defineRoute({ summary, input: {}, output, handle: (_, { context }) => read(context) });
+}
+
+/** Serves an operation, and responds with its declared output. */
+export function serve<F extends Fields, Result, Output extends Result>(
+  operation: Operation<F, Output, unknown, [], Schema<Result>>,
+  options?: ServeOptions & { readonly respond?: NoInfer<Responder<Output, Result>> },
+): Route<F, Result> {
+  return serveAs(operation, operation.output, { respond: (run) => run(), ...options });
+}
+
+/** Serves an operation, and responds with 204 No Content. */
+export function serveEmpty<F extends Fields, Output>(
   operation: Operation<F, Output>,
-  {
-    status = 200,
-    isCancellable = false,
-    output = operation.output,
-    respond = (run) => run(),
-  }: RouteOptions<NoInfer<Output>> = {},
-): void {
-  const [method = "", url = ""] = route.split(" ");
-  const select = (part: "params" | "body" | "querystring") => {
-    const fields = Object.entries(operation.input).filter(
-      ([name]) => url.split("/").includes(`:${name}`) === (part === "params"),
-    );
-    return (
-      fields.length > 0 && { [part]: json.object(Object.fromEntries(fields), noExtraProperties) }
-    );
+  options?: Omit<ServeOptions, "status"> & { readonly respond: Responder<unknown, unknown> },
+): Route<F, void> {
+  const respond: Responder<Output, void> = async (run, userId) => {
+    await (options ? options.respond(run, userId) : run());
   };
-  const schema = {
+  return { ...serveAs(operation, NO_CONTENT.output, { ...options, respond }), ...NO_CONTENT };
+}
+
+/** Serves an operation whose result `respond` converts to `output`. */
+export function serveAs<F extends Fields, Output, Result>(
+  operation: Operation<F, Output>,
+  output: Schema<Result>,
+  options: ServeOptions & { readonly respond: NoInfer<Responder<Output, Result>> },
+): Route<F, Result> {
+  const { respond, isCancellable, ...route } = options;
+  return {
     ...describeOperation(operation),
-    ...select("params"),
-    ...(method !== "DELETE" && select(method === "GET" ? "querystring" : "body")),
-    response:
-      status === 204 ? NO_CONTENT : { [status]: assertDefined(output, `the output of ${route}`) },
-  };
-  const isForUsers = operation.allow.includes("apiUser");
-  app.route({
-    method,
-    url,
-    config: {
-      audience: isForUsers ? "user" : "admin",
-      allowsProvisioner: operation.allow.includes("apiProvisioner"),
-      ...(isForUsers && method !== "GET" && { rateLimit: limitChanges(access) }),
-    },
-    schema: schema as FastifySchema,
-    async handler(request, reply) {
-      const fields = method === "GET" ? request.query : request.body;
-      const input = { ...Object(fields), ...Object(request.params) };
+    ...route,
+    output,
+    handle(input, { request, reply, contextOf }) {
       const context = contextOf(request, isCancellable ? abortOnClose(reply) : undefined);
-      const { userId = "" } = context.caller;
-      const result = await respond(() => runOperation(context, operation, input), userId);
-      return reply.status(status).send(status === 204 ? null : result);
+      return respond(() => runOperation(context, operation, input), context.caller.userId ?? "");
+    },
+  };
+}
+
+/** Returns the fields that a route takes from the operation that it runs. */
+export function describeOperation<F extends Fields, Declared>(
+  operation: Omit<Operation<F, unknown, unknown, [], Declared>, "run" | "audit">,
+) {
+  const { summary, input, output } = operation;
+  return { operation, summary, input, output };
+}
+
+/** `name` is a key of the route table. */
+export function addRoute(routes: RouteContext, name: string, route: Route): void {
+  const [method = "", path = ""] = name.split(" ");
+  const { summary, operation, output, status = 200 } = route;
+  const { body, ...fields } = route.input;
+  const hasQuery = method === "GET" || body !== undefined;
+  const select = (part: "params" | "body" | "querystring") => {
+    const selected = Object.entries(fields).filter(
+      ([field]) => path.split("/").includes(`:${field}`) === (part === "params"),
+    );
+    const more = part === "body" ? noExtraProperties : {};
+    return selected.length > 0 && { [part]: json.object(Object.fromEntries(selected), more) };
+  };
+  const openApi = {
+    summary,
+    ...route.openApi,
+    ...(operation && { "x-operation": operation.name }),
+  };
+  const isForUsers = operation?.allow.includes("apiUser");
+  routes.app.route({
+    ...route.options,
+    method,
+    url: `/v1${path}`,
+    config: route.config ?? {
+      audience: isForUsers ? "user" : "admin",
+      allowsProvisioner: operation?.allow.includes("apiProvisioner") === true,
+      ...(isForUsers && method !== "GET" && { rateLimit: limitChanges(routes.access) }),
+    },
+    schema: {
+      ...openApi,
+      ...select("params"),
+      ...(body && { body }),
+      ...(method !== "DELETE" && select(hasQuery ? "querystring" : "body")),
+      response: { [status]: output },
+    },
+    async handler(request, reply) {
+      const input = {
+        ...Object(hasQuery ? request.query : request.body),
+        ...(body && { body: request.body }),
+        ...Object(request.params),
+      };
+      const result = await route.handle(input, { request, reply, ...routes });
+      // An event stream has sent its own response.
+      return reply.sent ? reply : reply.status(status).send(result);
     },
   });
 }
@@ -154,9 +211,4 @@ function abortOnClose({ raw }: FastifyReply): AbortSignal {
   if (raw.destroyed) abort();
   else raw.once("close", abort);
   return controller.signal;
-}
-
-/** Returns the OpenAPI fields of a route that runs the operation. */
-export function describeOperation({ name, summary }: { name: string; summary: string }) {
-  return { summary, "x-operation": name };
 }

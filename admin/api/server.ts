@@ -10,7 +10,11 @@ import helmet from "@fastify/helmet";
 import rateLimit from "@fastify/rate-limit";
 import staticFiles from "@fastify/static";
 import swagger, { type FastifyDynamicSwaggerOptions } from "@fastify/swagger";
-import fastify, { type FastifyPluginAsync, type FastifyRequest } from "fastify";
+import fastify, {
+  type FastifyInstance,
+  type FastifyPluginAsync,
+  type FastifyRequest,
+} from "fastify";
 import { USER_AUTHOR_PREFIX } from "../../cluster/base/author.ts";
 import { OperationError, usageError } from "../../cluster/base/operation-error.ts";
 import { s3UrlOf } from "../../cluster/coordination/endpoint.ts";
@@ -26,15 +30,11 @@ import { API_ROLES, OperationContext } from "../operations/context.ts";
 import { findProblem, json, type Schema } from "../view/json-schema.ts";
 import { SHARED_SCHEMAS } from "../view/schemas.ts";
 import { Access } from "./access.ts";
-import { addBucketRoutes } from "./bucket-routes.ts";
-import { addClusterRoutes } from "./cluster-routes.ts";
 import type { AdminContext } from "./context.ts";
-import { addCoordinatorRoutes, addPrometheusRoutes } from "./coordinator-routes.ts";
 import { toErrorResponse } from "./errors.ts";
-import { addLiveFeed } from "./live-feed.ts";
-import { addOperationRoutes } from "./operation-routes.ts";
-import type { AdminApp, RouteContext } from "./routing.ts";
-import { addSessionRoutes, listUrls } from "./session-routes.ts";
+import { createRoutes } from "./routes.ts";
+import { addRoute, type RouteContext } from "./routing.ts";
+import { addOidcCallback, listUrls } from "./session-routes.ts";
 
 export const MAX_CONNECTIONS = 1_024;
 /** Maximum pipelined requests queued per connection. */
@@ -46,8 +46,8 @@ const TIMEOUT_POLL_MS = 2_000;
 const HANDLER_TIMEOUT_MS = 45_000;
 const DASHBOARD_DIRECTORY = fileURLToPath(locateInstalledFile("dist/dashboard"));
 
-export async function createAdminApp(context: AdminContext): Promise<AdminApp> {
-  const app: AdminApp = fastify({
+export async function createAdminApp(context: AdminContext): Promise<FastifyInstance> {
+  const app = fastify({
     http: { headersTimeout: REQUEST_TIMEOUT_MS, connectionsCheckingInterval: TIMEOUT_POLL_MS },
     requestTimeout: REQUEST_TIMEOUT_MS,
     handlerTimeout: HANDLER_TIMEOUT_MS,
@@ -82,13 +82,8 @@ export async function createAdminApp(context: AdminContext): Promise<AdminApp> {
   addJson(routes);
   await addDashboard(app);
   await addOpenApi(app);
-  addSessionRoutes(routes);
-  addOperationRoutes(routes);
-  addBucketRoutes(routes);
-  addClusterRoutes(routes);
-  addCoordinatorRoutes(routes);
-  addPrometheusRoutes(routes);
-  addLiveFeed(routes);
+  addOidcCallback(app);
+  for (const [name, route] of Object.entries(createRoutes(context))) addRoute(routes, name, route);
   await app.ready();
   return app;
 }
@@ -172,7 +167,7 @@ function parseJson(bytes: Uint8Array): unknown {
   }
 }
 
-async function addDashboard(app: AdminApp): Promise<void> {
+async function addDashboard(app: FastifyInstance): Promise<void> {
   const plugin: FastifyPluginAsync = async (scope) => {
     scope.addHook("onRoute", (route) => {
       route.config = { ...route.config, audience: "public" };
@@ -193,7 +188,7 @@ async function addDashboard(app: AdminApp): Promise<void> {
   await app.register(plugin);
 }
 
-async function addOpenApi(app: AdminApp): Promise<void> {
+async function addOpenApi(app: FastifyInstance): Promise<void> {
   await app.register(swagger, {
     openapi: OPENAPI_INFO,
     refResolver: { buildLocalReference: ({ $id }) => String($id) },

@@ -1,16 +1,21 @@
 /** Signing in to the dashboard and out of it. */
 import { hostname } from "node:os";
-import type { FastifyRequest } from "fastify";
+import type { FastifyInstance } from "fastify";
 import { OperationError } from "../../cluster/base/operation-error.ts";
 import { s3UrlOf } from "../../cluster/coordination/endpoint.ts";
 import { httpUrlOf, type RegistrationWatch } from "../../cluster/coordination/registration.ts";
 import { LIFETIME_MS, randomToken, type SignIn } from "../operations/sign-ins.ts";
 import { json } from "../view/json-schema.ts";
 import { CALLBACK_PATH, oidcStartView, providerName } from "../view/oidc-schemas.ts";
-import { type SessionView, type SignInRequest, sessionView, signInBody } from "../view/schemas.ts";
+import {
+  type SessionView,
+  type SignInRequest,
+  sessionView,
+  signInFields,
+} from "../view/schemas.ts";
 import { accessDenied, type Caller, toCaller, toSessionToken } from "./access.ts";
 import { finishOidcSignIn, startOidcSignIn } from "./oidc-sign-in.ts";
-import { NO_CONTENT, type RouteContext } from "./routing.ts";
+import { defineRoute, NO_CONTENT, type RequestContext } from "./routing.ts";
 
 /** Limit of sign-in attempts per client address and monitor. */
 const SIGN_IN_RATE = { max: 20, timeWindow: 60_000 };
@@ -44,27 +49,23 @@ export function listUrls(
   );
 }
 
-export function addSessionRoutes(routes: RouteContext): void {
-  const { app, context, access } = routes;
-  const response = { 200: sessionView };
-  app.get(
-    "/v1/session",
-    { config: { audience: "signedOut" }, schema: { summary: "Get the session", response } },
-    (request) => describeSession(routes, request, access.findCaller(request)),
-  );
-  app.post(
-    "/v1/session",
-    {
-      config: { audience: "signedOut", rateLimit: SIGN_IN_RATE },
-      schema: {
-        summary: "Sign in with a key pair, a link's token or an OIDC response",
-        body: signInBody,
-        response,
-      },
-    },
-    async (request, reply) => {
+export const SESSION_ROUTES = {
+  "GET /session": defineRoute({
+    summary: "Get the session",
+    config: { audience: "signedOut" },
+    input: {},
+    output: sessionView,
+    handle: (_, call) => describeSession(call, call.access.findCaller(call.request)),
+  }),
+  "POST /session": defineRoute({
+    summary: "Sign in with a key pair, a link's token or an OIDC response",
+    config: { audience: "signedOut", rateLimit: SIGN_IN_RATE },
+    input: signInFields,
+    output: sessionView,
+    async handle(credentials, call) {
+      const { context, access, request, reply } = call;
       const isSecure = access.isSecure(request);
-      const caller = toCaller(request, await checkCredentials(routes, request, request.body));
+      const caller = toCaller(request, await checkCredentials(call, credentials));
       if (caller.role === "provisioner")
         throw accessDenied(
           `User ${caller.user.name} is a provisioner, which cannot use the dashboard.`,
@@ -74,46 +75,42 @@ export function addSessionRoutes(routes: RouteContext): void {
       const maxAge = LIFETIME_MS.session / 1_000;
       reply.setCookie(access.cookieName, cookie, { ...cookieOptions(isSecure), maxAge });
       context.options.log.info("signed in", { author: caller.author, method: caller.method });
-      return { ...(await describeSession(routes, request, caller)), secret };
+      return { ...(await describeSession(call, caller)), secret };
     },
-  );
-  app.delete(
-    "/v1/session",
-    {
-      config: { audience: "user", allowsReadOnly: true },
-      schema: { summary: "Sign out", response: NO_CONTENT },
-    },
-    async (request, reply) => {
+  }),
+  "DELETE /session": defineRoute({
+    summary: "Sign out",
+    config: { audience: "user", allowsReadOnly: true },
+    input: {},
+    ...NO_CONTENT,
+    async handle(_, { context, access, request, reply }) {
       await context.signIns.remove("session", access.callerOf(request).session ?? "");
-      return reply.clearCookie(access.cookieName, cookieOptions(false)).status(204).send(null);
+      reply.clearCookie(access.cookieName, cookieOptions(false));
     },
-  );
-  addOidcRoutes(routes);
-}
+  }),
+  "POST /session/oidc/:provider": defineRoute({
+    summary: "Start to sign in through an OIDC provider",
+    config: { audience: "signedOut", rateLimit: SIGN_IN_RATE },
+    input: { provider: providerName },
+    output: oidcStartView,
+    handle: ({ provider }, { context, access, request }) =>
+      startOidcSignIn(context, provider, access.originOf(request)),
+  }),
+};
 
-function addOidcRoutes({ app, context, access }: RouteContext): void {
-  const params = json.object({ provider: providerName });
-  const summary = "Start to sign in through an OIDC provider";
-  app.post(
-    "/v1/session/oidc/:provider",
-    {
-      config: { audience: "signedOut", rateLimit: SIGN_IN_RATE },
-      schema: { summary, params, response: { 200: oidcStartView } },
-    },
-    (request) => startOidcSignIn(context, request.params.provider, access.originOf(request)),
-  );
-  // The redirect URI. It passes the provider's response to the page, which has the attempt's seed.
-  app.get(
+/** The redirect URI. It passes the provider's response to the page, which has the attempt's seed. */
+export function addOidcCallback(app: FastifyInstance): void {
+  const schema = { hide: true, params: json.object({ provider: providerName }) };
+  app.get<{ Params: { provider: string }; Querystring: Record<string, string> }>(
     `${CALLBACK_PATH}/:provider`,
-    { config: { audience: "public" }, schema: { hide: true, params } },
-    ({ params: { provider }, query }, reply) =>
-      reply.redirect(`/#/oidc/${provider}?${new URLSearchParams(query as Record<string, string>)}`),
+    { config: { audience: "public" }, schema },
+    ({ params, query }, reply) =>
+      reply.redirect(`/#/oidc/${params.provider}?${new URLSearchParams(query)}`),
   );
 }
 
 async function checkCredentials(
-  { context, access }: RouteContext,
-  request: FastifyRequest,
+  { context, access, request }: RequestContext,
   { token, oidc, accessKey = "", secretKey = "" }: SignInRequest,
 ): Promise<SignIn> {
   if (oidc !== undefined) return await finishOidcSignIn(context, oidc, access.originOf(request));
@@ -125,8 +122,7 @@ async function checkCredentials(
 }
 
 async function describeSession(
-  { context }: RouteContext,
-  { host }: FastifyRequest,
+  { context, request: { host } }: RequestContext,
   caller: Caller | undefined,
 ): Promise<SessionView> {
   if (caller === undefined) {

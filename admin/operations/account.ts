@@ -37,6 +37,7 @@ export const removeOwnKey = defineOperation({
   summary: "Revoke one of your own access keys",
   allow,
   input: { accessKey: text },
+  output: "internal",
   run: (context, { accessKey }) =>
     removeAccessKey.run(context, { user: callerId(context), accessKey }),
   audit: ({ accessKey }, { name }) => `revoked access key ${accessKey} of user ${name}`,

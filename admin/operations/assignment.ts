@@ -15,6 +15,7 @@ export const assignToProvisioner = defineOperation({
   summary: "Let a provisioner manage a volume or a file system",
   allow: [],
   input: { user: text, kind: json.enum(["volume", "fs"]), name: text },
+  output: "internal",
   async run(context, { user, kind, name }) {
     const { id: owner, role } = await openUsers(context).get(user);
     if (role !== "provisioner") throw usageError(`user ${user} is not a provisioner`);

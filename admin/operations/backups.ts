@@ -114,6 +114,7 @@ export const disableBackups = defineOperation({
   summary: "Stop off-site backups, but keep the key and the stored backups",
   allow: ["apiAdmin"],
   input: {},
+  output: "internal",
   async run({ session: { client, keyring } }) {
     try {
       await updatePlan(client, (plan) => {
@@ -135,6 +136,7 @@ export const exportBackupKey = defineOperation({
   summary: "Reveal the backup key",
   allow: [],
   input: {},
+  output: "internal",
   run: async (context) => ({
     key: formatBackupKey(openBackupKey(context.session.keyring, await requirePlan(context))),
   }),
@@ -146,6 +148,7 @@ export const checkBackupKey = defineOperation({
   summary: "Check a saved copy of the backup key",
   allow: [],
   input: { key: text },
+  output: "internal",
   run: ({ session: { client, keyring } }, { key }) =>
     updatePlan(client, (plan) => {
       if (plan === undefined) throw notEnabledError();

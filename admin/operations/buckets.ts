@@ -15,7 +15,7 @@ import { sealSession } from "../../gateway/s3/auth/session-token.ts";
 import { asParent, parentClaimsOf } from "../../gateway/s3/auth/signers.ts";
 import { readBucketAddress } from "../../gateway/s3/protocol/names.ts";
 import { findUnscopedKey, type User } from "../../gateway/users/user.ts";
-import { bucketChangeBody, s3ResponseView } from "../view/schemas.ts";
+import { bucketChangeFields, s3ResponseView } from "../view/schemas.ts";
 import { perSession } from "./context.ts";
 import { defineOperation } from "./operation.ts";
 
@@ -46,7 +46,7 @@ export const changeBucket = defineOperation({
   name: "bucket.change",
   summary: "Create, configure or delete a bucket",
   allow: ["apiAdmin", "apiUser"],
-  input: bucketChangeBody.properties,
+  input: bucketChangeFields,
   output: s3ResponseView,
   async run(context, { method, bucket, setting, document, hasObjectLock }, access: S3Access) {
     if (hasObjectLock && (method !== "PUT" || setting !== undefined)) {

@@ -28,6 +28,7 @@ export const checkData = defineOperation({
   summary: "List damaged keys, volumes and files",
   allow: ["gateway", "nbd", "nfs"],
   input: { pg: json.optional(json.fromCodec(pgIdCodec)), fileSystem: optionalText },
+  output: "internal",
   async run(context, { pg, fileSystem: name }, reporter: Reporter) {
     if (pg !== undefined) requireServicePg(await context.map(), pg);
     const subject = name === undefined ? undefined : ({ kind: "file-system", name } as const);
@@ -42,6 +43,7 @@ export const repairData = defineOperation({
   summary: "Salvage what survived of damaged data",
   allow: [],
   input: {},
+  output: "internal",
   async run(context, _, reporter: Reporter & Pick<RepairOptions, "onPlanned">) {
     const result = await repairCluster(await openCheckers(context), {
       ...reporter,

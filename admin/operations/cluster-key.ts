@@ -89,6 +89,7 @@ export const rotateClusterKey = defineOperation({
   summary: "Complete one stage of a rotation of the cluster key",
   allow: [],
   input,
+  output: "internal",
   async run(context, input, files: RotationFiles) {
     const { session, caller } = context;
     const { client, keyring } = session;
@@ -132,6 +133,7 @@ export const rekeyHost = defineOperation({
   summary: "Issue new key files for a host that has missed a rotation",
   allow: [],
   input: { host: text, id: count },
+  output: "internal",
   async run({ session }, { host, id }, needs: KeyNeeds) {
     if ((await readJoinedHosts(session.client)).get(host)?.id !== id) {
       throw refusalError(`host ${host} was removed from the cluster`, "Add it with kelp join.");

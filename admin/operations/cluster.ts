@@ -26,6 +26,7 @@ export const changeMap = defineOperation({
   summary: "Change the cluster map",
   allow: ["apiAdmin", "osd", "gateway", "nbd", "nfs"],
   input: { command: commandBody, force: optionalFlag },
+  output: "internal",
   async run(context, { command: input, force }) {
     const command = toCommand(input);
     await guardCommand(context, command, force);
@@ -71,6 +72,7 @@ export const commandPg = defineOperation({
   summary: "Scrub or repair a PG, or give up its unfound objects",
   allow: [],
   input: { pg: json.fromCodec(pgIdCodec), command: json.enum(PG_COMMANDS) },
+  output: "internal",
   async run(context, { pg, command }) {
     const { timeoutMs = OSD_TIMEOUT_MS } = context.session;
     checkPg(await context.map(), pg);

@@ -44,6 +44,7 @@ export const setSetting = defineOperation({
   summary: "Set a setting",
   allow: ["apiAdmin"],
   input: { who, name: text, text: json.string({ maxLength: 1_024 }) },
+  output: "internal",
   async run(context, { who, name, text }) {
     const { client } = context.session;
     guardSetting(context, name);
@@ -70,6 +71,7 @@ export const removeSetting = defineOperation({
   summary: "Remove a setting",
   allow: ["apiAdmin"],
   input: { who, name: text },
+  output: "internal",
   async run(context, { who, name }) {
     const { client } = context.session;
     guardSetting(context, name);
@@ -87,6 +89,7 @@ export const setStorageClass = defineOperation({
   summary: "Store new objects of a class in a pool",
   allow: [],
   input: { name: text, pool: text },
+  output: "internal",
   async run(context, { name, pool }) {
     const { client } = context.session;
     const map = await readLatestMap(client);
@@ -122,6 +125,7 @@ export const removeStorageClass = defineOperation({
   summary: "Remove a storage class",
   allow: [],
   input: { name: text },
+  output: "internal",
   async run(context, { name }) {
     const { client } = context.session;
     const classes = await readClasses(client);

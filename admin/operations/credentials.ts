@@ -75,6 +75,7 @@ export const listCredentials = defineOperation({
   summary: "List credentials",
   allow: ROLES,
   input: {},
+  output: "internal",
   async run(context) {
     const map = await context.map();
     const records = await new CredentialStore(context.session).list();
@@ -94,6 +95,7 @@ export const createCredential = defineOperation({
     hosts,
     lifetimeMs: json.optional(lifetimeMs),
   },
+  output: "internal",
   async run(context, input, save: SaveKey) {
     const { name, role, hosts = [], lifetimeMs = DEFAULT_LIFETIME_MS } = input;
     if (role !== "client" && input.pools.length > 0) throw usageError("--pool needs --role client");
@@ -117,6 +119,7 @@ export const shareCredential = defineOperation({
   summary: "Fetch a credential that replicas share, and issue it if it does not exist",
   allow: [],
   input: { name, role: json.enum(SHARED_ROLES), hosts },
+  output: "internal",
   async run(context, { name, role, hosts }) {
     const map = await context.map();
     const shared = await new CredentialStore(context.session).getOrCreate(name, role, hosts);
@@ -132,6 +135,7 @@ export const rotateCredential = defineOperation({
   summary: "Replace the key of a credential",
   allow: [],
   input: { name, graceMs, role: json.optional(json.enum(ROLES)), pools },
+  output: "internal",
   async run(context, { name, graceMs, role, pools }, save: SaveKey) {
     const store = new CredentialStore(context.session);
     const previous = await readCredential(context.session.client, name);
@@ -160,6 +164,7 @@ export const issueNbdCredential = defineOperation({
   summary: "Issue or replace the TLS certificate of an NBD client",
   allow: [],
   input: { name, lifetimeMs: json.optional(lifetimeMs), rotate: optionalFlag, graceMs },
+  output: "internal",
   // QEMU cannot renew its certificate, so the default lifetime is the longest one.
   async run({ session }, { name, lifetimeMs = MAX_LIFETIME_MS, rotate, graceMs }, save: SaveKey) {
     const spec = { role: "client", pools: [], hosts: [], lifetimeMs } as const;
@@ -181,6 +186,7 @@ export const revokeCredential = defineOperation({
   summary: "Revoke a credential and close its connections",
   allow: [],
   input: { name, force: optionalFlag },
+  output: "internal",
   async run({ session }, { name, force }) {
     if (!force && (await readCredential(session.client, name)) === undefined)
       throw notFound(name, "If disaster recovery lost its record, use --force.");
@@ -204,6 +210,7 @@ export const createJoinToken = defineOperation({
     uses: json.optional(json.integer({ minimum: 1 })),
     host: json.optional(text),
   },
+  output: "internal",
   run: (
     { session },
     { roles, lifetimeMs, host, uses = roles?.includes("monitor") ? 1 : undefined },
@@ -217,6 +224,7 @@ export const removeJoinToken = defineOperation({
   summary: "Revoke a join token",
   allow: [],
   input: { idOrToken: text },
+  output: "internal",
   async run({ session: { client } }, { idOrToken }) {
     const secret = parseToken(idOrToken)?.secret;
     const id = secret === undefined ? idOrToken : tokenIdOf(secret);

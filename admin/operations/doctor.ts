@@ -22,6 +22,7 @@ export const surveyCluster = defineOperation({
   summary: "Check clocks, ports, limits, disks, certificates and backups",
   allow: ["apiAdmin"],
   input: {},
+  output: "internal",
   async run(context): Promise<Survey> {
     const { value, error } = await attempt(listHosts(context));
     if (value === undefined) throw new OperationError("FAILED", `cannot list the hosts: ${error}`);
@@ -47,6 +48,7 @@ export const readBundleState = defineOperation({
   summary: "Read the cluster's state for a bug report",
   allow: [],
   input: {},
+  output: "internal",
   async run(context): Promise<Record<string, unknown>> {
     const { client } = context.session;
     const query: OperationContext["request"] = (message, type) =>

@@ -100,6 +100,7 @@ export const removeEndpoint = defineOperation({
   summary: "Remove the endpoint, with its floating address and certificates",
   allow: ["apiAdmin"],
   input: {},
+  output: "internal",
   async run({ session: { client }, caller }) {
     if (!(await withRetries(client, () => client.exists(ENDPOINT_PATH)))) return { removed: false };
     caller.confirm?.("removing the endpoint cuts off the clients that use its name or address");

@@ -90,6 +90,7 @@ export const grantFileSystem = defineOperation({
   summary: "Give a host access to a file system",
   allow,
   input: { name, host: name, addresses: json.array(text) },
+  output: "internal",
   run: async (context, { name, host, addresses }) =>
     await (await openFileSystems(context)).fileSystems.grant(
       name,
@@ -106,6 +107,7 @@ export const revokeFileSystem = defineOperation({
   summary: "Revoke a host's grant, and wait until the servers apply the change",
   allow,
   input: { name, host: name },
+  output: "internal",
   run: async (context, { name, host }) => ({
     hadGrant: await (await openFileSystems(context)).fileSystems.revoke(
       name,
@@ -122,6 +124,7 @@ export const removeFileSystem = defineOperation({
   summary: "Start removing a file system with all its files",
   allow,
   input: { name },
+  output: "internal",
   async run(context, { name }) {
     const { fileSystems } = await openFileSystems(context);
     const loss = `removing file system ${name} deletes all its files, even if it is mounted`;

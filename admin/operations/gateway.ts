@@ -191,6 +191,7 @@ export const testWebhook = defineOperation({
   summary: "Post a test event to a webhook",
   allow: ["gateway"],
   input: { name: text },
+  output: "internal",
   async run(context, { name }) {
     const store = await openWebhooks(context);
     const found = await store.get(name);
@@ -214,6 +215,7 @@ export const removeWebhook = defineOperation({
   summary: "Remove a webhook and discard its undelivered events",
   allow,
   input: { name: text },
+  output: "internal",
   async run(context, { name }) {
     context.caller.confirm?.(`removing webhook ${name} discards its undelivered events`);
     const store = await openWebhooks(context);
@@ -233,6 +235,7 @@ export const runGarbageCollection = defineOperation({
   summary: "Collect deleted S3 data, concurrently with the gateways",
   allow: ["gateway"],
   input: { skipGracePeriod: optionalFlag },
+  output: "internal",
   async run(context, { skipGracePeriod }) {
     const { progress, signal = new AbortController().signal } = context.caller;
     const { client, collector } = await openIndex(context);

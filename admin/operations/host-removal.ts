@@ -46,6 +46,7 @@ export const removeHost = defineOperation({
   summary: "Permanently remove a drained or dead host",
   allow: [],
   input: { host: text, timeoutMs: json.optional(count), reduceRedundancy: optionalFlag },
+  output: "internal",
   run: (context, { host, ...options }) => remove(context, host, options),
   dryRun: async (context, { host, ...options }) =>
     (await planRemoval(context, host, options)).result,

@@ -87,6 +87,7 @@ export const setHostServers = defineOperation({
   summary: "Add or remove the S3, block or NFS server of a joined host",
   allow: [],
   input: serverChanges,
+  output: "internal",
   async run(context, input) {
     const { session } = context;
     await requireNoRotation(session, "change the servers of a host");

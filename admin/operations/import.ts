@@ -57,6 +57,7 @@ export const importBuckets = defineOperation({
     isFinal: optionalFlag,
     deletesStale: optionalFlag,
   },
+  output: "internal",
   async run(context, { source, owner: ownerName, name, ...options }, reporter: ImportReporter) {
     const { signal, confirm, progress } = context.caller;
     const { remote: remoteName, bucket, prefix } = parseRemotePath(source);

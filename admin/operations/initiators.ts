@@ -58,6 +58,7 @@ export const revokeInitiator = defineOperation({
   summary: "Revoke an iSCSI initiator's access, and wait until it can no longer write",
   allow: ["apiAdmin", "apiProvisioner", ...DATA_ROLES],
   input: { volume, initiator: text },
+  output: "internal",
   async run(context, { volume, initiator: name }) {
     const initiator = parseInitiatorName(name);
     const { volumes } = await openVolumes(context);

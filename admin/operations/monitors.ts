@@ -38,6 +38,7 @@ export const addMonitors = defineOperation({
   summary: "Add running monitors to the ensemble",
   allow: [],
   input: { lines: json.array(text), waitMs: json.optional(count) },
+  output: "internal",
   run: (context, { lines, waitMs = DEFAULT_ADD_WAIT_MS }) =>
     reconfigure(context, parseAdditions(lines), waitMs),
   audit: ({ lines }, { isChanged }) =>
@@ -49,6 +50,7 @@ export const removeMonitors = defineOperation({
   summary: "Remove monitors from the ensemble",
   allow: [],
   input: { names: json.array(text) },
+  output: "internal",
   run: (context, { names }) => reconfigure(context, parseRemovals(names), REMOVE_WAIT_MS),
   audit: ({ names }) => `removed monitors: ${names.join(", ")}`,
 });

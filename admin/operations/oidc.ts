@@ -85,6 +85,7 @@ export const removeProvider = defineOperation({
   summary: "Remove an OIDC provider and end its dashboard sessions, but keep its users",
   allow: ["apiAdmin"],
   input: { name: text },
+  output: "internal",
   async run(context, { name }) {
     await readProvider(context, name);
     context.caller.confirm?.(`removing ${name} locks out the people and workloads that use it`);

@@ -12,18 +12,25 @@ import {
   noExtraProperties,
   type Schema,
   type Shape,
+  type View,
 } from "../view/json-schema.ts";
 import type { CallerRole, OperationContext } from "./context.ts";
 
 /** `Io` holds the arguments that are not data, such as a stream or a callback. */
-export interface Operation<F extends Fields, Output, Preview = unknown, Io extends unknown[] = []> {
+export interface Operation<
+  F extends Fields,
+  Output,
+  Preview = unknown,
+  Io extends unknown[] = [],
+  Declared = Schema | "internal",
+> {
   readonly name: string;
   readonly summary: string;
   /** The roles that may run it, in addition to the cluster key and admin credentials. */
   readonly allow: readonly Exclude<CallerRole, "apiReadOnly">[];
   readonly input: F;
-  /** Needed if the admin API returns the result as it is. */
-  readonly output?: Schema;
+  /** The schema of the result, or "internal" if the admin API must not send the result as it is. */
+  readonly output: Declared;
   run(context: OperationContext, input: Shape<F>, ...io: Io): Promise<Output>;
   /** Makes the checks of `run` and predicts its effect, without changing anything. */
   dryRun?(context: OperationContext, input: Shape<F>): Promise<Preview>;
@@ -40,13 +47,11 @@ export interface Operation<F extends Fields, Output, Preview = unknown, Io exten
 /** Infers the types of an operation, and checks its result against its output schema. */
 export function defineOperation<
   F extends Fields,
-  Shown,
-  Output extends Shown,
+  Declared extends Schema | "internal",
+  Output extends Declared extends "internal" ? unknown : View<Declared>,
   Preview,
   Io extends unknown[] = [],
->(
-  operation: Operation<F, Output, Preview, Io> & { readonly output?: Schema<Shown> },
-): Operation<F, Output, Preview, Io> {
+>(operation: Operation<F, Output, Preview, Io, Declared>) {
   return operation;
 }
 

@@ -108,6 +108,7 @@ export const removeOsd = defineOperation({
   summary: "Permanently remove an OSD",
   allow: [],
   input: { osd: json.fromCodec(osdIdCodec), drain: optionalFlag, reduceRedundancy: optionalFlag },
+  output: "internal",
   run: async (context, { osd, ...options }) => ({ osd, text: await remove(context, osd, options) }),
   dryRun: (context, { osd, ...options }) => previewRemoval(context, osd, options),
   audit: ({ osd }) => `removed osd.${osd}`,

@@ -130,6 +130,7 @@ export const removeRemote = defineOperation({
   summary: "Remove a remote, but not the data on it",
   allow,
   input: { name: text },
+  output: "internal",
   async run(context, { name }) {
     context.caller.confirm?.(`removing remote ${name} stops all replication and backups to it`);
     return { name, removed: await accessRemote(context, name, (store) => store.remove(name)) };

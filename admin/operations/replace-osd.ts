@@ -50,7 +50,7 @@ const REPORT_TIMEOUT_MS = 30_000;
 const newPath = json.optional(
   json.string({ maxLength: 1024, description: "A mount point. By default, the old one." }),
 );
-export const replacementOptions = {
+const replacementOptions = {
   disk: newPath,
   metadataDisk: newPath,
   /** Accept a new disk that is too small, or that is not a separate mount point. */

@@ -106,6 +106,7 @@ export const verifyReplication = defineOperation({
   summary: "Compare a bucket with its copy, and queue the versions that differ",
   allow: [],
   input: common.input,
+  output: "internal",
   async run(context, { bucket: name }) {
     const { verifyReplica } = await import("../../gateway/replication/verify.ts");
     const { openObjects } = await import("./objects.ts");
@@ -147,6 +148,7 @@ export const failBack = defineOperation({
   summary: "Copy a bucket to another Kelp cluster, and make that cluster its source",
   allow: [],
   input: { bucket: fullBucketName, target },
+  output: "internal",
   async run(context, { bucket: name, target }) {
     const { role, target: oldTarget = target } = await describeReplication(context, name);
     if (role === "replica") {

@@ -46,6 +46,7 @@ export const restartDaemons = defineOperation({
   summary: "Restart all daemons without downtime",
   allow: [],
   input: restartOptions,
+  output: "internal",
   run: (context, input) => restartAll(context, input, false),
   dryRun: (context, input) => restartAll(context, input, true),
   audit: (_, { daemons }) => `restarted ${formatQuantity(daemons.length, "daemon")}`,

@@ -86,6 +86,7 @@ export const revealUser = defineOperation({
   summary: "Get a user with its secret keys",
   allow: ["gateway"],
   input: { user },
+  output: "internal",
   async run(context, input) {
     const found = await readUser(context, input.user);
     const keys = found.keys.map((key) => ({ ...key, secretKey: key.secretKey.reveal() }));
@@ -138,6 +139,7 @@ export const removeUser = defineOperation({
   summary: "Delete a user and its keys, but not its buckets",
   allow: ["apiAdmin"],
   input: { user },
+  output: "internal",
   async run(context, { user }) {
     const { name } = await readUser(context, user);
     context.caller.confirm?.(
@@ -213,6 +215,7 @@ export const putProvisioner = defineOperation({
   summary: "Create a provisioner if necessary, and set its only API key",
   allow: [],
   input: { name: text, accessKey: text, secretKey: text, reuseId: optionalFlag },
+  output: "internal",
   async run(context, { name, accessKey, secretKey, reuseId = false }) {
     if (!/^[!-~]{32,128}$/.test(secretKey))
       throw usageError(
@@ -252,6 +255,7 @@ export const removeApiKey = defineOperation({
   summary: "Revoke an API key",
   allow: ["apiAdmin"],
   input: { user, accessKey: text },
+  output: "internal",
   run: (context, { user, accessKey }) =>
     editUser(context, user, (old) => {
       const apiKeys = old.apiKeys.filter((key) => key.accessKey !== accessKey);
@@ -266,6 +270,7 @@ export const removeAccessKey = defineOperation({
   summary: "Revoke an access key",
   allow: ["apiAdmin"],
   input: { user, accessKey: text },
+  output: "internal",
   run: (context, { user, accessKey }) =>
     editUser(context, user, (old) => withoutKey(old, accessKey) ?? throwNoSuchKey(old, accessKey)),
   audit: ({ accessKey }, { name }) => `revoked access key ${accessKey} of user ${name}`,
@@ -404,6 +409,7 @@ export const createSignInLink = defineOperation({
   summary: "Create a one-time link that signs in to the dashboard",
   allow: [],
   input: { user: optionalText },
+  output: "internal",
   async run(context, input) {
     const { client } = context.session;
     const dashboards = [...(await readRegistrations(client, "dashboard")).values()];

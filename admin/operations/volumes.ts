@@ -37,7 +37,10 @@ import { guardPool, provisionerOf } from "./provisioners.ts";
 
 /** The OSDs check that a client credential may use the volume's pools. */
 export const DATA_ROLES = ["nbd", "client"] as const;
-const allow = ["apiAdmin", "apiProvisioner", ...DATA_ROLES] as const;
+const common = {
+  allow: ["apiAdmin", "apiProvisioner", ...DATA_ROLES],
+  output: "internal",
+} as const;
 
 const name = json.string({ minLength: 1, maxLength: 128 });
 const size = json.integer({ minimum: 0, description: "In bytes, a multiple of 512." });
@@ -101,7 +104,7 @@ export function guardVolumeData(map: OsdMap, pool: PoolId, object: string): void
 export const createVolume = defineOperation({
   name: "volume.create",
   summary: "Create a volume",
-  allow,
+  ...common,
   input: { name, size, ...layout },
   async run(context, { name, size, objectSize = DEFAULT_OBJECT_SIZE, ...input }) {
     // An invalid request must not create the pool.
@@ -116,7 +119,7 @@ export const createVolume = defineOperation({
 export const resizeVolume = defineOperation({
   name: "volume.resize",
   summary: "Resize a volume",
-  allow,
+  ...common,
   input: {
     volume: name,
     size,
@@ -141,7 +144,7 @@ export const resizeVolume = defineOperation({
 export const removeVolume = defineOperation({
   name: "volume.remove",
   summary: "Start removing a volume with its snapshots",
-  allow,
+  ...common,
   input: { volume: name },
   async run(context, { volume }) {
     const { confirm, signal } = context.caller;
@@ -158,7 +161,7 @@ export const removeVolume = defineOperation({
 export const createSnapshot = defineOperation({
   name: "volume.snapshot.create",
   summary: "Take a snapshot",
-  allow,
+  ...common,
   input: { volume: name, name },
   run: async (context, { volume, name }) =>
     await (await openVolumes(context)).volumes.snapshot(volume, name, context.caller.signal),
@@ -168,7 +171,7 @@ export const createSnapshot = defineOperation({
 export const removeSnapshot = defineOperation({
   name: "volume.snapshot.remove",
   summary: "Remove a snapshot",
-  allow,
+  ...common,
   input: { volume: name, snapshot: name },
   async run(context, { volume, snapshot }) {
     const { volumes } = await openVolumes(context);
@@ -182,7 +185,7 @@ export const removeSnapshot = defineOperation({
 export const rollBackVolume = defineOperation({
   name: "volume.rollback",
   summary: "Return a volume to a snapshot's data and size",
-  allow,
+  ...common,
   input: { volume: name, snapshot: name },
   async run(context, { volume, snapshot }) {
     const { confirm, signal } = context.caller;
@@ -195,7 +198,7 @@ export const rollBackVolume = defineOperation({
 export const cloneVolume = defineOperation({
   name: "volume.clone",
   summary: "Clone a volume or one of its snapshots",
-  allow,
+  ...common,
   input: { volume: name, snapshot: json.optional(name), name, pool, size: cloneSize },
   async run(context, { volume, snapshot, name, size, ...input }) {
     const { volumes } = await openVolumes(context);
@@ -216,7 +219,7 @@ export const cloneVolume = defineOperation({
 export const ensureVolume = defineOperation({
   name: "volume.ensure",
   summary: "Create or clone a volume, unless it exists with this owner, source and size",
-  allow,
+  ...common,
   input: {
     volume: name,
     size: cloneSize,
@@ -256,7 +259,7 @@ export const ensureVolume = defineOperation({
 export const ensureSnapshot = defineOperation({
   name: "volume.snapshot.ensure",
   summary: "Take a snapshot, unless it exists",
-  allow,
+  ...common,
   input: { volume: name, snapshot: name },
   async run(context, { volume, snapshot }) {
     const { catalog } = (await openVolumes(context)).volumes;
@@ -275,7 +278,7 @@ export const ensureSnapshot = defineOperation({
 export const flattenVolume = defineOperation({
   name: "volume.flatten",
   summary: "Start copying the data that a clone shares with its parent",
-  allow,
+  ...common,
   input: { volume: name },
   run: async (context, { volume }) =>
     await (await openVolumes(context)).volumes.flatten(volume, context.caller.signal),
@@ -288,6 +291,7 @@ export const setVolumeGrant = defineOperation({
   summary: "Set an NBD client's access to a volume",
   allow: DATA_ROLES,
   input: { name, client: text, access: json.enum(["read", "write", "none"]) },
+  output: "internal",
   async run(context, { name, client, access }) {
     const { volumes } = await openVolumes(context);
     // A misspelled name must not look like a successful revocation.
@@ -305,6 +309,7 @@ export const importVolume = defineOperation({
   summary: "Create a volume from a raw disk image",
   allow: DATA_ROLES,
   input: { name, isRaw: optionalFlag, ...layout },
+  output: "internal",
   async run(context, { name, pool, ...format }, image: Input, transfer: TransferOptions) {
     const options = { ...transfer, ...format, preparePool: () => preparePool(context, pool) };
     await context.audit(`started importing volume ${name}`);
@@ -318,6 +323,7 @@ export const importVolumeDiff = defineOperation({
   summary: "Apply a diff to a volume",
   allow: DATA_ROLES,
   input: { name },
+  output: "internal",
   async run(context, { name }, diff: Input, transfer: TransferOptions) {
     await context.audit(`started applying a diff to volume ${name}`);
     return await importDiff((await openVolumes(context)).volumes, name, diff, transfer);

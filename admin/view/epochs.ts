@@ -12,6 +12,7 @@ import { CodecError } from "../../cluster/wire/codec-error.ts";
 import { itemWeightsOf } from "../../crush/map/make-bucket.ts";
 import type { CrushBucket } from "../../crush/map/types.ts";
 import { WEIGHT_ONE } from "../../crush/map/weight.ts";
+import type { EpochView } from "./schemas.ts";
 
 export function toEpochJson(record: EpochRecord) {
   const { epoch, wallMs, controller, causes, entries, digest } = record;
@@ -104,32 +105,9 @@ function solePgValue<V>(table: PgTable<V>): V | undefined {
   return undefined;
 }
 
-export interface EntryReport {
-  /** Section name, e.g. "weight of osd". */
-  readonly kind: string;
-  /** Section name and key, e.g. "weight of osd 3". */
-  readonly what: string;
-  /**
-   * True for operator-controlled configuration, which has an undo record; false for observed state.
-   */
-  readonly isIntent: boolean;
-  /** Set only if an undo record covers the entry. Null if the entry did not exist. */
-  readonly before?: EntryValue | null;
-  /** Null if the entry was removed. */
-  readonly after: EntryValue | null;
-}
+export type EntryReport = EpochView["rows"][number];
 
-export interface EpochReport {
-  readonly epoch: number;
-  readonly wallMs: number;
-  readonly controller: string;
-  readonly causes: EpochRecord["causes"];
-  readonly requests: readonly string[];
-  /** The map entries that the epoch changed. */
-  readonly rows: readonly EntryReport[];
-  /** True if the epoch's undo record (its inverse incremental) is still retained. */
-  readonly isInverseKept: boolean;
-}
+export type EpochReport = Omit<EpochView, "isConfiguration" | "isUndoable" | "rowCount">;
 
 export function buildEpochReport(record: EpochRecord, undo: UndoRecord | undefined): EpochReport {
   const { epoch, wallMs, controller, causes, requests } = record;

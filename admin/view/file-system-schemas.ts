@@ -65,7 +65,6 @@ export const fileSystemList = json.object({
   fileSystems: json.array(fileSystemEntry),
   next: json.optional(json.string({ description: "Pass as `after` to get the next page." })),
 });
-export type FileSystemList = View<typeof fileSystemList>;
 
 const lock = json.object({
   fileSystem: text,

@@ -229,65 +229,48 @@ const actingUser = json.optional(
 /** A bucket name that is safe in a URL path. The gateway enforces the other naming rules. */
 const bucketAddress = json.matching(/^[\w:][\w.:-]{2,320}$/);
 
-export const presignBody = json.object(
-  {
-    user: actingUser,
-    method: json.enum(["GET", "HEAD", "PUT", "POST", "DELETE"]),
-    bucket: json.optional(bucketAddress),
-    key: json.optional(json.string({ maxLength: 1_024 })),
-    query: json.optional(json.record(text, { maxProperties: 32 })),
-    shareSeconds: json.optional(
-      json.integer({ minimum: 1, maximum: 604_800, description: "Makes a share link." }),
-    ),
-  },
-  noExtraProperties,
-);
-export type PresignRequest = View<typeof presignBody>;
+export const presignFields = {
+  user: actingUser,
+  method: json.enum(["GET", "HEAD", "PUT", "POST", "DELETE"]),
+  bucket: json.optional(bucketAddress),
+  key: json.optional(json.string({ maxLength: 1_024 })),
+  query: json.optional(json.record(text, { maxProperties: 32 })),
+  shareSeconds: json.optional(
+    json.integer({ minimum: 1, maximum: 604_800, description: "Makes a share link." }),
+  ),
+};
+export type PresignRequest = Shape<typeof presignFields>;
 
-export const bucketChangeBody = json.object(
-  {
-    user: actingUser,
-    method: json.enum(["PUT", "DELETE"]),
-    bucket: bucketAddress,
-    setting: json.optional(
-      json.enum(
-        [
-          "policy",
-          "lifecycle",
-          "versioning",
-          "object-lock",
-          "encryption",
-          "notification",
-          "website",
-        ],
-        {
-          description: "The S3 subresource. Without it, the bucket is created or deleted.",
-        },
-      ),
+export const bucketChangeFields = {
+  user: actingUser,
+  method: json.enum(["PUT", "DELETE"]),
+  bucket: bucketAddress,
+  setting: json.optional(
+    json.enum(
+      ["policy", "lifecycle", "versioning", "object-lock", "encryption", "notification", "website"],
+      {
+        description: "The S3 subresource. Without it, the bucket is created or deleted.",
+      },
     ),
-    document: json.optional(json.string({ description: "The body of the S3 request." })),
-    hasObjectLock: json.optional(
-      json.boolean({ description: "Whether a new bucket gets object lock." }),
-    ),
-  },
-  noExtraProperties,
-);
-export type BucketChange = View<typeof bucketChangeBody>;
+  ),
+  document: json.optional(json.string({ description: "The body of the S3 request." })),
+  hasObjectLock: json.optional(
+    json.boolean({ description: "Whether a new bucket gets object lock." }),
+  ),
+};
+export type BucketChange = Shape<typeof bucketChangeFields>;
 export const s3ResponseView = json.object(
   { status: count, document: text, bucket: text },
   { description: "The gateway's response, which may be an S3 error." },
 );
 
-export const signInBody = json.object(
-  {
-    token: optionalText,
-    accessKey: optionalText,
-    secretKey: optionalText,
-    oidc: json.optional(oidcResponse),
-  },
-  noExtraProperties,
-);
-export type SignInRequest = View<typeof signInBody>;
+export const signInFields = {
+  token: optionalText,
+  accessKey: optionalText,
+  secretKey: optionalText,
+  oidc: json.optional(oidcResponse),
+};
+export type SignInRequest = Shape<typeof signInFields>;
 
 export const sessionView = share(
   "Session",
@@ -331,7 +314,6 @@ export const commandResultView = json.object({
   text,
   isChanged: json.boolean({ description: "False if the map was already as requested." }),
 });
-export type CommandResultView = View<typeof commandResultView>;
 
 export const hostView = json.object(
   {
@@ -376,7 +358,6 @@ export const replacementView = json.object(
 export type ReplacementView = View<typeof replacementView>;
 
 export const gatewayView = json.object({ name: text, url: text });
-export type GatewayView = View<typeof gatewayView>;
 
 export const OSD_ACTIONS = ["start", "stop", "kill", "corrupt"] as const;
 export type OsdAction = (typeof OSD_ACTIONS)[number];
@@ -456,8 +437,10 @@ export const epochView = json.object({
   rows: json.array(
     json.object({
       kind: text,
+      /** Section name and key, e.g. "weight of osd 3". */
       what: text,
       isIntent: json.boolean({ description: "True for configuration, false for observed state." }),
+      /** Set only if an undo record covers the entry. Null means that there is no entry. */
       before: json.optional(entryValue),
       after: entryValue,
     }),

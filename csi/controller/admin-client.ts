@@ -1,4 +1,11 @@
 /** The controller's client of the admin API. Every request that it sends is safe to repeat. */
+
+import {
+  formatRequest,
+  type Input,
+  type ResultOf,
+  type RouteName,
+} from "../../admin/api/requests.ts";
 import { messageOf } from "../../cluster/base/error.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
 import { fetchBounded } from "../../cluster/net/bounded-fetch.ts";
@@ -31,8 +38,6 @@ export interface Credentials {
   readonly ca?: string | undefined;
 }
 
-type Method = "GET" | "POST" | "PUT" | "PATCH" | "DELETE";
-
 export class AdminClient {
   readonly #readCredentials: () => Promise<Credentials>;
   readonly #slots = new Semaphore(MAX_REQUESTS);
@@ -45,15 +50,16 @@ export class AdminClient {
     this.#readCredentials = readCredentials;
   }
 
-  /** Tries each URL once. The sidecars retry after UNAVAILABLE. `path` is relative to /v1/. */
-  request<T = void>(method: Method, path: string, body?: object): Promise<T> {
+  /** Tries each URL once. The sidecars retry after UNAVAILABLE. */
+  request<R extends RouteName, const I>(route: R, input: Input<R, I>) {
     return this.#slots.run(async () => {
-      if (JSON.stringify([path, body]).length > MAX_REQUEST_LENGTH)
+      const { method, url: path, body } = formatRequest(route, input);
+      if (path.length + (body?.length ?? 0) > MAX_REQUEST_LENGTH)
         throw new CsiError("INVALID_ARGUMENT", "a name or parameter is too long");
       const failures: string[] = [];
       for (const url of this.#urls) {
         try {
-          return (await this.#send(method, new URL(`/v1/${path}`, url), body)) as T;
+          return (await this.#send(method, new URL(path, url), body)) as ResultOf<R>;
         } catch (error) {
           if (error instanceof CsiError) throw error;
           failures.push(`${url.origin}: ${messageOf(error)}`);
@@ -64,23 +70,21 @@ export class AdminClient {
     });
   }
 
-  /** Returns undefined for a volume or file system that is missing or is being removed. */
-  async find<T extends { readonly state: string }>(path: string): Promise<T | undefined> {
-    const entry = await ignoreStatus("NOT_FOUND", this.request<T>("GET", path));
-    return entry?.state === "removing" ? undefined : entry;
+  /** Succeeds if the resource is already gone. */
+  async remove<R extends Extract<RouteName, `DELETE ${string}`>, const I>(
+    route: R,
+    input: Input<R, I>,
+  ): Promise<void> {
+    await ignoreStatus("NOT_FOUND", this.request(route, input));
   }
 
-  async remove(path: string): Promise<void> {
-    await ignoreStatus("NOT_FOUND", this.request("DELETE", path));
-  }
-
-  async #send(method: Method, url: URL, body: object | undefined): Promise<unknown> {
+  async #send(method: string, url: URL, body: string | undefined): Promise<unknown> {
     const { apiKey, ca } = await this.#readCredentials();
     const headers = {
       authorization: `Basic ${Buffer.from(apiKey).toString("base64")}`,
       ...(body && { "content-type": "application/json" }),
     };
-    const options = { method, headers, body: body && JSON.stringify(body), ca };
+    const options = { method, headers, body, ca };
     const response = await fetchBounded(url, options, TIMEOUT_MS);
     if (response.status === 204) return undefined;
     if (!response.headers.get("content-type")?.startsWith("application/json"))
@@ -91,6 +95,12 @@ export class AdminClient {
     const status = STATUSES.get(`${response.status} ${code}`);
     throw status ? new CsiError(status, message) : new Error(`HTTP ${response.status}: ${message}`);
   }
+}
+
+/** Returns undefined for a volume or file system that is missing or is being removed. */
+export async function ignoreRemoved<T extends { readonly state: string }>(request: Promise<T>) {
+  const entry = await ignoreStatus("NOT_FOUND", request);
+  return entry?.state === "removing" ? undefined : entry;
 }
 
 export async function ignoreStatus<T>(

@@ -4,8 +4,7 @@
  * A CSI snapshot must outlive its volume, whereas Kelp's snapshots are removed with theirs. It is
  * therefore a clone that is never attached.
  */
-import type { VolumeDetail, VolumeEntry, VolumePage } from "../../admin/view/volume-schemas.ts";
-import type { IscsiAccess } from "../../block/volume/initiators.ts";
+import type { VolumeEntry, VolumePage } from "../../admin/view/volume-schemas.ts";
 import { MAX_VOLUME_SIZE, SNAPSHOT_PREFIX } from "../../block/volume/record.ts";
 import { checkCapabilities, isReaderOnly } from "../protocol/capabilities.ts";
 import {
@@ -22,7 +21,7 @@ import {
   listFeatures,
   type Snapshot,
 } from "../protocol/services.ts";
-import type { AdminClient } from "./admin-client.ts";
+import { type AdminClient, ignoreRemoved } from "./admin-client.ts";
 import {
   COMMON_FEATURES,
   type ControllerHandlers,
@@ -59,48 +58,53 @@ export function createBlockController(api: AdminClient): ControllerHandlers {
     },
     async DeleteVolume({ volumeId }) {
       if (!isVolumeId(volumeId)) return;
-      const path = `volumes/${volumeId}`;
       // A node that has lost its sessions may still have the volume mounted.
-      const [grant] = (await api.find<VolumeDetail>(path))?.initiators ?? [];
+      const [grant] = (await findVolume(api, volumeId))?.initiators ?? [];
       if (grant !== undefined) throwAttached(volumeId, grant.initiator);
-      await api.remove(path);
+      await api.remove("DELETE /volumes/:volume", { volume: volumeId });
     },
     ControllerPublishVolume: async (request) => ({ publishContext: await publish(api, request) }),
-    async ControllerUnpublishVolume({ volumeId, nodeId }) {
-      if (!isVolumeId(volumeId)) return;
-      const path = `volumes/${volumeId}`;
+    async ControllerUnpublishVolume({ volumeId: volume, nodeId }) {
+      if (!isVolumeId(volume)) return;
       // An empty node ID means all nodes.
-      const grants = nodeId
-        ? [{ initiator: nodeId }]
-        : (await api.find<VolumeDetail>(path))?.initiators;
+      const grants = nodeId ? [{ initiator: nodeId }] : (await findVolume(api, volume))?.initiators;
       for (const { initiator } of grants ?? [])
-        if (isBlockNodeId(initiator)) await api.remove(`${path}/initiators/${initiator}`);
+        if (isBlockNodeId(initiator))
+          await api.remove("DELETE /volumes/:volume/initiators/:initiator", { volume, initiator });
     },
     async ControllerExpandVolume({ volumeId, capacityRange }) {
       const volume = await requireVolume(api, volumeId);
       const size = chooseSize(capacityRange, volume.size, MAX_VOLUME_SIZE, 0);
-      if (size > volume.size) await api.request("PATCH", `volumes/${volumeId}`, { size });
+      if (size > volume.size)
+        await api.request("PATCH /volumes/:volume", { volume: volumeId, size });
       return { capacityBytes: size, nodeExpansionRequired: true };
     },
     async CreateSnapshot({ name, sourceVolumeId: source }) {
       if (!isVolumeId(source)) throwNotFound("volume", source);
-      const path = `volumes/${snapshotIdOf(name)}`;
-      return { snapshot: toSnapshot(await api.request<VolumeEntry>("PUT", path, { source })) };
+      const volume = snapshotIdOf(name);
+      return {
+        snapshot: toSnapshot(await api.request("PUT /volumes/:volume", { volume, source })),
+      };
     },
     async DeleteSnapshot({ snapshotId }) {
-      if (isSnapshotId(snapshotId)) await api.remove(`volumes/${snapshotId}`);
+      if (isSnapshotId(snapshotId))
+        await api.remove("DELETE /volumes/:volume", { volume: snapshotId });
     },
     ListSnapshots: (request) => listSnapshots(api, request),
   };
 }
 
+function findVolume(api: AdminClient, volume: string) {
+  return ignoreRemoved(api.request("GET /volumes/:volume", { volume }));
+}
+
 async function requireVolume(api: AdminClient, id: string): Promise<VolumeEntry> {
-  const volume = isVolumeId(id) && (await api.find<VolumeEntry>(`volumes/${id}`));
+  const volume = isVolumeId(id) && (await findVolume(api, id));
   return volume || throwNotFound("volume", id);
 }
 
 async function findSnapshot(api: AdminClient, id: string): Promise<VolumeEntry | undefined> {
-  return isSnapshotId(id) ? await api.find<VolumeEntry>(`volumes/${id}`) : undefined;
+  return isSnapshotId(id) ? await findVolume(api, id) : undefined;
 }
 
 async function requireSource(api: AdminClient, { snapshot, volume }: ContentSource) {
@@ -115,9 +119,9 @@ async function createVolume(api: AdminClient, request: Request<"CreateVolume">) 
   checkCapabilities("block", volumeCapabilities);
   const { pool } = checkParameters(request.parameters, ["pool"]);
   const source = content?.volume?.volumeId ?? content?.snapshot?.snapshotId;
-  const path = `volumes/${volumeIdOf(name)}`;
+  const volume = volumeIdOf(name);
   // A retry must succeed even if the source has grown or been deleted in the meantime.
-  const existing = await api.find<VolumeEntry>(path);
+  const existing = await findVolume(api, volume);
   if (existing !== undefined) {
     const isSame = existing.origin === source && (pool ?? existing.pool) === existing.pool;
     if (isSame && isInRange(existing.size, capacityRange)) return existing;
@@ -130,25 +134,24 @@ async function createVolume(api: AdminClient, request: Request<"CreateVolume">) 
   const sourceSize = content ? (await requireSource(api, content)).size : 0;
   const minSize = Math.max(sourceSize, usesXfs ? MIN_XFS_SIZE : MIN_SIZE);
   const size = chooseSize(capacityRange, minSize, MAX_VOLUME_SIZE);
-  return await api.request<VolumeEntry>("PUT", path, { size, pool, source });
+  return await api.request("PUT /volumes/:volume", { volume, size, pool, source });
 }
 
 async function publish(api: AdminClient, request: Request<"ControllerPublishVolume">) {
-  const { volumeId, nodeId, volumeCapability } = request;
+  const { volumeId: volume, nodeId: initiator, volumeCapability } = request;
   checkCapabilities("block", [volumeCapability]);
-  if (!isBlockNodeId(nodeId)) throwNotFound("node", nodeId);
-  const { origin } = await requireVolume(api, volumeId);
+  if (!isBlockNodeId(initiator)) throwNotFound("node", initiator);
+  const { origin } = await requireVolume(api, volume);
   const access = request.readonly || isReaderOnly(volumeCapability) ? "read" : "write";
   // A copy of a mounted file system has to replay its journal, even for a read-only mount.
   const needsReplay = volumeCapability.mount !== null && origin !== undefined;
-  const { target, portals, wwid, secret } = await api.request<IscsiAccess>(
-    "PUT",
-    `volumes/${volumeId}/initiators/${nodeId}`,
-    { access: needsReplay ? "write" : access, isExclusive: true },
+  const { target, portals, wwid, secret } = await api.request(
+    "PUT /volumes/:volume/initiators/:initiator",
+    { volume, initiator, access: needsReplay ? "write" : access, isExclusive: true },
   );
   const addresses = await Promise.all(portals.map((portal) => resolveAddress(portal)));
   // Read this after the grant, when no other node can write (invariant K1).
-  const { size, isUnwritten } = await api.request<VolumeDetail>("GET", `volumes/${volumeId}`);
+  const { size, isUnwritten } = await api.request("GET /volumes/:volume", { volume });
   const context = { target, portals: addresses.join(), wwid, secret, access };
   return isUnwritten ? { ...context, unwrittenSize: `${size}` } : context;
 }
@@ -176,8 +179,7 @@ async function* scanSnapshots(api: AdminClient, request: Request<"ListSnapshots"
     return;
   }
   for (let after: string | undefined = request.startingToken; after !== undefined; ) {
-    const query = new URLSearchParams({ prefix: SNAPSHOT_PREFIX, after });
-    const page: VolumePage = await api.request("GET", `volumes?${query}`);
+    const page: VolumePage = await api.request("GET /volumes", { prefix: SNAPSHOT_PREFIX, after });
     yield* page.volumes.filter(({ name, state }) => isSnapshotId(name) && state !== "removing");
     after = page.next;
   }

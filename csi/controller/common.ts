@@ -34,8 +34,7 @@ export function createQueries(
       return message === undefined ? { confirmed: { volumeCapabilities } } : { message };
     },
     async GetCapacity({ parameters: { pool = SERVICES[kind].poolName } }) {
-      const path = `capacity?${new URLSearchParams({ pool })}`;
-      const { availableBytes } = await api.request<{ availableBytes: number }>("GET", path);
+      const { availableBytes } = await api.request("GET /capacity", { pool });
       return { availableCapacity: availableBytes };
     },
   };

@@ -4,7 +4,7 @@ import { checkCapabilities } from "../protocol/capabilities.ts";
 import { isVolumeId, parseSharedNodeId, volumeIdOf } from "../protocol/names.ts";
 import { CsiError, type RequestOf } from "../protocol/server.ts";
 import { type CONTROLLER, listFeatures } from "../protocol/services.ts";
-import { type AdminClient, ignoreStatus } from "./admin-client.ts";
+import { type AdminClient, ignoreRemoved, ignoreStatus } from "./admin-client.ts";
 import {
   COMMON_FEATURES,
   type ControllerHandlers,
@@ -36,38 +36,40 @@ export function createSharedController(api: AdminClient): ControllerHandlers {
       if (fileSystem === undefined) return;
       const [grant] = fileSystem.grants;
       if (grant !== undefined) throwAttached(volumeId, grant.host);
-      await api.remove(`file-systems/${volumeId}`);
+      await api.remove("DELETE /file-systems/:name", { name: volumeId });
     },
-    async ControllerPublishVolume({ volumeId, nodeId, volumeCapability }) {
+    async ControllerPublishVolume({ volumeId: name, nodeId, volumeCapability }) {
       checkCapabilities("shared", [volumeCapability]);
       const { host, addresses } = parseSharedNodeId(nodeId) ?? throwNotFound("node", nodeId);
-      const fileSystem = await requireFileSystem(api, volumeId);
+      const fileSystem = await requireFileSystem(api, name);
       const server = await resolveAddress(chooseMountAddress(fileSystem), 4);
-      await api.request("PUT", `file-systems/${volumeId}/grants/${host}`, { addresses });
+      await api.request("PUT /file-systems/:name/grants/:host", { name, host, addresses });
       return { publishContext: { server } };
     },
-    async ControllerUnpublishVolume({ volumeId, nodeId }) {
-      if (!isVolumeId(volumeId)) return;
+    async ControllerUnpublishVolume({ volumeId: name, nodeId }) {
+      if (!isVolumeId(name)) return;
       // An empty node ID means all nodes.
       const grants = nodeId
         ? [parseSharedNodeId(nodeId)]
-        : (await findFileSystem(api, volumeId))?.grants;
+        : (await findFileSystem(api, name))?.grants;
       for (const grant of grants ?? [])
-        if (grant) await api.remove(`file-systems/${volumeId}/grants/${grant.host}`);
+        if (grant)
+          await api.remove("DELETE /file-systems/:name/grants/:host", { name, host: grant.host });
     },
     async ControllerExpandVolume({ volumeId, capacityRange }) {
       const current = (await requireFileSystem(api, volumeId)).maxBytes;
       const maxBytes = chooseSize(capacityRange, Math.max(current, MIN_SIZE), MAX_SIZE, 0);
       // 0 means that an operator has removed the quota.
       if (current > 0 && maxBytes > current)
-        await api.request("PATCH", `file-systems/${volumeId}`, { maxBytes });
+        await api.request("PATCH /file-systems/:name", { name: volumeId, maxBytes });
       return { capacityBytes: maxBytes };
     },
   };
 }
 
 async function findFileSystem(api: AdminClient, id: string): Promise<FileSystemEntry | undefined> {
-  return isVolumeId(id) ? await api.find<FileSystemEntry>(`file-systems/${id}`) : undefined;
+  if (!isVolumeId(id)) return undefined;
+  return await ignoreRemoved(api.request("GET /file-systems/:name", { name: id }));
 }
 
 async function requireFileSystem(api: AdminClient, id: string): Promise<FileSystemEntry> {
@@ -84,7 +86,7 @@ async function createFileSystem(
     throw new CsiError("INVALID_ARGUMENT", "shared volumes do not support snapshots or clones");
   const { pool, group, clients = "" } = checkParameters(parameters, ["pool", "group", "clients"]);
   const name = volumeIdOf(request.name);
-  const creation = api.request<FileSystemEntry>("POST", "file-systems", {
+  const creation = api.request("POST /file-systems", {
     ...EXPORT_OPTIONS,
     name,
     pool,

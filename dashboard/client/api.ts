@@ -1,6 +1,11 @@
 /** Requests to the admin API, and the state of the current session. */
 
-import type { OidcStart } from "../../admin/view/oidc-schemas.ts";
+import {
+  formatRequest,
+  type Input,
+  type ResultOf,
+  type RouteName,
+} from "../../admin/api/requests.ts";
 import type { Failure, SessionView, SignInRequest } from "../../admin/view/schemas.ts";
 import { Store } from "./store.ts";
 
@@ -33,12 +38,10 @@ export class RequestError extends Error {
   }
 }
 
-type Method = "GET" | "POST" | "PUT" | "PATCH" | "DELETE";
-
-/** `path` is relative to /v1. Throws RequestError. */
-export async function request<T = void>(method: Method, path: string, body?: unknown): Promise<T> {
+/** Throws RequestError. */
+export async function request<R extends RouteName, const I>(route: R, input: Input<R, I>) {
   try {
-    return await send<T>(method, path, body);
+    return await send(route, input);
   } catch (error) {
     if (!(error instanceof RequestError) || error.code !== "AccessDenied") throw error;
     // The session may have ended, or another tab may have replaced it.
@@ -51,55 +54,50 @@ export function readSessionSecret(): string {
   return localStorage.getItem(SECRET_ITEM) ?? "";
 }
 
-async function send<T>(
-  method: Method,
-  path: string,
-  body: unknown,
+async function send<R extends RouteName, const I>(
+  route: R,
+  input: Input<R, I>,
   secret = readSessionSecret(),
-): Promise<T> {
+): Promise<ResultOf<R>> {
+  const { method, url, body = null } = formatRequest(route, input);
   const headers = {
     "x-session-secret": secret,
-    ...(body !== undefined && { "content-type": "application/json" }),
+    ...(body && { "content-type": "application/json" }),
   };
   let response: Response;
   let result: unknown;
   try {
-    response = await fetch(`/v1${path}`, { method, headers, body: JSON.stringify(body) ?? null });
+    response = await fetch(url, { method, headers, body });
     result = response.status === 204 ? undefined : await response.json();
   } catch (cause) {
     const outcome = method === "GET" ? "" : " The change may or may not have been made.";
     const message = `The monitor is not responding.${outcome}`;
     throw new RequestError({ code: "Unreachable", message }, { cause });
   }
-  if (response.ok) return result as T;
+  if (response.ok) return result as ResultOf<R>;
   throw new RequestError(result as Failure);
 }
 
-/** A template tag that percent-encodes the values, for paths and queries. */
-export function path(parts: TemplateStringsArray, ...values: (string | number)[]): string {
-  return String.raw(parts, ...values.map(encodeURIComponent));
-}
-
 export async function refreshSession(): Promise<void> {
-  session.set(await send("GET", "/session", undefined));
+  session.set(await send("GET /session", {}));
 }
 
 export async function signIn(credentials: SignInRequest): Promise<void> {
-  const { secret = "", ...view } = await send<SessionView>("POST", "/session", credentials);
+  const { secret = "", ...view } = await send("POST /session", credentials);
   localStorage.setItem(SECRET_ITEM, secret);
   session.set(view);
 }
 
 /** Continues a session from another port of this host, if the secret matches the cookie. */
 export async function resumeSession(secret: string): Promise<void> {
-  const view = await send<SessionView>("GET", "/session", undefined, secret);
+  const view = await send("GET /session", {}, secret);
   if (view.user === undefined) return;
   localStorage.setItem(SECRET_ITEM, secret);
   session.set(view);
 }
 
 export async function startOidcSignIn(provider: string): Promise<void> {
-  const { url, seed } = await send<OidcStart>("POST", path`/session/oidc/${provider}`, undefined);
+  const { url, seed } = await send("POST /session/oidc/:provider", { provider });
   sessionStorage.setItem(SEED_ITEM, seed);
   location.assign(url);
 }
@@ -112,7 +110,7 @@ export async function finishOidcSignIn(provider: string, query: URLSearchParams)
 }
 
 export async function signOut(): Promise<void> {
-  await request("DELETE", "/session");
+  await request("DELETE /session", {});
   localStorage.removeItem(SECRET_ITEM);
   // Reloading clears the user's data from the page's memory.
   location.reload();

@@ -1,4 +1,6 @@
 /** The cluster's live state, from the admin API's event stream. */
+
+import { formatRequest } from "../../admin/api/requests.ts";
 import { HEARTBEAT_INTERVAL_MS, type LiveTopics } from "../../admin/view/live.ts";
 import { AdaptiveTimeout } from "../../cluster/base/adaptive-timeout.ts";
 import { describeError, readSessionSecret, refreshSession, session } from "./api.ts";
@@ -40,7 +42,7 @@ async function readEvents(
   onEvent: (topic: keyof LiveTopics, data: string) => void,
 ): Promise<void> {
   const headers = { "x-session-secret": readSessionSecret() };
-  const { ok, body } = await fetch("/v1/events", { headers, signal });
+  const { ok, body } = await fetch(formatRequest("GET /events", {}).url, { headers, signal });
   if (!ok || body === null) return;
   const reader = body.pipeThrough(new TextDecoderStream()).getReader();
   let incomplete = "";

@@ -1,5 +1,7 @@
 /** Queries that reload after a change made in this tab. */
 import { useEffect, useRef, useState } from "preact/hooks";
+import type { Input, RouteName } from "../../admin/api/requests.ts";
+import { request } from "./api.ts";
 import { Store } from "./store.ts";
 import { type Query, usePolling, useQuery } from "./use-query.ts";
 
@@ -26,6 +28,10 @@ export function useListing<T>(key: string, load: () => Promise<T>): Query<T> {
     });
   };
   return useQuery(key, countedLoad, version);
+}
+
+export function useApiListing<R extends RouteName, const I>(route: R, input: Input<R, I>) {
+  return useListing(route + JSON.stringify(input), () => request(route, input));
 }
 
 /** Reloads all listings periodically, to show changes made outside this tab. */

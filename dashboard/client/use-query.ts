@@ -1,4 +1,6 @@
 import { useEffect, useRef, useState } from "preact/hooks";
+import type { Input, ResultOf, RouteName } from "../../admin/api/requests.ts";
+import { request } from "./api.ts";
 import { staleness } from "./live.ts";
 
 export interface Query<T> {
@@ -32,6 +34,15 @@ export function useQuery<T>(key: string, load: () => Promise<T>, version?: unkno
   useEffect(() => staleness.subscribe((stale) => stale === undefined && reload()), [reload]);
   const current = state?.key === key ? state : undefined;
   return { data: current?.data, error: current?.error, reload };
+}
+
+/** Like useQuery for one request to the admin API, whose route and input are the key. */
+export function useApi<R extends RouteName, const I>(
+  route: R,
+  input: Input<R, I>,
+  version?: unknown,
+): Query<ResultOf<R>> {
+  return useQuery(route + JSON.stringify(input), () => request(route, input), version);
 }
 
 /** Returns a `version` for data without a live topic. It advances only in a visible tab. */

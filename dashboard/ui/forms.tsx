@@ -1,14 +1,18 @@
 /** The parts that the dialogs of several pages share. */
 import type { ComponentChildren } from "preact";
-import type { RemoteView } from "../../admin/view/remote-schemas.ts";
+import type { Input, RouteName } from "../../admin/api/requests.ts";
 import { request } from "../client/api.ts";
-import { refreshListings, useListing } from "../client/use-listing.ts";
+import { refreshListings, useApiListing } from "../client/use-listing.ts";
 import { ChangeButton, Field, useInput } from "./controls.tsx";
 import { FormDialog, openDialog, showToast } from "./overlays.tsx";
 
 /** Sends a request, and then shows `message` and reloads the page's data. */
-export async function change(message: string, ...args: Parameters<typeof request>): Promise<void> {
-  await request(...args);
+export async function change<R extends RouteName, const I>(
+  message: string,
+  route: R,
+  input: Input<R, I>,
+): Promise<void> {
+  await request(route, input);
   showToast(message);
   refreshListings();
 }
@@ -55,7 +59,7 @@ export function useAccessFields() {
       </Field>
     </>
   );
-  return { fields, access: access.value, prefix: prefix.value };
+  return { fields, access: access.value as keyof typeof ACCESS_LABELS, prefix: prefix.value };
 }
 
 /** A button that shows its consequence and asks before it acts. */
@@ -81,7 +85,7 @@ export function ConfirmButton(props: {
 }
 
 export function useRemotes() {
-  return useListing("remotes", () => request<RemoteView[]>("GET", "/remotes"));
+  return useApiListing("GET /remotes", {});
 }
 
 /** The parts of REMOTE/BUCKET. If `initial` starts with the slash, the first remote is selected. */

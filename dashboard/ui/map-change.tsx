@@ -2,8 +2,8 @@
 
 import { Undo2 } from "lucide";
 import { useState } from "preact/hooks";
+import type { Input, RouteName } from "../../admin/api/requests.ts";
 import { describeImpact } from "../../admin/view/impact.ts";
-import type { CommandResultView } from "../../admin/view/schemas.ts";
 import type { Epoch } from "../../cluster/base/ids.ts";
 import type { Command, CommandName, Impact } from "../../cluster/message/command.ts";
 import { describeError, RequestError, request } from "../client/api.ts";
@@ -21,14 +21,19 @@ const IRREVERSIBLE_COMMANDS = new Set<CommandName | undefined>([
   "osdPurge",
 ]);
 
-/** Requests a preview whenever `path` or `body` changes, unless `path` is undefined. */
-export function usePreview(path: string | undefined, body?: unknown): Query<Impact | undefined> {
+type PreviewRoute = Extract<RouteName, `POST /previews/${string}`>;
+
+/** Requests a preview whenever `input` changes, unless it is undefined. */
+export function usePreview<R extends PreviewRoute, const I>(
+  route: R,
+  input: Input<R, I> | undefined,
+) {
   const [pending] = useState<{ timer?: number }>({});
-  return useQuery(JSON.stringify([path, body]), async () => {
+  return useQuery(JSON.stringify([route, input]), async () => {
     const delayMs = pending.timer === undefined ? 0 : PREVIEW_DELAY_MS;
     clearTimeout(pending.timer);
     await new Promise((resolve) => (pending.timer = window.setTimeout(resolve, delayMs)));
-    return path === undefined ? undefined : await request<Impact>("POST", path, body);
+    return input === undefined ? undefined : await request(route, input);
   });
 }
 
@@ -74,16 +79,13 @@ export function CommandDialog({
   ...props
 }: CommandDialogProps) {
   const [isForced, setForced] = useState(false);
-  const query = isForced ? "?force=true" : "";
-  const preview = usePreview(command && `/previews/command${query}`, command);
+  const input = command && ({ body: command, force: isForced ? "true" : undefined } as const);
+  const preview = usePreview("POST /previews/command", input);
   const isUnsafe = preview.error instanceof RequestError && preview.error.code === "UNSAFE";
   const canForce = command?.type !== "poolDelete";
   const submit = async (): Promise<void> => {
-    const { epoch, text, isChanged } = await request<CommandResultView>(
-      "POST",
-      `/commands${query}`,
-      command,
-    );
+    if (input === undefined) return;
+    const { epoch, text, isChanged } = await request("POST /commands", input);
     const isFinal = !isChanged || IRREVERSIBLE_COMMANDS.has(command?.type);
     showToast(text, "good", isFinal ? undefined : <UndoButton epoch={epoch} />);
   };

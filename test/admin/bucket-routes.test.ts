@@ -1,7 +1,7 @@
 import fastify from "fastify";
 import { expect, onTestFinished, test, vi } from "vitest";
-import { addBucketRoutes } from "../../admin/api/bucket-routes.ts";
-import type { RouteContext } from "../../admin/api/routing.ts";
+import { createBucketRoutes } from "../../admin/api/bucket-routes.ts";
+import { addRoute, type RouteContext } from "../../admin/api/routing.ts";
 import { sumBucketUsage } from "../../admin/operations/bucket-settings.ts";
 import { realClock } from "../../cluster/runtime/real-clock.ts";
 
@@ -13,7 +13,8 @@ test("requests for the total usage share one sum until it expires", async () => 
   const app = fastify().setValidatorCompiler(() => () => true);
   app.setSerializerCompiler(() => JSON.stringify);
   const contextOf = () => ({ caller: { role: "apiAdmin" }, session: {} });
-  addBucketRoutes({ app, contextOf } as unknown as RouteContext);
+  const name = "GET /s3/usage";
+  addRoute({ app, contextOf } as unknown as RouteContext, name, createBucketRoutes()[name]);
   const get = async () => (await app.inject("/v1/s3/usage")).json();
   expect(await Promise.all([get(), get()])).toEqual([total, total]);
   expect(sum).toHaveBeenCalledTimes(1);

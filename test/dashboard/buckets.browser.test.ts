@@ -417,7 +417,7 @@ describeInBrowser("the Buckets page", () => {
   test("lists a Swift container whose name S3 cannot address", async () => {
     await s3.createBucket({ Bucket: "container" });
     const page = await open("#/users", { expectedErrors: NOT_FOUND });
-    await page.route(/v1\/buckets\?/, async (route) => {
+    await page.route(/v1\/buckets(?:\?|$)/, async (route) => {
       const response = await route.fetch();
       const body = (await response.text()).replace('"container"', '"My Files?"');
       await route.fulfill({ response, body });

@@ -40,6 +40,7 @@ export const listBackups = defineOperation({
   summary: "List the backups on the remote",
   allow: [],
   input: selection,
+  output: "internal",
   run: (context, input) =>
     withHistories(context, input, async (histories) => ({
       backups: histories.flatMap(({ name, backups }) =>
@@ -58,6 +59,7 @@ export const restoreBackup = defineOperation({
   summary: "Merge the cluster state and create volumes from backups",
   allow: [],
   input: restoreInput,
+  output: "internal",
   run: (context, input) => restore(context, input, false),
   dryRun: (context, input) => restore(context, input, true),
   audit: (_, { restored }) => `finished restoring ${restored.length} off-site backups`,

@@ -53,6 +53,7 @@ export const runBackups = defineOperation({
   summary: "Back up the cluster state and the volumes",
   allow: [],
   input,
+  output: "internal",
   async run(context, options) {
     const { client } = context.session;
     if (options.shortensRetention) guardBackupRetention(context);

@@ -1,7 +1,7 @@
 /** The buckets of all owners, or those that one user owns or has a grant on. */
 import { Archive, Plus, Settings, Sparkles, Trash, Users } from "lucide";
 import { useState } from "preact/hooks";
-import type { BucketEntry, BucketPage, BucketView } from "../../../admin/view/bucket-schemas.ts";
+import type { BucketEntry, BucketView } from "../../../admin/view/bucket-schemas.ts";
 import { formatBucketName } from "../../../admin/view/buckets.ts";
 import type { UserView } from "../../../admin/view/schemas.ts";
 import { formatBytes, formatCount } from "../../../cluster/base/format.ts";
@@ -14,7 +14,7 @@ import { FormDialog, openDialog, useSubmit } from "../../ui/overlays.tsx";
 import { Pager, usePaging } from "../../ui/pager.tsx";
 import { confirmDeleteBucket } from "./delete-dialogs.tsx";
 import { KeyName, linkToBucket } from "./names.tsx";
-import { bucketPath, readBucket } from "./queries.tsx";
+import { fullNameOf, readBucket } from "./queries.tsx";
 import { actingUser, type Bucket, changeBucket, hasCode, type Owner } from "./s3.ts";
 import { loadSampleData } from "./sample-data.ts";
 import { AccessBadges } from "./sharing.tsx";
@@ -41,8 +41,7 @@ interface BucketListProps {
 }
 
 async function listBuckets({ owner: self, filter, users }: BucketListProps, after?: string) {
-  const query = new URLSearchParams({ ...(filter && { user: filter }), ...(after && { after }) });
-  const page = await request<BucketPage>("GET", `/buckets?${query}`);
+  const page = await request("GET /buckets", { user: filter || undefined, after });
   const buckets = page.buckets.map((entry): ListedBucket => {
     const owner = users.find(({ id }) => id === entry.owner) ?? self;
     return { owner, name: formatBucketName(entry, owner.tenant), entry };
@@ -113,7 +112,7 @@ function NoBuckets({ owner }: { owner: Owner }) {
 
 function BucketTable({ buckets }: { buckets: readonly ListedBucket[] }) {
   // A bucket whose index is unavailable is still listed, without its usage.
-  const { data: views } = useListing(buckets.map(bucketPath).join(), () =>
+  const { data: views } = useListing(buckets.map(fullNameOf).join(), () =>
     Promise.all(buckets.map((bucket) => readBucket(bucket).catch(() => undefined))),
   );
   const fromView =
@@ -195,7 +194,7 @@ function BucketTable({ buckets }: { buckets: readonly ListedBucket[] }) {
         ),
     },
   ];
-  return <Table label="Buckets" columns={columns} rows={buckets} keyOf={bucketPath} />;
+  return <Table label="Buckets" columns={columns} rows={buckets} keyOf={fullNameOf} />;
 }
 
 function CreateDialog({ owner, onClose }: { owner: Owner; onClose: () => void }) {

@@ -2,7 +2,6 @@
 import { FolderPlus, RefreshCw, Unplug, UserX } from "lucide";
 import { useRef } from "preact/hooks";
 import type { BucketView } from "../../../admin/view/bucket-schemas.ts";
-import type { UserView } from "../../../admin/view/schemas.ts";
 import { formatBytes, formatQuantity } from "../../../cluster/base/format.ts";
 import { isReadOnly, request, session } from "../../client/api.ts";
 import { route } from "../../client/route.ts";
@@ -31,7 +30,7 @@ export function BucketsPage() {
   // Capture the user once: the page is remounted for a new user, but not when the session ends.
   const self = useRef(session.value?.user).current;
   const users = useQuery("users", async () =>
-    self?.role === "admin" ? await request<readonly UserView[]>("GET", "/users") : [],
+    self?.role === "admin" ? await request("GET /users", {}) : [],
   );
   const ownerId = (self?.role === "admin" && query.get("user")) || self?.id;
   const owner = ownerId === self?.id ? self : users.data?.find(({ id }) => id === ownerId);

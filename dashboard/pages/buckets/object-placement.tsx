@@ -9,15 +9,14 @@ import {
 } from "../../../admin/view/fragments.ts";
 import type { ObjectLocation, ObjectPiece } from "../../../admin/view/schemas.ts";
 import { formatBytes, formatCount, formatQuantity } from "../../../cluster/base/format.ts";
-import { path, request } from "../../client/api.ts";
 import { live } from "../../client/live.ts";
 import { useStore } from "../../client/store.ts";
-import { usePolling, useQuery } from "../../client/use-query.ts";
+import { useApi, usePolling } from "../../client/use-query.ts";
 import { Icon } from "../../ui/controls.tsx";
 import { Badge, Card, type Column, Loaded, Notice, Table } from "../../ui/layout.tsx";
 import { Pager, usePaging } from "../../ui/pager.tsx";
 import type { ObjectId } from "./objects.ts";
-import { bucketPath } from "./queries.tsx";
+import { fullNameOf } from "./queries.tsx";
 import type { Bucket } from "./s3.ts";
 
 const PIECES_PER_PAGE = 10;
@@ -27,17 +26,12 @@ const REBUILD_POLL_MS = 10_000;
 
 export function ObjectPlacement({ bucket, object }: { bucket: Bucket; object: ObjectId }) {
   const { key, versionId } = object;
-  const url = bucketPath(bucket) + path`/location?key=${key}`;
-  const version = versionId === undefined ? "" : path`&versionId=${versionId}`;
   const status = useStore(live.status);
   const tick = usePolling(REBUILD_POLL_MS);
   // Reconstruction adds fragments without a new epoch.
   const revision = status && `${status.epoch} ${countDegraded(status).fragments > 0 && tick}`;
-  const query = useQuery(
-    url + version,
-    () => request<ObjectLocation>("GET", url + version),
-    revision,
-  );
+  const input = { bucket: fullNameOf(bucket), key, versionId };
+  const query = useApi("GET /buckets/:bucket/location", input, revision);
   return (
     <Card title="Placement" description={query.data && summarize(query.data)}>
       <Loaded query={query}>{({ pieces }) => <Pieces pieces={pieces} />}</Loaded>

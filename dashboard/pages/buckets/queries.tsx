@@ -2,7 +2,7 @@
 
 import type { BucketView } from "../../../admin/view/bucket-schemas.ts";
 import type { BucketOptions } from "../../../admin/view/schemas.ts";
-import { path, request } from "../../client/api.ts";
+import { request } from "../../client/api.ts";
 import { refreshListings, useListing } from "../../client/use-listing.ts";
 import type { Query } from "../../client/use-query.ts";
 import { showToast, useSubmit } from "../../ui/overlays.tsx";
@@ -17,20 +17,20 @@ export function useSave(message: string, save: () => Promise<void>) {
   });
 }
 
-/** Returns the bucket's path in the admin API. */
-export function bucketPath({ name, owner }: Bucket): string {
-  return path`/buckets/${name.includes(":") ? name : `${owner.tenant}:${name}`}`;
+/** Returns the bucket's name in the admin API, TENANT:NAME. */
+export function fullNameOf({ name, owner }: Bucket): string {
+  return name.includes(":") ? name : `${owner.tenant}:${name}`;
 }
 
 const NO_OPTIONS: BucketOptions = { storageClasses: [], kmsKeys: [], webhooks: [] };
 
 export function useBucketOptions(bucket: Bucket): Query<BucketOptions> {
-  const url = `${bucketPath(bucket)}/options`;
-  return useListing(url, async () =>
-    bucket.granted ? NO_OPTIONS : await request<BucketOptions>("GET", url),
+  const name = fullNameOf(bucket);
+  return useListing(name, async () =>
+    bucket.granted ? NO_OPTIONS : await request("GET /buckets/:bucket/options", { bucket: name }),
   );
 }
 
 export function readBucket(bucket: Bucket): Promise<BucketView> {
-  return request("GET", bucketPath(bucket));
+  return request("GET /buckets/:bucket", { bucket: fullNameOf(bucket) });
 }

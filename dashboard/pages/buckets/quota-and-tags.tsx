@@ -9,7 +9,7 @@ import { Card, type Column, Table } from "../../ui/layout.tsx";
 import { FormDialog, openDialog, showError } from "../../ui/overlays.tsx";
 import { describeQuota, UsageMeter, useQuotaFields } from "../../ui/quota.tsx";
 import { KeyName } from "./names.tsx";
-import { bucketPath } from "./queries.tsx";
+import { fullNameOf } from "./queries.tsx";
 import type { SettingsDialogProps, SettingsProps } from "./sharing.tsx";
 
 export function QuotaAndTags({
@@ -54,8 +54,8 @@ export function QuotaAndTags({
 function QuotaDialog({ bucket, settings, onClose }: SettingsDialogProps) {
   const { fields, quota } = useQuotaFields(settings.quota);
   const { bytesMax = 0, objectsMax = 0 } = quota ?? {};
-  const submit = () =>
-    change("Saved the quota.", "PATCH", bucketPath(bucket), { quota: { bytesMax, objectsMax } });
+  const input = { bucket: fullNameOf(bucket), quota: { bytesMax, objectsMax } };
+  const submit = () => change("Saved the quota.", "PATCH /buckets/:bucket", input);
   return (
     <FormDialog
       title={`Quota of ${bucket.name}`}
@@ -74,7 +74,7 @@ function QuotaDialog({ bucket, settings, onClose }: SettingsDialogProps) {
 function saveTag({ bucket, settings }: SettingsProps, key: string, value?: string): Promise<void> {
   const tags = settings.tags.filter((tag) => tag.key !== key);
   if (value !== undefined) tags.push({ key, value });
-  return change("Saved the tags.", "PATCH", bucketPath(bucket), { tags });
+  return change("Saved the tags.", "PATCH /buckets/:bucket", { bucket: fullNameOf(bucket), tags });
 }
 
 function TagsCard(props: SettingsProps) {

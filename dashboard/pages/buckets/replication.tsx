@@ -2,14 +2,13 @@
 import { useEffect, useState } from "preact/hooks";
 import type { ReplicationView } from "../../../admin/view/replication-schemas.ts";
 import { formatBytes, formatDuration, formatQuantity } from "../../../cluster/base/format.ts";
-import { request } from "../../client/api.ts";
-import { useListing } from "../../client/use-listing.ts";
+import { useApiListing } from "../../client/use-listing.ts";
 import { ChangeButton, Checkbox } from "../../ui/controls.tsx";
 import { ConfirmButton, change, useTargetFields } from "../../ui/forms.tsx";
 import { Card, Facts, Loaded, Notice } from "../../ui/layout.tsx";
 import { FormDialog, openDialog } from "../../ui/overlays.tsx";
 import { printable } from "./names.tsx";
-import { bucketPath } from "./queries.tsx";
+import { fullNameOf } from "./queries.tsx";
 import type { Bucket } from "./s3.ts";
 
 const POLL_INTERVAL_MS = 2_000;
@@ -21,8 +20,8 @@ const DESCRIPTIONS = {
 };
 
 export function ReplicationCard({ bucket }: { bucket: Bucket }) {
-  const url = `${bucketPath(bucket)}/replication`;
-  const query = useListing(url, () => request<ReplicationView>("GET", url));
+  const input = { bucket: fullNameOf(bucket) };
+  const query = useApiListing("GET /buckets/:bucket/replication", input);
   const { role = "none", target } = query.data ?? {};
   // A request reads every index shard, so the next one waits for its response.
   useEffect(() => {
@@ -30,9 +29,10 @@ export function ReplicationCard({ bucket }: { bucket: Bucket }) {
     return () => clearTimeout(timer);
   }, [query.data, query.error]);
   const start = () => openDialog((close) => <TargetDialog bucket={bucket} onClose={close} />);
-  const stop = () => change("Stopped the replication.", "DELETE", url);
+  const stop = () =>
+    change("Stopped the replication.", "DELETE /buckets/:bucket/replication", input);
   const failOver = () =>
-    change("The bucket accepts writes.", "POST", `${bucketPath(bucket)}/failover`);
+    change("The bucket accepts writes.", "POST /buckets/:bucket/failover", input);
   const action =
     role === "replica" || role === "retiring" ? (
       <ConfirmButton label="Fail over" onConfirm={failOver}>
@@ -79,9 +79,9 @@ function Progress(view: ReplicationView) {
 function TargetDialog({ bucket, onClose }: { bucket: Bucket; onClose: () => void }) {
   const { fields, target } = useTargetFields(`/${bucket.name.split(":").at(-1)}`);
   const [copiesDeleteMarkers, setCopies] = useState(true);
-  const url = `${bucketPath(bucket)}/replication`;
+  const input = { bucket: fullNameOf(bucket), target, copiesDeleteMarkers };
   const submit = () =>
-    change("Started the replication.", "PUT", url, { target, copiesDeleteMarkers });
+    change("Started the replication.", "PUT /buckets/:bucket/replication", input);
   return (
     <FormDialog title="Replicate" submitLabel="Start" onSubmit={submit} onClose={onClose}>
       <p>This enables versioning. Old versions take space until a lifecycle rule expires them.</p>

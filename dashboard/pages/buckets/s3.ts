@@ -91,8 +91,8 @@ export function actingUser({ id }: Owner): string | undefined {
 
 export async function presign(bucket: Bucket, target: Target) {
   if (target.key !== undefined) checkKey(target.key);
-  const body: PresignRequest = { ...target, user: bucket.owner.id, bucket: bucket.name };
-  const { url } = await request<{ url: string }>("POST", "/s3/presigned-urls", body);
+  const body = { ...target, user: bucket.owner.id, bucket: bucket.name };
+  const { url } = await request("POST /s3/presigned-urls", body);
   gatewayOrigin = new URL(url).origin;
   return url;
 }
@@ -211,12 +211,8 @@ async function sleep(delayMs: number, signal: AbortSignal): Promise<void> {
 
 /** Creates, configures or deletes a bucket. The admin API records that in the security log. */
 export async function changeBucket(bucket: Bucket, change: Omit<BucketChange, "user" | "bucket">) {
-  const body: BucketChange = { ...change, user: actingUser(bucket.owner), bucket: bucket.name };
-  const { status, document } = await request<{ status: number; document: string }>(
-    "POST",
-    "/s3/bucket-changes",
-    body,
-  );
+  const body = { ...change, user: actingUser(bucket.owner), bucket: bucket.name };
+  const { status, document } = await request("POST /s3/bucket-changes", body);
   if (status >= 300) throw responseError(status, document);
 }
 

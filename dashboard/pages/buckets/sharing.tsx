@@ -12,7 +12,7 @@ import { ACCESS_LABELS, change, useAccessFields } from "../../ui/forms.tsx";
 import { Badge, Card, type Column, Empty, Table } from "../../ui/layout.tsx";
 import { FormDialog, openDialog, showError } from "../../ui/overlays.tsx";
 import { KeyName, linkToBucket } from "./names.tsx";
-import { bucketPath } from "./queries.tsx";
+import { fullNameOf } from "./queries.tsx";
 import type { Bucket } from "./s3.ts";
 
 export interface SettingsProps {
@@ -75,8 +75,10 @@ export function SharingTab(props: SettingsProps) {
 function GrantsCard(props: SettingsProps) {
   const { grants } = props.settings;
   const revoke = ({ type, name, prefix }: GrantView): void => {
-    const url = `${bucketPath(props.bucket)}/revocations`;
-    change(`Revoked the grant of ${name}.`, "POST", url, { type, name, prefix }).catch(showError);
+    const grant = { bucket: fullNameOf(props.bucket), type, name, prefix };
+    change(`Revoked the grant of ${name}.`, "POST /buckets/:bucket/revocations", grant).catch(
+      showError,
+    );
   };
   const columns: Column<GrantView>[] = [
     {
@@ -137,9 +139,14 @@ function GrantDialog({ bucket, onClose }: SettingsDialogProps) {
   const type = useInput("user");
   const name = useInput();
   const { fields, ...access } = useAccessFields();
-  const grant = { type: type.value, name: name.value.trim(), ...access };
+  const grant = {
+    bucket: fullNameOf(bucket),
+    type: type.value as GrantView["type"],
+    name: name.value.trim(),
+    ...access,
+  };
   const submit = () =>
-    change(`Shared the bucket with ${grant.name}.`, "POST", `${bucketPath(bucket)}/grants`, grant);
+    change(`Shared the bucket with ${grant.name}.`, "POST /buckets/:bucket/grants", grant);
   return (
     <FormDialog
       title={`Share ${bucket.name}`}
@@ -164,7 +171,8 @@ function GrantDialog({ bucket, onClose }: SettingsDialogProps) {
 }
 
 function saveCors(bucket: Bucket, cors: readonly CorsRuleView[]): Promise<void> {
-  return change("Saved the CORS rules.", "PATCH", bucketPath(bucket), { cors });
+  const input = { bucket: fullNameOf(bucket), cors };
+  return change("Saved the CORS rules.", "PATCH /buckets/:bucket", input);
 }
 
 function CorsCard(props: SettingsProps) {

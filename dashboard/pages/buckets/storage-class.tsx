@@ -1,15 +1,16 @@
 /** The card for a bucket's default storage class and the conversion of its objects. */
 import { useState } from "preact/hooks";
 import { formatConversion } from "../../../admin/view/buckets.ts";
-import { usePolling, useQuery } from "../../client/use-query.ts";
+import { useApi, usePolling } from "../../client/use-query.ts";
 import { ChangeButton, Checkbox, Field, useInput } from "../../ui/controls.tsx";
 import { change } from "../../ui/forms.tsx";
 import { Badge, Card, Loaded, Meter, Notice } from "../../ui/layout.tsx";
 import { FormDialog, openDialog, showError } from "../../ui/overlays.tsx";
 import { printable } from "./names.tsx";
-import { bucketPath, readBucket, useBucketOptions } from "./queries.tsx";
+import { fullNameOf, useBucketOptions } from "./queries.tsx";
 import type { SettingsDialogProps, SettingsProps } from "./sharing.tsx";
 
+const CONVERSION = "/buckets/:bucket/conversion";
 const POLL_INTERVAL_MS = 2_000;
 
 export function StorageClassCard(props: SettingsProps) {
@@ -32,18 +33,16 @@ export function StorageClassCard(props: SettingsProps) {
 }
 
 function ConversionProgress({ bucket, settings }: SettingsProps) {
-  const url = `${bucketPath(bucket)}/conversion`;
+  const input = { bucket: fullNameOf(bucket) };
   const pollCount = usePolling(POLL_INTERVAL_MS);
-  const { data } = useQuery(
-    url,
-    () => readBucket(bucket),
-    settings.conversion?.state === "done" || pollCount,
-  );
+  const version = settings.conversion?.state === "done" || pollCount;
+  const { data } = useApi("GET /buckets/:bucket", input, version);
   const { conversion } = data?.settings ?? settings;
   if (conversion === undefined) return null;
   if (conversion.state === "done")
     return <Notice tone="good">The existing objects are converted.</Notice>;
-  const stop = () => void change("Stopped the conversion.", "DELETE", url).catch(showError);
+  const stop = () =>
+    void change("Stopped the conversion.", `DELETE ${CONVERSION}`, input).catch(showError);
   return (
     <>
       <Notice
@@ -65,11 +64,11 @@ function ClassDialog({ bucket, settings, onClose }: SettingsDialogProps) {
   const options = useBucketOptions(bucket);
   const selected = useInput(settings.storageClass);
   const [converts, setConverts] = useState(true);
-  const body = { storageClass: selected.value };
+  const input = { bucket: fullNameOf(bucket), storageClass: selected.value };
   const submit = () =>
     converts
-      ? change("Started the conversion.", "POST", `${bucketPath(bucket)}/conversion`, body)
-      : change("Saved the storage class.", "PATCH", bucketPath(bucket), body);
+      ? change("Started the conversion.", `POST ${CONVERSION}`, input)
+      : change("Saved the storage class.", "PATCH /buckets/:bucket", input);
   return (
     <FormDialog
       title={`Storage class of ${bucket.name}`}

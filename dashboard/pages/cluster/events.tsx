@@ -1,10 +1,10 @@
 /** The cluster log and the security log, newest event first. */
 import { useState } from "preact/hooks";
 import type { NumberedEvent } from "../../../cluster/coordination/cluster-log.ts";
-import { capitalize, request } from "../../client/api.ts";
+import { capitalize } from "../../client/api.ts";
 import { live } from "../../client/live.ts";
 import { useStore } from "../../client/store.ts";
-import { useQuery } from "../../client/use-query.ts";
+import { useApi } from "../../client/use-query.ts";
 import { Button, Checkbox, Icon, useInput } from "../../ui/controls.tsx";
 import { Card, Loaded, Loading, Time, TONE_ICONS } from "../../ui/layout.tsx";
 import { Dialog, openDialog } from "../../ui/overlays.tsx";
@@ -53,8 +53,7 @@ function EventList({ events }: { events: readonly NumberedEvent[] }) {
 
 function LogDialog({ onClose }: { onClose: () => void }) {
   const [isSecurity, setSecurity] = useState(false);
-  const path = isSecurity ? "log/security" : "log";
-  const query = useQuery(path, () => request<NumberedEvent[]>("GET", `/${path}`));
+  const query = useApi(isSecurity ? "GET /log/security" : "GET /log", {});
   const filter = useInput();
   const isMatch = ({ text }: NumberedEvent) =>
     text.toLowerCase().includes(filter.value.toLowerCase());

@@ -1,12 +1,12 @@
 /** The Hosts page: the servers, their disks and the gateways. */
 import { Plus, Unplug } from "lucide";
-import type { DiskView, GatewayView, HostView } from "../../../admin/view/schemas.ts";
+import type { DiskView, HostView } from "../../../admin/view/schemas.ts";
 import { formatBytes, formatPercent } from "../../../cluster/base/format.ts";
 import type { OsdDfRow } from "../../../cluster/message/query.ts";
-import { request, session } from "../../client/api.ts";
+import { session } from "../../client/api.ts";
 import { live } from "../../client/live.ts";
 import { useStore } from "../../client/store.ts";
-import { usePolling, useQuery } from "../../client/use-query.ts";
+import { useApi, usePolling } from "../../client/use-query.ts";
 import { Button, Copyable } from "../../ui/controls.tsx";
 import {
   Badge,
@@ -137,14 +137,9 @@ export function HostsPage() {
   const osds = useStore(live.osds)?.rows ?? [];
   const upCount = osds.filter(({ isUp }) => isUp).length;
   const version = `${usePolling(POLL_INTERVAL_MS)} ${upCount}`;
-  const hosts = useQuery("hosts", () => request<HostView[]>("GET", "/hosts"), version);
-  const gateways = useQuery(
-    "gateways",
-    () => request<GatewayView[]>("GET", "/s3/gateways"),
-    version,
-  );
-  const loadDisks = () => request<DiskView[]>("GET", "/disks");
-  const { data: disks = [] } = useQuery("disks", loadDisks, version);
+  const hosts = useApi("GET /hosts", {}, version);
+  const gateways = useApi("GET /s3/gateways", {}, version);
+  const { data: disks = [] } = useApi("GET /disks", {}, version);
   return (
     <Page
       title="Hosts"

@@ -68,7 +68,7 @@ export function OsdMenu({ row: { osd, isUp, reweight, crushWeight } }: { row: Os
 }
 
 async function runAction(osd: OsdId, action: OsdAction): Promise<void> {
-  showToast((await request<{ text: string }>("POST", `/osds/${osd}/${action}`)).text);
+  showToast((await request("POST /osds/:osd/:action", { osd: `${osd}`, action })).text);
 }
 
 function findOsd(osd: OsdId): OsdDfRow | undefined {
@@ -166,7 +166,7 @@ function StopDialog({
   onClose,
 }: OsdDialogProps & { method: keyof typeof STOP_METHODS }) {
   const { verb, description } = STOP_METHODS[method];
-  const preview = usePreview(`/previews/failed-osd/${osd}`);
+  const preview = usePreview("POST /previews/failed-osd/:osd", { osd: `${osd}` });
   return (
     <FormDialog
       title={`${verb} osd.${osd}`}
@@ -213,14 +213,14 @@ function AddDiskDialog({ onClose }: { onClose: () => void }) {
   const host = useInput(hosts[0]);
   const disk = useInput();
   const metadataDisk = useInput();
-  const preview = usePreview("/previews/new-osd", { host: host.value });
+  const preview = usePreview("POST /previews/new-osd", { host: host.value });
   const submit = async () => {
     const body = {
       host: host.value,
       disk: disk.value,
       metadataDisk: metadataDisk.value || undefined,
     };
-    showToast((await request<{ text: string }>("POST", "/osds", body)).text);
+    showToast((await request("POST /osds", body)).text);
   };
   return (
     <FormDialog
@@ -262,9 +262,8 @@ function AddDialog({ onClose }: { onClose: () => void }) {
   const newName = useInput(`h${hosts.size}`);
   const isNewHost = choice.value === NEW_HOST;
   const host = isNewHost ? newName.value.trim() : choice.value || undefined;
-  const preview = usePreview(host === "" ? undefined : "/previews/new-osd", { host });
-  const submit = async () =>
-    showToast((await request<{ text: string }>("POST", "/osds", { host })).text);
+  const preview = usePreview("POST /previews/new-osd", host === "" ? undefined : { host });
+  const submit = async () => showToast((await request("POST /osds", { host })).text);
   return (
     <FormDialog
       title="Add an OSD"

@@ -5,10 +5,10 @@ import { formatPgId, type PgId } from "../../../cluster/map/pg-id.ts";
 import { formatPgState, type PgState } from "../../../cluster/map/pg-state.ts";
 import type { PgRow } from "../../../cluster/message/query.ts";
 import { NONE } from "../../../crush/map/types.ts";
-import { describeError, request } from "../../client/api.ts";
+import { describeError } from "../../client/api.ts";
 import { live } from "../../client/live.ts";
 import { Store, useStore } from "../../client/store.ts";
-import { useQuery } from "../../client/use-query.ts";
+import { useApi } from "../../client/use-query.ts";
 
 /** A PG is requested only after the pointer has rested on it for this long. */
 const REQUEST_DELAY_MS = 100;
@@ -40,9 +40,9 @@ export function PgDetails({ pg, state }: { pg: PgId; state: PgState }) {
 
 function Placement({ pg, state }: { pg: PgId; state: PgState }) {
   const epoch = useStore(live.status)?.epoch;
-  const { data, error } = useQuery(
-    formatPgId(pg),
-    () => request<PgRow>("GET", `/pools/${pg.pool}/pgs/${pg.seed}`),
+  const { data, error } = useApi(
+    "GET /pools/:pool/pgs/:seed",
+    { pool: `${pg.pool}`, seed: `${pg.seed}` },
     `${state} ${epoch}`,
   );
   useEffect(() => {

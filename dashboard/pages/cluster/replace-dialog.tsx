@@ -1,6 +1,5 @@
 /** The dialog for `kelp osd replace`. */
 import { useState } from "preact/hooks";
-import type { ReplacementView } from "../../../admin/view/schemas.ts";
 import { type RequestError, request, session } from "../../client/api.ts";
 import { live } from "../../client/live.ts";
 import { useStore } from "../../client/store.ts";
@@ -14,8 +13,8 @@ export function ReplaceDialog({ osd, onClose }: { osd: number; onClose: () => vo
   const [confirm, setConfirm] = useState(false);
   const title = `Replace the disk of osd.${osd}`;
   const submit = async () => {
-    const body = { disk: disk.value.trim() || undefined, confirm };
-    const replacing = request<ReplacementView>("POST", `/osds/${osd}/replace`, body);
+    const input = { osd: `${osd}`, disk: disk.value.trim() || undefined, confirm };
+    const replacing = request("POST /osds/:osd/replace", input);
     const { step, text } = await replacing.catch((error: RequestError) => {
       if (error.code === "UNCONFIRMED") setWarned(true);
       throw error;

@@ -9,11 +9,11 @@ import {
   POOL_DELETE_SETTING,
   resolveSetting,
 } from "../../../cluster/coordination/config-scopes.ts";
-import { capitalize, path, RequestError, request } from "../../client/api.ts";
+import { capitalize, RequestError, request } from "../../client/api.ts";
 import { live } from "../../client/live.ts";
 import { route } from "../../client/route.ts";
 import { useStore } from "../../client/store.ts";
-import { useQuery } from "../../client/use-query.ts";
+import { useApi } from "../../client/use-query.ts";
 import { ChangeButton, Field, useInput } from "../../ui/controls.tsx";
 import { Badge, Card, Loaded, Notice, Page } from "../../ui/layout.tsx";
 import { FormDialog, openDialog, showError, showToast } from "../../ui/overlays.tsx";
@@ -23,7 +23,7 @@ import "./configuration.css";
 
 export function ConfigurationPage() {
   const initial = useStore(route).query.get("search") ?? "";
-  const query = useQuery("config", () => request<ConfigView>("GET", "/config"));
+  const query = useApi("GET /config", {});
   return (
     <Page
       title="Configuration"
@@ -108,7 +108,7 @@ function SettingRow(props: SettingProps) {
 function StoredValue({ entry, onChange }: { entry: CentralEntry; onChange: () => void }) {
   const subject = `${entry.name} for ${describeScope(entry.who)}`;
   const reset = () =>
-    void request("DELETE", entryPath(entry)).then(() => {
+    void request("DELETE /config/:who/:name", { who: entry.who, name: entry.name }).then(() => {
       showToast(`Reset ${subject}. It was ${entry.text}.`);
       onChange();
     }, showError);
@@ -138,7 +138,6 @@ const ONE_DAEMON = "one";
 
 const NOUNS: Readonly<Record<string, string>> = { osd: "OSD", nfs: "NFS server" };
 const nounOf = (kind: string) => NOUNS[kind] ?? kind;
-const entryPath = ({ who, name }: CentralEntry) => path`/config/${who}/${name}`;
 
 function describeScope(who: string): string {
   if (who === GLOBAL) return "all daemons";
@@ -158,7 +157,7 @@ function SettingDialog(props: SettingProps & { onClose: () => void }) {
   const entry = { who, name, text: text.value.trim() };
   const overrides = findOverrides(entries, entry).map((each) => describeScope(each.who));
   const submit = async (): Promise<void> => {
-    await request("PUT", entryPath(entry), { text: entry.text }).catch((cause: unknown) => {
+    await request("PUT /config/:who/:name", entry).catch((cause: unknown) => {
       if (!(cause instanceof RequestError) || !cause.message.includes(`${name} is "`)) throw cause;
       throw new Error(`"${entry.text}" is not valid. Enter ${expects}`, { cause });
     });

@@ -3,15 +3,14 @@ import { Pencil, Trash2 } from "lucide";
 import { useState } from "preact/hooks";
 import { describeHolders } from "../../../admin/view/address-holders.ts";
 import type { EndpointStatus, EndpointView } from "../../../admin/view/endpoint-schemas.ts";
-import { request } from "../../client/api.ts";
-import { useListing } from "../../client/use-listing.ts";
+import { useApiListing } from "../../client/use-listing.ts";
 import { ChangeButton, Checkbox, Field, useInput } from "../../ui/controls.tsx";
 import { change } from "../../ui/forms.tsx";
 import { Card, Facts, Loaded, Time } from "../../ui/layout.tsx";
 import { FormDialog, openDialog } from "../../ui/overlays.tsx";
 
 export function EndpointCard() {
-  const query = useListing("endpoint", () => request<EndpointStatus>("GET", "/endpoint"));
+  const query = useApiListing("GET /endpoint", {});
   const endpoint = query.data?.endpoint;
   const edit = () => openDialog((close) => <EndpointDialog endpoint={endpoint} onClose={close} />);
   const actions = query.data && (
@@ -54,7 +53,7 @@ function EndpointFacts(endpoint: EndpointView) {
 }
 
 function confirmRemoval(): void {
-  const remove = () => change("Removed the endpoint.", "DELETE", "/endpoint");
+  const remove = () => change("Removed the endpoint.", "DELETE /endpoint", {});
   openDialog((close) => (
     <FormDialog
       title="Remove the endpoint?"
@@ -102,7 +101,7 @@ function EndpointDialog({ endpoint, onClose }: EndpointStatus & { onClose: () =>
     ...(hasOwn && pem.value !== "" && { cert: pem.value, key: pem.value }),
     ...(!hasOwn && endpoint?.certificate && { cert: "" }),
   };
-  const save = () => change("Saved the endpoint.", "PATCH", "/endpoint", body);
+  const save = () => change("Saved the endpoint.", "PATCH /endpoint", body);
   return (
     <FormDialog title="Set endpoint" submitLabel="Save" onSubmit={save} onClose={onClose}>
       {[name, address, proxies, url].map(({ field }) => field)}

@@ -18,7 +18,7 @@ const LABELS = { ok: "OK", problem: "Problem", incomplete: "Incomplete" } as con
 
 export function DoctorPage() {
   const [run, setRun] = useState(0);
-  const query = useQuery(`diagnosis ${run}`, () => request<Diagnosis>("GET", "/diagnosis"));
+  const query = useQuery(`diagnosis ${run}`, () => request("GET /diagnosis", {}));
   return (
     <Page
       title="Doctor"

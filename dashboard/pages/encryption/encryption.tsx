@@ -2,19 +2,19 @@
 import { Ban, KeyRound, Play, Plus, RefreshCw } from "lucide";
 import type { MasterKeyView } from "../../../admin/view/schemas.ts";
 import { formatQuantity } from "../../../cluster/base/format.ts";
-import { path, request } from "../../client/api.ts";
-import { useQuery } from "../../client/use-query.ts";
+import { request } from "../../client/api.ts";
+import { refreshListings, useApiListing } from "../../client/use-listing.ts";
 import { ChangeButton, Field, Menu, useInput } from "../../ui/controls.tsx";
+import { change } from "../../ui/forms.tsx";
 import { Badge, Card, type Column, Empty, Loaded, Page, Table, Time } from "../../ui/layout.tsx";
-import { FormDialog, openDialog, showError, showToast } from "../../ui/overlays.tsx";
+import { FormDialog, openDialog, showError } from "../../ui/overlays.tsx";
 
 /** The key of SSE-S3, which cannot be disabled. */
 const DEFAULT_KEY = "default";
 
 export function EncryptionPage() {
-  const query = useQuery("keys", () => request<MasterKeyView[]>("GET", "/kms/keys"));
-  const create = () =>
-    openDialog((close) => <CreateKeyDialog onClose={close} onChange={query.reload} />);
+  const query = useApiListing("GET /kms/keys", {});
+  const create = () => openDialog((close) => <CreateKeyDialog onClose={close} />);
   return (
     <Page
       title="Encryption"
@@ -25,12 +25,12 @@ export function EncryptionPage() {
         </ChangeButton>
       }
     >
-      <Loaded query={query}>{(keys) => <KeyList keys={keys} onChange={query.reload} />}</Loaded>
+      <Loaded query={query}>{(keys) => <KeyList keys={keys} />}</Loaded>
     </Page>
   );
 }
 
-function KeyList({ keys, onChange }: { keys: readonly MasterKeyView[]; onChange: () => void }) {
+function KeyList({ keys }: { keys: readonly MasterKeyView[] }) {
   if (keys.length === 0) {
     const description = "SSE-S3 creates its key on first use. For SSE-KMS, create a named key.";
     return (
@@ -64,7 +64,7 @@ function KeyList({ keys, onChange }: { keys: readonly MasterKeyView[]; onChange:
     {
       title: "Actions",
       kind: "actions",
-      cell: (key) => key.versionCount > 0 && <KeyMenu {...key} onChange={onChange} />,
+      cell: (key) => key.versionCount > 0 && <KeyMenu {...key} />,
     },
   ];
   return (
@@ -74,18 +74,12 @@ function KeyList({ keys, onChange }: { keys: readonly MasterKeyView[]; onChange:
   );
 }
 
-function KeyMenu({ name, isEnabled, onChange }: MasterKeyView & { onChange: () => void }) {
-  const keyPath = path`/kms/keys/${name}`;
-  const report = async (change: Promise<unknown>, text: string): Promise<void> => {
-    await change;
-    onChange();
-    showToast(text);
-  };
+function KeyMenu({ name, isEnabled }: MasterKeyView) {
   const rotate = () =>
-    report(request("POST", `${keyPath}/versions`), `New objects use a new version of ${name}.`);
-  const enable = () => report(request("PATCH", keyPath, { isEnabled: true }), `Enabled ${name}.`);
-  const disable = () =>
-    report(request("PATCH", keyPath, { isEnabled: false }), `Disabled ${name}.`);
+    change(`New objects use a new version of ${name}.`, "POST /kms/keys/:name/versions", { name });
+  const route = "PATCH /kms/keys/:name";
+  const enable = () => change(`Enabled ${name}.`, route, { name, isEnabled: true });
+  const disable = () => change(`Disabled ${name}.`, route, { name, isEnabled: false });
   const confirmDisable = () =>
     openDialog((close) => (
       <FormDialog
@@ -112,10 +106,10 @@ function KeyMenu({ name, isEnabled, onChange }: MasterKeyView & { onChange: () =
   return <Menu label={`Actions for ${name}`} items={items} />;
 }
 
-function CreateKeyDialog({ onClose, onChange }: { onClose: () => void; onChange: () => void }) {
+function CreateKeyDialog({ onClose }: { onClose: () => void }) {
   const input = useInput();
   const name = input.value.trim();
-  const submit = () => request("POST", "/kms/keys", { name }).then(onChange);
+  const submit = () => request("POST /kms/keys", { name }).then(refreshListings);
   return (
     <FormDialog
       title="Create key"

@@ -3,9 +3,8 @@ import { Monitor, RefreshCw } from "lucide";
 import type { NfsClientEntry, NfsClientList } from "../../../admin/view/file-system-schemas.ts";
 import { describeOmissions, type LockRow, listLockRows } from "../../../admin/view/nfs-clients.ts";
 import { formatCount, formatDuration } from "../../../cluster/base/format.ts";
-import { path, request } from "../../client/api.ts";
 import { linkTo } from "../../client/route.ts";
-import { refreshListings, useListing } from "../../client/use-listing.ts";
+import { refreshListings, useApiListing } from "../../client/use-listing.ts";
 import { Button, ChangeButton } from "../../ui/controls.tsx";
 import { change } from "../../ui/forms.tsx";
 import { Badge, Card, type Column, Empty, Loaded, Notice, Page, Table } from "../../ui/layout.tsx";
@@ -23,8 +22,7 @@ export const linkToClients = (fileSystem?: string) =>
   linkTo("file-systems", "clients", { fileSystem });
 
 export function ClientsPage({ fileSystem }: { fileSystem: string | null }) {
-  const url = fileSystem ? path`/nfs-clients?fileSystem=${fileSystem}` : "/nfs-clients";
-  const query = useListing(url, () => request<NfsClientList>("GET", url));
+  const query = useApiListing("GET /nfs-clients", { fileSystem: fileSystem || undefined });
   return (
     <Page
       title={fileSystem ? `Clients of ${fileSystem}` : "NFS clients"}
@@ -119,7 +117,7 @@ function EvictDialog({ client, onClose }: { client: NfsClientEntry; onClose: () 
       title={`Evict ${address}`}
       submitLabel="Evict client"
       isDangerous
-      onSubmit={() => change(`Evicted ${address}.`, "DELETE", path`/nfs-clients/${id}`)}
+      onSubmit={() => change(`Evicted ${address}.`, "DELETE /nfs-clients/:id", { id })}
       onClose={onClose}
     >
       <Notice tone="warning">

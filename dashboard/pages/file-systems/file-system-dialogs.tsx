@@ -2,7 +2,6 @@
 import { useState } from "preact/hooks";
 import type { FileSystemEntry } from "../../../admin/view/file-system-schemas.ts";
 import { formatMountCommand, splitServerAddress } from "../../../admin/view/mount-command.ts";
-import { path } from "../../client/api.ts";
 import { Checkbox, Copyable, Field, useInput } from "../../ui/controls.tsx";
 import { change, useConfirmation, useNameField } from "../../ui/forms.tsx";
 import { Notice } from "../../ui/layout.tsx";
@@ -13,8 +12,6 @@ export interface FileSystemDialogProps {
   readonly entry: FileSystemEntry;
   readonly onClose: () => void;
 }
-
-const urlOf = (name: string) => path`/file-systems/${name}`;
 
 export function CreateDialog({ onClose }: { onClose: () => void }) {
   const { field, name } = useNameField();
@@ -28,7 +25,7 @@ export function CreateDialog({ onClose }: { onClose: () => void }) {
       title="Create file system"
       submitLabel="Create"
       canSubmit={quota !== undefined}
-      onSubmit={() => change(`Created ${name}.`, "POST", "/file-systems", body)}
+      onSubmit={() => change(`Created ${name}.`, "POST /file-systems", body)}
       onClose={onClose}
     >
       {field}
@@ -66,12 +63,13 @@ export function SettingsDialog({ entry, onClose }: FileSystemDialogProps) {
   const changes = Object.entries(settings).filter(
     ([key, value]) => String(value) !== String(entry[key as keyof typeof settings]),
   );
+  const input = { name, ...(Object.fromEntries(changes) as Partial<typeof settings>) };
   return (
     <FormDialog
       title={`Settings of ${name}`}
       submitLabel="Save"
       canSubmit={quota !== undefined && changes.length > 0}
-      onSubmit={() => change(`Saved ${name}.`, "PATCH", urlOf(name), Object.fromEntries(changes))}
+      onSubmit={() => change(`Saved ${name}.`, "PATCH /file-systems/:name", input)}
       onClose={onClose}
     >
       <Field
@@ -148,7 +146,7 @@ export function RemoveDialog({ entry: { name }, onClose }: FileSystemDialogProps
       submitLabel="Remove file system"
       isDangerous
       canSubmit={isConfirmed}
-      onSubmit={() => change(`Removing ${name}.`, "DELETE", urlOf(name))}
+      onSubmit={() => change(`Removing ${name}.`, "DELETE /file-systems/:name", { name })}
       onClose={onClose}
     >
       <Notice tone="warning">

@@ -1,13 +1,12 @@
 /** The file systems, one card each. `#/file-systems/clients` shows their clients. */
 import { FolderTree, Plus, SearchX, SlidersHorizontal, Trash2 } from "lucide";
 import type { ComponentType } from "preact";
-import type { FileSystemEntry, FileSystemList } from "../../../admin/view/file-system-schemas.ts";
+import type { FileSystemEntry } from "../../../admin/view/file-system-schemas.ts";
 import { listAllowedClients } from "../../../admin/view/nfs-clients.ts";
 import { formatBytes, formatCount } from "../../../cluster/base/format.ts";
-import { path, request } from "../../client/api.ts";
 import { route } from "../../client/route.ts";
 import { useStore } from "../../client/store.ts";
-import { useListing, usePolledListings } from "../../client/use-listing.ts";
+import { useApiListing, usePolledListings } from "../../client/use-listing.ts";
 import { Button, ChangeButton, Copyable, Menu, useInput } from "../../ui/controls.tsx";
 import { Badge, Card, Empty, Facts, Loaded, Notice, Page } from "../../ui/layout.tsx";
 import { openDialog } from "../../ui/overlays.tsx";
@@ -41,8 +40,7 @@ function ListPage() {
   const search = useInput();
   const prefix = search.value.trim();
   const paging = usePaging<string>(prefix);
-  const url = path`/file-systems?prefix=${prefix}&after=${paging.cursor ?? ""}`;
-  const query = useListing(url, () => request<FileSystemList>("GET", url));
+  const query = useApiListing("GET /file-systems", { prefix, after: paging.cursor });
   const label = "Search by name prefix";
   const create = () => openDialog((close) => <CreateDialog onClose={close} />);
   const empty = (

@@ -2,9 +2,9 @@
 import { useState } from "preact/hooks";
 import type { EpochView } from "../../../admin/view/schemas.ts";
 import { formatCount, formatQuantity } from "../../../cluster/base/format.ts";
-import { capitalize, path, request } from "../../client/api.ts";
+import { capitalize } from "../../client/api.ts";
 import { linkTo } from "../../client/route.ts";
-import { useQuery } from "../../client/use-query.ts";
+import { useApi } from "../../client/use-query.ts";
 import { Button } from "../../ui/controls.tsx";
 import {
   Badge,
@@ -45,7 +45,7 @@ export function Causes({ causes, max }: Pick<EpochView, "causes"> & { max: numbe
 }
 
 export function EpochPage({ epoch }: { epoch: string }) {
-  const query = useQuery(epoch, () => request<EpochView>("GET", path`/epochs/${epoch}`));
+  const query = useApi("GET /epochs/:epoch", { epoch });
   return (
     <Page
       title={`Epoch ${epoch}`}

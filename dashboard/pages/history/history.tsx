@@ -2,7 +2,7 @@
 import { History } from "lucide";
 import { useRef } from "preact/hooks";
 import type { EpochListView } from "../../../admin/view/schemas.ts";
-import { path, request } from "../../client/api.ts";
+import { request } from "../../client/api.ts";
 import { live } from "../../client/live.ts";
 import { linkTo, route } from "../../client/route.ts";
 import { useStore } from "../../client/store.ts";
@@ -101,8 +101,7 @@ async function readEpochs(
   isShown: (epoch: EpochSummary) => boolean,
   known: EpochListView,
 ): Promise<EpochListView> {
-  const read = (last: string) =>
-    request<EpochListView>("GET", last === "" ? "/epochs" : path`/epochs?to=${last}`);
+  const read = (last: string) => request("GET /epochs", { to: last || undefined });
   const epochs: EpochSummary[] = [];
   let shownCount = 0;
   for (let batch = await read(to); batch.length > 0; ) {

@@ -3,11 +3,11 @@ import { Network } from "lucide";
 import type { SessionView } from "../../../admin/view/schemas.ts";
 import { formatDuration } from "../../../cluster/base/format.ts";
 import type { ClusterStatus, MonitorStatus } from "../../../cluster/message/query.ts";
-import { isReadOnly, request } from "../../client/api.ts";
+import { isReadOnly } from "../../client/api.ts";
 import { live } from "../../client/live.ts";
 import { linkTo, route } from "../../client/route.ts";
 import { useStore } from "../../client/store.ts";
-import { usePolling, useQuery } from "../../client/use-query.ts";
+import { useApi, usePolling } from "../../client/use-query.ts";
 import {
   Badge,
   Card,
@@ -118,7 +118,7 @@ function MembersCard({ monitors }: Pick<ClusterStatus, "monitors">) {
 
 function DashboardsCard({ controller }: { controller: string | undefined }) {
   const version = usePolling(DASHBOARDS_INTERVAL_MS);
-  const query = useQuery("dashboards", () => request<SessionView>("GET", "/session"), version);
+  const query = useApi("GET /session", {}, version);
   const columns: Column<SessionView["dashboards"][number]>[] = [
     {
       title: "Daemon",

@@ -3,9 +3,8 @@ import { RefreshCw } from "lucide";
 import { useState } from "preact/hooks";
 import type { ZnodeView } from "../../../admin/view/schemas.ts";
 import { formatBytes, formatCount } from "../../../cluster/base/format.ts";
-import { path as encodePath, request } from "../../client/api.ts";
 import { linkTo } from "../../client/route.ts";
-import { useQuery } from "../../client/use-query.ts";
+import { useApi } from "../../client/use-query.ts";
 import { Button, Checkbox } from "../../ui/controls.tsx";
 import { Card, Facts, Loaded, Time } from "../../ui/layout.tsx";
 import { useSearch } from "../../ui/search.tsx";
@@ -25,7 +24,7 @@ const znodeLink = (names: string[]) =>
   linkTo("monitors", "znodes", { path: `/${names.join("/")}` });
 
 export function ZnodeBrowser({ path }: { path: string }) {
-  const query = useQuery(path, () => request<ZnodeView>("GET", encodePath`/znodes?path=${path}`));
+  const query = useApi("GET /znodes", { path });
   const names = splitPath(path);
   return (
     <>

@@ -2,9 +2,9 @@
 import type { ProtectionItem, ProtectionView } from "../../../admin/view/protection.ts";
 import { formatDuration, formatQuantity } from "../../../cluster/base/format.ts";
 import { DURATION_UNITS } from "../../../cluster/base/units.ts";
-import { capitalize, request } from "../../client/api.ts";
+import { capitalize } from "../../client/api.ts";
 import { linkTo } from "../../client/route.ts";
-import { useListing, usePolledListings } from "../../client/use-listing.ts";
+import { useApiListing, usePolledListings } from "../../client/use-listing.ts";
 import { ChangeButton, Field, useInput } from "../../ui/controls.tsx";
 import { ConfirmButton, change, useTargetFields } from "../../ui/forms.tsx";
 import { Badge, Card, type Column, Loaded, Notice, Page, Table } from "../../ui/layout.tsx";
@@ -43,7 +43,7 @@ const COLUMNS: readonly Column<ProtectionItem & { kind: string }>[] = [
 
 export function OffSitePage() {
   usePolledListings(POLL_INTERVAL_MS);
-  const query = useListing("protection", () => request<ProtectionView>("GET", "/protection"));
+  const query = useApiListing("GET /protection", {});
   return (
     <Page title="Off-site" description="What would survive the loss of this cluster.">
       <Loaded query={query}>
@@ -89,7 +89,7 @@ function ScheduleCard({ error, schedule, running, problems }: ProtectionView) {
       {schedule && (
         <ConfirmButton
           label="Stop backups"
-          onConfirm={() => change("Stopped the backups.", "DELETE", "/backups")}
+          onConfirm={() => change("Stopped the backups.", "DELETE /backups", {})}
         >
           The stored backups and their key remain.
         </ConfirmButton>
@@ -120,7 +120,7 @@ function ScheduleDialog(props: Pick<ProtectionView, "schedule"> & { onClose: () 
   const days = useInput(`${schedule ? schedule.keepMs / dayMs : 30}`);
   const excluded = useInput(schedule?.excluded.join(", "));
   const submit = () =>
-    change("Scheduled the backups.", "PUT", "/backups", {
+    change("Scheduled the backups.", "PUT /backups", {
       target,
       intervalMs: Math.round(Number(hours.value) * hourMs),
       keepMs: Math.round(Number(days.value) * dayMs),

@@ -2,7 +2,6 @@
 import { useState } from "preact/hooks";
 import { formatGrants, parseGrants } from "../../../admin/view/remote-grants.ts";
 import type { RemoteView } from "../../../admin/view/remote-schemas.ts";
-import { path } from "../../client/api.ts";
 import { ChangeButton, Checkbox, Field, useInput } from "../../ui/controls.tsx";
 import { ConfirmButton, change, useRemotes } from "../../ui/forms.tsx";
 import { Card, type Column, Loaded, Table } from "../../ui/layout.tsx";
@@ -12,7 +11,7 @@ const MIB = 2 ** 20;
 
 const edit = (remote?: RemoteView) =>
   openDialog((close) => <RemoteDialog remote={remote} onClose={close} />);
-const remove = (name: string) => change(`Removed ${name}.`, "DELETE", path`/remotes/${name}`);
+const remove = (name: string) => change(`Removed ${name}.`, "DELETE /remotes/:name", { name });
 
 const COLUMNS: readonly Column<RemoteView>[] = [
   { title: "Name", cell: ({ name }) => name },
@@ -79,15 +78,17 @@ function RemoteDialog({
       .map(([field, { value }]) => [field, value.trim()])
       .filter(([field, value]) => value !== "" && value !== remote?.[field as keyof RemoteView]);
     const body = {
-      ...Object.fromEntries(changed),
+      name: name.value,
+      // The form requires the fields that a new remote needs.
+      ...(Object.fromEntries(changed) as Record<keyof typeof inputs, string>),
       ...(!keepsCa && (remote?.hasCa || ca.value !== "") && { ca: ca.value.trim() }),
       // Resending a grant would give it to a new user with the name of a removed one.
       ...(grants.value !== oldGrants && { grants: parseGrants(grants.value) }),
       bytesPerSecond: Math.round(Number(limit.value) * MIB),
     };
     return remote
-      ? change("Saved the remote.", "PATCH", path`/remotes/${remote.name}`, body)
-      : change("Tested and added the remote.", "POST", "/remotes", { name: name.value, ...body });
+      ? change("Saved the remote.", "PATCH /remotes/:name", body)
+      : change("Tested and added the remote.", "POST /remotes", body);
   };
   return (
     <FormDialog title="Remote" submitLabel="Save" onSubmit={submit} onClose={onClose}>

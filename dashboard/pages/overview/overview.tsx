@@ -1,7 +1,6 @@
 import { Bell, BellOff, FolderOpen, Server, Shuffle, X, Zap } from "lucide";
 import type { ComponentChildren } from "preact";
 import { useEffect } from "preact/hooks";
-import type { TotalUsage } from "../../../admin/view/bucket-schemas.ts";
 import {
   formatBytes,
   formatCount,
@@ -10,7 +9,7 @@ import {
 } from "../../../cluster/base/format.ts";
 import { describeTolerance } from "../../../cluster/map/tolerance.ts";
 import type { HealthCheck, HealthReport } from "../../../cluster/message/query.ts";
-import { capitalize, isReadOnly, path, request, session } from "../../client/api.ts";
+import { capitalize, isReadOnly, request, session } from "../../client/api.ts";
 import { live, staleness } from "../../client/live.ts";
 import { linkTo } from "../../client/route.ts";
 import { Store, useStore } from "../../client/store.ts";
@@ -90,7 +89,7 @@ const POLL_INTERVAL_MS = 15_000;
 /** The count comes from the bucket indexes, because pool statistics count stripes and metadata. */
 function DataStored({ bytes }: { bytes: number }) {
   const hasGateway = useStore(session)?.s3Url !== undefined;
-  const load = async () => hasGateway && (await request<TotalUsage>("GET", "/s3/usage"));
+  const load = async () => hasGateway && (await request("GET /s3/usage", {}));
   const { data } = useQuery("usage", load, usePolling(POLL_INTERVAL_MS));
   return (
     <Stat label="Data stored" value={formatBytes(bytes)}>
@@ -205,8 +204,7 @@ function summarize({ checks }: HealthReport): string {
 function Check({ check }: { check: HealthCheck }) {
   const { code, severity, summary, explanation, details, command, isMuted } = check;
   const toggleMute = (): void => {
-    const url = path`/health/mutes/${code}`;
-    (isMuted ? request("DELETE", url) : request("PUT", url, {})).catch(showError);
+    request(`${isMuted ? "DELETE" : "PUT"} /health/mutes/:code`, { code }).catch(showError);
   };
   return (
     <article class="overview-check" aria-label={code}>

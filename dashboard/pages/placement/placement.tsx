@@ -13,11 +13,11 @@ import { formatCount, formatQuantity } from "../../../cluster/base/format.ts";
 import { decodeBinary } from "../../../crush/format/binary.ts";
 import { CrushError } from "../../../crush/map/error.ts";
 import { chooseArgsFor, DEFAULT_CHOOSE_ARGS } from "../../../crush/map/types.ts";
-import { describeError, request } from "../../client/api.ts";
+import { describeError } from "../../client/api.ts";
 import { live } from "../../client/live.ts";
 import { linkTo, route } from "../../client/route.ts";
 import { useStore } from "../../client/store.ts";
-import { useQuery } from "../../client/use-query.ts";
+import { useApi } from "../../client/use-query.ts";
 import { Button, Field, Icon, useInput } from "../../ui/controls.tsx";
 import { Card, Empty, Loaded, Notice, Page, Tabs } from "../../ui/layout.tsx";
 import { Simulation } from "./simulation.tsx";
@@ -51,7 +51,7 @@ type LivePool = PlacementView["pools"][number];
 
 function LiveCluster() {
   const epoch = useStore(live.status)?.epoch;
-  const query = useQuery("placement", () => request<PlacementView>("GET", "/placement"), epoch);
+  const query = useApi("GET /placement", {}, epoch);
   return <Loaded query={query}>{(view) => <PoolChooser view={view} />}</Loaded>;
 }
 

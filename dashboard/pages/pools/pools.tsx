@@ -9,10 +9,9 @@ import {
   formatQuantity,
 } from "../../../cluster/base/format.ts";
 import { formatProfile } from "../../../cluster/erasure/profile.ts";
-import { request } from "../../client/api.ts";
 import { live } from "../../client/live.ts";
 import { useStore } from "../../client/store.ts";
-import { usePolling, useQuery } from "../../client/use-query.ts";
+import { useApi, usePolling } from "../../client/use-query.ts";
 import { ChangeButton, Menu } from "../../ui/controls.tsx";
 import { Badge, Card, type Column, Empty, Loaded, Meter, Page, Table } from "../../ui/layout.tsx";
 import { openDialog } from "../../ui/overlays.tsx";
@@ -34,7 +33,7 @@ const USAGE_INTERVAL_MS = 5_000;
 
 export function PoolsPage() {
   const version = `${useStore(live.status)?.epoch} ${usePolling(USAGE_INTERVAL_MS)}`;
-  const query = useQuery("pools", () => request<PoolsView>("GET", "/pools"), version);
+  const query = useApi("GET /pools", {}, version);
   const rules = query.data?.rules ?? [];
   const create = () => openDialog((close) => <CreatePoolDialog rules={rules} onClose={close} />);
   return (

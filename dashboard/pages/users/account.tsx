@@ -1,8 +1,7 @@
 /** The S3 endpoint and the access keys of the user who is signed in. */
-import type { UserView } from "../../../admin/view/schemas.ts";
-import { request, session } from "../../client/api.ts";
+import { session } from "../../client/api.ts";
 import { useStore } from "../../client/store.ts";
-import { useQuery } from "../../client/use-query.ts";
+import { useApi } from "../../client/use-query.ts";
 import { Copyable } from "../../ui/controls.tsx";
 import { Card, Facts, Loaded, Page } from "../../ui/layout.tsx";
 import { describeQuota } from "../../ui/quota.tsx";
@@ -10,7 +9,7 @@ import { KeysCard } from "./user.tsx";
 import "./users.css";
 
 export function AccountPage() {
-  const query = useQuery("account", () => request<UserView>("GET", "/account"));
+  const query = useApi("GET /account", {});
   const s3Url = useStore(session)?.s3Url;
   const endpoint = s3Url ? (
     <Copyable text={s3Url} label="Copy the S3 endpoint" />

@@ -1,17 +1,17 @@
 /** A user's keys for the admin API. */
 import { Plus } from "lucide";
-import type { KeyView, UserView } from "../../../admin/view/schemas.ts";
-import { path, request } from "../../client/api.ts";
+import type { UserView } from "../../../admin/view/schemas.ts";
+import { request } from "../../client/api.ts";
 import { ChangeButton } from "../../ui/controls.tsx";
 import { Card, type Column, Table, Time } from "../../ui/layout.tsx";
 import { FormDialog, openDialog, useSubmit } from "../../ui/overlays.tsx";
-import { showNewKey, type UserProps, userPath } from "./user-dialogs.tsx";
+import { showNewKey, type UserProps } from "./user-dialogs.tsx";
 
 export function ApiKeysCard({ user, onChange }: UserProps) {
   const isProvisioner = user.role === "provisioner";
-  const keysPath = `${userPath(user)}/api-keys`;
+  const owner = { user: user.name };
   const { onSubmit, isBusy, errorNotice } = useSubmit(async () => {
-    showNewKey(user, await request<KeyView>("POST", keysPath), "API key");
+    showNewKey(user, await request("POST /users/:user/api-keys", owner), "API key");
     onChange();
   });
   const revoke = (accessKey: string) =>
@@ -20,7 +20,9 @@ export function ApiKeysCard({ user, onChange }: UserProps) {
         title="Revoke this API key?"
         submitLabel="Revoke"
         isDangerous
-        onSubmit={() => request("DELETE", keysPath + path`/${accessKey}`).then(onChange)}
+        onSubmit={() =>
+          request("DELETE /users/:user/api-keys/:accessKey", { ...owner, accessKey }).then(onChange)
+        }
         onClose={close}
       >
         <p>

@@ -1,14 +1,8 @@
 /** The dialogs that create, change and delete users and their keys. */
 import { useState } from "preact/hooks";
-import type { KeyView, NewUser, UserChange, UserView } from "../../../admin/view/schemas.ts";
-import {
-  path,
-  RequestError,
-  ROLE_LABELS,
-  refreshSession,
-  request,
-  session,
-} from "../../client/api.ts";
+import type { InputOf } from "../../../admin/api/requests.ts";
+import type { KeyView, UserChange, UserView } from "../../../admin/view/schemas.ts";
+import { RequestError, ROLE_LABELS, refreshSession, request, session } from "../../client/api.ts";
 import { linkTo, route } from "../../client/route.ts";
 import { Button, Checkbox, Copyable, Field, useInput } from "../../ui/controls.tsx";
 import { useAccessFields } from "../../ui/forms.tsx";
@@ -25,15 +19,22 @@ export interface UserDialogProps extends UserProps {
   readonly onClose: () => void;
 }
 
-export const userPath = ({ name }: { name: string }) => path`/users/${name}`;
 export const isSelf = ({ id }: UserView) => id === session.value?.user?.id;
 export const isAdminSession = () => session.value?.user?.role === "admin";
+
 /** Users other than admins can manage only their own keys. */
-export const keysPath = (user: UserView) =>
-  `${isAdminSession() ? userPath(user) : "/account"}/keys`;
+export async function createKey(
+  user: UserView,
+  limits: InputOf<"POST /account/keys">,
+): Promise<void> {
+  const creation = isAdminSession()
+    ? request("POST /users/:user/keys", { user: user.name, ...limits })
+    : request("POST /account/keys", limits);
+  showNewKey(user, await creation);
+}
 
 export async function changeUser({ user, onChange }: UserProps, change: UserChange): Promise<void> {
-  await request("PATCH", userPath(user), change);
+  await request("PATCH /users/:user", { user: user.name, ...change });
   onChange();
   if (isSelf(user)) refreshSession().catch(showError);
 }
@@ -102,9 +103,9 @@ export function CreateUserDialog({ onClose }: { onClose: () => void }) {
   const [retired, setRetired] = useState<{ name: string; isReused: boolean }>();
   const isRetired = retired?.name === name;
   const submit = async (): Promise<void> => {
-    const body: NewUser = { name, reuseId: isRetired && retired.isReused, ...profileOf(name) };
+    const body = { name, reuseId: isRetired && retired.isReused, ...profileOf(name) };
     try {
-      const created = await request<UserView & KeyView>("POST", "/users", body);
+      const created = await request("POST /users", body);
       location.assign(linkTo("users", created.name));
       showNewKey(created, created);
     } catch (cause) {
@@ -242,9 +243,13 @@ export function PolicyDialog(props: UserDialogProps & { accessKey?: string }) {
   const key = user.keys.find((each) => each.accessKey === accessKey);
   const hint = "Save an empty document to remove the policy.";
   const { field, policy } = usePolicyField((key ?? user).policy, hint);
-  const url = `${userPath(user)}${accessKey === undefined ? "" : path`/keys/${accessKey}`}/policy`;
-  const submit = () =>
-    (policy === "" ? request("DELETE", url) : request("PUT", url, { policy })).then(onChange);
+  const submit = async (): Promise<void> => {
+    const input = { user: user.name };
+    if (policy !== "") await request("PUT /users/:user/policy", { ...input, accessKey, policy });
+    else if (accessKey === undefined) await request("DELETE /users/:user/policy", input);
+    else await request("DELETE /users/:user/keys/:accessKey/policy", { ...input, accessKey });
+    onChange();
+  };
   return (
     <FormDialog
       title={`Policy of ${accessKey ?? user.name}`}
@@ -278,10 +283,10 @@ export function ScopedKeyDialog({ user, onChange, onClose }: UserDialogProps) {
   const submit = async (): Promise<void> => {
     const name = input.value.trim();
     const scope = { bucket: name.includes(":") ? name : `${user.tenant}:${name}`, ...access };
-    const body = { bucket: { scope }, policy: { policy }, all: { readsAllBuckets: true } }[
-      kind.value
-    ];
-    showNewKey(user, await request<KeyView>("POST", keysPath(user), body));
+    if (kind.value === "all") {
+      const input = { user: user.name, readsAllBuckets: true };
+      showNewKey(user, await request("POST /users/:user/keys", input));
+    } else await createKey(user, kind.value === "bucket" ? { scope } : { policy });
     onChange();
   };
   return (
@@ -336,7 +341,7 @@ export function SuspendDialog(props: UserDialogProps) {
 
 export function DeleteUserDialog({ user, onChange, onClose }: UserDialogProps) {
   const submit = async (): Promise<void> => {
-    await request("DELETE", userPath(user));
+    await request("DELETE /users/:user", { user: user.name });
     showToast(`Deleted ${user.name}.`);
     if (route.value.item === "") onChange();
     else location.replace(linkTo("users"));
@@ -360,7 +365,11 @@ export function DeleteUserDialog({ user, onChange, onClose }: UserDialogProps) {
 
 export function RevokeKeyDialog(props: UserDialogProps & { accessKey: string }) {
   const { user, accessKey, onChange, onClose } = props;
-  const submit = () => request("DELETE", keysPath(user) + path`/${accessKey}`).then(onChange);
+  const submit = () =>
+    (isAdminSession()
+      ? request("DELETE /users/:user/keys/:accessKey", { user: user.name, accessKey })
+      : request("DELETE /account/keys/:accessKey", { accessKey })
+    ).then(onChange);
   return (
     <FormDialog
       title="Revoke this key?"

@@ -1,11 +1,11 @@
 /** One user: profile, usage against the quota, access keys and policies. */
 import { Ban, FolderOpen, Gauge, KeyRound, Pencil, Play, Plus, Trash2 } from "lucide";
 import type { ComponentType } from "preact";
-import type { KeyView, UsageView, UserView } from "../../../admin/view/schemas.ts";
+import type { UserView } from "../../../admin/view/schemas.ts";
 import { formatBytes, formatCount, formatRateLimit } from "../../../cluster/base/format.ts";
-import { isReadOnly, ROLE_LABELS, request } from "../../client/api.ts";
+import { isReadOnly, ROLE_LABELS } from "../../client/api.ts";
 import { linkTo } from "../../client/route.ts";
-import { useQuery } from "../../client/use-query.ts";
+import { useApi } from "../../client/use-query.ts";
 import { Button, ChangeButton, Icon, Menu } from "../../ui/controls.tsx";
 import {
   Badge,
@@ -23,22 +23,20 @@ import { UsageMeter } from "../../ui/quota.tsx";
 import { ApiKeysCard } from "./api-keys.tsx";
 import {
   changeUser,
+  createKey,
   DeleteUserDialog,
   EditUserDialog,
   indentPolicy,
   isAdminSession,
   isSelf,
-  keysPath,
   PolicyDialog,
   QuotaDialog,
   RevokeKeyDialog,
   ScopedKeyDialog,
   SuspendDialog,
   showKeyPolicy,
-  showNewKey,
   type UserDialogProps,
   type UserProps,
-  userPath,
 } from "./user-dialogs.tsx";
 
 const opener = (Dialog: ComponentType<UserDialogProps>, props: UserProps) => () =>
@@ -47,7 +45,7 @@ const opener = (Dialog: ComponentType<UserDialogProps>, props: UserProps) => () 
 const bucketsLink = ({ id }: UserView) => linkTo("buckets", "", { user: id });
 
 export function UserPage({ name }: { name: string }) {
-  const query = useQuery(name, () => request<UserView>("GET", userPath({ name })));
+  const query = useApi("GET /users/:user", { user: name });
   const { data: user, reload: onChange } = query;
   const actions = user && !isReadOnly() && (
     <>
@@ -142,7 +140,7 @@ function ProfileCard(props: UserProps) {
 
 function UsageCard(props: UserProps) {
   const { name, quota, bucketsMax, rateLimit } = props.user;
-  const query = useQuery(name, () => request<UsageView>("GET", `${userPath({ name })}/usage`));
+  const query = useApi("GET /users/:user/usage", { user: name });
   return (
     <Card
       title="Usage"
@@ -187,7 +185,7 @@ function PolicyCard(props: UserProps) {
 export function KeysCard(props: UserProps) {
   const { user, onChange } = props;
   const { onSubmit, isBusy, errorNotice } = useSubmit(async () => {
-    showNewKey(user, await request<KeyView>("POST", keysPath(user), {}));
+    await createKey(user, {});
     onChange();
   });
   const revoke = (accessKey: string) =>

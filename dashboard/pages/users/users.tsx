@@ -2,10 +2,9 @@
 import { UserPlus } from "lucide";
 import type { UserView } from "../../../admin/view/schemas.ts";
 import { formatQuantity } from "../../../cluster/base/format.ts";
-import { request } from "../../client/api.ts";
 import { linkTo, route } from "../../client/route.ts";
 import { useStore } from "../../client/store.ts";
-import { useQuery } from "../../client/use-query.ts";
+import { useApi } from "../../client/use-query.ts";
 import { ChangeButton } from "../../ui/controls.tsx";
 import { Card, type Column, Loaded, Page, Table, Time } from "../../ui/layout.tsx";
 import { openDialog } from "../../ui/overlays.tsx";
@@ -21,7 +20,7 @@ export function UsersPage() {
 }
 
 function UserListPage() {
-  const query = useQuery("users", () => request<UserView[]>("GET", "/users"));
+  const query = useApi("GET /users", {});
   const create = () => openDialog((close) => <CreateUserDialog onClose={close} />);
   return (
     <Page

@@ -3,7 +3,7 @@ import { useState } from "preact/hooks";
 import type { VolumeEntry } from "../../../admin/view/volume-schemas.ts";
 import { formatBytes, formatCount } from "../../../cluster/base/format.ts";
 import { parseSize } from "../../../cluster/base/units.ts";
-import { path, request } from "../../client/api.ts";
+import { request } from "../../client/api.ts";
 import { linkTo, route } from "../../client/route.ts";
 import { refreshListings } from "../../client/use-listing.ts";
 import { Checkbox, Field, useInput } from "../../ui/controls.tsx";
@@ -23,11 +23,7 @@ export interface SnapshotDialogProps extends VolumeDialogProps {
 
 const SECTOR_SIZE = 512;
 
-export const volumePath = ({ name }: { name: string }) => path`/volumes/${name}`;
-const snapshotPath = (volume: VolumeEntry, snapshot: string) =>
-  volumePath(volume) + path`/snapshots/${snapshot}`;
-
-/** `size` is rounded up to whole sectors. It is undefined while the field is invalid. */
+/** `size` is rounded up to whole sectors. It is 0 while the field is invalid. */
 function useSizeField(initial: string) {
   const input = useInput(initial);
   const bytes =
@@ -39,21 +35,21 @@ function useSizeField(initial: string) {
       <input aria-invalid={!isValid} {...input} />
     </Field>
   );
-  return { field, size: isValid ? bytes : undefined };
+  return { field, size: isValid ? bytes : 0 };
 }
 
 export function CreateDialog({ onClose }: { onClose: () => void }) {
   const { field: nameField, name } = useNameField();
   const { field: sizeField, size } = useSizeField("10 GiB");
   const create = async (): Promise<void> => {
-    await request("POST", "/volumes", { name, size });
+    await request("POST /volumes", { name, size });
     location.assign(linkTo("volumes", name));
   };
   return (
     <FormDialog
       title="Create volume"
       submitLabel="Create"
-      canSubmit={size !== undefined}
+      canSubmit={size > 0}
       onSubmit={create}
       onClose={onClose}
     >
@@ -68,15 +64,15 @@ export function ResizeDialog({ volume, onClose }: VolumeDialogProps) {
   const { field, size } = useSizeField(formatExactSize(volume.size));
   const [acceptedSize, setAcceptedSize] = useState<number>();
   const isLossAccepted = acceptedSize === size;
-  const isShrinking = size !== undefined && size < volume.size;
-  const body = { size, allowShrink: isShrinking };
+  const isShrinking = size > 0 && size < volume.size;
+  const input = { volume: volume.name, size, allowShrink: isShrinking };
   return (
     <FormDialog
       title={`Resize ${volume.name}`}
       submitLabel="Resize"
       isDangerous={isShrinking}
-      canSubmit={size !== undefined && size !== volume.size && (!isShrinking || isLossAccepted)}
-      onSubmit={() => change(`Resized ${volume.name}.`, "PATCH", volumePath(volume), body)}
+      canSubmit={size > 0 && size !== volume.size && (!isShrinking || isLossAccepted)}
+      onSubmit={() => change(`Resized ${volume.name}.`, "PATCH /volumes/:volume", input)}
       onClose={onClose}
     >
       {field}
@@ -96,12 +92,14 @@ export function ResizeDialog({ volume, onClose }: VolumeDialogProps) {
 
 export function SnapshotDialog({ volume, onClose }: VolumeDialogProps) {
   const { field, name } = useNameField();
-  const url = `${volumePath(volume)}/snapshots`;
+  const input = { volume: volume.name, name };
   return (
     <FormDialog
       title={`Take a snapshot of ${volume.name}`}
       submitLabel="Take snapshot"
-      onSubmit={() => change(`Created snapshot ${volume.name}@${name}.`, "POST", url, { name })}
+      onSubmit={() =>
+        change(`Created snapshot ${volume.name}@${name}.`, "POST /volumes/:volume/snapshots", input)
+      }
       onClose={onClose}
     >
       {field}
@@ -119,7 +117,7 @@ export function CloneDialog({
 }: VolumeDialogProps & { snapshot?: string }) {
   const { field, name } = useNameField();
   const clone = async (): Promise<void> => {
-    await request("POST", `${volumePath(volume)}/clones`, { name, snapshot });
+    await request("POST /volumes/:volume/clones", { volume: volume.name, name, snapshot });
     location.assign(linkTo("volumes", name));
   };
   return (
@@ -138,14 +136,15 @@ export function CloneDialog({
 export function RollbackDialog({ volume, snapshot, onClose }: SnapshotDialogProps) {
   const { name } = volume;
   const { field, isConfirmed } = useConfirmation(name);
-  const url = `${snapshotPath(volume, snapshot)}/rollback`;
+  const input = { volume: name, snapshot };
+  const rollback = "POST /volumes/:volume/snapshots/:snapshot/rollback";
   return (
     <FormDialog
       title={`Roll ${name} back to ${snapshot}?`}
       submitLabel="Roll back"
       isDangerous
       canSubmit={isConfirmed}
-      onSubmit={() => change(`Rolled ${name} back to ${snapshot}.`, "POST", url)}
+      onSubmit={() => change(`Rolled ${name} back to ${snapshot}.`, rollback, input)}
       onClose={onClose}
     >
       <Notice tone="warning">
@@ -158,12 +157,14 @@ export function RollbackDialog({ volume, snapshot, onClose }: SnapshotDialogProp
 }
 
 export function FlattenDialog({ volume, onClose }: VolumeDialogProps) {
-  const url = `${volumePath(volume)}/flatten`;
+  const input = { volume: volume.name };
   return (
     <FormDialog
       title={`Flatten ${volume.name}?`}
       submitLabel="Flatten"
-      onSubmit={() => change(`Started flattening ${volume.name}.`, "POST", url)}
+      onSubmit={() =>
+        change(`Started flattening ${volume.name}.`, "POST /volumes/:volume/flatten", input)
+      }
       onClose={onClose}
     >
       <p class="volumes-name">
@@ -175,13 +176,15 @@ export function FlattenDialog({ volume, onClose }: VolumeDialogProps) {
 }
 
 export function RemoveSnapshotDialog({ volume, snapshot, onClose }: SnapshotDialogProps) {
+  const input = { volume: volume.name, snapshot };
+  const removal = "DELETE /volumes/:volume/snapshots/:snapshot";
   const spec = `${volume.name}@${snapshot}`;
   return (
     <FormDialog
       title={`Remove snapshot ${spec}?`}
       submitLabel="Remove snapshot"
       isDangerous
-      onSubmit={() => change(`Removed snapshot ${spec}.`, "DELETE", snapshotPath(volume, snapshot))}
+      onSubmit={() => change(`Removed snapshot ${spec}.`, removal, input)}
       onClose={onClose}
     >
       <p>The data that only this snapshot refers to will be lost. This cannot be undone.</p>
@@ -194,13 +197,14 @@ export function RevokeDialog({
   initiator,
   onClose,
 }: VolumeDialogProps & { initiator: string }) {
-  const url = volumePath(volume) + path`/initiators/${initiator}`;
+  const input = { volume: volume.name, initiator };
+  const revocation = "DELETE /volumes/:volume/initiators/:initiator";
   return (
     <FormDialog
       title={`Revoke access to ${volume.name}?`}
       submitLabel="Revoke access"
       isDangerous
-      onSubmit={() => change(`Revoked the access of ${initiator}.`, "DELETE", url)}
+      onSubmit={() => change(`Revoked the access of ${initiator}.`, revocation, input)}
       onClose={onClose}
     >
       <p class="volumes-name">
@@ -215,7 +219,7 @@ export function RemoveDialog({ volume, onClose }: VolumeDialogProps) {
   const { name, snapshotCount } = volume;
   const { field, isConfirmed } = useConfirmation(name);
   const remove = async (): Promise<void> => {
-    await request("DELETE", volumePath(volume));
+    await request("DELETE /volumes/:volume", { volume: name });
     showToast(`Started removing ${name}.`);
     if (route.value.item === "") refreshListings();
     else location.assign(linkTo("volumes"));

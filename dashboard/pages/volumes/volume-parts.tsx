@@ -14,7 +14,6 @@ import {
   ResizeDialog,
   SnapshotDialog,
   type VolumeDialogProps,
-  volumePath,
 } from "./volume-dialogs.tsx";
 
 export const opener = (Dialog: ComponentType<VolumeDialogProps>, volume: VolumeEntry) => () =>
@@ -22,7 +21,7 @@ export const opener = (Dialog: ComponentType<VolumeDialogProps>, volume: VolumeE
 
 export function resumeWork(volume: VolumeEntry): void {
   const message = `Resumed the pending work of ${volume.name}.`;
-  change(message, "POST", `${volumePath(volume)}/resume`).catch(showError);
+  change(message, "POST /volumes/:volume/resume", { volume: volume.name }).catch(showError);
 }
 
 export function VolumeMenu({ volume }: { volume: VolumeEntry }) {

@@ -5,7 +5,7 @@ import type { VolumeDetail, VolumeUsage } from "../../../admin/view/volume-schem
 import { formatBytes } from "../../../cluster/base/format.ts";
 import { RequestError, request } from "../../client/api.ts";
 import { linkTo } from "../../client/route.ts";
-import { useListing } from "../../client/use-listing.ts";
+import { useApiListing } from "../../client/use-listing.ts";
 import { type Query, useQuery } from "../../client/use-query.ts";
 import { Button, ChangeButton, Copyable, Menu } from "../../ui/controls.tsx";
 import {
@@ -29,7 +29,6 @@ import {
   RollbackDialog,
   SnapshotDialog,
   type SnapshotDialogProps,
-  volumePath,
 } from "./volume-dialogs.tsx";
 import { opener, resumeWork, VolumeLink, VolumeMenu, VolumeState } from "./volume-parts.tsx";
 
@@ -41,7 +40,7 @@ const MAX_SHOWN_CLONES = 3;
 const NONE = <span class="muted">None</span>;
 
 export function VolumeDetailPage({ name }: { name: string }) {
-  const query = useListing(name, () => request<VolumeDetail>("GET", volumePath({ name })));
+  const query = useApiListing("GET /volumes/:volume", { volume: name });
   const isGone = query.error instanceof RequestError && query.error.code === "NOT_FOUND";
   const volume = isGone ? undefined : query.data;
   return (
@@ -59,7 +58,7 @@ function Cards({ volume }: VolumeProps) {
   const { id, size, parent, snapshots, pendingWork, isPaused, workError } = volume;
   // Measuring reads the whole object map, so it is repeated only after a change, not on each poll.
   const version = JSON.stringify([size, parent, snapshots.map(({ name }) => name), !pendingWork]);
-  const load = () => request<VolumeUsage>("GET", `${volumePath(volume)}/usage`);
+  const load = () => request("GET /volumes/:volume/usage", { volume: volume.name });
   const usage = useQuery(id, load, version);
   return (
     <>

@@ -1,11 +1,10 @@
 /** The list of volumes. `#/volumes/NAME` shows one volume. */
 import { HardDrive, Plus, SearchX } from "lucide";
-import type { VolumeEntry, VolumePage } from "../../../admin/view/volume-schemas.ts";
+import type { VolumeEntry } from "../../../admin/view/volume-schemas.ts";
 import { formatBytes } from "../../../cluster/base/format.ts";
-import { path, request } from "../../client/api.ts";
 import { route } from "../../client/route.ts";
 import { useStore } from "../../client/store.ts";
-import { useListing, usePolledListings } from "../../client/use-listing.ts";
+import { useApiListing, usePolledListings } from "../../client/use-listing.ts";
 import { ChangeButton, Copyable, useInput } from "../../ui/controls.tsx";
 import { Card, type Column, Empty, Loaded, Page, Table } from "../../ui/layout.tsx";
 import { openDialog } from "../../ui/overlays.tsx";
@@ -27,8 +26,7 @@ function VolumeListPage() {
   const search = useInput();
   const prefix = search.value.trim();
   const paging = usePaging<string>(prefix);
-  const url = path`/volumes?prefix=${prefix}&after=${paging.cursor ?? ""}`;
-  const query = useListing(url, () => request<VolumePage>("GET", url));
+  const query = useApiListing("GET /volumes", { prefix, after: paging.cursor });
   const create = () => openDialog((close) => <CreateDialog onClose={close} />);
   const label = "Search by name prefix";
   const actions = (

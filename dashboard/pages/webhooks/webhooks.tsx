@@ -2,8 +2,8 @@
 import { Trash2, Webhook } from "lucide";
 import type { WebhookView } from "../../../admin/view/schemas.ts";
 import { formatCount, formatQuantity } from "../../../cluster/base/format.ts";
-import { path, request } from "../../client/api.ts";
-import { usePolling, useQuery } from "../../client/use-query.ts";
+import { request } from "../../client/api.ts";
+import { refreshListings, useApiListing, usePolledListings } from "../../client/use-listing.ts";
 import { ChangeButton, Copyable } from "../../ui/controls.tsx";
 import {
   Badge,
@@ -21,16 +21,14 @@ import { FormDialog, openDialog } from "../../ui/overlays.tsx";
 const POLL_INTERVAL_MS = 5_000;
 
 export function WebhooksPage() {
-  const load = () => request<WebhookView[]>("GET", "/webhooks");
-  const query = useQuery("webhooks", load, usePolling(POLL_INTERVAL_MS));
+  usePolledListings(POLL_INTERVAL_MS);
+  const query = useApiListing("GET /webhooks", {});
   return (
     <Page
       title="Webhooks"
       description="Webhooks receive bucket notifications. A bucket's rules name one by its ARN."
     >
-      <Loaded query={query}>
-        {(webhooks) => <WebhookList webhooks={webhooks} onChange={query.reload} />}
-      </Loaded>
+      <Loaded query={query}>{(webhooks) => <WebhookList webhooks={webhooks} />}</Loaded>
       <Card
         title="Add a webhook"
         description="The gateways connect to its URL, so adding one needs a cluster credential."
@@ -41,8 +39,7 @@ export function WebhooksPage() {
   );
 }
 
-function WebhookList(props: { webhooks: readonly WebhookView[]; onChange: () => void }) {
-  const { webhooks, onChange } = props;
+function WebhookList({ webhooks }: { webhooks: readonly WebhookView[] }) {
   if (webhooks.length === 0) return <Empty icon={Webhook} title="No webhooks" />;
   const columns: Column<WebhookView>[] = [
     { title: "ARN", cell: ({ arn }) => <Copyable text={arn} label="Copy ARN" /> },
@@ -63,7 +60,7 @@ function WebhookList(props: { webhooks: readonly WebhookView[]; onChange: () => 
           kind="quiet"
           icon={Trash2}
           label={`Remove ${name}`}
-          onClick={() => confirmRemoval(name, onChange)}
+          onClick={() => confirmRemoval(name)}
         />
       ),
     },
@@ -89,14 +86,14 @@ function State({ webhook: { isFull, lastError } }: { webhook: WebhookView }) {
   return <Badge tone="good">OK</Badge>;
 }
 
-function confirmRemoval(name: string, onChange: () => void): void {
+function confirmRemoval(name: string): void {
   openDialog((close) => (
     <FormDialog
       title={`Remove webhook ${name}?`}
       submitLabel="Remove webhook"
       isDangerous
       onClose={close}
-      onSubmit={() => request("DELETE", path`/webhooks/${name}`).then(onChange)}
+      onSubmit={() => request("DELETE /webhooks/:name", { name }).then(refreshListings)}
     >
       <p>
         Its undelivered events are discarded, and so are later events of the rules that name it.

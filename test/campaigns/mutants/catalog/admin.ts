@@ -264,4 +264,12 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
       title: "keeps a locked null version",
     },
   },
+  {
+    name: "admin/dot-segment-selects-route",
+    invariant: "A path parameter cannot select another route.",
+    file: "admin/api/requests.ts",
+    find: "{0,2}",
+    replace: "{0,1}",
+    killedBy: { test: "test/admin/requests.test.ts", title: "cannot select another route" },
+  },
 ];

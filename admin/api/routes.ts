@@ -1,0 +1,32 @@
+/** The route table of the admin API. Each key is a method and a path below /v1. */
+import { createBucketRoutes, S3_ROUTES } from "./bucket-routes.ts";
+import { CLUSTER_ROUTES } from "./cluster-routes.ts";
+import type { AdminContext } from "./context.ts";
+import { COORDINATOR_ROUTES } from "./coordinator-routes.ts";
+import { createEventsRoute } from "./live-feed.ts";
+import {
+  createDoctorRoute,
+  createFileSystemRoutes,
+  createVolumeRoutes,
+  OPERATION_ROUTES,
+  VOLUME_QUERY_ROUTES,
+} from "./operation-routes.ts";
+import { SESSION_ROUTES } from "./session-routes.ts";
+
+export type Routes = ReturnType<typeof createRoutes>;
+
+export function createRoutes(context: AdminContext) {
+  return {
+    ...SESSION_ROUTES,
+    ...OPERATION_ROUTES,
+    ...VOLUME_QUERY_ROUTES,
+    ...createVolumeRoutes(context),
+    ...createFileSystemRoutes(context),
+    "GET /diagnosis": createDoctorRoute(context),
+    ...createBucketRoutes(),
+    ...S3_ROUTES,
+    ...CLUSTER_ROUTES,
+    ...COORDINATOR_ROUTES,
+    "GET /events": createEventsRoute(context),
+  };
+}
