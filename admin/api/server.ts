@@ -198,7 +198,9 @@ async function addOpenApi(app: FastifyInstance): Promise<void> {
       return { url, schema: { ...schema, response, "x-audience": audience } };
     },
   });
-  for (const schema of SHARED_SCHEMAS) app.addSchema(schema);
+  // The document must not depend on the order in which modules load.
+  const shared = SHARED_SCHEMAS.toSorted((left, right) => (left.$id < right.$id ? -1 : 1));
+  for (const schema of shared) app.addSchema(schema);
   const response = { 200: json.raw<unknown>({ description: "An OpenAPI 3.1 document." }) };
   const schema = { summary: "Get this OpenAPI document", response };
   app.get("/v1/openapi.json", { schema }, async () => app.swagger());

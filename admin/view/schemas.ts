@@ -32,7 +32,7 @@ import { oidcResponse } from "./oidc-schemas.ts";
 import type { PoolEntry } from "./pools.ts";
 
 /** Schemas that appear once in the OpenAPI document, under their ID. */
-export const SHARED_SCHEMAS: object[] = [];
+export const SHARED_SCHEMAS: { readonly $id: string }[] = [];
 
 export function share<T>($id: string, schema: Schema<T>): Schema<T> {
   SHARED_SCHEMAS.push({ $id, ...schema });

@@ -24,418 +24,6 @@ components:
       scheme: bearer
       description: The output of kelp auth prometheus-token
   schemas:
-    Failure:
-      type: object
-      required:
-        - code
-        - message
-      properties:
-        code:
-          type: string
-        message:
-          type: string
-        details:
-          type: object
-          additionalProperties:
-            type: string
-    User:
-      type: object
-      required:
-        - name
-        - id
-        - displayName
-        - email
-        - tenant
-        - role
-        - groups
-        - isSuspended
-        - keys
-        - apiKeys
-        - bucketsMax
-        - quota
-        - createdMs
-      properties:
-        name:
-          type: string
-        id:
-          type: string
-          description: The owner ID shown in S3 responses.
-        displayName:
-          type: string
-        email:
-          type: string
-        tenant:
-          type: string
-        role:
-          enum:
-            - user
-            - read-only
-            - admin
-            - provisioner
-          description: The role in the admin API and the dashboard. An S3 key always has
-            the role user.
-        groups:
-          type: array
-          items:
-            type: string
-        oidc:
-          type: object
-          required:
-            - issuer
-            - subject
-          properties:
-            issuer:
-              type: string
-            subject:
-              type: string
-        isSuspended:
-          type: boolean
-        keys:
-          type: array
-          items:
-            type: object
-            required:
-              - accessKey
-              - createdMs
-            properties:
-              accessKey:
-                type: string
-              createdMs:
-                type: integer
-                description: Milliseconds since 1970-01-01 UTC.
-              policy:
-                type: string
-                description: An identity policy, as JSON text. It can only restrict access.
-              readsAllBuckets:
-                type: boolean
-        apiKeys:
-          type: array
-          items:
-            type: object
-            required:
-              - accessKey
-              - createdMs
-            properties:
-              accessKey:
-                type: string
-              createdMs:
-                type: integer
-                description: Milliseconds since 1970-01-01 UTC.
-        bucketsMax:
-          type: integer
-          minimum: 0
-          maximum: 9007199254740991
-        quota:
-          type: object
-          additionalProperties: false
-          description: Limits on a bucket, or on the total of a user's buckets. In a
-            request, 0 removes a limit and an omitted limit is unchanged. A
-            response has only the limits that apply.
-          properties:
-            bytesMax:
-              type: integer
-              minimum: 0
-              maximum: 9007199254740991
-            objectsMax:
-              type: integer
-              minimum: 0
-              maximum: 9007199254740991
-        rateLimit:
-          type: object
-          additionalProperties: false
-          description: Limits on each gateway. In a request, 0 removes a limit and an
-            omitted limit is unchanged.
-          properties:
-            requestsPerSecond:
-              type: integer
-              minimum: 0
-              maximum: 9007199254740991
-            bytesPerSecond:
-              type: integer
-              minimum: 0
-              maximum: 9007199254740991
-        policy:
-          type: string
-          description: An identity policy, as JSON text. It can only restrict access.
-        createdMs:
-          type: integer
-          description: Milliseconds since 1970-01-01 UTC.
-    MasterKey:
-      type: object
-      required:
-        - name
-        - isEnabled
-        - versionCount
-        - createdMs
-        - rotatedMs
-      properties:
-        name:
-          type: string
-          description: NAME, or TENANT:NAME for the buckets of a tenant.
-        isEnabled:
-          type: boolean
-        versionCount:
-          type: integer
-          minimum: 0
-          maximum: 9007199254740991
-        createdMs:
-          type: integer
-          description: Milliseconds since 1970-01-01 UTC.
-        rotatedMs:
-          type: integer
-          description: Milliseconds since 1970-01-01 UTC.
-    Session:
-      type: object
-      required:
-        - dashboards
-        - canManageOsds
-      properties:
-        user:
-          type: object
-          required:
-            - name
-            - id
-            - tenant
-            - displayName
-            - role
-          description: Omitted if the caller is not signed in.
-          properties:
-            name:
-              type: string
-            id:
-              type: string
-            tenant:
-              type: string
-            displayName:
-              type: string
-            role:
-              enum:
-                - user
-                - read-only
-                - admin
-                - provisioner
-              description: The role in the admin API and the dashboard. An S3 key always has
-                the role user.
-        secret:
-          type: string
-          description: Returned only by a sign-in. Send it as X-Session-Secret, with the
-            cookie.
-        providers:
-          type: array
-          items:
-            type: string
-          description: The OIDC providers, if the caller is not signed in.
-        s3Url:
-          type: string
-          description: Omitted if no gateway is running.
-        dashboards:
-          type: array
-          items:
-            type: object
-            required:
-              - name
-              - url
-            properties:
-              name:
-                type: string
-              url:
-                type: string
-        canManageOsds:
-          type: boolean
-          description: Whether an agent can start and stop OSDs.
-        needsDisk:
-          type: boolean
-          description: Whether a new OSD needs a host and a disk, as it does outside kelp
-            up.
-    Health:
-      type: object
-      properties:
-        status:
-          type: string
-          enum:
-            - HEALTH_OK
-            - HEALTH_WARN
-            - HEALTH_ERR
-        checks:
-          type: array
-          items:
-            type: object
-            properties:
-              code:
-                type: string
-              severity:
-                type: string
-                enum:
-                  - HEALTH_OK
-                  - HEALTH_WARN
-                  - HEALTH_ERR
-              summary:
-                type: string
-              explanation:
-                type: string
-              command:
-                type: string
-              count:
-                type: number
-              details:
-                type: array
-                items:
-                  type: string
-                maxItems: 51
-              isMuted:
-                type: boolean
-            required:
-              - code
-              - severity
-              - summary
-              - explanation
-              - command
-              - count
-              - details
-              - isMuted
-            additionalProperties: false
-          maxItems: 128
-      required:
-        - status
-        - checks
-      additionalProperties: false
-    Impact:
-      type: object
-      properties:
-        text:
-          type: string
-        pgs:
-          type: integer
-          minimum: 0
-          maximum: 4294967295
-        objects:
-          type: number
-        bytes:
-          type: number
-        fullest:
-          type: object
-          properties:
-            osd:
-              type: integer
-              minimum: 0
-              maximum: 4294967295
-            dataBytes:
-              type: number
-            utilization:
-              type: number
-            isNearfull:
-              type: boolean
-          required:
-            - osd
-            - dataBytes
-            - utilization
-            - isNearfull
-          additionalProperties: false
-        undersizedCount:
-          type: integer
-          minimum: 0
-          maximum: 4294967295
-        belowMinSizeCount:
-          type: integer
-          minimum: 0
-          maximum: 4294967295
-        belowMinSize:
-          type: array
-          items:
-            type: object
-            properties:
-              pool:
-                type: integer
-                minimum: 0
-                maximum: 9007199254740991
-              seed:
-                type: integer
-                minimum: 0
-                maximum: 4294967295
-            required:
-              - pool
-              - seed
-            additionalProperties: false
-          maxItems: 100
-        unreportedCount:
-          type: integer
-          minimum: 0
-          maximum: 4294967295
-        mayRebalance:
-          type: boolean
-        erasure:
-          type: object
-          properties:
-            profile:
-              type: object
-              properties:
-                k:
-                  type: integer
-                  minimum: 0
-                  maximum: 4294967295
-                m:
-                  type: integer
-                  minimum: 0
-                  maximum: 4294967295
-              required:
-                - k
-                - m
-              additionalProperties: false
-            failureDomain:
-              type: string
-            fragmentsPerDomain:
-              type: integer
-              minimum: 0
-              maximum: 4294967295
-            usableBytes:
-              type: number
-            placedCount:
-              type: integer
-              minimum: 0
-              maximum: 4294967295
-            readHosts:
-              type: integer
-              minimum: 0
-              maximum: 4294967295
-            writeHosts:
-              type: integer
-              minimum: 0
-              maximum: 4294967295
-            hasSpareOsd:
-              type: boolean
-            alternative:
-              type: object
-              properties:
-                k:
-                  type: integer
-                  minimum: 0
-                  maximum: 4294967295
-                m:
-                  type: integer
-                  minimum: 0
-                  maximum: 4294967295
-              required:
-                - k
-                - m
-              additionalProperties: false
-          required:
-            - profile
-            - placedCount
-            - readHosts
-            - writeHosts
-            - hasSpareOsd
-          additionalProperties: false
-      required:
-        - text
-        - pgs
-        - objects
-        - bytes
-        - undersizedCount
-        - belowMinSizeCount
-        - belowMinSize
-        - unreportedCount
-        - mayRebalance
-      additionalProperties: false
     Bucket:
       type: object
       required:
@@ -647,78 +235,6 @@ components:
                 problem:
                   type: string
                   description: Why the conversion waits, or its first failure.
-    Replication:
-      type: object
-      required:
-        - bucket
-        - role
-        - term
-        - rules
-        - copiesDeleteMarkers
-        - pendingVersions
-        - pendingBytes
-        - failedVersions
-        - isCounting
-        - failures
-      properties:
-        bucket:
-          type: string
-        role:
-          enum:
-            - none
-            - source
-            - replica
-            - retiring
-          description: A replica is read-only, as is a source that is retiring in a
-            failback.
-        term:
-          type: integer
-          minimum: 0
-          description: The number of failovers and failbacks.
-        target:
-          type: string
-          description: REMOTE/BUCKET
-        rules:
-          type: array
-          items:
-            type: string
-            description: The objects that an enabled rule selects.
-        copiesDeleteMarkers:
-          type: boolean
-        pendingVersions:
-          type: integer
-          minimum: 0
-          description: Includes the failed versions.
-        pendingBytes:
-          type: integer
-          minimum: 0
-          maximum: 9007199254740991
-        failedVersions:
-          type: integer
-          minimum: 0
-          maximum: 9007199254740991
-        isCounting:
-          type: boolean
-          description: More versions may be pending than are counted.
-        lagMs:
-          type: integer
-          minimum: 0
-          description: The age of the oldest unsent change.
-        problem:
-          type: string
-          description: The error that stops the whole bucket.
-        failures:
-          type: array
-          items:
-            type: object
-            required:
-              - key
-              - error
-            properties:
-              key:
-                type: string
-              error:
-                type: string
     EndpointStatus:
       type: object
       properties:
@@ -789,6 +305,20 @@ components:
                   type: string
                 keyFile:
                   type: string
+    Failure:
+      type: object
+      required:
+        - code
+        - message
+      properties:
+        code:
+          type: string
+        message:
+          type: string
+        details:
+          type: object
+          additionalProperties:
+            type: string
     FileSystem:
       type: object
       required:
@@ -915,6 +445,219 @@ components:
               isActive:
                 type: boolean
           description: The servers of its group, the active one first.
+    Health:
+      type: object
+      properties:
+        status:
+          type: string
+          enum:
+            - HEALTH_OK
+            - HEALTH_WARN
+            - HEALTH_ERR
+        checks:
+          type: array
+          items:
+            type: object
+            properties:
+              code:
+                type: string
+              severity:
+                type: string
+                enum:
+                  - HEALTH_OK
+                  - HEALTH_WARN
+                  - HEALTH_ERR
+              summary:
+                type: string
+              explanation:
+                type: string
+              command:
+                type: string
+              count:
+                type: number
+              details:
+                type: array
+                items:
+                  type: string
+                maxItems: 51
+              isMuted:
+                type: boolean
+            required:
+              - code
+              - severity
+              - summary
+              - explanation
+              - command
+              - count
+              - details
+              - isMuted
+            additionalProperties: false
+          maxItems: 128
+      required:
+        - status
+        - checks
+      additionalProperties: false
+    Impact:
+      type: object
+      properties:
+        text:
+          type: string
+        pgs:
+          type: integer
+          minimum: 0
+          maximum: 4294967295
+        objects:
+          type: number
+        bytes:
+          type: number
+        fullest:
+          type: object
+          properties:
+            osd:
+              type: integer
+              minimum: 0
+              maximum: 4294967295
+            dataBytes:
+              type: number
+            utilization:
+              type: number
+            isNearfull:
+              type: boolean
+          required:
+            - osd
+            - dataBytes
+            - utilization
+            - isNearfull
+          additionalProperties: false
+        undersizedCount:
+          type: integer
+          minimum: 0
+          maximum: 4294967295
+        belowMinSizeCount:
+          type: integer
+          minimum: 0
+          maximum: 4294967295
+        belowMinSize:
+          type: array
+          items:
+            type: object
+            properties:
+              pool:
+                type: integer
+                minimum: 0
+                maximum: 9007199254740991
+              seed:
+                type: integer
+                minimum: 0
+                maximum: 4294967295
+            required:
+              - pool
+              - seed
+            additionalProperties: false
+          maxItems: 100
+        unreportedCount:
+          type: integer
+          minimum: 0
+          maximum: 4294967295
+        mayRebalance:
+          type: boolean
+        erasure:
+          type: object
+          properties:
+            profile:
+              type: object
+              properties:
+                k:
+                  type: integer
+                  minimum: 0
+                  maximum: 4294967295
+                m:
+                  type: integer
+                  minimum: 0
+                  maximum: 4294967295
+              required:
+                - k
+                - m
+              additionalProperties: false
+            failureDomain:
+              type: string
+            fragmentsPerDomain:
+              type: integer
+              minimum: 0
+              maximum: 4294967295
+            usableBytes:
+              type: number
+            placedCount:
+              type: integer
+              minimum: 0
+              maximum: 4294967295
+            readHosts:
+              type: integer
+              minimum: 0
+              maximum: 4294967295
+            writeHosts:
+              type: integer
+              minimum: 0
+              maximum: 4294967295
+            hasSpareOsd:
+              type: boolean
+            alternative:
+              type: object
+              properties:
+                k:
+                  type: integer
+                  minimum: 0
+                  maximum: 4294967295
+                m:
+                  type: integer
+                  minimum: 0
+                  maximum: 4294967295
+              required:
+                - k
+                - m
+              additionalProperties: false
+          required:
+            - profile
+            - placedCount
+            - readHosts
+            - writeHosts
+            - hasSpareOsd
+          additionalProperties: false
+      required:
+        - text
+        - pgs
+        - objects
+        - bytes
+        - undersizedCount
+        - belowMinSizeCount
+        - belowMinSize
+        - unreportedCount
+        - mayRebalance
+      additionalProperties: false
+    MasterKey:
+      type: object
+      required:
+        - name
+        - isEnabled
+        - versionCount
+        - createdMs
+        - rotatedMs
+      properties:
+        name:
+          type: string
+          description: NAME, or TENANT:NAME for the buckets of a tenant.
+        isEnabled:
+          type: boolean
+        versionCount:
+          type: integer
+          minimum: 0
+          maximum: 9007199254740991
+        createdMs:
+          type: integer
+          description: Milliseconds since 1970-01-01 UTC.
+        rotatedMs:
+          type: integer
+          description: Milliseconds since 1970-01-01 UTC.
     NfsClient:
       type: object
       required:
@@ -991,6 +734,263 @@ components:
                 type: string
                 description: The offset of the last byte. Absent if the lock has no end.
           description: May be fewer than lockCount.
+    Replication:
+      type: object
+      required:
+        - bucket
+        - role
+        - term
+        - rules
+        - copiesDeleteMarkers
+        - pendingVersions
+        - pendingBytes
+        - failedVersions
+        - isCounting
+        - failures
+      properties:
+        bucket:
+          type: string
+        role:
+          enum:
+            - none
+            - source
+            - replica
+            - retiring
+          description: A replica is read-only, as is a source that is retiring in a
+            failback.
+        term:
+          type: integer
+          minimum: 0
+          description: The number of failovers and failbacks.
+        target:
+          type: string
+          description: REMOTE/BUCKET
+        rules:
+          type: array
+          items:
+            type: string
+            description: The objects that an enabled rule selects.
+        copiesDeleteMarkers:
+          type: boolean
+        pendingVersions:
+          type: integer
+          minimum: 0
+          description: Includes the failed versions.
+        pendingBytes:
+          type: integer
+          minimum: 0
+          maximum: 9007199254740991
+        failedVersions:
+          type: integer
+          minimum: 0
+          maximum: 9007199254740991
+        isCounting:
+          type: boolean
+          description: More versions may be pending than are counted.
+        lagMs:
+          type: integer
+          minimum: 0
+          description: The age of the oldest unsent change.
+        problem:
+          type: string
+          description: The error that stops the whole bucket.
+        failures:
+          type: array
+          items:
+            type: object
+            required:
+              - key
+              - error
+            properties:
+              key:
+                type: string
+              error:
+                type: string
+    Session:
+      type: object
+      required:
+        - dashboards
+        - canManageOsds
+      properties:
+        user:
+          type: object
+          required:
+            - name
+            - id
+            - tenant
+            - displayName
+            - role
+          description: Omitted if the caller is not signed in.
+          properties:
+            name:
+              type: string
+            id:
+              type: string
+            tenant:
+              type: string
+            displayName:
+              type: string
+            role:
+              enum:
+                - user
+                - read-only
+                - admin
+                - provisioner
+              description: The role in the admin API and the dashboard. An S3 key always has
+                the role user.
+        secret:
+          type: string
+          description: Returned only by a sign-in. Send it as X-Session-Secret, with the
+            cookie.
+        providers:
+          type: array
+          items:
+            type: string
+          description: The OIDC providers, if the caller is not signed in.
+        s3Url:
+          type: string
+          description: Omitted if no gateway is running.
+        dashboards:
+          type: array
+          items:
+            type: object
+            required:
+              - name
+              - url
+            properties:
+              name:
+                type: string
+              url:
+                type: string
+        canManageOsds:
+          type: boolean
+          description: Whether an agent can start and stop OSDs.
+        needsDisk:
+          type: boolean
+          description: Whether a new OSD needs a host and a disk, as it does outside kelp
+            up.
+    User:
+      type: object
+      required:
+        - name
+        - id
+        - displayName
+        - email
+        - tenant
+        - role
+        - groups
+        - isSuspended
+        - keys
+        - apiKeys
+        - bucketsMax
+        - quota
+        - createdMs
+      properties:
+        name:
+          type: string
+        id:
+          type: string
+          description: The owner ID shown in S3 responses.
+        displayName:
+          type: string
+        email:
+          type: string
+        tenant:
+          type: string
+        role:
+          enum:
+            - user
+            - read-only
+            - admin
+            - provisioner
+          description: The role in the admin API and the dashboard. An S3 key always has
+            the role user.
+        groups:
+          type: array
+          items:
+            type: string
+        oidc:
+          type: object
+          required:
+            - issuer
+            - subject
+          properties:
+            issuer:
+              type: string
+            subject:
+              type: string
+        isSuspended:
+          type: boolean
+        keys:
+          type: array
+          items:
+            type: object
+            required:
+              - accessKey
+              - createdMs
+            properties:
+              accessKey:
+                type: string
+              createdMs:
+                type: integer
+                description: Milliseconds since 1970-01-01 UTC.
+              policy:
+                type: string
+                description: An identity policy, as JSON text. It can only restrict access.
+              readsAllBuckets:
+                type: boolean
+        apiKeys:
+          type: array
+          items:
+            type: object
+            required:
+              - accessKey
+              - createdMs
+            properties:
+              accessKey:
+                type: string
+              createdMs:
+                type: integer
+                description: Milliseconds since 1970-01-01 UTC.
+        bucketsMax:
+          type: integer
+          minimum: 0
+          maximum: 9007199254740991
+        quota:
+          type: object
+          additionalProperties: false
+          description: Limits on a bucket, or on the total of a user's buckets. In a
+            request, 0 removes a limit and an omitted limit is unchanged. A
+            response has only the limits that apply.
+          properties:
+            bytesMax:
+              type: integer
+              minimum: 0
+              maximum: 9007199254740991
+            objectsMax:
+              type: integer
+              minimum: 0
+              maximum: 9007199254740991
+        rateLimit:
+          type: object
+          additionalProperties: false
+          description: Limits on each gateway. In a request, 0 removes a limit and an
+            omitted limit is unchanged.
+          properties:
+            requestsPerSecond:
+              type: integer
+              minimum: 0
+              maximum: 9007199254740991
+            bytesPerSecond:
+              type: integer
+              minimum: 0
+              maximum: 9007199254740991
+        policy:
+          type: string
+          description: An identity policy, as JSON text. It can only restrict access.
+        createdMs:
+          type: integer
+          description: Milliseconds since 1970-01-01 UTC.
     Volume:
       type: object
       required:
