@@ -16,8 +16,10 @@ const { minVersion, maxVersion } = SUPPORTED_PROTOCOL;
 
 type Patch = readonly [find: string, replacement: string];
 
+export const FEATURE_PATCH: Patch = ["const FEATURES = [", `const FEATURES = ["${NEXT_FEATURE}", `];
+
 const PATCHES: readonly Patch[] = [
-  ["const FEATURES = [", `const FEATURES = ["${NEXT_FEATURE}", `],
+  FEATURE_PATCH,
   [`const MIN_WIRE_VERSION = ${minVersion};`, `const MIN_WIRE_VERSION = ${maxVersion};`],
   [`const WIRE_VERSION = ${maxVersion};`, `const WIRE_VERSION = ${maxVersion + 1};`],
 ];

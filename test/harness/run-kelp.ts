@@ -19,10 +19,13 @@ export interface RunOptions {
   /** Added to this process's environment. */
   readonly env?: NodeJS.ProcessEnv;
   readonly input?: Uint8Array | undefined;
+  /** The `kelp` script of another build. */
+  readonly script?: string;
 }
 
-export function runKelp(args: readonly string[], { env, input }: RunOptions = {}): RunResult {
-  const { status, stdout, stderr, error } = spawnSync(process.execPath, [KELP_SCRIPT, ...args], {
+export function runKelp(args: readonly string[], options: RunOptions = {}): RunResult {
+  const { env, input, script = KELP_SCRIPT } = options;
+  const { status, stdout, stderr, error } = spawnSync(process.execPath, [script, ...args], {
     env: { ...process.env, ...env },
     input,
     timeout: TIMEOUT_MS,

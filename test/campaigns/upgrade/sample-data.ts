@@ -36,17 +36,21 @@ export interface SampleCluster {
   kelp(...args: string[]): string;
 }
 
+export function connectS3(endpoint: string): S3 {
+  return new S3({
+    endpoint,
+    region: "us-east-1",
+    forcePathStyle: true,
+    credentials: { accessKeyId: USER.accessKey, secretAccessKey: USER.secretKey },
+  });
+}
+
 /** Runs `kelp up`, and resolves when it is ready. */
 export async function startCluster(directory: string): Promise<SampleCluster> {
   const up = spawnKelp(["up", "--json", "--port", "0", "--dir", directory]);
   await up.until("the cluster is ready", () => up.stdout.endsWith("\n"), { timeoutMs: 120_000 });
   const info: ConnectionInfo = JSON.parse(up.stdout);
-  const s3 = new S3({
-    endpoint: info.s3.endpoint,
-    region: "us-east-1",
-    forcePathStyle: true,
-    credentials: { accessKeyId: USER.accessKey, secretAccessKey: USER.secretKey },
-  });
+  const s3 = connectS3(info.s3.endpoint);
   const kelp = (...args: string[]): string => {
     const { status, out, err } = runKelp([...args, "--dir", directory]);
     assert.equal(status, 0, `kelp ${args.join(" ")} failed:\n${out}${err}`);

@@ -8,6 +8,10 @@ import { NfsClient } from "../../fs/nfs/nfs-client.ts";
 import { waitFor } from "../../harness/cluster/wait.ts";
 import { createContent, type SampleCluster } from "./sample-data.ts";
 
+export interface Services extends Pick<SampleCluster, "s3" | "kelp"> {
+  readonly info: Pick<SampleCluster["info"], "nbd" | "nfs">;
+}
+
 const BLOCK_BYTES = 20 << 10;
 const [MIB, GIB] = [2 ** 20, 2 ** 30];
 /** Two objects in the first page of a volume's object map, and one in each of two other pages. */
@@ -33,7 +37,7 @@ export function blockOf(seed: number): Buffer {
   return seed === 0 ? Buffer.alloc(BLOCK_BYTES) : createContent(BLOCK_BYTES, seed);
 }
 
-export async function createServiceData(cluster: SampleCluster): Promise<void> {
+export async function createServiceData(cluster: Services): Promise<void> {
   const { s3, kelp } = cluster;
   await s3.createBucket({ Bucket });
   for (const [key, size] of Object.entries(STATES.original.objects))
@@ -50,7 +54,7 @@ export async function createServiceData(cluster: SampleCluster): Promise<void> {
   nfs.close();
 }
 
-export async function changeServiceData(cluster: SampleCluster): Promise<void> {
+export async function changeServiceData(cluster: Services): Promise<void> {
   await putEncrypted(cluster, "added", STATES.changed.objects.added);
   await writeVolume(cluster, "disk", [0, 8, 0, 9]);
   await writeVolume(cluster, "clone", [0, 0, 10]);
@@ -62,7 +66,7 @@ export async function changeServiceData(cluster: SampleCluster): Promise<void> {
 }
 
 export async function verifyServiceData(
-  cluster: SampleCluster,
+  cluster: Services,
   state: keyof typeof STATES,
 ): Promise<void> {
   const { objects, volumes, files } = STATES[state];
@@ -90,11 +94,15 @@ export async function verifyServiceData(
   nfs.close();
 }
 
-function assertContent(name: string, actual: Uint8Array | undefined, expected: Buffer): void {
+export function assertContent(
+  name: string,
+  actual: Uint8Array | undefined,
+  expected: Buffer,
+): void {
   assert.ok(actual !== undefined && expected.equals(actual), `${name} has the wrong content`);
 }
 
-async function putEncrypted({ s3 }: SampleCluster, Key: string, size: number): Promise<void> {
+async function putEncrypted({ s3 }: Services, Key: string, size: number): Promise<void> {
   await s3.putObject({
     Bucket,
     Key,
@@ -104,13 +112,13 @@ async function putEncrypted({ s3 }: SampleCluster, Key: string, size: number): P
 }
 
 export async function openVolume(
-  { info: { nbd = "" } }: SampleCluster,
+  { info: { nbd = "" } }: Services,
   name: string,
 ): Promise<NbdClient> {
   return await (await NbdClient.connect(new URL(nbd).host)).open(name);
 }
 
-export async function writeVolume(cluster: SampleCluster, name: string, seeds: readonly number[]) {
+export async function writeVolume(cluster: Services, name: string, seeds: readonly number[]) {
   const nbd = await openVolume(cluster, name);
   for (const [index, offset] of OFFSETS.entries()) {
     const seed = seeds[index] ?? 0;
@@ -119,7 +127,7 @@ export async function writeVolume(cluster: SampleCluster, name: string, seeds: r
   nbd.close();
 }
 
-function mount({ info: { nfs = "" } }: SampleCluster): Promise<NfsClient> {
+export function mount({ info: { nfs = "" } }: Services): Promise<NfsClient> {
   return waitFor("the file system is served", () =>
     NfsClient.mount(nfs, "/home").catch(() => undefined),
   );

@@ -1,0 +1,55 @@
+/** Builds the previous release from this repository's history, and caches it in build/. */
+import { execFileSync, spawnSync } from "node:child_process";
+import { existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync } from "node:fs";
+import { join } from "node:path";
+import { compiledPath } from "../../harness/kelp-script.ts";
+
+/** Clusters of this commit must upgrade to this build, and roll back, one daemon at a time. */
+export const PREVIOUS_COMMIT = "7fd12bd48c524cf874729b97660505d3f9a2d622";
+
+/** Git refuses another user's checkout by default, as in a container. */
+const GIT_OPTIONS = ["-c", `safe.directory=${process.cwd()}`];
+const UNNEEDED = ["test", "docs", "dashboard", "deploy"];
+
+/** False in a shallow clone or a source archive. */
+export function hasPreviousCommit(): boolean {
+  return spawnSync("git", [...GIT_OPTIONS, "cat-file", "-e", PREVIOUS_COMMIT]).status === 0;
+}
+
+/** Returns the path of the build's `kelp` script. */
+export function buildPreviousRelease(): string {
+  const root = compiledPath(`releases/${PREVIOUS_COMMIT}`);
+  if (!existsSync(root)) compile(root);
+  // Without a node_modules of its own, the build resolves packages in the checkout's.
+  if (!sharesDependencies(root) && !existsSync(join(root, "node_modules/.package-lock.json")))
+    execFileSync("npm", ["ci", "--omit=dev", "--ignore-scripts"], { cwd: root });
+  return join(root, "dist/cli/main.js");
+}
+
+function compile(root: string): void {
+  mkdirSync(compiledPath("releases"), { recursive: true });
+  const source = mkdtempSync(`${root}-`);
+  const [archive, output] = [join(source, "source.tar"), join(source, "output")];
+  try {
+    const paths = UNNEEDED.map((folder) => `:!${folder}`);
+    execFileSync("git", [...GIT_OPTIONS, "archive", "-o", archive, PREVIOUS_COMMIT, ...paths]);
+    execFileSync("tar", ["-xf", archive, "-C", source]);
+    const flags = "--noCheck --declaration false --sourceMap false --incremental false".split(" ");
+    execFileSync("node_modules/.bin/tsc", ["--project", source, ...flags], { stdio: "inherit" });
+    mkdirSync(output);
+    for (const name of ["dist", "package.json", "package-lock.json"])
+      renameSync(join(source, name), join(output, name));
+    renameSync(output, root);
+  } finally {
+    rmSync(source, { recursive: true });
+  }
+}
+
+function sharesDependencies(root: string): boolean {
+  const readPackages = (directory: string): Record<string, { version: string; dev?: true }> =>
+    JSON.parse(readFileSync(join(directory, "package-lock.json"), "utf8")).packages;
+  const installed = readPackages(".");
+  return Object.entries(readPackages(root)).every(
+    ([path, { version, dev }]) => path === "" || dev || installed[path]?.version === version,
+  );
+}
