@@ -136,9 +136,8 @@ function handleExit(
 }
 
 function backoffFor(crashCount: number): number {
-  return crashCount === 0
-    ? 0
-    : exponentialBackoffMs(crashCount - 1, INITIAL_BACKOFF_MS, MAX_BACKOFF_MS);
+  if (crashCount === 0) return 0;
+  return exponentialBackoffMs(crashCount - 1, INITIAL_BACKOFF_MS, MAX_BACKOFF_MS);
 }
 
 function startDueDaemons({ daemons, isClosing }: Supervision, nowMs: number): SupervisionEffect[] {

@@ -5,8 +5,7 @@
  *
  * A Prng is plain data, so it can be stored in a state machine's state and cloned with it.
  *
- * A seed produces the same sequence on every platform. Floating-point results therefore use only
- * exactly specified operations (+ - * / and comparisons); Math.log is implementation-defined.
+ * A seed produces the same sequence on every platform.
  */
 import { assert } from "./assert.ts";
 
