@@ -71,7 +71,13 @@ export default defineConfig({
       defineTier({ name: "cluster-mocks", include: MOCKING, ...LONG_TIMEOUTS }, []),
       defineTier({ name: "interop", include: [INTEROP], ...LONG_TIMEOUTS }),
       // One cluster and one Chromium already keep two cores busy.
-      defineTier({ name: "browser", include: [BROWSER], ...LONG_TIMEOUTS, fileParallelism: false }),
+      defineTier({
+        name: "browser",
+        include: [BROWSER],
+        ...LONG_TIMEOUTS,
+        fileParallelism: false,
+        sequence: { groupOrder: 1 },
+      }),
     ],
     setupFiles: ["test/harness/setup.ts"],
     testTimeout: 30_000,

@@ -5,6 +5,8 @@ import { buildModules } from "./modules.mjs";
 import { ROOT } from "./sources.mjs";
 
 async function buildDashboard() {
+  // Under Vitest, Vite would otherwise make a development build.
+  process.env.NODE_ENV = "production";
   const { build } = await import("vite");
   await build({ root: join(ROOT, "dashboard"), logLevel: "warn" });
 }
