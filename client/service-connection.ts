@@ -19,7 +19,9 @@ import {
   createClientMessenger,
 } from "../cluster/coordination/client-messenger.ts";
 import { ControllerClient } from "../cluster/coordination/controller-client.ts";
+import { createAlertPublisher } from "../cluster/coordination/job-alert.ts";
 import { PATHS } from "../cluster/coordination/paths.ts";
+import { JobRunner } from "../cluster/jobs/job-runner.ts";
 import { type ControllerMessage, controllerRegistry } from "../cluster/message/controller.ts";
 import { clientRegistry } from "../cluster/message/osd-op.ts";
 import type { MessengerOptions } from "../cluster/net/messenger.ts";
@@ -172,6 +174,17 @@ export class ServiceConnection {
         handleRequest: async () => ({ message: { type: "notController" } }),
       },
     });
+  }
+
+  /** Deletion pauses while `object`, or by default any part of the catalog's pool, is suspect. */
+  createJobRunner(alertsPath: string, object?: string): JobRunner {
+    const { clock, log, label, findPool, newId } = this.fencing;
+    const client = this.#options.zookeeper;
+    const publish = createAlertPublisher({ client, log }, newId(), alertsPath);
+    const mayHaveReverted = (pool = findPool()) =>
+      pool !== undefined && this.client.mayHaveReverted(pool, object);
+    const metadata = { mayHaveReverted, nextMap: () => this.client.nextMap() };
+    return new JobRunner({ clock, log, label, publish, metadata });
   }
 
   #openClient(name: PeerName, fencing: { readonly fenceableName?: PeerName }): ClusterClient {

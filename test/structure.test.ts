@@ -15,7 +15,7 @@ const cluster = (names: string): string[] => names.split(" ").map((name) => `clu
 
 /** The libraries that every daemon may use. */
 const COMMON = cluster(
-  "base wire config net auth runtime erasure map message zookeeper coordination",
+  "base wire config net auth runtime erasure map message jobs zookeeper coordination",
 );
 
 const LIBRARIES = ["crush", ...COMMON, ...cluster("kv balancer"), "client"];
@@ -35,6 +35,7 @@ const LAYERS: Layers = {
   "cluster/balancer": ["crush", ...cluster("base map")],
   "bench/placement": ["crush", ...cluster("base map balancer")],
   "cluster/message": cluster("base wire erasure map"),
+  "cluster/jobs": cluster("base message"),
   "cluster/zookeeper": cluster("base wire net runtime"),
   "cluster/coordination": COMMON,
   client: COMMON,

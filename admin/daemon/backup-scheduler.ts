@@ -7,12 +7,14 @@
 import { type ChildProcess, fork } from "node:child_process";
 import type { TlsSettings } from "../../cluster/auth/keyring.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
-import { AlertReporter } from "../../cluster/coordination/job-alert.ts";
 import { BACKUP_PLAN_PATH } from "../../cluster/coordination/paths.ts";
+import type { JobAlerts } from "../../cluster/jobs/job-alerts.ts";
+import type { ScheduledJob } from "../../cluster/jobs/job-runner.ts";
 import { locateEntryPoint } from "../../cluster/runtime/installation.ts";
 import type { LeaderJobContext } from "../../controller/daemon/controller-process.ts";
-import { ageOf, listProblems, type Plan, readPlan, readProgress } from "../backup/plan.ts";
+import { ageOf, listProblems, readPlan, readProgress } from "../backup/plan.ts";
 
+const CHECK_INTERVAL_MS = 2_000;
 /** The minimum time between two runs of an unchanged plan, unless its interval is shorter. */
 const RETRY_MS = 10 * 60_000;
 const CHILD_MODULE = locateEntryPoint("admin/daemon/backup-main.js");
@@ -28,54 +30,43 @@ export class BackupScheduler {
   /** The value of the metric: 0 before the first complete run, and undefined while disabled. */
   protectedMs: number | undefined;
   readonly #context: LeaderJobContext;
-  readonly #stale: AlertReporter;
-  readonly #unsaved: AlertReporter;
+  readonly #job: ScheduledJob;
+  readonly #wake = (): void => this.#job.wake();
   #last:
     | { readonly child: ChildProcess; readonly planMs: number; readonly startMs: number }
     | undefined;
-  #isStopped = false;
 
   constructor(context: LeaderJobContext) {
     this.#context = context;
-    this.#stale = new AlertReporter({ ...context, name: `${context.name}.backups` });
-    this.#unsaved = new AlertReporter({ ...context, name: `${context.name}.backup-key` });
+    this.#job = context.jobs.start({
+      name: "backup schedule",
+      deletesData: false,
+      intervalMs: () => (this.protectedMs === undefined ? Infinity : CHECK_INTERVAL_MS),
+      run: (signal, alerts) =>
+        this.#update(signal, alerts).catch((error: unknown) => {
+          if (!isClusterError(error, "CONFIG_INVALID")) throw error;
+          alerts.raise("BACKUP_STALE", error.message);
+        }),
+    });
   }
 
-  async update(): Promise<void> {
-    const { client, log } = this.#context;
-    try {
-      const plan = (await client.exists(BACKUP_PLAN_PATH)) && (await readPlan(client));
-      if (plan?.isEnabled) await this.#follow(plan);
-      else this.#reset();
-    } catch (error) {
-      if (isClusterError(error, "CONFIG_INVALID") && !this.#isStopped)
-        this.#stale.raise({ code: "BACKUP_STALE", count: 1, details: [error.message] });
-      else log.debug("cannot schedule backups", { error });
-    }
-  }
-
-  stop(): void {
-    this.#isStopped = true;
-    this.#reset();
-  }
-
-  #reset(): void {
+  cancelBackup(): void {
     this.protectedMs = undefined;
     this.#last?.child.kill();
-    this.#stale.clear();
-    this.#unsaved.clear();
   }
 
-  async #follow(plan: Plan): Promise<void> {
-    const { clock } = this.#context.client;
-    const progress = await readProgress(this.#context.client);
-    if (this.#isStopped) return;
+  async #update(signal: AbortSignal, alerts: JobAlerts): Promise<void> {
+    const { client } = this.#context;
+    const { clock } = client;
+    const stat = await client.exists(BACKUP_PLAN_PATH, { watch: this.#wake });
+    const plan = stat && (await readPlan(client));
+    if (!plan?.isEnabled) return this.cancelBackup();
+    const progress = await readProgress(client);
+    if (signal.aborted) return;
     this.protectedMs = progress.protectedMs ?? 0;
-    const details = listProblems(plan, progress, clock.wallMs());
-    if (details.length === 0) this.#stale.clear();
-    else this.#stale.raise({ code: "BACKUP_STALE", count: details.length, details });
-    if (plan.isKeySaved) this.#unsaved.clear();
-    else this.#unsaved.raise({ code: "BACKUP_KEY_UNSAVED", count: 1, details: [plan.target] });
+    for (const problem of listProblems(plan, progress, clock.wallMs()))
+      alerts.raise("BACKUP_STALE", problem);
+    if (!plan.isKeySaved) alerts.raise("BACKUP_KEY_UNSAVED", plan.target);
 
     const last = this.#last;
     if (last?.planMs !== plan.changedMs) last?.child.kill();

@@ -3,14 +3,13 @@
 import type { ClusterClient } from "../../client/cluster-client.ts";
 import { formatSubject } from "../../client/damage.ts";
 import { isRotatedKey } from "../../cluster/auth/secrets.ts";
-import { ClusterError, isClusterError, messageOf } from "../../cluster/base/error.ts";
-import { Waiters } from "../../cluster/base/waiters.ts";
+import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
+import { pause } from "../../cluster/base/waiters.ts";
 import { createClientMessenger } from "../../cluster/coordination/client-messenger.ts";
 import {
   findCertificateProblem,
   renewClusterCertificate,
 } from "../../cluster/coordination/endpoint-certificates.ts";
-import { AlertReporter } from "../../cluster/coordination/job-alert.ts";
 import { readRotation } from "../../cluster/coordination/key-rotation.ts";
 import type { JobHealthCode } from "../../cluster/message/job-report.ts";
 import { clientRegistry } from "../../cluster/message/osd-op.ts";
@@ -23,23 +22,18 @@ import { BackupScheduler } from "./backup-scheduler.ts";
 const PAUSE_FACTOR = 10;
 const MIN_PAUSE_MS = 2_000;
 const MAX_PAUSE_MS = 10_000;
-const DISK_POLL_MS = 4_000;
-/** Failures that last this long raise CATALOG_BACKUP_STALE. */
-const MAX_OVERDUE_MS = 5 * 60_000;
 
 export class LeaderJobs {
   readonly #context: LeaderJobContext;
-  readonly #snapshots: SnapshotScheduler;
   readonly #backups: BackupScheduler;
-  readonly #stopWaiters = new Waiters();
-  #isStopped = false;
+  readonly #stopped = new AbortController();
+  #checks: readonly { stop(): void }[] = [];
   #osds: ClusterClient | undefined;
 
   constructor(context: LeaderJobContext) {
     this.#context = context;
-    this.#snapshots = new SnapshotScheduler(context, this.#openOsds);
     this.#backups = new BackupScheduler(context);
-    this.#runLoops().catch(context.fail);
+    this.#start().catch(context.fail);
   }
 
   get backupTimeMs(): number | undefined {
@@ -47,49 +41,52 @@ export class LeaderJobs {
   }
 
   stop(): void {
-    this.#isStopped = true;
-    this.#stopWaiters.wakeAll();
-    this.#snapshots.stop();
-    this.#backups.stop();
+    this.#stopped.abort();
+    this.#backups.cancelBackup();
+    for (const checks of this.#checks) checks.stop();
     this.#osds?.close().catch(this.#context.fail);
   }
 
-  /** Each source has its own loop, so that an unavailable PG delays only its own backup. */
-  async #runLoops(): Promise<void> {
-    await this.#pause(MIN_PAUSE_MS);
-    if (this.#isStopped) return;
-    const { BACKUP_SOURCES, CatalogCopier } = await import("../recovery/catalog-copier.ts");
+  /** The delay keeps the loading of these modules out of a monitor's startup. */
+  async #start(): Promise<void> {
     const context = { ...this.#context, openOsds: this.#openOsds };
-    const loops = BACKUP_SOURCES.map((source) => {
-      const alert = new AlertReporter({
-        ...context,
-        name: `${context.name}.${source.subject.name}`,
-      });
+    const { signal } = this.#stopped;
+    await pause(context.client.clock, MIN_PAUSE_MS, signal);
+    if (signal.aborted) return;
+    const { BACKUP_SOURCES, CatalogCopier } = await import("../recovery/catalog-copier.ts");
+    const { ServerChecks } = await import("./server-checks.ts");
+    const { DiskChecks } = await import("./disk-checks.ts");
+    if (signal.aborted) return;
+    const servers = new ServerChecks(context);
+    this.#checks = [servers, new DiskChecks(context)];
+    context.jobs.start(new SnapshotScheduler(context, this.#openOsds));
+    // Each source has its own job, so that an unavailable PG delays only its own backup.
+    for (const source of BACKUP_SOURCES) {
       const copier = new CatalogCopier(source, context);
-      if (source.role === "nfs") this.#checkServers(copier).catch(context.fail);
-      return this.#runCopier(copier, formatSubject(source.subject), alert);
-    });
-    await Promise.all([
-      ...loops,
-      this.#checkDisks(),
-      this.#scheduleBackups(),
-      this.#report("KEY_ROTATION_UNFINISHED", () => this.#describeKeyRotation()),
-      this.#report("ENDPOINT_CERTIFICATE", () => this.#maintainEndpoint()),
-    ]);
+      this.#startCopier(copier, formatSubject(source.subject));
+      if (source.role !== "nfs") continue;
+      context.jobs.start({
+        name: "server check",
+        deletesData: false,
+        intervalMs: MIN_PAUSE_MS,
+        run: async (_, alerts) => servers.update(copier.backup, alerts),
+      });
+    }
+    this.#startCheck("key check", "KEY_ROTATION_UNFINISHED", () => this.#describeKeyRotation());
+    this.#startCheck("endpoint renewal", "ENDPOINT_CERTIFICATE", () => this.#maintainEndpoint());
   }
 
-  async #report(code: JobHealthCode, check: () => Promise<string | undefined>): Promise<void> {
-    const { name } = this.#context;
-    const alert = new AlertReporter({ ...this.#context, name: `${name}.${code}` });
-    let detail: string | undefined;
-    while (!this.#isStopped) {
-      // A failed read proves nothing, so the alert stays as it is.
-      detail = await check().catch(() => detail);
-      if (detail) alert.raise({ code, count: 1, details: [detail] });
-      else alert.clear();
-      await this.#pause(detail ? MIN_PAUSE_MS : MAX_PAUSE_MS);
-    }
-    alert.clear();
+  #startCheck(name: string, code: JobHealthCode, check: () => Promise<string | undefined>): void {
+    let problem: string | undefined;
+    this.#context.jobs.start({
+      name,
+      deletesData: false,
+      intervalMs: () => (problem ? MIN_PAUSE_MS : MAX_PAUSE_MS),
+      async run(_, alerts) {
+        problem = await check();
+        if (problem) alerts.raise(code, problem);
+      },
+    });
   }
 
   /** Renews the cluster CA's certificate, and returns any problem that needs the operator. */
@@ -114,60 +111,28 @@ export class LeaderJobs {
     return name && `${name} still accepts the old cluster key`;
   }
 
-  async #runCopier(copier: CatalogCopier, title: string, alert: AlertReporter): Promise<void> {
+  #startCopier(copier: CatalogCopier, title: string): void {
     const { clock } = this.#context.client;
-    for (let lastSuccessMs = clock.nowMs(); !this.#isStopped; ) {
-      const startMs = clock.nowMs();
-      try {
+    let durationMs = 0;
+    this.#context.jobs.start({
+      name: `backup of ${title}`,
+      deletesData: false,
+      failureCode: "CATALOG_BACKUP_STALE",
+      intervalMs: () => Math.min(Math.max(MIN_PAUSE_MS, PAUSE_FACTOR * durationMs), MAX_PAUSE_MS),
+      async run() {
+        const startMs = clock.nowMs();
         await copier.update();
-        lastSuccessMs = clock.nowMs();
-        alert.clear();
-      } catch (error) {
-        // Less trusted daemons write the sources, so no error may end the controller.
-        const details = [`${title}: ${messageOf(error)}`];
-        if (clock.nowMs() - lastSuccessMs >= MAX_OVERDUE_MS) {
-          alert.raise({ code: "CATALOG_BACKUP_STALE", count: 1, details });
-        }
-      }
-      const pauseMs = Math.max(MIN_PAUSE_MS, PAUSE_FACTOR * (clock.nowMs() - startMs));
-      await this.#pause(Math.min(pauseMs, MAX_PAUSE_MS));
-    }
-    alert.clear();
-  }
-
-  async #checkServers(fileSystems: CatalogCopier): Promise<void> {
-    const { ServerChecks } = await import("./server-checks.ts");
-    if (this.#isStopped) return;
-    const checks = new ServerChecks(this.#context);
-    while (!this.#isStopped) {
-      checks.update(fileSystems.backup);
-      await this.#pause(MIN_PAUSE_MS);
-    }
-    checks.stop();
-  }
-
-  async #checkDisks(): Promise<void> {
-    const { DiskChecks } = await import("./disk-checks.ts");
-    if (this.#isStopped) return;
-    const checks = new DiskChecks(this.#context);
-    for (; !this.#isStopped; await this.#pause(DISK_POLL_MS)) checks.update();
-    checks.stop();
-  }
-
-  async #scheduleBackups(): Promise<void> {
-    for (; !this.#isStopped; await this.#pause(MIN_PAUSE_MS)) await this.#backups.update();
-  }
-
-  async #pause(durationMs: number): Promise<void> {
-    if (!this.#isStopped)
-      await this.#stopWaiters.waitWithTimeout(this.#context.client.clock, durationMs);
+        durationMs = clock.nowMs() - startMs;
+      },
+    });
   }
 
   /** The client is loaded and created on first use, which keeps it out of a monitor's startup. */
   readonly #openOsds = async (): Promise<ClusterClient> => {
     const { client, keyring, log, fail } = this.#context;
     const { ClusterClient } = await import("../../client/cluster-client.ts");
-    if (this.#isStopped) throw new ClusterError("INTERRUPTED", "the controller has stepped down");
+    if (this.#stopped.signal.aborted)
+      throw new ClusterError("INTERRUPTED", "the controller has stepped down");
     const osds: ClusterClient =
       this.#osds ??
       new ClusterClient({

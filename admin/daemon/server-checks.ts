@@ -6,12 +6,10 @@
 
 import { BLOCK_SERVICE } from "../../block/volume/environment.ts";
 import { findPool } from "../../client/service-pools.ts";
-import type { Clock } from "../../cluster/base/clock.ts";
 import { credentialRecord } from "../../cluster/coordination/credential-store.ts";
 import { EndpointWatch } from "../../cluster/coordination/endpoint.ts";
 import { describeCandidates } from "../../cluster/coordination/floating-address.ts";
 import { type Hosts, hostRecord } from "../../cluster/coordination/host-store.ts";
-import { AlertReporter } from "../../cluster/coordination/job-alert.ts";
 import {
   ADDRESS_PATH,
   CREDENTIALS_PATH,
@@ -20,9 +18,9 @@ import {
   type ServiceRole,
 } from "../../cluster/coordination/paths.ts";
 import { listServerHosts, RegistrationWatch } from "../../cluster/coordination/registration.ts";
+import type { JobAlerts } from "../../cluster/jobs/job-alerts.ts";
 import { MAX_FILE_SYSTEMS } from "../../cluster/map/pool-info.ts";
 import type { JobHealthCode } from "../../cluster/message/job-report.ts";
-import { MAX_HEALTH_DETAILS } from "../../cluster/message/query.ts";
 import { tryDecode } from "../../cluster/wire/codec.ts";
 import { MemberList } from "../../cluster/zookeeper/recipe/service-registry.ts";
 import type { LeaderJobContext } from "../../controller/daemon/controller-process.ts";
@@ -32,22 +30,17 @@ import { decodeBackup, type StoredBackup } from "../recovery/catalog-backup.ts";
 
 /** A server may be absent for this long, which covers a restart or a failover. */
 export const SERVER_GRACE_MS = 15_000;
-/** NFS servers can write the catalog, so its names may have any length. */
-const MAX_DETAIL_LENGTH = 200;
 
-type Context = Pick<LeaderJobContext, "client" | "name" | "log" | "map">;
+type Context = Pick<LeaderJobContext, "client" | "log" | "map">;
 
 export class ServerChecks {
   readonly #context: Context;
   readonly #hosts: MemberList;
   readonly #credentials: MemberList;
   readonly #servers: Readonly<Record<ServiceRole, RegistrationWatch>>;
-  readonly #down: DelayedAlert;
-  readonly #offline: DelayedAlert;
   readonly #endpoint: EndpointWatch;
   readonly #addressReports: MemberList;
-  readonly #addressUnavailable: DelayedAlert;
-  readonly #addressDegraded: DelayedAlert;
+  #firstSeenMs = new Map<string, number>();
   #backup: StoredBackup | undefined;
   #fileSystems: readonly FileSystemRecord[] = [];
 
@@ -60,54 +53,52 @@ export class ServerChecks {
     this.#hosts = new MemberList({ ...options, path: HOSTS_PATH });
     this.#credentials = new MemberList({ ...options, path: CREDENTIALS_PATH });
     this.#servers = { gateway: watch("gateway"), nbd: watch("nbd"), nfs: watch("nfs") };
-    this.#down = new DelayedAlert(context, "SERVER_DOWN");
-    this.#offline = new DelayedAlert(context, "FS_OFFLINE");
     this.#endpoint = new EndpointWatch(options);
     this.#addressReports = new MemberList({ ...options, path: ADDRESS_PATH });
-    this.#addressUnavailable = new DelayedAlert(context, "ADDRESS_UNAVAILABLE");
-    this.#addressDegraded = new DelayedAlert(context, "ADDRESS_DEGRADED");
   }
 
   /** Without a readable `backup`, the last known file systems are checked. */
-  update(backup: StoredBackup | undefined): void {
+  update(backup: StoredBackup | undefined, alerts: JobAlerts): void {
     if (backup !== undefined && backup !== this.#backup) this.#readFileSystems(backup);
-    this.#down.update([...this.#findDownServers()]);
-    this.#checkAddress(this.#endpoint.current?.address);
-    const groups = [...this.#servers.nfs.daemons.values()].map(({ group }) => group);
-    const served = new Set(groups.flatMap((group) => (group?.isActive ? group.name : [])));
-    const hasPool = findPool(FS_SERVICE, this.#context.map()) !== undefined;
-    this.#offline.update(
-      this.#fileSystems
-        .filter(({ isRemoving, settings }) => hasPool && !isRemoving && !served.has(settings.group))
-        .map(({ name, settings }) => `${name} has no active server in group ${settings.group}`),
-    );
+    const nowMs = this.#context.client.clock.nowMs();
+    const previous = this.#firstSeenMs;
+    this.#firstSeenMs = new Map();
+    for (const [code, text] of this.#findProblems()) {
+      const sinceMs = previous.get(text) ?? nowMs;
+      this.#firstSeenMs.set(text, sinceMs);
+      if (nowMs - sinceMs >= SERVER_GRACE_MS) alerts.raise(code, text);
+    }
   }
 
   stop(): void {
-    this.#checkAddress(undefined);
     this.#endpoint.stop();
-    for (const alert of [this.#down, this.#offline]) alert.update([]);
-    for (const watch of [
-      this.#hosts,
-      this.#credentials,
-      this.#addressReports,
-      ...Object.values(this.#servers),
-    ])
-      watch.stop().catch(() => {});
+    const lists = [this.#hosts, this.#credentials, this.#addressReports];
+    for (const watch of [...lists, ...Object.values(this.#servers)]) watch.stop().catch(() => {});
   }
 
-  #checkAddress(address: string | undefined): void {
+  *#findProblems(): Generator<[JobHealthCode, string]> {
+    for (const text of this.#findDownServers()) yield ["SERVER_DOWN", text];
+    if (this.#endpoint.current?.address) yield* this.#checkAddress(this.#endpoint.current.address);
+    if (findPool(FS_SERVICE, this.#context.map()) === undefined) return;
+    const groups = [...this.#servers.nfs.daemons.values()].map(({ group }) => group);
+    const served = new Set(groups.flatMap((group) => (group?.isActive ? group.name : [])));
+    for (const { name, isRemoving, settings } of this.#fileSystems) {
+      if (!isRemoving && !served.has(settings.group))
+        yield ["FS_OFFLINE", `${name} has no active server in group ${settings.group}`];
+    }
+  }
+
+  *#checkAddress(address: string): Generator<[JobHealthCode, string]> {
     const reports = this.#addressReports.members;
-    const candidates = address ? describeCandidates(address, this.#decodeHosts(), reports) : [];
+    const candidates = describeCandidates(address, this.#decodeHosts(), reports);
+    for (const { host, problem } of candidates) {
+      if (problem && !this.#context.map()?.maintenance.has(host))
+        yield ["ADDRESS_DEGRADED", `${host} cannot hold ${address}: ${problem}`];
+    }
     const holders = candidates.flatMap(({ host, isHolder }) => (isHolder ? host : []));
-    const problems = candidates
-      .filter(({ host, problem }) => problem && !this.#context.map()?.maintenance.has(host))
-      .map(({ host, problem }) => `${host} cannot hold ${address}: ${problem}`);
-    if (holders.length > 1) problems.push(`${address} is held by ${holders.join(" and ")}`);
-    this.#addressDegraded.update(problems);
-    this.#addressUnavailable.update(
-      address && holders.length === 0 ? [`no host holds ${address}`] : [],
-    );
+    if (holders.length === 0) yield ["ADDRESS_UNAVAILABLE", `no host holds ${address}`];
+    if (holders.length > 1)
+      yield ["ADDRESS_DEGRADED", `${address} is held by ${holders.join(" and ")}`];
   }
 
   /** Skips damaged records. */
@@ -153,32 +144,5 @@ export class ServerChecks {
       ) ?? [];
     if (name !== undefined)
       yield `no block server is running, although credential "${name}" exists`;
-  }
-}
-
-/** Reports the problems that have lasted for SERVER_GRACE_MS. */
-class DelayedAlert {
-  readonly #clock: Clock;
-  readonly #code: JobHealthCode;
-  readonly #reporter: AlertReporter;
-  #firstSeenMs = new Map<string, number>();
-
-  constructor(context: Context, code: JobHealthCode) {
-    this.#clock = context.client.clock;
-    this.#code = code;
-    this.#reporter = new AlertReporter({ ...context, name: `${context.name}.${code}` });
-  }
-
-  update(problems: readonly string[]): void {
-    const nowMs = this.#clock.nowMs();
-    this.#firstSeenMs = new Map(
-      problems.map((text) => [text, this.#firstSeenMs.get(text) ?? nowMs]),
-    );
-    const due = [...this.#firstSeenMs].filter(([, sinceMs]) => nowMs - sinceMs >= SERVER_GRACE_MS);
-    const details = due
-      .slice(0, MAX_HEALTH_DETAILS)
-      .map(([text]) => text.slice(0, MAX_DETAIL_LENGTH));
-    if (due.length === 0) this.#reporter.clear();
-    else this.#reporter.raise({ code: this.#code, count: due.length, details });
   }
 }

@@ -16,6 +16,7 @@ import { Secret } from "../../cluster/config/config-value.ts";
 import { listCentralConfig } from "../../cluster/coordination/central-config.ts";
 import { GLOBAL } from "../../cluster/coordination/config-scopes.ts";
 import { readLatestMap } from "../../cluster/coordination/map-reader.ts";
+import { JobAlerts } from "../../cluster/jobs/job-alerts.ts";
 import { GATEWAY_APPLICATION } from "../../cluster/map/pool-info.ts";
 import type { PoolDfRow } from "../../cluster/message/query.ts";
 import { realClock } from "../../cluster/runtime/real-clock.ts";
@@ -29,7 +30,6 @@ import {
   collectUnpinned,
   measureGarbage,
 } from "../../gateway/store/collector.ts";
-import { JobAlerts } from "../../gateway/store/job-alerts.ts";
 import { KeyStore } from "../../gateway/store/key-store.ts";
 import { CLUSTER_TIMEOUT_MS } from "../../gateway/store/operation.ts";
 import { createRootMarker, readRecordedPools } from "../../gateway/store/pools.ts";

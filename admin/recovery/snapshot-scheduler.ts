@@ -2,15 +2,12 @@
  * Stores snapshots of the znode tree in a pool, for as long as its controller is the active one.
  *
  * The schedule is derived from the newest stored snapshot, so it survives a controller failover.
- * Failures are reported like those of a gateway's background jobs.
  */
 
 import type { ClusterClient } from "../../client/cluster-client.ts";
-import { isClusterError } from "../../cluster/base/error.ts";
+import { messageOf } from "../../cluster/base/error.ts";
 import { formatTime } from "../../cluster/base/format.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
-import { Waiters } from "../../cluster/base/waiters.ts";
-import { AlertReporter } from "../../cluster/coordination/job-alert.ts";
 import {
   BACKUP_PLAN_PATH,
   CREDENTIALS_PATH,
@@ -18,8 +15,8 @@ import {
   HOSTS_PATH,
   PATHS,
 } from "../../cluster/coordination/paths.ts";
+import { DEFAULT_GRACE_MS, type Job } from "../../cluster/jobs/job-runner.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
-import { isZooKeeperError } from "../../cluster/zookeeper/protocol/errors.ts";
 import { childPath } from "../../cluster/zookeeper/protocol/path.ts";
 import { ignoreError } from "../../cluster/zookeeper/recipe/retry.ts";
 import type { LeaderJobContext } from "../../controller/daemon/controller-process.ts";
@@ -33,81 +30,59 @@ const MIN_PAUSE_MS = 5_000;
  * duration, which includes any wait for an inactive PG.
  */
 const BYTES_PER_MS = 1_000;
-/** The pause after a failed attempt is this many times the attempt, within limits. */
-const FAILURE_PAUSE_FACTOR = 10;
-const MAX_FAILURE_PAUSE_MS = 30_000;
-/** A snapshot that is overdue by this much, or by a whole interval, raises SNAPSHOT_STALE. */
-const MAX_OVERDUE_MS = 5 * 60_000;
 /**
  * A snapshot is due after this many map epochs. OSDs keep twice as many, so the snapshot and the
  * OSDs together have the whole map history (invariant C10).
  */
 const MAX_EPOCHS_BEHIND = 250;
 
-export class SnapshotScheduler {
+export class SnapshotScheduler implements Job {
+  readonly name = "znode snapshot";
+  readonly deletesData = false;
+  readonly failureCode = "SNAPSHOT_STALE";
+  readonly graceMs = () => Math.min(this.#context.settings().snapshotInterval, DEFAULT_GRACE_MS);
+  intervalMs = CHECK_INTERVAL_MS;
   readonly #context: LeaderJobContext;
-  readonly #stopWaiters = new Waiters();
-  #isStopped = false;
   /** The newest snapshot in `pool`, once that pool has been listed. */
   #known: { readonly pool: PoolId; readonly newest: StoredSnapshot | undefined } | undefined;
   /** The zxid of the last change to hosts, users, credentials or settings. Cleared when a watch fires. */
   #changedZxid: Promise<number> | undefined;
-  #failingSinceMs: number | undefined;
-  readonly #alert: AlertReporter;
   readonly #openOsds: () => Promise<ClusterClient>;
 
   constructor(context: LeaderJobContext, openOsds: () => Promise<ClusterClient>) {
     this.#openOsds = openOsds;
     this.#context = context;
-    this.#alert = new AlertReporter(context);
-    this.#run().catch(context.fail);
   }
 
-  stop(): void {
-    this.#isStopped = true;
-    this.#stopWaiters.wakeAll();
-    this.#alert.clear();
-  }
-
-  async #run(): Promise<void> {
-    const { clock } = this.#context.client;
-    for (let pauseMs = CHECK_INTERVAL_MS; ; ) {
-      await this.#stopWaiters.waitWithTimeout(clock, pauseMs);
-      if (this.#isStopped) return;
-      const startMs = clock.nowMs();
-      try {
-        const stored = await this.#snapshotIfDue();
-        pauseMs = stored ? Math.max(MIN_PAUSE_MS, stored.size / BYTES_PER_MS) : CHECK_INTERVAL_MS;
-        this.#failingSinceMs = undefined;
-        this.#alert.clear();
-      } catch (error) {
-        if (!isClusterError(error) && !isZooKeeperError(error)) throw error;
-        this.#changedZxid = undefined;
-        if (!this.#isStopped) this.#reportFailure(error, startMs);
-        const backoffMs = FAILURE_PAUSE_FACTOR * (clock.nowMs() - startMs);
-        pauseMs = Math.min(Math.max(MIN_PAUSE_MS, backoffMs), MAX_FAILURE_PAUSE_MS);
-      }
-      if (this.#isStopped) return;
+  async run(): Promise<void> {
+    this.intervalMs = CHECK_INTERVAL_MS;
+    try {
+      await this.#snapshotIfDue();
+    } catch (cause) {
+      this.#changedZxid = undefined;
+      if (this.#known?.newest === undefined) throw cause;
+      const time = formatTime(this.#known.newest.createdMs);
+      throw new Error(`${messageOf(cause)}; the newest snapshot is from ${time} UTC`, { cause });
     }
   }
 
-  async #snapshotIfDue(): Promise<StoredSnapshot | undefined> {
+  async #snapshotIfDue(): Promise<void> {
     const { client, log } = this.#context;
     const { snapshotPool, snapshotsKept } = this.#context.settings();
     const map = this.#context.map();
-    if (snapshotPool === undefined || map === undefined) return undefined;
+    if (snapshotPool === undefined || map === undefined) return;
     const pool = findSnapshotPool(map, snapshotPool);
     if (this.#known?.pool !== pool) {
       const [newest] = await (await this.#openPool(pool)).list();
       this.#known = { pool, newest };
     }
-    if (!(await this.#isDue(this.#known.newest, map))) return undefined;
+    if (!(await this.#isDue(this.#known.newest, map))) return;
     const details = { createdMs: Math.floor(client.clock.wallMs()), mapEpoch: map.epoch };
     const snapshots = await this.#openPool(pool);
     const newest = await snapshots.add(new BackupDownload(this.#context), details, snapshotsKept);
     this.#known = { pool, newest };
     log.info(`stored a snapshot of the znode tree in pool ${snapshotPool}`, { ...newest });
-    return newest;
+    this.intervalMs = Math.max(MIN_PAUSE_MS, newest.size / BYTES_PER_MS);
   }
 
   async #isDue(newest: StoredSnapshot | undefined, map: OsdMap): Promise<boolean> {
@@ -145,22 +120,5 @@ export class SnapshotScheduler {
 
   async #openPool(pool: PoolId): Promise<SnapshotPool> {
     return new SnapshotPool(await this.#openOsds(), pool);
-  }
-
-  #reportFailure(error: Error, attemptAtMs: number): void {
-    const { client, log, settings } = this.#context;
-    this.#failingSinceMs ??= attemptAtMs;
-    const overdueMs = client.clock.nowMs() - this.#failingSinceMs;
-    if (overdueMs < Math.min(settings().snapshotInterval, MAX_OVERDUE_MS)) {
-      log.info("cannot store a snapshot of the znode tree yet", { reason: error.message });
-      return;
-    }
-    const newest = this.#known?.newest;
-    const details = [
-      `the last attempt failed: ${error.message}`,
-      ...(newest ? [`the newest snapshot is from ${formatTime(newest.createdMs)} UTC`] : []),
-    ];
-    log.warn("cannot store a snapshot of the znode tree", { error });
-    this.#alert.raise({ code: "SNAPSHOT_STALE", count: 1, details });
   }
 }

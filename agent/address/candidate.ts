@@ -1,9 +1,3 @@
-/**
- * A host's part in the floating address. While the host is eligible, this renews the keeper's
- * lease, and keepalived decides which of the eligible hosts holds the address. It also starts the
- * daemons that a holder needs, and reports to /kelp/address.
- */
-import { isExpected } from "../../admin/operations/context.ts";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { sleep } from "../../cluster/base/clock.ts";
 import type { Log } from "../../cluster/base/log.ts";
@@ -21,6 +15,7 @@ import { HOST_ROLES, type Hosts, updateHost } from "../../cluster/coordination/h
 import { MapSubscription } from "../../cluster/coordination/map-subscription.ts";
 import { ADDRESS_PATH, CONNECTIONS_PATH } from "../../cluster/coordination/paths.ts";
 import { RegistrationWatch, readRegistrations } from "../../cluster/coordination/registration.ts";
+import type { JobRunner } from "../../cluster/jobs/job-runner.ts";
 import type { AgentMessage } from "../../cluster/message/agent.ts";
 import { holdsIp } from "../../cluster/net/floating-ip.ts";
 import { formatAddress, parseAddress } from "../../cluster/net/tcp.ts";
@@ -43,6 +38,7 @@ export interface CandidateOptions {
   readonly client: ZooKeeperClient;
   readonly keyring: Keyring;
   readonly log: Log;
+  readonly jobs: JobRunner;
   readonly layout: () => JoinedLayout;
   /** Returns undefined until the hosts have been read. */
   readonly hosts: () => Hosts | undefined;
@@ -59,7 +55,7 @@ export class AddressCandidate {
   readonly #name: string;
   readonly #endpoint: EndpointWatch;
   readonly #eligibility: Eligibility;
-  readonly #pollers: readonly Poller[];
+  readonly #poller: Poller;
   /** Keeps a renewal from overtaking a release. */
   readonly #queue = new SerialQueue();
   /** Created when an address is first set. The watches end with the session. */
@@ -77,15 +73,18 @@ export class AddressCandidate {
     this.#options = options;
     this.#name = options.layout().member.name;
     this.#eligibility = new Eligibility(() => clock.nowMs());
-    const repeat = (intervalMs: number, poll: () => Promise<void>) =>
-      new Poller(clock, { intervalMs, poll, onFailure });
-    this.#pollers = [
-      repeat(POLL_MS, () => this.#queue.run(() => this.#renew())),
-      repeat(DAEMON_POLL_MS, () => this.#startDaemons()),
-    ];
+    const poll = () => this.#queue.run(() => this.#renew());
+    this.#poller = new Poller(clock, { intervalMs: POLL_MS, poll, onFailure });
+    const setup = options.jobs.start({
+      name: "floating address setup",
+      deletesData: false,
+      intervalMs: DAEMON_POLL_MS,
+      run: () => this.#startDaemons(),
+    });
     const onChange = (): void => {
       this.#hasReadEndpoint = true;
-      for (const poller of this.#pollers) poller.wake();
+      this.#poller.wake();
+      setup.wake();
     };
     this.#endpoint = new EndpointWatch({ client, log, onChange, onFailure });
   }
@@ -114,7 +113,7 @@ export class AddressCandidate {
 
   /** An agent that restarts leaves the lease to its successor. */
   async close({ isRestarting = false } = {}): Promise<void> {
-    for (const poller of this.#pollers) poller.stop();
+    this.#poller.stop();
     if (!isRestarting) await this.#queue.run(() => this.#release());
   }
 
@@ -204,18 +203,13 @@ export class AddressCandidate {
   }
 
   async #startDaemons(): Promise<void> {
-    const { client, keyring, log, layout, setDashboard } = this.#options;
+    const { client, keyring, layout, setDashboard } = this.#options;
     if (!this.#isLoaded || keyring.isRotating) return;
     await setDashboard(this.#address !== undefined);
     if (this.#address === undefined || client.status !== "connected") return;
-    try {
-      // A gateway's credential cannot create this znode.
-      await ensurePath(client, CONNECTIONS_PATH);
-      if (this.needsNfs && !findEntry(layout(), `nfs.${this.#name}`)) await this.#addNfsStandby();
-    } catch (error) {
-      if (!isExpected(error)) throw error;
-      log.warn(`cannot prepare the servers of the floating address: ${error.message}`);
-    }
+    // A gateway's credential cannot create this znode.
+    await ensurePath(client, CONNECTIONS_PATH);
+    if (this.needsNfs && !findEntry(layout(), `nfs.${this.#name}`)) await this.#addNfsStandby();
   }
 
   /** The role is recorded first, so that SERVER_DOWN reports a server that cannot start. */

@@ -39,10 +39,8 @@ export class PeerCache {
       agents,
       revocations: encodeRevocations([...revocations.values()]),
     });
-    this.#saved = await writeDurableFile(peersPath(directory), (file) => file.writeFile(data)).then(
-      () => ({ hosts, revocations }),
-      () => undefined,
-    );
+    await writeDurableFile(peersPath(directory), (file) => file.writeFile(data));
+    this.#saved = { hosts, revocations };
   }
 }
 

@@ -3,9 +3,7 @@ import { createHash } from "node:crypto";
 import { existsSync } from "node:fs";
 import { connect } from "node:net";
 import { text } from "node:stream/consumers";
-import { setTimeout as delay } from "node:timers/promises";
 import { isDeepStrictEqual } from "node:util";
-import { isExpected } from "../../admin/operations/context.ts";
 import {
   type CertificatePaths,
   readPem,
@@ -21,7 +19,7 @@ import {
   sealCertificate,
   unsealCertificate,
 } from "../../cluster/coordination/endpoint-certificates.ts";
-import { AlertReporter } from "../../cluster/coordination/job-alert.ts";
+import type { Job } from "../../cluster/jobs/job-runner.ts";
 
 const POLL_INTERVAL_MS = 15_000;
 const READER_TIMEOUT_MS = 10_000;
@@ -37,25 +35,20 @@ export function readerSocketOf({ certFile, keyFile }: CertificatePaths): string 
   return `/run/kelp-certificate-${hash.slice(0, 16)}.sock`;
 }
 
-export async function watchCertificateFiles(
-  context: RenewalContext,
-  isStopped: () => boolean,
-  intervalMs = POLL_INTERVAL_MS,
-): Promise<void> {
-  const alert = new AlertReporter({ ...context, name: `agent.${context.host}.certificate` });
-  for (let failures = 0; !isStopped(); await delay(intervalMs, undefined, { ref: false })) {
+export function createCertificateJob(context: RenewalContext): Job {
+  let failures = 0;
+  const run: Job["run"] = async (_, alerts) => {
     try {
       await publishRenewal(context);
       failures = 0;
-      alert.clear();
     } catch (error) {
-      if (!isExpected(error)) throw error;
-      const details = [`${context.host} cannot renew the certificate: ${error.message}`];
       // A single failure may be a renewal that has replaced only one of the two files so far.
-      if (isClusterError(error, "CONFIG_INVALID") && ++failures > 1)
-        alert.raise({ code: "ENDPOINT_CERTIFICATE", count: 1, details });
+      if (!isClusterError(error, "CONFIG_INVALID") || ++failures === 1) throw error;
+      const detail = `${context.host} cannot renew the certificate: ${error.message}`;
+      alerts.raise("ENDPOINT_CERTIFICATE", detail);
     }
-  }
+  };
+  return { name: "certificate import", deletesData: false, intervalMs: POLL_INTERVAL_MS, run };
 }
 
 /** Throws CONFIG_INVALID, and keeps the stored certificate, if the files are unusable. */

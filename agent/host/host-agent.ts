@@ -8,8 +8,8 @@
 import { rm } from "node:fs/promises";
 import { isIPv6 } from "node:net";
 import { setTimeout as delay } from "node:timers/promises";
-import { isExpected } from "../../admin/operations/context.ts";
-import { decodeUtf8Lossy } from "../../cluster/base/bytes.ts";
+import { decodeUtf8Lossy, utf8 } from "../../cluster/base/bytes.ts";
+import { messageOf } from "../../cluster/base/error.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import { usageError } from "../../cluster/base/operation-error.ts";
 import {
@@ -20,11 +20,14 @@ import {
 import type { EnrolledOsd } from "../../cluster/coordination/host-osds.ts";
 import { decodeHosts, type HostRecord, type Hosts } from "../../cluster/coordination/host-store.ts";
 import { openCoordinator } from "../../cluster/coordination/identity.ts";
-import { AlertReporter } from "../../cluster/coordination/job-alert.ts";
+import { createAlertPublisher } from "../../cluster/coordination/job-alert.ts";
 import { HOSTS_PATH, type ServiceRole } from "../../cluster/coordination/paths.ts";
 import { RegistrationWatch, registerDaemon } from "../../cluster/coordination/registration.ts";
+import type { JobAlerts } from "../../cluster/jobs/job-alerts.ts";
+import { type Job, JobRunner } from "../../cluster/jobs/job-runner.ts";
 import type { AgentMessage } from "../../cluster/message/agent.ts";
 import { isWorking } from "../../cluster/message/disk.ts";
+import { FAILED_JOB_FILE, type HostFile } from "../../cluster/message/doctor.ts";
 import { parseAddress } from "../../cluster/net/tcp.ts";
 import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
 import { Shutdown } from "../../cluster/runtime/shutdown.ts";
@@ -72,7 +75,7 @@ import {
   stillRunning,
 } from "../supervisor/daemon-agent.ts";
 import { handleJoin } from "./admission.ts";
-import { watchCertificateFiles } from "./certificate-renewal.ts";
+import { createCertificateJob } from "./certificate-renewal.ts";
 import { checkOsdDisks, checkReplacement, type OsdDisks } from "./disk-replacement.ts";
 import { describeShortfall, planMonitors } from "./growth.ts";
 import { JOIN_PORT } from "./join-protocol.ts";
@@ -94,7 +97,7 @@ export class HostAgent extends DaemonAgent<JoinedLayout> {
   readonly #options: HostAgentOptions;
   readonly #client: ZooKeeperClient;
   readonly #renewal: Shutdown;
-  readonly #alert: AlertReporter;
+  readonly #jobs: JobRunner;
   readonly #disks: DiskMonitor;
   /** Undefined on a host without the cluster key. */
   #candidate: AddressCandidate | undefined;
@@ -114,7 +117,11 @@ export class HostAgent extends DaemonAgent<JoinedLayout> {
     this.#disks = new DiskMonitor({ ...options, cluster: layout.cluster, listOsds });
     this.#client = openCoordinator({ coordinator, keyring, log, ...DEFAULT_MACHINE });
     this.#renewal = new Shutdown(log);
-    this.#alert = new AlertReporter({ client: this.#client, name: `agent.${name}`, log });
+    const [client, label] = [this.#client, `agent.${name}`];
+    const publish = keyring.hasClusterKey
+      ? createAlertPublisher({ client, log }, label)
+      : undefined;
+    this.#jobs = new JobRunner({ clock: client.clock, log, label, publish, onBug: options.fail });
   }
 
   async start(): Promise<void> {
@@ -134,12 +141,21 @@ export class HostAgent extends DaemonAgent<JoinedLayout> {
     if (keyring.hasClusterKey) await this.#startCoordinating(fail);
     await this.#disks.start();
     await this.listen();
-    this.#reconcileForever().catch(fail);
-    this.#renewForever().catch(fail);
+    const peers = new PeerCache();
+    const start = (name: string, intervalMs: number, run: Job["run"]) =>
+      this.#jobs.start({ name, deletesData: false, intervalMs, run });
+    start("credential renewal", RENEWAL_INTERVAL_MS, () => this.#renewAll());
+    start("peer list", RECONCILE_INTERVAL_MS, () =>
+      peers.update(this.options.directory, this.#hosts, keyring.revocations()),
+    );
+    if (this.layout.member.externalTls !== undefined) return;
+    start("host count", RECONCILE_INTERVAL_MS, async (_, alerts) => this.#checkHostCount(alerts));
+    start("monitor placement", RECONCILE_INTERVAL_MS, () => this.#reconcileMonitors());
   }
 
   override async close(): Promise<void> {
     this.#isClosing = true;
+    this.#jobs.stop();
     this.#joinServer?.close();
     this.#disks.close();
     await this.#candidate?.close({ isRestarting: this.isRestarting });
@@ -308,6 +324,7 @@ export class HostAgent extends DaemonAgent<JoinedLayout> {
     const running = osdsOf(this.layout).find(({ isStopped }) => !isStopped);
     if (running !== undefined) return refuse(`${running.name} is still running on ${name}`);
     this.#isClosing = true;
+    this.#jobs.stop();
     for (const daemon of this.listDaemons().toReversed()) await supervisor.stop(daemon.name);
     await this.deleteFiles(`mon.${id}`);
     for (const path of [drivesPath, keyPath, tlsDirectory, layoutPath])
@@ -318,6 +335,12 @@ export class HostAgent extends DaemonAgent<JoinedLayout> {
 
   protected override listExtraPorts(): number[] {
     return this.#joinServer ? [JOIN_PORT] : [];
+  }
+
+  protected override listFailedJobs(): HostFile[] {
+    if (this.options.keyring.hasClusterKey) return [];
+    const lines = this.#jobs.alerts.flatMap(({ details }) => details);
+    return lines.map((line) => ({ name: FAILED_JOB_FILE, data: utf8(line) }));
   }
 
   async #startCoordinating(fail: (error: unknown) => void): Promise<void> {
@@ -338,7 +361,7 @@ export class HostAgent extends DaemonAgent<JoinedLayout> {
       },
     });
     await this.#joinServer.listen(address, JOIN_PORT);
-    watchCertificateFiles({ client, keyring, log, host: name }, () => this.#isClosing).catch(fail);
+    this.#jobs.start(createCertificateJob({ client, keyring, log, host: name }));
     // The registration and the watches end with the session.
     const own = { address: addressOf(this.layout, "agent"), uuid: name, host: name };
     const daemon = { ...own, nonce: process.pid, version };
@@ -364,6 +387,7 @@ export class HostAgent extends DaemonAgent<JoinedLayout> {
       keyring,
       log,
       fail,
+      jobs: this.#jobs,
       layout: () => this.layout,
       hosts: () => this.#hosts,
       requestKeeper: (request) => requestKeeper(kelpProgram(), this.options.directory, request),
@@ -390,50 +414,21 @@ export class HostAgent extends DaemonAgent<JoinedLayout> {
     } else if (definitionOf(name).layer === LAYER.server) await renewIfDue({ client, keyring });
   }
 
-  async #renewForever(): Promise<void> {
-    while (!this.#isClosing) {
-      for (const { name } of this.listDaemons().filter(({ name }) => definitionOf(name).role)) {
-        await this.#renew(name).catch((error: unknown) => {
-          if (!isExpected(error)) throw error;
-          this.#options.log.warn(`cannot renew the certificate of ${name}: ${error.message}`);
-        });
-      }
-      await delay(RENEWAL_INTERVAL_MS);
-    }
+  async #renewAll(): Promise<void> {
+    const problems: string[] = [];
+    for (const { name } of this.listDaemons().filter(({ name }) => definitionOf(name).role))
+      await this.#renew(name).catch((error) => problems.push(`${name}: ${messageOf(error)}`));
+    if (problems.length > 0) throw new Error(problems.join("; "));
   }
 
-  async #reconcileForever(): Promise<void> {
-    const peers = new PeerCache();
-    let lastProblem: string | undefined;
-    while (!this.#isClosing) {
-      await peers.update(this.options.directory, this.#hosts, this.options.keyring.revocations());
-      const problem = await this.#reconcile().catch((error: unknown) => {
-        if (!isExpected(error)) throw error;
-        return error.message;
-      });
-      if (problem && problem !== lastProblem) this.#options.log.info(`will retry: ${problem}`);
-      lastProblem = problem ?? undefined;
-      await delay(RECONCILE_INTERVAL_MS);
-    }
-  }
-
-  async #reconcile(): Promise<undefined> {
-    const isExternal = this.layout.member.externalTls !== undefined;
-    await this.#reconcileCluster(
-      isExternal ? undefined : this.layout.member.coordinator.split(",").length,
-    );
-    if (!isExternal) await this.#reconcileMonitors();
-  }
-
-  /** Converts old settings and reports TOO_FEW_HOSTS. Only the running agent with the lowest ID acts. */
-  async #reconcileCluster(monitors: number | undefined): Promise<void> {
-    const [hosts, running] = [this.#hosts, this.#running];
+  /** Only the running agent with the lowest ID reports TOO_FEW_HOSTS. */
+  #checkHostCount(alerts: JobAlerts): void {
+    const [hosts, running, { member }] = [this.#hosts, this.#running, this.layout];
     if (hosts === undefined || running === undefined) return;
     const ids = [...hosts].flatMap(([name, { id }]) => (running.has(name) ? [id] : []));
-    if (Math.min(...ids) !== this.layout.member.id) return this.#alert.clear();
-    const details = monitors === undefined ? [] : describeShortfall(hosts, monitors);
-    if (details.length === 0) this.#alert.clear();
-    else this.#alert.raise({ code: "TOO_FEW_HOSTS", count: details.length, details });
+    if (Math.min(...ids) !== member.id) return;
+    for (const detail of describeShortfall(hosts, member.coordinator.split(",").length))
+      alerts.raise("TOO_FEW_HOSTS", detail);
   }
 
   async #reconcileMonitors(): Promise<void> {
@@ -457,7 +452,7 @@ export class HostAgent extends DaemonAgent<JoinedLayout> {
     const serverLines = candidate || members.includes(this.layout.member.id) ? lines : undefined;
     const coordinator = servers.flatMap(({ address }) => address ?? []).join(",");
     const failure = await this.enqueue(() => this.#adopt({ coordinator, serverLines }));
-    if (failure?.type === "agentError") this.#options.log.warn(failure.message);
+    if (failure?.type === "agentError") throw new Error(failure.message);
     if (joining.length + leaving.length === 0) return;
     // The leader refuses this until the joining monitors have caught up.
     await client.reconfigure({

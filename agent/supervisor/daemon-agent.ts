@@ -17,6 +17,7 @@ import { fingerprintOf, openKeyFiles, stageIdOf } from "../../cluster/coordinati
 import { createDirectory } from "../../cluster/kv/durable-directory.ts";
 import { writeDurableFile } from "../../cluster/kv/durable-file.ts";
 import { type AgentMessage, agentRegistry } from "../../cluster/message/agent.ts";
+import type { HostFile } from "../../cluster/message/doctor.ts";
 import {
   createDeferredMessenger,
   type DeferredMessenger,
@@ -117,6 +118,9 @@ export abstract class DaemonAgent<L extends Layout> {
   /** The ports that the agent listens on besides its main one. */
   protected listExtraPorts?(): number[];
 
+  /** The alerts that the agent cannot publish itself. */
+  protected listFailedJobs?(): HostFile[];
+
   /** Fails if the port is in use, for example by another agent for the same directory. */
   async listen(): Promise<void> {
     const inspector = new HostInspector(
@@ -127,11 +131,12 @@ export abstract class DaemonAgent<L extends Layout> {
     await this.#messenger.messenger.listen(addressOf(this.layout, "agent"));
     this.#messenger.attach({
       receive: () => {},
-      handleRequest: async ({ message }) => ({
-        message:
-          (await inspector.handle(message, this.layout).catch(toErrorResponse)) ??
-          (await this.#awaitReady(await this.handle(message))),
-      }),
+      handleRequest: async ({ message }) => {
+        if (message.type === "readHostFiles" && message.maxBytes === 0)
+          return { message: { type: "hostFiles", files: this.listFailedJobs?.() ?? [] } };
+        const inspection = await inspector.handle(message, this.layout).catch(toErrorResponse);
+        return { message: inspection ?? (await this.#awaitReady(await this.handle(message))) };
+      },
     });
   }
 

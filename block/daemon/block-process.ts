@@ -1,11 +1,12 @@
 /** Assembles and starts a block server process. It keeps no local state. */
 import { randomBytes } from "node:crypto";
+import { CATALOG_OBJECT } from "../../client/record-catalog.ts";
 import { processIo } from "../../client/service-connection.ts";
 import { requireHostNames } from "../../cluster/auth/https-certificate.ts";
 import { ClusterTlsPolicy } from "../../cluster/auth/tls-policy.ts";
 import { toHex } from "../../cluster/base/bytes.ts";
 import { configError, isClusterError } from "../../cluster/base/error.ts";
-import { Poller } from "../../cluster/base/poller.ts";
+import { NBD_METRICS_PATH } from "../../cluster/coordination/paths.ts";
 import { listPortals, RegistrationWatch } from "../../cluster/coordination/registration.ts";
 import {
   announceService,
@@ -67,7 +68,8 @@ export async function runBlockServer(options: RunBlockServerOptions): Promise<Ru
   // Without a map, every volume would appear to be missing.
   await connection.client.ready();
   const { volumes } = connection;
-  const sweep = new PendingWorkSweep({ volumes, clock, log });
+  const jobs = connection.createJobRunner(NBD_METRICS_PATH, CATALOG_OBJECT);
+  const sweep = new PendingWorkSweep({ volumes, jobs, log });
   shutdown.register({ name: "pending work", phase: "stop accepting", close: () => sweep.stop() });
   const metrics = new Metrics();
   const observeAdmission = addAdmissionMetrics(metrics);
@@ -92,19 +94,16 @@ export async function runBlockServer(options: RunBlockServerOptions): Promise<Ru
   const registration = announceService("nbd", options, zookeeper, addresses);
   if (listenIscsi !== undefined && portal === undefined) {
     log.error(`not serving iSCSI until ${options.iscsi} is free: address already in use`);
-    const poll = async (): Promise<void> => {
+    const run = async (): Promise<void> => {
       const bound = await listenIscsi();
-      if (bound !== undefined) retries.stop();
+      if (bound !== undefined) void retries.stop();
       const isReported = bound === undefined && connection.client.map?.features.has("safeguards");
       registration.update(isReported ? { busyPortal: options.iscsi } : { portal: bound });
     };
-    const retries = new Poller(clock, { intervalMs: LISTEN_RETRY_MS, poll, onFailure: fail });
-    shutdown.register({
-      name: "iSCSI retry",
-      phase: "stop accepting",
-      close: () => retries.stop(),
-    });
+    const intervalMs = LISTEN_RETRY_MS;
+    const retries = jobs.start({ name: "iSCSI port", deletesData: false, intervalMs, run });
   }
+  shutdown.register({ name: "jobs", phase: "stop accepting", close: () => jobs.stop() });
   return { name, address, url, metrics, httpAddress };
 }
 

@@ -8,12 +8,13 @@
  *
  * A sweep visits one page of the catalog, so that its cost does not grow with the number of volumes.
  */
-import type { Clock, Timer } from "../../cluster/base/clock.ts";
+
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
+import { messageOf } from "../../cluster/base/error.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import { isOperationError } from "../../cluster/base/operation-error.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
-import type { WorkOptions } from "../volume/pending-work.ts";
+import type { JobRunner, ScheduledJob } from "../../cluster/jobs/job-runner.ts";
 import {
   hasPendingWork,
   isUnusedSnapshot,
@@ -28,54 +29,62 @@ export const VOLUMES_PER_SWEEP = 400;
 
 export interface SweepOptions {
   readonly volumes: Volumes;
-  readonly clock: Clock;
+  readonly jobs: JobRunner;
   readonly log: Log;
 }
 
 export class PendingWorkSweep {
   readonly #options: SweepOptions;
-  readonly #end = new AbortController();
+  readonly #sweepJob: ScheduledJob;
+  readonly #queueJob: ScheduledJob;
   /** The activity of each volume that had pending work in the previous round of the catalog, by ID. */
   #previous: ReadonlyMap<string, string> = new Map();
   #current = new Map<string, string>();
   /** The next sweep starts after the volume of this name. */
   #cursor = "";
-  #timer: Timer;
   #working: Promise<unknown> | undefined;
-  /** Has at most one waiting entry per attached clone. */
-  #queue = Promise.resolve();
+  /** The volumes whose work has failed, as they were before the attempt, by ID. */
+  readonly #failures = new Map<string, { volume: VolumeRecord; error: unknown }>();
 
   constructor(options: SweepOptions) {
+    const { volumes, jobs } = options;
+    const start = (name: string, intervalMs: number, run: (signal: AbortSignal) => Promise<void>) =>
+      jobs.start({ name, deletesData: true, intervalMs, run }, intervalMs);
     this.#options = options;
-    this.#timer = this.#schedule();
-    options.volumes.setWorkQueue((volume) => {
-      this.#queue = this.#queue.then(() => this.#finish(volume, { skipsFlatten: true }));
+    this.#sweepJob = start("volume sweep", SWEEP_INTERVAL_MS, (signal) => this.#sweep(signal));
+    // The queue has at most one entry per attached clone. The sweep retries an entry that fails.
+    const queue: VolumeRef[] = [];
+    this.#queueJob = start("parent collection", Infinity, async (signal) => {
+      for (let volume = queue.shift(); volume !== undefined; volume = queue.shift())
+        await volumes.finishPendingWork(volume, { signal, skipsFlatten: true });
+    });
+    volumes.setWorkQueue((volume) => {
+      queue.push(volume);
+      this.#queueJob.wake();
     });
   }
 
-  /** Waits for the current step of any work, and for the release of its lock. */
+  /** Waits for the current step of any work and the release of its lock, but not for a listing. */
   async stop(): Promise<void> {
-    this.#end.abort();
-    this.#timer.cancel();
-    await Promise.all([this.#working, this.#queue]);
+    void this.#sweepJob.stop();
+    await Promise.all([this.#working, this.#queueJob.stop()]);
   }
 
-  #schedule(): Timer {
-    const run = async (): Promise<void> => {
-      await this.#sweep().catch((error: unknown) => this.#report("list volumes", error));
-      if (!this.#end.signal.aborted) this.#timer = this.#schedule();
-    };
-    return this.#options.clock.after(SWEEP_INTERVAL_MS, () => void run(), SWEEP_INTERVAL_MS / 4);
-  }
-
-  async #sweep(): Promise<void> {
-    const { log } = this.#options;
-    const { catalog } = this.#options.volumes;
+  async #sweep(signal: AbortSignal): Promise<void> {
+    const { log, volumes } = this.#options;
+    const { catalog } = volumes;
     const [previous, current] = [this.#previous, this.#current];
+    const attempt = (volume: VolumeRecord, work: () => Promise<unknown>) => {
+      signal.throwIfAborted();
+      this.#working = work().catch((error: unknown) => {
+        if (!signal.aborted) this.#failures.set(volume.id, { volume, error });
+      });
+      return this.#working;
+    };
     const page = await this.#readNextPage();
-    await this.#expireAttachments(page);
+    await this.#expireAttachments(page, signal);
     for (const volume of page) {
-      if (volume.pages === undefined) await this.#upgrade(volume);
+      if (volume.pages === undefined) await attempt(volume, () => this.#upgrade(volume, signal));
       if (!hasPendingWork(volume)) continue;
       const { name, id } = volume;
       const activity = activityOf(volume);
@@ -84,10 +93,15 @@ export class PendingWorkSweep {
       // The listing is stale if the work on an earlier volume took long.
       const latest = await catalog.find(volume);
       if (latest === undefined || activityOf(latest) !== activity) continue;
-      this.#end.signal.throwIfAborted();
       log.info(`resuming the pending work of volume ${name}`);
-      this.#working = this.#finish({ name, id });
-      await this.#working;
+      await attempt(latest, () => volumes.finishPendingWork({ name, id }, { signal }));
+    }
+    // A volume fails every sweep, whichever page that visits, until its record shows progress.
+    for (const [id, { volume, error }] of this.#failures) {
+      const latest = await catalog.find(volume);
+      if (latest !== undefined && positionOf(latest) === positionOf(volume))
+        throw new Error(`volume ${volume.name}: ${messageOf(error)}`, { cause: error });
+      this.#failures.delete(id);
     }
   }
 
@@ -102,9 +116,8 @@ export class PendingWorkSweep {
     return page;
   }
 
-  #expireAttachments(page: readonly VolumeRecord[]): Promise<void> {
+  #expireAttachments(page: readonly VolumeRecord[], signal: AbortSignal): Promise<void> {
     const { volumes } = this.#options;
-    const { signal } = this.#end;
     const slots = new Semaphore(MAX_CONCURRENT_PROBES);
     return forEachConcurrently(page, slots, async (volume) => {
       if (volume.attachments.length === 0) return;
@@ -115,24 +128,14 @@ export class PendingWorkSweep {
   }
 
   /** Acquiring the lock upgrades the volume. The parent of a clone may never be locked otherwise. */
-  async #upgrade({ name, id }: VolumeRef): Promise<void> {
-    const { signal } = this.#end;
-    signal.throwIfAborted();
-    this.#working = this.#options.volumes
-      .changeLocked({ name, id, signal }, (volume) => (volume.pages ? volume : { ...volume }))
-      .catch((error: unknown) => this.#report(`upgrade volume ${name}`, error));
-    await this.#working;
+  #upgrade({ name, id }: VolumeRef, signal: AbortSignal): Promise<unknown> {
+    const touch = (volume: VolumeRecord) => (volume.pages ? volume : { ...volume });
+    return this.#options.volumes.changeLocked({ name, id, signal }, touch);
   }
+}
 
-  async #finish(volume: VolumeRef, options?: WorkOptions): Promise<void> {
-    await this.#options.volumes
-      .finishPendingWork(volume, { signal: this.#end.signal, ...options })
-      .catch((error: unknown) => this.#report(`finish the work of volume ${volume.name}`, error));
-  }
-
-  #report(action: string, error: unknown): void {
-    if (!this.#end.signal.aborted) this.#options.log.warn(`cannot ${action}`, { error });
-  }
+function positionOf({ pages, collectFrom, flattenFrom, snapshots }: VolumeRecord): string {
+  return `${pages === undefined} ${collectFrom} ${flattenFrom} ${snapshots.some(isUnusedSnapshot)}`;
 }
 
 /** A holder without a waiter sends no heartbeats, so only its saved progress shows that it works. */

@@ -7,13 +7,12 @@ import { expiryOf, renewalTimeOf } from "../auth/certificate.ts";
 import type { Keyring } from "../auth/keyring.ts";
 import { decodeRevocations } from "../auth/revocations.ts";
 import { EMPTY_BYTES } from "../base/bytes.ts";
-import type { Timer } from "../base/clock.ts";
-import { ClusterError, configError, isClusterError } from "../base/error.ts";
+import { ClusterError, configError } from "../base/error.ts";
 import type { Log } from "../base/log.ts";
 import { describePrincipal } from "../base/principal.ts";
+import { JobRunner } from "../jobs/job-runner.ts";
 import type { Shutdown } from "../runtime/shutdown.ts";
 import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
-import { isZooKeeperError } from "../zookeeper/protocol/errors.ts";
 import { Reconciler } from "../zookeeper/recipe/reconciler.ts";
 import { ignoreError } from "../zookeeper/recipe/retry.ts";
 import { type ControllerAccess, withControllerClient } from "./client-messenger.ts";
@@ -23,9 +22,6 @@ import { CREDENTIALS_PATH } from "./paths.ts";
 
 const CHECK_INTERVAL_MS = 2_000;
 const RENEWAL_TIMEOUT_MS = 5_000;
-/** After a failed renewal, the next attempt waits this fraction of the remaining validity. */
-const RETRY_FRACTION = 0.1;
-const MAX_RETRY_DELAY_MS = 600_000;
 
 /** Gives the session of an admin or monitor credential the owner's access. Throws FORBIDDEN. */
 export async function unlockKeyring({ client, keyring }: ControllerAccess): Promise<void> {
@@ -112,49 +108,24 @@ export async function startCredentialRenewal(
     },
     onFailure: fail,
   });
-  const renewal = keyring.credential && startRenewal(session, { log, fail });
+  const renewal = keyring.credential && startRenewal(session, log);
   const close = (): void => {
     reconciler.stop();
-    renewal?.cancel();
+    renewal?.stop();
   };
   shutdown.register({ name: "credential", phase: "drain", close });
   await loaded;
 }
 
-function startRenewal(
-  session: ControllerAccess,
-  { log, fail }: Pick<RenewalOptions, "log" | "fail">,
-): Timer {
-  const { keyring, client } = session;
-  const { clock } = client;
-  let fileProblem: string | undefined;
-  let retryAtMs = 0;
-  const check = async (): Promise<void> => {
-    const problem = await keyring.reload();
-    if (problem !== undefined && problem !== fileProblem) log.warn(problem);
-    fileProblem = problem;
-    if (keyring.credential === undefined || clock.wallMs() < retryAtMs) return;
-    const remainingMs = expiryOf(keyring.credential.certificate) - clock.wallMs();
-    try {
-      if (await renewIfDue(session)) log.info("renewed the certificate");
-    } catch (error) {
-      if (!isClusterError(error) && !isZooKeeperError(error)) throw error;
-      log.warn("cannot renew the certificate", { error });
-      const delayMs = Math.min(RETRY_FRACTION * Math.abs(remainingMs), MAX_RETRY_DELAY_MS);
-      retryAtMs = clock.wallMs() + delayMs;
-    }
+/** The job publishes no alerts, because the controller raises CERTIFICATE_EXPIRING if it fails. */
+function startRenewal(session: ControllerAccess, log: Log): JobRunner {
+  const jobs = new JobRunner({ clock: session.client.clock, log, label: "this process" });
+  const run = async (): Promise<void> => {
+    const problem = await session.keyring.reload();
+    if (await renewIfDue(session)) log.info("renewed the certificate");
+    if (problem !== undefined) throw configError(problem);
   };
-  const schedule = (): Timer =>
-    clock.after(CHECK_INTERVAL_MS, () => {
-      check().then(() => {
-        if (timer !== undefined) timer = schedule();
-      }, fail);
-    });
-  let timer: Timer | undefined = schedule();
-  return {
-    cancel: () => {
-      timer?.cancel();
-      timer = undefined;
-    },
-  };
+  const intervalMs = CHECK_INTERVAL_MS;
+  jobs.start({ name: "certificate renewal", deletesData: false, intervalMs, run }, intervalMs);
+  return jobs;
 }

@@ -13,12 +13,12 @@
  *   /kelp/nfs-group/<group>/...    election of the group's active NFS server
  *   /kelp/nfs-request/<server>.<id>    an admin request to an NFS server, and then its response
  *   /kelp/dashboard/<name>    the monitors and controllers that serve the dashboard
- *   /kelp/metrics-<role>/<name>    the addresses at which daemons serve metrics
+ *   /kelp/metrics-<role>/<name>    metrics addresses, and the alerts of block and NFS servers
  *   /kelp/sign-in/<name>      dashboard sessions and unused sign-in links
  *   /kelp/controller/...      controller election
  *   /kelp/build/<id>          the build of each controller
  *   /kelp/janitor/...         the gateways that share the background jobs
- *   /kelp/job/<name>          outcome of the background jobs of a gateway
+ *   /kelp/job/<name>          a health alert of a gateway
  *   /kelp/alert/<name>        a health alert of a controller or an agent
  *   /kelp/gateway-pools       ids of the pools that hold S3 data
  *   /kelp/gc/...              reports of reads in flight, for `kelp gateway gc --now`

@@ -3,8 +3,8 @@ import { list, oneOf, record, str, type TypeOf, u53 } from "../wire/codec.ts";
 import { versioned } from "../wire/versioned.ts";
 import { MAX_HEALTH_DETAILS } from "./query.ts";
 
-/** Health codes that a job can raise. Codes are encoded by position, so only append. */
-export const JOB_HEALTH_CODES = [
+/** The codes that every supported build can decode. They are encoded by position. */
+export const ENCODED_CODES = [
   "GC_FAILED",
   "LIFECYCLE_FAILED",
   "GATEWAY_CLOCK_SKEW",
@@ -29,10 +29,13 @@ export const JOB_HEALTH_CODES = [
   "BACKUP_KEY_UNSAVED",
   "REPLICATION_DELAYED",
 ] as const;
+/** Health codes that a job can raise. Add new ones here, which changes no format. */
+export const JOB_HEALTH_CODES = [...ENCODED_CODES, "JOB_FAILED"] as const;
 export type JobHealthCode = (typeof JOB_HEALTH_CODES)[number];
 
 /** The controller ignores other codes in a gateway's report (invariant S2). */
 export const GATEWAY_HEALTH_CODES: readonly JobHealthCode[] = [
+  "JOB_FAILED",
   "GC_FAILED",
   "LIFECYCLE_FAILED",
   "GATEWAY_CLOCK_SKEW",
@@ -46,11 +49,11 @@ export const GATEWAY_HEALTH_CODES: readonly JobHealthCode[] = [
 const MAX_ALERTS = 64;
 
 const jobAlert = record({
-  code: oneOf(...JOB_HEALTH_CODES),
+  code: oneOf(...ENCODED_CODES),
   /** Number of occurrences. `details` describes the first few. */
   count: u53,
   details: list(str, { max: MAX_HEALTH_DETAILS }),
 });
-export type JobAlert = TypeOf<typeof jobAlert>;
+export type JobAlert = Omit<TypeOf<typeof jobAlert>, "code"> & { readonly code: JobHealthCode };
 
 export const jobReport = versioned(1, record({ alerts: list(jobAlert, { max: MAX_ALERTS }) }));

@@ -1,20 +1,17 @@
 /** The controller's part in certificate management: renewal, and the warning before expiry. */
 
-import type { Timer } from "../../cluster/base/clock.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
 import { formatTime } from "../../cluster/base/format.ts";
-import type { PeerName } from "../../cluster/base/ids.ts";
-import type { Log } from "../../cluster/base/log.ts";
 import { describePrincipal } from "../../cluster/base/principal.ts";
 import {
   type CredentialRecord,
   type CredentialStore,
   credentialRecord,
 } from "../../cluster/coordination/credential-store.ts";
-import { AlertReporter } from "../../cluster/coordination/job-alert.ts";
 import { CREDENTIALS_PATH } from "../../cluster/coordination/paths.ts";
+import type { JobAlerts } from "../../cluster/jobs/job-alerts.ts";
+import type { JobRunner } from "../../cluster/jobs/job-runner.ts";
 import type { ControllerMessage } from "../../cluster/message/controller.ts";
-import { MAX_HEALTH_DETAILS } from "../../cluster/message/query.ts";
 import type { TransportHandler } from "../../cluster/net/transport.ts";
 import { tryDecode } from "../../cluster/wire/codec.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
@@ -58,67 +55,35 @@ export function withRenewals(
   };
 }
 
-export interface ExpiryWatchOptions {
-  readonly client: ZooKeeperClient;
-  /** The controller's name. */
-  readonly name: PeerName;
-  readonly log: Log;
-  readonly fail: (error: unknown) => void;
-}
-
 /** Raises CERTIFICATE_EXPIRING, as a job report, for credentials that were not renewed in time. */
 export class ExpiryWatch {
-  readonly #options: ExpiryWatchOptions;
-  readonly #list: MemberList;
-  #records: (CredentialRecord & { readonly name: string })[] = [];
-  #timer: Timer | undefined;
-  readonly #alert: AlertReporter;
+  records: readonly (CredentialRecord & { readonly name: string })[] = [];
+  readonly stop: () => void;
 
-  constructor(options: ExpiryWatchOptions) {
-    this.#options = options;
-    this.#alert = new AlertReporter({ ...options, name: `${options.name}.certificates` });
-    this.#list = new MemberList({
-      client: options.client,
-      path: CREDENTIALS_PATH,
-      onChange: (members) => {
-        this.#records = [...members].flatMap(([name, data]) => {
-          const record = tryDecode(credentialRecord, data);
-          return record === undefined ? [] : [{ ...record, name }];
-        });
-        this.#check();
-      },
-      onFailure: options.fail,
+  constructor(client: ZooKeeperClient, jobs: JobRunner, fail: (error: unknown) => void) {
+    const job = jobs.start({
+      name: "certificate check",
+      deletesData: false,
+      intervalMs: () => (this.records.length > 0 ? CHECK_INTERVAL_MS : Infinity),
+      run: async (_, alerts) => this.#check(client.clock.wallMs(), alerts),
     });
+    const onChange = (): void => {
+      this.records = [...list.members].flatMap(([name, data]) => {
+        const record = tryDecode(credentialRecord, data);
+        return record === undefined ? [] : [{ ...record, name }];
+      });
+      job.wake();
+    };
+    const list = new MemberList({ client, path: CREDENTIALS_PATH, onChange, onFailure: fail });
+    this.stop = () => void list.stop().catch(fail);
   }
 
-  get records(): readonly CredentialRecord[] {
-    return this.#records;
-  }
-
-  stop(): void {
-    this.#timer?.cancel();
-    this.#list.stop().catch(this.#options.fail);
-    this.#alert.clear();
-  }
-
-  #check(): void {
-    const { client } = this.#options;
-    this.#timer?.cancel();
-    if (this.#records.length > 0) {
-      this.#timer = client.clock.after(CHECK_INTERVAL_MS, () => this.#check());
-    }
-    const nowMs = client.clock.wallMs();
-    const expiring = this.#records.filter(
-      ({ expiresAtMs, lifetimeMs }) => expiresAtMs - nowMs < WARNING_FRACTION * lifetimeMs,
-    );
-    if (expiring.length === 0) {
-      this.#alert.clear();
-      return;
-    }
-    const details = expiring.slice(0, MAX_HEALTH_DETAILS).map((record) => {
+  #check(nowMs: number, alerts: JobAlerts): void {
+    for (const record of this.records) {
+      if (record.expiresAtMs - nowMs >= WARNING_FRACTION * record.lifetimeMs) continue;
       const verb = record.expiresAtMs < nowMs ? "expired" : "expires";
-      return `${describePrincipal(record)} ${verb} at ${formatTime(record.expiresAtMs)} UTC`;
-    });
-    this.#alert.raise({ code: "CERTIFICATE_EXPIRING", count: expiring.length, details });
+      const time = formatTime(record.expiresAtMs);
+      alerts.raise("CERTIFICATE_EXPIRING", `${describePrincipal(record)} ${verb} at ${time} UTC`);
+    }
   }
 }

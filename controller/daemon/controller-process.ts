@@ -16,7 +16,9 @@ import {
   CredentialStore,
 } from "../../cluster/coordination/credential-store.ts";
 import { coordinatorNetwork } from "../../cluster/coordination/identity.ts";
+import { createAlertPublisher } from "../../cluster/coordination/job-alert.ts";
 import { openDaemonSession } from "../../cluster/coordination/service-daemon.ts";
+import { JobRunner } from "../../cluster/jobs/job-runner.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { controllerRegistry } from "../../cluster/message/controller.ts";
 import { createDeferredMessenger } from "../../cluster/runtime/deferred-messenger.ts";
@@ -29,7 +31,7 @@ import { BalancerThread, buildBalanceTask } from "./balancer-worker.ts";
 import { ExpiryWatch, withRenewals } from "./certificates.ts";
 import { Controller } from "./controller.ts";
 import { controllerConfig } from "./controller-config.ts";
-import { BuildWatch, QuorumWatch, watchDamage } from "./watches.ts";
+import { QuorumWatch, watchBuilds, watchDamage } from "./watches.ts";
 
 /**
  * The OSDs of the active controller's host are marked down only after its session has expired, so
@@ -73,6 +75,8 @@ export interface LeaderJobContext
   extends Pick<RunControllerOptions, "coordinator" | "keyring" | "log" | "fail"> {
   readonly name: PeerName;
   readonly client: ZooKeeperClient;
+  /** Stops when the controller steps down. */
+  readonly jobs: JobRunner;
   readonly settings: () => Config<typeof controllerConfig>["values"];
   /** The published map, or undefined until the controller has loaded it. */
   readonly map: () => OsdMap | undefined;
@@ -163,7 +167,8 @@ async function start(
 
 function startLeaderJobs(
   controller: Controller,
-  context: Omit<LeaderJobContext, "map"> & Pick<RunControllerOptions, "machine" | "startLeaderJob">,
+  context: Omit<LeaderJobContext, "map" | "jobs"> &
+    Pick<RunControllerOptions, "machine" | "startLeaderJob">,
 ): LeaderJob[] {
   const { machine = DEFAULT_MACHINE, client, coordinator, keyring, startLeaderJob } = context;
   controller.submit({ type: "monitorPollStarted" });
@@ -179,16 +184,15 @@ function startLeaderJobs(
     onStatus: (monitors) => controller.submit({ type: "monitorsPolled", monitors }),
   });
   const map = (): OsdMap | undefined => controller.state.leader?.pipeline.published;
-  const builds = new BuildWatch({
-    ...context,
-    machine,
-    map,
-    onSurvey: (daemons) => controller.submit({ type: "buildsSurveyed", daemons }),
-  });
+  const publish = createAlertPublisher(context, context.name);
+  // Less trusted daemons write the jobs' input, so not even an assertion may end the controller.
+  const jobs = new JobRunner({ ...context, clock: machine.clock, label: context.name, publish });
+  const leader = { ...context, machine, map, jobs };
+  watchBuilds(leader, (daemons) => controller.submit({ type: "buildsSurveyed", daemons }));
   const damageWatch = watchDamage({
     ...context,
     onChange: (damage) => controller.submit({ type: "damageChanged", damage }),
   });
-  const jobs = [quorum, builds, damageWatch, new ExpiryWatch(context)];
-  return startLeaderJob === undefined ? jobs : [...jobs, startLeaderJob({ ...context, map })];
+  const all = [jobs, quorum, damageWatch, new ExpiryWatch(client, jobs, context.fail)];
+  return startLeaderJob === undefined ? all : [...all, startLeaderJob(leader)];
 }

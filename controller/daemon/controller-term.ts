@@ -19,21 +19,28 @@ import {
   readUndo,
 } from "../../cluster/coordination/map-reader.ts";
 import { trimMap } from "../../cluster/coordination/map-trimmer.ts";
-import { ALERTS_PATH, JOB_REPORTS_PATH, PATHS } from "../../cluster/coordination/paths.ts";
+import {
+  ALERTS_PATH,
+  JOB_REPORTS_PATH,
+  NBD_METRICS_PATH,
+  NFS_METRICS_PATH,
+  PATHS,
+} from "../../cluster/coordination/paths.ts";
 import {
   type RegistrationChange,
   RegistrationWatch,
 } from "../../cluster/coordination/registration.ts";
 import { SecurityLogWriter, type SecuritySource } from "../../cluster/coordination/security-log.ts";
+import { MAX_JOB_DETAIL_LENGTH } from "../../cluster/jobs/job-alerts.ts";
 import type { UndoRecord } from "../../cluster/map/epoch-record.ts";
 import { outdatedDataError, predatesBaseline } from "../../cluster/map/features.ts";
 import {
   GATEWAY_HEALTH_CODES,
+  JOB_HEALTH_CODES,
   type JobAlert,
   jobReport,
 } from "../../cluster/message/job-report.ts";
-import { decode } from "../../cluster/wire/codec.ts";
-import { CodecError } from "../../cluster/wire/codec-error.ts";
+import { tryDecode } from "../../cluster/wire/codec.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { isZooKeeperError } from "../../cluster/zookeeper/protocol/errors.ts";
 import type { MultiOp } from "../../cluster/zookeeper/protocol/multi-records.ts";
@@ -221,27 +228,31 @@ export class ControllerTerm {
   #watchAlerts(): MemberList[] {
     const { client, log } = this.#options;
     const decodeAlerts = ([name, data]: [string, Uint8Array]): readonly JobAlert[] => {
-      try {
-        return decode(jobReport, data).alerts.map((alert) => ({
-          ...alert,
-          details: alert.details.map((text) => toLogText(text, MAX_JOB_DETAIL_LENGTH)),
-        }));
-      } catch (error) {
-        if (!(error instanceof CodecError)) throw error;
-        log.warn(`cannot decode the alerts of ${name}`, { error });
-        return [];
-      }
+      if (METRICS_ADDRESS_NAME.test(name)) return [];
+      const report = tryDecode(jobReport, data);
+      if (report === undefined) log.warn(`cannot decode the alerts of ${name}`);
+      return (report?.alerts ?? []).map(({ code, count, details }) => ({
+        code: JOB_HEALTH_CODES.find((each) => name.endsWith(`.${each}`)) ?? code,
+        count,
+        details: details.map((text) => toLogText(text, MAX_JOB_DETAIL_LENGTH)),
+      }));
     };
-    const read = ({ members }: MemberList) => [...members].flatMap(decodeAlerts);
     const onChange = (): void => {
-      if (!trusted.isLoaded || !gateways.isLoaded) return;
-      const permitted = read(gateways).filter(({ code }) => GATEWAY_HEALTH_CODES.includes(code));
-      this.#submit({ type: "jobAlertsChanged", alerts: [...read(trusted), ...permitted] });
+      if (!sources.every(([list]) => list.isLoaded)) return;
+      const alerts = sources.flatMap(([{ members }, permitted]) =>
+        [...members].flatMap(decodeAlerts).filter(({ code }) => permitted.includes(code)),
+      );
+      this.#submit({ type: "jobAlertsChanged", alerts });
     };
     const onFailure = (error: unknown): void => this.#handleError(error);
-    const trusted = new MemberList({ client, path: ALERTS_PATH, onChange, onFailure });
-    const gateways = new MemberList({ client, path: JOB_REPORTS_PATH, onChange, onFailure });
-    return [trusted, gateways];
+    const watch = (path: string) => new MemberList({ client, path, onChange, onFailure });
+    const sources: [MemberList, permitted: readonly string[]][] = [
+      [watch(ALERTS_PATH), JOB_HEALTH_CODES],
+      [watch(JOB_REPORTS_PATH), GATEWAY_HEALTH_CODES],
+      [watch(NBD_METRICS_PATH), ["JOB_FAILED"]],
+      [watch(NFS_METRICS_PATH), ["JOB_FAILED"]],
+    ];
+    return sources.map(([list]) => list);
   }
 
   async #publish(
@@ -313,8 +324,8 @@ export class ControllerTerm {
 
 /** Number of recent epochs whose request IDs a new leader loads for deduplication. */
 const HISTORY_EPOCHS = 1_000;
-/** Longer lines of a job report are truncated, so that a health report fits in one message. */
-const MAX_JOB_DETAIL_LENGTH = 512;
+/** Block and NFS servers publish alerts beside these znodes, where their ACLs allow it. */
+const METRICS_ADDRESS_NAME = /^(?:nbd|nfs)\./;
 /** Longer host names of servers are truncated, because health reports include them. */
 const MAX_HOST_LENGTH = 253;
 

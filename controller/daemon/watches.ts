@@ -2,7 +2,6 @@
 
 import { AdaptiveTimeout } from "../../cluster/base/adaptive-timeout.ts";
 import { type Clock, STALL_THRESHOLD_MS, type Timer } from "../../cluster/base/clock.ts";
-import { isClusterError } from "../../cluster/base/error.ts";
 import { surveyBuilds } from "../../cluster/coordination/build-survey.ts";
 import {
   decodeDamageList,
@@ -11,6 +10,7 @@ import {
 import { sendFourLetterWord } from "../../cluster/coordination/four-letter-word.ts";
 import type { CoordinatorSession } from "../../cluster/coordination/monitor-list.ts";
 import { damagePath, SERVICE_ROLES } from "../../cluster/coordination/paths.ts";
+import type { JobRunner } from "../../cluster/jobs/job-runner.ts";
 import type { DaemonBuild } from "../../cluster/map/build.ts";
 import { FEATURES } from "../../cluster/map/features.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
@@ -18,7 +18,6 @@ import type { MonitorStatus } from "../../cluster/message/query.ts";
 import type { StreamNetwork } from "../../cluster/net/stream.ts";
 import type { Machine } from "../../cluster/runtime/machine.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
-import { isZooKeeperError } from "../../cluster/zookeeper/protocol/errors.ts";
 import { ensurePath } from "../../cluster/zookeeper/recipe/ensure-path.ts";
 import { Reconciler } from "../../cluster/zookeeper/recipe/reconciler.ts";
 import { ignoreError } from "../../cluster/zookeeper/recipe/retry.ts";
@@ -99,45 +98,23 @@ const UPGRADE_INTERVAL_MS = 2_000;
 /** Once all features are enabled, only a health check depends on the survey. */
 const IDLE_INTERVAL_MS = 30_000;
 
-interface BuildWatchOptions extends CoordinatorSession {
-  readonly machine: Machine;
-  readonly map: () => OsdMap | undefined;
-  /** `daemons` is undefined if the survey failed. */
-  readonly onSurvey: (daemons: readonly DaemonBuild[] | undefined) => void;
-  readonly fail: (error: unknown) => void;
-}
-
-export class BuildWatch {
-  readonly #options: BuildWatchOptions;
-  #timer: Timer | undefined;
-  #isStopped = false;
-
-  constructor(options: BuildWatchOptions) {
-    this.#options = options;
-    this.#schedule(UPGRADE_INTERVAL_MS);
-  }
-
-  stop(): void {
-    this.#isStopped = true;
-    this.#timer?.cancel();
-  }
-
-  #schedule(afterMs: number): void {
-    const { machine, fail } = this.#options;
-    this.#timer = machine.clock.after(afterMs, () => void this.#poll().catch(fail));
-  }
-
-  async #poll(): Promise<void> {
-    const { machine, map, onSurvey } = this.#options;
-    const daemons = await surveyBuilds(this.#options, machine).catch((error: unknown) => {
-      if (isZooKeeperError(error) || isClusterError(error)) return undefined;
-      throw error;
-    });
-    if (this.#isStopped) return;
-    onSurvey(daemons);
-    const isIdle = map()?.features.size === FEATURES.length;
-    this.#schedule(isIdle ? IDLE_INTERVAL_MS : UPGRADE_INTERVAL_MS);
-  }
+/** `onSurvey` receives undefined if the survey failed. */
+export function watchBuilds(
+  options: CoordinatorSession & { jobs: JobRunner; machine: Machine; map(): OsdMap | undefined },
+  onSurvey: (daemons: readonly DaemonBuild[] | undefined) => void,
+): void {
+  const { jobs, machine, map } = options;
+  const intervalMs = () =>
+    map()?.features.size === FEATURES.length ? IDLE_INTERVAL_MS : UPGRADE_INTERVAL_MS;
+  const run = async (signal: AbortSignal): Promise<void> => {
+    let daemons: readonly DaemonBuild[] | undefined;
+    try {
+      daemons = await surveyBuilds(options, machine);
+    } finally {
+      if (!signal.aborted) onSurvey(daemons);
+    }
+  };
+  jobs.start({ name: "build survey", deletesData: false, intervalMs, run }, UPGRADE_INTERVAL_MS);
 }
 
 // Creates the services' damage lists and watches them, for DATA_DAMAGED.

@@ -328,6 +328,12 @@ export const HEALTH_CODES = {
       "The usage of some buckets could not be updated. Quotas and statistics of large buckets may be out of date.",
     command: "kelp health --detail",
   },
+  JOB_FAILED: {
+    severity: WARN,
+    explanation:
+      "A background job has been failing for five minutes. The details name the job, its daemon and the last error. The job is retried until it succeeds.",
+    command: "kelp health --detail",
+  },
   GC_FAILED: {
     severity: WARN,
     explanation:

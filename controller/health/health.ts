@@ -121,6 +121,7 @@ function* versionChecks({ mixedVersions }: HealthInput): Generator<HealthCheck> 
 }
 
 const JOB_SUMMARIES: Readonly<Record<Exclude<JobHealthCode, DiskCode>, string>> = {
+  JOB_FAILED: "background jobs keep failing",
   GC_FAILED: "the last garbage collection pass had errors",
   GATEWAY_CLOCK_SKEW: "clock skew detected on gateways",
   TRANSITION_FAILED: "objects could not be moved to another storage class",

@@ -5,9 +5,10 @@
  * object that a crash can have left behind. Numbers are reserved in batches, and garbage is deleted
  * in the background.
  */
-import { sleep, type Timer } from "../../cluster/base/clock.ts";
+import { sleep } from "../../cluster/base/clock.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
+import type { ScheduledJob } from "../../cluster/jobs/job-runner.ts";
 import { FileError } from "../store/errors.ts";
 import type { MetadataStore } from "../store/metadata-store.ts";
 import { checkResult, succeedsWithin } from "../store/objects.ts";
@@ -51,11 +52,9 @@ export class ObjectAllocator {
   readonly #deferred = new Map<string, () => Promise<void>>();
   /** Lower numbers were reserved by earlier servers. */
   readonly #firstObject: number;
-  #retryTimer: Timer | undefined;
+  readonly #collection: ScheduledJob;
+  readonly #retries: ScheduledJob;
   #reserving: Promise<void> | undefined;
-  #collecting: Promise<void> | undefined;
-  #timer: Timer | undefined;
-  #mayHaveGarbage = false;
   #shouldScanOrphans = true;
   #reservationSize = FIRST_RESERVATION_SIZE;
   #isStopped = false;
@@ -65,11 +64,16 @@ export class ObjectAllocator {
     this.#options = options;
     this.#isBusy = isBusy;
     this.#firstObject = store.counters.nextObject;
+    const job = { deletesData: true, intervalMs: Infinity };
+    const start = (task: string, run: (signal: AbortSignal) => Promise<void>) =>
+      options.jobs.start({ name: `${task} in file system ${options.name}`, run, ...job }, Infinity);
+    this.#collection = start("garbage collection", () => this.#collect());
+    this.#retries = start("deferred deletion", (signal) => this.#retry(signal));
   }
 
   /** Whether no collection is running or due. */
   get isIdle(): boolean {
-    return this.#timer === undefined && this.#deferred.size === 0;
+    return this.#collection.isIdle && this.#deferred.size === 0;
   }
 
   /** Returns a reserved object, which the caller must move to an extent or discard. */
@@ -94,12 +98,8 @@ export class ObjectAllocator {
     this.scheduleCollection();
   }
 
-  scheduleCollection(delayMs = COLLECT_DELAY_MS): void {
-    this.#mayHaveGarbage = true;
-    if (this.#isStopped) return;
-    this.#timer ??= this.#options.clock.after(delayMs, () => {
-      this.#collecting = this.#collect();
-    });
+  scheduleCollection(): void {
+    this.#collection.wake(COLLECT_DELAY_MS);
   }
 
   releaseOrphans(ino?: number): void {
@@ -113,9 +113,8 @@ export class ObjectAllocator {
   /** Resolves when the running collection has finished its current batch. */
   async stop(): Promise<void> {
     this.#isStopped = true;
-    this.#timer?.cancel();
-    this.#retryTimer?.cancel();
-    await this.#collecting;
+    void this.#retries.stop();
+    await this.#collection.stop();
   }
 
   async #reserve(): Promise<void> {
@@ -131,10 +130,8 @@ export class ObjectAllocator {
   }
 
   async #collect(): Promise<void> {
-    const { clock, log } = this.#options;
+    const { clock } = this.#options;
     const throttledUntilMs = clock.nowMs() + MAX_THROTTLED_MS;
-    this.#mayHaveGarbage = false;
-    let error: unknown;
     try {
       for await (const objects of this.#listBatches(RESERVED_TABLE, this.#firstObject))
         await this.discard(objects);
@@ -143,15 +140,10 @@ export class ObjectAllocator {
         for (const ino of inos) await this.#attempt(`trim ${ino}`, () => this.#trim(ino));
       for await (const objects of this.#listBatches(GARBAGE_TABLE))
         await this.#delete(objects, this.#isBusy() && clock.nowMs() < throttledUntilMs);
-    } catch (cause) {
-      error = cause;
+    } catch (error) {
       this.#shouldScanOrphans = true;
+      throw error;
     }
-    this.#timer = undefined;
-    if (error !== undefined && !this.#isStopped) {
-      log.warn("cannot collect garbage; will retry", { error });
-      this.scheduleCollection(RETRY_DELAY_MS);
-    } else if (this.#mayHaveGarbage) this.scheduleCollection();
   }
 
   /** Returns whether `task` has succeeded in time. Otherwise `retry` runs later, and may overlap it. */
@@ -159,20 +151,16 @@ export class ObjectAllocator {
     if (this.#isStopped || this.#deferred.has(name)) return false;
     if (await succeedsWithin(this.#options.clock, MAX_WAIT_MS, task())) return true;
     if (this.#deferred.size < MAX_DEFERRED_TASKS) this.#deferred.set(name, retry);
-    this.#scheduleRetry();
+    this.#retries.wake(RETRY_DELAY_MS);
     return false;
   }
 
-  #scheduleRetry(): void {
-    if (this.#isStopped || this.#deferred.size === 0) return;
-    this.#retryTimer ??= this.#options.clock.after(RETRY_DELAY_MS, () => void this.#retry());
-  }
-
-  async #retry(): Promise<void> {
+  async #retry(signal: AbortSignal): Promise<void> {
     const slots = new Semaphore(MAX_CONCURRENT_DELETES);
     let error: unknown;
     await forEachConcurrently(this.#deferred, slots, async ([name, task]) => {
       try {
+        signal.throwIfAborted();
         await task();
         this.#deferred.delete(name);
         this.scheduleCollection();
@@ -180,10 +168,7 @@ export class ObjectAllocator {
         error = cause;
       }
     });
-    if (error !== undefined && !this.#isStopped)
-      this.#options.log.warn("cannot delete the data of removed files; will retry", { error });
-    this.#retryTimer = undefined;
-    this.#scheduleRetry();
+    if (error !== undefined) throw error;
   }
 
   async #scanOrphans(): Promise<void> {
@@ -240,6 +225,7 @@ export class ObjectAllocator {
       const items = await this.#store.transact((transaction) => transaction.scan(table, range));
       const keys = items.map(({ key }) => key);
       // A reverted shard can list objects as reserved that files now use (invariant C15).
+      // The store has its own client, which can learn of the loss before the job runner does.
       if (keys.length > 0 && this.#options.mayHaveReverted?.())
         throw new FileError("IO", "a PG of the metadata pool was declared lost; run kelp check");
       if (keys.length > 0) yield keys;

@@ -1,4 +1,6 @@
 /** The arguments and results of file operations. */
+
+import type { JobRunner } from "../../cluster/jobs/job-runner.ts";
 import type { StoreOptions } from "../store/metadata-store.ts";
 import type { ByteString, Inode } from "../store/schema.ts";
 import type { ReadAheadBudget } from "./read-ahead.ts";
@@ -17,6 +19,8 @@ export interface Quota {
 }
 
 export interface FileSystemOptions extends StoreOptions {
+  readonly name: string;
+  readonly jobs: JobRunner;
   /** The attributes of the root directory, if the file system is new. */
   readonly root: Pick<Inode, "uid" | "gid" | "mode">;
   readonly quota: () => Quota;

@@ -9,6 +9,7 @@ import { assertDefined } from "../../cluster/base/assert.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
 import { readCluster } from "../../cluster/coordination/cluster-node.ts";
 import { FloatingIpWatch } from "../../cluster/coordination/floating-address.ts";
+import { NFS_METRICS_PATH } from "../../cluster/coordination/paths.ts";
 import {
   announceService,
   formatServiceUrl,
@@ -37,6 +38,8 @@ import { NfsServer, registerWithRpcbind } from "./nfs-server.ts";
 
 /** Linux clients reconnect 3, 9 and 21 s after a crash, so a standby must listen within 9 s. */
 export const NFS_SESSION_TIMEOUT_MS = 5_000;
+/** Repeating the advertisement overrides a deposed server's late one. */
+const ADVERTISE_INTERVAL_MS = 2_000;
 
 export interface RunNfsOptions extends ServiceOptions {
   readonly listen: string;
@@ -47,8 +50,8 @@ export interface RunNfsOptions extends ServiceOptions {
   readonly publicHost?: string | undefined;
   /** Registers with the host's rpcbind while the server is active. */
   readonly rpcbind?: boolean | undefined;
-  /** Called when the server has become active and is listening, and when it stops being active. */
-  readonly onActiveChange?: ((isActive: boolean) => void) | undefined;
+  /** Directs clients to this server. Called periodically while it is active and ready. */
+  readonly advertise?: (() => Promise<void>) | undefined;
 }
 
 export interface RunningNfsServer {
@@ -60,8 +63,6 @@ export interface RunningNfsServer {
   readonly metrics: Metrics;
   readonly httpAddress: string | undefined;
   isActive(): boolean;
-  /** Whether the server is active and can reach the cluster. */
-  isReady(): boolean;
 }
 
 /** Resolves when the server is accepting connections, or has become a standby. */
@@ -71,7 +72,7 @@ export async function runNfsServer(options: RunNfsOptions): Promise<RunningNfsSe
   const zookeeper = await joinCluster("nfs", options);
   const cluster = assertDefined(await readCluster(zookeeper), "the cluster that was joined");
   const serverOwner = `kelp ${cluster.id} ${group}`;
-  const { connection, name } = await connect(options, zookeeper);
+  const { connection, jobs, name } = await connect(options, zookeeper);
   const state: ServerState = { group, isActive: false, serving: undefined };
   const metrics = new Metrics();
   const observeAdmission = addAdmissionMetrics(metrics);
@@ -90,9 +91,17 @@ export async function runNfsServer(options: RunNfsOptions): Promise<RunningNfsSe
   const floatingIp = options.floatingAddress
     ? new FloatingIpWatch().follow(zookeeper, options)
     : undefined;
+  const advertisement = jobs.start({
+    name: "endpoint update",
+    deletesData: false,
+    intervalMs: options.advertise ? ADVERTISE_INTERVAL_MS : Infinity,
+    // A server that is cut off from the cluster stays active, but must not reclaim its clients.
+    run: async () => member?.isReady && options.advertise?.(),
+  });
   member = new GroupMember({
     zookeeper,
     environment: connection.environment,
+    jobs,
     name,
     group,
     endpoint: `${await identifyNetwork()} ${address}`,
@@ -119,7 +128,7 @@ export async function runNfsServer(options: RunNfsOptions): Promise<RunningNfsSe
     onActiveChange: (isActive) => {
       state.isActive = isActive;
       registration?.update({ group: describeGroup() });
-      options.onActiveChange?.(isActive);
+      advertisement.wake();
     },
   });
   shutdown.register({ name: "NFS port", phase: "stop accepting", close: () => member.stop() });
@@ -138,8 +147,7 @@ export async function runNfsServer(options: RunNfsOptions): Promise<RunningNfsSe
     group: describeGroup(),
   });
   if (!state.isActive) log.info(`standing by for group ${group}`);
-  const isReady = () => member.isReady;
-  return { name, address, url, metrics, httpAddress, isActive: () => state.isActive, isReady };
+  return { name, address, url, metrics, httpAddress, isActive: () => state.isActive };
 }
 
 async function connect(options: RunNfsOptions, zookeeper: ZooKeeperClient) {
@@ -156,7 +164,9 @@ async function connect(options: RunNfsOptions, zookeeper: ZooKeeperClient) {
   });
   shutdown.register({ name: "cluster client", phase: "drain", close: () => connection.close() });
   await connection.client.ready();
-  return { connection, name: io.newId() };
+  const jobs = connection.createJobRunner(NFS_METRICS_PATH);
+  shutdown.register({ name: "jobs", phase: "drain", close: () => jobs.stop() });
+  return { connection, jobs, name: io.newId() };
 }
 
 function startAdminResponder(

@@ -165,6 +165,8 @@ export class Activation {
     if (this.#isJournalSuspect) await this.#waitForCheck();
     const { id, metadataPool, dataPool, isInitialized, root } = record();
     this.#fileSystem = await FileSystem.open({
+      name: record().name,
+      jobs: this.#context.jobs,
       client: this.#client,
       layout: { id, metadataPool, dataPool, isInitialized },
       clock,

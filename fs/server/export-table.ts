@@ -5,10 +5,11 @@
  * and removed file systems. A lookup reports a file system as missing only after a read of its own.
  */
 import { equalBytes } from "../../cluster/base/bytes.ts";
-import { ClusterError } from "../../cluster/base/error.ts";
+import { ClusterError, messageOf } from "../../cluster/base/error.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
 import { Poller } from "../../cluster/base/poller.ts";
 import { Waiters } from "../../cluster/base/waiters.ts";
+import type { ScheduledJob } from "../../cluster/jobs/job-runner.ts";
 import { CatalogFollower, type CatalogUpdate } from "../catalog/catalog-follower.ts";
 import { FileSystems } from "../catalog/file-systems.ts";
 import { type FileSystemRecord, hasSameSettings, LEASE_MS } from "../catalog/record.ts";
@@ -45,7 +46,8 @@ export class CatalogExports implements ExportTable {
   readonly #readEnded = new Waiters();
   readonly #tenureChanged = new Waiters();
   readonly #backoff = new Backoff();
-  #pollers: { readonly catalog: Poller; readonly removals: Poller } | undefined;
+  #poller: Poller | undefined;
+  #removalJob: ScheduledJob | undefined;
   #tenure: Tenure | undefined;
   /** Stands in until there is a file system, so that mounts fail instead of waiting. */
   #vacantState: Promise<StateTable> | undefined;
@@ -114,13 +116,16 @@ export class CatalogExports implements ExportTable {
 
   /** Starts taking over the group. `onFailure` is called only for a bug. */
   start(onFailure: (error: unknown) => void): void {
-    const repeat = (poll: () => Promise<void>) =>
-      new Poller(this.#context.environment.clock, { intervalMs: RENEW_MS, poll, onFailure });
-    this.#pollers = {
-      catalog: repeat(() => this.#poll()),
-      removals: repeat(() => this.#resumeRemovals()),
-    };
-    this.#pollers.catalog.wake();
+    const { environment, jobs } = this.#context;
+    const poll = () => this.#poll();
+    this.#poller = new Poller(environment.clock, { intervalMs: RENEW_MS, poll, onFailure });
+    this.#poller.wake();
+    this.#removalJob = jobs.start({
+      name: "file system removal",
+      deletesData: true,
+      intervalMs: () => (this.#removals.size > 0 ? RESUME_REMOVAL_MS : Infinity),
+      run: (signal) => this.#resumeRemovals(signal),
+    });
   }
 
   async findByName(name: string): Promise<ServedExport | undefined> {
@@ -151,8 +156,8 @@ export class CatalogExports implements ExportTable {
   close(): void {
     const reason = new ClusterError("INTERRUPTED", "the server is no longer active");
     this.#closed.abort(reason);
-    this.#pollers?.catalog.stop();
-    this.#pollers?.removals.stop();
+    this.#poller?.stop();
+    void this.#removalJob?.stop();
     this.#tenure?.abandon();
     this.#closeVacantState();
     this.#readEnded.wakeAll();
@@ -165,7 +170,7 @@ export class CatalogExports implements ExportTable {
     const { signal } = this.#closed;
     const wanted = this.#startedReadCount + 1;
     this.#hasLookups = true;
-    this.#pollers?.catalog.wake();
+    this.#poller?.wake();
     while (this.#lastRead.number < wanted && !signal.aborted) await this.#readEnded.wait();
     signal.throwIfAborted();
     if (this.#lastRead.error !== undefined) throw this.#lastRead.error;
@@ -257,8 +262,10 @@ export class CatalogExports implements ExportTable {
     this.#byName.set(name, served);
     served.update(record);
     served.reconcile();
-    if (isRemoving && settings.group === group && !this.#removals.has(served))
+    if (isRemoving && settings.group === group && !this.#removals.has(served)) {
       this.#removals.set(served, environment.clock.nowMs() + RESUME_REMOVAL_MS);
+      this.#removalJob?.wake(RESUME_REMOVAL_MS);
+    }
   }
 
   #forget(served: ServedExport, reason: Error): void {
@@ -326,18 +333,17 @@ export class CatalogExports implements ExportTable {
   }
 
   /** Each removal lists the pools, so they run one at a time. */
-  async #resumeRemovals(): Promise<void> {
+  async #resumeRemovals(signal: AbortSignal): Promise<void> {
     const { clock, log } = this.#context.environment;
-    const { signal } = this.#closed;
+    const problems: string[] = [];
     for (const [served, dueAtMs] of this.#removals) {
-      if (clock.nowMs() < dueAtMs) return;
+      if (clock.nowMs() < dueAtMs) break;
       log.info(`resuming the removal of file system ${served.name}`);
-      await this.#fileSystems.finishRemoval(served.record, { signal }).catch((error: unknown) => {
-        if (!signal.aborted) log.warn(`cannot remove file system ${served.name}`, { error });
-      });
-      if (this.#removals.delete(served))
-        this.#removals.set(served, clock.nowMs() + RESUME_REMOVAL_MS);
+      await this.#fileSystems
+        .finishRemoval(served.record, { signal })
+        .catch((error: unknown) => problems.push(`${served.name}: ${messageOf(error)}`));
     }
+    if (problems.length > 0) throw new Error(problems.join("; "));
   }
 }
 

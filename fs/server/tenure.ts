@@ -9,6 +9,7 @@ import { sleep } from "../../cluster/base/clock.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
 import type { Epoch, PeerName } from "../../cluster/base/ids.ts";
 import { Semaphore, SerialQueue, Waiters } from "../../cluster/base/waiters.ts";
+import type { JobRunner } from "../../cluster/jobs/job-runner.ts";
 import { MAX_FILE_SYSTEMS } from "../../cluster/map/pool-info.ts";
 import type { ObjectStep } from "../../cluster/message/osd-op.ts";
 import type { FileSystemEnvironment } from "../catalog/environment.ts";
@@ -31,6 +32,7 @@ const BLOCKLIST_CACHE = { ttlMs: 600_000, maxSize: MAX_FILE_SYSTEMS };
 
 export interface ServerContext {
   readonly environment: FileSystemEnvironment;
+  readonly jobs: JobRunner;
   /** Unique to this process. */
   readonly name: string;
   readonly group: string;

@@ -10,7 +10,7 @@ import type { EndpointWatch } from "../../cluster/coordination/endpoint.ts";
 import type { Metrics } from "../../cluster/runtime/metrics.ts";
 import { realClock, withDeadline } from "../../cluster/runtime/real-clock.ts";
 import type { Shutdown } from "../../cluster/runtime/shutdown.ts";
-import type { Job } from "../jobs/job-runner.ts";
+import type { GatewayJob } from "../jobs/gateway-jobs.ts";
 import { SWEEP_INTERVAL_MS, sweepNotifications } from "../jobs/notification-sweep.ts";
 import { Notifier } from "../jobs/notifier.ts";
 import { connectRemote } from "../remotes/remote.ts";
@@ -135,8 +135,9 @@ export function assembleGateway(
     dashboard,
     observe: addGatewayMetrics(metrics),
   };
-  const sweepJob: Job = {
+  const sweepJob: GatewayJob = {
     name: "notifications",
+    deletesData: false,
     intervalMs: SWEEP_INTERVAL_MS,
     failureCode: "NOTIFICATIONS_DELAYED",
     async run(signal, alerts, share) {
@@ -155,7 +156,7 @@ export function assembleGateway(
 export function createReplicationJob(
   gateway: Gateway,
   { client, pools, metrics }: GatewayParts,
-): Job {
+): GatewayJob {
   const replicator: Replicator = new Replicator({
     ...gateway,
     client: { ...withRequestTimeout(client), list: client.list.bind(client) },
@@ -166,6 +167,7 @@ export function createReplicationJob(
   });
   return {
     name: "replication",
+    deletesData: false,
     intervalMs: REPLICATION_INTERVAL_MS,
     failureCode: "REPLICATION_DELAYED",
     run: (signal, alerts) => replicator.run(signal, alerts),

@@ -24,7 +24,6 @@ import {
 } from "../../cluster/coordination/service-daemon.ts";
 import { controllerRegistry } from "../../cluster/message/controller.ts";
 import { clientRegistry } from "../../cluster/message/osd-op.ts";
-import type { HealthReport } from "../../cluster/message/query.ts";
 import { addAdmissionMetrics } from "../../cluster/runtime/admission-metrics.ts";
 import { createDeferredMessenger } from "../../cluster/runtime/deferred-messenger.ts";
 import { serveMetrics } from "../../cluster/runtime/http-port.ts";
@@ -41,8 +40,8 @@ import { ServedEndpoint } from "../http/served-endpoint.ts";
 import { S3Server } from "../http/server.ts";
 import { updateCatalog } from "../jobs/catalog-update.ts";
 import { clockCheck } from "../jobs/clock-check.ts";
+import { type GatewayJob, startGatewayJobs } from "../jobs/gateway-jobs.ts";
 import { continueAudit } from "../jobs/index-audit.ts";
-import { type Job, JobRunner } from "../jobs/job-runner.ts";
 import { runExpiry, runLifecycle } from "../jobs/lifecycle-run.ts";
 import { SurveyResponder, type SurveyResponderOptions } from "../jobs/read-survey.ts";
 import { RESERVATION_SWEEP_INTERVAL_MS, sweepReservations } from "../jobs/reservation-sweep.ts";
@@ -134,16 +133,17 @@ export async function runGateway(options: RunGatewayOptions): Promise<RunningGat
   const cluster = { client, controller, pools, roots };
   const parts = { ...cluster, name, users, issuers, config, metrics, dashboard, newId };
   const { gateway, stripes, readers, storage, sweepJob } = assembleGateway(options, parts, served);
-  const health = () => requestHealth(controller);
+  const index = { client, pool: pools.index, stripes, ...roots };
   const jobs = [
-    ...createJobs(gateway, { client, pool: pools.index, stripes, ...roots }, health, config),
-    ...createUsageJobs(gateway, { client, pool: pools.index, ...roots }),
-    createTransitionJob(storage, { client, pool: pools.index }, gateway.dayMs),
+    ...createJobs({ gateway, storage, controller, config }, index),
     sweepJob,
     createReplicationJob(gateway, parts),
     clockCheck(zookeeper, realClock, host),
   ];
-  const jobRunner = new JobRunner({ zookeeper, clock: realClock, log, name, fail, jobs });
+  const mayHaveReverted = () => client.mayHaveReverted(pools.index);
+  const metadata = { mayHaveReverted, nextMap: () => client.nextMap() };
+  const label = `gateway on ${host}`;
+  const jobRunner = startGatewayJobs({ client: zookeeper, log, label, name, metadata, fail }, jobs);
   shutdown.register({ name: "jobs", phase: "stop accepting", close: () => jobRunner.stop() });
   await respondToSurveys(shutdown, { zookeeper, name, readers, fail });
   addCertificateMetric(metrics, certificate);
@@ -217,154 +217,117 @@ function respondToSurveys(shutdown: Shutdown, options: SurveyResponderOptions): 
   return responder.enrolled();
 }
 
+const GC_JOB = { deletesData: true, failureCode: "GC_FAILED" } as const;
+const LIFECYCLE_JOB = { deletesData: true, failureCode: "LIFECYCLE_FAILED" } as const;
+const USAGE_JOB = { deletesData: false, failureCode: "USAGE_UPDATE_FAILED" } as const;
+
+interface JobContext {
+  readonly gateway: Gateway;
+  readonly storage: TransitionRunOptions["gateway"];
+  readonly controller: Pick<ControllerClient, "request">;
+  readonly config: { readonly values: { readonly gcGracePeriod: number } };
+}
+
 export function createJobs(
-  gateway: Gateway,
-  index: RootedPool & Pick<CollectorOptions, "client" | "stripes">,
-  health: () => Promise<HealthReport>,
-  config: { readonly values: { readonly gcGracePeriod: number } },
-): readonly Job[] {
-  const hasClockSkew = async () =>
-    (await health()).checks.some(({ code }) => code === "CLOCK_SKEW");
-  const { clock, dayMs, newId } = gateway;
+  { gateway, storage, controller, config }: JobContext,
+  index: RootedPool & Pick<CollectorOptions, "stripes"> & { readonly client: ClusterClient },
+): readonly GatewayJob[] {
+  const { clock, dayMs, newId, buckets } = gateway;
   const { client, pool, stripes } = index;
-  const pace = () => sleep(clock, LIFECYCLE_SHARD_PAUSE_MS);
-  const jobs: Job[] = [
+  const timed = { ...withRequestTimeout(client), list: client.list.bind(client) };
+  const collector = { client, clock, pool, stripes };
+  const lifecycle = { gateway, client, pool, hasClockSkew: () => hasClockSkew(controller) };
+  const scanIntervalMs = Math.min(dayMs / MIN_LIFECYCLE_RUNS_PER_DAY, LIFECYCLE_INTERVAL_MS);
+  const rest = (durationMs: number) => sleep(clock, durationMs);
+  const pace = () => rest(LIFECYCLE_SHARD_PAUSE_MS);
+  const transitions = { gateway: storage, client: timed, pool, dayMs, scanIntervalMs, rest };
+  const findProblem = (target: PoolId) => client.map && findPoolProblem(client.map, target);
+  const reporter = new UsageReporter({ client: timed, pool, share: WHOLE_POOL });
+  return [
     {
       name: "bucket catalog update",
+      deletesData: true,
       intervalMs: CATALOG_UPDATE_INTERVAL_MS,
       failureCode: "CATALOG_UPDATE_FAILED",
       run: (signal, alerts, share) => updateCatalog({ ...index, newId, alerts, share }, signal),
     },
     {
       name: "garbage collection",
+      ...GC_JOB,
       intervalMs: () =>
         Math.min(config.values.gcGracePeriod / GC_RUNS_PER_GRACE_PERIOD, MAX_GC_INTERVAL_MS),
       runsOnEveryGateway: true,
-      failureCode: "GC_FAILED",
       run(signal, alerts, share) {
         const gracePeriodMs = config.values.gcGracePeriod;
-        return collectStripes(
-          { client, clock, pool, stripes, alerts, share, gracePeriodMs },
-          signal,
-        );
+        return collectStripes({ ...collector, alerts, share, gracePeriodMs }, signal);
       },
     },
     {
       name: "reservation sweep",
+      ...GC_JOB,
       intervalMs: RESERVATION_SWEEP_INTERVAL_MS,
-      failureCode: "GC_FAILED",
-      run: (signal, alerts) =>
-        sweepReservations({ client, pool, stripes, buckets: gateway.buckets, alerts }, signal),
+      run: (signal, alerts) => sweepReservations({ ...collector, buckets, alerts }, signal),
     },
     {
       name: "shard maintenance",
+      ...GC_JOB,
       intervalMs: MAX_GC_INTERVAL_MS,
       runsOnEveryGateway: true,
-      failureCode: "GC_FAILED",
-      run: (signal, alerts, share) =>
-        maintainShards({ client, clock, pool, stripes, alerts, share }, signal),
+      run: (signal, alerts, share) => maintainShards({ ...collector, alerts, share }, signal),
     },
     {
       name: "lifecycle",
-      intervalMs: lifecycleIntervalMs(dayMs),
-      failureCode: "LIFECYCLE_FAILED",
+      ...LIFECYCLE_JOB,
+      intervalMs: scanIntervalMs,
       runsOnEveryGateway: true,
-      run: (signal, alerts, share) =>
-        runLifecycle({ share, pace, gateway, client, pool, alerts, hasClockSkew }, signal),
+      run: (signal, alerts, share) => runLifecycle({ ...lifecycle, pace, alerts, share }, signal),
     },
     {
       name: "expiry",
+      ...LIFECYCLE_JOB,
       intervalMs: EXPIRY_INTERVAL_MS,
-      failureCode: "LIFECYCLE_FAILED",
       runsOnEveryGateway: true,
-      async run(signal, alerts, share) {
-        await runExpiry({ share, gateway, client, pool, alerts, hasClockSkew }, signal);
-      },
+      run: (signal, alerts, share) => runExpiry({ ...lifecycle, alerts, share }, signal),
     },
-  ];
-  // Each of these jobs deletes or overwrites data on the basis of the index pool (invariant C15).
-  return jobs.map((job) => ({
-    ...job,
-    async run(signal, alerts, share) {
-      if (!client.mayHaveReverted(pool)) await job.run(signal, alerts, share);
+    {
+      name: "transitions",
+      deletesData: true,
+      intervalMs: Math.min(TRANSITION_INTERVAL_MS, scanIntervalMs),
+      failureCode: "TRANSITION_FAILED",
+      runsOnEveryGateway: true,
+      run: (signal, alerts, share) =>
+        runTransitions({ ...transitions, findPoolProblem: findProblem, alerts, share }, signal),
     },
-  }));
-}
-
-function lifecycleIntervalMs(dayMs: number): number {
-  return Math.min(dayMs / MIN_LIFECYCLE_RUNS_PER_DAY, LIFECYCLE_INTERVAL_MS);
-}
-
-function createTransitionJob(
-  gateway: TransitionRunOptions["gateway"],
-  { client, pool }: { readonly client: ClusterClient; readonly pool: PoolId },
-  dayMs: number,
-): Job {
-  const options = {
-    gateway,
-    pool,
-    dayMs,
-    client: {
-      ...withRequestTimeout(client),
-      list: client.list.bind(client),
-      mayHaveReverted: client.mayHaveReverted.bind(client),
-    },
-    scanIntervalMs: lifecycleIntervalMs(dayMs),
-    findPoolProblem: (target: PoolId) => client.map && findPoolProblem(client.map, target),
-    rest: (durationMs: number) => sleep(gateway.clock, durationMs),
-  };
-  return {
-    name: "transitions",
-    intervalMs: Math.min(TRANSITION_INTERVAL_MS, options.scanIntervalMs),
-    failureCode: "TRANSITION_FAILED",
-    runsOnEveryGateway: true,
-    run: (signal, alerts, share) => runTransitions({ alerts, share, ...options }, signal),
-  };
-}
-
-/** The ledger is one object, so these jobs run on one gateway. */
-function createUsageJobs(
-  { clock, newId }: Gateway,
-  index: RootedPool & { readonly client: ClusterClient },
-): readonly Job[] {
-  const client = {
-    ...withRequestTimeout(index.client),
-    list: index.client.list.bind(index.client),
-  };
-  const reporter = new UsageReporter({ client, pool: index.pool, share: WHOLE_POOL });
-  const failureCode = "USAGE_UPDATE_FAILED";
-  return [
+    // The ledger is one object, so the remaining jobs run on one gateway.
     {
       name: "usage",
+      ...USAGE_JOB,
       intervalMs: USAGE_INTERVAL_MS,
-      failureCode,
       run: (signal, alerts) => reporter.reportMarked("usage", alerts, async () => !signal.aborted),
     },
     {
       name: "usage drift",
+      ...USAGE_JOB,
       intervalMs: DRIFT_INTERVAL_MS,
-      failureCode,
       run: (signal, alerts) =>
         reporter.reportMarked("drift", alerts, () =>
-          sleep(clock, BATCH_PAUSE_MS).then(() => !signal.aborted),
+          rest(BATCH_PAUSE_MS).then(() => !signal.aborted),
         ),
     },
     {
       name: "index audit",
+      ...USAGE_JOB,
       intervalMs: BATCH_PAUSE_MS,
-      failureCode,
       run: (_, alerts) => continueAudit({ ...index, clock, newId, reporter, alerts }),
     },
   ];
 }
 
-async function requestHealth(controller: ControllerClient): Promise<HealthReport> {
-  const response = await controller.request(
-    { type: "queryHealth" },
-    { timeoutMs: HEALTH_TIMEOUT_MS },
-  );
+async function hasClockSkew(controller: JobContext["controller"]): Promise<boolean> {
+  const options = { timeoutMs: HEALTH_TIMEOUT_MS };
+  const response = await controller.request({ type: "queryHealth" }, options);
   assert(response.type === "health", "the controller must respond with a health report");
-  return response.health;
+  return response.health.checks.some(({ code }) => code === "CLOCK_SKEW");
 }
 
 function openController(

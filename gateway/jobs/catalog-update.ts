@@ -2,6 +2,8 @@
  * Updates the catalog entries of changed buckets, in case their gateway crashed before it could
  * (invariant G18).
  */
+
+import type { JobAlerts } from "../../cluster/jobs/job-alerts.ts";
 import { isServiceError } from "../service-error.ts";
 import { BucketCatalog } from "../store/bucket-catalog.ts";
 import {
@@ -10,7 +12,6 @@ import {
   readBucket,
   settingMarkSteps,
 } from "../store/bucket-record.ts";
-import type { JobAlerts } from "../store/job-alerts.ts";
 import { listMarked, type MarkListing, markStep } from "../store/marks.ts";
 import type { RootedPool } from "../store/roots.ts";
 

@@ -1,30 +1,25 @@
 /** Compares the gateway's wall clock with that of the monitor leader. */
 import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
 import { type Clock, MAX_CLOCK_SKEW_MS } from "../../cluster/base/clock.ts";
-import { isClusterError } from "../../cluster/base/error.ts";
-import { JOB_REPORTS_PATH } from "../../cluster/coordination/paths.ts";
+import { JANITOR_PATH } from "../../cluster/coordination/paths.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
-import { isZooKeeperError } from "../../cluster/zookeeper/protocol/errors.ts";
-import type { Job } from "./job-runner.ts";
+import type { GatewayJob } from "./gateway-jobs.ts";
 
 const CHECK_INTERVAL_MS = 60_000;
 
-type ZnodeWriter = Pick<ZooKeeperClient, "setData">;
-
 export function clockCheck(
-  zookeeper: ZnodeWriter,
+  zookeeper: Pick<ZooKeeperClient, "setData">,
   clock: Pick<Clock, "wallMs">,
   host: string,
-): Job {
+): GatewayJob {
   return {
     name: "clock check",
     intervalMs: CHECK_INTERVAL_MS,
-    failureCode: "GATEWAY_CLOCK_SKEW",
+    deletesData: false,
     runsOnEveryGateway: true,
     async run(_, alerts) {
       const sentAtMs = clock.wallMs();
-      const monitorTimeMs = await readMonitorClock(zookeeper);
-      if (monitorTimeMs === undefined) return;
+      const { mtime: monitorTimeMs } = await zookeeper.setData(JANITOR_PATH, EMPTY_BYTES);
       // The monitor read its clock at some point of the round trip; latency is not skew.
       const aheadMs = sentAtMs - monitorTimeMs;
       const skewMs = Math.max(aheadMs, monitorTimeMs - clock.wallMs());
@@ -33,14 +28,4 @@ export function clockCheck(
       alerts.raise("GATEWAY_CLOCK_SKEW", `the gateway on ${host} is ${offset} the leading monitor`);
     },
   };
-}
-
-/** Reads the leader's clock from the mtime of a znode write. Returns undefined on failure. */
-async function readMonitorClock(zookeeper: ZnodeWriter): Promise<number | undefined> {
-  try {
-    return (await zookeeper.setData(JOB_REPORTS_PATH, EMPTY_BYTES)).mtime;
-  } catch (error) {
-    if (!isZooKeeperError(error) && !isClusterError(error)) throw error;
-    return undefined;
-  }
 }

@@ -14,6 +14,7 @@ import { compareBytes, EMPTY_BYTES } from "../../cluster/base/bytes.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
+import type { JobAlerts } from "../../cluster/jobs/job-alerts.ts";
 import { decode } from "../../cluster/wire/codec.ts";
 import {
   getLifecycleRules,
@@ -28,7 +29,6 @@ import type { PageQuery, ShardPage } from "../store/bucket-index.ts";
 import { annotateBucket, bucketObjectName, parseBucketObjectName } from "../store/bucket-record.ts";
 import { isReplica } from "../store/bucket-replication.ts";
 import type { Bucket, Buckets } from "../store/buckets.ts";
-import type { JobAlerts } from "../store/job-alerts.ts";
 import {
   listMarked,
   listMarkedShards,

@@ -10,9 +10,9 @@ import { MAX_PAGE_ITEMS } from "../../client/class/bucket-index/index-values.ts"
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import { formatDuration, formatQuantity } from "../../cluster/base/format.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
+import type { JobAlerts } from "../../cluster/jobs/job-alerts.ts";
 import type { Buckets } from "../store/buckets.ts";
 import type { CollectorOptions } from "../store/collector.ts";
-import type { JobAlerts } from "../store/job-alerts.ts";
 import { listMarkedShards, refreshMark } from "../store/marks.ts";
 import { callIndex, isIndexError } from "../store/operation.ts";
 import { type Backlog, isBacklogFull } from "../webhooks/webhook.ts";

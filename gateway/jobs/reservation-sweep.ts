@@ -8,16 +8,15 @@
 
 import { indexClass, RESERVATION_EXPIRY_MS } from "../../client/class/bucket-index/index-class.ts";
 import type { Segment } from "../../client/class/bucket-index/index-values.ts";
-import type { ClusterClient } from "../../client/cluster-client.ts";
 import { decodeUtf8 } from "../../cluster/base/bytes.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
+import type { JobAlerts } from "../../cluster/jobs/job-alerts.ts";
 import type { OmapEntry } from "../../cluster/message/osd-op.ts";
 import { decode, type TypeOf } from "../../cluster/wire/codec.ts";
 import { isServiceError } from "../service-error.ts";
 import type { Buckets } from "../store/buckets.ts";
-import type { JobAlerts } from "../store/job-alerts.ts";
 import {
   callIndex,
   type IndexPool,
@@ -39,7 +38,6 @@ const RETENTION_MS = 3_600_000;
 const CONCURRENCY = 8;
 
 export interface ReservationSweepOptions extends IndexPool {
-  readonly client: Pick<ClusterClient, "operate" | "mayHaveReverted">;
   readonly stripes: DataPool;
   readonly buckets: Buckets;
   /** Receives the error of each reservation that fails. Without it, the first error ends the pass. */
@@ -61,12 +59,16 @@ export async function sweepReservations(
   const { client, pool, alerts } = options;
   for await (const entry of listOmapEntries(client, { pool, object: RESERVATIONS_OBJECT })) {
     if (signal.aborted) return;
-    const sweep = () => sweepIfExpired(options, entry);
+    const sweep = () => sweepIfExpired(options, entry, signal);
     await (alerts?.isolate("GC_FAILED", `reservation ${decodeUtf8(entry.key)}`, sweep) ?? sweep());
   }
 }
 
-async function sweepIfExpired(options: ReservationSweepOptions, { key, value }: OmapEntry) {
+async function sweepIfExpired(
+  options: ReservationSweepOptions,
+  { key, value }: OmapEntry,
+  signal: AbortSignal,
+) {
   const { client, pool, expiryMs = RESERVATION_EXPIRY_MS } = options;
   const address = { pool, object: RESERVATIONS_OBJECT };
   const { reservedAtMs, numbers, pool: dataPool } = decode(reservationRecord, value);
@@ -82,8 +84,8 @@ async function sweepIfExpired(options: ReservationSweepOptions, { key, value }: 
     errors.push(error);
   };
   for (const found of await findStripes(options.stripes, ids, postpone)) {
-    // A reverted shard lacks versions that a repair may restore (invariant C15).
-    if (client.mayHaveReverted(pool)) return;
+    // The shard may have reverted, and lack versions that a repair restores (invariant C15).
+    if (signal.aborted) return;
     await abandonUnreferenced(options, found, reservedAtMs).catch(postpone);
   }
   if (errors.length > 0) throw errors[0];

@@ -15,6 +15,7 @@ import { formatVersionId } from "../../client/class/bucket-index/version-id.ts";
 import { AssertionError } from "../../cluster/base/assert.ts";
 import { EMPTY_BYTES, equalBytes } from "../../cluster/base/bytes.ts";
 import { waitForAll } from "../../cluster/base/concurrency.ts";
+import type { JobAlerts } from "../../cluster/jobs/job-alerts.ts";
 import { decode, encode } from "../../cluster/wire/codec.ts";
 import {
   getTransitionRules,
@@ -44,7 +45,6 @@ import { annotateBucket, parseBucketObjectName } from "../store/bucket-record.ts
 import { mayBeRaisedPast, readSite } from "../store/bucket-replication.ts";
 import type { Bucket } from "../store/buckets.ts";
 import type { CollectorOptions } from "../store/collector.ts";
-import type { JobAlerts } from "../store/job-alerts.ts";
 import { listMarked, type MarkListing, markStep } from "../store/marks.ts";
 import { ignoreDeletedBucket } from "./lifecycle-run.ts";
 
@@ -59,7 +59,7 @@ const RETRY_MS = 60_000;
 const MAX_RETRY_MS = 24 * 3_600_000;
 
 export interface TransitionRunOptions extends MarkListing, Omit<TransitionOptions, "pace"> {
-  readonly client: CollectorOptions["client"];
+  readonly client: Omit<CollectorOptions["client"], "mayHaveReverted">;
   readonly alerts: JobAlerts;
   readonly dayMs: number;
   /** Interval between the scans of a bucket that has transition rules. */
@@ -152,7 +152,7 @@ class BucketScan {
       await this.#scan().catch((error: unknown) => {
         progress.blockedBy = describeFailure(error);
       });
-      if (this.#isStopped || !(await this.#save())) return;
+      if (this.#signal.aborted || !(await this.#save())) return;
     }
     const { blockedBy, failures, firstFailure, isScanning, updatedAtMs } = progress;
     const problem = blockedBy ?? (firstFailure && `${failures} not moved, first ${firstFailure}`);
@@ -179,11 +179,6 @@ class BucketScan {
     if (failedScans === 0) return scanIntervalMs;
     const limitMs = getTransitionRules(this.#bucket).length > 0 ? scanIntervalMs : MAX_RETRY_MS;
     return Math.min(RETRY_MS * 2 ** (failedScans - 1), limitMs);
-  }
-
-  /** A shard that has reverted must not change until it is repaired (invariant C15). */
-  get #isStopped(): boolean {
-    return this.#signal.aborted || this.#options.client.mayHaveReverted(this.#options.pool);
   }
 
   async #scan(): Promise<void> {
@@ -246,7 +241,7 @@ class BucketScan {
     const isTarget =
       error instanceof ClassUnavailableError &&
       error.storageClass === getClassSetting(this.#bucket).name;
-    return this.#isStopped || (isTarget && !this.#progress.isConverted);
+    return this.#signal.aborted || (isTarget && !this.#progress.isConverted);
   }
 
   async #moveVersion(scanned: ScannedVersion): Promise<number | undefined> {
@@ -303,7 +298,7 @@ class BucketScan {
       });
       await this.#resting;
     }
-    if (this.#isStopped) throw new Error("the job was stopped");
+    if (this.#signal.aborted) throw new Error("the job was stopped");
   };
 
   /** Returns false if the bucket's settings have changed, or another gateway has saved first. */

@@ -7,6 +7,7 @@ import { ledgerClass, MAX_REPORTS } from "../../client/class/bucket-index/usage-
 import { compareBytes } from "../../cluster/base/bytes.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
+import type { JobAlerts } from "../../cluster/jobs/job-alerts.ts";
 import { ServiceError } from "../service-error.ts";
 import {
   annotateBucket,
@@ -15,7 +16,6 @@ import {
   readBucket,
   type StoredBucket,
 } from "../store/bucket-record.ts";
-import type { JobAlerts } from "../store/job-alerts.ts";
 import { listMarked, type MarkListing, markStep, parseIndexObject } from "../store/marks.ts";
 import { callIndex, type IndexPool } from "../store/operation.ts";
 import { firstShardName } from "../store/shard-directory.ts";

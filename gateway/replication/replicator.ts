@@ -13,6 +13,7 @@ import { coalesce } from "../../cluster/base/concurrency.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
 import { formatDuration, formatQuantity } from "../../cluster/base/format.ts";
 import { pause, Semaphore } from "../../cluster/base/waiters.ts";
+import type { JobAlerts } from "../../cluster/jobs/job-alerts.ts";
 import { encode } from "../../cluster/wire/codec.ts";
 import { MAX_REMOTES, type Remote, remoteRecord } from "../remotes/remote.ts";
 import type { RemoteStore } from "../remotes/remote-store.ts";
@@ -20,7 +21,6 @@ import { isServiceError } from "../service-error.ts";
 import { parseBucketObjectName, qualifiedName } from "../store/bucket-record.ts";
 import type { Replication } from "../store/bucket-replication.ts";
 import type { Bucket } from "../store/buckets.ts";
-import type { JobAlerts } from "../store/job-alerts.ts";
 import { listMarked, listMarkedShards, WHOLE_POOL } from "../store/marks.ts";
 import type { IndexPool, PoolListing } from "../store/operation.ts";
 import {

@@ -18,10 +18,10 @@ import type { Clock } from "../../cluster/base/clock.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
+import type { JobAlerts } from "../../cluster/jobs/job-alerts.ts";
 import type { Mark } from "../../cluster/message/object-mark.ts";
 import type { TypeOf } from "../../cluster/wire/codec.ts";
 import { isBucketDeleted } from "./bucket-record.ts";
-import type { JobAlerts } from "./job-alerts.ts";
 import {
   listMarkedShards,
   type MarkListing,

@@ -4,24 +4,18 @@ import { encodePartitions } from "../../../admin/recovery/catalog-backup.ts";
 import { BLOCK_SERVICE } from "../../../block/volume/environment.ts";
 import type { Service } from "../../../client/service.ts";
 import { utf8 } from "../../../cluster/base/bytes.ts";
-import { epoch, peerName, poolId } from "../../../cluster/base/ids.ts";
+import { epoch, poolId } from "../../../cluster/base/ids.ts";
 import { CredentialStore } from "../../../cluster/coordination/credential-store.ts";
 import { updateEndpoint } from "../../../cluster/coordination/endpoint.ts";
 import { addressReport } from "../../../cluster/coordination/floating-address.ts";
 import { createHost, readHostTotals } from "../../../cluster/coordination/host-store.ts";
-import {
-  ADDRESS_PATH,
-  ALERTS_PATH,
-  HOSTS_PATH,
-  type ServiceRole,
-} from "../../../cluster/coordination/paths.ts";
-import { readChildNodes } from "../../../cluster/coordination/read-many.ts";
+import { ADDRESS_PATH, HOSTS_PATH, type ServiceRole } from "../../../cluster/coordination/paths.ts";
 import {
   type RegisteredDaemon,
   registerDaemon,
 } from "../../../cluster/coordination/registration.ts";
-import { jobReport } from "../../../cluster/message/job-report.ts";
-import { decode, encode } from "../../../cluster/wire/codec.ts";
+import { JobAlerts } from "../../../cluster/jobs/job-alerts.ts";
+import { encode } from "../../../cluster/wire/codec.ts";
 import { ensurePath } from "../../../cluster/zookeeper/recipe/ensure-path.ts";
 import { FS_SERVICE } from "../../../fs/catalog/environment.ts";
 import { DEFAULT_ROOT, DEFAULT_SETTINGS, fileSystemRecord } from "../../../fs/catalog/record.ts";
@@ -41,7 +35,6 @@ async function setUp({ poolName: name, application }: Service) {
   const map = { ...base, poolSettings, maintenance: new Set<string>() };
   const checks = new ServerChecks({
     client,
-    name: peerName("controller.a"),
     log: fixture.log,
     map: () => map,
   });
@@ -49,15 +42,12 @@ async function setUp({ poolName: name, application }: Service) {
     fixture.until(new Promise<void>((resolve) => fixture.clock.after(durationMs, resolve)));
   /** Returns the codes that are raised once the current state has lasted that long. */
   const listAlerts = async (durationMs = SERVER_GRACE_MS) => {
-    for (const stepMs of [500, durationMs]) {
-      await pass(stepMs);
-      checks.update(undefined);
-    }
     await pass(500);
-    const reports = await fixture.until(readChildNodes(client, ALERTS_PATH));
-    return [...reports.values()].flatMap((data) =>
-      decode(jobReport, data).alerts.map(({ code }) => code),
-    );
+    checks.update(undefined, new JobAlerts());
+    await pass(durationMs);
+    const alerts = new JobAlerts();
+    checks.update(undefined, alerts);
+    return alerts.all.map(({ code }) => code);
   };
   const register = (kind: ServiceRole, ip: string, group?: RegisteredDaemon["group"]) => {
     const daemon = {
@@ -146,8 +136,11 @@ test("without agents, reports a file system whose group has no active server", a
     isRemoving: false,
   });
   const backup = { path: "", header: utf8("complete"), version: 1 };
-  checks.update({ ...backup, partitions: encodePartitions([{ key: utf8("home"), value }]) });
-  checks.update({ ...backup, partitions: new Map([["0", utf8("damaged")]]) });
+  checks.update(
+    { ...backup, partitions: encodePartitions([{ key: utf8("home"), value }]) },
+    new JobAlerts(),
+  );
+  checks.update({ ...backup, partitions: new Map([["0", utf8("damaged")]]) }, new JobAlerts());
   register("nfs", "10.0.0.1", { name: "other", isActive: true, failedIds: [] });
   register("nfs", "10.0.0.2", { name: "default", isActive: false, failedIds: [] });
   expect(await listAlerts()).toEqual(["FS_OFFLINE"]);

@@ -26,6 +26,7 @@ import {
 } from "../../../cluster/coordination/credential-store.ts";
 import { enrollOsd } from "../../../cluster/coordination/host-osds.ts";
 import { AGENT_PORT } from "../../../cluster/coordination/host-store.ts";
+import { createAlertPublisher } from "../../../cluster/coordination/job-alert.ts";
 import {
   findToken,
   storeToken,
@@ -56,6 +57,7 @@ import { KEY_STORE_OBJECT } from "../../../gateway/store/roots.ts";
 import { startStubAgent } from "../../agent/local/stub-agent.ts";
 import { rotationStages } from "../../cluster/auth/credential-fixture.ts";
 import { SecureCluster } from "../../cluster/auth/secure-cluster.ts";
+import { createJobRunner } from "../../cluster/jobs/job-fixture.ts";
 import { useCleanup } from "../../harness/cleanup.ts";
 import { freePorts } from "../../harness/free-ports.ts";
 
@@ -357,7 +359,12 @@ test("health reports a daemon that has missed the retirement", async () => {
   await restartWith(retire);
   await kelp(`${ROTATE} --retire`);
   await cluster.startOsd("new.old");
+  const { client } = admission();
+  const publish = createAlertPublisher({ client, log: SILENT_LOG }, "controller.a");
+  const runner = createJobRunner(client.clock, { publish });
+  onCleanup(() => runner.stop());
   const jobs = new LeaderJobs({
+    jobs: runner,
     ...admission(),
     name: peerName("controller.a"),
     settings: () => loadConfig(controllerConfig, {}).values,

@@ -15,7 +15,7 @@ import { OperationContext, type Session } from "../../../admin/operations/contex
 import { setEndpoint } from "../../../admin/operations/endpoint.ts";
 import { SECRET_REGISTRY } from "../../../admin/operations/secret-registry.ts";
 import { canRedirect } from "../../../agent/host/certificate-reader.ts";
-import { publishRenewal, watchCertificateFiles } from "../../../agent/host/certificate-renewal.ts";
+import { createCertificateJob, publishRenewal } from "../../../agent/host/certificate-renewal.ts";
 import { openCertificate } from "../../../cluster/auth/https-certificate.ts";
 import { ClusterTlsPolicy } from "../../../cluster/auth/tls-policy.ts";
 import { assert, assertDefined } from "../../../cluster/base/assert.ts";
@@ -28,12 +28,13 @@ import {
   unsealCertificate,
 } from "../../../cluster/coordination/endpoint-certificates.ts";
 import { digestOf } from "../../../cluster/coordination/identity.ts";
-import { ALERTS_PATH, ENDPOINT_PATH } from "../../../cluster/coordination/paths.ts";
+import { ENDPOINT_PATH } from "../../../cluster/coordination/paths.ts";
 import { PERMS } from "../../../cluster/zookeeper/protocol/acl.ts";
 import { acceptHttps } from "../../../gateway/http/https.ts";
 import { ServedEndpoint } from "../../../gateway/http/served-endpoint.ts";
 import { KelpCluster } from "../../cli/kelp-cluster.ts";
 import { issueKeyring, rotationStages } from "../../cluster/auth/credential-fixture.ts";
+import { createJobRunner } from "../../cluster/jobs/job-fixture.ts";
 import { useTemporaryDirectory } from "../../harness/temporary-directory.ts";
 import { createThirdPartyCa, type LeafOptions } from "../../harness/third-party-ca.ts";
 
@@ -170,14 +171,11 @@ describe("the agent", () => {
   });
 
   test("reports missing files until a renewal replaces them", async () => {
-    let isStopped = false;
     rmSync(file);
-    const watching = watchCertificateFiles(contextOf("h1"), () => isStopped, 5);
-    onTestFinished(() => {
-      isStopped = true;
-      return watching;
-    });
-    const findAlert = () => cluster.client.exists(`${ALERTS_PATH}/agent.h1.certificate`);
+    const jobs = createJobRunner(cluster.client.clock);
+    jobs.start({ ...createCertificateJob(contextOf("h1")), intervalMs: 5 });
+    onTestFinished(() => jobs.stop());
+    const findAlert = () => jobs.alerts.find(({ code }) => code === "ENDPOINT_CERTIFICATE");
     await expect.poll(findAlert, POLL).toBeDefined();
     const renewed = await issue();
     writeFileSync(file, renewed);

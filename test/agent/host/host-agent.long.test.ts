@@ -23,7 +23,10 @@ import {
   readHostTotals,
   readJoinedHosts,
 } from "../../../cluster/coordination/host-store.ts";
+import { createAlertPublisher } from "../../../cluster/coordination/job-alert.ts";
 import { HOSTS_PATH, REPLACE_LOCK_PATH } from "../../../cluster/coordination/paths.ts";
+import { JobRunner } from "../../../cluster/jobs/job-runner.ts";
+import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { CONFIG_PATH } from "../../../cluster/zookeeper/client/ensemble-config.ts";
 import { ensurePath } from "../../../cluster/zookeeper/recipe/ensure-path.ts";
 import { tryWithLock } from "../../../cluster/zookeeper/recipe/protected-node.ts";
@@ -34,6 +37,7 @@ import {
   storeDirectory,
 } from "../../../osd/daemon/data-directory.ts";
 import { CLUSTER_ID, KelpCluster } from "../../cli/kelp-cluster.ts";
+import { createJobRunner } from "../../cluster/jobs/job-fixture.ts";
 import { followAdvice, waitForCheck } from "../../harness/health-advice.ts";
 import { useTemporaryDirectory } from "../../harness/temporary-directory.ts";
 import { uuidOf } from "../../harness/uuid-of.ts";
@@ -70,7 +74,7 @@ function layoutOf(ids: readonly number[]): JoinedLayout {
 }
 
 /** Starts the agent of h3, with a disk for each of the OSDs. */
-async function startAgent(ids: readonly number[]): Promise<void> {
+async function startAgent(ids: readonly number[], keyring = kelp.keyring): Promise<HostAgent> {
   for (const id of ids) {
     const identity = await claimDirectory(diskOf(id), CLUSTER_ID, undefined, uuidOf(id));
     await mkdir(storeDirectory(diskOf(id)));
@@ -81,7 +85,7 @@ async function startAgent(ids: readonly number[]): Promise<void> {
   const agent = new HostAgent({
     directory: root,
     layout: { ...layoutOf(ids), blobStore: "files" },
-    keyring: kelp.keyring,
+    keyring,
     supervisor: {
       run: ignore,
       stop: ignore,
@@ -98,6 +102,7 @@ async function startAgent(ids: readonly number[]): Promise<void> {
   });
   await agent.listen();
   kelp.onStop(() => agent.close());
+  return agent;
 }
 
 test("osd replace and osd rm spare another OSD's disk that is mounted in its place", async () => {
@@ -355,19 +360,24 @@ describe("osd replace", () => {
     await kelp.reportStats();
     const { client, keyring } = kelp;
     const context = { client, keyring, coordinator: "", log: SILENT_LOG, fail: () => {} };
+    const jobs = createJobRunner(
+      { ...realClock, after: (_, callback) => realClock.after(100, callback) },
+      { publish: createAlertPublisher(context, "controller.a") },
+    );
     const checks = new DiskChecks({
+      jobs,
       ...context,
       name: peerName("controller.a"),
       map: () => kelp.map,
     });
     isReporting = true;
     const timer = setInterval(() => {
-      checks.update();
       // The controller rejects a report if the map has changed in the meantime.
       if (isReporting) kelp.reportStats().catch(() => {});
     }, 100);
     return () => {
       clearInterval(timer);
+      jobs.stop();
       checks.stop();
     };
   });
@@ -498,4 +508,43 @@ describe("osd replace", () => {
     });
     expect(await waitForCheck(forcing, "DISK_FAILED")).toMatchObject({ count: 1 });
   });
+});
+
+test("the controller reports the failing job of an agent without the cluster key", async () => {
+  const { client, keyring } = kelp;
+  await addHost("h3", ["osd"]);
+  // A real credential would need TLS, which this coordinator lacks.
+  const keyless = new Proxy(keyring, {
+    get(target, name) {
+      const value = name === "hasClusterKey" ? false : Reflect.get(target, name);
+      return typeof value === "function" ? value.bind(target) : value;
+    },
+  });
+  const { start } = JobRunner.prototype;
+  const hurry = vi.spyOn(JobRunner.prototype, "start");
+  onTestFinished(() => hurry.mockRestore());
+  hurry.mockImplementation(function (this: JobRunner, job) {
+    return start.call(this, { ...job, intervalMs: 100, graceMs: 0 });
+  });
+  // The credential file of osd.3 is missing.
+  const agent = await startAgent([3], keyless);
+  vi.spyOn(agent, "listen").mockResolvedValue();
+  await agent.start();
+  const context = { client, keyring, coordinator: "", log: SILENT_LOG, fail: () => {} };
+  const jobs = createJobRunner(realClock);
+  const checks = new DiskChecks({
+    ...context,
+    jobs,
+    name: peerName("controller.a"),
+    map: () => undefined,
+  });
+  try {
+    const details = expect.arrayContaining([expect.stringMatching(/agent\.h3.*osd\.3/)]);
+    await expect
+      .poll(() => jobs.alerts, { timeout: 30_000 })
+      .toMatchObject([{ code: "JOB_FAILED", details }]);
+  } finally {
+    jobs.stop();
+    checks.stop();
+  }
 });

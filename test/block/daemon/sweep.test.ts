@@ -5,6 +5,7 @@ import {
   VOLUMES_PER_SWEEP,
 } from "../../../block/daemon/sweep.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
+import { createJobRunner } from "../../cluster/jobs/job-fixture.ts";
 import { FakeClock } from "../../gateway/store/fake-cluster.ts";
 import { until } from "../nbd/server-fixture.ts";
 import { MemoryCluster } from "../volume/memory-cluster.ts";
@@ -19,7 +20,7 @@ test.each(SIGNS_OF_LIFE)("finishes abandoned work, but not while %s advances", a
   await volumes.remove("active");
   const clock = new FakeClock();
   const scheduled = vi.spyOn(clock, "after");
-  const sweep = new PendingWorkSweep({ volumes, clock, log: SILENT_LOG });
+  const sweep = new PendingWorkSweep({ volumes, jobs: createJobRunner(clock), log: SILENT_LOG });
   const sweepOnce = async (): Promise<string[]> => {
     await catalog.update({ name: "active" }, (volume) => {
       return { ...volume, [field]: (volume[field] ?? 0) + 1 };
@@ -52,7 +53,7 @@ test.each([1, 3])(
     const probes = vi.spyOn(volumes, "expireAttachments").mockResolvedValue();
     const clock = new FakeClock();
     const scheduled = vi.spyOn(clock, "after");
-    const sweep = new PendingWorkSweep({ volumes, clock, log: SILENT_LOG });
+    const sweep = new PendingWorkSweep({ volumes, jobs: createJobRunner(clock), log: SILENT_LOG });
     for (let count = 1; count <= 2 * pages; count++) {
       clock.advance(SWEEP_INTERVAL_MS);
       await until(() => expect(scheduled).toHaveBeenCalledTimes(count + 1));
@@ -62,3 +63,31 @@ test.each([1, 3])(
     await sweep.stop();
   },
 );
+
+test("reports a failing volume, also in sweeps that skip it, until its work is done", async () => {
+  const volumes = new MemoryCluster().connect();
+  await volumes.create("a", { size: 512 });
+  await volumes.remove("a");
+  // Each attempt takes the lock, so the next sweep skips the volume.
+  const fault = vi.spyOn(volumes, "finishPendingWork").mockImplementation(async (ref) => {
+    await volumes.catalog.update(ref, (old) => ({ ...old, lockSequence: old.lockSequence + 1 }));
+    throw new Error("corrupt page");
+  });
+  const clock = new FakeClock();
+  const scheduled = vi.spyOn(clock, "after");
+  const publish = vi.fn();
+  new PendingWorkSweep({ volumes, jobs: createJobRunner(clock, { publish }), log: SILENT_LOG });
+  const sweep = async (times: number) => {
+    for (let count = 0; count < times; count++) {
+      scheduled.mockClear();
+      clock.advance(SWEEP_INTERVAL_MS);
+      await until(() => expect(scheduled).toHaveBeenCalled());
+    }
+  };
+  await sweep(9);
+  const details = [expect.stringContaining("volume a: corrupt page")];
+  expect(publish.mock.calls).toEqual([[[{ code: "JOB_FAILED", count: 1, details }]]]);
+  fault.mockRestore();
+  await sweep(2);
+  expect(publish).toHaveBeenLastCalledWith([]);
+});

@@ -11,6 +11,7 @@ import {
 } from "../../../block/volume/record.ts";
 import { countClones, freezeLayer } from "../../../block/volume/snapshots.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
+import { createJobRunner } from "../../cluster/jobs/job-fixture.ts";
 import { FakeClock } from "../../gateway/store/fake-cluster.ts";
 import { DamageFixture, OBJECT, SIZE, summarize } from "../check/fixture.ts";
 import { joinParts } from "./memory-cluster.ts";
@@ -103,7 +104,11 @@ describe("removal", () => {
       const { site, volumes, clone, countData } = await setUp();
       const clock = new FakeClock();
       const sweeper = when === "at once" ? volumes : site.cluster.connect("another server");
-      const sweep = new PendingWorkSweep({ volumes: sweeper, clock, log: SILENT_LOG });
+      const sweep = new PendingWorkSweep({
+        volumes: sweeper,
+        jobs: createJobRunner(clock),
+        log: SILENT_LOG,
+      });
       const b = await clone("a", "b");
       await volumes.flatten("b");
       await site.withDisk("a", async (parent) => {
@@ -113,7 +118,7 @@ describe("removal", () => {
           await expect.poll(async () => (await volumes.catalog.require(b)).parent).toBeUndefined();
         });
         const step = () => {
-          if (sweeper !== volumes) clock.advance(SWEEP_INTERVAL_MS);
+          clock.advance(sweeper === volumes ? 0 : SWEEP_INTERVAL_MS);
           return countData();
         };
         await expect.poll(step).toBe(8);

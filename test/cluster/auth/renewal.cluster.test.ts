@@ -91,7 +91,7 @@ test("certificates in use renew themselves, and health warns of the others", asy
   expect(renewed.principal).toEqual(first.principal);
   expect(expiryOf(renewed.certificate)).toBeGreaterThan(expiryOf(first.certificate));
   expect(expiryOf((await unsaved.keyring.certificate()).certificate)).toBeGreaterThan(endMs);
-  expect(cluster.warnings).toContain("cannot renew the certificate");
+  expect(cluster.warnings).toContain("certificate renewal failed; will retry");
   await new CredentialStore(cluster.owner).revoke("unsaved");
   const kelp = async (...args: string[]) => (await cluster.kelp("key", ...args)).out;
   await followAdvice(kelp, "CERTIFICATE_EXPIRING", {

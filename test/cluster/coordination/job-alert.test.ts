@@ -1,6 +1,6 @@
 import { expect, test, vi } from "vitest";
 import { ClusterError } from "../../../cluster/base/error.ts";
-import { AlertReporter } from "../../../cluster/coordination/job-alert.ts";
+import { createAlertPublisher } from "../../../cluster/coordination/job-alert.ts";
 import { ALERTS_PATH } from "../../../cluster/coordination/paths.ts";
 import { MapFixture } from "./map-fixture.ts";
 
@@ -11,12 +11,12 @@ test("an alert that is cleared while the monitors are unreachable disappears aft
     await fixture.advanceClock(2_000);
     return (await fixture.until(client.getChildren(ALERTS_PATH))).children;
   };
-  const reporter = new AlertReporter({ client, name: "a", log: fixture.log });
-  reporter.raise({ code: "SERVER_DOWN", count: 1, details: [] });
-  expect(await listAlerts()).toEqual(["a"]);
+  const publish = createAlertPublisher({ client, log: fixture.log }, "a");
+  publish([{ code: "SERVER_DOWN", count: 1, details: [] }]);
+  expect(await listAlerts()).toEqual(["a.SERVER_DOWN"]);
   const outage = vi.spyOn(client, "delete").mockRejectedValue(new ClusterError("UNREACHABLE", ""));
-  reporter.clear();
-  expect(await listAlerts()).toEqual(["a"]);
+  publish([]);
+  expect(await listAlerts()).toEqual(["a.SERVER_DOWN"]);
   outage.mockRestore();
   expect(await listAlerts()).toEqual([]);
 });

@@ -2,13 +2,13 @@ import { beforeEach, describe, expect, test } from "vitest";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import { epoch, osdId } from "../../../cluster/base/ids.ts";
-import { AlertReporter } from "../../../cluster/coordination/job-alert.ts";
+import { createAlertPublisher } from "../../../cluster/coordination/job-alert.ts";
 import { registerDaemon } from "../../../cluster/coordination/registration.ts";
 import { jobReport } from "../../../cluster/message/job-report.ts";
 import { encode } from "../../../cluster/wire/codec.ts";
 import type { ControllerEvent } from "../../../controller/core/controller-state.ts";
 import { ControllerTerm } from "../../../controller/daemon/controller-term.ts";
-import { JobRunner } from "../../../gateway/jobs/job-runner.ts";
+import { startGatewayJobs } from "../../../gateway/jobs/gateway-jobs.ts";
 import {
   ACL,
   type Controller,
@@ -286,17 +286,32 @@ test("a corrupt map history is fatal", async () => {
   expect(running.failures).toMatchObject([{ code: "MAP_CORRUPT" }]);
 });
 
-test("S2: ignores a disk alert in a gateway's report", async () => {
+test("S2: ignores a disk alert in a server's report", async () => {
   const running = await startLoadedTerm();
   const { client } = running.elected;
   const alert = { code: "DISK_FAILED", count: 1, details: ["osd.1"] } as const;
   const forged = encode(jobReport, { alerts: [{ ...alert, details: ["osd.2"] }] });
   await fixture.until(client.create("/kelp/job"));
   await fixture.until(client.create("/kelp/job/controller.a", forged));
-  new AlertReporter({ client, name: "controller.b", log: fixture.log }).raise(alert);
+  for (const path of ["/kelp/alert", "/kelp/job", "/kelp/metrics-nbd", "/kelp/metrics-nfs"])
+    createAlertPublisher({ client, log: fixture.log }, "b", path)([alert]);
   await fixture.advanceClock(1_000);
   expect(eventsOf(running, "jobAlertsChanged").at(-1)?.alerts).toEqual([alert]);
 });
+
+test.each(["alert", "job", "metrics-nbd", "metrics-nfs"])(
+  "reports any number of failing jobs in /kelp/%s",
+  async (directory) => {
+    const running = await startLoadedTerm();
+    const session = { client: running.elected.client, log: fixture.log };
+    const alert = { code: "JOB_FAILED", count: 1, details: ["timeout"] };
+    createAlertPublisher(session, "a", `/kelp/${directory}`)(Array(1_000).fill(alert));
+    await fixture.advanceClock(1_000);
+    expect(eventsOf(running, "jobAlertsChanged").at(-1)?.alerts).toMatchObject([
+      { code: "JOB_FAILED", count: 1_000 },
+    ]);
+  },
+);
 
 test("reports a failing gateway job until a retry succeeds", async () => {
   const running = await startLoadedTerm();
@@ -305,16 +320,13 @@ test("reports a failing gateway job until a retry succeeds", async () => {
   const run = async () => {
     if (isBroken) throw new Error("corrupt");
   };
-  const jobRunner = new JobRunner({
-    zookeeper: running.elected.client,
-    clock: fixture.clock,
-    log: fixture.log,
-    name: "a",
-    fail: (error) => running.failures.push(error),
-    jobs: [{ name: "gc", intervalMs: 3_600_000, failureCode: "GC_FAILED", run }],
-  });
+  const fail = (error: unknown) => running.failures.push(error);
+  const jobRunner = startGatewayJobs(
+    { client: running.elected.client, log: fixture.log, name: "a", label: "h1", fail },
+    [{ name: "gc", deletesData: false, intervalMs: 3_600_000, failureCode: "GC_FAILED", run }],
+  );
   await fixture.advanceClock(1_000);
-  expect(alerts()).toEqual([{ code: "GC_FAILED", count: 1, details: ["gc: corrupt"] }]);
+  expect(alerts()).toEqual([{ code: "GC_FAILED", count: 1, details: ["gc (h1): corrupt"] }]);
   isBroken = false;
   await fixture.advanceClock(6_000);
   expect([alerts(), running.failures]).toEqual([[], []]);

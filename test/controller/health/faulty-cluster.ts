@@ -149,6 +149,7 @@ export class FaultyCluster {
     // The leader jobs load these on demand, which would take minutes of skipped time.
     await import("../../../admin/recovery/catalog-copier.ts");
     await import("../../../admin/daemon/server-checks.ts");
+    await import("../../../admin/daemon/disk-checks.ts");
     await import("../../../client/cluster-client.ts");
     vi.useFakeTimers({
       toFake: ["setTimeout", "clearTimeout", "Date", "performance"],

@@ -125,6 +125,7 @@ const INPUT_BY_CODE: Readonly<Record<HealthCode, GivenHealth>> = {
   CATALOG_UPDATE_FAILED: {
     jobAlerts: [{ code: "CATALOG_UPDATE_FAILED", count: 1, details: ["timeout"] }],
   },
+  JOB_FAILED: { jobAlerts: [{ code: "JOB_FAILED", count: 1, details: ["timeout"] }] },
   GC_FAILED: { jobAlerts: [{ code: "GC_FAILED", count: 1, details: ["timeout"] }] },
   GATEWAY_CLOCK_SKEW: { jobAlerts: [{ code: "GATEWAY_CLOCK_SKEW", count: 1, details: ["h1"] }] },
   REPLICATION_DELAYED: {

@@ -10,12 +10,11 @@ import { listPortals, readRegistrations } from "../../../cluster/coordination/re
 import { GATEWAY_POOL_NAMES } from "../../../cluster/map/pool-info.ts";
 import { MARKS } from "../../../cluster/message/object-mark.ts";
 import { listenOn } from "../../../cluster/net/tcp.ts";
-import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { ensurePath } from "../../../cluster/zookeeper/recipe/ensure-path.ts";
 import { runNfsServer } from "../../../fs/daemon/nfs-process.ts";
 import { runGateway } from "../../../gateway/daemon/gateway-process.ts";
 import { clockCheck } from "../../../gateway/jobs/clock-check.ts";
-import { JobRunner } from "../../../gateway/jobs/job-runner.ts";
+import { startGatewayJobs } from "../../../gateway/jobs/gateway-jobs.ts";
 import { markStep } from "../../../gateway/store/marks.ts";
 import { followAdvice } from "../../harness/health-advice.ts";
 import { ANY_PORT, FaultyCluster, shareFix, skipTime } from "./faulty-cluster.ts";
@@ -112,7 +111,7 @@ test("a gateway has a wrong clock", async () => {
   const { shutdown, ...options } = cluster.daemonOptions();
   let skewMs = 300_000;
   const jobs = [clockCheck(zookeeper, { wallMs: () => Date.now() + skewMs }, "h7")];
-  const runner = new JobRunner({ ...options, zookeeper, clock: realClock, name: "a", jobs });
+  const runner = startGatewayJobs({ ...options, client: zookeeper, name: "a", label: "h7" }, jobs);
   shutdown.register({ name: "jobs", phase: "drain", close: () => runner.stop() });
   await followAdvice(kelp, "GATEWAY_CLOCK_SKEW", { shows: "h7", fix: () => (skewMs = 0) });
 });
@@ -152,5 +151,20 @@ test("the volume catalog was deleted", async () => {
     shows: "catalog of volumes",
     fix: "kelp check --repair",
     confirm: true,
+  });
+});
+
+test("the volume sweep of a block server keeps failing", async () => {
+  const cluster = await FaultyCluster.start(1);
+  const { kelp, run } = cluster;
+  await run(`pool create volumes ${SMALL_POOL}`);
+  await run("volume create disk --size 4M");
+  await runBlockServer({ ...cluster.daemonOptions(), ...SERVER, tls: false });
+  await skipTime(15_000);
+  await run("object rm volumes catalog");
+  await skipTime(6 * 60_000);
+  await followAdvice(kelp, "JOB_FAILED", {
+    shows: /volume sweep .* on h0.*catalog/,
+    fix: () => run("check --repair --yes").then(() => skipTime(60_000)),
   });
 });

@@ -8,6 +8,7 @@ import { commitRepair, readHead, readShardList } from "../../../fs/store/journal
 import { PageCache } from "../../../fs/store/page-cache.ts";
 import { INODES_PER_SHARD, type Layout } from "../../../fs/store/schema.ts";
 import { StoreBudget } from "../../../fs/store/store-budget.ts";
+import { createJobRunner } from "../../cluster/jobs/job-fixture.ts";
 import {
   DATA_POOL,
   FakeClient,
@@ -28,6 +29,8 @@ export class MemoryStorage {
   /** Close or abort the previous instance first. */
   async open(options: Partial<FileSystemOptions> = {}): Promise<FileSystem> {
     const fileSystem = await FileSystem.open({
+      name: "home",
+      jobs: createJobRunner(options.clock ?? this.clock),
       client: new FakeClient(this.cluster),
       layout: LAYOUT,
       clock: this.clock,

@@ -14,6 +14,7 @@ import { GroupMember } from "../../../fs/server/group-member.ts";
 import { PageCache } from "../../../fs/store/page-cache.ts";
 import { ROOT_INO } from "../../../fs/store/schema.ts";
 import { MemoryCluster } from "../../block/volume/memory-cluster.ts";
+import { createJobRunner } from "../../cluster/jobs/job-fixture.ts";
 import { ClientFixture } from "../../cluster/zookeeper/client/client-fixture.ts";
 import { DATA_POOL, FakeClient, INDEX_POOL } from "../../gateway/store/fake-cluster.ts";
 import { ROOT } from "../core/fixture.ts";
@@ -55,6 +56,7 @@ export class ServerFixture extends ClientFixture {
     const objects = new FakeClient(this.cluster.objects);
     const [onFailedChange, onTenureFailure] = [vi.fn(), vi.fn()];
     const member = new GroupMember({
+      jobs: createJobRunner(this.clock),
       zookeeper,
       environment: { ...this.createEnvironment(name, objects), ...overrides },
       name,

@@ -6,6 +6,7 @@ import type { CheckContext, Finding, ObjectBackup } from "../../../client/damage
 import { RESTORING } from "../../../client/required-object.ts";
 import { ClusterError } from "../../../cluster/base/error.ts";
 import { poolId } from "../../../cluster/base/ids.ts";
+import { JobAlerts } from "../../../cluster/jobs/job-alerts.ts";
 import { encode } from "../../../cluster/wire/codec.ts";
 import { S3Checker } from "../../../gateway/check/checker.ts";
 import { continueAudit } from "../../../gateway/jobs/index-audit.ts";
@@ -16,7 +17,6 @@ import { storedGrants, userGranteeId } from "../../../gateway/store/bucket-grant
 import { createBucketSteps, RECORD_ATTRIBUTE } from "../../../gateway/store/bucket-record.ts";
 import { storedSite } from "../../../gateway/store/bucket-replication.ts";
 import { collectUnpinned } from "../../../gateway/store/collector.ts";
-import { JobAlerts } from "../../../gateway/store/job-alerts.ts";
 import { listOmapEntries, removeObject } from "../../../gateway/store/operation.ts";
 import { RESERVATIONS_OBJECT } from "../../../gateway/store/reservations.ts";
 import { ROOT_OBJECTS } from "../../../gateway/store/roots.ts";

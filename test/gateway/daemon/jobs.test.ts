@@ -1,21 +1,37 @@
 import { expect, test, vi } from "vitest";
+import type { ClusterClient } from "../../../client/cluster-client.ts";
 import { createJobs } from "../../../gateway/daemon/gateway-process.ts";
-import { JobAlerts } from "../../../gateway/store/job-alerts.ts";
+import { createJobRunner } from "../../cluster/jobs/job-fixture.ts";
 import { startShardedBucket } from "../s3/handlers/gateway-fixture.ts";
-import { FakeClient, INDEX_POOL } from "../store/fake-cluster.ts";
+import { FakeClient, FakeClock, INDEX_POOL } from "../store/fake-cluster.ts";
 
 test("no job that deletes data starts while a PG of the index pool is lost", async () => {
   const { cluster, gateway } = await startShardedBucket();
-  const client = new FakeClient(cluster);
+  const client = new FakeClient(cluster) as unknown as ClusterClient;
   const request = vi.fn(() => Promise.reject(new Error("the job has started")));
   vi.spyOn(client, "operate").mockImplementation(request);
   vi.spyOn(client, "list").mockImplementation(request);
   const index = { client, pool: INDEX_POOL, stripes: gateway.stripes, marker: cluster.marker };
-  for (const job of createJobs(gateway, index, request, { values: { gcGracePeriod: 0 } })) {
-    const run = () =>
-      job
-        .run(new AbortController().signal, new JobAlerts(), { index: 0, count: 1 })
-        .catch(() => {});
+  const config = { values: { gcGracePeriod: 0 } };
+  for (const job of createJobs(
+    { gateway, storage: gateway, controller: { request }, config },
+    index,
+  )) {
+    if (["usage", "usage drift", "index audit"].includes(job.name)) continue;
+    const run = async () => {
+      const clock = new FakeClock();
+      const metadata = {
+        mayHaveReverted: () => client.mayHaveReverted(INDEX_POOL),
+        nextMap: () => new Promise<void>(() => {}),
+      };
+      const scheduled = createJobRunner(clock, { metadata }).start({
+        ...job,
+        run: (signal, alerts) => job.run(signal, alerts, { index: 0, count: 1 }),
+      });
+      clock.advance(0);
+      await new Promise(setImmediate);
+      await scheduled.stop();
+    };
     request.mockClear();
     cluster.lost.add("any");
     await run();

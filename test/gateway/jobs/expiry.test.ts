@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { assertDefined } from "../../../cluster/base/assert.ts";
+import { JobAlerts } from "../../../cluster/jobs/job-alerts.ts";
 import { runExpiry } from "../../../gateway/jobs/lifecycle-run.ts";
-import { JobAlerts } from "../../../gateway/store/job-alerts.ts";
 import {
   DAY_MS,
   ENABLE_VERSIONING,

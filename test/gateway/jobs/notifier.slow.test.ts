@@ -3,13 +3,13 @@ import { expect, test } from "vitest";
 import { indexClass } from "../../../client/class/bucket-index/index-class.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { Latch } from "../../../cluster/base/waiters.ts";
+import { JobAlerts } from "../../../cluster/jobs/job-alerts.ts";
 import {
   DELAYED_MS,
   OVERDUE_MS,
   sweepNotifications,
 } from "../../../gateway/jobs/notification-sweep.ts";
 import { MAX_CONCURRENT_KEYS, MAX_RETRY_MS } from "../../../gateway/jobs/notifier.ts";
-import { JobAlerts } from "../../../gateway/store/job-alerts.ts";
 import { WHOLE_POOL } from "../../../gateway/store/marks.ts";
 import { MAX_BACKLOG } from "../../../gateway/webhooks/webhook.ts";
 import { DAY_MS, ENABLE_VERSIONING, startBucket } from "../s3/handlers/gateway-fixture.ts";

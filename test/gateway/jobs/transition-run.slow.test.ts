@@ -4,6 +4,7 @@ import { describe, expect, test, vi } from "vitest";
 import { detailsCodec, MAX_PARTS } from "../../../client/class/bucket-index/index-values.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { poolId } from "../../../cluster/base/ids.ts";
+import { JobAlerts } from "../../../cluster/jobs/job-alerts.ts";
 import { MAX_OMAP_VALUE_SIZE, type ObjectStep } from "../../../cluster/message/osd-op.ts";
 import { encode } from "../../../cluster/wire/codec.ts";
 import { runTransitions, type TransitionRunOptions } from "../../../gateway/jobs/transition-run.ts";
@@ -11,7 +12,6 @@ import { objectMetadata } from "../../../gateway/service/object-metadata.ts";
 import { ensureSource } from "../../../gateway/service/sites.ts";
 import { PROGRESS_XATTR } from "../../../gateway/store/bucket-class.ts";
 import { collectUnpinned } from "../../../gateway/store/collector.ts";
-import { JobAlerts } from "../../../gateway/store/job-alerts.ts";
 import { NOTIFICATION_RULES, WEBHOOK } from "../../sim/gateway/notifications.ts";
 import { REQUEST_IDS } from "../http/assembled-gateway.ts";
 import { customerKeyHeaders, SSE } from "../s3/handlers/customer-key.ts";
@@ -49,7 +49,11 @@ async function start(...keys: readonly string[]) {
     /** Returns the number of stripes in each pool that survive garbage collection. */
     collect: () => fixture.collectAfter(DAY_MS, 3).then(countStripes),
     /** Runs the job once, and returns the codes of its alerts. */
-    async run(worker = fixture.startGateway(), overrides: Partial<TransitionRunOptions> = {}) {
+    async run(
+      worker = fixture.startGateway(),
+      overrides: Partial<TransitionRunOptions> = {},
+      { signal } = new AbortController(),
+    ) {
       const alerts = new JobAlerts();
       await runTransitions(
         {
@@ -64,7 +68,7 @@ async function start(...keys: readonly string[]) {
           rest: async () => {},
           ...overrides,
         },
-        new AbortController().signal,
+        signal,
       );
       return alerts.all.map(({ code }) => code);
     },
@@ -423,8 +427,9 @@ describe("failures", () => {
     const { fixture, convert, run, listClasses } = await start("a");
     await convert();
     const worker = fixture.startGateway();
-    worker.client.before("intend", async () => fixture.cluster.lost.add("any"));
-    await run(worker);
+    const loss = new AbortController();
+    worker.client.before("intend", async () => loss.abort());
+    await run(worker, {}, loss);
     expect(await listClasses()).toBe("STANDARD");
   });
 });

@@ -1,12 +1,12 @@
 import { expect, test, vi } from "vitest";
 import { ClusterError } from "../../../cluster/base/error.ts";
+import { JobAlerts } from "../../../cluster/jobs/job-alerts.ts";
 import { MARKS } from "../../../cluster/message/object-mark.ts";
 import { updateCatalog } from "../../../gateway/jobs/catalog-update.ts";
 import { AUDIT_PERIOD_MS, continueAudit } from "../../../gateway/jobs/index-audit.ts";
 import { runExpiry } from "../../../gateway/jobs/lifecycle-run.ts";
 import { sweepNotifications } from "../../../gateway/jobs/notification-sweep.ts";
 import { UsageReporter } from "../../../gateway/jobs/usage-reporter.ts";
-import { JobAlerts } from "../../../gateway/store/job-alerts.ts";
 import { markStep } from "../../../gateway/store/marks.ts";
 import {
   AUDIT_XATTR,

@@ -2,12 +2,12 @@ import { describe, expect, test, vi } from "vitest";
 import { indexClass } from "../../../client/class/bucket-index/index-class.ts";
 import { STRIPE_BYTES } from "../../../client/class/bucket-index/index-values.ts";
 import { ClusterError } from "../../../cluster/base/error.ts";
+import { JobAlerts } from "../../../cluster/jobs/job-alerts.ts";
 import {
   collectGarbage,
   collectUnpinned,
   measureGarbage,
 } from "../../../gateway/store/collector.ts";
-import { JobAlerts } from "../../../gateway/store/job-alerts.ts";
 import { markStep, WHOLE_POOL } from "../../../gateway/store/marks.ts";
 import { MAX_LEASED_STRIPES } from "../../../gateway/store/read-tracker.ts";
 import { striped } from "../../osd/class/bucket-index/index-fixture.ts";

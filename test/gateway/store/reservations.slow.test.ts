@@ -9,10 +9,10 @@ import {
 } from "../../../client/class/bucket-index/index-class.ts";
 import { MAX_PAGE_ITEMS } from "../../../client/class/bucket-index/index-values.ts";
 import { poolId } from "../../../cluster/base/ids.ts";
+import { JobAlerts } from "../../../cluster/jobs/job-alerts.ts";
 import type { ObjectStep } from "../../../cluster/message/osd-op.ts";
 import { sweepReservations } from "../../../gateway/jobs/reservation-sweep.ts";
 import { bucketObjectName } from "../../../gateway/store/bucket-record.ts";
-import { JobAlerts } from "../../../gateway/store/job-alerts.ts";
 import { listOmapEntries, removeObject } from "../../../gateway/store/operation.ts";
 import { RESERVATIONS_OBJECT } from "../../../gateway/store/reservations.ts";
 import { firstShardName } from "../../../gateway/store/shard-directory.ts";
@@ -272,9 +272,13 @@ describe("the sweep", () => {
   test("does not trust a shard that may have reverted", async () => {
     const s = await start();
     await s.pauseBeforeCommit("key");
-    s.fixture.cluster.lost.add(firstShardName(s.bucket.id));
-    s.fixture.gateway.client.before("abandonReserved", () => expect.fail());
-    await s.fixture.collectAfter(DAY_MS);
+    const { gateway } = s.fixture;
+    const loss = new AbortController();
+    gateway.client.before("clusterTime", async () => {
+      loss.abort();
+      gateway.client.before("abandonReserved", () => expect.fail());
+    });
+    await sweepReservations({ ...gateway, pool: INDEX_POOL, expiryMs: 0 }, loss.signal);
     expect(await s.hasReservations()).toBe(true);
   });
 });

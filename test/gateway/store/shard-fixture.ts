@@ -1,9 +1,9 @@
 /** A bucket with several index shards, for the tests of routing and merging. */
 import { positionOfKey } from "../../../client/class/bucket-index/index-keys.ts";
 import type { Clock } from "../../../cluster/base/clock.ts";
+import { JobAlerts } from "../../../cluster/jobs/job-alerts.ts";
 import { continueAudit } from "../../../gateway/jobs/index-audit.ts";
 import { UsageReporter } from "../../../gateway/jobs/usage-reporter.ts";
-import { JobAlerts } from "../../../gateway/store/job-alerts.ts";
 import {
   directoryName,
   type IndexAddress,

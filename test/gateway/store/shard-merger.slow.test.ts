@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { indexClass } from "../../../client/class/bucket-index/index-class.ts";
 import { sequenceHintOf } from "../../../client/class/bucket-index/version-id.ts";
 import { ClusterError } from "../../../cluster/base/error.ts";
-import { JobAlerts } from "../../../gateway/store/job-alerts.ts";
+import { JobAlerts } from "../../../cluster/jobs/job-alerts.ts";
 import { callIndex } from "../../../gateway/store/operation.ts";
 import { DAY_MS, ENABLE_VERSIONING } from "../s3/handlers/gateway-fixture.ts";
 import { ascendingKeys, NAME, startShards } from "./shard-fixture.ts";

@@ -17,6 +17,7 @@ import type { Service } from "../../../fs/rpc/service.ts";
 import type { StateTable } from "../../../fs/state/state-table.ts";
 import { FileError } from "../../../fs/store/errors.ts";
 import { PageCache } from "../../../fs/store/page-cache.ts";
+import { createJobRunner } from "../../cluster/jobs/job-fixture.ts";
 import { type SimEnv, type SimNode, sleep } from "../engine/process.ts";
 import type { Simulation } from "../engine/simulation.ts";
 import type { SimStreamNetwork } from "../engine/stream-network.ts";
@@ -165,6 +166,7 @@ export class Server {
     for (;;) {
       const member = join({
         environment,
+        jobs: createJobRunner(env.clock, { log: environment.log }),
         cache,
         readAhead,
         leaseMs: () => CLIENT_LEASE_MS,

@@ -9,6 +9,7 @@ import { toHex } from "../../../cluster/base/bytes.ts";
 import { isClusterError, RequestError } from "../../../cluster/base/error.ts";
 import type { Log } from "../../../cluster/base/log.ts";
 import { randomBytes, randomChance, randomPick } from "../../../cluster/base/prng.ts";
+import { JobAlerts } from "../../../cluster/jobs/job-alerts.ts";
 import { decode } from "../../../cluster/wire/codec.ts";
 import { sweepNotifications } from "../../../gateway/jobs/notification-sweep.ts";
 import { sweepReservations } from "../../../gateway/jobs/reservation-sweep.ts";
@@ -17,7 +18,6 @@ import { UsageReporter } from "../../../gateway/jobs/usage-reporter.ts";
 import { getClassSetting } from "../../../gateway/service/storage-classes.ts";
 import { readProgress } from "../../../gateway/store/bucket-class.ts";
 import { collectGarbage } from "../../../gateway/store/collector.ts";
-import { JobAlerts } from "../../../gateway/store/job-alerts.ts";
 import { IndexError } from "../../../gateway/store/operation.ts";
 import {
   type AssembledGateway,

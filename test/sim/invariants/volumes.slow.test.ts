@@ -2,6 +2,7 @@
 import { describe, expect, test } from "vitest";
 import { PendingWorkSweep, SWEEP_INTERVAL_MS } from "../../../block/daemon/sweep.ts";
 import { Latch } from "../../../cluster/base/waiters.ts";
+import { createJobRunner } from "../../cluster/jobs/job-fixture.ts";
 import { FakeClock } from "../../gateway/store/fake-cluster.ts";
 import { MAX_SIZE, OBJECT_SIZE } from "../volumes/actor.ts";
 import type { MemoryBackend, Request } from "../volumes/memory-backend.ts";
@@ -261,7 +262,7 @@ describe("B10: attachments do not depend on wall clocks", () => {
       node.start();
       const { volumes, env } = other;
       const clock = new FakeClock();
-      const sweep = new PendingWorkSweep({ volumes, clock, log: env.log });
+      const sweep = new PendingWorkSweep({ volumes, jobs: createJobRunner(clock), log: env.log });
       clock.advance(SWEEP_INTERVAL_MS);
       await stage.sleep(22_000);
       await sweep.stop();

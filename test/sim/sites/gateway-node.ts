@@ -1,8 +1,8 @@
 /** A gateway process with its replicator, lifecycle job, shard splitter and S3 client. */
 import { randomChance, randomInt, randomPick } from "../../../cluster/base/prng.ts";
+import { JobAlerts } from "../../../cluster/jobs/job-alerts.ts";
 import { runLifecycle } from "../../../gateway/jobs/lifecycle-run.ts";
 import { REPLICATION_INTERVAL_MS, Replicator } from "../../../gateway/replication/replicator.ts";
-import { JobAlerts } from "../../../gateway/store/job-alerts.ts";
 import { callerTo } from "../../gateway/http/assembled-gateway.ts";
 import { type S3Caller, startOnePartUpload } from "../../gateway/s3/handlers/s3-caller.ts";
 import { INDEX_POOL } from "../../gateway/store/fake-cluster.ts";

@@ -122,10 +122,18 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
   {
     name: "admin/jobs-ignore-loss",
     invariant: "C15: no job that deletes data starts while an index PG is lost.",
-    file: "gateway/daemon/gateway-process.ts",
-    find: "if (!client.mayHaveReverted(pool)) await",
-    replace: "await",
+    file: "cluster/jobs/job-runner.ts",
+    find: "this.#job.deletesData &&",
+    replace: "!this.#job.deletesData &&",
     killedBy: { test: "test/gateway/daemon/jobs.test.ts", title: "no job" },
+  },
+  {
+    name: "admin/running-job-ignores-loss",
+    invariant: "C15: a job that deletes data is aborted when a PG is declared lost.",
+    file: "cluster/jobs/job-runner.ts",
+    find: "for (const job of this.#jobs) job.reschedule();",
+    replace: "",
+    killedBy: { test: "test/cluster/jobs/job-runner.test.ts", title: "a loss pauses" },
   },
   {
     name: "admin/reads-reverted-page",

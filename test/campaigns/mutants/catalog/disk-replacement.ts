@@ -65,7 +65,7 @@ export const DISK_REPLACEMENT_MUTANTS: readonly Mutant[] = [
     name: "disk-replacement/gateway-forges-alert",
     invariant: "S2: a gateway raises only the health checks of its own jobs.",
     file: "controller/daemon/controller-term.ts",
-    find: "GATEWAY_HEALTH_CODES.includes(code)",
+    find: "permitted.includes(code)",
     replace: "true",
     killedBy: {
       test: "test/controller/daemon/controller-term.slow.test.ts",

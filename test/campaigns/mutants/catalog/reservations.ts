@@ -87,8 +87,8 @@ export const RESERVATION_MUTANTS: readonly Mutant[] = [
     name: "reservations/trusts-reverted-shard",
     invariant: "G26: the sweep stops while an index PG may have reverted.",
     file: "gateway/jobs/reservation-sweep.ts",
-    find: "if (client.mayHaveReverted(pool)) return;",
-    replace: "",
+    find: "if (signal.aborted) return;\n    await abandon",
+    replace: "await abandon",
     killedBy: { test, title: "may have reverted" },
   },
 ];

@@ -47,7 +47,7 @@ export const TRANSITION_MUTANTS: readonly Mutant[] = [
     name: "transitions/changes-reverted-shard",
     invariant: "C15: transitions pause while the index may have reverted.",
     file: "gateway/jobs/transition-run.ts",
-    find: " || this.#options.client.mayHaveReverted(this.#options.pool)",
+    find: 'if (this.#signal.aborted) throw new Error("the job was stopped");',
     replace: "",
     killedBy: { test, title: "may have reverted" },
   },

@@ -1,9 +1,11 @@
 /** Problems found by one run of a background job. Each code becomes a check in `kelp health`. */
-import { AssertionError } from "../../cluster/base/assert.ts";
-import type { JobAlert, JobHealthCode } from "../../cluster/message/job-report.ts";
-import { MAX_HEALTH_DETAILS } from "../../cluster/message/query.ts";
+import { AssertionError } from "../base/assert.ts";
+import { toWellFormed } from "../base/bytes.ts";
+import type { JobAlert, JobHealthCode } from "../message/job-report.ts";
+import { MAX_HEALTH_DETAILS } from "../message/query.ts";
 
-const MAX_DETAIL_LENGTH = 300;
+/** Longer lines are truncated, so that a health report fits in one message. */
+export const MAX_JOB_DETAIL_LENGTH = 512;
 
 export class JobAlerts {
   readonly #byCode = new Map<JobHealthCode, JobAlert>();
@@ -14,8 +16,7 @@ export class JobAlerts {
 
   raise(code: JobHealthCode, detail: string): void {
     const { count = 0, details = [] } = this.#byCode.get(code) ?? {};
-    // Truncated by code point: the codec rejects half of a surrogate pair.
-    const line = [...detail].slice(0, MAX_DETAIL_LENGTH).join("");
+    const line = toWellFormed(detail.slice(0, MAX_JOB_DETAIL_LENGTH));
     const lines = [...details, line].slice(0, MAX_HEALTH_DETAILS);
     this.#byCode.set(code, { code, count: count + 1, details: lines });
   }

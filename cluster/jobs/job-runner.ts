@@ -1,0 +1,218 @@
+/**
+ * Runs the background jobs of a daemon: schedules them, retries them, reports their alerts, and
+ * pauses those that delete data while metadata may have reverted (invariant C15).
+ *
+ * Runs of one job never overlap. Between runs, a job holds at most one timer.
+ */
+import { isDeepStrictEqual } from "node:util";
+import { AssertionError, assert } from "../base/assert.ts";
+import type { Clock, Timer } from "../base/clock.ts";
+import { messageOf } from "../base/error.ts";
+import type { Log } from "../base/log.ts";
+import type { JobAlert, JobHealthCode } from "../message/job-report.ts";
+import { JobAlerts } from "./job-alerts.ts";
+
+export const DEFAULT_GRACE_MS = 5 * 60_000;
+/** A retry waits for this fraction of the time that the problem has lasted. */
+const BACKOFF_FRACTION = 0.25;
+/** These limits of the retry delay widen to include the job's interval. */
+const MIN_RETRY_MS = 5_000;
+const MAX_RETRY_MS = 30_000;
+
+type Duration = number | (() => number);
+
+export interface Job {
+  readonly name: string;
+  /** Whether the job deletes or overwrites user data on the basis of metadata in a pool. */
+  readonly deletesData: boolean;
+  /** The pause between runs. With Infinity, the job runs only when it is woken. */
+  readonly intervalMs: Duration;
+  /** Raised once every run has thrown for `graceMs`. Defaults to JOB_FAILED. */
+  readonly failureCode?: JobHealthCode;
+  readonly graceMs?: Duration;
+  /** Must not delete once `signal` aborts. An alert stays until a run succeeds without raising it. */
+  run(signal: AbortSignal, alerts: JobAlerts): Promise<unknown>;
+}
+
+export interface JobRunnerOptions {
+  readonly clock: Clock;
+  readonly log: Log;
+  /** Describes the daemon to operators, as in "nbd on host1". */
+  readonly label: string;
+  /** Receives the alerts of all jobs whenever they change. */
+  readonly publish?: ((alerts: readonly JobAlert[]) => void) | undefined;
+  /** Required by jobs that delete data. It must follow the map of the client that they read with. */
+  readonly metadata?: { mayHaveReverted(): boolean; nextMap(): Promise<void> };
+  /** Ends the process after a failed assertion. Without it, only the run fails. */
+  readonly onBug?: (error: unknown) => void;
+}
+
+export class JobRunner {
+  readonly #options: JobRunnerOptions;
+  readonly #jobs = new Set<ScheduledJob>();
+  #isStopped = false;
+
+  constructor(options: JobRunnerOptions) {
+    this.#options = options;
+    void this.#followMap();
+  }
+
+  get alerts(): JobAlert[] {
+    return [...this.#jobs].flatMap((job) => job.alerts);
+  }
+
+  /** The first run starts after `delayMs`. */
+  start(job: Job, delayMs = 0): ScheduledJob {
+    const { metadata, publish } = this.#options;
+    assert(metadata !== undefined || !job.deletesData, `job ${job.name} needs the metadata option`);
+    const scheduled = new ScheduledJob(job, {
+      ...this.#options,
+      onAlerts: () => publish?.(this.alerts),
+      onStop: () => void this.#jobs.delete(scheduled),
+    });
+    this.#jobs.add(scheduled);
+    if (this.#isStopped) void scheduled.stop();
+    scheduled.wake(delayMs);
+    return scheduled;
+  }
+
+  /** Does not wait for runs in progress, which can block on unavailable OSDs. */
+  stop(): void {
+    this.#isStopped = true;
+    for (const job of this.#jobs) void job.stop();
+  }
+
+  /** A client receives the map of a loss before it can read reverted metadata (invariant C24). */
+  async #followMap(): Promise<void> {
+    while (this.#options.metadata !== undefined && !this.#isStopped) {
+      await this.#options.metadata.nextMap();
+      for (const job of this.#jobs) job.reschedule();
+    }
+  }
+}
+
+type JobHost = JobRunnerOptions & { onAlerts(): void; onStop(): void };
+
+export class ScheduledJob {
+  alerts: readonly JobAlert[] = [];
+  readonly #job: Job;
+  readonly #host: JobHost;
+  /** Shared by all runs until the job pauses or stops, so that work can continue between them. */
+  #abort = new AbortController();
+  #timer: Timer | undefined;
+  #running: Promise<void> | undefined;
+  #dueAtMs = Infinity;
+  /** The alerts of the last run that did not throw. */
+  #findings: readonly JobAlert[] = [];
+  #findingsSinceMs: number | undefined;
+  #failure: { readonly sinceMs: number; readonly message: string } | undefined;
+  #isStopped = false;
+
+  constructor(job: Job, host: JobHost) {
+    this.#job = job;
+    this.#host = host;
+  }
+
+  /** Whether no run is in progress or scheduled. */
+  get isIdle(): boolean {
+    return this.#running === undefined && this.#dueAtMs === Infinity;
+  }
+
+  /** Requests a new run within `delayMs`. It does not shorten the backoff of a failing job. */
+  wake(delayMs = 0): void {
+    const dueAtMs = this.#host.clock.nowMs() + delayMs;
+    if (dueAtMs >= this.#dueAtMs || (this.#failure && !this.#running)) return;
+    this.#dueAtMs = dueAtMs;
+    this.reschedule();
+  }
+
+  /** Withdraws the job's alerts, and resolves when any run in progress has ended. */
+  async stop(): Promise<void> {
+    this.#isStopped = true;
+    this.reschedule();
+    this.#setAlerts([]);
+    this.#host.onStop();
+    await this.#running;
+  }
+
+  /** Sets the timer of the next run, or aborts the job if it must not run. */
+  reschedule(): void {
+    const { clock, metadata } = this.#host;
+    this.#timer?.cancel();
+    if (this.#isStopped || (this.#job.deletesData && metadata?.mayHaveReverted())) {
+      this.#abort.abort();
+    } else if (this.#running === undefined && this.#dueAtMs < Infinity) {
+      const delayMs = Math.max(0, this.#dueAtMs - clock.nowMs());
+      this.#timer = clock.after(delayMs, () => this.#startRun(), delayMs / 4);
+    }
+  }
+
+  #startRun(): void {
+    if (this.#abort.signal.aborted) this.#abort = new AbortController();
+    this.#dueAtMs = Infinity;
+    // The run is deferred so that `#running` is set if the job wakes or stops itself.
+    this.#running = Promise.resolve().then(async () => {
+      const delayMs = await this.#run(this.#abort.signal);
+      const dueAtMs = this.#host.clock.nowMs() + delayMs;
+      this.#dueAtMs = this.#failure ? dueAtMs : Math.min(dueAtMs, this.#dueAtMs);
+      this.#running = undefined;
+      this.reschedule();
+    });
+  }
+
+  /** Returns the delay of the next run. An aborted run proves nothing, and is repeated. */
+  async #run(signal: AbortSignal): Promise<number> {
+    const startMs = this.#host.clock.nowMs();
+    const alerts = new JobAlerts();
+    try {
+      signal.throwIfAborted();
+      await this.#job.run(signal, alerts);
+    } catch (error) {
+      if (error instanceof AssertionError) this.#host.onBug?.(error);
+      return signal.aborted ? 0 : this.#recordFailure(error, startMs, alerts.all);
+    }
+    return signal.aborted ? 0 : this.#recordSuccess(alerts.all);
+  }
+
+  #recordSuccess(findings: readonly JobAlert[]): number {
+    const intervalMs = toMs(this.#job.intervalMs);
+    const nowMs = this.#host.clock.nowMs();
+    this.#failure = undefined;
+    this.#findings = findings;
+    this.#findingsSinceMs = findings.length > 0 ? (this.#findingsSinceMs ?? nowMs) : undefined;
+    this.#setAlerts(findings);
+    if (this.#findingsSinceMs === undefined) return intervalMs;
+    return Math.min(intervalMs, computeBackoffMs(nowMs - this.#findingsSinceMs, intervalMs));
+  }
+
+  #recordFailure(error: unknown, startMs: number, findings: readonly JobAlert[]): number {
+    const { clock, log, label } = this.#host;
+    const { name, intervalMs, failureCode = "JOB_FAILED", graceMs = DEFAULT_GRACE_MS } = this.#job;
+    const message = messageOf(error);
+    if (message !== this.#failure?.message) log.warn(`${name} failed; will retry`, { error });
+    this.#failure = { sinceMs: this.#failure?.sinceMs ?? startMs, message };
+    const failingMs = clock.nowMs() - this.#failure.sinceMs;
+    const failure = new JobAlerts();
+    if (failingMs >= toMs(graceMs)) failure.raise(failureCode, `${name} (${label}): ${message}`);
+    this.#setAlerts([...failure.all, ...(this.#findings.length > 0 ? this.#findings : findings)]);
+    return computeBackoffMs(failingMs, toMs(intervalMs));
+  }
+
+  #setAlerts(alerts: readonly JobAlert[]): void {
+    if (isDeepStrictEqual(alerts, this.alerts)) return;
+    for (const { code, ...fields } of alerts)
+      this.#host.log.warn(`${this.#job.name} raised ${code}`, fields);
+    this.alerts = alerts;
+    this.#host.onAlerts();
+  }
+}
+
+function computeBackoffMs(problemMs: number, intervalMs: number): number {
+  const minMs = Math.min(intervalMs, MIN_RETRY_MS);
+  const maxMs = intervalMs < Infinity ? Math.max(intervalMs, MAX_RETRY_MS) : MAX_RETRY_MS;
+  return Math.min(Math.max(minMs, BACKOFF_FRACTION * problemMs), maxMs);
+}
+
+function toMs(duration: Duration): number {
+  return typeof duration === "number" ? duration : duration();
+}
