@@ -107,7 +107,8 @@ export function planDefaultRun(
 ): Step[] {
   const gate = suites.filter(({ stage }) => stage.isGate);
   const ring = rotate(formBatches(suites.filter(({ stage }) => !stage.isGate)), revision);
-  const turn = assertDefined(ring[0], "a suite outside the gate");
+  const canStart = (batch: Batch) => findLatestStart(batch) > 0;
+  const turn = assertDefined(ring.find(canStart), "a suite outside the gate");
   const chosen = takeWithinBudget(
     changed.filter((suite) => !suite.stage.isGate && !turn.suites.includes(suite)),
   );
