@@ -51,7 +51,7 @@ export async function listPage(options: ListPageOptions): Promise<ListedPage<Lis
   const objects: ListedObject[] = [];
   let { start, pgCursor }: ListCursor = options.cursor ?? { start: 0, pgCursor: undefined };
   // Start with one PG, which may fill the page on its own, and double the concurrency until the
-  // page is full. A listing by mark is usually empty, and then needs few round trips.
+  // page is full. After an empty PG, use the maximum, because most listings by mark are empty.
   for (
     let concurrency = 1;
     start < HASH_COUNT && objects.length < maxCount;

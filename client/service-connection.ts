@@ -14,12 +14,12 @@ import {
 } from "../cluster/base/ids.ts";
 import type { Log } from "../cluster/base/log.ts";
 import { SILENT_LOG } from "../cluster/base/log.ts";
+import { createAlertPublisher } from "../cluster/coordination/alert-publisher.ts";
 import {
   type ControllerAccess,
   createClientMessenger,
 } from "../cluster/coordination/client-messenger.ts";
 import { ControllerClient } from "../cluster/coordination/controller-client.ts";
-import { createAlertPublisher } from "../cluster/coordination/job-alert.ts";
 import { PATHS } from "../cluster/coordination/paths.ts";
 import { JobRunner } from "../cluster/jobs/job-runner.ts";
 import { type ControllerMessage, controllerRegistry } from "../cluster/message/controller.ts";
@@ -176,13 +176,15 @@ export class ServiceConnection {
     });
   }
 
-  /** Deletion pauses while `object`, or by default any part of the catalog's pool, is suspect. */
+  /** Deletion pauses while `object` (by default, any in the catalog's pool) may have reverted. */
   createJobRunner(alertsPath: string, object?: string): JobRunner {
     const { clock, log, label, findPool, newId } = this.fencing;
     const client = this.#options.zookeeper;
     const publish = createAlertPublisher({ client, log }, newId(), alertsPath);
-    const mayHaveReverted = (pool = findPool()) =>
-      pool !== undefined && this.client.mayHaveReverted(pool, object);
+    const mayHaveReverted = () => {
+      const pool = findPool();
+      return pool !== undefined && this.client.mayHaveReverted(pool, object);
+    };
     const metadata = { mayHaveReverted, nextMap: () => this.client.nextMap() };
     return new JobRunner({ clock, log, label, publish, metadata });
   }

@@ -147,9 +147,8 @@ export function createEventsRoute(context: AdminContext) {
       const { user, role } = access.callerOf(request);
       // The streams of an admin's S3 key must not use up those of the admin.
       const holder = `${role} ${user.id}`;
-      if (
-        [...feed.streams].filter((each) => each.holder === holder).length >= MAX_STREAMS_PER_USER
-      ) {
+      const ownStreams = [...feed.streams].filter((each) => each.holder === holder);
+      if (ownStreams.length >= MAX_STREAMS_PER_USER) {
         const message = `User ${user.name} already has ${MAX_STREAMS_PER_USER} event streams open.`;
         throw new OperationError("OVERLOADED", message);
       }

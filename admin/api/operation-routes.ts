@@ -39,8 +39,8 @@ import {
 import { listUrls } from "./session-routes.ts";
 
 const DIAGNOSIS_CACHE_MS = 5_000;
-const config = { allowsProvisioner: true };
-const isCancellable = true;
+const PROVISIONER_ROUTE = { allowsProvisioner: true };
+const VOLUME_ROUTE = { config: PROVISIONER_ROUTE, input: volumes.removeVolume.input };
 const partialName = json.optional(json.string({ maxLength: 128 }));
 
 export const OPERATION_ROUTES = {
@@ -98,7 +98,7 @@ export const OPERATION_ROUTES = {
 export const VOLUME_QUERY_ROUTES = {
   "GET /volumes": defineRoute({
     summary: "List volumes",
-    config,
+    config: PROVISIONER_ROUTE,
     input: { prefix: partialName, after: partialName },
     output: volumePage,
     handle: (page, { context, contextOf, request }) =>
@@ -106,8 +106,7 @@ export const VOLUME_QUERY_ROUTES = {
   }),
   "GET /volumes/:volume": defineRoute({
     summary: "Get a volume",
-    config,
-    input: volumes.removeVolume.input,
+    ...VOLUME_ROUTE,
     output: volumeDetail,
     async handle({ volume }, { context, contextOf, request }) {
       const detail = await context.volumes.describe(contextOf(request), volume);
@@ -118,8 +117,7 @@ export const VOLUME_QUERY_ROUTES = {
   }),
   "GET /volumes/:volume/usage": defineRoute({
     summary: "Measure the space that a volume and its snapshots use",
-    config,
-    input: volumes.removeVolume.input,
+    ...VOLUME_ROUTE,
     output: volumeUsage,
     handle: ({ volume }, { context, contextOf, request }) =>
       context.volumes.measure(contextOf(request), volume),
@@ -134,8 +132,9 @@ export function createVolumeRoutes({ volumes: service }: AdminContext) {
       respond: (run, userId) => limitChange(() => service.change(run), userId),
       ...more,
     });
+  const clone = change(volumes.cloneVolume, { status: 201 });
   const grantOptions = {
-    isCancellable,
+    isCancellable: true,
     respond: <T>(run: () => Promise<T>, userId: string) =>
       limitGrant(() => service.admit(run), userId),
   };
@@ -144,24 +143,21 @@ export function createVolumeRoutes({ volumes: service }: AdminContext) {
     "PUT /volumes/:volume": change(volumes.ensureVolume),
     "PATCH /volumes/:volume": change(volumes.resizeVolume),
     "DELETE /volumes/:volume": change(volumes.removeVolume, { status: 202 }),
-    "POST /volumes/:volume/clones": change(volumes.cloneVolume, { status: 201 }),
+    "POST /volumes/:volume/clones": clone,
     "POST /volumes/:volume/flatten": change(volumes.flattenVolume, { status: 202 }),
     "POST /volumes/:volume/snapshots": change(volumes.createSnapshot, { status: 201 }),
     "PUT /volumes/:volume/snapshots/:snapshot": change(volumes.ensureSnapshot),
     "DELETE /volumes/:volume/snapshots/:snapshot": change(volumes.removeSnapshot),
     "POST /volumes/:volume/snapshots/:snapshot/rollback": change(volumes.rollBackVolume, {
-      isCancellable,
+      isCancellable: true,
     }),
-    "POST /volumes/:volume/snapshots/:snapshot/clones": change(volumes.cloneVolume, {
-      status: 201,
-    }),
+    "POST /volumes/:volume/snapshots/:snapshot/clones": clone,
     "PUT /volumes/:volume/initiators/:initiator": serve(grantInitiator, grantOptions),
     "DELETE /volumes/:volume/initiators/:initiator": serveEmpty(revokeInitiator, grantOptions),
     // This is not an operation: it only queues the work that an earlier one left.
     "POST /volumes/:volume/resume": defineRoute({
       summary: "Continue a volume's pending work",
-      config,
-      input: volumes.removeVolume.input,
+      ...VOLUME_ROUTE,
       output: volumeEntry,
       status: 202,
       handle: ({ volume }, { contextOf, request }) => service.resume(contextOf(request), volume),
@@ -196,11 +192,11 @@ export function createFileSystemRoutes(context: AdminContext) {
     }),
     "PUT /file-systems/:name/grants/:host": serveEmpty(fs.grantFileSystem, {
       respond,
-      isCancellable,
+      isCancellable: true,
     }),
     "DELETE /file-systems/:name/grants/:host": serveEmpty(fs.revokeFileSystem, {
       respond: limitOperations(),
-      isCancellable,
+      isCancellable: true,
     }),
     // These have their own limits, so that requests to a stuck server do not block the other routes.
     "GET /nfs-clients": serve(listNfsClients, { respond: limitOperations() }),

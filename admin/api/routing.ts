@@ -162,18 +162,14 @@ export function addRoute(routes: RouteContext, name: string, route: Route): void
   const { summary, operation, output, status = 200 } = route;
   const { body, ...fields } = route.input;
   const hasQuery = method === "GET" || body !== undefined;
-  const select = (part: "params" | "body" | "querystring") => {
+  const schemaOf = (part: "params" | "body" | "querystring") => {
     const selected = Object.entries(fields).filter(
       ([field]) => path.split("/").includes(`:${field}`) === (part === "params"),
     );
     const more = part === "body" ? noExtraProperties : {};
     return selected.length > 0 && { [part]: json.object(Object.fromEntries(selected), more) };
   };
-  const openApi = {
-    summary,
-    ...route.openApi,
-    ...(operation && { "x-operation": operation.name }),
-  };
+  const openApi = { summary, ...route.openApi };
   const isForUsers = operation?.allow.includes("apiUser");
   routes.app.route({
     ...route.options,
@@ -186,9 +182,10 @@ export function addRoute(routes: RouteContext, name: string, route: Route): void
     },
     schema: {
       ...openApi,
-      ...select("params"),
+      ...(operation && { "x-operation": operation.name }),
+      ...schemaOf("params"),
       ...(body && { body }),
-      ...(method !== "DELETE" && select(hasQuery ? "querystring" : "body")),
+      ...(method !== "DELETE" && schemaOf(hasQuery ? "querystring" : "body")),
       response: { [status]: output },
     },
     async handler(request, reply) {

@@ -248,9 +248,7 @@ export const bucketChangeFields = {
   setting: json.optional(
     json.enum(
       ["policy", "lifecycle", "versioning", "object-lock", "encryption", "notification", "website"],
-      {
-        description: "The S3 subresource. Without it, the bucket is created or deleted.",
-      },
+      { description: "The S3 subresource. Without it, the bucket is created or deleted." },
     ),
   ),
   document: json.optional(json.string({ description: "The body of the S3 request." })),

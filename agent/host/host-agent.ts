@@ -12,6 +12,7 @@ import { decodeUtf8Lossy, utf8 } from "../../cluster/base/bytes.ts";
 import { messageOf } from "../../cluster/base/error.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import { usageError } from "../../cluster/base/operation-error.ts";
+import { createAlertPublisher } from "../../cluster/coordination/alert-publisher.ts";
 import {
   renewIfDue,
   renewIfExpired,
@@ -20,7 +21,6 @@ import {
 import type { EnrolledOsd } from "../../cluster/coordination/host-osds.ts";
 import { decodeHosts, type HostRecord, type Hosts } from "../../cluster/coordination/host-store.ts";
 import { openCoordinator } from "../../cluster/coordination/identity.ts";
-import { createAlertPublisher } from "../../cluster/coordination/job-alert.ts";
 import { HOSTS_PATH, type ServiceRole } from "../../cluster/coordination/paths.ts";
 import { RegistrationWatch, registerDaemon } from "../../cluster/coordination/registration.ts";
 import type { JobAlerts } from "../../cluster/jobs/job-alerts.ts";
@@ -117,7 +117,8 @@ export class HostAgent extends DaemonAgent<JoinedLayout> {
     this.#disks = new DiskMonitor({ ...options, cluster: layout.cluster, listOsds });
     this.#client = openCoordinator({ coordinator, keyring, log, ...DEFAULT_MACHINE });
     this.#renewal = new Shutdown(log);
-    const [client, label] = [this.#client, `agent.${name}`];
+    const client = this.#client;
+    const label = `agent.${name}`;
     const publish = keyring.hasClusterKey
       ? createAlertPublisher({ client, log }, label)
       : undefined;
@@ -423,7 +424,8 @@ export class HostAgent extends DaemonAgent<JoinedLayout> {
 
   /** Only the running agent with the lowest ID reports TOO_FEW_HOSTS. */
   #checkHostCount(alerts: JobAlerts): void {
-    const [hosts, running, { member }] = [this.#hosts, this.#running, this.layout];
+    const [hosts, running] = [this.#hosts, this.#running];
+    const { member } = this.layout;
     if (hosts === undefined || running === undefined) return;
     const ids = [...hosts].flatMap(([name, { id }]) => (running.has(name) ? [id] : []));
     if (Math.min(...ids) !== member.id) return;

@@ -1,5 +1,5 @@
 /**
- * Starts a local cluster and waits until it is ready. All daemons are launched in parallel and
+ * Starts a local cluster and waits until it is ready. Monitors and OSDs start in parallel and
  * retry until their dependencies are up, because module loading dominates their startup time. With
  * TLS, the OSDs start later, because their credentials are recorded in the monitors.
  * The servers start last, so that they do not compete with the OSDs for the CPU.
@@ -159,7 +159,8 @@ export class LocalCluster {
     const daemons = listDaemons(layout, directory);
     const startups = daemons.map(({ name }) => this.#waitForStartup(name));
     Promise.all(startups).catch(abort);
-    const deferred = daemons.filter(({ layer }) => layer >= LAYER[layout.tls ? "osd" : "server"]);
+    const firstDeferredLayer = layout.tls ? LAYER.osd : LAYER.server;
+    const deferred = daemons.filter(({ layer }) => layer >= firstDeferredLayer);
     for (const daemon of daemons) if (!deferred.includes(daemon)) supervisor.run(daemon);
     const access = { client: this.#zookeeper, keyring };
     await access.client.connected();

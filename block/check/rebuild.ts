@@ -68,7 +68,10 @@ export class SurvivorSearch {
     );
     let count = 0;
     for await (const { id, page, data } of listVolumeObjects(context, first.pool)) {
-      if (data !== undefined && found.get(id)?.pages.get(page)?.push(data)) count += 1;
+      const survivors = found.get(id)?.pages.get(page);
+      if (data === undefined || survivors === undefined) continue;
+      survivors.push(data);
+      count += 1;
       while (count > this.#maxListed) {
         const last = evictable.pop();
         if (last === undefined) break;

@@ -96,7 +96,7 @@ export class PendingWorkSweep {
       log.info(`resuming the pending work of volume ${name}`);
       await attempt(latest, () => volumes.finishPendingWork({ name, id }, { signal }));
     }
-    // A volume fails every sweep, whichever page that visits, until its record shows progress.
+    // Report a failed volume in every sweep, even of other pages, until its record shows progress.
     for (const [id, { volume, error }] of this.#failures) {
       const latest = await catalog.find(volume);
       if (latest !== undefined && positionOf(latest) === positionOf(volume))

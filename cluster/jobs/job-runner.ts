@@ -15,7 +15,7 @@ import { JobAlerts } from "./job-alerts.ts";
 export const DEFAULT_GRACE_MS = 5 * 60_000;
 /** A retry waits for this fraction of the time that the problem has lasted. */
 const BACKOFF_FRACTION = 0.25;
-/** These limits of the retry delay widen to include the job's interval. */
+/** Bounds of the retry delay. A shorter or longer job interval replaces the nearer bound. */
 const MIN_RETRY_MS = 5_000;
 const MAX_RETRY_MS = 30_000;
 
@@ -160,7 +160,7 @@ export class ScheduledJob {
     });
   }
 
-  /** Returns the delay of the next run. An aborted run proves nothing, and is repeated. */
+  /** Returns the delay of the next run. An aborted run changes no alerts, and is repeated. */
   async #run(signal: AbortSignal): Promise<number> {
     const startMs = this.#host.clock.nowMs();
     const alerts = new JobAlerts();

@@ -19,7 +19,7 @@ export const MAX_HOST_ITEMS = 1_024;
 export const MAX_PORT_PROBES = 8_192;
 /** Maximum total size of one host's files, which must fit in a message. */
 export const MAX_HOST_FILE_BYTES = 3 << 20;
-/** With a limit of zero bytes, `readHostFiles` returns one such file for each unpublished alert. */
+/** With a limit of zero bytes, `readHostFiles` returns each unpublished alert under this name. */
 export const FAILED_JOB_FILE = "failed-job";
 
 const perHost = { max: MAX_HOST_ITEMS };

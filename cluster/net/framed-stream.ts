@@ -21,7 +21,7 @@ import {
 } from "../wire/frame.ts";
 import type { ByteStream } from "./stream.ts";
 
-/** Below half of the timeout, at which a peer counts as slow (invariant R16). */
+/** Must be below half of IDLE_TIMEOUT_MS, or an idle peer would count as slow (invariant R16). */
 export const KEEPALIVE_MS = 2_100;
 export const IDLE_TIMEOUT_MS = 5_000;
 const MAX_IDLE_TIMEOUT_MS = 20_000;

@@ -16,7 +16,7 @@ export function locateInstalledFile(path: string): URL {
   return new URL(path, ROOT);
 }
 
-/** By the URL of a compiled file. Node's --enable-source-maps would load them all at every start. */
+/** Source maps by file URL, loaded on demand. --enable-source-maps would load all at startup. */
 const sourceMaps = new Map<string, SourceMap>();
 
 /** Replaces the positions in a stack trace with source files and lines, where those are known. */

@@ -8,6 +8,7 @@ import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { type PeerName, peerName } from "../../cluster/base/ids.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import { type Config, loadConfig } from "../../cluster/config/config.ts";
+import { createAlertPublisher } from "../../cluster/coordination/alert-publisher.ts";
 import { registerControllerBuild } from "../../cluster/coordination/build-survey.ts";
 import { CentralConfigWatch } from "../../cluster/coordination/central-config.ts";
 import type { ClusterIdentity } from "../../cluster/coordination/cluster-node.ts";
@@ -16,7 +17,6 @@ import {
   CredentialStore,
 } from "../../cluster/coordination/credential-store.ts";
 import { coordinatorNetwork } from "../../cluster/coordination/identity.ts";
-import { createAlertPublisher } from "../../cluster/coordination/job-alert.ts";
 import { openDaemonSession } from "../../cluster/coordination/service-daemon.ts";
 import { JobRunner } from "../../cluster/jobs/job-runner.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
@@ -193,6 +193,6 @@ function startLeaderJobs(
     ...context,
     onChange: (damage) => controller.submit({ type: "damageChanged", damage }),
   });
-  const all = [jobs, quorum, damageWatch, new ExpiryWatch(client, jobs, context.fail)];
-  return startLeaderJob === undefined ? all : [...all, startLeaderJob(leader)];
+  const common = [jobs, quorum, damageWatch, new ExpiryWatch(client, jobs, context.fail)];
+  return startLeaderJob === undefined ? common : [...common, startLeaderJob(leader)];
 }

@@ -82,9 +82,8 @@ export function createBlockController(api: AdminClient): ControllerHandlers {
     async CreateSnapshot({ name, sourceVolumeId: source }) {
       if (!isVolumeId(source)) throwNotFound("volume", source);
       const volume = snapshotIdOf(name);
-      return {
-        snapshot: toSnapshot(await api.request("PUT /volumes/:volume", { volume, source })),
-      };
+      const clone = await api.request("PUT /volumes/:volume", { volume, source });
+      return { snapshot: toSnapshot(clone) };
     },
     async DeleteSnapshot({ snapshotId }) {
       if (isSnapshotId(snapshotId))

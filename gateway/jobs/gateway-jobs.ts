@@ -8,7 +8,7 @@
  */
 
 import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
-import { createAlertPublisher } from "../../cluster/coordination/job-alert.ts";
+import { createAlertPublisher } from "../../cluster/coordination/alert-publisher.ts";
 import { JANITOR_PATH, JOB_REPORTS_PATH } from "../../cluster/coordination/paths.ts";
 import type { JobAlerts } from "../../cluster/jobs/job-alerts.ts";
 import {

@@ -65,10 +65,10 @@ export class Failsafe {
     if (this.#isFull) this.#options.notifyPeers();
   }
 
-  /** Call this periodically too, to notice freed space and the writes of other programs. */
+  /** Call this periodically, to notice freed space and the writes of other programs. */
   async measureIfStale(): Promise<StoreSpace> {
     const maxAgeMs = Math.min(this.#headroomBytes / MAX_FILL_BYTES_PER_MS, MAX_IDLE_MEASURE_MS);
-    const last = this.#unmeasuredBytes === 0 && this.#last;
+    const last = this.#unmeasuredBytes === 0 ? this.#last : undefined;
     return last && this.#options.clock.nowMs() - last.atMs < maxAgeMs ? last.space : this.measure();
   }
 

@@ -87,7 +87,7 @@ export class Osd {
   readonly #localReservations: Record<"backfill" | "scrub", Reservations>;
   readonly #renewalsInFlight = new Set<OsdId>();
   /** The last report of each PG for which this OSD is the primary, by PG name. */
-  readonly #reportedStats = new Map<string, { state: PgState; json: string; version: string }>();
+  readonly #reportedStats = new Map<string, { state: PgState; json: string; summary: string }>();
   #settings: OsdSettings;
   #timer: Timer | undefined;
   #isClosed = false;
@@ -354,13 +354,13 @@ export class Osd {
       }
       const reported = this.#reportedStats.get(local.name);
       const { objects, bytes } = local.info.counts;
-      const version = `${primary.interval.since} ${objects} ${bytes}`;
-      const isUnchanged = reported?.version === version && reported.state === ACTIVE_CLEAN;
+      const summary = `${primary.interval.since} ${objects} ${bytes}`;
+      const isUnchanged = reported?.summary === summary && reported.state === ACTIVE_CLEAN;
       if (!isFullReport && isUnchanged && primary.isIdle) continue;
       const stat = this.#buildPgStat(local, primary);
       const json = JSON.stringify(stat);
       if (!isFullReport && reported?.json === json) continue;
-      this.#reportedStats.set(local.name, { state: stat.state, json, version });
+      this.#reportedStats.set(local.name, { state: stat.state, json, summary });
       this.#sequence += 1;
       const lastClean = this.#oldestNeededEpoch(primary, stat);
       stats.push({ ...stat, lastClean, sequence: this.#sequence });
@@ -442,7 +442,7 @@ export class Osd {
       requestPgTemp: (pg, osds) => this.#requests.requestPgTemp(pg, osds),
       reportCreated: (pg) => this.#requests.reportCreated(pg),
       reportClean: () => {
-        // Starts and rolling restarts wait for the last PG, so that one does not wait for a tick.
+        // Starts and rolling restarts wait for the last PG, so report it before the next tick.
         if ([...this.pgs].every(({ primary }) => primary?.isClean !== false)) this.#startReport();
       },
       leaseUntilMs: (members, since) => {

@@ -339,7 +339,8 @@ export class KvObjectStore implements ObjectStore {
     await this.#wal.flush();
     const { gte, lt } = headRange(bounds);
     const range = { gte: markKey(mark, gte), lt: markKey(mark, lt), limit };
-    const [id, { appliedWriteCount }] = [`${mark} ${toHex(gte)} ${toHex(lt)}`, this.#wal];
+    const id = `${mark} ${toHex(gte)} ${toHex(lt)}`;
+    const { appliedWriteCount } = this.#wal;
     if (this.#unmarkedRanges.get(id) === appliedWriteCount) return [];
     const listed: MarkedObject[] = [];
     for await (const [key, value] of this.#meta.iterateLenient(range)) {

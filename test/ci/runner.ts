@@ -41,22 +41,15 @@ export async function runPlan(plan: readonly Step[], options: RunOptions): Promi
     options.onStart(step);
     const isLong = step.stage.isLong ?? options.isFull;
     const report = `${OUT}/${finished.length}-${step.stage.name}.vitest.json`;
-    const status = await callStage(
-      step,
-      { REPORT: report, KELP_LONG: isLong ? "1" : undefined },
-      options,
-    );
+    const variables = { REPORT: report, KELP_LONG: isLong ? "1" : undefined };
+    const status = await callStage(step, variables, options);
     const seconds = options.elapsedSeconds() - startSeconds;
-    if (options.signal.aborted)
-      return [
-        ...finished,
-        { step, seconds, results: [{ outcome: "failed", name: "interrupted" }] },
-      ];
-    const results = listResults(
-      step,
-      status,
-      existsSync(report) ? readFileSync(report, "utf8") : undefined,
-    );
+    if (options.signal.aborted) {
+      finished.push({ step, seconds, results: [{ outcome: "failed", name: "interrupted" }] });
+      break;
+    }
+    const reportText = existsSync(report) ? readFileSync(report, "utf8") : undefined;
+    const results = listResults(step, status, reportText);
     finished.push({ step, seconds, results });
     const hasFailed = selectResults(results, "failed").length > 0;
     if (hasFailed && step.stage.name === "build") break;

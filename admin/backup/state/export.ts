@@ -229,6 +229,7 @@ export function checkSettings(bucket: Omit<SavedBucket, "record">): void {
 }
 
 function saveBucket(bucket: Bucket, room: { bytes: number; mayOmit: boolean }): SavedBucket {
+  // The caller records an IO error as an omission, and fails on REJECTED.
   const code = room.mayOmit ? "IO" : "REJECTED";
   if (chargedSettingsBytes(bucket) > room.bytes)
     throw new OperationError(code, "the settings of all buckets are too large; reduce them");

@@ -18,6 +18,7 @@ import { peerName } from "../../../cluster/base/ids.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import { loadConfig } from "../../../cluster/config/config.ts";
 import { readAgents, requestAgent } from "../../../cluster/coordination/agent-requests.ts";
+import { createAlertPublisher } from "../../../cluster/coordination/alert-publisher.ts";
 import { readCluster } from "../../../cluster/coordination/cluster-node.ts";
 import { loadRevocations } from "../../../cluster/coordination/credential-renewal.ts";
 import {
@@ -26,7 +27,6 @@ import {
 } from "../../../cluster/coordination/credential-store.ts";
 import { enrollOsd } from "../../../cluster/coordination/host-osds.ts";
 import { AGENT_PORT } from "../../../cluster/coordination/host-store.ts";
-import { createAlertPublisher } from "../../../cluster/coordination/job-alert.ts";
 import {
   findToken,
   storeToken,

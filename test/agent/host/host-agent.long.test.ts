@@ -14,6 +14,7 @@ import { readLayout } from "../../../agent/layout/data-directory.ts";
 import { type JoinedLayout, LAYOUT_FORMAT } from "../../../agent/layout/layout.ts";
 import { osdId, peerName } from "../../../cluster/base/ids.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
+import { createAlertPublisher } from "../../../cluster/coordination/alert-publisher.ts";
 import { readClusterLog } from "../../../cluster/coordination/cluster-log.ts";
 import { CredentialStore } from "../../../cluster/coordination/credential-store.ts";
 import { executeCommand } from "../../../cluster/coordination/host-osds.ts";
@@ -23,7 +24,6 @@ import {
   readHostTotals,
   readJoinedHosts,
 } from "../../../cluster/coordination/host-store.ts";
-import { createAlertPublisher } from "../../../cluster/coordination/job-alert.ts";
 import { HOSTS_PATH, REPLACE_LOCK_PATH } from "../../../cluster/coordination/paths.ts";
 import { JobRunner } from "../../../cluster/jobs/job-runner.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";

@@ -2,7 +2,7 @@ import { beforeEach, describe, expect, test } from "vitest";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import { epoch, osdId } from "../../../cluster/base/ids.ts";
-import { createAlertPublisher } from "../../../cluster/coordination/job-alert.ts";
+import { createAlertPublisher } from "../../../cluster/coordination/alert-publisher.ts";
 import { registerDaemon } from "../../../cluster/coordination/registration.ts";
 import { jobReport } from "../../../cluster/message/job-report.ts";
 import { encode } from "../../../cluster/wire/codec.ts";

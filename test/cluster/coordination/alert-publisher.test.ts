@@ -1,6 +1,6 @@
 import { expect, test, vi } from "vitest";
 import { ClusterError } from "../../../cluster/base/error.ts";
-import { createAlertPublisher } from "../../../cluster/coordination/job-alert.ts";
+import { createAlertPublisher } from "../../../cluster/coordination/alert-publisher.ts";
 import { ALERTS_PATH } from "../../../cluster/coordination/paths.ts";
 import { MapFixture } from "./map-fixture.ts";
 

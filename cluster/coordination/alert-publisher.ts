@@ -1,6 +1,6 @@
 /**
- * Publishes a daemon's alerts, as one ephemeral znode `<name>.<code>` for each raised code. The
- * name determines the code. A controller that predates a code shows its alerts as GC_FAILED.
+ * Publishes a daemon's alerts, as one ephemeral znode `<daemon>.<code>` for each raised code. The
+ * controller reads the code from that name. A build that predates the code shows GC_FAILED.
  */
 import { isClusterError } from "../base/error.ts";
 import type { Log } from "../base/log.ts";
@@ -32,7 +32,8 @@ export function createAlertPublisher(
     const codes = new Set<string>(alerts.map(({ code }) => code));
     for (const [code, registration] of raised) if (!codes.has(code)) withdraw(code, registration);
     for (const code of codes) {
-      const [name, data] = [`${daemon}.${code}`, encodeReport(code, alerts)];
+      const name = `${daemon}.${code}`;
+      const data = encodeReport(code, alerts);
       if (raised.has(code)) raised.get(code)?.update(data);
       else raised.set(code, new Registration({ client, path, name, data, onFailure }));
     }
