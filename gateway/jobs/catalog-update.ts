@@ -19,10 +19,14 @@ export type CatalogOptions = RootedPool &
   MarkListing & { readonly newId: () => string; readonly alerts: JobAlerts };
 
 export async function updateCatalog(options: CatalogOptions, signal: AbortSignal): Promise<void> {
+  // A record that reverts while it is being read must not replace its copy (invariant C15).
+  const operate: RootedPool["client"]["operate"] = (...request) =>
+    signal.aborted ? Promise.reject(signal.reason) : options.client.operate(...request);
+  const client = { operate, list: options.client.list.bind(options.client) };
   for await (const object of listMarked(options, "catalog")) {
     if (signal.aborted) return;
     await options.alerts.isolate("CATALOG_UPDATE_FAILED", object, () =>
-      adoptObject(options, object),
+      adoptObject({ ...options, client }, object),
     );
   }
 }

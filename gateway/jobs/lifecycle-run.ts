@@ -307,7 +307,8 @@ class LifecycleRun {
       return await retryOnConflict(async () => {
         const current = await buckets.refresh(bucket);
         await this.#yieldIfBusy(getLifecycleRules(current).length);
-        return await expire(current);
+        // The shard or the rules may have reverted while they were being read (invariant C15).
+        return this.#signal.aborted ? undefined : await expire(current);
       });
     } catch (error) {
       if (!isIndexError(error, "PRECONDITION", "NO_VERSION", "NO_UPLOAD", "LOCKED")) throw error;

@@ -23,10 +23,14 @@ async function expireAfter({ gateway, clock }: GatewayFixture, key: string, dela
   await gateway.objects.replaceHeaders(bucket, { key, version, content }, changes);
 }
 
-async function expire({ gateway }: GatewayFixture, hasClockSkew = async () => false) {
+async function expire(
+  { gateway }: GatewayFixture,
+  hasClockSkew = async () => false,
+  signal = new AbortController().signal,
+) {
   const alerts = new JobAlerts();
   const options = { gateway, client: gateway.client, pool: INDEX_POOL, alerts, hasClockSkew };
-  await runExpiry(options, new AbortController().signal);
+  await runExpiry(options, signal);
   return alerts.all.flatMap(({ details }) => details);
 }
 
@@ -105,4 +109,14 @@ test("a gateway with a slow clock cannot set an expiry time", async () => {
   const fixture = await startBucket("key");
   fixture.cluster.skewMs = 2 * DAY_MS;
   await expect(expireAfter(fixture, "key", DAY_MS)).rejects.toMatchObject({ code: "CLOCK_SKEW" });
+});
+
+test("C15: deletes nothing if the run is aborted while it reads the shard", async () => {
+  const fixture = await startBucket("key");
+  await expireAfter(fixture, "key", DAY_MS);
+  fixture.clock.advance(2 * DAY_MS);
+  const abort = new AbortController();
+  fixture.gateway.client.before("dueExpirations", async () => abort.abort());
+  await expire(fixture, undefined, abort.signal);
+  expect((await fixture.caller().get("/bucket")).all("Key")).toEqual(["key"]);
 });

@@ -136,6 +136,22 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
     killedBy: { test: "test/cluster/jobs/job-runner.test.ts", title: "a loss pauses" },
   },
   {
+    name: "admin/expires-reverted-versions",
+    invariant: "C15: an aborted run does not expire the versions that it has just read.",
+    file: "gateway/jobs/lifecycle-run.ts",
+    find: "this.#signal.aborted ? undefined : ",
+    replace: "",
+    killedBy: { test: "test/gateway/jobs/expiry.test.ts", title: "the run is aborted" },
+  },
+  {
+    name: "admin/copies-reverted-bucket",
+    invariant: "C15: an aborted run does not overwrite the catalog's copy of a bucket.",
+    file: "gateway/jobs/catalog-update.ts",
+    find: "signal.aborted ? Promise.reject(signal.reason) : ",
+    replace: "",
+    killedBy: { test: "test/gateway/jobs/catalog-update.test.ts", title: "keeps the copy" },
+  },
+  {
     name: "admin/reads-reverted-page",
     invariant: "B18: a page that hides data is not used.",
     file: "block/volume/resolver.ts",
