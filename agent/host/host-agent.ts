@@ -144,7 +144,7 @@ export class HostAgent extends DaemonAgent<JoinedLayout> {
     await this.listen();
     const peers = new PeerCache();
     const start = (name: string, intervalMs: number, run: Job["run"]) =>
-      this.#jobs.start({ name, deletesData: false, intervalMs, run });
+      this.#jobs.start({ name, deletesData: false, intervalMs, maxRetryMs: intervalMs, run });
     start("credential renewal", RENEWAL_INTERVAL_MS, () => this.#renewAll());
     start("peer list", RECONCILE_INTERVAL_MS, () =>
       peers.update(this.options.directory, this.#hosts, keyring.revocations()),

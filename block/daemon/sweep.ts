@@ -49,7 +49,7 @@ export class PendingWorkSweep {
   constructor(options: SweepOptions) {
     const { volumes, jobs } = options;
     const start = (name: string, intervalMs: number, run: (signal: AbortSignal) => Promise<void>) =>
-      jobs.start({ name, deletesData: true, intervalMs, run }, intervalMs);
+      jobs.start({ name, deletesData: true, isLongRunning: true, intervalMs, run }, intervalMs);
     this.#options = options;
     this.#sweepJob = start("volume sweep", SWEEP_INTERVAL_MS, (signal) => this.#sweep(signal));
     // The queue has at most one entry per attached clone. The sweep retries an entry that fails.

@@ -2,7 +2,7 @@
  * Runs the background jobs of a daemon: schedules them, retries them, reports their alerts, and
  * pauses those that delete data while metadata may have reverted (invariant C15).
  *
- * Runs of one job never overlap. Between runs, a job holds at most one timer.
+ * Runs of one job never overlap. A job holds at most one timer.
  */
 import { isDeepStrictEqual } from "node:util";
 import { AssertionError, assert } from "../base/assert.ts";
@@ -18,6 +18,7 @@ const BACKOFF_FRACTION = 0.25;
 /** Bounds of the retry delay. A shorter or longer job interval replaces the nearer bound. */
 const MIN_RETRY_MS = 5_000;
 const MAX_RETRY_MS = 30_000;
+const HUNG_RUN = "the current run has not finished";
 
 type Duration = number | (() => number);
 
@@ -27,6 +28,10 @@ export interface Job {
   readonly deletesData: boolean;
   /** The pause between runs. With Infinity, the job runs only when it is woken. */
   readonly intervalMs: Duration;
+  /** Whether a run's duration grows with the stored data. Other runs are reported if they hang. */
+  readonly isLongRunning?: boolean;
+  /** Limits the backoff of a job on which availability depends. */
+  readonly maxRetryMs?: number;
   /** Raised once every run has thrown for `graceMs`. Defaults to JOB_FAILED. */
   readonly failureCode?: JobHealthCode;
   readonly graceMs?: Duration;
@@ -101,6 +106,7 @@ export class ScheduledJob {
   #abort = new AbortController();
   #timer: Timer | undefined;
   #running: Promise<void> | undefined;
+  #startedAtMs = 0;
   #dueAtMs = Infinity;
   /** The alerts of the last run that did not throw. */
   #findings: readonly JobAlert[] = [];
@@ -135,7 +141,7 @@ export class ScheduledJob {
     await this.#running;
   }
 
-  /** Sets the timer of the next run, or aborts the job if it must not run. */
+  /** Sets the timer that starts the next run or reports a hung one. Aborts a job that must not run. */
   reschedule(): void {
     const { clock, metadata } = this.#host;
     this.#timer?.cancel();
@@ -144,11 +150,15 @@ export class ScheduledJob {
     } else if (this.#running === undefined && this.#dueAtMs < Infinity) {
       const delayMs = Math.max(0, this.#dueAtMs - clock.nowMs());
       this.#timer = clock.after(delayMs, () => this.#startRun(), delayMs / 4);
+    } else if (this.#running !== undefined && !this.#job.isLongRunning) {
+      const delayMs = Math.max(0, this.#startedAtMs + DEFAULT_GRACE_MS - clock.nowMs());
+      this.#timer = clock.after(delayMs, () => this.#recordFailure(new Error(HUNG_RUN), []));
     }
   }
 
   #startRun(): void {
     if (this.#abort.signal.aborted) this.#abort = new AbortController();
+    this.#startedAtMs = this.#host.clock.nowMs();
     this.#dueAtMs = Infinity;
     // The run is deferred so that `#running` is set if the job wakes or stops itself.
     this.#running = Promise.resolve().then(async () => {
@@ -158,18 +168,18 @@ export class ScheduledJob {
       this.#running = undefined;
       this.reschedule();
     });
+    this.reschedule();
   }
 
   /** Returns the delay of the next run. An aborted run changes no alerts, and is repeated. */
   async #run(signal: AbortSignal): Promise<number> {
-    const startMs = this.#host.clock.nowMs();
     const alerts = new JobAlerts();
     try {
       signal.throwIfAborted();
       await this.#job.run(signal, alerts);
     } catch (error) {
       if (error instanceof AssertionError) this.#host.onBug?.(error);
-      return signal.aborted ? 0 : this.#recordFailure(error, startMs, alerts.all);
+      return signal.aborted ? 0 : this.#recordFailure(error, alerts.all);
     }
     return signal.aborted ? 0 : this.#recordSuccess(alerts.all);
   }
@@ -185,17 +195,18 @@ export class ScheduledJob {
     return Math.min(intervalMs, computeBackoffMs(nowMs - this.#findingsSinceMs, intervalMs));
   }
 
-  #recordFailure(error: unknown, startMs: number, findings: readonly JobAlert[]): number {
+  #recordFailure(error: unknown, findings: readonly JobAlert[]): number {
     const { clock, log, label } = this.#host;
     const { name, intervalMs, failureCode = "JOB_FAILED", graceMs = DEFAULT_GRACE_MS } = this.#job;
     const message = messageOf(error);
     if (message !== this.#failure?.message) log.warn(`${name} failed; will retry`, { error });
-    this.#failure = { sinceMs: this.#failure?.sinceMs ?? startMs, message };
+    this.#failure = { sinceMs: this.#failure?.sinceMs ?? this.#startedAtMs, message };
     const failingMs = clock.nowMs() - this.#failure.sinceMs;
     const failure = new JobAlerts();
     if (failingMs >= toMs(graceMs)) failure.raise(failureCode, `${name} (${label}): ${message}`);
     this.#setAlerts([...failure.all, ...(this.#findings.length > 0 ? this.#findings : findings)]);
-    return computeBackoffMs(failingMs, toMs(intervalMs));
+    const { maxRetryMs = Infinity } = this.#job;
+    return Math.min(computeBackoffMs(failingMs, toMs(intervalMs)), maxRetryMs);
   }
 
   #setAlerts(alerts: readonly JobAlert[]): void {

@@ -64,7 +64,7 @@ export class ObjectAllocator {
     this.#options = options;
     this.#isBusy = isBusy;
     this.#firstObject = store.counters.nextObject;
-    const job = { deletesData: true, intervalMs: Infinity };
+    const job = { deletesData: true, isLongRunning: true, intervalMs: Infinity };
     const start = (task: string, run: (signal: AbortSignal) => Promise<void>) =>
       options.jobs.start({ name: `${task} in file system ${options.name}`, run, ...job }, Infinity);
     this.#collection = start("garbage collection", () => this.#collect());

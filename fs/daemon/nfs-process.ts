@@ -95,6 +95,7 @@ export async function runNfsServer(options: RunNfsOptions): Promise<RunningNfsSe
     name: "endpoint update",
     deletesData: false,
     intervalMs: options.advertise ? ADVERTISE_INTERVAL_MS : Infinity,
+    maxRetryMs: ADVERTISE_INTERVAL_MS,
     // A server that is cut off from the cluster stays active, but must not reclaim its clients.
     run: async () => member?.isReady && options.advertise?.(),
   });
@@ -139,13 +140,8 @@ export async function runNfsServer(options: RunNfsOptions): Promise<RunningNfsSe
   }
   startAdminResponder(options, zookeeper, name, member);
   await member.started();
-  registration = announceService("nfs", options, zookeeper, {
-    name,
-    address,
-    publicUrl: url,
-    httpAddress,
-    group: describeGroup(),
-  });
+  const service = { name, address, publicUrl: url, httpAddress, group: describeGroup() };
+  registration = announceService("nfs", options, zookeeper, service);
   if (!state.isActive) log.info(`standing by for group ${group}`);
   return { name, address, url, metrics, httpAddress, isActive: () => state.isActive };
 }

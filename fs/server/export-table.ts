@@ -123,6 +123,7 @@ export class CatalogExports implements ExportTable {
     this.#removalJob = jobs.start({
       name: "file system removal",
       deletesData: true,
+      isLongRunning: true,
       intervalMs: () => (this.#removals.size > 0 ? RESUME_REMOVAL_MS : Infinity),
       run: (signal) => this.#resumeRemovals(signal),
     });

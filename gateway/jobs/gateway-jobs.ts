@@ -52,7 +52,8 @@ export function startGatewayJobs(options: GatewayJobsOptions, jobs: readonly Gat
         const run: Job["run"] = (signal, alerts) =>
           job.run(signal, alerts, job.runsOnEveryGateway ? share : WHOLE_POOL);
         // The gateways' own health codes describe the last pass, so they have no grace period.
-        started.set(job, runner.start({ ...(job.failureCode && { graceMs: 0 }), ...job, run }));
+        const defaults = job.failureCode && { graceMs: 0, isLongRunning: true };
+        started.set(job, runner.start({ ...defaults, ...job, run }));
       }
     }
   };

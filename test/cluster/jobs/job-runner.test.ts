@@ -83,7 +83,7 @@ test.each([true, false])(
 );
 
 test("wakeups during a run cause one more run, and then no timer remains", async () => {
-  const { clock, run, scheduled, pass } = start({ intervalMs: Infinity });
+  const { clock, run, scheduled, pass } = start({ intervalMs: Infinity, isLongRunning: true });
   run.mockImplementationOnce(async () => {
     scheduled.wake();
     scheduled.wake();
@@ -110,4 +110,24 @@ test("stop aborts the run, withdraws its alerts, and prevents further runs", asy
   await pass(10_000);
   expect(onStopped).toHaveBeenCalled();
   expect(run.mock.calls.map(([signal]) => signal.aborted)).toEqual([true, true]);
+});
+
+test.each([false, true])("reports a hung run unless isLongRunning (%s)", async (isLongRunning) => {
+  const { clock, run, pass, setLost } = start({ isLongRunning });
+  run.mockImplementationOnce(() => sleep(clock, DEFAULT_GRACE_MS + 10_000));
+  expect(await pass(DEFAULT_GRACE_MS)).toEqual([]);
+  // A new map must not restart the grace period.
+  await setLost(false);
+  expect(await pass(5_000)).toEqual(isLongRunning ? [] : ["JOB_FAILED"]);
+  expect(run).toHaveBeenCalledTimes(1);
+  expect(await pass(10_000)).toEqual([]);
+});
+
+test("maxRetryMs limits the backoff after a long failure", async () => {
+  const { run, pass } = start({ maxRetryMs: 2_000 });
+  run.mockRejectedValue(new Error("timeout"));
+  await pass(120_000);
+  run.mockClear();
+  await pass(10_000);
+  expect(run).toHaveBeenCalledTimes(5);
 });
