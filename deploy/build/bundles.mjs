@@ -5,6 +5,7 @@
  *
  * Every chunk is two folders below dist/, which cluster/runtime/installation.ts relies on.
  */
+import { spawnSync } from "node:child_process";
 import { rmSync } from "node:fs";
 import { basename, isAbsolute, join, relative } from "node:path";
 import {
@@ -62,10 +63,13 @@ export async function buildBundles() {
   for (const file of files) writeOutput(...file);
   for (const [path] of files) record(path);
 
-  // The files of the previous build stay, because its daemons may still load them.
-  for (const path of previous ? listFiles("dist") : []) {
-    if (!(path in manifest || path in previous || path.startsWith("dist/dashboard/")))
-      rmSync(join(ROOT, path), { force: true });
+  // Daemons load chunks on demand. The previous build always stays, and older ones while Kelp runs.
+  const { stdout: processes } = spawnSync("ps", ["-Awwo", "args="], { encoding: "utf8" });
+  const isKelpRunning = /(?:dist\/cli\/main\.js|bin\/kelp) /.test(processes ?? "");
+  for (const path of previous && !isKelpRunning ? listFiles("dist") : []) {
+    const isConcurrentWrite = /\.\d+$/.test(path);
+    if (isConcurrentWrite || path.startsWith("dist/dashboard/")) continue;
+    if (!(path in manifest || path in previous)) rmSync(join(ROOT, path), { force: true });
   }
   writeOutput(MANIFEST, JSON.stringify(manifest));
 }
