@@ -227,10 +227,14 @@ export class ControllerTerm {
 
   #watchAlerts(): MemberList[] {
     const { client, log } = this.#options;
+    const undecodable = new WeakSet<Uint8Array>();
     const decodeAlerts = ([name, data]: [string, Uint8Array]): readonly JobAlert[] => {
-      if (METRICS_ADDRESS_NAME.test(name)) return [];
+      if (METRICS_ADDRESS_NAME.test(name) || undecodable.has(data)) return [];
       const report = tryDecode(jobReport, data);
-      if (report === undefined) log.warn(`cannot decode the alerts of ${name}`);
+      if (report === undefined) {
+        undecodable.add(data);
+        log.warn(`cannot decode the alerts of ${name}`);
+      }
       return (report?.alerts ?? []).map(({ code, count, details }) => ({
         code: JOB_HEALTH_CODES.find((each) => name.endsWith(`.${each}`)) ?? code,
         count,

@@ -313,6 +313,16 @@ test.each(["alert", "job", "metrics-nbd", "metrics-nfs"])(
   },
 );
 
+test("logs each undecodable alert once, however often the others change", async () => {
+  const { client } = (await startLoadedTerm()).elected;
+  await fixture.until(client.create("/kelp/job"));
+  for (const name of ["a", "b", "c"]) {
+    await fixture.until(client.create(`/kelp/job/${name}`, utf8("?")));
+    await fixture.advanceClock(1_000);
+  }
+  expect(fixture.logLines).toHaveLength(3);
+});
+
 test("reports a failing gateway job until a retry succeeds", async () => {
   const running = await startLoadedTerm();
   const alerts = () => eventsOf(running, "jobAlertsChanged").at(-1)?.alerts;
