@@ -1,3 +1,4 @@
+/** Polls the agents for failed disks and jobs, which those without the cluster key cannot publish. */
 import { decodeUtf8Lossy } from "../../cluster/base/bytes.ts";
 import { connectAgents } from "../../cluster/coordination/agent-requests.ts";
 import { AGENT_PORT, hostRecord } from "../../cluster/coordination/host-store.ts";

@@ -1,3 +1,4 @@
+/** Renews the keeper's lease while this host may hold the floating address, and starts its servers. */
 import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { sleep } from "../../cluster/base/clock.ts";
 import type { Log } from "../../cluster/base/log.ts";
