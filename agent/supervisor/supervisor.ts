@@ -9,6 +9,7 @@ import {
   renameSync,
   statSync,
 } from "node:fs";
+import { availableParallelism } from "node:os";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 import type { Readable } from "node:stream";
@@ -217,6 +218,9 @@ export class Supervisor {
   }
 }
 
+/** Daemons share a host's cores, and each of V8's four default threads keeps about 1 MiB. */
+const V8_THREADS = Math.min(4, Math.ceil(availableParallelism() / 4));
+
 /** If `log` is "pipe", the daemon's standard error goes to `onLog`. */
 export function spawnDaemon(
   [command, ...args]: readonly [string, ...string[]],
@@ -225,7 +229,11 @@ export function spawnDaemon(
   dashboardFd?: number,
 ): ChildProcess {
   const stdio: StdioOptions = ["ignore", "pipe", log, "ipc"];
-  let { env } = process;
+  const { NODE_OPTIONS = "" } = process.env;
+  let env: NodeJS.ProcessEnv = {
+    ...process.env,
+    NODE_OPTIONS: `--v8-pool-size=${V8_THREADS} ${NODE_OPTIONS}`,
+  };
   if (dashboardFd !== undefined) {
     env = { ...env, KELP_DASHBOARD_FD: `${stdio.length}` };
     stdio.push(dashboardFd);
