@@ -164,7 +164,7 @@ export const failBack = defineOperation({
         const rule = { prefix: "", tags: [], copiesDeleteMarkers: true };
         await replicateTo(context, name, { ...opened, mustBeKelp: true }, rule);
         await context.audit(`started failing back bucket ${name} to ${target}`);
-        await waitForBacklog(context, name, HANDOVER_BACKLOG);
+        await waitForHandover(context, name);
       }
       await editSite(context, name, (options, bucket) => startTerm(options, bucket, "retiring"));
       context.caller.progress?.printLine(
@@ -180,6 +180,21 @@ export const failBack = defineOperation({
   },
   audit: ({ target }, { bucket }) => `failed back bucket ${bucket} to ${target}`,
 });
+
+/** Also waits for an attempt at each queued version, so that failures show before writes stop. */
+async function waitForHandover(context: OperationContext, name: string): Promise<void> {
+  for (let untried: Set<string> | undefined; ; ) {
+    await waitForBacklog(context, name, HANDOVER_BACKLOG);
+    if (untried?.size === 0) return;
+    const left = new Set<string>();
+    for await (const { key, sequence, error } of iteratePending(context, name)) {
+      const id = `${sequence} ${key}`;
+      if (error === undefined && (untried?.has(id) ?? true)) left.add(id);
+    }
+    untried = left;
+    if (left.size > 0) await sleep(POLL_INTERVAL_MS);
+  }
+}
 
 async function waitForBacklog(
   context: OperationContext,
@@ -214,25 +229,29 @@ async function waitForBacklog(
   }
 }
 
-/** Counts the backlog without its SSE-C versions, which the operator must agree to leave behind. */
-async function countCopyable(context: OperationContext, name: string) {
+async function* iteratePending(context: OperationContext, name: string) {
   const { bucket } = await openManagedBucket(context, name);
-  const counts = { pendingVersions: 0, pendingBytes: 0, failedVersions: 0 };
   for (let from: IndexPosition | undefined = positionOfPrefix(""); from !== undefined; ) {
     const { items, end, to } = await listPending(bucket, { from, limit: MAX_PAGE_ITEMS });
-    for (const { key, size, error } of items) {
-      if (error === CUSTOMER_KEY_ERROR) {
-        context.caller.confirm?.(
-          `SSE-C versions, such as that of ${JSON.stringify(key)}, stay only on this cluster, and the other one may serve older versions of their keys`,
-        );
-        continue;
-      }
-      // Any other failure blocks the failback, so the rest of the queue does not matter.
-      if (error !== undefined) return undefined;
-      counts.pendingVersions += 1;
-      counts.pendingBytes += size;
-    }
+    yield* items;
     from = end ?? to;
+  }
+}
+
+/** Counts the backlog without its SSE-C versions, which the operator must agree to leave behind. */
+async function countCopyable(context: OperationContext, name: string) {
+  const counts = { pendingVersions: 0, pendingBytes: 0, failedVersions: 0 };
+  for await (const { key, size, error } of iteratePending(context, name)) {
+    if (error === CUSTOMER_KEY_ERROR) {
+      context.caller.confirm?.(
+        `SSE-C versions, such as that of ${JSON.stringify(key)}, stay only on this cluster, and the other one may serve older versions of their keys`,
+      );
+      continue;
+    }
+    // Any other failure blocks the failback, so the rest of the queue does not matter.
+    if (error !== undefined) return undefined;
+    counts.pendingVersions += 1;
+    counts.pendingBytes += size;
   }
   return counts;
 }
