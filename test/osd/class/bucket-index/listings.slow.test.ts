@@ -13,8 +13,8 @@ import { EMPTY_BYTES, toHex, utf8 } from "../../../../cluster/base/bytes.ts";
 import { encode, record, type TypeOf, u53 } from "../../../../cluster/wire/codec.ts";
 import { entryCodec } from "../../../../osd/class/bucket-index/key-versions.ts";
 import { isDeleteMarker, sliceListedFields } from "../../../../osd/class/bucket-index/listings.ts";
-import { AUTHORIZED, BUCKET, IndexFixture, listObjects, NO_DETAILS } from "./index-fixture.ts";
 import { unicodeString } from "../../../harness/unicode-string.ts";
+import { AUTHORIZED, BUCKET, IndexFixture, listObjects, NO_DETAILS } from "./index-fixture.ts";
 
 /** "a/" is a common prefix, "a@2" a version ("!" if current), and "a+u" an upload. */
 type Listed = readonly string[];
