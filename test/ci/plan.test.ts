@@ -92,6 +92,13 @@ describe("changed paths", () => {
     expect(["fs/a.ts", "test/a.test.ts", "fs/b.ts"].map(count)).toEqual([1, 1, 0]);
   });
 
+  test("take no budget for a suite that would be too late to start", () => {
+    const short = assertDefined(selectSuites(sampled, [KAZOO])[0], KAZOO);
+    const long = { ...short, name: "long", seconds: 590 };
+    const plan = planDefaultRun(sampled, [long, short], "a");
+    expect(listPlanned(predictSteps(plan))).toContain(KAZOO);
+  });
+
   test("rank recent and focused commits first", () => {
     expect(rank([KAZOO], [NFS_GUEST])).toEqual([KAZOO, NFS_GUEST]);
     expect(rank([KAZOO, "a", "b"], [NFS_GUEST])).toEqual([NFS_GUEST, KAZOO]);

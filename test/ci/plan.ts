@@ -80,10 +80,17 @@ function rotate(batches: readonly Batch[], revision: string): Batch[] {
   return [...ring.slice(start), ...ring.slice(0, start)];
 }
 
-function takeWithinBudget(ranked: readonly Suite[]): Suite[] {
+/** A suite that would be too late to start must not take the budget of the others. */
+function takeWithinBudget(
+  ranked: readonly Suite[],
+  planWith: (batches: Batch[]) => Step[],
+): Suite[] {
   const taken: Suite[] = [];
   for (const suite of ranked) {
-    if (sumSeconds(formBatches([...taken, suite])) <= MAX_CHANGED_SECONDS) taken.push(suite);
+    const batches = formBatches([...taken, suite]);
+    if (sumSeconds(batches) > MAX_CHANGED_SECONDS) continue;
+    const plan = planWith(batches);
+    if (predictSteps(plan).length === plan.length) taken.push(suite);
   }
   return taken;
 }
@@ -109,8 +116,16 @@ export function planDefaultRun(
   const ring = rotate(formBatches(suites.filter(({ stage }) => !stage.isGate)), revision);
   const canStart = (batch: Batch) => findLatestStart(batch) > 0;
   const turn = assertDefined(ring.find(canStart), "a suite outside the gate");
+  const gateSteps = [BUILD, ...formBatches(gate).map((batch) => toStep(batch, "gate"))];
+  const planWith = (batches: Batch[]) => [
+    ...gateSteps,
+    ...batches.map((batch) =>
+      toStep(batch, "changed", findLatestStart(batch, findLatestStart(turn))),
+    ),
+  ];
   const chosen = takeWithinBudget(
     changed.filter((suite) => !suite.stage.isGate && !turn.suites.includes(suite)),
+    planWith,
   );
   const rotation = ring
     .map((batch) =>
@@ -121,11 +136,7 @@ export function planDefaultRun(
     )
     .filter((batch) => batch.suites.length > 0);
   return [
-    BUILD,
-    ...formBatches(gate).map((batch) => toStep(batch, "gate")),
-    ...formBatches(chosen).map((batch) =>
-      toStep(batch, "changed", findLatestStart(batch, findLatestStart(turn))),
-    ),
+    ...planWith(formBatches(chosen)),
     ...rotation.map((batch) => toStep(batch, "rotation", findLatestStart(batch))),
   ];
 }
