@@ -105,6 +105,8 @@ const FILE_WRITERS = [
   /^cluster\/kv\//,
   // The object store's segments, ballast and disposable copy.
   /^osd\/(?:store\/(?:disk-space|offline-store)|blob\/segment-files)\.ts$/,
+  // Bulk-loaded tables, which are appended to in place.
+  /^osd\/blob\/bulk-(?:table|writer)\.ts$/,
   // The conversion to partitions, which hard-links tables.
   /^osd\/blob\/partition-recovery\.ts$/,
   // keepalived's disposable configuration, and a sysctl.

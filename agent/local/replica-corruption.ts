@@ -89,7 +89,10 @@ export function chooseReplica(access: ControllerAccess, osd: OsdId) {
 export async function corruptStoredObject(directory: string, key: ObjectKey): Promise<void> {
   const { blobStore } = (await readIdentity(directory)) ?? {};
   if (blobStore === undefined) throw refusal(`${directory} is not an OSD data directory`);
-  const stores = await openLevelStores(storeDirectory(directory), { blobStore });
+  const stores = await openLevelStores(storeDirectory(directory), {
+    blobStore,
+    isLegacyFormat: true,
+  });
   try {
     if (await corruptObject(stores, key)) return;
     throw refusal(`object ${JSON.stringify(key.name)} no longer has data; try again`);

@@ -4,14 +4,13 @@
  */
 import { compareBytes, concatBytes } from "../base/bytes.ts";
 import { CRC32C_POLYNOMIAL, crc32c } from "../wire/crc.ts";
+import { encodeTableEnd, finishBlock, U32_SIZE } from "./level-builder.ts";
 import { maskCrc, unmaskCrc } from "./level-log.ts";
 import { KEY_TRAILER_SIZE } from "./level-manifest.ts";
 import {
   type BlockHandle,
-  FOOTER_SIZE,
   hasValidCrc,
   isValidDataBlock,
-  MAGIC,
   readEntries,
   readFooter,
   readHandles,
@@ -20,7 +19,6 @@ import {
 
 /** A block ends with the offset of every 16th entry ("restart points"), and then their count. */
 const RESTART_INTERVAL = 16;
-const U32_SIZE = 4;
 /** The key trailer that sorts first: a put with the highest sequence number. */
 const FIRST_TRAILER = Uint8Array.of(1, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff);
 
@@ -49,7 +47,7 @@ export function salvageTable(table: Buffer): Uint8Array {
  * Returns a block's contents if they are intact or have one flipped bit, which is corrected. A CRC
  * is linear, so the difference between the stored and the computed one identifies that bit.
  */
-function correctBlock(table: Buffer, { offset, size }: BlockHandle): Uint8Array | undefined {
+export function correctBlock(table: Buffer, { offset, size }: BlockHandle): Uint8Array | undefined {
   if (offset + size + TRAILER_SIZE > table.byteLength) return undefined;
   const contents = table.subarray(offset, offset + size);
   const checked = table.subarray(offset, offset + size + 1);
@@ -80,34 +78,18 @@ function* findDataBlocks(table: Uint8Array): Generator<BlockHandle> {
   }
 }
 
-/** The table has no filter. Its metaindex block is empty and takes up the remaining space. */
 function buildTable(blocks: readonly DataBlock[], size: number): Uint8Array {
   const table = Buffer.alloc(size);
   let at = 0;
-  /** Returns the encoded handle of the block. */
-  const appendBlock = (contents: Uint8Array): Uint8Array => {
-    const [offset, end] = [at, at + contents.byteLength];
-    table.set(contents, offset);
-    at = table.writeUInt32LE(maskCrc(crc32c(table.subarray(offset, end + 1))), end + 1);
-    return encodeVarints(offset, contents.byteLength);
-  };
-  const restarts = Buffer.alloc(U32_SIZE * (blocks.length + 1));
-  restarts.writeUInt32LE(blocks.length, U32_SIZE * blocks.length);
-  let entryOffset = 0;
   const entries = blocks.map(({ contents, lastKey }, number) => {
-    const key = findSeparator(lastKey, blocks[number + 1]?.firstKey);
-    const handle = appendBlock(contents);
-    const entry = concatBytes(encodeVarints(0, key.byteLength, handle.byteLength), key, handle);
-    restarts.writeUInt32LE(entryOffset, U32_SIZE * number);
-    entryOffset += entry.byteLength;
-    return entry;
+    const handle = { offset: at, size: contents.byteLength };
+    table.set(contents, at);
+    at = finishBlock(table, handle);
+    return { key: findSeparator(lastKey, blocks[number + 1]?.firstKey), ...handle };
   });
-  const index = Buffer.concat([...entries, restarts]);
-  const spareBytes = size - at - index.byteLength - 2 * TRAILER_SIZE - FOOTER_SIZE;
-  if (spareBytes < U32_SIZE && blocks.length > 0) return buildTable(blocks.slice(0, -1), size);
-  const handles = concatBytes(appendBlock(new Uint8Array(spareBytes)), appendBlock(index));
-  table.set(handles, size - FOOTER_SIZE);
-  table.set(MAGIC, size - MAGIC.length);
+  const end = encodeTableEnd(entries, at, size);
+  if (at + end.byteLength > size && blocks.length > 0) return buildTable(blocks.slice(0, -1), size);
+  table.set(end, at);
   return table;
 }
 
@@ -119,13 +101,4 @@ function findSeparator(last: Uint8Array, next: Uint8Array | undefined): Uint8Arr
   if (at < 0) return last;
   const short = concatBytes(key.subarray(0, at), Uint8Array.of((key[at] ?? 0) + 1));
   return limit && compareBytes(short, limit) >= 0 ? last : concatBytes(short, FIRST_TRAILER);
-}
-
-function encodeVarints(...numbers: number[]): Uint8Array {
-  const bytes: number[] = [];
-  for (let number of numbers) {
-    for (; number >= 0x80; number >>>= 7) bytes.push(number | 0x80);
-    bytes.push(number);
-  }
-  return Uint8Array.from(bytes);
 }

@@ -52,6 +52,13 @@ export function verifyTable(table: Uint8Array): string | undefined {
   return bad && `bad key in the block at offset ${bad.offset}`;
 }
 
+/** Returns undefined if the footer, the metaindex or the index is damaged. */
+export function listDataBlocks(table: Uint8Array): BlockHandle[] | undefined {
+  const footer = readFooter(table);
+  const index = footer && blockContents(table, footer.index);
+  return index && hasValidCrc(table, footer.metaindex) ? readHandles(index) : undefined;
+}
+
 export type ReadAt = (offset: number, size: number) => Promise<Uint8Array>;
 
 /**

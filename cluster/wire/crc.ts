@@ -18,7 +18,7 @@ const MODULE = new WebAssembly.Module(
   Uint8Array.from(atob(CRC_BINARY), (character) => character.charCodeAt(0)),
 );
 /** Offset of the input buffer in the kernel's memory. */
-const INPUT_OFFSET = 32 * 1024;
+const INPUT_OFFSET = 34 * 1024;
 const INPUT_SIZE = 64 * 1024;
 
 export class Crc {

@@ -5,10 +5,11 @@
 import { copyFile, link, mkdir, readdir, stat } from "node:fs/promises";
 import { join } from "node:path";
 import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
-import { syncDirectory } from "../../cluster/kv/durable-directory.ts";
+import { exists, syncDirectory } from "../../cluster/kv/durable-directory.ts";
 import { renameDurably } from "../../cluster/kv/durable-file.ts";
 import { readDatabaseFiles, type TableFile } from "../../cluster/kv/level-manifest.ts";
 import { type LevelStore, openLevelStore } from "../../cluster/kv/level-store.ts";
+import { BulkTable } from "./bulk-table.ts";
 import {
   closeDatabase,
   createPartitionName,
@@ -39,6 +40,8 @@ export interface PartitionOptions {
   /** A partition is sealed once its blobs have this size. */
   readonly partitionBytes: number;
   readonly create?: boolean | undefined;
+  /** Writes only what a build without the feature "bulk-load" can read. */
+  readonly isLegacyFormat?: boolean | undefined;
   /** Verifies and repairs every table, and rebuilds an index that cannot be opened. */
   readonly verifyAll?: boolean | undefined;
   /** Awaited before each repair, which may drop blobs. */
@@ -80,18 +83,30 @@ export class PartitionRecovery {
       names.delete(name);
     }
     const partitions: Partition[] = [];
-    for (const name of [...names].sort()) {
-      const record = records.get(name);
-      if (record?.state === "sealed") {
-        const isRepaired = this.#options.verifyAll && (await this.#repair(name));
-        partitions.push(isRepaired ? await this.reindex(name) : record);
-        continue;
-      }
-      if (record !== undefined || (await hasLogRecords(this.#pathOf(name))))
-        await this.replayLog(name);
-      partitions.push(await this.reindex(name));
-    }
+    for (const name of [...names].sort())
+      partitions.push(await this.#recover(name, records.get(name)));
     return partitions;
+  }
+
+  async #recover(name: string, record: Partition | undefined): Promise<Partition> {
+    if (record?.state === "sealed" && !this.#options.verifyAll) return record;
+    const table = await this.#findBulkTable(name);
+    if (record?.state === "sealed") {
+      const isDamaged = table
+        ? !(await table.isIntact(record.entryCount))
+        : await this.#repair(name);
+      return isDamaged ? await this.reindex(name) : record;
+    }
+    if (table === undefined && (record !== undefined || (await hasLogRecords(this.#pathOf(name)))))
+      await this.replayLog(name);
+    // A partition gets its record before its first blob.
+    const isOpen = record !== undefined || (table && (await stat(table.path)).size === 0);
+    return await this.reindex(name, !isOpen);
+  }
+
+  async #findBulkTable(name: string): Promise<BulkTable | undefined> {
+    const table = new BulkTable(this.#pathOf(name));
+    return (await exists(table.path)) ? table : undefined;
   }
 
   /** Has LevelDB move the records in a partition's log to a table, even without a manifest. */
@@ -127,7 +142,10 @@ export class PartitionRecovery {
   }
 
   /** Derives a closed partition's entries from its verified tables. */
-  async reindex(name: string): Promise<Partition> {
+  async reindex(name: string, wasSealed = true): Promise<Partition> {
+    const table = await this.#findBulkTable(name);
+    const beforeRepair = (problem: string) => this.#beforeTableRepair(name, problem);
+    if (table) return this.#index.seal(name, await table.recover(wasSealed, beforeRepair));
     const directory = this.#pathOf(name);
     await this.#repair(name);
     return this.#index.seal(
@@ -145,11 +163,15 @@ export class PartitionRecovery {
 
   async #repair(name: string): Promise<boolean> {
     const directory = this.#pathOf(name);
-    return repairTables(directory, await listTables(directory), async (problem) => {
-      await this.#options.beforeRepair(`${name} ${problem}`);
-      // A repair moves the blobs within their table.
-      await this.#index.invalidate(name);
-    });
+    return repairTables(directory, await listTables(directory), (problem) =>
+      this.#beforeTableRepair(name, problem),
+    );
+  }
+
+  async #beforeTableRepair(name: string, problem: string): Promise<void> {
+    await this.#options.beforeRepair(`${name} ${problem}`);
+    // A repair moves blobs within their table.
+    await this.#index.invalidate(name);
   }
 
   /** Completes or discards an interrupted cleaning. Returns the names of the partitions on disk. */

@@ -2,19 +2,21 @@
  * A blob store on many LevelDB databases of bounded size, called partitions. One database would
  * slow down as it grows, because LevelDB's cost per new table is linear in the number of tables.
  *
- * The active partition takes all writes. When it is full, or at the next start, it is sealed: its
- * database is closed for good, and the position of each blob goes to the index (partition-index.ts).
- * Reads then go straight to the table files. A delete only marks the blob in the index. `clean`
+ * The active partition takes all writes. It is sealed when it is full, at shutdown or after a crash:
+ * its database is completed, and the position of each blob goes to the index (partition-index.ts).
+ * Reads go straight to the table files. A delete only marks the blob in the index. `clean`
  * frees the space by copying a partition's live blobs to a new one (invariant R13).
  *
  * After a journal replay, several partitions can hold a blob. The newest one counts.
  */
 import { assertDefined } from "../../cluster/base/assert.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
+import { isSystemError } from "../../cluster/base/operation-error.ts";
 import { SerialQueue } from "../../cluster/base/waiters.ts";
 import { renameDurably } from "../../cluster/kv/durable-file.ts";
 import type { KvStore } from "../../cluster/kv/store.ts";
 import type { BlobRange, BlobStore, NumberedBlob } from "./blob-store.ts";
+import { BulkWriter } from "./bulk-writer.ts";
 import {
   asReadError,
   type CleanableStore,
@@ -32,7 +34,7 @@ import {
 import { type BlobEntry, isLive, type Partition, PartitionIndex } from "./partition-index.ts";
 import { PartitionList } from "./partition-list.ts";
 import { type PartitionOptions, PartitionRecovery } from "./partition-recovery.ts";
-import { PartitionWriter } from "./partition-writer.ts";
+import { LegacyWriter, type PartitionWriter } from "./partition-writer.ts";
 import { ReadTracker } from "./read-tracker.ts";
 
 /** Writes wait for the next partition once the active one has this multiple of its target size. */
@@ -70,12 +72,14 @@ export class PartitionedBlobStore implements BlobStore, CleanableStore<string> {
   /** Stays set after a failure, which then fails all writes (invariant R5). */
   #rotation: Promise<void> | undefined;
   #hasFailed = false;
+  #isLegacyFormat: boolean;
   readonly #indexChanges = new SerialQueue();
   #closed: Promise<void> | undefined;
 
   private constructor(options: PartitionOptions, index: PartitionIndex) {
     this.#options = options;
     this.#index = index;
+    this.#isLegacyFormat = options.isLegacyFormat ?? false;
     this.#recovery = new PartitionRecovery(options, index);
   }
 
@@ -90,10 +94,10 @@ export class PartitionedBlobStore implements BlobStore, CleanableStore<string> {
   async read(number: number): Promise<Uint8Array | undefined> {
     this.#requireOpen();
     const open = this.#open.find(({ writer }) => writer.lengths.has(number));
-    if (open?.writer.isReadable) return open.writer.read(number);
-    if (open !== undefined) await this.#rotation;
+    if (open?.writer.isReadable === false) await this.#rotation;
     const group = this.#readTracker.begin();
     try {
+      if (open?.writer.isReadable) return await open.writer.read(number);
       const blob = await this.#locate(number);
       return blob && isLive(blob.entry) ? await this.#readSealed(blob) : undefined;
     } finally {
@@ -139,7 +143,7 @@ export class PartitionedBlobStore implements BlobStore, CleanableStore<string> {
     }
   }
 
-  /** Omits LevelDB's overhead of about 60 bytes per blob. */
+  /** Omits LevelDB's overhead of about 65 bytes per blob. */
   async diskBytes(): Promise<number> {
     return (await this.#index.diskBytes()) + this.units.liveBytes + this.units.garbageBytes;
   }
@@ -155,6 +159,12 @@ export class PartitionedBlobStore implements BlobStore, CleanableStore<string> {
     return error && sources.length > 1 ? await this.#merge([name], options) : error;
   }
 
+  /** Call this once older builds can no longer open the store. */
+  async enableBulkLoad(): Promise<void> {
+    this.#isLegacyFormat = false;
+    if (this.#active?.writer instanceof LegacyWriter) await this.#rotate(false);
+  }
+
   close(): Promise<void> {
     this.#closed ??= this.#close();
     return this.#closed;
@@ -162,6 +172,9 @@ export class PartitionedBlobStore implements BlobStore, CleanableStore<string> {
 
   async #close(): Promise<void> {
     await this.#rotation?.catch(() => undefined);
+    // If sealing fails, for example on a full disk, the next start repeats it.
+    if (!this.#hasFailed && this.#active?.writer instanceof BulkWriter)
+      await this.#replaceActive(false).catch(() => undefined);
     await this.#indexChanges.drained;
     const parts = [...this.#open.map(({ writer }) => writer), this.#copy, this.#index, this.#files];
     await Promise.all(parts.map((part) => part?.close()));
@@ -258,7 +271,7 @@ export class PartitionedBlobStore implements BlobStore, CleanableStore<string> {
   async #createPartition(): Promise<OpenPartition> {
     const newest = this.#active?.partition ?? this.#sealed.newest;
     const name = createPartitionName(newest === undefined ? 1 : numberOfName(newest.name) + 1);
-    const writer = await PartitionWriter.create(this.#pathOf(name));
+    const writer = await this.#createWriter(this.#pathOf(name));
     try {
       const created = { partition: await this.#index.add(name), writer };
       this.#open.unshift(created);
@@ -267,6 +280,11 @@ export class PartitionedBlobStore implements BlobStore, CleanableStore<string> {
       await writer.close();
       throw error;
     }
+  }
+
+  #createWriter(directory: string): Promise<PartitionWriter> {
+    if (this.#isLegacyFormat) return LegacyWriter.create(directory);
+    return BulkWriter.create(directory, this.#files);
   }
 
   /** Merging keeps the number of partitions proportional to the live data. */
@@ -296,7 +314,9 @@ export class PartitionedBlobStore implements BlobStore, CleanableStore<string> {
     const blobs = await this.#listLive(sources).catch(asReadError);
     if (blobs instanceof ClusterError) return blobs;
     if (blobs.length > 0) {
-      const error = await this.#replaceWithCopy(sources, blobs, options);
+      const error = await this.#replaceWithCopy(sources, blobs, options).catch((cause: unknown) => {
+        throw isSystemError(cause) ? fileError(cause, "write to", this.#options.directory) : cause;
+      });
       if (error !== undefined) return error;
     } else {
       await this.#withIndexLock(async () => {
@@ -329,7 +349,7 @@ export class PartitionedBlobStore implements BlobStore, CleanableStore<string> {
   ): Promise<ClusterError | undefined> {
     const name = createPartitionName(Math.max(...sources.map(numberOfName)));
     const staging = this.#pathOf(name) + STAGING_SUFFIX;
-    const copy = await PartitionWriter.create(staging);
+    const copy = await this.#createWriter(staging);
     this.#copy = copy;
     const read = async (blob: SealedBlob) => ({
       number: blob.entry.number,
@@ -343,9 +363,11 @@ export class PartitionedBlobStore implements BlobStore, CleanableStore<string> {
           await removeDirectory(staging);
           return found;
         }
+        this.#requireOpen();
         await copy.write(found, { durable: false });
         await onCopied?.(bytes);
       }
+      this.#requireOpen();
       const contents = await copy.finish();
       if (contents === undefined) {
         throw new ClusterError(

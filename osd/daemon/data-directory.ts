@@ -1,7 +1,7 @@
 /**
  * An OSD's data directory: an identity file and the object store.
  *
- *   osd.json    {"format": 3, "cluster": "...", "uuid": "...", "osd": 3, "blobStore": "leveldb"}
+ *   osd.json    {"format": 4, "cluster": "...", "uuid": "...", "osd": 3, "blobStore": "leveldb"}
  *   store/
  *
  * The UUID is generated with the directory, and the OSD ID is recorded only once the store exists.
@@ -22,7 +22,9 @@ import { linkMetadata, metadataPathOf } from "../store/metadata-device.ts";
 
 export const IDENTITY_FILE = "osd.json";
 const STORE_DIRECTORY = "store";
-const FORMAT = 3;
+const PARTITIONED_FORMAT = 3;
+/** Recorded once the cluster has the feature "bulk-load", before the first such table is written. */
+export const BULK_LOAD_FORMAT = 4;
 /** The formats of stores that have a single extent database instead of partitions. */
 const OLD_FORMATS: Readonly<Record<BlobStoreKind, number>> = { leveldb: 1, files: 2 };
 const TEMP_FILE_PATTERN = /^osd\.json\.[0-9a-f]+$/;
@@ -30,6 +32,8 @@ const TEMP_FILE_PATTERN = /^osd\.json\.[0-9a-f]+$/;
 export const LOST_AND_FOUND = "lost+found";
 
 export interface DataIdentity {
+  /** Undefined below BULK_LOAD_FORMAT. */
+  readonly format?: number;
   readonly cluster: string;
   /** Identifies the store. An OSD with a new store has a new UUID, even if it reuses the ID. */
   readonly uuid: string;
@@ -96,13 +100,13 @@ export async function claimDirectory(
  * Locks out older Kelp versions. Call this before the store is converted: they would report a
  * converted store as corrupt, or write to the old database that an interrupted conversion has left.
  */
-export async function upgradeFormat(directory: string): Promise<void> {
+export async function upgradeFormat(directory: string, format = PARTITIONED_FORMAT): Promise<void> {
   const path = join(directory, IDENTITY_FILE);
   const text = await readFile(path, "utf8");
-  const { format } = parseObject(text);
-  if (format === FORMAT) return;
+  const { format: current } = parseObject(text);
+  if (typeof current === "number" && current >= format) return;
   await new DiskSpace(storeDirectory(directory)).releaseBallastIfFull();
-  await writeIdentity(directory, parseIdentity(text, path), { exclusive: false });
+  await writeIdentity(directory, { ...parseIdentity(text, path), format }, { exclusive: false });
 }
 
 /** Throws unless the mount point exists. Creating it could hide that the device is not mounted. */
@@ -178,7 +182,7 @@ async function writeIdentity(
   identity: DataIdentity,
   { exclusive }: { readonly exclusive: boolean },
 ): Promise<void> {
-  const text = `${JSON.stringify({ format: FORMAT, ...identity }, undefined, 2)}\n`;
+  const text = `${JSON.stringify({ format: PARTITIONED_FORMAT, ...identity }, undefined, 2)}\n`;
   await writeDurableFile(join(directory, IDENTITY_FILE), text, { exclusive, mode: WORLD_READABLE });
 }
 
@@ -202,14 +206,16 @@ async function readIdentityFile(
 function parseIdentity(text: string, path: string): DataIdentity {
   const fields = parseObject(text);
   const { format, cluster, uuid, osd, recoveryZxid, blobStore: kind = DEFAULT_BLOB_STORE } = fields;
-  if (typeof format === "number" && format > FORMAT) {
-    const message = `${path} has format ${format}, but this version supports only formats up to ${FORMAT}; upgrade Kelp`;
+  if (typeof format === "number" && format > BULK_LOAD_FORMAT) {
+    const message = `${path} has format ${format}, but this version supports only formats up to ${BULK_LOAD_FORMAT}; upgrade Kelp`;
     throw new ClusterError("PROGRAM_OUTDATED", message);
   }
   const blobStore = BLOB_STORE_KINDS.find((known) => known === kind);
   const isValid =
     blobStore !== undefined &&
-    (format === FORMAT || format === OLD_FORMATS[blobStore]) &&
+    [OLD_FORMATS[blobStore], PARTITIONED_FORMAT, BULK_LOAD_FORMAT].some(
+      (known) => known === format,
+    ) &&
     typeof cluster === "string" &&
     typeof uuid === "string" &&
     (recoveryZxid === undefined || Number.isSafeInteger(recoveryZxid)) &&
@@ -217,7 +223,14 @@ function parseIdentity(text: string, path: string): DataIdentity {
   if (isValid) {
     const id = osd === undefined ? undefined : osdId(Number(osd));
     const recovery = recoveryZxid === undefined ? {} : { recoveryZxid: Number(recoveryZxid) };
-    return { cluster, uuid, osd: id, blobStore, ...recovery };
+    return {
+      cluster,
+      uuid,
+      osd: id,
+      blobStore,
+      ...recovery,
+      ...(format === BULK_LOAD_FORMAT && { format }),
+    };
   }
   throw new ClusterError(
     "STORE_CORRUPT",

@@ -18,11 +18,13 @@ import type { ObjectStore } from "../store/object-store.ts";
 import { requireBaseline } from "./baseline.ts";
 import {
   attachMetadataDevice,
+  BULK_LOAD_FORMAT,
   claimDirectory,
   type DataIdentity,
   recordOsd,
   requireMetadataMount,
   storeDirectory,
+  upgradeFormat,
 } from "./data-directory.ts";
 
 export interface OsdDisk {
@@ -56,12 +58,14 @@ export function directoryDisk(
         await attachMetadataDevice(directory, identity, metadataMount);
       return identity;
     },
-    open: ({ osd, blobStore }, log) =>
+    open: ({ osd, blobStore, format }, log) =>
       openLevelObjectStore({
         directory: storeDirectory(directory),
         memory,
         blobStore,
         create: osd === undefined,
+        isLegacyFormat: format !== BULK_LOAD_FORMAT,
+        beforeUpgrade: () => upgradeFormat(directory, BULK_LOAD_FORMAT),
         onConversionProgress: (percent) =>
           log?.info(`converting the store in ${directory}: ${percent}% (a restart begins again)`),
         onRepair: (problem) => log?.warn(`repairing the store in ${directory}: ${problem}`),

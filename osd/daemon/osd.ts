@@ -90,6 +90,7 @@ export class Osd {
   readonly #reportedStats = new Map<string, { state: PgState; json: string; summary: string }>();
   #settings: OsdSettings;
   #timer: Timer | undefined;
+  #upgrade: Promise<void> | undefined;
   #isClosed = false;
   #lastTickAtMs: number;
   #nextRenewalAtMs = 0;
@@ -204,6 +205,7 @@ export class Osd {
     for (const pg of this.pgs) pg.endInterval();
     this.activity.scheduler.close();
     await this.pgs.untilPersisted();
+    await this.#upgrade;
   }
 
   #isUpIn({ osds }: OsdMap): boolean {
@@ -216,6 +218,8 @@ export class Osd {
     if (this.#isClosed) return;
     // Resume lease renewal, because lease responses report the epochs that replicas have persisted.
     this.#leaseNeededAtMs = this.#options.clock.nowMs();
+    if (map.features.has("bulk-load"))
+      this.#upgrade ??= this.#options.store.upgradeFormat?.().catch(this.#options.fail);
     this.#peers.updateRoutes(map);
     this.#clusterClock.setMap(map);
     // Advance the PGs before waking the requests that wait for this map.

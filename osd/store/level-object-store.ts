@@ -82,6 +82,10 @@ export interface LevelObjectStoreOptions {
   /** Reports the conversion of an older store, which reads all its extents. */
   readonly onConversionProgress?: (percent: number) => void;
   readonly memory?: StoreMemory;
+  /** Writes only what a build without the feature "bulk-load" can read. */
+  readonly isLegacyFormat?: boolean;
+  /** Locks out older builds. Awaited before the store leaves the legacy format. */
+  readonly beforeUpgrade?: () => Promise<void>;
   /** Must be the kind that the store was created with. "leveldb" by default. */
   readonly blobStore?: BlobStoreKind | undefined;
 }
@@ -204,12 +208,13 @@ class StoreOpener {
   }
 
   async #openPartitions(): Promise<PartitionedBlobStore> {
-    const { directory, create, verifyAll, onRepair } = this.#options;
+    const { directory, create, verifyAll, onRepair, isLegacyFormat } = this.#options;
     const options = {
       directory: join(directory, "partitions"),
       partitionBytes: await new DiskSpace(directory).choosePartitionBytes(),
       create,
       verifyAll,
+      isLegacyFormat,
       async beforeRepair(problem: string) {
         await countRepair(directory);
         onRepair?.(`partition ${problem}`);
@@ -306,6 +311,10 @@ export function openLevelObjectStore(options: LevelObjectStoreOptions): Promise<
       ...(memory !== undefined && { cacheBytes: memory.cacheBytes }),
       name: `the store in ${directory}`,
       maxExtentReads: (await detectDeviceClass(directory)) === "hdd" ? MAX_HDD_READS : undefined,
+      async upgradeFormat() {
+        await options.beforeUpgrade?.();
+        await stores.extents.enableBulkLoad();
+      },
       async space() {
         const failure = findTableFailure(stores);
         if (failure !== undefined) throw failure;

@@ -142,6 +142,8 @@ export interface ObjectStore {
    * durably before each repair. Files are repaired only while the store is being opened.
    */
   readonly fileRepairCount: number;
+  /** Switches to the format of the feature "bulk-load", which older builds cannot open. Idempotent. */
+  readonly upgradeFormat?: (() => Promise<void>) | undefined;
 
   /** Rejects with STORE_CORRUPT if the head is corrupt. Use `openForReplace` to overwrite it. */
   open(key: ObjectKey): Promise<OpenObject>;

@@ -86,7 +86,12 @@ export async function* fsckDirectory(options: DirectoryFsckOptions): AsyncGenera
   let stores: LevelStores | undefined;
   try {
     const { directory } = copy ?? options;
-    stores = await openLevelStores(directory, { blobStore, verifyAll: true, onRepair });
+    stores = await openLevelStores(directory, {
+      blobStore,
+      verifyAll: true,
+      isLegacyFormat: true,
+      onRepair,
+    });
     if ((await GuardedStore.open(stores.meta, stores.guards)) === undefined) {
       // This accepts the metadata unverified, so the OSD itself never does it.
       await countRepair(directory);

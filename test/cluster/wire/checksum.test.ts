@@ -199,3 +199,11 @@ test("CRC-32C matches the reference for all lengths and alignments", () => {
     }
   }
 });
+
+test("CRC-32C matches the reference for inputs that are long enough to fold", () => {
+  const bytes = Uint8Array.from({ length: 140_000 }, (_, index) => (index * index) % 251);
+  for (const length of [6687, 6688, 6689, 6695, 65_535, 65_536, 65_537, 140_000]) {
+    const part = bytes.subarray(-length);
+    expect(crc32c(part)).toBe(referenceCrc(part));
+  }
+});

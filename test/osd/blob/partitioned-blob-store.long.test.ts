@@ -9,6 +9,7 @@ import { createPrng, randomInt } from "../../../cluster/base/prng.ts";
 import { Latch } from "../../../cluster/base/waiters.ts";
 import { LevelStore, openLevelStore } from "../../../cluster/kv/level-store.ts";
 import type { Write } from "../../../cluster/kv/store.ts";
+import { BULK_TABLE, BulkTable } from "../../../osd/blob/bulk-table.ts";
 import { FileReader } from "../../../osd/blob/file-reader.ts";
 import { KvBlobStore } from "../../../osd/blob/kv-blob-store.ts";
 import {
@@ -21,6 +22,7 @@ import { PartitionedBlobStore } from "../../../osd/blob/partitioned-blob-store.t
 import { recordSyncs } from "../../cluster/kv/recorded-syncs.ts";
 import { largestFile } from "../../harness/corrupt-file.ts";
 import { temporaryDirectory } from "../../harness/temporary-directory.ts";
+import { readWithLevel } from "./stock-level.ts";
 
 const BLOB_BYTES = 1000;
 const DURABLE = { durable: true };
@@ -48,19 +50,44 @@ class Fixture {
       directory: join(root, "partitions"),
       partitionBytes: 200 * BLOB_BYTES,
       beforeRepair,
+      isLegacyFormat: false,
     };
     onTestFinished(() => this.store?.close());
   }
 
   /** Creates a store with one sealed partition for each list of numbers. */
   static async create(...partitions: number[][]): Promise<Fixture> {
+    return await new Fixture().#fill(partitions);
+  }
+
+  static async createLegacy(...partitions: number[][]): Promise<Fixture> {
     const fixture = new Fixture();
-    await fixture.restart({ create: true });
+    fixture.options.isLegacyFormat = true;
+    return await fixture.#fill(partitions);
+  }
+
+  async #fill(partitions: number[][]): Promise<this> {
+    await this.restart({ create: true });
     for (const numbers of partitions) {
-      await fixture.store.write(numbers.map(blobOf));
-      await fixture.clean(-1);
+      await this.store.write(numbers.map(blobOf));
+      await this.clean(-1);
     }
-    return fixture;
+    return this;
+  }
+
+  /** Returns the files that a crash of the process would leave now. */
+  copy(): Fixture {
+    const image = new Fixture();
+    cpSync(this.root, image.root, { recursive: true });
+    return image;
+  }
+
+  /** Includes deleted blobs that have not been cleaned. */
+  async listWithLevel(): Promise<number[]> {
+    const numbers: number[] = [];
+    for (const name of await this.names())
+      numbers.push(...(await readWithLevel(join(this.options.directory, name))).keys());
+    return numbers;
   }
 
   async restart(flags = {}): Promise<void> {
@@ -109,11 +136,7 @@ class Fixture {
   /** Copies the files before each directory sync and after each database batch of `work`. */
   async recordCrashes(work: () => Promise<unknown>): Promise<Fixture[]> {
     const images: Fixture[] = [];
-    const record = async () => {
-      const image = new Fixture();
-      cpSync(this.root, image.root, { recursive: true });
-      images.push(image);
-    };
+    const record = async () => void images.push(this.copy());
     const { batch } = LevelStore.prototype;
     vi.spyOn(LevelStore.prototype, "batch").mockImplementation(function (
       this: LevelStore,
@@ -123,43 +146,53 @@ class Fixture {
     });
     await recordSyncs(record);
     await work();
+    await record();
     vi.restoreAllMocks();
     expect(images.length).toBeGreaterThan(8);
     return images;
   }
 }
 
-test("matches a model under concurrent, reordered and replayed operations", SLOW, async () => {
-  const prng = createPrng(1);
-  const fixture = await Fixture.create();
-  let live: number[] = [];
-  for (let round = 0; round < 7; round++) {
-    const { store } = fixture;
-    const added = range(400 * round, 400 * (round + 1));
-    const deleted = live.filter(() => randomInt(prng, 2) === 0);
-    live = live.filter((number) => !deleted.includes(number));
-    const write = async () => {
-      await store.write(live.slice(-5).map(blobOf));
-      for (const lane of [3, 0, 2, 1]) {
-        const numbers = added.filter((number) => number % 4 === lane);
-        await store.write(numbers.map(blobOf));
-        await fixture.expectReadable([...numbers, ...live]);
-      }
-    };
-    await Promise.all([write(), fixture.cleanAll(), store.delete(deleted)]);
-    live.push(...added);
-    if (round % 3 === 2) await fixture.restart();
-    await fixture.expectExactly(live);
-  }
-  await fixture.store.delete(live);
-  await fixture.cleanAll();
-  expect(fixture.store.units).toMatchObject({ liveBytes: 0, garbageBytes: 0 });
-  expect([await fixture.names(), fixture.repairs]).toEqual([[], []]);
-  expect(await fixture.index.getRange({ gte: utf8("b") })).toEqual([]);
-});
+const FORMATS = [
+  { format: "bulk-loaded", create: Fixture.create },
+  { format: "legacy", create: Fixture.createLegacy },
+];
+
+test.each(FORMATS)(
+  "$format: matches a model with reordered and replayed writes",
+  SLOW,
+  async ({ create }) => {
+    const prng = createPrng(1);
+    const fixture = await create();
+    let live: number[] = [];
+    for (let round = 0; round < 7; round++) {
+      const { store } = fixture;
+      const added = range(400 * round, 400 * (round + 1));
+      const deleted = live.filter(() => randomInt(prng, 2) === 0);
+      live = live.filter((number) => !deleted.includes(number));
+      const write = async () => {
+        await store.write(live.slice(-5).map(blobOf));
+        for (const lane of [3, 0, 2, 1]) {
+          const numbers = added.filter((number) => number % 4 === lane);
+          await store.write(numbers.map(blobOf));
+          await fixture.expectReadable([...numbers, ...live]);
+        }
+      };
+      await Promise.all([write(), fixture.cleanAll(), store.delete(deleted)]);
+      live.push(...added);
+      if (round % 3 === 2) await fixture.restart();
+      await fixture.expectExactly(live);
+    }
+    await fixture.store.delete(live);
+    await fixture.cleanAll();
+    expect(fixture.store.units).toMatchObject({ liveBytes: 0, garbageBytes: 0 });
+    expect([await fixture.names(), fixture.repairs]).toEqual([[], []]);
+    expect(await fixture.index.getRange({ gte: utf8("b") })).toEqual([]);
+  },
+);
 
 test("syncs each write and delete", async () => {
-  const { store } = await Fixture.create();
+  const { store } = await Fixture.createLegacy();
   const batch = vi.spyOn(LevelStore.prototype, "batch");
   await store.write([blobOf(1)]);
   await store.delete([1]);
@@ -167,10 +200,12 @@ test("syncs each write and delete", async () => {
 });
 
 test("a start reads only the open partition, and counts repeated deletes once", async () => {
-  const fixture = await Fixture.create(range(0, 10), range(10, 20));
-  await fixture.store.write(range(20, 30).map(blobOf));
-  await fixture.store.delete([1, 11, 21, 99]);
-  const scan = vi.spyOn(TableScanner.prototype, "scan");
+  const stopped = await Fixture.create(range(0, 10), range(10, 20));
+  await stopped.store.write(range(20, 30).map(blobOf));
+  await stopped.store.delete([1, 11, 21, 99]);
+  const fixture = stopped.copy();
+  const scan = vi.spyOn(BulkTable.prototype, "recover");
+  await stopped.restart();
   await fixture.restart();
   expect(scan).toHaveBeenCalledOnce();
   await fixture.store.delete([1, 11, 21]);
@@ -178,6 +213,22 @@ test("a start reads only the open partition, and counts repeated deletes once", 
     liveBytes: 27 * BLOB_BYTES,
     garbageBytes: 3 * BLOB_BYTES,
   });
+});
+
+test("bulk-loads only once enabled, and LevelDB reads every partition after a stop", async () => {
+  const fixture = await Fixture.createLegacy([1]);
+  await fixture.clean(0);
+  await fixture.store.write([blobOf(2)]);
+  await fixture.store.enableBulkLoad();
+  await fixture.store.write([blobOf(3)]);
+  await fixture.expectExactly([1, 2, 3]);
+  await fixture.store.close();
+  const paths = await Promise.all([0, 1, 2].map((at) => fixture.pathOf(at)));
+  expect(paths.map((path) => existsSync(join(path, BULK_TABLE)))).toEqual([false, false, true]);
+  expect(await fixture.listWithLevel()).toEqual([1, 2, 3]);
+  await fixture.restart({ verifyAll: true });
+  await fixture.expectExactly([1, 2, 3]);
+  expect(fixture.repairs).toEqual([]);
 });
 
 describe("cleaning", () => {
@@ -230,17 +281,17 @@ describe("cleaning", () => {
 
 test("a flush that fails silently loses nothing", async () => {
   vi.spyOn(LevelStore.prototype, "flush").mockResolvedValue();
-  const fixture = await Fixture.create([1, 2]);
+  const fixture = await Fixture.createLegacy([1, 2]);
   await expect(fixture.clean(0)).rejects.toMatchObject({ code: "STORE_FAILED" });
   await fixture.restart();
   await fixture.expectExactly([1, 2]);
 });
 
-test(
-  "a crash at any step of creating, sealing and cleaning loses and leaks nothing",
+test.each(FORMATS)(
+  "$format: a crash at any step of creating, sealing and cleaning loses and leaks nothing",
   SLOW,
-  async () => {
-    const fixture = await Fixture.create([1, 2, 3]);
+  async ({ create }) => {
+    const fixture = await create([1, 2, 3]);
     await fixture.store.write([4, 5].map(blobOf));
     await fixture.store.delete([2, 4]);
     const images = await fixture.recordCrashes(async () => {
@@ -249,8 +300,13 @@ test(
     });
     for (const image of images) {
       await image.restart();
+      if (create === Fixture.create)
+        expect(await image.listWithLevel()).toEqual(expect.arrayContaining([1, 3, 5]));
       await image.cleanAll();
-      const expected = image === images.at(-1) ? [1, 3, 5, 6] : [1, 3, 5];
+      // The legacy writer's batch records the last state a second time.
+      const expected = images.slice(create === Fixture.create ? -1 : -2).includes(image)
+        ? [1, 3, 5, 6]
+        : [1, 3, 5];
       await image.expectExactly(expected);
       expect([image.store.units.liveBytes, image.repairs]).toEqual([
         expected.length * BLOB_BYTES,
@@ -302,7 +358,7 @@ describe("damage", () => {
   });
 
   test("an open partition without a manifest keeps its tables and its log", async () => {
-    const fixture = await Fixture.create([1]);
+    const fixture = await Fixture.createLegacy([1]);
     await fixture.store.write([blobOf(2)]);
     await fixture.store.close();
     const directory = await fixture.pathOf(1);
@@ -318,7 +374,7 @@ describe("damage", () => {
   });
 
   test("a read error while a partition is indexed loses no blob", async () => {
-    const fixture = await Fixture.create();
+    const fixture = await Fixture.createLegacy();
     await fixture.store.write([blobOf(1)]);
     const handle = await open(fixture.root);
     await handle.close();

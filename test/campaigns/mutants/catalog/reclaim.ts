@@ -1,5 +1,6 @@
 import type { Mutant } from "../mutant.ts";
 
+const BULK_TEST = "test/osd/blob/bulk-table.slow.test.ts";
 const PARTITION_TEST = "test/osd/blob/partitioned-blob-store.long.test.ts";
 
 export const RECLAIM_MUTANTS: readonly Mutant[] = [
@@ -83,6 +84,46 @@ export const RECLAIM_MUTANTS: readonly Mutant[] = [
     find: "await this.#salvageLogs(name);",
     replace: "void this.#salvageLogs;",
     killedBy: { test: PARTITION_TEST, title: "an open partition without a manifest" },
+  },
+  {
+    name: "reclaim/table-trusts-torn-footer",
+    invariant: "R17: the end of an unsealed table is never parsed as a footer.",
+    file: "osd/blob/bulk-table.ts",
+    find: "wasSealed ? listDataBlocks(table) : []",
+    replace: "listDataBlocks(table) ?? []",
+    killedBy: { test: BULK_TEST, title: "does not mistake a torn blob" },
+  },
+  {
+    name: "reclaim/table-without-salt",
+    invariant: "R17: a client cannot forge a block.",
+    file: "osd/blob/bulk-table.ts",
+    find: "`01${salt}`",
+    replace: '`01${salt?.replace(/./g, "7")}`',
+    killedBy: { test: BULK_TEST, title: "does not mistake a torn blob" },
+  },
+  {
+    name: "reclaim/table-ignores-gap",
+    invariant: "R17: a gap before a later append counts as a repair.",
+    file: "osd/blob/bulk-table.ts",
+    find: "startsAppend && gapAt !== undefined",
+    replace: "startsAppend && gapAt === -1",
+    killedBy: { test: BULK_TEST, title: "keeps its other blobs" },
+  },
+  {
+    name: "reclaim/table-written-through-link",
+    invariant: "R8: recovering a scratch copy leaves the store unchanged.",
+    file: "osd/blob/bulk-table.ts",
+    find: ".isSymbolicLink()",
+    replace: ".isSocket()",
+    killedBy: { test: BULK_TEST, title: "is not changed through the link" },
+  },
+  {
+    name: "reclaim/bulk-loads-before-feature",
+    invariant: "C12: no table is bulk-loaded before the feature is enabled.",
+    file: "osd/blob/partitioned-blob-store.ts",
+    find: "options.isLegacyFormat ?? false",
+    replace: "false",
+    killedBy: { test: PARTITION_TEST, title: "bulk-loads only once enabled" },
   },
   {
     name: "reclaim/trusts-flush",

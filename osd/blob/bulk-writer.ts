@@ -1,0 +1,131 @@
+/** Appends blobs to a bulk-loaded table. Concurrent writes share one synced append. */
+import { constants } from "node:fs";
+import { type FileHandle, mkdir, open, writeFile } from "node:fs/promises";
+import { dirname } from "node:path";
+import { assert } from "../../cluster/base/assert.ts";
+import { needsDriveCacheFlush, syncDirectory } from "../../cluster/kv/durable-directory.ts";
+import type { NumberedBlob } from "./blob-store.ts";
+import { BLOCK_OVERHEAD, BulkTable } from "./bulk-table.ts";
+import { allocateAligned, openDirect, writeDirect } from "./direct-io.ts";
+import { type FileReader, fileError } from "./file-reader.ts";
+import type { BlobEntry, PartitionContents } from "./partition-index.ts";
+import { PartitionWriter } from "./partition-writer.ts";
+
+/** Holds two stripes. */
+const MAX_APPEND_BYTES = 9 << 20;
+/** Smaller appends go through the page cache, where reads then find them. */
+const MIN_DIRECT_BYTES = 512 << 10;
+/** Writes that need not be durable accumulate up to this size, which saves syncs and padding. */
+const MAX_DEFERRED_BYTES = 4 << 20;
+const WRITE_FLAGS = constants.O_WRONLY | constants.O_DSYNC;
+
+/** Shared by all writers, because new memory costs a fault per page. */
+const spareBuffers: Buffer[] = [];
+
+interface Append {
+  readonly blobs: NumberedBlob[];
+  bytes: number;
+  isScheduled: boolean;
+}
+
+export class BulkWriter extends PartitionWriter {
+  readonly #table: BulkTable;
+  readonly #reader: FileReader;
+  readonly #file: FileHandle;
+  readonly #directFile: FileHandle | undefined;
+  /** The durable blobs, by number. */
+  readonly #entries = new Map<number, BlobEntry>();
+  #size = 0;
+  /** The append that new blobs join. */
+  #next: Append | undefined;
+  /** The last scheduled append. A failure rejects all later ones (invariant R5). */
+  #appended = Promise.resolve();
+
+  private constructor(table: BulkTable, reader: FileReader, file: FileHandle, direct?: FileHandle) {
+    super();
+    this.#table = table;
+    this.#reader = reader;
+    this.#file = file;
+    this.#directFile = direct;
+  }
+
+  static async create(directory: string, reader: FileReader): Promise<BulkWriter> {
+    const table = new BulkTable(directory);
+    await mkdir(directory, { mode: 0o700 });
+    await writeFile(table.path, "", { flag: "wx" });
+    await syncDirectory(directory);
+    await syncDirectory(dirname(directory));
+    const file = await open(table.path, WRITE_FLAGS);
+    return new BulkWriter(table, reader, file, await openDirect(table.path, WRITE_FLAGS));
+  }
+
+  async read(number: number): Promise<Uint8Array | undefined> {
+    const entry = this.#entries.get(number);
+    return entry && (await this.#reader.read(this.#table.path, entry.offset, entry.length));
+  }
+
+  async finish(): Promise<PartitionContents> {
+    await this.#schedule();
+    await this.close();
+    return await this.#table.seal([...this.#entries.values()], this.#size);
+  }
+
+  async close(): Promise<void> {
+    // The callers of `write` have received any error.
+    await this.#appended.catch(() => undefined);
+    await Promise.all([this.#file.close(), this.#directFile?.close()]);
+  }
+
+  protected store(blobs: readonly NumberedBlob[], durable: boolean): Promise<void> {
+    for (const blob of blobs) {
+      const bytes = blob.bytes.byteLength + BLOCK_OVERHEAD;
+      assert(bytes <= MAX_APPEND_BYTES, "a blob is larger than an append");
+      if ((this.#next?.bytes ?? 0) + bytes > MAX_APPEND_BYTES) {
+        void this.#schedule();
+        this.#next = undefined;
+      }
+      this.#next ??= { blobs: [], bytes: 0, isScheduled: false };
+      this.#next.blobs.push(blob);
+      this.#next.bytes += bytes;
+    }
+    const isDue = durable || (this.#next?.bytes ?? 0) >= MAX_DEFERRED_BYTES;
+    return isDue ? this.#schedule() : this.#appended;
+  }
+
+  /** Resolves when all blobs so far are durable. */
+  #schedule(): Promise<void> {
+    const next = this.#next;
+    if (next?.isScheduled === false) {
+      next.isScheduled = true;
+      this.#appended = this.#appended.then(() => this.#append(next));
+    }
+    return this.#appended;
+  }
+
+  async #append(append: Append): Promise<void> {
+    if (this.#next === append) this.#next = undefined;
+    const buffer = spareBuffers.pop() ?? Buffer.from(allocateAligned(MAX_APPEND_BYTES).buffer);
+    try {
+      const { entries, bytes } = this.#table.encode(append.blobs.splice(0), this.#size, buffer);
+      await this.#writeFully(bytes);
+      this.#size += bytes.byteLength;
+      this.garbageBytes += bytes.byteLength - append.bytes;
+      for (const entry of entries) this.#entries.set(entry.number, entry);
+    } catch (error) {
+      throw fileError(error, "write to", this.#table.path);
+    } finally {
+      spareBuffers.push(buffer);
+    }
+  }
+
+  async #writeFully(bytes: Uint8Array): Promise<void> {
+    // Allocating page cache would take a quarter of the CPU time of a large append.
+    const direct = bytes.byteLength >= MIN_DIRECT_BYTES && this.#directFile;
+    let at = direct ? await writeDirect(direct, bytes, this.#size) : 0;
+    // A full disk first causes a short write. Writing the remainder reports the error.
+    while (at < bytes.byteLength)
+      at += (await this.#file.write(bytes, at, bytes.byteLength - at, this.#size + at))
+        .bytesWritten;
+    if (needsDriveCacheFlush()) await this.#file.sync();
+  }
+}

@@ -1,0 +1,141 @@
+import { mkdir, open, readFile, symlink, writeFile } from "node:fs/promises";
+import { basename, join } from "node:path";
+import { afterEach, describe, expect, onTestFinished, test, vi } from "vitest";
+import type { NumberedBlob } from "../../../osd/blob/blob-store.ts";
+import { BLOCK_OVERHEAD, BULK_TABLE, BulkTable } from "../../../osd/blob/bulk-table.ts";
+import { BulkWriter } from "../../../osd/blob/bulk-writer.ts";
+import { FileReader } from "../../../osd/blob/file-reader.ts";
+import { createPartitionName } from "../../../osd/blob/partition-files.ts";
+import { temporaryDirectory } from "../../harness/temporary-directory.ts";
+import { readWithLevel } from "./stock-level.ts";
+
+const PAGE = 4096;
+const DURABLE = { durable: true };
+/** Three appends, of three pages each. */
+const APPENDS = [
+  [5, 1],
+  [4, 2],
+  [6, 3],
+].map((numbers) => numbers.map((number) => blobOf(number)));
+
+afterEach(() => void vi.restoreAllMocks());
+
+function blobOf(number: number, length = 5000) {
+  return { number, bytes: Buffer.alloc(length, `${number},`) };
+}
+
+async function createTable(appends: readonly NumberedBlob[][] = APPENDS) {
+  const directory = join(temporaryDirectory(), createPartitionName(1));
+  const reader = new FileReader();
+  const writer = await BulkWriter.create(directory, reader);
+  onTestFinished(() => reader.close().then(() => writer.close()));
+  for (const blobs of appends) await writer.write(blobs, DURABLE);
+  const path = join(directory, BULK_TABLE);
+  const edit = async (change: (table: Buffer) => Buffer) =>
+    writeFile(path, change(await readFile(path)));
+  return { directory, path, writer, edit };
+}
+
+/** Also checks that LevelDB and the returned entries agree on the bytes of each blob. */
+async function recover(directory: string, wasSealed: boolean) {
+  const table = new BulkTable(directory);
+  const beforeRepair = vi.fn(async () => {});
+  const { entries } = await table.recover(wasSealed, beforeRepair);
+  const [stored, bytes] = [await readWithLevel(directory), await readFile(table.path)];
+  for (const { number, offset, length } of entries) {
+    for (const found of [stored.get(number), bytes.subarray(offset, offset + length)])
+      expect(found?.equals(blobOf(number).bytes)).toBe(true);
+  }
+  expect([stored.size, await table.isIntact(stored.size)]).toEqual([entries.length, true]);
+  return { numbers: [...stored.keys()], repairs: beforeRepair.mock.calls.length };
+}
+
+function flipBit(table: Buffer, at: number): Buffer {
+  table.writeUInt8(table.readUInt8(at) ^ 4, at);
+  return table;
+}
+
+async function spyOnWrites() {
+  const handle = await open(".");
+  await handle.close();
+  return vi.spyOn(Object.getPrototypeOf(handle), "write");
+}
+
+test("LevelDB reads unordered blobs of all sizes, and leaves the table unchanged", async () => {
+  const sizes = [0, 1, 127, 128, PAGE - BLOCK_OVERHEAD, 1 << 14, 1 << 21, 4 << 20, 4 << 20];
+  const blobs = sizes.map((size, at) => blobOf(2 ** 40 - at, size));
+  const { directory, path, writer } = await createTable([blobs, blobs.slice(0, 3)]);
+  await writer.finish();
+  const table = await readFile(path);
+  const stored = await readWithLevel(directory);
+  expect(stored.size).toBe(blobs.length);
+  for (const { number, bytes } of blobs) expect(stored.get(number)?.equals(bytes)).toBe(true);
+  expect(table.equals(await readFile(path))).toBe(true);
+});
+
+test("concurrent writes share an append, and a failed append fails all later ones", async () => {
+  const { writer } = await createTable([]);
+  const write = await spyOnWrites();
+  await Promise.all(APPENDS.map((blobs) => writer.write(blobs, DURABLE)));
+  expect(write).toHaveBeenCalledOnce();
+  const full = Object.assign(new Error("ENOSPC: no space left on device"), { code: "ENOSPC" });
+  write.mockResolvedValueOnce({ bytesWritten: PAGE }).mockRejectedValueOnce(full);
+  for (const number of [7, 8])
+    await expect(writer.write([blobOf(number)], DURABLE)).rejects.toMatchObject({
+      code: "STORE_FULL",
+    });
+  await expect(writer.finish()).rejects.toMatchObject({ code: "STORE_FULL" });
+});
+
+describe("an unsealed table", () => {
+  test.each<[string, (table: Buffer) => Buffer, number[], number]>([
+    ["no blob", (table) => table.subarray(0, 0), [], 0],
+    ["a short last append", (table) => table.subarray(0, 8 * PAGE + 9), [1, 2, 4, 5, 6], 0],
+    ["a hole in the last append", (table) => table.fill(0, 6 * PAGE, 7 * PAGE), [1, 2, 3, 4, 5], 0],
+    ["a lost first page", (table) => table.fill(0, 0, PAGE), [1, 2, 3, 4, 6], 1],
+    ["a lost append", (table) => table.fill(0, 3 * PAGE, 6 * PAGE), [1, 3, 5, 6], 1],
+    ["a flipped bit", (table) => flipBit(table, 2 * PAGE), [1, 2, 3, 4, 5, 6], 1],
+  ])("with %s keeps its other blobs", async (_name, change, numbers, repairs) => {
+    const { directory, edit } = await createTable();
+    await edit(change);
+    expect(await recover(directory, false)).toEqual({ numbers, repairs });
+    expect((await recover(directory, false)).numbers).toEqual(numbers);
+  });
+
+  test("does not mistake a torn blob for blocks or for a footer", async () => {
+    const forged = await createTable([[blobOf(1, 10), blobOf(9, 10)]]);
+    await forged.writer.finish();
+    const { directory, edit } = await createTable([[blobOf(1, 5000)]]);
+    const entry = { number: 9, table: 1, offset: 2 * PAGE + 22, length: 10 };
+    const blocks = (await readFile(forged.path)).subarray(0, PAGE);
+    await new BulkTable(forged.directory).seal([entry], 3 * PAGE);
+    const end = (await readFile(forged.path)).subarray(3 * PAGE);
+    await edit((table) => Buffer.concat([table, blocks, end]));
+    expect(await recover(directory, false)).toEqual({ numbers: [1], repairs: 0 });
+  });
+
+  test("is not changed through the link in a scratch copy", async () => {
+    const { directory, path } = await createTable();
+    const [copy, table] = [join(temporaryDirectory(), basename(directory)), await readFile(path)];
+    await mkdir(copy);
+    await symlink(path, join(copy, BULK_TABLE));
+    expect((await recover(copy, false)).numbers).toHaveLength(6);
+    expect(table.equals(await readFile(path))).toBe(true);
+  });
+});
+
+test.each<[string, (table: Buffer) => Buffer, number[]]>([
+  ["a flipped bit in a length", (table) => flipBit(table, 3), [1, 2, 3, 4, 5, 6]],
+  ["a flipped bit in a key", (table) => flipBit(table, 13), [1, 2, 3, 4, 5, 6]],
+  ["a flipped bit in a salt", (table) => flipBit(table, 16), [1, 2, 3, 4, 5, 6]],
+  ["a damaged index", (table) => flipBit(table, 9 * PAGE + 30), [1, 2, 3, 4, 5, 6]],
+  ["a lost page", (table) => table.fill(0, 8 * PAGE, 9 * PAGE), [1, 2, 4, 5, 6]],
+  ["no start and no end", (table) => table.fill(0, 0, PAGE).subarray(0, 7 * PAGE), [1, 2, 4]],
+])("a sealed table with %s is repaired once", async (_name, change, numbers) => {
+  const { directory, writer, edit } = await createTable();
+  await writer.finish();
+  await edit(change);
+  expect(await new BulkTable(directory).isIntact(6)).toBe(false);
+  expect(await recover(directory, true)).toEqual({ numbers, repairs: 1 });
+  expect(await recover(directory, true)).toEqual({ numbers, repairs: 0 });
+});
