@@ -185,10 +185,11 @@ describe("a damaged table", () => {
 
   test("that a read runs into makes the store ask for a restart", async () => {
     const store = await open();
-    const index = join(directory, "partitions", "index");
-    const newest = (await readdir(index)).sort().findLast((name) => name.endsWith(".ldb"));
-    await overwriteBytes(join(index, `${newest}`), 0, Buffer.alloc(16, 0xff));
-    await countIntact(store);
+    const { path } = await tableOf("partitions/index");
+    // Three lengths precede the key of the partition's first page.
+    const pageAt = (await readFile(path)).indexOf("b0000000001") - 3;
+    await overwriteBytes(path, pageAt, Buffer.alloc(16, 0xff));
+    expect(await countIntact(store)).toBe(1);
     await vi.waitFor(() => expectRejection(store.space(), "STORE_FAILED"), 10_000);
     await store.close();
     await expectAfterStart(4, 1);

@@ -97,8 +97,8 @@ export const RECLAIM_MUTANTS: readonly Mutant[] = [
     name: "reclaim/table-without-salt",
     invariant: "R17: a client cannot forge a block.",
     file: "osd/blob/bulk-table.ts",
-    find: "`01${salt}`",
-    replace: '`01${salt?.replace(/./g, "7")}`',
+    find: "basename(directory)",
+    replace: 'basename("1-777777777777")',
     killedBy: { test: BULK_TEST, title: "does not mistake a torn blob" },
   },
   {
