@@ -2,7 +2,7 @@
 import { mkdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { assertDefined } from "../../cluster/base/assert.ts";
-import { isInstalled, SIDES, type Side } from "../s3/sides.ts";
+import { isInstalled, SIDES } from "../s3/sides.ts";
 import {
   type Bench,
   type Measurement,
@@ -29,10 +29,10 @@ interface Case {
   /** The amount to overwrite, as a multiple of `totalBytes`. */
   readonly overwrites?: number;
   readonly isRedundant?: boolean;
-  targets(side: Side): Partial<Record<FigureName, Target>>;
+  readonly targets: Partial<Record<FigureName, Target>>;
 }
 
-const COMMON_TARGETS: ReturnType<Case["targets"]> = {
+const COMMON_TARGETS: Case["targets"] = {
   "store memory": { atMost: 400 },
   "gateway memory": { atMost: 300 },
   "restart when full": { atMost: 10 },
@@ -45,33 +45,33 @@ const CASES: readonly Case[] = [
     totalBytes: 20 * GIB,
     concurrency: 4,
     overwrites: 2,
-    targets: () => ({
+    targets: {
       "PUT, last step to first": { atLeast: 0.9 },
       "slowest overwrite pass to first step": { atLeast: 0.5 },
       "slowest PUT": { atMost: 2 },
       "peak space in overwrites": { atMost: 1.6 },
-    }),
+    },
   },
   {
     name: "60k",
     objectBytes: 60 * KIB,
     totalBytes: 10 * GIB,
     concurrency: 16,
-    targets: (side) => ({
-      "disk writes in the fill": { atMost: side === SIDES.kelp ? 2.6 : 1.6 },
+    targets: {
+      "disk writes in the fill": { atMost: 2.6 },
       "space when full": { atMost: 1.15 },
-    }),
+    },
   },
   {
     name: "4k",
     objectBytes: 4 * KIB,
     totalBytes: 3_000_000 * 4 * KIB,
     concurrency: 64,
-    targets: () => ({
+    targets: {
       "PUT, last step to first": { atLeast: 0.8 },
       "GET, last step to first": { atLeast: 0.8 },
       "cold GET, last step to first": { atLeast: 0.8 },
-    }),
+    },
   },
   {
     name: "64k-redundant",
@@ -79,11 +79,11 @@ const CASES: readonly Case[] = [
     totalBytes: 3 * GIB,
     concurrency: 16,
     isRedundant: true,
-    targets: () => ({
+    targets: {
       "PUT to MinIO": { atLeast: 1 },
       "GET to MinIO": { atLeast: 1 },
       "cold GET to MinIO": { atLeast: 1 },
-    }),
+    },
   },
 ];
 
@@ -124,7 +124,7 @@ async function measureCase(each: Case, scale: Scale, progress: Progress): Promis
     const isKelp = side.kind === "kelp";
     const steps = assertDefined(histories.get(side.title), "the history");
     const minio = isKelp ? histories.get(SIDES.minio.title) : undefined;
-    const targets = isKelp ? { ...COMMON_TARGETS, ...each.targets(side) } : {};
+    const targets = isKelp ? { ...COMMON_TARGETS, ...each.targets } : {};
     return Object.entries(computeFigures(plan, steps, minio))
       .filter(([, [value]]) => Number.isFinite(value) && value > 0)
       .map(([name, [value, unit]]) => {

@@ -2,7 +2,6 @@
 import { mkdtemp } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import type { BlobStoreKind } from "../../osd/blob/blob-store.ts";
 import { TestCluster } from "../../test/harness/cluster/test-cluster.ts";
 import { Deployment, spawnMinio } from "../s3/servers.ts";
 import { SIDES, type Side } from "../s3/sides.ts";
@@ -33,17 +32,13 @@ export interface SystemKind {
 }
 
 export const SYSTEMS = {
-  kelp: { side: SIDES.kelp, create: (isRedundant) => createKelp("leveldb", isRedundant) },
-  "kelp-files": {
-    side: SIDES["kelp-files"],
-    create: (isRedundant) => createKelp("files", isRedundant),
-  },
+  kelp: { side: SIDES.kelp, create: createKelp },
   minio: { side: SIDES.minio, create: createMinio },
 } as const satisfies Record<string, SystemKind>;
 
-async function createKelp(blobStore: BlobStoreKind, isRedundant: boolean): Promise<System> {
+async function createKelp(isRedundant: boolean): Promise<System> {
   const size = isRedundant ? 3 : 1;
-  const cluster = await TestCluster.start({ osds: size, blobStores: [blobStore] });
+  const cluster = await TestCluster.start({ osds: size });
   try {
     await cluster.createGatewayPools({ size, minSize: Math.ceil(size / 2), pgNum: PG_NUM });
     await cluster.set("gateway", "gc-grace-period", "30s");

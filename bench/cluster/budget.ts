@@ -40,7 +40,7 @@ const SUBJECTS: Readonly<Record<string, (sizes: Sizes) => Promise<Subject>>> = {
     }
   },
   async floor() {
-    const floor = await startFloor("leveldb");
+    const floor = await startFloor();
     return { ...floor, gatewayPid: floor.pids.at(-1) as number, osdPids: floor.pids.slice(0, -1) };
   },
 };

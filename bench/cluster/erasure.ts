@@ -1,19 +1,18 @@
-/** A 2+2 erasure-coded pool compared with three replicas and MinIO. BENCH_PARTS selects cases. */
+/** A 2+2 erasure-coded pool compared with three replicas. BENCH_PARTS selects cases. */
 
 import { createHash, randomBytes } from "node:crypto";
 import { type OsdId, osdId } from "../../cluster/base/ids.ts";
 import type { ErasureProfile } from "../../cluster/erasure/profile.ts";
 import { computeFragments } from "../../cluster/erasure/reed-solomon.ts";
 import { GATEWAY_POOL_NAMES } from "../../cluster/map/pool-info.ts";
-import type { BlobStoreKind } from "../../osd/blob/blob-store.ts";
 import { TestCluster } from "../../test/harness/cluster/test-cluster.ts";
 import { countRemappedBytes, type PgReplicas } from "../load/local-kelp.ts";
 import { addGateway } from "../load/s3-cluster.ts";
+import { compareSides, ratioOf } from "../load/turns.ts";
 import { measureSides, SIZES as ROUND_SIZES } from "../s3/rounds.ts";
-import { startMinioCluster } from "../s3/servers.ts";
-import { isInstalled, SIDES, type Side } from "../s3/sides.ts";
+import type { Side } from "../s3/sides.ts";
 import { WORKLOADS } from "../s3/workloads.ts";
-import { LoadGenerator, type Workload, workloadName } from "../s3-load/load-generator.ts";
+import { LoadGenerator, workloadName } from "../s3-load/load-generator.ts";
 import {
   type Bench,
   elapsedMs,
@@ -53,28 +52,9 @@ interface Run {
   readonly progress: Progress;
 }
 
-/** A system to compare with, and the minimum ratio of Kelp's 2+2 rate to its rate. */
-type Baseline = readonly [side: Side, targets: Partial<Record<Workload["operation"], number>>];
-
-const MINIO: Side = { ...SIDES.minio, title: "MinIO, 1 process", warmUpFactors: [1, 1] };
-const MINIO_CLUSTER: Side = {
-  ...MINIO,
-  title: "MinIO, 4 processes",
-  setUp: "Four processes with one drive each, and erasure code 2+2.",
-  start: startMinioCluster,
-};
-
 const CASES: Record<string, (run: Run) => Measurement[] | Promise<Measurement[]>> = {
   codec: measureCodec,
-  leveldb: (run) => compare(run, "leveldb", [[kelpSide(run, "leveldb"), { put: 1.25 }]]),
-  files: (run) => compare(run, "files", [[kelpSide(run, "files"), { put: 1.3 }]]),
-  minio: (run) =>
-    isInstalled(MINIO)
-      ? compare(run, "files", [
-          [MINIO_CLUSTER, { put: 0.85, get: 0.9 }],
-          [MINIO, {}],
-        ])
-      : [],
+  replicas: compareWithReplicas,
   degraded: measureDegradedReads,
   rebuild: compareRebuilds,
 };
@@ -82,7 +62,6 @@ const CASES: Record<string, (run: Run) => Measurement[] | Promise<Measurement[]>
 export const erasureBench: Bench = {
   name: "erasure",
   about: "erasure coding: encoding, S3 throughput, degraded reads and rebuilding an OSD",
-  skippedParts: () => (isInstalled(MINIO) ? [] : [`MinIO; ${SIDES.minio.program.hint}`]),
   async run(scale, progress) {
     const { BENCH_PARTS } = process.env;
     const selected = selectCases(CASES, BENCH_PARTS);
@@ -118,43 +97,25 @@ function measureCodec({ scale }: Run): Measurement[] {
   ];
 }
 
-async function compare(run: Run, blobStore: BlobStoreKind, baselines: readonly Baseline[]) {
-  const kelp = kelpSide(run, blobStore, PROFILE);
-  const sides = [kelp, ...baselines.map(([side]) => side)];
+async function compareWithReplicas(run: Run): Promise<Measurement[]> {
+  const sides = [kelpSide(run, "Kelp", PROFILE), kelpSide(run, "3 replicas")];
   const { workloads, failures } = await measureSides(sides, [PUT, GET], run.scale, run.progress);
   if (failures.length > 0) throw new Error(failures.join("\n"));
   return workloads.flatMap(({ workload, rounds }) => {
-    const name = workloadName(workload);
-    const ratesOf = (side: Side) => (rounds.get(side) ?? []).map(({ perSecond }) => perSecond);
-    const figures = [...rounds].flatMap(([side, all]) => [
-      { what: `${name}, ${side.title}`, ...summarize(ratesOf(side)), unit: "/s" },
-      {
-        what: `${name}, ${side.title}, CPU`,
-        ...summarize(all.map(({ cpuMs }) => cpuMs)),
-        unit: "ms",
-      },
-    ]);
-    const ratios = baselines.map(([side, targets]) =>
-      toRatio(
-        `${name} vs ${side.title}`,
-        ratesOf(kelp),
-        ratesOf(side),
-        targets[workload.operation],
-      ),
-    );
-    return [...figures, ...ratios];
+    const targets = workload === PUT ? { "3 replicas": 1.25 } : {};
+    return compareSides({ title: workloadName(workload), targets }, rounds);
   });
 }
 
 async function measureDegradedReads(run: Run): Promise<Measurement[]> {
-  const { roundCount, readMs, objectCount = 64 } = SIZES[run.scale];
-  const { cluster, s3 } = await startKelp(run, 4, "files", PROFILE);
+  const { roundCount, roundMs, objectCount = 64 } = SIZES[run.scale];
+  const { cluster, s3 } = await startKelp(run, 4, PROFILE);
   try {
     const load = new LoadGenerator(s3.endpoint, { objectCount });
     await load.createBucket();
     const measureRates = async (): Promise<number[]> => {
       const rates: number[] = [];
-      while (rates.length <= roundCount) rates.push((await load.run(GET, readMs)).perSecond);
+      while (rates.length <= roundCount) rates.push((await load.run(GET, roundMs)).perSecond);
       return rates.slice(1);
     };
     // Some PGs of the index are about to lose two of their three replicas.
@@ -188,7 +149,7 @@ async function compareRebuilds(run: Run): Promise<Measurement[]> {
  */
 async function measureRebuild(run: Run, erasure?: ErasureProfile) {
   const { storedCount, latencyMs } = SIZES[run.scale];
-  const { cluster, s3 } = await startKelp(run, 6, "leveldb", erasure);
+  const { cluster, s3 } = await startKelp(run, 6, erasure);
   const listPgs = async (): Promise<PgReplicas[]> =>
     JSON.parse(await s3.kelp("pg", "ls", "--json"));
   try {
@@ -233,20 +194,19 @@ async function removeOsd(cluster: TestCluster, osd: OsdId): Promise<void> {
   await cluster.until(`osd.${osd} is out`, ({ reweights }) => reweights.get(osd)?.weight === 0);
 }
 
-function kelpSide(run: Run, blobStore: BlobStoreKind, erasure?: ErasureProfile): Side {
+function kelpSide(run: Run, title: string, erasure?: ErasureProfile): Side {
   return {
-    title: titleOf(erasure),
+    title,
     kind: "kelp",
     setUp: "A gateway, a monitor and 4 OSDs.",
-    warmUpFactors: [2, 3],
-    start: async () => (await startKelp(run, 4, blobStore, erasure)).s3,
+    start: async () => (await startKelp(run, 4, erasure)).s3,
   };
 }
 
 /** Warms up with small objects, because enough large ones for V8 to optimize would fill the disk. */
-async function startKelp(run: Run, osds: number, store: BlobStoreKind, erasure?: ErasureProfile) {
+async function startKelp(run: Run, osds: number, erasure?: ErasureProfile) {
   const { pgNum, jitMs } = SIZES[run.scale];
-  const cluster = await TestCluster.start({ osds, blobStores: [store] });
+  const cluster = await TestCluster.start({ osds });
   const s3 = await addGateway(cluster, pgNum, erasure);
   try {
     const load = new LoadGenerator(s3.endpoint, { objectCount: 100 });
@@ -268,7 +228,6 @@ function titleOf(erasure: ErasureProfile | undefined): string {
   return erasure === undefined ? "3 replicas" : `${erasure.k}+${erasure.m}`;
 }
 
-function toRatio(what: string, rates: number[], others: number[], atLeast?: number): Measurement {
-  const ratios = rates.map((rate, round) => rate / Number(others[round]));
-  return { what, ...summarize(ratios), unit: "x", ...(atLeast !== undefined && { atLeast }) };
+function toRatio(what: string, rates: number[], others: number[], atLeast: number): Measurement {
+  return { ...ratioOf(what, rates, others), atLeast };
 }

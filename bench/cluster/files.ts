@@ -1,8 +1,9 @@
 /**
  * Measures file systems over NFS, with a client that caches nothing and keeps 16 calls in flight.
  *
- * The parts `small` and `large` compare Kelp with CephFS behind NFS-Ganesha on files of those sizes,
- * in alternating rounds. `directory` measures a very large directory over NFSv3.
+ * The parts `small` and `large` compare Kelp with its baseline and with CephFS behind NFS-Ganesha on
+ * files of those sizes, in alternating rounds. `write` is the sequential write of `large` alone.
+ * `directory` measures a very large directory over NFSv3.
  */
 import { randomBytes, randomInt } from "node:crypto";
 import type { ConnectionInfo } from "../../agent/local/local-cluster.ts";
@@ -10,15 +11,24 @@ import { assert, assertDefined } from "../../cluster/base/assert.ts";
 import { type Handle, NfsClient } from "../../test/fs/nfs/nfs-client.ts";
 import { CephCluster } from "../load/ceph-cluster.ts";
 import {
-  type Comparison,
-  compareRates,
-  ratioOf,
+  measureTurn,
+  SEQUENTIAL_WRITE_TARGETS,
   startKelp,
-  withKelpPerStore,
+  type Titled,
+  withSides,
 } from "../load/ceph-comparison.ts";
 import { type LocalKelp, withLocalKelp } from "../load/local-kelp.ts";
 import { type MountedDirectory, mountNfs3, mountNfs4, type NfsServer } from "../load/nfs-mounts.ts";
 import { peakResidentMiB, processesWith, waitUntilIdle } from "../load/processes.ts";
+import {
+  type Comparison,
+  compareSides,
+  orderTurns,
+  ratesOf,
+  ratioOf,
+  type Turn,
+} from "../load/turns.ts";
+import { SMALL } from "../s3/workloads.ts";
 import {
   type Bench,
   elapsedMs,
@@ -44,14 +54,26 @@ const MIN_LARGE_DIRECTORY_RATIO = 0.8;
 /** Lookups are so fast that each file needs several for a stable measurement. */
 const LOOKUPS_PER_FILE = 10;
 
-const {
-  BENCH_PARTS = "small,large,directory",
-  BENCH_STORES = "leveldb,files",
-  BENCH_NFS = "4.1",
-} = process.env;
+const { BENCH_PARTS = "small,large,directory", BENCH_MIB = 200, BENCH_NFS = "4.1" } = process.env;
 const SIZES = {
-  full: { files: 4_000, mib: 512, entries: 200_000, rounds: 3, maxWaitMs: 60_000, usesCeph: true },
-  tiny: { files: 20, mib: 2, entries: 100, rounds: 1, maxWaitMs: 0, usesCeph: false },
+  full: {
+    files: 4_000,
+    warmUpCount: SMALL.warmUpCount,
+    mib: Number(BENCH_MIB),
+    entries: 200_000,
+    rounds: 5,
+    maxWaitMs: 60_000,
+    usesCeph: true,
+  },
+  tiny: {
+    files: 20,
+    warmUpCount: 16,
+    mib: 2,
+    entries: 100,
+    rounds: 1,
+    maxWaitMs: 0,
+    usesCeph: false,
+  },
 };
 type Sizes = typeof SIZES.full;
 
@@ -66,7 +88,7 @@ interface Workload extends Comparison {
   run(directory: MountedDirectory, sizes: Sizes): Promise<number>;
 }
 
-const SMALL_FILE_TARGETS = { leveldb: 1.5, files: 1.5 };
+const SMALL_FILE_TARGETS = { Ceph: 1.5 };
 const SMALL_FILE_WORKLOADS: readonly Workload[] = [
   {
     title: "create 4 KiB file",
@@ -91,23 +113,24 @@ const SMALL_FILE_WORKLOADS: readonly Workload[] = [
   },
 ];
 
-const LARGE_FILE_WORKLOADS: readonly Workload[] = [
-  {
-    title: "1 MiB write",
-    targets: { files: 1 },
-    comparesVersions: true,
-    async run(directory, { mib }) {
-      const file = await directory.open("large", "create");
-      const data = randomBytes(MIB);
-      await repeat(mib, async (index) => {
-        const count = await file.write(index * MIB, data, "UNSTABLE");
-        assert(count === MIB, `a write stored only ${count} bytes`);
-      });
-      await file.commit();
-      await file.close();
-      return mib;
-    },
+const SEQUENTIAL_WRITE: Workload = {
+  title: "1 MiB write",
+  targets: SEQUENTIAL_WRITE_TARGETS,
+  async run(directory, { mib }) {
+    const file = await directory.open("large", "create");
+    const data = randomBytes(MIB);
+    await repeat(mib, async (index) => {
+      const count = await file.write(index * MIB, data, "UNSTABLE");
+      assert(count === MIB, `a write stored only ${count} bytes`);
+    });
+    await file.commit();
+    await file.close();
+    return mib;
   },
+};
+
+const LARGE_FILE_WORKLOADS: readonly Workload[] = [
+  { ...SEQUENTIAL_WRITE, comparesVersions: true },
   sequentialRead("1 MiB read", MIB, DEPTH),
   sequentialRead("1 MiB read, 1 in flight", MIB, 1),
   // Linux's default read-ahead for NFS mounts produces this pattern.
@@ -125,7 +148,7 @@ function sequentialRead(title: string, size: number, depth: number): Workload {
     await file.close();
     return readCount;
   };
-  return { title, targets: { leveldb: 1, files: 1 }, run };
+  return { title, targets: { Ceph: 1 }, run };
 }
 
 const hasCeph = () => process.getuid?.() === 0 && CEPH_PACKAGES.every(debianVersion);
@@ -137,7 +160,12 @@ export const filesBench: Bench = {
   skippedParts: () =>
     hasCeph() ? [] : [`CephFS: run as root, after apt-get install ${CEPH_PACKAGES.join(" ")}`],
   async run(scale, progress) {
-    const parts = { small: SMALL_FILE_WORKLOADS, large: LARGE_FILE_WORKLOADS, directory: [] };
+    const parts = {
+      small: SMALL_FILE_WORKLOADS,
+      large: LARGE_FILE_WORKLOADS,
+      write: [SEQUENTIAL_WRITE],
+      directory: [],
+    };
     const workloads = selectCases(parts, BENCH_PARTS).flat();
     const measurements: Measurement[] = [];
     if (workloads.length > 0)
@@ -155,59 +183,61 @@ async function compareWithCephFs(
 ): Promise<Measurement[]> {
   progress("starting the clusters");
   const [mount = mountNfs4] = selectCases({ 3: mountNfs3, 4.1: mountNfs4 }, BENCH_NFS, "BENCH_NFS");
-  const stores = sizes.usesCeph ? BENCH_STORES.split(",") : ["leveldb"];
-  const ceph =
-    sizes.usesCeph && hasCeph()
-      ? await CephCluster.start((cluster) => cluster.addFileSystem())
-      : undefined;
-  return await withKelpPerStore(stores, createFileSystem, async (kelps) => {
-    const servers = [...kelps.values(), ...(ceph === undefined ? [] : [ceph])];
-    const newRates = () => servers.map((): number[] => []);
+  const startCeph = () => CephCluster.start((cluster) => cluster.addFileSystem());
+  const usesCeph = sizes.usesCeph && hasCeph();
+  return await withSides(createFileSystem, usesCeph ? startCeph : undefined, async (servers) => {
+    const kelp = servers.find(({ title }) => title === "Kelp");
     const results = workloads.map((workload) => ({
       workload,
-      rates: newRates(),
-      nfs3Rates: newRates(),
+      rounds: new Map(servers.map((server): [Titled<Server>, Turn[]] => [server, []])),
+      nfs3Turns: [] as Turn[],
     }));
     for (let round = 0; round <= sizes.rounds; round++) {
-      for (const [position, server] of servers.entries()) {
+      for (const server of orderTurns(servers, round)) {
         const directory = await mount(server, `round-${round}`);
-        const hasBaseline = server !== ceph && mount !== mountNfs3;
-        const baseline = hasBaseline ? await mountNfs3(server, `nfs3-${round}`) : undefined;
-        for (const { workload, rates, nfs3Rates } of results) {
+        const usesNfs3 = server === kelp && mount !== mountNfs3;
+        const nfs3 = usesNfs3 ? await mountNfs3(server, `nfs3-${round}`) : undefined;
+        if (round === 0) await warmUp(directory, sizes);
+        for (const { workload, rounds, nfs3Turns } of results) {
           progress(
-            `${round === 0 ? "warm-up" : `round ${round}`}, ${stores[position] ?? "CephFS"}: ${workload.title}`,
+            `${round === 0 ? "warm-up" : `round ${round}`}, ${server.title}: ${workload.title}`,
           );
-          const runs = [{ directory, rates }];
-          if (baseline && workload.comparesVersions)
-            runs.push({ directory: baseline, rates: nfs3Rates });
-          for (const run of round % 2 === 0 ? runs : runs.reverse()) {
-            const rate = await measureRate(() => workload.run(run.directory, sizes));
-            if (round > 0) run.rates[position]?.push(rate);
-            await waitUntilIdle(server.pids, sizes.maxWaitMs);
+          const runs = [{ directory, turns: rounds.get(server) }];
+          if (nfs3 && workload.comparesVersions) runs.push({ directory: nfs3, turns: nfs3Turns });
+          for (const { directory, turns } of orderTurns(runs, round)) {
+            const run = () => measureRate(() => workload.run(directory, sizes));
+            const turn = await measureTurn(server.pids, sizes.maxWaitMs, run);
+            if (round > 0) turns?.push(turn);
           }
         }
         directory.unmount();
-        baseline?.unmount();
+        nfs3?.unmount();
       }
     }
-    return [
-      ...results.flatMap(({ workload, rates, nfs3Rates }) => [
-        ...compareRates(workload, stores, "CephFS", rates),
-        ...nfs3Rates.flatMap((baseline, position) => {
-          const what = `${workload.title}, Kelp ${stores[position]}, NFSv4.1 vs NFSv3`;
-          return baseline.length === 0
-            ? []
-            : { ...ratioOf(what, rates[position] ?? [], baseline), atLeast: 1 };
-        }),
-      ]),
-      measureMemory("NFS server, peak memory", servers),
-    ];
-  }).finally(() => ceph?.close());
+    const measurements = results.flatMap(({ workload, rounds, nfs3Turns }) => {
+      const compared = compareSides(workload, rounds);
+      if (kelp === undefined || nfs3Turns.length === 0) return compared;
+      const what = `${workload.title}, Kelp, NFSv4.1 vs NFSv3`;
+      const ratio = ratioOf(what, ratesOf(rounds.get(kelp)), ratesOf(nfs3Turns));
+      return [...compared, { ...ratio, atLeast: 1 }];
+    });
+    return kelp ? [...measurements, measureMemory("NFS server, peak memory", kelp)] : measurements;
+  });
+}
+
+/** Uses small writes, because enough large ones for V8 to optimize would fill the disk. */
+async function warmUp(directory: MountedDirectory, { warmUpCount }: Sizes): Promise<void> {
+  const data = randomBytes(SMALL_FILE_SIZE);
+  await repeat(DEPTH, async (index) => {
+    const file = await directory.open(`warm-up-${index}`, "create");
+    await repeat(warmUpCount / DEPTH, () => file.write(0, data, "FILE_SYNC"), 1);
+    await file.close();
+  });
 }
 
 function measureLargeDirectory(sizes: Sizes, progress: Progress): Promise<Measurement[]> {
   return withLocalKelp(async (kelp) => {
-    const server = await createFileSystem(kelp, await startKelp(kelp, "leveldb"));
+    const server = await createFileSystem(kelp, await startKelp(kelp));
     const client = await NfsClient.mount(server.address, "/bench");
     const { files, entries } = sizes;
     const fill = (directory: Handle, start: number, count: number) =>
@@ -216,15 +246,17 @@ function measureLargeDirectory(sizes: Sizes, progress: Progress): Promise<Measur
     const [small, large] = [newRates(), newRates()];
     const measure = async (rates: typeof small, directory: Handle, size: number) => {
       await waitUntilIdle(server.pids, sizes.maxWaitMs);
-      rates.create.push(await measureRate(() => fill(directory, size, files)));
+      rates.create.push((await measureRate(() => fill(directory, size, files))).perSecond);
       const lookUp = () => client.lookup(directory, nameOf(randomInt(size + files)));
-      rates.lookup.push(await measureRate(() => repeat(files * LOOKUPS_PER_FILE, lookUp)));
+      rates.lookup.push(
+        (await measureRate(() => repeat(files * LOOKUPS_PER_FILE, lookUp))).perSecond,
+      );
     };
     progress(`creating ${entries} files`);
     const largeDirectory = await client.mkdir(client.root, "large");
     await fill(largeDirectory, 0, entries);
     // The rounds are short, so more of them are needed.
-    for (let round = 0; round < 3 * sizes.rounds; round++) {
+    for (let round = 0; round < 2 * sizes.rounds; round++) {
       progress(`round ${round + 1}`);
       await measure(small, await client.mkdir(client.root, `small-${round}`), 0);
       await measure(large, largeDirectory, entries + round * files);
@@ -235,7 +267,7 @@ function measureLargeDirectory(sizes: Sizes, progress: Progress): Promise<Measur
         ...ratioOf(`${operation}, large vs new directory`, large[operation], small[operation]),
         atLeast: MIN_LARGE_DIRECTORY_RATIO,
       })),
-      measureMemory("NFS server, peak memory with a large directory", [server]),
+      measureMemory("NFS server, peak memory with a large directory", server),
     ];
   });
 }
@@ -245,10 +277,8 @@ async function createFileSystem(kelp: LocalKelp, { nfs }: ConnectionInfo): Promi
   return { address: assertDefined(nfs, "the NFS address"), pids: processesWith(kelp.directory) };
 }
 
-function measureMemory(what: string, servers: readonly Server[]): Measurement {
-  const pids = processesWith("nfs\0run").filter((pid) =>
-    servers.some(({ pids }) => pids.includes(pid)),
-  );
+function measureMemory(what: string, server: Server): Measurement {
+  const pids = processesWith("nfs\0run").filter((pid) => server.pids.includes(pid));
   return {
     what,
     value: Math.max(...pids.map(peakResidentMiB)),
@@ -257,12 +287,12 @@ function measureMemory(what: string, servers: readonly Server[]): Measurement {
   };
 }
 
-async function measureRate(run: () => Promise<number>): Promise<number> {
+async function measureRate(run: () => Promise<number>) {
   let count = 0;
   const durationMs = await elapsedMs(async () => {
     count = await run();
   });
-  return (count * 1_000) / durationMs;
+  return { count, perSecond: (count * 1_000) / durationMs };
 }
 
 async function repeat(

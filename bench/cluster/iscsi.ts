@@ -14,7 +14,7 @@ import { assert, assertDefined } from "../../cluster/base/assert.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
 import { IscsiClient } from "../../test/block/iscsi/iscsi-client.ts";
-import { ratioOf, startKelp } from "../load/ceph-comparison.ts";
+import { startKelp } from "../load/ceph-comparison.ts";
 import { withLocalContext } from "../load/local-context.ts";
 import { type LocalKelp, withLocalKelp } from "../load/local-kelp.ts";
 import {
@@ -23,6 +23,7 @@ import {
   totalCpuSeconds,
   waitUntilIdle,
 } from "../load/processes.ts";
+import { ratioOf } from "../load/turns.ts";
 import {
   type Bench,
   elapsedMs,
@@ -76,7 +77,7 @@ async function compareWithNbd(
   sizes: Sizes,
   progress: Progress,
 ): Promise<Measurement[]> {
-  const { nbd } = await startKelp(kelp, "files");
+  const { nbd } = await startKelp(kelp);
   const [access] = await createTargets(kelp, 1, sizes.mib * MIB);
   const { portals, target, username, secret } = assertDefined(access, "a target");
   const file = {
@@ -125,7 +126,7 @@ async function attachMany(
   { volumes, idleMs }: Sizes,
   progress: Progress,
 ): Promise<Measurement[]> {
-  await startKelp(kelp, "leveldb");
+  await startKelp(kelp);
   progress(`creating ${volumes} volumes`);
   const targets = await createTargets(kelp, volumes, 10 * 2 ** 30);
   const pids = processesWith(kelp.directory);

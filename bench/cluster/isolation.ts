@@ -148,7 +148,7 @@ export const isolationBench: Bench = {
   run: (scale, progress) =>
     withLocalKelp(async (kelp) => {
       const durationMs = DURATIONS_MS[scale];
-      const info = await startKelp(kelp, "leveldb");
+      const info = await startKelp(kelp);
       const measurements: Measurement[] = [];
       for (const [name, prepare] of Object.entries({
         S3: prepareS3,

@@ -42,7 +42,7 @@ async function measure(
   progress: Progress,
 ): Promise<Measurement[]> {
   const { total, used, clients, maxWaitMs } = sizes;
-  const address = assertDefined((await startKelp(kelp, "leveldb")).nfs, "the NFS address");
+  const address = assertDefined((await startKelp(kelp)).nfs, "the NFS address");
   const names = Array.from({ length: total }, (_, index) => `claim-${index}`);
   progress(`creating ${total} file systems`);
   const createMs = await elapsedMs(() => createAll(kelp, names));

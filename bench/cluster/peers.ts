@@ -9,13 +9,9 @@ import { createCluster } from "../placement/cluster.ts";
 import { compareWithCrushtool } from "../placement/crushtool.ts";
 import type { KelpTimings, TimingSummary } from "../placement/report.ts";
 import { buildMap, RULE_ID } from "../placement/topology.ts";
-import {
-  CHART_FILE,
-  drawS3Chart,
-  formatS3Section,
-  formatTargets,
-  omitFloors,
-} from "../s3/report.ts";
+import { selectCluster } from "../s3/clusters.ts";
+import { CHART_FILE, drawS3Chart, formatS3Section, selectPublished } from "../s3/report.ts";
+import { WORKLOADS } from "../s3/workloads.ts";
 import {
   type Bench,
   type Measurement,
@@ -28,7 +24,7 @@ import { debianVersion } from "../support/debian.ts";
 import { replaceSection } from "../support/markdown.ts";
 import { machineLine, thisMachine } from "../support/report.ts";
 import { compareWithZooKeeper } from "./paxos.ts";
-import { IS_COMPLETE_RUN, listMissingSides, measureS3, toMeasurements } from "./s3.ts";
+import { listMissingSides, measureS3, toMeasurements } from "./s3.ts";
 
 const { BENCH_PARTS, KELP_LONG } = process.env;
 const DOCUMENT = "docs/reference/benchmarks.md";
@@ -54,11 +50,11 @@ const PARTS: Readonly<Record<string, Part>> = {
     listMissing: listMissingSides,
     async run(scale, progress) {
       const results = await measureS3(scale, progress);
-      if (scale === "full" && IS_COMPLETE_RUN) {
-        const published = omitFloors(results);
+      const published = selectPublished(results);
+      const isComplete = published.workloads.length === Object.keys(WORKLOADS).length;
+      if (scale === "full" && isComplete && selectCluster().isDefault) {
         await writeFile(join(dirname(DOCUMENT), CHART_FILE), drawS3Chart(published));
         await writeSection("S3", formatS3Section(published));
-        process.stderr.write(`\n${formatTargets(results)}\n`);
       }
       return toMeasurements(results);
     },

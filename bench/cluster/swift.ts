@@ -2,6 +2,7 @@
 
 import { type S3Server, startS3Cluster } from "../load/s3-cluster.ts";
 import { SWIFT_PACKAGES, SwiftCluster } from "../load/swift-cluster.ts";
+import { ratesOf, ratioOf } from "../load/turns.ts";
 import { measureSides, SIZES, type WorkloadRounds } from "../s3/rounds.ts";
 import type { Side } from "../s3/sides.ts";
 import { WORKLOADS } from "../s3/workloads.ts";
@@ -60,7 +61,6 @@ function createKelpSide(title: string, { pids }: S3Server, endpoint: LoadEndpoin
     title,
     kind: "kelp",
     setUp: "A gateway, a monitor and 3 OSDs.",
-    warmUpFactors: [15, 2],
     start: async () => ({ endpoint, pids, close: async () => {} }),
   };
 }
@@ -86,17 +86,17 @@ function toMeasurements(
   swift: Side,
 ): Measurement[] {
   const name = workloadName(workload);
-  const ratesOf = (side: Side) => (rounds.get(side) ?? []).map(({ perSecond }) => perSecond);
-  const ratioTo = (other: Side): Measurement => ({
-    what: `${name}, ${swift.title} vs ${other.title}`,
-    ...summarize(ratesOf(swift).map((rate, round) => rate / (ratesOf(other)[round] ?? Number.NaN))),
-    unit: "x",
-  });
+  const ratioTo = (other: Side) =>
+    ratioOf(
+      `${name}, ${swift.title} vs ${other.title}`,
+      ratesOf(rounds.get(swift)),
+      ratesOf(rounds.get(other)),
+    );
   const isSmall = workload.size === WORKLOADS["put-4k"].size;
   return [
     ...[...rounds.keys()].map((side) => ({
       what: `${name}, ${side.title}`,
-      ...summarize(ratesOf(side)),
+      ...summarize(ratesOf(rounds.get(side))),
       unit: "/s",
     })),
     { ...ratioTo(s3), atLeast: MIN_RATIO_TO_S3 },

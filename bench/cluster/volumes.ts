@@ -1,21 +1,31 @@
 /**
  * Measures volumes through NBD with fio at queue depth 16.
  *
- * BENCH_PARTS=rbd,snapshots selects the parts. `rbd` compares both of Kelp's blob stores with Ceph
- * RBD behind qemu-nbd, in alternating rounds. `snapshots` measures snapshots, clones and trim.
+ * The parts `write`, `read` and `random` compare Kelp with its baseline and with Ceph RBD behind
+ * qemu-nbd, in alternating rounds. `snapshots` measures snapshots, clones and trim.
  */
 import { setTimeout as delay } from "node:timers/promises";
 import { CephCluster } from "../load/ceph-cluster.ts";
 import {
-  type Comparison,
-  compareRates,
-  ratioOf,
+  measureTurn,
+  SEQUENTIAL_WRITE_TARGETS,
   startKelp,
-  withKelpPerStore,
+  type Titled,
+  withSides,
 } from "../load/ceph-comparison.ts";
 import { type FioJob, runFio } from "../load/fio.ts";
 import { withLocalKelp } from "../load/local-kelp.ts";
-import { processesWith, residentMiB, sampleDuring, waitUntilIdle } from "../load/processes.ts";
+import { processesWith, residentMiB, sampleDuring } from "../load/processes.ts";
+import {
+  type Comparison,
+  compareSides,
+  orderTurns,
+  ratesOf,
+  ratioOf,
+  settle,
+  type Turn,
+} from "../load/turns.ts";
+import { LARGE, SMALL } from "../s3/workloads.ts";
 import {
   type Bench,
   elapsedMs,
@@ -34,13 +44,17 @@ const MAX_SNAPSHOT_MS = 1_000;
 const MAX_PERCENT_OF_PEAK = 10;
 const POLL_MS = 500;
 
-const { BENCH_PARTS = "rbd,snapshots" } = process.env;
+const {
+  BENCH_PARTS = "read,write,random,snapshots",
+  BENCH_MIB = 1_000,
+  BENCH_SECONDS = 3,
+} = process.env;
 const SIZES = {
   full: {
-    mib: 1_024,
-    rounds: 3,
-    seconds: 4,
-    warmUpSeconds: 12,
+    mib: Number(BENCH_MIB),
+    rounds: 5,
+    seconds: Number(BENCH_SECONDS),
+    warmUpCounts: { small: SMALL.warmUpCount, large: LARGE.warmUpCount },
     snapshots: 20,
     maxWaitMs: 120_000,
     usesCeph: true,
@@ -49,7 +63,7 @@ const SIZES = {
     mib: 8,
     rounds: 1,
     seconds: 0.2,
-    warmUpSeconds: 0.1,
+    warmUpCounts: { small: 16, large: 1 },
     snapshots: 1,
     maxWaitMs: 0,
     usesCeph: false,
@@ -59,22 +73,17 @@ type Sizes = typeof SIZES.full;
 
 type Workload = Comparison & Pick<FioJob, "mode" | "blockSize">;
 
-const WORKLOADS: readonly Workload[] = [
-  { title: "1 MiB read", mode: "read", blockSize: MIB, targets: { leveldb: 1, files: 1 } },
-  { title: "1 MiB write", mode: "write", blockSize: MIB, targets: { files: 1 } },
-  {
-    title: "4 KiB random read",
-    mode: "randread",
-    blockSize: 4_096,
-    targets: { leveldb: 1.2, files: 1.2 },
-  },
-  {
-    title: "4 KiB random write",
-    mode: "randwrite",
-    blockSize: 4_096,
-    targets: { leveldb: 1.2, files: 1.2 },
-  },
-];
+const PARTS: Record<string, readonly Workload[]> = {
+  read: [{ title: "1 MiB read", mode: "read", blockSize: MIB, targets: { Ceph: 1 } }],
+  write: [
+    { title: "1 MiB overwrite", mode: "write", blockSize: MIB, targets: SEQUENTIAL_WRITE_TARGETS },
+  ],
+  random: [
+    { title: "4 KiB random read", mode: "randread", blockSize: 4_096, targets: { Ceph: 1.2 } },
+    { title: "4 KiB random write", mode: "randwrite", blockSize: 4_096, targets: { Ceph: 1.2 } },
+  ],
+  snapshots: [],
+};
 
 interface Server {
   readonly uri: string;
@@ -90,64 +99,60 @@ export const volumesBench: Bench = {
   skippedParts: () => (hasCeph() ? [] : [`Ceph RBD: apt-get install ${CEPH_PACKAGES.join(" ")}`]),
   async run(scale, progress) {
     const measurements: Measurement[] = [];
-    for (const measure of selectCases(
-      { rbd: compareWithRbd, snapshots: measureSnapshots },
-      BENCH_PARTS,
-    ))
-      measurements.push(...(await measure(SIZES[scale], progress)));
+    const workloads = selectCases(PARTS, BENCH_PARTS).flat();
+    if (workloads.length > 0)
+      measurements.push(...(await compareWithRbd(workloads, SIZES[scale], progress)));
+    if (BENCH_PARTS.includes("snapshots"))
+      measurements.push(...(await measureSnapshots(SIZES[scale], progress)));
     return measurements;
   },
 };
 
-async function compareWithRbd(sizes: Sizes, progress: Progress): Promise<Measurement[]> {
+function compareWithRbd(workloads: readonly Workload[], sizes: Sizes, progress: Progress) {
   progress("starting the clusters");
-  const ceph =
-    sizes.usesCeph && hasCeph()
-      ? await CephCluster.start((cluster) => cluster.addImage(sizes.mib))
-      : undefined;
-  return await withKelpPerStore(
-    sizes.usesCeph ? ["leveldb", "files"] : ["leveldb"],
-    async (kelp, { nbd }) => {
-      await kelp.run("volume", "create", "bench", `--size=${sizes.mib}M`);
+  // The warm-up has its own range at the end, so that the rest is still unwritten afterwards.
+  const mib = sizes.mib + sizes.warmUpCounts.large;
+  const startCeph = () => CephCluster.start((cluster) => cluster.addImage(mib));
+  return withSides(
+    async (kelp, { nbd }): Promise<Server> => {
+      await kelp.run("volume", "create", "bench", `--size=${mib}M`);
       return { uri: `${nbd}/bench`, pids: processesWith(kelp.directory) };
     },
-    (kelps) => runWorkloads(kelps, ceph, sizes, progress),
-  ).finally(() => ceph?.close());
+    sizes.usesCeph && hasCeph() ? startCeph : undefined,
+    (servers) => runWorkloads(servers, workloads, sizes, progress),
+  );
 }
 
 async function runWorkloads(
-  kelps: ReadonlyMap<string, Server>,
-  ceph: Server | undefined,
+  servers: readonly Titled<Server>[],
+  workloads: readonly Workload[],
   sizes: Sizes,
   progress: Progress,
 ): Promise<Measurement[]> {
-  const servers = [...kelps.values(), ...(ceph === undefined ? [] : [ceph])];
-  const size = sizes.mib * MIB;
+  const slice = Math.floor(sizes.mib / sizes.rounds) * MIB;
+  const size = slice * sizes.rounds;
   const measurements: Measurement[] = [];
-  const measure = async (comparison: Comparison, job: FioJob, rounds: number) => {
-    const rates = await alternate(servers, job, { ...sizes, rounds }, (step) =>
-      progress(`${comparison.title}, ${step}`),
-    );
-    measurements.push(...compareRates(comparison, [...kelps.keys()], "RBD", rates));
+  const measure = async (comparison: Comparison, jobOf: (round: number) => FioJob) => {
+    const report: Progress = (step) => progress(`${comparison.title}, ${step}`);
+    measurements.push(...compareSides(comparison, await alternate(servers, jobOf, sizes, report)));
   };
   const nbdPids = processesWith("nbd\0run").filter((pid) =>
-    servers.some(({ pids }) => pids.includes(pid)),
+    servers.some(({ title, pids }) => title === "Kelp" && pids.includes(pid)),
   );
   const memory = await sampleDuring(
     () => Math.max(...nbdPids.map(residentMiB)),
     async () => {
-      progress("filling the volumes");
-      const fill = { mode: "write", blockSize: MIB, size } as const;
-      for (const { uri, pids } of servers) {
-        await runFio(uri, fill);
-        // V8 optimizes code only after thousands of calls, which large requests would take minutes for.
-        await runFio(uri, { ...fill, blockSize: 64 << 10, seconds: sizes.warmUpSeconds });
-        await runFio(uri, { ...fill, mode: "trim" });
-        await waitUntilIdle(pids, sizes.maxWaitMs);
+      progress("warming up");
+      const hasReads = workloads.some(({ mode }) => mode !== "write");
+      for (const server of servers) {
+        await warmUp(server, "write", size, sizes);
+        if (hasReads) await warmUp(server, "read", size, sizes);
       }
-      await measure({ title: "1 MiB first write", targets: { files: 1 } }, fill, 1);
-      for (const workload of WORKLOADS)
-        await measure(workload, { ...workload, size, seconds: sizes.seconds }, sizes.rounds);
+      const fill = { mode: "write", blockSize: MIB, size: slice } as const;
+      const firstWrite = { title: "1 MiB first write", targets: SEQUENTIAL_WRITE_TARGETS };
+      await measure(firstWrite, (round) => ({ ...fill, offset: round * slice }));
+      for (const workload of workloads)
+        await measure(workload, () => ({ ...workload, size, seconds: sizes.seconds }));
     },
   );
   return [
@@ -161,28 +166,31 @@ async function runWorkloads(
   ];
 }
 
-/** Returns each server's rate in each round. A timed job starts with a round that does not count. */
-async function alternate(
-  servers: readonly Server[],
-  job: FioJob,
+async function warmUp({ uri, pids }: Server, mode: "read" | "write", offset: number, sizes: Sizes) {
+  const { small, large } = sizes.warmUpCounts;
+  await runFio(uri, { mode: `rand${mode}`, blockSize: 4_096, offset, size: small * 4_096 });
+  await runFio(uri, { mode, blockSize: MIB, offset, size: large * MIB });
+  await settle(pids, sizes.maxWaitMs);
+}
+
+async function alternate<Side extends Server>(
+  servers: readonly Side[],
+  jobOf: (round: number) => FioJob,
   { rounds, maxWaitMs }: Sizes,
   progress: Progress,
-): Promise<number[][]> {
-  const rates = servers.map((): number[] => []);
-  for (let round = job.seconds === undefined ? 1 : 0; round <= rounds; round++) {
-    progress(round === 0 ? "warming up" : `round ${round} of ${rounds}`);
-    for (const [position, { uri, pids }] of servers.entries()) {
-      const rate = await runFio(uri, job);
-      if (round > 0) rates[position]?.push(rate);
-      await waitUntilIdle(pids, maxWaitMs);
-    }
+): Promise<Map<Side, Turn[]>> {
+  const results = new Map(servers.map((server): [Side, Turn[]] => [server, []]));
+  for (let round = 0; round < rounds; round++) {
+    progress(`round ${round + 1} of ${rounds}`);
+    for (const [{ uri, pids }, turns] of orderTurns([...results], round))
+      turns.push(await measureTurn(pids, maxWaitMs, () => runFio(uri, jobOf(round))));
   }
-  return rates;
+  return results;
 }
 
 function measureSnapshots(sizes: Sizes, progress: Progress): Promise<Measurement[]> {
   return withLocalKelp(async (kelp) => {
-    const { nbd: url } = await startKelp(kelp, "leveldb");
+    const { nbd: url } = await startKelp(kelp);
     const volume = (line: string) => kelp.run("volume", ...line.split(" "));
     // Every snapshot contributes an equal slice of the data that is read.
     const slice = Math.ceil(sizes.mib / 4 / (sizes.snapshots + 1)) * MIB;
@@ -208,7 +216,9 @@ function measureSnapshots(sizes: Sizes, progress: Progress): Promise<Measurement
     const pids = processesWith(kelp.directory);
     const servers = ["layered", "plain"].map((name) => ({ uri: `${url}/${name}`, pids }));
     const job = { mode: "randread", blockSize: 4_096, size, seconds: sizes.seconds } as const;
-    const [layered = [], plain = []] = await alternate(servers, job, sizes, progress);
+    for (const server of servers) await warmUp(server, "read", 0, sizes);
+    const results = await alternate(servers, () => job, sizes, progress);
+    const [layered = [], plain = []] = [...results.values()].map(ratesOf);
 
     progress("trimming and removing");
     const peakBytes = kelp.osdBytes();

@@ -181,7 +181,7 @@ async function measurePort(run: Run, port: string, target: Target): Promise<Meas
 type Settings = Omit<Run, "kelp" | "coordinator">;
 
 async function measureServices(kelp: LocalKelp, settings: Settings, ports: readonly string[]) {
-  let info = await startKelp(kelp, "leveldb");
+  let info = await startKelp(kelp);
   const stopKeystone = await startKeystone(kelp);
   try {
     if (ports.includes("swift")) {

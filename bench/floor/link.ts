@@ -119,7 +119,7 @@ export class Link {
 }
 
 /** Copies only if there are several parts. */
-export function join(parts: readonly Buffer[]): Buffer {
+function join(parts: readonly Buffer[]): Buffer {
   return parts.length === 1 ? (parts[0] as Buffer) : Buffer.concat(parts);
 }
 

@@ -4,12 +4,12 @@
  * PGs, peering, recovery, journal replay, bucket index or access control. It is not a usable store.
  *
  *   main.js gateway PORT OSD_PORT...
- *   main.js leveldb|files PORT PEER_PORT PEER_PORT PATH
+ *   main.js osd PORT PEER_PORT PEER_PORT PATH
  */
 import { runGateway } from "./gateway.ts";
-import { type FloorStore, runOsd } from "./osd.ts";
+import { runOsd } from "./osd.ts";
 
 const [role, port, ...rest] = process.argv.slice(2);
 if (role === "gateway") await runGateway(Number(port), rest.map(Number));
-else await runOsd(role as FloorStore, `${rest.pop()}`, Number(port), rest.map(Number));
+else await runOsd(`${rest.pop()}`, Number(port), rest.map(Number));
 console.log("listening");

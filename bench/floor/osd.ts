@@ -9,7 +9,6 @@ import { createServer } from "node:net";
 import { Level } from "level";
 import {
   EMPTY_MESSAGE,
-  join,
   Link,
   MESSAGE_TYPES,
   type Message,
@@ -17,10 +16,6 @@ import {
   verifyChecksum,
 } from "./link.ts";
 
-/** Where object data is stored: in LevelDB values, or in a file that is also the journal. */
-export type FloorStore = "leveldb" | "files";
-
-const EXTENT_BYTES = 256 << 10;
 /** The size of a typical object record. Only the position, size and checksum are filled in. */
 const RECORD_BYTES = 200;
 const RECORD_OFFSETS = { position: 0, size: 8, checksum: 12 } as const;
@@ -46,12 +41,11 @@ interface DataStore {
 
 /** Resolves when the OSD is listening on `port`. */
 export async function runOsd(
-  store: FloorStore,
   path: string,
   port: number,
   peerPorts: readonly number[],
 ): Promise<void> {
-  const data = await (store === "files" ? openFileStore : openLevelStore)(`${path}.data`);
+  const data = await openFileStore(`${path}.data`);
   const objects = new ObjectStore(await openLevel(`${path}.records`), data);
   let replicas: Link[] | undefined;
   const handle = async (type: number, request: Message): Promise<Message> => {
@@ -138,6 +132,7 @@ class ObjectStore {
   }
 }
 
+/** Object data is appended to a file that is also the journal. */
 async function openFileStore(path: string): Promise<DataStore> {
   const file = await open(path, constants.O_CREAT | constants.O_RDWR | constants.O_DSYNC);
   return {
@@ -150,30 +145,6 @@ async function openFileStore(path: string): Promise<DataStore> {
       const bytes = Buffer.allocUnsafe(size);
       readSync(file.fd, bytes, 0, size, position);
       return [bytes];
-    },
-  };
-}
-
-async function openLevelStore(path: string): Promise<DataStore> {
-  const database = await openLevel(path);
-  return {
-    append(writes) {
-      const extents: StoredRecord[] = [];
-      for (const { position, parts } of writes) {
-        const bytes = join(parts);
-        for (let at = 0; at < Math.max(bytes.length, 1); at += EXTENT_BYTES) {
-          const value = bytes.subarray(at, at + EXTENT_BYTES);
-          extents.push({ type: "put", key: positionKey(position + at), value });
-        }
-      }
-      return database.batch(extents, { sync: true });
-    },
-    read(position, size) {
-      const extents: Buffer[] = [];
-      for (let at = 0; at < size; at += EXTENT_BYTES) {
-        extents.push(database.getSync(positionKey(position + at)) as Buffer);
-      }
-      return extents;
     },
   };
 }

@@ -145,10 +145,7 @@ export class CephCluster {
     this.#spawn(program, "-f", "-i", id);
   }
 
-  /**
-   * Daemons must stay in the foreground, like Kelp's. Linux schedules by session first (autogroup),
-   * so a daemon in its own session would get more CPU.
-   */
+  /** Daemons must stay in the foreground, so that they can be measured and killed. */
   #spawn(program: string, ...args: readonly string[]): ChildProcess {
     const daemon = spawn(program, args, { env: this.#environment, stdio: "ignore" });
     this.#daemons.push(daemon);

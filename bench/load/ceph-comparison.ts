@@ -1,63 +1,56 @@
-/** Reports Kelp's rates, for each blob store, next to those of Ceph. */
+/** The sides of the volume and file system benchmarks: Kelp, its baseline and Ceph. */
 import type { ConnectionInfo } from "../../agent/local/local-cluster.ts";
-import { assertDefined } from "../../cluster/base/assert.ts";
-import { type Measurement, summarize } from "../support/bench.ts";
-import { type LocalKelp, withLocalKelp } from "./local-kelp.ts";
+import { KELP_SCRIPT } from "../../test/harness/kelp-script.ts";
+import { selectCases } from "../support/bench.ts";
+import { findBaselineScript, type LocalKelp, withLocalKelp } from "./local-kelp.ts";
+import { totalCpuSeconds } from "./processes.ts";
+import { settle, type Turn } from "./turns.ts";
 
-export interface Comparison {
-  readonly title: string;
-  /** Minimum ratio to Ceph, for each blob store that has a target. */
-  readonly targets: Readonly<Record<string, number>>;
-}
+/** The baseline is commit 7fd12bd4. */
+export const SEQUENTIAL_WRITE_TARGETS = { Ceph: 1, Baseline: 1.8 };
+/** An OSD starts to reclaim overwritten data up to a second later. */
+const QUIET_MS = 1_000;
+
+export type Titled<Server> = Server & { readonly title: string };
 
 /** Starts the same daemons as `CephCluster` does. */
-export async function startKelp(kelp: LocalKelp, blobStore: string): Promise<ConnectionInfo> {
-  const layout = ["--monitors=1", "--osds=3", "--hosts=3", `--blob-store=${blobStore}`];
+export async function startKelp(kelp: LocalKelp): Promise<ConnectionInfo> {
+  const layout = ["--monitors=1", "--osds=3", "--hosts=3"];
   return JSON.parse(await kelp.run("up", "--detach", "--json", "--port=0", ...layout));
 }
 
-/** Runs `body` with one cluster per blob store. */
-export async function withKelpPerStore<Server, T>(
-  [store, ...remaining]: readonly string[],
-  prepare: (kelp: LocalKelp, info: ConnectionInfo) => Promise<Server>,
-  body: (servers: ReadonlyMap<string, Server>) => Promise<T>,
+/** Runs `body` with the sides in BENCH_SIDES that are available. */
+export function withSides<Server, T>(
+  prepareKelp: (kelp: LocalKelp, info: ConnectionInfo) => Promise<Server>,
+  startCeph: (() => Promise<NoInfer<Server> & { close(): Promise<void> }>) | undefined,
+  body: (servers: readonly Titled<Server>[]) => Promise<T>,
 ): Promise<T> {
-  if (store === undefined) return await body(new Map());
-  return await withLocalKelp(async (kelp) => {
-    const server = await prepare(kelp, await startKelp(kelp, store));
-    return await withKelpPerStore(remaining, prepare, (others) =>
-      body(new Map([[store, server], ...others])),
-    );
-  });
+  const { BENCH_SIDES } = process.env;
+  const scripts = { Kelp: KELP_SCRIPT, Baseline: findBaselineScript() };
+  const sides = { kelp: "Kelp", baseline: "Baseline", ceph: "Ceph" } as const;
+  const titles = selectCases(sides, BENCH_SIDES, "BENCH_SIDES");
+  const startNext = async (servers: readonly Titled<Server>[]): Promise<T> => {
+    const title = titles.shift();
+    if (title === undefined) return await body(servers);
+    const add = (server: Server) => startNext([...servers, { ...server, title }]);
+    if (title === "Ceph") {
+      const ceph = await startCeph?.();
+      return await (ceph ? add(ceph).finally(() => ceph.close()) : startNext(servers));
+    }
+    if (scripts[title] === undefined) return await startNext(servers);
+    const run = async (kelp: LocalKelp) => add(await prepareKelp(kelp, await startKelp(kelp)));
+    return await withLocalKelp(run, scripts[title]);
+  };
+  return startNext([]);
 }
 
-/** `rates` has the rounds of each store, followed by those of `peer` if it was measured. */
-export function compareRates(
-  { title, targets }: Comparison,
-  stores: readonly string[],
-  peer: string,
-  rates: readonly (readonly number[])[],
-): Measurement[] {
-  const peerRates = rates[stores.length];
-  const measurements: Measurement[] = [];
-  for (const [position, store] of stores.entries()) {
-    const own = assertDefined(rates[position], store);
-    measurements.push({ what: `${title}, Kelp ${store}`, ...summarize(own), unit: "/s" });
-    if (peerRates === undefined) continue;
-    const atLeast = targets[store];
-    const ratio = ratioOf(`${title}, Kelp ${store} vs ${peer}`, own, peerRates);
-    measurements.push({ ...ratio, ...(atLeast && { atLeast }) });
-  }
-  if (peerRates !== undefined)
-    measurements.push({ what: `${title}, ${peer}`, ...summarize(peerRates), unit: "/s" });
-  return measurements;
-}
-
-export function ratioOf(
-  what: string,
-  rates: readonly number[],
-  others: readonly number[],
-): Measurement {
-  const ratios = rates.map((rate, round) => rate / (others[round] ?? Number.NaN));
-  return { what, ...summarize(ratios), unit: "x" };
+export async function measureTurn(
+  pids: readonly number[],
+  maxWaitMs: number,
+  run: () => Promise<{ count: number; perSecond: number }>,
+): Promise<Turn> {
+  const before = totalCpuSeconds(pids);
+  const { count, perSecond } = await run();
+  await settle(pids, maxWaitMs, QUIET_MS);
+  return { perSecond, cpuMs: (1_000 * (totalCpuSeconds(pids) - before)) / count };
 }

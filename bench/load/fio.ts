@@ -14,8 +14,10 @@ export interface FioJob {
 
 const QUEUE_DEPTH = 16;
 
-/** Returns requests per second. */
-export async function runFio(uri: string, job: FioJob): Promise<number> {
+export async function runFio(
+  uri: string,
+  job: FioJob,
+): Promise<{ count: number; perSecond: number }> {
   const { mode, blockSize, offset = 0, size, seconds } = job;
   const args = [
     ...["--name=bench", "--ioengine=nbd", `--uri=${uri}`, "--output-format=json"],
@@ -27,5 +29,8 @@ export async function runFio(uri: string, job: FioJob): Promise<number> {
   const { stdout } = await promisify(execFile)("fio", args);
   // The NBD engine prints a line before the report.
   const [{ read, write, trim }] = JSON.parse(stdout.slice(stdout.indexOf("{"))).jobs;
-  return read.iops + write.iops + trim.iops;
+  return {
+    count: read.total_ios + write.total_ios + trim.total_ios,
+    perSecond: read.iops + write.iops + trim.iops,
+  };
 }

@@ -4,7 +4,7 @@ import { execFile } from "node:child_process";
 import { readdirSync } from "node:fs";
 import { mkdtemp, readFile, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { join, resolve } from "node:path";
 import { promisify } from "node:util";
 import type { ConnectionInfo } from "../../agent/local/local-cluster.ts";
 import type { S3Endpoint } from "../../client/s3/s3-client.ts";
@@ -34,6 +34,12 @@ export function countRemappedBytes(
 }
 
 const execute = promisify(execFile);
+
+/** Returns the `kelp` command of the built checkout in BENCH_BASELINE, if that is set. */
+export function findBaselineScript(): string | undefined {
+  const { BENCH_BASELINE } = process.env;
+  return BENCH_BASELINE ? resolve(BENCH_BASELINE, "dist/cli/main.js") : undefined;
+}
 
 /** The `kelp` CLI, bound to one cluster directory. */
 export class LocalKelp {
@@ -85,8 +91,11 @@ export class LocalKelp {
 }
 
 /** Runs `body` with a new cluster directory, and then stops and removes the cluster. */
-export async function withLocalKelp<T>(body: (kelp: LocalKelp) => Promise<T>): Promise<T> {
-  const kelp = new LocalKelp(await mkdtemp(join(tmpdir(), "kelp-bench-")));
+export async function withLocalKelp<T>(
+  body: (kelp: LocalKelp) => Promise<T>,
+  script = KELP_SCRIPT,
+): Promise<T> {
+  const kelp = new LocalKelp(await mkdtemp(join(tmpdir(), "kelp-bench-")), script);
   try {
     return await body(kelp);
   } finally {

@@ -3,7 +3,7 @@ import { readdirSync, readFileSync } from "node:fs";
 import { setTimeout as delay } from "node:timers/promises";
 
 const SAMPLE_MS = 100;
-const IDLE_CORES = 0.25;
+export const IDLE_CORES = 0.25;
 const TICKS_PER_SECOND = 100;
 /** Field indexes in /proc/PID/stat, counted after the command name, which may contain spaces. */
 const USER_TICKS = 11;
@@ -26,11 +26,15 @@ export function totalCpuSeconds(pids: readonly number[]): number {
 }
 
 /** Waits for background work, such as compaction, that would slow down the next measurement. */
-export async function waitUntilIdle(pids: readonly number[], maxWaitMs: number): Promise<void> {
-  for (let waitedMs = 0; waitedMs < maxWaitMs; waitedMs += SAMPLE_MS) {
+export async function waitUntilIdle(
+  pids: readonly number[],
+  maxWaitMs: number,
+  quietMs = SAMPLE_MS,
+): Promise<void> {
+  for (let waitedMs = 0; waitedMs < maxWaitMs; waitedMs += quietMs) {
     const before = totalCpuSeconds(pids);
-    await delay(SAMPLE_MS);
-    if (totalCpuSeconds(pids) - before < (IDLE_CORES * SAMPLE_MS) / 1_000) return;
+    await delay(quietMs);
+    if (totalCpuSeconds(pids) - before < (IDLE_CORES * quietMs) / 1_000) return;
   }
 }
 

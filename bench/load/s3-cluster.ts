@@ -3,7 +3,6 @@
 import type { PoolId } from "../../cluster/base/ids.ts";
 import type { ErasureProfile } from "../../cluster/erasure/profile.ts";
 import { GATEWAY_POOL_NAMES } from "../../cluster/map/pool-info.ts";
-import type { BlobStoreKind } from "../../osd/blob/blob-store.ts";
 import { TestCluster } from "../../test/harness/cluster/test-cluster.ts";
 import type { LoadEndpoint } from "../s3-load/connection.ts";
 import { processesWith } from "./processes.ts";
@@ -26,12 +25,8 @@ export interface S3Cluster extends S3Server {
 }
 
 /** The pools have three replicas, or one per OSD if there are fewer. */
-export async function startS3Cluster(
-  osds: number,
-  pgNum: number,
-  blobStore: BlobStoreKind = "leveldb",
-): Promise<S3Cluster> {
-  return await addGateway(await TestCluster.start({ osds, blobStores: [blobStore] }), pgNum);
+export async function startS3Cluster(osds: number, pgNum: number): Promise<S3Cluster> {
+  return await addGateway(await TestCluster.start({ osds }), pgNum);
 }
 
 /** Takes ownership of the cluster. `erasure` applies to the data pool. */

@@ -116,9 +116,9 @@ export class LoadGenerator {
   }
 
   /** Writes the objects that the workload needs, unless they exist. `run` does this as well. */
-  async prepare(workload: Workload, durationMs: number): Promise<void> {
+  async prepare(workload: Workload, durationMs: number, maxCount = Infinity): Promise<void> {
     const range = this.#rangeOf(workload);
-    const count = this.#requiredCount(workload, durationMs);
+    const count = this.#requiredCount(workload, durationMs, maxCount);
     const hasNext = () => range.next - range.first < count && !this.#options.signal?.aborted;
     if (!hasNext()) return;
     // Listings usually have one client, which would take too long to write their objects.
@@ -128,21 +128,21 @@ export class LoadGenerator {
 
   /**
    * If a DELETE workload runs out of objects, the clock stops while more are written, so the result
-   * always covers the whole duration.
+   * always covers the whole duration, or `maxCount` requests if those take less time.
    */
-  async run(workload: Workload, durationMs: number): Promise<WorkloadResult> {
+  async run(workload: Workload, durationMs: number, maxCount = Infinity): Promise<WorkloadResult> {
     const { signal, onClock } = this.#options;
     const range = this.#rangeOf(workload);
     const isDelete = workload.operation === "delete";
     const latencies = new Latencies();
-    let [elapsedMs, bytes] = [0, 0];
-    while (elapsedMs < durationMs && !signal?.aborted) {
-      await this.prepare(workload, durationMs - elapsedMs);
+    let [elapsedMs, bytes, remainingCount] = [0, 0, maxCount];
+    while (elapsedMs < durationMs && remainingCount > 0 && !signal?.aborted) {
+      await this.prepare(workload, durationMs - elapsedMs, remainingCount);
       let startMs: number | undefined;
       const hasNext = (): boolean => {
         startMs ??= performance.now();
         if (signal?.aborted || (isDelete && range.first === range.next)) return false;
-        return elapsedMs + performance.now() - startMs < durationMs;
+        return elapsedMs + performance.now() - startMs < durationMs && remainingCount-- > 0;
       };
       onClock?.(true);
       bytes += await this.#driveWorkload(workload, hasNext, latencies);
@@ -166,7 +166,7 @@ export class LoadGenerator {
     return this.#options.objectCount ?? Math.min(DEFAULT_OBJECT_COUNT, limit);
   }
 
-  #requiredCount(workload: Workload, durationMs: number): number {
+  #requiredCount(workload: Workload, durationMs: number, maxCount = Infinity): number {
     const count = this.#workingSetCount(workload.size);
     switch (workload.operation) {
       case "put":
@@ -177,7 +177,10 @@ export class LoadGenerator {
         return Math.max(count, KEYS_PER_PAGE);
       case "delete": {
         const expected = (this.#rangeOf(workload).deletesPerSecond * durationMs) / 1_000;
-        return Math.max(DELETE_MARGIN * expected || count, workload.concurrency);
+        return Math.max(
+          Math.min(DELETE_MARGIN * expected || count, maxCount),
+          workload.concurrency,
+        );
       }
     }
   }

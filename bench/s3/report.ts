@@ -4,29 +4,39 @@ import { figure } from "../placement/figure.ts";
 import { median, spread } from "../placement/statistics.ts";
 import { workloadName } from "../s3-load/load-generator.ts";
 import { markdownTable } from "../support/markdown.ts";
-import { type Round, type S3Results, SIZES, type WorkloadRounds } from "./rounds.ts";
+import { MAX_TURN_MIB, type Round, type S3Results, SIZES, type WorkloadRounds } from "./rounds.ts";
 import { SIDES, type Side } from "./sides.ts";
-import { evaluateTarget, type Ratio } from "./targets.ts";
+import { compareWithTargets, evaluateTarget } from "./targets.ts";
+import { WORKLOADS, workloadTitle } from "./workloads.ts";
 
 export const CHART_FILE = "benchmarks-s3.svg";
 
-const isServer = ({ kind }: Side): boolean => kind !== "floor";
+const isServer = (side: Side): boolean => side.kind !== "floor" && side !== SIDES.baseline;
 
-/** The floor is a baseline for developers, so the published comparison leaves it out. */
-export function omitFloors({ sides, workloads, failures }: S3Results): S3Results {
+/** The floor, the baseline and the variants are for developers, so they are not published. */
+export function selectPublished({ sides, workloads, failures }: S3Results): S3Results {
   return {
     sides: sides.filter(isServer),
-    workloads: workloads.map(({ workload, rounds }) => ({
-      workload,
-      rounds: new Map([...rounds].filter(([side]) => isServer(side))),
-    })),
+    workloads: workloads
+      .filter(({ workload }) => workload.variant === undefined)
+      .map(({ workload, rounds }) => ({
+        workload,
+        rounds: new Map([...rounds].filter(([side]) => isServer(side))),
+      })),
     failures,
   };
 }
 
 export function formatS3Section(results: S3Results): string {
   const { sides, failures } = results;
-  const { roundCount, readMs, writeMs } = SIZES.full;
+  const { roundCount, roundMs, warmUpFactor, peerWarmUpFactor } = SIZES.full;
+  const [small, medium, large] = (["put-4k", "put-64k", "put-4m"] as const).map((name) =>
+    figure(WORKLOADS[name].warmUpCount * warmUpFactor),
+  );
+  const peerNote =
+    peerWarmUpFactor === warmUpFactor
+      ? ""
+      : ` The other systems have no JIT compiler, and got ${peerWarmUpFactor / warmUpFactor} times as many.`;
   const absent = Object.values(SIDES).filter((side) => isServer(side) && !sides.includes(side));
   const notes = [
     ...absent.map(({ title }) => `${title} was not measured.`),
@@ -40,7 +50,8 @@ export function formatS3Section(results: S3Results): string {
     `${figure(median(values))} (${spread(values).map(figure).join("–")})`;
   return [
     `![Requests per second for each workload and system](${CHART_FILE})`,
-    `After a warm-up, each system ran each workload for ${roundCount} rounds of ${writeMs / 1_000} s (${readMs / 1_000} s for reads). ` +
+    `Each workload began with a warm-up of ${small} requests of 4 KiB, ${medium} of 64 KiB, or ${large} large ones or listings.${peerNote}`,
+    `Each system then ran ${roundCount} rounds of ${roundMs / 1_000} s, or of ${MAX_TURN_MIB} MiB of uploads if that took less time. ` +
       "Concurrency is 16, except 4 for 4 MiB objects\nand 1 for listings. " +
       "Reads are served from memory, since they cover at most 64 MiB. The systems do not all give " +
       "the same\ndurability guarantees:",
@@ -51,7 +62,7 @@ export function formatS3Section(results: S3Results): string {
     "### 99th percentile latency in ms",
     formatField(results, "p99Ms"),
     "### CPU time per request in ms",
-    "Summed over all daemons, including up to a second of background work after each round of writes.",
+    "Summed over all daemons, including their background work after each round.",
     formatField(results, "cpuMs"),
   ].join("\n\n");
 }
@@ -71,24 +82,23 @@ function formatField(
   return markdownTable(["", ...sides.map(({ title }) => title)], rows, "right");
 }
 
+/** Has one row per workload, with the rate and CPU time of each side. */
 export function formatTargets({ sides, workloads }: S3Results): string {
-  const formatRatio = ({ other, value, atLeast }: Ratio) =>
-    `${figure(value)} x ${other.title} (target ${atLeast})`;
-  const rows = sides
-    .filter(({ kind }) => kind === "kelp")
-    .flatMap((kelp) =>
-      workloads.map((measured) => {
-        const { ratios, floorRatio, verdict } = evaluateTarget(measured, kelp);
-        return [
-          kelp.title,
-          workloadName(measured.workload),
-          ratios.map(formatRatio).join("; ") || "–",
-          floorRatio === undefined ? "–" : formatRatio(floorRatio),
-          verdict === "missed" ? "**missed**" : verdict,
-        ];
-      }),
-    );
-  return markdownTable(["System", "Workload", "Throughput", "Alternative", "Result"], rows);
+  const formatRounds = (rounds?: readonly Round[]) => {
+    if (rounds === undefined) return "–";
+    const format = (field: keyof Round) => figure(median(rounds.map((round) => round[field])));
+    return `${format("perSecond")} (${format("cpuMs")})`;
+  };
+  const rows = workloads.map((measured) => [
+    workloadTitle(measured.workload),
+    ...sides.map((side) => formatRounds(measured.rounds.get(side))),
+    compareWithTargets(measured)
+      .flatMap(({ value, atLeast }) => (atLeast ? `${figure(value)} (${atLeast})` : []))
+      .join(", "),
+    evaluateTarget(measured),
+  ]);
+  const titles = sides.map(({ title }) => title);
+  return markdownTable(["Per second (CPU ms)", ...titles, "Ratios (targets)", "Result"], rows);
 }
 
 const COLORS = { kelp: "#1a7f5a", peer: "#4c72b0", reference: "#a9bcdb", floor: "#b8b8b8" };

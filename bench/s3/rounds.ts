@@ -1,47 +1,43 @@
 /** Runs workloads against several S3 servers, which take turns in short rounds. */
 
 import { waitFor } from "../../test/harness/cluster/wait.ts";
-import { totalCpuSeconds, waitUntilIdle } from "../load/processes.ts";
+import { IDLE_CORES, totalCpuSeconds } from "../load/processes.ts";
 import type { S3Server } from "../load/s3-cluster.ts";
+import { orderTurns, settle, type Turn } from "../load/turns.ts";
 import { S3RequestError } from "../s3-load/connection.ts";
-import { LoadGenerator, type Workload, workloadName } from "../s3-load/load-generator.ts";
+import { LoadGenerator, workloadName } from "../s3-load/load-generator.ts";
 import type { Progress, Scale } from "../support/bench.ts";
 import type { Side } from "./sides.ts";
-import { type TargetWorkload, WORKLOADS } from "./workloads.ts";
+import { type TargetWorkload, WORKLOADS, workloadTitle } from "./workloads.ts";
+
+const { BENCH_SECONDS = 2, BENCH_WARM_UP = 1, BENCH_PEER_WARM_UP = BENCH_WARM_UP } = process.env;
 
 export const SIZES = {
-  // The defaults keep a run with all sides under 20 minutes.
   full: {
-    roundCount: 3,
-    readMs: 2_000,
-    writeMs: 2_000,
-    warmUpMs: 1_000,
+    roundCount: 5,
+    roundMs: 1_000 * Number(BENCH_SECONDS),
+    warmUpFactor: Number(BENCH_WARM_UP),
+    peerWarmUpFactor: Number(BENCH_PEER_WARM_UP),
+    maxSettleMs: 15_000,
     pgNum: 32,
     objectCount: undefined,
   },
-  tiny: { roundCount: 1, readMs: 200, writeMs: 200, warmUpMs: 0, pgNum: 2, objectCount: 8 },
+  tiny: {
+    roundCount: 1,
+    roundMs: 200,
+    warmUpFactor: 0.002,
+    peerWarmUpFactor: 0.002,
+    maxSettleMs: 0,
+    pgNum: 2,
+    objectCount: 8,
+  },
 };
 
-/**
- * Warm-up factors for the first and later workloads. V8 optimizes a function only after thousands
- * of calls, and each OSD needs that many as a primary. Until then, compilation and unoptimized code
- * take at least a third of Kelp's CPU time.
- */
-const WARM_UP_FACTORS = {
-  kelp: [60, 8],
-  floor: [10, 2],
-  peer: [3, 1],
-  reference: [3, 1],
-} as const;
+/** Bounds disk use by ending a turn early. Deleting the objects would cause background work. */
+export const MAX_TURN_MIB = 160;
 
-/** After a round of writes, a server gets this long to finish its background work. */
-const MAX_SETTLE_MS = 1_000;
-
-export interface Round {
-  readonly perSecond: number;
+export interface Round extends Turn {
   readonly p99Ms: number;
-  /** CPU time per request, summed over the side's daemons. */
-  readonly cpuMs: number;
 }
 
 export interface WorkloadRounds {
@@ -88,26 +84,22 @@ export async function measureSides(
 
 async function measureWorkload(
   running: readonly RunningSide[],
-  workload: Workload,
+  workload: TargetWorkload,
   scale: Scale,
   progress: Progress,
   failures: string[],
 ): Promise<Map<Side, Round[]>> {
-  const { roundCount, readMs, writeMs, warmUpMs } = SIZES[scale];
-  const roundMs = isWrite(workload) ? writeMs : readMs;
-  const name = workloadName(workload);
-  const isTransfer = workload.operation === "put" || workload.operation === "get";
-  const supported = running.filter(({ side }) => isTransfer || side.kind !== "floor");
+  const name = workloadTitle(workload);
+  const supported = running.filter(({ side }) => supports(side, workload));
   const rounds = new Map(supported.map(({ side }): [Side, Round[]] => [side, []]));
-  for (let round = 0; round <= roundCount; round++) {
-    // Reverse every other round, so that no side always follows the same one.
-    for (const turn of round % 2 === 0 ? supported : supported.toReversed()) {
+  for (let round = 0; round <= SIZES[scale].roundCount; round++) {
+    for (const turn of orderTurns(supported, round)) {
       const { side } = turn;
       if (!rounds.has(side)) continue;
       progress(`${name}, ${round === 0 ? "warm-up" : `round ${round}`}: ${side.title}`);
       try {
-        if (round === 0) await turn.warmUp(workload, warmUpMs);
-        else rounds.get(side)?.push(await turn.measure(workload, roundMs));
+        if (round === 0) await turn.warmUp(workload);
+        else rounds.get(side)?.push(await measureUndisturbed(turn, running, workload));
       } catch (error) {
         if (!(error instanceof S3RequestError)) throw error;
         failures.push(`${side.title}, ${name}: ${error.message}`);
@@ -118,27 +110,52 @@ async function measureWorkload(
   return rounds;
 }
 
+function supports({ kind }: Side, { operation, variant }: TargetWorkload): boolean {
+  if (variant !== undefined) return kind === "kelp";
+  return kind !== "floor" || operation === "put" || operation === "get";
+}
+
+/** Repeats a turn once if a timer started background work on another side during it. */
+async function measureUndisturbed(
+  turn: RunningSide,
+  running: readonly RunningSide[],
+  workload: TargetWorkload,
+): Promise<Round> {
+  // Sides may share a cluster.
+  const others = running.filter(({ server }) => server.pids !== turn.server.pids);
+  const before = others.map((other) => other.cpuSeconds());
+  const startMs = performance.now();
+  const round = await turn.measure(workload);
+  const idleSeconds = (IDLE_CORES * (performance.now() - startMs)) / 1_000;
+  const busy = others.filter((other, at) => other.cpuSeconds() - Number(before[at]) > idleSeconds);
+  for (const other of busy) {
+    console.error(
+      `${workloadTitle(workload)}: ${other.side.title} was busy; repeating the turn of ${turn.side.title}`,
+    );
+    await other.settle();
+  }
+  return busy.length === 0 ? round : await turn.measure(workload);
+}
+
 class RunningSide {
   readonly side: Side;
   readonly server: S3Server;
+  readonly #sizes: (typeof SIZES)[Scale];
   readonly #load: LoadGenerator;
-  #isWarm = false;
+  #randomLoad: LoadGenerator | undefined;
+  readonly #warmWorkloads = new Set<string>();
   /** CPU time used while the load generator's clock was running. */
   #timedCpuSeconds = 0;
 
   private constructor(side: Side, server: S3Server, scale: Scale) {
     this.side = side;
     this.server = server;
-    this.#load = new LoadGenerator(server.endpoint, {
-      objectCount: SIZES[scale].objectCount,
-      onClock: (isRunning) => {
-        this.#timedCpuSeconds += isRunning ? -this.#cpuSeconds() : this.#cpuSeconds();
-      },
-    });
+    this.#sizes = SIZES[scale];
+    this.#load = this.#createLoad("sequential");
   }
 
   static async start(side: Side, scale: Scale): Promise<RunningSide> {
-    const running = new RunningSide(side, await side.start(SIZES[scale].pgNum), scale);
+    const running = new RunningSide(side, await side.start(), scale);
     try {
       // Some servers reject requests for several seconds after startup, or in a new bucket.
       await retry("a bucket is created", () => running.#load.createBucket());
@@ -150,33 +167,56 @@ class RunningSide {
     }
   }
 
-  async warmUp(workload: Workload, warmUpMs: number): Promise<void> {
-    const [first, later] = this.side.warmUpFactors ?? WARM_UP_FACTORS[this.side.kind];
-    await this.#load.run(workload, warmUpMs * (this.#isWarm ? later : first));
-    this.#isWarm = true;
+  async warmUp(workload: TargetWorkload): Promise<void> {
+    const load = await this.#loadFor(workload);
+    // One client sends the same requests as many, but random keys must fill their own bucket.
+    const key = `${load.bucket} ${workloadName(workload)}`;
+    if (this.#warmWorkloads.has(key)) return;
+    this.#warmWorkloads.add(key);
+    const { warmUpFactor, peerWarmUpFactor } = this.#sizes;
+    const runsOnNode = this.side.kind === "kelp" || this.side.kind === "floor";
+    const count = workload.warmUpCount * (runsOnNode ? warmUpFactor : peerWarmUpFactor);
+    await load.run(workload, Infinity, Math.ceil(count));
+    await this.settle();
   }
 
-  async measure(workload: Workload, durationMs: number): Promise<Round> {
+  async measure(workload: TargetWorkload): Promise<Round> {
+    const load = await this.#loadFor(workload);
+    const maxCount = workload.operation === "put" ? (MAX_TURN_MIB << 20) / workload.size : Infinity;
     this.#timedCpuSeconds = 0;
-    const { perSecond, p99Ms, count } = await this.#load.run(workload, durationMs);
-    const seconds = this.#timedCpuSeconds + (isWrite(workload) ? await this.#settle() : 0);
+    const { perSecond, p99Ms, count } = await load.run(workload, this.#sizes.roundMs, maxCount);
+    const before = this.cpuSeconds();
+    await this.settle();
+    const seconds = this.#timedCpuSeconds + this.cpuSeconds() - before;
     return { perSecond, p99Ms, cpuMs: (1_000 * seconds) / count };
   }
 
-  /** Waits for background work that would slow down the next side, and returns its CPU seconds. */
-  async #settle(): Promise<number> {
-    const start = this.#cpuSeconds();
-    await waitUntilIdle(this.server.pids, MAX_SETTLE_MS);
-    return this.#cpuSeconds() - start;
+  settle(): Promise<void> {
+    return settle(this.server.pids, this.#sizes.maxSettleMs);
   }
 
-  #cpuSeconds(): number {
+  cpuSeconds(): number {
     return totalCpuSeconds(this.server.pids);
   }
-}
 
-function isWrite({ operation }: Workload): boolean {
-  return operation === "put" || operation === "delete";
+  async #loadFor({ variant }: TargetWorkload): Promise<LoadGenerator> {
+    if (variant !== "random keys") return this.#load;
+    if (this.#randomLoad === undefined) {
+      this.#randomLoad = this.#createLoad("random");
+      await this.#randomLoad.createBucket();
+    }
+    return this.#randomLoad;
+  }
+
+  #createLoad(keyOrder: "sequential" | "random"): LoadGenerator {
+    return new LoadGenerator(this.server.endpoint, {
+      keyOrder,
+      objectCount: this.#sizes.objectCount,
+      onClock: (isRunning) => {
+        this.#timedCpuSeconds += isRunning ? -this.cpuSeconds() : this.cpuSeconds();
+      },
+    });
+  }
 }
 
 async function retry(description: string, attempt: () => Promise<unknown>): Promise<void> {

@@ -1,4 +1,4 @@
-/** Starts MinIO, Garage, SeaweedFS and the floor on loopback, each in a temporary directory. */
+/** Starts Kelp, MinIO, Garage, SeaweedFS and the floor, each in a temporary directory. */
 import { execFile } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
@@ -7,10 +7,11 @@ import { join } from "node:path";
 import { promisify } from "node:util";
 import { Daemon } from "../../test/harness/cluster/daemon.ts";
 import { freePorts } from "../../test/harness/free-ports.ts";
-import { compiledPath } from "../../test/harness/kelp-script.ts";
-import type { FloorStore } from "../floor/osd.ts";
+import { compiledPath, sourcePath } from "../../test/harness/kelp-script.ts";
+import { processesWith } from "../load/processes.ts";
 import type { S3Server } from "../load/s3-cluster.ts";
 import type { LoadEndpoint } from "../s3-load/connection.ts";
+import { selectCluster } from "./clusters.ts";
 
 const HOST = "127.0.0.1";
 /** These are in the format that Garage requires. */
@@ -19,6 +20,7 @@ const KEYS = {
   secretKey: randomBytes(32).toString("hex"),
 };
 const COMMAND_TIMEOUT_MS = 60_000;
+const START_TIMEOUT_MS = 180_000;
 const POLL = { intervalMs: 250 };
 const NODES = [0, 1, 2];
 
@@ -26,6 +28,7 @@ const NODES = [0, 1, 2];
 export class Deployment {
   readonly directory: string;
   readonly daemons: Daemon[] = [];
+  stopSignal: NodeJS.Signals = "SIGKILL";
 
   constructor(directory: string) {
     this.directory = directory;
@@ -42,7 +45,7 @@ export class Deployment {
   }
 
   async close(): Promise<void> {
-    await Promise.all(this.daemons.map((daemon) => daemon.kill()));
+    await Promise.all(this.daemons.map((daemon) => daemon.kill(this.stopSignal)));
     await rm(this.directory, { recursive: true, force: true });
   }
 }
@@ -83,8 +86,39 @@ async function waitForHttp(daemon: Daemon, url: string): Promise<void> {
   await daemon.until(`${url} responds`, isOk, POLL);
 }
 
+/** Runs `kelp up` from the build that `script` belongs to, so each build uses its own defaults. */
+export async function startKelpBuild(script: string): Promise<S3Server> {
+  const { node, options, hasSlowDisks } = selectCluster();
+  let pids: readonly number[] = [];
+  const server = await deploy(async (deployment) => {
+    // The supervisor must stop its daemons before their files are removed.
+    deployment.stopSignal = "SIGTERM";
+    const [port = 0] = await freePorts(1);
+    const directory = deployment.path("cluster");
+    const flags = [`--dir=${directory}`, `--port=${port}`, "--monitors=1", "--no-nbd", "--no-nfs"];
+    const supervisor = deployment.spawn([node, script, "up", "--json", ...flags, ...options], {
+      KELP_ACCESS_KEY: KEYS.accessKey,
+      KELP_SECRET_KEY: KEYS.secretKey,
+      ...(hasSlowDisks && (await buildSlowDisk(deployment))),
+    });
+    await supervisor.until("Kelp is ready", () => supervisor.stdout !== "", {
+      timeoutMs: START_TIMEOUT_MS,
+    });
+    pids = processesWith(directory);
+    return port;
+  });
+  return { ...server, pids };
+}
+
+async function buildSlowDisk(deployment: Deployment): Promise<NodeJS.ProcessEnv> {
+  const library = deployment.path("slow-disk.so");
+  await run(["cc", "-shared", "-fPIC", "-O2", "-o", library, sourcePath("bench/s3/slow-disk.c")]);
+  // Writes through io_uring would bypass the library.
+  return { LD_PRELOAD: library, UV_USE_IO_URING: "0" };
+}
+
 /** The pids are those of the primary, the two replicas and the gateway, in that order. */
-export function startFloor(store: FloorStore): Promise<S3Server> {
+export function startFloor(): Promise<S3Server> {
   return deploy(async (deployment) => {
     const [port = 0, ...osdPorts] = await freePorts(1 + NODES.length);
     const start = (...args: readonly (string | number)[]) =>
@@ -93,7 +127,7 @@ export function startFloor(store: FloorStore): Promise<S3Server> {
         .waitForLine(/listening/);
     const startOsd = (own: number) => {
       const peers = osdPorts.filter((other) => other !== own);
-      return start(store, own, ...peers, deployment.path(`osd-${own}`));
+      return start("osd", own, ...peers, deployment.path(`osd-${own}`));
     };
     await Promise.all(osdPorts.map(startOsd));
     await start("gateway", port, ...osdPorts);
@@ -130,6 +164,8 @@ async function spawnMinioNode(deployment: Deployment, address: string, drives: r
     MINIO_ROOT_PASSWORD: KEYS.secretKey,
     MINIO_UPDATE: "off",
     MINIO_BROWSER: "off",
+    // The scanner would otherwise run during the turns of other systems.
+    MINIO_SCANNER_SPEED: "slowest",
     // Allows the drives to be on the root file system.
     MINIO_CI_CD: "1",
   });

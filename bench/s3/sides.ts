@@ -1,41 +1,54 @@
 /** The systems that the S3 comparison can measure. */
 import { spawnSync } from "node:child_process";
+import { assertDefined } from "../../cluster/base/assert.ts";
+import { KELP_SCRIPT } from "../../test/harness/kelp-script.ts";
 import { CephCluster } from "../load/ceph-cluster.ts";
-import { type S3Server, startS3Cluster } from "../load/s3-cluster.ts";
+import { findBaselineScript } from "../load/local-kelp.ts";
+import type { S3Server } from "../load/s3-cluster.ts";
 import { debianVersion } from "../support/debian.ts";
-import { startFloor, startGarage, startMinio, startSeaweed } from "./servers.ts";
+import {
+  startFloor,
+  startGarage,
+  startKelpBuild,
+  startMinio,
+  startMinioCluster,
+  startSeaweed,
+} from "./servers.ts";
 
 export interface Side {
   readonly title: string;
-  /** The `bestPeer` targets use the fastest `peer`. A `reference` is only reported. */
+  /** A `reference` gives weaker guarantees than a `peer`. */
   readonly kind: "kelp" | "peer" | "reference" | "floor";
   /** The processes and durability settings. */
   readonly setUp: string;
-  /** Replaces the warm-up factors of its kind, for the first and for later workloads. */
-  readonly warmUpFactors?: readonly [first: number, later: number];
   /** Absent for sides that are part of this repository. */
   readonly program?: {
     /** Returns undefined if the program is not installed. */
     findVersion(): string | undefined;
     readonly hint: string;
   };
-  start(pgNum: number): Promise<S3Server>;
+  start(): Promise<S3Server>;
 }
 
 const CEPH_PACKAGES = ["radosgw", "ceph-mon", "ceph-mgr", "ceph-osd"];
+const MINIO = {
+  findVersion: () => readOutput("minio", "--version")?.match(/RELEASE\.[\d-]+/)?.[0],
+  hint: "put minio on PATH (conda-forge package minio-server)",
+};
 
 export const SIDES = {
   kelp: {
     title: "Kelp",
     kind: "kelp",
     setUp: "A gateway, a monitor and 3 OSDs. Responds after 3 copies are synced.",
-    start: (pgNum) => startS3Cluster(3, pgNum),
+    start: () => startKelpBuild(KELP_SCRIPT),
   },
-  "kelp-files": {
-    title: "Kelp, files",
+  baseline: {
+    title: "Baseline",
     kind: "kelp",
-    setUp: "Kelp with `--blob-store files`. Responds after 3 copies are synced.",
-    start: (pgNum) => startS3Cluster(3, pgNum, "files"),
+    setUp: "Another build of Kelp, with the same daemons.",
+    program: { findVersion: findBaselineScript, hint: "set BENCH_BASELINE to a built checkout" },
+    start: () => startKelpBuild(assertDefined(findBaselineScript(), "BENCH_BASELINE")),
   },
   rgw: {
     title: "Ceph RGW",
@@ -55,12 +68,16 @@ export const SIDES = {
     kind: "peer",
     setUp:
       "One process with 4 drives, so there is no network hop. Erasure code 2+2 stores 2 bytes " +
-      "per byte instead of 3. Default sync settings.",
-    program: {
-      findVersion: () => readOutput("minio", "--version")?.match(/RELEASE\.[\d-]+/)?.[0],
-      hint: "put minio on PATH (conda-forge package minio-server)",
-    },
+      "per byte instead of 3. Default sync settings, and the slowest scanner.",
+    program: MINIO,
     start: startMinio,
+  },
+  minio4: {
+    title: "MinIO cluster",
+    kind: "peer",
+    setUp: "4 processes with one drive each, and otherwise the same settings.",
+    program: MINIO,
+    start: startMinioCluster,
   },
   garage: {
     title: "Garage",
@@ -92,14 +109,8 @@ export const SIDES = {
     kind: "floor",
     setUp:
       "Not a usable store: Kelp's processes, hashes and 3 synced copies without the " +
-      "bookkeeping. Data is stored in LevelDB.",
-    start: () => startFloor("leveldb"),
-  },
-  "floor-files": {
-    title: "Floor, files",
-    kind: "floor",
-    setUp: "The floor with data in an append-only file.",
-    start: () => startFloor("files"),
+      "bookkeeping.",
+    start: startFloor,
   },
 } as const satisfies Record<string, Side>;
 

@@ -1,40 +1,45 @@
 /** The workloads of the S3 comparison, and Kelp's targets for them. */
-import type { Workload } from "../s3-load/load-generator.ts";
+import { type Workload, workloadName } from "../s3-load/load-generator.ts";
 
-/** Minimum throughput relative to other sides. All of the ratios must be reached. */
-export type Target = Readonly<Partial<Record<"bestPeer" | "rgw" | "minio" | "floor", number>>>;
+/**
+ * Minimum throughput relative to other sides, with commit 7fd12bd4 as the baseline. Reaching either
+ * ratio meets the target.
+ */
+export type Target = Readonly<Partial<Record<"baseline" | "minio", number>>>;
 
 export interface TargetWorkload extends Workload {
   readonly target: Target;
-  /** The target with `--blob-store files`, if it differs. */
-  readonly filesTarget?: Target;
-  /** The target is also met at this fraction of the floor with the same kind of store. */
-  readonly floorRatio?: number;
+  /** V8 optimizes a function only after thousands of calls, however long they take. */
+  readonly warmUpCount: number;
+  /** Variants run only on Kelp and its baseline. */
+  readonly variant?: "random keys" | "one client";
 }
 
-const SMALL = { size: 4 << 10, concurrency: 16 };
-const MEDIUM = { size: 64 << 10, concurrency: 16 };
-const LARGE = { size: 4 << 20, concurrency: 4 };
+export const NO_SLOWER: Target = { baseline: 1 };
+
+export const SMALL = { size: 4 << 10, concurrency: 16, warmUpCount: 10_000 };
+const MEDIUM = { size: 64 << 10, concurrency: 16, warmUpCount: 2_000 };
+export const LARGE = { size: 4 << 20, concurrency: 4, warmUpCount: 100 };
+const LISTING = { size: SMALL.size, concurrency: 1, warmUpCount: 100 };
 
 export const WORKLOADS = {
-  "put-4k": { operation: "put", ...SMALL, target: { bestPeer: 3.5 }, floorRatio: 0.8 },
-  "get-4k": { operation: "get", ...SMALL, target: { bestPeer: 1.6 }, floorRatio: 0.8 },
-  list: { operation: "list", ...SMALL, concurrency: 1, target: { bestPeer: 2.5 } },
-  delete: { operation: "delete", ...SMALL, target: { bestPeer: 3.5 } },
-  "put-64k": {
-    operation: "put",
-    ...MEDIUM,
-    target: { bestPeer: 1.4 },
-    filesTarget: { bestPeer: 2 },
-    floorRatio: 0.8,
-  },
-  "get-64k": { operation: "get", ...MEDIUM, target: { bestPeer: 1.1 }, floorRatio: 0.8 },
-  "put-4m": {
-    operation: "put",
-    ...LARGE,
-    target: { floor: 0.9 },
-    filesTarget: { rgw: 1.3, minio: 0.75 },
-    floorRatio: 0.9,
-  },
-  "get-4m": { operation: "get", ...LARGE, target: { rgw: 1.2 }, floorRatio: 0.9 },
+  "put-4k": { operation: "put", ...SMALL, target: { baseline: 1.3, minio: 1.9 } },
+  "get-4k": { operation: "get", ...SMALL, target: { baseline: 1.2, minio: 1.5 } },
+  list: { operation: "list", ...LISTING, target: NO_SLOWER },
+  delete: { operation: "delete", ...SMALL, target: { baseline: 1.3, minio: 1.9 } },
+  "put-64k": { operation: "put", ...MEDIUM, target: { baseline: 1.5, minio: 1 } },
+  "get-64k": { operation: "get", ...MEDIUM, target: { baseline: 1.3, minio: 0.85 } },
+  "put-4m": { operation: "put", ...LARGE, target: { baseline: 2.2, minio: 0.65 } },
+  "get-4m": { operation: "get", ...LARGE, target: { baseline: 1.2, minio: 0.55 } },
 } as const satisfies Record<string, TargetWorkload>;
+
+export const VARIANTS = Object.fromEntries(
+  Object.entries(WORKLOADS).flatMap(([name, workload]): [string, TargetWorkload][] => [
+    [`${name}:random`, { ...workload, variant: "random keys", target: NO_SLOWER }],
+    [`${name}:1`, { ...workload, variant: "one client", concurrency: 1, target: NO_SLOWER }],
+  ]),
+);
+
+export function workloadTitle(workload: TargetWorkload): string {
+  return workloadName(workload) + (workload.variant ? `, ${workload.variant}` : "");
+}

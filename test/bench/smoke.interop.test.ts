@@ -1,8 +1,10 @@
 /** Runs every benchmark at a tiny scale to check that it still works. The figures are ignored. */
 import { spawnSync } from "node:child_process";
 import { fileURLToPath } from "node:url";
-import { describe, expect, test } from "vitest";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { BENCHES } from "../../bench/benches.ts";
+import { s3Bench } from "../../bench/cluster/s3.ts";
+import { sourcePath } from "../harness/kelp-script.ts";
 
 const { CI } = process.env;
 /** Some benchmarks start several clusters. */
@@ -19,7 +21,7 @@ describe.each(BENCHES)("bench $name", (bench) => {
     expect(steps).not.toEqual([]);
     for (const { what, value, unit, spread } of measurements) {
       // Only a count of events can be zero. Linux counts CPU time in ticks of 10 ms.
-      const isCount = unit === "/request" || unit === "events" || what.startsWith("idle CPU");
+      const isCount = ["/request", "events", "ms/op"].includes(unit) || what.startsWith("idle CPU");
       if (!isCount || value !== 0) expect(value, what).toBeGreaterThan(0);
       expect(value, what).toBeLessThan(Number.POSITIVE_INFINITY);
       expect(unit, what).not.toBe("");
@@ -30,6 +32,17 @@ describe.each(BENCHES)("bench $name", (bench) => {
     }
     expect(new Set(measurements.map(({ what }) => what)).size).toBe(measurements.length);
   });
+});
+
+test("the S3 variants compare Kelp with a baseline", { timeout: TIMEOUT_MS }, async () => {
+  onTestFinished(() => void vi.unstubAllEnvs());
+  vi.stubEnv("BENCH_BASELINE", sourcePath("."));
+  vi.stubEnv("BENCH_CLUSTER", "single");
+  vi.stubEnv("BENCH_WORKLOADS", "put-4k:random,delete:1");
+  const measurements = await s3Bench.run("tiny", () => {});
+  const ratios = measurements.filter(({ unit }) => unit === "x");
+  expect(ratios.map(({ atLeast }) => atLeast)).toEqual([1, 1]);
+  for (const { what, value } of measurements) expect(value, what).toBeGreaterThan(0);
 });
 
 test("benchmark names are unique", () => {

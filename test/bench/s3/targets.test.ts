@@ -1,26 +1,27 @@
-import { expect, test } from "vitest";
+import { afterEach, expect, test, vi } from "vitest";
 import { SIDES } from "../../../bench/s3/sides.ts";
 import { evaluateTarget } from "../../../bench/s3/targets.ts";
 import { WORKLOADS } from "../../../bench/s3/workloads.ts";
 
-const PEERS = { rgw: 50, minio: 100, garage: 10, seaweedfs: 1_000 };
+afterEach(() => vi.unstubAllEnvs());
 
 test.each([
-  ["put-4k", "kelp", 350, PEERS, "met"],
-  ["put-4k", "kelp", 340, PEERS, "missed"],
-  ["put-4k", "kelp", 340, { ...PEERS, floor: 400 }, "met"],
-  ["put-4k", "kelp-files", 340, { ...PEERS, floor: 400, "floor-files": 500 }, "missed"],
-  ["put-4k", "kelp", 350, { rgw: 50 }, "unknown"],
-  ["put-64k", "kelp-files", 150, PEERS, "missed"],
-  ["put-4m", "kelp", 500, PEERS, "unknown"],
-  ["put-4m", "kelp-files", 70, PEERS, "missed"],
-  ["put-4m", "kelp-files", 75, PEERS, "met"],
-] as const)("%s by %s at %d/s beside %j is %s", (name, kelp, rate, others, verdict) => {
+  ["put-4k", "replicated", { kelp: 130, baseline: 100, minio: 100 }, "met"],
+  ["put-4k", "replicated", { kelp: 190, baseline: 190, minio: 100 }, "met"],
+  ["put-4k", "replicated", { kelp: 129, baseline: 100, minio: 100, rgw: 1 }, "missed"],
+  ["put-4k", "replicated", { kelp: 129, baseline: 100 }, "unknown"],
+  ["put-4k", "replicated", { baseline: 200, minio: 100 }, "unknown"],
+  ["put-4k", "single", { kelp: 100, baseline: 100 }, "met"],
+  ["put-4k", "single", { kelp: 99, baseline: 100, minio: 1 }, "missed"],
+  ["put-4m", "erasure", { kelp: 180, baseline: 100 }, "met"],
+  ["put-4m", "hard-disk", { kelp: 180, baseline: 100 }, "missed"],
+] as const)("%s on a %s cluster at %j is %s", (name, cluster, rates, verdict) => {
+  vi.stubEnv("BENCH_CLUSTER", cluster);
   const rounds = new Map(
-    Object.entries({ ...others, [kelp]: rate }).map(([side, perSecond]) => [
+    Object.entries(rates).map(([side, perSecond]) => [
       SIDES[side as keyof typeof SIDES],
       [{ perSecond, p99Ms: 1, cpuMs: 1 }],
     ]),
   );
-  expect(evaluateTarget({ workload: WORKLOADS[name], rounds }, SIDES[kelp]).verdict).toBe(verdict);
+  expect(evaluateTarget({ workload: WORKLOADS[name], rounds })).toBe(verdict);
 });
