@@ -137,9 +137,9 @@ async function openDirectory(directory: string): Promise<OsdExtract> {
   if (identity?.osd === undefined) {
     throw configError(`${directory} is not an OSD data directory`);
   }
-  const { cluster, osd, uuid, blobStore, recoveryZxid = 0 } = identity;
+  const { cluster, osd, uuid, recoveryZxid = 0 } = identity;
   await requireBaseline(directory);
-  const { store, close } = await openStoreCopy({ directory: storeDirectory(directory), blobStore });
+  const { store, close } = await openStoreCopy({ directory: storeDirectory(directory) });
   try {
     const { map } = await loadMap(store);
     const incrementals = await loadIncrementals(store);

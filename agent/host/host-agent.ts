@@ -494,7 +494,7 @@ export async function installOsd(
 ): Promise<JoinedLayout> {
   const name = `osd.${osd}`;
   const port = await findOsdPort(layout);
-  const identity = await claimDirectory(disk, layout.cluster, layout.blobStore, uuid);
+  const identity = await claimDirectory(disk, layout.cluster, uuid);
   const metadata = metadataDisk && (await attachMetadataDevice(disk, identity, metadataDisk));
   return withDaemon(
     layout,

@@ -218,9 +218,7 @@ async function planRejoin(
   const stores = disks.map(({ uuid }) => uuid);
   const hostSecret = savedSecret ?? randomBytes(SECRET_SIZE);
   const applicant = { name, address, roles, disks: 0, hostSecret, stores };
-  const kinds = new Set(disks.map(({ blobStore }) => blobStore));
-  const blobStore = kinds.size > 1 ? undefined : (disks[0]?.blobStore ?? options.blobStore);
-  const fresh = await draftLayout(applicant, { ...options, blobStore }, previous);
+  const fresh = await draftLayout(applicant, options, previous);
   const daemons = fresh.daemons.map((each) => findEntry(previous ?? fresh, each.name) ?? each);
   const isResumed = savedSecret !== undefined;
   return { directory, notify, marker, applicant, disks, draft: { ...fresh, daemons }, isResumed };

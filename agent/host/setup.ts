@@ -40,7 +40,6 @@ import { CLUSTER_KEY_SIZE } from "../../cluster/wire/handshake.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { parseConnectString } from "../../cluster/zookeeper/client/connect-string.ts";
 import { ensurePath } from "../../cluster/zookeeper/recipe/ensure-path.ts";
-import { type BlobStoreKind, DEFAULT_BLOB_STORE } from "../../osd/blob/blob-store.ts";
 import { findDiskOwner } from "../../osd/daemon/data-directory.ts";
 import {
   addressOf,
@@ -111,7 +110,6 @@ export interface SetupOptions {
   readonly name?: string | undefined;
   /** The S3 port. */
   readonly port?: number | undefined;
-  readonly blobStore?: BlobStoreKind | undefined;
   /** False declines that role. */
   readonly nbd?: boolean | undefined;
   readonly nfs?: boolean | undefined;
@@ -339,10 +337,10 @@ export function acceptRoles(offered: readonly HostRole[], options: SetupOptions)
 /** Throws if a port is in use. A rejoining host keeps the ports of its `previous` layout. */
 export async function draftLayout(
   { name, address, roles }: Applicant,
-  options: Pick<FirstHostOptions, "port" | "blobStore" | "coordinator">,
+  options: Pick<FirstHostOptions, "port" | "coordinator">,
   previous?: Layout,
 ): Promise<Layout> {
-  const { blobStore, port = previous?.ports[`gateway.${name}`] ?? S3_PORT } = options;
+  const { port = previous?.ports[`gateway.${name}`] ?? S3_PORT } = options;
   const daemons = SERVICE_ROLES.flatMap((role) =>
     roles.includes(role) ? { name: `${role}.${name}` } : [],
   );
@@ -352,7 +350,6 @@ export async function draftLayout(
     cluster: "",
     address,
     tls: true,
-    blobStore,
     daemons,
     ports,
   };
@@ -455,9 +452,9 @@ export async function completeSetup(
 
 /** Throws unless the options describe the existing host, in which case the setup is a repeat. */
 async function requireSameHost(layout: JoinedLayout, options: SetupOptions): Promise<JoinedLayout> {
-  const { address, member, daemons, blobStore = DEFAULT_BLOB_STORE } = layout;
+  const { address, member, daemons } = layout;
   const { name } = member;
-  const current = { name, address, blobStore, port: portOf(layout, `gateway.${name}`) };
+  const current = { name, address, port: portOf(layout, `gateway.${name}`) };
   const paths = (options.disk ?? []).map((path) => realpath(path).catch(() => path));
   const { metadataDisk } = options;
   const isSame =

@@ -102,7 +102,6 @@ export const DAEMON_KINDS: Readonly<Record<KindName, KindDefinition>> = {
       class: disk === undefined && "none",
       // A disk is initialized when it is added, so an empty one is not mounted.
       existing: disk !== undefined,
-      "blob-store": disk === undefined && layout.blobStore,
       memory: layout.memory && osdMemory(layout.memory, layout),
     }),
   },

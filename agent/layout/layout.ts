@@ -14,7 +14,6 @@ import { isIP } from "node:net";
 import { basename, dirname, isAbsolute, join } from "node:path";
 import { parseProfile } from "../../cluster/erasure/profile.ts";
 import type { PgId } from "../../cluster/map/pg-id.ts";
-import { BLOB_STORE_KINDS, type BlobStoreKind } from "../../osd/blob/blob-store.ts";
 import { isMetadataName } from "../../osd/store/metadata-device.ts";
 
 export const LAYOUT_FORMAT = 2;
@@ -74,8 +73,6 @@ export interface Layout {
   readonly ports: Readonly<Record<string, number>>;
   /** Undefined if the directory holds the whole cluster, as with `kelp up`. */
   readonly member?: HostMembership | undefined;
-  /** The kind of store that new OSDs get, if not the default. */
-  readonly blobStore?: BlobStoreKind | undefined;
   /** The profile, such as "4+2", with which `kelp up` creates the S3 data pool. */
   readonly erasure?: string | undefined;
   /** Memory budget in bytes for all daemons together. */
@@ -141,7 +138,8 @@ export const credentialPath = (directory: string, daemon: string): string =>
 /** Returns the layout, or the reason that the text is not one. */
 export function parseLayout(text: string): Layout | string {
   try {
-    const json = JSON.parse(text);
+    // After a rollback, this obsolete field would make OSDs that this build created refuse to start.
+    const { blobStore: _, ...json } = JSON.parse(text);
     if (json.format > LAYOUT_FORMAT) return "it is from a newer version of Kelp";
     const layout: Layout = json.format === 1 ? upgradeLayout(json) : json;
     const [field] = Object.entries(checkFields(layout)).find(([, isValid]) => !isValid) ?? [];
@@ -174,7 +172,6 @@ function checkFields(layout: Layout): Record<keyof Layout, unknown> {
       typeof layout.ports === "object" &&
       Object.values(layout.ports).every((port) => isCount(port) && port <= MAX_PORT),
     erasure: isOptional(layout.erasure, (text) => parseProfile(text) !== undefined),
-    blobStore: isOptional(layout.blobStore, (kind) => BLOB_STORE_KINDS.includes(kind)),
     memory: isOptional(layout.memory, isCount),
     outdated: isOptional(layout.outdated, (names) => names.every(isText)),
     corruptReplica: isOptional(
@@ -223,13 +220,13 @@ function upgradeLayout(old: any): Layout {
   }
   const common = { format: LAYOUT_FORMAT, daemons, ports } as const;
   if (roles === undefined) {
-    const { tls = false, nbd = true, nfs = true, memory, blobStore, corruptReplica } = old;
+    const { tls = false, nbd = true, nfs = true, memory, corruptReplica } = old;
     daemons.push(
       ...numberedDaemons("mon", old.monitors),
       ...numberedDaemons("gateway", old.gateways),
     );
     daemons.push(...numberedDaemons("nbd", nbd), ...numberedDaemons("nfs", nfs));
-    return { ...common, cluster: id, address: LOOPBACK, tls, memory, blobStore, corruptReplica };
+    return { ...common, cluster: id, address: LOOPBACK, tls, memory, corruptReplica };
   }
   const hasClusterKey = roles.includes("monitor");
   const member = { id, name, hasClusterKey, coordinator, externalTls, serverLines };

@@ -130,9 +130,9 @@ export class LocalAgent extends DaemonAgent<Layout> {
 
   async #resetOsd(osd: OsdId, uuid: string): Promise<AgentResponse | undefined> {
     if (!this.findOsd(osd)?.isStopped) return stillRunning(osd);
-    const { cluster, blobStore } = this.layout;
+    const { cluster } = this.layout;
     await this.deleteFiles(`osd.${osd}`);
-    await claimDirectory(osdDirectory(this.options.directory, osd), cluster, blobStore, uuid);
+    await claimDirectory(osdDirectory(this.options.directory, osd), cluster, uuid);
     return undefined;
   }
 

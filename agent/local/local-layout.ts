@@ -4,7 +4,6 @@ import { usageError } from "../../cluster/base/operation-error.ts";
 import { SERVICE_ROLES } from "../../cluster/coordination/paths.ts";
 import { type ErasureProfile, formatProfile } from "../../cluster/erasure/profile.ts";
 import { emptiestHost } from "../../cluster/map/osd-hosts.ts";
-import { type BlobStoreKind, DEFAULT_BLOB_STORE } from "../../osd/blob/blob-store.ts";
 import { listListeners, portOf, S3_PORT } from "../layout/daemons.ts";
 import {
   daemonsOf,
@@ -31,7 +30,6 @@ export interface LayoutOptions {
   readonly single?: boolean | undefined;
   readonly port?: number | undefined;
   readonly memory?: number | undefined;
-  readonly blobStore?: BlobStoreKind | undefined;
   /** True selects a profile that suits the number of OSDs. */
   readonly erasure?: ErasureProfile | true | undefined;
   readonly tls?: boolean | undefined;
@@ -49,7 +47,7 @@ export function newLayout(cluster: string, options: LayoutOptions): Layout {
   const daemons = numberedDaemons("mon", monitors);
   for (let id = 0; id < osds; id++) daemons.push({ name: `osd.${id}`, host: `h${id % hosts}` });
   const base = { format: LAYOUT_FORMAT, cluster, address: LOOPBACK, tls: false } as const;
-  const layout = { ...base, daemons, ports: {}, blobStore: options.blobStore, erasure };
+  const layout = { ...base, daemons, ports: {}, erasure };
   return updateLayout(layout, { ...options, gateways, nbd, nfs });
 }
 
@@ -60,15 +58,11 @@ function defaultProfile(osds = Number.POSITIVE_INFINITY): ErasureProfile {
 /** Returns the reason that the options conflict with an existing cluster, or undefined. */
 export function findLayoutConflict(layout: Layout, options: LayoutOptions): string | undefined {
   const [monitors, osds] = [daemonsOf(layout, "mon").length, osdsOf(layout).length];
-  const { blobStore = DEFAULT_BLOB_STORE } = layout;
   if ((options.monitors ?? monitors) !== monitors) {
     return `it has ${formatQuantity(monitors, "monitor")}, and that number cannot be changed`;
   }
   if ((options.osds ?? osds) < osds) {
     return `it has ${formatQuantity(osds, "OSD")}, and reducing that number would lose data`;
-  }
-  if ((options.blobStore ?? blobStore) !== blobStore) {
-    return `its OSDs use --blob-store ${blobStore}, and that cannot be changed`;
   }
   const { erasure } = options;
   if (erasure && (erasure === true ? !layout.erasure : formatProfile(erasure) !== layout.erasure)) {

@@ -87,12 +87,8 @@ export function chooseReplica(access: ControllerAccess, osd: OsdId) {
 
 /** Corrupts the object in the data directory of a stopped OSD. */
 export async function corruptStoredObject(directory: string, key: ObjectKey): Promise<void> {
-  const { blobStore } = (await readIdentity(directory)) ?? {};
-  if (blobStore === undefined) throw refusal(`${directory} is not an OSD data directory`);
-  const stores = await openLevelStores(storeDirectory(directory), {
-    blobStore,
-    isLegacyFormat: true,
-  });
+  if (!(await readIdentity(directory))) throw refusal(`${directory} is not an OSD data directory`);
+  const stores = await openLevelStores(storeDirectory(directory), { isLegacyFormat: true });
   try {
     if (await corruptObject(stores, key)) return;
     throw refusal(`object ${JSON.stringify(key.name)} no longer has data; try again`);

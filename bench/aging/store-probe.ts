@@ -1,14 +1,12 @@
 /** The child process of store.ts. It opens a store, writes and reads blobs, and reports the costs. */
 import { randomBytes, randomInt } from "node:crypto";
 import { assertDefined } from "../../cluster/base/assert.ts";
-import type { BlobStoreKind } from "../../osd/blob/blob-store.ts";
 import { closeLevelStores, openLevelStores } from "../../osd/store/level-object-store.ts";
 
 const IN_FLIGHT = 4;
 
 export interface ProbeRequest {
   readonly directory: string;
-  readonly blobStore: BlobStoreKind;
   /** The store holds all blobs below this number. */
   readonly blobCount: number;
   readonly writeCount: number;
@@ -34,7 +32,7 @@ async function measureCpuMs(count: number, operation: () => Promise<unknown>): P
 }
 
 const request: ProbeRequest = JSON.parse(process.argv[2] ?? "");
-const stores = await openLevelStores(request.directory, { blobStore: request.blobStore });
+const stores = await openLevelStores(request.directory);
 const { blobs } = stores;
 const startMs = performance.now();
 const bytes = randomBytes(256 << 10);

@@ -13,11 +13,6 @@
  *   corrupt blob, which is repaired from a peer (invariant R4).
  */
 
-/** Where an OSD keeps large extents: in LevelDB, or in segment files (segment-blob-store.ts). */
-export const BLOB_STORE_KINDS = ["leveldb", "files"] as const;
-export type BlobStoreKind = (typeof BLOB_STORE_KINDS)[number];
-export const DEFAULT_BLOB_STORE: BlobStoreKind = "leveldb";
-
 export interface NumberedBlob {
   readonly number: number;
   readonly bytes: Uint8Array;
@@ -39,7 +34,7 @@ export interface BlobStore {
   write(blobs: readonly NumberedBlob[]): Promise<void>;
   /** Ignores blobs that do not exist. Unless `durable` is set, a crash may undo the deletes. */
   delete(numbers: readonly number[], options: { readonly durable: boolean }): Promise<void>;
-  /** Lists the blobs in a range in ascending order. Listed blobs may be deleted while iterating. */
+  /** Lists the blobs in a range, in any order. Listed blobs may be deleted while iterating. */
   list(range: BlobRange): AsyncIterable<number>;
   /** Waits for pending writes and deletes. Later calls fail with STORE_CLOSED. */
   close(): Promise<void>;

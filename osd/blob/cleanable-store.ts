@@ -1,7 +1,4 @@
-/**
- * What the cleaner (osd/store/cleaner.ts) needs from a blob store. A store consists of units, which
- * are partitions or segments. A deleted blob takes up disk space until its unit is cleaned.
- */
+/** Accounts for garbage. A deleted blob takes up disk space until its unit is cleaned. */
 import { type ClusterError, isClusterError } from "../../cluster/base/error.ts";
 
 /** Units whose garbage shares differ by less than one part in this many are not ordered. */
@@ -17,15 +14,6 @@ export interface CleanOptions {
   readonly maxBytes?: number;
   /** Awaited after each batch of copies, while the store holds no lock. */
   readonly onCopied?: (bytes: number) => Promise<void>;
-}
-
-export interface CleanableStore<Unit = unknown> {
-  readonly units: UsageTable<Unit>;
-  /**
-   * Copies a unit's live blobs and removes the unit. If a live blob is unreadable, keeps the unit
-   * and returns the read error. Calls must not overlap.
-   */
-  clean(unit: Unit, options?: CleanOptions): Promise<ClusterError | undefined>;
 }
 
 /** The usage of each unit, as in LFS. No operation visits the units that have little garbage. */

@@ -26,7 +26,7 @@ export const EXTENT_STORE_OPTIONS = {
   tableBytes: 4 << 20,
 } as const;
 
-export const PARTITION_NAME = /^\d{10}-[0-9a-f]{12}$/;
+export const PARTITION_NAME = /^\d{10}-[0-9a-f]{12}(?:-mixed)?$/;
 /** Ends the name of a directory whose contents have not been committed. */
 export const STAGING_SUFFIX = ".tmp";
 const PUT = 1;
@@ -36,8 +36,9 @@ const MIN_TABLE_BYTES = 74;
 const WORD_BITS = 30;
 
 /** The sequence number gives the partition's age, and the random part makes the name unique. */
-export function createPartitionName(sequence: number): string {
-  return `${String(sequence).padStart(10, "0")}-${randomBytes(6).toString("hex")}`;
+export function createPartitionName(sequence: number, mixed = false): string {
+  const suffix = mixed ? "-mixed" : "";
+  return `${String(sequence).padStart(10, "0")}-${randomBytes(6).toString("hex")}${suffix}`;
 }
 
 /** Returns the sequence number of a partition, or the file number of a table. */

@@ -95,7 +95,9 @@ export class PartitionRecovery {
       const isDamaged = table
         ? !(await table.isIntact(record.entryCount))
         : await this.#repair(name);
-      return isDamaged ? await this.reindex(name) : record;
+      const isUnlisted = (await this.#index.planHolders(name, true)).length > 0;
+      if (isUnlisted) await this.#options.beforeRepair(`${name} lacks index records`);
+      return isDamaged || isUnlisted ? await this.reindex(name) : record;
     }
     if (table === undefined && (record !== undefined || (await hasLogRecords(this.#pathOf(name)))))
       await this.replayLog(name);

@@ -17,12 +17,7 @@ import { renameDurably } from "../../cluster/kv/durable-file.ts";
 import type { KvStore } from "../../cluster/kv/store.ts";
 import type { BlobRange, BlobStore, NumberedBlob } from "./blob-store.ts";
 import { BulkWriter } from "./bulk-writer.ts";
-import {
-  asReadError,
-  type CleanableStore,
-  type CleanOptions,
-  UsageTable,
-} from "./cleanable-store.ts";
+import { asReadError, type CleanOptions, UsageTable } from "./cleanable-store.ts";
 import { FileReader, fileError } from "./file-reader.ts";
 import {
   createPartitionName,
@@ -31,7 +26,14 @@ import {
   STAGING_SUFFIX,
   tableName,
 } from "./partition-files.ts";
-import { type BlobEntry, isLive, type Partition, PartitionIndex } from "./partition-index.ts";
+import {
+  type BlobEntry,
+  isLive,
+  isMixed,
+  PAGE_BLOBS,
+  type Partition,
+  PartitionIndex,
+} from "./partition-index.ts";
 import { PartitionList } from "./partition-list.ts";
 import { type PartitionOptions, PartitionRecovery } from "./partition-recovery.ts";
 import { LegacyWriter, type PartitionWriter } from "./partition-writer.ts";
@@ -55,8 +57,11 @@ interface SealedBlob {
   readonly entry: BlobEntry;
 }
 
-export class PartitionedBlobStore implements BlobStore, CleanableStore<string> {
+export class PartitionedBlobStore implements BlobStore {
   readonly units = new UsageTable<string>();
+  isLegacyFormat: boolean;
+  /** Makes new partitions mixed ones, unless the format is the legacy one. */
+  receivesOldBlobs = false;
   readonly #options: PartitionOptions;
   readonly #index: PartitionIndex;
   readonly #recovery: PartitionRecovery;
@@ -72,14 +77,13 @@ export class PartitionedBlobStore implements BlobStore, CleanableStore<string> {
   /** Stays set after a failure, which then fails all writes (invariant R5). */
   #rotation: Promise<void> | undefined;
   #hasFailed = false;
-  #isLegacyFormat: boolean;
   readonly #indexChanges = new SerialQueue();
   #closed: Promise<void> | undefined;
 
   private constructor(options: PartitionOptions, index: PartitionIndex) {
     this.#options = options;
     this.#index = index;
-    this.#isLegacyFormat = options.isLegacyFormat ?? false;
+    this.isLegacyFormat = options.isLegacyFormat ?? false;
     this.#recovery = new PartitionRecovery(options, index);
   }
 
@@ -130,11 +134,13 @@ export class PartitionedBlobStore implements BlobStore, CleanableStore<string> {
     for (let { first } = range; first < range.end; ) {
       this.#requireOpen();
       const step = { first, end: Math.min(range.end, this.#sealed.boundaryAfter(first)) };
+      if (first < this.#sealed.mixedEnd)
+        step.end = Math.min(step.end, first - (first % PAGE_BLOBS) + PAGE_BLOBS);
       const unsealed = this.#open.flatMap(({ writer }) => [...writer.lengths.keys()]);
       const numbers = new Set(
         unsealed.filter((number) => number >= step.first && number < step.end),
       );
-      for (const { name } of this.#sealed.find(step)) {
+      for (const { name } of await this.#findSealed(first, step.end)) {
         const entries = await this.#index.listEntries(name, step);
         for (const { number } of entries.filter(isLive)) numbers.add(number);
       }
@@ -148,7 +154,10 @@ export class PartitionedBlobStore implements BlobStore, CleanableStore<string> {
     return (await this.#index.diskBytes()) + this.units.liveBytes + this.units.garbageBytes;
   }
 
-  /** Only seals a partition that is still open, because it may have grown since it was chosen. */
+  /**
+   * Replaces a partition with a copy of its live blobs, or returns the error of an unreadable one.
+   * An open partition is only sealed, because it may have grown. Calls must not overlap.
+   */
   async clean(name: string, options: CleanOptions = {}): Promise<ClusterError | undefined> {
     this.#requireOpen();
     const partition = this.#sealed.get(name);
@@ -161,7 +170,7 @@ export class PartitionedBlobStore implements BlobStore, CleanableStore<string> {
 
   /** Call this once older builds can no longer open the store. */
   async enableBulkLoad(): Promise<void> {
-    this.#isLegacyFormat = false;
+    this.isLegacyFormat = false;
     if (this.#active?.writer instanceof LegacyWriter) await this.#rotate(false);
   }
 
@@ -180,14 +189,22 @@ export class PartitionedBlobStore implements BlobStore, CleanableStore<string> {
     await Promise.all(parts.map((part) => part?.close()));
   }
 
+  /** Returns the partitions that may hold the blobs, newest first. Mixed ones are found by page. */
+  async #findSealed(first: number, end = first + 1): Promise<Partition[]> {
+    if (first >= this.#sealed.mixedEnd) return this.#sealed.find({ first, end });
+    const names = await this.#index.listHolders(first);
+    const mixed = names.flatMap((name) => this.#sealed.get(name) ?? []);
+    const found = [...mixed, ...this.#sealed.find({ first, end })];
+    return found.sort((left, right) => (left.name < right.name ? 1 : -1));
+  }
+
   async #locate(number: number): Promise<SealedBlob | undefined> {
-    const candidates = this.#sealed.find({ first: number, end: number + 1 });
-    for (const { name } of candidates) {
+    for (const { name } of await this.#findSealed(number)) {
       const entry = await this.#index.locate(name, number);
       if (entry !== undefined) return { source: name, entry };
     }
-    // The caller expects the blob to exist, so the index may have lost a page.
-    for (const { name } of candidates) {
+    // The caller expects the blob to exist. It may have just moved, or the index has lost a page.
+    for (const { name } of await this.#withIndexLock(() => this.#findSealed(number))) {
       const entry = (await this.#listVerified(name)).find((each) => each.number === number);
       if (entry !== undefined) return { source: name, entry };
     }
@@ -216,7 +233,7 @@ export class PartitionedBlobStore implements BlobStore, CleanableStore<string> {
   async #markDeleted(numbers: readonly number[]): Promise<void> {
     const deletes = new Map<Partition, number[]>();
     for (const number of numbers) {
-      const holders = this.#sealed.find({ first: number, end: number + 1 });
+      const holders = await this.#findSealed(number);
       for (const { partition, writer } of this.#open) {
         if (!writer.lengths.has(number)) continue;
         writer.markDeleted(number);
@@ -270,7 +287,8 @@ export class PartitionedBlobStore implements BlobStore, CleanableStore<string> {
 
   async #createPartition(): Promise<OpenPartition> {
     const newest = this.#active?.partition ?? this.#sealed.newest;
-    const name = createPartitionName(newest === undefined ? 1 : numberOfName(newest.name) + 1);
+    const sequence = newest === undefined ? 1 : numberOfName(newest.name) + 1;
+    const name = createPartitionName(sequence, this.receivesOldBlobs && !this.isLegacyFormat);
     const writer = await this.#createWriter(this.#pathOf(name));
     try {
       const created = { partition: await this.#index.add(name), writer };
@@ -283,7 +301,7 @@ export class PartitionedBlobStore implements BlobStore, CleanableStore<string> {
   }
 
   #createWriter(directory: string): Promise<PartitionWriter> {
-    if (this.#isLegacyFormat) return LegacyWriter.create(directory);
+    if (this.isLegacyFormat) return LegacyWriter.create(directory);
     return BulkWriter.create(directory, this.#files);
   }
 
@@ -347,7 +365,7 @@ export class PartitionedBlobStore implements BlobStore, CleanableStore<string> {
     blobs: readonly SealedBlob[],
     { onCopied }: CleanOptions,
   ): Promise<ClusterError | undefined> {
-    const name = createPartitionName(Math.max(...sources.map(numberOfName)));
+    const name = createPartitionName(Math.max(...sources.map(numberOfName)), sources.some(isMixed));
     const staging = this.#pathOf(name) + STAGING_SUFFIX;
     const copy = await this.#createWriter(staging);
     this.#copy = copy;

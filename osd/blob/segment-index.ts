@@ -1,230 +1,167 @@
 /**
- * The index of the blobs in segment files, in a checksummed database.
+ * The index of an older store's segment files (segment-converter.ts), in a checksummed database.
+ * It stays valid for the build that wrote it, to which the OSD may be rolled back.
  *
  *   "b" | u64 blob                  location of the blob
- *   "c"                             checkpoint: the log is indexed up to this position
- *   "s" | u64 segment | u64 blob    empty; lists a segment's blobs for the cleaner
- *   "u" | u64 segment               live and total bytes; used to pick segments to clean
- *
- * A lost or stale location makes a read fail its checksum, like any damaged blob. The "s" and "u"
- * records are derived from the locations, and the cleaner trusts them only if they agree.
+ *   "c"                             checkpoint: the segments are indexed up to this position
+ *   "s" | u64 segment | u64 blob    empty; derived from the locations
+ *   "u" | u64 segment               live and total bytes; derived from the locations
  */
+import { readdir, stat } from "node:fs/promises";
 import { concatBytes, EMPTY_BYTES, utf8 } from "../../cluster/base/bytes.ts";
-import { isClusterError } from "../../cluster/base/error.ts";
 import type { ChecksummedStore } from "../../cluster/kv/checksummed-store.ts";
-import { END_KEY } from "../../cluster/kv/level-store.ts";
-import type { ScanOptions, Write } from "../../cluster/kv/store.ts";
-import {
-  decode,
-  encode,
-  optional,
-  record,
-  type TypeOf,
-  u32,
-  u53,
-} from "../../cluster/wire/codec.ts";
+import { verifyChecksum } from "../../cluster/kv/record-checksum.ts";
+import type { Write } from "../../cluster/kv/store.ts";
+import { decode, encode, list, optional, record, u32, u53 } from "../../cluster/wire/codec.ts";
 import { extendedRecord, versioned } from "../../cluster/wire/versioned.ts";
-import type { BlobRange } from "./blob-store.ts";
+import { asReadError, UsageTable } from "./cleanable-store.ts";
+import type { FileReader } from "./file-reader.ts";
 import { BLOB_KEY_SIZE, blobKey, decodeBlobKey } from "./kv-blob-store.ts";
 
-const LOCATIONS = utf8("b");
-const CHECKPOINT_KEY = utf8("c");
-const MEMBERS = utf8("s");
-const USAGE = utf8("u");
 const WRITES_PER_BATCH = 10_000;
 const DURABLE = { durable: true };
 
-export const logPosition = versioned(1, record({ segment: u53, offset: u53 }));
-export type LogPosition = TypeOf<typeof logPosition>;
+const logPosition = versioned(1, record({ segment: u53, offset: u53 }));
 const locationRecord = versioned(1, record({ segment: u53, offset: u53, length: u32 }));
-export type BlobLocation = TypeOf<typeof locationRecord>;
 const usageRecord = extendedRecord({ liveBytes: u53 }, { diskBytes: optional(u53) });
+const groupBlobs = list(record({ number: u53, offset: u53, length: u32 }), { max: 1 << 24 });
+const groupHeader = versioned(1, record({ payloadBytes: u53, blobs: groupBlobs }));
 
-/** A blob's new location, or undefined to delete the blob. */
-export type LocationChange = readonly [number: number, location: BlobLocation | undefined];
+type BlobLocation = Readonly<Record<"segment" | "offset" | "length", number>>;
 
+/** Calls that change the index must not overlap. */
 export class SegmentIndex {
-  readonly #store: ChecksummedStore;
-  readonly #liveBytes = new Map<number, number>();
+  /** The size of each segment file, oldest first. */
+  readonly sizes = new Map<number, number>();
+  readonly units = new UsageTable<number>();
+  readonly store: ChecksummedStore;
+  readonly #directory: string;
+  /** Whether the derived records may be incomplete. */
+  needsRebuild = false;
 
-  constructor(store: ChecksummedStore) {
-    this.#store = store;
+  constructor(store: ChecksummedStore, directory: string) {
+    this.store = store;
+    this.#directory = directory;
   }
 
-  /** Loads the usage records. Returns the size that each segment had at its last update. */
-  async load(): Promise<Map<number, number>> {
-    const sizes = new Map<number, number>();
-    for await (const [key, record] of this.#store.iterateLenient({ gte: USAGE })) {
-      // A segment with a corrupt record looks empty, so the cleaner rewrites it.
-      if (record === undefined) continue;
-      const segment = numberOf(key);
-      const { liveBytes, diskBytes } = decode(usageRecord, record);
-      this.#liveBytes.set(segment, liveBytes);
-      if (diskBytes !== undefined) sizes.set(segment, diskBytes);
+  pathOf(segment: number): string {
+    return `${this.#directory}/${String(segment).padStart(10, "0")}.seg`;
+  }
+
+  /** Indexes the blobs after the checkpoint. If that is lost, deleted blobs return as orphans. */
+  async load(files: FileReader): Promise<void> {
+    const stored = await this.store.get(keyOf("c")).catch(asReadError);
+    const from = stored instanceof Uint8Array ? decode(logPosition, stored) : undefined;
+    for (const segment of await listSegments(this.#directory)) {
+      const found = await this.store.get(keyOf("u", segment)).catch(asReadError);
+      const usage = found instanceof Uint8Array ? decode(usageRecord, found) : undefined;
+      const isIndexed = segment < (from?.segment ?? 0);
+      const size = (isIndexed && usage?.diskBytes) || (await stat(this.pathOf(segment))).size;
+      this.sizes.set(segment, size);
+      this.#setUsage(segment, usage?.liveBytes ?? 0);
+      this.needsRebuild ||= usage === undefined && segment <= (from?.segment ?? segment);
+      if (isIndexed) continue;
+      const start = segment === from?.segment ? from.offset : 0;
+      const blobs = await this.#readHeaders(files, segment, start, size);
+      const checkpoint = encode(logPosition, { segment: segment + 1, offset: 0 });
+      await this.update([...blobs.keys()], blobs, [put(keyOf("c"), checkpoint)]);
     }
-    return sizes;
   }
 
-  /** Without a checkpoint, replay covers every segment. Deleted blobs then return as orphans. */
-  async readCheckpoint(): Promise<LogPosition> {
-    const record = await this.#store.get(CHECKPOINT_KEY).catch(ignoreCorruption);
-    return record instanceof Uint8Array ? decode(logPosition, record) : { segment: 0, offset: 0 };
+  /** Returns the error if the record is unreadable. */
+  async locate(number: number): Promise<BlobLocation | Error | undefined> {
+    const found = await this.store.get(keyOf("b", number)).catch(asReadError);
+    return found instanceof Uint8Array ? decode(locationRecord, found) : found;
   }
 
-  /** False if the segment's usage record is missing or corrupt. */
-  isKnownEmpty(segment: number): boolean {
-    return this.#liveBytes.get(segment) === 0;
+  /** Lists the blobs in a range of blob numbers ("b") or of segments ("s"). */
+  async *list(kind: "b" | "s", first: number, end: number): AsyncIterable<number> {
+    const range = { gte: keyOf(kind, first), lt: keyOf(kind, end) };
+    for await (const [key] of this.store.iterateLenient(range))
+      if (key.byteLength > BLOB_KEY_SIZE) yield decodeBlobKey(key.subarray(-BLOB_KEY_SIZE));
   }
 
-  /** Like `listSegment`, but reads all locations instead of the derived records. */
-  async searchSegment(segment: number): Promise<number[]> {
-    const numbers: number[] = [];
-    for await (const [number, location] of this.#scanLocations()) {
-      if (location.segment === segment) numbers.push(number);
-    }
-    return numbers;
-  }
-
-  /** Derives the member and usage records again. No other call may run meanwhile. */
-  async rebuild(): Promise<void> {
-    for (const segment of this.#liveBytes.keys()) this.#liveBytes.set(segment, 0);
-    const writes: Write[] = [];
-    const add = async (write: Write): Promise<void> => {
-      writes.push(write);
-      if (writes.length === WRITES_PER_BATCH) await this.#store.batch(writes.splice(0), DURABLE);
-    };
-    for await (const [number, { segment, length }] of this.#scanLocations()) {
-      this.#liveBytes.set(segment, this.liveBytes(segment) + length);
-      await add(put(memberKey(segment, number), EMPTY_BYTES));
-    }
-    for (const [segment, liveBytes] of this.#liveBytes) {
-      await add(put(keyOf(USAGE, segment), encode(usageRecord, { liveBytes })));
-    }
-    await this.#store.batch(writes, DURABLE);
-  }
-
-  liveBytes(segment: number): number {
-    return this.#liveBytes.get(segment) ?? 0;
-  }
-
-  diskBytes(): Promise<number> {
-    return this.#store.approximateSize(EMPTY_BYTES, END_KEY);
-  }
-
-  async locate(number: number): Promise<BlobLocation | undefined> {
-    const key = keyOf(LOCATIONS, number);
-    const { getNow } = this.#store;
-    const record = getNow === undefined ? await this.#store.get(key) : getNow(key);
-    return record && decode(locationRecord, record);
-  }
-
-  list({ first, end }: BlobRange): AsyncIterable<number> {
-    return this.#scanNumbers({ gte: keyOf(LOCATIONS, first), lt: keyOf(LOCATIONS, end) });
-  }
-
-  /** Lists a segment's blobs. After corruption, this may include blobs that have left it. */
-  async listSegment(segment: number): Promise<number[]> {
-    const numbers: number[] = [];
-    const range = { gte: keyOf(MEMBERS, segment), lt: keyOf(MEMBERS, segment + 1) };
-    for await (const number of this.#scanNumbers(range)) numbers.push(number);
-    return numbers;
-  }
-
-  /** Applies the changes atomically and durably, and returns their segments. Calls must not overlap. */
+  /** Durably removes the blobs' locations and adds new ones. Returns the removed locations. */
   async update(
-    changes: readonly LocationChange[],
-    sizes: ReadonlyMap<number, number>,
-    checkpoint?: LogPosition,
-  ): Promise<number[]> {
-    const oldLocations = await this.#locateMany(changes.map(([number]) => number));
+    numbers: readonly number[],
+    added?: Map<number, BlobLocation>,
+    writes: Write[] = [],
+  ) {
+    const distinct = [...new Set(numbers)];
+    const removed = await Promise.all(distinct.map((number) => this.locate(number)));
+    const addUsage = (segment: number, bytes: number) =>
+      this.#setUsage(segment, (this.units.get(segment)?.liveBytes ?? 0) + bytes);
+    for (const [at, number] of distinct.entries()) {
+      const old = removed[at];
+      if (old !== undefined) writes.push({ type: "delete", key: keyOf("b", number) });
+      if (old === undefined || old instanceof Error) continue;
+      writes.push({ type: "delete", key: keyOf("s", old.segment, number) });
+      writes.push(addUsage(old.segment, -old.length));
+    }
+    for (const [number, location] of added ?? []) {
+      writes.push(put(keyOf("b", number), encode(locationRecord, location)));
+      writes.push(put(keyOf("s", location.segment, number), EMPTY_BYTES));
+      writes.push(addUsage(location.segment, location.length));
+    }
+    if (writes.length > 0) await this.store.batch(writes, DURABLE);
+    return removed;
+  }
+
+  /** Derives the "s" and "u" records again. */
+  async rebuild(): Promise<void> {
+    const liveBytes = new Map<number, number>();
     const writes: Write[] = [];
-    const usage = new Map<number, number>();
-    const addUsage = (segment: number, bytes: number): void => {
-      // Too low a count proves that the record was lost or stale, so it must not end up as zero.
-      const liveBytes = (usage.get(segment) ?? this.liveBytes(segment)) + bytes;
-      usage.set(segment, liveBytes < 0 ? 1 : liveBytes);
-    };
-    for (const [at, [number, location]] of changes.entries()) {
-      const old = oldLocations[at];
-      if (old !== undefined && old !== "corrupt") {
-        writes.push(remove(memberKey(old.segment, number)));
-        addUsage(old.segment, -old.length);
-      }
-      if (location !== undefined) {
-        writes.push(put(keyOf(LOCATIONS, number), encode(locationRecord, location)));
-        writes.push(put(memberKey(location.segment, number), EMPTY_BYTES));
-        addUsage(location.segment, location.length);
-      } else if (old !== undefined) writes.push(remove(keyOf(LOCATIONS, number)));
+    const range = { gte: keyOf("b"), lt: keyOf("c") };
+    for await (const [key, value] of this.store.iterateLenient(range)) {
+      if (value === undefined) continue;
+      const { segment, length } = decode(locationRecord, value);
+      liveBytes.set(segment, (liveBytes.get(segment) ?? 0) + length);
+      writes.push(put(keyOf("s", segment, decodeBlobKey(key.subarray(1))), EMPTY_BYTES));
+      if (writes.length === WRITES_PER_BATCH) await this.store.batch(writes.splice(0), DURABLE);
     }
-    for (const [segment, liveBytes] of usage) {
-      const diskBytes = sizes.get(segment);
-      writes.push(put(keyOf(USAGE, segment), encode(usageRecord, { liveBytes, diskBytes })));
-    }
-    if (checkpoint !== undefined) writes.push(put(CHECKPOINT_KEY, encode(logPosition, checkpoint)));
-    if (writes.length > 0) await this.#store.batch(writes, DURABLE);
-    for (const [segment, liveBytes] of usage) this.#liveBytes.set(segment, liveBytes);
-    return [...usage.keys()];
+    for (const each of this.sizes.keys())
+      writes.push(this.#setUsage(each, liveBytes.get(each) ?? 0));
+    await this.store.batch(writes, DURABLE);
+    this.needsRebuild = false;
   }
 
-  /** Deletes the remaining records of a segment that holds no blobs. */
-  async dropSegment(segment: number): Promise<void> {
-    const members = (await this.listSegment(segment)).map((number) => memberKey(segment, number));
-    await this.#store.batch([...members, keyOf(USAGE, segment)].map(remove), DURABLE);
-    this.#liveBytes.delete(segment);
+  #setUsage(segment: number, count: number): Write {
+    // A negative count proves that the record was stale, so the segment must not look empty.
+    const [liveBytes, diskBytes] = [count < 0 ? 1 : count, this.sizes.get(segment)];
+    if (diskBytes !== undefined)
+      this.units.set(segment, { liveBytes, garbageBytes: Math.max(0, diskBytes - liveBytes) });
+    return put(keyOf("u", segment), encode(usageRecord, { liveBytes, diskBytes }));
   }
 
-  close(): Promise<void> {
-    return this.#store.close();
-  }
-
-  /** Tolerates corrupt records, because repairing an object deletes its blobs. */
-  async #locateMany(numbers: readonly number[]): Promise<(BlobLocation | "corrupt" | undefined)[]> {
-    try {
-      const records = await this.#store.getMany(numbers.map((number) => keyOf(LOCATIONS, number)));
-      return records.map((record) => record && decode(locationRecord, record));
-    } catch (error) {
-      ignoreCorruption(error);
-      return Promise.all(numbers.map((number) => this.locate(number).catch(ignoreCorruption)));
+  /** Each append is a u32 size, a checksummed header and a payload. The last one may be torn. */
+  async #readHeaders(files: FileReader, segment: number, start: number, size: number) {
+    const found = new Map<number, BlobLocation>();
+    for (let at = start; at + 4 <= size; ) {
+      const headerBytes = Buffer.from(await files.read(this.pathOf(segment), at, 4)).readUInt32BE();
+      const payloadAt = at + 4 + headerBytes;
+      if (payloadAt > size) break;
+      const stored = await files.read(this.pathOf(segment), at + 4, headerBytes);
+      const header = verifyChecksum(encode(logPosition, { segment, offset: at }), stored);
+      if (header === undefined) break;
+      const { blobs, payloadBytes } = decode(groupHeader, header);
+      at = payloadAt + payloadBytes;
+      if (at > size) break;
+      for (const { number, offset, length } of blobs)
+        found.set(number, { segment, offset: payloadAt + offset, length });
     }
-  }
-
-  /** Skips corrupt records, whose keys may be wrong too. */
-  async *#scanLocations(): AsyncIterable<[number, BlobLocation]> {
-    const range = { gte: LOCATIONS, lt: CHECKPOINT_KEY };
-    for await (const [key, record] of this.#store.iterateLenient(range)) {
-      if (record !== undefined) yield [numberOf(key), decode(locationRecord, record)];
-    }
-  }
-
-  async *#scanNumbers(range: ScanOptions): AsyncIterable<number> {
-    for await (const [key] of this.#store.iterateLenient(range)) {
-      if (key.byteLength > BLOB_KEY_SIZE) yield numberOf(key);
-    }
+    return found;
   }
 }
 
-function ignoreCorruption(error: unknown): "corrupt" {
-  if (isClusterError(error, "STORE_CORRUPT")) return "corrupt";
-  throw error;
+export async function listSegments(directory: string): Promise<number[]> {
+  const names = (await readdir(directory)).filter((name) => /^\d{10}\.seg$/.test(name));
+  return names.sort().map((name) => Number.parseInt(name, 10));
 }
 
-function keyOf(prefix: Uint8Array, number: number): Uint8Array {
-  return concatBytes(prefix, blobKey(number));
-}
-
-function memberKey(segment: number, number: number): Uint8Array {
-  return concatBytes(MEMBERS, blobKey(segment), blobKey(number));
-}
-
-/** Decodes the number that ends a key. */
-function numberOf(key: Uint8Array): number {
-  return decodeBlobKey(key.subarray(-BLOB_KEY_SIZE));
+function keyOf(kind: string, ...numbers: number[]): Uint8Array {
+  return concatBytes(utf8(kind), ...numbers.map(blobKey));
 }
 
 function put(key: Uint8Array, value: Uint8Array): Write {
   return { type: "put", key, value };
-}
-
-function remove(key: Uint8Array): Write {
-  return { type: "delete", key };
 }

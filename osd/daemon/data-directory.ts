@@ -1,7 +1,7 @@
 /**
  * An OSD's data directory: an identity file and the object store.
  *
- *   osd.json    {"format": 4, "cluster": "...", "uuid": "...", "osd": 3, "blobStore": "leveldb"}
+ *   osd.json    {"format": 4, "cluster": "...", "uuid": "...", "osd": 3}
  *   store/
  *
  * The UUID is generated with the directory, and the OSD ID is recorded only once the store exists.
@@ -16,7 +16,6 @@ import { type OsdId, osdId } from "../../cluster/base/ids.ts";
 import { createDirectory } from "../../cluster/kv/durable-directory.ts";
 import { WORLD_READABLE, writeDurableFile } from "../../cluster/kv/durable-file.ts";
 import { findOwner } from "../../cluster/kv/path-owner.ts";
-import { BLOB_STORE_KINDS, type BlobStoreKind, DEFAULT_BLOB_STORE } from "../blob/blob-store.ts";
 import { DiskSpace } from "../store/disk-space.ts";
 import { linkMetadata, metadataPathOf } from "../store/metadata-device.ts";
 
@@ -25,8 +24,6 @@ const STORE_DIRECTORY = "store";
 const PARTITIONED_FORMAT = 3;
 /** Recorded once the cluster has the feature "bulk-load", before the first such table is written. */
 export const BULK_LOAD_FORMAT = 4;
-/** The formats of stores that have a single extent database instead of partitions. */
-const OLD_FORMATS: Readonly<Record<BlobStoreKind, number>> = { leveldb: 1, files: 2 };
 const TEMP_FILE_PATTERN = /^osd\.json\.[0-9a-f]+$/;
 /** Created by mkfs on a new file system. */
 export const LOST_AND_FOUND = "lost+found";
@@ -39,7 +36,8 @@ export interface DataIdentity {
   readonly uuid: string;
   /** Undefined until the OSD has joined the cluster. */
   readonly osd: OsdId | undefined;
-  readonly blobStore: BlobStoreKind;
+  /** Preserved for a rollback, because older builds read segment files only if it is "files". */
+  readonly blobStore?: string | undefined;
   /** The last disaster recovery that the OSD has joined, if any (invariant C10). */
   readonly recoveryZxid?: number;
 }
@@ -69,25 +67,18 @@ export async function readIdentity(directory: string): Promise<DataIdentity | un
 
 /**
  * Reads the identity, or creates one in an empty directory. Throws CONFIG_INVALID if the directory
- * belongs to another cluster, or if `blobStore` is given and the directory has another kind.
+ * belongs to another cluster.
  */
 export async function claimDirectory(
   directory: string,
   cluster: string,
-  blobStore?: BlobStoreKind,
   uuid: string = randomUUID(),
 ): Promise<DataIdentity> {
   const found = await readIdentity(directory);
-  const identity = found ?? (await createIdentity(directory, { cluster, uuid }, blobStore));
+  const identity = found ?? (await createIdentity(directory, { cluster, uuid }));
   if (identity.cluster === cluster) {
-    if (blobStore === undefined || blobStore === identity.blobStore) {
-      await upgradeFormat(directory);
-      return identity;
-    }
-    throw configError(
-      `cannot use --blob-store ${blobStore}: ${directory} was created with --blob-store ${identity.blobStore}; ` +
-        "omit the option, or replace the OSD using an empty directory",
-    );
+    await upgradeFormat(directory);
+    return identity;
   }
   const owner = identity.osd === undefined ? "an OSD" : `osd.${identity.osd}`;
   throw configError(
@@ -161,9 +152,8 @@ export async function removeIdentity(directory: string): Promise<void> {
 async function createIdentity(
   directory: string,
   { cluster, uuid }: Pick<DataIdentity, "cluster" | "uuid">,
-  blobStore = DEFAULT_BLOB_STORE,
 ): Promise<DataIdentity> {
-  const identity = { cluster, uuid, osd: undefined, blobStore };
+  const identity = { cluster, uuid, osd: undefined };
   try {
     await createDirectory(directory);
     await writeIdentity(directory, identity, { exclusive: true });
@@ -204,18 +194,14 @@ async function readIdentityFile(
 }
 
 function parseIdentity(text: string, path: string): DataIdentity {
-  const fields = parseObject(text);
-  const { format, cluster, uuid, osd, recoveryZxid, blobStore: kind = DEFAULT_BLOB_STORE } = fields;
+  const { format, cluster, uuid, osd, recoveryZxid, blobStore } = parseObject(text);
   if (typeof format === "number" && format > BULK_LOAD_FORMAT) {
     const message = `${path} has format ${format}, but this version supports only formats up to ${BULK_LOAD_FORMAT}; upgrade Kelp`;
     throw new ClusterError("PROGRAM_OUTDATED", message);
   }
-  const blobStore = BLOB_STORE_KINDS.find((known) => known === kind);
   const isValid =
-    blobStore !== undefined &&
-    [OLD_FORMATS[blobStore], PARTITIONED_FORMAT, BULK_LOAD_FORMAT].some(
-      (known) => known === format,
-    ) &&
+    [1, 2, PARTITIONED_FORMAT, BULK_LOAD_FORMAT].some((known) => known === format) &&
+    (blobStore === undefined || blobStore === "leveldb" || blobStore === "files") &&
     typeof cluster === "string" &&
     typeof uuid === "string" &&
     (recoveryZxid === undefined || Number.isSafeInteger(recoveryZxid)) &&
@@ -223,14 +209,8 @@ function parseIdentity(text: string, path: string): DataIdentity {
   if (isValid) {
     const id = osd === undefined ? undefined : osdId(Number(osd));
     const recovery = recoveryZxid === undefined ? {} : { recoveryZxid: Number(recoveryZxid) };
-    return {
-      cluster,
-      uuid,
-      osd: id,
-      blobStore,
-      ...recovery,
-      ...(format === BULK_LOAD_FORMAT && { format }),
-    };
+    const identity = { cluster, uuid, osd: id, ...recovery };
+    return format === BULK_LOAD_FORMAT ? { format, ...identity } : { blobStore, ...identity };
   }
   throw new ClusterError(
     "STORE_CORRUPT",

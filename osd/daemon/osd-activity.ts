@@ -8,6 +8,7 @@ import { counter, gauge, type Metrics } from "../../cluster/runtime/metrics.ts";
 import type { OsdSettings } from "../config/osd-config.ts";
 import { BACKGROUND_KINDS } from "../scheduler/background.ts";
 import { Scheduler } from "../scheduler/scheduler.ts";
+import type { StoreSpace } from "../store/object-store.ts";
 import { OpTracker, type TrackedOperation } from "./op-tracker.ts";
 
 const ZERO_COUNTS = {
@@ -155,13 +156,14 @@ export const OSD_METRICS = {
   }),
   totalBytes: gauge({ name: "osd_total_bytes", help: "Disk capacity in bytes" }),
   usedBytes: gauge({ name: "osd_used_bytes", help: "Disk usage in bytes" }),
+  segments: gauge({ name: "osd_unconverted_segments", help: "Segment files left to convert" }),
 } as const;
 
 export interface MetricSources {
   readonly activity: OsdActivity;
   readonly isServing: () => boolean;
   /** Returns the most recent measurement. */
-  readonly space: () => { readonly totalBytes: number; readonly usedBytes: number };
+  readonly space: () => StoreSpace;
 }
 
 /** Registers the OSD's Prometheus metrics. Call the returned function before each scrape. */
@@ -178,6 +180,7 @@ export function addOsdMetrics(
   });
   live.totalBytes.read((set) => set(space().totalBytes));
   live.usedBytes.read((set) => set(space().usedBytes));
+  live.segments.read((set) => set(space().segmentCount ?? 0));
   let last: Readonly<ActivityCounts> = { ...activity.counts };
   const read = { kind: "read" };
   const write = { kind: "write" };

@@ -7,7 +7,6 @@ import type { OsdId } from "../../cluster/base/ids.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import { isSystemError } from "../../cluster/base/operation-error.ts";
 import { MemoryStore } from "../../cluster/kv/memory-store.ts";
-import { type BlobStoreKind, DEFAULT_BLOB_STORE } from "../blob/blob-store.ts";
 import { fileError } from "../blob/file-reader.ts";
 import { KvBlobStore } from "../blob/kv-blob-store.ts";
 import { memoryBudget } from "../config/osd-memory.ts";
@@ -41,11 +40,9 @@ export interface OsdDisk {
   record(identity: DataIdentity, osd: OsdId): Promise<DataIdentity>;
 }
 
-/** Without `requestedKind`, an existing directory keeps its kind and a new one gets the default. */
 export function directoryDisk(
   directory: string,
   memory = memoryBudget(),
-  requestedKind?: BlobStoreKind,
   metadataMount?: string,
 ): OsdDisk {
   return {
@@ -53,16 +50,15 @@ export function directoryDisk(
     async claim(cluster) {
       await requireBaseline(directory);
       if (metadataMount !== undefined) await requireMetadataMount(metadataMount);
-      const identity = await claimDirectory(directory, cluster, requestedKind);
+      const identity = await claimDirectory(directory, cluster);
       if (metadataMount !== undefined)
         await attachMetadataDevice(directory, identity, metadataMount);
       return identity;
     },
-    open: ({ osd, blobStore, format }, log) =>
+    open: ({ osd, format }, log) =>
       openLevelObjectStore({
         directory: storeDirectory(directory),
         memory,
-        blobStore,
         create: osd === undefined,
         isLegacyFormat: format !== BULK_LOAD_FORMAT,
         beforeUpgrade: () => upgradeFormat(directory, BULK_LOAD_FORMAT),
@@ -105,7 +101,7 @@ export function memoryDisk(name: string): OsdDisk {
   return {
     name,
     async claim(cluster) {
-      identity ??= { cluster, uuid: randomUUID(), osd: undefined, blobStore: DEFAULT_BLOB_STORE };
+      identity ??= { cluster, uuid: randomUUID(), osd: undefined };
       return identity;
     },
     async open() {

@@ -25,7 +25,6 @@ import { DEFAULT_MACHINE, type Machine } from "../../cluster/runtime/machine.ts"
 import { Metrics } from "../../cluster/runtime/metrics.ts";
 import type { Shutdown } from "../../cluster/runtime/shutdown.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
-import type { BlobStoreKind } from "../blob/blob-store.ts";
 import { osdConfig } from "../config/osd-config.ts";
 import { osdRegistry } from "../message/peer-messages.ts";
 import type { ObjectStore, StoreSpace } from "../store/object-store.ts";
@@ -84,17 +83,12 @@ export async function runOsd(options: RunOsdOptions): Promise<RunningOsd> {
   const store = await disk.open(claimed, log);
   shutdown.register({ name: "store", phase: "close stores", close: () => store.close() });
   const identity = await checkRecoveries(claimed, store, recoveries);
-  const { uuid, blobStore } = identity;
+  const { uuid } = identity;
   const osd = identity.osd ?? (await joinCluster(client, { uuid, store }, options));
   requireCredentialFor(keyring, osd);
   if (identity.osd === undefined || identity !== claimed) await disk.record(identity, osd);
-  log.info(`starting as osd.${osd}`, {
-    disk: disk.name,
-    uuid,
-    blobStore,
-    version: options.version,
-  });
-  return await start({ osd, uuid, blobStore, store, client }, options);
+  log.info(`starting as osd.${osd}`, { disk: disk.name, uuid, version: options.version });
+  return await start({ osd, uuid, store, client }, options);
 }
 
 /** Obtains an OSD ID. Idempotent: the controller returns the same ID for the same UUID. */
@@ -162,14 +156,9 @@ function requireCredentialFor({ credential }: Keyring, osd: OsdId): void {
   throw new ClusterError("FORBIDDEN", message);
 }
 
-type OsdResources = Pick<OsdOptions, "osd" | "uuid" | "store" | "client"> & {
-  readonly blobStore: BlobStoreKind;
-};
+type OsdResources = Pick<OsdOptions, "osd" | "uuid" | "store" | "client">;
 
-async function start(
-  { blobStore, ...resources }: OsdResources,
-  options: RunOsdOptions,
-): Promise<RunningOsd> {
+async function start(resources: OsdResources, options: RunOsdOptions): Promise<RunningOsd> {
   const { osd, uuid, store, client } = resources;
   const { machine = DEFAULT_MACHINE, keyring, config, log, shutdown, fail } = options;
   const name = peerName(`osd.${osd}`);
@@ -228,7 +217,7 @@ async function start(
       await running.close();
     },
   });
-  const httpAddress = await openHttp(running, store, { osd, uuid, blobStore, version }, options);
+  const httpAddress = await openHttp(running, store, { osd, uuid, version }, options);
   advertiseMetrics(client, { ...options, kind: "osd", name, httpAddress, serviceAddress: address });
   while (!running.isUp) await running.pgs.nextChange();
   return { osd, daemon: running, address, httpAddress };
@@ -260,7 +249,6 @@ function createRecoveryProbe(running: Osd, osd: OsdId): RecoveryProbe {
 interface OsdStatus {
   readonly osd: OsdId;
   readonly uuid: string;
-  readonly blobStore: BlobStoreKind;
   readonly version: string;
 }
 

@@ -1,5 +1,5 @@
 /**
- * The cleaning policy of both blob stores. It is greedy: the unit with the highest share of garbage
+ * The cleaning policy of the partitions. It is greedy: the unit with the highest share of garbage
  * goes first, because it frees the most space per byte copied.
  *
  * Under client load, garbage may accumulate up to a limit, because units get cheaper to clean as
@@ -10,7 +10,8 @@
  *   from 0.8    cleaning runs at full speed, and writers are paced by its progress
  *   at 1        writers may write only as many bytes as the cleaner frees
  */
-import { type CleanableStore, garbageShare, type Usage } from "../blob/cleanable-store.ts";
+import { garbageShare, type Usage } from "../blob/cleanable-store.ts";
+import type { PartitionedBlobStore } from "../blob/partitioned-blob-store.ts";
 import type { ReclaimOptions } from "./object-store.ts";
 
 const MIB = 1 << 20;
@@ -37,26 +38,20 @@ export interface CleanerSpace {
   hasSpaceFor(outputBytes: number, options: ReclaimOptions): Promise<boolean>;
 }
 
-interface Candidate extends Usage {
-  readonly store: CleanableStore;
-  readonly unit: unknown;
-}
+export type CleanableStore = Pick<PartitionedBlobStore, "units" | "clean">;
+type Candidate = Usage & { readonly unit: string };
 
 export class Cleaner {
   readonly pacer = new WritePacer();
-  readonly #stores: readonly CleanableStore[];
+  readonly #store: CleanableStore;
   readonly #space: CleanerSpace;
   /** Live bytes of each unit that could not be read. It is tried again when they change. */
-  readonly #unreadable = new Map<unknown, number>();
+  readonly #unreadable = new Map<string, number>();
   #spareBytes = 0;
 
-  constructor(stores: readonly CleanableStore[], space: CleanerSpace) {
-    this.#stores = stores;
+  constructor(store: CleanableStore, space: CleanerSpace) {
+    this.#store = store;
     this.#space = space;
-  }
-
-  get garbageBytes(): number {
-    return this.#stores.reduce((sum, { units }) => sum + units.garbageBytes, 0);
   }
 
   /** Cleans until no unit is worth cleaning or fits on the disk. Calls must not overlap. */
@@ -79,8 +74,7 @@ export class Cleaner {
   }
 
   #measurePressure({ maxGarbageBytes }: ReclaimOptions): number {
-    const { garbageBytes } = this;
-    const liveBytes = this.#stores.reduce((sum, { units }) => sum + units.liveBytes, 0);
+    const { garbageBytes, liveBytes } = this.#store.units;
     const limit = Math.min(
       Math.max(GARBAGE_PER_LIVE_BYTE * liveBytes, MIN_GARBAGE_LIMIT_BYTES),
       (this.#spareBytes + garbageBytes) / 2,
@@ -96,21 +90,17 @@ export class Cleaner {
   }
 
   #select(mode: Mode, maxLiveBytes: number): Candidate | undefined {
-    const candidates: Candidate[] = [];
-    for (const store of this.#stores) {
-      for (const [unit, usage] of store.units.byGarbageShare(MIN_SHARE[mode])) {
-        const { liveBytes, garbageBytes } = usage;
-        if (liveBytes > maxLiveBytes || this.#unreadable.get(unit) === liveBytes) continue;
-        if (garbageBytes < MIN_GAIN_BYTES[mode] && (liveBytes > 0 || mode === "busy")) continue;
-        candidates.push({ store, unit, ...usage });
-        break;
-      }
+    for (const [unit, usage] of this.#store.units.byGarbageShare(MIN_SHARE[mode])) {
+      const { liveBytes, garbageBytes } = usage;
+      if (liveBytes > maxLiveBytes || this.#unreadable.get(unit) === liveBytes) continue;
+      if (garbageBytes < MIN_GAIN_BYTES[mode] && (liveBytes > 0 || mode === "busy")) continue;
+      return { unit, ...usage };
     }
-    return candidates.sort((left, right) => garbageShare(right) - garbageShare(left))[0];
+    return undefined;
   }
 
   async #clean(candidate: Candidate, options: ReclaimOptions): Promise<void> {
-    const { store, unit, liveBytes, garbageBytes } = candidate;
+    const { unit, liveBytes, garbageBytes } = candidate;
     const onProgress = async (copiedBytes: number, freedBytes: number): Promise<void> => {
       const excess = (this.#measurePressure(options) - PACING_PRESSURE) / (1 - PACING_PRESSURE);
       // Pacing writers by a unit with very little garbage would all but stop them.
@@ -120,7 +110,7 @@ export class Cleaner {
     };
     const onCopied = (bytes: number) =>
       onProgress(bytes, (bytes * garbageBytes) / Math.max(liveBytes, bytes));
-    const error = await store.clean(unit, { maxBytes: this.#spareBytes, onCopied });
+    const error = await this.#store.clean(unit, { maxBytes: this.#spareBytes, onCopied });
     if (liveBytes === 0) await onProgress(0, garbageBytes);
     this.#unreadable.delete(unit);
     if (error === undefined) return;

@@ -4,8 +4,8 @@
  */
 
 import type { LevelStore } from "../../cluster/kv/level-store.ts";
-import type { CleanableStore } from "../blob/cleanable-store.ts";
-import { Cleaner } from "./cleaner.ts";
+import type { SegmentConverter } from "../blob/segment-converter.ts";
+import { type CleanableStore, Cleaner } from "./cleaner.ts";
 import { MetaCompactor, SPARE_BYTES } from "./meta-compactor.ts";
 import type { ReclaimOptions } from "./object-store.ts";
 
@@ -15,7 +15,7 @@ export interface CompactionTarget {
   /** Replaces `freeBytes` for `meta` and `guards`, which may be on another device. */
   readonly metaFreeBytes?: (neededBytes: number) => Promise<number>;
   readonly extents: CleanableStore;
-  readonly segments?: CleanableStore | undefined;
+  readonly segments?: SegmentConverter | undefined;
   /** Free space on the file system, including the reserve. May release the ballast file. */
   readonly freeBytes: (neededBytes: number) => Promise<number>;
 }
@@ -28,15 +28,12 @@ export class Compactor {
   #isPostponed = false;
 
   constructor(target: CompactionTarget) {
-    const { extents, segments, freeBytes } = target;
+    const { extents, freeBytes } = target;
     const hasSpaceFor = this.#hasSpaceFor.bind(this);
     const spareBytes = async () => Math.max(0, (await freeBytes(0)) - SPARE_BYTES);
     this.#target = target;
     this.#meta = new MetaCompactor({ metaFreeBytes: freeBytes, ...target });
-    this.cleaner = new Cleaner(segments ? [extents, segments] : [extents], {
-      hasSpaceFor,
-      spareBytes,
-    });
+    this.cleaner = new Cleaner(extents, { hasSpaceFor, spareBytes });
   }
 
   /** Runs one pass. Does not touch the databases if nothing has changed since the last pass. */
@@ -44,9 +41,11 @@ export class Compactor {
     if (options.isUrgent() && !this.#wasUrgent) this.#meta.markDue();
     this.#wasUrgent = options.isUrgent();
     await this.cleaner.run(options);
-    // A pass over the metadata can take long, so the cleaner gets a turn at each of its steps.
+    // The other passes can take long, so the cleaner gets a turn at each of their steps.
     const throttle = (bytes: number) =>
       options.throttle(bytes).then(() => this.cleaner.run(options));
+    const hasSpaceFor = (bytes: number) => this.#hasSpaceFor(bytes, options);
+    await this.#target.segments?.convert({ ...options, throttle, hasSpaceFor });
     // Metadata keys are written in random order, so under load LevelDB compacts them by itself.
     if (options.isIdle()) await this.#meta.run({ ...options, throttle });
   }

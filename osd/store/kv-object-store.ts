@@ -363,10 +363,8 @@ export class KvObjectStore implements ObjectStore {
     }
   }
 
-  async space(): Promise<StoreSpace> {
-    const space = await this.#space();
-    if (this.#compactor === undefined) return space;
-    return { garbageBytes: this.#compactor.cleaner.garbageBytes, ...space };
+  space(): Promise<StoreSpace> {
+    return this.#space();
   }
 
   async reclaim(options: ReclaimOptions): Promise<void> {

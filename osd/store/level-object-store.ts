@@ -1,18 +1,19 @@
 /**
  * The on-disk object store of an OSD: the LevelDB databases `meta/`, `witness/` and `partitions/*`, and
- * the file `journal`, all in one directory. With `--blob-store files`, large extents are in
- * `segments/` and their locations in another database, `segment-index/`.
+ * the file `journal`, all in one directory. An older store may also have `segments/` and
+ * `segment-index/`, until it has been converted (segment-converter.ts).
  * Everything except the extents can be on a second device (metadata-device.ts).
  *
  * LevelDB does not verify what it reads. Each metadata record is therefore verified against its
  * guard, and each extent against the record that references it (invariant R4).
  */
 
-import { readFile, rm, stat } from "node:fs/promises";
+import { readFile, stat } from "node:fs/promises";
 import { hostname } from "node:os";
 import { join } from "node:path";
 import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
-import { exists, ignoreMissing } from "../../cluster/kv/durable-directory.ts";
+import { openChecksummedStore } from "../../cluster/kv/checksummed-store.ts";
+import { exists, ignoreMissing, syncDirectory } from "../../cluster/kv/durable-directory.ts";
 import { writeDurableFile } from "../../cluster/kv/durable-file.ts";
 import { GuardedStore } from "../../cluster/kv/guarded-store.ts";
 import {
@@ -20,12 +21,12 @@ import {
   type LevelStoreOptions,
   openLevelStore,
 } from "../../cluster/kv/level-store.ts";
-import type { BlobStore, BlobStoreKind } from "../blob/blob-store.ts";
+import type { BlobStore } from "../blob/blob-store.ts";
 import { removeDirectory } from "../blob/partition-files.ts";
 import { convertExtentDatabase, openIndexDatabase } from "../blob/partition-recovery.ts";
 import { PartitionedBlobStore } from "../blob/partitioned-blob-store.ts";
-import { SegmentBlobStore } from "../blob/segment-blob-store.ts";
-import { SegmentDirectory } from "../blob/segment-files.ts";
+import { SegmentConverter } from "../blob/segment-converter.ts";
+import { listSegments, SegmentIndex } from "../blob/segment-index.ts";
 import { detectDeviceClass } from "./device-class.ts";
 import { DiskSpace } from "./disk-space.ts";
 import { type JournalFile, openJournalFile } from "./journal-file.ts";
@@ -53,8 +54,8 @@ const META_STORE_OPTIONS = {
 
 /** Holds `ObjectStore.fileRepairCount` in decimal. It is created by the first repair. */
 const REPAIRS_FILE = "repairs";
-/** Exists from before a repair of the segment index until its derived records have been rebuilt. */
-const REBUILD_FILE = "rebuild-index";
+const SEGMENTS = "segments";
+const SEGMENT_INDEX = "segment-index";
 const MAX_OPEN_ATTEMPTS = 4;
 /** Leaves one of Node's four I/O threads free, so that journal writes do not queue behind seeks. */
 const MAX_HDD_READS = 3;
@@ -86,8 +87,6 @@ export interface LevelObjectStoreOptions {
   readonly isLegacyFormat?: boolean;
   /** Locks out older builds. Awaited before the store leaves the legacy format. */
   readonly beforeUpgrade?: () => Promise<void>;
-  /** Must be the kind that the store was created with. "leveldb" by default. */
-  readonly blobStore?: BlobStoreKind | undefined;
 }
 
 export interface LevelStores {
@@ -98,7 +97,7 @@ export interface LevelStores {
   /** All extents, wherever they are kept. Closing it closes `extents` and `segments`. */
   readonly blobs: BlobStore;
   readonly extents: PartitionedBlobStore;
-  readonly segments: SegmentBlobStore | undefined;
+  readonly segments: SegmentConverter | undefined;
   readonly journal: JournalFile;
   readonly databases: readonly LevelStore[];
   readonly fileRepairCount: number;
@@ -155,7 +154,7 @@ class StoreOpener {
   }
 
   async open(): Promise<LevelStores> {
-    const { directory, memory, blobStore, create = false } = this.#options;
+    const { directory, memory, create = false } = this.#options;
     const writeBufferBytes = memory?.metaBufferBytes ?? META_STORE_OPTIONS.writeBufferBytes;
     // The directory of the guard database is part of the on-disk format.
     const guards = await this.#openMetadata("witness", {
@@ -171,7 +170,7 @@ class StoreOpener {
     const journal = this.#track(
       await openJournalFile(join(metadataDirectory, "journal"), { create }),
     );
-    const segments = blobStore === "files" ? await this.#openSegments(extents) : undefined;
+    const segments = await this.#openSegments(extents);
     const { databases } = this;
     const fileRepairCount = await readRepairCount(directory);
     const blobs = segments ?? extents;
@@ -234,34 +233,29 @@ class StoreOpener {
     return this.#track(await PartitionedBlobStore.open(index, options));
   }
 
-  async #openSegments(smallBlobs: BlobStore): Promise<SegmentBlobStore> {
-    const { directory, create = false } = this.#options;
-    const files = this.#track(await SegmentDirectory.open(join(directory, "segments"), { create }));
-    const index = await this.#openMetadata("segment-index", SEGMENT_INDEX_OPTIONS);
-    const marker = join(directory, REBUILD_FILE);
-    const isIndexRepaired = await exists(marker);
-    const name = `the segment index in ${directory}`;
-    // Cleaning stores a segment twice for a moment, so a small disk gets smaller segments.
-    const segmentBytes = (await new DiskSpace(directory).choosePartitionBytes()) / 2;
-    const segments = this.#track(
-      await SegmentBlobStore.open({
-        smallBlobs,
-        index,
-        isIndexRepaired,
-        files,
-        segmentBytes,
-        name,
-      }),
-    );
-    if (isIndexRepaired) await rm(marker);
-    return segments;
+  async #openSegments(extents: PartitionedBlobStore): Promise<SegmentConverter | undefined> {
+    const { directory } = this.#options;
+    const path = join(directory, SEGMENTS);
+    const segments = await ignoreMissing(listSegments(path));
+    if (segments === undefined && (await exists(join(this.#metadata.directory, SEGMENT_INDEX))))
+      throw new ClusterError("STORE_CORRUPT", `${path} is missing`);
+    if (!segments?.length) return undefined;
+    const database = await this.#openMetadata(SEGMENT_INDEX, SEGMENT_INDEX_OPTIONS);
+    const hasRepairedFiles = (await readRepairCount(directory)) > 0;
+    const text = { name: database.directory, remedy: "recover this OSD from its peers" };
+    const store = await openChecksummedStore(database, { hasRepairedFiles, ...text });
+    const index = new SegmentIndex(store, path);
+    index.needsRebuild = hasRepairedFiles;
+    const remove = () => removeSegmentDirectories(directory, this.#metadata.directory);
+    const converter = this.#track(new SegmentConverter(index, extents, remove));
+    await index.load(converter.files);
+    return converter;
   }
 
   async #openMetadata(name: string, options: Partial<LevelStoreOptions>): Promise<LevelStore> {
     const { directory, create, verifyAll, onRepair } = this.#options;
     const beforeRepair = async (problem: string): Promise<void> => {
       await countRepair(directory);
-      if (name === "segment-index") await writeDurableFile(join(directory, REBUILD_FILE), "");
       onRepair?.(`${name} ${problem}`);
     };
     const database = await openLevelStore({
@@ -280,6 +274,15 @@ class StoreOpener {
     this.#others.push(component);
     return component;
   }
+}
+
+/** The empty directory goes last, because it proves that the index is no longer needed. */
+async function removeSegmentDirectories(store: string, metadata: string): Promise<void> {
+  if (!(await exists(join(store, SEGMENTS)))) return;
+  await syncDirectory(join(store, SEGMENTS));
+  await removeDirectory(join(metadata, SEGMENT_INDEX));
+  await syncDirectory(metadata);
+  await removeDirectory(join(store, SEGMENTS));
 }
 
 export async function countRepair(directory: string): Promise<void> {
@@ -303,7 +306,7 @@ export function openLevelObjectStore(options: LevelObjectStoreOptions): Promise<
   const { directory, memory } = options;
   return openWith(options, async (stores) => {
     const disk = new DiskSpace(directory);
-    const { meta, guards, journal, metadataDirectory } = stores;
+    const { meta, guards, journal, metadataDirectory, extents, segments } = stores;
     const metadataDisk = metadataDirectory === directory ? disk : new DiskSpace(metadataDirectory);
     const diskId = await identifyDisk(directory);
     return await openObjectStore({
@@ -313,23 +316,23 @@ export function openLevelObjectStore(options: LevelObjectStoreOptions): Promise<
       maxExtentReads: (await detectDeviceClass(directory)) === "hdd" ? MAX_HDD_READS : undefined,
       async upgradeFormat() {
         await options.beforeUpgrade?.();
-        await stores.extents.enableBulkLoad();
+        await extents.enableBulkLoad();
+        if (segments === undefined) await removeSegmentDirectories(directory, metadataDirectory);
       },
       async space() {
         const failure = findTableFailure(stores);
         if (failure !== undefined) throw failure;
         const storeBytes = (await measureStores(stores)) + journal.size;
-        if (metadataDisk === disk) return { diskId, ...(await disk.measure(storeBytes)) };
+        const garbageBytes = extents.units.garbageBytes + (segments?.index.units.garbageBytes ?? 0);
+        const common = { diskId, garbageBytes, segmentCount: segments?.index.sizes.size ?? 0 };
+        if (metadataDisk === disk) return { ...common, ...(await disk.measure(storeBytes)) };
         // The watchdog writes only to the journal, so it does not notice a failed data disk.
         await disk.requireOnline(GENERATION_FILE);
         const metadataBytes =
           (await meta.tableBytes()) + (await guards.tableBytes()) + journal.size;
         const metadata = await metadataDisk.measure(metadataBytes);
-        return {
-          diskId,
-          metadata,
-          ...(await disk.measure(Math.max(0, storeBytes - metadataBytes))),
-        };
+        const data = await disk.measure(Math.max(0, storeBytes - metadataBytes));
+        return { metadata, ...common, ...data };
       },
       compaction: {
         ...stores,
@@ -349,11 +352,7 @@ async function identifyDisk(directory: string): Promise<string> {
 /** Returns the disk space of the databases and segment files. */
 export async function measureStores(stores: LevelStores): Promise<number> {
   const { meta, guards, extents, segments } = stores;
-  const sizes = await Promise.all([
-    meta.tableBytes(),
-    guards.tableBytes(),
-    extents.diskBytes(),
-    segments?.diskBytes(),
-  ]);
-  return sizes.reduce<number>((sum, size = 0) => sum + size, 0);
+  const sizes = await Promise.all([meta.tableBytes(), guards.tableBytes(), extents.diskBytes()]);
+  const { liveBytes = 0, garbageBytes = 0 } = segments?.index.units ?? {};
+  return sizes.reduce((sum, size) => sum + size, liveBytes + garbageBytes);
 }

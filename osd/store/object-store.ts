@@ -122,6 +122,8 @@ export interface StoreSpace {
   readonly storeBytes?: number;
   /** The deleted extents in `storeBytes`. */
   readonly garbageBytes?: number;
+  /** Segment files of an older build that have yet to be converted. */
+  readonly segmentCount?: number;
 }
 
 export interface ReclaimOptions {

@@ -34,7 +34,7 @@ import {
 import { locateMetadata } from "./metadata-device.ts";
 import type { ObjectStore } from "./object-store.ts";
 
-const COPIED_FILES = /^(?:journal|repairs|rebuild-index|CURRENT|LOG|MANIFEST-\d+|\d+\.log)$/;
+const COPIED_FILES = /^(?:journal|repairs|CURRENT|LOG|MANIFEST-\d+|\d+\.log)$/;
 
 interface ScratchCopy {
   readonly directory: string;
@@ -43,7 +43,7 @@ interface ScratchCopy {
   remove(): Promise<void>;
 }
 
-type StoreLocation = Pick<LevelObjectStoreOptions, "directory" | "blobStore">;
+type StoreLocation = Pick<LevelObjectStoreOptions, "directory">;
 
 export interface StoreCopy {
   readonly store: ObjectStore;
@@ -51,14 +51,10 @@ export interface StoreCopy {
 }
 
 /** Throws STORE_LOCKED if the OSD is running. */
-export async function openStoreCopy({ directory, blobStore }: StoreLocation): Promise<StoreCopy> {
+export async function openStoreCopy({ directory }: StoreLocation): Promise<StoreCopy> {
   const copy = await createScratchCopy(directory);
   try {
-    const store = await openLevelObjectStore({
-      directory: copy.directory,
-      blobStore,
-      verifyIndexes: true,
-    });
+    const store = await openLevelObjectStore({ directory: copy.directory, verifyIndexes: true });
     return { store, close: () => store.close().finally(copy.remove) };
   } catch (error) {
     await copy.remove();
@@ -76,7 +72,7 @@ export interface DirectoryFsckOptions extends StoreLocation {
 
 /** Checks a store's files and then its contents. Throws STORE_LOCKED if the OSD is running. */
 export async function* fsckDirectory(options: DirectoryFsckOptions): AsyncGenerator<Finding> {
-  const { blobStore, shouldRepair = false } = options;
+  const { shouldRepair = false } = options;
   const copy = shouldRepair ? undefined : await createScratchCopy(options.directory);
   const fileFindings: Finding[] = [];
   const onRepair = (problem: string): void => {
@@ -86,12 +82,7 @@ export async function* fsckDirectory(options: DirectoryFsckOptions): AsyncGenera
   let stores: LevelStores | undefined;
   try {
     const { directory } = copy ?? options;
-    stores = await openLevelStores(directory, {
-      blobStore,
-      verifyAll: true,
-      isLegacyFormat: true,
-      onRepair,
-    });
+    stores = await openLevelStores(directory, { verifyAll: true, isLegacyFormat: true, onRepair });
     if ((await GuardedStore.open(stores.meta, stores.guards)) === undefined) {
       // This accepts the metadata unverified, so the OSD itself never does it.
       await countRepair(directory);

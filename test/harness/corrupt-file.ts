@@ -6,7 +6,7 @@ import { xxh64 } from "../../cluster/wire/checksum.ts";
 
 export async function largestFile(
   directory: string,
-  extension: ".log" | ".ldb" | ".seg",
+  extension: ".log" | ".ldb",
 ): Promise<{ path: string; size: number }> {
   const all = await readdir(directory, { recursive: true });
   const names = all.filter((name) => name.endsWith(extension));

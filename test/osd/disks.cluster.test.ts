@@ -7,7 +7,6 @@ import { join } from "node:path";
 import { describe, test } from "vitest";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import { osdId } from "../../cluster/base/ids.ts";
-import { BLOB_STORE_KINDS, type BlobStoreKind } from "../../osd/blob/blob-store.ts";
 import { deepScrub } from "../harness/cluster/scrub.ts";
 import type { TestCluster } from "../harness/cluster/test-cluster.ts";
 import { canMountTmpfs, SmallDisk } from "../monitor/process/small-disk.ts";
@@ -39,65 +38,57 @@ describe.runIf(KELP_LONG === "1")("an OSD under load", () => {
     ["meta", "object records"],
     ["meta", "OSD metadata"],
     ["meta", "index"],
-    ["segments", "object records"],
   ])(
     "repairs its %s store after corruption of a file's %s",
     { timeout: TIMEOUT_MS },
     (store, part) =>
-      underLoad(
-        { osds: 4, blobStores: [store === "segments" ? "files" : "leveldb"] },
-        async (fixture) => {
-          await corruptWhileDown(fixture, { store, part });
-          await fixture.cluster.osd(1).start();
-          await fixture.load.untilAcknowledged(100);
-          await fixture.load.end();
-          await fixture.cluster.activeAndClean(TIMEOUT_MS);
-          await deepScrub(fixture.client, fixture.load.pool);
-        },
-      ),
+      underLoad({ osds: 4 }, async (fixture) => {
+        await corruptWhileDown(fixture, { store, part });
+        await fixture.cluster.osd(1).start();
+        await fixture.load.untilAcknowledged(100);
+        await fixture.load.end();
+        await fixture.cluster.activeAndClean(TIMEOUT_MS);
+        await deepScrub(fixture.client, fixture.load.pool);
+      }),
   );
 });
 
-describe.runIf(KELP_LONG === "1" && canMountTmpfs()).each(BLOB_STORE_KINDS)(
-  "with a full disk (%s, needs root)",
-  (blobStore) => {
-    test("writes are rejected until space is freed", { timeout: TIMEOUT_MS }, () =>
-      onSmallDisks(blobStore, async ({ cluster, load }, disk) => {
-        await cluster.runCommand({ type: "ratiosSet", ...RATIOS });
-        const ballast = join(disk.directory, "almost-all");
-        await writeFile(ballast, Buffer.alloc(DISK_BYTES * FULL_SHARE - (await usedBytes(disk))));
-        await load.until("a rejected write", () => load.rejectedCount > 0);
-        await load.untilAcknowledged(50);
-        await rm(ballast);
-        await cluster.until(
-          "the OSD is no longer full",
-          ({ osds }) => osds.get(FULL_OSD)?.fullness === "ok",
-        );
-        await load.untilAcknowledged(100);
-      }),
-    );
+describe.runIf(KELP_LONG === "1" && canMountTmpfs())("with a full disk (needs root)", () => {
+  test("writes are rejected until space is freed", { timeout: TIMEOUT_MS }, () =>
+    onSmallDisks(async ({ cluster, load }, disk) => {
+      await cluster.runCommand({ type: "ratiosSet", ...RATIOS });
+      const ballast = join(disk.directory, "almost-all");
+      await writeFile(ballast, Buffer.alloc(DISK_BYTES * FULL_SHARE - (await usedBytes(disk))));
+      await load.until("a rejected write", () => load.rejectedCount > 0);
+      await load.untilAcknowledged(50);
+      await rm(ballast);
+      await cluster.until(
+        "the OSD is no longer full",
+        ({ osds }) => osds.get(FULL_OSD)?.fullness === "ok",
+      );
+      await load.untilAcknowledged(100);
+    }),
+  );
 
-    test("the OSD starts again without a free byte", { timeout: TIMEOUT_MS }, () =>
-      onSmallDisks(blobStore, async ({ cluster, load }, disk) => {
-        const osd = cluster.osd(FULL_OSD);
-        await osd.kill("SIGKILL");
-        disk.fill();
-        await cluster.until("the OSD is down", ({ osds }) => osds.get(FULL_OSD)?.up === false);
-        await load.untilAcknowledged(100);
-        await osd.start();
-        disk.free();
-        await load.untilAcknowledged(100);
-      }),
-    );
-  },
-);
+  test("the OSD starts again without a free byte", { timeout: TIMEOUT_MS }, () =>
+    onSmallDisks(async ({ cluster, load }, disk) => {
+      const osd = cluster.osd(FULL_OSD);
+      await osd.kill("SIGKILL");
+      disk.fill();
+      await cluster.until("the OSD is down", ({ osds }) => osds.get(FULL_OSD)?.up === false);
+      await load.untilAcknowledged(100);
+      await osd.start();
+      disk.free();
+      await load.untilAcknowledged(100);
+    }),
+  );
+});
 
 /**
  * Gives every OSD a small disk, so that their weights are equal. `scenario` gets the disk of
  * FULL_OSD.
  */
 async function onSmallDisks(
-  blobStore: BlobStoreKind,
   scenario: (fixture: LoadedCluster, disk: SmallDisk) => Promise<void>,
 ): Promise<void> {
   const disks: SmallDisk[] = [];
@@ -110,9 +101,8 @@ async function onSmallDisks(
     }
   };
   try {
-    await underLoad(
-      { osds: 0, blobStores: [blobStore], prepare, load: { mayBeFull: true } },
-      (fixture) => scenario(fixture, assertDefined(disks[FULL_OSD], "a disk")),
+    await underLoad({ osds: 0, prepare, load: { mayBeFull: true } }, (fixture) =>
+      scenario(fixture, assertDefined(disks[FULL_OSD], "a disk")),
     );
   } finally {
     for (const disk of disks) disk.unmount();

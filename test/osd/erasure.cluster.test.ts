@@ -1,9 +1,8 @@
-/** A 4+2 pool on seven OSD processes, with both kinds of blob store. */
+/** A 4+2 pool on seven OSD processes. */
 
 import { randomBytes } from "node:crypto";
 import { expect, onTestFinished, test } from "vitest";
 import { osdId } from "../../cluster/base/ids.ts";
-import { BLOB_STORE_KINDS } from "../../osd/blob/blob-store.ts";
 import { deepScrub } from "../harness/cluster/scrub.ts";
 import { TestCluster } from "../harness/cluster/test-cluster.ts";
 import { directoryBytes } from "../harness/directory-bytes.ts";
@@ -13,7 +12,7 @@ const SIZES = [1 << 20, 1 << 20, (1 << 20) + 1, 3_000_001];
 test("4+2 takes 1.6 times the data at most, and survives two lost disks and three stopped OSDs", {
   timeout: 240_000,
 }, async () => {
-  const cluster = await TestCluster.start({ osds: 7, blobStores: BLOB_STORE_KINDS });
+  const cluster = await TestCluster.start({ osds: 7 });
   onTestFinished(() => cluster.close());
   await cluster.set("osd", "backfills-max", "8");
   const pool = await cluster.createPool({ name: "data", pgNum: 4, erasure: { k: 4, m: 2 } });

@@ -259,12 +259,10 @@ function fail(error: unknown): void {
 }
 
 function describeLayout(layout: Layout): string {
-  const { blobStore } = layout;
   const count = (kind: KindName) => daemonsOf(layout, kind).length;
-  const kind = blobStore === undefined ? "" : ` (blob store: ${blobStore})`;
   return [
     formatQuantity(count("mon"), "monitor"),
-    `${formatQuantity(count("osd"), "OSD")} on ${formatQuantity(hostCount(layout), "host")}${kind}`,
+    `${formatQuantity(count("osd"), "OSD")} on ${formatQuantity(hostCount(layout), "host")}`,
     formatQuantity(count("gateway"), "gateway"),
     ...(["nbd", "nfs"] as const).filter(count).map((kind) => kind.toUpperCase()),
     ...(layout.tls ? ["with TLS"] : []),

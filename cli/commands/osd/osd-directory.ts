@@ -129,7 +129,7 @@ async function runMkfs(flags: MkfsFlags): Promise<void> {
   await withContext({ ...flags, dir: undefined }, async (context) => {
     becomeUser(findDiskOwner(dir) ?? findDiskOwner(metadataDir ?? dir));
     const isEmpty = (await readIdentity(dir)) === undefined;
-    const identity = await claimDirectory(dir, context.session.cluster.id, flags.blobStore);
+    const identity = await claimDirectory(dir, context.session.cluster.id);
     if (identity.osd !== undefined) {
       checkOsdId(identity, flags);
       if (metadataDir !== undefined) await attachMetadataDevice(dir, identity, metadataDir);
@@ -140,7 +140,7 @@ async function runMkfs(flags: MkfsFlags): Promise<void> {
     const run = `kelp osd run --dir ${dir}${host ? ` --host ${host}` : ""} --listen ADDRESS:PORT`;
     await printLine(
       flags,
-      { osd, uuid: identity.uuid, dir, blobStore: identity.blobStore },
+      { osd, uuid: identity.uuid, dir },
       `osd.${osd} ${outcome}; run it with ${run}`,
     );
   });
@@ -163,13 +163,8 @@ async function createOsd(
     });
     const id = osdId(JSON.parse(json).osd);
     if (metadataDir !== undefined) await attachMetadataDevice(dir, identity, metadataDir);
-    const { blobStore } = identity;
     const { openLevelObjectStore } = await import("../../../osd/store/level-object-store.ts");
-    const store = await openLevelObjectStore({
-      directory: storeDirectory(dir),
-      blobStore,
-      create: true,
-    });
+    const store = await openLevelObjectStore({ directory: storeDirectory(dir), create: true });
     await store.close();
     await recordOsd(dir, identity, id);
     return id;
@@ -184,12 +179,12 @@ async function createOsd(
 
 async function runFsck({ dir, json, repair, trustMetadata }: FsckFlags): Promise<void> {
   becomeUser(findDiskOwner(dir));
-  const { osd, blobStore } = (await readIdentity(dir)) ?? {};
+  const { osd } = (await readIdentity(dir)) ?? {};
   if (osd === undefined) throw new OperationError("FAILED", `${dir} is not an OSD data directory`);
   const { requireBaseline } = await import("../../../osd/daemon/baseline.ts");
   await requireBaseline(dir);
   if (repair === true) await upgradeFormat(dir);
-  const store = { directory: storeDirectory(dir), blobStore, trustMetadata };
+  const store = { directory: storeDirectory(dir), trustMetadata };
   const progress = new Progress(`osd.${osd}`, process.stderr);
   try {
     let totals: FsckProgress = { objects: 0, bytes: 0 };

@@ -140,7 +140,7 @@ async function startOsd(flags: Flags, version: string, runDaemon: DaemonRunner):
       tuneGarbageCollector(memory);
       const osd = await runOsd({
         ...foreground,
-        disk: { ...directoryDisk(dir, memory, flags.blobStore, flags.metadataDir), name },
+        disk: { ...directoryDisk(dir, memory, flags.metadataDir), name },
         coordinator: location.coordinator,
         keyring,
         listen,

@@ -76,7 +76,7 @@ function layoutOf(ids: readonly number[]): JoinedLayout {
 /** Starts the agent of h3, with a disk for each of the OSDs. */
 async function startAgent(ids: readonly number[], keyring = kelp.keyring): Promise<HostAgent> {
   for (const id of ids) {
-    const identity = await claimDirectory(diskOf(id), CLUSTER_ID, undefined, uuidOf(id));
+    const identity = await claimDirectory(diskOf(id), CLUSTER_ID, uuidOf(id));
     await mkdir(storeDirectory(diskOf(id)));
     await recordOsd(diskOf(id), identity, osdId(id));
   }
@@ -84,7 +84,7 @@ async function startAgent(ids: readonly number[], keyring = kelp.keyring): Promi
   const killed = new Set<string>();
   const agent = new HostAgent({
     directory: root,
-    layout: { ...layoutOf(ids), blobStore: "files" },
+    layout: layoutOf(ids),
     keyring,
     supervisor: {
       run: ignore,
@@ -164,14 +164,6 @@ test("a host's OSD creates no store on an empty mount point", async () => {
   const [osd] = listDaemons(layoutOf([3]), root);
   expect((await kelp.run(...(osd?.args ?? []))).err).toMatch(/holds no OSD\s+Mount its disk/);
   expect(readdirSync(diskOf(3))).toEqual([]);
-});
-
-test("an added disk gets the host's kind of blob store", async () => {
-  await addHost("h3", ["osd"]);
-  await startAgent([3]);
-  await mkdir(diskOf(4));
-  await kelp.out("osd", "add", "--host", "h3", "--disk", diskOf(4));
-  expect(await readIdentity(diskOf(4))).toMatchObject({ blobStore: "files" });
 });
 
 test("OSDs share a metadata disk, and osd rm works if either disk has failed", async () => {

@@ -432,7 +432,6 @@ describe("a rejoin", () => {
       name: "reborn",
       address: newAddress(),
       metadataDisk: path("ssd"),
-      blobStore: "files",
       port: 9100,
     });
     const token = await tokenFor("reborn");

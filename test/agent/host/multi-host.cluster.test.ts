@@ -4,7 +4,6 @@ import { mkdir } from "node:fs/promises";
 import { join } from "node:path";
 import { beforeEach, describe, expect, test } from "vitest";
 import { assertDefined } from "../../../cluster/base/assert.ts";
-import { readIdentity } from "../../../osd/daemon/data-directory.ts";
 import { NbdClient } from "../../block/nbd/nbd-client.ts";
 import { NfsClient } from "../../fs/nfs/nfs-client.ts";
 import { useCleanup } from "../../harness/cleanup.ts";
@@ -116,9 +115,6 @@ async function formCluster(guide: Guide): Promise<S3Load> {
   });
   expect(await guide.follow("Use the cluster")).toMatch(/3 of 3 in quorum.*s3, nbd, nfs/s);
   expect(await guide.host(1).run("kelp pool info gateway.data size")).toMatch(/\b3\b/);
-  expect(await readIdentity(guide.host(2).pathOf("mnt/disk1"))).toMatchObject({
-    blobStore: "files",
-  });
   await guide.expectRefusal(1, "kelp host rm host3", /too few hosts/);
   const load = new S3Load({
     endpoints: [1, 2, 3, 4].map((number) => `https://${guide.net.host(number).address}:9000`),

@@ -52,12 +52,8 @@ describe("a new cluster", () => {
 describe("an existing cluster", () => {
   const layout = { ...newLayout("x", {}), ports: { ...newLayout("x", {}).ports, "mon.1": 7 } };
 
-  test("keeps its blob store and passes it to added OSDs", () => {
-    expect(findLayoutConflict(layout, { blobStore: "leveldb" })).toBeUndefined();
-    expect(findLayoutConflict(layout, { blobStore: "files" })).toContain("--blob-store leveldb");
-    const grown = withOsd(updateLayout(newLayout("x", { blobStore: "files" }), {}), "h0");
-    const added = listDaemons(grown, "/data").find(({ name }) => name === "osd.4");
-    expect(added?.args.join(" ")).toContain("--blob-store files");
+  test("ignores the blob store that an older build recorded", () => {
+    expect(parseLayout(JSON.stringify({ ...layout, blobStore: "files" }))).toEqual(layout);
   });
 
   test("keeps its layout", () => {

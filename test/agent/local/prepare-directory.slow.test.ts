@@ -188,7 +188,7 @@ test.each([
 test.each(["cluster.json", "host.json"])("upgrades format 1 of kelp up in %s", async (name) => {
   await writeFile(join(directory, name), JSON.stringify(OLD_CLUSTER_JSON));
   const layout = await prepareDirectory(directory, { port: 0 }, notify);
-  expect(layout).toMatchObject({ cluster: "x", tls: true, blobStore: "files" });
+  expect(layout).toMatchObject({ cluster: "x", tls: true });
   expect(listDaemons(layout, directory).map((daemon) => daemon.name)).toEqual([
     "mon.1",
     "osd.0",

@@ -55,7 +55,6 @@ import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
 import { controllerConfig } from "../../../controller/daemon/controller-config.ts";
 import { NFS } from "../../../fs/nfs/protocol.ts";
-import type { BlobStoreKind } from "../../../osd/blob/blob-store.ts";
 import { RpcClient } from "../../fs/rpc/rpc-client.ts";
 import { checkNamespaceSupport, type NetHost, NetHosts } from "../../harness/cluster/net-hosts.ts";
 import { waitFor } from "../../harness/cluster/wait.ts";
@@ -383,12 +382,10 @@ export class ChaosCluster {
     await symlink(disk.directory, target);
   }
 
-  /** Sets an OSD's blob store and the daemon's network namespace. */
+  /** Sets the daemon's options and network namespace. */
   #customize(daemon: Daemon): Daemon {
-    const [kind, id] = daemon.name.split(".");
-    const options = kind === "osd" ? ["--blob-store", blobStoreOf(Number(id))] : [];
     // The clients use TLS with or without network namespaces.
-    if (kind === "nbd") options.push("--tls");
+    const options = daemon.name.startsWith("nbd.") ? ["--tls"] : [];
     return this.#inNamespace({ ...daemon, args: [...daemon.args, ...options] });
   }
 
@@ -408,10 +405,6 @@ export class ChaosCluster {
 }
 
 class CommandRejectedError extends Error {}
-
-export function blobStoreOf(osd: number): BlobStoreKind {
-  return osd % 2 === 0 ? "leveldb" : "files";
-}
 
 /**
  * Returns a zero-based host index. Monitors fill hosts from the first and gateways from the last.

@@ -4,7 +4,7 @@ import { listPools } from "../../../admin/view/pools.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import type { NetHost } from "../../harness/cluster/net-hosts.ts";
 import { corruptTable } from "../../osd/process/corrupt-table.ts";
-import { blobStoreOf, type ChaosCluster } from "./cluster.ts";
+import type { ChaosCluster } from "./cluster.ts";
 import { CONTROLLER, type Fault, firewallRules, NFS_SERVER } from "./fault.ts";
 
 const POLL_MS = 50;
@@ -123,7 +123,7 @@ async function corruptStore(cluster: ChaosCluster, osd: number): Promise<undefin
   try {
     await corruptTable(
       { directory: `${directory}/${name}` },
-      { store: blobStoreOf(osd) === "files" ? "segments" : "partitions", part: "object records" },
+      { store: "partitions", part: "object records" },
     );
   } finally {
     supervisor.run(daemon);

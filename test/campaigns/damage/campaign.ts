@@ -3,7 +3,6 @@ import { setTimeout as delay } from "node:timers/promises";
 import type { ClusterClient } from "../../../client/cluster-client.ts";
 import type { PoolId } from "../../../cluster/base/ids.ts";
 import { forkPrng, type Prng, randomPick, randomShuffle } from "../../../cluster/base/prng.ts";
-import type { BlobStoreKind } from "../../../osd/blob/blob-store.ts";
 import { storeDirectory } from "../../../osd/daemon/data-directory.ts";
 import { deepScrub } from "../../harness/cluster/scrub.ts";
 import { type OsdProcess, TestCluster } from "../../harness/cluster/test-cluster.ts";
@@ -42,13 +41,12 @@ export class Campaign {
 
   /** Runs `body` on a new cluster, and finally reads everything from the other OSDs alone. */
   static async run(
-    { blobStore, isErasureCoded }: { blobStore: BlobStoreKind; isErasureCoded: boolean },
+    { isErasureCoded }: { isErasureCoded: boolean },
     prng: Prng,
     body: (campaign: Campaign) => Promise<void>,
   ): Promise<void> {
     const cluster = await TestCluster.start({
       osds: isErasureCoded ? 3 : 2,
-      blobStores: [blobStore],
     });
     try {
       await cluster.set("controller", "markdown-count-max", "1000");

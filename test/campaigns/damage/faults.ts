@@ -17,7 +17,7 @@ interface FaultKind {
 }
 
 const TABLES = /\.ldb$/;
-const ALL_FILES = /\.(?:ldb|log|seg)$|MANIFEST|CURRENT|^journal$/;
+const ALL_FILES = /\.(?:ldb|log)$|MANIFEST|CURRENT|^journal$/;
 
 export const FAULT_KINDS = {
   "key bit": flipIn(TABLES, (table) => listRecords(table).map(({ key }) => key)),
@@ -25,7 +25,7 @@ export const FAULT_KINDS = {
   "index bit": flipIn(TABLES, (table) => [[listBlocks(table).at(-1)?.[1] ?? 0, table.length]]),
   "manifest bit": flipIn(/MANIFEST/, listUsedSectors),
   "journal bit": flipIn(/\.log$|^journal$/, listUsedSectors),
-  "any bit": flipIn(/\.(?:ldb|seg)$/, listUsedSectors),
+  "any bit": flipIn(/\.ldb$/, listUsedSectors),
   "zeroed block": {
     files: ALL_FILES,
     inject(prng, path, bytes) {

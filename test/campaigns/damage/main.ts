@@ -11,12 +11,7 @@ const { seed, faults, clusters, erasure } = new Command("npm run damage --")
   .description("Damages the files of one OSD, and checks that clients never notice.")
   .option("--seed <n>", "selects the faults and the workload", parseCount, 1)
   .option("--faults <n>", "number of faults", parseCount, 1_000)
-  .option(
-    "--clusters <n>",
-    "clusters that run at once, with alternating blob stores",
-    parseCount,
-    4,
-  )
+  .option("--clusters <n>", "clusters that run at once", parseCount, 4)
   .option("--erasure", "use a 2+2 erasure-coded pool on four OSDs", false)
   .parse()
   .opts<{ seed: number; faults: number; clusters: number; erasure: boolean }>();
@@ -31,11 +26,10 @@ const workloads: Workload[] = [];
 /** Runs every `clusters`-th fault. After a failure, it continues on a new cluster. */
 async function runShare(first: number): Promise<void> {
   const prng = createPrng(seed * clusters + first);
-  const blobStore = first % 2 === 0 ? "leveldb" : "files";
   let index = first;
   let name = randomPick(prng, NAMES);
   while (index < faults) {
-    await Campaign.run({ blobStore, isErasureCoded: erasure }, prng, async (campaign) => {
+    await Campaign.run({ isErasureCoded: erasure }, prng, async (campaign) => {
       workloads.push(campaign.workload);
       for (; index < faults; index += clusters) {
         name = randomPick(prng, NAMES);
@@ -48,7 +42,7 @@ async function runShare(first: number): Promise<void> {
       }
     }).catch((error: unknown) => {
       results.push({ name, verdict: "failed" });
-      print(`${index} FAILED with the ${blobStore} blob store: ${inspect(error)}`);
+      print(`${index} FAILED: ${inspect(error)}`);
       index += clusters;
     });
   }

@@ -16,7 +16,7 @@ const DIRECTORY = "test/campaigns/upgrade/releases";
 const OLDEST = "0.1.0-a499f06c.tar.gz";
 
 test.each(readdirSync(DIRECTORY).filter((name) => name.endsWith(".tar.gz")))(
-  "each blob store serves all data in %s, and accepts writes",
+  "each OSD serves all data in %s, and accepts writes",
   async (archive) => {
     const directory = temporaryDirectory();
     execFileSync("tar", ["-xzf", `${DIRECTORY}/${archive}`, "--no-same-owner", "-C", directory]);

@@ -50,6 +50,7 @@ export class MixedCluster {
       cluster.#arguments.set(`mon.${member.id}`, ["monitor", "--config", member.configFile]);
     }
     for (const [id, name] of OSDS.entries()) {
+      // Only the previous release acts on --blob-store.
       const line = `osd run --osd ${id} --host h${id} --blob-store ${id === 0 ? "leveldb" : "files"}`;
       cluster.#arguments.set(name, [...line.split(" "), "--dir", join(parent, name)]);
     }
@@ -58,6 +59,10 @@ export class MixedCluster {
       cluster.#arguments.set(name, [name, "run", "--listen", cluster.addressOf(name)]);
     }
     return cluster;
+  }
+
+  directoryOf(osd: string): string {
+    return assertDefined(this.#arguments.get(osd)?.at(-1), osd);
   }
 
   addressOf(server: string): string {
@@ -78,10 +83,10 @@ export class MixedCluster {
   }
 
   /** Throws if the daemon has crashed. */
-  async stop(name: string): Promise<void> {
+  async stop(name: string, signal: NodeJS.Signals = "SIGTERM"): Promise<void> {
     const daemon = this.#daemons.get(name);
     assert.ok(daemon?.isRunning, `${name} has exited`);
-    await daemon.kill("SIGTERM");
+    await daemon.kill(signal);
   }
 
   tryRun(script: string, line: string): RunResult {

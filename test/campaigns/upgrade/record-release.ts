@@ -4,10 +4,9 @@ import { existsSync } from "node:fs";
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { keyPath, osdDirectory } from "../../../agent/layout/layout.ts";
+import { keyPath } from "../../../agent/layout/layout.ts";
 import { prepareDirectory } from "../../../agent/local/prepare-directory.ts";
 import { RELEASE } from "../../../cluster/map/build.ts";
-import { claimDirectory } from "../../../osd/daemon/data-directory.ts";
 import { waitFor } from "../../harness/cluster/wait.ts";
 import { createLaterData } from "./later-data.ts";
 import { listNewSamples } from "./recorded-samples.ts";
@@ -16,18 +15,12 @@ import { createServiceData } from "./service-data.ts";
 
 const TEST_ONLY_KEY = "7e57".repeat(16);
 
-/** The cluster has one monitor, and OSDs of both blob stores. Each holds every replicated object. */
+/** The cluster has one monitor. Each OSD holds every replicated object. */
 async function recordDataDirectory(archive: string): Promise<void> {
   const parent = await mkdtemp(join(tmpdir(), "kelp-release-"));
   const directory = join(parent, "cluster");
-  const { cluster: id } = await prepareDirectory(
-    directory,
-    { monitors: 1, osds: 3, port: 0 },
-    () => {},
-  );
+  await prepareDirectory(directory, { monitors: 1, osds: 3, port: 0 }, () => {});
   await writeFile(keyPath(directory), `${TEST_ONLY_KEY}\n`);
-  await claimDirectory(osdDirectory(directory, 0), id, "leveldb");
-  await claimDirectory(osdDirectory(directory, 1), id, "files");
   const cluster = await startCluster(directory);
   const { up, s3, kelp } = cluster;
   const keys = ["--access-key", USER.accessKey, "--secret-key", USER.secretKey];

@@ -83,7 +83,6 @@ import type { Registry } from "../../../cluster/wire/registry.ts";
 import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
 import { controllerConfig } from "../../../controller/daemon/controller-config.ts";
 import { gatewayConfig } from "../../../gateway/daemon/gateway-config.ts";
-import type { BlobStoreKind } from "../../../osd/blob/blob-store.ts";
 import { osdConfig } from "../../../osd/config/osd-config.ts";
 import { claimDirectory } from "../../../osd/daemon/data-directory.ts";
 import { monitorLayout } from "../free-ports.ts";
@@ -136,8 +135,6 @@ export const STUB_OSD_SCRIPT = compiledPath("test/harness/osd-stub-process.js");
 export interface TestClusterOptions {
   /** Number of OSDs to start, each in its own CRUSH host. */
   readonly osds?: number;
-  /** The kinds of store that OSDs get, in rotation. By default, all get the default kind. */
-  readonly blobStores?: readonly BlobStoreKind[];
   /** Runs one monitor in each of these three network namespaces. */
   readonly hosts?: readonly NetHost[];
   /**
@@ -252,11 +249,6 @@ export class TestCluster {
 
   osd(id: number): OsdProcess {
     return assertDefined(this.osds.get(osdId(id)), `osd.${id}`);
-  }
-
-  blobStoreOf(osd: OsdId): BlobStoreKind | undefined {
-    const { blobStores } = this.#options;
-    return blobStores?.[osd % blobStores.length];
   }
 
   /** Starts an OSD with the next id and waits until it is serving. */
@@ -545,11 +537,7 @@ export class OsdProcess {
 
   /** Registers the empty data directory under this OSD's id. */
   async provision(): Promise<void> {
-    const { uuid } = await claimDirectory(
-      this.directory,
-      this.#cluster.id,
-      this.#cluster.blobStoreOf(this.id),
-    );
+    const { uuid } = await claimDirectory(this.directory, this.#cluster.id);
     await this.#cluster.runCommand({ type: "osdNew", uuid, osd: this.id });
   }
 

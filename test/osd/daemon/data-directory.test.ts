@@ -30,7 +30,6 @@ test("an empty directory gets an identity once and keeps it", async () => {
   expect(identity).toEqual({
     cluster: "ours",
     uuid: expect.stringMatching(/^[0-9a-f-]{36}$/),
-    blobStore: "leveldb",
   });
   expect(await claimDirectory(directory, "ours")).toEqual(identity);
   await mkdir(storeDirectory(directory));
@@ -41,38 +40,21 @@ test("an empty directory gets an identity once and keeps it", async () => {
   expect(JSON.parse(text)).toEqual({ format: 3, ...identity, osd: 3 });
 });
 
-test("a directory keeps its kind of blob store and rejects another", async () => {
-  const directory = newPath();
-  const identity = await claimDirectory(directory, "ours", "files");
-  await expect(claimDirectory(directory, "ours", "leveldb")).rejects.toMatchObject({
-    code: "CONFIG_INVALID",
-    message: expect.stringContaining("was created with --blob-store files"),
-  });
-  expect(await claimDirectory(directory, "ours")).toEqual({ ...identity, blobStore: "files" });
-});
-
-test.each([
-  { format: 1, blobStore: "leveldb" },
-  { format: 2, blobStore: "files" },
-])("claiming a directory of format $format locks out older versions", async (fields) => {
-  const directory = await createOsdDirectory();
-  const path = join(directory, "osd.json");
-  const old = { cluster: "ours", uuid: "u", osd: 3, recoveryZxid: 7, ...fields };
-  await writeFile(path, JSON.stringify(old));
-  await expect(claimDirectory(directory, "theirs")).rejects.toMatchObject({
-    code: "CONFIG_INVALID",
-  });
-  expect(JSON.parse(await readFile(path, "utf8"))).toEqual(old);
-  await claimDirectory(directory, "ours");
-  expect(JSON.parse(await readFile(path, "utf8"))).toEqual({ ...old, format: 3 });
-});
-
-test("an identity file that names no blob store means leveldb", async () => {
-  const directory = temporaryDirectory();
-  await writeFile(join(directory, "osd.json"), '{"format": 1, "cluster": "ours", "uuid": "u"}');
-  expect((await claimDirectory(directory, "ours")).blobStore).toBe("leveldb");
-  await expect(claimDirectory(directory, "ours", "files")).rejects.toThrow(/--blob-store leveldb/);
-});
+test.each([{ format: 1 }, { format: 1, blobStore: "leveldb" }, { format: 2, blobStore: "files" }])(
+  "claiming a directory of format $format locks out older versions",
+  async (fields) => {
+    const directory = await createOsdDirectory();
+    const path = join(directory, "osd.json");
+    const old = { cluster: "ours", uuid: "u", osd: 3, recoveryZxid: 7, ...fields };
+    await writeFile(path, JSON.stringify(old));
+    await expect(claimDirectory(directory, "theirs")).rejects.toMatchObject({
+      code: "CONFIG_INVALID",
+    });
+    expect(JSON.parse(await readFile(path, "utf8"))).toEqual(old);
+    await claimDirectory(directory, "ours");
+    expect(JSON.parse(await readFile(path, "utf8"))).toEqual({ ...old, format: 3 });
+  },
+);
 
 test("concurrent claims of an empty directory return the same identity", async () => {
   const directory = newPath();

@@ -14,7 +14,7 @@ describe("an OSD process", () => {
   const cluster = (): TestCluster => assertDefined(started, "a cluster");
 
   beforeAll(async () => {
-    started = await TestCluster.start({ osds: 1, blobStores: ["files"] });
+    started = await TestCluster.start({ osds: 1 });
   }, START_TIMEOUT_MS);
   afterAll(() => started?.close());
 
@@ -55,7 +55,7 @@ describe("an OSD process", () => {
     const metrics = await get("/metrics");
     expect(metrics).toContain("kelp_osd_serving 1");
     expect(metrics).toContain('kelp_osd_operations_total{kind="read"} 1');
-    expect(JSON.parse(await get("/status"))).toMatchObject({ osd: 0, blobStore: "files" });
+    expect(JSON.parse(await get("/status"))).toMatchObject({ osd: 0 });
     expect(JSON.parse(await get("/slow"))).toEqual({ inFlight: [], slowest: [] });
   });
 });

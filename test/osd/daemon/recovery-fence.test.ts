@@ -5,7 +5,7 @@ import { checkRecoveries } from "../../../osd/daemon/stored-state.ts";
 import { startMap } from "../../cluster/map/random-edits.ts";
 import { createMemoryObjectStore } from "../store/memory-object-store.ts";
 
-const IDENTITY = { cluster: "c", uuid: "u", osd: osdId(0), blobStore: "leveldb" } as const;
+const IDENTITY = { cluster: "c", uuid: "u", osd: osdId(0) } as const;
 const FIRST = { zxid: 100, mapEpoch: epoch(20) };
 const SECOND = { zxid: 200, mapEpoch: epoch(150) };
 

@@ -1,4 +1,4 @@
-/** Corrupts one byte of a LevelDB table or segment file of a stopped OSD. */
+/** Corrupts one byte of a LevelDB table of a stopped OSD. */
 
 import { join } from "node:path";
 import { storeDirectory } from "../../../osd/daemon/data-directory.ts";
@@ -15,7 +15,7 @@ const OFFSETS = {
 } as const;
 
 export interface Corruption {
-  readonly store: "meta" | "partitions" | "segments";
+  readonly store: "meta" | "partitions";
   /**
    * The part of the table to corrupt: the OSD's own metadata, the object records that sort after
    * it, or the index block.
@@ -30,7 +30,6 @@ export async function corruptTable(
   { directory }: Pick<OsdProcess, "directory">,
   { store, part }: Corruption,
 ): Promise<void> {
-  const extension = store === "segments" ? ".seg" : ".ldb";
-  const { path, size } = await largestFile(join(storeDirectory(directory), store), extension);
+  const { path, size } = await largestFile(join(storeDirectory(directory), store), ".ldb");
   await flipBit(path, OFFSETS[part](size));
 }

@@ -10,7 +10,7 @@ import { assertDefined } from "../../../cluster/base/assert.ts";
 import type { PoolId } from "../../../cluster/base/ids.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { membersOf } from "../../../cluster/map/pg-interval.ts";
-import { readIdentity, storeDirectory } from "../../../osd/daemon/data-directory.ts";
+import { storeDirectory } from "../../../osd/daemon/data-directory.ts";
 import { openLevelObjectStore } from "../../../osd/store/level-object-store.ts";
 import type { ObjectKey, ObjectStore } from "../../../osd/store/object-store.ts";
 import type { OsdProcess, TestCluster } from "../../harness/cluster/test-cluster.ts";
@@ -58,8 +58,7 @@ export async function expectOnDisk(
   pool: PoolId,
   contents: Contents,
 ): Promise<void> {
-  const blobStore = (await readIdentity(directory))?.blobStore;
-  const store = await openLevelObjectStore({ directory: storeDirectory(directory), blobStore });
+  const store = await openLevelObjectStore({ directory: storeDirectory(directory) });
   try {
     for (const [name, content] of contents) {
       const { hash, acting } = assertDefined(locate(map, pool, name), "the object's location");

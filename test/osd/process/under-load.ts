@@ -1,7 +1,6 @@
 /** Runs a fault scenario under load, then verifies that no data was lost. */
 
 import type { ClusterClient } from "../../../client/cluster-client.ts";
-import { BLOB_STORE_KINDS } from "../../../osd/blob/blob-store.ts";
 import { TestCluster, type TestClusterOptions } from "../../harness/cluster/test-cluster.ts";
 import { expectNothingLost } from "./object-audit.ts";
 import { ObjectLoad, type ObjectLoadOptions } from "./object-load.ts";
@@ -18,15 +17,12 @@ export interface LoadedClusterOptions extends TestClusterOptions {
   readonly load?: Partial<ObjectLoadOptions>;
 }
 
-/**
- * Runs `scenario` while clients write, then waits for recovery and audits all objects. By default,
- * the cluster mixes both kinds of blob store.
- */
+/** Runs `scenario` while clients write, then waits for recovery and audits all objects. */
 export async function underLoad(
   { prepare, load: loadOptions, ...options }: LoadedClusterOptions,
   scenario: (fixture: LoadedCluster) => Promise<void>,
 ): Promise<void> {
-  const cluster = await TestCluster.start({ blobStores: BLOB_STORE_KINDS, ...options });
+  const cluster = await TestCluster.start(options);
   try {
     // Disable flap damping: these tests restart OSDs often.
     await cluster.set("controller", "markdown-count-max", "1000");

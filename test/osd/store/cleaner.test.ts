@@ -7,25 +7,28 @@ const MIB = 1 << 20;
 
 /** Each unit has 100 MiB, of which the given percentage is garbage. */
 function createCleaner(percentages: readonly number[], spareBytes = 2 ** 40) {
-  const units = new UsageTable<number>();
+  const units = new UsageTable<string>();
   for (const [unit, garbage] of percentages.entries()) {
-    units.set(unit, { liveBytes: (100 - garbage) * MIB, garbageBytes: garbage * MIB });
+    units.set(`${unit}`, { liveBytes: (100 - garbage) * MIB, garbageBytes: garbage * MIB });
   }
   const state = { cleaned: [] as number[], throttledBytes: 0, afterBatch: async () => {} };
-  const clean = async (unit: number, { onCopied }: CleanOptions = {}) => {
+  const clean = async (unit: string, { onCopied }: CleanOptions = {}) => {
     const { liveBytes = 0 } = units.get(unit) ?? {};
     for (let copied = 0; copied < liveBytes; copied += MIB) {
       await onCopied?.(MIB);
       await state.afterBatch();
     }
     units.set(unit, { liveBytes, garbageBytes: 0 });
-    state.cleaned.push(percentages[unit] ?? 0);
+    state.cleaned.push(percentages[Number(unit)] ?? 0);
     return undefined;
   };
-  const cleaner = new Cleaner([{ units, clean }], {
-    spareBytes: async () => spareBytes,
-    hasSpaceFor: async (bytes) => bytes <= spareBytes,
-  });
+  const cleaner = new Cleaner(
+    { units, clean },
+    {
+      spareBytes: async () => spareBytes,
+      hasSpaceFor: async (bytes) => bytes <= spareBytes,
+    },
+  );
   const throttle = async (bytes: number) => {
     state.throttledBytes += bytes;
   };

@@ -1,12 +1,10 @@
 /** These tests run on real LevelDB and measure file sizes. */
 
-import { mkdtemp, readdir, rm, truncate } from "node:fs/promises";
+import { mkdtemp, rm, truncate } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { describe, expect, onTestFinished, test, vi } from "vitest";
-import { assertDefined } from "../../../cluster/base/assert.ts";
+import { expect, onTestFinished, test, vi } from "vitest";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
-import { BLOB_STORE_KINDS, type BlobStoreKind } from "../../../osd/blob/blob-store.ts";
 import { openObjectStore } from "../../../osd/store/kv-object-store.ts";
 import { openLevelStores } from "../../../osd/store/level-object-store.ts";
 import {
@@ -17,15 +15,16 @@ import {
   SEQUENCER,
   writeFull,
 } from "../../harness/conformance/object-store-suite.ts";
+import { largestFile } from "../../harness/corrupt-file.ts";
 import { directoryBytes } from "../../harness/directory-bytes.ts";
 
 const MIB = 1 << 20;
 
-async function fillStore(blobStore: BlobStoreKind, { count = 24, size = MIB } = {}) {
+async function fillStore({ count = 24, size = MIB } = {}) {
   const directory = await mkdtemp(join(tmpdir(), "kelp-compactor-"));
   const disk = { freeBytes: 1 << 30 };
   const open = async () => {
-    const levels = await openLevelStores(directory, { blobStore, create: true });
+    const levels = await openLevelStores(directory, { create: true });
     const compaction = { ...levels, freeBytes: async () => disk.freeBytes };
     const space = async () => ({ totalBytes: 0, usedBytes: 0 });
     const store = await openObjectStore({ ...levels, space, compaction });
@@ -73,68 +72,65 @@ async function fillStore(blobStore: BlobStoreKind, { count = 24, size = MIB } = 
   };
 }
 
-describe.each(BLOB_STORE_KINDS)("with the %s blob store", (blobStore) => {
-  test.each([
-    ["several units of large extents", 72, MIB],
-    ["small extents", 1_000, 8 << 10],
-    ["extents that are still in the memtable", 3, MIB],
-    ["objects stored in the metadata database", 4_000, 1_000],
-  ])("frees the space of %s", async (_, count, size) => {
-    const store = await fillStore(blobStore, { count, size });
-    await store.remove();
-    await store.reclaim();
-    expect(store.mebibytes()).toBeLessThan((count * size) / MIB / 10);
-  });
+test.each([
+  ["several units of large extents", 72, MIB],
+  ["small extents", 1_000, 8 << 10],
+  ["extents that are still in the memtable", 3, MIB],
+  ["objects stored in the metadata database", 4_000, 1_000],
+])("frees the space of %s", async (_, count, size) => {
+  const store = await fillStore({ count, size });
+  await store.remove();
+  await store.reclaim();
+  expect(store.mebibytes()).toBeLessThan((count * size) / MIB / 10);
+});
 
-  test("frees space that was deleted before a restart, and keeps the live data", async () => {
-    const store = await fillStore(blobStore);
-    await store.remove((index) => index % 2 === 0);
-    await store.restart();
-    expect(store.mebibytes()).toBeGreaterThan(20);
-    await store.reclaim();
-    expect(store.mebibytes()).toBeLessThan(13);
-    await store.restart();
-    await store.verify();
-  });
+test("frees space that was deleted before a restart, and keeps the live data", async () => {
+  const store = await fillStore();
+  await store.remove((index) => index % 2 === 0);
+  await store.restart();
+  expect(store.mebibytes()).toBeGreaterThan(20);
+  await store.reclaim();
+  expect(store.mebibytes()).toBeLessThan(13);
+  await store.restart();
+  await store.verify();
+});
 
-  test("rewrites a mostly live unit only when the disk is nearly full", async () => {
-    const store = await fillStore(blobStore);
-    await store.remove((index) => index === 3 || index === 9);
-    await store.reclaim();
-    expect(store.mebibytes()).toBeGreaterThan(24);
-    await store.reclaim(true);
-    expect(store.mebibytes()).toBeLessThan(23);
-  });
+test("rewrites a mostly live unit only when the disk is nearly full", async () => {
+  const store = await fillStore();
+  await store.remove((index) => index === 3 || index === 9);
+  await store.reclaim();
+  expect(store.mebibytes()).toBeGreaterThan(24);
+  await store.reclaim(true);
+  expect(store.mebibytes()).toBeLessThan(23);
+});
 
-  test("postpones a compaction until its output fits on the disk", async () => {
-    const store = await fillStore(blobStore);
-    const { extents, segments } = store.levels;
-    const compact = segments ? vi.spyOn(segments, "clean") : vi.spyOn(extents, "clean");
-    await store.remove((index) => index % 2 === 0);
-    store.disk.freeBytes = 20 * MIB;
-    await store.reclaim();
-    expect(compact).not.toHaveBeenCalled();
-    store.disk.freeBytes = 40 * MIB;
-    await store.reclaim();
-    expect(store.mebibytes()).toBeLessThan(13);
-  });
+test("postpones a compaction until its output fits on the disk", async () => {
+  const store = await fillStore();
+  const compact = vi.spyOn(store.levels.extents, "clean");
+  await store.remove((index) => index % 2 === 0);
+  store.disk.freeBytes = 20 * MIB;
+  await store.reclaim();
+  expect(compact).not.toHaveBeenCalled();
+  store.disk.freeBytes = 40 * MIB;
+  await store.reclaim();
+  expect(store.mebibytes()).toBeLessThan(13);
+});
 
-  test("does not touch the databases when nothing has changed", async () => {
-    const store = await fillStore(blobStore, { count: 8 });
-    await store.remove((index) => index < 4);
-    await store.reclaim(true);
-    const calls = store.levels.databases.flatMap((level) =>
-      (["approximateSize", "iterate", "flush", "batch"] as const).map((name) =>
-        vi.spyOn(level, name),
-      ),
-    );
-    await store.reclaim(true);
-    for (const call of calls) expect(call).not.toHaveBeenCalled();
-  });
+test("does not touch the databases when nothing has changed", async () => {
+  const store = await fillStore({ count: 8 });
+  await store.remove((index) => index < 4);
+  await store.reclaim(true);
+  const calls = store.levels.databases.flatMap((level) =>
+    (["approximateSize", "iterate", "flush", "batch"] as const).map((name) =>
+      vi.spyOn(level, name),
+    ),
+  );
+  await store.reclaim(true);
+  for (const call of calls) expect(call).not.toHaveBeenCalled();
 });
 
 test("does not scan the metadata database again until a share of it has been written", async () => {
-  const store = await fillStore("leveldb", { count: 16_000, size: 10 });
+  const store = await fillStore({ count: 16_000, size: 10 });
   await store.reclaim();
   const scan = vi.spyOn(store.levels.meta, "iterate");
   await store.remove((index) => index < 6_000);
@@ -145,22 +141,19 @@ test("does not scan the metadata database again until a share of it has been wri
   expect(scan).toHaveBeenCalled();
 });
 
-test.each(BLOB_STORE_KINDS)(
-  "removes a unit without live data even if the disk is full (%s)",
-  async (kind) => {
-    const store = await fillStore(kind);
-    await store.remove();
-    store.disk.freeBytes = 0;
-    await store.reclaim();
-    expect(store.mebibytes()).toBeLessThan(1);
-  },
-);
+test("removes a unit without live data even if the disk is full", async () => {
+  const store = await fillStore();
+  await store.remove();
+  store.disk.freeBytes = 0;
+  await store.reclaim();
+  expect(store.mebibytes()).toBeLessThan(1);
+});
 
-test("skips an unreadable segment until its live data changes", async () => {
-  const store = await fillStore("files");
-  const clean = vi.spyOn(assertDefined(store.levels.segments, "the segments"), "clean");
-  const directory = join(store.directory, "segments");
-  for (const name of await readdir(directory)) await truncate(join(directory, name), 20 * MIB);
+test("skips an unreadable partition until its live data changes", async () => {
+  const store = await fillStore();
+  await store.levels.extents.clean("the open partition");
+  const clean = vi.spyOn(store.levels.extents, "clean");
+  await truncate((await largestFile(join(store.directory, "partitions"), ".ldb")).path, 20 * MIB);
   await store.remove((index) => index < 20);
   await store.reclaim();
   await store.reclaim();

@@ -6,7 +6,6 @@ import { beforeEach, describe, expect, test, vi } from "vitest";
 import { osdId } from "../../../cluster/base/ids.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import { openLevelStore } from "../../../cluster/kv/level-store.ts";
-import { SegmentIndex } from "../../../osd/blob/segment-index.ts";
 import { directoryDisk } from "../../../osd/daemon/osd-disk.ts";
 import type { Finding } from "../../../osd/store/fsck.ts";
 import { BLOCK_BYTES } from "../../../osd/store/journal-file.ts";
@@ -21,21 +20,22 @@ import { keyOf, patternOf, writeFull } from "../../harness/conformance/object-st
 import { flipBit, hashFiles, largestFile, overwriteBytes } from "../../harness/corrupt-file.ts";
 import { expectRejection } from "../../harness/expect-rejection.ts";
 import { temporaryDirectory } from "../../harness/temporary-directory.ts";
+import { moveToSegments } from "../blob/legacy-segments.ts";
 
-const blobStore = "files";
 /** The last object is in a segment, and the others are in a partition. */
 const SIZES = [8_000, 8_001, 8_002, 20_000];
 const LEVEL_STORE = new URL("../../../build/cluster/kv/level-store.js", import.meta.url);
 
 let directory: string;
-const open = () => openLevelObjectStore({ directory, blobStore });
+const open = () => openLevelObjectStore({ directory });
 const tableOf = (database: string) => largestFile(join(directory, database), ".ldb");
 
 beforeEach(async () => {
   directory = join(temporaryDirectory(), "store");
-  const store = await openLevelObjectStore({ directory, blobStore, create: true });
+  const store = await openLevelObjectStore({ directory, create: true });
   for (const size of SIZES) await write(store, size);
   await store.close();
+  await moveToSegments(directory);
   // Reopening turns the logs into tables.
   await (await open()).close();
 });
@@ -64,7 +64,7 @@ async function expectAfterStart(intact: number, repairs: number): Promise<void> 
 
 async function runFsck(shouldRepair = false, trustMetadata = false): Promise<Finding["kind"][]> {
   const kinds: Finding["kind"][] = [];
-  for await (const { kind } of fsckDirectory({ directory, blobStore, shouldRepair, trustMetadata }))
+  for await (const { kind } of fsckDirectory({ directory, shouldRepair, trustMetadata }))
     kinds.push(kind);
   return kinds;
 }
@@ -80,7 +80,7 @@ test.each(["meta", "partitions", "partitions/index", "segment-index", "segments"
   "an OSD does not create a missing %s",
   async (name) => {
     await rm(join(directory, name), { recursive: true });
-    const identity = { cluster: "c", uuid: "u", osd: osdId(3), blobStore } as const;
+    const identity = { cluster: "c", uuid: "u", osd: osdId(3) } as const;
     const opening = directoryDisk(join(directory, "..")).open(identity);
     await expectRejection(opening, "STORE_CORRUPT", "kelp osd replace 3");
     expect(await runFsck()).toEqual(["store"]);
@@ -99,7 +99,7 @@ describe("offline readers", () => {
     await truncate((await tableOf("partitions")).path, 20_000);
     const before = await hashFiles(directory);
     expect(await runFsck()).toEqual(["store", "object"]);
-    const copy = await openStoreCopy({ directory, blobStore });
+    const copy = await openStoreCopy({ directory });
     expect(await countIntact(copy.store)).toBe(3);
     await copy.close();
     expect(await hashFiles(directory)).toEqual(before);
@@ -167,17 +167,6 @@ describe("a damaged table", () => {
     await expectAfterStart(4, 1);
   });
 
-  test("of the segment index leads to a rebuild even after an interrupted start", async () => {
-    await rm((await tableOf("segment-index")).path);
-    const rebuild = vi.spyOn(SegmentIndex.prototype, "rebuild");
-    rebuild.mockRejectedValueOnce(new Error("crash"));
-    await expect(open()).rejects.toThrow("crash");
-    await expectAfterStart(4, 1);
-    await expectAfterStart(4, 1);
-    expect(rebuild).toHaveBeenCalledTimes(2);
-    rebuild.mockRestore();
-  });
-
   test("may take the batch markers with it", async () => {
     await rm((await tableOf("segment-index")).path);
     await expectAfterStart(4, 1);
@@ -185,10 +174,15 @@ describe("a damaged table", () => {
 
   test("that a read runs into makes the store ask for a restart", async () => {
     const store = await open();
-    const { path } = await tableOf("partitions/index");
-    // Three lengths precede the key of the partition's first page.
-    const pageAt = (await readFile(path)).indexOf("b0000000001") - 3;
-    await overwriteBytes(path, pageAt, Buffer.alloc(16, 0xff));
+    const index = join(directory, "partitions/index");
+    const tables = (await readdir(index)).filter((name) => name.endsWith(".ldb"));
+    for (const name of tables.sort().reverse()) {
+      // Three lengths precede the key of the partition's first page.
+      const pageAt = (await readFile(join(index, name))).indexOf("b0000000001") - 3;
+      if (pageAt < 0) continue;
+      await overwriteBytes(join(index, name), pageAt, Buffer.alloc(16, 0xff));
+      break;
+    }
     expect(await countIntact(store)).toBe(1);
     await vi.waitFor(() => expectRejection(store.space(), "STORE_FAILED"), 10_000);
     await store.close();
@@ -242,7 +236,7 @@ test("a torn write of an object that contains a LevelDB log is not damage", asyn
   }
   await store.close();
   const embedded = await readFile((await largestFile(join(directory, "meta"), ".log")).path);
-  const stores = await openLevelStores(directory, { blobStore });
+  const stores = await openLevelStores(directory);
   await stores.extents.write([{ number: 0, bytes: Buffer.concat([embedded, patternOf(100, 1)]) }]);
   await closeLevelStores(stores);
   const { path, size } = await largestFile(join(directory, "partitions"), ".log");
@@ -265,6 +259,6 @@ describe("damage in the newest journal entry", () => {
     await store.close();
     await flipBit(join(directory, "journal"), (await findNewestEntry()) + 30);
     await cp(join(directory, "journal"), join(old, "journal"));
-    await expectRejection(openLevelObjectStore({ directory: old, blobStore }), "STORE_CORRUPT");
+    await expectRejection(openLevelObjectStore({ directory: old }), "STORE_CORRUPT");
   });
 });

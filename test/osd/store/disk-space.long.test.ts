@@ -2,7 +2,6 @@ import { existsSync, readdirSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
-import { BLOB_STORE_KINDS } from "../../../osd/blob/blob-store.ts";
 import { DiskSpace } from "../../../osd/store/disk-space.ts";
 import { openLevelObjectStore } from "../../../osd/store/level-object-store.ts";
 import {
@@ -23,42 +22,39 @@ function mount(bytes: number) {
   return { disk, directory, hasBallast: () => existsSync(join(directory, "ballast")) };
 }
 
-withTmpfs.each(BLOB_STORE_KINDS)(
-  "a store without a free byte starts, reads and frees space (%s)",
-  async (blobStore) => {
-    const { disk, directory, hasBallast } = mount(256 * MIB);
-    const data = patternOf(3 * MIB, 1);
-    const first = await openLevelObjectStore({ directory, blobStore, create: true });
-    await writeFull(first, await first.open(keyOf("a")), data);
-    for (let step = 0; step < 4; step++) await first.space();
-    await first.close();
-    disk.fill();
+withTmpfs("a store without a free byte starts, reads and frees space", async () => {
+  const { disk, directory, hasBallast } = mount(256 * MIB);
+  const data = patternOf(3 * MIB, 1);
+  const first = await openLevelObjectStore({ directory, create: true });
+  await writeFull(first, await first.open(keyOf("a")), data);
+  for (let step = 0; step < 4; step++) await first.space();
+  await first.close();
+  disk.fill();
 
-    const store = await openLevelObjectStore({ directory, blobStore });
-    onTestFinished(() => store.close());
-    const object = await store.open(keyOf("a"));
-    expectBytes(await store.read(object, 0, data.length), data);
-    await writeFull(store, object, patternOf(1, 1));
-    await store.reclaim({
-      isUrgent: () => true,
-      isIdle: () => true,
-      log: SILENT_LOG,
-      throttle: async () => {},
-    });
-    expect(hasBallast()).toBe(false);
-    disk.free();
-    expect((await store.space()).usedBytes).toBeLessThan(MIB);
-    expect(hasBallast()).toBe(true);
-  },
-);
+  const store = await openLevelObjectStore({ directory });
+  onTestFinished(() => store.close());
+  const object = await store.open(keyOf("a"));
+  expectBytes(await store.read(object, 0, data.length), data);
+  await writeFull(store, object, patternOf(1, 1));
+  await store.reclaim({
+    isUrgent: () => true,
+    isIdle: () => true,
+    log: SILENT_LOG,
+    throttle: async () => {},
+  });
+  expect(hasBallast()).toBe(false);
+  disk.free();
+  expect((await store.space()).usedBytes).toBeLessThan(MIB);
+  expect(hasBallast()).toBe(true);
+});
 
-withTmpfs("a small disk gets small segments", async () => {
+withTmpfs("a small disk gets small partitions", async () => {
   const { directory } = mount(128 * MIB);
-  const store = await openLevelObjectStore({ directory, blobStore: "files", create: true });
+  const store = await openLevelObjectStore({ directory, create: true });
   onTestFinished(() => store.close());
   for (const name of "abc")
     await writeFull(store, await store.open(keyOf(name)), patternOf(3 * MIB, 1));
-  expect(readdirSync(join(directory, "segments")).length).toBeGreaterThan(2);
+  expect(readdirSync(join(directory, "partitions")).length).toBeGreaterThan(2);
 });
 
 withTmpfs("a running store keeps its ballast until a compaction can use it", async () => {

@@ -5,7 +5,7 @@ import { poolId } from "../../../cluster/base/ids.ts";
 import { openGuardedStore } from "../../../cluster/kv/guarded-store.ts";
 import { MemoryStore } from "../../../cluster/kv/memory-store.ts";
 import type { KvStore } from "../../../cluster/kv/store.ts";
-import { BLOB_STORE_KINDS, type BlobStore } from "../../../osd/blob/blob-store.ts";
+import type { BlobStore } from "../../../osd/blob/blob-store.ts";
 import { KvBlobStore } from "../../../osd/blob/kv-blob-store.ts";
 import { corruptObject } from "../../../osd/store/corrupt-object.ts";
 import { type FsckProgress, fsck, NumberRuns } from "../../../osd/store/fsck.ts";
@@ -20,14 +20,13 @@ import {
   patternOf,
   writeFull,
 } from "../../harness/conformance/object-store-suite.ts";
-import { openStoredSegments } from "../blob/stored-segment-files.ts";
 import { createMemoryObjectStore } from "./memory-object-store.ts";
 import { storedJournalFile } from "./stored-journal-file.ts";
 
 const DURABLE = { durable: true };
 const LARGE_KEY = objectKey(poolId(1), positionOf(keyOf("large")));
 
-describe.each(BLOB_STORE_KINDS)("with the %s blob store", (blobStore) => {
+describe("fsck", () => {
   let meta: MemoryStore;
   let guards: MemoryStore;
   let blobs: BlobStore;
@@ -37,7 +36,7 @@ describe.each(BLOB_STORE_KINDS)("with the %s blob store", (blobStore) => {
     meta = new MemoryStore();
     guards = new MemoryStore();
     const extents = new MemoryStore();
-    blobs = blobStore === "files" ? await openStoredSegments(extents) : new KvBlobStore(extents);
+    blobs = new KvBlobStore(extents);
     journal = storedJournalFile(new MemoryStore());
 
     store = await openStore();

@@ -4,7 +4,7 @@
  * ones, and fsck must find no leaks.
  */
 
-import { describe, expect, test } from "vitest";
+import { expect, test } from "vitest";
 import { decodeUtf8, utf8 } from "../../../cluster/base/bytes.ts";
 import {
   createPrng,
@@ -13,7 +13,6 @@ import {
   randomInt,
   randomPick,
 } from "../../../cluster/base/prng.ts";
-import { BLOB_STORE_KINDS, type BlobStoreKind } from "../../../osd/blob/blob-store.ts";
 import { BLOCK_BYTES } from "../../../osd/store/journal-file.ts";
 import type { KvObjectStore } from "../../../osd/store/kv-object-store.ts";
 import { findDifference, RandomWorkload } from "../../harness/conformance/object-store-model.ts";
@@ -54,7 +53,6 @@ class CrashRound {
       if (randomInt(this.#prng, 10) === 0) await this.#host.waitFor(acknowledged);
       if (randomInt(this.#prng, 20) === 0) {
         void store.sweep();
-        void this.#host.cleanSegments();
       }
     }
     const { scheduler } = this.#host;
@@ -91,11 +89,11 @@ async function crashDuringRecovery(host: SimStoreHost, prng: Prng): Promise<void
   disk.crash();
 }
 
-async function runSeed(seed: number, blobStore: BlobStoreKind): Promise<string | undefined> {
+async function runSeed(seed: number): Promise<string | undefined> {
   const prng = createPrng(seed);
   const journalBytes = randomPick(prng, JOURNAL_BLOCKS) * BLOCK_BYTES;
   const cacheBytes = randomPick(prng, CACHE_BYTES);
-  const host = new SimStoreHost(seed, {}, { journalBytes, cacheBytes, blobStore });
+  const host = new SimStoreHost(seed, {}, { journalBytes, cacheBytes });
   const workloads = ["1", "2", "3"].map((name) => new RandomWorkload(name, forkPrng(prng)));
   let store = await host.open();
   for (let count = 0; count < RESTARTS; count++) {
@@ -113,23 +111,21 @@ async function runSeed(seed: number, blobStore: BlobStoreKind): Promise<string |
   return (await host.runFsck())[0];
 }
 
-async function runSeeds(from: number, count: number, blobStore: BlobStoreKind): Promise<string[]> {
+async function runSeeds(from: number, count: number): Promise<string[]> {
   const found: string[] = [];
   for (let seed = from; seed < from + count; seed++) {
-    const problem = await runSeed(seed, blobStore);
+    const problem = await runSeed(seed);
     if (problem !== undefined) found.push(`seed ${seed}: ${problem}`);
   }
   return found;
 }
 
-describe.each(BLOB_STORE_KINDS)("with the %s blob store", (blobStore) => {
-  test(`a crash leaves a prefix of each sequencer and no leaks: seeds 1 to ${SEEDS}`, {
-    timeout: TIMEOUT_MS,
-  }, async () => {
-    expect(await runSeeds(1, SEEDS, blobStore)).toEqual([]);
-  });
+test(`a crash leaves a prefix of each sequencer and no leaks: seeds 1 to ${SEEDS}`, {
+  timeout: TIMEOUT_MS,
+}, async () => {
+  expect(await runSeeds(1, SEEDS)).toEqual([]);
+});
 
-  test(`a crash leaves a prefix of each sequencer and no leaks: random seed ${RANDOM_SEED}`, async () => {
-    expect(await runSeeds(RANDOM_SEED, 5, blobStore)).toEqual([]);
-  });
+test(`a crash leaves a prefix of each sequencer and no leaks: random seed ${RANDOM_SEED}`, async () => {
+  expect(await runSeeds(RANDOM_SEED, 5)).toEqual([]);
 });

@@ -3,7 +3,6 @@ import { EMPTY_BYTES, utf8 } from "../../../cluster/base/bytes.ts";
 import { poolId } from "../../../cluster/base/ids.ts";
 import { MemoryStore } from "../../../cluster/kv/memory-store.ts";
 import type { Write } from "../../../cluster/kv/store.ts";
-import { BLOB_STORE_KINDS } from "../../../osd/blob/blob-store.ts";
 import { blobKey } from "../../../osd/blob/kv-blob-store.ts";
 import { objectKey } from "../../../osd/store/meta-keys.ts";
 import { positionOf } from "../../../osd/store/position.ts";
@@ -25,12 +24,10 @@ objectStoreSuite("object store in memory", async () => {
   return { persistent: false, open: async () => store, dispose: () => store.close() };
 });
 
-for (const blobStore of BLOB_STORE_KINDS) {
-  objectStoreSuite(`object store on a simulated disk (${blobStore})`, async () => {
-    const host = new SimStoreHost(1, {}, { blobStore });
-    return { persistent: true, open: () => host.startOpen(), dispose: host.runInBackground() };
-  });
-}
+objectStoreSuite("object store on a simulated disk", async () => {
+  const host = new SimStoreHost(1);
+  return { persistent: true, open: () => host.startOpen(), dispose: host.runInBackground() };
+});
 
 const HEAD_KEY = diskKeyOf("meta", objectKey(poolId(1), positionOf(keyOf("a"))));
 const LARGE = patternOf(600_000, 1);

@@ -2,7 +2,6 @@ import { cp, mkdir, readdir, rename, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { osdId } from "../../../cluster/base/ids.ts";
-import { BLOB_STORE_KINDS, type BlobStoreKind } from "../../../osd/blob/blob-store.ts";
 import { storeDirectory } from "../../../osd/daemon/data-directory.ts";
 import { directoryDisk } from "../../../osd/daemon/osd-disk.ts";
 import { metadataPathOf } from "../../../osd/store/metadata-device.ts";
@@ -20,9 +19,9 @@ import { canMountTmpfs, SmallDisk } from "../../monitor/process/small-disk.ts";
 
 const DATA = patternOf(100_000, 1);
 
-async function createOsd(mount: string | undefined, blobStore?: BlobStoreKind) {
+async function createOsd(mount: string | undefined) {
   const root = temporaryDirectory();
-  const disk = directoryDisk(root, undefined, blobStore, mount);
+  const disk = directoryDisk(root, undefined, mount);
   const identity = await disk.claim("cluster");
   const created = await disk.open(identity);
   await writeFull(created, await created.open(keyOf("a")), DATA);
@@ -31,7 +30,7 @@ async function createOsd(mount: string | undefined, blobStore?: BlobStoreKind) {
   await disk.record(identity, osdId(0));
   /** Starts the OSD, reads its object, and returns its space. */
   const restart = async (newMount?: string) => {
-    const again = directoryDisk(root, undefined, undefined, newMount);
+    const again = directoryDisk(root, undefined, newMount);
     const store = await again.open(await again.claim("cluster"));
     try {
       expectBytes(await store.read(await store.open(keyOf("a")), 0, DATA.length), DATA);
@@ -47,20 +46,17 @@ async function createOsd(mount: string | undefined, blobStore?: BlobStoreKind) {
   };
 }
 
-test.each(BLOB_STORE_KINDS)(
-  "restarts and offline tools find the device (%s)",
-  async (blobStore) => {
-    const { directory, metadata, restart } = await createOsd(temporaryDirectory(), blobStore);
-    expect(await readdir(metadata)).toEqual(expect.arrayContaining(["journal", "meta", "witness"]));
-    const before = await hashFiles(metadata);
-    for await (const finding of fsckDirectory({ directory, blobStore })) expect.fail(finding.text);
-    const copy = await openStoreCopy({ directory, blobStore });
-    expect((await copy.store.open(keyOf("a"))).head?.size).toBe(DATA.length);
-    await copy.close();
-    expect(await hashFiles(metadata)).toEqual(before);
-    await restart();
-  },
-);
+test("restarts and offline tools find the device", async () => {
+  const { directory, metadata, restart } = await createOsd(temporaryDirectory());
+  expect(await readdir(metadata)).toEqual(expect.arrayContaining(["journal", "meta", "witness"]));
+  const before = await hashFiles(metadata);
+  for await (const finding of fsckDirectory({ directory })) expect.fail(finding.text);
+  const copy = await openStoreCopy({ directory });
+  expect((await copy.store.open(keyOf("a"))).head?.size).toBe(DATA.length);
+  await copy.close();
+  expect(await hashFiles(metadata)).toEqual(before);
+  await restart();
+});
 
 test("reports an unreadable device as a disk failure", async () => {
   const { metadata, restart } = await createOsd(temporaryDirectory());

@@ -2,15 +2,12 @@
 
 import { concatBytes } from "../../../cluster/base/bytes.ts";
 import type { KvStore } from "../../../cluster/kv/store.ts";
-import type { BlobStoreKind } from "../../../osd/blob/blob-store.ts";
 import { KvBlobStore } from "../../../osd/blob/kv-blob-store.ts";
-import { SegmentBlobStore } from "../../../osd/blob/segment-blob-store.ts";
 import { fsck } from "../../../osd/store/fsck.ts";
 import { type KvObjectStore, openObjectStore } from "../../../osd/store/kv-object-store.ts";
 import type { DiskFaults } from "../../sim/engine/disk.ts";
 import { DiskFixture } from "../../sim/engine/disk-fixture.ts";
 import { prefixedStore } from "../../sim/engine/prefixed-store.ts";
-import { openStoredSegments } from "../blob/stored-segment-files.ts";
 import { storedJournalFile } from "./stored-journal-file.ts";
 
 const META = Uint8Array.of(1);
@@ -26,13 +23,10 @@ export function diskKeyOf(store: "meta" | "extents", key: Uint8Array): Uint8Arra
 interface SimStoreOptions {
   readonly journalBytes?: number;
   readonly cacheBytes?: number;
-  readonly blobStore?: BlobStoreKind;
 }
 
 export class SimStoreHost extends DiskFixture {
   readonly #options: SimStoreOptions;
-  /** The segments of the open store, unless they are being cleaned. */
-  #idleSegments: SegmentBlobStore | undefined;
 
   constructor(seed: number, faults: Partial<DiskFaults> = {}, options: SimStoreOptions = {}) {
     super(seed, faults);
@@ -42,9 +36,7 @@ export class SimStoreHost extends DiskFixture {
   /** Starts to open the store. The caller must run the scheduler. */
   async startOpen(): Promise<KvObjectStore> {
     const disk = await this.disk.open();
-    const components = await this.#partition(disk);
-    const { blobs } = components;
-    this.#idleSegments = blobs instanceof SegmentBlobStore ? blobs : undefined;
+    const components = this.#partition(disk);
     const store = await openObjectStore({
       ...components,
       space: async () => ({ totalBytes: 1 << 30, usedBytes: 0 }),
@@ -60,35 +52,26 @@ export class SimStoreHost extends DiskFixture {
     return this.waitFor(this.startOpen());
   }
 
-  /** Rewrites every segment file, if the store has any. */
-  async cleanSegments(): Promise<void> {
-    const segments = this.#idleSegments;
-    if (segments === undefined) return;
-    this.#idleSegments = undefined;
-    for (const { segment } of segments.usage()) await segments.clean(segment);
-    this.#idleSegments = segments;
-  }
-
   /** Runs fsck. The store must not be open. */
   runFsck(): Promise<string[]> {
     const collect = async (): Promise<string[]> => {
       const disk = await this.disk.open();
       const found: string[] = [];
 
-      for await (const { text } of fsck(await this.#partition(disk))) found.push(text);
+      for await (const { text } of fsck(this.#partition(disk))) found.push(text);
       await disk.close();
       return found;
     };
     return this.waitFor(collect());
   }
 
-  async #partition(disk: KvStore) {
-    const { blobStore, journalBytes } = this.#options;
+  #partition(disk: KvStore) {
+    const { journalBytes } = this.#options;
     const extents = prefixedStore(disk, EXTENTS);
     return {
       meta: prefixedStore(disk, META),
       guards: prefixedStore(disk, GUARDS),
-      blobs: blobStore === "files" ? await openStoredSegments(extents) : new KvBlobStore(extents),
+      blobs: new KvBlobStore(extents),
       journal: storedJournalFile(prefixedStore(disk, JOURNAL), journalBytes),
     };
   }

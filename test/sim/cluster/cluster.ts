@@ -158,8 +158,6 @@ class Cluster implements Workload {
     return startOsds(this.#simulation, {
       streams: this.#streams,
       coordinator: this.#coordinator,
-      // Every third OSD, so that both stores run with and without synchronous reads.
-      blobStores: ["files", "leveldb", "leveldb"],
       scrubInterval: kinds.includes("rot") || this.#hasSplits ? SCRUB_INTERVAL_MS : 0,
       wrapHandler: (osdNode, handler) =>
         this.#primaries.wrapHandler(osdNode, this.#durability.checkResponses(osdNode, handler)),

@@ -10,7 +10,6 @@ import type { Connectivity, Transport, TransportHandler } from "../../../cluster
 import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
 import type { ControllerSettings } from "../../../controller/core/controller-state.ts";
 import { controllerConfig } from "../../../controller/daemon/controller-config.ts";
-import { type BlobStoreKind, DEFAULT_BLOB_STORE } from "../../../osd/blob/blob-store.ts";
 import { KvBlobStore } from "../../../osd/blob/kv-blob-store.ts";
 import { type OsdSettings, osdConfig } from "../../../osd/config/osd-config.ts";
 import { OBJECT_CLASSES } from "../../../osd/daemon/object-classes.ts";
@@ -18,7 +17,6 @@ import { Osd } from "../../../osd/daemon/osd.ts";
 import { type OsdMessage, osdRegistry } from "../../../osd/message/peer-messages.ts";
 import { openObjectStore } from "../../../osd/store/kv-object-store.ts";
 import type { ObjectStore } from "../../../osd/store/object-store.ts";
-import { openStoredSegments } from "../../osd/blob/stored-segment-files.ts";
 import { storedJournalFile } from "../../osd/store/stored-journal-file.ts";
 import {
   addressOf,
@@ -51,7 +49,6 @@ export const JOURNAL = utf8("j");
 export interface OsdNode {
   readonly osd: OsdId;
   readonly host: string;
-  readonly blobStore: BlobStoreKind;
   /** Number of times that the disk has been replaced. Each disk has its own store UUID. */
   diskCount: number;
   /** The utilization that the store reports. */
@@ -160,10 +157,7 @@ async function openStore(
       // interleavings.
       meta: prefixedStore(env.store, META, { hasSyncReads: osdNode.osd % 2 === 1 }),
       guards: prefixedStore(env.store, GUARDS),
-      blobs:
-        osdNode.blobStore === "files"
-          ? await openStoredSegments(extents)
-          : new KvBlobStore(extents),
+      blobs: new KvBlobStore(extents),
       journal: storedJournalFile(prefixedStore(env.store, JOURNAL)),
       name: `${env.name}'s store`,
       space: async () => ({
@@ -272,13 +266,11 @@ export interface OsdsOptions
     Pick<OsdNodeOptions, "wrapHandler" | "onSend" | "onCorruptStore"> {
   /** 0 disables scrubbing. */
   readonly scrubInterval: number;
-  /** The kinds of blob store, assigned to the OSDs in turn. */
-  readonly blobStores?: readonly BlobStoreKind[];
 }
 
 export function startOsds(
   simulation: Simulation,
-  { streams, scrubInterval, blobStores = [], ...options }: OsdsOptions,
+  { streams, scrubInterval, ...options }: OsdsOptions,
   baseSettings = OSD_SETTINGS,
 ): Map<OsdNode, SimNode> {
   const osdNodes = new Map<OsdNode, SimNode>();
@@ -290,7 +282,6 @@ export function startOsds(
     const osdNode: OsdNode = {
       osd: osdId(id),
       host,
-      blobStore: blobStores[id % blobStores.length] ?? DEFAULT_BLOB_STORE,
       diskCount: 0,
       usedRatio: 0,
       running: undefined,

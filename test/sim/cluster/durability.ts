@@ -18,7 +18,6 @@ import {
 } from "../../../cluster/message/object-version.ts";
 import type { TransportHandler } from "../../../cluster/net/transport.ts";
 import { type Codec, decode } from "../../../cluster/wire/codec.ts";
-import type { BlobStoreKind } from "../../../osd/blob/blob-store.ts";
 import { blobKey } from "../../../osd/blob/kv-blob-store.ts";
 import { OBJECT_CLASSES } from "../../../osd/daemon/object-classes.ts";
 import type { OsdMessage, OsdMessageOf } from "../../../osd/message/peer-messages.ts";
@@ -54,8 +53,8 @@ export class DurabilityChecker {
 
   constructor(osds: ReadonlyMap<OsdNode, SimNode>, reportViolation: (reason: string) => void) {
     this.#reportViolation = reportViolation;
-    for (const [{ osd, blobStore }, { disk }] of osds) {
-      this.#disks.set(osd, new DurableState(disk.image, blobStore));
+    for (const [{ osd }, { disk }] of osds) {
+      this.#disks.set(osd, new DurableState(disk.image));
     }
   }
 
@@ -287,15 +286,13 @@ interface JournalRecord {
  */
 class DurableState {
   readonly #image: DiskImage;
-  readonly #blobStore: BlobStoreKind;
   readonly #journalImage = new Uint8Array(JOURNAL_BYTES);
   /** Decoded journal records by sequence number, valid for `#revision` of the disk. */
   #records = new Map<number, JournalRecord>();
   #revision = -1;
 
-  constructor(image: DiskImage, blobStore: BlobStoreKind) {
+  constructor(image: DiskImage) {
     this.#image = image;
-    this.#blobStore = blobStore;
   }
 
   info(pg: PgId): PgInfo | undefined {
@@ -316,8 +313,6 @@ class DurableState {
   }
 
   hasExtent(number: number): boolean {
-    // Segment files are not parsed here, so only a crash reveals an unsynced extent in them.
-    if (this.#blobStore === "files") return true;
     if (this.#unappliedRecords().some(({ extents }) => extents.has(number))) return true;
     return this.#image.synced.get(concatBytes(EXTENTS, blobKey(number))) !== undefined;
   }

@@ -82,7 +82,7 @@ class SmallCluster {
   addDisks(host: number, count: number): void {
     for (let added = 0; added < count; added++) {
       const osd = osdId(this.#osds.length);
-      const disk = { blobStore: "leveldb", diskCount: 0, usedRatio: 0 } as const;
+      const disk = { diskCount: 0, usedRatio: 0 } as const;
       const osdNode = { osd, host: `h${host}`, running: undefined, ...disk };
       this.#osds.push(osdNode);
       this.#start(host, osdName(osd), (env) =>

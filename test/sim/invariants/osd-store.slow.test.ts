@@ -8,7 +8,6 @@ import { assertDefined } from "../../../cluster/base/assert.ts";
 import { decodeUtf8, utf8 } from "../../../cluster/base/bytes.ts";
 import { ClusterError, isClusterError } from "../../../cluster/base/error.ts";
 import { type OsdId, poolId } from "../../../cluster/base/ids.ts";
-import { BLOB_STORE_KINDS, type BlobStoreKind } from "../../../osd/blob/blob-store.ts";
 import { keyOf, patternOf, writeFull } from "../../harness/conformance/object-store-suite.ts";
 import { PgCluster, READ, type ThreeOsds, type TwoOsds } from "../../osd/pg/pg-cluster.ts";
 import { SimStoreHost } from "../../osd/store/sim-object-store.ts";
@@ -17,13 +16,12 @@ describe("R3: extents are durable before metadata refers to them", () => {
   const LARGE = patternOf(300_000, 1);
 
   /** Power fails at a seed-dependent point in a large write. */
-  async function afterPowerFailure(seed: number, blobStore: BlobStoreKind): Promise<string> {
-    const machine = new SimStoreHost(seed, { writeMsMean: 1, syncMsMean: 1 }, { blobStore });
+  async function afterPowerFailure(seed: number): Promise<string> {
+    const machine = new SimStoreHost(seed, { writeMsMean: 1, syncMsMean: 1 });
     const before = await machine.open();
     const object = await machine.waitFor(before.open(keyOf("a")));
     void writeFull(before, object, LARGE);
-    // The first write to segment files takes longer, because it also creates a segment.
-    const delayMs = ((seed % 20) / 5) * (blobStore === "files" ? 4 : 1);
+    const delayMs = (seed % 20) / 5;
     await machine.scheduler.run(() => false, machine.scheduler.nowMs + delayMs);
     machine.disk.crash();
     const store = await machine.open();
@@ -33,14 +31,11 @@ describe("R3: extents are durable before metadata refers to them", () => {
     return data === "corrupt" ? data : "complete";
   }
 
-  test.each(BLOB_STORE_KINDS)(
-    "a power failure leaves the entire object or none of it (%s)",
-    async (kind) => {
-      const seeds = Array.from({ length: 60 }, (_, seed) => seed);
-      const outcomes = await Promise.all(seeds.map((seed) => afterPowerFailure(seed, kind)));
-      expect(new Set(outcomes)).toEqual(new Set(["absent", "complete"]));
-    },
-  );
+  test("a power failure leaves the entire object or none of it", async () => {
+    const seeds = Array.from({ length: 60 }, (_, seed) => seed);
+    const outcomes = await Promise.all(seeds.map((seed) => afterPowerFailure(seed)));
+    expect(new Set(outcomes)).toEqual(new Set(["absent", "complete"]));
+  });
 });
 
 describe("R4: everything read from disk is verified", () => {

@@ -1,58 +1,48 @@
 import type { Mutant } from "../mutant.ts";
 
-const STORE = "osd/blob/segment-blob-store.ts";
-const TEST = "test/osd/blob/segment-blob-store.slow.test.ts";
+const STORE = "osd/blob/segment-converter.ts";
+const TEST = "test/osd/blob/segment-converter.long.test.ts";
 
 export const SEGMENT_MUTANTS: readonly Mutant[] = [
   {
-    name: "segments/name-not-synced",
-    invariant: "R7: a new segment's directory entry is durable before any record refers to it.",
-    file: "osd/blob/segment-files.ts",
-    find: "await syncDirectory(this.#directory);",
-    replace: "",
-    killedBy: {
-      test: "test/osd/blob/segment-files.long.test.ts",
-      title: "syncs the directory entry",
-    },
+    name: "segments/forgets-before-copy",
+    invariant: "R7: a blob's location is deleted only after its copy is durable.",
+    file: STORE,
+    find: "await this.#partitions.write(blobs);\n      await this.index.update(blobs.map(({ number }) => number));",
+    replace:
+      "await this.index.update(blobs.map(({ number }) => number));\n      await this.#partitions.write(blobs);",
+    killedBy: { test: TEST, title: "loses no blob" },
   },
   {
     name: "segments/trusts-member-records",
-    invariant: "R9: a lost index record does not make the cleaner delete a live blob.",
-    file: "osd/blob/segment-blob-store.ts",
-    find: "!this.#index.isKnownEmpty(segment)",
-    replace: "false",
+    invariant: "R7: a lost index record does not make the conversion drop a live blob.",
+    file: STORE,
+    find: "this.index.units.get(segment)?.liveBytes === 0",
+    replace: "true",
     killedBy: { test: TEST, title: "without the records" },
   },
   {
-    name: "segments/indexes-before-sync",
-    invariant: "R7: segment bytes are durable before any record refers to them.",
-    file: "osd/blob/segment-log.ts",
-    find: "await this.#writer.append(",
-    replace: "void this.#writer.append(",
-    killedBy: { test: TEST, title: "keeps every acknowledged write" },
+    name: "segments/removes-damaged-segment",
+    invariant: "R7: a segment with an unreadable blob is kept.",
+    file: STORE,
+    find: "error !== undefined || !isEmpty()",
+    replace: "!this.index.sizes.has(segment)",
+    killedBy: { test: TEST, title: "until its unreadable blob" },
   },
   {
-    name: "segments/removes-before-relocations-are-durable",
-    invariant: "R7: a segment is removed only after its relocations are durable.",
+    name: "segments/moves-without-lock",
+    invariant: "R7: a move never resurrects a deleted blob.",
     file: STORE,
-    find: "await this.#updateIndex(await Promise.all(live.flat().map(copy)));",
-    replace: "void Promise.all(live.flat().map(copy)).then((moved) => this.#updateIndex(moved));",
-    killedBy: { test: TEST, title: "during cleaning loses no blob" },
-  },
-  {
-    name: "segments/removes-during-read",
-    invariant: "R7: a segment is removed only after its readers have finished.",
-    file: STORE,
-    find: "await this.#readTracker.waitForEarlierReads();",
-    replace: "void this.#readTracker.waitForEarlierReads();",
-    killedBy: { test: TEST, title: "waits for a read of the old location" },
-  },
-  {
-    name: "segments/relocates-without-lock",
-    invariant: "R7: a relocation never resurrects a deleted blob.",
-    file: STORE,
-    find: "this.#withIndexLock(() => this.#relocate(segment, batch))",
-    replace: "this.#relocate(segment, batch)",
+    find: "this.#lock.run(moveBatch)",
+    replace: "moveBatch()",
     killedBy: { test: TEST, title: "does not resurrect a blob" },
+  },
+  {
+    name: "segments/removes-index-before-feature",
+    invariant: "R7: an older build can open the store until the feature is enabled.",
+    file: STORE,
+    find: " || this.#partitions.isLegacyFormat) return;",
+    replace: ") return;",
+    killedBy: { test: TEST, title: "in the legacy format" },
   },
 ];

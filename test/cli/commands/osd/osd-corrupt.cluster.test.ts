@@ -32,7 +32,7 @@ const untilRepaired = () =>
   expect.poll(() => readLayout(directory)?.corruptReplica, POLL).toBeUndefined();
 
 test("scrub detects and repairs a corrupted replica, also across a restart", async () => {
-  const options = ["--port", "0", "--monitors", "1", "--osds", "3", "--blob-store", "files"];
+  const options = ["--port", "0", "--monitors", "1", "--osds", "3"];
   const up = (...args: string[]) => runProcess("up", "--detach", "--json", ...args);
   try {
     const { s3 }: ConnectionInfo = JSON.parse(await up(...options));

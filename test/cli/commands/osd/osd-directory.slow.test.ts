@@ -58,11 +58,9 @@ describe("kelp osd mkfs and fsck", () => {
     });
   });
 
-  test("mkfs records the blob store and rejects another", async () => {
+  test("mkfs ignores the obsolete --blob-store", async () => {
     await mkfs("files", "--blob-store", "files", "--osd", "20");
-    expect(await readdir(storeDirectory(at("files")))).toContain("segments");
-    expect((await mkfs("files", "--blob-store", "leveldb")).err).toContain("cannot use");
-    expect((await cluster.json("osd", "mkfs", "--dir", at("files"))).blobStore).toBe("files");
+    expect(await readdir(storeDirectory(at("files")))).not.toContain("segments");
     expect((await fsck("files")).exitCode).toBe(0);
   });
 

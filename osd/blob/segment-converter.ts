@@ -1,0 +1,153 @@
+/**
+ * Serves the blobs that an older build kept in segment files (`--blob-store files`), and moves them
+ * to the partitions, one segment at a time (invariant R7). New blobs go to the partitions.
+ */
+import { rm } from "node:fs/promises";
+import type { Log } from "../../cluster/base/log.ts";
+import { SerialQueue } from "../../cluster/base/waiters.ts";
+import type { BlobRange, BlobStore, NumberedBlob } from "./blob-store.ts";
+import { asReadError } from "./cleanable-store.ts";
+import { FileReader } from "./file-reader.ts";
+import type { PartitionedBlobStore } from "./partitioned-blob-store.ts";
+import type { SegmentIndex } from "./segment-index.ts";
+
+/** Deletes wait while a batch moves. */
+const BLOBS_PER_BATCH = 16;
+const SEGMENTS_PER_PASS = 64;
+const MIN_GARBAGE_SHARE = 0.12;
+
+interface ConversionOptions {
+  readonly log: Log;
+  isUrgent(): boolean;
+  hasSpaceFor(bytes: number): Promise<boolean>;
+  throttle(bytes: number): Promise<void>;
+}
+
+export class SegmentConverter implements BlobStore {
+  readonly index: SegmentIndex;
+  readonly files = new FileReader();
+  readonly #partitions: PartitionedBlobStore;
+  readonly #onConverted: () => Promise<void>;
+  readonly #lock = new SerialQueue();
+  /** Segments with unreadable blobs. Repairing their objects deletes those blobs. */
+  readonly #damaged = new Set<number>();
+  #isConverted = false;
+
+  constructor(index: SegmentIndex, target: PartitionedBlobStore, onConverted: () => Promise<void>) {
+    this.index = index;
+    this.#partitions = target;
+    this.#onConverted = onConverted;
+    target.receivesOldBlobs = true;
+  }
+
+  async read(number: number): Promise<Uint8Array | undefined> {
+    // A failure may only mean that the blob has just moved, and its segment is gone.
+    const found = !this.#isConverted && (await this.#readSegment(number).catch(() => undefined));
+    return found instanceof Uint8Array ? found : await this.#partitions.read(number);
+  }
+
+  async write(blobs: readonly NumberedBlob[]): Promise<void> {
+    await this.#partitions.write(blobs);
+    if (this.#isConverted) return;
+    // Journal replay writes a blob again because its copy in a segment may be torn.
+    const old = await Promise.all(blobs.map(({ number }) => this.index.locate(number)));
+    if (old.some(Boolean)) await this.#forget(blobs.map(({ number }) => number));
+  }
+
+  async delete(numbers: readonly number[]): Promise<void> {
+    await this.#forget(numbers);
+    await this.#partitions.delete(numbers);
+  }
+
+  async *list(range: BlobRange): AsyncIterable<number> {
+    if (!this.#isConverted) yield* this.index.list("b", range.first, range.end);
+    yield* this.#partitions.list(range);
+  }
+
+  async close(): Promise<void> {
+    await this.#lock.drained;
+    await Promise.all([this.index.store, this.files, this.#partitions].map((each) => each.close()));
+  }
+
+  /** Converts some of the remaining segments. Calls must not overlap. */
+  async convert(options: ConversionOptions): Promise<void> {
+    const { sizes, units } = this.index;
+    const before = sizes.size;
+    while (before - sizes.size < SEGMENTS_PER_PASS) {
+      const segment = this.#select(options.isUrgent());
+      if (segment === undefined) break;
+      const liveBytes = units.get(segment)?.liveBytes ?? 0;
+      if (liveBytes > 0 && !(await options.hasSpaceFor(liveBytes))) break;
+      if (this.index.needsRebuild) await this.#lock.run(() => this.index.rebuild());
+      else await this.#convertSegment(segment, options);
+    }
+    if (sizes.size < before) options.log.info(`converting segment files: ${sizes.size} left`);
+    if (sizes.size > 0 || this.#isConverted || this.#partitions.isLegacyFormat) return;
+    this.#isConverted = true;
+    this.#partitions.receivesOldBlobs = false;
+    await this.#lock.run(() => this.index.store.close().then(this.#onConverted));
+  }
+
+  /** Old blobs slow down lookups in legacy partitions, so only a lack of space moves them there. */
+  #select(isUrgent: boolean): number | undefined {
+    const { isLegacyFormat } = this.#partitions;
+    const minShare = isLegacyFormat && !isUrgent ? 1 : MIN_GARBAGE_SHARE;
+    for (const [segment] of this.index.units.byGarbageShare(minShare))
+      if (!this.#damaged.has(segment)) return segment;
+    for (const segment of isLegacyFormat ? [] : this.index.sizes.keys())
+      if (!this.#damaged.has(segment)) return segment;
+    return undefined;
+  }
+
+  async #convertSegment(segment: number, options: ConversionOptions): Promise<void> {
+    const path = this.index.pathOf(segment);
+    const isEmpty = () => this.index.units.get(segment)?.liveBytes === 0;
+    let error = await this.#moveBlobs(segment, options);
+    if (error === undefined && !isEmpty()) {
+      await this.#lock.run(() => this.index.rebuild());
+      error = await this.#moveBlobs(segment, options);
+    }
+    if (error !== undefined || !isEmpty()) {
+      this.#damaged.add(segment);
+      return options.log.warn(`keeping ${path} until a deep scrub repairs its objects`, { error });
+    }
+    await rm(path, { force: true });
+    await this.files.close(path);
+    this.index.sizes.delete(segment);
+    this.index.units.delete(segment);
+  }
+
+  /** Moves the readable blobs of a segment, and returns the error of an unreadable one. */
+  async #moveBlobs(segment: number, { throttle }: ConversionOptions): Promise<Error | undefined> {
+    const numbers: number[] = [];
+    for await (const number of this.index.list("s", segment, segment + 1)) numbers.push(number);
+    let error: Error | undefined;
+    const moveBatch = async (): Promise<number> => {
+      const blobs: NumberedBlob[] = [];
+      for (const number of numbers.splice(0, BLOBS_PER_BATCH)) {
+        const bytes = await this.#readSegment(number);
+        if (bytes instanceof Uint8Array) blobs.push({ number, bytes });
+        else error ??= bytes;
+      }
+      await this.#partitions.write(blobs);
+      await this.index.update(blobs.map(({ number }) => number));
+      return blobs.reduce((sum, { bytes }) => sum + bytes.byteLength, 0);
+    };
+    while (numbers.length > 0) await throttle(await this.#lock.run(moveBatch));
+    return error;
+  }
+
+  async #readSegment(number: number): Promise<Uint8Array | Error | undefined> {
+    const at = await this.index.locate(number);
+    if (at === undefined || at instanceof Error) return at;
+    return this.files.read(this.index.pathOf(at.segment), at.offset, at.length).catch(asReadError);
+  }
+
+  async #forget(numbers: readonly number[]): Promise<void> {
+    if (this.#isConverted) return;
+    for (const old of await this.#lock.run(() => this.index.update(numbers))) {
+      if (old instanceof Error) this.#damaged.clear();
+      else if (old !== undefined) this.#damaged.delete(old.segment);
+    }
+  }
+}
