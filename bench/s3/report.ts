@@ -36,7 +36,7 @@ export function formatS3Section(results: S3Results): string {
   const peerNote =
     peerWarmUpFactor === warmUpFactor
       ? ""
-      : ` The other systems have no JIT compiler, and got ${peerWarmUpFactor / warmUpFactor} times as many.`;
+      : ` The other systems have no JIT compiler, and got ${Math.round((100 * peerWarmUpFactor) / warmUpFactor)} % as many.`;
   const absent = Object.values(SIDES).filter((side) => isServer(side) && !sides.includes(side));
   const notes = [
     ...absent.map(({ title }) => `${title} was not measured.`),
