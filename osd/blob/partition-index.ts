@@ -9,6 +9,7 @@
  * marks can be derived from the tables again. Names are never reused and marks are never cleared,
  * so a lost or stale record never makes the cleaner drop a live blob (invariant R13).
  */
+import { concatBytes, EMPTY_BYTES } from "../../cluster/base/bytes.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
 import { type ChecksummedStore, openChecksummedStore } from "../../cluster/kv/checksummed-store.ts";
 import { keyToString } from "../../cluster/kv/level-manifest.ts";
@@ -101,11 +102,7 @@ export class PartitionIndex {
   /** Returns undefined if the partition lacks the blob, or if its page is lost or corrupt. */
   async locate(name: string, number: number): Promise<BlobEntry | undefined> {
     const page = await this.#readCachedPage(pageId(name, number));
-    const slot = number % PAGE_BLOBS;
-    for (let at = 0; page !== undefined && at < page.byteLength; at += ENTRY_SIZE) {
-      if (page[at] === slot) return decodePage(page.subarray(at, at + ENTRY_SIZE), number)[0];
-    }
-    return undefined;
+    return decodePage(page && findEntry(page, number), number)[0];
   }
 
   /** Lists a partition's entries in a non-empty range. Omits those of lost and corrupt pages. */
@@ -197,16 +194,20 @@ export class PartitionIndex {
     const stored = await this.#readPages(plans.flatMap(({ pages }) => pages.map(({ id }) => id)));
     for (const { partition, pages } of plans) {
       let bytes = 0;
-      for (const { id, first, entries: marks } of pages) {
-        const old = decodePage(stored.get(id), first);
-        const entries = new Map(old.map((entry) => [entry.number, entry]));
-        // An open partition has no entries other than marks.
-        const found = marks.filter(
-          ({ number }) => partition.state === "open" || entries.has(number),
-        );
-        for (const mark of found) entries.set(mark.number, mark);
-        bytes += sumLengths(old) - sumLengths([...entries.values()]);
-        if (found.length > 0) writes.push(putPage(id, [...entries.values()]));
+      for (const { id, entries: marks } of pages) {
+        // Scattered deletes touch one entry per page, so the other entries are not decoded.
+        let page: Uint8Array = Buffer.from(stored.get(id) ?? EMPTY_BYTES);
+        let isChanged = false;
+        for (const mark of marks) {
+          const old = findEntry(page, mark.number);
+          // An open partition has no entries other than marks.
+          if (old === undefined && partition.state !== "open") continue;
+          bytes += sumLengths(decodePage(old, mark.number));
+          if (old === undefined) page = concatBytes(page, encodePage([mark]));
+          else old.set(encodePage([mark]));
+          isChanged = true;
+        }
+        if (isChanged) writes.push(putPage(id, page));
       }
       if (bytes === 0) continue;
       const liveBytes = Math.max(0, partition.liveBytes - bytes);
@@ -278,7 +279,9 @@ function buildRecords(name: string, contents: PartitionContents, deleted: Readon
     liveBytes,
     garbageBytes: contents.hiddenBytes + sumLengths(sorted) - liveBytes,
   };
-  const pages = groupByPage(name, entries).map((page) => putPage(page.id, page.entries));
+  const pages = groupByPage(name, entries).map((page) =>
+    putPage(page.id, encodePage(page.entries)),
+  );
   return { partition, writes: [...pages, putSummary(partition)] };
 }
 
@@ -291,24 +294,36 @@ function deletedEntry(number: number): BlobEntry {
 }
 
 function groupByPage(name: string, entries: readonly BlobEntry[]) {
-  const pages = new Map<number, { id: string; first: number; entries: BlobEntry[] }>();
+  const pages = new Map<number, { id: string; entries: BlobEntry[] }>();
   for (const entry of entries) {
     const first = entry.number - (entry.number % PAGE_BLOBS);
-    const page = pages.get(first) ?? { id: pageId(name, first), first, entries: [] };
+    const page = pages.get(first) ?? { id: pageId(name, first), entries: [] };
     page.entries.push(entry);
     pages.set(first, page);
   }
   return [...pages.values()];
 }
 
-function putPage(id: string, entries: readonly BlobEntry[]): Write {
+function putPage(id: string, value: Uint8Array): Write {
+  return { type: "put", key: toKey(id), value };
+}
+
+function encodePage(entries: readonly BlobEntry[]): Uint8Array {
   const value = Buffer.allocUnsafe(entries.length * ENTRY_SIZE);
   let at = 0;
   for (const { number, table, offset, length } of entries) {
     at = value.writeUInt8(number % PAGE_BLOBS, at);
     for (const field of [table, offset, length]) at = value.writeUInt32BE(field, at);
   }
-  return { type: "put", key: toKey(id), value };
+  return value;
+}
+
+/** Returns a view of the blob's entry in its page. */
+function findEntry(page: Uint8Array, number: number): Uint8Array | undefined {
+  const slot = number % PAGE_BLOBS;
+  for (let at = 0; at < page.byteLength; at += ENTRY_SIZE)
+    if (page[at] === slot) return page.subarray(at, at + ENTRY_SIZE);
+  return undefined;
 }
 
 /** `member` is any blob number of the page. */
