@@ -28,7 +28,8 @@ import { type Partition, PartitionIndex } from "./partition-index.ts";
 const INDEX_DIRECTORY = "index";
 const INDEX_OPTIONS = {
   compression: false,
-  writeBufferBytes: 1 << 20,
+  // A scattered delete rewrites a whole page, and each flush can then rewrite the whole index.
+  writeBufferBytes: 4 << 20,
   verifyFiles: "indexes",
   maxStartupChecks: 16,
   // Bounds the mapped memory at 128 MiB.

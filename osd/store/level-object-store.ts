@@ -159,7 +159,8 @@ class StoreOpener {
     // The directory of the guard database is part of the on-disk format.
     const guards = await this.#openMetadata("witness", {
       ...META_STORE_OPTIONS,
-      writeBufferBytes: writeBufferBytes / 4,
+      // Guards are small, but the compaction after a flush costs mainly per record.
+      writeBufferBytes: writeBufferBytes / 2,
       // An older store has none. `meta/` records whether it must exist (guarded-store.ts).
       create: true,
     });
