@@ -42,7 +42,7 @@ const RETRY_DELAY_MS = 20;
 /** A split that blocks a key for this long is aborted, assuming that its gateway has crashed. */
 const STALLED_SPLIT_MS = 2_000;
 /**
- * With uniformly distributed keys, all shards fill up at the same time. Splitting them all at once
+ * With uniformly distributed keys, many shards can be due at one time. Splitting them all at once
  * would leave the OSDs little capacity for client writes. Overdue splits are exempt, or shards
  * would grow without bound while writes outpace the splits.
  */

@@ -1,5 +1,5 @@
 /**
- * Online resharding (invariant G3). A shard moves its upper half, or just its tail, to a new shard
+ * Online resharding (invariant G3). A shard moves its upper keys, or just its tail, to a new shard
  * while clients continue to write. The gateway drives the split and may crash after any step:
  *
  *   beginSplit   the source starts to log changed omap entries
@@ -55,7 +55,7 @@ export const splittingMethods = {
       failWith(context, "BUSY");
     }
     const tail = await findTailSplit(shard, positionOfKey(triggerKey));
-    const at = tail ?? (await findMedianKey(shard)) ?? failWith(context, "TOO_SMALL");
+    const at = tail ?? (await findSplitKey(shard)) ?? failWith(context, "TOO_SMALL");
     // Sequential writes all hit the tail, so a brief freeze is cheaper than writing them twice.
     const isFrozen = tail !== undefined && (await hasFewEntriesFrom(shard, at));
     shard.endSplit();
@@ -218,7 +218,7 @@ async function readChangedEntries(context: MethodContext, logged: readonly Uint8
 
 /**
  * Returns `position` as the split point if it is in the shard's tail. With sequential keys, all
- * further writes go to the new shard, so splitting there avoids repeatedly moving half of the
+ * further writes go to the new shard, so splitting there avoids repeatedly moving a third of the
  * entries and their inline data.
  */
 async function findTailSplit(shard: Shard, position: IndexPosition) {
@@ -249,15 +249,22 @@ async function hasFewEntriesFrom({ context, header }: Shard, at: IndexPosition):
   return true;
 }
 
-/** Returns the position of the median key, or undefined if there are fewer than two keys. */
-async function findMedianKey({ context, header }: Shard) {
+/**
+ * Returns the position of the first key to move, or undefined if there are fewer than two keys.
+ *
+ * A shard that has just filled up moves a third of its keys. With random keys, equal halves would
+ * fill at the same rate, so all shards of a bucket would split at the same time. A third also
+ * copies less: 0.52 keys per new key instead of 0.72. An overdue shard is halved, which brings it
+ * below the limit in fewer rounds.
+ */
+async function findSplitKey({ context, header, splitNeed }: Shard) {
   const { from, to, counts } = header;
   const range = rangeOfKind("e", { from, until: to });
-  let remainingKeys = Math.floor(counts.keys / 2);
+  let remainingKeys = counts.keys - Math.ceil(counts.keys / (splitNeed === "due" ? 3 : 2));
   let start = range.from;
   for (;;) {
     const limit = Math.min(remainingKeys + 1, PAGE_ENTRIES);
-    const page = await context.getRange({ ...range, from: start, limit });
+    const page = await context.getRange({ ...range, from: start, limit, keysOnly: true });
     const last = page.entries.at(-1);
     if (last === undefined) return undefined;
     remainingKeys -= page.entries.length;

@@ -24,6 +24,21 @@ test("a write near the end splits off the tail, and any other splits at the medi
   for (const triggerKey of ["k44", "k00", "a"]) expect(await splitsAt(triggerKey)).toBe("k24");
 });
 
+test.each([
+  { need: "due", entries: 10_000, keys: "abcdefghijkl", firstMoved: "i" },
+  { need: "due", entries: 10_000, keys: "ab", firstMoved: "b" },
+  { need: "overdue", entries: 40_000, keys: "abcdefghijkl", firstMoved: "g" },
+])(
+  "a split of $keys that is $need starts at $firstMoved",
+  async ({ entries, keys, firstMoved }) => {
+    const fixture = await IndexFixture.start({ counts: { ...NO_COUNTS, entries } });
+    for (const key of keys) await fixture.put(key, "one");
+    const input = { ...SPLIT, target: "n", triggerKey: "a" };
+    const { at } = await fixture.callOk(indexClass.beginSplit, input);
+    expect([...at]).toEqual([...positionOfKey(firstMoved)]);
+  },
+);
+
 test("freezing blocks writes to the moving keys, and an aborted split has no effect", async () => {
   const fixture = await IndexFixture.start();
   for (const key of KEYS) await fixture.put(key, "one");
