@@ -79,6 +79,8 @@ export interface PendingWrite {
   readonly reserve: ReserveQuota;
   /** The stripes for which this write has recorded an intent, with their writes in flight. */
   readonly intents: { readonly id: string; readonly writes: readonly Promise<void>[] }[];
+  /** The memory that was borrowed for a buffered body. */
+  loan?: number;
 }
 
 /** Runs a write that adds `objects` objects, charged to the quotas of the bucket and its owner. */
@@ -88,9 +90,11 @@ export function withQuota<T>(
   run: (write: PendingWrite) => Promise<T>,
 ): Promise<T> {
   const getOwner = () => options.users.byId(bucket.owner);
-  const result = options.quotas.withBucketReservation(bucket, getOwner, objects, (reserve) => {
+  const done = options.quotas.withBucketReservation(bucket, getOwner, objects, async (reserve) => {
     const write: PendingWrite = { options, ticket, bucket, key, pool, reserve, intents: [] };
-    return run(write).catch(async (error: unknown) => {
+    try {
+      return await run(write);
+    } catch (error) {
       // If the cluster is unavailable, the cleanup would only delay the response.
       if (!isClusterError(error) && !isServiceError(error, "INDEX_BUSY")) {
         await discardStripes(write).catch((cause: unknown) =>
@@ -98,9 +102,11 @@ export function withQuota<T>(
         );
       }
       throw error;
-    });
+    } finally {
+      if (write.loan !== undefined) ticket.release(write.loan);
+    }
   });
-  return result.catch((error: unknown) => {
+  return done.catch((error: unknown) => {
     throw toServiceError(error, key);
   });
 }
@@ -135,8 +141,8 @@ interface BufferedBody {
 }
 
 /**
- * Reads a whole object. A large one is stored as stripes, encrypted with `dataKey`; a small one is
- * returned for `commitBuffered`. `size` is undefined if it is not known yet.
+ * Reads a whole object. If it fits in one stripe and in memory, it is returned for `commitBuffered`.
+ * Otherwise it is stored as stripes, encrypted with `dataKey`. `size` is undefined if it is unknown.
  */
 export async function receiveBody(
   write: PendingWrite,
@@ -147,7 +153,10 @@ export async function receiveBody(
   await write.reserve(size ?? 0);
   // Wait for memory before reading, so that a waiting upload buffers nothing.
   if ((size ?? Infinity) > MAX_UNRESERVED_BYTES) await write.ticket.reserve(0, MIN_TRANSFER_BYTES);
-  const maxBytes = size !== undefined && size <= MIN_TRANSFER_BYTES ? size : MAX_UNRESERVED_BYTES;
+  const wanted = size ?? MAX_UNRESERVED_BYTES;
+  if (wanted > MIN_TRANSFER_BYTES && wanted <= Math.min(STRIPE_BYTES, write.ticket.spareBytes))
+    write.loan = write.ticket.borrow(wanted);
+  const maxBytes = wanted <= (write.loan ?? MIN_TRANSFER_BYTES) ? wanted : MAX_UNRESERVED_BYTES;
   const first = await source.next(maxBytes + 1);
   if (sizeOf(first) <= maxBytes) {
     const delay = write.ticket.pace(sizeOf(first));

@@ -36,7 +36,7 @@ import {
   type SwiftGateway,
   type SwiftOptions,
 } from "../../../gateway/swift/gateway.ts";
-import { UNLIMITED_TICKET } from "../../../gateway/ticket.ts";
+import { MIN_TRANSFER_BYTES, UNLIMITED_TICKET } from "../../../gateway/ticket.ts";
 import { newUser } from "../../../gateway/users/user.ts";
 import { UserIndex } from "../../../gateway/users/user-directory.ts";
 import { WebhookStore } from "../../../gateway/webhooks/webhook-store.ts";
@@ -48,7 +48,8 @@ const HOST = "s3.test";
 export const WEBSITE_DOMAIN = "website.test";
 export const REQUEST_IDS = {
   ids: { requestId: "request", hostId: "host" },
-  ticket: UNLIMITED_TICKET,
+  // With little spare memory, a test needs no body of several stripes to cover streamed uploads.
+  ticket: { ...UNLIMITED_TICKET, spareBytes: MIN_TRANSFER_BYTES },
 };
 export const DAY_MS = 86_400_000;
 
@@ -68,6 +69,7 @@ export interface AssemblyOptions<Client extends CollectorOptions["client"] & Dat
   /** By default, damage is logged as an error. */
   readonly reportDamage?: ReportDamage;
   readonly keystone?: SwiftOptions["keystone"];
+  readonly reservedIds?: number;
 }
 
 /** Small enough for tests to use up reservations. */
@@ -87,6 +89,7 @@ export function assembleGateway<Client extends CollectorOptions["client"] & Data
   post = () => Promise.reject(new Error("no receiver")),
   classPools,
   keystone,
+  reservedIds = RESERVED_IDS,
   marker = createMemoryMarker(),
   reportDamage = (subject, error) => log.error(`${subject.name} is damaged`, { error }),
 }: AssemblyOptions<Client>): AssembledGateway<Client> {
@@ -118,7 +121,7 @@ export function assembleGateway<Client extends CollectorOptions["client"] & Data
     buckets,
     quotas: new Quotas(buckets, clock),
     stripes: { client, pool: pools.data },
-    reservations: new Reservations({ ...index, clock, log, newId, batchSize: RESERVED_IDS }),
+    reservations: new Reservations({ ...index, clock, log, newId, batchSize: reservedIds }),
     findClassPool: (storageClass: string) => classPools?.get(storageClass),
     reportDamage,
     keys: new KeyStore({ ...index, clock, keyring: KEYRING, randomBytes }),
@@ -166,10 +169,14 @@ export function createUserIndex(tenants: Readonly<Record<string, string>>): User
 }
 
 /** Returns a client for the named user. With an empty name, requests are unsigned. */
-export function callerTo(gateway: SwiftGateway, name: string): S3Caller {
+export function callerTo(
+  gateway: SwiftGateway,
+  name: string,
+  ticket = REQUEST_IDS.ticket,
+): S3Caller {
   return createCaller(gateway, name, async (request, bytes) => {
     const body = Readable.from(bytes.byteLength === 0 ? [] : [bytes], { objectMode: false });
-    return await bufferResponse(await respond(gateway, { ...REQUEST_IDS, request, body }));
+    return await bufferResponse(await respond(gateway, { ...REQUEST_IDS, ticket, request, body }));
   });
 }
 

@@ -24,6 +24,7 @@ import {
   UNLIMITED_TICKET,
 } from "../../../gateway/ticket.ts";
 import { EXTENT_BYTES } from "../../../osd/store/object-data.ts";
+import { callerTo } from "../http/assembled-gateway.ts";
 import { setQuota, startBucket } from "../s3/handlers/gateway-fixture.ts";
 import { DATA_POOL, FakeClient, FakeClock, FakeCluster } from "../store/fake-cluster.ts";
 
@@ -72,14 +73,63 @@ function intentCount(step: ObjectStep): readonly number[] {
 }
 
 test.each([
-  [MAX_UNRESERVED_BYTES, false],
-  [MIN_TRANSFER_BYTES, true],
-])("buffers a body of up to %i bytes (length declared: %s)", async (limit, isDeclared) => {
-  const { write, operations } = await start();
-  const receive = (size: number) => receiveBody(write, zeros(size), isDeclared ? size : undefined);
-  expect([(await receive(limit)).type, operations]).toEqual(["buffered", []]);
-  expect((await receive(limit + 1)).type).toBe("striped");
-});
+  [MAX_UNRESERVED_BYTES, false, Infinity],
+  [MIN_TRANSFER_BYTES, true, 0],
+  [STRIPE_BYTES / 4, true, STRIPE_BYTES / 4],
+  [STRIPE_BYTES, true, Infinity],
+])(
+  "buffers a body of up to %i bytes (length declared: %s)",
+  async (limit, isDeclared, spareBytes) => {
+    const { write, operations } = await start();
+    write.ticket = { ...UNLIMITED_TICKET, spareBytes };
+    const receive = (size: number) =>
+      receiveBody(write, zeros(size), isDeclared ? size : undefined);
+    expect([(await receive(limit)).type, operations]).toEqual(["buffered", []]);
+    expect((await receive(limit + 1)).type).toBe("striped");
+  },
+);
+
+test.each([false, true])(
+  "a buffered stripe holds its loan until the write ends (fails: %s)",
+  async (fails) => {
+    const { write } = await start();
+    const ticket = {
+      ...UNLIMITED_TICKET,
+      borrow: vi.fn((bytes: number) => bytes),
+      release: vi.fn(),
+    };
+    const source: ByteSource = {
+      async next(size) {
+        expect(ticket.borrow.mock.calls).toEqual([[STRIPE_BYTES]]);
+        if (fails) throw new Error("disconnected");
+        return await zeros(STRIPE_BYTES).next(size);
+      },
+    };
+    const writing = withQuota({ ...write, ticket }, 1, async (pending) => {
+      await receiveBody(pending, source, STRIPE_BYTES);
+      expect(ticket.release).not.toHaveBeenCalled();
+    });
+    await (fails ? expect(writing).rejects.toThrow("disconnected") : writing);
+    expect(ticket.release.mock.calls).toEqual([[STRIPE_BYTES]]);
+  },
+);
+
+test.each([false, true])(
+  "an encrypted stripe and its copy need no intent (erasure-coded: %s)",
+  async (isCoded) => {
+    const { fixture, operations } = await start();
+    if (isCoded) fixture.cluster.erasurePools.add(DATA_POOL);
+    const alice = callerTo(fixture.gateway, "alice", UNLIMITED_TICKET);
+    const body = Buffer.alloc(STRIPE_BYTES, "stripe");
+    const headers = { "x-amz-server-side-encryption": "AES256" };
+    fixture.gateway.reservations.take("", undefined);
+    await setImmediate();
+    await alice.put("/bucket/key", body, headers);
+    await alice.put("/bucket/copy", "", { "x-amz-copy-source": "/bucket/key", ...headers });
+    expect(operations).toEqual(["stripe", "stripe"]);
+    expect(body.equals((await alice.get("/bucket/copy")).bytes)).toBe(true);
+  },
+);
 
 test("a body of unknown length is cut off as soon as it exceeds the quota", async () => {
   const { write, fixture, operations } = await start();

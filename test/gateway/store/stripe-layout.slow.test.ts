@@ -23,6 +23,7 @@ import { WholeStripes } from "../../../gateway/store/stripe-layout.ts";
 import { writeStripe } from "../../../gateway/store/stripes.ts";
 import { toSwiftError } from "../../../gateway/swift/swift-error.ts";
 import { MIN_TRANSFER_BYTES, type Ticket, UNLIMITED_TICKET } from "../../../gateway/ticket.ts";
+import { REQUEST_IDS } from "../http/assembled-gateway.ts";
 import { DAY_MS, startBucket } from "../s3/handlers/gateway-fixture.ts";
 import { completionXml } from "../s3/handlers/s3-caller.ts";
 import { DATA_POOL } from "./fake-cluster.ts";
@@ -37,7 +38,7 @@ async function start(...loans: number[]) {
   cluster.erasurePools.add(DATA_POOL);
   let count = 0;
   const borrow = vi
-    .spyOn(UNLIMITED_TICKET, "borrow")
+    .spyOn(REQUEST_IDS.ticket, "borrow")
     .mockImplementation((bytes) =>
       Math.min(bytes, (loans[count++ % loans.length] ?? Infinity) * UNIT),
     );

@@ -111,4 +111,12 @@ export const STRIPE_MUTANTS: readonly Mutant[] = [
     replace: "this.#hedgeCredit -= 0",
     killedBy: { test: reader, title: "hedges few reads" },
   },
+  {
+    name: "stripes/buffers-without-loan",
+    invariant: "G28: a stripe is no larger than the memory that its upload holds.",
+    file: "gateway/service/object-data.ts",
+    find: "Math.min(STRIPE_BYTES, write.ticket.spareBytes)",
+    replace: "STRIPE_BYTES",
+    killedBy: { test: "test/gateway/service/object-data.test.ts", title: "buffers a body" },
+  },
 ];
