@@ -13,8 +13,8 @@ import { PartitionWriter } from "./partition-writer.ts";
 
 /** Holds two stripes. */
 const MAX_APPEND_BYTES = 9 << 20;
-/** Smaller appends go through the page cache, where reads then find them. */
-const MIN_DIRECT_BYTES = 512 << 10;
+/** Small appends, and those of small blobs, go through the page cache, where reads then find them. */
+const MIN_DIRECT = { bytes: 512 << 10, bytesPerBlob: 160 << 10 } as const;
 /** Writes that need not be durable accumulate up to this size, which saves syncs and padding. */
 const MAX_DEFERRED_BYTES = 4 << 20;
 const WRITE_FLAGS = constants.O_WRONLY | constants.O_DSYNC;
@@ -107,7 +107,7 @@ export class BulkWriter extends PartitionWriter {
     const buffer = spareBuffers.pop() ?? Buffer.from(allocateAligned(MAX_APPEND_BYTES).buffer);
     try {
       const { entries, bytes } = this.#table.encode(append.blobs.splice(0), this.#size, buffer);
-      await this.#writeFully(bytes);
+      await this.#writeFully(bytes, entries.length);
       this.#size += bytes.byteLength;
       this.garbageBytes += bytes.byteLength - append.bytes;
       for (const entry of entries) this.#entries.set(entry.number, entry);
@@ -118,9 +118,10 @@ export class BulkWriter extends PartitionWriter {
     }
   }
 
-  async #writeFully(bytes: Uint8Array): Promise<void> {
+  async #writeFully(bytes: Uint8Array, blobCount: number): Promise<void> {
     // Allocating page cache would take a quarter of the CPU time of a large append.
-    const direct = bytes.byteLength >= MIN_DIRECT_BYTES && this.#directFile;
+    const minBytes = Math.max(MIN_DIRECT.bytes, blobCount * MIN_DIRECT.bytesPerBlob);
+    const direct = bytes.byteLength >= minBytes && this.#directFile;
     let at = direct ? await writeDirect(direct, bytes, this.#size) : 0;
     // A full disk first causes a short write. Writing the remainder reports the error.
     while (at < bytes.byteLength)

@@ -64,8 +64,7 @@ export class SpaceReclaimer {
     if (this.#writtenBytes < Math.max(this.#freeBytes * WRITE_SHARE, ADMISSION_BYTES)) return;
     this.#writtenBytes = 0;
     this.#admission?.abort();
-    if (!this.#isRunning) this.#startRound();
-    else if (!this.#isSweeping) this.#startSweep();
+    if (!this.#isSweeping) this.#startSweep();
   }
 
   #startRound(): void {
@@ -89,6 +88,7 @@ export class SpaceReclaimer {
     this.#isSweeping = true;
     this.#options.store.sweep().then(() => {
       this.#isSweeping = false;
+      if (!this.#isRunning) this.#startRound();
     }, this.#options.fail);
   }
 

@@ -14,6 +14,7 @@ import { assert } from "../../cluster/base/assert.ts";
 import { concatBytes, EMPTY_BYTES, toHex } from "../../cluster/base/bytes.ts";
 import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
 import { poolId } from "../../cluster/base/ids.ts";
+import { OrderedMap } from "../../cluster/base/ordered-map.ts";
 import type { ChecksummedStore } from "../../cluster/kv/checksummed-store.ts";
 import { openGuardedStore } from "../../cluster/kv/guarded-store.ts";
 import type { KeyRange, KvStore } from "../../cluster/kv/store.ts";
@@ -56,7 +57,7 @@ import type {
 import { OmapStore } from "./omap-store.ts";
 import { isInlineValue, OmapValues, referencedExtent } from "./omap-values.ts";
 import { OpenObjects, StoredObject } from "./open-objects.ts";
-import { decodePosition } from "./position.ts";
+import { decodePosition, isWithin } from "./position.ts";
 import { Sequencers } from "./sequencer.ts";
 import { TransactionContext } from "./transaction-context.ts";
 import { recoverJournal, WriteAheadLog } from "./write-ahead-log.ts";
@@ -339,20 +340,27 @@ export class KvObjectStore implements ObjectStore {
     mark: Mark,
   ): Promise<readonly MarkedObject[]> {
     this.#requireUsable();
-    await this.#wal.flush();
     const { gte, lt } = headRange(bounds);
-    const range = { gte: markKey(mark, gte), lt: markKey(mark, lt), limit };
+    const [from, until] = [markKey(mark, gte), markKey(mark, lt)];
     const id = `${mark} ${toHex(gte)} ${toHex(lt)}`;
-    const { appliedWriteCount } = this.#wal;
-    if (this.#unmarkedRanges.get(id) === appliedWriteCount) return [];
-    const listed: MarkedObject[] = [];
-    for await (const [key, value] of this.#meta.iterateLenient(range)) {
-      const position = positionOfKey(stripMarkPrefix(key));
-      listed.push({ name: decodePosition(position).name, position, markMs: decodeMark(value) });
+    // Jobs poll this listing, so it overlays the journal's changes instead of flushing them.
+    const { appliedWriteCount, unappliedMarks } = this.#wal;
+    const changes = unappliedMarks.filter(({ key }) => isWithin(key, { from, until }));
+    const marks = new OrderedMap<Uint8Array | undefined>();
+    if (this.#unmarkedRanges.get(id) !== appliedWriteCount) {
+      const range = { gte: from, lt: until, limit: limit + changes.length };
+      for await (const [key, value] of this.#meta.iterateLenient(range)) marks.set(key, value);
+      if (this.#unmarkedRanges.size >= MAX_UNMARKED_RANGES) this.#unmarkedRanges.clear();
+      if (marks.size === 0) this.#unmarkedRanges.set(id, appliedWriteCount);
     }
-    if (this.#unmarkedRanges.size >= MAX_UNMARKED_RANGES) this.#unmarkedRanges.clear();
-    if (listed.length === 0) this.#unmarkedRanges.set(id, appliedWriteCount);
-    return listed;
+    for (const change of changes) {
+      if (change.type === "put") marks.set(change.key, change.value);
+      else marks.delete(change.key);
+    }
+    return [...marks.entries({})].slice(0, limit).map(([key, value]) => {
+      const position = positionOfKey(stripMarkPrefix(key));
+      return { name: decodePosition(position).name, position, markMs: decodeMark(value) };
+    });
   }
 
   async *scanRecords(range: KeyRange): ReturnType<ObjectStore["scanRecords"]> {
@@ -369,7 +377,11 @@ export class KvObjectStore implements ObjectStore {
 
   async reclaim(options: ReclaimOptions): Promise<void> {
     if (this.#compactor === undefined) return;
-    await this.sweep();
+    this.#requireUsable();
+    // Under load, the journal is soon applied anyway.
+    const isDue = options.isIdle() || options.isUrgent();
+    if (isDue && this.#wal.mayHaveUnappliedDeletes) await this.#wal.flush();
+    await this.#deferredDeletes.sweep();
     await this.#compactor.run(options);
   }
 

@@ -20,7 +20,7 @@ import {
   writeU53BE,
 } from "../../cluster/base/bytes.ts";
 import { type PoolId, poolId } from "../../cluster/base/ids.ts";
-import type { KeyRange } from "../../cluster/kv/store.ts";
+import type { KeyRange, Write } from "../../cluster/kv/store.ts";
 import { MARKS, type Mark } from "../../cluster/message/object-mark.ts";
 import type { Position } from "./object-store.ts";
 
@@ -72,12 +72,21 @@ export function markKey(mark: Mark, headKey: Uint8Array): Uint8Array {
   return concatBytes(Uint8Array.of(0x62, MARKS.indexOf(mark)), headKey); // "b"
 }
 
+export function isMarkKey(key: Uint8Array): boolean {
+  return key[0] === 0x62;
+}
+
 export function stripMarkPrefix(key: Uint8Array): Uint8Array {
   return key.subarray(2);
 }
 
 export function isObjectKey(key: Uint8Array): boolean {
   return key[0] === 0x6f;
+}
+
+/** Whether a write deletes an object or an omap entry, or adds a delete list. */
+export function freesSpace({ type, key }: Write): boolean {
+  return type === "delete" ? isObjectKey(key) || isOmapKey(key) : key[0] === 0x6c; // "l"
 }
 
 export function poolOfKey(key: Uint8Array): PoolId {

@@ -65,7 +65,7 @@ export class ByteThrottle {
 /** Throttle limit. Keeps the databases from rejecting a batch with OVERLOADED. */
 const MAX_IN_FLIGHT_BYTES = 64 << 20;
 /** A transaction's extents go through the journal if they are within these limits. */
-const MAX_JOURNALED_EXTENT_BYTES = 32 << 10;
+const MAX_JOURNALED_EXTENT_BYTES = 128 << 10;
 const MAX_JOURNALED_BYTES = 512 << 10;
 const NO_EXTENTS: readonly Extent[] = [];
 

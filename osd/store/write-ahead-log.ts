@@ -26,7 +26,7 @@ import {
 } from "./id-allocator.ts";
 import { type Journal, openJournal } from "./journal.ts";
 import type { JournalFile } from "./journal-file.ts";
-import { numberedKey } from "./meta-keys.ts";
+import { freesSpace, isMarkKey, numberedKey } from "./meta-keys.ts";
 import type { Extent } from "./object-data.ts";
 import { findReplacedExtents } from "./omap-values.ts";
 
@@ -36,7 +36,7 @@ const DURABLE = { durable: true };
 const MAX_ENTRY_BYTES = 1 << 20;
 /** Apply the journal after this many transactions or bytes. This affects only performance. */
 const APPLY_AFTER_TRANSACTIONS = 128;
-const APPLY_AFTER_BYTES = 1 << 20;
+const APPLY_AFTER_BYTES = 2 << 20;
 /** Upper bounds on the encoding overhead of a journal entry and of each write in it. */
 const ENTRY_OVERHEAD = 32;
 const RECORD_OVERHEAD = 16;
@@ -126,6 +126,8 @@ export interface WriteAheadLogOptions {
 export class WriteAheadLog {
   /** Counts the transactions' writes that have reached the metadata database. */
   appliedWriteCount = 0;
+  /** Durable writes to the index of marks that the database may still lack, oldest first. */
+  readonly unappliedMarks: Write[] = [];
   readonly #options: WriteAheadLogOptions;
   /** Batches that wait to be journaled. New transactions join the last one. */
   readonly #queue: QueuedBatch[] = [];
@@ -142,6 +144,10 @@ export class WriteAheadLog {
     this.#options = options;
     this.#durableSequence = options.journal.sequence;
     this.#appliedSequence = this.#durableSequence;
+  }
+
+  get mayHaveUnappliedDeletes(): boolean {
+    return this.#applying !== undefined || this.#unapplied.writes.some(freesSpace);
   }
 
   /** Resolves when the transaction is durable. */
@@ -209,6 +215,7 @@ export class WriteAheadLog {
     });
     this.#durableSequence = journal.sequence;
     this.#unapplied.append(batch);
+    for (const write of writes) if (isMarkKey(write.key)) this.unappliedMarks.push(write);
     const { onApplied, bytes: unappliedBytes } = this.#unapplied;
     if (onApplied.length < APPLY_AFTER_TRANSACTIONS && unappliedBytes < APPLY_AFTER_BYTES) return;
     this.#apply().catch(() => undefined); // Already reported through `fail`.
@@ -224,6 +231,7 @@ export class WriteAheadLog {
   async #applyUnapplied(): Promise<void> {
     const until = this.#durableSequence;
     const batch = this.#unapplied;
+    const markCount = this.unappliedMarks.length;
     this.#unapplied = new JournalBatch();
     try {
       await this.#writeToDatabases(batch, until);
@@ -231,6 +239,7 @@ export class WriteAheadLog {
       this.#fail(error);
       throw error;
     }
+    this.unappliedMarks.splice(0, markCount);
     this.#options.journal.release(until);
     this.#applying = undefined;
   }

@@ -118,11 +118,12 @@ describe("SpaceReclaimer", () => {
     expect(rounds).toEqual([]);
     reclaimer.recordSpace({ totalBytes: 4e8, usedBytes: 3e8, garbageBytes: 1e8 }, 0.75);
     reclaimer.recordWrite(1e7);
+    await vi.waitUntil(() => rounds.length > 0);
     expect(rounds.map((round) => round.maxGarbageBytes?.())).toEqual([1e8]);
     const pause = rounds[0]?.throttle(1e7);
     reclaimer.recordWrite(1e7);
     await pause;
-    expect([rounds.length, sweep.mock.calls.length]).toEqual([1, 1]);
+    expect([rounds.length, sweep.mock.calls.length]).toEqual([1, 2]);
   });
 
   test("charges all compaction I/O to the background scheduler", async () => {

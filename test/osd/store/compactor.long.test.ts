@@ -46,6 +46,7 @@ async function fillStore({ count = 24, size = MIB } = {}) {
   const live = new Set(Array.from({ length: count }, (_, index) => index));
   const object = (index: number) => store.open(keyOf(`object-${index}`));
   await Promise.all([...live].map(async (index) => writeFull(store, await object(index), bytes)));
+  await store.sweep();
   return {
     directory,
     disk,

@@ -3,6 +3,7 @@ import { EMPTY_BYTES, utf8 } from "../../../cluster/base/bytes.ts";
 import { poolId } from "../../../cluster/base/ids.ts";
 import { MemoryStore } from "../../../cluster/kv/memory-store.ts";
 import type { Write } from "../../../cluster/kv/store.ts";
+import { encodeMark, MARK_XATTRS } from "../../../cluster/message/object-mark.ts";
 import { blobKey } from "../../../osd/blob/kv-blob-store.ts";
 import { objectKey } from "../../../osd/store/meta-keys.ts";
 import { positionOf } from "../../../osd/store/position.ts";
@@ -43,11 +44,40 @@ async function writeAndRestart(bytes: Uint8Array) {
   return { host, store: await host.open() };
 }
 
+test("a listing by mark sees the journal's changes without applying them", async () => {
+  const meta = new MemoryStore();
+  const store = await createMemoryObjectStore({ meta });
+  const mark = async (name: string, timeMs?: number) => {
+    const value = timeMs === undefined ? undefined : encodeMark(timeMs);
+    const change = changeOf(1, { size: 0, attributes: [{ name: MARK_XATTRS.usage, value }] });
+    const object = await store.open({ pool: poolId(1), hash: 0, name });
+    await store.commit({ sequencer: "pg", changes: [{ object, change, payload: EMPTY_BYTES }] });
+  };
+  const list = async (limit: number, pool = poolId(1)) =>
+    (await store.listMarked({ pool, limit }, "usage")).map(({ name, markMs }) => name + markMs);
+  for (const name of "abcd") await mark(name, 1);
+  await store.sweep();
+  const batch = vi.spyOn(meta, "batch");
+  for (const name of "ab") await mark(name);
+  await mark("e", 2);
+  expect([await list(2), await list(2, poolId(2))]).toEqual([["c1", "d1"], []]);
+  expect(batch).not.toHaveBeenCalled();
+
+  batch.mockImplementationOnce(async (...args) => {
+    await mark("a", 3);
+    await meta.batch(...args);
+  });
+  await store.sweep();
+  expect(await list(9)).toEqual(["a3", "c1", "d1", "e2"]);
+  await store.close();
+});
+
 test("an empty listing by mark reads the database again only after a write", async () => {
   const meta = new MemoryStore();
   const store = await createMemoryObjectStore({ meta });
   const iterate = vi.spyOn(meta, "iterate");
   const readsDatabase = async (): Promise<boolean> => {
+    await store.sweep();
     iterate.mockClear();
     await store.listMarked({ pool: poolId(1), limit: 10 }, "usage");
     return iterate.mock.calls.length > 0;

@@ -123,6 +123,23 @@ test("the journal is applied automatically once enough has accumulated", async (
   expect(await stored("500")).toBe("500");
 });
 
+test.each([
+  ["put", "l", true],
+  ["delete", "o", true],
+  ["delete", "r", true],
+  ["put", "r", false],
+  ["delete", "c", false],
+] as const)(
+  "an unapplied %s of a key of kind %s holds back space: %s",
+  async (type, kind, holds) => {
+    const writes = [{ type, key: utf8(kind), value: utf8("") }];
+    await wal.submit({ writes, heads: [], extents: [], allocated: undefined, onApplied: () => {} });
+    expect(wal.mayHaveUnappliedDeletes).toBe(holds);
+    await wal.flush();
+    expect(wal.mayHaveUnappliedDeletes).toBe(false);
+  },
+);
+
 test("startup replays unapplied records and extents", async () => {
   await put("a", "old");
   const first = await putWithExtent("a", "new");

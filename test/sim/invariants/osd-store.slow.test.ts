@@ -57,7 +57,7 @@ describe("R4: everything read from disk is verified", () => {
 
   const LOCATIONS = [
     ["a small object's inline data", 10],
-    ["a large object's extent", 100_000],
+    ["a large object's extent", 200_000],
   ] as const;
 
   test.each(LOCATIONS)("if %s is corrupt, the object is read from another OSD", async (_, size) => {

@@ -223,4 +223,26 @@ export const JOURNAL_MUTANTS: readonly Mutant[] = [
       title: "getOmapValue returns the current value",
     },
   },
+  {
+    name: "journal/forgets-unapplied-marks",
+    invariant: "G25: a listing has every durable mark.",
+    file: "osd/store/write-ahead-log.ts",
+    find: "splice(0, markCount)",
+    replace: "splice(0, markCount + 1)",
+    killedBy: {
+      test: "test/osd/store/kv-object-store.slow.test.ts",
+      title: "without applying them",
+    },
+  },
+  {
+    name: "journal/cleared-marks-shorten-listing",
+    invariant: "G25: a page of marks has no gaps.",
+    file: "osd/store/kv-object-store.ts",
+    find: "limit + changes.length",
+    replace: "limit + 0",
+    killedBy: {
+      test: "test/osd/store/kv-object-store.slow.test.ts",
+      title: "without applying them",
+    },
+  },
 ];
