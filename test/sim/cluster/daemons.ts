@@ -69,6 +69,8 @@ export interface OsdNodeOptions {
   readonly onSend?: (osdNode: OsdNode, message: OsdMessage) => void;
   /** Called if the OSD cannot start because its store is corrupt. */
   readonly onCorruptStore: (osdNode: OsdNode, error: Error) => void;
+  /** Replaces the store on the simulated disk. */
+  readonly openStore?: typeof openStore;
 }
 
 export async function runOsd(env: SimEnv<never>, options: OsdNodeOptions): Promise<void> {
@@ -76,7 +78,7 @@ export async function runOsd(env: SimEnv<never>, options: OsdNodeOptions): Promi
   osdNode.running = undefined;
   const client = connectZooKeeper(env, options.coordinator);
   await registerOsd(env, client, osdNode);
-  const store = await openStore(env, options);
+  const store = await (options.openStore ?? openStore)(env, options);
   if (store === undefined) return;
   const [heartbeatAddress, address] = [addressOf(env.name), `${env.name}:${DATA_PORT}`];
   const listening: Promise<string>[] = [];
@@ -243,7 +245,7 @@ export function startController(
 export function startSingleMonitorCluster(
   simulation: Simulation,
   streams: SimStreamNetwork,
-  options: {
+  options: Pick<OsdsOptions, "osdCount" | "openStore"> & {
     readonly wrapHandler?: OsdNodeOptions["wrapHandler"];
     readonly controllerSettings?: ControllerSettings;
     readonly osdSettings?: OsdSettings;
@@ -253,6 +255,7 @@ export function startSingleMonitorCluster(
   startMonitors(simulation, streams, [1]);
   const controller = startController(simulation, daemonOptions, options.controllerSettings);
   const osdOptions: OsdsOptions = {
+    ...options,
     ...daemonOptions,
     scrubInterval: 0,
     wrapHandler: options.wrapHandler ?? ((_, handler) => handler),
@@ -263,7 +266,9 @@ export function startSingleMonitorCluster(
 
 export interface OsdsOptions
   extends DaemonOptions,
-    Pick<OsdNodeOptions, "wrapHandler" | "onSend" | "onCorruptStore"> {
+    Pick<OsdNodeOptions, "wrapHandler" | "onSend" | "onCorruptStore" | "openStore"> {
+  /** Random by default. */
+  readonly osdCount?: number;
   /** 0 disables scrubbing. */
   readonly scrubInterval: number;
 }
@@ -274,7 +279,7 @@ export function startOsds(
   baseSettings = OSD_SETTINGS,
 ): Map<OsdNode, SimNode> {
   const osdNodes = new Map<OsdNode, SimNode>();
-  const osdCount = simulation.choose("OSDs", 5, 9);
+  const osdCount = options.osdCount ?? simulation.choose("OSDs", 5, 9);
   const hostCount = simulation.choose("hosts", 4, osdCount);
   const settings = { ...baseSettings, scrubInterval, deepScrubInterval: scrubInterval };
   for (let id = 0; id < osdCount; id++) {
