@@ -121,6 +121,12 @@ stage_damage() {
   npm run damage -- "$@"
 }
 
+stage_power() {
+  # The campaign skips itself without root.
+  if [[ $(id -u) == 0 ]]; then install_debian_packages system power; fi
+  npm run power -- "$@"
+}
+
 stage_chaos() {
   install_debian_packages system
   npm run chaos -- --out .ci/out "$@"

@@ -88,6 +88,8 @@ const OTHER_ENTRY_POINTS = [
   "test/interop/s3-tests/main.ts",
   "test/interop/zookeeper/main.ts",
   "test/campaigns/mutants/main.ts",
+  "test/campaigns/power/main.ts",
+  "test/campaigns/power/preload.ts",
   "test/sim/main.ts",
   "test/harness/global-setup.ts",
   "test/harness/osd-stub-process.ts",

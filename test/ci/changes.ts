@@ -19,6 +19,7 @@ export const PATH_RULES: Readonly<Record<string, readonly string[]>> = {
   "cli/": ["test/cli/", "/mutations."],
   "client/": ["test/client/", "sim/cluster/", "commands/s3/", "chaos"],
   "cluster/": ["test/cluster/", "sim/transport/", "/upgrade/", "chaos"],
+  "cluster/kv/": ["power"],
   "controller/": ["test/controller/", "sim/controller/", "sim/cluster/", "/dry-run."],
   "crush/": ["/crush/", "/placement"],
   "csi/": ["test/csi/", "/csi."],
@@ -31,10 +32,13 @@ export const PATH_RULES: Readonly<Record<string, readonly string[]>> = {
   "gateway/": ["/gateway/", "/s3/", "sim/sites/", "/openstack.", "dashboard/buckets", "fuzz"],
   "monitor/": ["/monitor/", "/zookeeper/", "sim/paxos/", "/coordination/"],
   "osd/": ["/osd/", "sim/cluster/", "sim/invariants/", "/upgrade/", "damage", "chaos"],
+  "osd/blob/": ["power"],
+  "osd/store/": ["power"],
   "package-lock.json": ["testing/package", "deploy/packages", "s3/clients"],
-  "test/campaigns/chaos/": ["chaos"],
+  "test/campaigns/chaos/": ["chaos", "power"],
   "test/campaigns/damage/": ["damage"],
   "test/campaigns/fuzz/": ["fuzz"],
+  "test/campaigns/power/": ["power"],
 };
 
 /** Returns the suites of one path, in groups of equal importance. */

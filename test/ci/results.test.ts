@@ -21,6 +21,7 @@ test("counts the tests of a report, and a batch without one as one test", () => 
   expect(count(report(PASSED, PASSED, SKIPPED))).toBe("2 passed, 0 failed, 2 skipped");
   expect(count(report(SKIPPED))).toBe("0 passed, 0 failed, 2 skipped");
   expect(count(undefined)).toBe("1 passed, 0 failed, 0 skipped");
+  expect(count(undefined, 77)).toBe("0 passed, 0 failed, 1 skipped");
 });
 
 test.each<[string, ...Parameters<typeof count>]>([
@@ -33,6 +34,7 @@ test.each<[string, ...Parameters<typeof count>]>([
   ["a report without tests", report()],
   ["a truncated report", report(PASSED).slice(0, -9)],
   ["a failure after the tests", report(PASSED), 1],
+  ["a gate that exits as skipped", undefined, 77, { stage: { name: "a", isGate: true } }],
   ["a timeout", undefined, TIMED_OUT],
 ])("counts %s as a failure", (_, ...args) => {
   expect(count(...args)).toContain(" 1 failed");

@@ -21,6 +21,8 @@ const OUTCOMES: Record<string, Result["outcome"]> = {
 };
 /** The exit status of timeout(1). */
 export const TIMED_OUT = 124;
+/** The exit status of a campaign that this machine cannot run, as in Automake. */
+export const SKIPPED = 77;
 
 export function selectResults(results: readonly Result[], outcome: Result["outcome"]): Result[] {
   return results.filter((result) => result.outcome === outcome);
@@ -29,6 +31,8 @@ export function selectResults(results: readonly Result[], outcome: Result["outco
 export function listResults(batch: Batch, status: number, report: string | undefined): Result[] {
   const results = report === undefined ? [] : listReportResults(batch, report);
   if (status === TIMED_OUT) return [...results, { outcome: "failed", name: "out of time" }];
+  if (status === SKIPPED && report === undefined && !batch.stage.isGate)
+    return [{ outcome: "skipped", name: batch.stage.name }];
   if (status !== 0) return withFailure(results, `exit status ${status}`);
   return report === undefined ? [{ outcome: "passed", name: batch.stage.name }] : results;
 }

@@ -54,7 +54,7 @@ export async function runPlan(plan: readonly Step[], options: RunOptions): Promi
     const hasFailed = selectResults(results, "failed").length > 0;
     if (hasFailed && step.stage.name === "build") break;
     // DurationReporter measures the test files that share a batch.
-    if (!hasFailed && step.stage.workers === undefined)
+    if (status === 0 && !hasFailed && step.stage.workers === undefined)
       for (const { name } of step.suites) saveMeasurement(name, isLong, seconds);
   }
   return finished;

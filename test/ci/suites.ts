@@ -118,6 +118,7 @@ const SAMPLED_CAMPAIGNS = {
   fuzz: "--requests 12000 --seed 1",
   damage: "--faults 12 --clusters 2",
   chaos: "--minutes 1 --seed 1",
+  power: "--store-cuts 30 --cluster-cuts 2",
 };
 const FULL_CAMPAIGNS = {
   fuzz: "--minutes 10",
@@ -126,6 +127,9 @@ const FULL_CAMPAIGNS = {
   "damage/3": "--faults 250 --seed 3",
   "damage/4": "--faults 250 --seed 4",
   chaos: "--minutes 10",
+  "power/store": "--store-cuts 300 --cluster-cuts 0",
+  "power/erasure": "--store-cuts 0 --cluster-cuts 10 --pools erasure-coded",
+  "power/replicas": "--store-cuts 0 --cluster-cuts 10 --pools replicated",
   "mutants/types": "--check-types",
 };
 

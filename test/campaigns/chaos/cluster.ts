@@ -45,6 +45,7 @@ import { openCoordinator } from "../../../cluster/coordination/identity.ts";
 import { readLatestMap } from "../../../cluster/coordination/map-reader.ts";
 import { PATHS } from "../../../cluster/coordination/paths.ts";
 import type { ErasureProfile } from "../../../cluster/erasure/profile.ts";
+import { createDirectory } from "../../../cluster/kv/durable-directory.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import type { Command } from "../../../cluster/message/command.ts";
 import { type ControllerMessage, controllerRegistry } from "../../../cluster/message/controller.ts";
@@ -64,7 +65,7 @@ import { groupIdOf } from "./fault.ts";
 import type { Topology } from "./schedule.ts";
 import { withTimeout } from "./timeout.ts";
 
-const HOSTS = 4;
+export const HOSTS = 4;
 const GATEWAYS = 2;
 /** `kelp up` runs one block and one NFS server. A second of each takes over and fences the first. */
 const SERVERS = [
@@ -84,6 +85,10 @@ export interface ChaosClusterOptions {
   readonly directory: string;
   /** The profile of the S3 data pool, which is otherwise replicated. */
   readonly erasure?: ErasureProfile | undefined;
+  /** Runs one gateway, block server and NFS server instead of two of each. */
+  readonly hasSingleServers?: boolean;
+  /** The mount point for the stores of a host's OSD and monitor, in place of a tmpfs. */
+  readonly diskOf?: (host: number) => string;
   readonly print: (text: string) => void;
 }
 
@@ -94,7 +99,7 @@ export class ChaosCluster {
   readonly net: NetHosts | undefined;
   readonly disks = new Map<number, SmallDisk>();
   readonly #keyring: Keyring;
-  readonly #hasDisks = canMountTmpfs();
+  readonly #hasDisks: boolean;
   readonly #session: ZooKeeperClient;
   readonly #messenger: Messenger<ControllerMessage>;
   readonly #controller: ControllerClient;
@@ -102,7 +107,7 @@ export class ChaosCluster {
   #connectionInfo: ConnectionInfo | undefined;
 
   private constructor(
-    { directory, print }: ChaosClusterOptions,
+    { directory, diskOf, print }: ChaosClusterOptions,
     resources: {
       readonly layout: Layout;
       readonly keyring: Keyring;
@@ -110,6 +115,7 @@ export class ChaosCluster {
     },
   ) {
     this.directory = directory;
+    this.#hasDisks = diskOf === undefined && canMountTmpfs();
     this.#layout = resources.layout;
     this.#keyring = resources.keyring;
     this.net = resources.net;
@@ -139,11 +145,15 @@ export class ChaosCluster {
 
   /** Resolves when S3 is available and every PG is active and clean. */
   static async start(options: ChaosClusterOptions): Promise<ChaosCluster> {
-    const { directory, erasure, print } = options;
-    const requested = { port: 0, osds: HOSTS, hosts: HOSTS, gateways: GATEWAYS, erasure };
-    const baseLayout = await withServers(await prepareDirectory(directory, requested, print));
+    const { directory, erasure, hasSingleServers, print } = options;
+    const gateways = hasSingleServers ? 1 : GATEWAYS;
+    const servers = SERVERS.filter(({ name }) => !hasSingleServers || name.endsWith(".1"));
+    const requested = { port: 0, osds: HOSTS, hosts: HOSTS, gateways, erasure };
+    const prepared = await prepareDirectory(directory, requested, print);
+    const baseLayout = await withServers(prepared, servers);
     const net = checkNamespaceSupport() === undefined ? new NetHosts(HOSTS) : undefined;
     const layout = net === undefined ? baseLayout : assignAddresses(baseLayout, net);
+    if (options.diskOf) await linkStores(directory, layout, options.diskOf);
     const keyring = await Keyring.open(keyPath(directory));
     const cluster = new ChaosCluster(options, { layout, keyring, net });
     try {
@@ -203,7 +213,7 @@ export class ChaosCluster {
     return {
       osds: osdsOf(this.#layout).map(({ id }) => id),
       monitors: daemonsOf(this.#layout, "mon").length,
-      gateways: GATEWAYS,
+      gateways: this.addressesOf("gateway").length,
       blockServers: this.addressesOf("nbd").length,
       hosts: HOSTS,
       hasDisks: this.#hasDisks,
@@ -419,8 +429,18 @@ function hostOf(layout: Layout, daemon: string): number {
   return Number(assertDefined(target, daemon).host.slice(1));
 }
 
-async function withServers(base: Layout): Promise<Layout> {
-  const layout = SERVERS.reduce((each, { name }) => withDaemon(each, { name }), base);
+async function linkStores(directory: string, layout: Layout, diskOf: (host: number) => string) {
+  for (const { name } of [...daemonsOf(layout, "mon"), ...osdsOf(layout)]) {
+    const target = join(diskOf(hostOf(layout, name)), name);
+    await createDirectory(target);
+    // The start writes the configuration files again.
+    await rm(join(directory, name), { recursive: true, force: true });
+    await symlink(target, join(directory, name));
+  }
+}
+
+async function withServers(base: Layout, servers: readonly { name: string }[]): Promise<Layout> {
+  const layout = servers.reduce((each, { name }) => withDaemon(each, { name }), base);
   const { ports } = await assignPorts(updateLayout(layout, { port: 0 }).ports);
   return { ...layout, ports };
 }

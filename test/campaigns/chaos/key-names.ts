@@ -6,7 +6,7 @@
  */
 import { type Prng, randomChance, randomInt } from "../../../cluster/base/prng.ts";
 
-const GENERATION_MS = 30_000;
+export const GENERATION_MS = 30_000;
 const KEYS = 10;
 const OLD_SHARE = 0.2;
 

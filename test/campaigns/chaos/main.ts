@@ -50,6 +50,7 @@ async function run(options: RunOptions): Promise<RunResult> {
   const log = new OperationLog(nowMs);
   const health = new HealthMonitor(cluster, nowMs);
   const workload = new Workload(cluster, { log, seed, nowMs, ...storage });
+  workload.start();
   const { faults, isStuck } = await runNemesis(options, { health, nowMs });
   const lastFaultEndMs = faults.at(-1)?.endMs ?? 0;
   if (!isStuck) print("faults finished; waiting for HEALTH_OK");

@@ -23,7 +23,7 @@ const PREPARE_TIMEOUT_MS = 240_000;
 const CLOSE_TIMEOUT_MS = 5_000;
 const RETRY_MS = 100;
 
-interface Storage {
+export interface Storage {
   readonly volumes: readonly Volume[];
   readonly targets: readonly IscsiAccess[];
   readonly mount: Mount;
@@ -61,10 +61,9 @@ export class Workload {
   /** The workers of one group use the same keys through the same protocol. */
   readonly #groups: Worker[][] = [];
   readonly #clients: Client[] = [];
-  readonly #running: readonly Promise<void>[];
+  #running: readonly Promise<void>[] = [];
   #isOver = false;
 
-  /** Starts the clients. */
   constructor(
     cluster: ChaosCluster,
     { seed, volumes, targets, mount, ...shared }: WorkloadOptions,
@@ -113,6 +112,11 @@ export class Workload {
       CLIENTS.znodes,
       (index) => new ZnodeWorker(optionsOf(`zk-${index}`, cluster.openSession())),
     );
+  }
+
+  /** Starts the clients, or resumes them after `end`. */
+  start(): void {
+    this.#isOver = false;
     this.#running = this.#groups.flat().map((worker) => worker.run(() => this.#isOver));
   }
 

@@ -70,13 +70,15 @@ function setOrDelete(map: Map<string, string>, key: string, value: Uint8Array | 
 export class RandomWorkload {
   readonly name: string;
   readonly #prng: Prng;
+  readonly #sizeLimits: readonly number[];
   /** The model after each transaction so far, starting with the initial state. */
   readonly models: StoreModel[] = [new Map()];
   #temporary: { readonly object: OpenObject; model: ModelObject | undefined } | undefined;
 
-  constructor(name: string, prng: Prng) {
+  constructor(name: string, prng: Prng, sizeLimits = SIZE_LIMITS) {
     this.name = name;
     this.#prng = prng;
+    this.#sizeLimits = sizeLimits;
   }
 
   get model(): StoreModel {
@@ -132,7 +134,8 @@ export class RandomWorkload {
     before: ModelObject | undefined,
     changes: Change[],
   ): ModelObject | undefined {
-    const { change, payload } = randomChange(this.#prng, before?.bytes.byteLength ?? 0);
+    const oldSize = before?.bytes.byteLength ?? 0;
+    const { change, payload } = randomChange(this.#prng, oldSize, this.#sizeLimits);
     const versionedChange = { ...change, version: { epoch: epoch(1), number: this.models.length } };
     changes.push({ object, change: versionedChange, payload });
     return applyToModel(before, versionedChange, payload);
@@ -142,10 +145,11 @@ export class RandomWorkload {
 function randomChange(
   prng: Prng,
   oldSize: number,
+  sizeLimits: readonly number[],
 ): { change: Omit<ObjectChange, "version">; payload: Uint8Array } {
   const writes: { offset: number; length: number }[] = [];
   const isFullWrite = randomChance(prng, 0.3);
-  const limit = randomPick(prng, SIZE_LIMITS);
+  const limit = randomPick(prng, sizeLimits);
   // Many small writes close together stack up overlays until their chunk is merged.
   const isScattered = !isFullWrite && randomChance(prng, 0.5);
   const maxGap = isScattered ? 2_000 : Math.max(limit, oldSize);
@@ -229,6 +233,17 @@ async function readObject(
     attributes: new Map(Array.from(head.attributes, ([name, value]) => [name, decodeUtf8(value)])),
     omapEntries: new Map(entries.map(({ key, value }) => [decodeUtf8(key), decodeUtf8(value)])),
   };
+}
+
+/** Returns the number of a workload's transactions that the store holds. */
+export async function countCommitted(
+  store: ObjectStore,
+  workload: RandomWorkload,
+): Promise<number> {
+  const key = utf8(workload.name);
+  for await (const [, value] of store.scanRecords({ gte: key, lte: key }))
+    return Number(value && decodeUtf8(value));
+  return 0;
 }
 
 /** Compares a workload's objects with the model. Describes the first difference, if any. */

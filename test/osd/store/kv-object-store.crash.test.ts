@@ -5,7 +5,6 @@
  */
 
 import { expect, test } from "vitest";
-import { decodeUtf8, utf8 } from "../../../cluster/base/bytes.ts";
 import {
   createPrng,
   forkPrng,
@@ -15,7 +14,11 @@ import {
 } from "../../../cluster/base/prng.ts";
 import { BLOCK_BYTES } from "../../../osd/store/journal-file.ts";
 import type { KvObjectStore } from "../../../osd/store/kv-object-store.ts";
-import { findDifference, RandomWorkload } from "../../harness/conformance/object-store-model.ts";
+import {
+  countCommitted,
+  findDifference,
+  RandomWorkload,
+} from "../../harness/conformance/object-store-model.ts";
 import { RANDOM_SEED } from "../../sim/engine/seeds.ts";
 import { SimStoreHost } from "./sim-object-store.ts";
 
@@ -73,13 +76,6 @@ class CrashRound {
     }
     return undefined;
   }
-}
-
-async function countCommitted(store: KvObjectStore, workload: RandomWorkload): Promise<number> {
-  const key = utf8(workload.name);
-  for await (const [, value] of store.scanRecords({ gte: key, lte: key }))
-    return Number(value && decodeUtf8(value));
-  return 0;
 }
 
 async function crashDuringRecovery(host: SimStoreHost, prng: Prng): Promise<void> {

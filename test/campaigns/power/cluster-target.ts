@@ -1,0 +1,106 @@
+/** Power cuts of all hosts of the chaos cluster at once, under its workload and further uploads. */
+import assert from "node:assert/strict";
+import { join } from "node:path";
+import { assertDefined } from "../../../cluster/base/assert.ts";
+import { type Prng, randomBetween, randomU32 } from "../../../cluster/base/prng.ts";
+import { storeDirectory } from "../../../osd/daemon/data-directory.ts";
+import { waitFor } from "../../harness/cluster/wait.ts";
+import { findAnomalies } from "../chaos/checker.ts";
+import type { ChaosCluster } from "../chaos/cluster.ts";
+import { checkFileSystem } from "../chaos/file-clients.ts";
+import { hasWritten, OperationLog, PROTOCOLS } from "../chaos/history.ts";
+import { GENERATION_MS } from "../chaos/key-names.ts";
+import { type Storage, Workload } from "../chaos/workload.ts";
+import { verifyStoreFiles } from "./store-files.ts";
+import { Uploader } from "./uploads.ts";
+import type { VolatileDisks } from "./volatile-disks.ts";
+
+/** Every key is read after every cut, so the workload moves to new keys only rarely. */
+const CUTS_PER_GENERATION = 5;
+const MAX_FLUSHES = 200;
+const PATIENT = { timeoutMs: 240_000, intervalMs: 100 };
+
+export class ClusterTarget {
+  readonly #cluster: ChaosCluster;
+  readonly #disks: VolatileDisks;
+  readonly #prng: Prng;
+  readonly #log = new OperationLog(() => performance.now());
+  readonly #workload: Workload;
+  readonly #uploaders: readonly Uploader[];
+  #cutCount = 0;
+
+  constructor(cluster: ChaosCluster, storage: Storage, disks: VolatileDisks, prng: Prng) {
+    this.#cluster = cluster;
+    this.#disks = disks;
+    this.#prng = prng;
+    const nowMs = () => (this.#cutCount / CUTS_PER_GENERATION) * GENERATION_MS;
+    const seed = randomU32(prng);
+    this.#workload = new Workload(cluster, { log: this.#log, seed, nowMs, ...storage });
+    this.#uploaders = Uploader.createAll(cluster);
+  }
+
+  /** Writes, cuts the power, and reads before any new write can hide a loss. Returns a summary. */
+  async cut(): Promise<string> {
+    const [disks, { supervisor, daemons }] = [this.#disks, this.#cluster];
+    const firstRecord = this.#log.records.length;
+    const listWrites = () => this.#log.records.slice(firstRecord).filter(hasWritten);
+    const hasAllProtocols = () =>
+      new Set(listWrites().map(({ protocol }) => protocol)).size === PROTOCOLS.length;
+    const hasAllSizes = () => this.#uploaders.every((each) => each.acknowledgedCount > 0);
+    this.#workload.start();
+    await waitFor("every protocol has written", hasAllProtocols, PATIENT);
+    const uploaded = Promise.all(this.#uploaders.map((each) => each.run(() => disks.isCut)));
+    await waitFor("every size has been uploaded", hasAllSizes, PATIENT);
+    const pids = daemons.map(({ name }) => assertDefined(supervisor.pidOf(name), name));
+    await disks.scheduleCut(randomBetween(this.#prng, 1, MAX_FLUSHES), pids);
+    await waitFor("the power is cut", () => disks.isCut);
+    // NFS and iSCSI clients repeat their last request until the servers are back.
+    const ended = this.#workload.end();
+    await Promise.all([uploaded, ...daemons.map(({ name }) => supervisor.kill(name))]);
+    await disks.reboot();
+    await this.#restart();
+    await Promise.all([
+      ended.then(() => this.#audit()),
+      ...this.#uploaders.map((each) => each.verify("new")),
+    ]);
+    this.#cutCount += 1;
+    const uploadCount = this.#uploaders.reduce((sum, each) => sum + each.acknowledgedCount, 0);
+    return `after ${uploadCount} uploads and ${listWrites().length} other writes`;
+  }
+
+  /** Stops the cluster. Checks each store by itself too, because replicas could hide its damage. */
+  async finish(): Promise<void> {
+    const cluster = this.#cluster;
+    await Promise.all(this.#uploaders.map((each) => each.verify("all")));
+    await this.#workload.close();
+    assert.equal(await checkFileSystem(cluster), undefined);
+    let problem: string | undefined;
+    const isHealthy = async () => {
+      problem = cluster.whyUnhealthy(await cluster.status());
+      return problem === undefined;
+    };
+    await waitFor("the cluster is healthy", isHealthy, { ...PATIENT, details: () => `${problem}` });
+    await cluster.close();
+    for (const id of cluster.topology.osds)
+      await verifyStoreFiles(storeDirectory(join(cluster.directory, `osd.${id}`)));
+  }
+
+  async #restart(): Promise<void> {
+    const { supervisor, daemons } = this.#cluster;
+    for (const daemon of daemons) supervisor.run(daemon);
+    await Promise.all(
+      daemons.map(async ({ name }) => {
+        const failure = await supervisor.waitForStartup(name);
+        assert.equal(failure, undefined, `${name} does not start: ${failure}`);
+      }),
+    );
+  }
+
+  async #audit(): Promise<void> {
+    assert(await this.#workload.audit(), "some keys are unreadable");
+    const anomalies = findAnomalies(this.#log.records).map(
+      ({ kind, protocol, key, explanation }) => `${kind} of ${protocol} key ${key}: ${explanation}`,
+    );
+    assert.deepEqual([...anomalies, ...this.#log.problems], []);
+  }
+}
