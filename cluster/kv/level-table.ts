@@ -52,11 +52,12 @@ export function verifyTable(table: Uint8Array): string | undefined {
   return bad && `bad key in the block at offset ${bad.offset}`;
 }
 
-/** Returns undefined if the footer, the metaindex or the index is damaged. */
-export function listDataBlocks(table: Uint8Array): BlockHandle[] | undefined {
+/** Returns undefined if the footer, the metaindex or the index is damaged, or no key has `marker`. */
+export function listDataBlocks(table: Uint8Array, marker: Buffer): BlockHandle[] | undefined {
   const footer = readFooter(table);
   const index = footer && blockContents(table, footer.index);
-  return index && hasValidCrc(table, footer.metaindex) ? readHandles(index) : undefined;
+  const blocks = index && hasValidCrc(table, footer.metaindex) ? readHandles(index) : undefined;
+  return index && blocks?.length && !Buffer.from(index).includes(marker) ? undefined : blocks;
 }
 
 export type ReadAt = (offset: number, size: number) => Promise<Uint8Array>;

@@ -117,7 +117,8 @@ export class BulkTable {
     if ((await lstat(this.path)).isSymbolicLink()) await writeDurableFile(this.path, table);
     const entries = new Map(intact.map((entry) => [entry.number, entry]));
     let end = alignToPage(table.byteLength);
-    for (const range of damaged) {
+    // A client can craft a blob that, once torn, seems to have a flipped bit in its number.
+    for (const range of problem === undefined ? [] : damaged) {
       const block = correctBlock(table, blockOf(range));
       const number = block && decodeBlobKey(block.subarray(KEY_AT));
       if (number === undefined || !Number.isSafeInteger(number + 1) || entries.has(number))
@@ -135,7 +136,7 @@ export class BulkTable {
     return await this.seal([...entries.values()], end);
   }
 
-  /** The end of an unsealed table can be client data, so it is never parsed as a footer. */
+  /** A torn or truncated table can end in client data, so its index must contain the salt. */
   async #scan(wasSealed: boolean) {
     let problem: string | undefined;
     const table = await readFile(this.path).catch(async (error: NodeJS.ErrnoException) => {
@@ -143,7 +144,7 @@ export class BulkTable {
       problem = "unreadable sectors";
       return await readDamagedFile(this.path, (await stat(this.path)).size);
     });
-    const listed = wasSealed ? listDataBlocks(table) : [];
+    const listed = wasSealed ? listDataBlocks(table, this.#marker) : [];
     if (listed === undefined) problem ??= "bad index or footer";
     const intact: BlobEntry[] = [];
     const damaged: ByteRange[] = [];
@@ -153,7 +154,9 @@ export class BulkTable {
         intact.push({ number, table: TABLE_NUMBER, ...range });
       } else damaged.push(range);
     }
-    const badAt = wasSealed ? damaged[0]?.offset : findLostBlock(table, intact);
+    // An empty index has no salt. It is right if the table has at most torn blocks.
+    const [unexpected] = listed?.length === 0 ? intact : damaged;
+    const badAt = wasSealed ? unexpected?.offset : findLostBlock(table, intact);
     if (badAt !== undefined) problem ??= `bad block at offset ${badAt}`;
     return { table, intact, damaged, problem };
   }

@@ -1,7 +1,7 @@
 /** Appends blobs to a bulk-loaded table. Concurrent writes share one synced append. */
 import { constants } from "node:fs";
 import { type FileHandle, mkdir, open, writeFile } from "node:fs/promises";
-import { dirname } from "node:path";
+import { dirname, join } from "node:path";
 import { assert } from "../../cluster/base/assert.ts";
 import { needsDriveCacheFlush, syncDirectory } from "../../cluster/kv/durable-directory.ts";
 import type { NumberedBlob } from "./blob-store.ts";
@@ -52,6 +52,8 @@ export class BulkWriter extends PartitionWriter {
   static async create(directory: string, reader: FileReader): Promise<BulkWriter> {
     const table = new BulkTable(directory);
     await mkdir(directory, { mode: 0o700 });
+    // LevelDB refuses an empty CURRENT. Without one, it would create a database and delete the table.
+    await writeFile(join(directory, "CURRENT"), "");
     await writeFile(table.path, "", { flag: "wx" });
     await syncDirectory(directory);
     await syncDirectory(dirname(directory));

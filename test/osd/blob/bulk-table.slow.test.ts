@@ -1,6 +1,8 @@
 import { mkdir, open, readFile, symlink, writeFile } from "node:fs/promises";
 import { basename, join } from "node:path";
+import { Level } from "level";
 import { afterEach, describe, expect, onTestFinished, test, vi } from "vitest";
+import { crc32c } from "../../../cluster/wire/crc.ts";
 import type { NumberedBlob } from "../../../osd/blob/blob-store.ts";
 import { BLOCK_OVERHEAD, BULK_TABLE, BulkTable } from "../../../osd/blob/bulk-table.ts";
 import { BulkWriter } from "../../../osd/blob/bulk-writer.ts";
@@ -102,16 +104,40 @@ describe("an unsealed table", () => {
     expect((await recover(directory, false)).numbers).toEqual(numbers);
   });
 
-  test("does not mistake a torn blob for blocks or for a footer", async () => {
-    const forged = await createTable([[blobOf(1, 10), blobOf(9, 10)]]);
-    await forged.writer.finish();
-    const { directory, edit } = await createTable([[blobOf(1, 5000)]]);
-    const entry = { number: 9, table: 1, offset: 2 * PAGE + 22, length: 10 };
-    const blocks = (await readFile(forged.path)).subarray(0, PAGE);
-    await new BulkTable(forged.directory).seal([entry], 3 * PAGE);
-    const end = (await readFile(forged.path)).subarray(3 * PAGE);
-    await edit((table) => Buffer.concat([table, blocks, end]));
-    expect(await recover(directory, false)).toEqual({ numbers: [1], repairs: 0 });
+  test.each([false, true])(
+    "does not mistake a torn blob for blocks or a footer (%s)",
+    async (seemsSealed) => {
+      const forged = await createTable([[blobOf(1, 10), blobOf(9, 10)]]);
+      await forged.writer.finish();
+      const { directory, edit } = await createTable([[blobOf(1, 5000)]]);
+      const entry = { number: 9, table: 1, offset: 2 * PAGE + 22, length: 10 };
+      const blocks = (await readFile(forged.path)).subarray(0, PAGE);
+      await new BulkTable(forged.directory).seal([entry], 3 * PAGE);
+      const end = (await readFile(forged.path)).subarray(3 * PAGE);
+      await edit((table) => Buffer.concat([table, blocks, end]));
+      expect(await recover(directory, seemsSealed)).toEqual({
+        numbers: [1],
+        repairs: Number(seemsSealed),
+      });
+    },
+  );
+
+  test("does not correct a torn blob into another one", async () => {
+    // CRCs are linear, so losing these four bytes has the same effect as a flip in the number.
+    const zeros = Buffer.alloc(PAGE);
+    const bytes = Buffer.alloc(3 * PAGE);
+    bytes.writeInt32LE(crc32c(zeros) ^ crc32c(flipBit(Buffer.from(zeros), 13)), PAGE - 22);
+    const { directory, edit } = await createTable([[{ number: 5, bytes }]]);
+    await edit((table) => table.fill(0, PAGE, 2 * PAGE));
+    expect(await recover(directory, false)).toEqual({ numbers: [], repairs: 0 });
+  });
+
+  test("survives an attempt to open it with LevelDB", async () => {
+    const { directory } = await createTable();
+    await expect(new Level(directory).open()).rejects.toMatchObject({
+      cause: { code: "LEVEL_CORRUPTION" },
+    });
+    expect((await recover(directory, false)).numbers).toHaveLength(6);
   });
 
   test("is not changed through the link in a scratch copy", async () => {
