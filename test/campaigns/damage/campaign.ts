@@ -81,6 +81,8 @@ export class Campaign {
       if (isLive) {
         // A replaced store has no tables yet.
         if (outcome.verdict === "stopped") await this.#addTablesAndLogs();
+        // A start seals the open partition. Large writes create another one.
+        else await workload.write(0.3);
         process.kill(victim.pid, "SIGSTOP");
         outcome.detail = injectFault(prng, store, name) + outcome.detail;
         process.kill(victim.pid, "SIGCONT");

@@ -1,16 +1,19 @@
 /** Random damage to the files of an object store. */
 import * as fs from "node:fs";
-import { join } from "node:path";
+import { basename, dirname, join } from "node:path";
 import { type Prng, randomInt, randomPick } from "../../../cluster/base/prng.ts";
+import { readFooter, TRAILER_SIZE } from "../../../cluster/kv/level-table.ts";
 import { readVarint } from "../../../cluster/kv/snappy.ts";
+import { BLOCK_OVERHEAD } from "../../../osd/blob/bulk-table.ts";
+import { PARTITION_NAME } from "../../../osd/blob/partition-files.ts";
 
 const SECTOR_BYTES = 4096;
-const FOOTER_BYTES = 48;
+const BULK_KEY_SIZE = 16;
 
 type Span = readonly [start: number, end: number];
 
 interface FaultKind {
-  /** The files to choose from, by their path in the store. */
+  /** The files to choose from, by their role (see `roleOf`). */
   readonly files: RegExp;
   /** Returns the offset of the damage. */
   readonly inject: (prng: Prng, path: string, bytes: Buffer) => number;
@@ -22,7 +25,9 @@ const ALL_FILES = /\.(?:ldb|log)$|MANIFEST|CURRENT|^journal$/;
 export const FAULT_KINDS = {
   "key bit": flipIn(TABLES, (table) => listRecords(table).map(({ key }) => key)),
   "value bit": flipIn(TABLES, (table) => listRecords(table).map(({ value }) => value)),
-  "index bit": flipIn(TABLES, (table) => [[listBlocks(table).at(-1)?.[1] ?? 0, table.length]]),
+  "index bit": flipIn(/^(?!open).*\.ldb$/, (table) => [
+    [Math.max(...listBlocks(table).flat()), table.length],
+  ]),
   "manifest bit": flipIn(/MANIFEST/, listUsedSectors),
   "journal bit": flipIn(/\.log$|^journal$/, listUsedSectors),
   "any bit": flipIn(/\.ldb$/, listUsedSectors),
@@ -56,17 +61,34 @@ export function injectFault(prng: Prng, store: string, name: FaultName): string 
   const { files, inject } = FAULT_KINDS[name];
   const candidates = fs
     .readdirSync(store, { recursive: true, encoding: "utf8" })
-    .filter((file) => files.test(file) && !file.includes("damaged"))
+    .filter((file) => files.test(roleOf(store, file)) && !file.includes("damaged"))
     .sort();
+  const groupOf = (file: string) => dirname(roleOf(store, file));
   for (;;) {
-    const file = randomPick(prng, candidates);
+    // The many sealed partitions would otherwise receive most faults.
+    const group = randomPick(prng, [...new Set(candidates.map(groupOf))]);
+    const file = randomPick(
+      prng,
+      candidates.filter((each) => groupOf(each) === group),
+    );
     candidates.splice(candidates.indexOf(file), 1);
     const path = join(store, file);
     const bytes = fs.readFileSync(path);
-    // Skip empty files, and tables that are unfinished or that a repair has emptied.
+    // Skip empty files, and tables that LevelDB has not finished or that a repair has emptied.
     if ((TABLES.test(file) ? listRecords(bytes) : listUsedSectors(bytes)).length === 0) continue;
-    return `${file} at ${inject(prng, path, bytes)} of ${bytes.length}`;
+    return `${file}${group === "open" ? " (open)" : ""} at ${inject(prng, path, bytes)} of ${bytes.length}`;
   }
+}
+
+/**
+ * Returns a file's path, with "open" or "sealed" in place of a partition's directory. An OSD reads
+ * only the table of a partition, so its other files have no role.
+ */
+function roleOf(store: string, file: string): string {
+  const directory = dirname(file);
+  if (!PARTITION_NAME.test(basename(directory))) return file;
+  const isSealed = fs.readdirSync(join(store, directory)).some((name) => name.includes("MANIFEST"));
+  return TABLES.test(file) ? join(isSealed ? "sealed" : "open", basename(file)) : "";
 }
 
 function flipIn(files: RegExp, listSpans: (bytes: Buffer) => readonly Span[]): FaultKind {
@@ -110,11 +132,26 @@ function readNumbers(bytes: Buffer, at: number, count: number) {
 
 /** Lists the data blocks of an uncompressed table. */
 function listBlocks(table: Buffer): Span[] {
-  const [, , offset = 0, size = 0] = readNumbers(table, table.length - FOOTER_BYTES, 4).numbers;
+  const footer = readFooter(table);
+  if (footer === undefined) return listAppendedBlocks(table);
+  const { offset, size } = footer.index;
   return listEntries(table, [offset, offset + size]).map(({ value }) => {
     const [start = 0, length = 0] = readNumbers(table, value[0], 2).numbers;
     return [start, start + length];
   });
+}
+
+/** Lists the blocks of a bulk-loaded table that has no index. */
+function listAppendedBlocks(table: Buffer): Span[] {
+  const blocks: Span[] = [];
+  for (let at = 0; at < table.length; ) {
+    const [sharedSize, keySize, valueSize = 0] = readNumbers(table, at, 3).numbers;
+    const end = at + valueSize + BLOCK_OVERHEAD;
+    const isBlock = sharedSize === 0 && keySize === BULK_KEY_SIZE;
+    if (isBlock) blocks.push([at, end - TRAILER_SIZE]);
+    at = isBlock ? end : at - (at % SECTOR_BYTES) + SECTOR_BYTES;
+  }
+  return blocks;
 }
 
 function listRecords(table: Buffer) {

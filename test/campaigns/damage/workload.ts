@@ -15,7 +15,7 @@ import type { ObjectStep, StepResult } from "../../../cluster/message/osd-op.ts"
 const NAMES = Array.from({ length: 32 }, (_, index) => `object-${index}`);
 const OMAP_KEYS = Array.from({ length: 16 }, (_, index) => `key-${index}`);
 /** Inline, journaled, and written directly to the blob store. */
-const DATA_SIZES = [100, 100, 6_000, 40_000];
+const DATA_SIZES = [100, 100, 100, 6_000, 6_000, 40_000, 140_000];
 /** Inline, and in an extent. */
 const VALUE_SIZES = [40, 40, 200, 1_500];
 const READ_ALL: readonly ObjectStep[] = [
