@@ -390,7 +390,9 @@ export class ClusterClient {
     const { payload, deadlineMs, signal } = operation.request;
     const { attempt } = operation;
     const remainingMs = Math.max(0, deadlineMs - this.#clock.nowMs());
-    const outgoing = payload === undefined ? { message } : { message, payload };
+    // The OSD verifies a resent read itself, and so finds and repairs any damage (invariant R18).
+    const allowsUnverified = attempt === 1 && message.steps.at(-1)?.type === "read";
+    const outgoing = payload === undefined ? { message, allowsUnverified } : { message, payload };
     const options = { timeoutMs: remainingMs + TRANSPORT_GRACE_MS, ...(signal && { signal }) };
     this.#transport.request(this.#routes.resolvePeer(osd), outgoing, options).then(
       ({ message: response, payload: data }) => {

@@ -97,11 +97,18 @@ export class FragmentRequests {
   async #run(queue: OsdQueue, request: FragmentRequest): Promise<void> {
     const { transport, routes, clock } = this.#options;
     const { osd, message, startedAtMs, deadlineMs } = request;
-    const timeoutMs = Math.max(1, deadlineMs - clock.nowMs());
+    const send = (allowsUnverified: boolean) => {
+      const options = { timeoutMs: Math.max(1, deadlineMs - clock.nowMs()) };
+      return transport.request(routes.resolvePeer(osd), { message, allowsUnverified }, options);
+    };
     let response: InboundMessage<ClientMessage> | undefined;
     queue.inFlight += 1;
     try {
-      response = await transport.request(routes.resolvePeer(osd), { message }, { timeoutMs });
+      // The OSD repairs a fragment only if its own verification fails (invariant R18).
+      response = await send(true).catch((error: unknown) => {
+        if (isClusterError(error, "STORE_CORRUPT")) return send(false);
+        throw error;
+      });
       queue.respondedAtMs = clock.nowMs();
       if (response.payload.byteLength > 0) this.#recordLatency(clock.nowMs() - startedAtMs);
     } catch (error) {

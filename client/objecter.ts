@@ -42,7 +42,7 @@ const TRANSIENT_CODES: ReadonlySet<ClusterErrorCode> = new Set([
   "OVERLOADED",
   "TIMEOUT",
   "UNREACHABLE",
-  // These concern one OSD's disk and not the object. That OSD exits, and a replica takes over.
+  // These concern one OSD's disk and not the object. That OSD repairs its copy, or exits.
   "STORE_CLOSED",
   "STORE_CORRUPT",
   "STORE_FAILED",

@@ -118,8 +118,8 @@ class TrackedStream implements ByteStream {
     });
   }
 
-  write(chunks: readonly Uint8Array[]): void {
-    this.#stream.write(chunks);
+  write(chunks: readonly Uint8Array[], onSent?: () => void): void {
+    this.#stream.write(chunks, onSent);
   }
 
   pause(): void {

@@ -15,7 +15,14 @@ import type { Clock, Timer } from "../base/clock.ts";
 import { CLUSTER_ERRORS, ClusterError, type ClusterErrorCode } from "../base/error.ts";
 import { describePrincipal } from "../base/principal.ts";
 import { decode, record, str } from "../wire/codec.ts";
-import { encodeFrame, type Frame, HEADER_SIZE, TRANSPORT_FRAMES } from "../wire/frame.ts";
+import {
+  encodeFrame,
+  FLAG_RESPONSE,
+  FLAG_UNVERIFIED,
+  type Frame,
+  HEADER_SIZE,
+  TRANSPORT_FRAMES,
+} from "../wire/frame.ts";
 import {
   HANDSHAKE_LIMITS,
   type HandshakeAcceptor,
@@ -23,6 +30,7 @@ import {
   type HandshakeInitiator,
   type HandshakeSession,
 } from "../wire/handshake.ts";
+import { recyclePayload } from "../wire/payload-pool.ts";
 import { FIRST_MESSAGE_ID, type Registry } from "../wire/registry.ts";
 import { FramedStream } from "./framed-stream.ts";
 import { RequestServer } from "./request-server.ts";
@@ -43,7 +51,6 @@ export const HANDSHAKE_TIMEOUT_MS = 5_000;
 export const REQUEST_TIMEOUT_MS = 30_000;
 export const MAX_OUTBOUND_BYTES = 32 << 20;
 
-const FLAG_RESPONSE = 1;
 const MAX_FAILURE_MESSAGE_LENGTH = 2048;
 const failureBody = record({ code: str, message: str });
 
@@ -88,7 +95,7 @@ export class Connection<Message> {
     this.#server = new RequestServer({
       clock,
       handler: owner,
-      respond: (correlation, outgoing) => this.#writeResponse(correlation, outgoing),
+      respond: (...response) => this.#writeResponse(...response),
       respondWithError: (correlation, error) => this.#writeFailure(correlation, error),
       changed: () => this.#onServerChanged(),
       close: (reason) => this.close(reason),
@@ -141,7 +148,8 @@ export class Connection<Message> {
   ): Promise<InboundMessage<Message>> {
     const correlation = this.#requests.nextCorrelation();
     const timeoutMs = Math.ceil(options.timeoutMs);
-    this.#write(this.#encode({ flags: 0, correlation, timeoutMs }, outgoing));
+    const flags = outgoing.allowsUnverified ? FLAG_UNVERIFIED : 0;
+    this.#write(this.#encode({ flags, correlation, timeoutMs }, outgoing));
     return this.#requests.wait(correlation, options, () => {
       this.#writeControl(TRANSPORT_FRAMES.CANCEL, correlation);
     });
@@ -181,6 +189,9 @@ export class Connection<Message> {
     } else if (frame.type === TRANSPORT_FRAMES.FAILURE) {
       const { code, message } = decode(failureBody, frame.control);
       this.#requests.reject(frame.correlation, remoteError(code, `${this.label}: ${message}`));
+    } else if (frame.type === TRANSPORT_FRAMES.CORRUPT) {
+      const problem = `the data from ${this.label} does not match its checksum`;
+      this.#requests.reject(frame.correlation, new ClusterError("STORE_CORRUPT", problem));
     } else if (frame.type === TRANSPORT_FRAMES.GOODBYE) {
       this.close("the peer is shutting down");
     } else {
@@ -209,7 +220,8 @@ export class Connection<Message> {
     const { registry } = this.#options;
     const message = registry.decode(frame.type, control);
     const principal = this.#principal;
-    const received = { from: session.peer, principal, message, payload };
+    const allowsUnverified = frame.flags === FLAG_UNVERIFIED;
+    const received = { from: session.peer, principal, message, payload, allowsUnverified };
     const bytes = control.byteLength + payload.byteLength + MESSAGE_OVERHEAD;
     if ((frame.flags & FLAG_RESPONSE) !== 0) {
       this.#requests.resolve(correlation, received);
@@ -272,15 +284,16 @@ export class Connection<Message> {
     return chunks;
   }
 
-  #write(chunks: readonly Uint8Array[]): void {
-    this.#frames.write(chunks);
+  #write(chunks: readonly Uint8Array[], onSent?: () => void): void {
+    this.#frames.write(chunks, onSent);
     this.#wasSendQueueFull ||= this.isSendQueueFull;
   }
 
-  #writeResponse(correlation: number, outgoing: OutboundMessage<Message>): void {
-    const chunks = this.#encode({ flags: FLAG_RESPONSE, correlation, timeoutMs: 0 }, outgoing);
+  #writeResponse(correlation: number, outgoing: OutboundMessage<Message>, isUnverified = false) {
+    const flags = FLAG_RESPONSE | (isUnverified ? FLAG_UNVERIFIED : 0);
+    const chunks = this.#encode({ flags, correlation, timeoutMs: 0 }, outgoing);
     this.#responseBytes += sizeOf(chunks);
-    this.#write(chunks);
+    this.#write(chunks, isUnverified ? () => chunks.forEach(recyclePayload) : undefined);
   }
 
   #writeControl(type: number, correlation: number): void {

@@ -106,7 +106,7 @@ export class FramedStream {
   }
 
   /** Ignored after `end`: a late write would destroy the socket and its unsent data. */
-  write(chunks: readonly Uint8Array[]): void {
+  write(chunks: readonly Uint8Array[], onSent?: () => void): void {
     if (this.#isClosed || this.#isEnded) return;
     const isFirst = this.#pendingChunks.length === 0;
     for (const chunk of chunks) {
@@ -116,8 +116,9 @@ export class FramedStream {
     }
     const shouldFlush =
       this.#pendingBytes >= FLUSH_BYTES || this.#pendingChunks.length >= FLUSH_CHUNKS;
-    if (shouldFlush) this.#flush();
-    else if (isFirst) this.#clock.soon(this.#flush);
+    // A batched write drops `onSent`, because its buffers are too small to be recycled.
+    if (shouldFlush) this.#flush(onSent);
+    else if (isFirst) this.#clock.soon(() => this.#flush());
   }
 
   setReading(reading: boolean): void {
@@ -152,14 +153,14 @@ export class FramedStream {
     this.#handler.closed(reason);
   }
 
-  readonly #flush = (): void => {
+  #flush(onSent?: () => void): void {
     if (this.#pendingChunks.length === 0 || this.#isClosed) return;
     const chunks = this.#pendingChunks;
     this.#pendingChunks = [];
     this.#pendingBytes = 0;
     this.#lastSentAtMs = this.#clock.nowMs();
-    this.#stream.write(chunks);
-  };
+    this.#stream.write(chunks, onSent);
+  }
 
   #receive(chunk: Uint8Array): void {
     const nowMs = this.#clock.nowMs();

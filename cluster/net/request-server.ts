@@ -64,7 +64,7 @@ export const MAX_CONCURRENT_REQUESTS = 256;
 export interface RequestServerOptions<Message> {
   readonly clock: Clock;
   readonly handler: Pick<TransportHandler<Message>, "receive" | "handleRequest">;
-  respond(correlation: number, outgoing: OutboundMessage<Message>): void;
+  respond(correlation: number, outgoing: OutboundMessage<Message>, isUnverified?: boolean): void;
   respondWithError(correlation: number, error: ClusterError): void;
   /** `hasCapacity` or `isIdle` may have changed. */
   changed(): void;
@@ -142,7 +142,7 @@ export class RequestServer<Message> {
     const { handler, respond, respondWithError } = this.#options;
     try {
       const outgoing = await handler.handleRequest(received, running);
-      if (!running.isAborted) respond(correlation, outgoing);
+      if (!running.isAborted) respond(correlation, outgoing, received.allowsUnverified);
     } catch (error) {
       const responseError = toResponseError(error);
       if (responseError === undefined) return this.#options.fail(error);

@@ -15,8 +15,8 @@ export interface ByteStream {
   start(handler: StreamHandler): void;
   /** Trades some throughput for less memory, if the stream uses TLS. Call it at most once. */
   limitTlsWrites?(): void;
-  /** Always accepts the chunks, which must not change afterwards. Callers watch `queuedBytes`. */
-  write(chunks: readonly Uint8Array[]): void;
+  /** Always accepts the chunks; watch `queuedBytes`. They may change only if `onSent` is called. */
+  write(chunks: readonly Uint8Array[], onSent?: () => void): void;
   /** Suspends `data` callbacks until `resume`, which applies backpressure to the sender. */
   pause(): void;
   resume(): void;

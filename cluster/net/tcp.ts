@@ -265,15 +265,16 @@ class TcpStream implements ByteStream {
     socket.resume();
   }
 
-  write(chunks: readonly Uint8Array[]): void {
+  write(chunks: readonly Uint8Array[], onSent?: () => void): void {
     const socket = this.#socket;
     if (this.#heldChunks !== undefined) {
       this.#heldChunks.push(...chunks);
     } else if (chunks.length === 1) {
-      socket.write(chunks[0] as Uint8Array);
+      socket.write(chunks[0] as Uint8Array, onSent);
     } else {
       socket.cork(); // One writev for all of them.
-      for (const chunk of chunks) socket.write(chunk);
+      let remainingCount = chunks.length;
+      for (const chunk of chunks) socket.write(chunk, --remainingCount === 0 ? onSent : undefined);
       socket.uncork();
     }
   }

@@ -17,7 +17,8 @@ import type { FrameLimits } from "../wire/frame.ts";
 import type { Registry } from "../wire/registry.ts";
 import { Writer } from "../wire/writer.ts";
 
-export interface InboundMessage<Message> {
+export interface InboundMessage<Message>
+  extends Pick<OutboundMessage<Message>, "allowsUnverified"> {
   readonly from: PeerName;
   /** Undefined for a peer that proved the cluster key without TLS, and has full access. */
   readonly principal?: Principal | undefined;
@@ -30,6 +31,11 @@ export interface OutboundMessage<Message> {
   readonly message: Message;
   /** Bulk data. It is not copied, so it must not change after the call. */
   readonly payload?: Uint8Array | readonly Uint8Array[];
+  /**
+   * Lets the server respond with stored data that only the frame's checksum verifies (invariant R18).
+   * A mismatch fails the request with STORE_CORRUPT. The response's buffers are recycled once sent.
+   */
+  readonly allowsUnverified?: boolean | undefined;
 }
 
 export interface RequestOptions {

@@ -52,14 +52,24 @@ const checksumCache = new WeakMap<ArrayBufferLike, CachedChecksum[]>();
 /** Always hashes `bytes`, and caches the result. Use it for verification. */
 export function freshXxh64(bytes: Uint8Array): bigint {
   const checksum = xxh64(bytes);
+  cacheChecksum(bytes, checksum);
+  return checksum;
+}
+
+/** Returns false if `bytes` are too short for the cache. */
+export function cacheChecksum(bytes: Uint8Array, checksum: bigint): boolean {
   const { buffer, byteOffset: offset, byteLength: length } = bytes;
-  if (length < MIN_CACHED_SIZE) return checksum;
+  if (length < MIN_CACHED_SIZE) return false;
   const cached = findCached(bytes);
   const others = checksumCache.get(buffer);
   if (cached !== undefined) cached.checksum = checksum;
   else if (others !== undefined) others.push({ offset, length, checksum });
   else checksumCache.set(buffer, [{ offset, length, checksum }]);
-  return checksum;
+  return true;
+}
+
+export function forgetChecksums(buffer: ArrayBufferLike): void {
+  checksumCache.delete(buffer);
 }
 
 /** Returns the cached checksum of `bytes`, hashing them only on a cache miss. */

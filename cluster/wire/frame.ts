@@ -47,7 +47,13 @@ export const TRANSPORT_FRAMES = {
   CANCEL: 7,
   FAILURE: 8,
   GOODBYE: 9,
+  /** Never sent. The decoder returns it in place of an unverified response that is corrupt. */
+  CORRUPT: 10,
 } as const;
+
+export const FLAG_RESPONSE = 1;
+/** Marks a request with `allowsUnverified`, and its response. Older servers ignore it. */
+export const FLAG_UNVERIFIED = 2;
 
 export interface FrameHeader {
   readonly type: number;
@@ -191,13 +197,17 @@ export class FrameDecoder {
     const control = this.#control ?? this.#takeControl(header);
     if (control === undefined) return undefined;
     this.#control = control;
-    const payload = this.#takePayload(header);
+    const payload = this.#take(header.payloadSize, allocatePayload);
     if (payload === undefined) return undefined;
+    const { type, flags, correlation, timeoutMs } = header;
+    const isIntact = payloadChecksum([payload], freshXxh64) === header.payloadChecksum;
+    if (!isIntact && flags !== (FLAG_RESPONSE | FLAG_UNVERIFIED))
+      throw this.#checksumError("payload");
     this.#header = undefined;
     this.#control = undefined;
     this.#frameOffset += HEADER_SIZE + header.controlSize + header.payloadSize;
-    const { type, flags, correlation, timeoutMs } = header;
-    return { type, flags, correlation, timeoutMs, control, payload };
+    if (isIntact) return { type, flags, correlation, timeoutMs, control, payload };
+    return { ...header, type: TRANSPORT_FRAMES.CORRUPT, control, payload: EMPTY_BYTES };
   }
 
   #takeHeader(): VerifiedHeader | undefined {
@@ -211,13 +221,6 @@ export class FrameDecoder {
     if (xxh64(control) !== header.controlChecksum) throw this.#checksumError("control part");
     // Decoded fields, such as xattrs, outlive the payload. As views, they would retain its chunk.
     return header.payloadSize < MIN_DIRECT_READ_SIZE ? control : new Uint8Array(control);
-  }
-
-  #takePayload(header: VerifiedHeader): Uint8Array | undefined {
-    const payload = this.#take(header.payloadSize, allocatePayload);
-    if (payload === undefined || payloadChecksum([payload], freshXxh64) === header.payloadChecksum)
-      return payload;
-    throw this.#checksumError("payload");
   }
 
   #readHeader(bytes: Uint8Array): VerifiedHeader {

@@ -19,6 +19,7 @@ import { toHex } from "../../cluster/base/bytes.ts";
 import { type FloatingIp, listenOnFloatingIp } from "../../cluster/net/floating-ip.ts";
 import type { IpRange } from "../../cluster/net/ip-range.ts";
 import { formatAddress, parseAddress } from "../../cluster/net/tcp.ts";
+import { recyclePayload } from "../../cluster/wire/payload-pool.ts";
 import type { S3Response } from "../s3/handlers/call.ts";
 import { formatRequest } from "../s3/protocol/request.ts";
 import type { SwiftGateway } from "../swift/gateway.ts";
@@ -330,7 +331,7 @@ function buildHeaders(
   return list;
 }
 
-/** Stops reading `body` if the client disconnects. */
+/** Stops reading `body` if the client disconnects. Recycles its chunks (invariant R19). */
 export async function sendStream(
   out: ServerResponse,
   { status, headers, body }: { status: number; headers: string[]; body: AsyncIterable<Uint8Array> },
@@ -344,7 +345,8 @@ export async function sendStream(
       await ticket.pace(chunk.byteLength);
       if (entry !== undefined && !out.destroyed) entry.bytesOut += chunk.byteLength;
       batchBytes += Math.max(chunk.byteLength, MIN_CHUNK_COST_BYTES);
-      if (!out.write(chunk) && batchBytes >= Math.min(SEND_BATCH_BYTES, ticket.heldBytes / 2)) {
+      const hasRoom = out.write(chunk, () => recyclePayload(chunk));
+      if (!hasRoom && batchBytes >= Math.min(SEND_BATCH_BYTES, ticket.heldBytes / 2)) {
         batchBytes = 0;
         await untilWritable(out);
       }

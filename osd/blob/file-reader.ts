@@ -1,8 +1,11 @@
 /** Reads ranges of tables and segments through a bounded cache of file descriptors. */
 import { close, open, readv } from "node:fs";
 import { promisify } from "node:util";
+import { sizeOf } from "../../cluster/base/bytes.ts";
 import { ClusterError, messageOf } from "../../cluster/base/error.ts";
+import { Semaphore } from "../../cluster/base/waiters.ts";
 import { isDiskFull } from "../../cluster/kv/level-store.ts";
+import { allocatePayload } from "../../cluster/wire/payload-pool.ts";
 
 /** Maximum number of files that one reader keeps open between reads. */
 export const MAX_OPEN_FILES = 256;
@@ -10,10 +13,11 @@ export const MAX_OPEN_FILES = 256;
 // Most reads of a large store open a file, and plain descriptors are cheaper than FileHandles.
 const [openFile, readInto, closeFile] = [promisify(open), promisify(readv), promisify(close)];
 
-/** Maximum bytes that one system call reads for several callers. */
-const MAX_BATCH_BYTES = 4 << 20;
-/** Receives the bytes between two ranges of a batch, such as the keys in a table. */
-const GAP_BUFFER = new Uint8Array(512);
+/** Maximum bytes that one batch reads for several callers. An encrypted stripe fits. */
+const MAX_BATCH_BYTES = 5 << 20;
+const MAX_UNSPLIT_BYTES = 3 << 20;
+/** Receives the bytes between two ranges of a batch, such as a table's keys and padding. */
+const GAP_BUFFER = new Uint8Array(8 << 10);
 
 /** Reads of consecutive ranges, such as the extents of one object. */
 interface ReadBatch {
@@ -34,16 +38,23 @@ interface OpenFile {
 export class FileReader {
   /** Least recently used first. */
   readonly #files = new Map<string, OpenFile>();
+  readonly #slots: Semaphore;
+
+  /** `maxReads` limits the concurrent system calls. */
+  constructor(maxReads = Infinity) {
+    this.#slots = new Semaphore(maxReads);
+  }
 
   /** Rejects with STORE_CORRUPT if the file ends before the range does. */
   async read(path: string, offset: number, length: number): Promise<Uint8Array> {
-    const bytes = Buffer.allocUnsafeSlow(length);
+    const bytes = allocatePayload(length);
     const file = this.#acquire(path);
     try {
-      const batch = joinBatch(file, bytes, offset);
+      const batch = joinBatch(file, bytes, offset, this.#slots);
       if (batch.start + (await batch.bytesRead) >= offset + length) return bytes;
       // A bad sector must fail only the range that contains it.
-      const { bytesRead } = await readInto(await file.descriptor, [bytes], offset);
+      const descriptor = await file.descriptor;
+      const { bytesRead } = await this.#slots.run(() => readInto(descriptor, [bytes], offset));
       if (bytesRead === length) return bytes;
     } catch (error) {
       await this.#evict(path);
@@ -80,17 +91,16 @@ export class FileReader {
   }
 }
 
-function joinBatch(file: OpenFile, bytes: Uint8Array, offset: number): ReadBatch {
+function joinBatch(file: OpenFile, bytes: Uint8Array, offset: number, slots: Semaphore): ReadBatch {
   let { batch } = file;
   const gap = offset - (batch?.end ?? 0);
   if (!batch || gap < 0 || gap > GAP_BUFFER.length || batch.end - batch.start >= MAX_BATCH_BYTES) {
     const buffers: Uint8Array[] = [];
-    const bytesRead = file.descriptor.then((descriptor) => {
+    const bytesRead = slots.run(async () => {
+      const descriptor = await file.descriptor;
       if (file.batch?.buffers === buffers) file.batch = undefined;
-      return readInto(descriptor, buffers, offset).then(
-        (result) => result.bytesRead,
-        (error: unknown) => (buffers.length > 1 ? 0 : Promise.reject(error)),
-      );
+      const reading = readTailFirst(descriptor, buffers, offset);
+      return await (buffers.length > 1 ? reading.catch(() => 0) : reading);
     });
     batch = { start: offset, end: offset, buffers, bytesRead };
     file.batch = batch;
@@ -98,6 +108,18 @@ function joinBatch(file: OpenFile, bytes: Uint8Array, offset: number): ReadBatch
   batch.buffers.push(bytes);
   batch.end = offset + bytes.byteLength;
   return batch;
+}
+
+/**
+ * Reads a stripe in two halves, backwards. Linux would take a single read for the start of a scan, and
+ * fetch up to three times as much. Node cannot disable readahead, because it has no fadvise.
+ */
+async function readTailFirst(descriptor: number, buffers: Uint8Array[], offset: number) {
+  const count = sizeOf(buffers) > MAX_UNSPLIT_BYTES ? Math.ceil(buffers.length / 2) : Infinity;
+  const [head, tail] = [buffers.slice(0, count), buffers.slice(count)];
+  const last = tail.length > 0 && (await readInto(descriptor, tail, offset + sizeOf(head)));
+  const { bytesRead } = await readInto(descriptor, head, offset);
+  return last && bytesRead === sizeOf(head) ? bytesRead + last.bytesRead : bytesRead;
 }
 
 function release(file: OpenFile): Promise<void> | undefined {

@@ -40,6 +40,7 @@ export interface PartitionOptions {
   readonly directory: string;
   /** A partition is sealed once its blobs have this size. */
   readonly partitionBytes: number;
+  readonly maxReads?: number | undefined;
   readonly create?: boolean | undefined;
   /** Writes only what a build without the feature "bulk-load" can read. */
   readonly isLegacyFormat?: boolean | undefined;

@@ -59,6 +59,7 @@ interface SealedBlob {
 
 export class PartitionedBlobStore implements BlobStore {
   readonly units = new UsageTable<string>();
+  readonly files: FileReader;
   isLegacyFormat: boolean;
   /** Makes new partitions mixed ones, unless the format is the legacy one. */
   receivesOldBlobs = false;
@@ -66,7 +67,6 @@ export class PartitionedBlobStore implements BlobStore {
   readonly #index: PartitionIndex;
   readonly #recovery: PartitionRecovery;
   readonly #sealed = new PartitionList();
-  readonly #files = new FileReader();
   readonly #readTracker = new ReadTracker();
   /** The partitions that are not sealed yet, newest first. There are at most two. */
   #open: OpenPartition[] = [];
@@ -84,6 +84,7 @@ export class PartitionedBlobStore implements BlobStore {
     this.#options = options;
     this.#index = index;
     this.isLegacyFormat = options.isLegacyFormat ?? false;
+    this.files = new FileReader(options.maxReads);
     this.#recovery = new PartitionRecovery(options, index);
   }
 
@@ -185,7 +186,7 @@ export class PartitionedBlobStore implements BlobStore {
     if (!this.#hasFailed && this.#active?.writer instanceof BulkWriter)
       await this.#replaceActive(false).catch(() => undefined);
     await this.#indexChanges.drained;
-    const parts = [...this.#open.map(({ writer }) => writer), this.#copy, this.#index, this.#files];
+    const parts = [...this.#open.map(({ writer }) => writer), this.#copy, this.#index, this.files];
     await Promise.all(parts.map((part) => part?.close()));
   }
 
@@ -214,7 +215,7 @@ export class PartitionedBlobStore implements BlobStore {
   #readSealed({ source, entry }: SealedBlob): Promise<Uint8Array> {
     this.#requireOpen();
     const path = `${this.#pathOf(source)}/${tableName(entry.table)}`;
-    return this.#files.read(path, entry.offset, entry.length);
+    return this.files.read(path, entry.offset, entry.length);
   }
 
   /** Lists all entries of a sealed partition, and restores any that the index has lost. */
@@ -225,7 +226,7 @@ export class PartitionedBlobStore implements BlobStore {
       const partition = this.#sealed.get(name);
       if (partition === undefined || entries.length === partition.entryCount) return entries;
       this.#setSealed(await this.#recovery.reindex(name));
-      await this.#files.close(this.#pathOf(name));
+      await this.files.close(this.#pathOf(name));
       return await this.#index.listEntries(name);
     });
   }
@@ -302,7 +303,7 @@ export class PartitionedBlobStore implements BlobStore {
 
   #createWriter(directory: string): Promise<PartitionWriter> {
     if (this.isLegacyFormat) return LegacyWriter.create(directory);
-    return BulkWriter.create(directory, this.#files);
+    return BulkWriter.create(directory, this.files);
   }
 
   /** Merging keeps the number of partitions proportional to the live data. */
@@ -344,7 +345,7 @@ export class PartitionedBlobStore implements BlobStore {
     }
     await this.#readTracker.waitForEarlierReads();
     for (const source of sources) {
-      await this.#files.close(this.#pathOf(source));
+      await this.files.close(this.#pathOf(source));
       this.#requireOpen();
       await this.#withIndexLock(() => this.#recovery.remove(source));
     }

@@ -7,7 +7,6 @@ import type { Log } from "../../cluster/base/log.ts";
 import { SerialQueue } from "../../cluster/base/waiters.ts";
 import type { BlobRange, BlobStore, NumberedBlob } from "./blob-store.ts";
 import { asReadError } from "./cleanable-store.ts";
-import { FileReader } from "./file-reader.ts";
 import type { PartitionedBlobStore } from "./partitioned-blob-store.ts";
 import type { SegmentIndex } from "./segment-index.ts";
 
@@ -25,7 +24,6 @@ interface ConversionOptions {
 
 export class SegmentConverter implements BlobStore {
   readonly index: SegmentIndex;
-  readonly files = new FileReader();
   readonly #partitions: PartitionedBlobStore;
   readonly #onConverted: () => Promise<void>;
   readonly #lock = new SerialQueue();
@@ -66,7 +64,7 @@ export class SegmentConverter implements BlobStore {
 
   async close(): Promise<void> {
     await this.#lock.drained;
-    await Promise.all([this.index.store, this.files, this.#partitions].map((each) => each.close()));
+    await Promise.all([this.index.store, this.#partitions].map((each) => each.close()));
   }
 
   /** Converts some of the remaining segments. Calls must not overlap. */
@@ -112,7 +110,7 @@ export class SegmentConverter implements BlobStore {
       return options.log.warn(`keeping ${path} until a deep scrub repairs its objects`, { error });
     }
     await rm(path, { force: true });
-    await this.files.close(path);
+    await this.#partitions.files.close(path);
     this.index.sizes.delete(segment);
     this.index.units.delete(segment);
   }
@@ -140,7 +138,9 @@ export class SegmentConverter implements BlobStore {
   async #readSegment(number: number): Promise<Uint8Array | Error | undefined> {
     const at = await this.index.locate(number);
     if (at === undefined || at instanceof Error) return at;
-    return this.files.read(this.index.pathOf(at.segment), at.offset, at.length).catch(asReadError);
+    return this.#partitions.files
+      .read(this.index.pathOf(at.segment), at.offset, at.length)
+      .catch(asReadError);
   }
 
   async #forget(numbers: readonly number[]): Promise<void> {

@@ -35,6 +35,7 @@ import type { Pg } from "../pg/pg.ts";
 import type { Primary } from "../pg/primary.ts";
 import { chunkBytes } from "../pg/recovery/push-builder.ts";
 import type { Reservations } from "../scheduler/reservations.ts";
+import type { ReadMode } from "../store/object-store.ts";
 import { compareEnds, positionsOfPg } from "../store/position.ts";
 import type { Failsafe } from "./failsafe.ts";
 import type { LeaseTable } from "./leases.ts";
@@ -49,6 +50,7 @@ const ACTIVATION_WAIT_MS = 1_000;
 const MAX_PEERING_MS = 5_000;
 
 type OsdResponse = OutboundMessage<OsdMessage>;
+type InboundOperation = InboundMessage<Operate> & { readonly readMode: ReadMode };
 /** A message from another OSD about one PG. */
 type PgMessage = Extract<OsdMessage, { readonly since: Epoch }>;
 
@@ -84,13 +86,14 @@ export class Dispatcher implements TransportHandler<OsdMessage> {
   }
 
   async handleRequest(
-    { from, principal, message, payload }: InboundMessage<OsdMessage>,
+    { from, principal, message, payload, allowsUnverified }: InboundMessage<OsdMessage>,
     context: RequestContext,
   ): Promise<OsdResponse> {
+    const readMode = allowsUnverified ? "unverified" : "cached";
     const { maps } = this.#options;
     switch (message.type) {
       case "operate":
-        return await this.#operateTracked({ from, principal, message, payload }, context);
+        return await this.#operateTracked({ from, principal, message, payload, readMode }, context);
       case "listObjects":
         await maps.waitForEpoch(message.epoch, context);
         this.#checkPoolAccess(principal, message.pg.pool);
@@ -98,7 +101,7 @@ export class Dispatcher implements TransportHandler<OsdMessage> {
       case "readFragment":
         await maps.waitForEpoch(message.epoch, context);
         this.#checkPoolAccess(principal, message.pg.pool);
-        return await this.#readFragment(from, message);
+        return await this.#readFragment(from, message, readMode);
       case "waitForPg":
         await maps.waitForEpoch(message.epoch, context);
         this.#checkPoolAccess(principal, message.pg.pool);
@@ -202,10 +205,7 @@ export class Dispatcher implements TransportHandler<OsdMessage> {
   }
 
   /** Executes a client operation, recording it in the statistics and the slow-operation list. */
-  async #operateTracked(
-    received: InboundMessage<OsdMessage> & { readonly message: Operate },
-    context: RequestContext,
-  ): Promise<OsdResponse> {
+  async #operateTracked(received: InboundOperation, context: RequestContext): Promise<OsdResponse> {
     const { host, activity } = this.#options;
     const { from, message } = received;
     const kind = host.planner.isMutation(message.steps) ? "write" : "read";
@@ -228,12 +228,7 @@ export class Dispatcher implements TransportHandler<OsdMessage> {
   }
 
   async #operate(
-    {
-      from,
-      principal,
-      message,
-      payload,
-    }: InboundMessage<OsdMessage> & { readonly message: Operate },
+    { from, principal, message, payload, readMode }: InboundOperation,
     operation: ClientOperation,
     context: RequestContext,
   ): Promise<OsdResponse> {
@@ -257,13 +252,17 @@ export class Dispatcher implements TransportHandler<OsdMessage> {
     if (primary === undefined) return this.#refuse(message);
     operation.step("executing");
     try {
-      return await primary.operate({ client: from, operation: message, hash, payload });
+      return await primary.operate({ client: from, operation: message, hash, payload, readMode });
     } catch (error) {
       return this.#retargetAfter(error);
     }
   }
 
-  async #readFragment(from: PeerName, request: OsdMessageOf<"readFragment">): Promise<OsdResponse> {
+  async #readFragment(
+    from: PeerName,
+    request: OsdMessageOf<"readFragment">,
+    mode: ReadMode,
+  ): Promise<OsdResponse> {
     const { host, pgs, activity } = this.#options;
     const { object: name, pg } = request;
     const pool = host.map.pools.get(pg.pool);
@@ -275,7 +274,7 @@ export class Dispatcher implements TransportHandler<OsdMessage> {
     const operation = activity.begin("read", () => `read of a fragment of ${name} for ${from}`);
     let payload: readonly Uint8Array[] = [];
     try {
-      const stored = await readFragment(host.store, key, request);
+      const stored = await readFragment(host.store, key, request, mode);
       const isCorrupt = stored === "corrupt";
       if (isCorrupt) pgs.get({ ...pg, seed: pgOfHash(pool, key.hash) })?.noteCorruptFragment();
       const found = isCorrupt ? undefined : stored;

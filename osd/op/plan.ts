@@ -26,7 +26,7 @@ import {
 import { MESSAGE_LIMITS } from "../../cluster/net/transport.ts";
 import { CodecError } from "../../cluster/wire/codec-error.ts";
 import type { ClassRegistry, ClusterTime, Method } from "../class/object-class.ts";
-import type { ObjectStore, OpenObject } from "../store/object-store.ts";
+import type { ObjectStore, OpenObject, ReadMode } from "../store/object-store.ts";
 import { DraftMethodContext } from "./method-context.ts";
 import { attributesSize, type DraftedChange, ObjectDraft } from "./object-draft.ts";
 import { type OmapReader, omapEntrySize } from "./omap-draft.ts";
@@ -60,6 +60,7 @@ export interface PlanContext {
   readonly client: PeerName;
   /** The object's data, if the store has only a fragment of it. */
   readonly decoded?: Uint8Array | undefined;
+  readonly readMode?: ReadMode | undefined;
   readonly time: ClusterTime;
   readonly features: ReadonlySet<Feature>;
   /** Reports an unexpected exception in a class method. The operation fails with CLASS_FAILED. */
@@ -189,8 +190,11 @@ async function readData(
   const decoded = context.decoded && [
     Buffer.from(context.decoded.subarray(offset, offset + available)),
   ];
+  const { store, readMode } = context;
   const parts =
-    available === 0 ? [] : (decoded ?? (await context.store.readParts(object, offset, available)));
+    available === 0
+      ? []
+      : (decoded ?? (await store.readParts(object, offset, available, readMode)));
   if (parts === "corrupt") throw new ClusterError("STORE_CORRUPT", "object data is corrupt");
   data.push(...parts);
   return { type: "data", length: available };
@@ -250,7 +254,7 @@ export interface OperationPlanner {
     steps: readonly ObjectStep[],
     payload: Uint8Array,
     client: PeerName,
-    decoded?: Uint8Array,
+    source?: Pick<PlanContext, "decoded" | "readMode">,
   ): Promise<Plan>;
   isMutation(steps: readonly ObjectStep[]): boolean;
 }
@@ -262,12 +266,15 @@ export function createPlanner(
   log: Log,
 ): OperationPlanner {
   return {
-    plan: (object, steps, payload, client, decoded) =>
+    plan: (object, steps, payload, client, source) =>
       plan(object, steps, payload, {
         store,
         classes,
         client,
-        decoded,
+        decoded: source?.decoded,
+        // The data of several reads would share the payload's checksum blocks (invariant R18).
+        readMode:
+          steps.filter(({ type }) => type === "read").length > 1 ? "cached" : source?.readMode,
         time: cluster.time(),
         features: cluster.features(),
         onMethodError: (method, error) =>

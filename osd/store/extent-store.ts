@@ -6,38 +6,40 @@
 
 import { concatBytes } from "../../cluster/base/bytes.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
-import { Semaphore } from "../../cluster/base/waiters.ts";
-import { freshXxh64 } from "../../cluster/wire/checksum.ts";
+import { CHECKSUM_BLOCK_SIZE, cacheChecksum, freshXxh64 } from "../../cluster/wire/checksum.ts";
 import type { BlobStore, NumberedBlob } from "../blob/blob-store.ts";
 import type { WritePacer } from "./cleaner.ts";
 import {
   type Chunk,
   type Extent,
+  type ExtentSlice,
   findRegions,
   gatherRegions,
   type PartialExtentWrite,
   type Region,
   setExtentBytes,
 } from "./object-data.ts";
+import type { ReadMode } from "./object-store.ts";
 
 /** Size of one blob store write. Further writes queue up while one is being synced. */
 const BATCH_BYTES = 1 << 20;
 /** Extents up to this size are cached with their object's head after a read. */
 const MAX_CACHED_BYTES = 16 << 10;
 
+/** A region that starts its extent, and is one checksum block of a payload. */
+type BlockRegion = Region & { readonly source: ExtentSlice };
+
 export class ExtentStore {
   readonly #blobs: BlobStore;
   readonly #pacer: WritePacer | undefined;
-  readonly #readSlots: Semaphore | undefined;
   /**
    * The last large extent read. It is kept because operation planning reads an extent just before
    * the store merges its chunk.
    */
   #lastRead: { readonly extent: Extent; readonly bytes: Uint8Array } | undefined;
 
-  constructor(blobs: BlobStore, pacer?: WritePacer, maxReads?: number) {
+  constructor(blobs: BlobStore, pacer?: WritePacer) {
     this.#pacer = pacer;
-    this.#readSlots = maxReads === undefined ? undefined : new Semaphore(maxReads);
     this.#blobs = blobs;
   }
 
@@ -64,10 +66,17 @@ export class ExtentStore {
     extentMap: readonly Chunk[],
     offset: number,
     end: number,
-    bypassCache = false,
+    mode?: ReadMode,
   ): Promise<readonly Uint8Array[] | "corrupt"> {
     const regions = findRegions(extentMap, offset, end);
-    return (await readRegions(regions, (extent) => this.read(extent, bypassCache))) ?? "corrupt";
+    const isBlock = (region: Region, at: number): region is BlockRegion =>
+      region.offset === region.source?.offset &&
+      region.offset === offset + at * CHECKSUM_BLOCK_SIZE;
+    if (mode === "unverified" && regions.every(isBlock)) {
+      const parts = await Promise.all(regions.map((region) => this.#readUnverified(region)));
+      return parts.every((part) => part !== undefined) ? parts : "corrupt";
+    }
+    return (await readRegions(regions, (each) => this.read(each, mode === "stored"))) ?? "corrupt";
   }
 
   /**
@@ -119,22 +128,28 @@ export class ExtentStore {
     return this.#pacer?.admit(bytes)?.then(write) ?? write();
   }
 
-  async #readOnce({ number, checksum }: Extent): Promise<Uint8Array | undefined> {
-    if (this.#readSlots !== undefined) await this.#readSlots.acquire();
-    try {
-      const bytes = await this.#blobs.read(number);
-      if (bytes === undefined) return undefined;
-      return freshXxh64(bytes) === checksum ? bytes : undefined;
-    } catch (error) {
-      // Treat an I/O error as corruption, so that the object is repaired from a peer.
-      if (isClusterError(error, "STORE_FAILED") || isClusterError(error, "STORE_CORRUPT")) {
-        return undefined;
-      }
-      throw error;
-    } finally {
-      this.#readSlots?.release();
+  /** Makes the frame encoder send a whole extent with its stored checksum (invariant R18). */
+  async #readUnverified({ source, length }: BlockRegion): Promise<Uint8Array | undefined> {
+    const { extent } = source;
+    if (length === source.length && length > MAX_CACHED_BYTES) {
+      await extent.pendingRead;
+      const bytes = !extent.bytes && (await this.#blobs.read(extent.number).catch(asMissing));
+      // A truncated object still has the whole extent, and the checksum covers all of it.
+      if (bytes && bytes.length === length && cacheChecksum(bytes, extent.checksum)) return bytes;
     }
+    return (await this.read(extent))?.subarray(0, length);
   }
+
+  async #readOnce({ number, checksum }: Extent): Promise<Uint8Array | undefined> {
+    const bytes = await this.#blobs.read(number).catch(asMissing);
+    return bytes !== undefined && freshXxh64(bytes) === checksum ? bytes : undefined;
+  }
+}
+
+/** Treats an I/O error as corruption, so that the object is repaired from a peer. */
+function asMissing(error: unknown): undefined {
+  if (!isClusterError(error, "STORE_FAILED") && !isClusterError(error, "STORE_CORRUPT"))
+    throw error;
 }
 
 /** Reads each extent once, although overlays may split it into several regions. */

@@ -50,6 +50,7 @@ import type {
   ObjectStore,
   OmapQuery,
   OpenObject,
+  ReadMode,
   ReclaimOptions,
   StoreSpace,
   Transaction,
@@ -81,8 +82,6 @@ export interface ObjectStoreOptions {
   readonly guards: KvStore;
   readonly blobs: BlobStore;
   readonly journal: JournalFile;
-  /** Limits concurrent reads of `blobs`. Unlimited by default. */
-  readonly maxExtentReads?: number | undefined;
   /** Used in error messages, for example "the store in /var/lib/kelp/osd.3". */
   readonly name?: string;
   readonly space: () => Promise<StoreSpace>;
@@ -156,7 +155,7 @@ export class KvObjectStore implements ObjectStore {
     this.upgradeFormat = options.upgradeFormat;
     this.#name = name;
     this.#meta = meta;
-    this.#extents = new ExtentStore(blobs, compactor?.cleaner.pacer, options.maxExtentReads);
+    this.#extents = new ExtentStore(blobs, compactor?.cleaner.pacer);
     this.#omaps = new OmapStore(meta);
     this.#values = new OmapValues(this.#extents, cacheBytes / 2);
     this.#allocator = allocator;
@@ -235,14 +234,15 @@ export class KvObjectStore implements ObjectStore {
     offset: number,
     length: number,
   ): Promise<Uint8Array | "corrupt"> {
-    return joinParts(await this.readParts(object, offset, length, asStored(object).isApplied));
+    const mode = asStored(object).isApplied ? "stored" : "cached";
+    return joinParts(await this.readParts(object, offset, length, mode));
   }
 
   async readParts(
     object: OpenObject,
     offset: number,
     length: number,
-    bypassCache = false,
+    mode?: ReadMode,
   ): Promise<readonly Uint8Array[] | "corrupt"> {
     this.#requireUsable();
     const { head } = asStored(object);
@@ -250,7 +250,7 @@ export class KvObjectStore implements ObjectStore {
     if (head === undefined || offset >= end) return [];
     if ("inline" in head.data) return [head.data.inline.subarray(offset, end)];
     const { extentMap } = head.data;
-    return this.#guardedRead(() => this.#extents.readRange(extentMap, offset, end, bypassCache));
+    return this.#guardedRead(() => this.#extents.readRange(extentMap, offset, end, mode));
   }
 
   getOmapValue(object: OpenObject, key: Uint8Array): ReturnType<ObjectStore["getOmapValue"]> {

@@ -212,6 +212,7 @@ class StoreOpener {
     const options = {
       directory: join(directory, "partitions"),
       partitionBytes: await new DiskSpace(directory).choosePartitionBytes(),
+      maxReads: (await detectDeviceClass(directory)) === "hdd" ? MAX_HDD_READS : undefined,
       create,
       verifyAll,
       isLegacyFormat,
@@ -249,7 +250,7 @@ class StoreOpener {
     index.needsRebuild = hasRepairedFiles;
     const remove = () => removeSegmentDirectories(directory, this.#metadata.directory);
     const converter = this.#track(new SegmentConverter(index, extents, remove));
-    await index.load(converter.files);
+    await index.load(extents.files);
     return converter;
   }
 
@@ -314,7 +315,6 @@ export function openLevelObjectStore(options: LevelObjectStoreOptions): Promise<
       ...stores,
       ...(memory !== undefined && { cacheBytes: memory.cacheBytes }),
       name: `the store in ${directory}`,
-      maxExtentReads: (await detectDeviceClass(directory)) === "hdd" ? MAX_HDD_READS : undefined,
       async upgradeFormat() {
         await options.beforeUpgrade?.();
         await extents.enableBulkLoad();

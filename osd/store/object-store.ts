@@ -138,6 +138,12 @@ export interface ReclaimOptions {
   readonly log: Log;
 }
 
+/**
+ * "stored" bypasses the cache. "unverified" may skip the checksums, so its parts must become the whole
+ * payload of a response, unchanged, and be used for nothing else (invariant R18).
+ */
+export type ReadMode = "cached" | "stored" | "unverified";
+
 export interface ObjectStore {
   /**
    * Number of file repairs in the store's lifetime that may have dropped records. It is increased
@@ -174,6 +180,7 @@ export interface ObjectStore {
     object: OpenObject,
     offset: number,
     length: number,
+    mode?: ReadMode,
   ): Promise<readonly Uint8Array[] | "corrupt">;
   /**
    * Looks up omap values, including uncommitted changes. Returns one value per key, undefined for a

@@ -8,7 +8,7 @@ import type { ObjectVersion } from "../../../cluster/message/object-version.ts";
 import type { Failure, ObjectStep, Operate } from "../../../cluster/message/osd-op.ts";
 import type { ScrubbedObject } from "../../message/peer-messages.ts";
 import type { Plan } from "../../op/plan.ts";
-import type { ListedObject, OpenObject } from "../../store/object-store.ts";
+import type { ListedObject, OpenObject, ReadMode } from "../../store/object-store.ts";
 import type { ObjectRef } from "../../types/log-entry.ts";
 import type { MissingObject } from "../state/missing-set.ts";
 import type { BackgroundWork } from "./pg-host.ts";
@@ -21,6 +21,7 @@ export interface ClientRequest {
   /** Hash of the object name. */
   readonly hash: number;
   readonly payload: Uint8Array;
+  readonly readMode?: ReadMode;
 }
 
 /** `change` and `payload` are what the primary stores, and by default also what its peers store. */

@@ -10,7 +10,7 @@ import type { ObjectVersion } from "../../../cluster/message/object-version.ts";
 import { MAX_OPERATION_BYTES } from "../../../cluster/message/osd-op.ts";
 import { decode, encode } from "../../../cluster/wire/codec.ts";
 import { CodecError } from "../../../cluster/wire/codec-error.ts";
-import type { ObjectHead, ObjectKey, ObjectStore } from "../../store/object-store.ts";
+import type { ObjectHead, ObjectKey, ObjectStore, ReadMode } from "../../store/object-store.ts";
 import { EMPTY_CHANGE, type ObjectChange } from "../../types/object-change.ts";
 
 export const HEADER_XATTR = "\0fragment";
@@ -43,6 +43,7 @@ export async function readFragment(
   store: ObjectStore,
   key: ObjectKey,
   { offset, length }: { readonly offset: number; readonly length: number },
+  mode?: ReadMode,
 ): Promise<
   (Omit<StoredFragment, "data"> & { readonly parts: readonly Uint8Array[] }) | "corrupt" | undefined
 > {
@@ -53,7 +54,7 @@ export async function readFragment(
     if (head === undefined) return undefined;
     const fragment = parseFragmentHead(head);
     const available = Math.min(length, head.size - offset);
-    const parts = available > 0 ? await store.readParts(object, offset, available) : [];
+    const parts = available > 0 ? await store.readParts(object, offset, available, mode) : [];
     // No lock is held, so the fragment may have been removed or replaced during the read.
     if (object.head !== head) return await readFragment(store, key, { offset, length });
     return fragment === undefined || parts === "corrupt" ? "corrupt" : { ...fragment, parts };

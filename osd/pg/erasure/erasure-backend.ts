@@ -261,7 +261,7 @@ export class ErasureBackend implements PgBackend {
       head: { version, attributes, size: header.size, omapBytes: 0 },
       close: () => {},
     };
-    return await host.planner.plan(whole, steps, payload, client, data);
+    return await host.planner.plan(whole, steps, payload, client, { decoded: data });
   }
 
   /**

@@ -36,8 +36,9 @@ export class ReplicatedBackend implements PgBackend {
 
   checkSteps(): undefined {}
 
-  plan(object: OpenObject, { operation, payload, client }: ClientRequest): Promise<BackendPlan> {
-    return this.#context.host.planner.plan(object, operation.steps, payload, client);
+  plan(object: OpenObject, request: ClientRequest): Promise<BackendPlan> {
+    const { operation, payload, client, readMode } = request;
+    return this.#context.host.planner.plan(object, operation.steps, payload, client, { readMode });
   }
 
   isReadable(object: string): boolean {

@@ -7,6 +7,7 @@ import { HANDSHAKE_TIMEOUT_MS, MAX_OUTBOUND_BYTES } from "../../../cluster/net/c
 import { IDLE_TIMEOUT_MS } from "../../../cluster/net/framed-stream.ts";
 import { MAX_CONCURRENT_REQUESTS, MAX_INBOUND_BYTES } from "../../../cluster/net/request-server.ts";
 import type { ByteStream } from "../../../cluster/net/stream.ts";
+import { cacheChecksum } from "../../../cluster/wire/checksum.ts";
 import {
   encodeFrame,
   type Frame,
@@ -292,3 +293,15 @@ test("peers with incompatible features cannot connect", async () => {
 function encodeHeaderOnly(type: number): Uint8Array[] {
   return encodeFrame({ flags: 0, correlation: 0, timeoutMs: 0 }, () => type);
 }
+
+test.each([
+  [true, "STORE_CORRUPT"],
+  [false, "CONNECTION_LOST"],
+])("a corrupt response with allowsUnverified %s fails with %s", async (allowsUnverified, code) => {
+  const payload = new Uint8Array(20_000);
+  cacheChecksum(payload, 1n);
+  b.handleRequest = async () => ({ payload, ...note("data") });
+  const request = a.messenger.request(B, { allowsUnverified, ...note("read") });
+  expect(await fixture.runUntilSettled(request)).toBe(code);
+  expect(a.events.includes(`lost ${B}`)).toBe(!allowsUnverified);
+});

@@ -3,7 +3,7 @@ import { ClusterError } from "../../../cluster/base/error.ts";
 import { type PeerName, peerName } from "../../../cluster/base/ids.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import { createPrng, randomBytes } from "../../../cluster/base/prng.ts";
-import { Messenger } from "../../../cluster/net/messenger.ts";
+import { Messenger, type MessengerOptions } from "../../../cluster/net/messenger.ts";
 import type {
   InboundMessage,
   OutboundMessage,
@@ -58,7 +58,11 @@ export class MessengerFixture {
     this.network = new SimStreamNetwork({ scheduler, prng: this.#prng, trace, faults });
   }
 
-  member(name: PeerName, identity: Partial<HandshakeIdentity> = {}): Member {
+  member(
+    name: PeerName,
+    identity: Partial<HandshakeIdentity> = {},
+    overrides: Partial<MessengerOptions<Note>> = {},
+  ): Member {
     const events: string[] = [];
     const handler: TransportHandler<Note> = {
       receive: (received) => member.receive(received),
@@ -84,6 +88,7 @@ export class MessengerFixture {
       fail: (error) => {
         events.push(`bug: ${String(error)}`);
       },
+      ...overrides,
     });
     const member: Member = {
       messenger,

@@ -121,10 +121,10 @@ describe("a store with segments", () => {
         <Args extends unknown[]>(work: (...args: Args) => Promise<void>) =>
         (...args: Args) =>
           count++ === step ? Promise.reject(new Error("crash")) : work(...args);
-      const [{ extents }, { index, files }] = [stores, converter()];
+      const [{ extents }, { index }] = [stores, converter()];
       extents.write = failing(extents.write.bind(extents));
       index.store.batch = failing(index.store.batch.bind(index.store));
-      files.close = failing(files.close.bind(files));
+      extents.files.close = failing(extents.files.close.bind(extents.files));
       index.store.close = failing(index.store.close.bind(index.store));
       await expect(convert({ throttle: failing(OPTIONS.throttle) })).rejects.toThrow("crash");
       await restart();

@@ -326,8 +326,8 @@ export class PgOsd {
       store,
       settings,
       planner: {
-        plan: (object, steps, payload, client, decoded) =>
-          plan(object, steps, payload, { ...planContext, client, decoded }),
+        plan: (object, steps, payload, client, source) =>
+          plan(object, steps, payload, { ...planContext, client, ...source }),
         isMutation: (steps) => isMutation(steps, classes),
       },
       get unblockedEpoch() {

@@ -1,15 +1,15 @@
 import fc from "fast-check";
-import { describe, expect, test, vi } from "vitest";
+import { describe, expect, test } from "vitest";
 import { compareBytes } from "../../../cluster/base/bytes.ts";
 import { ClusterError } from "../../../cluster/base/error.ts";
 import { MemoryStore } from "../../../cluster/kv/memory-store.ts";
+import { cachedXxh64, payloadChecksum, xxh64 } from "../../../cluster/wire/checksum.ts";
 import type { BlobRange, BlobStore } from "../../../osd/blob/blob-store.ts";
 import { blobKey, decodeBlobKey, KvBlobStore } from "../../../osd/blob/kv-blob-store.ts";
 import { ExtentStore } from "../../../osd/store/extent-store.ts";
 import {
   type ChangedData,
   changeData,
-  createExtent,
   EXTENT_BYTES,
   NO_DATA,
   type ObjectData,
@@ -18,21 +18,6 @@ import {
 const SIZE = 3 * EXTENT_BYTES;
 /** A write of this size is too large for an overlay, so it merges its chunk. */
 const MERGED_BYTES = 200_000;
-
-test("limits concurrent reads, and frees the slot of a failed one", async () => {
-  const blobs = new KvBlobStore(new MemoryStore());
-  let [running, peak] = [0, 0];
-  vi.spyOn(blobs, "read").mockImplementation(async () => {
-    running += 1;
-    peak = Math.max(peak, running);
-    await new Promise(setImmediate);
-    running -= 1;
-    throw new ClusterError("STORE_FAILED", "a bad sector");
-  });
-  const extents = new ExtentStore(blobs, undefined, 2);
-  await Promise.all([1, 2, 3, 4].map((number) => extents.read(createExtent(number, 0n))));
-  expect(peak).toBe(2);
-});
 
 /** Injects one fault from `faults` into each read. */
 class FaultyStore extends MemoryStore {
@@ -169,6 +154,54 @@ test("a merge reuses the extent that was just read", async () => {
     expect(await fixture.read(changed, offset - 1, offset + 1)).toEqual([1, 3 + readCounts.length]);
   }
   expect(readCounts).toEqual([0, 1]);
+});
+
+describe("an unverified read of a corrupt extent", () => {
+  async function findDetector(fixture: Fixture, data: ObjectData, offset: number, end: number) {
+    fixture.disk.faults = Array(9).fill("flipped");
+    const extentMap = "extentMap" in data ? data.extentMap : [];
+    const parts = await fixture.extents.readRange(extentMap, offset, end, "unverified");
+    fixture.disk.faults = [];
+    if (parts === "corrupt") return "OSD";
+    return payloadChecksum(parts, cachedXxh64) === payloadChecksum(parts, xxh64)
+      ? "none"
+      : "client";
+  }
+
+  test.each([
+    [0, SIZE, "client"],
+    [EXTENT_BYTES, 2 * EXTENT_BYTES, "client"],
+    [1, SIZE, "OSD"],
+    [0, SIZE - 1, "OSD"],
+  ])("from %i to %i is detected by the %s", async (offset, end, detector) => {
+    const fixture = new Fixture();
+    expect(await findDetector(fixture, await fixture.write(), offset, end)).toBe(detector);
+  });
+
+  test("is detected by the OSD if extents share a checksum block", async () => {
+    const fixture = new Fixture();
+    const offset = EXTENT_BYTES / 2;
+    const { data, newExtents } = fixture.change(NO_DATA, offset, EXTENT_BYTES);
+    await fixture.extents.write(newExtents);
+    expect(await findDetector(fixture, data, offset, offset + EXTENT_BYTES)).toBe("OSD");
+  });
+
+  test("is detected by the OSD after a truncation", async () => {
+    const fixture = new Fixture();
+    const change = { keepBytes: 100_000, size: 100_000, writes: [] };
+    const { data } = changeData(await fixture.write(), change, new Uint8Array(), () => 9);
+    expect(await findDetector(fixture, data, 0, change.size)).toBe("OSD");
+  });
+
+  test("does not affect a later merge", async () => {
+    const fixture = new Fixture();
+    const old = await fixture.write();
+    await findDetector(fixture, old, 0, EXTENT_BYTES);
+    const { data, partialWrites } = fixture.change(old, 1, MERGED_BYTES);
+    for (const each of partialWrites)
+      fixture.extents.startPartialWrite(each, () => expect.unreachable());
+    expect(await fixture.read(data, 0, 2)).toEqual([1, 4]);
+  });
 });
 
 describe("KvBlobStore", () => {

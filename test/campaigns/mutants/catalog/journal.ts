@@ -81,6 +81,72 @@ export const JOURNAL_MUTANTS: readonly Mutant[] = [
     },
   },
   {
+    name: "journal/rehashes-unverified-extent",
+    invariant: "R18: an unverified extent is sent with its stored checksum.",
+    file: "osd/store/extent-store.ts",
+    find: " && cacheChecksum(bytes, extent.checksum)",
+    replace: " && cacheChecksum(bytes, freshXxh64(bytes))",
+    killedBy: {
+      test: "test/osd/store/extent-store.test.ts",
+      title: "an unverified read of a corrupt extent",
+    },
+  },
+  {
+    name: "journal/sends-unaligned-extent-unverified",
+    invariant: "R18: an unverified extent is one checksum block.",
+    file: "osd/store/extent-store.ts",
+    find: "=== offset + at *",
+    replace: "<= offset + at *",
+    killedBy: {
+      test: "test/osd/store/extent-store.test.ts",
+      title: "if extents share a checksum block",
+    },
+  },
+  {
+    name: "journal/sends-several-reads-unverified",
+    invariant: "R18: unverified extents are the whole payload.",
+    file: "osd/op/plan.ts",
+    find: '"read").length > 1',
+    replace: '"read").length > 2',
+    killedBy: {
+      test: "test/osd/unverified-reads.slow.test.ts",
+      title: "an operation with several reads",
+    },
+  },
+  {
+    name: "journal/repeats-read-unverified",
+    invariant: "R18: the OSD verifies a repeated read.",
+    file: "client/cluster-client.ts",
+    find: "attempt === 1 &&",
+    replace: "attempt <= 3 &&",
+    killedBy: {
+      test: "test/osd/unverified-reads.slow.test.ts",
+      title: "makes the primary repair its replica",
+    },
+  },
+  {
+    name: "journal/recycles-unsent-response",
+    invariant: "R19: a response is recycled only after it has been sent.",
+    file: "cluster/net/tcp.ts",
+    find: "--remainingCount === 0 ? onSent : undefined",
+    replace: "--remainingCount === 0 ? void onSent?.() : undefined",
+    killedBy: {
+      test: "test/cluster/wire/payload-pool.slow.test.ts",
+      title: "a connection recycles a response only after sending it",
+    },
+  },
+  {
+    name: "journal/recycles-unsent-stripe",
+    invariant: "R19: a stripe is recycled only after it has been sent.",
+    file: "gateway/http/server.ts",
+    find: "() => recyclePayload(chunk)",
+    replace: "void recyclePayload(chunk)",
+    killedBy: {
+      test: "test/cluster/wire/payload-pool.slow.test.ts",
+      title: "a gateway recycles a stripe only after sending it",
+    },
+  },
+  {
     name: "journal/forgets-overlay-references",
     invariant: "R3: removing an object frees its overlay extents too.",
     file: "osd/store/object-data.ts",
