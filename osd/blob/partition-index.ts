@@ -294,10 +294,10 @@ function deletedEntry(number: number): BlobEntry {
 }
 
 function groupByPage(name: string, entries: readonly BlobEntry[]) {
-  const pages = new Map<number, { id: string; entries: BlobEntry[] }>();
+  const pages = new Map<number, { id: string; first: number; entries: BlobEntry[] }>();
   for (const entry of entries) {
     const first = entry.number - (entry.number % PAGE_BLOBS);
-    const page = pages.get(first) ?? { id: pageId(name, first), entries: [] };
+    const page = pages.get(first) ?? { id: pageId(name, first), first, entries: [] };
     page.entries.push(entry);
     pages.set(first, page);
   }
