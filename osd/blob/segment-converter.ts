@@ -3,6 +3,7 @@
  * to the partitions, one segment at a time (invariant R7). New blobs go to the partitions.
  */
 import { rm } from "node:fs/promises";
+import { isClusterError } from "../../cluster/base/error.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import { SerialQueue } from "../../cluster/base/waiters.ts";
 import type { BlobRange, BlobStore, NumberedBlob } from "./blob-store.ts";
@@ -68,7 +69,15 @@ export class SegmentConverter implements BlobStore {
   }
 
   /** Converts some of the remaining segments. Calls must not overlap. */
-  async convert(options: ConversionOptions): Promise<void> {
+  convert(options: ConversionOptions): Promise<void> {
+    return this.#runPass(options).catch((error: unknown) => {
+      // The OSD must keep running until the index has identified the table that a restart repairs.
+      if (!isClusterError(error, "STORE_CORRUPT")) throw error;
+      options.log.warn("cannot convert segment files until their index is repaired", { error });
+    });
+  }
+
+  async #runPass(options: ConversionOptions): Promise<void> {
     const { sizes, units } = this.index;
     const before = sizes.size;
     while (before - sizes.size < SEGMENTS_PER_PASS) {

@@ -3,6 +3,7 @@ import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { utf8 } from "../../../cluster/base/bytes.ts";
+import { ClusterError } from "../../../cluster/base/error.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import { openLevelStore } from "../../../cluster/kv/level-store.ts";
 import type { Write } from "../../../cluster/kv/store.ts";
@@ -214,6 +215,17 @@ describe("a store with segments", () => {
     await convert();
     await expectConverted(directory);
     await expectBlobs(without(number));
+  });
+
+  test("resumes after a scan of the index has failed", async () => {
+    vi.spyOn(converter().index.store, "iterateLenient").mockImplementationOnce(() => {
+      throw new ClusterError("STORE_CORRUPT", "bad block");
+    });
+    await convert();
+    expect(await countSegments()).toBe(3);
+    await convert();
+    await expectConverted(directory);
+    await expectBlobs();
   });
 
   test("probes only the partition that has a converted blob, also after cleaning", async () => {
