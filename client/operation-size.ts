@@ -75,6 +75,7 @@ function validateStep(step: ObjectStep): string | undefined {
     case "compareAttribute":
       return checkWellFormed("xattr name", [step.name]);
     case "call":
+    case "tryCall":
       return checkWellFormed("class or method name", [step.class, step.method]);
     default:
       return undefined;
@@ -123,6 +124,7 @@ function stepSize(step: ObjectStep): number {
       return size;
     }
     case "call":
+    case "tryCall":
       return textSize(step.class) + textSize(step.method) + step.input.byteLength;
     default:
       return 0;

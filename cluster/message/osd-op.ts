@@ -91,8 +91,11 @@ export const objectStep = union({
 
   /** Calls an object class method (see osd/class). */
   call: { id: 64, body: record({ class: str, method: str, input: bytes }) },
+  /** A call whose refusal is a result, unless it follows a change. Needs the feature "bulk-load". */
+  tryCall: { id: 65, body: record({ class: str, method: str, input: bytes }) },
 });
 export type ObjectStep = TypeOf<typeof objectStep>;
+export type CallStep = Extract<ObjectStep, { readonly type: "call" | "tryCall" }>;
 
 export const stepResult = union({
   /** The step has no output. */
@@ -104,6 +107,8 @@ export const stepResult = union({
   /** Keys that do not exist are omitted. */
   entries: { id: 5, body: record({ entries: omapEntries, isComplete: bool }) },
   output: { id: 6, body: record({ output: bytes }) },
+  /** A `tryCall` had no effect. `detail` is that of a CLASS_REFUSED failure. */
+  refused: { id: 7, body: record({ detail: str }) },
 });
 export type StepResult = TypeOf<typeof stepResult>;
 

@@ -17,14 +17,15 @@ import {
   positionOfPrefix,
 } from "../../client/class/bucket-index/index-keys.ts";
 import type { ShardHeader, ShardSettings } from "../../client/class/bucket-index/index-values.ts";
-import type { ClassMethod } from "../../client/class/class-method.ts";
+import { type ClassMethod, call } from "../../client/class/class-method.ts";
 import { compareBytes } from "../../cluster/base/bytes.ts";
 import { type Clock, sleep } from "../../cluster/base/clock.ts";
 import { Waiters } from "../../cluster/base/waiters.ts";
 import { ServiceError } from "../service-error.ts";
 import type { StoredBucket } from "./bucket-record.ts";
 import { shardReplicationOf } from "./bucket-replication.ts";
-import { callIndex, isIndexError, type OsdClient } from "./operation.ts";
+import { type BatcherOptions, CallBatcher } from "./call-batcher.ts";
+import { callIndex, decodeIndexResult, isIndexError } from "./operation.ts";
 import { fanOut } from "./shard-fan-out.ts";
 import {
   ignoreMissingShard,
@@ -48,8 +49,7 @@ const STALLED_SPLIT_MS = 2_000;
  */
 const MAX_CONCURRENT_SPLITS = 2;
 
-export interface BucketIndexOptions extends LocatorOptions {
-  readonly clock: Clock;
+export interface BucketIndexOptions extends LocatorOptions, BatcherOptions {
   readonly newId: () => string;
   /** For a repair, which must not reach the unlinked shards that the directory may name. */
   readonly bypassesDirectory?: boolean;
@@ -70,6 +70,7 @@ interface KeyInput {
 export class BucketIndex {
   readonly #options: BucketIndexOptions & MergeContext;
   readonly #locator: ShardLocator;
+  readonly #batcher: CallBatcher;
   /** Shards that this gateway is currently splitting. */
   readonly #splitting = new Set<string>();
   /** Throttles of the shards that were too large at their last write. */
@@ -82,6 +83,7 @@ export class BucketIndex {
       ? new ShardLocator(options)
       : ShardLocator.withDirectory(options);
     this.#options = { ...options, locator: this.#locator };
+    this.#batcher = new CallBatcher(options);
   }
 
   callByKey<Input extends KeyInput, Output>(
@@ -105,10 +107,12 @@ export class BucketIndex {
     const deadlineMs = clock.nowMs() + MAX_RETRY_MS;
     let busySinceMs: number | undefined;
     let { object } = this.#locator.guess(position);
+    const step = call(method, input);
+    const send = () => this.#batcher.call(object, step, position.byteLength);
     for (let isFirstAttempt = true; ; isFirstAttempt = false) {
-      const client = this.#throttles.get(object)?.clientUntil(deadlineMs) ?? this.#options.client;
       try {
-        return await callIndex(client, { pool, object }, method, input);
+        const throttled = this.#throttles.get(object)?.run(step.input.byteLength, deadlineMs, send);
+        return decodeIndexResult(await (throttled ?? send()), { pool, object }, method);
       } catch (error) {
         if (!isIndexError(error, "ELSEWHERE", "GONE", "BUSY")) throw error;
         const nowMs = clock.nowMs();
@@ -317,31 +321,23 @@ function resumePosition(
 const MAX_BYTES_IN_FLIGHT = 512 << 10;
 
 class ShardThrottle {
-  readonly #client: OsdClient;
   readonly #clock: Clock;
   readonly #completions = new Waiters();
   #bytesInFlight = 0;
 
-  constructor({ client, clock }: { readonly client: OsdClient; readonly clock: Clock }) {
-    this.#client = client;
+  constructor({ clock }: { readonly clock: Clock }) {
     this.#clock = clock;
   }
 
-  /** Returns a throttled client. A call that is still waiting at the deadline fails. */
-  clientUntil(deadlineMs: number): OsdClient {
-    return { operate: (...args) => this.#operate(deadlineMs, args) };
-  }
-
-  async #operate(deadlineMs: number, args: Parameters<OsdClient["operate"]>) {
-    const [, [step]] = args;
-    const bytes = step?.type === "call" ? step.input.byteLength : 0;
+  /** A call that is still waiting at the deadline fails. */
+  async run<T>(bytes: number, deadlineMs: number, send: () => Promise<T>): Promise<T> {
     while (this.#bytesInFlight >= MAX_BYTES_IN_FLIGHT) {
       await this.#completions.wait();
       if (this.#clock.nowMs() > deadlineMs) throw indexBusy();
     }
     this.#bytesInFlight += bytes;
     try {
-      return await this.#client.operate(...args);
+      return await send();
     } finally {
       this.#bytesInFlight -= bytes;
       this.#completions.wakeAll();

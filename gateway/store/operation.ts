@@ -12,6 +12,7 @@ import {
 } from "../../client/class/class-method.ts";
 import type { ClusterClient, ObjectAddress } from "../../client/cluster-client.ts";
 import type { ListCursor } from "../../client/list-page.ts";
+import type { OperationResult } from "../../client/pg-queue.ts";
 import { EMPTY_BYTES, successorOf } from "../../cluster/base/bytes.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
@@ -99,7 +100,14 @@ export async function callIndex<Input, Output>(
   method: ClassMethod<Input, Output>,
   input: Input,
 ): Promise<Output> {
-  const result = await client.operate(address, [call(method, input)]);
+  return decodeIndexResult(await client.operate(address, [call(method, input)]), address, method);
+}
+
+export function decodeIndexResult<Output>(
+  result: OperationResult,
+  address: ObjectAddress,
+  method: ClassMethod<unknown, Output>,
+): Output {
   if (result.type === "done") return decodeOutput(method, result.results[0]);
   const code = classErrorCode(result.failure);
   if (code === undefined) throw failureToError(result.failure, address);
@@ -137,7 +145,7 @@ export async function operateIfMatches(
   throw failureToError(result.failure, address);
 }
 
-export function isNotFound(result: Awaited<ReturnType<OsdClient["operate"]>>): boolean {
+export function isNotFound(result: OperationResult): boolean {
   return result.type === "failed" && result.failure.code === "NOT_FOUND";
 }
 

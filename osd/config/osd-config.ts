@@ -20,7 +20,7 @@ export const osdConfig = defineConfig({
   }),
   pgLogExtraEntries: integer({
     about:
-      "Further log entries per OSD for PGs that are missing a replica, at most 9,000 for each PG. An entry takes 0.5 to 1 KB of memory.",
+      "Further log entries per OSD for PGs that are missing a replica, at most 9,000 for each PG. An entry takes 0.5 to 1 KB of memory, or a few KB for a batch of S3 writes.",
     default: 50_000,
     min: 0,
     max: 1_000_000,

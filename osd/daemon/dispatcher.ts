@@ -455,7 +455,7 @@ function payloadBytes(payload: OsdResponse["payload"] = []): number {
 
 /** Small S3 objects are carried in the input of bucket index methods, not in the payload. */
 function methodInputBytes({ steps }: Operate): number {
-  return steps.reduce((size, step) => size + (step.type === "call" ? step.input.byteLength : 0), 0);
+  return steps.reduce((size, step) => size + ("method" in step ? step.input.byteLength : 0), 0);
 }
 
 function methodOutputBytes(response: OsdMessage): number {

@@ -24,6 +24,7 @@ export class DraftMethodContext implements MethodContext {
   readonly client: PeerName;
   readonly time: ClusterTime;
   readonly features: ReadonlySet<Feature>;
+  hasChangedDraft = false;
   readonly #isMutation: boolean;
   readonly #draft: ObjectDraft;
 
@@ -97,6 +98,7 @@ export class DraftMethodContext implements MethodContext {
       this.#isMutation,
       "a class method that changes its object must be declared as a mutation",
     );
+    this.hasChangedDraft = true;
     if (shouldCreate) this.#draft.create();
     return this.#draft.exists;
   }

@@ -10,12 +10,13 @@
  * time (invariant O3).
  */
 
-import { toWellFormed, utf8Size } from "../../cluster/base/bytes.ts";
+import { utf8Size } from "../../cluster/base/bytes.ts";
 import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
 import type { PeerName } from "../../cluster/base/ids.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import type { Feature } from "../../cluster/map/features.ts";
 import {
+  type CallStep,
   type Failure,
   MAX_OBJECT_NAME_SIZE,
   MAX_OPERATION_BYTES,
@@ -50,8 +51,6 @@ import {
 export const MAX_RESULTS_SIZE = (MESSAGE_LIMITS.maxControlSize / 4) * 3;
 /** Maximum size of a write's results, which every PG log keeps for duplicate detection. */
 export const MAX_CHANGE_RESULTS_SIZE = 64 << 10;
-/** Maximum length of an error detail, which can contain client-supplied names. */
-const MAX_DETAIL_LENGTH = 500;
 
 export interface PlanContext {
   readonly store: OmapReader & Pick<ObjectStore, "readParts" | "canApply">;
@@ -74,7 +73,7 @@ interface PlanOutput {
 }
 
 export type Plan =
-  /** A read-only operation. */
+  /** A read-only operation, or one whose calls were all refused. */
   | ({ readonly type: "read" } & PlanOutput)
   | ({ readonly type: "change"; readonly allowedWhenFull: boolean } & PlanOutput & DraftedChange)
   | { readonly type: "failed"; readonly failure: Failure }
@@ -86,15 +85,13 @@ const DONE: StepResult = { type: "done" };
 /** Whether any step can modify the object. If none can, the operation needs no log entry. */
 export function isMutation(steps: readonly ObjectStep[], classes: ClassRegistry): boolean {
   return steps.some((step) =>
-    step.type === "call"
-      ? findMethod(step, classes)?.isMutation
-      : hasHandler(CHANGE_HANDLERS, step),
+    "method" in step ? findMethod(step, classes)?.isMutation : hasHandler(CHANGE_HANDLERS, step),
   );
 }
 
 /** Whether the operation calls a class method that frees space and so may run on a full OSD. */
 function isAllowedWhenFull(steps: readonly ObjectStep[], classes: ClassRegistry): boolean {
-  return steps.some((step) => step.type === "call" && findMethod(step, classes)?.allowedWhenFull);
+  return steps.some((step) => "method" in step && findMethod(step, classes)?.allowedWhenFull);
 }
 
 export async function plan(
@@ -128,11 +125,11 @@ export async function plan(
     if (isClusterError(error, "STORE_CORRUPT")) return { type: "corrupt" };
     if (!(error instanceof StepFailure)) throw error;
     const step = Math.max(0, Math.min(results.length, steps.length - 1));
-    const detail = toWellFormed(error.message.slice(0, MAX_DETAIL_LENGTH));
-    return { type: "failed", failure: { code: error.code, step, detail } };
+    return { type: "failed", failure: { code: error.code, step, detail: error.message } };
   }
   const { data } = state;
-  if (!isChange) return { type: "read", results, data };
+  if (!isChange || results.every(({ type }) => type === "refused"))
+    return { type: "read", results, data };
   const drafted = draft.finish();
   // A write that merges a corrupt extent cannot commit until the object is repaired. Find out before
   // logging it, so that the write fails cleanly if no replica has a good copy (invariant O8).
@@ -161,7 +158,7 @@ interface PlanState {
 function runStep(step: ObjectStep, state: PlanState): StepResult | Promise<StepResult> {
   const { draft, payload } = state;
   if (step.type === "read") return readData(step, state);
-  if (step.type === "call") return callMethod(step, state);
+  if ("method" in step) return callMethod(step, state);
   if (hasHandler(READ_HANDLERS, step)) return callHandler(READ_HANDLERS, draft, step);
   if (hasHandler(CHANGE_HANDLERS, step)) callHandler(CHANGE_HANDLERS, draft, step, payload);
   else {
@@ -201,7 +198,7 @@ async function readData(
 }
 
 async function callMethod(
-  step: StepOf<"call">,
+  step: CallStep,
   { draft, context: { classes, client, time, features, onMethodError } }: PlanState,
 ): Promise<StepResult> {
   const method = findMethod(step, classes);
@@ -217,6 +214,10 @@ async function callMethod(
     draft.omap.throwIfStoreFailed();
     // The input, or a value that the method found in the object, is malformed.
     if (error instanceof CodecError) fail("INVALID", `${name}: ${error.message}`);
+    const isRefusal = error instanceof StepFailure && error.code === "CLASS_REFUSED";
+    // One step's changes to the draft cannot be undone (invariant G46).
+    if (isRefusal && step.type === "tryCall" && !context.hasChangedDraft)
+      return { type: "refused", detail: error.message };
     if (error instanceof StepFailure) throw error;
     // The method has changed only the draft, so the OSD can continue. If it crashed instead, the
     // client would resend the operation and crash the next primary too.
@@ -225,7 +226,7 @@ async function callMethod(
   }
 }
 
-function findMethod(step: StepOf<"call">, classes: ClassRegistry): Method | undefined {
+function findMethod(step: CallStep, classes: ClassRegistry): Method | undefined {
   return classes.get(step.class)?.get(step.method);
 }
 
@@ -238,6 +239,8 @@ export function resultSize(result: StepResult): number {
   switch (result.type) {
     case "output":
       return result.output.byteLength;
+    case "refused":
+      return utf8Size(result.detail);
     case "entries":
       return result.entries.reduce((size, entry) => size + omapEntrySize(entry), 0);
     case "attributes":

@@ -1,4 +1,8 @@
+import { toWellFormed } from "../../cluster/base/bytes.ts";
 import type { OperationFailure } from "../../cluster/message/osd-op.ts";
+
+/** Maximum length of an error detail, which can contain client-supplied names. */
+const MAX_DETAIL_LENGTH = 500;
 
 /**
  * Fails a step (sub-operation), and with it the operation. It is an exception so that it can unwind
@@ -9,7 +13,7 @@ export class StepFailure extends Error {
   readonly code: OperationFailure;
 
   constructor(code: OperationFailure, detail: string) {
-    super(detail);
+    super(toWellFormed(detail.slice(0, MAX_DETAIL_LENGTH)));
     this.code = code;
   }
 }

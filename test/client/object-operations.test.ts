@@ -132,7 +132,12 @@ describe("operation limits", () => {
       type: fc.constant("setAttributes" as const),
       attributes: fc.array(fc.tuple(name, bytes)).map((entries) => new Map(entries)),
     }),
-    fc.record({ type: fc.constant("call" as const), class: name, method: name, input: bytes }),
+    fc.record({
+      type: fc.constantFrom("call", "tryCall"),
+      class: name,
+      method: name,
+      input: bytes,
+    }),
   );
 
   test("the estimated size of a step is an upper bound on its encoded size", () => {

@@ -174,7 +174,7 @@ const maintenanceMethods = {
   deleted: cleanup({ bucket: id, deletes: omapKeys }, {}),
 } as const;
 
-const MAX_KEY_SIZE = 1_024;
+export const MAX_KEY_SIZE = 1_024;
 /** Limit for new objects. Earlier builds stored up to 64 KiB inline. */
 export const MAX_INLINE_BYTES = 16 << 10;
 /** Maximum stripe IDs per reservation. A list of them must fit in the 64 KiB of a write's result. */

@@ -237,7 +237,7 @@ test("a flood is limited only while another user is active", async () => {
     stuck.mockClear();
     times(count, () => statuses.push(statusOf(as(name).head(`/${bucket}/${statuses.length}`))));
     await until(() => {
-      expect(stuck).toHaveBeenCalledTimes(startedCount);
+      expect(stuck.mock.calls.flatMap(([, steps]) => steps)).toHaveLength(startedCount);
       expect(admission.slots.flood.countWaiting(userPrincipal("alice"))).toBe(waitingCount);
     });
   };

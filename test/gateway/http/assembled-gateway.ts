@@ -9,7 +9,7 @@ import type { PoolId } from "../../../cluster/base/ids.ts";
 import type { Log } from "../../../cluster/base/log.ts";
 import { createPrng, randomBytes as seededBytes } from "../../../cluster/base/prng.ts";
 import { Secret } from "../../../cluster/config/config-value.ts";
-import { ALL_FEATURES } from "../../../cluster/map/features.ts";
+import { ALL_FEATURES, FEATURES, type Feature } from "../../../cluster/map/features.ts";
 import { respond } from "../../../gateway/http/respond.ts";
 import { Notifier, type NotifierOptions } from "../../../gateway/jobs/notifier.ts";
 import { Issuers } from "../../../gateway/oidc/issuers.ts";
@@ -70,7 +70,11 @@ export interface AssemblyOptions<Client extends CollectorOptions["client"] & Dat
   readonly reportDamage?: ReportDamage;
   readonly keystone?: SwiftOptions["keystone"];
   readonly reservedIds?: number;
+  readonly features?: ReadonlySet<Feature>;
 }
+
+/** For a model that must inspect the index after every single call. */
+export const UNBATCHED_FEATURES = new Set(FEATURES.filter((name) => name !== "bulk-load"));
 
 /** Small enough for tests to use up reservations. */
 export const RESERVED_IDS = 8;
@@ -90,6 +94,7 @@ export function assembleGateway<Client extends CollectorOptions["client"] & Data
   classPools,
   keystone,
   reservedIds = RESERVED_IDS,
+  features,
   marker = createMemoryMarker(),
   reportDamage = (subject, error) => log.error(`${subject.name} is damaged`, { error }),
 }: AssemblyOptions<Client>): AssembledGateway<Client> {
@@ -113,7 +118,7 @@ export function assembleGateway<Client extends CollectorOptions["client"] & Data
     lister: client,
     clock,
     newId,
-    features: () => (client instanceof FakeClient ? client.features : ALL_FEATURES),
+    features: () => features ?? (client instanceof FakeClient ? client.features : ALL_FEATURES),
     delivery: notifier,
     onPending,
   });

@@ -97,7 +97,7 @@ async function putParts(
 }
 
 const calls = (method: string) => (steps: readonly ObjectStep[]) =>
-  steps.some((step) => step.type === "call" && step.method === method);
+  steps.some((step) => "method" in step && step.method === method);
 
 describe("conversion", () => {
   test.each([
@@ -244,7 +244,10 @@ describe("conversion", () => {
     const { index } = await fixture.gateway.buckets.get(NAME);
     const operate = vi.spyOn(fixture.cluster, "operate");
     await run(beforeCommit(() => index.split("a20")));
-    expect(operate.mock.calls.filter(([, steps]) => calls("get")(steps))).toHaveLength(4);
+    const sent = operate.mock.calls.flatMap(([, steps]) => steps);
+    const lookups = sent.filter((step) => "method" in step && step.method === "get");
+    // The split can make a lookup retry on the new shard.
+    expect(new Set(lookups.map((step) => "input" in step && step.input.join())).size).toBe(4);
     expect(operate.mock.calls.filter(([, steps]) => calls("closeSplit")(steps))).toHaveLength(1);
     expect(await collect()).toEqual([0, 20, 0]);
   });

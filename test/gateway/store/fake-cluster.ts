@@ -274,7 +274,7 @@ export class FakeClient implements Client {
   ): Promise<Result> {
     await this.#waitUntilRunning();
     const { method, action } = this.#before ?? {};
-    if (steps.some((step) => step.type === "call" && step.method === method)) {
+    if (steps.some((step) => "method" in step && step.method === method)) {
       this.#before = undefined;
       await action?.();
     }

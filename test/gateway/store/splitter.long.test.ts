@@ -1,7 +1,9 @@
 import { expect, test } from "vitest";
 import { indexClass } from "../../../client/class/bucket-index/index-class.ts";
+import { MAX_HOLD_MS } from "../../../gateway/store/call-batcher.ts";
 import { callIndex, type OsdClient } from "../../../gateway/store/operation.ts";
 import { splitShard } from "../../../gateway/store/splitter.ts";
+import { UNBATCHED_FEATURES } from "../http/assembled-gateway.ts";
 import {
   DAY_MS,
   type GatewayFixture,
@@ -72,9 +74,17 @@ test("large writes are throttled while their shard needs a split", async () => {
   let [inFlight, maxInFlight] = [0, 0];
   const operate = client.operate.bind(client);
   client.operate = async (...args) => {
-    maxInFlight = Math.max(maxInFlight, ++inFlight);
-    await new Promise(setImmediate);
-    return await operate(...args).finally(() => inFlight--);
+    const [, steps] = args;
+    inFlight += steps.length;
+    maxInFlight = Math.max(maxInFlight, inFlight);
+    // Respond only after the last batch has been sent.
+    for (let turn = 0; turn < 3; turn++) {
+      await new Promise(setImmediate);
+      fixture.clock.advance(MAX_HOLD_MS);
+    }
+    return await operate(...args).finally(() => {
+      inFlight -= steps.length;
+    });
   };
   const measureConcurrency = async () => {
     maxInFlight = 0;
@@ -134,6 +144,8 @@ test("concurrent requests to a new gateway discover each shard once", async () =
   const fixture = await startShardedBucket(...starts);
   const gateway = fixture.startGateway();
   const { index } = await gateway.buckets.get(NAME);
+  // Without batches, all the requests start their searches in the same turn.
+  fixture.cluster.features = UNBATCHED_FEATURES;
   const { methods } = recordOperations(gateway);
   const query = { selector: { type: "current" } } as const;
   const lookUp = (key: string) =>

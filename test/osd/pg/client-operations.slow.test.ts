@@ -22,6 +22,13 @@ import { APPEND, PgCluster, primaryPg, READ, type ThreeOsds } from "./pg-cluster
 
 const CREATE_EXCLUSIVE = [{ type: "create", isExclusive: true }] as const;
 
+function tryCreate(key: string): ObjectStep {
+  const content = { summary: summaryOf("e", 1), details: NO_DETAILS, data: inline("1") };
+  const condition = { ifNoneMatch: { etags: undefined } };
+  const input = { ...AUTHORIZED, ...content, bucket: BUCKET, key, condition };
+  return { ...call(indexClass.put, input), type: "tryCall" };
+}
+
 test("operations on one object execute in order, and each sees the previous ones", async () => {
   const cluster = await PgCluster.start({ osds: 3 });
   const startMs = cluster.scheduler.nowMs;
@@ -55,6 +62,27 @@ describe("a retried request gets its original response and does not execute twic
     await cluster.execute("a", APPEND, options);
     expect(await cluster.get("a")).toBe("x");
   });
+
+  test("with the result of every call of a batch, after the primary fails over", async () => {
+    const cluster = await PgCluster.start({ osds: 3 });
+    await cluster.execute("index", [call(indexClass.create, { header: HEADER })]);
+    const batch = [..."aab"].map(tryCreate);
+    const first = await cluster.execute("index", batch, { ...options, data: "" });
+    const results = ["output", "refused", "output"].map((type) => ({ type }));
+    expect(first).toMatchObject({ results });
+    cluster.stop((cluster.acting as ThreeOsds)[0]);
+    const retry = await cluster.execute("index", batch, { ...options, data: "" });
+    expect(retry).toEqual(first);
+  });
+});
+
+test("a batch whose calls are all refused is not logged", async () => {
+  const cluster = await PgCluster.start({ osds: 3 });
+  const { head } = primaryPg(cluster).local.log;
+  expect(await cluster.execute("index", [..."ab"].map(tryCreate))).toMatchObject({
+    results: [{ type: "refused" }, { type: "refused" }],
+  });
+  expect(primaryPg(cluster).local.log.head).toEqual(head);
 });
 
 describe("the primary withholds", () => {

@@ -194,6 +194,8 @@ function formatResult(result: Exclude<StepResult, { readonly type: "data" }>): s
       return formatPairs(toOmap(result.entries)) + (result.isComplete ? "" : " and more");
     case "output":
       return asciiOf(result.output);
+    case "refused":
+      return result.detail;
   }
 }
 

@@ -80,8 +80,8 @@ export async function runGateway(env: SimEnv<never>, options: GatewayOptions): P
   }
   const converted =
     running.pools.erasure === undefined ? [] : buckets.filter((bucket) => bucket !== SPARSE_BUCKET);
+  countCalls(running, options);
   if (converted.length > 0) {
-    countMoves(running, options);
     const filler = new S3Workload(env, { ...options, caller, name: `${name}.fill` });
     await Promise.all(converted.map((bucket) => filler.fill(bucket)));
   }
@@ -201,12 +201,17 @@ export async function transitionOnce(
   for (const { details } of alerts.all) env.log.debug(`transitions failed: ${details}`);
 }
 
-/** Counts the committed transitions that copied stripes. */
-function countMoves({ gateway: { client } }: RunningGateway, { history }: WorkloadContext): void {
+/** Counts batches, and the committed transitions that copied stripes. */
+function countCalls({ gateway: { client } }: RunningGateway, { history }: WorkloadContext): void {
   const operate = client.operate.bind(client);
   client.operate = async (...args) => {
     const result = await operate(...args);
     const [, [step]] = args;
+    if (result.type === "done" && step?.type === "tryCall") {
+      history.count(`batches of ${step.method}`);
+      if (new Set(result.results.map(({ type }) => type)).size > 1)
+        history.count("partly refused batches");
+    }
     if (result.type === "done" && step?.type === "call" && step.method === "transition") {
       const { moved, storageClass } = decode(indexClass.transition.input, step.input);
       if (moved.size > 0) history.count(`moves to ${storageClass}`);

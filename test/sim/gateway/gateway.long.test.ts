@@ -10,6 +10,7 @@ describe("gateway simulations", () => {
     const summaries = await runSeeds(gateway, seedsUpTo(3 * SCALE));
     expect(sumCounter(summaries, "write")).toBeGreaterThan(100 * SCALE);
     expect(sumCounter(summaries, "shards")).toBeGreaterThan(4 * SCALE);
+    expect(sumCounter(summaries, "batches of put")).toBeGreaterThan(SCALE);
   });
 
   test("the gateway-erasure scenario converts in both directions", async () => {
@@ -26,6 +27,9 @@ describe("gateway simulations", () => {
     expect(sumCounter(summaries, "shards")).toBeGreaterThan(20 * SCALE);
     expect(sumCounter(summaries, "merges")).toBeGreaterThan(10 * SCALE);
     expect(sumCounter(summaries, "notified versions")).toBeGreaterThan(50 * SCALE);
+    for (const method of ["get", "put", "remove"])
+      expect(sumCounter(summaries, `batches of ${method}`)).toBeGreaterThan(SCALE);
+    expect(sumCounter(summaries, "partly refused batches")).toBeGreaterThan(SCALE);
   });
 
   test(`the gateway-memory scenario passes a random seed: ${RANDOM_SEED}`, async () => {

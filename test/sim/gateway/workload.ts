@@ -10,6 +10,9 @@ import type { SimulatedWebhook } from "./notifications.ts";
 /** Body sizes, in repetitions of the write ID. The larger ones exceed the inline data limit. */
 const REPEATS = [1, 1, 1_500, 1_500, 5_000];
 const PAGE_SIZE = 3;
+/** A burst is several simultaneous requests of one kind, whose index calls the gateway batches. */
+const BURST_CHANCE = 0.1;
+const BURST_SIZE = 4;
 /** Statuses that leave the outcome of a write unknown. */
 const UNKNOWN_STATUSES = new Set([500, 503]);
 const ID_HEADER = "x-amz-meta-write";
@@ -22,6 +25,7 @@ const RECREATE_CHANCES: Record<string, number> = {
   [SPARSE_BUCKET]: 0.01,
 };
 const OPERATIONS = ["put", "put", "put", "delete", "copy", "parts", "read", "list"];
+const BATCHED_OPERATIONS = ["put", "delete", "read"];
 const SPARSE_OPERATIONS = ["put", "put", "put", "delete", "delete", "read", "list"];
 
 export interface WorkloadContext {
@@ -114,15 +118,23 @@ export class S3Workload {
   }
 
   async #runRandomOperation(): Promise<void> {
-    const { buckets, keys } = this.#options;
+    const { buckets } = this.#options;
     const bucket = randomPick(this.#prng, buckets);
     if (randomChance(this.#prng, RECREATE_CHANCES[bucket] ?? 0)) {
       await this.#recreateBucket(bucket);
       return;
     }
+    const kind = randomPick(this.#prng, bucket === SPARSE_BUCKET ? SPARSE_OPERATIONS : OPERATIONS);
+    const isBurst = BATCHED_OPERATIONS.includes(kind) && randomChance(this.#prng, BURST_CHANCE);
+    const length = isBurst ? BURST_SIZE : 1;
+    await Promise.all(Array.from({ length }, () => this.#runOperation(bucket, kind)));
+  }
+
+  async #runOperation(bucket: string, kind: string): Promise<void> {
+    const { keys } = this.#options;
     const path = `/${bucket}/${randomPick(this.#prng, keys)}`;
     const target = { path, condition: this.#randomCondition(path) };
-    switch (randomPick(this.#prng, bucket === SPARSE_BUCKET ? SPARSE_OPERATIONS : OPERATIONS)) {
+    switch (kind) {
       case "put":
         return await this.#put(target);
       case "delete":

@@ -11,6 +11,7 @@ import {
   type AssembledGateway,
   assembleGateway,
   createUserIndex,
+  UNBATCHED_FEATURES,
 } from "../../gateway/http/assembled-gateway.ts";
 import { transportTo } from "../../gateway/replication/transport.ts";
 import {
@@ -145,6 +146,7 @@ export class World {
       name: toHex(randomBytes(env.prng, 4)),
       users: createUserIndex({ [OWNER]: "", [REMOTE.accessKey]: "" }),
       marker: cluster.marker,
+      features: UNBATCHED_FEATURES,
     });
   }
 
