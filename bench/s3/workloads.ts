@@ -18,7 +18,7 @@ export interface TargetWorkload extends Workload {
 export const NO_SLOWER: Target = { baseline: 1 };
 
 export const SMALL = { size: 4 << 10, concurrency: 16, warmUpCount: 10_000 };
-const MEDIUM = { size: 64 << 10, concurrency: 16, warmUpCount: 2_000 };
+const MEDIUM = { size: 64 << 10, concurrency: 16, warmUpCount: 10_000 };
 export const LARGE = { size: 4 << 20, concurrency: 4, warmUpCount: 100 };
 const LISTING = { size: SMALL.size, concurrency: 1, warmUpCount: 100 };
 

@@ -12,7 +12,7 @@ const MAX_GROWING_PERCENT = 400;
 /** Factor by which the heap limit may exceed its target before a collection is forced. */
 const MAX_OVERSHOOT = 1.25;
 const LOAD_SAMPLE_MS = 2_000;
-const BUSY_UTILIZATION = 0.2;
+const BUSY_UTILIZATION = 0.05;
 
 export interface HeapTarget {
   /** Heap size at which to collect. */
