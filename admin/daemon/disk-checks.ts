@@ -64,7 +64,9 @@ export class DiskChecks {
   }
 
   stop(): void {
-    for (const close of [...this.#closers, () => this.#hosts.stop()]) close().catch(() => {});
+    void this.#hosts.stop();
+    for (const close of this.#closers)
+      close().catch((error) => this.#context.log.warn("cannot stop the disk checks", { error }));
     this.#disconnectAgents();
   }
 

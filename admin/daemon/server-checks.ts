@@ -73,7 +73,7 @@ export class ServerChecks {
   stop(): void {
     this.#endpoint.stop();
     const lists = [this.#hosts, this.#credentials, this.#addressReports];
-    for (const watch of [...lists, ...Object.values(this.#servers)]) watch.stop().catch(() => {});
+    for (const watch of [...lists, ...Object.values(this.#servers)]) void watch.stop();
   }
 
   *#findProblems(): Generator<[JobHealthCode, string]> {
