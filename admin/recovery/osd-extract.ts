@@ -139,7 +139,7 @@ async function openDirectory(directory: string): Promise<OsdExtract> {
   }
   const { cluster, osd, uuid, recoveryZxid = 0 } = identity;
   await requireBaseline(directory);
-  const { store, close } = await openStoreCopy({ directory: storeDirectory(directory) });
+  const { store, close } = await openStoreCopy(storeDirectory(directory));
   try {
     const { map } = await loadMap(store);
     const incrementals = await loadIncrementals(store);

@@ -19,7 +19,7 @@ import {
   MARKER_COUNT,
   MARKERS_END,
 } from "./batch-markers.ts";
-import { type CommitStatistics, GroupCommit } from "./group-commit.ts";
+import { GroupCommit } from "./group-commit.ts";
 import { appendChecksum, verifyChecksum } from "./record-checksum.ts";
 import type { KeyRange, KeyValue, KvStore, ScanOptions, Write } from "./store.ts";
 
@@ -49,10 +49,6 @@ export class ChecksummedStore implements KvStore {
     this.#inner = inner;
     this.#options = options;
     this.#newestBatch = newestBatch;
-  }
-
-  get statistics(): CommitStatistics {
-    return this.#commit.statistics;
   }
 
   async get(key: Uint8Array): Promise<Uint8Array | undefined> {
@@ -101,11 +97,6 @@ export class ChecksummedStore implements KvStore {
       addChecksumToWrite({ ...write, key: innerKey(write.key) }),
     );
     return this.#commit.submit(stored, options.durable);
-  }
-
-  async approximateSize(from: Uint8Array, to: Uint8Array): Promise<number> {
-    this.#requireOpen();
-    return this.#inner.approximateSize(innerKey(from), innerKey(to));
   }
 
   /** Builds the STORE_CORRUPT error for a problem that the caller found in this store's data. */

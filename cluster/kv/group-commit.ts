@@ -22,12 +22,6 @@ export const MAX_PENDING_BATCHES = 1 << 16;
 /** Writes a group atomically, and syncs if `sync` is set. A rejection fails all its batches. */
 export type WriteGroup = (writes: readonly Write[], sync: boolean) => Promise<void>;
 
-export interface CommitStatistics {
-  readonly batches: number;
-  readonly groups: number;
-  readonly syncs: number;
-}
-
 interface PendingBatch {
   readonly writes: readonly Write[];
   readonly bytes: number;
@@ -42,15 +36,9 @@ export class GroupCommit {
   #pendingBytes = 0;
   #running: Promise<void> | undefined;
   #failure: { readonly error: unknown } | undefined;
-  readonly #statistics = { batches: 0, groups: 0, syncs: 0 };
 
   constructor(writeGroup: WriteGroup) {
     this.#writeGroup = writeGroup;
-  }
-
-  /** Counts successful writes only. */
-  get statistics(): CommitStatistics {
-    return { ...this.#statistics };
   }
 
   submit(writes: readonly Write[], durable: boolean): Promise<void> {
@@ -110,9 +98,6 @@ export class GroupCommit {
       }
       return;
     }
-    this.#statistics.batches += group.length;
-    this.#statistics.groups += 1;
-    if (sync) this.#statistics.syncs += 1;
     for (const batch of group) {
       this.#pendingBytes -= batch.bytes;
       batch.resolve();

@@ -161,10 +161,6 @@ export class GuardedStore implements KvStore {
     this.#pending = NONE_PENDING;
   }
 
-  approximateSize(from: Uint8Array, to: Uint8Array): Promise<number> {
-    return this.#records.approximateSize(from, to);
-  }
-
   async close(): Promise<void> {
     await Promise.all([this.#records.close(), this.#guards.close()]);
   }

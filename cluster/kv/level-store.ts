@@ -20,7 +20,7 @@ import {
   syncDirectory,
 } from "./durable-directory.ts";
 import { writeDurableFile } from "./durable-file.ts";
-import { type CommitStatistics, GroupCommit } from "./group-commit.ts";
+import { GroupCommit } from "./group-commit.ts";
 import { checkFiles, type VerifyDepth } from "./level-check.ts";
 import { isUnused, measureManifest, readDatabaseFiles } from "./level-manifest.ts";
 import { readLastRun, TableRepairer } from "./level-repair.ts";
@@ -156,10 +156,6 @@ export class LevelStore implements KvStore {
     return this.#repairer?.hasDeferredChecks === true;
   }
 
-  get statistics(): CommitStatistics {
-    return this.#commit.statistics;
-  }
-
   /** Puts and deletes since the store was opened. */
   get recordsWritten(): number {
     return this.#recordsWritten;
@@ -234,6 +230,7 @@ export class LevelStore implements KvStore {
     return this.#commit.submit(writes, options.durable);
   }
 
+  /** Estimates the disk space of a range. Recent writes may not be included. */
   async approximateSize(from: Uint8Array, to: Uint8Array): Promise<number> {
     if (this.#reopening !== undefined) await this.#reopening;
     this.#requireOpen();

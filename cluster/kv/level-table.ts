@@ -55,9 +55,11 @@ export function verifyTable(table: Uint8Array): string | undefined {
 /** Returns undefined if the footer, the metaindex or the index is damaged, or no key has `marker`. */
 export function listDataBlocks(table: Uint8Array, marker: Buffer): BlockHandle[] | undefined {
   const footer = readFooter(table);
-  const index = footer && blockContents(table, footer.index);
-  const blocks = index && hasValidCrc(table, footer.metaindex) ? readHandles(index) : undefined;
-  return index && blocks?.length && !Buffer.from(index).includes(marker) ? undefined : blocks;
+  if (footer === undefined || !hasValidCrc(table, footer.metaindex)) return undefined;
+  const index = blockContents(table, footer.index);
+  if (index === undefined) return undefined;
+  const blocks = readHandles(index);
+  return blocks?.length === 0 || Buffer.from(index).includes(marker) ? blocks : undefined;
 }
 
 export type ReadAt = (offset: number, size: number) => Promise<Uint8Array>;

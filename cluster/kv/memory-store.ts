@@ -4,7 +4,7 @@
  */
 import { ClusterError } from "../base/error.ts";
 import { OrderedMap } from "../base/ordered-map.ts";
-import { type KeyValue, type KvStore, type ScanOptions, type Write, writeSize } from "./store.ts";
+import type { KeyValue, KvStore, ScanOptions, Write } from "./store.ts";
 
 export class MemoryStore implements KvStore {
   readonly #map: OrderedMap<Uint8Array>;
@@ -42,15 +42,6 @@ export class MemoryStore implements KvStore {
       if (write.type === "put") this.#map.set(copy(write.key), copy(write.value));
       else this.#map.delete(write.key);
     }
-  }
-
-  async approximateSize(from: Uint8Array, to: Uint8Array): Promise<number> {
-    this.#requireOpen();
-    let bytes = 0;
-    for (const [key, value] of this.#map.entries({ gte: from, lt: to })) {
-      bytes += writeSize({ type: "put", key, value });
-    }
-    return bytes;
   }
 
   async close(): Promise<void> {

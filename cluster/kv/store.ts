@@ -66,8 +66,6 @@ export interface KvStore {
    * queued.
    */
   batch(writes: readonly Write[], options: { readonly durable: boolean }): Promise<void>;
-  /** Estimates the disk space of a range. Recent writes may not be included. */
-  approximateSize(from: Uint8Array, to: Uint8Array): Promise<number>;
   /** Waits for submitted batches. Later calls fail with STORE_CLOSED. Idempotent. */
   close(): Promise<void>;
 }

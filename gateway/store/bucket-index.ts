@@ -169,7 +169,7 @@ export class BucketIndex {
     const object = this.shardOf(key);
     if (!isThrottled) this.#throttles.delete(object);
     else if (!this.#throttles.has(object))
-      this.#throttles.set(object, new ShardThrottle(this.#options));
+      this.#throttles.set(object, new ShardThrottle(this.#options.clock));
   }
 
   /**
@@ -325,7 +325,7 @@ class ShardThrottle {
   readonly #completions = new Waiters();
   #bytesInFlight = 0;
 
-  constructor({ clock }: { readonly clock: Clock }) {
+  constructor(clock: Clock) {
     this.#clock = clock;
   }
 

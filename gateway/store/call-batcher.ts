@@ -101,7 +101,7 @@ function selectResult(batch: OperationResult & { type: "done" }, index: number):
   const result = batch.results[index];
   if (result?.type === "refused")
     return { type: "failed", failure: { code: "CLASS_REFUSED", step: 0, detail: result.detail } };
+  if (result?.type !== "output") return { ...batch, results: [] };
   // A view would keep the whole response in memory for as long as the slowest download.
-  const output = result?.type === "output" && Buffer.from(result.output);
-  return { ...batch, results: output ? [{ type: "output", output }] : [] };
+  return { ...batch, results: [{ type: "output", output: Buffer.from(result.output) }] };
 }

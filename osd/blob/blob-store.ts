@@ -32,8 +32,8 @@ export interface BlobStore {
    * overlap, and journal replay may write a blob again with the same bytes.
    */
   write(blobs: readonly NumberedBlob[]): Promise<void>;
-  /** Ignores blobs that do not exist. Unless `durable` is set, a crash may undo the deletes. */
-  delete(numbers: readonly number[], options: { readonly durable: boolean }): Promise<void>;
+  /** Resolves when the deletes are durable. Ignores blobs that do not exist. */
+  delete(numbers: readonly number[]): Promise<void>;
   /** Lists the blobs in a range, in any order. Listed blobs may be deleted while iterating. */
   list(range: BlobRange): AsyncIterable<number>;
   /** Waits for pending writes and deletes. Later calls fail with STORE_CLOSED. */

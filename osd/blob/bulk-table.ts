@@ -120,15 +120,12 @@ export class BulkTable {
     // A client can craft a blob that, once torn, seems to have a flipped bit in its number.
     for (const range of problem === undefined ? [] : damaged) {
       const block = correctBlock(table, blockOf(range));
-      const number = block && decodeBlobKey(block.subarray(KEY_AT));
-      if (number === undefined || !Number.isSafeInteger(number + 1) || entries.has(number))
-        continue;
+      if (block === undefined) continue;
+      const number = decodeBlobKey(block.subarray(KEY_AT));
+      if (!Number.isSafeInteger(number + 1) || entries.has(number)) continue;
       const bytes = table.subarray(range.offset, range.offset + range.length);
-      const copy = this.encode(
-        [{ number, bytes }],
-        end,
-        Buffer.alloc(range.length + 2 * PAGE_SIZE),
-      );
+      const buffer = Buffer.alloc(alignToPage(range.length + BLOCK_OVERHEAD));
+      const copy = this.encode([{ number, bytes }], end, buffer);
       await this.#append(copy.bytes, end);
       for (const entry of copy.entries) entries.set(number, entry);
       end += copy.bytes.byteLength;

@@ -123,12 +123,14 @@ export class BulkWriter extends PartitionWriter {
   async #writeFully(bytes: Uint8Array, blobCount: number): Promise<void> {
     // Allocating page cache would take a quarter of the CPU time of a large append.
     const minBytes = Math.max(MIN_DIRECT.bytes, blobCount * MIN_DIRECT.bytesPerBlob);
-    const direct = bytes.byteLength >= minBytes && this.#directFile;
-    let at = direct ? await writeDirect(direct, bytes, this.#size) : 0;
+    let at = 0;
+    if (this.#directFile !== undefined && bytes.byteLength >= minBytes)
+      at = await writeDirect(this.#directFile, bytes, this.#size);
     // A full disk first causes a short write. Writing the remainder reports the error.
-    while (at < bytes.byteLength)
-      at += (await this.#file.write(bytes, at, bytes.byteLength - at, this.#size + at))
-        .bytesWritten;
+    while (at < bytes.byteLength) {
+      const result = await this.#file.write(bytes, at, bytes.byteLength - at, this.#size + at);
+      at += result.bytesWritten;
+    }
     if (needsDriveCacheFlush()) await this.#file.sync();
   }
 }

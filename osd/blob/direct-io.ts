@@ -19,7 +19,7 @@ export async function openDirect(path: string, flags: number): Promise<FileHandl
 }
 
 /** Returns the number of bytes written, which is 0 if the file system needs a larger alignment. */
-export async function writeDirect(handle: FileHandle, bytes: Uint8Array, position?: number) {
+export async function writeDirect(handle: FileHandle, bytes: Uint8Array, position: number) {
   try {
     return (await handle.write(bytes, 0, bytes.byteLength, position)).bytesWritten;
   } catch (error) {

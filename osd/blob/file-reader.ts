@@ -2,7 +2,7 @@
 import { close, open, readv } from "node:fs";
 import { promisify } from "node:util";
 import { sizeOf } from "../../cluster/base/bytes.ts";
-import { ClusterError, messageOf } from "../../cluster/base/error.ts";
+import { ClusterError, isClusterError, messageOf } from "../../cluster/base/error.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
 import { isDiskFull } from "../../cluster/kv/level-store.ts";
 import { allocatePayload } from "../../cluster/wire/payload-pool.ts";
@@ -100,6 +100,7 @@ function joinBatch(file: OpenFile, bytes: Uint8Array, offset: number, slots: Sem
       const descriptor = await file.descriptor;
       if (file.batch?.buffers === buffers) file.batch = undefined;
       const reading = readTailFirst(descriptor, buffers, offset);
+      // After a shared read has failed, each caller reads its own range again.
       return await (buffers.length > 1 ? reading.catch(() => 0) : reading);
     });
     batch = { start: offset, end: offset, buffers, bytesRead };
@@ -115,11 +116,12 @@ function joinBatch(file: OpenFile, bytes: Uint8Array, offset: number, slots: Sem
  * fetch up to three times as much. Node cannot disable readahead, because it has no fadvise.
  */
 async function readTailFirst(descriptor: number, buffers: Uint8Array[], offset: number) {
-  const count = sizeOf(buffers) > MAX_UNSPLIT_BYTES ? Math.ceil(buffers.length / 2) : Infinity;
-  const [head, tail] = [buffers.slice(0, count), buffers.slice(count)];
-  const last = tail.length > 0 && (await readInto(descriptor, tail, offset + sizeOf(head)));
+  if (buffers.length === 1 || sizeOf(buffers) <= MAX_UNSPLIT_BYTES)
+    return (await readInto(descriptor, buffers, offset)).bytesRead;
+  const head = buffers.slice(0, Math.ceil(buffers.length / 2));
+  const tail = await readInto(descriptor, buffers.slice(head.length), offset + sizeOf(head));
   const { bytesRead } = await readInto(descriptor, head, offset);
-  return last && bytesRead === sizeOf(head) ? bytesRead + last.bytesRead : bytesRead;
+  return bytesRead === sizeOf(head) ? bytesRead + tail.bytesRead : bytesRead;
 }
 
 function release(file: OpenFile): Promise<void> | undefined {
@@ -133,4 +135,10 @@ export function fileError(error: unknown, action: string, path: string): Cluster
   if (error instanceof ClusterError) return error;
   const code = isDiskFull(error) ? "STORE_FULL" : "STORE_FAILED";
   return new ClusterError(code, `cannot ${action} ${path}: ${messageOf(error)}`, { cause: error });
+}
+
+/** Returns an I/O or corruption error, and throws any other. */
+export function asReadError(error: unknown): ClusterError {
+  if (isClusterError(error, "STORE_CORRUPT") || isClusterError(error, "STORE_FAILED")) return error;
+  throw error;
 }

@@ -26,9 +26,9 @@ export class KvBlobStore implements BlobStore {
     return this.#store.batch(writes, DURABLE);
   }
 
-  delete(numbers: readonly number[], options: { readonly durable: boolean }): Promise<void> {
-    const writes = numbers.map((number): Write => ({ type: "delete", key: blobKey(number) }));
-    return this.#store.batch(writes, options);
+  delete(numbers: readonly number[]): Promise<void> {
+    const deletes = numbers.map((number): Write => ({ type: "delete", key: blobKey(number) }));
+    return this.#store.batch(deletes, DURABLE);
   }
 
   async *list({ first, end }: BlobRange): AsyncIterable<number> {

@@ -16,9 +16,8 @@ import { BLOB_KEY_SIZE } from "./kv-blob-store.ts";
 import type { BlobEntry, PartitionContents } from "./partition-index.ts";
 
 /**
- * Compression is off because object data is usually compressed already, and sealed tables are read
- * by offset. The write buffer is small because syncing a table delays journal writes, four times
- * longer with a 16 MiB buffer.
+ * Options of the partitions that are not bulk-loaded. Compression is off because sealed tables are
+ * read by offset. The write buffer is small because syncing a table delays journal writes.
  */
 export const EXTENT_STORE_OPTIONS = {
   compression: false,

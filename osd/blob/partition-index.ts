@@ -13,7 +13,6 @@ import { concatBytes, EMPTY_BYTES } from "../../cluster/base/bytes.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
 import { type ChecksummedStore, openChecksummedStore } from "../../cluster/kv/checksummed-store.ts";
 import { keyToString } from "../../cluster/kv/level-manifest.ts";
-import { END_KEY } from "../../cluster/kv/level-store.ts";
 import type { KvStore, Write } from "../../cluster/kv/store.ts";
 import { decode, encode, oneOf, record, type TypeOf, u53 } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
@@ -117,7 +116,7 @@ export class PartitionIndex {
 
   /** Returns the mixed partitions that may hold a blob. Some may no longer exist. */
   async listHolders(number: number): Promise<string[]> {
-    const names = await this.#readCachedPage(`h${pageId("", number).slice(-PAGE_DIGITS)}`);
+    const names = await this.#readCachedPage(`h${formatPage(number)}`);
     return names === undefined ? [] : keyToString(names).split(" ");
   }
 
@@ -125,11 +124,11 @@ export class PartitionIndex {
   async planHolders(name: string, isListed: boolean, contents?: PartitionContents) {
     const writes: Write[] = [];
     const entries = isMixed(name) ? (contents?.entries ?? (await this.listEntries(name))) : [];
-    for (const { id, first } of groupByPage(name, entries)) {
+    for (const { first } of groupByPage(name, entries)) {
       const old = await this.listHolders(first);
       if (old.includes(name) === isListed) continue;
       const names = isListed ? [...old, name] : old.filter((each) => each !== name);
-      const [key, value] = [toKey(`h${id.slice(-PAGE_DIGITS)}`), toKey(names.join(" "))];
+      const [key, value] = [toKey(`h${formatPage(first)}`), toKey(names.join(" "))];
       writes.push(names.length > 0 ? { type: "put", key, value } : { type: "delete", key });
     }
     return writes;
@@ -215,10 +214,6 @@ export class PartitionIndex {
     }
     if (writes.length > 0) await this.#write([...writes, ...changed.map(putSummary)]);
     return changed;
-  }
-
-  diskBytes(): Promise<number> {
-    return this.#store.approximateSize(toKey(""), END_KEY);
   }
 
   close(): Promise<void> {
@@ -355,8 +350,12 @@ function deleteSummary(name: string): Write {
 }
 
 function pageId(name: string, number: number): string {
+  return `b${name}${formatPage(number)}`;
+}
+
+function formatPage(number: number): string {
   const page = Math.floor(number / PAGE_BLOBS);
-  return `b${name}${page.toString(16).padStart(PAGE_DIGITS, "0")}`;
+  return page.toString(16).padStart(PAGE_DIGITS, "0");
 }
 
 function toKey(id: string): Uint8Array {

@@ -152,10 +152,8 @@ export class PartitionRecovery {
     if (table) return this.#index.seal(name, await table.recover(wasSealed, beforeRepair));
     const directory = this.#pathOf(name);
     await this.#repair(name);
-    return this.#index.seal(
-      name,
-      await new TableScanner().scan(directory, await listTables(directory)),
-    );
+    const contents = await new TableScanner().scan(directory, await listTables(directory));
+    return this.#index.seal(name, contents);
   }
 
   /** The records go last, because a directory without a record counts as live. */

@@ -2,7 +2,6 @@
 import { assert } from "../../cluster/base/assert.ts";
 import { type LevelStore, openLevelStore } from "../../cluster/kv/level-store.ts";
 import type { NumberedBlob } from "./blob-store.ts";
-import type { Usage } from "./cleanable-store.ts";
 import { blobKey, putBlob } from "./kv-blob-store.ts";
 import {
   closeDatabase,
@@ -12,6 +11,7 @@ import {
 } from "./partition-files.ts";
 import type { PartitionContents } from "./partition-index.ts";
 import { ReadTracker } from "./read-tracker.ts";
+import type { Usage } from "./usage-table.ts";
 
 export abstract class PartitionWriter implements Usage {
   liveBytes = 0;

@@ -17,8 +17,7 @@ import { renameDurably } from "../../cluster/kv/durable-file.ts";
 import type { KvStore } from "../../cluster/kv/store.ts";
 import type { BlobRange, BlobStore, NumberedBlob } from "./blob-store.ts";
 import { BulkWriter } from "./bulk-writer.ts";
-import { asReadError, type CleanOptions, UsageTable } from "./cleanable-store.ts";
-import { FileReader, fileError } from "./file-reader.ts";
+import { asReadError, FileReader, fileError } from "./file-reader.ts";
 import {
   createPartitionName,
   numberOfName,
@@ -38,6 +37,7 @@ import { PartitionList } from "./partition-list.ts";
 import { type PartitionOptions, PartitionRecovery } from "./partition-recovery.ts";
 import { LegacyWriter, type PartitionWriter } from "./partition-writer.ts";
 import { ReadTracker } from "./read-tracker.ts";
+import { UsageTable } from "./usage-table.ts";
 
 /** Writes wait for the next partition once the active one has this multiple of its target size. */
 const MAX_OVERFILL = 1.5;
@@ -46,6 +46,13 @@ const SMALL_PARTITION_SHARE = 0.25;
 const MAX_MERGED_PARTITIONS = 32;
 const DELETES_PER_BATCH = 4096;
 const COPY_BATCH = { blobs: 64, bytes: 2 << 20 } as const;
+
+export interface CleanOptions {
+  /** The store may merge neighbouring partitions into the copy, up to this total size. */
+  readonly maxBytes?: number;
+  /** Awaited after each batch of copies, while the store holds no lock. */
+  readonly onCopied?: (bytes: number) => Promise<void>;
+}
 
 interface OpenPartition {
   readonly partition: Partition;
@@ -148,11 +155,6 @@ export class PartitionedBlobStore implements BlobStore {
       yield* [...numbers].sort((left, right) => left - right);
       first = step.end;
     }
-  }
-
-  /** Omits LevelDB's overhead of about 65 bytes per blob. */
-  async diskBytes(): Promise<number> {
-    return (await this.#index.diskBytes()) + this.units.liveBytes + this.units.garbageBytes;
   }
 
   /**

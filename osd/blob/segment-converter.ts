@@ -3,11 +3,11 @@
  * to the partitions, one segment at a time (invariant R7). New blobs go to the partitions.
  */
 import { rm } from "node:fs/promises";
-import { isClusterError } from "../../cluster/base/error.ts";
+import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import { SerialQueue } from "../../cluster/base/waiters.ts";
 import type { BlobRange, BlobStore, NumberedBlob } from "./blob-store.ts";
-import { asReadError } from "./cleanable-store.ts";
+import { asReadError } from "./file-reader.ts";
 import type { PartitionedBlobStore } from "./partitioned-blob-store.ts";
 import type { SegmentIndex } from "./segment-index.ts";
 
@@ -40,9 +40,10 @@ export class SegmentConverter implements BlobStore {
   }
 
   async read(number: number): Promise<Uint8Array | undefined> {
+    if (this.#isConverted) return await this.#partitions.read(number);
     // A failure may only mean that the blob has just moved, and its segment is gone.
-    const found = !this.#isConverted && (await this.#readSegment(number).catch(() => undefined));
-    return found instanceof Uint8Array ? found : await this.#partitions.read(number);
+    const bytes = await this.#readSegment(number).catch(() => undefined);
+    return bytes ?? (await this.#partitions.read(number));
   }
 
   async write(blobs: readonly NumberedBlob[]): Promise<void> {
@@ -132,9 +133,12 @@ export class SegmentConverter implements BlobStore {
     const moveBatch = async (): Promise<number> => {
       const blobs: NumberedBlob[] = [];
       for (const number of numbers.splice(0, BLOBS_PER_BATCH)) {
-        const bytes = await this.#readSegment(number);
-        if (bytes instanceof Uint8Array) blobs.push({ number, bytes });
-        else error ??= bytes;
+        try {
+          const bytes = await this.#readSegment(number);
+          if (bytes !== undefined) blobs.push({ number, bytes });
+        } catch (cause) {
+          error = asReadError(cause);
+        }
       }
       await this.#partitions.write(blobs);
       await this.index.update(blobs.map(({ number }) => number));
@@ -144,18 +148,18 @@ export class SegmentConverter implements BlobStore {
     return error;
   }
 
-  async #readSegment(number: number): Promise<Uint8Array | Error | undefined> {
+  async #readSegment(number: number): Promise<Uint8Array | undefined> {
     const at = await this.index.locate(number);
-    if (at === undefined || at instanceof Error) return at;
-    return this.#partitions.files
-      .read(this.index.pathOf(at.segment), at.offset, at.length)
-      .catch(asReadError);
+    if (at === undefined) return undefined;
+    if (at === "corrupt")
+      throw new ClusterError("STORE_CORRUPT", `cannot read the location of extent ${number}`);
+    return await this.#partitions.files.read(this.index.pathOf(at.segment), at.offset, at.length);
   }
 
   async #forget(numbers: readonly number[]): Promise<void> {
     if (this.#isConverted) return;
     for (const old of await this.#lock.run(() => this.index.update(numbers))) {
-      if (old instanceof Error) this.#damaged.clear();
+      if (old === "corrupt") this.#damaged.clear();
       else if (old !== undefined) this.#damaged.delete(old.segment);
     }
   }

@@ -12,11 +12,20 @@ import { concatBytes, EMPTY_BYTES, utf8 } from "../../cluster/base/bytes.ts";
 import type { ChecksummedStore } from "../../cluster/kv/checksummed-store.ts";
 import { verifyChecksum } from "../../cluster/kv/record-checksum.ts";
 import type { Write } from "../../cluster/kv/store.ts";
-import { decode, encode, list, optional, record, u32, u53 } from "../../cluster/wire/codec.ts";
+import {
+  type Codec,
+  decode,
+  encode,
+  list,
+  optional,
+  record,
+  u32,
+  u53,
+} from "../../cluster/wire/codec.ts";
 import { extendedRecord, versioned } from "../../cluster/wire/versioned.ts";
-import { asReadError, UsageTable } from "./cleanable-store.ts";
-import type { FileReader } from "./file-reader.ts";
+import { asReadError, type FileReader } from "./file-reader.ts";
 import { BLOB_KEY_SIZE, blobKey, decodeBlobKey } from "./kv-blob-store.ts";
+import { UsageTable } from "./usage-table.ts";
 
 const WRITES_PER_BATCH = 10_000;
 const DURABLE = { durable: true };
@@ -50,16 +59,18 @@ export class SegmentIndex {
 
   /** Indexes the blobs after the checkpoint. If that is lost, deleted blobs return as orphans. */
   async load(files: FileReader): Promise<void> {
-    const stored = await this.store.get(keyOf("c")).catch(asReadError);
-    const from = stored instanceof Uint8Array ? decode(logPosition, stored) : undefined;
+    const stored = await this.#read(keyOf("c"), logPosition);
+    const from = stored === "corrupt" ? undefined : stored;
     for (const segment of await listSegments(this.#directory)) {
-      const found = await this.store.get(keyOf("u", segment)).catch(asReadError);
-      const usage = found instanceof Uint8Array ? decode(usageRecord, found) : undefined;
-      const isIndexed = segment < (from?.segment ?? 0);
-      const size = (isIndexed && usage?.diskBytes) || (await stat(this.pathOf(segment))).size;
+      const found = await this.#read(keyOf("u", segment), usageRecord);
+      const usage = found === "corrupt" ? undefined : found;
+      const isIndexed = from !== undefined && segment < from.segment;
+      const knownSize = isIndexed ? usage?.diskBytes : undefined;
+      const size = knownSize || (await stat(this.pathOf(segment))).size;
       this.sizes.set(segment, size);
       this.#setUsage(segment, usage?.liveBytes ?? 0);
-      this.needsRebuild ||= usage === undefined && segment <= (from?.segment ?? segment);
+      const isNew = from !== undefined && segment > from.segment;
+      if (usage === undefined && !isNew) this.needsRebuild = true;
       if (isIndexed) continue;
       const start = segment === from?.segment ? from.offset : 0;
       const blobs = await this.#readHeaders(files, segment, start, size);
@@ -68,10 +79,8 @@ export class SegmentIndex {
     }
   }
 
-  /** Returns the error if the record is unreadable. */
-  async locate(number: number): Promise<BlobLocation | Error | undefined> {
-    const found = await this.store.get(keyOf("b", number)).catch(asReadError);
-    return found instanceof Uint8Array ? decode(locationRecord, found) : found;
+  locate(number: number): Promise<BlobLocation | "corrupt" | undefined> {
+    return this.#read(keyOf("b", number), locationRecord);
   }
 
   /** Lists the blobs in a range of blob numbers ("b") or of segments ("s"). */
@@ -94,7 +103,7 @@ export class SegmentIndex {
     for (const [at, number] of distinct.entries()) {
       const old = removed[at];
       if (old !== undefined) writes.push({ type: "delete", key: keyOf("b", number) });
-      if (old === undefined || old instanceof Error) continue;
+      if (old === undefined || old === "corrupt") continue;
       writes.push({ type: "delete", key: keyOf("s", old.segment, number) });
       writes.push(addUsage(old.segment, -old.length));
     }
@@ -125,9 +134,16 @@ export class SegmentIndex {
     this.needsRebuild = false;
   }
 
+  async #read<T>(key: Uint8Array, codec: Codec<T>): Promise<T | "corrupt" | undefined> {
+    const value = await this.store.get(key).catch(asReadError);
+    if (value instanceof Error) return "corrupt";
+    return value && decode(codec, value);
+  }
+
   #setUsage(segment: number, count: number): Write {
     // A negative count proves that the record was stale, so the segment must not look empty.
-    const [liveBytes, diskBytes] = [count < 0 ? 1 : count, this.sizes.get(segment)];
+    const liveBytes = count < 0 ? 1 : count;
+    const diskBytes = this.sizes.get(segment);
     if (diskBytes !== undefined)
       this.units.set(segment, { liveBytes, garbageBytes: Math.max(0, diskBytes - liveBytes) });
     return put(keyOf("u", segment), encode(usageRecord, { liveBytes, diskBytes }));

@@ -21,6 +21,7 @@ import { linkMetadata, metadataPathOf } from "../store/metadata-device.ts";
 
 export const IDENTITY_FILE = "osd.json";
 const STORE_DIRECTORY = "store";
+/** Formats 1 and 2 have a single extent database. */
 const PARTITIONED_FORMAT = 3;
 /** Recorded once the cluster has the feature "bulk-load", before the first such table is written. */
 export const BULK_LOAD_FORMAT = 4;
@@ -75,7 +76,7 @@ export async function claimDirectory(
   uuid: string = randomUUID(),
 ): Promise<DataIdentity> {
   const found = await readIdentity(directory);
-  const identity = found ?? (await createIdentity(directory, { cluster, uuid }));
+  const identity = found ?? (await createIdentity(directory, { cluster, uuid, osd: undefined }));
   if (identity.cluster === cluster) {
     await upgradeFormat(directory);
     return identity;
@@ -149,11 +150,7 @@ export async function removeIdentity(directory: string): Promise<void> {
 /**
  * If two processes race on an empty directory, one creates the file and both return its identity.
  */
-async function createIdentity(
-  directory: string,
-  { cluster, uuid }: Pick<DataIdentity, "cluster" | "uuid">,
-): Promise<DataIdentity> {
-  const identity = { cluster, uuid, osd: undefined };
+async function createIdentity(directory: string, identity: DataIdentity): Promise<DataIdentity> {
   try {
     await createDirectory(directory);
     await writeIdentity(directory, identity, { exclusive: true });

@@ -246,16 +246,10 @@ function createRecoveryProbe(running: Osd, osd: OsdId): RecoveryProbe {
 }
 
 /** The contents of the `/status` page. */
-interface OsdStatus {
-  readonly osd: OsdId;
-  readonly uuid: string;
-  readonly version: string;
-}
-
 async function openHttp(
   running: Osd,
   store: ObjectStore,
-  status: OsdStatus,
+  status: { osd: OsdId; uuid: string; version: string },
   options: RunOsdOptions,
 ): Promise<string | undefined> {
   if (options.http === undefined) return undefined;

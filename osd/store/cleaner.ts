@@ -10,8 +10,9 @@
  *   from 0.8    cleaning runs at full speed, and writers are paced by its progress
  *   at 1        writers may write only as many bytes as the cleaner frees
  */
-import { garbageShare, type Usage } from "../blob/cleanable-store.ts";
+
 import type { PartitionedBlobStore } from "../blob/partitioned-blob-store.ts";
+import { garbageShare, type Usage } from "../blob/usage-table.ts";
 import type { ReclaimOptions } from "./object-store.ts";
 
 const MIB = 1 << 20;

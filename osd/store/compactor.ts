@@ -3,20 +3,15 @@
  * system, without running out of space on the way (invariant R10).
  */
 
-import type { LevelStore } from "../../cluster/kv/level-store.ts";
 import type { SegmentConverter } from "../blob/segment-converter.ts";
 import { type CleanableStore, Cleaner } from "./cleaner.ts";
-import { MetaCompactor, SPARE_BYTES } from "./meta-compactor.ts";
+import { type MetaCompactionTarget, MetaCompactor, SPARE_BYTES } from "./meta-compactor.ts";
 import type { ReclaimOptions } from "./object-store.ts";
 
-export interface CompactionTarget {
-  readonly meta: LevelStore;
-  readonly guards: LevelStore;
-  /** Replaces `freeBytes` for `meta` and `guards`, which may be on another device. */
-  readonly metaFreeBytes?: (neededBytes: number) => Promise<number>;
+export interface CompactionTarget extends MetaCompactionTarget {
   readonly extents: CleanableStore;
   readonly segments?: SegmentConverter | undefined;
-  /** Free space on the file system, including the reserve. May release the ballast file. */
+  /** Free space for extents, including the reserve. May release the ballast file. */
   readonly freeBytes: (neededBytes: number) => Promise<number>;
 }
 
@@ -32,7 +27,7 @@ export class Compactor {
     const hasSpaceFor = this.#hasSpaceFor.bind(this);
     const spareBytes = async () => Math.max(0, (await freeBytes(0)) - SPARE_BYTES);
     this.#target = target;
-    this.#meta = new MetaCompactor({ metaFreeBytes: freeBytes, ...target });
+    this.#meta = new MetaCompactor(target);
     this.cleaner = new Cleaner(extents, { hasSpaceFor, spareBytes });
   }
 

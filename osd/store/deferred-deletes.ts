@@ -104,7 +104,7 @@ export class DeferredDeletes {
     this.#extentCount = 0;
     await this.#readTracker.waitForEarlierReads();
     const numbers = lists.flatMap(({ extents }) => extents).sort((left, right) => left - right);
-    await this.#blobs.delete(numbers, DURABLE);
+    await this.#blobs.delete(numbers);
     const omaps = lists.flatMap((each) => each.omaps);
     // Delete several omaps concurrently so that they share syncs.
     for (let from = 0; from < omaps.length; from += OMAP_DELETE_CONCURRENCY) {
@@ -130,7 +130,7 @@ export class DeferredDeletes {
       const extents = await findReplacedExtents(this.#meta, writes);
       // Delete extents before the omap entries that reference them, or a crash in between would
       // leak the extents.
-      if (extents.length > 0) await this.#blobs.delete(extents, DURABLE);
+      if (extents.length > 0) await this.#blobs.delete(extents);
       if (writes.length > 0) await this.#meta.batch(writes, DURABLE);
       const last = writes.at(-1);
       if (last === undefined || writes.length < RECORDS_PER_BATCH) return;

@@ -133,9 +133,10 @@ export class ExtentStore {
     const { extent } = source;
     if (length === source.length && length > MAX_CACHED_BYTES) {
       await extent.pendingRead;
-      const bytes = !extent.bytes && (await this.#blobs.read(extent.number).catch(asMissing));
+      if (extent.bytes !== undefined) return extent.bytes.subarray(0, length);
+      const bytes = await this.#blobs.read(extent.number).catch(asMissing);
       // A truncated object still has the whole extent, and the checksum covers all of it.
-      if (bytes && bytes.length === length && cacheChecksum(bytes, extent.checksum)) return bytes;
+      if (bytes?.length === length && cacheChecksum(bytes, extent.checksum)) return bytes;
     }
     return (await this.read(extent))?.subarray(0, length);
   }

@@ -235,9 +235,7 @@ class StoreChecker {
     const countUntil = async (first: number): Promise<void> => {
       if (first <= end) return;
       const numbers = this.#blobs.list({ first: end, end: Math.min(first, this.#lowWaterMark) });
-      count += await this.#collectOrphans(numbers, (batch) =>
-        this.#blobs.delete(batch, NOT_DURABLE),
-      );
+      count += await this.#collectOrphans(numbers, (batch) => this.#blobs.delete(batch));
     };
     for (const run of this.#referencedExtents.entries()) {
       if (run.first < end) {

@@ -194,9 +194,9 @@ async function removeExtents(blobs: BlobStore, ranges: readonly ExtentRange[]): 
     for (let number = first; number < end; number++) {
       batch.push(number);
       if (batch.length < DELETES_PER_BATCH) continue;
-      await blobs.delete(batch, DURABLE);
+      await blobs.delete(batch);
       batch = [];
     }
   }
-  if (batch.length > 0) await blobs.delete(batch, DURABLE);
+  if (batch.length > 0) await blobs.delete(batch);
 }

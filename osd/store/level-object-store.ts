@@ -350,10 +350,12 @@ async function identifyDisk(directory: string): Promise<string> {
   return `${kernel.trim()}:${(await stat(directory)).dev}`;
 }
 
-/** Returns the disk space of the databases and segment files. */
-export async function measureStores(stores: LevelStores): Promise<number> {
-  const { meta, guards, extents, segments } = stores;
-  const sizes = await Promise.all([meta.tableBytes(), guards.tableBytes(), extents.diskBytes()]);
+/** Returns the disk space of the databases and segment files, without the overhead of each extent. */
+export async function measureStores({ databases, extents, segments }: LevelStores) {
+  let bytes = extents.units.liveBytes + extents.units.garbageBytes;
+  // The segment index is closed when the conversion ends.
+  for (const database of databases)
+    if (!database.directory.endsWith(SEGMENT_INDEX)) bytes += await database.tableBytes();
   const { liveBytes = 0, garbageBytes = 0 } = segments?.index.units ?? {};
-  return sizes.reduce((sum, size) => sum + size, liveBytes + garbageBytes);
+  return bytes + liveBytes + garbageBytes;
 }

@@ -15,7 +15,7 @@ import {
   type LevelStore,
   TABLE_RECORD_OVERHEAD_BYTES,
 } from "../../cluster/kv/level-store.ts";
-import { asReadError } from "../blob/cleanable-store.ts";
+import { asReadError } from "../blob/file-reader.ts";
 import type { ReclaimOptions } from "./object-store.ts";
 import { MAX_INLINE_VALUE_BYTES } from "./omap-values.ts";
 

@@ -19,7 +19,7 @@ export const EXTENT_BYTES = 256 << 10;
 /**
  * Objects up to this size are stored inline, so one read fetches both head and data. The limit is
  * low because heads are written in random key order, and LevelDB compaction rewrites each about ten
- * times, against twice for an extent.
+ * times, whereas it never rewrites an extent.
  */
 export const MAX_INLINE_BYTES = 1 << 10;
 /**

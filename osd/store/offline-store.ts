@@ -1,7 +1,7 @@
 /**
  * Reads a stopped OSD's store through a disposable copy, so that it does not change (invariant R8).
- * Opening a store repairs tables, replays logs and compacts. None of these modifies a table or a
- * segment in place, so the copy links to those files and duplicates only the others.
+ * Opening a store repairs tables, replays logs and compacts. None of these writes through a link to
+ * a table or a segment, so the copy links to those files and duplicates only the others.
  */
 import { constants } from "node:fs";
 import {
@@ -25,7 +25,6 @@ import { type Finding, type FsckProgress, fsck } from "./fsck.ts";
 import {
   closeLevelStores,
   countRepair,
-  type LevelObjectStoreOptions,
   type LevelStores,
   measureStores,
   openLevelObjectStore,
@@ -43,15 +42,13 @@ interface ScratchCopy {
   remove(): Promise<void>;
 }
 
-type StoreLocation = Pick<LevelObjectStoreOptions, "directory">;
-
 export interface StoreCopy {
   readonly store: ObjectStore;
   close(): Promise<void>;
 }
 
 /** Throws STORE_LOCKED if the OSD is running. */
-export async function openStoreCopy({ directory }: StoreLocation): Promise<StoreCopy> {
+export async function openStoreCopy(directory: string): Promise<StoreCopy> {
   const copy = await createScratchCopy(directory);
   try {
     const store = await openLevelObjectStore({ directory: copy.directory, verifyIndexes: true });
@@ -62,7 +59,8 @@ export async function openStoreCopy({ directory }: StoreLocation): Promise<Store
   }
 }
 
-export interface DirectoryFsckOptions extends StoreLocation {
+export interface DirectoryFsckOptions {
+  readonly directory: string;
   /** Works on the store itself, to repair its tables and delete orphans. */
   readonly shouldRepair?: boolean;
   /** Accepts metadata records that are intact but disagree with their guards. */

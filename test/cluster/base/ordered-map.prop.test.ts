@@ -131,11 +131,4 @@ describe("MemoryStore", () => {
     expect(await store.get(utf8("a"))).toEqual(utf8("1"));
     await expect(former.batch([])).rejects.toMatchObject({ code: "STORE_CLOSED" });
   });
-
-  test("approximateSize reflects the contents of a range", async () => {
-    const store = new MemoryStore();
-    await store.batch([{ type: "put", key: utf8("a"), value: new Uint8Array(1000) }]);
-    expect(await store.approximateSize(utf8("a"), utf8("b"))).toBeGreaterThanOrEqual(1000);
-    expect(await store.approximateSize(utf8("b"), utf8("c"))).toBe(0);
-  });
 });

@@ -1,5 +1,5 @@
 import fc from "fast-check";
-import { beforeEach, describe, expect, test } from "vitest";
+import { beforeEach, describe, expect, test, vi } from "vitest";
 import { compareBytes, equalBytes, toHex, utf8 } from "../../../cluster/base/bytes.ts";
 import {
   buildInitialWrites,
@@ -60,27 +60,22 @@ describe("batch markers", () => {
     }
     expect(await keysOf(inner)).toHaveLength(1 + MARKER_COUNT + 1);
   });
-
-  test("are not included in approximateSize", async () => {
-    expect(await inner.approximateSize(utf8(""), utf8("z"))).toBeGreaterThan(1000);
-    expect(await store.approximateSize(utf8(""), utf8("z"))).toBe(0);
-  });
 });
 
 describe("group commit", () => {
   test("concurrent durable batches share a sync and a batch marker", async () => {
     const level = await openLevelStore({ create: true, directory: temporaryDirectory() });
     store = await openChecksummedStore(level, OPTIONS);
+    const batch = vi.spyOn(level, "batch");
     const writers = Array.from({ length: 64 }, async (_, writer) => {
       for (let number = 0; number < 5; number++) {
         await store.batch([put(`${writer} ${number}`, "x")], DURABLE);
       }
     });
     await Promise.all(writers);
-    expect(store.statistics.batches).toBe(320);
-    expect(store.statistics.groups).toBeLessThanOrEqual(32);
-    // The first sync initialized the store.
-    expect(level.statistics.syncs).toBe(1 + store.statistics.syncs);
+    expect(await store.getRange({})).toHaveLength(320);
+    expect(batch.mock.calls.length).toBeLessThanOrEqual(32);
+    expect(new Set(batch.mock.calls.map(([, { durable }]) => durable))).toEqual(new Set([true]));
     await store.close();
   });
 

@@ -36,14 +36,13 @@ describe("GroupCommit", () => {
       { keys: ["a"], sync: true },
       { keys: ["b", "c", "d"], sync: true },
     ]);
-    expect(commit.statistics).toEqual({ batches: 3, groups: 2, syncs: 2 });
   });
 
   test("batches submitted in the same tick share the first group", async () => {
     const all = Promise.all(["a", "b", "c"].map((key) => commit.submit(batchOfKeys(key), true)));
     await disk.complete(1);
     await all;
-    expect(commit.statistics).toEqual({ batches: 3, groups: 1, syncs: 1 });
+    expect(disk.groups).toEqual([{ keys: ["a", "b", "c"], sync: true }]);
   });
 
   test.each([
@@ -55,7 +54,6 @@ describe("GroupCommit", () => {
     await disk.complete(1);
     await all;
     expect(disk.groups.map((group) => group.sync)).toEqual([sync]);
-    expect(commit.statistics.syncs).toBe(sync ? 1 : 0);
   });
 
   test("no batch settles before its group is written", async () => {
@@ -98,7 +96,6 @@ describe("GroupCommit", () => {
     expect(await outcome(commit.submit([], false))).toBe(error);
     await commit.idle();
     expect(disk.groups).toHaveLength(1);
-    expect(commit.statistics).toEqual({ batches: 0, groups: 0, syncs: 0 });
   });
 
   test("rejects batches beyond the pending byte limit until earlier batches are written", async () => {
@@ -136,7 +133,6 @@ describe("GroupCommit", () => {
     await expectRejection(commit.submit([], false), "OVERLOADED");
     await disk.complete(1);
     await Promise.all(waiting);
-    expect(commit.statistics.batches).toBe(MAX_PENDING_BATCHES);
   });
 
   test("idle waits for all submitted batches", async () => {

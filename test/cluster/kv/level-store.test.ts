@@ -5,7 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { Level } from "level";
-import { beforeEach, describe, expect, test, vi } from "vitest";
+import { beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import { isDiskFull, openLevelStore } from "../../../cluster/kv/level-store.ts";
 import type { KvStore, Write } from "../../../cluster/kv/store.ts";
@@ -44,15 +44,17 @@ describe("group commit on LevelDB", () => {
 
   test("concurrent durable batches share a few writes", async () => {
     const store = await openLevelStore({ create: true, directory });
+    const batch = vi.spyOn(Level.prototype as unknown as { _batch: NativeBatch }, "_batch");
+    onTestFinished(() => batch.mockRestore());
     const writers = Array.from({ length: 64 }, async (_, writer) => {
       for (let number = 0; number < 5; number++) {
         await store.batch([put(`${writer} ${number}`, "x")], DURABLE);
       }
     });
     await Promise.all(writers);
-    expect(store.statistics.batches).toBe(320);
-    expect(store.statistics.groups).toBeLessThanOrEqual(32);
-    expect(store.statistics.syncs).toBe(store.statistics.groups);
+    expect(await store.getRange({})).toHaveLength(320);
+    expect(batch.mock.calls.length).toBeLessThanOrEqual(32);
+    expect(new Set(batch.mock.calls.map(([, { sync }]) => sync))).toEqual(new Set([true]));
     await store.close();
   });
 

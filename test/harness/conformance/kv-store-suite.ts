@@ -138,13 +138,6 @@ function readsAndWrites(check: DefineTest): void {
     for (const bytes of found) bytes?.fill(0);
     expect(await entriesOf(store)).toEqual([["616263", "313233"]]);
   });
-
-  check("approximateSize is non-negative, and 0 for an empty range", async (store) => {
-    await store.batch([put("a", "1"), put("b", "2")], DURABLE);
-    expect(await store.approximateSize(utf8("a"), utf8("z"))).toBeGreaterThanOrEqual(0);
-    expect(await store.approximateSize(utf8("a"), utf8("a"))).toBe(0);
-    expect(await store.approximateSize(utf8("z"), utf8("a"))).toBe(0);
-  });
 }
 
 function scans(check: DefineTest): void {
@@ -313,7 +306,6 @@ function closing(check: DefineTest): void {
       ["getRange", () => store.getRange({})],
       ["batch", () => store.batch([put("b", "2")], DURABLE)],
       ["an empty batch", () => store.batch([], NOT_DURABLE)],
-      ["approximateSize", () => store.approximateSize(utf8("a"), utf8("b"))],
     ];
     for (const moment of ["closing", "closed"]) {
       for (const [what, call] of calls) {

@@ -411,10 +411,7 @@ test("converts a single extent database without copying it, despite crashes", SL
     await old.write(range(first, first + 150).map(blobOf));
     await database.flush();
   }
-  await old.delete(
-    range(0, 450).filter((number) => !isOdd(number)),
-    DURABLE,
-  );
+  await old.delete(range(0, 450).filter((number) => !isOdd(number)));
   await database.flush();
   await old.write([blobOf(448)]);
   await old.close();

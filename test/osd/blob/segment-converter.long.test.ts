@@ -108,7 +108,7 @@ describe("a store with segments", () => {
     await convert({ throttle: async (bytes) => void steps.push([bytes, await countSegments()]) });
     expect(steps).toEqual([3, 2, 1].map((count) => [60_000, count]));
     await expectConverted(directory);
-    await stores.blobs.delete([500], DURABLE);
+    await stores.blobs.delete([500]);
     await expectBlobs(without(500));
     await restart();
     await expectBlobs(without(500));
@@ -134,7 +134,7 @@ describe("a store with segments", () => {
       await restart();
       expect(stores.segments).toBeUndefined();
       await expectBlobs();
-      await stores.blobs.delete(NUMBERS, DURABLE);
+      await stores.blobs.delete(NUMBERS);
       await expectBlobs([]);
     },
   );
@@ -153,14 +153,14 @@ describe("a store with segments", () => {
 
   test("in the legacy format, only frees space", async () => {
     await restart({ isLegacyFormat: true });
-    await stores.blobs.delete([100, 101, 900, 200], DURABLE);
+    await stores.blobs.delete([100, 101, 900, 200]);
     await convert();
     expect(await countSegments()).toBe(2);
     await convert({ isUrgent: () => true });
     expect(await countSegments()).toBe(1);
     await restart({ isLegacyFormat: true });
     await expectBlobs(without(100, 101, 900, 200));
-    await stores.blobs.delete(NUMBERS, DURABLE);
+    await stores.blobs.delete(NUMBERS);
     await convert();
     expect(await countSegments()).toBe(0);
     expect((await readdir(directory, { recursive: true })).join()).not.toMatch(/mixed|000001\.ldb/);
@@ -171,7 +171,7 @@ describe("a store with segments", () => {
     let deleted: Promise<void> | undefined;
     vi.spyOn(stores.extents, "write").mockImplementationOnce(async (blobs) => {
       const update = vi.spyOn(converter().index, "update");
-      deleted = stores.blobs.delete([100], DURABLE);
+      deleted = stores.blobs.delete([100]);
       await new Promise(setImmediate);
       if (update.mock.calls.length > 0) await deleted;
       await write(blobs);
@@ -211,7 +211,7 @@ describe("a store with segments", () => {
     const warn = vi.fn();
     for (let pass = 0; pass < 2; pass++) await convert({ log: { ...SILENT_LOG, warn } });
     expect([await countSegments(), warn.mock.calls.length]).toEqual([1, 1]);
-    await stores.blobs.delete([number], DURABLE);
+    await stores.blobs.delete([number]);
     await convert();
     await expectConverted(directory);
     await expectBlobs(without(number));
@@ -234,7 +234,7 @@ describe("a store with segments", () => {
     });
     await restart();
     expect(stores.extents.units.size).toBe(3);
-    await stores.blobs.delete([400], DURABLE);
+    await stores.blobs.delete([400]);
     const dirty = [...stores.extents.units.byGarbageShare(0.1)];
     expect(dirty).toHaveLength(1);
     for (const [name] of dirty) await stores.extents.clean(name);
@@ -267,7 +267,7 @@ test("offline tools read a half-converted store without changing it", async () =
 
   const before = await hashFiles(directory);
   for await (const { text } of fsckDirectory({ directory })) expect.fail(text);
-  const { store, close } = await openStoreCopy({ directory });
+  const { store, close } = await openStoreCopy(directory);
   expect(await store.space()).toMatchObject({ segmentCount: 2 });
   expectBytes(await store.read(await store.open(keyOf("a")), 0, MIB), data);
   await close();

@@ -1,6 +1,7 @@
 import { expect, test } from "vitest";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
-import { type CleanOptions, UsageTable } from "../../../osd/blob/cleanable-store.ts";
+import type { CleanOptions } from "../../../osd/blob/partitioned-blob-store.ts";
+import { UsageTable } from "../../../osd/blob/usage-table.ts";
 import { BURST_BYTES, Cleaner } from "../../../osd/store/cleaner.ts";
 
 const MIB = 1 << 20;

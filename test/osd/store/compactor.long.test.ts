@@ -25,7 +25,8 @@ async function fillStore({ count = 24, size = MIB } = {}) {
   const disk = { freeBytes: 1 << 30 };
   const open = async () => {
     const levels = await openLevelStores(directory, { create: true });
-    const compaction = { ...levels, freeBytes: async () => disk.freeBytes };
+    const freeBytes = async () => disk.freeBytes;
+    const compaction = { ...levels, freeBytes, metaFreeBytes: freeBytes };
     const space = async () => ({ totalBytes: 0, usedBytes: 0 });
     const store = await openObjectStore({ ...levels, space, compaction });
     return { levels, store };

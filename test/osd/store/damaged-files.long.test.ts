@@ -99,7 +99,7 @@ describe("offline readers", () => {
     await truncate((await tableOf("partitions")).path, 20_000);
     const before = await hashFiles(directory);
     expect(await runFsck()).toEqual(["store", "object"]);
-    const copy = await openStoreCopy({ directory });
+    const copy = await openStoreCopy(directory);
     expect(await countIntact(copy.store)).toBe(3);
     await copy.close();
     expect(await hashFiles(directory)).toEqual(before);

@@ -219,7 +219,7 @@ describe("KvBlobStore", () => {
     expect(await list(blobs, { first: 4, end: 2 ** 41 })).toEqual([2 ** 40]);
     expect(await list(blobs, { first: 1, end: 2 ** 40 })).toEqual([1, 3]);
     expect(await list(blobs, { first: 3, end: 1 })).toEqual([]);
-    await blobs.delete([2, 2 ** 40], { durable: true });
+    await blobs.delete([2, 2 ** 40]);
     expect(await list(blobs, { first: 0, end: 2 ** 41 })).toEqual([1, 3]);
   });
 

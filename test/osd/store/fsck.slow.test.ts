@@ -106,7 +106,7 @@ describe("fsck", () => {
     await writeFull(store, temporary, patternOf(600_000, 1), { omapEntries });
     await flushJournal();
     expect(await runFsck()).toEqual([]);
-    await blobs.delete([7], DURABLE);
+    await blobs.delete([7]);
     expect(await runFsck()).toEqual([]);
   });
 
@@ -133,7 +133,7 @@ describe("fsck", () => {
 
     test("corrupt and missing extents", async () => {
       await blobs.write([{ number: 1, bytes: patternOf(262_144, 2) }]);
-      await blobs.delete([3], DURABLE);
+      await blobs.delete([3]);
       expect(await runFsck()).toEqual([
         'object: object "large" in pool 1: 262144 bytes at offset 0 are missing or corrupt; ' +
           "75712 bytes at offset 524288 are missing or corrupt",

@@ -51,7 +51,7 @@ test("restarts and offline tools find the device", async () => {
   expect(await readdir(metadata)).toEqual(expect.arrayContaining(["journal", "meta", "witness"]));
   const before = await hashFiles(metadata);
   for await (const finding of fsckDirectory({ directory })) expect.fail(finding.text);
-  const copy = await openStoreCopy({ directory });
+  const copy = await openStoreCopy(directory);
   expect((await copy.store.open(keyOf("a"))).head?.size).toBe(DATA.length);
   await copy.close();
   expect(await hashFiles(metadata)).toEqual(before);
@@ -71,7 +71,7 @@ test("refuses an unmounted or swapped device, and follows one that has moved", a
   await rename(mount, moved);
   await mkdir(mount);
   await expectRejection(restart(mount), "STORE_FAILED");
-  await expectRejection(openStoreCopy({ directory }), "STORE_FAILED");
+  await expectRejection(openStoreCopy(directory), "STORE_FAILED");
   expect(await readdir(mount)).toEqual([]);
   await createOsd(mount);
   await expectRejection(restart(mount), "STORE_FAILED");

@@ -138,7 +138,6 @@ describe("crashes", () => {
       store.getMany([utf8("a")]),
       store.iterate({}).next(),
       store.batch([put("a", "1")], DURABLE),
-      store.approximateSize(utf8("a"), utf8("b")),
       store.close(),
     ];
     let settledCount = 0;

@@ -162,10 +162,6 @@ class SimStore implements KvStore {
     });
   }
 
-  approximateSize(from: Uint8Array, to: Uint8Array): Promise<number> {
-    return this.#read(() => totalSize(this.#contents.entries({ gte: from, lt: to })));
-  }
-
   close(): Promise<void> {
     if (this.#status === "crashed") return never();
     if (this.#status === "closed") return Promise.resolve();

@@ -75,8 +75,6 @@ export function prefixedStore(
       );
       return track(() => store.batch(prefixedWrites, options));
     },
-    approximateSize: (from, to) =>
-      track(() => store.approximateSize(withPrefix(from), withPrefix(to))),
     async close() {
       isClosed = true;
       await Promise.allSettled(inFlight);

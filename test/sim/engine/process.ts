@@ -238,7 +238,6 @@ function bindStoreToIncarnation(incarnation: Incarnation, store: KvStore): KvSto
     },
     getRange: (options) => incarnation.bindPromise(store.getRange(options)),
     batch: (writes, options) => incarnation.bindPromise(store.batch(writes, options)),
-    approximateSize: (from, to) => incarnation.bindPromise(store.approximateSize(from, to)),
     close: () => incarnation.bindPromise(store.close()),
   };
 }

@@ -250,7 +250,6 @@ export class MonitorFixture {
       getMany: (keys) => store.getMany(keys),
       iterate: (range) => store.iterate(range),
       getRange: (range) => store.getRange(range),
-      approximateSize: (from, to) => store.approximateSize(from, to),
       close: () => store.close(),
       batch: async (writes, options) => {
         if (!options.durable) return store.batch(writes, options);

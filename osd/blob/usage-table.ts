@@ -1,5 +1,4 @@
-/** Accounts for garbage. A deleted blob takes up disk space until its unit is cleaned. */
-import { type ClusterError, isClusterError } from "../../cluster/base/error.ts";
+/** Accounts for garbage. A deleted blob takes up space for as long as its partition or segment (unit). */
 
 /** Units whose garbage shares differ by less than one part in this many are not ordered. */
 const BUCKET_COUNT = 100;
@@ -7,13 +6,6 @@ const BUCKET_COUNT = 100;
 export interface Usage {
   readonly liveBytes: number;
   readonly garbageBytes: number;
-}
-
-export interface CleanOptions {
-  /** The store may merge neighbouring units into the copy, up to this total size. */
-  readonly maxBytes?: number;
-  /** Awaited after each batch of copies, while the store holds no lock. */
-  readonly onCopied?: (bytes: number) => Promise<void>;
 }
 
 /** The usage of each unit, as in LFS. No operation visits the units that have little garbage. */
@@ -68,10 +60,4 @@ export class UsageTable<Unit> implements Usage {
 
 export function garbageShare({ liveBytes, garbageBytes }: Usage): number {
   return liveBytes === 0 ? 1 : garbageBytes / (liveBytes + garbageBytes);
-}
-
-/** Returns an I/O or corruption error, and throws any other. */
-export function asReadError(error: unknown): ClusterError {
-  if (isClusterError(error, "STORE_CORRUPT") || isClusterError(error, "STORE_FAILED")) return error;
-  throw error;
 }
