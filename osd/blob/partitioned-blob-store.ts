@@ -174,6 +174,8 @@ export class PartitionedBlobStore implements BlobStore {
   /** Call this once older builds can no longer open the store. */
   async enableBulkLoad(): Promise<void> {
     this.isLegacyFormat = false;
+    // A rotation in progress may be creating another legacy partition.
+    await this.#rotation;
     if (this.#active?.writer instanceof LegacyWriter) await this.#rotate(false);
   }
 

@@ -231,6 +231,14 @@ test("bulk-loads only once enabled, and LevelDB reads every partition after a st
   expect(fixture.repairs).toEqual([]);
 });
 
+test("seals a legacy partition that is being created while bulk loading is enabled", async () => {
+  const fixture = await Fixture.createLegacy();
+  await Promise.all([fixture.store.write([blobOf(1)]), fixture.store.enableBulkLoad()]);
+  await fixture.store.write([blobOf(2)]);
+  expect(existsSync(join(await fixture.pathOf(-1), BULK_TABLE))).toBe(true);
+  await fixture.expectExactly([1, 2]);
+});
+
 describe("cleaning", () => {
   test("merges small neighbours, and applies the deletes that arrive meanwhile", async () => {
     const fixture = await Fixture.create([1], [2, 3], [4], range(5, 100));
