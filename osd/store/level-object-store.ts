@@ -8,7 +8,7 @@
  * guard, and each extent against the record that references it (invariant R4).
  */
 
-import { readFile, stat } from "node:fs/promises";
+import { readFile, rm, stat } from "node:fs/promises";
 import { hostname } from "node:os";
 import { join } from "node:path";
 import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
@@ -56,6 +56,8 @@ const META_STORE_OPTIONS = {
 const REPAIRS_FILE = "repairs";
 const SEGMENTS = "segments";
 const SEGMENT_INDEX = "segment-index";
+/** After a rollback, makes the older build derive the records that a repair may have dropped. */
+const REBUILD_FILE = "rebuild-index";
 const MAX_OPEN_ATTEMPTS = 4;
 /** Leaves one of Node's four I/O threads free, so that journal writes do not queue behind seeks. */
 const MAX_HDD_READS = 3;
@@ -258,6 +260,7 @@ class StoreOpener {
     const { directory, create, verifyAll, onRepair } = this.#options;
     const beforeRepair = async (problem: string): Promise<void> => {
       await countRepair(directory);
+      if (name === SEGMENT_INDEX) await writeDurableFile(join(directory, REBUILD_FILE), "");
       onRepair?.(`${name} ${problem}`);
     };
     const database = await openLevelStore({
@@ -284,6 +287,7 @@ async function removeSegmentDirectories(store: string, metadata: string): Promis
   await syncDirectory(join(store, SEGMENTS));
   await removeDirectory(join(metadata, SEGMENT_INDEX));
   await syncDirectory(metadata);
+  await rm(join(store, REBUILD_FILE), { force: true });
   await removeDirectory(join(store, SEGMENTS));
 }
 

@@ -166,6 +166,18 @@ describe("a store with segments", () => {
     expect((await readdir(directory, { recursive: true })).join()).not.toMatch(/mixed|000001\.ldb/);
   });
 
+  test("a repair of the index leaves the marker on which an older build rebuilds it", async () => {
+    await closeLevelStores(stores);
+    const index = join(directory, "segment-index");
+    for (const name of await readdir(index))
+      if (name.endsWith(".ldb")) await truncate(join(index, name), 100);
+    stores = await openLevelStores(directory, { isLegacyFormat: true });
+    expect(await readdir(directory)).toContain("rebuild-index");
+    await restart();
+    await convert();
+    expect(await readdir(directory)).not.toContain("rebuild-index");
+  });
+
   test("does not resurrect a blob that is deleted while it moves", async () => {
     const write = stores.extents.write.bind(stores.extents);
     let deleted: Promise<void> | undefined;
