@@ -75,6 +75,7 @@ const OTHER_ENTRY_POINTS = [
   "bench/floor/main.ts",
   "bench/load/baseline-store.ts",
   "bench/load/main.ts",
+  "bench/load/watch-recording.ts",
   "bench/run.ts",
   "deploy/package/main.ts",
   "test/campaigns/chaos/main.ts",

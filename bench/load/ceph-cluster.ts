@@ -1,5 +1,5 @@
 /**
- * Runs Ceph from Debian's packages on loopback: a monitor, a manager and three OSDs with three
+ * Runs Ceph from Debian's packages on loopback: a monitor, a manager and OSDs with three
  * replicas, behind RGW, qemu-nbd or NFS-Ganesha. Settings are the defaults, except that cephx,
  * request logging and the RBD cache are off and `tcp_nodelay` is on, to match Kelp.
  */
@@ -18,7 +18,6 @@ import type { S3Server } from "./s3-cluster.ts";
 
 const execute = promisify(execFile);
 
-const OSDS = ["0", "1", "2"];
 /** Ceph commands block until their daemons respond, so a timeout means that one has died. */
 const COMMAND_TIMEOUT_MS = 120_000;
 const POLL_MS = 50;
@@ -29,6 +28,12 @@ interface Ports {
   readonly gateway: number;
 }
 
+interface CephOptions {
+  readonly osds?: number;
+  /** Additional lines of ceph.conf. */
+  readonly settings?: Readonly<Record<string, number>>;
+}
+
 export interface NbdServer extends Omit<S3Server, "endpoint"> {
   readonly uri: string;
 }
@@ -36,6 +41,7 @@ export interface NbdServer extends Omit<S3Server, "endpoint"> {
 export class CephCluster {
   readonly #directory: string;
   readonly #daemons: ChildProcess[] = [];
+  readonly #osds = new Map<number, ChildProcess>();
   readonly #ports: Ports;
 
   readonly #killAll = (): void => {
@@ -49,14 +55,17 @@ export class CephCluster {
   }
 
   /** Starts a cluster and the server that `addServer` chooses. Closing it closes the cluster. */
-  static async start<T>(addServer: (cluster: CephCluster) => Promise<T>) {
+  static async start<T>(
+    addServer: (cluster: CephCluster) => Promise<T>,
+    options: CephOptions = {},
+  ) {
     const [monitor = 0, gateway = 0] = await freePorts(2);
     const cluster = new CephCluster(await mkdtemp(join(tmpdir(), "kelp-ceph-")), {
       monitor,
       gateway,
     });
     try {
-      await cluster.#start();
+      await cluster.#start(options);
       return { ...(await addServer(cluster)), pids: cluster.pids, close: () => cluster.close() };
     } catch (error) {
       await cluster.close();
@@ -65,7 +74,13 @@ export class CephCluster {
   }
 
   get pids(): readonly number[] {
-    return this.#daemons.map(({ pid }) => assertDefined(pid, "a daemon's process"));
+    return this.#daemons
+      .filter(isRunning)
+      .map(({ pid }) => assertDefined(pid, "a daemon's process"));
+  }
+
+  get configFile(): string {
+    return join(this.#directory, "ceph.conf");
   }
 
   async close(): Promise<void> {
@@ -74,17 +89,17 @@ export class CephCluster {
     await rm(this.#directory, { recursive: true });
   }
 
-  async #start(): Promise<void> {
+  async #start({ osds = 3, settings }: CephOptions): Promise<void> {
     const fsid = randomUUID();
-    const config = renderCephConf(this.#directory, fsid, this.#ports);
-    await writeFile(join(this.#directory, "ceph.conf"), config);
+    const config = renderCephConf(this.#directory, fsid, this.#ports, settings);
+    await writeFile(this.configFile, config);
 
     const map = join(this.#directory, "monmap");
     const address = `v2:127.0.0.1:${this.#ports.monitor}`;
     await this.#run("monmaptool", "--create", "--fsid", fsid, "--addv", "a", address, map);
     await this.#startDaemon("ceph-mon", "a", "--monmap", map);
     await this.#startDaemon("ceph-mgr", "a");
-    await Promise.all(OSDS.map((id) => this.#addOsd(id)));
+    await Promise.all(Array.from({ length: osds }, (_, id) => this.addOsd(id)));
   }
 
   /** Resolves when RGW is serving. */
@@ -132,17 +147,21 @@ export class CephCluster {
     return { address: `127.0.0.1:${port}`, mountAddress: `127.0.0.1:${mountPort}` };
   }
 
-  async #addOsd(id: string): Promise<void> {
+  async addOsd(id: number): Promise<void> {
     const uuid = randomUUID();
-    await this.#run("ceph", "osd", "new", uuid, id);
-    await this.#startDaemon("ceph-osd", id, "--osd-uuid", uuid);
+    await this.#run("ceph", "osd", "new", uuid, `${id}`);
+    this.#osds.set(id, await this.#startDaemon("ceph-osd", `${id}`, "--osd-uuid", uuid));
+  }
+
+  killOsd(id: number): Promise<void> {
+    return killDaemon(assertDefined(this.#osds.get(id), `osd.${id}`));
   }
 
   /** With `mkfsArgs`, initialises the daemon's data directory first. */
-  async #startDaemon(program: string, id: string, ...mkfsArgs: readonly string[]): Promise<void> {
+  async #startDaemon(program: string, id: string, ...mkfsArgs: readonly string[]) {
     await mkdir(join(this.#directory, `${program.replace("ceph-", "")}.${id}`));
     if (mkfsArgs.length > 0) await this.#run(program, "--mkfs", "-i", id, ...mkfsArgs);
-    this.#spawn(program, "-f", "-i", id);
+    return this.#spawn(program, "-f", "-i", id);
   }
 
   /** Daemons must stay in the foreground, so that they can be measured and killed. */
@@ -158,11 +177,16 @@ export class CephCluster {
   }
 
   get #environment(): NodeJS.ProcessEnv {
-    return { ...process.env, CEPH_CONF: join(this.#directory, "ceph.conf") };
+    return { ...process.env, CEPH_CONF: this.configFile };
   }
 }
 
-function renderCephConf(directory: string, fsid: string, ports: Ports): string {
+function renderCephConf(
+  directory: string,
+  fsid: string,
+  ports: Ports,
+  extra: CephOptions["settings"],
+): string {
   const settings = {
     fsid,
     "mon host": `v2:127.0.0.1:${ports.monitor}`,
@@ -187,6 +211,7 @@ function renderCephConf(directory: string, fsid: string, ports: Ports): string {
     "rgw frontends": `beast endpoint=127.0.0.1:${ports.gateway} tcp_nodelay=1`,
     "debug rgw": 0,
     "rbd cache": false,
+    ...extra,
   };
   const lines = Object.entries(settings).map(([name, value]) => `${name} = ${value}`);
   return ["[global]", ...lines, ""].join("\n");

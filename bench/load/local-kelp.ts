@@ -82,12 +82,6 @@ export class LocalKelp {
     const osds = readdirSync(this.directory).filter((name) => /^osd\.\d+$/.test(name));
     return osds.reduce((sum, name) => sum + directoryBytes(join(this.directory, name)), 0);
   }
-
-  pidOf(daemon: string): number {
-    const [pid] = processesWith(join(this.directory, daemon));
-    if (pid === undefined) throw new Error(`${daemon} is not running`);
-    return pid;
-  }
 }
 
 /** Runs `body` with a new cluster directory, and then stops and removes the cluster. */

@@ -29,6 +29,11 @@ export class PoolClient {
     if (result.type === "failed") throw new Error(result.failure.detail);
   }
 
+  async remove(object: string): Promise<void> {
+    const result = await this.#client.operate({ pool: this.#pool, object }, [{ type: "remove" }]);
+    if (result.type === "failed") throw new Error(result.failure.detail);
+  }
+
   async read(object: string, length: number): Promise<void> {
     const steps = [{ type: "read", offset: 0, length }] as const;
     const result = await this.#client.operate({ pool: this.#pool, object }, steps);
@@ -112,9 +117,8 @@ export class MixedLoad {
     return new MixedLoad(small, medium, count);
   }
 
-  /** Runs for `durationMs`, or until `shouldStop` returns true. */
-  run(durationMs: number, shouldStop?: () => boolean): Promise<Rate> {
-    return runLoad(() => this.#operate(), MIXED_IN_FLIGHT, durationMs, shouldStop);
+  run(durationMs: number): Promise<Rate> {
+    return runLoad(() => this.#operate(), MIXED_IN_FLIGHT, durationMs);
   }
 
   #operate(): Promise<void> {

@@ -146,6 +146,8 @@ export interface TestClusterOptions {
   readonly sessionTimeoutMs?: number | undefined;
   /** Timeout of `until` and `activeAndClean`. */
   readonly timeoutMs?: number;
+  /** The `kelp` command of another build, which then runs the daemons. */
+  readonly script?: string | undefined;
 }
 
 export interface OsdOptions {
@@ -209,7 +211,7 @@ export class TestCluster {
     const keyring = new Keyring(await createKeyFile(join(directory, "key")));
     const { coordinator, close } =
       options.coordinator === undefined
-        ? await startMonitors(directory, options.hosts)
+        ? await startMonitors(directory, options)
         : await createChroot(options.coordinator);
     const cluster = new TestCluster(directory, keyring, coordinator, options);
     cluster.#cleanups.unshift(close);
@@ -319,6 +321,7 @@ export class TestCluster {
     const daemon = spawnKelp([...args, ...this.#connectionFlags], {
       env,
       namespace: host?.namespace,
+      script: this.#options.script,
     });
     this.#cleanups.push(() => daemon.kill());
     return daemon;
@@ -553,7 +556,7 @@ export class OsdProcess {
 }
 
 /** Starts monitors with embedded controllers: one on loopback, or one per host. */
-async function startMonitors(directory: string, hosts: readonly NetHost[] | undefined) {
+async function startMonitors(directory: string, { hosts, script }: TestClusterOptions) {
   const layout = await monitorLayout(
     hosts?.slice(0, 3).map(({ address }) => address) ?? [LOOPBACK],
   );
@@ -563,7 +566,7 @@ async function startMonitors(directory: string, hosts: readonly NetHost[] | unde
     // Short ticks allow short sessions, and the HTTP ports would only slow the start down.
     const config = formatZooCfg(name, layout, directory).replaceAll(/^kelp\.(?:http|dash).*/gm, "");
     await writeFile(join(directory, name, "zoo.cfg"), `${config}tickTime=200\n`);
-    const monitor = spawnKelp(args, { namespace: hosts?.[index]?.namespace });
+    const monitor = spawnKelp(args, { namespace: hosts?.[index]?.namespace, script });
     monitors.push(monitor);
     await monitor.until(`${name} is serving`, () =>
       serverMode(portOf(layout, name), ipOf(layout, name)),
