@@ -15,6 +15,7 @@ import { growthBench } from "./cluster/growth.ts";
 import { iscsiBench } from "./cluster/iscsi.ts";
 import { isolationBench } from "./cluster/isolation.ts";
 import { manyFileSystemsBench } from "./cluster/many-file-systems.ts";
+import { movementBench } from "./cluster/movement.ts";
 import { paxosBench } from "./cluster/paxos.ts";
 import { peersBench } from "./cluster/peers.ts";
 import { reclaimBench } from "./cluster/reclaim.ts";
@@ -50,6 +51,7 @@ export const BENCHES: readonly Bench[] = [
   crushBench,
   placementBench,
   upmapBench,
+  movementBench,
   osdMapBench,
   paxosBench,
   healthBench,

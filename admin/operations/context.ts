@@ -189,7 +189,8 @@ export class OperationContext<
   }
 
   async preview(change: Omit<ControllerMessageOf<"preview">, "type">): Promise<Impact> {
-    return (await this.request({ type: "preview", ...change }, "impact")).impact;
+    const { impact, duration } = await this.request({ type: "preview", ...change }, "impact");
+    return { ...impact, duration };
   }
 
   /**

@@ -138,7 +138,7 @@ async function findAgentForNewOsd(
   return { ...findAgent(host, await readAgents(client)), keyring };
 }
 
-/** Purging lowers the CRUSH weight of the OSD's host, which moves data again after the drain. */
+/** Purging lowers the CRUSH weight of the OSD's host, which moves more data unless it is planned. */
 async function previewRemoval(
   context: OperationContext,
   osd: OsdId,

@@ -69,6 +69,7 @@ const DECODERS: Readonly<Record<string, (map: OsdMap) => EntryValue>> = {
   "upmap items of PG": ({ pgUpmapItems }) => ({
     items: solePgValue(pgUpmapItems)?.map(({ from, to }) => `osd.${from} -> osd.${to}`),
   }),
+  "upmap pin of PG": () => ({ set: true }),
   "erasure profile of pool": ({ erasureProfiles }) => ({ ...soleValue(erasureProfiles) }),
   "temporary acting set of PG": ({ pgTemp }) => ({ osds: solePgValue(pgTemp) }),
   "temporary primary of PG": ({ primaryTemp }) => ({ osd: solePgValue(primaryTemp) }),

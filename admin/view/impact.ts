@@ -2,6 +2,7 @@
 import {
   formatBytes,
   formatCount,
+  formatDuration,
   formatPercent,
   formatQuantity,
 } from "../../cluster/base/format.ts";
@@ -22,6 +23,11 @@ export function describeImpact(impact: Impact): ImpactLine[] {
   const { fullest, undersizedCount, unreportedCount, mayRebalance } = impact;
   const lines = impact.erasure ? describeErasure(impact.erasure) : [];
   lines.push(line("Data to move", describeMovement(impact)));
+  if (impact.duration !== undefined) {
+    const { seconds, bytesPerSecond, isMeasured } = impact.duration;
+    const rate = `${isMeasured ? "the measured" : "an assumed"} ${formatBytes(bytesPerSecond)}/s`;
+    lines.push(line("Duration", `about ${formatDuration(seconds * 1_000)}, at ${rate} per OSD`));
+  }
   if (unreportedCount > 0) {
     const text = `${formatQuantity(unreportedCount, "PG")} counted as empty: no size reported yet`;
     lines.push(line("Unknown", text, true));

@@ -6,7 +6,7 @@
 
 import { USER_ROLES } from "../../cluster/base/principal.ts";
 import { erasureProfileCodec, poolSettings } from "../../cluster/map/pool-info.ts";
-import { commandCodec, impactCodec } from "../../cluster/message/command.ts";
+import { commandCodec, impactWithDuration } from "../../cluster/message/command.ts";
 import {
   clusterStatus,
   healthReport,
@@ -305,7 +305,7 @@ export const healthView = share("Health", json.fromCodec(healthReport));
 export const statusView = json.fromCodec(clusterStatus);
 export const osdDfView = json.fromCodec(osdDf);
 export const pgView = json.fromCodec(pgRow);
-export const impactView = share("Impact", json.fromCodec(impactCodec));
+export const impactView = share("Impact", json.fromCodec(impactWithDuration));
 export const commandBody = json.fromCodec(commandCodec);
 export const commandResultView = json.object({
   epoch: count,

@@ -6,7 +6,10 @@
  * chain: one slot moves from osd.1 to osd.2 and another from osd.2 to osd.3, so only the counts at
  * the ends change. Every chain lowers the sum of squared deviations, so the search terminates.
  */
-import { type PoolDistribution, TOLERANCE } from "./pool-distribution.ts";
+
+import { type Prng, randomFloat } from "../base/prng.ts";
+import type { PoolDistribution } from "./pool-distribution.ts";
+import { TOLERANCE } from "./targets.ts";
 
 /** 1 for overfull OSDs, -1 for underfull OSDs. */
 type Side = 1 | -1;
@@ -23,8 +26,14 @@ export class ChainSearch {
    */
   readonly #constrained = { 1: new Set<number>(), [-1]: new Set<number>() };
   #current: { readonly osd: number; readonly side: Side } | undefined;
+  readonly #prng: Prng | undefined;
 
-  constructor(distribution: PoolDistribution, range: number) {
+  /**
+   * With `prng`, similar partners take turns at random. In a fixed order, each new OSD would get
+   * all its PGs from the same few OSDs, and could later hand them to only a few hosts.
+   */
+  constructor(distribution: PoolDistribution, range: number, prng?: Prng) {
+    this.#prng = prng;
     this.#distribution = distribution;
     this.#range = range - TOLERANCE;
   }
@@ -124,7 +133,8 @@ export class ChainSearch {
     let best: number | undefined;
     let minDeviation = limit;
     for (const osd of osds) {
-      const deviation = side * (deviations[osd] as number);
+      let deviation = side * (deviations[osd] as number);
+      if (this.#prng && deviation < -this.#range) deviation -= randomFloat(this.#prng);
       if (deviation >= minDeviation || !isEligible(osd)) continue;
       best = osd;
       minDeviation = deviation;

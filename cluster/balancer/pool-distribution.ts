@@ -2,17 +2,14 @@
  * The distribution of one pool's slots (PG replicas; see slot-table.ts) over its OSDs: how many
  * each OSD has, its target, and which moves are possible.
  *
- * PGs that have a pg_upmap or violate their rule are counted but never moved. OSDs that are down,
- * out or have weight 0 are ignored.
+ * PGs that have an operator's upmap or violate their rule are counted but never moved. OSDs that
+ * are down, out or have weight 0 are ignored.
  */
 import type { RuleBlock, RuleLevel } from "../map/rule-constraints.ts";
 import { MoveFilter } from "./move-filter.ts";
 import type { SlotTable } from "./slot-table.ts";
 import { SlotIndex } from "./slot-table.ts";
-import { addTargets } from "./targets.ts";
-
-/** Epsilon for comparing deviations: well above their rounding error, and well below one slot. */
-export const TOLERANCE = 1e-6;
+import { addTargets, TOLERANCE } from "./targets.ts";
 
 /** Minimum distance between a biased target and the neighboring integers. */
 const BIAS_MARGIN = 0.01;
@@ -22,6 +19,8 @@ export interface DistributionInput {
   /** Per OSD: the PGs above its target, summed over the pools already balanced. */
   readonly surpluses: Float64Array;
   readonly isPinned: (seed: number) => boolean;
+  /** If set, all other slots are counted but never moved. */
+  readonly movableSlots?: ReadonlySet<number>;
 }
 
 export class PoolDistribution {
@@ -35,7 +34,8 @@ export class PoolDistribution {
   readonly #index: SlotIndex;
   readonly #filter: MoveFilter;
 
-  constructor({ table, surpluses, isPinned }: DistributionInput) {
+  constructor(input: DistributionInput) {
+    const { table, surpluses } = input;
     const isEligible = (osd: number): boolean =>
       table.constraints.blocks.some(({ weights }) => (weights[osd] ?? 0) > 0);
     this.table = table;
@@ -44,11 +44,11 @@ export class PoolDistribution {
     this.#biases = new Float64Array(surpluses.length);
     this.#index = new SlotIndex(table, surpluses.length);
     this.#filter = new MoveFilter(table, this.#index, this.osds);
-    this.#subtractTargets(this.#countSlots(isPinned), surpluses);
+    this.#subtractTargets(this.#countSlots(input), surpluses);
   }
 
   /** Counts the slots on each OSD. Returns the number of slots to distribute per rule block. */
-  #countSlots(isPinned: (seed: number) => boolean): Map<RuleBlock, number> {
+  #countSlots({ isPinned, movableSlots }: DistributionInput): Map<RuleBlock, number> {
     const { pgCount, size, constraints } = this.table;
     const isEligible = new Set(this.osds);
     const positions = new Map<RuleBlock, number>();
@@ -60,7 +60,7 @@ export class PoolDistribution {
         if (!isEligible.has(osd)) continue;
         positions.set(block, (positions.get(block) ?? 0) + 1);
         this.#addDeviation(osd, 1);
-        if (isMovable) this.#index.add(slot);
+        if (isMovable && movableSlots?.has(slot) !== false) this.#index.add(slot);
       }
     }
     return positions;
@@ -86,6 +86,10 @@ export class PoolDistribution {
   /** Slot count minus the exact target. */
   surplusOf(osd: number): number {
     return (this.deviations[osd] as number) + (this.#biases[osd] as number);
+  }
+
+  addSurpluses(surpluses: Float64Array): void {
+    for (const osd of this.osds) surpluses[osd] = (surpluses[osd] as number) + this.surplusOf(osd);
   }
 
   slotsOn(osd: number): readonly number[] {

@@ -177,10 +177,10 @@ export class SlotTable {
    */
   changes(): { seed: number; items: UpmapPair[] }[] {
     const seeds = [...this.#movedCountBySeed.keys()].sort((left, right) => left - right);
-    return seeds.map((seed) => ({ seed, items: this.#itemsOf(seed) }));
+    return seeds.map((seed) => ({ seed, items: this.itemsOf(seed) }));
   }
 
-  #itemsOf(seed: number): UpmapPair[] {
+  itemsOf(seed: number): UpmapPair[] {
     const items: UpmapPair[] = [];
     for (let slot = seed * this.size; slot < (seed + 1) * this.size; slot++) {
       const [from, to] = [this.rawOsdAt(slot), this.osdAt(slot)];

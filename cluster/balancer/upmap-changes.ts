@@ -2,15 +2,9 @@
 
 import type { OsdId } from "../base/ids.ts";
 import { formatPgId, type PgId } from "../map/pg-id.ts";
-import { pgEntries, updatePgTable } from "../map/pg-table.ts";
-import {
-  isOsd,
-  type OsdOrNone,
-  type Placement,
-  type PlacementMap,
-  type UpmapPair,
-} from "../map/placement.ts";
-import { type RuleConstraints, satisfiesRule } from "../map/rule-constraints.ts";
+import { pgEntries, pgEntry, updatePgTable } from "../map/pg-table.ts";
+import type { OsdOrNone, Placement, PlacementMap, UpmapPair } from "../map/placement.ts";
+import { allowsUpmap } from "../map/rule-constraints.ts";
 
 /** A PG and its new upmap items. */
 export type ItemsEntry = readonly [PgId, readonly UpmapPair[]];
@@ -23,7 +17,9 @@ export interface UpmapChanges {
   readonly removeFull: readonly PgId[];
 }
 
-export function withUpmapChanges(map: PlacementMap, changes: UpmapChanges): PlacementMap {
+type UpmapTables = Pick<PlacementMap, "pgUpmap" | "pgUpmapItems" | "pinnedUpmaps">;
+
+export function withUpmapChanges<M extends UpmapTables>(map: M, changes: UpmapChanges): M {
   const { set, remove, removeFull } = changes;
   const toRemoval = (pg: PgId): readonly [PgId, undefined] => [pg, undefined];
   return {
@@ -55,20 +51,19 @@ export function cleanUpmaps(placement: Placement): UpmapChanges {
   const byPool = new Map([...map.pools.keys()].map((id) => [id, placement.constraintsOf(id)]));
   const isValidMapping = (pg: PgId, list: readonly OsdOrNone[]): boolean => {
     const constraints = byPool.get(pg.pool);
-    return (
-      constraints !== undefined && satisfiesRule(constraints, list) && hasWeights(constraints, list)
-    );
+    return constraints !== undefined && allowsUpmap(constraints, list);
   };
   const isOut = (osd: OsdId): boolean => map.osds[osd]?.weight === 0;
   const set: [PgId, UpmapPair[]][] = [];
   const remove: PgId[] = [];
   for (const [pg, items] of pgEntries(map.pgUpmapItems)) {
     const raw = placement.pgToRaw(pg).osds;
+    const mapping = placement.pgToUpmap(pg).osds;
+    const isIgnored = (to: OsdId) => (map.checksUpmaps ? !mapping.includes(to) : isOut(to));
     const effectiveItems = items.filter(
-      ({ from, to }) => from !== to && raw.includes(from) && !isOut(to),
+      ({ from, to }) => from !== to && raw.includes(from) && !isIgnored(to),
     );
-    if (effectiveItems.length === 0 || !isValidMapping(pg, placement.pgToUpmap(pg).osds))
-      remove.push(pg);
+    if (effectiveItems.length === 0 || !isValidMapping(pg, mapping)) remove.push(pg);
     else if (effectiveItems.length < items.length) set.push([pg, effectiveItems]);
   }
   const removeFull: PgId[] = [];
@@ -80,7 +75,7 @@ export function cleanUpmaps(placement: Placement): UpmapChanges {
   return { set, remove, removeFull };
 }
 
-/** Whether every OSD in the list has a nonzero weight. */
-export function hasWeights({ blockAt }: RuleConstraints, list: readonly OsdOrNone[]): boolean {
-  return list.every((osd, index) => !isOsd(osd) || (blockAt[index]?.weights[osd] ?? 0) > 0);
+/** Whether an operator has set the PG's upmap. Kelp itself writes only upmap items. */
+export function isPinned({ pgUpmap, pinnedUpmaps }: UpmapTables, pg: PgId): boolean {
+  return (pgEntry(pgUpmap, pg) ?? (pinnedUpmaps && pgEntry(pinnedUpmaps, pg))) !== undefined;
 }

@@ -9,18 +9,19 @@
 import { NONE } from "../../crush/map/types.ts";
 import { assert } from "../base/assert.ts";
 import type { PoolId } from "../base/ids.ts";
+import type { Prng } from "../base/prng.ts";
 import type { OsdOrNone, PlacementMap } from "../map/placement.ts";
 import { Placement } from "../map/placement.ts";
 import type { PlacementPool } from "../map/pool.ts";
-import { analyzeRule } from "../map/rule-constraints.ts";
+import { analyzeRule, hasWeights, type RuleConstraints } from "../map/rule-constraints.ts";
 import { ChainSearch } from "./chain-search.ts";
 import { GroupMoves } from "./group-moves.ts";
 import { PoolDistribution } from "./pool-distribution.ts";
 import { SlotTable } from "./slot-table.ts";
 import {
   cleanUpmaps,
-  hasWeights,
   type ItemsEntry,
+  isPinned,
   overrideChanges,
   type UpmapChanges,
   withUpmapChanges,
@@ -60,9 +61,7 @@ export function balanceUpmaps(map: PlacementMap, options: BalanceOptions = {}): 
     if (distribution === undefined) continue;
     const maxMoves = maxMisplacedRatio * replicaCount - movedCount;
     balancePool(distribution, range, { maxChanges: maxChanges - entries.length, maxMoves });
-    for (const osd of distribution.osds) {
-      surpluses[osd] = (surpluses[osd] as number) + distribution.surplusOf(osd);
-    }
+    distribution.addSurpluses(surpluses);
     for (const { seed, items } of distribution.table.changes()) {
       entries.push([{ pool: pool.id, seed }, items]);
     }
@@ -71,18 +70,25 @@ export function balanceUpmaps(map: PlacementMap, options: BalanceOptions = {}): 
   return { changes: overrideChanges(cleanup, entries), movedCount };
 }
 
-/** Returns undefined if no rule matches the pool or the rule cannot be analyzed. */
+/** Like `Placement.constraintsOf`, but OSDs that are down have no weight. */
+export function runningConstraintsOf(
+  placement: Placement,
+  { id, size }: PlacementPool,
+): RuleConstraints | undefined {
+  const { crush, osds } = placement.map;
+  const ruleId = placement.ruleIdOf(id);
+  const reweights = osds.map(({ exists, up, weight }) => (exists && up ? weight : 0));
+  return ruleId === undefined ? undefined : analyzeRule(crush.map, ruleId, { size, reweights });
+}
+
 function buildDistribution(
   placement: Placement,
   pool: PlacementPool,
   surpluses: Float64Array,
 ): PoolDistribution | undefined {
-  const { crush, osds, pgUpmap, pgUpmapItems } = placement.map;
+  const { pgUpmap, pgUpmapItems } = placement.map;
   const { id, size } = pool;
-  const ruleId = placement.ruleIdOf(id);
-  const reweights = osds.map(({ exists, up, weight }) => (exists && up ? weight : 0));
-  const constraints =
-    ruleId === undefined ? undefined : analyzeRule(crush.map, ruleId, { size, reweights });
+  const constraints = runningConstraintsOf(placement, pool);
   if (constraints === undefined) return undefined;
   const raw = placement.mapPool(id, "raw").osds;
   const upmapped = raw.slice();
@@ -92,8 +98,10 @@ function buildDistribution(
     upmapped.set(placement.pgToUpmap({ pool: id, seed }).osds, seed * size);
   }
   const table = new SlotTable({ constraints, size, raw, upmapped });
-  const pinned = new Set([...fullUpmaps.keys(), ...findZeroWeightSeeds(placement, id, upmapped)]);
-  return new PoolDistribution({ table, surpluses, isPinned: (seed) => pinned.has(seed) });
+  const weightless = new Set(findZeroWeightSeeds(placement, id, upmapped));
+  const isFixed = (seed: number) =>
+    weightless.has(seed) || isPinned(placement.map, { pool: id, seed });
+  return new PoolDistribution({ table, surpluses, isPinned: isFixed });
 }
 
 /**
@@ -119,10 +127,11 @@ interface Limits {
   readonly maxMoves: number;
 }
 
-function balancePool(
+export function balancePool(
   distribution: PoolDistribution,
   range: number,
   { maxChanges, maxMoves }: Limits,
+  prng?: Prng,
 ): void {
   const { table } = distribution;
   // Conservatively assumes that each move changes another PG.
@@ -132,7 +141,7 @@ function balancePool(
   // Single moves are cheaper, so they go first. Group moves can enable more of them.
   let hasMovedGroup: boolean;
   do {
-    const search = new ChainSearch(distribution, range);
+    const search = new ChainSearch(distribution, range, prng);
     for (let chain = search.next(); chain !== undefined; chain = search.next()) {
       if (!isWithinLimits(chain.length - 1)) break;
       if (!distribution.applyChain(chain)) search.skip();

@@ -29,11 +29,13 @@ export function placementOf(map: OsdMap): Placement {
 }
 
 export function placementMapOf(map: OsdMap): PlacementMap {
-  const { pgUpmap, pgUpmapItems, pgTemp, primaryTemp } = map;
+  const { pgUpmap, pgUpmapItems, pinnedUpmaps, pgTemp, primaryTemp } = map;
   const pools = [...map.poolSettings.keys()].flatMap((id) => placementPoolOf(map, id) ?? []);
   const entries = pools.map((pool) => [pool.id, pool] as const);
   const [crush, osds] = [mapperOf(map.crush), placementOsds(map)];
-  return { crush, osds, pools: new Map(entries), pgUpmap, pgUpmapItems, pgTemp, primaryTemp };
+  const checksUpmaps = map.features.has("rebalancing");
+  const tables = { pgUpmap, pgUpmapItems, pinnedUpmaps, pgTemp, primaryTemp };
+  return { crush, osds, pools: new Map(entries), checksUpmaps, ...tables };
 }
 
 /** Undefined if the pool does not exist. */

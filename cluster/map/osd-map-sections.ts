@@ -61,7 +61,7 @@ import { MAX_POOL_SIZE } from "./validate.ts";
 const noKey: Codec<undefined> = { encode: () => {}, decode: () => undefined };
 /** Set members are entries with an empty value. */
 const noValue: Codec<true> = { encode: () => {}, decode: () => true };
-const pgKey: Codec<PgId> = record({ pool: poolIdCodec, seed: u32 });
+export const pgKey: Codec<PgId> = record({ pool: poolIdCodec, seed: u32 });
 const argsKey: Codec<NestedKey> = record({ outer: chooseArgsKey, inner: i32 });
 const upmapPair = record({ from: osdIdCodec, to: osdIdCodec });
 const ratios = record({ nearfull: f64, backfillfull: f64, full: f64 });
@@ -120,6 +120,10 @@ const NOT_UNDOABLE = false;
 
 const REWEIGHTS_ID = 2;
 const POOL_SETTINGS_ID = 4;
+const UPMAP_ID = 8;
+export const UPMAP_ITEMS_ID = 9;
+const PIN_ID = 28;
+export const UPMAP_SECTIONS: readonly number[] = [UPMAP_ID, UPMAP_ITEMS_ID, PIN_ID];
 /** The undoable sections that have exactly one entry for each OSD or pool. */
 export const OWNED_SECTIONS: readonly number[] = [REWEIGHTS_ID, POOL_SETTINGS_ID];
 
@@ -177,12 +181,13 @@ export const SECTIONS: readonly Section[] = [
   field("poolIdMax", NOT_UNDOABLE, { id: 5, name: "last pool id", ...singleEntry(u53) }),
   field("flags", UNDOABLE, { id: 6, name: "flag", table: setTable(), key: flag, value: noValue }),
   field("ratios", UNDOABLE, { id: 7, name: "full ratios", ...singleEntry(ratios) }),
-  field("pgUpmap", UNDOABLE, { id: 8, name: "upmap of PG", ...pgEntries(osdList) }),
+  field("pgUpmap", UNDOABLE, { id: UPMAP_ID, name: "upmap of PG", ...pgEntries(osdList) }),
   field("pgUpmapItems", UNDOABLE, {
-    id: 9,
+    id: UPMAP_ITEMS_ID,
     name: "upmap items of PG",
     ...pgEntries(list(upmapPair, { max: MAX_POOL_SIZE })),
   }),
+  field("pinnedUpmaps", UNDOABLE, { id: PIN_ID, name: "upmap pin of PG", ...pgEntries(noValue) }),
   field("pgTemp", NOT_UNDOABLE, {
     id: 10,
     name: "temporary acting set of PG",

@@ -54,6 +54,8 @@ export interface OsdMap {
   readonly poolSettings: ReadonlyMap<PoolId, PoolSettings>;
   readonly pgUpmap: PgTable<readonly OsdId[]>;
   readonly pgUpmapItems: PgTable<readonly UpmapPair[]>;
+  /** The PGs whose upmap items an operator has set, and the balancer keeps (invariant C25). */
+  readonly pinnedUpmaps: PgTable<true>;
   readonly flags: ReadonlySet<MapFlag>;
   readonly ratios: FullRatios;
 
@@ -111,6 +113,7 @@ export const BLANK_MAP: OsdMap = {
   poolSettings: EMPTY,
   pgUpmap: EMPTY,
   pgUpmapItems: EMPTY,
+  pinnedUpmaps: EMPTY,
   flags: new Set(),
   ratios: { nearfull: 0.85, backfillfull: 0.9, full: 0.95 },
   features: new Set(),

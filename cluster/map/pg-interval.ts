@@ -83,6 +83,7 @@ export function mayMovePgs(before: OsdMap, after: OsdMap): boolean {
     before.poolSettings !== after.poolSettings ||
     before.pgUpmap !== after.pgUpmap ||
     before.pgUpmapItems !== after.pgUpmapItems ||
+    before.features.has("rebalancing") !== after.features.has("rebalancing") ||
     before.pgTemp !== after.pgTemp ||
     before.primaryTemp !== after.primaryTemp ||
     !hasSameIncarnations(before.osds, after.osds)

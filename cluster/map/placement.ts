@@ -21,13 +21,15 @@ import { fillHoles } from "./fill-holes.ts";
 import type { PgId } from "./pg-id.ts";
 import { type PgTable, pgEntry } from "./pg-table.ts";
 import { type PlacementPool, placementSeed, ruleIdOf } from "./pool.ts";
-import { analyzeRule, type RuleConstraints } from "./rule-constraints.ts";
+import { allowsUpmap, analyzeRule, type RuleConstraints } from "./rule-constraints.ts";
 
 /** A CRUSH map and its compiled forms, built on demand. Shared by all epochs with that map. */
 export class CrushMapper {
   readonly map: CrushMap;
   /** Keyed by choose_args, so most pools share one entry. */
   readonly #compiled = new Map<ChooseArgs | undefined, CompiledMap>();
+  /** Keyed by the OSD table, which most epochs share, and then by rule and size. */
+  readonly #constraints = new WeakMap<object, Map<string, RuleConstraints | undefined>>();
 
   constructor(map: CrushMap) {
     this.map = map;
@@ -38,6 +40,16 @@ export class CrushMapper {
     const compiled = this.#compiled.get(args) ?? compile(this.map, args);
     this.#compiled.set(args, compiled);
     return compiled;
+  }
+
+  analyze(ruleId: number, size: number, osds: readonly PlacementOsd[]) {
+    const known = this.#constraints.get(osds) ?? new Map<string, RuleConstraints | undefined>();
+    const key = `${ruleId} ${size}`;
+    if (!known.has(key)) {
+      const options = { size, reweights: osds.map(({ weight }) => weight) };
+      this.#constraints.set(osds, known.set(key, analyzeRule(this.map, ruleId, options)));
+    }
+    return known.get(key);
   }
 }
 
@@ -69,6 +81,10 @@ export interface PlacementMap {
   readonly pgUpmap: PgTable<readonly OsdId[]>;
   /** Applied in order, after `pgUpmap`. */
   readonly pgUpmapItems: PgTable<readonly UpmapPair[]>;
+  /** The PGs whose upmap items an operator has set. */
+  readonly pinnedUpmaps?: PgTable<true>;
+  /** Ignore upmap items that would violate the rule, which Ceph does not do (invariant C25). */
+  readonly checksUpmaps?: boolean;
   /** Overrides the acting set while the up set is not ready to serve. */
   readonly pgTemp: PgTable<readonly OsdOrNone[]>;
   readonly primaryTemp: PgTable<OsdId>;
@@ -128,8 +144,7 @@ export class Placement {
   constraintsOf(pool: PoolId): RuleConstraints | undefined {
     const [ruleId, size] = [this.ruleIdOf(pool), this.map.pools.get(pool)?.size];
     if (ruleId !== undefined && size !== undefined && !this.#constraints.has(pool)) {
-      const options = { size, reweights: this.#weights };
-      this.#constraints.set(pool, analyzeRule(this.map.crush.map, ruleId, options));
+      this.#constraints.set(pool, this.map.crush.analyze(ruleId, size, this.map.osds));
     }
     return this.#constraints.get(pool);
   }
@@ -198,15 +213,22 @@ export class Placement {
     const fullUpmap = pgEntry(this.map.pgUpmap, pg);
     // As in Ceph, one out target disables all of the PG's upmaps.
     if (fullUpmap?.some((osd) => this.#isOut(osd))) return list;
-    const upmapped = fullUpmap === undefined ? list : [...fullUpmap];
-    for (const pair of pgEntry(this.map.pgUpmapItems, pg) ?? []) this.#applyPair(upmapped, pair);
-    return upmapped;
+    const base = fullUpmap === undefined ? list : [...fullUpmap];
+    const pairs = pgEntry(this.map.pgUpmapItems, pg);
+    if (pairs === undefined) return base;
+    const upmapped = pairs.reduce((osds, pair) => this.#applyPair(osds, pair), base);
+    const constraints = this.map.checksUpmaps ? this.constraintsOf(pool.id) : undefined;
+    if (constraints === undefined || allowsUpmap(constraints, upmapped)) return upmapped;
+    // The raw mapping has changed since the items were set. Keep those that are still valid.
+    return pairs.reduce((osds, pair) => {
+      const next = this.#applyPair(osds, pair);
+      return allowsUpmap(constraints, next) ? next : osds;
+    }, base);
   }
 
-  #applyPair(list: OsdOrNone[], { from, to }: UpmapPair): void {
-    if (list.includes(to) || this.#isOut(to)) return;
+  #applyPair(list: OsdOrNone[], { from, to }: UpmapPair): OsdOrNone[] {
     const position = list.indexOf(from);
-    if (position >= 0) list[position] = to;
+    return position < 0 || list.includes(to) || this.#isOut(to) ? list : list.with(position, to);
   }
 
   #up(pool: PlacementPool, pg: PgId): OsdSet {

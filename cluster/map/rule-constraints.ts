@@ -187,6 +187,15 @@ export function groupByItem(
   return groups;
 }
 
+export function allowsUpmap(constraints: RuleConstraints, list: readonly number[]): boolean {
+  return hasWeights(constraints, list) && satisfiesRule(constraints, list);
+}
+
+/** Whether every OSD in the list has a nonzero weight. */
+export function hasWeights({ blockAt }: RuleConstraints, list: readonly number[]): boolean {
+  return list.every((osd, index) => osd === NONE || (blockAt[index]?.weights[osd] ?? 0) > 0);
+}
+
 /** Whether the rule could have produced this OSD list, ignoring holes. */
 export function satisfiesRule({ blocks }: RuleConstraints, list: readonly number[]): boolean {
   const osds = list.filter((osd) => osd !== NONE);

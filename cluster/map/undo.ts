@@ -90,7 +90,7 @@ function describeMissingTarget(pg: PgId, osd: OsdId): string {
   return `PG ${formatPgId(pg)} would be mapped to osd.${osd}, which no longer exists`;
 }
 
-function isSame(left: Uint8Array | undefined, right: Uint8Array | undefined): boolean {
+export function isSame(left: Uint8Array | undefined, right: Uint8Array | undefined): boolean {
   if (left === undefined || right === undefined) return left === right;
   return equalBytes(left, right);
 }

@@ -26,6 +26,7 @@ import {
   union,
 } from "../wire/codec.ts";
 import { messageBody } from "../wire/registry.ts";
+import { extendedRecord } from "../wire/versioned.ts";
 import { pgIdCodec } from "./osd-report.ts";
 
 export const MAX_OSDS_PER_COMMAND = 1_024;
@@ -209,7 +210,7 @@ const erasurePreview = record({
 export type ErasurePreview = TypeOf<typeof erasurePreview>;
 
 /** The predicted effect of a map change, once recovery and backfill have finished. */
-export const impactCodec = record({
+const impactFields = {
   /** The description that the commands would have in the map history. */
   text: str,
   /** PGs that would copy data, and the object replicas and bytes that they would copy. */
@@ -227,12 +228,17 @@ export const impactCodec = record({
   belowMinSize: list(pgIdCodec, { max: MAX_LISTED_UNAVAILABLE_PGS }),
   /** PGs whose size the controller does not know yet. They count as empty. */
   unreportedCount: u32,
-  /** The change remaps PGs while the balancer is on, so more data may move later. */
+  /** The change remaps PGs without a plan, so the balancer may move more data later. */
   mayRebalance: bool,
   /** Set if the change creates an erasure-coded pool or changes its rule. */
   erasure: optional(erasurePreview),
-});
-export type Impact = TypeOf<typeof impactCodec>;
+};
+export const impactCodec = record(impactFields);
+
+/** The time for the data to move, at a measured or an assumed rate per receiving OSD. */
+const duration = optional(record({ seconds: f64, bytesPerSecond: f64, isMeasured: bool }));
+export const impactWithDuration = record({ ...impactFields, duration });
+export type Impact = TypeOf<typeof impactWithDuration>;
 
 /** The response is `commandDone`, `impact`, `rejected` or `notController` (see osd-report.ts). */
 export const COMMAND_MESSAGES = {
@@ -270,5 +276,5 @@ export const COMMAND_MESSAGES = {
       isStaged: optional(bool),
     }),
   },
-  impact: { id: 0x0343, body: messageBody({ impact: impactCodec }) },
+  impact: { id: 0x0343, body: extendedRecord({ impact: impactCodec }, { duration }) },
 } as const;

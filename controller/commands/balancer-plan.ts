@@ -5,7 +5,7 @@
  * pool, raw mapping, OSD reweights and upmaps are unchanged. Skipped PGs are left to the next plan.
  */
 
-import type { UpmapChanges } from "../../cluster/balancer/upmap-changes.ts";
+import { isPinned, type UpmapChanges } from "../../cluster/balancer/upmap-changes.ts";
 import { formatQuantity } from "../../cluster/base/format.ts";
 import type { OsdId } from "../../cluster/base/ids.ts";
 import { hasSameContent } from "../../cluster/map/incremental.ts";
@@ -55,6 +55,7 @@ function buildIsCurrent(
     pending.reweights.get(osd)?.weight === base.reweights.get(osd)?.weight;
   return (pg, pairs) => {
     if (poolKey(pending, pg) !== poolKey(base, pg)) return false;
+    if (isPinned(pending, pg) !== isPinned(base, pg)) return false;
     const raw = current.pgToRaw(pg).osds;
     if (raw.join() !== planned.pgToRaw(pg).osds.join()) return false;
     const involved = [...raw.filter(isOsd), ...pairs.flatMap(({ from, to }) => [from, to])];
@@ -77,6 +78,7 @@ const PLAN_INPUTS = [
   "poolSettings",
   "pgUpmap",
   "pgUpmapItems",
+  "pinnedUpmaps",
 ] as const satisfies readonly (keyof OsdMap)[];
 
 function poolKey(map: OsdMap, { pool }: PgId): string | undefined {

@@ -5,6 +5,7 @@ import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import type { CommandOf } from "../../cluster/message/command.ts";
 import { WEIGHT_ONE } from "../../crush/map/weight.ts";
 import { edit, type Rejection, rejected } from "../edit/edit.ts";
+import { keepUpmapTargets } from "../edit/upmap-edits.ts";
 import type { CommandContext, CommandResult } from "./command-context.ts";
 import { isOrAre, isRejection, osdNames } from "./format.ts";
 import { findOsds, type OsdState, withOsdStates } from "./lookup.ts";
@@ -31,8 +32,10 @@ function updateOsds(
     if (isRejection(next)) return next;
     if (next !== state) changed.set(osd, next);
   }
-  if (changed.size > 0)
-    return edit(withOsdStates(pending, changed), describe(osdNames([...changed.keys()])));
+  if (changed.size > 0) {
+    const map = keepUpmapTargets(pending, withOsdStates(pending, changed));
+    return edit(map, describe(osdNames([...changed.keys()])));
+  }
   return edit(pending, describeUnchanged(`${osdNames([...found.keys()])} ${isOrAre(found.size)}`));
 }
 

@@ -5,7 +5,6 @@
  * remove it again.
  */
 
-import { hasWeights } from "../../cluster/balancer/upmap-changes.ts";
 import { nextEpoch } from "../../cluster/map/incremental.ts";
 import { withCheckedLosses, withLostPgs } from "../../cluster/map/lost-pgs.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
@@ -14,7 +13,7 @@ import { formatPgId, type PgId } from "../../cluster/map/pg-id.ts";
 import { isInState } from "../../cluster/map/pg-state.ts";
 import { type PgTable, pgEntry, updatePgTable } from "../../cluster/map/pg-table.ts";
 import { isOsd, type OsdOrNone } from "../../cluster/map/placement.ts";
-import { satisfiesRule } from "../../cluster/map/rule-constraints.ts";
+import { allowsUpmap } from "../../cluster/map/rule-constraints.ts";
 import type { CommandOf } from "../../cluster/message/command.ts";
 import { edit, type Rejection, rejected } from "../edit/edit.ts";
 import type { CommandContext, CommandResult } from "./command-context.ts";
@@ -35,7 +34,12 @@ export function upmapSet(pending: OsdMap, { pg, osds }: CommandOf<"upmapSet">): 
     return edit(pending, `PG ${formatPgId(pg)} is already upmapped to ${osdNames(osds)}`);
   }
   const pgUpmap = updatePgTable(pending.pgUpmap, [[pg, osds]]);
-  return edit({ ...pending, pgUpmap }, `upmapped PG ${formatPgId(pg)} to ${osdNames(osds)}`);
+  // Existing items would apply on top of the new mapping.
+  const pgUpmapItems = withoutPg(pending.pgUpmapItems, pg);
+  return edit(
+    { ...pending, pgUpmap, pgUpmapItems },
+    `upmapped PG ${formatPgId(pg)} to ${osdNames(osds)}`,
+  );
 }
 
 export function upmapItemsSet(
@@ -63,9 +67,12 @@ export function upmapItemsSet(
   const pairs = items.map(({ from, to }) => `osd.${from} to osd.${to}`);
   const current = pgEntry(pending.pgUpmapItems, pg) ?? [];
   const isSame = current.map(({ from, to }) => `osd.${from} to osd.${to}`).join() === pairs.join();
-  if (isSame) return edit(pending, `${name} is already upmapped from ${formatList(pairs)}`);
+  const pinned = pending.features.has("rebalancing")
+    ? { ...pending, pinnedUpmaps: updatePgTable<true>(pending.pinnedUpmaps, [[pg, true]]) }
+    : pending;
+  if (isSame) return edit(pinned, `${name} is already upmapped from ${formatList(pairs)}`);
   const pgUpmapItems = updatePgTable(pending.pgUpmapItems, [[pg, items]]);
-  return edit({ ...pending, pgUpmapItems }, `upmapped ${name} from ${formatList(pairs)}`);
+  return edit({ ...pinned, pgUpmapItems }, `upmapped ${name} from ${formatList(pairs)}`);
 }
 
 export function upmapRemove(pending: OsdMap, { pg }: CommandOf<"upmapRemove">): CommandResult {
@@ -143,7 +150,7 @@ function checkMapping(
   const constraints = placement.constraintsOf(pg.pool);
   // If the rule cannot be analyzed, trust the operator.
   if (ruleId === undefined || constraints === undefined) return undefined;
-  if (satisfiesRule(constraints, mapping) && hasWeights(constraints, mapping)) return undefined;
+  if (allowsUpmap(constraints, mapping)) return undefined;
   const rule = pending.crush.ruleNames.get(ruleId) ?? ruleId;
   return rejected(
     "INVALID",

@@ -1,9 +1,19 @@
 /** The undo command: reverts the configuration changes made in an epoch (invariant C8). */
+
+import { sectionOf } from "../../cluster/map/incremental.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
+import { pgKey, UPMAP_ITEMS_ID, UPMAP_SECTIONS } from "../../cluster/map/osd-map-sections.ts";
 import { formatPgId } from "../../cluster/map/pg-id.ts";
-import { pgEntries } from "../../cluster/map/pg-table.ts";
-import { describeUndo, type UndoEntries, type UndoResult, undo } from "../../cluster/map/undo.ts";
+import { pgEntries, pgEntry } from "../../cluster/map/pg-table.ts";
+import {
+  describeUndo,
+  isSame,
+  type UndoEntries,
+  type UndoResult,
+  undo,
+} from "../../cluster/map/undo.ts";
 import type { CommandOf } from "../../cluster/message/command.ts";
+import { decode } from "../../cluster/wire/codec.ts";
 import { CodecError } from "../../cluster/wire/codec-error.ts";
 import { edit, rejected } from "../edit/edit.ts";
 import type { CommandContext, CommandResult } from "./command-context.ts";
@@ -53,9 +63,24 @@ function* findOversizedUpmaps({ poolSettings, pgUpmap }: OsdMap): Generator<stri
   }
 }
 
+/**
+ * The upmaps that were planned for a change do not prevent its undo. A PG whose items have changed
+ * since, or whose pool is gone, is left as it is.
+ */
+function withoutSupersededPlan(pending: OsdMap, entries: UndoEntries): UndoEntries {
+  const isUpmapEpoch = entries.every(({ section }) => UPMAP_SECTIONS.includes(section));
+  if (isUpmapEpoch || !pending.features.has("rebalancing")) return entries;
+  return entries.filter(({ section, key, after }) => {
+    if (section !== UPMAP_ITEMS_ID) return true;
+    const pg = decode(pgKey, key);
+    const isCurrent = isSame(sectionOf(section).valueOf(pending, key), after);
+    return isCurrent && pending.pools.has(pg.pool) && !pgEntry(pending.pgUpmap, pg);
+  });
+}
+
 function tryUndo(pending: OsdMap, undoEntries: UndoEntries): UndoResult {
   try {
-    return undo(pending, undoEntries);
+    return undo(pending, withoutSupersededPlan(pending, undoEntries));
   } catch (error) {
     if (!(error instanceof CodecError)) throw error;
     const conflicts = [`it was written by a different version of Kelp (${error.message})`];

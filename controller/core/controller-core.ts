@@ -25,6 +25,7 @@ import { type Edit, edit } from "../edit/edit.ts";
 import { handleProbeResult, setRegistrations, updateSession } from "../membership/membership.ts";
 import { createMembership } from "../membership/membership-state.ts";
 import { RoutineBatch } from "../membership/osd-requests.ts";
+import { BackfillRate } from "../stats/backfill-rate.ts";
 import { createOsdStats, syncOsdStats } from "../stats/osd-stats.ts";
 import { createPgStats, summarizePgs, syncPgStats } from "../stats/pg-stats.ts";
 import { createProgress, syncProgress } from "../stats/progress.ts";
@@ -38,7 +39,7 @@ import type {
 } from "./controller-state.ts";
 import { controllerTick, proposeDownsAndOuts } from "./controller-tick.ts";
 import { expediteHealth, NO_HEALTH, updateHealth } from "./health-updates.ts";
-import { handleOperatorRequest } from "./operator-messages.ts";
+import { handleOperatorRequest, retryCommands } from "./operator-messages.ts";
 import { handleOsdRequest, retryBoots } from "./osd-messages.ts";
 import {
   abandonUnpublished,
@@ -51,6 +52,7 @@ import {
   propose,
   startPublication,
 } from "./pending-map.ts";
+import { expirePlans, recordPlan } from "./planning.ts";
 import { advancePreview } from "./previews.ts";
 import {
   acknowledgment,
@@ -159,13 +161,16 @@ function handleLeaderEvent(
     case "balanced":
       onBalanced(state, leader, event, nowMs);
       break;
+    case "planned":
+      recordPlan(leader, event.base, event.changes);
+      break;
     case "trimmed":
       leader.isTrimming = false;
       leader.oldestEpoch = event.oldestEpoch;
       break;
     case "timerFired":
       leader.isWakeScheduled = false;
-      advancePreview(state, leader);
+      advancePreview(state, leader, nowMs);
       break;
     case "tick":
       controllerTick(state, leader, event, nowMs);
@@ -196,6 +201,9 @@ function onElected(
     routineRequests: [],
     nextRoutineBatchAtMs: nowMs,
     previews: [],
+    plans: {},
+    commands: [],
+    backfillRate: new BackfillRate(),
     mutes,
     jobAlerts: [],
     health: NO_HEALTH,
@@ -236,6 +244,7 @@ function onDeposed(state: ControllerState): void {
     ...leader.routineRequests,
     ...leader.deferredHealthRequests,
     ...leader.previews,
+    ...leader.commands,
   ];
   const callIds = [...abandonUnpublished(leader.pipeline), ...waiting.map(({ callId }) => callId)];
   for (const callId of callIds) sendResponse(state, callId, { type: "notController" });
@@ -292,7 +301,7 @@ function onPublished(state: ControllerState, leader: LeaderState, nowMs: number)
 function onBalanced(
   state: ControllerState,
   leader: LeaderState,
-  { base, changes }: ControllerEvent & { type: "balanced" },
+  { base, changes }: Extract<ControllerEvent, { base: OsdMap }>,
   nowMs: number,
 ): void {
   leader.isBalancing = false;
@@ -309,6 +318,7 @@ function onBalanced(
  */
 function flushPending(state: ControllerState, leader: LeaderState, nowMs: number): void {
   const { pipeline, previews, routineRequests } = leader;
+  resumePlanned(state, leader, nowMs);
   do {
     retryBoots(state, leader, nowMs);
     applyRoutineRequests(state, leader, nowMs);
@@ -319,6 +329,19 @@ function flushPending(state: ControllerState, leader: LeaderState, nowMs: number
   if (leader.isWakeScheduled || !hasWork) return;
   leader.isWakeScheduled = true;
   state.out.push({ type: "wake", afterMs: BATCH_WINDOW_MS });
+}
+
+/** Offers a finished plan to the waiting requests, and lets the next one start its own. */
+function resumePlanned(state: ControllerState, leader: LeaderState, nowMs: number): void {
+  const { plans, commands } = leader;
+  expirePlans(leader, nowMs);
+  if (plans.change?.result !== undefined) {
+    retryCommands(state, leader, nowMs);
+    retryBoots(state, leader, nowMs, { isForced: true });
+    plans.change = undefined;
+  }
+  if (plans.change === undefined || nowMs >= (commands[0]?.planDeadlineMs ?? Infinity))
+    retryCommands(state, leader, nowMs);
 }
 
 function publish(state: ControllerState, leader: LeaderState, nowMs: number): void {

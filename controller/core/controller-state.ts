@@ -8,7 +8,7 @@ import type { Feature } from "../../cluster/map/features.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import type { UndoEntries } from "../../cluster/map/undo.ts";
 import type { Impact } from "../../cluster/message/command.ts";
-import type { ControllerMessage } from "../../cluster/message/controller.ts";
+import type { ControllerMessage, ControllerMessageOf } from "../../cluster/message/controller.ts";
 import type { JobAlert } from "../../cluster/message/job-report.ts";
 import type { BootMessage } from "../../cluster/message/osd-report.ts";
 import type { HealthReport, MonitorStatus } from "../../cluster/message/query.ts";
@@ -21,6 +21,7 @@ import type { MembershipOptions } from "../membership/membership-options.ts";
 import type { Membership } from "../membership/membership-state.ts";
 import type { RoutineMessage } from "../membership/osd-requests.ts";
 import type { ProbeResult } from "../membership/probes.ts";
+import type { BackfillRate } from "../stats/backfill-rate.ts";
 import type { OsdStatsTable } from "../stats/osd-stats.ts";
 import type { AutoscalerSettings } from "../stats/pg-num-recommendation.ts";
 import type { PgStatsTable } from "../stats/pg-stats.ts";
@@ -57,7 +58,7 @@ export type LeaderEvent =
   | { readonly type: "probed"; readonly osd: OsdId; readonly result: ProbeResult }
   /** `changes` is undefined if the balancer failed. */
   | {
-      readonly type: "balanced";
+      readonly type: "balanced" | "planned";
       readonly base: OsdMap;
       readonly changes: UpmapChanges | undefined;
     }
@@ -119,6 +120,8 @@ export interface BalanceRequest {
   readonly maxMisplacedRatio: number;
   /** The pools in the order in which they may use the budget for moves. */
   readonly pools: readonly PoolId[];
+  /** Set for a plan: the map before the change. */
+  readonly before?: OsdMap;
 }
 
 export type ControllerEffect =
@@ -133,6 +136,7 @@ export type ControllerEffect =
       readonly epoch: Epoch;
     }
   | ({ readonly type: "balance"; readonly map: OsdMap } & BalanceRequest)
+  | ({ readonly type: "plan"; readonly map: OsdMap } & BalanceRequest)
   | { readonly type: "wake"; readonly afterMs: number };
 
 export interface PendingBoot {
@@ -141,11 +145,27 @@ export interface PendingBoot {
   readonly callId: number;
   readonly receivedAtMs: number;
   lastTriedAtMs: number;
+  /** Set once the boot waits for a plan. A repeated request inherits it. */
+  planDeadlineMs: number | undefined;
+}
+
+export interface PendingCommand extends ControllerRequest {
+  readonly message: ControllerMessageOf<"command">;
+  readonly planDeadlineMs: number;
+}
+
+export interface PlanJob {
+  /** The changed map, before the plan is applied. */
+  readonly map: OsdMap;
+  readonly deadlineMs: number;
+  /** Undefined while the job runs. "failed" includes late and too large. */
+  result?: UpmapChanges | "failed";
 }
 
 export interface PendingPreview {
   readonly callId: number;
-  readonly slices: Generator<void, Impact | Rejection>;
+  /** Each slice is passed the current time. */
+  readonly slices: Generator<void, Impact | Rejection, number>;
 }
 
 /** The PGs that the latest pgp_num step remapped. Statistics from before `epoch` miss that move. */
@@ -186,6 +206,11 @@ export interface LeaderState {
   nextRoutineBatchAtMs: number;
   /** Queued previews, oldest first. Bounded by MAX_QUEUED_PREVIEWS. */
   readonly previews: PendingPreview[];
+  /** Previews have their own job, so that at most one is ahead of a real change. */
+  readonly plans: { change?: PlanJob | undefined; preview?: PlanJob | undefined };
+  /** Commands that wait for a plan, oldest first. Bounded by MAX_WAITING_COMMANDS. */
+  readonly commands: PendingCommand[];
+  readonly backfillRate: BackfillRate;
   mutes: readonly Mute[];
   jobAlerts: readonly JobAlert[];
   health: HealthReport;

@@ -64,6 +64,7 @@ function runPeriodicTasks(state: ControllerState, leader: LeaderState, nowMs: nu
   const { published } = leader.pipeline;
   const summary = summarizePgs(leader.pgs, published);
   tickProgress(leader.progress, summary, nowMs);
+  leader.backfillRate.sample(published, leader.pgs.cache, nowMs);
   const quotaFlagChanges = findQuotaFlagChanges(published, summary);
   if (quotaFlagChanges.length > 0) {
     const makeEdit = (pending: OsdMap) =>
@@ -103,7 +104,7 @@ function maybeBalance(
   summary: PgSummary,
   nowMs: number,
 ): void {
-  if (settings.balancer === "off" || leader.isBalancing) return;
+  if (settings.balancer === "off" || leader.isBalancing || leader.plans.change) return;
   if (nowMs - leader.lastBalanceAtMs < settings.balancerInterval) return;
   leader.lastBalanceAtMs = nowMs;
   const { published } = leader.pipeline;

@@ -27,14 +27,22 @@ import { summarizePgs } from "../stats/pg-stats.ts";
 import { assessCluster } from "../stats/pg-tolerance.ts";
 import { computePoolDf, computeUsableSpace } from "../stats/pool-df.ts";
 import { listProgressEvents } from "../stats/progress.ts";
-import type { ControllerRequest, ControllerState, LeaderState } from "./controller-state.ts";
+import type {
+  ControllerRequest,
+  ControllerState,
+  LeaderState,
+  PendingCommand,
+} from "./controller-state.ts";
 import { formatAuthor, formatChange } from "./log-text.ts";
-import { attachToPendingRequest } from "./pending-map.ts";
+import { attachToPendingRequest, pendingMapOf } from "./pending-map.ts";
+import { PLAN_TIMEOUT_MS, planChange } from "./planning.ts";
 import { queuePreview } from "./previews.ts";
 import { acknowledgment, proposeEdit, sendRejection, sendResponse } from "./propose-edit.ts";
 
 /** Maximum length of an unknown health code quoted in an error message. */
 const MAX_SHOWN_CODE_LENGTH = 64;
+/** Further commands do not wait for a plan. */
+const MAX_WAITING_COMMANDS = 32;
 
 /** Returns false if the message is not an operator request. */
 export function handleOperatorRequest(
@@ -44,9 +52,12 @@ export function handleOperatorRequest(
   nowMs: number,
 ): boolean {
   switch (message.type) {
-    case "command":
-      handleCommand(state, leader, { from, message, callId, undo }, nowMs);
+    case "command": {
+      const waitMs = leader.commands.length < MAX_WAITING_COMMANDS ? PLAN_TIMEOUT_MS : 0;
+      const command = { from, message, callId, undo, planDeadlineMs: nowMs + waitMs };
+      if (!tryCommand(state, leader, command, nowMs)) leader.commands.push(command);
       return true;
+    }
     case "preview": {
       const context = {
         force: message.force === true,
@@ -71,18 +82,21 @@ export function handleOperatorRequest(
   }
 }
 
-/** A retried command is not executed again; it returns its original epoch (invariant C2). */
-function handleCommand(
+export function retryCommands(state: ControllerState, leader: LeaderState, nowMs: number): void {
+  const { commands } = leader;
+  while (commands[0] && tryCommand(state, leader, commands[0], nowMs)) commands.shift();
+}
+
+/**
+ * Returns false if the command must wait for a plan. A retried command is not executed again; it
+ * returns its original epoch (invariant C2).
+ */
+function tryCommand(
   state: ControllerState,
   leader: LeaderState,
-  {
-    from,
-    message,
-    callId,
-    undo,
-  }: ControllerRequest & { readonly message: ControllerMessageOf<"command"> },
+  { from, message, callId, undo, planDeadlineMs: deadlineMs }: PendingCommand,
   nowMs: number,
-): void {
+): boolean {
   const { requestId, author, command, force = false } = message;
   const duplicateResponse = (epoch: Epoch): ControllerMessage => ({
     type: "commandDone",
@@ -93,18 +107,26 @@ function handleCommand(
     callId,
     respond: duplicateResponse,
   });
-  if (isInProgress) return;
+  if (isInProgress) return true;
   const appliedEpoch = leader.requests.epochOf(requestId);
   if (appliedEpoch !== undefined) {
     sendResponse(state, callId, duplicateResponse(appliedEpoch));
-    return;
+    return true;
   }
   const context = { force, ...buildCommandContext(state, leader, undo, nowMs) };
+  const pending = pendingMapOf(leader.pipeline);
+  let result =
+    deferLoss(pending, command, context.stats) ?? applyCommand(pending, command, context);
+  if (result.type === "edit") {
+    const request = { cause: command.type, before: pending, after: result.map, deadlineMs };
+    const map = planChange(state, leader, request, nowMs);
+    if (map === undefined) return false;
+    result = { ...result, map };
+  }
   proposeEdit(
     state,
     leader,
-    (pending) =>
-      deferLoss(pending, command, context.stats) ?? applyCommand(pending, command, context),
+    () => result,
     { author: formatAuthor(author, from), requestId, callId },
     nowMs,
     (epoch, { description, reply }) => ({
@@ -114,6 +136,7 @@ function handleCommand(
       ...(reply !== undefined && { json: JSON.stringify(reply) }),
     }),
   );
+  return true;
 }
 
 function handleAudit(

@@ -3,6 +3,7 @@
 import type { PeerName } from "../../cluster/base/ids.ts";
 import type { ControllerMessageOf } from "../../cluster/message/controller.ts";
 import { edit, type Rejection, rejected } from "../edit/edit.ts";
+import { deferred } from "../edit/osd-edits.ts";
 import { handleBootRequest, handleOsdCreate } from "../membership/boot.ts";
 import {
   handleAlive,
@@ -22,6 +23,7 @@ import type {
 } from "./controller-state.ts";
 import { expediteHealth } from "./health-updates.ts";
 import { hasCapacity, pendingMapOf, propose } from "./pending-map.ts";
+import { planChange } from "./planning.ts";
 import {
   acknowledgment,
   pendingViewOf,
@@ -93,7 +95,12 @@ export function handleOsdRequest(
 }
 
 /** Retries deferred boots when the base map has changed or BOOT_RETRY_MS has passed. */
-export function retryBoots(state: ControllerState, leader: LeaderState, nowMs: number): void {
+export function retryBoots(
+  state: ControllerState,
+  leader: LeaderState,
+  nowMs: number,
+  { isForced = false } = {},
+): void {
   const { base } = pendingViewOf(leader);
   const isNewBase = base !== leader.bootRetryBase;
   leader.bootRetryBase = base;
@@ -104,7 +111,7 @@ export function retryBoots(state: ControllerState, leader: LeaderState, nowMs: n
       continue;
     }
     const isDue = isNewBase || nowMs - pendingBoot.lastTriedAtMs >= BOOT_RETRY_MS;
-    if (isDue) tryBoot(state, leader, pendingBoot, nowMs);
+    if (isDue || isForced) tryBoot(state, leader, pendingBoot, nowMs);
   }
 }
 
@@ -157,6 +164,7 @@ function handleBoot(
     callId,
     receivedAtMs: nowMs,
     lastTriedAtMs: nowMs,
+    planDeadlineMs: earlier?.planDeadlineMs,
   };
   leader.boots.set(message.osd, pendingBoot);
   tryBoot(state, leader, pendingBoot, nowMs);
@@ -186,7 +194,7 @@ function tryBoot(
   // The pending epoch has reached its edit limit. It will be published immediately, after which the
   // boot is retried.
   if (!hasCapacity(leader.pipeline)) return;
-  const result = handleBootRequest(leader.membership, pendingViewOf(leader), message, nowMs);
+  const result = planBoot(state, leader, pendingBoot, nowMs);
   if (result.type !== "deferred") {
     leader.boots.delete(message.osd);
     proposeEdit(state, leader, () => result, { author: from, callId }, nowMs);
@@ -196,6 +204,20 @@ function tryBoot(
   if (result.prerequisite === undefined) return;
   const { map, description } = result.prerequisite;
   propose(leader.pipeline, edit(map, description), { author: from }, nowMs);
+}
+
+/** Only the first boot of a store is planned. An OSD that returns already has CRUSH's data. */
+function planBoot(state: ControllerState, leader: LeaderState, boot: PendingBoot, nowMs: number) {
+  const { osd } = boot.message;
+  const view = pendingViewOf(leader);
+  const result = handleBootRequest(leader.membership, view, boot.message, nowMs);
+  if (result.type !== "edit") return result;
+  const [before, after] = [view.pending, result.map];
+  if (before.osds.get(osd)?.born === after.osds.get(osd)?.born) return result;
+  boot.planDeadlineMs ??= nowMs + MAX_BOOT_WAIT_MS;
+  const request = { cause: "firstBoot", before, after, deadlineMs: boot.planDeadlineMs } as const;
+  const map = planChange(state, leader, request, nowMs);
+  return map === undefined ? deferred(`osd.${osd} waits for its plan`) : { ...result, map };
 }
 
 function handleStats(
@@ -221,6 +243,7 @@ function handleStats(
   recordStatsMessage(leader.membership, message.osd, nowMs);
   updateRemainingWork(leader.progress, result.work, nowMs);
   recordOsdStat(leader.osds, published, message, nowMs);
+  leader.backfillRate.add(message.stat.recoveredBytes);
   const fullness = handleFullness(pendingMapOf(leader.pipeline), message);
   if (fullness.type === "edit") {
     proposeEdit(state, leader, () => fullness, { author: from }, nowMs);

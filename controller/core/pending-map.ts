@@ -13,6 +13,7 @@ import { diffMaps, toIncremental } from "../../cluster/map/incremental.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { selectUndoEntries, type UndoEntries } from "../../cluster/map/undo.ts";
 import type { Edit } from "../edit/edit.ts";
+import { dropUnusedPins } from "../edit/upmap-edits.ts";
 import { formatChange } from "./log-text.ts";
 
 /** Edits within this time of the first one share an epoch. */
@@ -158,7 +159,7 @@ export function startPublication<Reply>(
   if (nowMs - pending.openedAtMs < BATCH_WINDOW_MS && hasCapacity(pipeline))
     return { completions: [] };
   pipeline.pending = undefined;
-  const edited = diffMaps(published, pending.map);
+  const edited = diffMaps(published, dropUnusedPins(pending.map));
   if (edited === undefined) {
     // The edits canceled each other out.
     return { completions: pending.waiters.map((waiter) => complete(waiter, published.epoch)) };

@@ -6,6 +6,8 @@
  * shares its event loop with Paxos. A preview is therefore a generator, and each timer event
  * advances the oldest one by one slice.
  */
+
+import { withUpmapChanges } from "../../cluster/balancer/upmap-changes.ts";
 import { epoch, type OsdId, osdId } from "../../cluster/base/ids.ts";
 import { nextEpoch } from "../../cluster/map/incremental.ts";
 import { emptiestHost, listEmptyHosts } from "../../cluster/map/osd-hosts.ts";
@@ -25,6 +27,7 @@ import { type MapChange, predictImpact } from "../stats/impact.ts";
 import { computeAvailableBytes, osdFractions, rawFactor } from "../stats/pool-df.ts";
 import type { ControllerState, LeaderState } from "./controller-state.ts";
 import { pendingMapOf } from "./pending-map.ts";
+import { needsPlan, type PlanRequest, startPlan } from "./planning.ts";
 import { sendRejection, sendResponse } from "./propose-edit.ts";
 
 export const MAX_QUEUED_PREVIEWS = 8;
@@ -48,21 +51,28 @@ export function queuePreview(
   leader.previews.push({ callId, slices: computePreview(state, leader, request) });
 }
 
-export function advancePreview(state: ControllerState, { previews }: LeaderState): void {
+export function advancePreview(
+  state: ControllerState,
+  { previews }: LeaderState,
+  nowMs: number,
+): void {
   const [preview] = previews;
   if (preview === undefined) return;
-  const { done, value } = preview.slices.next();
+  const { done, value } = preview.slices.next(nowMs);
   if (done !== true) return;
   previews.shift();
   if (isRejection(value)) sendRejection(state, preview.callId, value);
-  else sendResponse(state, preview.callId, { type: "impact", impact: value });
+  else {
+    const { duration, ...impact } = value;
+    sendResponse(state, preview.callId, { type: "impact", impact, duration });
+  }
 }
 
 function* computePreview(
   state: ControllerState,
   leader: LeaderState,
   { message: { commands, addOsd, newDisk, isStaged }, context }: PreviewRequest,
-): Generator<void, Impact | Rejection> {
+): Generator<void, Impact | Rejection, number> {
   if (commands.length === 0 && addOsd === undefined && newDisk === undefined) {
     return rejected("INVALID", "no change specified");
   }
@@ -73,27 +83,49 @@ function* computePreview(
     const map = edits.at(-1)?.map;
     return map === undefined ? before : { ...map, epoch: nextEpoch(map) };
   };
+  let isPlanned = false;
+  function* addEdit(cause: PlanRequest["cause"], edit: Edit): Generator<void, void, number> {
+    const map = yield* awaitPlan(state, leader, { cause, before: latest(), after: edit.map });
+    isPlanned ||= map !== edit.map;
+    edits.push({ ...edit, map });
+  }
   for (const command of commands) {
     const result = applyCommand(latest(), command, context);
     if (isRejection(result)) return result;
-    edits.push(result);
-    yield;
+    yield* addEdit(command.type, result);
   }
   const replacement = newDisk && previewNewDisk(latest(), newDisk);
   if (replacement !== undefined && isRejection(replacement)) return replacement;
-  if (replacement !== undefined) edits.push(replacement);
+  if (replacement !== undefined) yield* addEdit("firstBoot", replacement);
   const addition = addOsd && addLocalOsd(state, leader, latest(), addOsd.host, context);
   if (addition !== undefined && isRejection(addition)) return addition;
-  if (addition !== undefined) edits.push(addition);
+  if (addition !== undefined) yield* addEdit("firstBoot", addition);
   const stages = (isStaged === true ? edits : edits.slice(-1)).map(({ map }) => map);
   const change = withSplits({ before, stages, added: addition, newDisk });
-  const { isRemapped, ...prediction } = yield* predictImpact(change, leader);
+  const { isRemapped, maxReceivedBytes, ...prediction } = yield* predictImpact(change, leader);
+  const hasDuration = maxReceivedBytes > 0 && before.features.has("rebalancing");
   return {
     ...prediction,
     text: edits.map(({ description }) => description).join("; "),
-    mayRebalance: isRemapped && state.settings.balancer === "on",
+    mayRebalance: isRemapped && !isPlanned && state.settings.balancer === "on",
+    duration: hasDuration ? leader.backfillRate.estimate(maxReceivedBytes) : undefined,
     erasure: previewErasurePool(before, latest(), leader),
   };
+}
+
+/** Returns the changed map, with the plan that the real change would get. */
+function* awaitPlan(
+  state: ControllerState,
+  leader: LeaderState,
+  request: PlanRequest,
+): Generator<void, OsdMap, number> {
+  const nowMs = yield;
+  if (!needsPlan(state, leader, request)) return request.after;
+  const job = startPlan(state, leader, request, nowMs);
+  leader.plans.preview = job;
+  while (job.result === undefined) yield;
+  leader.plans.preview = undefined;
+  return job.result === "failed" ? request.after : withUpmapChanges(request.after, job.result);
 }
 
 function previewErasurePool(

@@ -4,6 +4,7 @@
  */
 
 import type { Tinypool } from "tinypool";
+import { planUpmaps } from "../../cluster/balancer/plan.ts";
 import { balanceUpmaps } from "../../cluster/balancer/upmap.ts";
 import type { UpmapChanges } from "../../cluster/balancer/upmap-changes.ts";
 import { ClusterError, messageOf } from "../../cluster/base/error.ts";
@@ -12,12 +13,18 @@ import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { placementMapOf } from "../../cluster/map/osd-map-placement.ts";
 import type { PgId } from "../../cluster/map/pg-id.ts";
 import { pgEntries, pgTable } from "../../cluster/map/pg-table.ts";
-import { CrushMapper, type PlacementOsd, type UpmapPair } from "../../cluster/map/placement.ts";
+import {
+  CrushMapper,
+  isOsd,
+  type PlacementMap,
+  type PlacementOsd,
+  type UpmapPair,
+} from "../../cluster/map/placement.ts";
 import type { PlacementPool } from "../../cluster/map/pool.ts";
 import { locateEntryPoint } from "../../cluster/runtime/installation.ts";
 import type { CrushMap } from "../../crush/map/types.ts";
 
-export interface BalanceTask {
+interface PackedMap {
   readonly crush: CrushMap;
   /** Per OSD: exists, up, reweight, primary affinity. */
   readonly osds: Uint32Array;
@@ -26,7 +33,16 @@ export interface BalanceTask {
   readonly upmaps: Float64Array;
   /** Per PG: pool, seed, count, then that many numbers forming from/to pairs. */
   readonly items: Float64Array;
+  /** Packed like `upmaps`. */
+  readonly pins: Float64Array;
+  readonly temps: Float64Array;
+  readonly checksUpmaps: boolean;
+}
+
+export interface BalanceTask extends PackedMap {
   readonly maxMisplacedRatio: number;
+  /** If set, the task plans the change from this map, without a limit on the moves. */
+  readonly before: PackedMap | undefined;
 }
 
 const OSD_FIELDS = 4;
@@ -41,8 +57,20 @@ export function buildBalanceTask(
   map: OsdMap,
   maxMisplacedRatio: number,
   order: readonly PoolId[] = [...map.pools.keys()],
+  before?: OsdMap,
 ): BalanceTask {
-  const { crush, osds, pools, pgUpmap, pgUpmapItems } = placementMapOf(map);
+  return { maxMisplacedRatio, before: before && packMap(before, order), ...packMap(map, order) };
+}
+
+export function work(task: BalanceTask): UpmapChanges {
+  const { before, maxMisplacedRatio } = task;
+  const map = unpackMap(task);
+  if (before !== undefined) return planUpmaps(unpackMap(before), map);
+  return balanceUpmaps(map, { maxMisplacedRatio, maxChanges: MAX_CHANGES_PER_RUN }).changes;
+}
+
+function packMap(map: OsdMap, order: readonly PoolId[]): PackedMap {
+  const { crush, osds, pools, pgUpmap, pgUpmapItems, checksUpmaps = false } = placementMapOf(map);
   const columns = new Uint32Array(osds.length * OSD_FIELDS);
   for (const [id, { exists, up, weight, primaryAffinity }] of osds.entries()) {
     columns.set([Number(exists), Number(up), weight, primaryAffinity], id * OSD_FIELDS);
@@ -54,27 +82,30 @@ export function buildBalanceTask(
     pools: order.flatMap((id) => pools.get(id) ?? []),
     upmaps: pack(pgEntries(pgUpmap), (osdList) => osdList),
     items: pack(pgEntries(pgUpmapItems), (pairs) => pairs.flatMap(({ from, to }) => [from, to])),
-    maxMisplacedRatio,
+    pins: pack(pgEntries(map.pinnedUpmaps), () => []),
+    temps: pack(pgEntries(map.pgTemp), (osdList) => osdList.filter(isOsd)),
+    checksUpmaps,
   };
 }
 
-export function work(task: BalanceTask): UpmapChanges {
-  const { crush, osds: columns, pools, maxMisplacedRatio } = task;
+function unpackMap(task: PackedMap): PlacementMap {
+  const { crush, osds: columns, pools, checksUpmaps } = task;
   const osds: PlacementOsd[] = [];
   for (let at = 0; at < columns.length; at += OSD_FIELDS) {
     const [exists, up, weight = 0, primaryAffinity = 0] = columns.subarray(at, at + OSD_FIELDS);
     osds.push({ exists: exists === 1, up: up === 1, weight, primaryAffinity });
   }
-  const map = {
+  return {
     crush: new CrushMapper(crush),
     osds,
     pools: new Map(pools.map((pool) => [pool.id, pool])),
     pgUpmap: pgTable(unpack(task.upmaps, (numbers) => numbers.map(osdId))),
     pgUpmapItems: pgTable(unpack(task.items, toPairs)),
-    pgTemp: pgTable<readonly OsdId[]>(),
+    pinnedUpmaps: pgTable(unpack(task.pins, () => true as const)),
+    checksUpmaps,
+    pgTemp: pgTable(unpack(task.temps, (numbers) => numbers.map(osdId))),
     primaryTemp: pgTable<OsdId>(),
   };
-  return balanceUpmaps(map, { maxMisplacedRatio, maxChanges: MAX_CHANGES_PER_RUN }).changes;
 }
 
 function pack<T>(
@@ -108,7 +139,7 @@ function toPairs(numbers: readonly number[]): UpmapPair[] {
   return pairs;
 }
 
-/** Runs `work` on a thread that exits when it is idle. At most one further task may wait. */
+/** Runs `work` on a thread that exits when idle. It has room for a round, a plan and a preview. */
 export class BalancerThread {
   readonly #filename: string;
   #pool: Tinypool | undefined;
@@ -123,7 +154,7 @@ export class BalancerThread {
   async run(task: BalanceTask): Promise<UpmapChanges> {
     const { Tinypool } = await import("tinypool");
     if (this.#isClosed) throw new ClusterError("INTERRUPTED", "the balancer has stopped");
-    const options = { name: "work", minThreads: 0, maxThreads: 1, maxQueue: 1 };
+    const options = { name: "work", minThreads: 0, maxThreads: 1, maxQueue: 2 };
     // The pool replaces a thread that fails while it is idle.
     this.#pool ??= new Tinypool({ filename: this.#filename, ...options }).on("error", () => {});
     return await this.#pool.run(task).catch((cause: unknown) => {

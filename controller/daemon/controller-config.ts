@@ -84,7 +84,7 @@ export const controllerConfig = defineConfig({
   }),
   balancer: choice({
     of: ["on", "off"],
-    about: "Whether to even out the PGs per OSD with upmaps.",
+    about: "Whether to even out the PGs per OSD with upmaps, and to plan deliberate changes.",
     default: "on",
     runtime: true,
   }),

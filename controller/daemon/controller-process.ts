@@ -134,8 +134,8 @@ async function start(
     attach: (handler) => attach(withRenewals(handler, new CredentialStore({ client, keyring }))),
     // Do nothing irreversible until the central configuration, which may forbid it, has been read.
     settings: { ...config.values, autoEnableFeatures: false, autoscaler: "off" },
-    balance: (map, { maxMisplacedRatio, pools }) =>
-      balancer.run(buildBalanceTask(map, maxMisplacedRatio, pools)),
+    balance: (map, { maxMisplacedRatio, pools, before }) =>
+      balancer.run(buildBalanceTask(map, maxMisplacedRatio, pools, before)),
     onLeading: (isLeading) => {
       for (const job of leaderJobs) job.stop();
       leaderJobs = isLeading ? startLeaderJobs(controller, context) : [];

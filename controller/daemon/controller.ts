@@ -288,6 +288,7 @@ export class Controller {
         void this.#probe(effect);
         return;
       case "balance":
+      case "plan":
         void this.#balance(effect.map, effect);
         return;
       case "wake":
@@ -321,13 +322,14 @@ export class Controller {
 
   async #balance(map: OsdMap, request: BalanceRequest): Promise<void> {
     const { balance, log } = this.#options;
+    const type = request.before === undefined ? "balanced" : "planned";
     try {
       const changes = await balance(map, request);
-      this.submit({ type: "balanced", base: map, changes });
+      this.submit({ type, base: map, changes });
     } catch (error) {
       if (!isClusterError(error)) throw error;
       log.warn("the balancer failed", { error });
-      this.submit({ type: "balanced", base: map, changes: undefined });
+      this.submit({ type, base: map, changes: undefined });
     }
   }
 }

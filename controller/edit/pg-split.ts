@@ -25,6 +25,7 @@ export function splitPgs(map: OsdMap, pool: PoolId, pgNum: number): OsdMap {
     pools: new Map(map.pools).set(pool, { ...info, pgNum }),
     pgUpmap: inherit(map.pgUpmap),
     pgUpmapItems: inherit(map.pgUpmapItems),
+    pinnedUpmaps: inherit(map.pinnedUpmaps),
     pgTemp: inherit(map.pgTemp),
     primaryTemp: inherit(map.primaryTemp),
   };

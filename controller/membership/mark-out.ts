@@ -10,6 +10,7 @@ import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { buildDownSubtreePredicate } from "../edit/crush-ancestry.ts";
 import { type Edit, edit } from "../edit/edit.ts";
 import { withOsds, withReweights } from "../edit/osd-edits.ts";
+import { keepUpmapTargets } from "../edit/upmap-edits.ts";
 import type { MembershipOptions } from "./membership-options.ts";
 
 type OutOptions = Pick<MembershipOptions, "downOutInterval" | "minInRatio" | "downOutSubtreeLimit">;
@@ -104,5 +105,5 @@ function buildMarkOutEdit(pending: OsdMap, outs: readonly OsdId[], intervalMs: n
   const interval = isShort
     ? `${intervalMs / 1_000} s`
     : `${Math.round(intervalMs / 6_000) / 10} min`;
-  return edit(map, `${names} marked out: down for ${interval}`);
+  return edit(keepUpmapTargets(pending, map), `${names} marked out: down for ${interval}`);
 }

@@ -38,6 +38,8 @@ export interface Statistics {
 
 export interface Prediction extends Omit<Impact, "text" | "mayRebalance"> {
   readonly isRemapped: boolean;
+  /** The most that one OSD receives, which determines the duration. */
+  readonly maxReceivedBytes: number;
 }
 
 /** A PG's OSDs in one map, including those that are down. */
@@ -80,6 +82,7 @@ class ImpactTally {
   readonly #belowMinSize: PgId[] = [];
   readonly #bytesBefore = new Map<OsdId, number>();
   readonly #bytesAfter = new Map<OsdId, number>();
+  readonly #bytesReceived = new Map<OsdId, number>();
   #isRemapped = false;
 
   constructor(change: MapChange, stats: Statistics) {
@@ -94,7 +97,7 @@ class ImpactTally {
     const holders = pgEntry(before.pgTemp, pg)?.filter(isOsd) ?? current;
     const first: PgPlacement = { map: before, mapped: current, holders };
     let last = first;
-    let copies = 0;
+    const destinations: OsdId[] = [];
     let isBlocked = false;
     for (const map of stages) {
       const mapped = hasSameMappings(last.map, map) ? last.mapped : mappedOsdsIn(cache, map, pg);
@@ -104,7 +107,7 @@ class ImpactTally {
       const receivers = mapped.filter(
         (osd) => osd === newDisk?.osd || (targets.includes(osd) && !last.holders.includes(osd)),
       );
-      copies += countUp(map, receivers);
+      destinations.push(...receivers.filter((osd) => isUp(map, osd)));
       isBlocked ||= isBelowMinSize({ map, mapped, holders: isNewPg ? mapped : last.holders }, pg);
       last = { map, mapped, holders: mapped };
     }
@@ -115,7 +118,7 @@ class ImpactTally {
     const pgNum = before.pools.get(pg.pool)?.pgNum ?? reportedPgNum;
     const share = 2 ** (hashBitsOf(seed, reportedPgNum) - hashBitsOf(pg.seed, pgNum));
     const bytes = share * fragmentShare(before, pg.pool) * (poolStats?.columns.bytes[seed] ?? 0);
-    const counts = this.#counts;
+    const [counts, copies] = [this.#counts, destinations.length];
     counts.pgs += Number(copies > 0);
     counts.objects += copies * Math.round(share * (poolStats?.columns.objects[seed] ?? 0));
     counts.bytes += copies * bytes;
@@ -125,6 +128,7 @@ class ImpactTally {
       counts.belowMinSizeCount += 1;
       if (this.#belowMinSize.length < MAX_LISTED_UNAVAILABLE_PGS) this.#belowMinSize.push(pg);
     }
+    addBytes(this.#bytesReceived, destinations, bytes);
     addBytes(this.#bytesBefore, first.holders, bytes);
     addBytes(this.#bytesAfter, last.holders, bytes);
   }
@@ -135,6 +139,7 @@ class ImpactTally {
       belowMinSize: this.#belowMinSize,
       fullest: this.#findFullest(),
       isRemapped: this.#isRemapped,
+      maxReceivedBytes: Math.max(0, ...this.#bytesReceived.values()),
     };
   }
 

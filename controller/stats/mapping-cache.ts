@@ -48,7 +48,8 @@ export function syncMappings(cache: MappingCache, map: OsdMap): void {
   if (before === undefined) return;
   const changedOsds = findUpDownChanges(before, map);
   const loweredOsds = findLoweredOsds(before, map);
-  if (changedOsds === "all" || loweredOsds === "all" || before.crush !== map.crush) {
+  const hasNewRules = before.crush !== map.crush || before.features !== map.features;
+  if (changedOsds === "all" || loweredOsds === "all" || hasNewRules) {
     for (const pool of cache.pools.values()) invalidatePool(cache, pool);
     return;
   }
@@ -126,6 +127,7 @@ export function hasSameMappings(left: OsdMap, right: OsdMap): boolean {
     left.reweights === right.reweights &&
     left.pools === right.pools &&
     left.poolSettings === right.poolSettings &&
+    left.features === right.features &&
     left.pgUpmap === right.pgUpmap &&
     left.pgUpmapItems === right.pgUpmapItems
   );

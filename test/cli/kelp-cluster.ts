@@ -7,6 +7,7 @@ import { join } from "node:path";
 import { vi } from "vitest";
 import { createKeyFile } from "../../cluster/auth/key-file.ts";
 import { Keyring } from "../../cluster/auth/keyring.ts";
+import { planUpmaps } from "../../cluster/balancer/plan.ts";
 import { balanceUpmaps } from "../../cluster/balancer/upmap.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import { type OsdId, osdId, peerName } from "../../cluster/base/ids.ts";
@@ -113,7 +114,10 @@ export class KelpCluster {
       address: await messenger.listen(`127.0.0.1:${port}`),
       attach,
       settings: { ...settings, balancer: "off" },
-      balance: async (map, options) => balanceUpmaps(placementMapOf(map), options).changes,
+      balance: async (map, options) =>
+        options.before
+          ? planUpmaps(placementMapOf(options.before), placementMapOf(map))
+          : balanceUpmaps(placementMapOf(map), options).changes,
       fail,
     });
   }

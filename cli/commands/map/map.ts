@@ -37,6 +37,7 @@ export function toMapJson(map: OsdMap): object {
     automaticPools: Object.fromEntries(map.automaticPools),
     pgUpmap: pgTableToJson(map.pgUpmap, "osds"),
     pgUpmapItems: pgTableToJson(map.pgUpmapItems, "items"),
+    pinnedUpmaps: pgTableToJson(map.pinnedUpmaps, "pinned"),
     pgTemp: pgTableToJson(map.pgTemp, "osds"),
     primaryTemp: pgTableToJson(map.primaryTemp, "osd"),
     creating: pgTableToJson(map.creating, "epoch"),

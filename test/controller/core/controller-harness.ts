@@ -18,6 +18,7 @@ import type {
   LeaderState,
 } from "../../../controller/core/controller-state.ts";
 import { BATCH_WINDOW_MS } from "../../../controller/core/pending-map.ts";
+import { buildBalanceTask, work } from "../../../controller/daemon/balancer-worker.ts";
 import { buildOsdMap } from "../../cluster/map/osd-map-fixture.ts";
 import { bootMessage, DEFAULTS, TREE } from "../membership/membership-harness.ts";
 import { osdStat, pgStat } from "../stats/stats-fixture.ts";
@@ -55,6 +56,9 @@ export class ControllerHarness {
   /** The controller's responses, in the order in which they were sent. */
   readonly responses: { readonly callId: number; readonly message: ControllerMessage }[] = [];
   readonly effects: ControllerEffect[] = [];
+  /** If set, plans are computed only by `finishPlan`. */
+  holdsPlans = false;
+  readonly #plans: EffectOf<"plan">[] = [];
   #lastCall = 0;
   #lastRequest = 0;
   #isInFlight = false;
@@ -98,6 +102,7 @@ export class ControllerHarness {
         assert(!this.#isInFlight, "two epochs are in flight");
         this.#isInFlight = true;
       }
+      if (effect.type === "plan") this.#plans.push(effect);
       if (effect.type === "respond") {
         assert(
           this.responseTo(effect.callId) === undefined,
@@ -106,6 +111,17 @@ export class ControllerHarness {
         this.responses.push({ callId: effect.callId, message: effect.message });
       } else this.effects.push(effect);
     }
+    if (!this.holdsPlans && this.#plans.length > 0) this.finishPlan();
+  }
+
+  /** Computes the oldest requested plan, as the balancer's thread would. */
+  finishPlan(): void {
+    const { map, pools, before } = assertDefined(this.#plans.shift(), "a requested plan");
+    this.step({
+      type: "planned",
+      base: map,
+      changes: work(buildBalanceTask(map, 1, pools, before)),
+    });
   }
 
   effectsOf<Type extends ControllerEffect["type"]>(type: Type): EffectOf<Type>[] {

@@ -77,6 +77,7 @@ function apply(...commands: Command[]): OsdMap {
 }
 
 test("a preview predicts the movement and the fullest OSD, and changes nothing", () => {
+  start(MAP, { balancer: "off" });
   const events = harness.events;
   const impact = impactOf({ commands: [out(3), out(4)] });
   expect([harness.publishAll(), harness.events]).toEqual([0, events]);
@@ -131,11 +132,12 @@ test("new replicas do not count toward min_size until they are backfilled", () =
 
 test("reverting a change copies nothing for PGs that are still on their old OSDs", () => {
   const pgTemp = pgTable(pgsOn(MAP, 3).map((pg) => [pg, osdsOf(MAP, pg.seed).map(osdId)]));
-  start({ ...withOut(MAP, 3), pgTemp });
+  start({ ...withOut(MAP, 3), pgTemp }, { balancer: "off" });
   expect(impactOf({ commands: [{ type: "osdIn", osds: [osdId(3)] }] }).bytes).toBe(0);
 });
 
 test("a staged preview adds up the movement of each command", () => {
+  start(MAP, { balancer: "off" });
   const purge = { type: "osdPurge", osd: osdId(3), confirm: true } as const;
   const { bytes } = impactOf({ commands: [out(3), down(3), purge], isStaged: true });
   const drained = apply(out(3));
@@ -158,7 +160,8 @@ test.each([
 });
 
 test.each([
-  ["on", out(3), true],
+  ["on", out(3), false],
+  ["on", { type: "poolSet", name: "pool1", size: 4, confirm: false }, true],
   ["off", out(3), false],
   ["on", down(3), false],
 ] as const)(
@@ -170,7 +173,7 @@ test.each([
 );
 
 test("PGs that have not been reported are counted", () => {
-  harness = new ControllerHarness({ elected: { map: MAP } });
+  harness = new ControllerHarness({ elected: { map: MAP }, settings: { balancer: "off" } });
   const impact = impactOf({ commands: [out(3)] });
   expect(impact).toMatchObject({ bytes: 0, unreportedCount: pgsOn(MAP, 3).length });
   expect(impact.fullest).toBeUndefined();

@@ -54,9 +54,11 @@ test("the thread survives a failed task, bounds its queue and computes the same 
   const thread = new BalancerThread(new URL("controller/daemon/balancer-worker.js", BUILD));
   await expectRejection(thread.run({} as BalanceTask), "REMOTE_FAILED");
   const task = buildBalanceTask(unevenMap(), 1);
-  const results = await Promise.allSettled([task, task, task].map((each) => thread.run(each)));
+  const results = await Promise.allSettled(
+    [task, task, task, task].map((each) => thread.run(each)),
+  );
   const value = work(task);
-  expect(results).toMatchObject([{ value }, { value }, { status: "rejected" }]);
+  expect(results).toMatchObject([{ value }, { value }, { value }, { status: "rejected" }]);
   await thread.close();
   await expectRejection(thread.run(task), "INTERRUPTED");
 });

@@ -4,6 +4,7 @@
  */
 
 import { Keyring } from "../../../cluster/auth/keyring.ts";
+import { planUpmaps } from "../../../cluster/balancer/plan.ts";
 import { balanceUpmaps } from "../../../cluster/balancer/upmap.ts";
 import { isClusterError } from "../../../cluster/base/error.ts";
 import { type OsdId, type PeerName, peerName } from "../../../cluster/base/ids.ts";
@@ -197,7 +198,10 @@ export async function runController(
       return wrapTransport?.(messenger, () => controller) ?? messenger;
     },
     settings,
-    balance: async (map, options) => balanceUpmaps(placementMapOf(map), options).changes,
+    balance: async (map, options) =>
+      options.before
+        ? planUpmaps(placementMapOf(options.before), placementMapOf(map))
+        : balanceUpmaps(placementMapOf(map), options).changes,
     fail: env.exit,
     checkpointEpochs: CHECKPOINT_EPOCHS,
   });

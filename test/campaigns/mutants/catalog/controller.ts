@@ -63,6 +63,33 @@ export const CONTROLLER_MUTANTS: readonly Mutant[] = [
     killedBy: { test: "test/cluster/map/undo.test.ts", title: "cannot be undone twice" },
   },
   {
+    name: "controller/upmap-weakens-rule",
+    invariant: "C25: placement ignores an upmap item that violates the rule.",
+    file: "cluster/map/placement.ts",
+    find: "allowsUpmap(constraints, next) ? next : osds",
+    replace: "next",
+    killedBy: {
+      test: "test/controller/core/planning.test.ts",
+      title: "keeps the copies on different hosts",
+    },
+  },
+  {
+    name: "controller/plan-replaces-operator-upmap",
+    invariant: "C25: a plan keeps an operator's upmaps.",
+    file: "cluster/balancer/plan.ts",
+    find: "isPinned(after.map, pg)",
+    replace: "isPinned(after.map, pg) && seed < 0",
+    killedBy: { test: "test/controller/core/planning.test.ts", title: "survive plans" },
+  },
+  {
+    name: "controller/applies-stale-plan",
+    invariant: "C26: a plan for another placement is discarded.",
+    file: "controller/core/planning.ts",
+    find: "hasSamePlacement(job.map, after)",
+    replace: "hasSamePlacement(after, after)",
+    killedBy: { test: "test/controller/core/planning.test.ts", title: "is planned again" },
+  },
+  {
     name: "controller/lowers-erasure-min-size",
     invariant: "C18: min_size stays k+1.",
     file: "cluster/map/validate.ts",

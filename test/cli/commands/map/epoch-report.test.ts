@@ -108,6 +108,7 @@ const FULL: OsdMap = {
   primaryTemp: pgTable([[PG, osdId(1)]]),
   creating: pgTable([[PG, epoch(7)]]),
   erasureProfiles: new Map([[PG.pool, { k: 2, m: 1 }]]),
+  pinnedUpmaps: pgTable([[PG, true]]),
   pinnedPools: new Set([PG.pool]),
   automaticPools: new Map([[PG.pool, true]]),
   checkedLostPgs: pgTable([[PG, { epoch: epoch(1), pgNum: 4 }]]),
