@@ -32,7 +32,7 @@ async function measureCpuMs(count: number, operation: () => Promise<unknown>): P
 }
 
 const request: ProbeRequest = JSON.parse(process.argv[2] ?? "");
-const stores = await openLevelStores(request.directory);
+const stores = await openLevelStores(request.directory, { isLegacyFormat: false });
 const { blobs } = stores;
 const startMs = performance.now();
 const bytes = randomBytes(256 << 10);

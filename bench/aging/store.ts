@@ -37,7 +37,9 @@ export const agingStoreBench: Bench = {
     return await withDirectory("kelp-aging-", async (root) => {
       const prepare = async (name: string, unitCount: number): Promise<ProbeRequest> => {
         const directory = join(root, name);
-        await closeLevelStores(await openLevelStores(directory, { create: true }));
+        await closeLevelStores(
+          await openLevelStores(directory, { create: true, isLegacyFormat: false }),
+        );
         return { directory, blobCount: await addPartitions(directory, unitCount), ...SIZES[scale] };
       };
       const [small, large] = [await prepare("empty", 1), await prepare("aged", count)];

@@ -43,7 +43,7 @@ export interface PartitionOptions {
   readonly maxReads?: number | undefined;
   readonly create?: boolean | undefined;
   /** Writes only what a build without the feature "bulk-load" can read. */
-  readonly isLegacyFormat?: boolean | undefined;
+  readonly isLegacyFormat: boolean;
   /** Verifies and repairs every table, and rebuilds an index that cannot be opened. */
   readonly verifyAll?: boolean | undefined;
   /** Awaited before each repair, which may drop blobs. */

@@ -90,7 +90,7 @@ export class PartitionedBlobStore implements BlobStore {
   private constructor(options: PartitionOptions, index: PartitionIndex) {
     this.#options = options;
     this.#index = index;
-    this.isLegacyFormat = options.isLegacyFormat ?? false;
+    this.isLegacyFormat = options.isLegacyFormat;
     this.files = new FileReader(options.maxReads);
     this.#recovery = new PartitionRecovery(options, index);
   }

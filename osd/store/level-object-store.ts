@@ -86,7 +86,7 @@ export interface LevelObjectStoreOptions {
   readonly onConversionProgress?: (percent: number) => void;
   readonly memory?: StoreMemory;
   /** Writes only what a build without the feature "bulk-load" can read. */
-  readonly isLegacyFormat?: boolean;
+  readonly isLegacyFormat: boolean;
   /** Locks out older builds. Awaited before the store leaves the legacy format. */
   readonly beforeUpgrade?: () => Promise<void>;
 }
@@ -108,7 +108,7 @@ export interface LevelStores {
 /** Opens the components of a store without recovering it, as fsck requires. */
 export function openLevelStores(
   directory: string,
-  options: Omit<LevelObjectStoreOptions, "directory"> = {},
+  options: Omit<LevelObjectStoreOptions, "directory">,
 ): Promise<LevelStores> {
   return openWith({ ...options, directory }, async (stores) => stores);
 }

@@ -51,7 +51,8 @@ export interface StoreCopy {
 export async function openStoreCopy(directory: string): Promise<StoreCopy> {
   const copy = await createScratchCopy(directory);
   try {
-    const store = await openLevelObjectStore({ directory: copy.directory, verifyIndexes: true });
+    const options = { directory: copy.directory, verifyIndexes: true, isLegacyFormat: true };
+    const store = await openLevelObjectStore(options);
     return { store, close: () => store.close().finally(copy.remove) };
   } catch (error) {
     await copy.remove();

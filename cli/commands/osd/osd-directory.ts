@@ -164,7 +164,8 @@ async function createOsd(
     const id = osdId(JSON.parse(json).osd);
     if (metadataDir !== undefined) await attachMetadataDevice(dir, identity, metadataDir);
     const { openLevelObjectStore } = await import("../../../osd/store/level-object-store.ts");
-    const store = await openLevelObjectStore({ directory: storeDirectory(dir), create: true });
+    const directory = storeDirectory(dir);
+    const store = await openLevelObjectStore({ directory, create: true, isLegacyFormat: true });
     await store.close();
     await recordOsd(dir, identity, id);
     return id;

@@ -13,7 +13,11 @@ export async function verifyStoreFiles(store: string): Promise<void> {
   const { directory, remove } = await createScratchCopy(store);
   const repairs: string[] = [];
   const onRepair = (problem: string) => repairs.push(problem);
-  const stores = await openLevelStores(directory, { verifyAll: true, onRepair });
+  const stores = await openLevelStores(directory, {
+    verifyAll: true,
+    onRepair,
+    isLegacyFormat: false,
+  });
   try {
     assert.equal(stores.fileRepairCount, 0, `${store} needed a repair: ${repairs}`);
     await compareWithLevel(join(directory, "partitions"), stores.blobs);

@@ -38,7 +38,7 @@ export async function writeSegments(store: string, segments: NumberedBlob[][]): 
 
 /** Moves each large extent of a closed store to a segment of its own, and indexes it. */
 export async function moveToSegments(store: string): Promise<void> {
-  const stores = await openLevelStores(store);
+  const stores = await openLevelStores(store, { isLegacyFormat: false });
   const large: NumberedBlob[] = [];
   for await (const number of stores.extents.list({ first: 0, end: Number.MAX_SAFE_INTEGER })) {
     const bytes = await stores.extents.read(number);
@@ -50,5 +50,5 @@ export async function moveToSegments(store: string): Promise<void> {
     store,
     large.map((blob) => [blob]),
   );
-  await closeLevelStores(await openLevelStores(store));
+  await closeLevelStores(await openLevelStores(store, { isLegacyFormat: false }));
 }

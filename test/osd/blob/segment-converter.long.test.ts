@@ -11,6 +11,7 @@ import { PartitionIndex } from "../../../osd/blob/partition-index.ts";
 import type { SegmentConverter } from "../../../osd/blob/segment-converter.ts";
 import {
   closeLevelStores,
+  type LevelObjectStoreOptions,
   type LevelStores,
   openLevelObjectStore,
   openLevelStores,
@@ -58,9 +59,9 @@ describe("a store with segments", () => {
     converter().convert({ ...OPTIONS, ...options });
   const countSegments = async () => (await readdir(join(directory, "segments"))).length;
 
-  async function restart(options: Parameters<typeof openLevelStores>[1] = {}): Promise<void> {
+  async function restart(options: Partial<LevelObjectStoreOptions> = {}): Promise<void> {
     await closeLevelStores(stores);
-    stores = await openLevelStores(directory, options);
+    stores = await openLevelStores(directory, { isLegacyFormat: false, ...options });
   }
 
   async function expectBlobs(numbers = NUMBERS): Promise<void> {
@@ -83,12 +84,12 @@ describe("a store with segments", () => {
         await index.batch([{ type, key, value: utf8("damaged record") }], DURABLE);
     }
     await index.close();
-    stores = await openLevelStores(directory);
+    stores = await openLevelStores(directory, { isLegacyFormat: false });
   }
 
   beforeEach(async () => {
     directory = temporaryDirectory();
-    stores = await openLevelStores(directory, { create: true });
+    stores = await openLevelStores(directory, { create: true, isLegacyFormat: false });
     await writeSegments(
       directory,
       SEGMENTS.map((numbers) => numbers.map(blobOf)),
@@ -145,7 +146,7 @@ describe("a store with segments", () => {
     await closeLevelStores(stores);
     const index = join(directory, "segment-index");
     for (const name of await readdir(index)) if (name !== "CURRENT") await rm(join(index, name));
-    const store = await openLevelObjectStore({ directory });
+    const store = await openLevelObjectStore({ directory, isLegacyFormat: false });
     await store.upgradeFormat?.();
     await store.close();
     await expectConverted(directory);
@@ -268,11 +269,11 @@ describe("a store with segments", () => {
 test("offline tools read a half-converted store without changing it", async () => {
   const directory = temporaryDirectory();
   const data = patternOf(MIB, 1);
-  const first = await openLevelObjectStore({ directory, create: true });
+  const first = await openLevelObjectStore({ directory, create: true, isLegacyFormat: false });
   await writeFull(first, await first.open(keyOf("a")), data);
   await first.close();
   await moveToSegments(directory);
-  const stores = await openLevelStores(directory);
+  const stores = await openLevelStores(directory, { isLegacyFormat: false });
   const segments = assertDefined(stores.segments, "the converter");
   await segments.convert({ ...OPTIONS, hasSpaceFor: async () => segments.index.sizes.size > 2 });
   await closeLevelStores(stores);
@@ -290,7 +291,7 @@ test.runIf(canMountTmpfs())("a store converts on a disk without a free byte", as
   const disk = SmallDisk.mount(256 * MIB);
   onTestFinished(() => disk.unmount());
   const { directory } = disk;
-  const first = await openLevelObjectStore({ directory, create: true });
+  const first = await openLevelObjectStore({ directory, create: true, isLegacyFormat: false });
   for (let step = 0; step < 4; step++) await first.space();
   await first.close();
   // These numbers are beyond the search for orphans.
@@ -300,7 +301,7 @@ test.runIf(canMountTmpfs())("a store converts on a disk without a free byte", as
     Array.from({ length: 20 }, (_, at) => [{ number: MIB + at, bytes }]),
   );
   disk.fill();
-  const store = await openLevelObjectStore({ directory });
+  const store = await openLevelObjectStore({ directory, isLegacyFormat: false });
   onTestFinished(() => store.close());
   await store.reclaim(OPTIONS);
   await expectConverted(directory);

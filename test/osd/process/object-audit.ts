@@ -58,7 +58,10 @@ export async function expectOnDisk(
   pool: PoolId,
   contents: Contents,
 ): Promise<void> {
-  const store = await openLevelObjectStore({ directory: storeDirectory(directory) });
+  const store = await openLevelObjectStore({
+    directory: storeDirectory(directory),
+    isLegacyFormat: false,
+  });
   try {
     for (const [name, content] of contents) {
       const { hash, acting } = assertDefined(locate(map, pool, name), "the object's location");

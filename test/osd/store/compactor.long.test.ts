@@ -24,7 +24,7 @@ async function fillStore({ count = 24, size = MIB } = {}) {
   const directory = await mkdtemp(join(tmpdir(), "kelp-compactor-"));
   const disk = { freeBytes: 1 << 30 };
   const open = async () => {
-    const levels = await openLevelStores(directory, { create: true });
+    const levels = await openLevelStores(directory, { create: true, isLegacyFormat: false });
     const freeBytes = async () => disk.freeBytes;
     const compaction = { ...levels, freeBytes, metaFreeBytes: freeBytes };
     const space = async () => ({ totalBytes: 0, usedBytes: 0 });

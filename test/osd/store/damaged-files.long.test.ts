@@ -27,12 +27,12 @@ const SIZES = [8_000, 8_001, 8_002, 20_000];
 const LEVEL_STORE = new URL("../../../build/cluster/kv/level-store.js", import.meta.url);
 
 let directory: string;
-const open = () => openLevelObjectStore({ directory });
+const open = () => openLevelObjectStore({ directory, isLegacyFormat: false });
 const tableOf = (database: string) => largestFile(join(directory, database), ".ldb");
 
 beforeEach(async () => {
   directory = join(temporaryDirectory(), "store");
-  const store = await openLevelObjectStore({ directory, create: true });
+  const store = await openLevelObjectStore({ directory, create: true, isLegacyFormat: false });
   for (const size of SIZES) await write(store, size);
   await store.close();
   await moveToSegments(directory);
@@ -236,7 +236,7 @@ test("a torn write of an object that contains a LevelDB log is not damage", asyn
   }
   await store.close();
   const embedded = await readFile((await largestFile(join(directory, "meta"), ".log")).path);
-  const stores = await openLevelStores(directory);
+  const stores = await openLevelStores(directory, { isLegacyFormat: false });
   await stores.extents.write([{ number: 0, bytes: Buffer.concat([embedded, patternOf(100, 1)]) }]);
   await closeLevelStores(stores);
   const { path, size } = await largestFile(join(directory, "partitions"), ".log");
@@ -259,6 +259,9 @@ describe("damage in the newest journal entry", () => {
     await store.close();
     await flipBit(join(directory, "journal"), (await findNewestEntry()) + 30);
     await cp(join(directory, "journal"), join(old, "journal"));
-    await expectRejection(openLevelObjectStore({ directory: old }), "STORE_CORRUPT");
+    await expectRejection(
+      openLevelObjectStore({ directory: old, isLegacyFormat: false }),
+      "STORE_CORRUPT",
+    );
   });
 });

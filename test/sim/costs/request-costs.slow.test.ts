@@ -141,7 +141,7 @@ class MeteredCluster {
 
   async #openStore(directory: string): Promise<ObjectStore> {
     mkdirSync(directory);
-    const store = await openLevelObjectStore({ directory, create: true });
+    const store = await openLevelObjectStore({ directory, create: true, isLegacyFormat: false });
     store.space = async () => ROOMY_DISK;
     this.#stores.push(store);
     return store;

@@ -137,7 +137,7 @@ export const RECLAIM_MUTANTS: readonly Mutant[] = [
     name: "reclaim/bulk-loads-before-feature",
     invariant: "C12: no table is bulk-loaded before the feature is enabled.",
     file: "osd/blob/partitioned-blob-store.ts",
-    find: "options.isLegacyFormat ?? false",
+    find: "options.isLegacyFormat",
     replace: "false",
     killedBy: { test: PARTITION_TEST, title: "bulk-loads only once enabled" },
   },
