@@ -5,6 +5,7 @@
 import { copyFile, link, mkdir, readdir, stat } from "node:fs/promises";
 import { join } from "node:path";
 import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
+import type { Log } from "../../cluster/base/log.ts";
 import { exists, syncDirectory } from "../../cluster/kv/durable-directory.ts";
 import { renameDurably } from "../../cluster/kv/durable-file.ts";
 import { readDatabaseFiles, type TableFile } from "../../cluster/kv/level-manifest.ts";
@@ -40,6 +41,7 @@ export interface PartitionOptions {
   readonly directory: string;
   /** A partition is sealed once its blobs have this size. */
   readonly partitionBytes: number;
+  readonly log?: Log | undefined;
   readonly maxReads?: number | undefined;
   readonly create?: boolean | undefined;
   /** Writes only what a build without the feature "bulk-load" can read. */

@@ -185,10 +185,12 @@ export class PartitionedBlobStore implements BlobStore {
   }
 
   async #close(): Promise<void> {
-    await this.#rotation?.catch(() => undefined);
-    // If sealing fails, for example on a full disk, the next start repeats it.
-    if (!this.#hasFailed && this.#active?.writer instanceof BulkWriter)
-      await this.#replaceActive(false).catch(() => undefined);
+    try {
+      await this.#rotation;
+      if (this.#active?.writer instanceof BulkWriter) await this.#replaceActive(false);
+    } catch (error) {
+      this.#options.log?.warn("cannot seal the open partition; the next start retries", { error });
+    }
     await this.#indexChanges.drained;
     const parts = [...this.#open.map(({ writer }) => writer), this.#copy, this.#index, this.files];
     await Promise.all(parts.map((part) => part?.close()));

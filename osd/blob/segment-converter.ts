@@ -41,8 +41,12 @@ export class SegmentConverter implements BlobStore {
 
   async read(number: number): Promise<Uint8Array | undefined> {
     if (this.#isConverted) return await this.#partitions.read(number);
-    // A failure may only mean that the blob has just moved, and its segment is gone.
-    const bytes = await this.#readSegment(number).catch(() => undefined);
+    const bytes = await this.#readSegment(number).catch(async (error: unknown) => {
+      // A failure may only mean that the blob has just moved, and its segment is gone.
+      const moved = await this.#partitions.read(number);
+      if (moved === undefined && !this.#isConverted) throw error;
+      return moved;
+    });
     return bytes ?? (await this.#partitions.read(number));
   }
 

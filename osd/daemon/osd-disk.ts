@@ -62,8 +62,7 @@ export function directoryDisk(
         create: osd === undefined,
         isLegacyFormat: format !== BULK_LOAD_FORMAT,
         beforeUpgrade: () => upgradeFormat(directory, BULK_LOAD_FORMAT),
-        onConversionProgress: (percent) =>
-          log?.info(`converting the store in ${directory}: ${percent}% (a restart begins again)`),
+        log,
         onRepair: (problem) => log?.warn(`repairing the store in ${directory}: ${problem}`),
       }).catch((error: unknown) => {
         if (isSystemError(error)) throw fileError(error, "open the store in", directory);

@@ -12,6 +12,7 @@ import { readFile, rm, stat } from "node:fs/promises";
 import { hostname } from "node:os";
 import { join } from "node:path";
 import { ClusterError, isClusterError } from "../../cluster/base/error.ts";
+import type { Log } from "../../cluster/base/log.ts";
 import { openChecksummedStore } from "../../cluster/kv/checksummed-store.ts";
 import { exists, ignoreMissing, syncDirectory } from "../../cluster/kv/durable-directory.ts";
 import { writeDurableFile } from "../../cluster/kv/durable-file.ts";
@@ -82,8 +83,7 @@ export interface LevelObjectStoreOptions {
   readonly verifyIndexes?: boolean;
   /** Called with a description of each damaged file before it is repaired. */
   readonly onRepair?: ((problem: string) => void) | undefined;
-  /** Reports the conversion of an older store, which reads all its extents. */
-  readonly onConversionProgress?: (percent: number) => void;
+  readonly log?: Log | undefined;
   readonly memory?: StoreMemory;
   /** Writes only what a build without the feature "bulk-load" can read. */
   readonly isLegacyFormat: boolean;
@@ -210,7 +210,7 @@ class StoreOpener {
   }
 
   async #openPartitions(): Promise<PartitionedBlobStore> {
-    const { directory, create, verifyAll, onRepair, isLegacyFormat } = this.#options;
+    const { directory, create, verifyAll, onRepair, isLegacyFormat, log } = this.#options;
     const options = {
       directory: join(directory, "partitions"),
       partitionBytes: await new DiskSpace(directory).choosePartitionBytes(),
@@ -218,6 +218,7 @@ class StoreOpener {
       create,
       verifyAll,
       isLegacyFormat,
+      log,
       async beforeRepair(problem: string) {
         await countRepair(directory);
         onRepair?.(`partition ${problem}`);
@@ -225,7 +226,9 @@ class StoreOpener {
     };
     const unpartitioned = join(directory, "extent");
     if ((await exists(unpartitioned)) && !(await exists(options.directory))) {
-      await convertExtentDatabase(unpartitioned, options, this.#options.onConversionProgress);
+      await convertExtentDatabase(unpartitioned, options, (percent) =>
+        log?.info(`converting the store in ${directory}: ${percent}% (a restart begins again)`),
+      );
     }
     // Only a completed conversion has an index, so it must not be created beside the old database.
     const isConverted = await exists(unpartitioned);

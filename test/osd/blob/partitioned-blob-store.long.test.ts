@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { afterEach, describe, expect, onTestFinished, test, vi } from "vitest";
 import { utf8 } from "../../../cluster/base/bytes.ts";
+import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import { createPrng, randomInt } from "../../../cluster/base/prng.ts";
 import { Latch } from "../../../cluster/base/waiters.ts";
 import { LevelStore, openLevelStore } from "../../../cluster/kv/level-store.ts";
@@ -237,6 +238,17 @@ test("seals a legacy partition that is being created while bulk loading is enabl
   await fixture.store.write([blobOf(2)]);
   expect(existsSync(join(await fixture.pathOf(-1), BULK_TABLE))).toBe(true);
   await fixture.expectExactly([1, 2]);
+});
+
+test("logs a failure to seal at shutdown, and seals at the next start", async () => {
+  const fixture = await Fixture.create();
+  const [warn, error] = [vi.fn(), new Error("no space left on device")];
+  await fixture.restart({ log: { ...SILENT_LOG, warn } });
+  await fixture.store.write([blobOf(1)]);
+  vi.spyOn(BulkTable.prototype, "seal").mockRejectedValueOnce(error);
+  await fixture.restart();
+  expect(warn.mock.calls).toEqual([[expect.any(String), { error }]]);
+  expect(await fixture.listWithLevel()).toEqual([1]);
 });
 
 describe("cleaning", () => {

@@ -221,6 +221,7 @@ describe("a store with segments", () => {
     ["badly indexed", 100, () => damage("segment-index", "b", "put")],
   ])("keeps a %s segment until its unreadable blob is deleted", async (_, number, inject) => {
     await inject();
+    await expect(stores.blobs.read(number)).rejects.toMatchObject({ code: "STORE_CORRUPT" });
     const warn = vi.fn();
     for (let pass = 0; pass < 2; pass++) await convert({ log: { ...SILENT_LOG, warn } });
     expect([await countSegments(), warn.mock.calls.length]).toEqual([1, 1]);
