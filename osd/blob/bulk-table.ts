@@ -19,6 +19,7 @@ import { syncDirectory } from "../../cluster/kv/durable-directory.ts";
 import { writeDurableFile } from "../../cluster/kv/durable-file.ts";
 import { encodeManifest, encodeTableEnd, finishBlock } from "../../cluster/kv/level-builder.ts";
 import { readDamagedFile } from "../../cluster/kv/level-check.ts";
+import { parseManifest } from "../../cluster/kv/level-manifest.ts";
 import { correctBlock } from "../../cluster/kv/level-salvage.ts";
 import {
   type BlockHandle,
@@ -109,6 +110,16 @@ export class BulkTable {
     return problem === undefined && intact.length === count;
   }
 
+  /** Verifies the files that only LevelDB reads. An unreadable one counts as damaged. */
+  async hasManifest(): Promise<boolean> {
+    const read = (name: string) => readFile(join(this.#directory, name)).catch(() => Buffer.of());
+    const name = /^(MANIFEST-\d+)\n$/.exec(String(await read("CURRENT")))?.[1];
+    const manifest = name === undefined ? undefined : await parseManifest([await read(name)]);
+    // Opening the partition with LevelDB replaces the manifest. Its last record then names a log.
+    if (name !== MANIFEST && !manifest?.logNumber) return false;
+    return manifest?.tables.get(BULK_TABLE)?.size === (await stat(this.path)).size;
+  }
+
   /** Seals the table with all blobs that are intact or have only one flipped bit. */
   async recover(wasSealed: boolean, beforeRepair: (problem: string) => Promise<void>) {
     const { table, intact, damaged, problem } = await this.#scan(wasSealed);
@@ -118,7 +129,9 @@ export class BulkTable {
     const entries = new Map(intact.map((entry) => [entry.number, entry]));
     let end = alignToPage(table.byteLength);
     // A client can craft a blob that, once torn, seems to have a flipped bit in its number.
+    const lastAppendAt = intact.findLast(({ offset }) => table[offset - 1] === 1)?.offset ?? 0;
     for (const range of problem === undefined ? [] : damaged) {
+      if (!wasSealed && range.offset > lastAppendAt) break;
       const block = correctBlock(table, blockOf(range));
       if (block === undefined) continue;
       const number = decodeBlobKey(block.subarray(KEY_AT));

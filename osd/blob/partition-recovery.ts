@@ -87,8 +87,12 @@ export class PartitionRecovery {
       names.delete(name);
     }
     const partitions: Partition[] = [];
-    for (const name of [...names].sort())
-      partitions.push(await this.#recover(name, records.get(name)));
+    for (const name of [...names].sort()) {
+      // A partition gets its record before its first blob. With neither, it was being created.
+      if (records.has(name) || (await hasNonEmptyFile(this.#pathOf(name), /\.(?:ldb|log)$/)))
+        partitions.push(await this.#recover(name, records.get(name)));
+      else await this.remove(name);
+    }
     return partitions;
   }
 
@@ -101,12 +105,13 @@ export class PartitionRecovery {
         : await this.#repair(name);
       const isUnlisted = (await this.#index.planHolders(name, true)).length > 0;
       if (isUnlisted) await this.#options.beforeRepair(`${name} lacks index records`);
-      return isDamaged || isUnlisted ? await this.reindex(name) : record;
+      const hasBadManifest = table !== undefined && !isDamaged && !(await table.hasManifest());
+      if (hasBadManifest) await this.#options.beforeRepair(`${name} has a damaged manifest`);
+      return isDamaged || isUnlisted || hasBadManifest ? await this.reindex(name) : record;
     }
-    if (table === undefined && (record !== undefined || (await hasLogRecords(this.#pathOf(name)))))
+    const isOpen = record !== undefined;
+    if (table === undefined && (isOpen || (await hasNonEmptyFile(this.#pathOf(name), /\.log$/))))
       await this.replayLog(name);
-    // A partition gets its record before its first blob.
-    const isOpen = record !== undefined || (table && (await stat(table.path)).size === 0);
     return await this.reindex(name, !isOpen);
   }
 
@@ -205,9 +210,9 @@ function adviseRepair(cause: unknown): never {
   throw new ClusterError("STORE_CORRUPT", message, { cause });
 }
 
-async function hasLogRecords(directory: string): Promise<boolean> {
+async function hasNonEmptyFile(directory: string, pattern: RegExp): Promise<boolean> {
   for (const name of await readdir(directory)) {
-    if (name.endsWith(".log") && (await stat(join(directory, name))).size > 0) return true;
+    if (pattern.test(name) && (await stat(join(directory, name))).size > 0) return true;
   }
   return false;
 }

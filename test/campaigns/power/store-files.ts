@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { readdir } from "node:fs/promises";
 import { join } from "node:path";
 import type { BlobStore } from "../../../osd/blob/blob-store.ts";
-import { listTables, PARTITION_NAME } from "../../../osd/blob/partition-files.ts";
+import { PARTITION_NAME } from "../../../osd/blob/partition-files.ts";
 import { fsck } from "../../../osd/store/fsck.ts";
 import { closeLevelStores, openLevelStores } from "../../../osd/store/level-object-store.ts";
 import { createScratchCopy } from "../../../osd/store/offline-store.ts";
@@ -34,8 +34,6 @@ async function compareWithLevel(partitions: string, blobs: BlobStore): Promise<v
   const names = (await readdir(partitions)).filter((name) => PARTITION_NAME.test(name));
   for (const name of names.sort().reverse()) {
     const directory = join(partitions, name);
-    // A cut while a partition is being created leaves a directory without data.
-    if ((await listTables(directory)).length === 0) continue;
     const live = [...(await readWithLevel(directory))].filter(([number]) => unseen.delete(number));
     const expected = await Promise.all(live.map(([number]) => blobs.read(number)));
     for (const [at, [number, bytes]] of live.entries())

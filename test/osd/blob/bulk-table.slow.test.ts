@@ -130,6 +130,11 @@ describe("an unsealed table", () => {
     const { directory, edit } = await createTable([[{ number: 5, bytes }]]);
     await edit((table) => table.fill(0, PAGE, 2 * PAGE));
     expect(await recover(directory, false)).toEqual({ numbers: [], repairs: 0 });
+    expect(await recover(directory, true)).toEqual({ numbers: [], repairs: 0 });
+
+    const damaged = await createTable([[blobOf(2)], [blobOf(3)], [{ number: 5, bytes }]]);
+    await damaged.edit((table) => flipBit(table, 100).fill(0, 5 * PAGE, 6 * PAGE));
+    expect(await recover(damaged.directory, false)).toEqual({ numbers: [2, 3], repairs: 1 });
   });
 
   test("survives an attempt to open it with LevelDB", async () => {

@@ -1,6 +1,6 @@
 /** These tests run on real LevelDB, with tiny partitions. */
 import { cpSync, existsSync } from "node:fs";
-import { open, readdir, rm, stat, truncate, writeFile } from "node:fs/promises";
+import { mkdir, open, readdir, rm, stat, truncate, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { afterEach, describe, expect, onTestFinished, test, vi } from "vitest";
@@ -14,6 +14,7 @@ import { BULK_TABLE, BulkTable } from "../../../osd/blob/bulk-table.ts";
 import { FileReader } from "../../../osd/blob/file-reader.ts";
 import { KvBlobStore } from "../../../osd/blob/kv-blob-store.ts";
 import {
+  createPartitionName,
   EXTENT_STORE_OPTIONS,
   PARTITION_NAME,
   TableScanner,
@@ -21,7 +22,7 @@ import {
 import { convertExtentDatabase, openIndexDatabase } from "../../../osd/blob/partition-recovery.ts";
 import { PartitionedBlobStore } from "../../../osd/blob/partitioned-blob-store.ts";
 import { recordSyncs } from "../../cluster/kv/recorded-syncs.ts";
-import { largestFile } from "../../harness/corrupt-file.ts";
+import { flipBit, largestFile } from "../../harness/corrupt-file.ts";
 import { temporaryDirectory } from "../../harness/temporary-directory.ts";
 import { readWithLevel } from "./stock-level.ts";
 
@@ -340,7 +341,51 @@ test.each(FORMATS)(
   },
 );
 
+test("a start removes the partitions whose creation was interrupted", async () => {
+  const fixture = await Fixture.create([1]);
+  const names = await fixture.names();
+  for (const files of [[], ["CURRENT"], [BULK_TABLE], ["MANIFEST-000001", "000003.log"]]) {
+    const directory = join(fixture.options.directory, createPartitionName(2));
+    await mkdir(directory);
+    for (const file of files) await writeFile(join(directory, file), "");
+  }
+  await fixture.restart();
+  expect([await fixture.names(), fixture.repairs]).toEqual([names, []]);
+});
+
 describe("damage", () => {
+  test.each<[string, string, (path: string) => Promise<unknown>]>([
+    ["missing", "MANIFEST", rm],
+    ["corrupt", "MANIFEST", (path) => flipBit(path, 12)],
+    ["truncated", "MANIFEST", async (path) => truncate(path, (await stat(path)).size - 1)],
+    ["missing", "CURRENT", rm],
+    ["corrupt", "CURRENT", (path) => flipBit(path, 12)],
+  ])("a full verification restores a %s %s", async (_, prefix, inject) => {
+    const fixture = await Fixture.create([1, 2]);
+    await fixture.store.delete([2]);
+    const directory = await fixture.pathOf(0);
+    // The second round damages the files that LevelDB has written in the first.
+    for (const repairs of [1, 2]) {
+      for (const name of await readdir(directory))
+        if (name.startsWith(prefix)) await inject(join(directory, name));
+      await fixture.restart({ verifyAll: true });
+      await fixture.restart({ verifyAll: true });
+      expect(fixture.repairs).toHaveLength(repairs);
+      expect(await fixture.listWithLevel()).toEqual([1, 2]);
+      await fixture.expectExactly([1]);
+    }
+  });
+
+  test.each(FORMATS)("$format: an open partition without a record is kept", async ({ create }) => {
+    const running = await create();
+    await running.store.write([blobOf(1)]);
+    const key = utf8(`p${(await running.names())[0]}`);
+    await running.index.batch([{ type: "delete", key }], DURABLE);
+    const fixture = running.copy();
+    await fixture.restart();
+    await fixture.expectExactly([1]);
+  });
+
   test.each(["lost", "corrupt", "stale"])(
     "a %s index record loses no blob",
     SLOW,

@@ -142,6 +142,22 @@ export const RECLAIM_MUTANTS: readonly Mutant[] = [
     killedBy: { test: PARTITION_TEST, title: "bulk-loads only once enabled" },
   },
   {
+    name: "reclaim/repair-corrects-last-append",
+    invariant: "R17: the last append is not corrected, even if an earlier one is.",
+    file: "osd/blob/bulk-table.ts",
+    find: "range.offset > lastAppendAt",
+    replace: "range.offset === lastAppendAt",
+    killedBy: { test: BULK_TEST, title: "does not correct a torn blob" },
+  },
+  {
+    name: "reclaim/removes-unrecorded-partition",
+    invariant: "R13: a partition that has lost its record keeps its blobs.",
+    file: "osd/blob/partition-recovery.ts",
+    find: "(?:ldb|log)",
+    replace: "ldb",
+    killedBy: { test: PARTITION_TEST, title: "without a record is kept" },
+  },
+  {
     name: "reclaim/trusts-flush",
     invariant: "R13: a copy replaces its sources only if its tables hold every blob.",
     file: "osd/blob/partition-writer.ts",
