@@ -1,8 +1,10 @@
-/** Fuzzes the bucket index methods that store copies and track pending versions. */
+/** Fuzzes batched calls, and the bucket index methods that store copies and track pending versions. */
+import { deepStrictEqual } from "node:assert";
 import { indexClass } from "../../../client/class/bucket-index/index-class.ts";
 import { type ClassMethod, call, decodeOutput } from "../../../client/class/class-method.ts";
 import { assert } from "../../../cluster/base/assert.ts";
 import { EMPTY_BYTES } from "../../../cluster/base/bytes.ts";
+import type { CallStep } from "../../../cluster/message/osd-op.ts";
 import {
   AUTHORIZED,
   BUCKET,
@@ -52,7 +54,35 @@ function fuzzMethod<Input>(method: ClassMethod<Input, unknown>, valid: NoInfer<I
   };
 }
 
+/** A batch either fails as a whole, or has the results and effects of its calls (invariant G46). */
+function fuzzBatch<Input>(method: ClassMethod<Input, unknown>, valid: NoInfer<Input>): RunTrial {
+  return async (trial) => {
+    const [batched, serial] = [await IndexFixture.start(), await IndexFixture.start()];
+    for (const shard of [batched, serial]) await shard.callOk(indexClass.put, PUT);
+    const intact = call(method, valid);
+    const steps = [intact, { ...intact, input: encodeInput(trial, method.input, valid) }, intact];
+    const results = await batched.operate(
+      steps.map((step): CallStep => ({ ...step, type: "tryCall" })),
+    );
+    if (!Array.isArray(results)) {
+      assert(results.code !== "CLASS_FAILED", results.detail);
+      return false;
+    }
+    for (const [at, step] of steps.entries()) {
+      const alone = await serial.operate([step]);
+      const expected = Array.isArray(alone) ? alone[0] : { type: "refused", detail: alone.detail };
+      deepStrictEqual(results[at], expected);
+    }
+    deepStrictEqual(batched.object, serial.object);
+    return results.every(({ type }) => type === "output");
+  };
+}
+
 export const indexTarget = trialTarget({
+  IndexBatchGet: fuzzBatch(indexClass.get, { ...KEY, selector: CURRENT }),
+  // The index bounds only the size of a copy. A gateway measures that of any other version.
+  IndexBatchPut: fuzzBatch(indexClass.put, { ...PUT, copy }),
+  IndexBatchRemove: fuzzBatch(indexClass.remove, { ...KEY, selector: CURRENT, owner: "a" }),
   IndexConfigure: fuzzMethod(indexClass.configure, { ...SHARD, generation: 3 }),
   IndexPutCopy: fuzzMethod(indexClass.put, { ...PUT, copy }),
   IndexImport: fuzzMethod(indexClass.put, {

@@ -35,7 +35,15 @@ import {
   union,
 } from "../../../cluster/wire/codec.ts";
 import { CodecError } from "../../../cluster/wire/codec-error.ts";
-import { encodeFrame, type Frame, FrameDecoder, HEADER_SIZE } from "../../../cluster/wire/frame.ts";
+import {
+  encodeFrame,
+  FLAG_RESPONSE,
+  FLAG_UNVERIFIED,
+  type Frame,
+  FrameDecoder,
+  HEADER_SIZE,
+  TRANSPORT_FRAMES,
+} from "../../../cluster/wire/frame.ts";
 import {
   HandshakeAcceptor,
   HandshakeError,
@@ -58,6 +66,7 @@ const HANDSHAKE_COUNT = 50_000 * SCALE;
 
 const LIMITS = { maxControlSize: 512, maxPayloadSize: 2048 };
 const HEADER = { flags: 0, correlation: 1, timeoutMs: 0 };
+const UNVERIFIED_RESPONSE = FLAG_RESPONSE | FLAG_UNVERIFIED;
 
 const everything = record({
   numbers: tuple(u8, u32, u53, u64),
@@ -114,7 +123,7 @@ describe("fuzzing", () => {
   test(`${FRAME_COUNT} streams of frames`, () => {
     const prng = createPrng(1);
     const frames = validFrames();
-    const tally = { frames: 0, messages: 0, errors: 0 };
+    const tally = { frames: 0, messages: 0, corrupt: 0, errors: 0 };
     let largest = 0;
     for (let count = 0; count < FRAME_COUNT; count += BLOCK_COUNT) {
       const streams = Array.from({ length: BLOCK_COUNT }, () => corruptStream(prng, frames));
@@ -126,6 +135,7 @@ describe("fuzzing", () => {
     // Check that every outcome was exercised often.
     expect(tally.frames).toBeGreaterThan(FRAME_COUNT / 20);
     expect(tally.messages).toBeGreaterThan(FRAME_COUNT / 100);
+    expect(tally.corrupt).toBeGreaterThan(FRAME_COUNT / 100);
     expect(tally.errors).toBeGreaterThan(FRAME_COUNT / 4);
     expect(largest).toBe(LIMITS.maxPayloadSize);
   });
@@ -189,8 +199,9 @@ function validFrames(): Uint8Array[] {
   const prng = createPrng(4);
   return Array.from({ length: 30 }, (_, index) => {
     const payload = randomBytes(prng, [0, 1, 100, 2048][index % 4] ?? 0);
+    const flags = [0, FLAG_RESPONSE, FLAG_UNVERIFIED][index % 5] ?? UNVERIFIED_RESPONSE;
     const encoded = encodeFrame(
-      HEADER,
+      { ...HEADER, flags },
       (out) =>
         index % 3 === 0
           ? registry.encode(out, { type: "first", text: `${index}` })
@@ -280,6 +291,7 @@ function withValidHeaderChecksum(frame: Uint8Array): Uint8Array {
 interface StreamTally {
   frames: number;
   messages: number;
+  corrupt: number;
   errors: number;
 }
 
@@ -312,6 +324,11 @@ function checkFrame(frame: Frame, tally: StreamTally): void {
   const { type, control, payload } = frame;
   if (control.byteLength > LIMITS.maxControlSize || payload.byteLength > LIMITS.maxPayloadSize) {
     throw new RangeError("frame exceeds the limits");
+  }
+  if (type === TRANSPORT_FRAMES.CORRUPT) {
+    expect([frame.flags, payload.length]).toEqual([UNVERIFIED_RESPONSE, 0]);
+    tally.corrupt += 1;
+    return;
   }
   registry.decode(type, control);
   tally.messages += 1;

@@ -1,6 +1,8 @@
 /** Writes segment files as older builds did with `--blob-store files`, before their first checkpoint. */
 import { mkdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
+import { assert, assertDefined } from "../../../cluster/base/assert.ts";
+import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import { openLevelStore } from "../../../cluster/kv/level-store.ts";
 import { appendChecksum } from "../../../cluster/kv/record-checksum.ts";
 import { encode, list, record, u32, u53 } from "../../../cluster/wire/codec.ts";
@@ -51,4 +53,21 @@ export async function moveToSegments(store: string): Promise<void> {
     large.map((blob) => [blob]),
   );
   await closeLevelStores(await openLevelStores(store, { isLegacyFormat: false }));
+}
+
+/** Leaves half of a closed store's large extents in segments, and half in mixed partitions. */
+export async function makeHalfConverted(store: string): Promise<void> {
+  await moveToSegments(store);
+  const stores = await openLevelStores(store, { isLegacyFormat: false });
+  const segments = assertDefined(stores.segments, "the converter");
+  const { sizes } = segments.index;
+  const count = sizes.size;
+  await segments.convert({
+    log: SILENT_LOG,
+    isUrgent: () => false,
+    hasSpaceFor: async () => sizes.size > count / 2,
+    throttle: async () => {},
+  });
+  await closeLevelStores(stores);
+  assert(sizes.size > 0 && sizes.size < count, `${sizes.size} of ${count} segments are left`);
 }

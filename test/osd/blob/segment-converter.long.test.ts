@@ -26,7 +26,7 @@ import {
 import { hashFiles } from "../../harness/corrupt-file.ts";
 import { temporaryDirectory } from "../../harness/temporary-directory.ts";
 import { canMountTmpfs, SmallDisk } from "../../monitor/process/small-disk.ts";
-import { moveToSegments, segmentPath, writeSegments } from "./legacy-segments.ts";
+import { makeHalfConverted, segmentPath, writeSegments } from "./legacy-segments.ts";
 
 const MIB = 1 << 20;
 const DURABLE = { durable: true };
@@ -273,11 +273,7 @@ test("offline tools read a half-converted store without changing it", async () =
   const first = await openLevelObjectStore({ directory, create: true, isLegacyFormat: false });
   await writeFull(first, await first.open(keyOf("a")), data);
   await first.close();
-  await moveToSegments(directory);
-  const stores = await openLevelStores(directory, { isLegacyFormat: false });
-  const segments = assertDefined(stores.segments, "the converter");
-  await segments.convert({ ...OPTIONS, hasSpaceFor: async () => segments.index.sizes.size > 2 });
-  await closeLevelStores(stores);
+  await makeHalfConverted(directory);
 
   const before = await hashFiles(directory);
   for await (const { text } of fsckDirectory({ directory })) expect.fail(text);

@@ -158,6 +158,14 @@ export const RECLAIM_MUTANTS: readonly Mutant[] = [
     killedBy: { test: PARTITION_TEST, title: "without a record is kept" },
   },
   {
+    name: "reclaim/upgrade-ignores-rotation",
+    invariant: "R17: no legacy partition takes writes once bulk loading is enabled.",
+    file: "osd/blob/partitioned-blob-store.ts",
+    find: "another legacy partition.\n    await this.#rotation;",
+    replace: "another legacy partition.",
+    killedBy: { test: PARTITION_TEST, title: "that is being created while bulk loading" },
+  },
+  {
     name: "reclaim/trusts-flush",
     invariant: "R13: a copy replaces its sources only if its tables hold every blob.",
     file: "osd/blob/partition-writer.ts",

@@ -45,4 +45,12 @@ export const SEGMENT_MUTANTS: readonly Mutant[] = [
     replace: ") return;",
     killedBy: { test: TEST, title: "in the legacy format" },
   },
+  {
+    name: "segments/hides-repair-from-older-build",
+    invariant: "R7: after a rollback, the older build rebuilds a repaired segment index.",
+    file: "osd/store/level-object-store.ts",
+    find: "name === SEGMENT_INDEX",
+    replace: "name === SEGMENTS",
+    killedBy: { test: TEST, title: "leaves the marker" },
+  },
 ];
