@@ -57,7 +57,8 @@ export function writeU53BE(bytes: Uint8Array, offset: number, value: number): vo
 }
 
 export function readU53BE({ buffer, byteOffset, byteLength }: Uint8Array, offset: number): number {
-  return Number(new DataView(buffer, byteOffset, byteLength).getBigUint64(offset));
+  const view = new DataView(buffer, byteOffset, byteLength);
+  return view.getUint32(offset) * 2 ** 32 + view.getUint32(offset + 4);
 }
 
 export function equalBytes(left: Uint8Array, right: Uint8Array): boolean {

@@ -108,7 +108,7 @@ const UNSYNCED: { readonly sync: boolean } = Object.create({ sync: false });
 const heldLocks = new Set<string>();
 
 export class LevelStore implements KvStore {
-  readonly #directory: string;
+  readonly directory: string;
   readonly #database: Database;
   readonly #lockPath: string;
   readonly #repairer: TableRepairer | undefined;
@@ -133,17 +133,13 @@ export class LevelStore implements KvStore {
     lockPath: string,
     repairer?: TableRepairer,
   ) {
-    this.#directory = options.directory;
+    this.directory = options.directory;
     this.#allowsSyncReads = options.allowSyncReads ?? true;
     this.#manifestGrowthBytes = options.manifestGrowthBytes ?? MANIFEST_GROWTH_BYTES;
     this.#database = database;
     this.#lockPath = lockPath;
     this.#repairer = repairer;
     heldLocks.add(lockPath);
-  }
-
-  get directory(): string {
-    return this.#directory;
   }
 
   /** Set once a table is known to be damaged. The next `openLevelStore` repairs it. */
@@ -291,7 +287,7 @@ export class LevelStore implements KvStore {
     try {
       await this.#database.close();
     } catch (error) {
-      throw storeError(error, "close", this.#directory);
+      throw storeError(error, "close", this.directory);
     }
   }
 
@@ -341,7 +337,7 @@ export class LevelStore implements KvStore {
         "length" in target ? target.map((key) => ({ gte: key, lte: key })) : [target],
       );
     }
-    return storeError(error, "read", this.#directory);
+    return storeError(error, "read", this.directory);
   }
 
   async #write(writes: readonly Write[], sync: boolean): Promise<void> {
@@ -354,13 +350,13 @@ export class LevelStore implements KvStore {
       const isReopenDue = this.#groupsUntilManifestCheck < 0 && (await this.#prepareReopen());
       await this.#database.batch(operations, sync ? SYNCED : UNSYNCED);
       // The bundled LevelDB 1.20 calls plain fsync(2) on macOS.
-      if (sync && needsDriveCacheFlush()) await syncDirectory(this.#directory);
+      if (sync && needsDriveCacheFlush()) await syncDirectory(this.directory);
       if (isReopenDue && writes.length > 0 && this.#pinCount === 0) {
         this.#reopening = this.#reopen();
         await this.#reopening;
       }
     } catch (error) {
-      throw storeError(error, "write to", this.#directory);
+      throw storeError(error, "write to", this.directory);
     }
   }
 
@@ -371,7 +367,7 @@ export class LevelStore implements KvStore {
   async #prepareReopen(): Promise<boolean> {
     if (this.#pinCount > 0) return false;
     this.#groupsUntilManifestCheck = GROUPS_PER_MANIFEST_CHECK;
-    const bytes = await measureManifest(this.#directory);
+    const bytes = await measureManifest(this.directory);
     this.#maxManifestBytes ??= 2 * bytes + this.#manifestGrowthBytes;
     if (bytes <= this.#maxManifestBytes) return false;
     await this.#database.compactRange(EMPTY_BYTES, EMPTY_BYTES);
@@ -385,11 +381,11 @@ export class LevelStore implements KvStore {
         await new Promise<void>((resolve) => (this.#onRangeReadsDone = resolve));
       await this.#database.close();
       // LevelDB would accept a truncated manifest (invariant R8).
-      await readDatabaseFiles(this.#directory);
+      await readDatabaseFiles(this.directory);
       await this.#database.open({ createIfMissing: false });
-      await syncDirectory(this.#directory);
+      await syncDirectory(this.directory);
     } catch (error) {
-      throw storeError(error, "reopen", this.#directory);
+      throw storeError(error, "reopen", this.directory);
     }
     this.#maxManifestBytes = undefined;
     this.#groupsUntilManifestCheck = 0;
@@ -398,7 +394,7 @@ export class LevelStore implements KvStore {
 
   #requireOpen(): void {
     if (this.#closing === undefined) return;
-    throw new ClusterError("STORE_CLOSED", `the store in ${this.#directory} is closed`);
+    throw new ClusterError("STORE_CLOSED", `the store in ${this.directory} is closed`);
   }
 }
 

@@ -2,7 +2,7 @@
  * A blob store on one key-value store, for OSDs in memory. Each blob is one value, keyed by its
  * number as a big-endian u64. Partitions on disk (partitioned-blob-store.ts) have the same keys.
  */
-import { writeU53BE } from "../../cluster/base/bytes.ts";
+import { readU53BE, writeU53BE } from "../../cluster/base/bytes.ts";
 import type { KvStore, Write } from "../../cluster/kv/store.ts";
 import type { BlobRange, BlobStore, NumberedBlob } from "./blob-store.ts";
 
@@ -53,6 +53,5 @@ export function blobKey(number: number): Uint8Array {
 }
 
 export function decodeBlobKey(key: Uint8Array): number {
-  const view = Buffer.from(key.buffer, key.byteOffset, key.byteLength);
-  return view.readUInt32BE(0) * 2 ** 32 + view.readUInt32BE(4);
+  return readU53BE(key, 0);
 }

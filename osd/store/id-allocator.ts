@@ -23,7 +23,6 @@ import { ALLOCATOR_KEY, kindRange, numberedKey, numberOfKey } from "./meta-keys.
 
 /** Twice the store's 64 MiB of transactions in flight, in extents of 1 KiB. */
 const MAX_UNAPPLIED_EXTENTS = 1 << 17;
-const DELETES_PER_BATCH = 10_000;
 const DURABLE = { durable: true };
 
 /** Version 1 (no journal, untagged omap values) is not supported. */
@@ -80,11 +79,15 @@ export class IdAllocator {
     const appliedEnd = Math.max(lowWaterMark, ...covered.map(({ end }) => end));
     // The search is bounded, because a damaged key in the blob store can be any number.
     const recent = { first: lowWaterMark, end: appliedEnd + MAX_UNAPPLIED_EXTENTS };
-    let storedEnd = 0;
-    for await (const number of blobs.list(recent)) storedEnd = Math.max(storedEnd, number + 1);
-    const next = Math.max(appliedEnd, storedEnd);
-    const orphans = findGaps(covered, { first: lowWaterMark, end: storedEnd });
-    await removeExtents(blobs, orphans);
+    const orphans = new Set<number>();
+    let next = appliedEnd;
+    for await (const number of blobs.list(recent)) {
+      orphans.add(number);
+      next = Math.max(next, number + 1);
+    }
+    for (const { first, end } of covered)
+      for (let number = first; number < end; number++) orphans.delete(number);
+    if (orphans.size > 0) await blobs.delete([...orphans]);
     const advanced = { ...state, lowWaterMark: next };
     if (next > lowWaterMark || covered.length > 0)
       await meta.batch([...covered.map(deleteAppliedRange), putAllocatorState(advanced)], DURABLE);
@@ -174,29 +177,4 @@ export function putAppliedRange({ first, end }: ExtentRange): Write {
 
 function deleteAppliedRange({ first }: ExtentRange): Write {
   return { type: "delete", key: numberedKey("n", first) };
-}
-
-/** Returns the parts of `range` that no range in `covered` contains. `covered` must be sorted. */
-export function findGaps(covered: readonly ExtentRange[], range: ExtentRange): ExtentRange[] {
-  const gaps: ExtentRange[] = [];
-  let { first } = range;
-  for (const { first: from, end } of [...covered, { first: range.end, end: range.end }]) {
-    if (from > first) gaps.push({ first, end: Math.min(from, range.end) });
-    first = Math.max(first, end);
-    if (first >= range.end) break;
-  }
-  return gaps;
-}
-
-async function removeExtents(blobs: BlobStore, ranges: readonly ExtentRange[]): Promise<void> {
-  let batch: number[] = [];
-  for (const { first, end } of ranges) {
-    for (let number = first; number < end; number++) {
-      batch.push(number);
-      if (batch.length < DELETES_PER_BATCH) continue;
-      await blobs.delete(batch);
-      batch = [];
-    }
-  }
-  if (batch.length > 0) await blobs.delete(batch);
 }

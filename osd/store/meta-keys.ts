@@ -14,7 +14,9 @@
  */
 import {
   concatBytes,
+  EMPTY_BYTES,
   prependByte,
+  readU53BE,
   transientBytes,
   utf8,
   writeU53BE,
@@ -33,22 +35,23 @@ export const ALLOCATOR_KEY: Uint8Array = utf8("m");
 
 /** Builds a key from a kind and a number. For kind "r", this is the prefix of an omap's entries. */
 export function numberedKey(kind: "l" | "n" | "r" | "t", number: number): Uint8Array {
-  const key = transientBytes(1 + NUMBER_SIZE);
+  return buildKey(kind, number, EMPTY_BYTES);
+}
+
+function buildKey(kind: KeyKind, number: number, suffix: Uint8Array): Uint8Array {
+  const key = transientBytes(OBJECT_PREFIX_SIZE + suffix.byteLength);
   key[0] = kind.charCodeAt(0);
   writeU53BE(key, 1, number);
+  key.set(suffix, OBJECT_PREFIX_SIZE);
   return key;
 }
 
 export function numberOfKey(key: Uint8Array): number {
-  return readNumber(key, 1);
+  return readU53BE(key, 1);
 }
 
 export function omapKey(omapId: number, key: Uint8Array): Uint8Array {
-  const recordKey = transientBytes(OBJECT_PREFIX_SIZE + key.byteLength);
-  recordKey[0] = 0x72; // "r"
-  writeU53BE(recordKey, 1, omapId);
-  recordKey.set(key, OBJECT_PREFIX_SIZE);
-  return recordKey;
+  return buildKey("r", omapId, key);
 }
 
 export function isOmapKey(key: Uint8Array): boolean {
@@ -61,11 +64,7 @@ export function stripOmapPrefix(key: Uint8Array): Uint8Array {
 
 /** Builds the key of an object head. An empty position gives the start of the pool. */
 export function objectKey(pool: PoolId, position: Position): Uint8Array {
-  const key = transientBytes(OBJECT_PREFIX_SIZE + position.byteLength);
-  key[0] = 0x6f; // "o"
-  writeU53BE(key, 1, pool);
-  key.set(position, OBJECT_PREFIX_SIZE);
-  return key;
+  return buildKey("o", pool, position);
 }
 
 export function markKey(mark: Mark, headKey: Uint8Array): Uint8Array {
@@ -90,7 +89,7 @@ export function freesSpace({ type, key }: Write): boolean {
 }
 
 export function poolOfKey(key: Uint8Array): PoolId {
-  return poolId(readNumber(key, 1));
+  return poolId(readU53BE(key, 1));
 }
 
 export function positionOfKey(key: Uint8Array): Position {
@@ -121,8 +120,3 @@ export function kindRange(kind: KeyKind): { readonly gte: Uint8Array; readonly l
 }
 
 const CALLER_TAG = 0x63; // "c"
-
-function readNumber(bytes: Uint8Array, at: number): number {
-  const view = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
-  return view.readUInt32BE(at) * 2 ** 32 + view.readUInt32BE(at + 4);
-}

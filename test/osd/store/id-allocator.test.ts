@@ -6,12 +6,7 @@ import type { KvStore } from "../../../cluster/kv/store.ts";
 import { encode, record, u53 } from "../../../cluster/wire/codec.ts";
 import { versioned } from "../../../cluster/wire/versioned.ts";
 import { blobKey, decodeBlobKey, KvBlobStore } from "../../../osd/blob/kv-blob-store.ts";
-import {
-  type ExtentRange,
-  findGaps,
-  IdAllocator,
-  readAllocatorState,
-} from "../../../osd/store/id-allocator.ts";
+import { IdAllocator, readAllocatorState } from "../../../osd/store/id-allocator.ts";
 import { ALLOCATOR_KEY, kindRange, numberedKey } from "../../../osd/store/meta-keys.ts";
 
 const DURABLE = { durable: true };
@@ -127,23 +122,4 @@ test("records of applied extent ranges accumulate only while an earlier transact
   expect(await recordCount()).toBe(200);
   await fixture.apply(allocator, slow);
   expect(await recordCount()).toBe(0);
-});
-
-/** Parses "3-4 5-6" as the ranges [3, 4) and [5, 6). */
-const parseRanges = (text: string): ExtentRange[] =>
-  Array.from(text.matchAll(/(\d+)-(\d+)/g), ([, first, end]) => ({
-    first: Number(first),
-    end: Number(end),
-  }));
-
-test.each([
-  ["", "3-6", "3-6"],
-  ["", "3-3", ""],
-  ["3-6", "3-6", ""],
-  ["3-4 5-6", "3-8", "4-5 6-8"],
-  ["1-4 6-9", "3-8", "4-6"],
-  ["9-12", "3-8", "3-8"],
-])("findGaps: covering %j within %j leaves %j", (covered, range, gaps) => {
-  const [within] = parseRanges(range) as [ExtentRange];
-  expect(findGaps(parseRanges(covered), within)).toEqual(parseRanges(gaps));
 });
