@@ -623,6 +623,20 @@ components:
             - writeHosts
             - hasSpareOsd
           additionalProperties: false
+        duration:
+          type: object
+          properties:
+            seconds:
+              type: number
+            bytesPerSecond:
+              type: number
+            isMeasured:
+              type: boolean
+          required:
+            - seconds
+            - bytesPerSecond
+            - isMeasured
+          additionalProperties: false
       required:
         - text
         - pgs
