@@ -124,11 +124,10 @@ async function waitUntilSettled(kelp: LocalKelp): Promise<void> {
 }
 
 async function readCopiedBytes(kelp: LocalKelp): Promise<number> {
-  const { admin } = JSON.parse(await kelp.run("up", "--detach", "--json"));
   const headers = {
     authorization: `Bearer ${(await kelp.run("auth", "prometheus-token")).trim()}`,
   };
-  const discovery = await fetch(new URL("/v1/prometheus/targets", admin), { headers });
+  const discovery = await fetch(new URL("/v1/prometheus/targets", kelp.adminUrl), { headers });
   let bytes = 0;
   for (const { targets } of (await discovery.json()) as { targets: string[] }[]) {
     const metrics = await (await fetch(`http://${targets[0]}/metrics`)).text();

@@ -44,6 +44,8 @@ export function findBaselineScript(): string | undefined {
 /** The `kelp` CLI, bound to one cluster directory. */
 export class LocalKelp {
   readonly directory: string;
+  /** The URL of the admin API, once `up` has run. */
+  adminUrl = "";
   readonly #script: string;
 
   constructor(directory: string, script = KELP_SCRIPT) {
@@ -58,9 +60,10 @@ export class LocalKelp {
 
   /** Runs `kelp up` and returns the S3 endpoint. */
   async up(...options: string[]): Promise<S3Endpoint> {
-    const { s3, caFile }: ConnectionInfo = JSON.parse(
+    const { s3, caFile, admin }: ConnectionInfo = JSON.parse(
       await this.run("up", "--detach", "--json", "--port", "0", ...options),
     );
+    this.adminUrl = admin;
     const { hostname: host, port } = new URL(s3.endpoint);
     const { accessKey, secretKey } = s3;
     const ca = caFile ? { file: caFile, pem: await readFile(caFile, "utf8") } : undefined;
