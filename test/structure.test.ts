@@ -33,7 +33,7 @@ const LAYERS: Layers = {
   "cluster/erasure": cluster("base wire"),
   "cluster/map": ["crush", ...cluster("base wire erasure")],
   "cluster/balancer": ["crush", ...cluster("base map")],
-  "bench/placement": ["crush", ...cluster("base map balancer")],
+  "bench/placement": ["crush", ...cluster("base map balancer erasure")],
   "cluster/message": cluster("base wire erasure map"),
   "cluster/jobs": cluster("base message"),
   "cluster/zookeeper": cluster("base wire net runtime"),

@@ -3,6 +3,7 @@
  * PG count divided by its expected PG count.
  */
 import type { Shares } from "./shares.ts";
+import { mean } from "./statistics.ts";
 
 export interface Histogram {
   /**
@@ -155,8 +156,4 @@ function upperTail(z: number): number {
     t *
     (0.31938153 + t * (-0.356563782 + t * (1.781477937 + t * (-1.821255978 + t * 1.330274429))));
   return (Math.exp((-z * z) / 2) / Math.sqrt(2 * Math.PI)) * sum;
-}
-
-function mean(values: readonly number[]): number {
-  return values.length === 0 ? 0 : values.reduce((sum, value) => sum + value, 0) / values.length;
 }

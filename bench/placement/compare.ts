@@ -1,10 +1,10 @@
 /** Measures every scheme on one what-if scenario, for the dashboard. */
 
-import { assertDefined } from "../../cluster/base/assert.ts";
 import { CrushError } from "../../crush/map/error.ts";
+import { RULE_TYPE } from "../../crush/map/types.ts";
 import { measureBalance } from "./balance.ts";
 import { type Cluster, hasSimpleRule } from "./cluster.ts";
-import { balancePool } from "./crush-scheme.ts";
+import { kelpScheme } from "./crush-scheme.ts";
 import {
   countMissing,
   countMoved,
@@ -14,8 +14,9 @@ import {
   mapRange,
   pgInputs,
 } from "./mapping.ts";
-import { convertCluster, schemesFor } from "./measure.ts";
-import { catchCrushError, type Placement, type Scheme } from "./scheme.ts";
+import { convertCluster, place, schemesFor } from "./measure.ts";
+import { measureSafety, type Safety } from "./safety.ts";
+import { catchCrushError, mapPool, type Placement, type Scheme } from "./scheme.ts";
 import { median } from "./statistics.ts";
 import { idealShares, type WhatIf } from "./what-if.ts";
 
@@ -35,6 +36,8 @@ export interface Outcome {
   readonly missingCount: number;
   /** The number of replicas that the changes move. */
   readonly movedCount: number;
+  /** Undefined for an erasure-coded pool. */
+  readonly safety: Safety | undefined;
 }
 
 /** In mappings per second. */
@@ -63,22 +66,12 @@ type Measurement = () => Omit<SchemeRow, "name" | "description">;
 
 /** Measures the placements first and the speeds last, because the changes hardly affect speed. */
 export function* compareSchemes(whatIf: WhatIf, nowMs: () => number): Generator<ComparisonUpdate> {
-  const schemes = schemesFor(whatIf.before);
-  const [own, ...others] = schemes.map((scheme) => prepareScheme(scheme, whatIf, nowMs));
-  const first = assertDefined(own, "the scheme of the unmodified map");
-  const balanced = {
-    row: {
-      name: `${first.row.name} + upmap`,
-      description: "Kelp's default: the balancer then moves single PGs to even out the load.",
-    },
-    place: () => measureBalancer(whatIf),
-  };
-  const placed = [first, balanced, ...others];
+  const schemes = schemesFor(whatIf.before).map((scheme) => prepareScheme(scheme, whatIf, nowMs));
   const steps = [
-    ...placed.map(({ row, place }) => ({ row, measure: place })),
-    ...[first, ...others].map(({ row, time }) => ({ row, measure: time })),
+    ...schemes.map(({ row, map }) => ({ row, measure: map })),
+    ...schemes.map(({ row, time }) => ({ row, measure: time })),
   ];
-  yield { rows: placed.map(({ row }) => row), progress: 0 };
+  yield { rows: schemes.map(({ row }) => row), progress: 0 };
   for (const [index, { row, measure }] of steps.entries()) {
     yield { rows: [{ ...row, ...measure() }], progress: (index + 1) / steps.length };
   }
@@ -87,27 +80,22 @@ export function* compareSchemes(whatIf: WhatIf, nowMs: () => number): Generator<
 function prepareScheme(scheme: Scheme, whatIf: WhatIf, nowMs: () => number) {
   const { before, after, pool } = whatIf;
   let changed: Placement | undefined;
-  const place: Measurement = () => {
+  const map: Measurement = () => {
     const unsupported = findUnsupportedFeature(scheme, whatIf);
     if (unsupported !== undefined) return { unsupported };
-    const converted = catchCrushError(
-      () => [convertCluster(scheme, before), convertCluster(scheme, after)] as const,
+    const prepared = catchCrushError(
+      () => [place(scheme, before, pool), convertCluster(scheme, after)] as const,
     );
-    if (converted instanceof CrushError) return { unsupported: converted.message };
-    const inputs = pgInputs(pool.pgCount, pool.id);
-    const mapPool = (placement: Placement): Mapping => {
-      const mapping = emptyMapping(pool.pgCount, before.replicas);
-      mapRange(placement, inputs, mapping);
-      return mapping;
-    };
-    const original = scheme.createPlacement(converted[0]);
-    changed = after === before ? original : original.withCluster(converted[1]);
-    const old = mapPool(original);
-    return { outcome: measureOutcome(whatIf, old, after === before ? old : mapPool(changed)) };
+    if (prepared instanceof CrushError) return { unsupported: prepared.message };
+    const [{ placement, mapping }, converted] = prepared;
+    changed = after === before ? placement : placement.withCluster(converted);
+    const current = after === before ? mapping : mapPool(changed, pool, after.replicas);
+    return { outcome: measureOutcome(whatIf, mapping, current) };
   };
-  const time: Measurement = () => ({ speed: changed && measureSpeed(changed, after, nowMs) });
-  const name = scheme.convertMap ? `CRUSH ${scheme.name}` : scheme.name;
-  return { row: { name, description: scheme.description }, place, time };
+  const time: Measurement = () =>
+    changed && !changed.upmapped ? { speed: measureSpeed(changed, after, nowMs) } : {};
+  const name = scheme.convertMap && scheme !== kelpScheme ? `CRUSH ${scheme.name}` : scheme.name;
+  return { row: { name, description: scheme.description }, map, time };
 }
 
 function findUnsupportedFeature(scheme: Scheme, { before, after }: WhatIf): string | undefined {
@@ -121,18 +109,9 @@ function findUnsupportedFeature(scheme: Scheme, { before, after }: WhatIf): stri
   return scheme.ignoresWeights && isUneven ? "the OSDs have different weights" : undefined;
 }
 
-/** As in a real cluster, the balancer keeps the upmaps from before the changes where it can. */
-function measureBalancer(whatIf: WhatIf): ReturnType<Measurement> {
-  const { before, after, pool } = whatIf;
-  const old = balancePool(before, pool);
-  const changed = after === before ? old : balancePool(after, pool, old?.upmaps);
-  return old === undefined || changed === undefined
-    ? { unsupported: "a pool of this size would not use the rule" }
-    : { outcome: measureOutcome(whatIf, old.mapping, changed.mapping) };
-}
-
 function measureOutcome({ after, pool }: WhatIf, old: Mapping, mapping: Mapping): Outcome {
   const shares = idealShares(after);
+  const isErasure = after.map.rules[after.ruleId]?.type === RULE_TYPE.erasure;
   const counts = countReplicas(mapping);
   const loads = [...shares].flatMap(([osd, share]) => {
     const pgCount = counts.get(osd) ?? 0;
@@ -142,7 +121,8 @@ function measureOutcome({ after, pool }: WhatIf, old: Mapping, mapping: Mapping)
     loads: loads.sort((left, right) => right.load - left.load),
     stddev: measureBalance(counts, { shares, pgCount: pool.pgCount, span: 1 }).stddev,
     missingCount: countMissing(mapping),
-    // Kelp's pools are replicated, so a replica that only changes its position is not copied.
+    safety: isErasure ? undefined : measureSafety(after, mapping, 1),
+    // In Kelp's pools, a replica that only changes its position is not copied.
     movedCount: countMoved(old, mapping, { isPositional: false }),
   };
 }

@@ -1,7 +1,9 @@
 /** CRUSH schemes: the same hierarchy and rule, rebuilt with each bucket algorithm. */
 
+import { planUpmaps } from "../../cluster/balancer/plan.ts";
 import { balanceUpmaps } from "../../cluster/balancer/upmap.ts";
 import { withUpmapChanges } from "../../cluster/balancer/upmap-changes.ts";
+import { assertDefined } from "../../cluster/base/assert.ts";
 import { poolId } from "../../cluster/base/ids.ts";
 import { pgTable } from "../../cluster/map/pg-table.ts";
 import {
@@ -9,7 +11,7 @@ import {
   Placement as PgPlacement,
   type PlacementMap,
 } from "../../cluster/map/placement.ts";
-import { type PlacementPool, ruleIdOf } from "../../cluster/map/pool.ts";
+import type { PlacementPool } from "../../cluster/map/pool.ts";
 import { itemWeightsOf, makeBucket } from "../../crush/map/make-bucket.ts";
 import {
   type Algorithm,
@@ -22,37 +24,43 @@ import { compile } from "../../crush/mapper/compiled.ts";
 import { STRING_HASH } from "../../crush/mapper/hash.ts";
 import { simdMapper } from "../../crush/simd/simd.ts";
 import { type Cluster, FULL_WEIGHT } from "./cluster.ts";
-import type { BalancedPool, Placement, Pool, Scheme } from "./scheme.ts";
+import type { Placement, Pool, Scheme } from "./scheme.ts";
 
-/**
- * Runs Kelp's upmap balancer on the pool, starting from `upmaps`. Returns undefined if a pool of
- * this type and size would not select the cluster's rule.
- */
-export function balancePool(
-  cluster: Cluster,
-  pool: Pool,
-  upmaps: BalancedPool["upmaps"] = pgTable(),
-): BalancedPool | undefined {
-  const map = toPlacementMap(cluster, pool, upmaps);
-  if (map === undefined) return undefined;
-  const { changes, movedCount } = balanceUpmaps(map);
-  const balanced = withUpmapChanges(map, changes);
-  const { osds } = new PgPlacement(balanced).mapPool(poolId(pool.id), "upmap");
-  const mapping = { devices: osds, replicas: cluster.replicas };
-  return { mapping, upmaps: balanced.pgUpmapItems, movedCount, pgCount: changes.set.length };
+/** Runs the controller's own balancer and planner. */
+export const kelpScheme: Scheme = {
+  name: "kelp",
+  description: "CRUSH plus upmaps, which even out the load and are planned with each change.",
+  ignoresWeights: false,
+  convertMap: (map) => map,
+  createPlacement(cluster, pool) {
+    const map = toPlacementMap(cluster, pool);
+    return plannedPlacement(cluster, pool, withUpmapChanges(map, balanceUpmaps(map).changes));
+  },
+};
+
+function plannedPlacement(cluster: Cluster, pool: Pool, map: PlacementMap): Placement {
+  const id = poolId(pool.id);
+  const { osds } = new PgPlacement(map).mapPool(id, "upmap");
+  return {
+    mapInto: crushPlacement(cluster).mapInto,
+    upmapped: {
+      mapping: { devices: osds, replicas: cluster.replicas },
+      entryCount: map.pgUpmapItems.get(id)?.size ?? 0,
+    },
+    withCluster(changed) {
+      const after = { ...toPlacementMap(changed, pool), pgUpmapItems: map.pgUpmapItems };
+      return plannedPlacement(changed, pool, withUpmapChanges(after, planUpmaps(map, after)));
+    },
+  };
 }
 
-function toPlacementMap(
-  cluster: Cluster,
-  { id, pgCount }: Pool,
-  pgUpmapItems: BalancedPool["upmaps"],
-): PlacementMap | undefined {
+function toPlacementMap(cluster: Cluster, { id, pgCount }: Pool): PlacementMap {
   const { map, ruleId, replicas, deviceWeights } = cluster;
-  const rule = map.rules[ruleId];
-  if (rule === undefined) return undefined;
+  const rule = assertDefined(map.rules[ruleId], `rule ${ruleId}`);
   const pool: PlacementPool = {
     id: poolId(id),
     type: rule.type === RULE_TYPE.erasure ? "erasure" : "replicated",
+    ...(rule.type === RULE_TYPE.erasure && { hasStickyPositions: true, fillsHoles: true }),
     size: replicas,
     pgNum: pgCount,
     pgpNum: pgCount,
@@ -60,9 +68,10 @@ function toPlacementMap(
     hashpspool: true,
     objectHash: STRING_HASH.rjenkins,
   };
-  if (ruleIdOf(map, pool) !== ruleId) return undefined;
+  // Like the other schemes, the pool uses the rule regardless of its size limits.
+  const rules = [{ ...rule, type: RULE_TYPE[pool.type], minSize: 1, maxSize: replicas }];
   return {
-    crush: new CrushMapper(map),
+    crush: new CrushMapper({ ...map, rules }),
     osds: Array.from(deviceWeights, (weight) => ({
       exists: true,
       up: true,
@@ -71,7 +80,7 @@ function toPlacementMap(
     })),
     pools: new Map([[pool.id, pool]]),
     pgUpmap: pgTable(),
-    pgUpmapItems,
+    pgUpmapItems: pgTable(),
     pgTemp: pgTable(),
     primaryTemp: pgTable(),
   };
@@ -127,7 +136,6 @@ function crushPlacement(cluster: Cluster): Placement {
     mapInto: (x, result, at) => compiled.mapInto(ruleId, x, replicas, deviceWeights, result, at),
     // Only straw2 is vectorized; other buckets would call back into the scalar mapper.
     createSimdMapper: () => (hasStraw2(map) ? simdMapper(request, compiled) : undefined),
-    balance: (pool) => balancePool(cluster, pool),
     withCluster: crushPlacement,
   };
 }

@@ -1,14 +1,14 @@
 /**
- * Runs the placement benchmark: measures speed, balance and data movement of each scheme on the
+ * Runs the placement benchmark: measures speed, balance, movement and safety of each scheme on the
  * same cluster, PGs and changes. All results except timings are determined by the scenario.
  */
 
 import { assert } from "../../cluster/base/assert.ts";
+import { type ErasureProfile, formatProfile } from "../../cluster/erasure/profile.ts";
 import { CrushError } from "../../crush/map/error.ts";
 import { NONE } from "../../crush/map/types.ts";
 import { VACANT } from "../../crush/simd/simd.ts";
 import {
-  type Balance,
   type BalanceTarget,
   chooseHistogramSpan,
   computeRandomBaseline,
@@ -16,19 +16,21 @@ import {
 } from "./balance.ts";
 import { type Change, generateChanges } from "./change.ts";
 import { analyzeRule, type Cluster } from "./cluster.ts";
-import { crushSchemes } from "./crush-scheme.ts";
+import { drawConclusions } from "./conclusions.ts";
+import { crushSchemes, kelpScheme } from "./crush-scheme.ts";
+import { count, percent } from "./figure.ts";
 import { jumpScheme, rendezvousScheme, ringScheme } from "./hash-schemes.ts";
 import {
   countMissing,
   countMoved,
   countReplicas,
-  emptyMapping,
   type Mapping,
   mapRange,
   pgInputs,
 } from "./mapping.ts";
-import type { ChangeResult, PlacementResults, SchemeResult, UpmapResult } from "./report.ts";
-import { catchCrushError, type Placement, type Pool, type Scheme } from "./scheme.ts";
+import type { ChangeResult, PlacementResults, SchemeResult } from "./report.ts";
+import { measureSafety, type Safety } from "./safety.ts";
+import { catchCrushError, mapPool, type Placement, type Pool, type Scheme } from "./scheme.ts";
 import { fairShares, optimalMovement, placeableReplicas } from "./shares.ts";
 import { median } from "./statistics.ts";
 
@@ -37,6 +39,10 @@ export interface Scenario {
   readonly pgCount: number;
   /** Selects the items to change, and serves as the pool ID. */
   readonly seed: number;
+  /** Defaults to 4+2, or to 2+1 with fewer than six failure domains. */
+  readonly erasure?: ErasureProfile | undefined;
+  /** Measures only the main schemes and changes. */
+  readonly isBrief?: boolean;
 }
 
 /** A change applied once and shared by all schemes. */
@@ -59,14 +65,8 @@ interface Baseline {
   readonly mapping: Mapping;
 }
 
-interface SchemeRun {
-  readonly scheme: Scheme;
-  /** Undefined if the scheme cannot represent the cluster. */
-  readonly baseline?: Baseline;
-  result: SchemeResult;
-}
-
 export class SchemeBench {
+  readonly erasure: ErasureProfile;
   readonly #cluster: Cluster;
   readonly #pool: Pool;
   readonly #inputs: Uint32Array;
@@ -78,11 +78,13 @@ export class SchemeBench {
   readonly #hooks: SchemeHooks;
 
   constructor(
-    { cluster, pgCount, seed }: Scenario,
+    { cluster, pgCount, seed, erasure }: Scenario,
     balanceTarget: BalanceTarget,
     changes: readonly PreparedChange[],
     hooks: SchemeHooks,
   ) {
+    const isWide = hasEnoughDomains({ ...cluster, replicas: 6 });
+    this.erasure = erasure ?? (isWide ? { k: 4, m: 2 } : { k: 2, m: 1 });
     this.#cluster = cluster;
     this.#pool = { pgCount, id: seed };
     this.#inputs = pgInputs(pgCount, seed);
@@ -93,86 +95,40 @@ export class SchemeBench {
     this.#hooks = hooks;
   }
 
-  static stepCount({ convertMap }: Scheme, changes: readonly unknown[]): number {
-    return 1 + Number(convertMap !== undefined) + changes.length;
-  }
-
-  /**
-   * Measures speed and balance of every scheme, then each change across all schemes. This is the
-   * order of the text report's table rows. `onResults` is called whenever a table row is complete.
-   */
-  measure(
-    schemes: readonly Scheme[],
-    onResults: (results: readonly SchemeResult[]) => void = () => {},
-  ): SchemeResult[] {
-    const runs: SchemeRun[] = [];
-    const results = () => runs.map(({ result }) => result);
-    for (const scheme of schemes) {
-      const run = this.#start(scheme);
-      runs.push(run);
-      onResults(results());
-      const upmap = run.baseline && this.#measureUpmap(scheme, run.baseline.placement);
-      if (upmap === undefined) continue;
-      run.result = { ...run.result, upmap };
-      onResults(results());
-    }
-    for (const prepared of this.#changes) {
-      for (const run of runs) {
-        if (run.baseline === undefined) continue;
-        const change = this.#measureChange(run.scheme, run.baseline, prepared);
-        run.result = { ...run.result, changes: [...run.result.changes, change] };
-      }
-      onResults(results());
-    }
-    return results().map((result) => this.#withChangeMs(result));
-  }
-
-  #start(scheme: Scheme): SchemeRun {
-    const { name, description } = scheme;
+  measure(scheme: Scheme): SchemeResult {
+    const { name, description: about } = scheme;
     this.#hooks.progress(`${name}: mapping`);
-    const converted = catchCrushError(() => convertCluster(scheme, this.#cluster));
-    if (converted instanceof CrushError) {
-      return {
-        scheme,
-        result: { name, about: description, failure: converted.message, changes: [] },
-      };
-    }
-    const placement = scheme.createPlacement(converted);
-    const mapping = emptyMapping(this.#pool.pgCount, this.#cluster.replicas);
-    const mappingsPerSecond = this.#timeScalar(placement, mapping);
-    const simdMappingsPerSecond = this.#timeSimd(placement, mapping);
-    const result = {
-      name,
-      about: description,
-      mappingsPerSecond,
-      ...(simdMappingsPerSecond !== undefined && { simdMappingsPerSecond }),
-      balance: this.#measureBalance(mapping),
-      missing: countMissing(mapping),
-      changes: [],
-    };
-    return { scheme, baseline: { converted, placement, mapping }, result };
-  }
-
-  #withChangeMs(result: SchemeResult): SchemeResult {
-    const deviceMs = result.changes.flatMap(({ ms }, index) =>
+    const baseline = catchCrushError(() => place(scheme, this.#cluster, this.#pool));
+    if (baseline instanceof CrushError)
+      return { name, about, failure: baseline.message, changes: [] };
+    const { placement, mapping } = baseline;
+    const changes = this.#changes.map((change) => this.#measureChange(scheme, baseline, change));
+    const deviceMs = changes.flatMap(({ ms }, index) =>
       this.#changes[index]?.change.type === 0 && ms !== undefined ? [ms] : [],
     );
-    return deviceMs.length === 0 ? result : { ...result, changeMs: median(deviceMs) };
+    return {
+      name,
+      about,
+      // Timing comes after the changes, which warm up the JIT.
+      ...(placement.upmapped
+        ? { upmapCount: placement.upmapped.entryCount }
+        : this.#time(baseline)),
+      ...(deviceMs.length > 0 && { changeMs: median(deviceMs) }),
+      balance: measureBalance(countReplicas(mapping), this.#target),
+      missing: countMissing(mapping),
+      safety: measureSafety(this.#cluster, mapping, 1),
+      erasureSafety: this.#measureErasureSafety(scheme),
+      changes,
+    };
   }
 
-  #measureUpmap({ name, convertMap }: Scheme, placement: Placement): UpmapResult | undefined {
-    if (convertMap !== undefined) this.#hooks.progress(`${name}: upmap`);
-    const { nowMs } = this.#hooks;
-    const startMs = nowMs();
-    const balanced = placement.balance?.(this.#pool);
-    if (balanced === undefined) return undefined;
-    const { mapping, pgCount, movedCount } = balanced;
-    const ms = nowMs() - startMs;
-    return { balance: this.#measureBalance(mapping), pgCount, movedCount, ms };
-  }
-
-  #measureBalance(mapping: Mapping): Balance {
-    return measureBalance(countReplicas(mapping), this.#target);
+  /** Places a second pool, with as many shards per OSD as the first has replicas. */
+  #measureErasureSafety(scheme: Scheme): Safety | undefined {
+    const { k, m } = this.erasure;
+    const cluster = { ...this.#cluster, replicas: k + m };
+    if (!hasEnoughDomains(cluster)) return undefined;
+    const pgCount = Math.ceil((this.#pool.pgCount * this.#cluster.replicas) / (k + m));
+    return measureSafety(cluster, place(scheme, cluster, { ...this.#pool, pgCount }).mapping, k);
   }
 
   #measureChange(
@@ -189,9 +145,11 @@ export class SchemeBench {
     const startMs = this.#hooks.nowMs();
     const changed = placement.withCluster(cluster);
     const ms = this.#hooks.nowMs() - startMs + editMs;
-    const after = emptyMapping(this.#pool.pgCount, cluster.replicas);
-    mapRange(changed, this.#inputs, after);
-    const moved = countMoved(mapping, after, { isPositional: this.#isPositional });
+    // In Kelp's pools, an OSD that stays in a PG keeps its shard.
+    const isPositional = this.#isPositional && scheme !== kelpScheme;
+    const moved = countMoved(mapping, mapPool(changed, this.#pool, cluster.replicas), {
+      isPositional,
+    });
     return { name, ms, moved: moved / this.#placeableCount };
   }
 
@@ -213,21 +171,15 @@ export class SchemeBench {
     return { cluster: convertCluster(scheme, cluster), editMs };
   }
 
-  #timeScalar(placement: Placement, mapping: Mapping): number {
+  /** Times the scalar and SIMD mappers, and asserts that their results match. */
+  #time({ placement, mapping }: Baseline) {
     const { nowMs } = this.#hooks;
     const inputs = this.#inputs;
-    mapRange(placement, inputs, mapping, 0, Math.min(WARM_UP_COUNT, inputs.length));
-    return medianRate(inputs.length, nowMs, (start, end) =>
+    const mappingsPerSecond = medianRate(inputs.length, nowMs, (start, end) =>
       mapRange(placement, inputs, mapping, start, end),
     );
-  }
-
-  /** Times the SIMD mapper and asserts that its results match the scalar mapper's. */
-  #timeSimd(placement: Placement, mapping: Mapping): number | undefined {
     const mapper = placement.createSimdMapper?.();
-    if (mapper === undefined) return undefined;
-    const { nowMs } = this.#hooks;
-    const inputs = this.#inputs;
+    if (mapper === undefined) return { mappingsPerSecond };
     const { devices, replicas } = mapping;
     const found = new Int32Array(devices.length);
     const rate = medianRate(inputs.length, nowMs, (start, end) =>
@@ -235,8 +187,19 @@ export class SchemeBench {
     );
     const isSame = found.every((id, at) => devices[at] === (id === VACANT ? NONE : id));
     assert(isSame, "the SIMD mapper must match the scalar mapper");
-    return rate;
+    return { mappingsPerSecond, simdMappingsPerSecond: rate };
   }
+}
+
+function hasEnoughDomains({ devices, replicas }: Cluster): boolean {
+  return Math.round(placeableReplicas(fairShares(devices, replicas))) === replicas;
+}
+
+/** Throws CrushError if the scheme cannot represent the cluster. */
+export function place(scheme: Scheme, cluster: Cluster, pool: Pool): Baseline {
+  const converted = convertCluster(scheme, cluster);
+  const placement = scheme.createPlacement(converted, pool);
+  return { converted, placement, mapping: mapPool(placement, pool, cluster.replicas) };
 }
 
 export function convertCluster({ convertMap }: Scheme, cluster: Cluster): Cluster {
@@ -261,8 +224,6 @@ function medianRate(
   return median(rates);
 }
 
-/** Enough mappings to trigger JIT compilation. */
-const WARM_UP_COUNT = 5000;
 const SLICE_COUNT = 9;
 const CLOCK_STEP_MS = 0.001;
 
@@ -270,8 +231,6 @@ export interface BenchHooks {
   /** Monotonic clock, preferably CPU time, which background load does not inflate. */
   nowMs(): number;
   progress(step: Step): void;
-  /** Receives the results so far, each time that another row of the report is complete. */
-  onResults?(results: PlacementResults): void;
 }
 
 export interface Step {
@@ -281,58 +240,87 @@ export interface Step {
   readonly label: string;
 }
 
-export function schemesFor({ map }: Cluster): Scheme[] {
-  return [...crushSchemes(map), rendezvousScheme, ringScheme, jumpScheme];
+/** The first scheme is CRUSH on the unmodified map. */
+export function schemesFor({ map }: Cluster, isBrief = false): Scheme[] {
+  const crush = crushSchemes(map);
+  const main = [...crush.slice(0, 1), kelpScheme, rendezvousScheme, ringScheme, jumpScheme];
+  return isBrief ? main : [...main, ...crush.slice(1)];
 }
 
 export function measurePlacement(
   scenario: Scenario,
   hooks: BenchHooks,
-  schemes: readonly Scheme[] = schemesFor(scenario.cluster),
+  schemes: readonly Scheme[] = schemesFor(scenario.cluster, scenario.isBrief),
 ): PlacementResults {
-  const { cluster, pgCount, seed } = scenario;
-  const changes = prepareChanges(cluster, seed, hooks);
+  const { cluster, pgCount } = scenario;
+  const changes = prepareChanges(scenario, hooks);
   const shares = fairShares(cluster.devices, cluster.replicas);
-  const stepCounts = schemes.map((scheme) => SchemeBench.stepCount(scheme, changes));
-  const total = sum(stepCounts);
+  const stepsPerScheme = 1 + changes.length;
+  const total = schemes.length * stepsPerScheme;
   let done = 0;
-  let skipped = 0;
   const chance = computeRandomBaseline(shares, pgCount);
   const balanceTarget = { shares, pgCount, span: chooseHistogramSpan(chance) };
   const bench = new SchemeBench(scenario, balanceTarget, changes, {
     ...hooks,
-    progress: (label) => hooks.progress({ done: skipped + done++, total, label }),
+    progress: (label) => hooks.progress({ done: done++, total, label }),
   });
-  const common = {
+  const results = {
     deviceCount: shares.size,
     pgCount,
     replicas: cluster.replicas,
+    erasure: formatProfile(bench.erasure),
     chance,
     changes: changes.map(({ change, optimalMovement }) => ({
       name: change.name,
       least: optimalMovement,
     })),
+    schemes: schemes.map((scheme, index) => {
+      // A scheme that cannot represent the cluster skips all steps after its first.
+      done = index * stepsPerScheme;
+      return bench.measure(scheme);
+    }),
   };
-  const results = bench.measure(schemes, (partial) => {
-    // A scheme that cannot represent the cluster skips all steps after its first.
-    skipped = sum(
-      partial.map(({ failure }, at) => (failure === undefined ? 0 : (stepCounts[at] ?? 1) - 1)),
-    );
-    hooks.onResults?.({ ...common, schemes: partial });
-  });
-  return { ...common, schemes: results };
+  return { ...results, conclusions: conclude(results, pgCount * placeableReplicas(shares)) };
 }
+
+function conclude(results: Omit<PlacementResults, "conclusions">, replicaCount: number): string[] {
+  const { schemes, pgCount, chance, erasure } = results;
+  const candidates = schemes.flatMap(
+    ({ name, balance, missing: missingCount = 0, changes, safety }) => {
+      if (balance === undefined) return [];
+      const movedCounts = changes.map(({ moved }) => moved && moved * replicaCount);
+      return { name, missingCount, maxLoad: balance.max, movedCounts, ...safety };
+    },
+  );
+  const leastCounts = results.changes.map(({ least }) => least * replicaCount);
+  const lines = drawConclusions(candidates, { pgCount, random: chance, leastCounts });
+  const kelp = schemes.find(({ name }) => name === kelpScheme.name);
+  if (kelp?.safety && kelp.erasureSafety) {
+    const [from, to] = [kelp.safety, kelp.erasureSafety].map((each) => percent(each.lossWithThree));
+    lines.push(`With kelp, that risk is ${from} for replicas and ${to} for a ${erasure} code.`);
+  }
+  if (kelp?.upmapCount !== undefined) {
+    lines.push(
+      `The kelp scheme is CRUSH plus exceptions (upmaps) for ${count(kelp.upmapCount)} of ${count(pgCount)} PGs.`,
+    );
+  }
+  return lines;
+}
+
+/** Adding and removing an item at the two lowest levels, normally an OSD and a host. */
+const BRIEF_CHANGE_COUNT = 4;
 
 /**
  * Skips changes that the map cannot represent, such as reweighting one item of a uniform bucket.
  */
 function prepareChanges(
-  cluster: Cluster,
-  seed: number,
+  { cluster, seed, isBrief }: Scenario,
   { nowMs }: Pick<BenchHooks, "nowMs">,
 ): PreparedChange[] {
   const before = fairShares(cluster.devices, cluster.replicas);
-  return generateChanges(cluster, seed).flatMap((change) => {
+  const all = generateChanges(cluster, seed);
+  const resizes = all.filter(({ kind }) => kind === "added" || kind === "removed");
+  return (isBrief ? resizes.slice(0, BRIEF_CHANGE_COUNT) : all).flatMap((change) => {
     // Warm up the JIT before timing the edit.
     if (change.type === 0) catchCrushError(() => change.apply(cluster));
     const startMs = nowMs();
@@ -342,8 +330,4 @@ function prepareChanges(
     const after = fairShares(changed.devices, changed.replicas);
     return [{ change, cluster: changed, editMs, optimalMovement: optimalMovement(before, after) }];
   });
-}
-
-function sum(values: readonly number[]): number {
-  return values.reduce((total, value) => total + value, 0);
 }

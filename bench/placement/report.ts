@@ -1,5 +1,6 @@
 /** Result types of the placement benchmark. Their fields are the `--json` output. */
 import type { Balance, RandomBaseline } from "./balance.ts";
+import type { Safety } from "./safety.ts";
 import { median, spread } from "./statistics.ts";
 
 /** CPU nanoseconds per mapping in one round. */
@@ -67,24 +68,16 @@ export interface SchemeResult {
   /** Set if the SIMD mapper supports the scheme. */
   readonly simdMappingsPerSecond?: number;
   readonly balance?: Balance;
-  readonly upmap?: UpmapResult;
+  /** The number of PGs with an upmap entry, before any change. */
+  readonly upmapCount?: number;
+  readonly safety?: Safety;
+  /** Undefined if there are too few failure domains for the erasure code. */
+  readonly erasureSafety?: Safety | undefined;
   /** Replicas that could not be placed, before any change. */
   readonly missing?: number;
   /** Median time to apply a single-device change. */
   readonly changeMs?: number;
   readonly changes: readonly ChangeResult[];
-}
-
-/** Results after running the upmap balancer. */
-export interface UpmapResult {
-  readonly balance: Balance;
-  /**
-   * Number of PGs that received upmaps. `movedCount` is the number of replicas that those upmaps
-   * move.
-   */
-  readonly pgCount: number;
-  readonly movedCount: number;
-  readonly ms: number;
 }
 
 export interface ChangeResult {
@@ -108,7 +101,10 @@ export interface PlacementResults {
   /** The expected balance of random placement. */
   readonly chance: RandomBaseline;
   readonly changes: readonly OptimalMovement[];
+  /** For example "4+2". */
+  readonly erasure: string;
   readonly schemes: readonly SchemeResult[];
+  readonly conclusions: readonly string[];
 }
 
 export interface PlacementReport extends PlacementResults {

@@ -1,36 +1,21 @@
-/**
- * The interface of a placement scheme: a function from an input x to devices, with no lookup table.
- */
+/** The interface of a placement scheme: a function from an input x to devices. */
 
-import type { PlacementMap } from "../../cluster/map/placement.ts";
 import { CrushError } from "../../crush/map/error.ts";
 import type { CrushMap } from "../../crush/map/types.ts";
 import type { BulkMapper } from "../../crush/simd/simd.ts";
 import type { Cluster } from "./cluster.ts";
-import type { Mapper, Mapping } from "./mapping.ts";
+import { emptyMapping, type Mapper, type Mapping, mapRange, pgInputs } from "./mapping.ts";
 
 export interface Pool {
   readonly id: number;
   readonly pgCount: number;
 }
 
-/** A pool's mapping after the upmap balancer has run. */
-export interface BalancedPool {
-  readonly mapping: Mapping;
-  readonly upmaps: PlacementMap["pgUpmapItems"];
-  /**
-   * Number of PGs that received upmaps. `movedCount` is the number of replicas that those upmaps
-   * move.
-   */
-  readonly pgCount: number;
-  readonly movedCount: number;
-}
-
 export interface Placement extends Mapper {
   /** Returns a SIMD bulk mapper, if the runtime and the scheme support one. */
   createSimdMapper?(): BulkMapper | undefined;
-  /** Returns the mapping after balancing, if Kelp's balancer supports the scheme. */
-  balance?(pool: Pool): BalancedPool | undefined;
+  /** Set if upmaps override the results of `mapInto` for some of the pool's PGs. */
+  readonly upmapped?: { readonly mapping: Mapping; readonly entryCount: number };
   /** Returns the placement for a changed cluster, whose map has passed through `convertMap`. */
   withCluster(cluster: Cluster): Placement;
 }
@@ -47,7 +32,14 @@ export interface Scheme {
    */
   convertMap?(map: CrushMap): CrushMap;
   /** Builds the initial placement. The cluster's map must have passed through `convertMap`. */
-  createPlacement(cluster: Cluster): Placement;
+  createPlacement(cluster: Cluster, pool: Pool): Placement;
+}
+
+export function mapPool(placement: Placement, { id, pgCount }: Pool, replicas: number): Mapping {
+  if (placement.upmapped !== undefined) return placement.upmapped.mapping;
+  const mapping = emptyMapping(pgCount, replicas);
+  mapRange(placement, pgInputs(pgCount, id), mapping);
+  return mapping;
 }
 
 /** Returns a CrushError instead of throwing it: an unsupported map is a result, not a failure. */

@@ -11,3 +11,11 @@ export function median(values: readonly number[]): number {
 export function spread(values: readonly number[]): readonly [min: number, max: number] {
   return [Math.min(...values), Math.max(...values)];
 }
+
+export function sum(values: readonly number[]): number {
+  return values.reduce((total, value) => total + value, 0);
+}
+
+export function mean(values: readonly number[]): number {
+  return values.length === 0 ? 0 : sum(values) / values.length;
+}

@@ -25,6 +25,9 @@ export interface Topology {
 
 export const RULE_ID = 0;
 
+/** Has the usual 100 PGs per OSD, and takes only seconds to measure. */
+export const DEFAULT_SIZE = { racks: 4, hosts: 5, osds: 6, pgs: 4096 } as const;
+
 /** Drive sizes in TB for uneven weights. */
 const UNEVEN = [4, 8, 12, 16] as const;
 

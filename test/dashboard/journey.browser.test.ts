@@ -109,7 +109,8 @@ describeInBrowser("the quick start", () => {
       "bench placement --racks 1 --hosts 6 --osds 4 --pgs 1024",
     );
     expect(schemes.length).toBeGreaterThan(3);
-    const page = await open("#/placement/made-up");
+    const page = await open("#/placement");
+    await click(page, "24 OSDs");
     await page.getByText("Calculated in this browser").waitFor();
     await click(page, "Reset");
     for (const { name, balance } of schemes) {

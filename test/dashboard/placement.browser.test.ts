@@ -1,6 +1,6 @@
 import type { Page } from "playwright-core";
 import { expect, test } from "vitest";
-import { figure } from "../../bench/placement/figure.ts";
+import { figure, percent } from "../../bench/placement/figure.ts";
 import type { PlacementReport } from "../../bench/placement/report.ts";
 import { formatPercent } from "../../cluster/base/format.ts";
 import { useLocalCluster } from "../harness/cluster/local-cluster.ts";
@@ -53,7 +53,7 @@ describeInBrowser("the Placement page", () => {
     await cluster.kelp("pool", "create", "lab", "24", "--size", "2");
     await cluster.kelp("osd", "reweight", "1", "0.5");
     const before = await readUpSets();
-    const page = await open("#/placement");
+    const page = await open("#/placement/live");
     await page.getByLabel("Pool").selectOption({ label: "lab" });
     await page.getByRole("button", { name: "Reset" }).click();
     await expect.poll(() => readPgCounts(page), POLL).toEqual(countPgs(before));
@@ -77,26 +77,21 @@ describeInBrowser("the Placement page", () => {
     await page.getByText(", or 0 PG replicas").waitFor();
   });
 
-  test("agrees with kelp bench placement on a made-up cluster", async () => {
-    const options = "--racks 1 --hosts 6 --osds 4 --pgs 1024 --json".split(" ");
-    const report: PlacementReport = JSON.parse(
-      await cluster.kelp("bench", "placement", ...options),
-    );
-    const page = await open("#/placement/made-up", { expectedErrors: /worker/ });
+  test("agrees with kelp bench placement on the default cluster", async () => {
+    const report: PlacementReport = JSON.parse(await cluster.kelp("bench", "placement", "--json"));
+    const page = await open("#/placement", { expectedErrors: /worker/ });
     await rowOf(page, "CRUSH straw2").getByText("× optimum").waitFor();
     await page.getByRole("button", { name: "Reset" }).click();
     await finished(page);
-    const balances = [
-      ...report.schemes.map(({ name, balance }) => [name, balance] as const),
-      ["straw2 + upmap", report.schemes[0]?.upmap?.balance] as const,
-    ];
-    for (const [name, { stddev = 0, max = 0 } = {}] of balances) {
+    for (const { name, balance, safety } of report.schemes) {
       const cells = await rowOf(page, name).locator("td").allInnerTexts();
-      expect([cells[2], cells[3]?.split("\n")[0]], name).toEqual([
-        `${figure(stddev)} PGs`,
-        formatPercent(max),
+      expect([cells[2], cells[3]?.split("\n")[0], cells[5]], name).toEqual([
+        `${figure(balance?.stddev ?? 0)} PGs`,
+        formatPercent(balance?.max ?? 0),
+        percent(safety?.lossWithThree ?? 0),
       ]);
     }
+    await page.getByText("Best balance, by the fullest OSD: kelp (").waitFor();
     await expectPresentable(page, "placement-small");
 
     // Each of these steps cancels the calculation that the previous one started.

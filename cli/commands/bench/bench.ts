@@ -14,20 +14,26 @@ import { compareWithCrushtool, requireCrushtool } from "../../../bench/placement
 import { measurePlacement, type Step } from "../../../bench/placement/measure.ts";
 import type { PlacementReport, PlacementResults } from "../../../bench/placement/report.ts";
 import { catchCrushError } from "../../../bench/placement/scheme.ts";
-import { buildMap, DOMAINS, RULE_ID, WEIGHTS } from "../../../bench/placement/topology.ts";
+import {
+  buildMap,
+  DEFAULT_SIZE,
+  DOMAINS,
+  RULE_ID,
+  WEIGHTS,
+} from "../../../bench/placement/topology.ts";
 import { formatQuantity } from "../../../cluster/base/format.ts";
 import { OperationError, usageError } from "../../../cluster/base/operation-error.ts";
 import { CrushError } from "../../../crush/map/error.ts";
 import { findIdByName } from "../../../crush/map/map-draft.ts";
 import type { CrushMap } from "../../../crush/map/types.ts";
 import { readMapFile, withFile, writeOutput } from "../../args/map-file.ts";
-import { integerParser } from "../../args/parsers.ts";
+import { integerParser, parseErasure } from "../../args/parsers.ts";
 import type { FlagsOf } from "../../args/subcommand.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import { Progress } from "../../output/progress.ts";
 import { formatHtmlReport } from "./html-report.ts";
 import { registerS3Bench } from "./s3.ts";
-import { formatPartialReport, formatReport } from "./text-report.ts";
+import { formatReport } from "./text-report.ts";
 
 /** Maximum cluster size. Rendezvous hashing visits every device for every PG and gets too slow. */
 const MAX_DEVICES = 100_000;
@@ -48,13 +54,12 @@ type PlacementFlags = FlagsOf<typeof declarePlacement>;
 function declarePlacement(bench: Command) {
   return subcommand(bench, "placement", "compare CRUSH with other placement algorithms")
     .description(
-      "Map the PGs of one pool with each CRUSH bucket algorithm and with rendezvous, ring " +
-        "and jump hashing. Reports mapping speed, balance, and how much data moves when the " +
-        "cluster changes.",
+      "Place the PGs of one pool with CRUSH, with Kelp's planner, and with rendezvous, ring " +
+        "and jump hashing. Compares speed, balance, data movement and the risk of data loss.",
     )
-    .option("--racks <n>", "number of racks", integerParser(MAX_DEVICES), 10)
-    .option("--hosts <n>", "hosts per rack", integerParser(MAX_DEVICES), 10)
-    .option("--osds <n>", "OSDs per host", integerParser(MAX_DEVICES), 10)
+    .option("--racks <n>", "number of racks", integerParser(MAX_DEVICES), DEFAULT_SIZE.racks)
+    .option("--hosts <n>", "hosts per rack", integerParser(MAX_DEVICES), DEFAULT_SIZE.hosts)
+    .option("--osds <n>", "OSDs per host", integerParser(MAX_DEVICES), DEFAULT_SIZE.osds)
     .addOption(new Option("--weights <kind>", "OSD weights").choices(WEIGHTS).default("equal"))
     .addOption(new Option("--domain <type>", "failure domain").choices(DOMAINS).default("host"))
     .addOption(
@@ -65,7 +70,9 @@ function declarePlacement(bench: Command) {
     )
     .option("--rule <rule>", "name or ID of a rule in --map (default: the first supported rule)")
     .option("--replicas <n>", "replicas per PG", integerParser(MAX_REPLICAS), 3)
-    .option("--pgs <n>", "number of PGs", integerParser(MAX_PGS), 65_536)
+    .option("--pgs <n>", "number of PGs", integerParser(MAX_PGS), DEFAULT_SIZE.pgs)
+    .option("--erasure <k+m>", "erasure code (default: 4+2 if it fits, or 2+1)", parseErasure)
+    .option("--all", "measure every CRUSH bucket algorithm and every kind of change")
     .option(
       "--seed <n>",
       "random seed for topology changes and uneven weights",
@@ -88,27 +95,19 @@ async function benchPlacement(flags: PlacementFlags): Promise<void> {
   if (flags.html !== undefined) requireWritable(flags.html);
 
   const header = { cluster: name, domain: domainName(cluster), seed: flags.seed };
-  const progress = new Progress("placement", process.stderr);
-  let printedCount = 0;
-  const printNewLines = (lines: readonly string[]): void => {
-    progress.clear();
-    process.stdout.write(lines.slice(printedCount).join(""));
-    printedCount = lines.length;
-  };
-  const results = runMeasurements(cluster, flags, progress, (partial) => {
-    if (!flags.json) printNewLines(formatPartialReport({ ...header, ...partial }));
-  });
-  const report = { ...header, ...results };
+  const report = { ...header, ...runMeasurements(cluster, flags) };
   if (flags.html !== undefined) writeOutput(flags.html, formatHtmlReport(report));
-  printNewLines(flags.json ? [`${JSON.stringify(report, undefined, 2)}\n`] : formatReport(report));
+  const lines = flags.json
+    ? [JSON.stringify(report, undefined, 2), "\n"]
+    : formatReport(report, flags);
+  process.stdout.write(lines.join(""));
 }
 
 function runMeasurements(
   cluster: Cluster,
-  { pgs: pgCount, seed, peer }: PlacementFlags,
-  progress: Progress,
-  onResults: (partial: PlacementResults) => void,
+  { pgs: pgCount, seed, peer, erasure, all }: PlacementFlags,
 ): PlacementResults & Pick<PlacementReport, "peer"> {
+  const progress = new Progress("placement", process.stderr);
   const roundCount = peer === undefined ? 0 : PEER_RUN.roundCount;
   let stepCount = 0;
   const show = ({ done, total, label }: Step): void => {
@@ -120,8 +119,8 @@ function runMeasurements(
     progress.show({ done: stepCount + round, total: stepCount + roundCount, label });
   };
   try {
-    const hooks = { nowMs: cpuTimeMs, progress: show, onResults };
-    const figures = measurePlacement({ cluster, pgCount, seed }, hooks);
+    const hooks = { nowMs: cpuTimeMs, progress: show };
+    const figures = measurePlacement({ cluster, pgCount, seed, erasure, isBrief: !all }, hooks);
     if (peer === undefined) return figures;
     return { ...figures, peer: compareWithCrushtool(cluster, PEER_RUN, showRound) };
   } finally {

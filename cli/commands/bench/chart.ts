@@ -70,8 +70,8 @@ function density(load: number, { loadStddev }: RandomBaseline): number {
  * may be clipped.
  */
 export function tallestBar(schemes: readonly SchemeResult[], baseline: RandomBaseline): number {
-  const heights = schemes.flatMap(({ balance }) => {
-    if (balance === undefined) return [];
+  const heights = schemes.flatMap(({ balance, upmapCount }) => {
+    if (balance === undefined || upmapCount !== undefined) return [];
     const { span, counts } = balance.histogram;
     const total = counts.reduce((sum, deviceCount) => sum + deviceCount, 0);
     const peak = total * ((2 * span) / counts.length) * density(1, baseline);

@@ -12,7 +12,7 @@ import {
   type SchemeResult,
 } from "../../../bench/placement/report.ts";
 import { balanceChart, escapeHtml, movementChart, rateChart, tallestBar } from "./chart.ts";
-import { describeScheme } from "./text-report.ts";
+import { describeScheme, safetyRows } from "./text-report.ts";
 
 /** Stylesheet of the HTML report. Colors are variables that dark mode overrides. */
 export const STYLE = `
@@ -101,8 +101,10 @@ ${tile("mean PGs per device", figure(report.chance.mean))}
 ${tile("stddev of random placement", figure(report.chance.stddev))}
 </dl>
 </header>
+${section("Conclusions", report.conclusions.map(escapeHtml).join("<br/>"), "")}
 ${balanceSection(report)}
 ${movementSection(report)}
+${safetySection(report)}
 ${rateSection(report)}
 ${report.peer === undefined ? "" : peerSection(report.peer)}
 ${schemesSection(report)}
@@ -116,10 +118,7 @@ export function tile(name: string, value: string): string {
 }
 
 function balanceSection({ schemes, chance }: PlacementReport): string {
-  const shown = schemes.flatMap(({ name, balance, upmap }) => [
-    ...(balance === undefined ? [] : [{ name, balance }]),
-    ...(upmap === undefined ? [] : [{ name: `${name} + upmap`, balance: upmap.balance }]),
-  ]);
+  const shown = schemes.flatMap(({ name, balance }) => (balance ? [{ name, balance }] : []));
   const tallest = tallestBar(schemes, chance);
   const panels = shown.map(({ name, balance }) =>
     panel(name, `stddev ${figure(balance.stddev)} PGs`, balanceChart(balance, chance, tallest)),
@@ -168,6 +167,11 @@ function movementSection(report: PlacementReport): string {
 function movedCell({ changes }: SchemeResult, index: number, least: number): string {
   const moved = changes[index]?.moved;
   return moved === undefined ? "–" : `${percent(moved)} (${movementRatio(moved, least)})`;
+}
+
+function safetySection(report: PlacementReport): string {
+  const rows = safetyRows(report).map(([label, cell]) => [label, ...report.schemes.map(cell)]);
+  return section("Safety", "", table(["", ...report.schemes.map(({ name }) => name)], rows));
 }
 
 function rateSection(report: PlacementReport): string {

@@ -1,6 +1,5 @@
 /** Formats the benchmark report for an 80-column terminal. */
 
-import type { Balance } from "../../../bench/placement/balance.ts";
 import {
   count,
   duration,
@@ -16,93 +15,88 @@ import {
   type SchemeResult,
   type TimingSummary,
 } from "../../../bench/placement/report.ts";
-import { truncate } from "../../../cluster/base/format.ts";
-import { type Column, formatTable } from "../../output/table.ts";
+import { sum } from "../../../bench/placement/statistics.ts";
+import { formatQuantity, truncate } from "../../../cluster/base/format.ts";
+import { type Column, formatTable, RIGHT } from "../../output/table.ts";
 import { wrapHanging } from "../../output/text.ts";
 
 const WIDTH = 80;
-
-/** Fixed widths keep rows aligned when they are printed one at a time. */
-const BALANCE_COLUMNS: readonly Column[] = [
-  { title: "scheme", minWidth: "  + upmap".length },
-  fixedColumn("mappings/s", 11),
-  fixedColumn("with SIMD", 11),
-  fixedColumn("stddev", 7),
-  fixedColumn("min load", 8),
-  fixedColumn("max load", 8),
-];
+const SCHEMES_PER_TABLE = 5;
 
 const PEER_COLUMNS: readonly Column[] = [
   { title: "mapper" },
-  ...["ns", "range", "speedup", "range"].map((title) => fixedColumn(title)),
+  ...["ns", "range", "speedup", "range"].map((title) => ({ title, ...RIGHT })),
 ];
 
-/** Returns the lines of the final report. They begin with those of `formatPartialReport`. */
-export function formatReport(report: PlacementReport): string[] {
+/** A table row, with one cell for each scheme. */
+type Row = readonly [label: string, cell: (scheme: SchemeResult) => string];
+
+/** Without `all`, the report fits on one screen of 24 lines. */
+export function formatReport(report: PlacementReport, { all = false } = {}): string[] {
+  const { pgCount, replicas, deviceCount, cluster, domain, seed, schemes } = report;
+  const pool = `${formatQuantity(pgCount, "PG")} x ${formatQuantity(replicas, "replica")}`;
+  const lines = [
+    paragraph(`${formatQuantity(deviceCount, "OSD")}: ${cluster}`),
+    paragraph(`${pool}, failure domain ${domain}, seed ${seed}`),
+  ];
+  const rows = [...balanceRows(report, all), ...movementRows(report), ...safetyRows(report)];
+  for (let at = 0; at < schemes.length; at += SCHEMES_PER_TABLE) {
+    lines.push(...schemeTable(rows, schemes.slice(at, at + SCHEMES_PER_TABLE)), "\n");
+  }
+  const described = schemes.filter(({ failure, missing = 0 }) => all || failure || missing > 0);
+  if (described.length > 0) lines.push(...legend(described), "\n");
+  if (report.peer !== undefined) lines.push(...peerSection(report.peer), "\n");
+  // A long conclusion breaks before its figures, so that they stay with their units.
+  const split = (line: string) => (line.length > WIDTH ? line.split(/ (?=\()/) : line);
+  return [...lines, ...report.conclusions.flatMap(split).map(paragraph)];
+}
+
+function schemeTable(rows: readonly Row[], schemes: readonly SchemeResult[]): string[] {
+  const widths = schemes.map((scheme) =>
+    Math.max(scheme.name.length, ...rows.map(([, cell]) => cell(scheme).length)),
+  );
+  const labelWidth = WIDTH - sum(widths) - 2 * schemes.length;
+  return formatTable(
+    [{ title: "" }, ...schemes.map(({ name }) => ({ title: name, ...RIGHT }))],
+    rows.map(([label, cell]) => [truncate(label, labelWidth), ...schemes.map(cell)]),
+  );
+}
+
+function show(value: number | undefined, format = figure): string {
+  return value === undefined ? "–" : format(value);
+}
+
+function balanceRows({ chance }: PlacementReport, all: boolean): Row[] {
+  const perMs = (rate: number) => figure(rate / 1000);
+  const speed: Row = ["Mappings per ms", (each) => show(each.mappingsPerSecond, perMs)];
+  const fullest: Row = ["Fullest OSD / fair share", (each) => show(each.balance?.max, percent)];
+  if (!all) return [speed, fullest];
   return [
-    ...formatPartialReport(report),
-    ...(report.peer === undefined ? [] : peerSection(report.peer)),
-    "\n",
-    ...legend(report),
+    speed,
+    ["  with SIMD", (each) => show(each.simdMappingsPerSecond, perMs)],
+    fullest,
+    ["Emptiest OSD / fair share", (each) => show(each.balance?.min, percent)],
+    [`PG stddev (random: ${figure(chance.stddev)})`, (each) => show(each.balance?.stddev)],
   ];
 }
 
-/** Returns the lines for the results so far. Later results only append lines. */
-export function formatPartialReport(report: PlacementReport): string[] {
-  const { pgCount, replicas, deviceCount, cluster, domain, seed } = report;
-  const pool = `${count(pgCount)} PGs x ${replicas} replicas on ${count(deviceCount)} devices`;
-  return [
-    paragraph(`${pool} (${cluster}), failure domain ${domain}, seed ${seed}`),
-    ...balanceSection(report),
-    ...movementSection(report),
+function movementRows(report: PlacementReport): Row[] {
+  const rows = report.changes.map((change, index): Row => {
+    const noise = Math.ceil(100 * movementNoise({ ...report, changes: [change] }));
+    const label = `  ${change.name} (±${noise} %)`;
+    return [label, ({ changes }) => movementRatio(changes[index]?.moved, change.least)];
+  });
+  return [["Data moved / minimum (noise)", () => ""], ...rows];
+}
+
+export function safetyRows({ replicas, erasure }: PlacementReport): Row[] {
+  const rows = (title: string, key: "safety" | "erasureSafety"): Row[] => [
+    [`${title}: OSDs per rebuild`, (each) => show(each[key]?.rebuildPeers)],
+    ["  loss risk if 2 OSDs fail", (each) => show(each[key]?.lossWithTwo, percent)],
+    ["  loss risk if 3 OSDs fail", (each) => show(each[key]?.lossWithThree, percent)],
   ];
-}
-
-function balanceSection({ schemes, chance }: PlacementReport): string[] {
-  const title =
-    `Speed and balance. The mean is ${figure(chance.mean)} PGs per device; stddev is in PGs. ` +
-    "Load is a device's PG count relative to its fair share. " +
-    '"random" is the expected result of uniformly random placement.';
-  const rate = (value: number | undefined): string => (value === undefined ? "–" : figure(value));
-  const rows = schemes.flatMap(({ name, balance, upmap, ...rates }) => [
-    [
-      name,
-      rate(rates.mappingsPerSecond),
-      rate(rates.simdMappingsPerSecond),
-      ...balanceCells(balance),
-    ],
-    ...(upmap === undefined ? [] : [["  + upmap", "", "", ...balanceCells(upmap.balance)]]),
-  ]);
-  const random = ["random", "", "", ...balanceCells(chance)];
-  return section(title, formatTable(BALANCE_COLUMNS, [random, ...rows]));
-}
-
-function balanceCells(balance: Pick<Balance, "stddev" | "min" | "max"> | undefined): string[] {
-  if (balance === undefined) return ["–", "–", "–"];
-  return [figure(balance.stddev), percent(balance.min), percent(balance.max)];
-}
-
-function movementSection(report: PlacementReport): string[] {
-  const { changes, schemes } = report;
-  const measuredCount = Math.max(0, ...schemes.map((scheme) => scheme.changes.length));
-  if (measuredCount === 0) return [];
-  const title =
-    'Data movement. "optimal" is the smallest share of replicas that a change must move. ' +
-    "Each scheme shows its movement as a multiple of that (1.00 is ideal). " +
-    `Sampling noise is about ${percent(movementNoise(report))} for the smallest change.`;
-  const numbers = [fixedColumn("optimal", 8), ...schemes.map(({ name }) => fixedColumn(name, 4))];
-  const numbersWidth = numbers.reduce((sum, { minWidth }) => sum + 1 + minWidth, 0);
-  const longestName = Math.max(...changes.map(({ name }) => name.length));
-  const nameWidth = Math.min(longestName, WIDTH - numbersWidth);
-  const rows = changes
-    .slice(0, measuredCount)
-    .map(({ name, least }, index) => [
-      truncate(name, nameWidth),
-      percent(least),
-      ...schemes.map((scheme) => movementRatio(scheme.changes[index]?.moved, least)),
-    ]);
-  const columns = [{ title: "change", minWidth: nameWidth }, ...numbers];
-  return section(title, formatTable(columns, rows, { gap: " " }));
+  const replicated = rows(formatQuantity(replicas, "replica"), "safety");
+  return [...replicated, ...rows(`${erasure} code`, "erasureSafety")];
 }
 
 function peerSection({ name, turnCount, peerNs, scalar, simd }: PeerComparison): string[] {
@@ -122,34 +116,22 @@ function peerSection({ name, turnCount, peerNs, scalar, simd }: PeerComparison):
     row("scalar", scalar),
     ...(simd === undefined ? [] : [row("simd", simd)]),
   ];
-  return section(title, formatTable(PEER_COLUMNS, rows));
+  return [paragraph(title), ...formatTable(PEER_COLUMNS, rows)];
 }
 
-function legend({ schemes }: PlacementReport): string[] {
+function legend(schemes: readonly SchemeResult[]): string[] {
   const rows = schemes.map((scheme) => [scheme.name, describeScheme(scheme)]);
   return formatTable([{ title: "" }, { title: "" }], rows, { omitHeader: true, maxWidth: WIDTH });
 }
 
 /** Describes a scheme together with the results that have no table column. */
 export function describeScheme(scheme: SchemeResult): string {
-  const { about, failure, missing = 0, changeMs, upmap } = scheme;
+  const { about, failure, missing = 0, changeMs } = scheme;
   const sentences = [about];
   if (failure !== undefined) sentences.push(`Skipped: ${failure}.`);
   if (missing > 0) sentences.push(`Failed to place ${count(missing)} replicas.`);
   if (changeMs !== undefined) sentences.push(`Applies a device change in ${duration(changeMs)}.`);
-  if (upmap !== undefined) {
-    const moved = `${count(upmap.movedCount)} replicas of ${count(upmap.pgCount)} PGs`;
-    sentences.push(`The upmap balancer moved ${moved} in ${duration(upmap.ms)}.`);
-  }
   return sentences.join(" ");
-}
-
-function fixedColumn(title: string, width = 0) {
-  return { title, align: "right", minWidth: Math.max(width, title.length) } as const;
-}
-
-function section(title: string, table: readonly string[]): string[] {
-  return ["\n", paragraph(title), "\n", ...table];
 }
 
 function paragraph(text: string): string {

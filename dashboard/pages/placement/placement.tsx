@@ -3,7 +3,13 @@ import { useMemo, useState } from "preact/hooks";
 import type { PlacementView } from "../../../admin/view/schemas.ts";
 import { type Cluster, createCluster, requireDevices } from "../../../bench/placement/cluster.ts";
 import { catchCrushError } from "../../../bench/placement/scheme.ts";
-import { buildMap, DOMAINS, RULE_ID, type Topology } from "../../../bench/placement/topology.ts";
+import {
+  buildMap,
+  DEFAULT_SIZE,
+  DOMAINS,
+  RULE_ID,
+  type Topology,
+} from "../../../bench/placement/topology.ts";
 import {
   MAX_OSDS,
   requireOsdCount,
@@ -24,11 +30,11 @@ import { Simulation } from "./simulation.tsx";
 import "./placement.css";
 
 export function PlacementPage() {
-  const isMadeUp = useStore(route).item === "made-up";
+  const isMadeUp = useStore(route).item !== "live";
   return (
     <Page
       title="Placement"
-      description="Change the topology, and compare how evenly each scheme spreads data and how much it moves."
+      description="Change the topology, and compare balance, data movement and risk."
       actions={
         <span class="badge moving placement-badge">
           <Icon of={FlaskConical} /> Simulation: nothing here changes the cluster
@@ -38,8 +44,8 @@ export function PlacementPage() {
       <Tabs
         label="Cluster to simulate"
         tabs={[
-          { label: "Live cluster", href: linkTo("placement"), isCurrent: !isMadeUp },
-          { label: "Made-up cluster", href: linkTo("placement", "made-up"), isCurrent: isMadeUp },
+          { label: "Made-up cluster", href: linkTo("placement"), isCurrent: isMadeUp },
+          { label: "Live cluster", href: linkTo("placement", "live"), isCurrent: !isMadeUp },
         ]}
       />
       {isMadeUp ? <MadeUpCluster /> : <LiveCluster />}
@@ -106,7 +112,7 @@ function toCluster({ crush, reweights }: PlacementView, { pool, size, ruleId }: 
 
 function Unavailable({ reason }: { reason: string }) {
   const link = (
-    <a class="button" href={linkTo("placement", "made-up")}>
+    <a class="button" href={linkTo("placement")}>
       Use a made-up cluster
     </a>
   );
@@ -128,23 +134,18 @@ const NUMBERS = [
   { name: "pgs", label: "PGs", max: 65_536 },
 ] as const;
 
-/** The text of each input. */
-type Form = Readonly<Record<(typeof NUMBERS)[number]["name"] | "weights" | "domain", string>>;
+/** The value of each input. */
+type Form = Readonly<
+  Record<(typeof NUMBERS)[number]["name"] | "weights" | "domain", string | number>
+>;
 
 const DEFAULTS = { replicas: "3", weights: "equal", domain: "host" };
-const SMALL: Form = { ...DEFAULTS, racks: "1", hosts: "6", osds: "4", pgs: "1024" };
+const INITIAL: Form = { ...DEFAULTS, ...DEFAULT_SIZE };
 const PRESETS: readonly Form[] = [
-  SMALL,
-  {
-    ...DEFAULTS,
-    racks: "4",
-    hosts: "5",
-    osds: "8",
-    pgs: "8192",
-    weights: "uneven",
-    domain: "rack",
-  },
-  { ...DEFAULTS, racks: "10", hosts: "10", osds: "10", pgs: "32768" },
+  { ...DEFAULTS, racks: 1, hosts: 6, osds: 4, pgs: 1024 },
+  INITIAL,
+  { ...DEFAULTS, racks: 4, hosts: 5, osds: 8, pgs: 8192, weights: "uneven", domain: "rack" },
+  { ...DEFAULTS, racks: 10, hosts: 10, osds: 10, pgs: 32_768 },
 ];
 
 function countOsds({ racks, hosts, osds }: Form): number {
@@ -172,8 +173,8 @@ function buildCluster(form: Form) {
 }
 
 function MadeUpCluster() {
-  const [form, setForm] = useState(SMALL);
-  const [built, setBuilt] = useState(() => buildCluster(SMALL));
+  const [form, setForm] = useState(INITIAL);
+  const [built, setBuilt] = useState(() => buildCluster(INITIAL));
   const [error, setError] = useState<CrushError>();
   const update = (next: Form): void => {
     const result = catchCrushError(() => buildCluster(next));
@@ -212,7 +213,7 @@ function MadeUpCluster() {
         <div class="row placement-presets">
           <span class="muted">Presets</span>
           {PRESETS.map((preset) => (
-            <Button key={preset.pgs} aria-pressed={preset === form} onClick={() => update(preset)}>
+            <Button key={preset} aria-pressed={preset === form} onClick={() => update(preset)}>
               {formatQuantity(countOsds(preset), preset.weights === "equal" ? "OSD" : "mixed OSD")}
             </Button>
           ))}

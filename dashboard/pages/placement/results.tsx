@@ -4,7 +4,8 @@ import type { ComponentChildren } from "preact";
 import { chooseHistogramSpan, computeRandomBaseline } from "../../../bench/placement/balance.ts";
 import { hasSimpleRule } from "../../../bench/placement/cluster.ts";
 import type { Outcome, SchemeRow } from "../../../bench/placement/compare.ts";
-import { figure, movementRatio } from "../../../bench/placement/figure.ts";
+import { drawConclusions } from "../../../bench/placement/conclusions.ts";
+import { figure, movementRatio, percent } from "../../../bench/placement/figure.ts";
 import { optimalMovement, placeableReplicas } from "../../../bench/placement/shares.ts";
 import { idealShares, type WhatIf } from "../../../bench/placement/what-if.ts";
 import { formatCount, formatPercent, formatQuantity } from "../../../cluster/base/format.ts";
@@ -57,6 +58,23 @@ function formatOutcome({ loads, stddev, movedCount }: Outcome, { whatIf, ideal }
   };
 }
 
+export function Conclusions({ rows, progress, whatIf, ideal }: ResultProps & Comparison) {
+  const candidates = rows.flatMap(({ name, outcome }) => {
+    if (outcome === undefined) return [];
+    const { loads, missingCount, movedCount, safety } = outcome;
+    const maxLoad = loads[0]?.load ?? 0;
+    return { name, missingCount, maxLoad, movedCounts: [movedCount], ...safety };
+  });
+  const leastCounts = [ideal.optimum * ideal.replicaCount];
+  const experiment = { pgCount: whatIf.pool.pgCount, random: ideal.random, leastCounts };
+  const lines = progress < 1 ? ["Comparing the schemes…"] : drawConclusions(candidates, experiment);
+  return (
+    <Notice>
+      <p class="placement-conclusions">{lines.join("\n")}</p>
+    </Notice>
+  );
+}
+
 export function SchemeDetails({ scheme, ...props }: ResultProps & { scheme: SchemeRow }) {
   const { name, description, outcome, unsupported } = scheme;
   return (
@@ -78,7 +96,7 @@ export function SchemeDetails({ scheme, ...props }: ResultProps & { scheme: Sche
 
 function OutcomeDetails({ outcome, ...props }: ResultProps & { outcome: Outcome }) {
   const { whatIf, ideal } = props;
-  const { loads, movedCount, missingCount } = outcome;
+  const { loads, movedCount, missingCount, safety } = outcome;
   const text = formatOutcome(outcome, props);
   const movement: [string, string][] = [
     ["Data moved", `${text.moved}, or ${formatQuantity(movedCount, "PG replica")}`],
@@ -103,6 +121,7 @@ function OutcomeDetails({ outcome, ...props }: ResultProps & { outcome: Outcome 
           ["Fullest OSD", `${text.fullestLoad} of its fair share`],
           ["Deviation", `${text.deviation}, from a mean of ${figure(ideal.random.mean)}`],
           ...(whatIf.after === whatIf.before ? [] : movement),
+          ...(safety ? [["OSDs per rebuild", figure(safety.rebuildPeers)] as const] : []),
         ]}
       />
       {missingCount > 0 && (
@@ -148,6 +167,11 @@ function resultColumns(props: ResultProps, progress: number): Column<SchemeRow>[
       title: "Data moved",
       kind: "number",
       cell: isChanged ? show((text) => <Figure value={text.moved} note={text.ratio} />) : () => "–",
+    },
+    {
+      title: "Loss if 3 fail",
+      kind: "number secondary",
+      cell: show((_, { safety }) => (safety ? percent(safety.lossWithThree) : "–")),
     },
     {
       title: "Mappings/s",

@@ -15,7 +15,7 @@ import { formatCount, formatQuantity } from "../../../cluster/base/format.ts";
 import { Button, Field, useInput } from "../../ui/controls.tsx";
 import { Card, Notice } from "../../ui/layout.tsx";
 import { FormDialog, openDialog, showError } from "../../ui/overlays.tsx";
-import { describeIdeal, SchemeDetails, SchemeTable } from "./results.tsx";
+import { Conclusions, describeIdeal, SchemeDetails, SchemeTable } from "./results.tsx";
 import { TopologyMap } from "./topology-map.tsx";
 import { useComparison } from "./use-comparison.ts";
 
@@ -54,6 +54,7 @@ export function Simulation(props: { cluster: Cluster; poolId: number; pgCount: n
           The simulation failed: {comparison.error}.
         </Notice>
       )}
+      {!comparison.error && <Conclusions {...comparison} whatIf={whatIf} ideal={ideal} />}
       <div class="placement-columns">
         <Card title="Topology" description={`${formatQuantity(devices.length, "OSD")}, ${rule}`}>
           <TopologyMap

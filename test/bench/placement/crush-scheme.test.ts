@@ -1,13 +1,10 @@
 import { describe, expect, test } from "vitest";
+import { EDITS } from "../../../bench/placement/change.ts";
 import { createCluster } from "../../../bench/placement/cluster.ts";
-import { balancePool, crushSchemes, withAlgorithm } from "../../../bench/placement/crush-scheme.ts";
-import {
-  countMoved,
-  countReplicas,
-  emptyMapping,
-  mapRange,
-  pgInputs,
-} from "../../../bench/placement/mapping.ts";
+import { crushSchemes, kelpScheme, withAlgorithm } from "../../../bench/placement/crush-scheme.ts";
+import { countMoved, countReplicas } from "../../../bench/placement/mapping.ts";
+import { place } from "../../../bench/placement/measure.ts";
+import { mapPool, type Scheme } from "../../../bench/placement/scheme.ts";
 import { RULE_ID } from "../../../bench/placement/topology.ts";
 import { CrushError } from "../../../crush/map/error.ts";
 import { itemWeightsOf } from "../../../crush/map/make-bucket.ts";
@@ -41,7 +38,7 @@ describe.each(ALGORITHMS)("a map of %s buckets", (alg) => {
     const cluster = createCluster(MAP, { ruleId: RULE_ID, replicas: 3 });
     const scheme = crushSchemes(MAP).find(({ name }) => name === alg);
     const map = scheme?.convertMap?.(MAP) ?? MAP;
-    const placement = scheme?.createPlacement({ ...cluster, map });
+    const placement = scheme?.createPlacement({ ...cluster, map }, POOL);
     const { deviceWeights } = cluster;
     const row = new Int32Array(3);
     for (let x = 0; x < 50; x++) {
@@ -68,22 +65,31 @@ test("a tree bucket cannot hold more than 64 items", () => {
 const CLUSTER = generateCluster({ hosts: 3 }, 3);
 const POOL = { id: 7, pgCount: 400 };
 
-describe("the balancer", () => {
-  test("starts from the scheme's mapping and reports the replicas it moves", () => {
-    const [straw2] = crushSchemes(CLUSTER.map);
-    const before = emptyMapping(POOL.pgCount, 3);
-    const placement = straw2?.createPlacement(CLUSTER);
-    expect(placement).toBeDefined();
-    if (placement !== undefined) mapRange(placement, pgInputs(POOL.pgCount, POOL.id), before);
-    const after = balancePool(CLUSTER, POOL);
-    expect(after?.movedCount).toBeGreaterThan(0);
-    expect(after && countMoved(before, after.mapping, { isPositional: false })).toBe(
-      after?.movedCount,
+describe("the kelp scheme", () => {
+  test("differs from CRUSH in as many PGs as it has upmap entries", () => {
+    const crush = place(crushSchemes(CLUSTER.map)[0] as Scheme, CLUSTER, POOL).mapping.devices;
+    const { placement, mapping } = place(kelpScheme, CLUSTER, POOL);
+    const slots = [...crush.keys()].filter((at) => crush[at] !== mapping.devices[at]);
+    expect(slots.length).toBeGreaterThan(0);
+    expect(placement.upmapped?.entryCount).toBe(
+      new Set(slots.map((at) => Math.floor(at / 3))).size,
     );
   });
 
+  test.each([
+    ["added", 1200 / 13],
+    ["removed", 1200 / 12],
+  ] as const)("moves about the minimum and stays balanced when an OSD is %s", (kind, least) => {
+    const { placement, mapping } = place(kelpScheme, CLUSTER, POOL);
+    const after = mapPool(placement.withCluster(EDITS[kind](CLUSTER, 0, 1)), POOL, 3);
+    expect(countMoved(mapping, after, { isPositional: false })).toBeLessThan(1.15 * least);
+    const counts = [...countReplicas(after).values()];
+    expect(counts).toHaveLength(kind === "added" ? 13 : 11);
+    expect(Math.max(...counts) - Math.min(...counts)).toBe(1);
+  });
+
   test("evens out the distribution and respects the failure domain", () => {
-    const devices = balancePool(CLUSTER, POOL)?.mapping.devices ?? new Int32Array();
+    const { devices } = place(kelpScheme, CLUSTER, POOL).mapping;
     const counts = [...countReplicas({ devices, replicas: 3 }).values()];
     expect(counts).toEqual(Array(12).fill(100));
     const hostOf = new Map(CLUSTER.devices.map(({ id, domain }) => [id, domain]));
@@ -93,8 +99,11 @@ describe("the balancer", () => {
     }
   });
 
-  test("skips a rule that the pool would not select", () => {
-    expect(balancePool({ ...CLUSTER, replicas: 11 }, POOL)).toBeUndefined();
-    expect(balancePool({ ...CLUSTER, ruleId: 5 }, POOL)).toBeUndefined();
+  test("places a code that is wider than the rule's size limit", () => {
+    const { mapping } = place(kelpScheme, generateCluster({ hosts: 8 }, 11), {
+      id: 1,
+      pgCount: 32,
+    });
+    expect([...countReplicas(mapping).values()]).toEqual(Array(32).fill(11));
   });
 });

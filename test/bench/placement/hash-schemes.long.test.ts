@@ -13,6 +13,9 @@ import {
 } from "../../../bench/placement/hash-schemes.ts";
 import type { Placement, Scheme } from "../../../bench/placement/scheme.ts";
 import { RULE_ID } from "../../../bench/placement/topology.ts";
+
+const POOL = { id: 1, pgCount: 1 };
+
 import { generateMap } from "./topology-fixture.ts";
 
 /** Builds a cluster for schemes that use only the device list. Its CRUSH map is a placeholder. */
@@ -60,7 +63,7 @@ function schemeSuite(scheme: Scheme): void {
   test("places replicas on weighted devices in distinct failure domains", () => {
     forAllClusters((devices, replicas) => {
       const byId = new Map(devices.map((device) => [device.id, device]));
-      const placement = scheme.createPlacement(flatCluster(devices, replicas));
+      const placement = scheme.createPlacement(flatCluster(devices, replicas), POOL);
       for (const row of mapInputs(placement, replicas)) {
         expect(row.every((id) => (byId.get(id)?.weight ?? 0) > 0)).toBe(true);
         expect(new Set(row.map((id) => byId.get(id)?.domain)).size).toBe(row.length);
@@ -71,7 +74,7 @@ function schemeSuite(scheme: Scheme): void {
   test("is deterministic", () => {
     forAllClusters((devices, replicas) => {
       const cluster = flatCluster(devices, replicas);
-      const placement = scheme.createPlacement(cluster);
+      const placement = scheme.createPlacement(cluster, POOL);
       expect(mapInputs(placement, replicas)).toEqual(mapInputs(placement, replicas));
       expect(mapInputs(placement.withCluster(cluster), replicas)).toEqual(
         mapInputs(placement, replicas),
@@ -85,7 +88,7 @@ function minimalMovementSuite(scheme: Scheme): void {
     forAllClusters((devices, replicas) => {
       const weighted = devices.filter(({ weight }) => weight > 0);
       const domainCount = new Set(weighted.map(({ domain }) => domain)).size;
-      const placement = scheme.createPlacement(flatCluster(devices, replicas));
+      const placement = scheme.createPlacement(flatCluster(devices, replicas), POOL);
       for (const row of mapInputs(placement, replicas)) {
         expect(row.length).toBe(Math.min(domainCount, replicas));
       }
@@ -98,7 +101,7 @@ function minimalMovementSuite(scheme: Scheme): void {
         const staying = all.filter((_, index) => ((pick >> index) & 1) === 0);
         fc.pre(staying.some(({ weight }) => weight > 0));
         const stays = new Set(staying.map(({ id }) => id));
-        const few = scheme.createPlacement(flatCluster(staying, replicas));
+        const few = scheme.createPlacement(flatCluster(staying, replicas), POOL);
         const many = few.withCluster(flatCluster(all, replicas));
         const rowsOfMany = mapInputs(many, replicas);
         for (const [index, row] of mapInputs(few, replicas).entries()) {
@@ -114,7 +117,7 @@ function minimalMovementSuite(scheme: Scheme): void {
   test("a device that gains weight only gains data", () => {
     forAllClusters((devices, replicas) => {
       const [first, ...rest] = devices as [Device, ...Device[]];
-      const light = scheme.createPlacement(flatCluster(devices, replicas));
+      const light = scheme.createPlacement(flatCluster(devices, replicas), POOL);
       const heavier = { ...first, weight: first.weight + 0x20000 };
       const heavy = mapInputs(
         light.withCluster(flatCluster([heavier, ...rest], replicas)),
@@ -210,7 +213,7 @@ describe("jump hashing", () => {
   const devices = Array.from({ length: 20 }, (_, id) => ({ id, weight: 1, domain: -1 - id }));
 
   test("skips a zero-weight device without moving other replicas", () => {
-    const before = jumpScheme.createPlacement(flatCluster(devices, 3));
+    const before = jumpScheme.createPlacement(flatCluster(devices, 3), POOL);
     const out = devices.map((device) => (device.id === 7 ? { ...device, weight: 0 } : device));
     const after = mapInputs(before.withCluster(flatCluster(out, 3)), 3, 500);
     for (const [index, row] of mapInputs(before, 3, 500).entries()) {
@@ -222,14 +225,14 @@ describe("jump hashing", () => {
 
   test("returns no devices for an empty cluster", () => {
     const empty = jumpScheme
-      .createPlacement(flatCluster(devices, 2))
+      .createPlacement(flatCluster(devices, 2), POOL)
       .withCluster(flatCluster([], 2));
     expect(mapInputs(empty, 2, 1)).toEqual([[]]);
   });
 
   test("returns fewer replicas if there are too few failure domains", () => {
     const sameDomain = devices.slice(0, 4).map((device) => ({ ...device, domain: -1 }));
-    for (const row of mapInputs(jumpScheme.createPlacement(flatCluster(sameDomain, 2)), 2)) {
+    for (const row of mapInputs(jumpScheme.createPlacement(flatCluster(sameDomain, 2), POOL), 2)) {
       expect(row.length).toBe(1);
     }
   });
@@ -262,7 +265,7 @@ describe("the ring", () => {
   minimalMovementSuite(ringScheme);
 
   test.each([1, 3, 8])("matches the reference model with %d replicas", (replicas) => {
-    const placement = ringScheme.createPlacement(flatCluster(RING_DEVICES, replicas));
+    const placement = ringScheme.createPlacement(flatCluster(RING_DEVICES, replicas), POOL);
     const row = new Int32Array(replicas);
     for (let x = 0; x < 60; x++) {
       const found = [...row.subarray(0, placement.mapInto(x, row, 0))];
@@ -272,7 +275,7 @@ describe("the ring", () => {
 
   test("gives twice the data for twice the weight", () => {
     const devices = RING_DEVICES.map((device) => ({ ...device, weight: device.id < 6 ? 1 : 2 }));
-    const rows = mapInputs(ringScheme.createPlacement(flatCluster(devices, 1)), 1, 20_000);
+    const rows = mapInputs(ringScheme.createPlacement(flatCluster(devices, 1), POOL), 1, 20_000);
     const heavy = rows.filter(([id = 0]) => id >= 6).length / rows.length;
     expect(Math.abs(heavy - 2 / 3)).toBeLessThan(0.05);
   });
@@ -302,7 +305,7 @@ describe("rendezvous hashing", () => {
   minimalMovementSuite(rendezvousScheme);
 
   test.each([1, 2, 3, 9, 12])("matches the reference model with %d replicas", (replicas) => {
-    const placement = rendezvousScheme.createPlacement(flatCluster(DEVICES, replicas));
+    const placement = rendezvousScheme.createPlacement(flatCluster(DEVICES, replicas), POOL);
     const row = new Int32Array(replicas);
     for (let x = 0; x < 500; x++) {
       const found = [...row.subarray(0, placement.mapInto(x, row, 0))];
@@ -313,7 +316,7 @@ describe("rendezvous hashing", () => {
   test("gives each device data in proportion to its weight", () => {
     const devices = [1, 2, 5].map((weight, id) => ({ id, weight, domain: -1 - id }));
     const counts = [0, 0, 0];
-    const placement = rendezvousScheme.createPlacement(flatCluster(devices, 1));
+    const placement = rendezvousScheme.createPlacement(flatCluster(devices, 1), POOL);
     for (const [id = 0] of mapInputs(placement, 1, 16_000)) counts[id] = (counts[id] ?? 0) + 1;
     // Four standard deviations of a binomial count are less than 250.
     for (const [id, share] of [2000, 4000, 10_000].entries()) {

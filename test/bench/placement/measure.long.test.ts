@@ -8,7 +8,6 @@ import {
   type Step,
   schemesFor,
 } from "../../../bench/placement/measure.ts";
-import type { SchemeResult } from "../../../bench/placement/report.ts";
 import type { Placement, Scheme } from "../../../bench/placement/scheme.ts";
 import { fairShares } from "../../../bench/placement/shares.ts";
 import type { Topology } from "../../../bench/placement/topology.ts";
@@ -38,7 +37,7 @@ describe("measurePlacement", () => {
       expect(balance?.min, name).toBeGreaterThan(0.5);
       expect(balance?.max, name).toBeLessThan(1.6);
       // The fake clock advances 1 ms per read, and each of the nine slices has 100 PGs.
-      expect(mappingsPerSecond, name).toBe(100_000);
+      expect(mappingsPerSecond, name).toBe(name === "kelp" ? undefined : 100_000);
     }
   });
 
@@ -82,13 +81,12 @@ describe("measurePlacement", () => {
 
   test("reports progress", () => {
     const { total } = steps[0] ?? { total: 0 };
-    // The five CRUSH schemes have an extra balancer step.
-    expect(total).toBe(8 * (1 + results.changes.length) + 5);
+    expect(total).toBe(9 * (1 + results.changes.length));
     expect(steps.map(({ done }) => done)).toEqual([...Array(total).keys()]);
     expect(steps.slice(0, 3).map(({ label }) => label)).toEqual([
       "straw2: mapping",
-      "straw2: upmap",
-      "straw: mapping",
+      "straw2: osd added",
+      "straw2: osd removed",
     ]);
   });
 
@@ -164,7 +162,7 @@ function bench(options: FakeSchemeOptions) {
   const scenario = { cluster: CLUSTER, pgCount: 400, seed: 1 };
   const fair = { shares, pgCount: 400, span: 1 };
   const measure = (measured = scheme, changed = changes) =>
-    new SchemeBench(scenario, fair, changed, hooks).measure([measured])[0] as SchemeResult;
+    new SchemeBench(scenario, fair, changed, hooks).measure(measured);
   const withDuration = ({ change }: PreparedChange, ms: number): Change => ({
     ...change,
     apply(cluster) {
@@ -245,13 +243,5 @@ describe("SchemeBench", () => {
     const results = measure({ ...scheme, convertMap });
     expect(results).toEqual({ name: "known", about: "", failure: "too large", changes: [] });
     expect(steps).toEqual(["known: mapping"]);
-  });
-
-  test("reports as many progress steps as it announced", () => {
-    for (const options of [{}, { convertMap: (map: CrushMap) => map }]) {
-      const { scheme, measure, steps, changes } = bench(options);
-      measure();
-      expect(steps).toHaveLength(SchemeBench.stepCount(scheme, changes));
-    }
   });
 });

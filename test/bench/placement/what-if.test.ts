@@ -110,14 +110,14 @@ describe("compareSchemes", () => {
 
   test("balances again after a removal, without using the removed OSDs", () => {
     const rows = compare(generateCluster({ hosts: 3 }), { kind: "removed", item: "host1" });
-    const { loads = [], stddev } = rows.get("CRUSH straw2 + upmap")?.outcome ?? {};
+    const { loads = [], stddev } = rows.get("kelp")?.outcome ?? {};
     expect(stddev).toBeLessThan(1);
     expect(loads.reduce((sum, { pgCount }) => sum + pgCount, 0)).toBe(2 * PG_COUNT);
   });
 
   test("gives no numbers for schemes without weights if the weights differ", () => {
     const rows = compare(CLUSTER, { kind: "reweighted", item: "osd.0", factor: 2 });
-    expect(unsupportedNames(rows)).toEqual(["CRUSH uniform", "jump"]);
+    expect(unsupportedNames(rows)).toEqual(["jump", "CRUSH uniform"]);
   });
 
   test("gives no numbers for schemes without a hierarchy if the rule has several levels", () => {

@@ -27,18 +27,34 @@ describe("kelp bench placement", () => {
     const { status, out, err } = placement(...TINY);
     expect(status).toBe(0);
     expect(out).toContain("2 racks x 2 hosts x 2 OSDs, equal weights");
-    expect(out).toMatch(/^host removed /m);
+    expect(out).toMatch(/^ +host removed /m);
     expect(out.split("\n").filter((line) => line.length > 80)).toEqual([]);
     expect(err).toMatch(/^placement +0 % {2}straw2: mapping$/m);
     expect(err).not.toContain("\r");
   });
 
+  test("fits on one screen by default, with the command and the next prompt", () => {
+    const lines = placement().out.trimEnd().split("\n");
+    expect(lines[2]?.trim().split(/ +/)).toEqual(["straw2", "kelp", "hrw", "ring", "jump"]);
+    expect(lines.length).toBeLessThanOrEqual(22);
+    expect(lines.filter((line) => line.length > 80 || line.includes("…"))).toEqual([]);
+  });
+
   test("prints JSON and writes an HTML report", () => {
     const html = join(directory, "report.html");
-    const { status, out } = placement(...TINY, "--json", "--html", html);
+    const { status, out } = placement(
+      ...TINY,
+      "--all",
+      "--erasure",
+      "2+2",
+      "--json",
+      "--html",
+      html,
+    );
     expect(status).toBe(0);
     const report = JSON.parse(out);
     expect(report).toMatchObject({ deviceCount: 8, pgCount: 64, replicas: 2, domain: "host" });
+    expect(report.erasure).toBe("2+2");
     expect(report.schemes.length).toBeGreaterThanOrEqual(8);
     expect(readFileSync(html, "utf8")).toMatch(/^<!doctype html>/);
   });

@@ -17,7 +17,7 @@ import {
   tallestBar,
 } from "../../../../cli/commands/bench/chart.ts";
 import { formatHtmlReport } from "../../../../cli/commands/bench/html-report.ts";
-import { formatPartialReport, formatReport } from "../../../../cli/commands/bench/text-report.ts";
+import { formatReport } from "../../../../cli/commands/bench/text-report.ts";
 import { generateCluster } from "../../../bench/placement/topology-fixture.ts";
 
 /** Builds a small report with every optional section, using a fake clock. */
@@ -42,12 +42,10 @@ function sampleReport(): PlacementReport {
 
 function withAllFields(scheme: SchemeResult): SchemeResult {
   if (scheme.balance === undefined || scheme.name !== "straw2") return scheme;
-  const balance = { ...scheme.balance, stddev: 0, min: 1, max: 1 };
   return {
     ...scheme,
     simdMappingsPerSecond: 4_000_000,
     missing: 12,
-    upmap: { balance, pgCount: 123, movedCount: 145, ms: 67 },
   };
 }
 
@@ -96,23 +94,21 @@ test("omits SIMD results if the SIMD mapper did not run", () => {
 });
 
 describe("the text report", () => {
-  const text = formatReport(report).join("");
+  const text = formatReport(report, { all: true }).join("");
 
   test("has a row for each scheme and each change", () => {
     for (const { name } of report.schemes) expect(text).toMatch(new RegExp(`^${name} `, "m"));
-    for (const { name } of report.changes) expect(text).toMatch(new RegExp(`^${name} `, "m"));
+    for (const { name } of report.changes) expect(text).toMatch(new RegExp(`^  ${name} `, "m"));
     expect(text).toMatch(/^crushtool +3,200 +3,100–3,300 +1$/m);
     expect(text).toMatch(/^simd +800 +800–800 +4\.00 +3\.88–4\.13$/m);
   });
 
   test("includes the random baseline", () => {
-    expect(text).toMatch(/^random +\d\.\d\d +\d\d\.\d % +\d+ %$/m);
+    expect(text).toContain(`random: ${figure(report.chance.stddev)}`);
   });
 
-  test("describes upmap results, unplaced replicas and skipped schemes", () => {
-    expect(text).toMatch(/^ {2}\+ upmap +0 +100 % +100 %$/m);
+  test("describes unplaced replicas and skipped schemes", () => {
     const unwrapped = text.replaceAll(/\s+/g, " ");
-    expect(unwrapped).toContain("The upmap balancer moved 145 replicas of 123 PGs in 67.0 ms.");
     expect(unwrapped).toContain("Failed to place 12 replicas.");
     expect(unwrapped).toContain("Skipped: the cluster is too large for it.");
   });
@@ -140,7 +136,7 @@ describe("the text report", () => {
       },
     ],
   ])("fits 80 columns with %s", (_, shown) => {
-    const long = formatReport(shown)
+    const long = formatReport(shown, { all: true })
       .join("")
       .split("\n")
       .filter((line) => line.length > 80 && line.includes(" "));
@@ -150,30 +146,6 @@ describe("the text report", () => {
   test("has no trailing spaces", () => {
     expect(text).not.toMatch(/ $/m);
   });
-});
-
-test("prints each row as soon as it is measured, and never changes a printed line", () => {
-  const cluster = generateCluster();
-  const header = { cluster: "small", domain: "host", seed: 1 };
-  let nowMs = 0;
-  let stepCount = 0;
-  const updates: { stepCount: number; lines: string[] }[] = [];
-  const results = measurePlacement(
-    { cluster, pgCount: 100, seed: 1 },
-    {
-      nowMs: () => nowMs++,
-      progress: () => stepCount++,
-      onResults: (partial) =>
-        updates.push({ stepCount, lines: formatPartialReport({ ...header, ...partial }) }),
-    },
-  );
-
-  expect(updates[0]?.stepCount).toBe(1);
-  expect(updates[0]?.lines.at(-1)).toMatch(/^straw2 /);
-  // One update per scheme, per balancer run and per change.
-  expect(updates).toHaveLength(8 + 5 + results.changes.length);
-  const final = formatReport({ ...header, ...results });
-  for (const { lines } of updates) expect(final.slice(0, lines.length)).toEqual(lines);
 });
 
 describe("the HTML report", () => {
@@ -196,7 +168,7 @@ describe("the HTML report", () => {
   test("shows every scheme and every change", () => {
     for (const { name } of report.schemes) expect(page).toContain(`<dt>${name}</dt>`);
     for (const { name } of report.changes) expect(page).toContain(`<th scope="row">${name}</th>`);
-    expect(page).toContain("straw2 + upmap");
+    for (const line of report.conclusions) expect(page).toContain(escapeHtml(line));
     expect(page).toContain(`<th scope="row">random</th>`);
     expect(page).toContain("Comparison with crushtool");
   });
