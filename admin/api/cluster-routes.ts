@@ -9,6 +9,7 @@ import { placementMapOf, poolRuleIdOf } from "../../cluster/map/osd-map-placemen
 import { withRetries } from "../../cluster/zookeeper/recipe/retry.ts";
 import { encodeBinary } from "../../crush/format/binary.ts";
 import { changeMap } from "../operations/cluster.ts";
+import { runDemoAction } from "../operations/demo.ts";
 import { previewOperation, runOperation } from "../operations/operation.ts";
 import { addOsd, controlOsd, requireOsd } from "../operations/osds.ts";
 import { replaceOsd } from "../operations/replace-osd.ts";
@@ -111,6 +112,7 @@ export const CLUSTER_ROUTES = {
       return await context.preview({ commands, force: true });
     },
   }),
+  "POST /demo": serve(runDemoAction, { options: AGENT_ROUTE }),
   "POST /osds": serve(addOsd, { options: AGENT_ROUTE }),
   "POST /osds/:osd/replace": defineRoute({
     ...describeOperation(replaceOsd),

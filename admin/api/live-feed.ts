@@ -10,6 +10,7 @@ import { AdaptiveTimeout } from "../../cluster/base/adaptive-timeout.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
 import { readClusterLog } from "../../cluster/coordination/cluster-log.ts";
 import { PATHS } from "../../cluster/coordination/paths.ts";
+import { readActivity } from "../operations/activity.ts";
 import { json } from "../view/json-schema.ts";
 import { HEARTBEAT_INTERVAL_MS, type LiveTopics } from "../view/live.ts";
 import type { AdminContext } from "./context.ts";
@@ -95,13 +96,15 @@ class LiveFeed {
   async #poll(): Promise<void> {
     const context = this.#context;
     context.requireQuorum();
-    const [{ status }, { pgMap }, log] = await Promise.all([
+    const [{ status }, { pgMap }, activity, log] = await Promise.all([
       context.request({ type: "queryStatus" }, "status"),
       context.request({ type: "queryPgMap" }, "pgMap"),
+      readActivity(context),
       context.zookeeper.exists(PATHS.event),
     ]);
     this.#publish("status", status);
     this.#publish("pgs", pgMap);
+    this.#publish("activity", activity);
     const nowMs = performance.now();
     if (status.epoch !== this.#osds.epoch || nowMs - this.#osds.readAtMs >= OSD_INTERVAL_MS) {
       const { df } = await context.request({ type: "queryOsdDf" }, "osdDf");
@@ -132,7 +135,7 @@ function formatEvent<Name extends Topic>(topic: Name, value: LiveTopics[Name]): 
 }
 
 const DESCRIPTION =
-  "Each event holds the latest value of one topic: status (as /v1/status), osds (as /v1/osds), pgs, log (the end of /v1/log) or heartbeat. A heartbeat with a problem means that the other values are stale. The role user receives only heartbeats.";
+  "Each event holds the latest value of one topic: status (as /v1/status), osds (as /v1/osds), pgs, activity, log (the end of /v1/log) or heartbeat. A heartbeat with a problem means that the other values are stale. The role user receives only heartbeats.";
 
 export function createEventsRoute(context: AdminContext) {
   const feed = new LiveFeed(context);

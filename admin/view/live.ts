@@ -1,6 +1,7 @@
 /** The events of `GET /v1/events`, by name. */
 import type { NumberedEvent } from "../../cluster/coordination/cluster-log.ts";
 import type { ClusterStatus, OsdDf, PgMap } from "../../cluster/message/query.ts";
+import type { Activity } from "./recovery.ts";
 
 export const HEARTBEAT_INTERVAL_MS = 1_000;
 
@@ -8,6 +9,7 @@ export interface LiveTopics {
   readonly status: ClusterStatus;
   readonly osds: OsdDf;
   readonly pgs: PgMap;
+  readonly activity: Activity;
   /** The most recent events, oldest first. */
   readonly log: readonly NumberedEvent[];
   /** `problem` says why the other topics are stale. */

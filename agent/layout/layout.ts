@@ -81,6 +81,8 @@ export interface Layout {
   readonly outdated?: readonly string[] | undefined;
   /** Set by `kelp osd corrupt` until the repair is done, so that a restart resumes the repair. */
   readonly corruptReplica?: Replica | undefined;
+  /** The bucket of the demo load until it is deleted, so that a restart resumes the cleanup. */
+  readonly demoBucket?: string | undefined;
 }
 
 export type JoinedLayout = Layout & { readonly member: HostMembership };
@@ -174,6 +176,7 @@ function checkFields(layout: Layout): Record<keyof Layout, unknown> {
     erasure: isOptional(layout.erasure, (text) => parseProfile(text) !== undefined),
     memory: isOptional(layout.memory, isCount),
     outdated: isOptional(layout.outdated, (names) => names.every(isText)),
+    demoBucket: isOptional(layout.demoBucket, (name) => /^kelp-demo-[\da-f]{16}$/.test(name)),
     corruptReplica: isOptional(
       layout.corruptReplica,
       ({ osd, pg, object }) => [osd, pg.pool, pg.seed].every(isCount) && isText(object),

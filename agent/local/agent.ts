@@ -1,12 +1,12 @@
 /**
- * The agent inside `kelp up`. It adds OSDs on simulated hosts and corrupts replicas, and registers
- * once for each simulated host.
+ * The agent inside `kelp up`. It adds OSDs on simulated hosts, corrupts replicas and runs the demo
+ * load. It registers once for each simulated host.
  */
-import { randomInt } from "node:crypto";
+import { randomBytes, randomInt } from "node:crypto";
 import { hostname } from "node:os";
 import { setTimeout as delay } from "node:timers/promises";
 import { isExpected } from "../../admin/operations/context.ts";
-import { isClusterError } from "../../cluster/base/error.ts";
+import { isClusterError, messageOf } from "../../cluster/base/error.ts";
 import { type OsdId, osdId } from "../../cluster/base/ids.ts";
 import { SILENT_LOG } from "../../cluster/base/log.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
@@ -20,19 +20,25 @@ import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { isZooKeeperError } from "../../cluster/zookeeper/protocol/errors.ts";
 import type { Registration } from "../../cluster/zookeeper/recipe/service-registry.ts";
 import type { CrushMap } from "../../crush/map/types.ts";
+import { findUnscopedKey } from "../../gateway/users/user.ts";
+import { UserSeal } from "../../gateway/users/user-seal.ts";
+import { UserStore } from "../../gateway/users/user-store.ts";
 import { claimDirectory } from "../../osd/daemon/data-directory.ts";
 import { addressOf } from "../layout/daemons.ts";
-import { type Layout, osdDirectory, osdsOf } from "../layout/layout.ts";
+import { findEntry, type Layout, osdDirectory, osdsOf } from "../layout/layout.ts";
 import {
   type AgentResponse,
   DaemonAgent,
+  done,
   type PendingStart,
   refuse,
   stillRunning,
   unknownOsd,
 } from "../supervisor/daemon-agent.ts";
-import { reconcileCredentials } from "./bootstrap.ts";
+import { findDefaultUser, reconcileCredentials } from "./bootstrap.ts";
+import { DemoLoad } from "./demo-load.ts";
 import { withOsd } from "./local-layout.ts";
+import { openS3Client } from "./presets.ts";
 
 const HOST_NAME = /^[a-z0-9][a-z0-9._-]{0,62}$/i;
 const MAX_NONCE = 2 ** 48 - 1;
@@ -47,6 +53,7 @@ export class LocalAgent extends DaemonAgent<Layout> {
   readonly #closing = new AbortController();
   readonly #renewal = new Shutdown(SILENT_LOG);
   #zookeeper: ZooKeeperClient | undefined;
+  #demoLoad: DemoLoad | undefined;
 
   /** Registers the agent in ZooKeeper, where `kelp osd` commands look it up. */
   register(zookeeper: ZooKeeperClient): void {
@@ -57,6 +64,9 @@ export class LocalAgent extends DaemonAgent<Layout> {
     if (!this.#closing.signal.aborted) startCredentialRenewal(zookeeper, renewal).catch(fail);
     for (const { host } of osdsOf(this.layout)) this.#registerHost(host);
     this.#startRepair(zookeeper);
+    // If this fails, the next demo load reuses the bucket and deletes it.
+    if (this.layout.demoBucket)
+      this.enqueue(() => this.#startDemoLoad({ onlyCleansUp: true })).catch(fail);
   }
 
   override async close(): Promise<void> {
@@ -75,6 +85,14 @@ export class LocalAgent extends DaemonAgent<Layout> {
       }
       case "corruptReplica":
         return await this.enqueue(() => this.#corruptReplica(message.osd));
+      case "setDemoLoad":
+        return await this.enqueue(async () => {
+          if (message.isRunning) return await this.#startDemoLoad({ onlyCleansUp: false });
+          this.#demoLoad?.stop();
+          return done("demo load stopped");
+        });
+      case "queryDemoLoad":
+        return { type: "demoLoad", load: this.#demoLoad?.report };
       case "queryDisks": {
         const osds = osdsOf(this.layout).filter(({ id }) => id === (message.osd ?? id));
         const common = { role: "data", state: "ok", isSystemDisk: false, drives: [] } as const;
@@ -186,6 +204,36 @@ export class LocalAgent extends DaemonAgent<Layout> {
       }
     }
     await this.enqueue(() => this.saveLayout({ ...this.layout, corruptReplica: undefined }));
+  }
+
+  async #startDemoLoad({ onlyCleansUp }: { onlyCleansUp: boolean }): Promise<AgentResponse> {
+    const { directory, keyring, notify, fail } = this.options;
+    const { signal } = this.#closing;
+    const { state = "finished" } = this.#demoLoad?.report ?? {};
+    if (state !== "finished") return refuse(`the demo load is still ${state}`);
+    const client = this.#zookeeper;
+    if (client === undefined) return refuse(STILL_STARTING);
+    const users = new UserStore({ client, seal: new UserSeal(keyring), randomBytes });
+    const key = findUnscopedKey(await findDefaultUser(users));
+    if (key === undefined || findEntry(this.layout, "gateway.1") === undefined)
+      return refuse("the demo load needs a gateway, and an S3 key of the user default");
+    const { demoBucket = `kelp-demo-${randomBytes(8).toString("hex")}` } = this.layout;
+    await this.saveLayout({ ...this.layout, demoBucket });
+    if (signal.aborted) return refuse("the cluster is stopping");
+    const s3 = openS3Client({ directory, layout: this.layout }, key, { maxAttempts: 1 });
+    const close = () => s3.close();
+    signal.addEventListener("abort", close);
+    this.#demoLoad = new DemoLoad(s3, demoBucket, client.clock);
+    if (onlyCleansUp) this.#demoLoad.stop();
+    const finish = async (error: unknown): Promise<void> => {
+      signal.removeEventListener("abort", close);
+      close();
+      if (signal.aborted) return;
+      if (error) notify(`cannot delete the bucket of the demo load: ${messageOf(error)}`);
+      await this.enqueue(() => this.saveLayout({ ...this.layout, demoBucket: undefined }));
+    };
+    this.#demoLoad.run().then(finish, finish).catch(fail);
+    return done(`demo load started in the bucket ${demoBucket}`);
   }
 
   #registerHost(host: string): void {

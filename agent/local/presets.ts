@@ -3,7 +3,7 @@ import { randomBytes } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { ignoreStatus } from "../../client/s3/client-error.ts";
 import { DEFAULT_REGION } from "../../client/s3/protocol/signing.ts";
-import { S3Client } from "../../client/s3/s3-client.ts";
+import { S3Client, type S3ClientOptions } from "../../client/s3/s3-client.ts";
 import { usageError } from "../../cluster/base/operation-error.ts";
 import { parseAddress } from "../../cluster/net/tcp.ts";
 import { isBucketName } from "../../gateway/s3/protocol/names.ts";
@@ -50,12 +50,17 @@ function takeVariable(env: NodeJS.ProcessEnv, name: string): string | undefined 
   }
 }
 
-/** Creates the bucket through the first gateway, unless it exists. */
-export async function ensureBucket(
-  { directory, layout }: { readonly directory: string; readonly layout: Layout },
+interface LocalDirectory {
+  readonly directory: string;
+  readonly layout: Layout;
+}
+
+/** Returns a client of the first gateway. */
+export function openS3Client(
+  { directory, layout }: LocalDirectory,
   { accessKey, secretKey }: UserKey,
-  bucket: string,
-): Promise<void> {
+  options?: S3ClientOptions,
+): S3Client {
   const file = caPath(directory);
   const endpoint = {
     ...parseAddress(addressOf(layout, "gateway.1")),
@@ -66,7 +71,16 @@ export async function ensureBucket(
     secretKey: secretKey.reveal(),
     sessionToken: undefined,
   };
-  const client = new S3Client(new URL(urlOf(layout, "gateway.1")), endpoint, new Map());
+  return new S3Client(new URL(urlOf(layout, "gateway.1")), endpoint, new Map(), options);
+}
+
+/** Creates the bucket, unless it exists. */
+export async function ensureBucket(
+  local: LocalDirectory,
+  key: UserKey,
+  bucket: string,
+): Promise<void> {
+  const client = openS3Client(local, key);
   try {
     const exists = await ignoreStatus(client.send({ method: "HEAD", bucket }), 404);
     if (!exists) await client.send({ method: "PUT", bucket });

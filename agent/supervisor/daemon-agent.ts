@@ -75,6 +75,7 @@ export type AgentResponse = Extract<
       | "agentError"
       | "agent"
       | "daemons"
+      | "demoLoad"
       | "disks"
       | "newDisk"
       | "keyStatus";

@@ -30,12 +30,7 @@ import {
   tickPgStats,
 } from "../../controller/stats/pg-stats.ts";
 import { computePoolDf } from "../../controller/stats/pool-df.ts";
-import {
-  createProgress,
-  syncProgress,
-  tickProgress,
-  updateRemainingWork,
-} from "../../controller/stats/progress.ts";
+import { createProgress, syncProgress, tickProgress } from "../../controller/stats/progress.ts";
 import {
   next,
   osdMap,
@@ -176,15 +171,14 @@ function measure(scale: Scale, progress: Progress): Measurement[] {
     const reports = buildReports(map, pgsByPrimary, 1 + round, isDegraded);
     for (const osdReport of reports) {
       times.step("one OSD's report", () => {
-        const outcome = recordPgStats(pgStats, map, osdReport, nowMs);
-        if (outcome.type === "recorded") updateRemainingWork(events, outcome.work, nowMs);
+        recordPgStats(pgStats, map, osdReport, nowMs);
         recordOsdStat(osds, map, osdReport, nowMs);
       });
     }
     const state = isDegraded ? "all degraded" : "all clean";
     const summary = times.time("summary", () => summarizePgs(pgStats, map), 1);
     times.time("full scan", () => scanAllPgs(pgStats));
-    times.time("progress update per tick", () => tickProgress(events, summary, nowMs), 1);
+    times.step("progress update per tick", () => tickProgress(events, pgStats, map, nowMs));
     const recommend = () =>
       recommendPgNum(map, summary, { autoscaler: "on", autoscalerPgSizeMin: 8 << 20 });
     const pgNumRecommendations = times.step("pg_num recommendation", recommend);
@@ -259,8 +253,8 @@ function timeMapChanges(
     // The controller computes placement once per map, so it is not timed here.
     placementOf(after);
     times.step(`map epoch with one OSD ${what}`, () => {
+      syncProgress(events, pgStats, after, nowMs);
       syncPgStats(pgStats, after, nowMs);
-      syncProgress(events, { before: map, after }, nowMs);
     });
     times.step(`first tick with one OSD ${what}`, () =>
       tickPgStats(pgStats, { lateMs: 0 }, nowMs + 1),

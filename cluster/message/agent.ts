@@ -27,6 +27,16 @@ const osdDisks = { disk: str, metadataDisk: optional(str) };
 const newOsd = messageBody({ ...osdDisks, osd: osdIdCodec, uuid: str, credential: str });
 const done = record({ text: str, osd: optional(osdIdCodec) });
 
+const demoLoadReport = record({
+  state: oneOf("running", "cleaning up", "finished"),
+  requests: u53,
+  /** Includes reads that returned the wrong data. */
+  failures: u53,
+  slowestMs: u53,
+  lastError: optional(str),
+});
+export type DemoLoadReport = TypeOf<typeof demoLoadReport>;
+
 /** The key files that a host needs, and the public key to encrypt them for. */
 export const keyRequest = record({
   host: str,
@@ -64,6 +74,10 @@ export const agentRegistry = createRegistry(
     stopOsd: { id: 0x0606, body: messageBody({ osd: osdIdCodec }) },
     /** Corrupts one replica on an OSD and starts a scrub that repairs it, as a demonstration. */
     corruptReplica: { id: 0x0607, body: messageBody({ osd: osdIdCodec }) },
+    /** Only the agent of `kelp up` has a demo load. These need the feature "rebalancing". */
+    setDemoLoad: { id: 0x0680, body: messageBody({ isRunning: bool }) },
+    queryDemoLoad: { id: 0x0681, body: messageBody({}) },
+    demoLoad: { id: 0x0682, body: messageBody({ load: optional(demoLoadReport) }) },
     queryDaemons: { id: 0x0608, body: messageBody({}) },
     /** Stops a daemon gracefully and starts it again. The response waits until it is ready. */
     restartDaemon: { id: 0x0609, body: messageBody({ name: str }) },

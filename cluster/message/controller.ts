@@ -6,6 +6,7 @@ import { bool, bytes, optional, record, str, u53, type VariantOf } from "../wire
 import { createRegistry, messageBody } from "../wire/registry.ts";
 import { versioned } from "../wire/versioned.ts";
 import { COMMAND_MESSAGES } from "./command.ts";
+import { EPISODE_MESSAGES } from "./episode.ts";
 import { CONTROLLER_RESPONSES, OSD_REPORTS } from "./osd-report.ts";
 import { PROBE_MESSAGES } from "./probe.ts";
 import { QUERIES, QUERY_RESPONSES } from "./query.ts";
@@ -29,6 +30,7 @@ const MESSAGES = {
   ...COMMAND_MESSAGES,
   ...QUERIES,
   ...QUERY_RESPONSES,
+  ...EPISODE_MESSAGES,
   ...MUTE_MESSAGES,
   /** Records a change that does not affect the map. The response is `ack`. */
   audit: { id: 0x0382, body: messageBody({ author: str, text: str }) },

@@ -195,7 +195,7 @@ export const poolDfRow = record({
 });
 export type PoolDfRow = TypeOf<typeof poolDfRow>;
 
-const progressEvent = record({
+export const progressEvent = record({
   id: str,
   title: str,
   startedAgoMs: u53,
@@ -205,12 +205,9 @@ const progressEvent = record({
   unit: oneOf("copies", "pgs"),
   done: f64,
   total: f64,
-  /**
-   * Growth of `total`: work discovered after the event began. It can lower `fraction`, but `done`
-   * never decreases.
-   */
+  /** Always 0. Older builds reported the work that they discovered after the event began. */
   grown: f64,
-  /** done / total. */
+  /** The completed part of the work, with objects weighted by their size. */
   fraction: f64,
   perSecond: f64,
   /** Undefined while stalled or too early to estimate. */
@@ -245,7 +242,7 @@ export const clusterStatus = record({
   }),
   /**
    * The simultaneous failures after which reads and writes continue, and after which all data still
-   * exists. Undefined while any PG is inactive.
+   * exists. Undefined while the copies of any PG are unknown.
    */
   tolerance: optional(record({ service: tolerance, data: tolerance })),
   poolCount: u32,

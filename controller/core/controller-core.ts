@@ -285,16 +285,15 @@ function onRequest(
 }
 
 function onPublished(state: ControllerState, leader: LeaderState, nowMs: number): void {
-  const before = leader.pipeline.published;
   for (const { callId, response } of finishPublication(leader.pipeline))
     sendResponse(state, callId, response);
   const after = leader.pipeline.published;
   const { logLines = [], wallMs = 0 } = leader.publishing ?? {};
   leader.publishing = undefined;
   for (const text of logLines) state.out.push({ type: "event", level: "info", text, wallMs });
+  syncProgress(leader.progress, leader.pgs, after, nowMs);
   syncPgStats(leader.pgs, after, nowMs);
   syncOsdStats(leader.osds, after, nowMs);
-  syncProgress(leader.progress, { before, after }, nowMs);
   expediteHealth(leader, nowMs);
 }
 

@@ -3,6 +3,7 @@
 import { formatQuantity } from "../../cluster/base/format.ts";
 import { epoch, type PoolId } from "../../cluster/base/ids.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
+import { summarizeEpisode } from "../../cluster/message/episode.ts";
 import type { Tick } from "../../cluster/runtime/core.ts";
 import { edit } from "../edit/edit.ts";
 import { decideDownsAndOuts, recordStall, startProbes } from "../membership/membership.ts";
@@ -63,8 +64,12 @@ export function proposeDownsAndOuts(
 function runPeriodicTasks(state: ControllerState, leader: LeaderState, nowMs: number): void {
   const { published } = leader.pipeline;
   const summary = summarizePgs(leader.pgs, published);
-  tickProgress(leader.progress, summary, nowMs);
   leader.backfillRate.sample(published, leader.pgs.cache, nowMs);
+  for (const episode of tickProgress(leader.progress, leader.pgs, published, nowMs)) {
+    const { outcome, cost } = summarizeEpisode(episode);
+    const wallMs = Math.round(nowMs + state.wallOffsetMs);
+    state.out.push({ type: "event", level: "info", text: `${cost} (${outcome})`, wallMs });
+  }
   const quotaFlagChanges = findQuotaFlagChanges(published, summary);
   if (quotaFlagChanges.length > 0) {
     const makeEdit = (pending: OsdMap) =>

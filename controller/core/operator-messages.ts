@@ -5,6 +5,7 @@ import type { ControllerMessage, ControllerMessageOf } from "../../cluster/messa
 import {
   type ClusterStatus,
   type HealthReport,
+  MAX_LISTED_OSDS,
   MAX_LISTED_PG_STATES,
   MAX_LISTED_POOLS,
   MAX_PG_PAGE_SIZE,
@@ -18,6 +19,7 @@ import { rejected } from "../edit/edit.ts";
 import { HEALTH_CODES } from "../health/health-codes.ts";
 import type { HealthInput } from "../health/health-input.ts";
 import { buildHealthReport, withMute, withoutMute } from "../health/mutes.ts";
+import { forecastMarkOuts } from "../membership/membership.ts";
 import { computeOsdDf, computeOsdLoads } from "../stats/osd-df.ts";
 import { clusterCapacity, clusterLatencies, clusterRates } from "../stats/osd-stats.ts";
 import { buildPgMap } from "../stats/pg-map.ts";
@@ -26,7 +28,7 @@ import { listPgPage } from "../stats/pg-query.ts";
 import { summarizePgs } from "../stats/pg-stats.ts";
 import { assessCluster } from "../stats/pg-tolerance.ts";
 import { computePoolDf, computeUsableSpace } from "../stats/pool-df.ts";
-import { listProgressEvents } from "../stats/progress.ts";
+import { listEpisodes } from "../stats/progress.ts";
 import type {
   ControllerRequest,
   ControllerState,
@@ -246,7 +248,7 @@ function handleQuery(
         clusterId: state.clusterId,
         controller: { name: state.name, electedAtMs: leader.electedAtMs },
         health: leader.health,
-        progress: listProgressEvents(progress, nowMs),
+        progress: listEpisodes(progress, nowMs).map(({ event }) => event),
       });
       return { type: "status", status };
     }
@@ -266,7 +268,11 @@ function handleQuery(
       return { type: "poolDf", rows: computePoolDf(osds, map, summary, new Map(recommendations)) };
     }
     case "queryProgress":
-      return { type: "progress", events: listProgressEvents(progress, nowMs) };
+      return { type: "progress", events: listEpisodes(progress, nowMs).map(({ event }) => event) };
+    case "queryEpisode": {
+      const markOuts = forecastMarkOuts(leader.membership, map, nowMs).slice(0, MAX_LISTED_OSDS);
+      return { type: "episode", episode: listEpisodes(progress, nowMs)[0], markOuts };
+    }
     case "queryQuorum":
       return { type: "quorum", monitors: state.monitors };
     default:
@@ -306,7 +312,7 @@ export function buildStatus(input: StatusInput): ClusterStatus {
       upChangedAgoMs: agoIfKnown(osdStats.upChangedAtMs),
       inChangedAgoMs: agoIfKnown(osdStats.inChangedAtMs),
     },
-    tolerance: assessCluster(map, [...input.pgStats.pools.values()], osdStats, input.monitors),
+    tolerance: assessCluster(map, input.pgStats, osdStats, input),
     poolCount: map.pools.size,
     erasurePools: [...map.erasureProfiles].slice(0, MAX_LISTED_POOLS).map(([pool, profile]) => ({
       pool,

@@ -14,7 +14,7 @@ import {
 import { handleFullness, handleStopping } from "../membership/osd-requests.ts";
 import { recordOsdStat } from "../stats/osd-stats.ts";
 import { recordPgStats } from "../stats/pg-stats.ts";
-import { updateRemainingWork } from "../stats/progress.ts";
+import { recordCopies } from "../stats/progress.ts";
 import type {
   ControllerRequest,
   ControllerState,
@@ -231,6 +231,8 @@ function handleStats(
     ({ pg, state: reported }) => leader.pgs.pools.get(pg.pool)?.states[pg.seed] !== reported,
   );
   const result = recordPgStats(leader.pgs, published, message, nowMs);
+  // An OSD does not repeat the counters of a report that was ahead of the controller's map.
+  if (result.type !== "mismatch") recordCopies(leader.progress, message.stat, nowMs);
   if (result.type !== "recorded") {
     const rejection =
       result.type === "ahead"
@@ -241,7 +243,6 @@ function handleStats(
   }
   if (isStateChange) expediteHealth(leader, nowMs);
   recordStatsMessage(leader.membership, message.osd, nowMs);
-  updateRemainingWork(leader.progress, result.work, nowMs);
   recordOsdStat(leader.osds, published, message, nowMs);
   leader.backfillRate.add(message.stat.recoveredBytes);
   const fullness = handleFullness(pendingMapOf(leader.pipeline), message);

@@ -73,7 +73,7 @@ export function decideOuts(
   };
 }
 
-function isDownAndIn({ osds, reweights }: OsdMap, osd: OsdId): boolean {
+export function isDownAndIn({ osds, reweights }: OsdMap, osd: OsdId): boolean {
   const info = osds.get(osd);
   if (info === undefined || info.up || info.destroyed) return false;
   return (reweights.get(osd)?.weight ?? 0) > 0;

@@ -9,6 +9,7 @@
 import type { OsdId } from "../../cluster/base/ids.ts";
 import { isInMaintenance, listHostOsds } from "../../cluster/map/osd-hosts.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
+import type { PendingMarkOut } from "../../cluster/message/episode.ts";
 import { hostOf } from "../edit/crush-ancestry.ts";
 import { type Edit, edit, type Rejection } from "../edit/edit.ts";
 import {
@@ -29,7 +30,7 @@ import {
 import { bootDelayEnd } from "./flapping.ts";
 import { graceOf } from "./grace.ts";
 import { decideDown } from "./mark-down.ts";
-import { decideOuts, type OutDecision } from "./mark-out.ts";
+import { decideOuts, isDownAndIn, type OutDecision } from "./mark-out.ts";
 import {
   hasOsdContact,
   isResponsive,
@@ -211,6 +212,30 @@ export function membershipHealth(state: Membership, map: OsdMap, nowMs: number):
       ...withReason(subtree, `its entire ${downOutSubtreeLimit}, or a larger subtree, is down`),
     ],
   };
+}
+
+/** Predicts the fate of each OSD that is down and in, if nothing else changes. */
+export function forecastMarkOuts(state: Membership, map: OsdMap, nowMs: number): PendingMarkOut[] {
+  const stallAdjustedMs = stallAdjustedTime(state, nowMs);
+  observeMap(state, map, stallAdjustedMs);
+  const { downOutInterval, downOutSubtreeLimit } = state.options;
+  // Every timer will have expired by then.
+  const { blocked } = evaluateMarkOuts(state, map, stallAdjustedMs + downOutInterval + 1);
+  const [ratio, subtree] = [new Set(blocked.ratio), new Set(blocked.subtree)];
+  const findObstacle = (osd: OsdId): string | undefined => {
+    if (isInMaintenance(map, osd)) return "the host is in maintenance";
+    if (downOutInterval <= 0) return "down-out-interval is 0";
+    if (map.flags.has("noout")) return "noout is set";
+    if (subtree.has(osd)) return `the whole ${downOutSubtreeLimit} is down`;
+    return ratio.has(osd) ? "too many OSDs have failed (min-in-ratio)" : undefined;
+  };
+  return [...state.downIncarnations]
+    .filter(([osd]) => isDownAndIn(map, osd))
+    .map(([osd, { observedAtMs }]) => {
+      const sinceMs = Math.max(observedAtMs, state.markOutBlockedAtMs.get(osd) ?? observedAtMs);
+      const dueInMs = Math.max(0, sinceMs + downOutInterval - stallAdjustedMs);
+      return { osd, dueInMs, obstacle: findObstacle(osd) };
+    });
 }
 
 function listSuspects({ sessions, reports }: Membership): Set<OsdId> {

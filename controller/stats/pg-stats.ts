@@ -8,7 +8,6 @@ import { assert } from "../../cluster/base/assert.ts";
 import { findKeys } from "../../cluster/base/find-keys.ts";
 import { type Epoch, epoch, type OsdId, type PoolId } from "../../cluster/base/ids.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
-import type { PgId } from "../../cluster/map/pg-id.ts";
 import { mayMovePgs } from "../../cluster/map/pg-interval.ts";
 import { isInState, type PgState, type PgStateName } from "../../cluster/map/pg-state.ts";
 import type { OSD_REPORTS } from "../../cluster/message/osd-report.ts";
@@ -56,20 +55,15 @@ export interface PgStatsTable {
   readonly cache: MappingCache;
   /** The last epoch that may have remapped PGs. Older reports may describe an old mapping. */
   remappedAt: Epoch;
+  /** The last epoch in which an OSD stopped. Older reports may count its copies. */
+  osdStoppedAt: Epoch;
   /** All up OSDs, whether they have reported or not. */
   readonly reporters: Map<OsdId, Reporter>;
   silenceCheckedAtMs: number;
 }
 
-/** The number of degraded and misplaced replicas in an accepted PG report. */
-export interface RemainingWork {
-  readonly pg: PgId;
-  readonly epoch: number;
-  readonly replicaCount: number;
-}
-
 export type RecordResult =
-  | { readonly type: "recorded"; readonly work: readonly RemainingWork[] }
+  | { readonly type: "recorded"; readonly acceptedCount: number }
   /** Rejected: the sender is not the incarnation that is up, or it has a newer map. */
   | { readonly type: "mismatch" | "ahead" };
 
@@ -79,6 +73,7 @@ export function createPgStats(): PgStatsTable {
     pools: new Map(),
     cache: createMappingCache(),
     remappedAt: epoch(0),
+    osdStoppedAt: epoch(0),
     reporters: new Map(),
     silenceCheckedAtMs: Number.NEGATIVE_INFINITY,
   };
@@ -117,7 +112,7 @@ export function recordPgStats(
   if (info?.up !== true || info.nonce !== nonce) return { type: "mismatch" };
   if (report.epoch > map.epoch) return { type: "ahead" };
   touchReporter(stats, osd, nowMs);
-  const work: RemainingWork[] = [];
+  let acceptedCount = 0;
   for (const stat of pgs) {
     const { pg } = stat;
     const pool = stats.pools.get(pg.pool);
@@ -125,10 +120,10 @@ export function recordPgStats(
     if (!isNewer(pool, pg.seed, report.epoch, stat.sequence)) continue;
     if (primaryOf(stats.cache, pg) !== osd) continue;
     updatePg(pool, { reporter: osd, epoch: report.epoch, stat }, nowMs);
-    recordTolerance(pool, map, stat);
-    work.push({ pg, epoch: report.epoch, replicaCount: stat.degraded + stat.misplaced });
+    if (isInState(stat.state, "active")) recordTolerance(pool, map, stat);
+    acceptedCount += 1;
   }
-  return { type: "recorded", work };
+  return { type: "recorded", acceptedCount };
 }
 
 /** A late tick extends the report deadlines, because the OSDs' reports may be queued unread. */
@@ -279,7 +274,7 @@ function syncCreating(
 }
 
 /** Marks PGs stale if the incarnation that reported them has ended. */
-function syncReporters(stats: PgStatsTable, { osds }: OsdMap, nowMs: number): void {
+function syncReporters(stats: PgStatsTable, { osds, epoch }: OsdMap, nowMs: number): void {
   const endedOsds = new Set<number>();
   for (const [osd, { nonce }] of stats.reporters) {
     const info = osds.get(osd);
@@ -292,6 +287,7 @@ function syncReporters(stats: PgStatsTable, { osds }: OsdMap, nowMs: number): vo
     stats.reporters.set(osd, { nonce, reportedAtMs: nowMs, isSilent: false });
   }
   if (endedOsds.size === 0) return;
+  stats.osdStoppedAt = epoch;
   for (const pool of stats.pools.values()) {
     markPgsStale(pool, (_, reporter) => endedOsds.has(reporter), nowMs);
   }

@@ -1,20 +1,24 @@
 /** The failures that the cluster survives now, given the copies that exist (invariant C23). */
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
-import { isInState } from "../../cluster/map/pg-state.ts";
+import { classifyPgState, isInState } from "../../cluster/map/pg-state.ts";
 import type { ClusterStatus, MonitorStatus } from "../../cluster/message/query.ts";
 import { groupByDisk, type OsdStatsTable } from "./osd-stats.ts";
+import type { PgStatsTable } from "./pg-stats.ts";
 import type { PoolPgStats, ToleranceField } from "./pool-pg-stats.ts";
 
-/** Assumes that each monitor has its own host. Returns undefined unless all PGs are active. */
+/** A PG that peers for longer has no known tolerance. */
+export const MAX_PEERING_MS = 10_000;
+
+/** Assumes that each monitor has its own host. Returns undefined if any PG's copies are unknown. */
 export function assessCluster(
   map: OsdMap,
-  pools: readonly PoolPgStats[],
+  pgStats: PgStatsTable,
   osdStats: OsdStatsTable,
-  monitors: readonly MonitorStatus[],
+  { monitors, nowMs }: { readonly monitors: readonly MonitorStatus[]; readonly nowMs: number },
 ): ClusterStatus["tolerance"] {
-  const states = pools.flatMap(({ counts }) => [...counts.keys()]);
-  const isServed = (state: number) => isInState(state, "active") && !isInState(state, "stale");
-  if (states.length === 0 || !states.every(isServed)) return undefined;
+  const pools = [...pgStats.pools.values()];
+  if (pools.length === 0 || !pools.every((pool) => areCopiesKnown(pool, pgStats, nowMs)))
+    return undefined;
   const minOf = (field: ToleranceField): number => {
     let min = Number.POSITIVE_INFINITY;
     for (const pool of pools) for (const value of pool[field]) min = Math.min(min, value);
@@ -31,6 +35,18 @@ export function assessCluster(
   const spareMonitors = monitors.filter(({ isInQuorum }) => isInQuorum).length - majority;
   if (monitors.length > 0) service.hosts = Math.min(service.hosts, Math.max(0, spareMonitors));
   return { service, data: toTolerance(minOf("dataHosts"), minOf("dataOsds")) };
+}
+
+/** Each backfill ends with peering, which loses no copy unless an OSD has stopped. */
+function areCopiesKnown(pool: PoolPgStats, { osdStoppedAt }: PgStatsTable, nowMs: number): boolean {
+  const isServed = (state: number) => isInState(state, "active") && !isInState(state, "stale");
+  const unserved = new Set([...pool.counts.keys()].filter((state) => !isServed(state)));
+  if (unserved.size === 0) return true;
+  if ([...unserved].some((state) => classifyPgState(state) !== "peering")) return false;
+  const wasJustActive = (seed: number): boolean =>
+    (pool.activeEpochs[seed] as number) >= Math.max(1, osdStoppedAt) &&
+    nowMs - (pool.stuckSinceMs.inactive[seed] as number) < MAX_PEERING_MS;
+  return pool.states.every((state, seed) => !unserved.has(state) || wasJustActive(seed));
 }
 
 /** Counts per host, because the simulated hosts of `kelp up` all share one file system. */

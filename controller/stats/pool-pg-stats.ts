@@ -51,6 +51,10 @@ export interface PoolPgStats extends Readonly<Record<ToleranceField, Uint8Array>
   readonly isCreating: Uint8Array;
   readonly reporters: Int32Array;
   readonly epochs: Float64Array;
+  /** The epoch of the last report in which the PG was active, or 0. */
+  readonly activeEpochs: Float64Array;
+  /** The degraded and misplaced copies in that report. A peering PG cannot count them. */
+  readonly pendingCopies: Float64Array;
   readonly sequences: Float64Array;
   readonly lastCleans: Float64Array;
   readonly columns: Readonly<Record<SummedField, Float64Array>>;
@@ -75,6 +79,8 @@ const PER_PG_FIELDS = [
   "isCreating",
   "reporters",
   "epochs",
+  "activeEpochs",
+  "pendingCopies",
   "sequences",
   "lastCleans",
   ...TOLERANCE_FIELDS,
@@ -93,6 +99,8 @@ export function createPoolPgStats(pool: PoolId, pgNum: number, nowMs: number): P
     isCreating: new Uint8Array(pgNum),
     reporters: new Int32Array(pgNum).fill(NO_REPORTER),
     epochs: column(),
+    activeEpochs: column(),
+    pendingCopies: column(),
     sequences: column(),
     lastCleans: column(),
     columns: recordOf(SUMMED_FIELDS, column),
@@ -166,9 +174,17 @@ export function updatePg(
   stats.epochs[seed] = epoch;
   stats.sequences[seed] = stat.sequence;
   stats.lastCleans[seed] = stat.lastClean;
+  const isActive = isInState(stat.state, "active");
+  if (isActive) {
+    stats.activeEpochs[seed] = epoch;
+    stats.pendingCopies[seed] = stat.degraded + stat.misplaced;
+  }
+  // A primary reports the size of its own copy, which may still be empty or incomplete.
+  const isSizeUncertain = !isActive || stat.transfers.some(({ to }) => to === reporter);
   for (const name of SUMMED_FIELDS) {
     const column = stats.columns[name];
-    const value = stat[name];
+    const keepsSize = isSizeUncertain && (name === "objects" || name === "bytes");
+    const value = keepsSize ? Math.max(stat[name], column[seed] as number) : stat[name];
     if (value === column[seed]) continue;
     stats.sums[name] += value - (column[seed] as number);
     column[seed] = value;

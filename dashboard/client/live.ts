@@ -2,9 +2,10 @@
 
 import { formatRequest } from "../../admin/api/requests.ts";
 import { HEARTBEAT_INTERVAL_MS, type LiveTopics } from "../../admin/view/live.ts";
+import type { ClusterState } from "../../admin/view/recovery.ts";
 import { AdaptiveTimeout } from "../../cluster/base/adaptive-timeout.ts";
 import { describeError, readSessionSecret, refreshSession, session } from "./api.ts";
-import { Store } from "./store.ts";
+import { Store, useStore } from "./store.ts";
 
 const RECONNECT_DELAY_MS = 1_000;
 const SILENCE_TIMEOUT_MS = 4 * HEARTBEAT_INTERVAL_MS;
@@ -19,8 +20,17 @@ export const live = {
   status: createTopic<"status">(),
   osds: createTopic<"osds">(),
   pgs: createTopic<"pgs">(),
+  activity: createTopic<"activity">(),
   log: createTopic<"log">(),
 };
+
+export function useClusterState(): ClusterState | undefined {
+  const status = useStore(live.status);
+  const osds = useStore(live.osds)?.rows;
+  const flows = useStore(live.pgs)?.flows;
+  const activity = useStore(live.activity);
+  return status && osds && flows && activity && { status, osds, flows, activity };
+}
 
 export interface Staleness {
   readonly sinceMs: number;

@@ -8984,6 +8984,54 @@ paths:
             application/json:
               schema:
                 $ref: "#/components/schemas/Failure"
+  /v1/demo:
+    post:
+      summary: Under kelp up, kill, start or add an OSD, or start or stop the demo load
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required:
+                - action
+              additionalProperties: false
+              properties:
+                action:
+                  enum:
+                    - kill
+                    - start
+                    - add
+                    - start-load
+                    - stop-load
+                osd:
+                  type: integer
+                  minimum: 0
+                  maximum: 9007199254740991
+      x-operation: demo.run
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: object
+                required:
+                  - text
+                properties:
+                  osd:
+                    type: integer
+                    minimum: 0
+                    maximum: 9007199254740991
+                  text:
+                    type: string
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
   /v1/osds/{osd}/replace:
     post:
       summary: Replace an OSD's disk, or continue its replacement
@@ -9533,8 +9581,8 @@ paths:
     get:
       summary: Follow the cluster's state
       description: "Each event holds the latest value of one topic: status (as
-        /v1/status), osds (as /v1/osds), pgs, log (the end of /v1/log) or
-        heartbeat. A heartbeat with a problem means that the other values are
+        /v1/status), osds (as /v1/osds), pgs, activity, log (the end of /v1/log)
+        or heartbeat. A heartbeat with a problem means that the other values are
         stale. The role user receives only heartbeats."
       x-audience: user
       responses:

@@ -36,7 +36,8 @@ test("returns 503 within 30 s for unavailable data, and kelp status reports PG_A
     async () => {
       const response = await cluster.request({ type: "queryStatus" });
       assert(response.type === "status", "the controller responds with a status");
-      const screen = formatStatus({ status: response.status, osds: [], events: [] }).join("");
+      const idle = { osds: [], flows: [], events: [], activity: { isLocal: false, markOuts: [] } };
+      const screen = formatStatus({ status: response.status, ...idle }).join("");
       expect(screen).toMatch(
         /^HEALTH_ERR\n +PG_AVAILABILITY: Data unavailable: .*2 pgs below min_size/,
       );

@@ -1,12 +1,12 @@
 /** Polls cluster status continuously, across controller failovers and cluster restarts. */
 import { setTimeout as delay } from "node:timers/promises";
-import { listNfsServers } from "../../../admin/view/file-systems.ts";
+import { readActivity } from "../../../admin/operations/activity.ts";
+import type { ClusterState } from "../../../admin/view/recovery.ts";
 import {
   ClusterLogFollower,
   type NumberedEvent,
   readClusterLog,
 } from "../../../cluster/coordination/cluster-log.ts";
-import { listPortals, RegistrationWatch } from "../../../cluster/coordination/registration.ts";
 import {
   type CommandContext,
   type ControllerFlags,
@@ -14,7 +14,7 @@ import {
 } from "../../connect/controller.ts";
 import type { Snapshot } from "./status-screen.ts";
 
-const POLL_INTERVAL_MS = 1_000;
+const POLL_INTERVAL_MS = 500;
 /** Timeout of each poll. Short, so that polling moves on to a newly elected controller quickly. */
 const POLL_TIMEOUT_MS = 3_000;
 /** Number of log events to keep, which is more than a tall terminal can show. */
@@ -53,7 +53,7 @@ async function poll(
   signal: AbortSignal,
   onSnapshot: (cluster: WatchedCluster) => void,
 ): Promise<void> {
-  const { client, log } = context.session;
+  const { client } = context.session;
   let events: readonly NumberedEvent[] = await readClusterLog(client, MAX_EVENTS_KEPT);
   const follower = new ClusterLogFollower({
     client,
@@ -64,29 +64,29 @@ async function poll(
     // The session has ended; the next request fails too and triggers a reconnect.
     onFailure: () => {},
   });
-  const watch = (kind: "nbd" | "nfs") =>
-    new RegistrationWatch({ client, kind, log, onChange: () => {}, onFailure: () => {} });
-  const [nbd, nfs] = [watch("nbd"), watch("nfs")];
   let timeoutMs: number | undefined; // The first request uses the command's normal timeout.
   try {
     while (!signal.aborted) {
-      const { status } = await context.request({ type: "queryStatus" }, "status", timeoutMs);
-      const { df } = await context.request({ type: "queryOsdDf" }, "osdDf", timeoutMs);
-      const servers = describeServers(nbd.daemons, nfs.daemons);
-      onSnapshot({ status, osds: df.rows, events, ...servers });
+      onSnapshot({ ...(await readClusterState(context, timeoutMs)), events });
       timeoutMs = POLL_TIMEOUT_MS;
       await pause(signal);
     }
   } finally {
-    await Promise.all([follower.stop(), nbd.stop(), nfs.stop()]);
+    await follower.stop();
   }
 }
 
-type Registrations = RegistrationWatch["daemons"];
-
-export function describeServers(nbd: Registrations, nfs: Registrations) {
-  const nbdServers = [...nbd.values()].map((each) => each.publicUrl ?? each.address).sort();
-  return { nbdServers, iscsiPortals: listPortals(nbd).sort(), nfsServers: listNfsServers(nfs) };
+export async function readClusterState(
+  context: CommandContext,
+  timeoutMs?: number,
+): Promise<ClusterState> {
+  const [{ status }, { df }, { pgMap }, activity] = await Promise.all([
+    context.request({ type: "queryStatus" }, "status", timeoutMs),
+    context.request({ type: "queryOsdDf" }, "osdDf", timeoutMs),
+    context.request({ type: "queryPgMap" }, "pgMap", timeoutMs),
+    readActivity(context, timeoutMs),
+  ]);
+  return { status, osds: df.rows, flows: pgMap.flows, activity };
 }
 
 async function pause(signal: AbortSignal): Promise<void> {

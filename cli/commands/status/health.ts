@@ -65,7 +65,7 @@ function formatDetails({ details, explanation, command }: HealthCheck): string[]
 }
 
 /** Sorts errors first, then warnings, then muted checks. */
-function sortChecks(checks: readonly HealthCheck[]): HealthCheck[] {
+export function sortChecks(checks: readonly HealthCheck[]): HealthCheck[] {
   const rank = ({ isMuted, severity }: HealthCheck): number =>
     isMuted ? 2 : severity === "HEALTH_ERR" ? 0 : 1;
   return checks.toSorted((left, right) => rank(left) - rank(right));

@@ -2,6 +2,7 @@
 import { type Command, Option } from "@commander-js/extra-typings";
 import { muteHealthCheck, unmuteHealthCheck } from "../../../admin/operations/cluster.ts";
 import { formatUnknownName } from "../../../admin/view/did-you-mean.ts";
+import { listNfsServers } from "../../../admin/view/file-systems.ts";
 import { formatQuantity } from "../../../cluster/base/format.ts";
 import { isOperationError, usageError } from "../../../cluster/base/operation-error.ts";
 import {
@@ -10,7 +11,7 @@ import {
   type NumberedEvent,
   readClusterLog,
 } from "../../../cluster/coordination/cluster-log.ts";
-import { readRegistrations } from "../../../cluster/coordination/registration.ts";
+import { listPortals, readRegistrations } from "../../../cluster/coordination/registration.ts";
 import { readSecurityLog } from "../../../cluster/coordination/security-log.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import type { HealthReport } from "../../../cluster/message/query.ts";
@@ -34,9 +35,10 @@ import {
   writeOut,
 } from "../../output/output.ts";
 import { formatFields } from "../../output/table.ts";
-import { describeServers } from "./cluster-feed.ts";
+import { readClusterState } from "./cluster-feed.ts";
 import { formatHealth } from "./health.ts";
-import { formatLog, formatProgress, formatStatus } from "./status-screen.ts";
+import { formatRecovery } from "./recovery-screen.ts";
+import { formatLog, formatStatus } from "./status-screen.ts";
 
 /** The status that can be derived from the cluster map alone, when no controller responds. */
 type PartialStatus = ReturnType<typeof buildPartialStatus>;
@@ -85,9 +87,9 @@ export function registerStatus(program: Command): void {
     subcommand(program, "progress", "show the progress of recovery and rebalancing"),
   ).action((flags) =>
     withContext(flags, async (context) => {
-      const { events } = await context.request({ type: "queryProgress" }, "progress");
-      await print(flags, events, (_, { paint }) =>
-        events.length === 0 ? ["nothing in progress\n"] : formatProgress(events, paint),
+      const cluster = await readClusterState(context);
+      await print(flags, cluster.status.progress, (_, { paint }) =>
+        formatRecovery(cluster, process.stdout.columns || 80, paint).map((line) => `${line}\n`),
       );
     }),
   );
@@ -135,25 +137,24 @@ function registerLog(program: Command): void {
 /** If no controller responds, prints what the cluster map shows and then rethrows the timeout. */
 async function status(context: CommandContext, flags: ControllerFlags): Promise<void> {
   try {
-    const { status: clusterStatus } = await context.request({ type: "queryStatus" }, "status");
     const { client } = context.session;
-    const servers = describeServers(
-      await readRegistrations(client, "nbd"),
-      await readRegistrations(client, "nfs"),
-    );
+    const nbd = await readRegistrations(client, "nbd");
+    const servers = {
+      nbdServers: [...nbd.values()].map((each) => each.publicUrl ?? each.address).sort(),
+      iscsiPortals: listPortals(nbd).sort(),
+      nfsServers: listNfsServers(await readRegistrations(client, "nfs")),
+    };
     if (flags.json === true) {
-      await printJson({ ...clusterStatus, ...servers });
+      const response = await context.request({ type: "queryStatus" }, "status");
+      await printJson({ ...response.status, ...servers });
       return;
     }
-    const { df } = await context.request({ type: "queryOsdDf" }, "osdDf");
-    const events = await readClusterLog(client, EVENTS_SHOWN);
-    const { columns, rows = 0 } = process.stdout;
-    // Leave one line for the shell prompt.
-    const size = { columns, ...(rows > 0 && { rows: rows - 1 }) };
-    const topRight = `cluster ${clusterStatus.clusterId}, epoch ${clusterStatus.epoch}`;
-    const snapshot = { status: clusterStatus, osds: df.rows, events, ...servers };
+    const cluster = await readClusterState(context);
+    const snapshot = { ...cluster, ...servers, events: await readClusterLog(client, EVENTS_SHOWN) };
+    const topRight = `cluster ${cluster.status.clusterId}, epoch ${cluster.status.epoch}`;
+    const columns = process.stdout.columns || undefined;
     const { paint } = terminalOptions();
-    await writeOut(process.stdout, formatStatus(snapshot, { ...size, paint, topRight }));
+    await writeOut(process.stdout, formatStatus(snapshot, { columns, paint, topRight }));
   } catch (error) {
     if (!isOperationError(error, "TIMEOUT")) throw error;
     const partial = buildPartialStatus(await context.map(), context.session.cluster.id);

@@ -5,6 +5,7 @@
 
 import type { ReadStream, WriteStream } from "node:tty";
 import type { Command } from "@commander-js/extra-typings";
+import { runDemoAction } from "../../../admin/operations/demo.ts";
 import {
   formatCount,
   formatDuration,
@@ -17,12 +18,13 @@ import { countPgKinds, type PgKinds } from "../../../cluster/map/pg-state.ts";
 import type { ClusterStatus } from "../../../cluster/message/query.ts";
 import { EXIT_CODE } from "../../args/errors.ts";
 import { subcommand } from "../../args/subcommand.ts";
-import { addControllerOptions, type ControllerFlags } from "../../connect/controller.ts";
+import { addControllerOptions, type ControllerFlags, perform } from "../../connect/controller.ts";
 import { formatJsonLine, terminalOptions } from "../../output/output.ts";
 import type { Cell } from "../../output/table.ts";
 import { truncateStyled } from "../../output/text.ts";
 import { followCluster, type WatchedCluster } from "./cluster-feed.ts";
-import { formatStatus } from "./status-screen.ts";
+import { formatWatch } from "./status-screen.ts";
+import { WatchKeys } from "./watch-keys.ts";
 
 /** Switches to the alternate screen and hides the cursor. */
 const ENTER = "\x1b[?1049h\x1b[?25l";
@@ -180,7 +182,7 @@ export function registerWatch(program: Command): void {
   addControllerOptions(subcommand(program, "watch", "show a live status screen; press q to quit"))
     .addHelpText(
       "after",
-      "\nWith --json, or if the output is not a terminal, prints one line per change.",
+      "\nUnder kelp up, keys kill, restart and add OSDs, and start a demo load.\nWith --json, or if the output is not a terminal, prints one line per change.",
     )
     .action((flags) =>
       canDraw(process.stdout, process.env) && flags.json !== true
@@ -197,24 +199,28 @@ async function watchFullScreen(flags: ControllerFlags): Promise<void> {
     abort.abort();
     setTimeout(() => process.exit(), EXIT_TIMEOUT_MS).unref();
   };
+  const keys = new WatchKeys((input) => perform(flags, runDemoAction, input));
   let terminal: Terminal | undefined;
   let last: { readonly cluster: WatchedCluster; readonly atMs: number } | undefined;
   const draw = (): void => {
     if (last === undefined) return;
-    const { columns, rows } = stdout;
+    const [columns, rows] = [stdout.columns || 80, stdout.rows || 24];
     const { cluster, atMs } = last;
     const ageMs = performance.now() - atMs;
-    const now = `${formatTime(Date.now()).slice(-"00:00:00".length)} UTC, q to quit`;
+    const now = `${formatTime(Date.now()).slice(-"00:00:00".length)} UTC`;
     const topRight: Cell =
       ageMs < STALE_AFTER_MS
         ? now
         : { text: `no response for ${formatDuration(ageMs)}`, style: "bad" };
-    terminal?.draw(formatStatus(cluster, { paint, columns, rows, topRight }));
+    const footer = keys.formatFooter(cluster, paint);
+    terminal?.draw(formatWatch(cluster, footer, { paint, columns, rows, topRight }));
   };
   const timer = setInterval(draw, REDRAW_INTERVAL_MS);
   const onKey = (key: string): void => {
     if (key === CTRL_C) onInterrupt();
     if (key === "q") quit();
+    if (last !== undefined) void keys.press(key, last.cluster).then(draw);
+    draw();
   };
   const onInterrupt = (): void => {
     process.exitCode = EXIT_CODE.interrupted;

@@ -5,6 +5,7 @@ import { live } from "../../client/live.ts";
 import { useStore } from "../../client/store.ts";
 import { Button } from "../../ui/controls.tsx";
 import { Page } from "../../ui/layout.tsx";
+import { DemoLoadButton } from "./demo-buttons.tsx";
 import { EventsCard } from "./events.tsx";
 import { openAddDialog } from "./osd-actions.tsx";
 import { PgCard } from "./pg-map.tsx";
@@ -17,6 +18,7 @@ export function ClusterPage() {
   const actions = useStore(session)?.canManageOsds && (
     <>
       <SampleDataButton />
+      <DemoLoadButton />
       <Button kind="primary" icon={Plus} onClick={openAddDialog}>
         Add OSD
       </Button>
@@ -25,14 +27,10 @@ export function ClusterPage() {
   return (
     <Page title="Cluster" description={<Summary />} actions={actions}>
       <div class="cluster-layout">
-        <div class="stack">
-          <TopologyCard />
-          <PgCard />
-        </div>
-        <div class="stack">
-          <RecoveryCard />
-          <EventsCard />
-        </div>
+        <TopologyCard />
+        <PgCard />
+        <RecoveryCard />
+        <EventsCard />
       </div>
     </Page>
   );

@@ -125,6 +125,7 @@ const CASES: Record<string, string | [command: string, options: Options]> = {
   "host.maintenance.enter": [ENTER, { undo: "host maintenance exit HOST" }],
   "host.maintenance.exit": ["host maintenance exit HOST", { undo: ENTER }],
   "osd.control": "osd start 0",
+  "demo.run": ["", { input: { action: "stop-load" } }],
   "osd.add": ["osd add --host default", { stub: { text: "added" }, refusal: 409 }],
   "osd.replace": ["osd replace 0", { stub: { step: "done", text: "replaced" }, refusal: 409 }],
   "osd.remove": ["osd rm 0", { stub: { text: "removed" } }],

@@ -24,7 +24,7 @@ const CONTROLLER: Table = {
   "monitor osd": "osdCreate boot failure alive upThru pgTemp pgsCreated stats stopping",
   "monitor admin": `
     command preview mute unmute
-    queryStatus queryOsdDf queryProgress queryQuorum queryPgMap
+    queryStatus queryOsdDf queryProgress queryQuorum queryPgMap queryEpisode episode
     ack osdCreated rejected notController probed connectedBack commandDone impact certificate
     status health pgs osdDf poolDf progress quorum pgMap`,
 };
@@ -55,7 +55,7 @@ const AGENT: Table = {
     startOsd killOsd addOsd shutdown queryAgent removeOsd stopOsd corruptReplica
     queryDaemons restartDaemon checkDisk addDisk leaveCluster checkServer addServer removeServer
     queryDisks disks checkReplacement newDisk replaceDisk forgetOsd resetOsd
-    checkAddress
+    checkAddress setDemoLoad queryDemoLoad demoLoad
     queryKeys installKeys advanceKeys keyStatus agentDone agentError agent daemons`,
 };
 const BACKUP: Table = { "monitor admin": "readBackup backupChunk" };

@@ -82,6 +82,7 @@ describe("a query", () => {
     [{ type: "queryPgMap" }, "pgMap"],
     [{ type: "queryOsdDf" }, "osdDf"],
     [{ type: "queryPoolDf" }, "poolDf"],
+    [{ type: "queryEpisode" }, "episode"],
     [{ type: "queryProgress" }, "progress"],
     [{ type: "queryQuorum" }, "quorum"],
   ];

@@ -7,7 +7,7 @@ import { epoch, osdId, type PoolId } from "../../../cluster/base/ids.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { placementOf } from "../../../cluster/map/osd-map-placement.ts";
 import { formatPgId } from "../../../cluster/map/pg-id.ts";
-import { type PgState, pgState } from "../../../cluster/map/pg-state.ts";
+import { isInState, type PgState, pgState } from "../../../cluster/map/pg-state.ts";
 import { pgEntry } from "../../../cluster/map/pg-table.ts";
 import type { PgStat } from "../../../cluster/message/osd-report.ts";
 import {
@@ -79,8 +79,9 @@ class ReferenceModel {
       const old = this.lastReports.get(key);
       const order = [given.epoch - (old?.epoch ?? -1), stat.sequence - (old?.stat.sequence ?? -1)];
       if ((order.find((difference) => difference !== 0) ?? 0) <= 0) continue;
+      const kept = isInState(stat.state, "active") ? 0 : (old?.stat.objects ?? 0);
       this.lastReports.set(key, {
-        stat,
+        stat: { ...stat, objects: Math.max(kept, stat.objects) },
         epoch: given.epoch,
         reporter: given.osd,
         hasLostReporter: false,
@@ -197,7 +198,7 @@ test("counts, sums, silent OSDs and the oldest needed epoch match the reference 
           for (let time = 0; time < one.times; time++) {
             model.applyReport(given, nowMs);
             const result = recordPgStats(stats, map, given, nowMs);
-            recordedCount += result.type === "recorded" ? result.work.length : 0;
+            recordedCount += result.type === "recorded" ? result.acceptedCount : 0;
           }
         }
         const summary = summarizePgs(stats, map);

@@ -88,7 +88,7 @@ describe("a PG report", () => {
   ])("%s", (_, given, accepted) => {
     const outcome = recordPgStats(stats, MAP, given, 5);
     expect(summarizePgs(stats, MAP).unreportedCount).toBe(4 - accepted);
-    expect(outcome.type === "recorded" ? outcome.work.length : 0).toBe(accepted);
+    expect(outcome.type === "recorded" ? outcome.acceptedCount : 0).toBe(accepted);
   });
 
   test.each([
@@ -105,17 +105,6 @@ describe("a PG report", () => {
     send(8, 5, 1);
     send(given.epoch, given.sequence, 2);
     expect(summarizePgs(stats, MAP).sums.objects).toBe(isAccepted ? 2 : 1);
-  });
-
-  test("yields the outstanding work if it is accepted", () => {
-    const send = (sequence: number, degraded: number, misplaced: number): unknown => {
-      const pgs = [pgStat(PG, { sequence, degraded, misplaced })];
-      return recordPgStats(stats, MAP, report(MAP, PRIMARY, { pgs }), 0);
-    };
-    const work = { pg: PG, epoch: MAP.epoch };
-    expect(send(1, 3, 4)).toEqual({ type: "recorded", work: [{ ...work, replicaCount: 7 }] });
-    expect(send(1, 9, 9)).toEqual({ type: "recorded", work: [] });
-    expect(send(2, 0, 4)).toEqual({ type: "recorded", work: [{ ...work, replicaCount: 4 }] });
   });
 
   test("from a down OSD or a future epoch is rejected, so the sender retries", () => {

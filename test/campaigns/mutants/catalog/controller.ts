@@ -204,6 +204,14 @@ export const CONTROLLER_MUTANTS: readonly Mutant[] = [
     },
   },
   {
+    name: "controller/counts-stopped-osd-while-peering",
+    invariant: "C23: a peering PG keeps its tolerance only if no OSD has stopped.",
+    file: "controller/stats/pg-tolerance.ts",
+    find: "Math.max(1, osdStoppedAt)",
+    replace: "Math.min(1, osdStoppedAt)",
+    killedBy: { test: "test/controller/stats/progress.test.ts", title: "after an OSD has stopped" },
+  },
+  {
     name: "controller/deposes-serving-host",
     invariant: "C22: an outdated host does not displace the only serving one.",
     file: "controller/membership/readmission.ts",

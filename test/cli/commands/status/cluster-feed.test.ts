@@ -1,8 +1,16 @@
 import { beforeEach, expect, onTestFinished, test } from "vitest";
+import { readActivity } from "../../../../admin/operations/activity.ts";
+import { runDemoAction } from "../../../../admin/operations/demo.ts";
+import { DEMO_ACTIONS } from "../../../../admin/view/recovery.ts";
 import {
   followCluster,
   type WatchedCluster,
 } from "../../../../cli/commands/status/cluster-feed.ts";
+import { perform, withContext } from "../../../../cli/connect/controller.ts";
+import {
+  readRegistrations,
+  registerDaemon,
+} from "../../../../cluster/coordination/registration.ts";
 import { KelpCluster } from "../../kelp-cluster.ts";
 
 const kelp = KelpCluster.use(beforeEach, { osds: 3 });
@@ -30,3 +38,19 @@ test("fails if no controller responds to the first request", async () => {
   const following = followCluster({ timeout: 300 }, new AbortController().signal, () => {});
   await expect(following).rejects.toMatchObject({ code: "TIMEOUT" });
 });
+
+test("offers and accepts no demo action on joined hosts", () =>
+  withContext({}, async (context) => {
+    const { client, fail: onFailure } = context.session;
+    const daemon = { address: "127.0.0.1:1", nonce: 1, host: "h0", version: "", uuid: "h0" };
+    const registration = registerDaemon({ client, kind: "agent", name: "h0", daemon, onFailure });
+    await expect
+      .poll(async () => (await readRegistrations(client, "agent")).size, { timeout: 5_000 })
+      .toBe(1);
+    expect((await readActivity(context)).isLocal).toBe(false);
+    for (const action of DEMO_ACTIONS)
+      await expect(perform({}, runDemoAction, { action, osd: 0 })).rejects.toMatchObject({
+        code: "REJECTED",
+      });
+    await registration.stop();
+  }));

@@ -1,13 +1,13 @@
 import { EventEmitter } from "node:events";
 import { beforeEach, describe, expect, test } from "vitest";
+import { groupOsds } from "../../../../admin/view/osd-groups.ts";
+import { type Activity, describeRecovery } from "../../../../admin/view/recovery.ts";
 import { formatHealth, formatHealthSummary } from "../../../../cli/commands/status/health.ts";
 import {
-  countInStates,
   formatLog,
-  formatOsdOverview,
   formatPgBar,
-  formatProgress,
   formatStatus,
+  formatWatch,
   type ScreenOptions,
   type Snapshot,
 } from "../../../../cli/commands/status/status-screen.ts";
@@ -17,6 +17,8 @@ import {
   type TerminalInput,
   type TerminalOutput,
 } from "../../../../cli/commands/status/watch.ts";
+import { WatchKeys } from "../../../../cli/commands/status/watch-keys.ts";
+import { plain } from "../../../../cli/output/text.ts";
 import { epoch, osdId, poolId } from "../../../../cluster/base/ids.ts";
 import type { ClusterEvent } from "../../../../cluster/coordination/cluster-log.ts";
 import { countPgKinds, type PgStateName, pgState } from "../../../../cluster/map/pg-state.ts";
@@ -83,7 +85,7 @@ const check = (code: HealthCode, summary: string): HealthCheck =>
 
 const event = (overrides: Partial<ProgressEvent>): ProgressEvent => ({
   id: "1",
-  title: "Global Recovery Event",
+  title: "osd.2 marked out",
   startedAgoMs: 31_000,
   unit: "copies",
   done: 60,
@@ -101,8 +103,24 @@ const logEvent = (text: string): ClusterEvent => ({
   text,
 });
 
+const EPISODE = {
+  event: event({}),
+  copiedBytes: 240 * MIB,
+  remainingBytes: 372 * MIB,
+  copyingMs: 20_000,
+  isStalled: false,
+};
+const flow = (from: number, to: number) => ({
+  from: osdId(from),
+  to: osdId(to),
+  pgs: 10,
+  activePgs: 1,
+});
+
 /** A four-OSD cluster that is recovering after osd.2 was killed. */
 const RECOVERING: Snapshot = {
+  flows: [flow(1, 0), flow(3, 0)],
+  activity: { isLocal: true, markOuts: [], episode: EPISODE },
   status: {
     ...QUIET,
     health: { status: "HEALTH_WARN", checks: [check("PG_DEGRADED", DEGRADED)] },
@@ -128,12 +146,12 @@ const RECOVERING: Snapshot = {
     usedBytes: 139 * 2 ** 30,
     totalBytes: 406 * 2 ** 30,
     rates: { ...noRates(), writeOps: 2.5, writtenBytes: 4.8 * MIB, recoveredBytes: 8.2 * MIB },
-    progress: [event({ title: "Rebalancing: osd.2 marked out" }), event({ unit: "pgs" })],
+    progress: [event({})],
   },
   osds: [
     osdDfRow(0, { rates: { ...noRates(), writtenBytes: 4.8 * MIB } }),
     osdDfRow(1, { rates: { ...noRates(), recoveredBytes: 8.2 * MIB } }),
-    osdDfRow(2, { isUp: false, reweight: 0, pgCount: 0 }),
+    osdDfRow(2, { isUp: false, reweight: 0, pgCount: 0, dataBytes: 0 }),
     osdDfRow(3),
   ],
   events: [
@@ -149,7 +167,7 @@ const textOf = (snapshot: Snapshot, options?: ScreenOptions): string =>
 
 describe("the status screen", () => {
   test("renders an empty cluster", () => {
-    expect(textOf({ status: QUIET, osds: [], events: [] })).toMatchInlineSnapshot(`
+    expect(textOf({ ...RECOVERING, status: QUIET, osds: [], events: [] })).toMatchInlineSnapshot(`
       "HEALTH_OK
       monitors  external ZooKeeper; controller.a active for 1m 1s
       osds      0: 0 up, 0 in
@@ -157,16 +175,16 @@ describe("the status screen", () => {
       client    idle
       pgs       none
 
-      OSD  HOST  STATE      DISK     DATA  PGS     CLIENT   RECOVERY
+      OSD  HOST  STATE       DATA  PGS  DISK  RECEIVING
 
       "
     `);
   });
 
   test("renders a recovering cluster with health, progress and events", () => {
-    const text = textOf(RECOVERING, { columns: 80, rows: 24, topRight: "20:59:59 UTC, q to quit" });
+    const text = textOf(RECOVERING, { columns: 80, topRight: "epoch 42" });
     expect(text).toMatchInlineSnapshot(`
-      "HEALTH_WARN                                              20:59:59 UTC, q to quit
+      "HEALTH_WARN                                                             epoch 42
         PG_DEGRADED: Degraded data redundancy: 93/537 objects degraded (17.318%), 1...
       monitors  2 of 3 in quorum, missing mon.3; controller.a active for 1m 1s
       osds      4: 3 up (for 51s), 3 in (for 31s); 34.2% of 406 GiB used
@@ -175,14 +193,15 @@ describe("the status screen", () => {
       client    0 B/s read (0 op/s), 4.8 MiB/s written (2.5 op/s)
       pgs       [###############################################~~~~ddddddddddddddddd]
                 # 44 clean  ~ 4 misplaced  d 16 degraded
-      progress  Rebalancing: osd.2 marked out (for 31s), 8.2 MiB/s
-                  [#########---------------]  39.2%  60/153 objects, 31s left
+      recovery  Rebuilding: osd.2 marked out
+                [###############-------------------------] 39%, about 31s left
+                240 MiB copied at 12 MiB/s, 372 MiB to go
 
-      OSD  HOST  STATE      DISK                  DATA  PGS     CLIENT   RECOVERY
-        0  h0    up         [###-------]  34%  1.2 GiB   48  4.8 MiB/s          -
-        1  h1    up         [###-------]  34%  1.2 GiB   48          -  8.2 MiB/s
-        2  h2    down, out  [###-------]  34%        -    0          -          -
-        3  h3    up         [###-------]  34%  1.2 GiB   48          -          -
+      OSD  HOST  STATE       DATA                  PGS  DISK  RECEIVING
+        0  h0    up          [##########] 1.2 GiB   48   34%  20 PGs <- osd.1,3
+        1  h1    up          [##########] 1.2 GiB   48   34%
+        2  h2    down, out   [----------]       -    0     -
+        3  h3    up          [##########] 1.2 GiB   48   34%
 
       20:59:55  osd.2 marked down: connection refused (reported by osd.0, osd.3, co...
       20:59:55  osd.2 marked out: down for 20 s
@@ -190,34 +209,6 @@ describe("the status screen", () => {
       "
     `);
     expect(Math.max(...text.split("\n").map((line) => line.length))).toBeLessThanOrEqual(80);
-  });
-
-  test("truncates a long progress title but keeps the rate", () => {
-    const title = "Rebalancing: osd.4 marked in, osd.1 marked in, CRUSH map changed";
-    const progress = RECOVERING.status.progress.map((event) => ({ ...event, title }));
-    const text = textOf(
-      { ...RECOVERING, status: { ...RECOVERING.status, progress } },
-      { columns: 80 },
-    );
-    const line = text.split("\n").find((each) => each.startsWith("progress"));
-    expect(line).toHaveLength(80);
-    expect(line).toMatch(/\.\.\., 8\.2 MiB\/s$/);
-  });
-
-  test("fits the screen height and keeps the latest events", () => {
-    const osds = Array.from({ length: 50 }, (_, osd) => osdDfRow(osd));
-    for (const rows of [8, 24, 50]) {
-      const lines = formatStatus({ ...RECOVERING, osds }, { rows });
-      expect(lines.length).toBeLessThanOrEqual(rows);
-      if (rows > 20) expect(lines.at(-1)).toMatch(/set noscrub, by jo@laptop/);
-    }
-  });
-
-  test("names the down OSDs that undersized PGs are waiting for", () => {
-    const pgStates = [{ state: pgState("active", "undersized", "degraded"), count: 48 }];
-    const osds = [osdDfRow(0), osdDfRow(2, { isUp: false })];
-    const waiting = { ...RECOVERING, osds, status: { ...RECOVERING.status, pgStates } };
-    expect(textOf(waiting)).toMatch(/48 PGs wait for osd\.2 to return or be marked out/);
   });
 
   test("applies styles", () => {
@@ -243,81 +234,100 @@ test("formats each log event on one line", () => {
   ]);
 });
 
-test("shows each OSD's state, usage and throughput", () => {
-  const rates = { ...osdDfRow(0).rates, readBytes: MIB, writtenBytes: 2 * MIB };
-  const recovering = { ...osdDfRow(3).rates, recoveredBytes: 512 * 1024 };
-  const osds = [
-    osdDfRow(0, { rates }),
-    osdDfRow(1, { isUp: false, reweight: 0, pgCount: 0, rates }),
-    osdDfRow(2, { isUp: false, isHeard: false }),
-    osdDfRow(3, { reweight: 0, utilization: 1, rates: recovering }),
-  ];
-  expect(formatOsdOverview(osds, 10).join("")).toMatchInlineSnapshot(`
-    "OSD  HOST  STATE      DISK                  DATA  PGS     CLIENT   RECOVERY
-      0  h0    up         [###-------]  34%  1.2 GiB   48  3.0 MiB/s          -
-      1  h1    down, out  [###-------]  34%        -    0          -          -
-      2  h2    down       -                        -   48          -          -
-      3  h3    up, out    [##########] 100%  1.2 GiB   48          -  512 KiB/s
-    "
-  `);
+const withActivity = (activity: Partial<Activity>): Snapshot => ({
+  ...RECOVERING,
+  activity: { ...RECOVERING.activity, ...activity },
 });
 
-test("lists down OSDs first and summarizes the OSDs that do not fit", () => {
-  const osds = Array.from({ length: 100 }, (_, osd) => osdDfRow(osd, { isUp: osd !== 71 }));
-  const lines = formatOsdOverview(osds, 5);
-  expect(lines).toHaveLength(5);
-  expect(lines.slice(1, 4).map((line) => line.slice(0, 3))).toEqual(["  0", "  1", " 71"]);
-  expect(lines.at(-1)).toBe("     and 97 more OSDs, all up and in; see kelp osd df\n");
-  const down = osds.map((osd) => ({ ...osd, isUp: false }));
-  expect(formatOsdOverview(down, 5).at(-1)).toMatch(/97 of them down or out/);
+describe("kelp watch at 80x24", () => {
+  function draw(snapshot: Snapshot): string {
+    const lines = formatWatch(snapshot, "keys", { rows: 24 }).map((line) => line.trimEnd());
+    expect(lines.slice(23)).toEqual(["keys"]);
+    expect(lines.filter((line) => line.length > 80)).toEqual([]);
+    return lines.join("\n");
+  }
+
+  test("fits eight OSDs, their flows, a countdown, an obstacle, progress and the load", () => {
+    const osds = Array.from({ length: 8 }, (_, osd) =>
+      osdDfRow(osd, { isUp: osd !== 2, host: `storage-server-${osd}.example.com` }),
+    );
+    const blocked = {
+      ...check("OSD_DOWN", `${"cause ".repeat(17)}remedy`),
+      code: "RECOVERY_BLOCKED",
+    };
+    const text = draw({
+      ...withActivity({
+        markOuts: [{ osd: osdId(2), dueInMs: 11_200 }],
+        load: { state: "running", requests: 987, failures: 0, slowestMs: 5 },
+      }),
+      osds,
+      status: { ...RECOVERING.status, health: { status: "HEALTH_WARN", checks: [blocked] } },
+    });
+    for (const part of [
+      ...osds.map(({ osd }) => `server-${osd}`),
+      "12s",
+      "osd.1,3",
+      "39%",
+      "372 MiB",
+      "987",
+      "remedy",
+    ])
+      expect(text).toContain(part);
+  });
+
+  test("shows the failed and the receiving hosts among 100, and sums up the rest", () => {
+    const osds = Array.from({ length: 1_000 }, (_, osd) =>
+      osdDfRow(osd, { isUp: osd !== 715, host: `h${Math.floor(osd / 10)}` }),
+    );
+    const snapshot = { ...RECOVERING, osds, flows: [flow(500, 900), flow(600, 901)] };
+    expect(draw(snapshot)).toMatch(/^h71 +9\/10 .*\nh90 .* 20 PGs .*\n93 .* 930 /m);
+    expect(groupOsds(snapshot).groups.flatMap((group) => group.osds)).toHaveLength(1_000);
+  });
+
+  test("has no countdown and no time left while a mark-out is blocked", () => {
+    const snapshot = withActivity({
+      markOuts: [{ osd: osdId(2), dueInMs: 12_000, obstacle: "noout" }],
+    });
+    const text = draw({ ...snapshot, osds: [osdDfRow(2, { isUp: false })] });
+    expect(text).toContain("noout");
+    expect(text).not.toMatch(/12s|31s/);
+    expect(describeRecovery({ ...snapshot, flows: [] }).bar).toBeUndefined();
+  });
+
+  test("shows the progress that an older controller reports", () => {
+    expect(draw(withActivity({ episode: undefined }))).toMatch(/39%.* 31s/);
+  });
+
+  test("ends with the duration, and the bytes copied against the minimum", () => {
+    const episode = { ...EPISODE, event: event({ finishedAgoMs: 2_000 }), minimumBytes: 200 * MIB };
+    expect(draw({ ...withActivity({ episode }), status: QUIET })).toMatch(
+      /29s\n240 MiB .* 1\.20 .* 200 MiB/,
+    );
+  });
 });
 
-const EVENT = event({
-  title: "osd.3 marked out",
-  startedAgoMs: 125_000,
-  done: 1_000,
-  total: 4_000,
-  fraction: 0.25,
-  etaMs: 300_000,
-});
+describe("the keys of kelp watch", () => {
+  const load = { state: "running", requests: 0, failures: 0, slowestMs: 0 } as const;
 
-test.each([
-  ["with an ETA", {}, "[######------------------]  25.0%  1,000/4,000 objects, 5m left"],
-  [
-    "that is almost finished",
-    { etaMs: 20 },
-    "[######------------------]  25.0%  1,000/4,000 objects, 1s left",
-  ],
-  [
-    "without an ETA",
-    { etaMs: undefined },
-    "[######------------------]  25.0%  1,000/4,000 objects",
-  ],
-  [
-    "that is stalled",
-    { etaMs: undefined, perSecond: 0, unit: "pgs" as const },
-    "[######------------------]  25.0%  1,000/4,000 PGs, stalled",
-  ],
-  [
-    "without a total",
-    { done: 0, total: 0, fraction: 1 },
-    "[########################]   100%  0/0 objects, 5m left",
-  ],
-])("formats an event %s", (_, overrides, bar) => {
-  expect(formatProgress([{ ...EVENT, ...overrides }])).toEqual([
-    "osd.3 marked out (for 2m 5s)\n",
-    `  ${bar}\n`,
-  ]);
-});
+  test.each<[string, Partial<Activity>, object[]]>([
+    ["k13\x7f2\r", {}, [{ action: "kill", osd: 12 }]],
+    ["r0\ra\r", {}, [{ action: "start", osd: 0 }, { action: "add" }]],
+    ["k1\x1b\r\x1b[Aa", {}, []],
+    ["l", {}, [{ action: "start-load" }]],
+    ["l", { load }, [{ action: "stop-load" }]],
+    ["k1\ra\rl", { isLocal: false }, []],
+  ])("%j with %j run %j", async (typed, activity, expected) => {
+    const inputs: object[] = [];
+    const keys = new WatchKeys(async (input) => inputs.push(input));
+    for (const key of typed) await keys.press(key, withActivity(activity));
+    expect(inputs).toEqual(expected);
+  });
 
-test("lists finished events last, with their duration", () => {
-  const done = { ...EVENT, title: "pool created", finishedAgoMs: 65_000, done: 4_000, fraction: 1 };
-  const lines = formatProgress([done, EVENT]);
-  expect(lines[0]).toBe("osd.3 marked out (for 2m 5s)\n");
-  expect(lines.slice(2)).toEqual([
-    "pool created (took 1m, done 1m 5s ago)\n",
-    "  [########################]   100%  4,000/4,000 objects\n",
-  ]);
+  test("show a failed action", async () => {
+    const keys = new WatchKeys(() => Promise.reject(new Error("refused")));
+    await keys.press("l", RECOVERING);
+    expect(keys.formatFooter(RECOVERING, plain)).toBe("refused");
+  });
 });
 
 describe("health output", () => {
@@ -409,26 +419,6 @@ test("counts missing fragments separately from missing replicas", () => {
   const text = textOf({ ...RECOVERING, status: { ...RECOVERING.status, erasurePools } });
   expect(text).toMatch(/^data .* 3 replicas/m);
   expect(text).toMatch(/^erasure +4\+2 .* 90 fragments/m);
-});
-
-test("replaces the progress bar once undersized PGs have no OSD to move to", () => {
-  const hasBar = (inChangedAgoMs: number, ...more: PgStateName[]) => {
-    const pgStates = [{ state: pgState("active", "undersized", ...more), count: 64 }];
-    const osds = { ...RECOVERING.status.osds, inChangedAgoMs };
-    return textOf({ ...RECOVERING, status: { ...RECOVERING.status, pgStates, osds } }).includes(
-      "60/153",
-    );
-  };
-  expect([hasBar(1_000), hasBar(60_000, "remapped"), hasBar(60_000)]).toEqual([true, true, false]);
-});
-
-test("counts PGs that are in any of several states", () => {
-  const states = [
-    { state: pgState("active", "recovering"), count: 2 },
-    { state: pgState("active", "backfilling", "recovering"), count: 3 },
-    { state: pgState("active", "clean"), count: 4 },
-  ];
-  expect(countInStates(states, ["recovering", "backfilling"])).toBe(5);
 });
 
 describe("the PG bar", () => {

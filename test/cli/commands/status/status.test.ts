@@ -18,7 +18,7 @@ describe("kelp status", () => {
     const out = await cluster.out("status");
     expect(out).toMatch(/^HEALTH_(?:OK|WARN) +cluster 6b1d1a0e-/);
     expect(out).toMatch(/\nosds {6}3: 3 up \(for .*, 3 in .*; 10\.0% of 30 GiB used\n/);
-    expect(out).toMatch(/\n {2}2 {2}h2 {4}up {9}\[#-{9}\] {2}10%/);
+    expect(out).toMatch(/\n {2}2 {2}h2 {4}up .* 10%/);
     expect(out).toContain("  osd.2 booted on h2 and marked in\n");
     expect(await cluster.json("status")).toMatchObject({ osds: { count: 3, up: 3, in: 3 } });
   });

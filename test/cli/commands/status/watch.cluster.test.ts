@@ -38,7 +38,13 @@ function snapshot(degraded: number, events: readonly string[]): WatchedCluster {
   const output = events.map((text, at) => {
     return { number: at + 1, wallMs: NOW_MS - 1_000, level: "info", text } as const;
   });
-  return { status, osds: [], events: output };
+  return {
+    status,
+    osds: [],
+    flows: [],
+    activity: { isLocal: false, markOuts: [] },
+    events: output,
+  };
 }
 
 const linesBetween = (before: WatchedCluster | undefined, after: WatchedCluster): string[] =>
