@@ -22,6 +22,7 @@ import { reclaimBench } from "./cluster/reclaim.ts";
 import { recoveryBench } from "./cluster/recovery.ts";
 import { replicationBench } from "./cluster/replication.ts";
 import { s3Bench } from "./cluster/s3.ts";
+import { slowDiskBench } from "./cluster/slow-disk.ts";
 import { swiftBench } from "./cluster/swift.ts";
 import { tlsBench } from "./cluster/tls.ts";
 import { volumesBench } from "./cluster/volumes.ts";
@@ -78,6 +79,7 @@ export const BENCHES: readonly Bench[] = [
   bucketsBench,
   footprintBench,
   healingBench,
+  slowDiskBench,
   busyHostsBench,
   expansionBench,
   reclaimBench,

@@ -64,6 +64,7 @@ interface FragmentQuery {
 interface ReadContext extends FragmentQuery {
   readonly profile: ErasureProfile;
   readonly positions: PositionHints;
+  readonly slowOsds: OsdMap["slowOsds"];
   readonly requests: FragmentRequests;
   readonly memory: Budget;
   readonly clock: Clock;
@@ -105,7 +106,7 @@ export class FragmentReader {
       if (this.#positions.size >= MAX_CACHED_PGS) this.#positions.clear();
       this.#positions.set(name, positions);
     }
-    return { profile, positions, ...this.#shared, ...query };
+    return { profile, positions, slowOsds: map.slowOsds, ...this.#shared, ...query };
   }
 }
 
@@ -225,9 +226,9 @@ class DirectRead {
 
   /** Requests the piece unless it has been requested. Returns false if it has to be decoded. */
   #fetchPiece(piece: ObjectRange): boolean {
-    const { positions, requests } = this.#context;
+    const { positions } = this.#context;
     if (this.#listExpected(piece).includes(piece.index)) return true;
-    const osds = this.#listUnasked(piece).filter((osd) => !requests.isStalled(osd));
+    const osds = this.#listUnasked(piece).filter((osd) => this.#rank(osd) === 0);
     const holder =
       osds.find((osd) => positions.guess(osd) === piece.index) ??
       osds.find((osd) => positions.guess(osd) === undefined);
@@ -238,15 +239,20 @@ class DirectRead {
   /** Requests fragments to decode these pieces, until k are expected or no OSD is left to ask. */
   #fetchSources(pieces: readonly ObjectRange[]): void {
     if (pieces.length === 0) return;
-    const { positions, requests, profile } = this.#context;
+    const { positions, profile } = this.#context;
     const range = hullOf(pieces);
     const accounted = this.#pieces.filter((piece) => covers(piece, range)).length;
     if (!this.#reserve((profile.k - accounted) * range.length)) return;
-    const rank = (osd: OsdId) => Number(requests.isStalled(osd));
-    for (const osd of this.#listUnasked(range).sort((left, right) => rank(left) - rank(right))) {
+    const osds = this.#listUnasked(range);
+    for (const osd of osds.sort((left, right) => this.#rank(left) - this.#rank(right))) {
       if (new Set(this.#listExpected(range)).size >= profile.k) return;
       this.#fetch(osd, range, positions.guess(osd));
     }
+  }
+
+  /** Orders healthy OSDs before slow ones, and those before stalled ones. */
+  #rank(osd: OsdId): number {
+    return this.#context.requests.isStalled(osd) ? 2 : Number(this.#context.slowOsds.has(osd));
   }
 
   #reserve(bytes: number): boolean {

@@ -106,8 +106,8 @@ const ASSEMBLYSCRIPT = /^(?:crush\/simd\/assembly|cluster\/(?:wire\/crc|erasure\
 /** The files that may create or rename files themselves. State files use `writeDurableFile`. */
 const FILE_WRITERS = [
   /^cluster\/kv\//,
-  // The object store's ballast and disposable copy.
-  /^osd\/store\/(?:disk-space|offline-store)\.ts$/,
+  // The object store's ballast, probe file and disposable copy.
+  /^osd\/store\/(?:disk-space|disk-probe|offline-store)\.ts$/,
   // Bulk-loaded tables, which are appended to in place.
   /^osd\/blob\/bulk-(?:table|writer)\.ts$/,
   // The conversion to partitions, which hard-links tables.

@@ -55,6 +55,7 @@ const DECODERS: Readonly<Record<string, (map: OsdMap) => EntryValue>> = {
     const { weight = 0, primaryAffinity = 0 } = soleValue(reweights) ?? {};
     return { weight: weight / WEIGHT_ONE, primaryAffinity: primaryAffinity / WEIGHT_ONE };
   },
+  "slow mark of osd": () => ({ set: true }),
   pool: ({ pools }) => ({ ...soleValue(pools) }),
   "settings of pool": ({ poolSettings }) => ({ ...soleValue(poolSettings) }),
   "scaling of pool": ({ poolScaling }) => ({ ...soleValue(poolScaling) }),

@@ -70,7 +70,10 @@ function placementOsds(map: OsdMap): readonly PlacementOsd[] {
     ? cached.osds
     : Array.from({ length }, (_, id) => placementOsd(map, osdId(id)));
   osdCache.set(map.reweights, { infos: map.osds, osds });
-  return osds;
+  if (map.slowOsds.size === 0) return osds;
+  return osds.map((osd, id) =>
+    map.slowOsds.has(osdId(id)) ? { ...osd, primaryAffinity: 0 } : osd,
+  );
 }
 
 function hasSameUpStates(left: OsdMap["osds"], right: OsdMap["osds"]): boolean {

@@ -145,6 +145,13 @@ export const SECTIONS: readonly Section[] = [
     value: noValue,
   }),
   field("osds", NOT_UNDOABLE, { id: 1, name: "osd", ...keyedEntries(osdIdCodec, osdInfo) }),
+  field("slowOsds", NOT_UNDOABLE, {
+    id: 27,
+    name: "slow mark of osd",
+    table: setTable(),
+    key: osdIdCodec,
+    value: noValue,
+  }),
   field("reweights", UNDOABLE, {
     id: REWEIGHTS_ID,
     name: "weight of osd",

@@ -65,6 +65,8 @@ export interface OsdMap {
   /** The hosts in maintenance. */
   readonly maintenance: ReadonlySet<string>;
   readonly osds: ReadonlyMap<OsdId, OsdInfo>;
+  /** OSDs with slow disks. Placement treats their primary affinity as 0 (invariant C27). */
+  readonly slowOsds: ReadonlySet<OsdId>;
   readonly pools: ReadonlyMap<PoolId, PoolInfo>;
   /** Pools without an entry have the defaults; see `scalingOf`. */
   readonly poolScaling: ReadonlyMap<PoolId, PoolScaling>;
@@ -119,6 +121,7 @@ export const BLANK_MAP: OsdMap = {
   features: new Set(),
   maintenance: new Set(),
   osds: EMPTY,
+  slowOsds: new Set(),
   pools: EMPTY,
   poolScaling: EMPTY,
   erasureProfiles: EMPTY,

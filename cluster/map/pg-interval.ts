@@ -79,6 +79,7 @@ export function mayMovePgs(before: OsdMap, after: OsdMap): boolean {
   return (
     before.crush !== after.crush ||
     before.reweights !== after.reweights ||
+    before.slowOsds !== after.slowOsds ||
     before.pools !== after.pools ||
     before.poolSettings !== after.poolSettings ||
     before.pgUpmap !== after.pgUpmap ||

@@ -20,6 +20,7 @@ import {
   u53,
 } from "../wire/codec.ts";
 import { messageBody } from "../wire/registry.ts";
+import { extendedRecord } from "../wire/versioned.ts";
 import { osdPort } from "./probe.ts";
 
 export const MAX_PGS_PER_REPORT = 4_096;
@@ -183,13 +184,17 @@ export const OSD_REPORTS = {
   },
   stats: {
     id: 0x0308,
-    body: messageBody({
-      osd: osdIdCodec,
-      nonce: u53,
-      epoch: epochCodec,
-      stat: osdStat,
-      pgs: list(pgStat, { max: MAX_PGS_PER_REPORT }),
-    }),
+    body: extendedRecord(
+      {
+        osd: osdIdCodec,
+        nonce: u53,
+        epoch: epochCodec,
+        stat: osdStat,
+        pgs: list(pgStat, { max: MAX_PGS_PER_REPORT }),
+      },
+      // A new sample of the disk's service time. Needs the feature "rebalancing".
+      { diskServiceUs: optional(u53) },
+    ),
   },
   /** Announces a clean shutdown, so the OSD is marked down at once (Ceph's MOSDMarkMeDown). */
   stopping: { id: 0x0309, body: messageBody({ osd: osdIdCodec, nonce: u53 }) },

@@ -22,7 +22,7 @@ import type { UpmapPair } from "../../cluster/map/placement.ts";
 import type { CommandOf } from "../../cluster/message/command.ts";
 import { removeItem } from "../../crush/map/builder.ts";
 import { edit, type Rejection, rejected } from "../edit/edit.ts";
-import { findFreeOsdId } from "../edit/osd-edits.ts";
+import { findFreeOsdId, withSlowMark } from "../edit/osd-edits.ts";
 import type { CommandContext, CommandResult } from "./command-context.ts";
 import { editCrush } from "./crush-tree.ts";
 import { formatList, isRejection, suggestCheck } from "./format.ts";
@@ -87,7 +87,7 @@ export function osdDestroy(
     destroyed: true,
   };
   return edit(
-    withOsdStates(map, new Map([[osd, { info: destroyed, reweight }]])),
+    withOsdStates(withSlowMark(map, osd, false), new Map([[osd, { info: destroyed, reweight }]])),
     `destroyed osd.${osd}`,
   );
 }
@@ -172,7 +172,7 @@ export function withoutOsd(map: OsdMap, osd: OsdId): OsdMap {
   osds.delete(osd);
   reweights.delete(osd);
   return {
-    ...map,
+    ...withSlowMark(map, osd, false),
     osds,
     reweights,
     pgUpmap: withoutPgEntries(map.pgUpmap, (list) => list.includes(osd)),

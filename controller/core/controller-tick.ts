@@ -22,6 +22,7 @@ import { hasCapacity, propose } from "./pending-map.ts";
 import { isScaling, scalePools } from "./pg-scaling.ts";
 import { updateLayouts } from "./pool-layouts.ts";
 import { pendingViewOf, proposeEdit } from "./propose-edit.ts";
+import { markSlowDisks } from "./slow-disks.ts";
 import { placeMetadataPools } from "./ssd-placement.ts";
 
 const PERIODIC_INTERVAL_MS = 1_000;
@@ -80,6 +81,7 @@ function runPeriodicTasks(state: ControllerState, leader: LeaderState, nowMs: nu
     proposeEdit(state, leader, makeEdit, { author: state.name }, nowMs);
   }
   updateHealth(state, leader, summary, nowMs);
+  markSlowDisks(state, leader, nowMs);
   scalePools(state, leader, summary, nowMs);
   placeMetadataPools(state, leader, summary, nowMs);
   updateLayouts(state, leader, summary, nowMs);

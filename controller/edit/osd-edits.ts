@@ -56,6 +56,12 @@ export function withReweights(
   return { ...map, reweights };
 }
 
+export function withSlowMark(map: OsdMap, osd: OsdId, isSlow: boolean): OsdMap {
+  if (map.slowOsds.has(osd) === isSlow) return map;
+  const others = [...map.slowOsds].filter((id) => id !== osd);
+  return { ...map, slowOsds: new Set(isSlow ? [...others, osd] : others) };
+}
+
 /** The fields that mark an OSD down in the pending epoch. */
 export function downFields(pending: OsdMap): Partial<OsdInfo> {
   return { up: false, downAt: nextEpoch(pending) };

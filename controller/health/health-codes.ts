@@ -150,6 +150,12 @@ export const HEALTH_CODES = {
     explanation: 'Scrubbing found inconsistent replicas. For each PG, run "kelp pg repair PG".',
     command: "kelp pg ls --state inconsistent",
   },
+  OSD_SLOW_DISK: {
+    severity: WARN,
+    explanation:
+      'A disk is much slower than the others of its class. Other OSDs serve its reads until it recovers, but it still delays writes. If it stays slow, run "kelp osd replace OSD".',
+    command: "kelp osd info OSD",
+  },
   OSD_TOO_MANY_REPAIRS: {
     severity: WARN,
     explanation:

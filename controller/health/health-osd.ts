@@ -13,7 +13,7 @@ import { type HealthCheck, MAX_HEALTH_DETAILS } from "../../cluster/message/quer
 import { bucketOf, type CrushMap } from "../../crush/map/types.ts";
 import { itemNameOf, parentsOf } from "../edit/crush-ancestry.ts";
 import { ratio } from "../stats/osd-df.ts";
-import { isOsdIn } from "../stats/osd-stats.ts";
+import { findDiskSample, isOsdIn } from "../stats/osd-stats.ts";
 import { findSilentOsds } from "../stats/pg-stats.ts";
 import { type HealthCode, healthCheck } from "./health-codes.ts";
 import { findDisklessOsds } from "./health-disk.ts";
@@ -25,6 +25,7 @@ export function* osdChecks(input: HealthInput): Generator<HealthCheck> {
   yield* fullChecks(input);
   yield* membershipChecks(input);
   yield* slowChecks(input);
+  yield* slowDiskChecks(input);
   yield* repairChecks(input);
   yield* clockChecks(input);
   const silent = findSilentOsds(input.pgStats);
@@ -191,6 +192,21 @@ function* repairChecks(input: HealthInput): Generator<HealthCheck> {
   if (count === 0) return;
   const summary = `Too many repairs on ${formatQuantity(details.length, "osd")}`;
   yield healthCheck("OSD_TOO_MANY_REPAIRS", { summary, count, details, command });
+}
+
+function* slowDiskChecks(input: HealthInput): Generator<HealthCheck> {
+  const { map, osdStats, nowMs } = input;
+  const osds = [...map.slowOsds].filter((osd) => map.osds.get(osd)?.up && isOsdIn(map, osd));
+  const count = osds.length;
+  if (count === 0) return;
+  const details = osds.map((osd) => {
+    const sample = findDiskSample(osdStats, osd, nowMs);
+    const latest = sample ? `now ${Math.round(sample.serviceMs)} ms per write` : "no recent sample";
+    return describeDiskProblem(input, osd, `is marked slow (${latest})`);
+  });
+  const summary = `slow disk on osd.${osds[0]}${count > 1 ? ` and ${count - 1} more` : ""}`;
+  const command = `kelp osd info ${osds[0]}`;
+  yield healthCheck("OSD_SLOW_DISK", { summary, count, details, command });
 }
 
 function* slowChecks({ map, osdStats, pgStats }: HealthInput): Generator<HealthCheck> {

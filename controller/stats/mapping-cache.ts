@@ -55,6 +55,8 @@ export function syncMappings(cache: MappingCache, map: OsdMap): void {
   }
   if (loweredOsds.size > 0) invalidateLoweredOsds(cache, map, loweredOsds);
   if (changedOsds.size > 0) invalidateOsds(cache, map, changedOsds);
+  if (before.slowOsds !== map.slowOsds)
+    invalidateOsds(cache, map, new Set([...before.slowOsds, ...map.slowOsds]));
   invalidateChanged(cache, before.pgUpmap, map.pgUpmap);
   invalidateChanged(cache, before.pgUpmapItems, map.pgUpmapItems);
   invalidateChanged(cache, before.pgTemp, map.pgTemp);

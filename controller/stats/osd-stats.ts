@@ -14,6 +14,7 @@ export const RATE_WINDOW_MS = 10_000;
 /** Maximum samples kept per OSD. More frequent reports are merged. */
 const MAX_SAMPLES = 16;
 const MIN_SAMPLE_MS = RATE_WINDOW_MS / MAX_SAMPLES;
+const MAX_DISK_SAMPLE_AGE_MS = 60_000;
 
 const RATE_FIELDS = [
   "readOps",
@@ -34,11 +35,21 @@ interface Sample {
   readonly counts: Record<(typeof SAMPLED_FIELDS)[number], number>;
 }
 
+/** The latest service time of a disk, and since when all its samples have been slow or fast. */
+export interface DiskSample {
+  readonly osd: OsdId;
+  readonly serviceMs: number;
+  readonly atMs: number;
+  slowSinceMs?: number | undefined;
+  fastSinceMs?: number | undefined;
+}
+
 export interface OsdEntry {
   readonly nonce: number;
   readonly stat: OsdStat;
   readonly reportedAtMs: number;
   readonly samples: Sample[];
+  readonly disk?: DiskSample | undefined;
 }
 
 export interface OsdStatsTable {
@@ -80,7 +91,7 @@ export function syncOsdStats(stats: OsdStatsTable, map: OsdMap, nowMs: number): 
 export function recordOsdStat(
   stats: OsdStatsTable,
   map: OsdMap,
-  { osd, nonce, stat }: Pick<StatsReport, "osd" | "nonce" | "stat">,
+  { osd, nonce, stat, diskServiceUs }: Omit<StatsReport, "epoch" | "pgs">,
   nowMs: number,
 ): boolean {
   syncOsdStats(stats, map, nowMs);
@@ -88,8 +99,17 @@ export function recordOsdStat(
   if (info?.up !== true || info.nonce !== nonce) return false;
   const previous = stats.entries.get(osd);
   const samples = previous === undefined ? [] : addSample(previous, stat, nowMs);
-  stats.entries.set(osd, { nonce, stat, reportedAtMs: nowMs, samples });
+  let disk = findDiskSample(stats, osd, nowMs);
+  if (diskServiceUs !== undefined)
+    disk = { ...disk, osd, serviceMs: diskServiceUs / 1_000, atMs: nowMs };
+  stats.entries.set(osd, { nonce, stat, reportedAtMs: nowMs, samples, disk });
   return true;
+}
+
+/** Returns undefined unless the OSD's current incarnation has sent a recent sample. */
+export function findDiskSample({ entries }: OsdStatsTable, osd: OsdId, nowMs: number) {
+  const disk = entries.get(osd)?.disk;
+  return disk && nowMs - disk.atMs <= MAX_DISK_SAMPLE_AGE_MS ? disk : undefined;
 }
 
 /** Per-second rates over the last RATE_WINDOW_MS. */

@@ -156,6 +156,7 @@ export const OSD_METRICS = {
   }),
   totalBytes: gauge({ name: "osd_total_bytes", help: "Disk capacity in bytes" }),
   usedBytes: gauge({ name: "osd_used_bytes", help: "Disk usage in bytes" }),
+  service: gauge({ name: "osd_disk_service_seconds", help: "Latest service time of the disk" }),
   segments: gauge({ name: "osd_unconverted_segments", help: "Segment files left to convert" }),
 } as const;
 
@@ -164,12 +165,13 @@ export interface MetricSources {
   readonly isServing: () => boolean;
   /** Returns the most recent measurement. */
   readonly space: () => StoreSpace;
+  readonly disk: { readonly serviceMs: number | undefined };
 }
 
 /** Registers the OSD's Prometheus metrics. Call the returned function before each scrape. */
 export function addOsdMetrics(
   metrics: Metrics,
-  { activity, isServing, space }: MetricSources,
+  { activity, isServing, space, disk }: MetricSources,
 ): () => void {
   const live = metrics.add(OSD_METRICS);
   live.isServing.read((set) => set(isServing() ? 1 : 0));
@@ -180,6 +182,7 @@ export function addOsdMetrics(
   });
   live.totalBytes.read((set) => set(space().totalBytes));
   live.usedBytes.read((set) => set(space().usedBytes));
+  live.service.read((set) => disk.serviceMs !== undefined && set(disk.serviceMs / 1000));
   live.segments.read((set) => set(space().segmentCount ?? 0));
   let last: Readonly<ActivityCounts> = { ...activity.counts };
   const read = { kind: "read" };

@@ -253,12 +253,12 @@ async function openHttp(
   options: RunOsdOptions,
 ): Promise<string | undefined> {
   if (options.http === undefined) return undefined;
-  const { activity } = running;
+  const { activity, disk } = running;
   const metrics = new Metrics();
   metrics.addProcessMetrics();
   let space: StoreSpace = { totalBytes: 0, usedBytes: 0 };
   const isServing = (): boolean => running.isUp;
-  const collect = addOsdMetrics(metrics, { activity, isServing, space: () => space });
+  const collect = addOsdMetrics(metrics, { activity, disk, isServing, space: () => space });
   metrics.beforeScrape(async () => {
     space = await store.space();
     collect();

@@ -28,6 +28,7 @@ import { OPERATION_COST_BYTES } from "../scheduler/background.ts";
 import { acquireReservations, Reservations } from "../scheduler/reservations.ts";
 import type { ObjectStore, StoreSpace } from "../store/object-store.ts";
 import { ControllerRequests } from "./controller-requests.ts";
+import { DiskSampler } from "./disk-sampler.ts";
 import { DiskWatchdog } from "./disk-watchdog.ts";
 import { Dispatcher } from "./dispatcher.ts";
 import { Failsafe } from "./failsafe.ts";
@@ -73,6 +74,7 @@ export class Osd {
   readonly pgs: PgRegistry;
   readonly membership: OsdMembership;
   readonly activity: OsdActivity;
+  readonly disk: DiskSampler;
   readonly #options: OsdOptions;
   readonly #maps: MapTracker;
   readonly #peers: PeerClient;
@@ -126,6 +128,7 @@ export class Osd {
       scrub: new Reservations(() => 1, clock),
     });
     this.#localReservations = createReservations();
+    this.disk = new DiskSampler(options.store, clock, space.metadata !== undefined);
     const host = this.#createPgHost();
     const failsafe = this.#createFailsafe(host, space);
     this.#failsafe = failsafe;
@@ -172,7 +175,7 @@ export class Osd {
     });
     const { controller } = this.membership;
     this.#requests = new ControllerRequests({ osd, nonce, controller, fail });
-    this.#watchdog = new DiskWatchdog(options.store, host.fail);
+    this.#watchdog = new DiskWatchdog(this.disk, host.fail);
     const { scheduler } = this.activity;
     this.#reclaimer = new SpaceReclaimer({ store: options.store, scheduler, log, fail: host.fail });
     this.#lastTickAtMs = options.clock.nowMs();
@@ -335,9 +338,10 @@ export class Osd {
     const disk = { repairs: this.#repairs.count, diskName: this.#options.diskName };
     const stat = { wallMs: clock.wallMs(), ...this.activity.report(), ...space, ...disk };
     const pgs = this.#pgStats(isFullReport);
+    const diskServiceUs = map.features.has("rebalancing") ? this.disk.takeSampleUs() : undefined;
     try {
       const response = await this.membership.controller.request(
-        { type: "stats", osd, nonce, epoch: map.epoch, stat, pgs },
+        { type: "stats", osd, nonce, epoch: map.epoch, stat, pgs, diskServiceUs },
         { timeoutMs: REPORT_MS },
       );
       // A report is rejected if the OSD saw a new epoch before the controller did.
@@ -468,6 +472,7 @@ export class Osd {
         this.activity.recordCommit(bytes, latencyMs);
         // `bytes` does not include omap entries, which hold small S3 objects.
         this.#failsafe.recordWrite(bytes + OPERATION_COST_BYTES);
+        this.disk.recordCommit(latencyMs);
         this.#reclaimer.recordWrite(bytes);
         this.#bytesUntilReport -= bytes + OPERATION_COST_BYTES;
         if (this.#bytesUntilReport <= 0) this.#startReport();

@@ -93,6 +93,7 @@ export interface ObjectStoreOptions {
   /** Omitted for stores in which a delete frees its space immediately. */
   readonly compaction?: CompactionTarget;
   readonly fileRepairCount?: number;
+  readonly probeDisk?: ObjectStore["probeDisk"];
   readonly upgradeFormat?: ObjectStore["upgradeFormat"];
 }
 
@@ -126,6 +127,7 @@ interface RecoveredComponents {
 
 export class KvObjectStore implements ObjectStore {
   readonly fileRepairCount: number;
+  readonly probeDisk: ObjectStore["probeDisk"];
   readonly upgradeFormat: ObjectStore["upgradeFormat"];
   readonly #name: string;
   readonly #meta: ChecksummedStore;
@@ -152,6 +154,7 @@ export class KvObjectStore implements ObjectStore {
   ) {
     const { blobs, name = DEFAULT_NAME, cacheBytes = DEFAULT_CACHE_BYTES } = options;
     this.fileRepairCount = options.fileRepairCount ?? 0;
+    this.probeDisk = options.probeDisk;
     this.upgradeFormat = options.upgradeFormat;
     this.#name = name;
     this.#meta = meta;

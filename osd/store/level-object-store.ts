@@ -29,6 +29,7 @@ import { PartitionedBlobStore } from "../blob/partitioned-blob-store.ts";
 import { SegmentConverter } from "../blob/segment-converter.ts";
 import { listSegments, SegmentIndex } from "../blob/segment-index.ts";
 import { detectDeviceClass } from "./device-class.ts";
+import { probeDirectory } from "./disk-probe.ts";
 import { DiskSpace } from "./disk-space.ts";
 import { type JournalFile, openJournalFile } from "./journal-file.ts";
 import { type KvObjectStore, openObjectStore } from "./kv-object-store.ts";
@@ -326,6 +327,10 @@ export function openLevelObjectStore(options: LevelObjectStoreOptions): Promise<
         await options.beforeUpgrade?.();
         await extents.enableBulkLoad();
         if (segments === undefined) await removeSegmentDirectories(directory, metadataDirectory);
+      },
+      async probeDisk() {
+        const devices = new Set([directory, metadataDirectory]);
+        return Math.max(...(await Promise.all([...devices].map(probeDirectory))));
       },
       async space() {
         const failure = findTableFailure(stores);

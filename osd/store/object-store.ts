@@ -152,6 +152,8 @@ export interface ObjectStore {
   readonly fileRepairCount: number;
   /** Switches to the format of the feature "bulk-load", which older builds cannot open. Idempotent. */
   readonly upgradeFormat?: (() => Promise<void>) | undefined;
+  /** Measures the service time of the store's slowest device, in milliseconds. Absent in memory. */
+  readonly probeDisk?: (() => Promise<number>) | undefined;
 
   /** Rejects with STORE_CORRUPT if the head is corrupt. Use `openForReplace` to overwrite it. */
   open(key: ObjectKey): Promise<OpenObject>;

@@ -6,7 +6,7 @@ import { MAX_FRAGMENT_READS_PER_OSD, MAX_HEDGE_BURST } from "../../client/fragme
 import { locate } from "../../client/routing.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import { sleep } from "../../cluster/base/clock.ts";
-import { epoch, peerName } from "../../cluster/base/ids.ts";
+import { epoch, osdId, peerName } from "../../cluster/base/ids.ts";
 import { createPrng, randomBytes } from "../../cluster/base/prng.ts";
 import { Latch } from "../../cluster/base/waiters.ts";
 import { encodeObject, type Fragment } from "../../cluster/erasure/fragment.ts";
@@ -291,4 +291,14 @@ test("locates fragments without reading their data", async () => {
     5,
   ]);
   expect(s.takeReads().flat()).toEqual([]);
+});
+
+test.each([0, 1])("reads position %i from a slow OSD only as a last resort", async (position) => {
+  const { publish, read, markDown, osd } = await start();
+  await publish((map) => ({ ...map, slowOsds: new Set([osdId(UP[position] ?? -1)]) }));
+  expect(await read()).toBe("ok");
+  expect(osd(position).reads).toEqual([]);
+  for (const index of [4, 5]) await markDown(index);
+  expect(await read()).toBe("ok");
+  expect(osd(position).reads).toEqual([100]);
 });

@@ -30,6 +30,7 @@ export function toMapJson(map: OsdMap): object {
         primaryAffinity: (reweight?.primaryAffinity ?? 0) / WEIGHT_ONE,
       };
     }),
+    slowOsds: [...map.slowOsds],
     poolIdMax: map.poolIdMax,
     pools: listPools(map),
     erasureProfiles: Object.fromEntries(map.erasureProfiles),

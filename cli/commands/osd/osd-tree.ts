@@ -35,6 +35,7 @@ export interface TreeNode {
   readonly status?: OsdStatus;
   readonly reweight?: number;
   readonly primaryAffinity?: number;
+  readonly isSlow?: true;
   /** Set for buckets. */
   readonly children?: readonly number[];
 }
@@ -101,6 +102,7 @@ function buildDeviceNode(map: OsdMap, id: number, weight: number, depth: number)
     depth,
     ...(deviceClass !== undefined && { deviceClass }),
     ...(info !== undefined && { status: osdStatus(info) }),
+    ...(map.slowOsds.has(osdId(id)) && { isSlow: true }),
     ...(weights !== undefined && {
       reweight: weights.weight / WEIGHT_ONE,
       primaryAffinity: weights.primaryAffinity / WEIGHT_ONE,
@@ -140,6 +142,8 @@ function formatRow(node: TreeNode): Cell[] {
     node.reweight === 0
       ? { text: formatDecimalWeight(0), style: "warning" }
       : formatDecimalWeight(node.reweight ?? 0),
-    formatDecimalWeight(node.primaryAffinity ?? 0),
+    node.isSlow
+      ? { text: "slow", style: "warning" }
+      : formatDecimalWeight(node.primaryAffinity ?? 0),
   ];
 }

@@ -353,6 +353,7 @@ interface OsdReport extends OsdInfo {
   /** Decimal weight, not 16.16 fixed point. */
   readonly reweight: number;
   readonly primaryAffinity: number;
+  readonly isSlow: boolean;
   readonly crushWeight: number;
   readonly deviceClass: string;
   /** CRUSH location, from the root down. */
@@ -373,6 +374,7 @@ export function buildOsdReport(map: OsdMap, osd: OsdId): OsdReport | undefined {
     in: weights.weight > 0,
     reweight: weights.weight / WEIGHT_ONE,
     primaryAffinity: weights.primaryAffinity / WEIGHT_ONE,
+    isSlow: map.slowOsds.has(osd),
     crushWeight: weight / WEIGHT_ONE,
     deviceClass: deviceClassOf(crush, osd) ?? "",
     location,
@@ -383,6 +385,7 @@ export function formatOsdReport(report: OsdReport, options: TableOptions = {}): 
   const { location, cleanFrom, cleanTo, lostAt, fullness } = report;
   const style = STATUS_STYLE[osdStatus(report)];
   const position = location.map(({ type, name }) => `${type}=${name}`).join(" ");
+  const override = report.isSlow ? " (0 while its disk is slow)" : "";
   const fields: [string, Cell][] = [
     ["osd", String(report.osd)],
     ["status", { text: `${report.status}, ${report.in ? "in" : "out"}`, style }],
@@ -390,7 +393,7 @@ export function formatOsdReport(report: OsdReport, options: TableOptions = {}): 
     ["class", report.deviceClass],
     ["crush weight", formatDecimalWeight(report.crushWeight)],
     ["reweight", formatDecimalWeight(report.reweight)],
-    ["primary affinity", formatDecimalWeight(report.primaryAffinity)],
+    ["primary affinity", formatDecimalWeight(report.primaryAffinity) + override],
     ["fullness", fullness],
     ["host", report.host],
     ["address", report.address],

@@ -116,9 +116,10 @@ function downRemarks({ osds }: OsdMap, mapped: readonly OsdOrNone[]): string[] {
   });
 }
 
-function primaryRemarks({ osds }: OsdMap, upmap: OsdSet, up: OsdSet): string[] {
+function primaryRemarks({ osds, slowOsds }: OsdMap, upmap: OsdSet, up: OsdSet): string[] {
   const first = upmap.osds.find((osd) => isOsd(osd) && osds.get(osd)?.up === true);
   if (first === undefined || first === up.primary || up.primary === undefined) return [];
+  if (isOsd(first) && slowOsds.has(first)) return [`osd.${first} is marked slow`];
   return [`osd.${first} is not primary because of its primary affinity`];
 }
 

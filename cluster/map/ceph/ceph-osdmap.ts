@@ -351,7 +351,9 @@ function buildParts(osdMap: OsdMap, options: ExportOptions): Pick<CephOsdMap, "c
       clientAddresses: addresses,
       pgTemp: sortedEntries(osdMap.pgTemp),
       primaryTemp: sortedEntries(osdMap.primaryTemp),
-      affinities: ids.map((id) => osdMap.reweights.get(id)?.primaryAffinity ?? WEIGHT_ONE),
+      affinities: ids.map((id) =>
+        osdMap.slowOsds.has(id) ? 0 : (osdMap.reweights.get(id)?.primaryAffinity ?? WEIGHT_ONE),
+      ),
       crush: encodeBinary(osdMap.crush),
       pgUpmap: sortedEntries(osdMap.pgUpmap),
       pgUpmapItems: sortedEntries(osdMap.pgUpmapItems),

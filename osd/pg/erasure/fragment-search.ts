@@ -58,9 +58,10 @@ export class FragmentSearch {
     this.#object = object;
     this.#version = version;
     const cost = (osd: OsdId): number => (osd === host.self ? -1 : fragmentPositionOf(osd));
+    const slowness = (osd: OsdId): number => Number(host.map.slowOsds.has(osd));
     this.#holders = listHolders(context, object)
       .flatMap(({ osd, missing }) => (missing.has(object.object) ? [] : osd))
-      .sort((left, right) => cost(left) - cost(right));
+      .sort((left, right) => slowness(left) - slowness(right) || cost(left) - cost(right));
     const members = [host.self, ...peers.map(({ osd }) => osd)];
     this.#unasked = new Set([...this.#holders, ...members, ...mightHaveUnfound()]);
   }

@@ -83,6 +83,7 @@ const INPUT_BY_CODE: Readonly<Record<HealthCode, GivenHealth>> = {
     membership: { ...MEMBERSHIP, blockedMarkOuts: [{ osd: osdId(1), reason: "noout is set" }] },
   },
   OSD_NO_STATS: { silent: [3], nowMs: 60_000 },
+  OSD_SLOW_DISK: { map: { ...MAP, slowOsds: new Set([osdId(1)]) } },
   OSD_TOO_MANY_REPAIRS: { osdReports: { 0: { repairs: 10 } } },
   OSD_SCRUB_ERRORS: { pgStat: () => ({ scrubErrors: 1 }) },
   OSDMAP_FLAGS: { map: { ...MAP, flags: new Set(["noout"]) } },

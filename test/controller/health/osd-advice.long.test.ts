@@ -2,6 +2,7 @@
 import { fileURLToPath } from "node:url";
 import { describe, expect, test, vi } from "vitest";
 import { assertDefined } from "../../../cluster/base/assert.ts";
+import { sleep } from "../../../cluster/base/clock.ts";
 import { withControllerClient } from "../../../cluster/coordination/client-messenger.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import * as health from "../../../controller/health/health.ts";
@@ -186,6 +187,27 @@ describe("OSDs", () => {
     await followAdvice(kelp, "DAEMON_OLD_VERSION", {
       shows: "0.0.9",
       fix: "kelp restart --rolling",
+    });
+  });
+
+  test("a disk is slower than its peers", async () => {
+    const { kelp, run, osd, osds, primary } = await startWithPool(3);
+    for (const { store } of osds) Object.assign(store, { probeDisk: async () => 1 });
+    const { store } = osd(primary);
+    const commit = store.commit.bind(store);
+    store.commit = (transaction) => sleep(realClock, 200).then(() => commit(transaction));
+    Object.assign(store, { probeDisk: async () => 200 });
+    await skipTime(MINUTE_MS);
+    expect((await waitForCheck(kelp, "OSD_SLOW_DISK")).details.join()).toMatch(
+      /200 ms.*\/mnt\/disk/,
+    );
+    expect(await run("osd tree")).toMatch(new RegExp(`osd.${primary} .* slow`));
+    expect(await run("pg map 1.0")).toContain("slow");
+    await followAdvice(kelp, "OSD_SLOW_DISK", {
+      shows: new RegExp(`host=h${primary}.*slow`, "s"),
+      fix: "kelp osd replace OSD",
+      values: { OSD: `${primary}` },
+      confirm: true,
     });
   });
 

@@ -4,6 +4,7 @@ import { osdId, poolId } from "../../../cluster/base/ids.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import type { PgId } from "../../../cluster/map/pg-id.ts";
 import { updatePgTable } from "../../../cluster/map/pg-table.ts";
+import { withSlowMark } from "../../../controller/edit/osd-edits.ts";
 import { next, osdMap, withOsd, withoutPool, withPool, withReweight } from "./stats-fixture.ts";
 
 export const OSD_COUNT = 6;
@@ -25,6 +26,7 @@ export const mapChange = fc.oneof(
   fc.record({ type: fc.constant("up"), osd, isRestarted: fc.boolean() }),
   fc.record({ type: fc.constant("reweight"), osd, weight: fc.constantFrom(0, 0x8000, 0x10000) }),
   fc.record({ type: fc.constant("affinity"), osd, affinity: fc.constantFrom(0, 0x10000) }),
+  fc.record({ type: fc.constant("slow"), osd, isSlow: fc.boolean() }),
   fc.record({ type: fc.constant("pool"), pool, pgNum: fc.constantFrom(0, 3, PG_NUM) }),
   fc.record({ type: fc.constant("creating"), pg: pgOf, isPresent: fc.boolean() }),
   fc.record({ type: fc.constant("pgTemp"), pg: pgOf, osds: fc.uniqueArray(osd, { maxLength: 3 }) }),
@@ -47,6 +49,8 @@ export function applyChange(map: OsdMap, change: MapChange): OsdMap {
       return next(withReweight(map, change.osd, { weight: change.weight }));
     case "affinity":
       return next(withReweight(map, change.osd, { primaryAffinity: change.affinity }));
+    case "slow":
+      return next(withSlowMark(map, osdId(change.osd), change.isSlow));
     case "pool": {
       const { pool: id } = change;
       if (change.pgNum === 0) return next(withoutPool(map, id));

@@ -89,6 +89,7 @@ test("a metrics scrape reflects all activity so far", async () => {
   const activity = new OsdActivity({ clock: realClock, settings: SETTINGS });
   const collect = addOsdMetrics(metrics, {
     activity,
+    disk: { serviceMs: 200 },
     isServing: () => true,
     space: () => ({ totalBytes: 1_000, usedBytes: 10 }),
   });
@@ -109,6 +110,7 @@ test("a metrics scrape reflects all activity so far", async () => {
     "kelp_osd_operations_in_flight 1",
     "kelp_osd_recovered_objects_total 2",
     'kelp_osd_background_waiting{kind="scrub"} 0',
+    "kelp_osd_disk_service_seconds 0.2",
     "kelp_osd_total_bytes 1000",
   ]) {
     expect(text.split("\n")).toContain(line);

@@ -148,7 +148,7 @@ function observeSends(
   };
 }
 
-async function openStore(
+export async function openStore(
   env: SimEnv<never>,
   { osdNode, onCorruptStore }: OsdNodeOptions,
 ): Promise<ObjectStore | undefined> {

@@ -25,6 +25,50 @@ export const CONTROLLER_MUTANTS: readonly Mutant[] = [
     },
   },
   {
+    name: "controller/stale-disk-sample",
+    invariant: "A gap in the samples restarts the observation of a disk (C27).",
+    file: "controller/stats/osd-stats.ts",
+    find: "disk.atMs <= MAX_DISK_SAMPLE_AGE_MS",
+    replace: "disk.atMs <= 100 * MAX_DISK_SAMPLE_AGE_MS",
+    killedBy: {
+      test: "test/controller/core/slow-disks.slow.test.ts",
+      title: "a fast sample or a gap restarts the observation",
+    },
+  },
+  {
+    name: "controller/unbounded-slow-marks",
+    invariant: "At most a third of a device class is marked slow (C27).",
+    file: "controller/core/slow-disks.ts",
+    find: "allowedMarks -= 1",
+    replace: "allowedMarks -= 0",
+    killedBy: {
+      test: "test/controller/core/slow-disks.slow.test.ts",
+      title: "at most a third of a class is marked",
+    },
+  },
+  {
+    name: "controller/slow-mark-before-feature",
+    invariant: "The map has no slow mark until every daemon can decode it (C12).",
+    file: "controller/core/slow-disks.ts",
+    find: 'features.has("rebalancing")',
+    replace: 'features.has("pg-split")',
+    killedBy: {
+      test: "test/controller/core/slow-disks.slow.test.ts",
+      title: "no OSD is marked while older builds may read the map",
+    },
+  },
+  {
+    name: "controller/queueing-counts-as-slow",
+    invariant: "Time in a queue is not part of the service time (C27).",
+    file: "osd/store/disk-probe.ts",
+    find: "target.passQueue().then(mark)",
+    replace: "mark()",
+    killedBy: {
+      test: "test/sim/cluster/slow-disk.long.test.ts",
+      title: "a hot object and uniformly slow disks mark no OSD",
+    },
+  },
+  {
     name: "controller/retry-runs-again",
     invariant: "A retried command takes effect once (C2).",
     file: "controller/core/operator-messages.ts",

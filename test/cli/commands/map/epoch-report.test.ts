@@ -114,6 +114,7 @@ const FULL: OsdMap = {
   checkedLostPgs: pgTable([[PG, { epoch: epoch(1), pgNum: 4 }]]),
   lostPgs: pgTable([[PG, { epoch: epoch(7), pgNum: 4 }]]),
   poolScaling: new Map([[PG.pool, { pgNumTarget: 8, autoscale: true }]]),
+  slowOsds: new Set([osdId(1)]),
   maintenance: new Set(["h0"]),
   blocklist: new Map([["10.0.0.1:1", 99]]),
 };
