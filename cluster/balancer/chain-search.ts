@@ -8,8 +8,7 @@
  */
 
 import { type Prng, randomFloat } from "../base/prng.ts";
-import type { PoolDistribution } from "./pool-distribution.ts";
-import { TOLERANCE } from "./targets.ts";
+import { type PoolDistribution, TOLERANCE } from "./pool-distribution.ts";
 
 /** 1 for overfull OSDs, -1 for underfull OSDs. */
 type Side = 1 | -1;

@@ -8,8 +8,7 @@
 import { NONE } from "../../crush/map/types.ts";
 import { assertDefined } from "../base/assert.ts";
 import { groupByItem, type RuleLevel, satisfiesRule } from "../map/rule-constraints.ts";
-import type { PoolDistribution } from "./pool-distribution.ts";
-import { TOLERANCE } from "./targets.ts";
+import { type PoolDistribution, TOLERANCE } from "./pool-distribution.ts";
 
 /**
  * Required reduction of the sum of squared deviations per moved slot, for each pass. The most

@@ -149,8 +149,6 @@ function hasSameWeights(before: RuleConstraints | undefined, after: RuleConstrai
 }
 
 function hasSamePairs(left: readonly UpmapPair[], right: readonly UpmapPair[]): boolean {
-  return (
-    left.length === right.length &&
-    left.every(({ from, to }) => right.some((pair) => pair.from === from && pair.to === to))
-  );
+  const isKept = ({ from, to }: UpmapPair) => right.some((it) => it.from === from && it.to === to);
+  return left.length === right.length && left.every(isKept);
 }

@@ -9,7 +9,10 @@ import type { RuleBlock, RuleLevel } from "../map/rule-constraints.ts";
 import { MoveFilter } from "./move-filter.ts";
 import type { SlotTable } from "./slot-table.ts";
 import { SlotIndex } from "./slot-table.ts";
-import { addTargets, TOLERANCE } from "./targets.ts";
+import { addTargets } from "./targets.ts";
+
+/** Epsilon for comparing deviations: well above their rounding error, and well below one slot. */
+export const TOLERANCE = 1e-6;
 
 /** Minimum distance between a biased target and the neighboring integers. */
 const BIAS_MARGIN = 0.01;

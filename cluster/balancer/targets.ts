@@ -5,13 +5,7 @@
  * A host that outweighs all others still holds only one replica of each PG, so its excess goes to
  * the other hosts. Unreachable targets would keep the balancer busy forever.
  */
-
-import type { PoolId } from "../base/ids.ts";
-import type { Placement } from "../map/placement.ts";
 import { groupByItem, type RuleBlock } from "../map/rule-constraints.ts";
-
-/** Epsilon for comparing deviations: well above their rounding error, and well below one slot. */
-export const TOLERANCE = 1e-6;
 
 export interface SlotDemand {
   readonly pgCount: number;
@@ -68,31 +62,4 @@ function buildSubtrees(
       capacity: below.length === 0 ? ownCapacity : Math.min(ownCapacity, capacityBelow),
     };
   });
-}
-
-/**
- * A lower bound of the PG copies that must be created to bring every OSD within one PG of its
- * target in `after`. `held` lists the OSD of each existing copy. Undefined if the pool's rule cannot
- * be analyzed.
- */
-export function minimumMoves(
-  held: ArrayLike<number>,
-  after: Placement,
-  pool: PoolId,
-): number | undefined {
-  const [constraints, pgCount] = [after.constraintsOf(pool), after.map.pools.get(pool)?.pgNum];
-  if (constraints === undefined || pgCount === undefined) return undefined;
-  const targets = new Float64Array(after.map.osds.length);
-  for (const block of constraints.blocks)
-    addTargets(targets, block, { pgCount, positions: pgCount * (block.end - block.start) });
-  const counts = new Map<number, number>();
-  for (const osd of Array.from(held)) counts.set(osd, (counts.get(osd) ?? 0) + 1);
-  let [missing, total, keepable] = [0, 0, 0];
-  for (const [osd, target] of targets.entries()) {
-    const count = counts.get(osd) ?? 0;
-    missing += Math.max(0, Math.floor(target + TOLERANCE) - count);
-    keepable += Math.min(count, Math.ceil(target - TOLERANCE));
-    total += target;
-  }
-  return Math.max(missing, Math.round(total) - keepable);
 }

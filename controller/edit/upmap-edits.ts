@@ -39,9 +39,6 @@ export function keepUpmapTargets(before: OsdMap, after: OsdMap): OsdMap {
 
 /** A pin ends with the upmap items that it protects, whichever edit removes them. */
 export function dropUnusedPins(map: OsdMap): OsdMap {
-  const pinnedUpmaps = withoutPgEntries(
-    map.pinnedUpmaps,
-    (_, pg) => !pgEntry(map.pgUpmapItems, pg),
-  );
-  return pinnedUpmaps === map.pinnedUpmaps ? map : { ...map, pinnedUpmaps };
+  const pins = withoutPgEntries(map.pinnedUpmaps, (_, pg) => !pgEntry(map.pgUpmapItems, pg));
+  return pins === map.pinnedUpmaps ? map : { ...map, pinnedUpmaps: pins };
 }

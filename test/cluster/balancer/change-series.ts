@@ -1,6 +1,5 @@
 /** Adds and removes OSDs and hosts at random, and counts the PG copies that move. */
 import { planUpmaps } from "../../../cluster/balancer/plan.ts";
-import { minimumMoves } from "../../../cluster/balancer/targets.ts";
 import { balanceUpmaps } from "../../../cluster/balancer/upmap.ts";
 import { withUpmapChanges } from "../../../cluster/balancer/upmap-changes.ts";
 import { assert, assertDefined } from "../../../cluster/base/assert.ts";
@@ -16,7 +15,7 @@ import { findFreeOsdId, withOsds, withReweights } from "../../../controller/edit
 import { keepUpmapTargets } from "../../../controller/edit/upmap-edits.ts";
 import { removeItem } from "../../../crush/map/builder.ts";
 import { buildOsdMap } from "../map/osd-map-fixture.ts";
-import { exactMinimum } from "./exact-minimum.ts";
+import { exactMinimum, minimumMoves } from "./minimum-moves.ts";
 
 export const POOL = poolId(1);
 

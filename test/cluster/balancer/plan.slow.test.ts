@@ -1,5 +1,4 @@
 import { expect, test } from "vitest";
-import { minimumMoves } from "../../../cluster/balancer/targets.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { osdId } from "../../../cluster/base/ids.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
@@ -21,6 +20,7 @@ import {
   POOL,
   planned,
 } from "./change-series.ts";
+import { minimumMoves } from "./minimum-moves.ts";
 
 const TREE = { racks: 3, hosts: 3, osds: 2, classOf: (osd: number) => (osd % 2 ? "ssd" : "hdd") };
 

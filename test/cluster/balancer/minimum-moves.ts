@@ -1,10 +1,10 @@
-/**
- * The fewest new copies that balance a pool with one copy per host, as a minimum-cost flow from
- * PGs through hosts to OSDs. Unlike `minimumMoves`, it knows which PG may go where, but it is too
- * slow for large maps.
- */
-import { addTargets, TOLERANCE } from "../../../cluster/balancer/targets.ts";
+/** Lower bounds of the data that a change moves, which do not depend on the planner. */
+
+import { TOLERANCE } from "../../../cluster/balancer/pool-distribution.ts";
+import { addTargets } from "../../../cluster/balancer/targets.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
+import type { PoolId } from "../../../cluster/base/ids.ts";
+import type { Placement } from "../../../cluster/map/placement.ts";
 import { groupByItem, type RuleBlock } from "../../../cluster/map/rule-constraints.ts";
 
 /** Exceeds the cost of all moves, so that every OSD reaches its lower limit first. */
@@ -29,6 +29,38 @@ class FlowNode {
   }
 }
 
+/**
+ * A lower bound of the PG copies that must be created to bring every OSD within one PG of its
+ * target in `after`. `held` lists the OSD of each existing copy. Undefined if the pool's rule cannot
+ * be analyzed.
+ */
+export function minimumMoves(
+  held: ArrayLike<number>,
+  after: Placement,
+  pool: PoolId,
+): number | undefined {
+  const [constraints, pgCount] = [after.constraintsOf(pool), after.map.pools.get(pool)?.pgNum];
+  if (constraints === undefined || pgCount === undefined) return undefined;
+  const targets = new Float64Array(after.map.osds.length);
+  for (const block of constraints.blocks)
+    addTargets(targets, block, { pgCount, positions: pgCount * (block.end - block.start) });
+  const counts = new Map<number, number>();
+  for (const osd of Array.from(held)) counts.set(osd, (counts.get(osd) ?? 0) + 1);
+  let [missing, total, keepable] = [0, 0, 0];
+  for (const [osd, target] of targets.entries()) {
+    const count = counts.get(osd) ?? 0;
+    missing += Math.max(0, Math.floor(target + TOLERANCE) - count);
+    keepable += Math.min(count, Math.ceil(target - TOLERANCE));
+    total += target;
+  }
+  return Math.max(missing, Math.round(total) - keepable);
+}
+
+/**
+ * The fewest new copies that balance a pool with one copy per host, as a minimum-cost flow from
+ * PGs through hosts to OSDs. Unlike `minimumMoves`, it knows which PG may go where, but it is too
+ * slow for large maps.
+ */
 export function exactMinimum(held: Int32Array, block: RuleBlock): number {
   const size = block.end;
   const targets = new Float64Array(block.weights.length);
