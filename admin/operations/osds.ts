@@ -48,7 +48,7 @@ const AGENT_MESSAGES = {
 } as const;
 
 const newOsd = json.partial({
-  host: json.string({ description: "By default, the one with the fewest OSDs." }),
+  host: json.string({ description: "By default, the one with the fewest working OSDs." }),
   disk: json.string({
     maxLength: 1024,
     description: "An empty directory on the host. Not for kelp up.",

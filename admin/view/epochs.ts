@@ -61,6 +61,7 @@ const DECODERS: Readonly<Record<string, (map: OsdMap) => EntryValue>> = {
   "scaling of pool": ({ poolScaling }) => ({ ...soleValue(poolScaling) }),
   "pinned rule of pool": () => ({ set: true }),
   "automatic size of pool": ({ automaticPools }) => ({ automatic: soleValue(automaticPools) }),
+  "rebuild of osd": () => ({ finished: true }),
   "last pool id": ({ poolIdMax }) => ({ id: poolIdMax }),
   feature: () => ({ enabled: true }),
   "maintenance of host": () => ({ set: true }),

@@ -13,13 +13,13 @@ import { OperationError } from "../../cluster/base/operation-error.ts";
 import { startCredentialRenewal } from "../../cluster/coordination/credential-renewal.ts";
 import { readLatestMap } from "../../cluster/coordination/map-reader.ts";
 import { registerDaemon } from "../../cluster/coordination/registration.ts";
-import { emptiestHost, isUsableAsHost, listEmptyHosts } from "../../cluster/map/osd-hosts.ts";
+import { emptiestHost, isUsableAsHost } from "../../cluster/map/osd-hosts.ts";
+import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import type { AgentMessage } from "../../cluster/message/agent.ts";
 import { Shutdown } from "../../cluster/runtime/shutdown.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { isZooKeeperError } from "../../cluster/zookeeper/protocol/errors.ts";
 import type { Registration } from "../../cluster/zookeeper/recipe/service-registry.ts";
-import type { CrushMap } from "../../crush/map/types.ts";
 import { findUnscopedKey } from "../../gateway/users/user.ts";
 import { UserSeal } from "../../gateway/users/user-seal.ts";
 import { UserStore } from "../../gateway/users/user-store.ts";
@@ -80,8 +80,8 @@ export class LocalAgent extends DaemonAgent<Layout> {
     switch (message.type) {
       case "addOsd": {
         const isKnownHost = osdsOf(this.layout).some(({ host }) => host === message.host);
-        const crush = isKnownHost ? undefined : await this.#readCrush();
-        return await this.enqueue(() => this.#addOsd(message.host, crush));
+        const map = isKnownHost ? undefined : await this.#readMap();
+        return await this.enqueue(() => this.#addOsd(message.host, map));
       }
       case "corruptReplica":
         return await this.enqueue(() => this.#corruptReplica(message.osd));
@@ -119,23 +119,23 @@ export class LocalAgent extends DaemonAgent<Layout> {
   }
 
   /** Returns undefined if the cluster map is unreadable, so that an OSD can still be added. */
-  async #readCrush(): Promise<CrushMap | undefined> {
+  async #readMap(): Promise<OsdMap | undefined> {
     if (this.#zookeeper === undefined) return undefined;
     try {
-      return (await readLatestMap(this.#zookeeper)).crush;
+      return await readLatestMap(this.#zookeeper);
     } catch (error) {
       if (isClusterError(error) || isZooKeeperError(error)) return undefined;
       throw error;
     }
   }
 
-  async #addOsd(requestedHost?: string, crush?: CrushMap): Promise<AgentResponse | PendingStart> {
-    const host = requestedHost ?? emptiestHost(osdsOf(this.layout), crush && listEmptyHosts(crush));
+  async #addOsd(requestedHost?: string, map?: OsdMap): Promise<AgentResponse | PendingStart> {
+    const host = requestedHost ?? emptiestHost(osdsOf(this.layout), map);
     if (!HOST_NAME.test(host)) {
       return refuse(`invalid host name "${host}"; use letters, digits, ".", "_" and "-"`);
     }
     // The controller would reject the OSD's boot, and the OSD would be restarted forever.
-    if (crush !== undefined && !isUsableAsHost(crush, host)) {
+    if (map !== undefined && !isUsableAsHost(map.crush, host)) {
       return refuse(`CRUSH item "${host}" is not a host; choose another host name`);
     }
     const layout = withOsd(this.layout, host);

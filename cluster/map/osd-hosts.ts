@@ -3,7 +3,7 @@
 import { shadowIdsOf } from "../../crush/map/classes.ts";
 import { findIdByName } from "../../crush/map/map-draft.ts";
 import { bucketOf, type CrushMap } from "../../crush/map/types.ts";
-import type { OsdId } from "../base/ids.ts";
+import { type OsdId, osdId } from "../base/ids.ts";
 import type { OsdMap } from "./osd-map.ts";
 
 /** The OSDs that last booted on one of the hosts and are not destroyed. */
@@ -17,16 +17,25 @@ export function isInMaintenance({ osds, maintenance }: OsdMap, osd: OsdId): bool
   return maintenance.size > 0 && maintenance.has(osds.get(osd)?.host ?? "");
 }
 
+/** Whether the OSD is in, and either up or expected back from maintenance. */
+export function isWorking(map: OsdMap, osd: OsdId): boolean {
+  const isIn = (map.reweights.get(osd)?.weight ?? 0) > 0;
+  return isIn && (map.osds.get(osd)?.up === true || isInMaintenance(map, osd));
+}
+
 /**
- * Returns the first host with the fewest OSDs, where `kelp osd add` and its preview put a new OSD.
- * `osds` must be in the order of their IDs.
+ * Returns the first host with the fewest working or starting OSDs, where `kelp osd add` and its
+ * preview put a new OSD. `osds` must be in the order of their IDs.
  */
 export function emptiestHost(
-  osds: readonly { readonly host: string }[],
-  emptyHosts: readonly string[] = [],
+  osds: readonly { id: number; host: string; isStopped?: boolean | undefined }[],
+  map?: OsdMap,
 ): string {
-  const counts = new Map(emptyHosts.map((host) => [host, 0]));
-  for (const { host } of osds) counts.set(host, (counts.get(host) ?? 0) + 1);
+  const counts = new Map(map && listEmptyHosts(map.crush).map((host) => [host, 0]));
+  for (const { id, host, isStopped } of osds) {
+    const hasFailed = map?.osds.get(osdId(id))?.isNew === false && !isWorking(map, osdId(id));
+    counts.set(host, (counts.get(host) ?? 0) + (isStopped || hasFailed ? 0 : 1));
+  }
   const [least] = [...counts].toSorted((left, right) => left[1] - right[1]);
   return least?.[0] ?? "h0";
 }

@@ -185,6 +185,13 @@ export const SECTIONS: readonly Section[] = [
     name: "automatic size of pool",
     ...keyedEntries(poolIdCodec, bool),
   }),
+  field("rebuiltOsds", NOT_UNDOABLE, {
+    id: 29,
+    name: "rebuild of osd",
+    table: setTable(),
+    key: osdIdCodec,
+    value: noValue,
+  }),
   field("poolIdMax", NOT_UNDOABLE, { id: 5, name: "last pool id", ...singleEntry(u53) }),
   field("flags", UNDOABLE, { id: 6, name: "flag", table: setTable(), key: flag, value: noValue }),
   field("ratios", UNDOABLE, { id: 7, name: "full ratios", ...singleEntry(ratios) }),

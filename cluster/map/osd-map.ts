@@ -67,6 +67,8 @@ export interface OsdMap {
   readonly osds: ReadonlyMap<OsdId, OsdInfo>;
   /** OSDs with slow disks. Placement treats their primary affinity as 0 (invariant C27). */
   readonly slowOsds: ReadonlySet<OsdId>;
+  /** The OSDs that are out, and whose data has all its copies elsewhere (invariant C28). */
+  readonly rebuiltOsds: ReadonlySet<OsdId>;
   readonly pools: ReadonlyMap<PoolId, PoolInfo>;
   /** Pools without an entry have the defaults; see `scalingOf`. */
   readonly poolScaling: ReadonlyMap<PoolId, PoolScaling>;
@@ -122,6 +124,7 @@ export const BLANK_MAP: OsdMap = {
   maintenance: new Set(),
   osds: EMPTY,
   slowOsds: new Set(),
+  rebuiltOsds: new Set(),
   pools: EMPTY,
   poolScaling: EMPTY,
   erasureProfiles: EMPTY,

@@ -268,7 +268,7 @@ export const COMMAND_MESSAGES = {
     body: messageBody({
       commands: list(commandCodec, { max: MAX_PREVIEWED_COMMANDS }),
       force: optional(bool),
-      /** Also adds an OSD like the existing ones, by default to the host with the fewest OSDs. */
+      /** Also adds an OSD like the existing ones, by default where `emptiestHost` puts it. */
       addOsd: optional(record({ host: optional(str) })),
       /** Also starts an OSD on an empty disk of this size. */
       newDisk: optional(record({ osd: osdIdCodec, bytes: u53 })),

@@ -22,6 +22,7 @@ import { hasCapacity, propose } from "./pending-map.ts";
 import { isScaling, scalePools } from "./pg-scaling.ts";
 import { updateLayouts } from "./pool-layouts.ts";
 import { pendingViewOf, proposeEdit } from "./propose-edit.ts";
+import { updateRebuiltOsds } from "./rebuilt-osds.ts";
 import { markSlowDisks } from "./slow-disks.ts";
 import { placeMetadataPools } from "./ssd-placement.ts";
 
@@ -80,6 +81,8 @@ function runPeriodicTasks(state: ControllerState, leader: LeaderState, nowMs: nu
       );
     proposeEdit(state, leader, makeEdit, { author: state.name }, nowMs);
   }
+  const rebuilt = updateRebuiltOsds(leader);
+  if (rebuilt) proposeEdit(state, leader, () => rebuilt, { author: state.name }, nowMs);
   updateHealth(state, leader, summary, nowMs);
   markSlowDisks(state, leader, nowMs);
   scalePools(state, leader, summary, nowMs);

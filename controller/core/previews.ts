@@ -10,7 +10,7 @@
 import { withUpmapChanges } from "../../cluster/balancer/upmap-changes.ts";
 import { epoch, type OsdId, osdId } from "../../cluster/base/ids.ts";
 import { nextEpoch } from "../../cluster/map/incremental.ts";
-import { emptiestHost, listEmptyHosts } from "../../cluster/map/osd-hosts.ts";
+import { emptiestHost } from "../../cluster/map/osd-hosts.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { scalingOf } from "../../cluster/map/pool-info.ts";
 import { assessTolerance, layoutSettingsOf } from "../../cluster/map/pool-layout.ts";
@@ -170,8 +170,8 @@ function addLocalOsd(
   context: CommandContext,
 ): (Edit & { readonly osd: OsdId; readonly beside: OsdId }) | Rejection {
   const existing = [...map.osds].sort(([left], [right]) => left - right);
-  const booted = existing.map(([, info]) => info).filter((info) => info.host !== "");
-  const host = requestedHost ?? emptiestHost(booted, listEmptyHosts(map.crush));
+  const booted = existing.flatMap(([id, { host }]) => (host === "" ? [] : { id, host }));
+  const host = requestedHost ?? emptiestHost(booted, map);
   const reported = [...leader.osds.entries];
   const model = reported.find(([id]) => map.osds.get(id)?.host === host) ?? reported[0];
   if (model === undefined) {

@@ -38,6 +38,12 @@ export const HEALTH_CODES = {
       'Part of a bucket, volume or file system is missing or corrupt, and requests for that part fail. A check lists it, and clears this error once it is overwritten or deleted. To salvage what survived, run "kelp check --repair".',
     command: "kelp check",
   },
+  RECOVERY_BLOCKED: {
+    severity: WARN,
+    explanation:
+      "The cluster cannot restore missing copies by itself. The details say what would help.",
+    command: "kelp osd tree",
+  },
   PG_LOST: {
     severity: WARN,
     explanation:

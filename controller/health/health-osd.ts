@@ -170,7 +170,7 @@ function* membershipChecks({ map, membership }: HealthInput): Generator<HealthCh
 }
 
 /** Marking out many OSDs can fill the others, so this suggests only a preview. */
-function suggestMarkOut({ flags }: OsdMap, osds: readonly OsdId[]): string | undefined {
+export function suggestMarkOut({ flags }: OsdMap, osds: readonly OsdId[]): string | undefined {
   if (flags.has("noout")) return "kelp flag unset noout";
   return osds.length > MAX_HEALTH_DETAILS ? undefined : `kelp osd out ${osds.join(" ")} --dry-run`;
 }

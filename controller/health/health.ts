@@ -13,6 +13,7 @@ import type { HealthInput } from "./health-input.ts";
 import { osdChecks } from "./health-osd.ts";
 import { pgChecks } from "./health-pg.ts";
 import { poolChecks } from "./health-pool.ts";
+import { recoveryChecks } from "./health-recovery.ts";
 
 const MAX_EPOCHS_KEPT = 10_000;
 
@@ -25,6 +26,7 @@ export function healthChecks(input: HealthInput): HealthCheck[] {
     ...osdChecks(input),
     ...poolChecks(input),
     ...pgChecks(input),
+    ...recoveryChecks(input),
     ...damageChecks(input),
     ...fileSystemChecks(input),
     ...historyChecks(input),

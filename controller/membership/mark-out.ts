@@ -79,14 +79,15 @@ export function isDownAndIn({ osds, reweights }: OsdMap, osd: OsdId): boolean {
   return (reweights.get(osd)?.weight ?? 0) > 0;
 }
 
-/** How many OSDs `minInRatio` allows to be marked out. New and destroyed IDs do not count. */
-function countAllowedMarkOuts({ osds, reweights }: OsdMap, { minInRatio }: OutOptions): number {
+/** How many OSDs `minInRatio` allows to be marked out. New, destroyed and rebuilt ones do not count. */
+function countAllowedMarkOuts(map: OsdMap, { minInRatio }: OutOptions): number {
   let count = 0;
   let inCount = 0;
-  for (const [osd, { isNew, destroyed }] of osds) {
-    if (isNew || destroyed) continue;
+  for (const [osd, { isNew, destroyed }] of map.osds) {
+    const isIn = (map.reweights.get(osd)?.weight ?? 0) > 0;
+    if (isNew || destroyed || (!isIn && map.rebuiltOsds.has(osd))) continue;
     count += 1;
-    if ((reweights.get(osd)?.weight ?? 0) > 0) inCount += 1;
+    if (isIn) inCount += 1;
   }
   return Math.max(0, inCount - Math.ceil(count * minInRatio));
 }

@@ -6436,7 +6436,7 @@ paths:
               properties:
                 host:
                   type: string
-                  description: By default, the one with the fewest OSDs.
+                  description: By default, the one with the fewest working OSDs.
                 disk:
                   type: string
                   maxLength: 1024
@@ -8935,7 +8935,7 @@ paths:
               properties:
                 host:
                   type: string
-                  description: By default, the one with the fewest OSDs.
+                  description: By default, the one with the fewest working OSDs.
                 disk:
                   type: string
                   maxLength: 1024

@@ -51,7 +51,7 @@ const FILE_STAGES: readonly FileStage[] = [
   {
     name: "drills",
     files:
-      /\/(?:(?:doctor\/hosts|host\/off-site|osd\/disks|osd\/hosts)\.cluster|host\/key-rotation\.long)\./,
+      /\/(?:(?:doctor\/hosts|host\/off-site|osd\/churn|osd\/disks|osd\/hosts)\.cluster|host\/key-rotation\.long)\./,
     isLong: true,
     setupSeconds: 15,
   },

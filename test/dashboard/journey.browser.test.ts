@@ -87,8 +87,8 @@ describeInBrowser("the quick start", () => {
   });
 
   test("rebalances after the dashboard kills and adds an OSD", async () => {
-    // By default, the controller would not mark a second of five OSDs out.
-    await cluster.kelp("config", "set", "controller", "min-in-ratio", "0.5");
+    // With the short down-out interval, some PGs may not have reported since the first kill.
+    await expect.poll(() => query("map dump"), POLL).toMatchObject({ rebuiltOsds: [1] });
     const page = await open("#/cluster");
     await click(page, "Actions for osd.2");
     await click(page, "Kill");

@@ -31,6 +31,7 @@ export function toMapJson(map: OsdMap): object {
       };
     }),
     slowOsds: [...map.slowOsds],
+    rebuiltOsds: [...map.rebuiltOsds],
     poolIdMax: map.poolIdMax,
     pools: listPools(map),
     erasureProfiles: Object.fromEntries(map.erasureProfiles),

@@ -231,7 +231,7 @@ function registerOsdAgent(osd: Command): void {
   addCommand("kill", "kill OSD processes, simulating a crash");
   addCommand("start", "restart OSDs that were stopped or killed");
   addChangeOptions(subcommand(osd, "add", "add an OSD to a host, or to the local cluster"))
-    .option("--host <name>", "CRUSH host, new or existing (default: the host with the fewest OSDs)")
+    .option("--host <name>", "CRUSH host, new or existing (default: has the fewest working OSDs)")
     .option("--disk <path>", "empty directory on that host; not for kelp up")
     .option(
       "--metadata-disk <path>",

@@ -274,7 +274,7 @@ function AddDialog({ onClose }: { onClose: () => void }) {
     >
       <Field label="Host">
         <select {...choice}>
-          <option value="">The host with the fewest OSDs</option>
+          <option value="">The host with the fewest working OSDs</option>
           <option value={NEW_HOST}>A new host</option>
           {[...hosts].map((name) => (
             <option key={name} value={name}>

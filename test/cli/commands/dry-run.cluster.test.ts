@@ -121,8 +121,8 @@ test("the previews of osd out and osd add are within 5% of the bytes that then m
 
   await up();
   const add: Impact = await json("osd", "add", "--dry-run");
-  expect(add.text).toBe("osd.4 booted on h0 and marked in");
-  expect((await json("osd", "add")).text).toBe("osd.4 added on h0");
+  expect(add.text).toBe("osd.4 booted on h3 and marked in");
+  expect((await json("osd", "add")).text).toBe("osd.4 added on h3");
   await expect.poll(() => json("osd", "ls", "up")).toContain(4);
   await waitForClean();
   expect((await json("undo", "--dry-run")).text).toContain("osd.3 marked out");

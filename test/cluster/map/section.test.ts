@@ -224,7 +224,7 @@ describe("the sections of the OSD map", () => {
       2, 4, 6, 7, 8, 9, 28, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41,
     ]);
     expect(SECTIONS.filter(({ isUndoable }) => !isUndoable).map(({ id }) => id)).toEqual([
-      14, 15, 1, 27, 3, 20, 23, 24, 25, 5, 10, 11, 12, 21, 22, 13,
+      14, 15, 1, 27, 3, 20, 23, 24, 25, 29, 5, 10, 11, 12, 21, 22, 13,
     ]);
   });
 
@@ -252,6 +252,7 @@ describe("the sections of the OSD map", () => {
     expect(computeDigest(map)).toBe(15_797_187_671_394_151_113n);
     Object.assign(map, { pinnedUpmaps: pgTable([[pg, true]]) });
     Object.assign(map, { slowOsds: new Set([osdId(1)]) });
+    Object.assign(map, { rebuiltOsds: new Set([osdId(1)]) });
     for (const name of Object.keys(map) as (keyof OsdMap)[]) {
       if (name === "epoch" || name === "digest" || name === "crush") continue;
       const other = { ...map, [name]: EMPTY_MAP[name] };

@@ -109,6 +109,7 @@ const INPUT_BY_CODE: Readonly<Record<HealthCode, GivenHealth>> = {
     pgStat: () => ({ objects: 1 }),
   },
   PG_AVAILABILITY: { pgStat: inState("down") },
+  RECOVERY_BLOCKED: { pgStat: inState("down") },
   PG_DEGRADED: { pgStat: inState("active", "degraded") },
   POOL_TOO_FEW_HOSTS: { map: buildErasureMap("4+2", [3, 3]) },
   PG_READ_ONLY: { pgStat: inState("active", "read_only") },

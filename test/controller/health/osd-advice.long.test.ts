@@ -333,6 +333,19 @@ describe("PGs", () => {
     ]);
   });
 
+  test("too few hosts are left, and the new OSD goes to the dead one", async () => {
+    const { kelp, run, startAgent } = await startWithPool(3, "--size 3");
+    await startAgent();
+    await run("osd stop 1");
+    await followAdvice(kelp, "RECOVERY_BLOCKED", {
+      shows: /osd\.1 +down/,
+      async fix() {
+        expect(await run("osd add --dry-run")).toContain(" on h1");
+        expect(await run("osd add")).toContain(" on h1");
+      },
+    });
+  });
+
   test("a replica is corrupt", async () => {
     const { kelp, run, osd, replica } = await startWithPool(2);
     const read = vi.spyOn(osd(replica).store, "readStored");

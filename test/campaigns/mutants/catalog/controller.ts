@@ -256,6 +256,28 @@ export const CONTROLLER_MUTANTS: readonly Mutant[] = [
     killedBy: { test: "test/controller/stats/progress.test.ts", title: "after an OSD has stopped" },
   },
   {
+    name: "controller/rebuilt-despite-degraded",
+    invariant: "C28: the brake ignores an OSD only after its data is rebuilt.",
+    file: "controller/core/rebuilt-osds.ts",
+    find: " || (state & INCOMPLETE_STATES) !== 0",
+    replace: " || (state & INCOMPLETE_STATES) < 0",
+    killedBy: {
+      test: "test/controller/core/rebuilt-osds.test.ts",
+      title: "the next failed OSD is marked out",
+    },
+  },
+  {
+    name: "controller/rebuilt-despite-old-report",
+    invariant: "C28: the brake ignores an OSD only after its data is rebuilt.",
+    file: "controller/core/rebuilt-osds.ts",
+    find: "completeAt >= downAt",
+    replace: "completeAt >= Math.min(0, downAt)",
+    killedBy: {
+      test: "test/controller/core/rebuilt-osds.test.ts",
+      title: "before the failure proves nothing",
+    },
+  },
+  {
     name: "controller/deposes-serving-host",
     invariant: "C22: an outdated host does not displace the only serving one.",
     file: "controller/membership/readmission.ts",

@@ -109,6 +109,7 @@ const FULL: OsdMap = {
   creating: pgTable([[PG, epoch(7)]]),
   erasureProfiles: new Map([[PG.pool, { k: 2, m: 1 }]]),
   pinnedUpmaps: pgTable([[PG, true]]),
+  rebuiltOsds: new Set([osdId(1)]),
   pinnedPools: new Set([PG.pool]),
   automaticPools: new Map([[PG.pool, true]]),
   checkedLostPgs: pgTable([[PG, { epoch: epoch(1), pgNum: 4 }]]),
