@@ -40,13 +40,9 @@ export interface InitialSetting {
   readonly text: string;
 }
 
-/**
- * Settings for interactive use: recovery starts after 20 seconds instead of 10 minutes and keeps a
- * minimum bandwidth under client load.
- */
+/** Settings for interactive use: recovery starts after 20 seconds instead of 10 minutes. */
 const LOCAL_SETTINGS: readonly InitialSetting[] = [
   { who: "controller", name: "down-out-interval", text: "20s" },
-  { who: "osd", name: "recovery-bandwidth-min", text: "16MiB" },
 ];
 
 export interface BootstrapOptions {

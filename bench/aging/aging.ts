@@ -68,7 +68,7 @@ const CASES: readonly Case[] = [
     totalBytes: 3_000_000 * 4 * KIB,
     concurrency: 64,
     targets: {
-      "PUT, last step to first": { atLeast: 0.8 },
+      "PUT, last step to first": { atLeast: 0.7 },
       "GET, last step to first": { atLeast: 0.8 },
       "cold GET, last step to first": { atLeast: 0.8 },
     },

@@ -284,7 +284,7 @@ export const HEALTH_CODES = {
   PG_NOT_DEEP_SCRUBBED: {
     severity: WARN,
     explanation:
-      'Some data has not been checked for disk errors for over twice the deep-scrub-interval. Resolve any other warnings first, then raise that interval or run "kelp config set osd scrub-bandwidth-max SIZE". If clients keep the disks busy, raise recovery-bandwidth-min.',
+      'Some data has not been checked for disk errors for over twice the deep-scrub-interval. Resolve any other warnings first, then raise that interval or run "kelp config set osd scrub-bandwidth-max SIZE". If clients keep the disks busy, raise background-share.',
     command: "kelp config info osd",
   },
   PG_RECOVERY_FULL: {

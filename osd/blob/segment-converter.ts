@@ -20,7 +20,7 @@ interface ConversionOptions {
   readonly log: Log;
   isUrgent(): boolean;
   hasSpaceFor(bytes: number): Promise<boolean>;
-  throttle(bytes: number): Promise<void>;
+  throttle(): Promise<void>;
 }
 
 export class SegmentConverter implements BlobStore {
@@ -134,7 +134,7 @@ export class SegmentConverter implements BlobStore {
     const numbers: number[] = [];
     for await (const number of this.index.list("s", segment, segment + 1)) numbers.push(number);
     let error: Error | undefined;
-    const moveBatch = async (): Promise<number> => {
+    const moveBatch = async (): Promise<void> => {
       const blobs: NumberedBlob[] = [];
       for (const number of numbers.splice(0, BLOBS_PER_BATCH)) {
         try {
@@ -146,9 +146,11 @@ export class SegmentConverter implements BlobStore {
       }
       await this.#partitions.write(blobs);
       await this.index.update(blobs.map(({ number }) => number));
-      return blobs.reduce((sum, { bytes }) => sum + bytes.byteLength, 0);
     };
-    while (numbers.length > 0) await throttle(await this.#lock.run(moveBatch));
+    while (numbers.length > 0) {
+      await this.#lock.run(moveBatch);
+      await throttle();
+    }
     return error;
   }
 

@@ -49,17 +49,10 @@ export const osdConfig = defineConfig({
   }),
   backgroundShare: ratio({
     about:
-      "Share of a busy OSD given to recovery, backfill, scrub and trimming. They also use any capacity that clients leave idle.",
-    default: 0.1,
+      "Share of a busy OSD's time in which scrub runs, and likewise cleaning. Rebalancing and recovery get larger shares, which rise and fall with this one.",
+    default: 0.2,
     min: 0.01,
     max: 0.9,
-    runtime: true,
-  }),
-  recoveryBandwidthMin: size({
-    about:
-      "Bytes per second guaranteed to recovery and other background work, regardless of client load.",
-    default: "4MiB",
-    min: "64KiB",
     runtime: true,
   }),
   scrubBandwidthMax: size({

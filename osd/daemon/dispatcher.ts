@@ -178,9 +178,8 @@ export class Dispatcher implements TransportHandler<OsdMessage> {
       return { message: { type: "done" } };
     }
     const response = await pg.handleRequest(osd, message, payload);
-    if (message.type === "push") {
-      this.#options.failsafe.recordWrite(chunkBytes({ chunk: message.chunk, payload }));
-    }
+    if (message.type === "push") this.#options.failsafe.recordWrite(chunkBytes(message.chunk));
+    if (message.type === "pushBatch") this.#options.failsafe.recordWrite(payload.byteLength);
     // Discard the response if the interval ended while the request was handled.
     return pg.isCurrent(message.since) && pgs.get(message.pg) === pg
       ? response

@@ -6,8 +6,7 @@ import type { Clock } from "../../cluster/base/clock.ts";
 import type { OsdStat } from "../../cluster/message/osd-report.ts";
 import { counter, gauge, type Metrics } from "../../cluster/runtime/metrics.ts";
 import type { OsdSettings } from "../config/osd-config.ts";
-import { BACKGROUND_KINDS } from "../scheduler/background.ts";
-import { Scheduler } from "../scheduler/scheduler.ts";
+import { BACKGROUND_KINDS, Scheduler } from "../scheduler/scheduler.ts";
 import type { StoreSpace } from "../store/object-store.ts";
 import { OpTracker, type TrackedOperation } from "./op-tracker.ts";
 
@@ -64,10 +63,10 @@ export class OsdActivity {
   }
 
   /** Records that a client write is durable on this OSD, as primary or replica. */
-  recordCommit(bytes: number, latencyMs: number): void {
+  recordCommit(latencyMs: number): void {
     this.counts.commits += 1;
     this.counts.commitMs += latencyMs;
-    this.scheduler.recordClientOperation(bytes, latencyMs);
+    this.scheduler.recordClientOperation(latencyMs);
   }
 
   recordRecovery(objects: number, bytes: number): void {
@@ -101,7 +100,7 @@ export class OsdActivity {
       counts.readOps += 1;
       counts.readBytes += bytes;
       counts.readMs += latencyMs;
-      this.scheduler.recordClientOperation(bytes, latencyMs);
+      this.scheduler.recordClientOperation(latencyMs);
     } else {
       counts.writeOps += 1;
       counts.writtenBytes += bytes;

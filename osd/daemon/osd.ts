@@ -24,8 +24,8 @@ import { createPlanner } from "../op/plan.ts";
 import type { PgHost } from "../pg/backend/pg-host.ts";
 import type { Primary } from "../pg/primary.ts";
 import type { LocalPg } from "../pg/state/local-pg.ts";
-import { OPERATION_COST_BYTES } from "../scheduler/background.ts";
 import { acquireReservations, Reservations } from "../scheduler/reservations.ts";
+import { OPERATION_COST_BYTES } from "../scheduler/scheduler.ts";
 import type { ObjectStore, StoreSpace } from "../store/object-store.ts";
 import { ControllerRequests } from "./controller-requests.ts";
 import { DiskSampler } from "./disk-sampler.ts";
@@ -459,8 +459,8 @@ export class Osd {
       },
       grantedUntilMs: (peer) => this.#leases.grantedUntilMs(peer),
       renewLeases: (members) => this.#renew(members),
-      admit: (kind, bytes, signal) => this.activity.scheduler.admit(kind, bytes, signal),
-      charge: (kind, bytes) => this.activity.scheduler.charge(kind, bytes),
+      admit: (kind, signal) => this.activity.scheduler.admit(kind, signal),
+      recordScrub: (bytes) => this.activity.scheduler.recordScrub(bytes),
       recordRepair: () => void this.#repairs.add(1).catch(fail),
       canExtendLogs: () => this.pgs.canExtendLogs(),
       isFailsafeFull: (member) => this.#failsafe.isFull(member),
@@ -469,7 +469,7 @@ export class Osd {
         this.#failsafe.recordWrite(bytes);
       },
       recordCommit: (bytes, latencyMs) => {
-        this.activity.recordCommit(bytes, latencyMs);
+        this.activity.recordCommit(latencyMs);
         // `bytes` does not include omap entries, which hold small S3 objects.
         this.#failsafe.recordWrite(bytes + OPERATION_COST_BYTES);
         this.disk.recordCommit(latencyMs);

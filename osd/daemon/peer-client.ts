@@ -130,7 +130,7 @@ export class PeerClient {
     osd: OsdId,
     request: OsdMessage,
     type: Type,
-    payload?: Uint8Array,
+    payload?: readonly Uint8Array[],
   ): Promise<PeerResponse<Type> | undefined> {
     const { maps } = this.#options;
     const nonce = maps.map.osds.get(osd)?.nonce;
@@ -178,7 +178,7 @@ export class PeerClient {
     interval: Interval,
     osd: OsdId,
     request: OsdMessage,
-    payload: Uint8Array | undefined,
+    payload: readonly Uint8Array[] | undefined,
   ): Promise<{ readonly message: OsdMessage; readonly payload: Uint8Array } | undefined> {
     // Each attempt carries the current map epoch.
     const message = "sender" in request ? { ...request, sender: this.sender } : request;

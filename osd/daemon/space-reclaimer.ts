@@ -1,6 +1,6 @@
 /** Decides when the OSD's store reclaims disk space, and throttles that as background work. */
 import type { Log } from "../../cluster/base/log.ts";
-import type { Scheduler } from "../scheduler/scheduler.ts";
+import type { Scheduler, Turn } from "../scheduler/scheduler.ts";
 import type { ObjectStore, StoreSpace } from "../store/object-store.ts";
 
 /**
@@ -10,13 +10,9 @@ import type { ObjectStore, StoreSpace } from "../store/object-store.ts";
 const QUIET_MS = 3_000;
 const ROUND_INTERVAL_MS = 1_000;
 const MAX_ROUND_INTERVAL_MS = 10_000;
-/**
- * Bytes per admission request. Larger work is split, because the scheduler caps the cost that it
- * charges per request.
- */
-const ADMISSION_BYTES = 4 << 20;
-/** Clients may write this share of the free space between two steps of the cleaner. */
+/** Between two steps of the cleaner, clients may write this share of the free space, or this much. */
 const WRITE_SHARE = 1 / 16;
+const MIN_WRITE_BYTES = 4 << 20;
 
 export interface SpaceReclaimerOptions {
   readonly store: Pick<ObjectStore, "reclaim" | "sweep">;
@@ -31,6 +27,7 @@ export class SpaceReclaimer {
   #freeBytes = Number.POSITIVE_INFINITY;
   #writtenBytes = 0;
   #admission: AbortController | undefined;
+  #turn: Turn | undefined;
   #isSweeping = false;
   #isRunning = false;
   #isUrgent = false;
@@ -61,7 +58,7 @@ export class SpaceReclaimer {
   /** Clients can fill a small disk within one pause of the cleaner, so their writes end its pauses. */
   recordWrite(bytes: number): void {
     this.#writtenBytes += bytes;
-    if (this.#writtenBytes < Math.max(this.#freeBytes * WRITE_SHARE, ADMISSION_BYTES)) return;
+    if (this.#writtenBytes < Math.max(this.#freeBytes * WRITE_SHARE, MIN_WRITE_BYTES)) return;
     this.#writtenBytes = 0;
     this.#admission?.abort();
     if (!this.#isSweeping) this.#startSweep();
@@ -75,10 +72,11 @@ export class SpaceReclaimer {
       isUrgent: () => this.#isUrgent,
       isIdle: () => this.#idleMs >= QUIET_MS,
       maxGarbageBytes: () => this.#maxGarbageBytes,
-      throttle: (bytes) => this.#throttle(bytes),
+      throttle: () => this.#throttle(),
       log,
     });
     round.then(() => {
+      this.#turn?.end();
       this.#isRunning = false;
     }, fail);
   }
@@ -92,14 +90,12 @@ export class SpaceReclaimer {
     }, this.#options.fail);
   }
 
-  async #throttle(bytes: number): Promise<void> {
+  async #throttle(): Promise<void> {
+    this.#turn?.end();
     this.#admission = new AbortController();
     const { signal } = this.#admission;
-    const { scheduler } = this.#options;
     try {
-      for (let remainingBytes = bytes; remainingBytes > 0; remainingBytes -= ADMISSION_BYTES) {
-        await scheduler.admit("trim", Math.min(remainingBytes, ADMISSION_BYTES), signal);
-      }
+      this.#turn = await this.#options.scheduler.admit("trim", signal);
     } catch (error) {
       if (error !== signal.reason) throw error;
     }

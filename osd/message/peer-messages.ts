@@ -193,6 +193,15 @@ const PEER_MESSAGES = {
   },
   /** Carries a chunk of the object. `logPosition` is the number of the primary's log head. */
   push: { id: 0x0522, body: message({ ...pgHeader, logPosition: u53, chunk: recoveryChunk }) },
+  /** Carries several whole objects. Needs the feature "rebalancing". */
+  pushBatch: {
+    id: 0x052f,
+    body: message({
+      ...pgHeader,
+      logPosition: u53,
+      chunks: list(recoveryChunk, { max: MAX_BATCH_WRITES }),
+    }),
+  },
   /**
    * "unexpected": the chunk is out of sequence or for the wrong version; resend the full object.
    */

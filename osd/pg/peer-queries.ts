@@ -12,11 +12,7 @@ import {
 import type { ObjectStore } from "../store/object-store.ts";
 import { logEntry } from "../types/log-entry.ts";
 import type { PgWriter } from "./backend/pg-writer.ts";
-import {
-  buildRecoveryChunk,
-  openReadable,
-  type RecoveryChunkWithPayload,
-} from "./recovery/push-builder.ts";
+import { buildRecoveryChunk, type OutgoingChunk, openReadable } from "./recovery/push-builder.ts";
 import { duplicate, MAX_DUPLICATES } from "./state/duplicates.ts";
 import type { LocalPg } from "./state/local-pg.ts";
 import { missingObject } from "./state/missing-set.ts";
@@ -87,7 +83,7 @@ export function readMissingPage(
 export async function readRecoveryChunk(
   { store, local, writer }: QueryContext,
   { object: name, hash, need, have, omapKeys, cursor }: OsdMessageOf<"pull">,
-): Promise<RecoveryChunkWithPayload | undefined> {
+): Promise<OutgoingChunk | undefined> {
   await writer.flush();
   const opened = await openReadable(store, { pool: local.pg.pool, hash, name });
   if (opened === undefined) return undefined;

@@ -25,7 +25,7 @@ import type { OsdMessage, OsdMessageOf, ScrubbedObject } from "../message/peer-m
 import { positionsOfPg } from "../store/position.ts";
 import { scan } from "./backend/chunk.ts";
 import { Interval, IntervalEnded } from "./backend/interval.ts";
-import { type PgContext, recordDamage, requestHeader } from "./backend/pg-context.ts";
+import { type PgContext, recordDamage, requestHeader, runInTurn } from "./backend/pg-context.ts";
 import type { PgHost } from "./backend/pg-host.ts";
 import { PgWriter } from "./backend/pg-writer.ts";
 import { invalidateOtherPositions } from "./erasure/fragment-queries.ts";
@@ -46,7 +46,6 @@ import { NOTHING_BACKFILLED } from "./state/pg-info.ts";
 import { PgKeys } from "./state/pg-keys.ts";
 
 const REMOVAL_BATCH_SIZE = 64;
-const REMOVAL_COST_BYTES = 4_096;
 
 /**
  * Delay between notify messages to the primary. A member of the up or acting set repeats its notify
@@ -279,7 +278,7 @@ export class Pg {
         const result = await readRecoveryChunk(context, message);
         return {
           message: { type: "pulled", chunk: result?.chunk },
-          ...(result !== undefined && { payload: result.payload }),
+          ...(result !== undefined && { payload: result.parts }),
         };
       }
       case "scan": {
@@ -330,6 +329,8 @@ export class Pg {
       if (replica !== undefined && from === this.#mapping?.acting.primary) {
         if (message.type === "activate") return { message: await replica.activate(message) };
         if (message.type === "push") return { message: await replica.push(message, payload) };
+        if (message.type === "pushBatch")
+          return { message: await replica.pushBatch(message, payload) };
         if (message.type === "backfillProgress")
           return { message: await replica.advanceBackfill(message) };
         if (message.type === "history") return { message: await replica.updateHistory(message) };
@@ -459,20 +460,22 @@ const UNMAPPED: Omit<PgMapping, "pgNum"> = {
  * Deletes a PG's objects in throttled batches, then its metadata. The caller must reset the PG info
  * first.
  */
-async function removePg({ host, local, writer, interval }: PgContext): Promise<void> {
+async function removePg(context: PgContext): Promise<void> {
+  const { host, local, writer, interval } = context;
   const { pool } = local.pg;
   let { from, until } = positionsOfPg(local.pg, interval.mapping.pgNum);
-  for (;;) {
+  const removeBatch = async (): Promise<boolean> => {
     const listed = await host.store.list({ pool, from, until, limit: REMOVAL_BATCH_SIZE });
     interval.throwIfEnded();
     const last = listed.at(-1);
-    if (last === undefined) break;
-    await host.admit("trim", listed.length * REMOVAL_COST_BYTES, interval.signal);
-    interval.throwIfEnded();
+    if (last === undefined) return false;
     const objects = listed.map(({ key: { name, hash } }) => ({ object: name, hash }));
     await writer.remove(objects, []);
     from = successorOf(last.position);
-  }
+    return true;
+  };
+  let hasMore = true;
+  while (hasMore) hasMore = await runInTurn(context, "trim", removeBatch);
   const records = [];
   for await (const [key] of host.store.scanRecords(new PgKeys(local.pg).range)) {
     records.push({ type: "delete", key: Uint8Array.from(key) } as const);

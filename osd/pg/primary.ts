@@ -17,13 +17,14 @@ import { compareVersions } from "../../cluster/message/object-version.ts";
 import type { PgCommand } from "../../cluster/message/osd-op.ts";
 import type { OutboundMessage } from "../../cluster/net/transport.ts";
 import type { OsdMessage, OsdMessageOf } from "../message/peer-messages.ts";
+import type { BackgroundKind } from "../scheduler/scheduler.ts";
 import type { PositionRange } from "../store/position.ts";
 import type { ObjectRef } from "../types/log-entry.ts";
 import { WriteBlocker } from "./backend/chunk.ts";
 import { type Interval, IntervalEnded } from "./backend/interval.ts";
 import type { ClientRequest } from "./backend/pg-backend.ts";
 import { requestHeader } from "./backend/pg-context.ts";
-import { backfillPriority } from "./backend/pg-host.ts";
+import { backfillPriority, kindOfPriority } from "./backend/pg-host.ts";
 import { PgPeer } from "./backend/pg-peer.ts";
 import { Replication } from "./backend/replication.ts";
 import { ClientOperations } from "./client-operations.ts";
@@ -456,7 +457,7 @@ export class Primary {
       this.isClean = false;
       if (flags.has("norecover")) return false;
       this.recoveryState = "recovery";
-      await recovery.run();
+      await recovery.run(this.#classifyRecovery(peers));
       this.recoveryState = undefined;
       // Unfound objects do not block backfill. In a replicated PG they prevent a change of acting
       // set, because a current member may hold the last copy of an older version.
@@ -476,21 +477,29 @@ export class Primary {
     const release = await host.reserve(this.interval, local.pg, reservation);
     try {
       this.recoveryState = "backfill";
+      const kind = kindOfPriority(priority);
       const urgent = targetsWithSpace.filter(({ osd }) => this.#fillsVacancy(osd));
       const others = targetsWithSpace.filter((target) => !urgent.includes(target));
       for (const target of urgent) {
-        if (!(await backfill.run(target))) return false;
+        if (!(await backfill.run(target, kind))) return false;
         if (this.interval.hasMinSize || peers.every((peer) => peer.isComplete)) continue;
         // Add this target now so that writes can resume. The remaining targets may take hours.
         const acting = new Set([host.self, ...membersOf(this.interval.mapping.acting), target.osd]);
         host.requestPgTemp(local.pg, [...acting]);
       }
-      for (const target of others) if (!(await backfill.run(target))) return false;
+      for (const target of others) if (!(await backfill.run(target, kind))) return false;
       return targetsWithSpace.length === targets.length && isRecovered();
     } finally {
       this.recoveryState = undefined;
       release();
     }
+  }
+
+  /** Assumes the worst case, in which one object is absent from every member that lacks any. */
+  #classifyRecovery(peers: readonly PgPeer[]): BackgroundKind {
+    const current = peers.filter(({ missing }) => missing.size === 0);
+    const count = this.#countCompleteCopies(current) - Number(this.#context.local.missing.size > 0);
+    return kindOfPriority(backfillPriority(this.interval.mapping, count));
   }
 
   /** Copies with the same fragment position count once. */

@@ -9,6 +9,7 @@ import { successorOf } from "../../cluster/base/bytes.ts";
 import type { Position } from "../store/object-store.ts";
 import { positionOf, positionsOfPg } from "../store/position.ts";
 import { findCorruptHeads } from "./backend/chunk.ts";
+import { runInTurn } from "./backend/pg-context.ts";
 import type { ActiveContext } from "./recovery/recovery.ts";
 
 const PAGE_SIZE = 512;
@@ -50,8 +51,7 @@ export async function recountPg(context: ActiveContext): Promise<void> {
     return false;
   };
 
-  do {
-    await host.admit("scrub", 0, interval.signal);
-    interval.throwIfEnded();
-  } while (await writeBlocker.withWritesBlocked({ from, until }, countPage));
+  const step = () => writeBlocker.withWritesBlocked({ from, until }, countPage);
+  let hasMore = true;
+  while (hasMore) hasMore = await runInTurn(context, "scrub", step);
 }

@@ -17,7 +17,7 @@ import { type PgContext, recordDamage, requestHeader } from "./backend/pg-contex
 import type { PgHost } from "./backend/pg-host.ts";
 import type { PgWriter } from "./backend/pg-writer.ts";
 import { fetchLog, mergeFetchedLog } from "./peering/peering.ts";
-import { PushReceiver } from "./recovery/push-receiver.ts";
+import { PushReceiver, type PushResult } from "./recovery/push-receiver.ts";
 import type { LocalPg } from "./state/local-pg.ts";
 import { isUnverified, mayHaveLostObjects } from "./state/pg-damage.ts";
 import { mergeHistory, NOTHING_BACKFILLED } from "./state/pg-info.ts";
@@ -215,16 +215,31 @@ export class Replica {
       );
   }
 
-  async push(
-    { logPosition, chunk }: OsdMessageOf<"push">,
+  push({ logPosition, chunk }: OsdMessageOf<"push">, payload: Uint8Array): Promise<OsdMessage> {
+    return this.#acceptPush(logPosition, [chunk], () => this.#receiver.receive({ chunk, payload }));
+  }
+
+  pushBatch(
+    { logPosition, chunks }: OsdMessageOf<"pushBatch">,
     payload: Uint8Array,
   ): Promise<OsdMessage> {
+    return this.#acceptPush(logPosition, chunks, () =>
+      this.#receiver.receiveBatch(chunks, payload),
+    );
+  }
+
+  async #acceptPush(
+    logPosition: number,
+    objects: readonly ObjectRef[],
+    store: () => Promise<PushResult>,
+  ): Promise<OsdMessage> {
     // Reject a push that was overtaken by a write to the object: applying it would undo the write.
-    if (this.#local.log.mayHaveChangedSince(logPosition, chunk.object)) {
+    if (objects.some(({ object }) => this.#local.log.mayHaveChangedSince(logPosition, object))) {
       return { type: "pushed", result: "unexpected" };
     }
-    const result = await this.#receiver.receive({ chunk, payload });
-    if (result === "complete" && this.#corrupt.delete(chunk.object)) this.#scheduleAck();
+    const result = await store();
+    for (const { object } of objects)
+      if (result === "complete" && this.#corrupt.delete(object)) this.#scheduleAck();
     return { type: "pushed", result };
   }
 

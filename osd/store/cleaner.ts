@@ -102,17 +102,17 @@ export class Cleaner {
 
   async #clean(candidate: Candidate, options: ReclaimOptions): Promise<void> {
     const { unit, liveBytes, garbageBytes } = candidate;
-    const onProgress = async (copiedBytes: number, freedBytes: number): Promise<void> => {
+    const onProgress = async (freedBytes: number): Promise<void> => {
       const excess = (this.#measurePressure(options) - PACING_PRESSURE) / (1 - PACING_PRESSURE);
       // Pacing writers by a unit with very little garbage would all but stop them.
       const isPaced = excess > 0 && garbageShare(candidate) >= MIN_SHARE.normal;
       this.pacer.update(isPaced ? Math.min(excess, MAX_PRICE) : 0, freedBytes);
-      if (!isPaced) await options.throttle(copiedBytes);
+      if (!isPaced) await options.throttle();
     };
     const onCopied = (bytes: number) =>
-      onProgress(bytes, (bytes * garbageBytes) / Math.max(liveBytes, bytes));
+      onProgress((bytes * garbageBytes) / Math.max(liveBytes, bytes));
     const error = await this.#store.clean(unit, { maxBytes: this.#spareBytes, onCopied });
-    if (liveBytes === 0) await onProgress(0, garbageBytes);
+    if (liveBytes === 0) await onProgress(garbageBytes);
     this.#unreadable.delete(unit);
     if (error === undefined) return;
     this.#unreadable.set(unit, liveBytes);

@@ -37,8 +37,7 @@ export class Compactor {
     this.#wasUrgent = options.isUrgent();
     await this.cleaner.run(options);
     // The other passes can take long, so the cleaner gets a turn at each of their steps.
-    const throttle = (bytes: number) =>
-      options.throttle(bytes).then(() => this.cleaner.run(options));
+    const throttle = () => options.throttle().then(() => this.cleaner.run(options));
     const hasSpaceFor = (bytes: number) => this.#hasSpaceFor(bytes, options);
     await this.#target.segments?.convert({ ...options, throttle, hasSpaceFor });
     // Metadata keys are written in random order, so under load LevelDB compacts them by itself.

@@ -158,7 +158,7 @@ export class MetaCompactor {
       return undefined;
     }
     const { to, liveBytes, anchors } = window;
-    await options.throttle(liveBytes);
+    await options.throttle();
     const isOnlyWindow = from.byteLength === 0 && to === END_KEY;
     const outputBytes = isOnlyWindow
       ? liveBytes
@@ -166,7 +166,7 @@ export class MetaCompactor {
     for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt++) {
       const size = await meta.approximateSize(from, to);
       if (size - liveBytes < garbageThreshold(size, options)) break;
-      await options.throttle(liveBytes);
+      await options.throttle();
       if (!(await this.#hasSpaceFor(outputBytes + SPARE_BYTES, options))) break;
       for (const database of [meta, guards]) {
         await database.compact(from, to, anchors);

@@ -133,8 +133,8 @@ export interface ReclaimOptions {
   readonly maxGarbageBytes?: () => number;
   /** Whether no client has written for a few seconds. This can change during a long pass. */
   readonly isIdle: () => boolean;
-  /** Resolves when this much background I/O may proceed. A rejection aborts `reclaim`. */
-  readonly throttle: (bytes: number) => Promise<void>;
+  /** Awaited between two steps of background I/O. A rejection aborts `reclaim`. */
+  readonly throttle: () => Promise<void>;
   readonly log: Log;
 }
 

@@ -26,14 +26,14 @@ export const MAX_CHUNK_BYTES = 4 << 20;
 export function countChunkObjects(
   listed: readonly ListedObject[],
   isRead: (object: ListedObject) => boolean,
-  maxBytes = MAX_CHUNK_BYTES,
+  { maxObjects = MAX_CHUNK_OBJECTS, maxBytes = MAX_CHUNK_BYTES } = {},
 ): number | undefined {
   let [count, bytes] = [0, 0];
   for (const [index, object] of listed.entries()) {
     if (!isRead(object)) continue;
     count += 1;
     bytes += object.size;
-    if (count === MAX_CHUNK_OBJECTS || bytes >= maxBytes || object.hasOmap) return index + 1;
+    if (count === maxObjects || bytes >= maxBytes || object.hasOmap) return index + 1;
   }
   return undefined;
 }

@@ -11,7 +11,6 @@ import type { Plan } from "../../op/plan.ts";
 import type { ListedObject, OpenObject, ReadMode } from "../../store/object-store.ts";
 import type { ObjectRef } from "../../types/log-entry.ts";
 import type { MissingObject } from "../state/missing-set.ts";
-import type { BackgroundWork } from "./pg-host.ts";
 import type { PgPeer } from "./pg-peer.ts";
 import type { PlannedWrite } from "./replication.ts";
 
@@ -28,7 +27,7 @@ export interface ClientRequest {
 export type BackendPlan = Plan & Pick<PlannedWrite, "changeFor">;
 
 /** The background work that needs an object recovered, or "client" if a client is waiting. */
-export type RecoveryCause = BackgroundWork | "client";
+export type RecoveryCause = "recovery" | "backfill" | "scrub" | "client";
 export type RecoveryOutcome = "recovered" | "unfound";
 
 export interface RestoreOptions {

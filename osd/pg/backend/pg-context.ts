@@ -1,3 +1,4 @@
+import type { BackgroundKind, Turn } from "../../scheduler/scheduler.ts";
 import type { LocalPg } from "../state/local-pg.ts";
 import type { Interval } from "./interval.ts";
 import type { PgHost } from "./pg-host.ts";
@@ -23,4 +24,19 @@ export function requestHeader({ host, local, interval }: Omit<PgContext, "writer
 export function recordDamage({ host, local, writer }: PgContext, needsScrub: boolean): void {
   host.recordRepair();
   if (needsScrub) writer.write([local.addFault()]).catch(() => {}); // PgWriter reports failures.
+}
+
+/** Runs one step of background work when the scheduler admits it. The caller must hold no lock. */
+export async function runInTurn<T>(
+  { host, interval }: PgContext,
+  kind: BackgroundKind,
+  work: (turn: Turn) => Promise<T>,
+): Promise<T> {
+  const turn = await host.admit(kind, interval.signal);
+  try {
+    interval.throwIfEnded();
+    return await work(turn);
+  } finally {
+    turn.end();
+  }
 }

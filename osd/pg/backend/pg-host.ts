@@ -9,6 +9,7 @@ import { MAX_POOL_SIZE } from "../../../cluster/map/validate.ts";
 import type { OsdSettings } from "../../config/osd-config.ts";
 import type { OsdMessage, OsdMessageOf, Sender } from "../../message/peer-messages.ts";
 import type { OperationPlanner } from "../../op/plan.ts";
+import type { BackgroundKind, Turn } from "../../scheduler/scheduler.ts";
 import type { ObjectStore } from "../../store/object-store.ts";
 import type { Interval } from "./interval.ts";
 
@@ -16,8 +17,6 @@ export interface PeerResponse<Type extends OsdMessage["type"]> {
   readonly message: OsdMessageOf<Type>;
   readonly payload: Uint8Array;
 }
-
-export type BackgroundWork = "recovery" | "backfill" | "scrub" | "trim";
 
 export interface ReservationRequest {
   readonly kind: "backfill" | "scrub";
@@ -36,6 +35,12 @@ export function backfillPriority(
 ): number {
   const spareCount = completeCount - (erasure?.k ?? 1);
   return completeCount >= size ? 0 : MAX_POOL_SIZE - Math.max(0, spareCount);
+}
+
+/** The scheduler's class for copying the data of a PG with this `backfillPriority`. */
+export function kindOfPriority(priority: number): BackgroundKind {
+  if (priority === 0) return "backfill";
+  return priority === MAX_POOL_SIZE ? "critical" : "recovery";
 }
 
 export interface PgHost {
@@ -63,7 +68,7 @@ export interface PgHost {
     osd: OsdId,
     request: OsdMessage,
     type: Type,
-    payload?: Uint8Array,
+    payload?: readonly Uint8Array[],
   ): Promise<PeerResponse<Type> | undefined>;
   /** Sends a one-way message, best effort. Returns false if the transport cannot accept it. */
   send(osd: OsdId, message: OsdMessage, payload?: Uint8Array): boolean;
@@ -80,13 +85,10 @@ export interface PgHost {
   /** Local time until which this OSD has granted `osd` a read lease. */
   grantedUntilMs(osd: OsdId): number;
   renewLeases(members: readonly OsdId[]): void;
-  /**
-   * Waits until the scheduler admits background work of this size, or rejects with the signal's
-   * reason. Callers must not be blocking client I/O, and each PG may queue only a few requests.
-   */
-  admit(kind: BackgroundWork, bytes: number, signal: AbortSignal): Promise<void>;
-  /** Charges background work that ran without admission, which delays later admissions. */
-  charge(kind: BackgroundWork, bytes: number): void;
+  /** Waits for a turn of background work, or rejects with the signal's reason. See `runInTurn`. */
+  admit(kind: BackgroundKind, signal: AbortSignal): Promise<Turn>;
+  /** Counts bytes against `scrub-bandwidth-max`. */
+  recordScrub(bytes: number): void;
   /** Whether this OSD or a peer is at its own full limit, whatever the map says (invariant R10). */
   isFailsafeFull(osd: OsdId): boolean;
   /** Whether the logs of this OSD's PGs have yet to use up `pg-log-extra-entries`. */

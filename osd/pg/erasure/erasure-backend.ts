@@ -25,7 +25,6 @@ import type {
   InterruptedCreate,
   ObjectCopies,
   PgBackend,
-  RecoveryCause,
   RecoveryOutcome,
   RestoreOptions,
 } from "../backend/pg-backend.ts";
@@ -138,9 +137,7 @@ export class ErasureBackend implements PgBackend {
     if (own !== undefined) this.#failedSearches.delete(own);
     const targets = [...(own ? [host.self] : []), ...listTargets().map(({ osd }) => osd)];
     const stored = await Promise.all(
-      targets.map((osd) =>
-        this.#store(osd, object, this.#fragmentFor(osd, name, encoded, need), cause),
-      ),
+      targets.map((osd) => this.#store(osd, object, this.#fragmentFor(osd, name, encoded, need))),
     );
     return stored.every(Boolean) ? "recovered" : undefined;
   }
@@ -153,7 +150,7 @@ export class ErasureBackend implements PgBackend {
       if (encoded === undefined || search.damaged.size > 0) return false;
       fragment = this.#fragmentFor(osd, object.object, encoded, version);
     }
-    return await this.#store(osd, object, fragment, "backfill");
+    return await this.#store(osd, object, fragment);
   }
 
   /** Objects are never overwritten, so there is no older version. */
@@ -326,12 +323,11 @@ export class ErasureBackend implements PgBackend {
     osd: OsdId,
     { object, hash }: ObjectRef,
     fragment: StoredFragment,
-    cause: RecoveryCause,
   ): Promise<boolean> {
-    const { version, attributes, data: payload } = fragment;
+    const { version, attributes, data } = fragment;
     const change = { ...fragmentChange(fragment, attributes), version };
     const chunk = { object, hash, change, next: undefined, isPartial: false };
-    return (await this.#recovery.deliver(osd, { chunk, payload }, cause)) === "complete";
+    return (await this.#recovery.deliver(osd, { chunk, parts: [data] })) === "complete";
   }
 }
 

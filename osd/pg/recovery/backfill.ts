@@ -6,8 +6,9 @@
  * `lastBackfill` moves past the chunk. The target receives writes below `lastBackfill` like a
  * replica; for other writes it receives only the log entry.
  *
- * After a restart, most of the target's objects are usually current. They do not count towards the
- * size of a chunk, so chunks grow while there is little to push.
+ * Most objects are pushed beforehand, each under its own lock, so that the comparison has only to
+ * push those that clients have changed since. Objects that are already current on the target, as
+ * most are after a restart, do not count towards the size of a chunk.
  *
  * The primary first compares its listing with the log and with a complete replica. Otherwise an
  * object that its disk has lost would be absent from the target too, and so from a majority
@@ -24,7 +25,8 @@ import {
   type ObjectVersion,
   VERSION_ZERO,
 } from "../../../cluster/message/object-version.ts";
-import type { OsdMessageOf, ScannedObject } from "../../message/peer-messages.ts";
+import type { ScannedObject } from "../../message/peer-messages.ts";
+import type { BackgroundKind, Turn } from "../../scheduler/scheduler.ts";
 import type { ListedObject, Position } from "../../store/object-store.ts";
 import {
   compareEnds,
@@ -33,36 +35,60 @@ import {
   positionOf,
   positionsOfPg,
 } from "../../store/position.ts";
+import { ByteThrottle } from "../../store/sequencer.ts";
 import type { ObjectRef } from "../../types/log-entry.ts";
-import {
-  countChunkObjects,
-  MAX_CHUNK_BYTES,
-  MAX_CHUNK_OBJECTS,
-  positionAfter,
-  scan,
-} from "../backend/chunk.ts";
-import { requestHeader } from "../backend/pg-context.ts";
+import { countChunkObjects, positionAfter } from "../backend/chunk.ts";
+import { requestHeader, runInTurn } from "../backend/pg-context.ts";
 import type { PgHost } from "../backend/pg-host.ts";
 import type { PgPeer } from "../backend/pg-peer.ts";
 import type { MissingObject } from "../state/missing-set.ts";
 import type { ActiveContext } from "./recovery.ts";
+import { isVoteFor, readStoredVersion } from "./version-vote.ts";
 
 /** Maximum missing objects per chunk. They fit in one message, even with the longest names. */
 const MAX_MISSING_PER_CHUNK = 256;
-const MAX_LISTED_OBJECTS = 512;
-/** The scheduler's cost of listing one object. */
-const LISTING_COST_BYTES = 256;
+const MAX_WINDOW_OBJECTS = 1_000;
+const CHUNK_LIMITS = { maxObjects: 256, maxBytes: 16 << 20 };
+/** Bytes being pushed at a time. Client requests queue behind them, on the disk and the network. */
+const IN_FLIGHT_BYTES = { idle: 8 << 20, busy: 2 << 20 };
+/** A push counts as at least this large, for its seek. */
+const MIN_PUSH_BYTES = 128 << 10;
+
+/**
+ * Listings of a range of several chunks, made without blocking writes. Each costs its OSD a flush of
+ * the journal.
+ */
+interface ScanWindow {
+  readonly until: Position | undefined;
+  /** The log head before the listings. They are usable while the log has all later writes. */
+  readonly logPosition: number;
+  readonly own: readonly ListedObject[];
+  /** The objects of a complete replica, if there is one. */
+  readonly reference: Listing | undefined;
+  /** The target's objects. It is exact, because only backfill writes beyond `lastBackfill`. */
+  readonly remote: Listing;
+}
+
+type Listing = Map<string, ScannedObject>;
+
+/** The backfill of one chunk. */
+interface Transfer {
+  readonly peer: PgPeer;
+  readonly window: ScanWindow;
+  readonly chunk: PositionRange;
+  readonly throttle: ByteThrottle;
+}
 
 interface ChunkListing {
-  readonly own: readonly ScannedObject[];
+  readonly own: readonly (ListedObject & ScannedObject)[];
   readonly remote: readonly ScannedObject[];
   readonly missing: readonly MissingObject[];
 }
 
 export class Backfill {
   readonly #context: ActiveContext;
-  /** How many objects to list for the next chunk. */
-  #listLimit = MAX_CHUNK_OBJECTS;
+  /** The listings that the last chunk has left for the next. */
+  #window: ScanWindow | undefined;
 
   constructor(context: ActiveContext) {
     this.#context = context;
@@ -72,20 +98,24 @@ export class Backfill {
    * Returns false if backfill must be retried later: the target is down or too full, or a local
    * object was corrupt.
    */
-  async run(peer: PgPeer): Promise<boolean> {
+  async run(peer: PgPeer, kind: BackgroundKind): Promise<boolean> {
     const { host, local, interval, recovery } = this.#context;
     let { epoch } = host.map;
+    this.#window = undefined;
     while (peer.lastBackfill !== undefined) {
       if (!hasBackfillSpace(host, peer.osd)) return false;
       // An OSD that came back may hold the unfound objects, so try recovery first.
-      if (local.missing.size > 0 && host.map.epoch > epoch) await recovery.run();
+      if (local.missing.size > 0 && host.map.epoch > epoch) await recovery.run(kind);
       ({ epoch } = host.map);
       if (recovery.isAtUnfoundLimit) {
         host.log.error(`PG ${local.name}: too many unfound objects to backfill; raise unfound-max`);
         return false;
       }
       const unfoundBefore = recovery.unfound.size;
-      const isDone = await this.#backfillChunk(peer, peer.lastBackfill);
+      const { lastBackfill } = peer;
+      const isDone = await runInTurn(this.#context, kind, (turn) =>
+        this.#backfillChunk(peer, lastBackfill, turn),
+      );
       // After a loss, every chunk may reveal unfound objects. An immediate retry skips them.
       if (!isDone && recovery.unfound.size <= unfoundBefore) return false;
       interval.throwIfEnded();
@@ -93,72 +123,150 @@ export class Backfill {
     return true;
   }
 
-  async #backfillChunk(peer: PgPeer, lastBackfill: Position): Promise<boolean> {
-    const { host, local, interval, peers, writeBlocker } = this.#context;
-    const pgNum = interval.mapping.pgNum;
-    const all = positionsOfPg(local.pg, pgNum);
+  async #backfillChunk(peer: PgPeer, lastBackfill: Position, turn: Turn): Promise<boolean> {
+    const { local, interval, writeBlocker } = this.#context;
+    const all = positionsOfPg(local.pg, interval.mapping.pgNum);
     const from = Buffer.compare(lastBackfill, all.from) > 0 ? lastBackfill : all.from;
-    const { pool } = local.pg;
-    const listed = await host.store.list({ pool, from, until: all.until, limit: this.#listLimit });
-    const localEnd = positionAfter(listed, this.#listLimit) ?? all.until;
-    const until = limitByMissing(local.missing.within({ from, until: localEnd })) ?? localEnd;
-    const header = requestHeader(this.#context);
-    const request = { type: "scan", ...header, from, until } as const;
-    const replica = peers.find(({ isComplete }) => isComplete);
-    const reference =
-      replica && (await host.call(interval, replica.osd, request, "scanned"))?.message;
-    const limited = { ...request, until: reference?.until ?? until };
-    const response = await host.call(interval, peer.osd, limited, "scanned");
-    if (response === undefined) return false;
-    await host.admit("backfill", listed.length * LISTING_COST_BYTES, interval.signal);
-    interval.throwIfEnded();
-    const chunkEnd = this.#chooseChunkEnd(listed, response.message);
-    const chunk = { from, until: chunkEnd };
-    const remote = response.message.objects.filter((each) => isWithin(positionOf(each), chunk));
-    return await writeBlocker.withWritesBlocked(chunk, async () => {
-      let listing = await this.#listChunk(chunk, remote);
-      if (await this.#repairSource(chunk, listing, reference?.objects)) {
-        listing = await this.#listChunk(chunk, remote);
-      }
-      const { missing } = listing;
-      const removed = await this.#reconcile(peer, listing);
-      if (removed === undefined) return false;
-      const isLast = compareEnds(chunkEnd, all.until) === 0;
-      const to = isLast ? undefined : chunkEnd;
-      const progress = { type: "backfillProgress", ...header, to, removed, missing } as const;
-      if ((await host.call(interval, peer.osd, progress, "done")) === undefined) return false;
-      for (const object of missing) peer.missing.set({ ...object, have: undefined, omapKeys: [] });
-      assert(peer.lastBackfill === lastBackfill, "a target must be backfilled one chunk at a time");
-      peer.lastBackfill = to;
-      return true;
-    });
+    const kept = this.#window;
+    this.#window = undefined;
+    const isCurrent = kept !== undefined && kept.logPosition >= local.log.tail.number;
+    const window = isCurrent ? kept : await this.#scanWindow(peer, { from, until: all.until });
+    if (window === undefined) return false;
+    const chunk = { from, until: this.#chooseChunkEnd(window, from) };
+    const throttle = new ByteThrottle(IN_FLIGHT_BYTES[turn.hasClients ? "busy" : "idle"]);
+    const transfer = { peer, window, chunk, throttle };
+    const listed = window.own.filter(({ position }) => isWithin(position, chunk));
+    const pushed = await Promise.all(listed.map((object) => this.#pushAhead(transfer, object)));
+    if (!pushed.every(Boolean)) return false;
+    const to = compareEnds(chunk.until, all.until) === 0 ? undefined : chunk.until;
+    const isDone = await writeBlocker.withWritesBlocked(chunk, () => this.#complete(transfer, to));
+    if (isDone && compareEnds(chunk.until, window.until) < 0) this.#window = window;
+    return isDone;
   }
 
-  /** Shortens the range that the target has scanned if it has too much to push. */
-  #chooseChunkEnd(
-    listed: readonly ListedObject[],
-    remote: OsdMessageOf<"scanned">,
-  ): Position | undefined {
-    const { log } = this.#context.local;
-    const remoteByName = byName(remote.objects);
+  /** Returns undefined if the target is down. */
+  async #scanWindow(
+    peer: PgPeer,
+    range: PositionRange,
+  ): Promise<ScanWindow | undefined> {
+    const { host, local, interval, peers } = this.#context;
+    const logPosition = local.log.head.number;
+    const own = await host.store.list({ pool: local.pg.pool, ...range, limit: MAX_WINDOW_OBJECTS });
+    const until = positionAfter(own, MAX_WINDOW_OBJECTS) ?? range.until;
+    const request = { type: "scan", ...requestHeader(this.#context), ...range, until } as const;
+    const scanPeer = async ({ osd }: PgPeer) =>
+      (await host.call(interval, osd, request, "scanned"))?.message;
+    const replica = peers.find(({ isComplete }) => isComplete);
+    const [remote, reference] = await Promise.all([scanPeer(peer), replica && scanPeer(replica)]);
+    if (remote === undefined) return undefined;
+    return {
+      until: earlierEnd(remote.until, reference?.until),
+      logPosition,
+      own,
+      reference: reference && byName(reference.objects),
+      remote: byName(remote.objects),
+    };
+  }
+
+  #chooseChunkEnd({ own, remote, until }: ScanWindow, from: Position): Position | undefined {
+    const { local } = this.#context;
+    const listed = own.filter(({ position }) => isWithin(position, { from, until }));
     // The log has the writes that followed the listing.
     const differs = ({ key: { name }, version }: ListedObject): boolean =>
       !isSameVersion(
-        log.expectedVersionOf(name) ?? version,
-        remoteByName.get(name)?.version ?? VERSION_ZERO,
+        local.log.expectedVersionOf(name) ?? version,
+        remote.get(name)?.version ?? VERSION_ZERO,
       );
+    const count = countChunkObjects(listed, differs, CHUNK_LIMITS);
+    const end = count === undefined ? until : positionAfter(listed, count);
+    return limitByMissing(local.missing.within({ from, until: end })) ?? end;
+  }
+
+  /**
+   * Pushes an object before its chunk is blocked. Returns false if the push failed. Skips an object
+   * whose version is in doubt, or is likely to change again: it has an omap, or has just changed.
+   */
+  async #pushAhead(transfer: Transfer, listed: ListedObject): Promise<boolean> {
+    const { local, locks, replication, recovery } = this.#context;
+    const { remote, reference } = transfer.window;
+    const {
+      key: { name, hash },
+      version,
+    } = listed;
+    if (listed.hasOmap || version.number === 0 || isVoteFor(remote.get(name)?.version, version))
+      return true;
+    const object = { object: name, hash };
+    return await this.#throttled(transfer, listed, async () => {
+      await locks.acquire(name, false);
+      try {
+        await replication.untilObjectCommitted(name);
+        const onReplica = reference === undefined ? version : reference.get(name)?.version;
+        const expected = local.log.expectedVersionOf(name) ?? onReplica;
+        const stored = await readStoredVersion(this.#context, object);
+        const isConfirmed = isVoteFor(expected, version) && isVoteFor(stored, version);
+        if (!isConfirmed || recovery.isDegraded(name)) return true;
+        if (!(await this.#pushObject(transfer.peer, object, version))) return false;
+        remote.set(name, { name, hash, version });
+        return true;
+      } finally {
+        locks.release(name);
+      }
+    });
+  }
+
+  async #throttled(
+    { throttle }: Transfer,
+    { size, omapBytes }: ListedObject,
+    push: () => Promise<boolean>,
+  ): Promise<boolean> {
+    const { interval } = this.#context;
     // Rebuilding a fragment reads k others.
-    const maxBytes = MAX_CHUNK_BYTES / (this.#context.interval.mapping.erasure?.k ?? 1);
-    const count = countChunkObjects(listed, differs, maxBytes) ?? this.#listLimit;
-    this.#listLimit = Math.min(2 * count, MAX_LISTED_OBJECTS);
-    const end = positionAfter(listed, count);
-    return compareEnds(end, remote.until) < 0 ? end : remote.until;
+    const bytes = Math.max(size * (interval.mapping.erasure?.k ?? 1) + omapBytes, MIN_PUSH_BYTES);
+    await throttle.acquire(bytes);
+    try {
+      interval.throwIfEnded();
+      return await push();
+    } finally {
+      throttle.release(bytes);
+    }
+  }
+
+  /** Compares a blocked chunk, and advances `lastBackfill` to `to`. */
+  async #complete(transfer: Transfer, to: Position | undefined): Promise<boolean> {
+    const { host, interval } = this.#context;
+    const { peer, window, chunk } = transfer;
+    const { lastBackfill } = peer;
+    const remote = listWithin(window.remote, chunk);
+    let listing = await this.#listChunk(chunk, remote);
+    if (
+      await this.#repairSource(listing, window.reference && listWithin(window.reference, chunk))
+    ) {
+      listing = await this.#listChunk(chunk, remote);
+    }
+    const { missing } = listing;
+    const removed = await this.#reconcile(transfer, listing);
+    if (removed === undefined) return false;
+    const header = requestHeader(this.#context);
+    const progress = { type: "backfillProgress", ...header, to, removed, missing } as const;
+    if ((await host.call(interval, peer.osd, progress, "done")) === undefined) return false;
+    for (const object of missing) peer.missing.set({ ...object, have: undefined, omapKeys: [] });
+    assert(peer.lastBackfill === lastBackfill, "a target must be backfilled one chunk at a time");
+    peer.lastBackfill = to;
+    return true;
   }
 
   async #listChunk(chunk: PositionRange, remote: readonly ScannedObject[]): Promise<ChunkListing> {
     const { host, local } = this.#context;
     const missing = local.missing.within(chunk);
-    return { remote, missing, own: await scanAll({ store: host.store, local }, chunk) };
+    const own: ListedObject[] = [];
+    const range = { pool: local.pg.pool, until: chunk.until, limit: MAX_WINDOW_OBJECTS };
+    let from: Position | undefined = chunk.from;
+    do {
+      const page = await host.store.list({ ...range, from });
+      own.push(...page);
+      from = positionAfter(page, range.limit);
+    } while (from !== undefined);
+    return { remote, missing, own: own.map((object) => ({ ...object, ...object.key })) };
   }
 
   /**
@@ -166,7 +274,6 @@ export class Backfill {
    * whether there were any.
    */
   async #repairSource(
-    chunk: PositionRange,
     { own, remote, missing }: ChunkListing,
     reference: readonly ScannedObject[] | undefined,
   ): Promise<boolean> {
@@ -174,7 +281,6 @@ export class Backfill {
     const [ownByName, referenceByName] = [byName(own), byName(reference ?? own)];
     let isOutdated = false;
     for (const { name, hash } of byName([...own, ...remote, ...(reference ?? [])]).values()) {
-      if (!isWithin(positionOf({ hash, name }), chunk)) continue;
       if (missing.some(({ object }) => object === name)) continue;
       const object = { object: name, hash };
       const stored = ownByName.get(name)?.version;
@@ -192,7 +298,7 @@ export class Backfill {
    * Pushes the objects that differ and returns those to remove. Returns undefined if a push failed.
    */
   async #reconcile(
-    peer: PgPeer,
+    transfer: Transfer,
     { own, remote, missing }: ChunkListing,
   ): Promise<readonly ObjectRef[] | undefined> {
     const { local, interval, writeBlocker } = this.#context;
@@ -208,8 +314,14 @@ export class Backfill {
     });
     // Push concurrently to share syncs, because client writes are blocked until the last one ends.
     const pushed = await Promise.all(
-      differing.map(({ name, hash, version }) =>
-        this.#pushObject(peer, { object: name, hash }, version),
+      differing.map((listed) =>
+        this.#throttled(transfer, listed, () =>
+          this.#pushObject(
+            transfer.peer,
+            { object: listed.name, hash: listed.hash },
+            listed.version,
+          ),
+        ),
       ),
     );
     if (!pushed.every((isPushed) => isPushed)) return undefined;
@@ -219,9 +331,10 @@ export class Backfill {
       .map(({ name, hash }) => ({ object: name, hash }));
   }
 
-  /** Returns false if the local object had to be repaired first or the target is down. */
+  /** Returns false if the local object had to be repaired first or backfill must pause. */
   async #pushObject(peer: PgPeer, object: ObjectRef, version: ObjectVersion): Promise<boolean> {
-    const { backend, recovery } = this.#context;
+    const { host, backend, recovery } = this.#context;
+    if (recovery.isAtUnfoundLimit || !hasBackfillSpace(host, peer.osd)) return false;
     if (await backend.backfill(peer, object, version)) return true;
     await recovery.recover(object, "backfill");
     return false;
@@ -241,20 +354,14 @@ function limitByMissing(missing: readonly MissingObject[]): Position | undefined
   return positions.sort(Buffer.compare)[MAX_MISSING_PER_CHUNK];
 }
 
-function byName(objects: readonly ScannedObject[]): Map<string, ScannedObject> {
+function byName(objects: readonly ScannedObject[]): Listing {
   return new Map(objects.map((object) => [object.name, object]));
 }
 
-async function scanAll(
-  context: Parameters<typeof scan>[0],
-  { from, until }: PositionRange,
-): Promise<ScannedObject[]> {
-  const objects: ScannedObject[] = [];
-  let next: Position | undefined = from;
-  for (;;) {
-    const page = await scan(context, { from: next, until });
-    objects.push(...page.objects);
-    if (compareEnds(page.until, until) === 0) return objects;
-    next = page.until;
-  }
+function listWithin(listing: Listing, range: PositionRange): ScannedObject[] {
+  return [...listing.values()].filter((object) => isWithin(positionOf(object), range));
+}
+
+function earlierEnd(left: Position | undefined, right: Position | undefined): Position | undefined {
+  return compareEnds(left, right) < 0 ? left : right;
 }

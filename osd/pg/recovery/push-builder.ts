@@ -19,9 +19,10 @@ const MAX_CHUNK_DATA_BYTES = 4 << 20;
 const MAX_CHUNK_OMAP_ENTRIES = 1_000;
 const MAX_CHUNK_OMAP_BYTES = 1 << 20;
 
-export interface RecoveryChunkWithPayload {
+export interface OutgoingChunk {
   readonly chunk: RecoveryChunk;
-  readonly payload: Uint8Array;
+  /** The chunk's data. Extents stay separate, so that they are neither copied nor hashed again. */
+  readonly parts: readonly Uint8Array[];
 }
 
 export interface OmapDelta {
@@ -29,9 +30,14 @@ export interface OmapDelta {
   readonly omapKeys: readonly Uint8Array[];
 }
 
-/** Returns the size of a chunk's data and omap entries, for throttling and statistics. */
-export function chunkBytes({ chunk, payload }: RecoveryChunkWithPayload): number {
-  return payload.byteLength + entryBytes(chunk.change.omapEntries);
+/** Returns the size of a chunk's data and omap entries, for statistics. */
+export function chunkBytes({ change }: RecoveryChunk): number {
+  return change.writes.reduce((sum, { length }) => sum + length, entryBytes(change.omapEntries));
+}
+
+/** Whether the chunk is a complete copy of an object. */
+export function isWholeObject({ change, next, isPartial }: RecoveryChunk): boolean {
+  return change.exists && change.resetsObject && next === undefined && !isPartial;
 }
 
 function entryBytes(entries: ObjectChange["omapEntries"]): number {
@@ -55,7 +61,7 @@ export async function buildRecoveryChunk(
   object: OpenObject,
   from: RecoveryCursor | undefined,
   delta: OmapDelta | undefined,
-): Promise<RecoveryChunkWithPayload | "corrupt"> {
+): Promise<OutgoingChunk | "corrupt"> {
   const { head } = object;
   if (head === undefined) return "corrupt";
   const cursor = from ?? { offset: 0 };
@@ -77,9 +83,9 @@ async function buildDataChunk(
   object: OpenObject,
   head: ObjectHead,
   offset: number,
-): Promise<RecoveryChunkWithPayload | "corrupt"> {
+): Promise<OutgoingChunk | "corrupt"> {
   const length = Math.min(MAX_CHUNK_DATA_BYTES, head.size - offset);
-  const data = await store.read(object, offset, length);
+  const data = await store.readParts(object, offset, length);
   if (data === "corrupt") return "corrupt";
   const end = offset + length;
   const change: ObjectChange = {
@@ -100,7 +106,7 @@ async function buildOmapChunk(
   object: OpenObject,
   head: ObjectHead,
   from: Uint8Array | undefined,
-): Promise<RecoveryChunkWithPayload> {
+): Promise<OutgoingChunk> {
   const omapEntries = await store.getRange(object, {
     from: from ?? EMPTY_BYTES,
     limit: MAX_CHUNK_OMAP_ENTRIES,
@@ -116,7 +122,7 @@ async function buildOmapChunk(
     size: head.size,
     omapEntries,
   };
-  return toRecoveryChunk(object, change, next && { offset: head.size, omapKey: next }, EMPTY_BYTES);
+  return toRecoveryChunk(object, change, next && { offset: head.size, omapKey: next }, []);
 }
 
 /** Returns undefined if the changed omap entries do not fit in one chunk. */
@@ -125,14 +131,14 @@ async function buildPartialChunk(
   object: OpenObject,
   head: ObjectHead,
   { omapKeys }: OmapDelta,
-): Promise<RecoveryChunkWithPayload | undefined> {
+): Promise<OutgoingChunk | undefined> {
   const values = await store.getOmapValues(object, omapKeys);
   const bytes = values.reduce((sum, value) => sum + (value?.byteLength ?? 0), 0);
   if (bytes > MAX_CHUNK_OMAP_BYTES) return undefined;
   const omapEntries = omapKeys.map((key, index) => ({ key, value: values[index] }));
   const change = { ...baseChange(head, false), keepBytes: head.size, size: head.size, omapEntries };
-  const { chunk, payload } = toRecoveryChunk(object, change, undefined, EMPTY_BYTES);
-  return { chunk: { ...chunk, isPartial: true }, payload };
+  const { chunk, parts } = toRecoveryChunk(object, change, undefined, []);
+  return { chunk: { ...chunk, isPartial: true }, parts };
 }
 
 function baseChange(head: ObjectHead, resetsObject: boolean): ObjectChange {
@@ -145,10 +151,10 @@ function toRecoveryChunk(
   { key }: OpenObject,
   change: ObjectChange,
   next: RecoveryCursor | undefined,
-  payload: Uint8Array,
-): RecoveryChunkWithPayload {
+  parts: readonly Uint8Array[],
+): OutgoingChunk {
   const chunk = { object: key.name, hash: key.hash, change, next, isPartial: false };
-  return { chunk, payload };
+  return { chunk, parts };
 }
 
 /** Extends a partial chunk's change to remove the attributes that the new version no longer has. */

@@ -12,10 +12,15 @@ import type { RecoveryChunk } from "../../message/peer-messages.ts";
 import type { Change, ObjectKey, ObjectStore, OpenObject } from "../../store/object-store.ts";
 import { IGNORE_CORRUPTION, type PgWriter } from "../backend/pg-writer.ts";
 import type { LocalPg } from "../state/local-pg.ts";
-import { type RecoveryChunkWithPayload, withoutOldAttributes } from "./push-builder.ts";
+import { isWholeObject, withoutOldAttributes } from "./push-builder.ts";
 
 /** "unexpected" means that the chunk is out of sequence and the sender must start over. */
 export type PushResult = "complete" | "more" | "unexpected";
+
+export interface IncomingChunk {
+  readonly chunk: RecoveryChunk;
+  readonly payload: Uint8Array;
+}
 
 interface IncomingObject {
   readonly temporary: OpenObject;
@@ -39,7 +44,7 @@ export class PushReceiver {
    * Versions other than `need` are rejected, because log merging could not roll them back.
    */
   async receive(
-    { chunk, payload }: RecoveryChunkWithPayload,
+    { chunk, payload }: IncomingChunk,
     need = this.#local.missing.get(chunk.object)?.need,
   ): Promise<PushResult> {
     const { object: name, hash, change, next, isPartial } = chunk;
@@ -72,6 +77,31 @@ export class PushReceiver {
       IGNORE_CORRUPTION,
     );
     incoming.temporary.close();
+    return "complete";
+  }
+
+  /** Stores whole objects in one transaction, or none of them. `payload` holds their data in order. */
+  async receiveBatch(chunks: readonly RecoveryChunk[], payload: Uint8Array): Promise<PushResult> {
+    const { missing, pg } = this.#local;
+    const pushes: Omit<Change, "object">[] = [];
+    let offset = 0;
+    for (const chunk of chunks) {
+      const { change } = chunk;
+      const isNeeded = meetsNeed(change.version, missing.get(chunk.object)?.need ?? change.version);
+      if (!isNeeded || !isWholeObject(chunk)) return "unexpected";
+      pushes.push({ change, payload: payload.subarray(offset, offset + change.size) });
+      offset += change.size;
+    }
+    if (offset !== payload.byteLength) return "unexpected";
+    for (const { object } of chunks) this.#drop(object);
+    await this.#writer.apply(
+      chunks.map(({ object: name, hash }) => ({ pool: pg.pool, hash, name })),
+      (objects) => ({
+        changes: pushes.map((push, index) => ({ ...push, object: objects[index] as OpenObject })),
+        records: chunks.flatMap(({ object, change }) => this.#clearMissing(object, change.version)),
+      }),
+      IGNORE_CORRUPTION,
+    );
     return "complete";
   }
 

@@ -6,10 +6,11 @@
  * client is waiting for bypasses the background scheduler.
  */
 
-import { EMPTY_BYTES } from "../../../cluster/base/bytes.ts";
+import { concatBytes } from "../../../cluster/base/bytes.ts";
 import type { OsdId } from "../../../cluster/base/ids.ts";
 import type { ObjectLocks } from "../../../cluster/base/object-locks.ts";
 import { type ObjectVersion, VERSION_ZERO } from "../../../cluster/message/object-version.ts";
+import type { BackgroundKind } from "../../scheduler/scheduler.ts";
 import type { PositionRange } from "../../store/position.ts";
 import type { ObjectRef } from "../../types/log-entry.ts";
 import type { WriteBlocker } from "../backend/chunk.ts";
@@ -19,13 +20,14 @@ import type {
   RecoveryCause,
   RecoveryOutcome,
 } from "../backend/pg-backend.ts";
-import { type PgContext, recordDamage, requestHeader } from "../backend/pg-context.ts";
+import { type PgContext, recordDamage, requestHeader, runInTurn } from "../backend/pg-context.ts";
 import type { PgPeer } from "../backend/pg-peer.ts";
 import { removalChange } from "../backend/pg-writer.ts";
 import type { Replication } from "../backend/replication.ts";
 import { isUndecided } from "../state/missing-set.ts";
 import { findLostOsds } from "../state/past-intervals.ts";
-import { chunkBytes, type RecoveryChunkWithPayload } from "./push-builder.ts";
+import { PushBatcher } from "./push-batcher.ts";
+import { chunkBytes, type OutgoingChunk } from "./push-builder.ts";
 import { PushReceiver, type PushResult } from "./push-receiver.ts";
 import { decideVersion, isVoteFor, listHolders, type Vote } from "./version-vote.ts";
 
@@ -46,6 +48,8 @@ export interface ActiveContext extends RecoveryContext {
 
 /** Delay before retrying a failed push or pull. */
 export const RETRY_MS = 100;
+/** A PG starts to recover objects for this long, and then lets another PG have a turn. */
+const TURN_MS = 200;
 
 export class Recovery {
   /** Missing objects for which no readable copy was found. */
@@ -53,6 +57,7 @@ export class Recovery {
   readonly backend: PgBackend;
   readonly #context: RecoveryContext;
   readonly #receiver: PushReceiver;
+  readonly #batchers = new Map<OsdId, PushBatcher>();
   readonly #running = new Map<string, Promise<RecoveryOutcome>>();
 
   constructor(context: RecoveryContext, createBackend: (recovery: Recovery) => PgBackend) {
@@ -162,8 +167,7 @@ export class Recovery {
     const change = { ...removalChange(VERSION_ZERO), resetsObject: true };
     const chunk = { ...object, change, next: undefined, isPartial: false };
     // The primary is last, so that the object stays missing if the interval ends first.
-    for (const osd of osds.toReversed())
-      await this.deliver(osd, { chunk, payload: EMPTY_BYTES }, "client");
+    for (const osd of osds.toReversed()) await this.deliver(osd, { chunk, parts: [] });
   }
 
   /**
@@ -216,22 +220,26 @@ export class Recovery {
    * Recovers missing objects, several at a time, until the rest are unfound or blocked by full
    * OSDs.
    */
-  async run(): Promise<void> {
+  async run(kind: BackgroundKind): Promise<void> {
     const { host, interval } = this.#context;
     const queue = this.#recoverableObjects();
-    // Request admission one at a time, so that the scheduler's queue is bounded by the number of
-    // PGs.
-    let admitted = Promise.resolve();
-    const work = async (): Promise<void> => {
-      for (let next = queue.next(); !next.done; next = queue.next()) {
-        admitted = admitted.then(() => host.admit("recovery", 0, interval.signal));
-        await admitted;
-        interval.throwIfEnded();
-        await this.#recoverLocked(next.value, "recovery");
+    let next = queue.next();
+    const work = async (untilMs: number): Promise<void> => {
+      while (!next.done && host.clock.nowMs() < untilMs) {
+        const object = next.value;
+        next = queue.next();
+        await this.#recoverLocked(object, "recovery");
         interval.throwIfEnded();
       }
     };
-    await Promise.all(Array.from({ length: host.settings.recoveriesMax }, work));
+    while (!next.done) {
+      await runInTurn(this.#context, kind, () => {
+        const untilMs = host.clock.nowMs() + TURN_MS;
+        return Promise.all(
+          Array.from({ length: host.settings.recoveriesMax }, () => work(untilMs)),
+        );
+      });
+    }
   }
 
   /** Whether backfill and reads must stop adding unfound objects to the missing set. */
@@ -250,25 +258,25 @@ export class Recovery {
    */
   async deliver(
     osd: OsdId,
-    next: RecoveryChunkWithPayload,
-    cause: RecoveryCause,
+    { chunk, parts }: OutgoingChunk,
     need?: ObjectVersion,
   ): Promise<PushResult | undefined> {
-    const { host, local, interval, peers } = this.#context;
-    const { chunk, payload } = next;
-    const bytes = chunkBytes(next);
+    const { host, interval, peers } = this.#context;
     interval.throwIfEnded();
-    if (cause !== "client") host.charge(cause, bytes);
-    const header = requestHeader(this.#context);
-    const push = { type: "push", ...header, logPosition: local.log.head.number, chunk } as const;
     const result =
       osd === host.self
-        ? await this.#receiver.receive(next, need)
-        : (await host.call(interval, osd, push, "pushed", payload))?.message.result;
+        ? await this.#receiver.receive({ chunk, payload: concatBytes(...parts) }, need)
+        : await this.#batcherFor(osd).push({ chunk, parts });
     interval.throwIfEnded();
-    if (result !== undefined) host.recordRecovery(Number(result === "complete"), bytes);
+    if (result !== undefined) host.recordRecovery(Number(result === "complete"), chunkBytes(chunk));
     if (result === "complete") peers.find((peer) => peer.osd === osd)?.missing.delete(chunk.object);
     return result;
+  }
+
+  #batcherFor(osd: OsdId): PushBatcher {
+    const batcher = this.#batchers.get(osd) ?? new PushBatcher(this.#context, osd);
+    this.#batchers.set(osd, batcher);
+    return batcher;
   }
 
   async #recoverLocked(object: ObjectRef, cause: RecoveryCause): Promise<void> {

@@ -13,7 +13,6 @@ import type {
   ClientRequest,
   ObjectCopies,
   PgBackend,
-  RecoveryCause,
   RecoveryOutcome,
   RestoreOptions,
 } from "../backend/pg-backend.ts";
@@ -56,13 +55,13 @@ export class ReplicatedBackend implements PgBackend {
 
   async restore(
     object: ObjectRef,
-    { cause, listTargets }: RestoreOptions,
+    { listTargets }: RestoreOptions,
   ): Promise<RecoveryOutcome | undefined> {
     const { local, interval } = this.#context;
     const missing = local.missing.get(object.object);
-    if (missing !== undefined && !(await this.#pull(missing, cause))) return "unfound";
+    if (missing !== undefined && !(await this.#pull(missing))) return "unfound";
     interval.throwIfEnded();
-    const pushed = await Promise.all(listTargets().map((peer) => this.#push(peer, object, cause)));
+    const pushed = await Promise.all(listTargets().map((peer) => this.#push(peer, object)));
     interval.throwIfEnded();
     if (pushed.every((isPushed) => isPushed)) return "recovered";
     // Either the local copy is corrupt, or a peer is down and the interval is about to end.
@@ -71,7 +70,7 @@ export class ReplicatedBackend implements PgBackend {
   }
 
   async backfill(target: PgPeer, object: ObjectRef, version: ObjectVersion): Promise<boolean> {
-    if (await this.#push(target, object, "backfill")) return true;
+    if (await this.#push(target, object)) return true;
     await this.#recovery.markCorrupt(object, version.number > 0 ? version : undefined);
     return false;
   }
@@ -111,11 +110,11 @@ export class ReplicatedBackend implements PgBackend {
     await writer.write([local.markMissing({ object, hash }, need)]);
     interval.throwIfEnded();
     const older = { object, hash, need: version, have: undefined, omapKeys: [] };
-    return await this.#pullFrom(osd, older, "client");
+    return await this.#pullFrom(osd, older);
   }
 
   /** Pushes the local object to a peer. The caller holds its lock or has blocked writes to it. */
-  async #push(peer: PgPeer, object: ObjectRef, cause: RecoveryCause): Promise<boolean> {
+  async #push(peer: PgPeer, object: ObjectRef): Promise<boolean> {
     const { host, local, interval } = this.#context;
     const { store } = host;
     const missing = peer.missing.get(object.object);
@@ -130,7 +129,7 @@ export class ReplicatedBackend implements PgBackend {
         const next = await buildRecoveryChunk(store, opened, cursor, delta);
         interval.throwIfEnded();
         if (next === "corrupt") return false;
-        const result = await this.#recovery.deliver(peer.osd, next, cause);
+        const result = await this.#recovery.deliver(peer.osd, next);
         if (result === undefined || result === "complete") return result === "complete";
         cursor = result === "unexpected" ? undefined : next.chunk.next;
         if (result === "more") continue;
@@ -144,7 +143,7 @@ export class ReplicatedBackend implements PgBackend {
   }
 
   /** Pulls the needed version from the first OSD that has it. */
-  async #pull(missing: MissingObject, cause: RecoveryCause): Promise<boolean> {
+  async #pull(missing: MissingObject): Promise<boolean> {
     const { peers, replication, mightHaveUnfound } = this.#context;
     const holders = peers
       .filter((peer) => peer.isBackfilled(missing) && !peer.missing.has(missing.object))
@@ -153,7 +152,7 @@ export class ReplicatedBackend implements PgBackend {
     const isCommitted = !replication.hasUncommittedWrite(missing.object);
     const damaged: OsdId[] = [];
     for (const osd of new Set([...holders, ...mightHaveUnfound()])) {
-      if (await this.#pullFrom(osd, missing, cause)) {
+      if (await this.#pullFrom(osd, missing)) {
         for (const holder of damaged) this.#recovery.reportDamage(holder, missing, true);
         await this.#recovery.markMissingOn(damaged, missing, missing.need);
         return true;
@@ -166,7 +165,6 @@ export class ReplicatedBackend implements PgBackend {
   async #pullFrom(
     osd: OsdId,
     { object, hash, need, have, omapKeys }: MissingObject,
-    cause: RecoveryCause,
   ): Promise<boolean> {
     const { host, interval } = this.#context;
     const header = { ...requestHeader(this.#context), object, hash, need };
@@ -178,8 +176,8 @@ export class ReplicatedBackend implements PgBackend {
       const response = await host.call(interval, osd, pull, "pulled");
       const chunk = response?.message.chunk;
       if (response === undefined || chunk === undefined) return false;
-      const { payload } = response;
-      const result = await this.#recovery.deliver(host.self, { chunk, payload }, cause, need);
+      const parts = [response.payload];
+      const result = await this.#recovery.deliver(host.self, { chunk, parts }, need);
       if (result === "complete") return true;
       if (result === "unexpected") isPartial = false;
       cursor = result === "unexpected" ? undefined : chunk.next;

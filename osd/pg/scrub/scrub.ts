@@ -24,7 +24,7 @@ import {
 import { xxh64, xxh64OfChunks } from "../../../cluster/wire/checksum.ts";
 import { decode, u64 } from "../../../cluster/wire/codec.ts";
 import { MAX_SCAN_OBJECTS, type ScrubbedObject } from "../../message/peer-messages.ts";
-import { OPERATION_COST_BYTES } from "../../scheduler/background.ts";
+import { OPERATION_COST_BYTES } from "../../scheduler/scheduler.ts";
 import type {
   ListedObject,
   ObjectHead,
@@ -36,7 +36,7 @@ import { type PositionRange, positionsOfPg } from "../../store/position.ts";
 import type { ObjectRef } from "../../types/log-entry.ts";
 import { countChunkObjects, MAX_CHUNK_OBJECTS, positionAfter } from "../backend/chunk.ts";
 import type { ObjectCopies } from "../backend/pg-backend.ts";
-import { requestHeader } from "../backend/pg-context.ts";
+import { requestHeader, runInTurn } from "../backend/pg-context.ts";
 import type { PgHost } from "../backend/pg-host.ts";
 import { parseFragmentHead } from "../backend/stored-fragment.ts";
 import type { ActiveContext } from "../recovery/recovery.ts";
@@ -91,7 +91,7 @@ export class Scrub {
       const found = await this.scrubChunk({ from, until: next ?? all.until }, options);
       // Only the last object of a deep scrub's chunk can have an omap.
       const omapBytes = listed[count - 1]?.omapBytes ?? 0;
-      if (options.isDeep && omapBytes > 0) host.charge("scrub", omapBytes);
+      if (options.isDeep && omapBytes > 0) host.recordScrub(omapBytes);
       if (found === undefined) return undefined;
       inconsistentCount += found.length;
       inconsistent.push(...found.slice(0, MAX_LISTED_INCONSISTENT - inconsistent.length));
@@ -108,13 +108,11 @@ export class Scrub {
   ): Promise<InconsistentObject[] | undefined> {
     const { host, local, interval, backend, recovery, writeBlocker } = this.#context;
     const { isDeep } = options;
-    await host.admit("scrub", 0, interval.signal);
-    interval.throwIfEnded();
-    return await writeBlocker.withWritesBlocked(chunk, async () => {
+    const compare = async (): Promise<InconsistentObject[] | undefined> => {
       const maps = await this.#collectMaps(chunk, isDeep);
       if (maps === undefined) return undefined;
       // Charge only the bytes actually read: small PGs hold far less than a full chunk.
-      if (isDeep) host.charge("scrub", dataReadCost(maps.get(host.self)));
+      if (isDeep) host.recordScrub(dataReadCost(maps.get(host.self)));
       const names = new Map([...maps.values()].flatMap((map) => [...map]));
       const inconsistent: InconsistentObject[] = [];
       for (const [name, { hash }] of names) {
@@ -138,7 +136,10 @@ export class Scrub {
         });
       }
       return inconsistent;
-    });
+    };
+    return await runInTurn(this.#context, "scrub", () =>
+      writeBlocker.withWritesBlocked(chunk, compare),
+    );
   }
 
   /** Collects each member's scrub map. Returns undefined if a member is down. */

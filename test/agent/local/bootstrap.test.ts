@@ -24,11 +24,10 @@ beforeEach(() => {
 afterEach(() => client.close());
 
 const INTERVAL = { who: "controller", name: "down-out-interval", text: "20s" };
-const BANDWIDTH = { who: "osd", name: "recovery-bandwidth-min", text: "16MiB" };
 
 test("creates settings and a user once, and does not change them on restart", async () => {
   const first = await bootstrapCluster(client, { id: "one", keyring, isLocal: true });
-  expect(await listCentralConfig(client)).toEqual([INTERVAL, BANDWIDTH]);
+  expect(await listCentralConfig(client)).toEqual([INTERVAL]);
   await removeCentral(client, INTERVAL);
   const again = await bootstrapCluster(client, { id: "two", keyring, isLocal: true });
   expect([again.accessKey, again.secretKey.reveal()]).toEqual([
@@ -36,13 +35,13 @@ test("creates settings and a user once, and does not change them on restart", as
     first.secretKey.reveal(),
   ]);
   expect((await readCluster(client))?.id).toBe("one");
-  expect(await listCentralConfig(client)).toEqual([BANDWIDTH]);
+  expect(await listCentralConfig(client)).toEqual([]);
 });
 
 test("applies additional settings to a new cluster", async () => {
   const settings = [{ who: "controller", name: "markdown-count-max", text: "9" }] as const;
   await bootstrapCluster(client, { id: "one", keyring, isLocal: true, settings });
-  expect(await listCentralConfig(client)).toEqual([INTERVAL, ...settings, BANDWIDTH]);
+  expect(await listCentralConfig(client)).toEqual([INTERVAL, ...settings]);
 });
 
 test("stores the settings before the daemons can see the cluster", async () => {
@@ -58,7 +57,7 @@ test("completes an interrupted initialization without overwriting settings", asy
   const interval = { ...INTERVAL, text: "1m" };
   await setCentralConfig(client, tables, interval);
   await bootstrapCluster(client, { id: "one", keyring, isLocal: true });
-  expect(await listCentralConfig(client)).toEqual([interval, BANDWIDTH]);
+  expect(await listCentralConfig(client)).toEqual([interval]);
 });
 
 test("a preset key replaces the default user's key, and stays once it is unset", async () => {

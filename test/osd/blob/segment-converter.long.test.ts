@@ -105,9 +105,9 @@ describe("a store with segments", () => {
 
   test("converts one segment at a time, once it fits", async () => {
     await convert({ hasSpaceFor: async () => false });
-    const steps: number[][] = [];
-    await convert({ throttle: async (bytes) => void steps.push([bytes, await countSegments()]) });
-    expect(steps).toEqual([3, 2, 1].map((count) => [60_000, count]));
+    const steps: number[] = [];
+    await convert({ throttle: async () => void steps.push(await countSegments()) });
+    expect(steps).toEqual([3, 2, 1]);
     await expectConverted(directory);
     await stores.blobs.delete([500]);
     await expectBlobs(without(500));

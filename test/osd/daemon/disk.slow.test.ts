@@ -63,21 +63,21 @@ describe("SpaceReclaimer", () => {
   function start(isAdmitting = true) {
     const sweep = vi.fn(async () => {});
     const rounds: ReclaimOptions[] = [];
-    const admitted: number[] = [];
+    const events: string[] = [];
     const reclaimer = new SpaceReclaimer({
       store: { reclaim: (options) => new Promise(() => rounds.push(options)), sweep },
       scheduler: {
-        admit: (_, bytes, signal) =>
+        admit: (_, signal) =>
           new Promise((resolve, reject) => {
             signal?.addEventListener("abort", () => reject(signal.reason));
-            admitted.push(bytes);
-            if (isAdmitting) resolve();
+            events.push("admit");
+            if (isAdmitting) resolve({ hasClients: true, end: () => events.push("end") });
           }),
       },
       log: SILENT_LOG,
       fail: () => {},
     });
-    return { reclaimer, rounds, admitted, sweep };
+    return { reclaimer, rounds, events, sweep };
   }
 
   test("a running round stops being urgent once the disk has room", () => {
@@ -120,17 +120,18 @@ describe("SpaceReclaimer", () => {
     reclaimer.recordWrite(1e7);
     await vi.waitUntil(() => rounds.length > 0);
     expect(rounds.map((round) => round.maxGarbageBytes?.())).toEqual([1e8]);
-    const pause = rounds[0]?.throttle(1e7);
+    const pause = rounds[0]?.throttle();
     reclaimer.recordWrite(1e7);
     await pause;
     expect([rounds.length, sweep.mock.calls.length]).toEqual([1, 2]);
   });
 
-  test("charges all compaction I/O to the background scheduler", async () => {
-    const { reclaimer, rounds, admitted } = start();
+  test("runs each step of a round in its own turn", async () => {
+    const { reclaimer, rounds, events } = start();
     reclaimer.tick(3_000, { commits: 0, isUrgent: false });
-    await rounds[0]?.throttle(9 << 20);
-    expect(admitted).toEqual([4 << 20, 4 << 20, 1 << 20]);
+    await rounds[0]?.throttle();
+    await rounds[0]?.throttle();
+    expect(events).toEqual(["admit", "end", "admit"]);
   });
 });
 

@@ -37,8 +37,8 @@ test("a report has the activity since the previous one and the current slow oper
   advance(10);
   write.end(100);
   read.end(7);
-  activity.recordCommit(100, 4);
-  activity.recordCommit(100, 8);
+  activity.recordCommit(4);
+  activity.recordCommit(8);
   activity.recordRecovery(1, 50);
   const all = {
     slowOps: 0,
@@ -61,7 +61,7 @@ test("a report has the activity since the previous one and the current slow oper
 
 test("client reads and writes throttle background work", async () => {
   for (const serve of [
-    (activity: OsdActivity) => activity.recordCommit(1, 500),
+    (activity: OsdActivity) => activity.recordCommit(500),
     (activity: OsdActivity, advance: (ms: number) => void) => {
       const operation = activity.begin("read", () => "");
       advance(500);
@@ -70,8 +70,8 @@ test("client reads and writes throttle background work", async () => {
   ]) {
     const { activity, advance } = createActivity();
     serve(activity, advance);
-    await activity.scheduler.admit("trim", 8 << 20);
-    void activity.scheduler.admit("trim", 1);
+    await activity.scheduler.admit("trim");
+    void activity.scheduler.admit("trim");
     expect(activity.scheduler.waitingCount("trim")).toBe(1);
   }
 });

@@ -19,6 +19,7 @@ import { type Log, SILENT_LOG } from "../../../cluster/base/log.ts";
 import type { ErasureProfile } from "../../../cluster/erasure/profile.ts";
 import type { Write } from "../../../cluster/kv/store.ts";
 import type { EpochRecord } from "../../../cluster/map/epoch-record.ts";
+import { ALL_FEATURES, type Feature } from "../../../cluster/map/features.ts";
 import { diffMaps, nextEpoch, toIncremental } from "../../../cluster/map/incremental.ts";
 import type { Fullness, OsdInfo } from "../../../cluster/map/osd-info.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
@@ -69,6 +70,7 @@ export interface PgClusterOptions {
   readonly erasure?: ErasureProfile;
   /** The initial up set of the first PG. */
   readonly upmap?: readonly OsdId[];
+  readonly features?: ReadonlySet<Feature>;
   readonly logEntries?: number;
   readonly settings?: Partial<OsdSettings>;
 }
@@ -93,7 +95,7 @@ export class PgCluster implements OsdEnvironment {
   readonly #records: PublishedMap[] = [];
   /** Called for every message. Returning true drops it. */
   shouldDrop: (message: OsdMessage, from: PeerName, to: OsdId) => boolean = () => false;
-  admit: () => Promise<void> = () => Promise.resolve();
+  admit: (kind: string) => Promise<void> = () => Promise.resolve();
   /** Unless a test has damaged a disk, `get` fails after a repair, which would be hiding a bug. */
   hasInjectedDamage = false;
   /**
@@ -118,6 +120,7 @@ export class PgCluster implements OsdEnvironment {
         pools: [{ pgNum, ...redundancy }],
         edit: (map) => ({
           ...map,
+          features: options.features ?? ALL_FEATURES,
           erasureProfiles: new Map(erasure && [[POOL, erasure]]),
           pgUpmap: pgTable(options.upmap ? [[this.pg, options.upmap]] : []),
           creating: pgTable(this.#pgs(pgNum).map((pg) => [pg, epoch(1)])),
@@ -284,7 +287,7 @@ export class PgCluster implements OsdEnvironment {
 
   /** Restarts OSDs and waits until they rejoin, but drops pushes so that they stay stale. */
   async restartWithoutRecovery(ids: readonly OsdId[]): Promise<void> {
-    this.shouldDrop = ({ type }) => type === "push";
+    this.shouldDrop = ({ type }) => type === "push" || type === "pushBatch";
     for (const id of ids) await this.restart(id);
     await this.until(
       "a full acting set",

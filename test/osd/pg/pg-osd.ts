@@ -108,7 +108,7 @@ export interface OsdEnvironment {
   readonly scheduler: Scheduler;
   readonly options: { readonly logEntries?: number; readonly settings?: Partial<OsdSettings> };
   /** Resolves when the scheduler admits background work (recovery, backfill or scrub). */
-  admit(): Promise<void>;
+  admit(kind: string): Promise<void>;
   createLog(osd: OsdId): Log;
   send(from: PeerName, to: OsdId, request: WireMessage): void;
   /** Resolves to undefined on a timeout, including when a message is dropped. */
@@ -353,9 +353,9 @@ export class PgOsd {
         this.leases.untilMs(members, { since, mapEpoch: maps.map.epoch }),
       grantedUntilMs: (osd) => this.leases.grantedUntilMs(osd),
       renewLeases: (members) => this.#renewLeases(members),
-      admit: () => cluster.admit(),
+      admit: (kind) => cluster.admit(kind).then(() => ({ hasClients: true, end: () => {} })),
       recordCommit: () => {},
-      charge: (_, bytes) => {
+      recordScrub: (bytes) => {
         this.chargedBytes += bytes;
       },
       canExtendLogs: () => this.pgs.canExtendLogs(),

@@ -32,6 +32,19 @@ describe("a delayed duplicate", () => {
     expect(await cluster.dataOn(third, "a")).toBe(expected);
   });
 
+  test("of a batch does not undo a later write to one of its objects", async () => {
+    const cluster = await PgCluster.start({ osds: 3 });
+    const [, , third] = cluster.acting as ThreeOsds;
+    cluster.stop(third);
+    await cluster.putAll(["a", "b", "c", "d"], "one");
+    vi.spyOn(cluster, "request");
+    await cluster.restart(third);
+    await cluster.untilClean();
+    await cluster.put("c", "two");
+    await redeliver(cluster, "pushBatch");
+    expect(await cluster.dataOn(third, "c")).toBe("two");
+  });
+
   test("of a backfill update does not remove an object that was created again", async () => {
     const cluster = await PgCluster.start({ osds: 3, logEntries: 50 });
     const [, , third] = cluster.acting as ThreeOsds;

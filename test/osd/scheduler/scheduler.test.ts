@@ -1,165 +1,161 @@
-/**
- * Runs the scheduler against a model disk: one FIFO queue with a fixed cost per operation and per
- * byte.
- */
-import { expect, test } from "vitest";
+/** Runs the scheduler against a model disk, which serves one request at a time. */
+import { describe, expect, test } from "vitest";
 import { loadConfig } from "../../../cluster/config/config.ts";
 import { osdConfig } from "../../../osd/config/osd-config.ts";
-import { BACKGROUND_KINDS, type BackgroundKind } from "../../../osd/scheduler/background.ts";
-import { MAX_QUEUED_ITEMS, Scheduler } from "../../../osd/scheduler/scheduler.ts";
+import {
+  BACKGROUND_KINDS,
+  type BackgroundKind,
+  MAX_TURN_MS,
+  MAX_TURNS,
+  Scheduler,
+} from "../../../osd/scheduler/scheduler.ts";
 import { virtualClock } from "../../harness/virtual-clock.ts";
 import { Scheduler as VirtualTime } from "../../sim/engine/scheduler.ts";
 
 const MIB = 2 ** 20;
 const SETTINGS = loadConfig(osdConfig, {}).values;
-const ITEM_BYTES = MIB / 4;
-const OPERATION_MS = 0.25;
-const DISK_BYTES_PER_MS = (256 * MIB) / 1_000;
+/** A turn keeps the disk as busy as this many client requests. */
+const TURN_REQUESTS = 8;
 
 class Fixture {
   readonly time = new VirtualTime();
   readonly clock = virtualClock(this.time);
-  readonly scheduler: Scheduler;
-  readonly latencies: number[] = [];
-  readonly movedBytes = { recovery: 0, backfill: 0, scrub: 0, trim: 0 };
+  readonly scheduler = new Scheduler({ clock: this.clock, settings: SETTINGS });
+  readonly #requestMs: number;
+  readonly #diskMs = new Map<string, number>();
   #diskFreeMs = 0;
 
-  constructor(settings: Partial<typeof SETTINGS> = {}) {
-    this.scheduler = new Scheduler({ clock: this.clock, settings: { ...SETTINGS, ...settings } });
+  constructor(requestMs = 2) {
+    this.#requestMs = requestMs;
   }
 
-  #disk(bytes: number): Promise<void> {
-    const startMs = Math.max(this.#diskFreeMs, this.time.nowMs);
-    this.#diskFreeMs = startMs + OPERATION_MS + bytes / DISK_BYTES_PER_MS;
-    return this.#pause(this.#diskFreeMs - this.time.nowMs);
+  pause(durationMs: number): Promise<void> {
+    return new Promise((resolve) => void this.clock.after(durationMs, resolve));
   }
 
-  #pause(durationMs: number): Promise<void> {
-    return new Promise((resolve) => {
-      this.clock.after(durationMs, resolve);
-    });
+  advance(durationMs: number): Promise<unknown> {
+    this.clock.after(durationMs, () => {});
+    return this.time.run(() => false, this.time.nowMs + durationMs);
   }
 
-  /** A client that issues one operation at a time. */
-  async client({ bytes, pauseMs = 0 }: { bytes: number; pauseMs?: number }): Promise<never> {
+  #useDisk(user: string, durationMs: number): Promise<void> {
+    this.#diskMs.set(user, (this.#diskMs.get(user) ?? 0) + durationMs);
+    this.#diskFreeMs = Math.max(this.#diskFreeMs, this.time.nowMs) + durationMs;
+    return this.pause(this.#diskFreeMs - this.time.nowMs);
+  }
+
+  async client(pauseMs = 0): Promise<never> {
     for (;;) {
       const startMs = this.time.nowMs;
-      await this.#disk(bytes);
-      const latencyMs = this.time.nowMs - startMs;
-      this.latencies.push(latencyMs);
-      this.scheduler.recordClientOperation(bytes, latencyMs);
-      if (pauseMs > 0) await this.#pause(pauseMs);
+      await this.#useDisk("client", this.#requestMs);
+      this.scheduler.recordClientOperation(this.time.nowMs - startMs);
+      if (pauseMs > 0) await this.pause(pauseMs);
     }
   }
 
-  /** A background worker that processes one item at a time. */
-  async work(kind: BackgroundKind): Promise<never> {
+  async work(kind: BackgroundKind, scrubbedBytes = 0): Promise<never> {
     for (;;) {
-      await this.scheduler.admit(kind, ITEM_BYTES);
-      await this.#disk(ITEM_BYTES);
-      this.movedBytes[kind] += ITEM_BYTES;
+      const turn = await this.scheduler.admit(kind);
+      await this.#useDisk(kind, TURN_REQUESTS * this.#requestMs);
+      this.scheduler.recordScrub(scrubbedBytes);
+      turn.end();
     }
   }
 
-  /**
-   * After a warm-up, measures client operations per second, their p99 latency, and background
-   * MiB/s.
-   */
-  async measure(): Promise<{ operations: number; p99Ms: number; movedMib: number }> {
-    await this.time.run(() => false, 2_000);
-    this.latencies.length = 0;
-    const before = Object.values(this.movedBytes).reduce((sum, bytes) => sum + bytes);
-    await this.time.run(() => false, 4_000);
-    const sorted = this.latencies.toSorted((left, right) => left - right);
-    const after = Object.values(this.movedBytes).reduce((sum, bytes) => sum + bytes);
-    return {
-      operations: sorted.length / 2,
-      p99Ms: sorted[Math.floor(sorted.length * 0.99)] ?? 0,
-      movedMib: (after - before) / MIB / 2,
-    };
+  /** Returns the share of the disk's time that each user gets, after a warm-up. */
+  async measure(): Promise<(user: BackgroundKind | "client") => number> {
+    await this.advance(2_000);
+    this.#diskMs.clear();
+    const durationMs = 1_000 * this.#requestMs;
+    await this.advance(durationMs);
+    return (user) => (this.#diskMs.get(user) ?? 0) / durationMs;
   }
 }
 
-function measureLoad(load: { clients: number; workers: number; bytes?: number; pauseMs?: number }) {
+describe.each([1, 10])("on a disk that takes %i ms per request", (requestMs) => {
+  function measure(kinds: readonly BackgroundKind[], clientCount: number) {
+    const fixture = new Fixture(requestMs);
+    for (let index = 0; index < clientCount; index++) void fixture.client();
+    for (const kind of kinds) void fixture.work(kind);
+    return fixture.measure();
+  }
+
+  test("background work gets the entire disk when there are no clients", async () => {
+    expect((await measure(["trim"], 0))("trim")).toBeGreaterThan(0.98);
+  });
+
+  test("beside a busy client, work gets more time the fewer copies are left", async () => {
+    const shares: number[] = [];
+    for (const kind of ["scrub", "backfill", "recovery", "critical"] as const)
+      shares.push((await measure([kind], 1))(kind));
+    expect(shares[0]).toBeCloseTo(SETTINGS.backgroundShare, 1);
+    expect(shares[1]).toBeGreaterThan(1 / 3);
+    expect([...new Set(shares)].sort()).toEqual(shares);
+  });
+
+  test("many PGs get no more time than one", async () => {
+    expect((await measure(Array(20).fill("trim"), 4))("client")).toBeGreaterThan(0.8);
+  });
+
+  test("every kind of work makes progress under heavy client load", async () => {
+    const shareOf = await measure(BACKGROUND_KINDS, 64);
+    for (const kind of BACKGROUND_KINDS) expect(shareOf(kind)).toBeGreaterThan(0);
+  });
+});
+
+test("background work uses the time that a light client leaves idle", async () => {
   const fixture = new Fixture();
-  for (let index = 0; index < load.clients; index++) {
-    void fixture.client({ bytes: load.bytes ?? 4_096, pauseMs: load.pauseMs ?? 0 });
+  void fixture.client(50);
+  void fixture.work("trim");
+  expect((await fixture.measure())("trim")).toBeGreaterThan(0.5);
+});
+
+test("scrub keeps to its bandwidth on an idle OSD", async () => {
+  const fixture = new Fixture();
+  void fixture.work("scrub", MIB);
+  // 32 MiB/s allow 30 turns per second, each of 16 ms.
+  expect((await fixture.measure())("scrub")).toBeCloseTo(0.48, 1);
+});
+
+test("turns are limited in number, and expire if they never end", async () => {
+  const fixture = new Fixture();
+  for (let count = 0; count <= MAX_TURNS; count++) void fixture.scheduler.admit("recovery");
+  await fixture.advance(MAX_TURN_MS - 1);
+  expect(fixture.scheduler.waitingCount("recovery")).toBe(1);
+  await fixture.advance(2);
+  expect(fixture.scheduler.waitingCount("recovery")).toBe(0);
+});
+
+describe("work that waits for a long rest", () => {
+  async function start(signal?: AbortSignal) {
+    const fixture = new Fixture();
+    const { scheduler } = fixture;
+    const turn = await scheduler.admit("trim");
+    await fixture.advance(2_000);
+    scheduler.recordClientOperation(2_000);
+    turn.end();
+    const admitted = scheduler.admit("trim", signal);
+    expect(scheduler.waitingCount("trim")).toBe(1);
+    return { fixture, scheduler, admitted };
   }
-  for (let index = 0; index < load.workers; index++) void fixture.work("recovery");
-  return fixture.measure();
-}
 
-test("background work gets the entire disk when there are no clients", async () => {
-  const { movedMib } = await measureLoad({ clients: 0, workers: 4 });
-  expect(movedMib).toBeGreaterThan(195);
-});
+  test("starts when the clients leave", async () => {
+    const { fixture, scheduler } = await start();
+    await fixture.advance(2_000);
+    expect(scheduler.waitingCount("trim")).toBe(0);
+  });
 
-test.each([
-  ["small", 4_096],
-  ["large", MIB],
-])(
-  "busy clients with %s operations keep about 90 percent of their throughput",
-  async (_, bytes) => {
-    const baseline = await measureLoad({ clients: 16, workers: 0, bytes });
-    const shared = await measureLoad({ clients: 16, workers: 16, bytes });
-    expect(shared.operations / baseline.operations).toBeGreaterThan(0.88);
-    expect(shared.p99Ms / baseline.p99Ms).toBeLessThan(2);
-    // Background work gets a tenth of the disk bandwidth.
-    expect(shared.movedMib).toBeGreaterThan(17);
-  },
-);
+  test("starts when the settings change", async () => {
+    const { scheduler } = await start();
+    scheduler.setSettings({ ...SETTINGS, backgroundShare: 0.5 });
+    expect(scheduler.waitingCount("trim")).toBe(0);
+  });
 
-test("background work uses idle capacity with little effect on clients", async () => {
-  const load = { clients: 4, pauseMs: 50 };
-  const baseline = await measureLoad({ ...load, workers: 0 });
-  const shared = await measureLoad({ ...load, workers: 4 });
-  expect(shared.operations / baseline.operations).toBeGreaterThan(0.95);
-  expect(shared.movedMib).toBeGreaterThan(50);
-});
-
-test("every kind of work makes progress under heavy client load", async () => {
-  const fixture = new Fixture({ backgroundShare: 0.01, recoveryBandwidthMin: 4 * MIB });
-  for (let index = 0; index < 64; index++) void fixture.client({ bytes: 4_096 });
-  for (const kind of BACKGROUND_KINDS) void fixture.work(kind);
-  const { movedMib } = await fixture.measure();
-  // A fifth of each item's cost is fixed overhead.
-  expect(movedMib).toBeGreaterThan(4 * 0.75);
-  for (const kind of BACKGROUND_KINDS) expect(fixture.movedBytes[kind]).toBeGreaterThan(0);
-});
-
-test("raising the background share applies immediately to queued work", async () => {
-  const fixture = new Fixture({ recoveryBandwidthMin: 64 << 10 });
-  for (let index = 0; index < 16; index++) void fixture.client({ bytes: 4_096 });
-  for (let index = 0; index < 8; index++) void fixture.work("recovery");
-  await fixture.time.run(() => false, 1_000);
-  fixture.scheduler.setSettings({ ...SETTINGS, backgroundShare: 0.5 });
-  const { operations } = await fixture.measure();
-  expect(operations).toBeLessThan(2_600);
-});
-
-/** Returns a fixture in which clients are busy and the background budget is used up. */
-async function startBusyFixture(): Promise<Fixture> {
-  const fixture = new Fixture({ recoveryBandwidthMin: 64 << 10 });
-  fixture.scheduler.recordClientOperation(0, 10_000);
-  await fixture.scheduler.admit("trim", 4 * MIB);
-  return fixture;
-}
-
-test("an aborted request leaves the queue", async () => {
-  const { scheduler } = await startBusyFixture();
-  const abort = new AbortController();
-  const waiting = scheduler.admit("scrub", 1, abort.signal);
-  expect(scheduler.waitingCount("scrub")).toBe(1);
-  abort.abort(new Error("enough"));
-  await expect(waiting).rejects.toThrow("enough");
-  expect(scheduler.waitingCount("scrub")).toBe(0);
-  await expect(scheduler.admit("scrub", 1, abort.signal)).rejects.toThrow("enough");
-});
-
-test("rejects requests when the queue is full", async () => {
-  const { scheduler } = await startBusyFixture();
-  for (let count = 0; count < MAX_QUEUED_ITEMS; count++) void scheduler.admit("trim", 1);
-  await expect(scheduler.admit("trim", 1)).rejects.toMatchObject({ code: "OVERLOADED" });
-  scheduler.close();
-  expect(scheduler.waitingCount("trim")).toBe(0);
+  test("leaves the queue when it is aborted", async () => {
+    const abort = new AbortController();
+    const { scheduler, admitted } = await start(abort.signal);
+    abort.abort();
+    await expect(admitted).rejects.toBe(abort.signal.reason);
+    expect(scheduler.waitingCount("trim")).toBe(0);
+  });
 });

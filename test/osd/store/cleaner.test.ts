@@ -12,7 +12,7 @@ function createCleaner(percentages: readonly number[], spareBytes = 2 ** 40) {
   for (const [unit, garbage] of percentages.entries()) {
     units.set(`${unit}`, { liveBytes: (100 - garbage) * MIB, garbageBytes: garbage * MIB });
   }
-  const state = { cleaned: [] as number[], throttledBytes: 0, afterBatch: async () => {} };
+  const state = { cleaned: [] as number[], throttleCount: 0, afterBatch: async () => {} };
   const clean = async (unit: string, { onCopied }: CleanOptions = {}) => {
     const { liveBytes = 0 } = units.get(unit) ?? {};
     for (let copied = 0; copied < liveBytes; copied += MIB) {
@@ -30,8 +30,8 @@ function createCleaner(percentages: readonly number[], spareBytes = 2 ** 40) {
       hasSpaceFor: async (bytes) => bytes <= spareBytes,
     },
   );
-  const throttle = async (bytes: number) => {
-    state.throttledBytes += bytes;
+  const throttle = async () => {
+    state.throttleCount += 1;
   };
   const run = (mode = "busy", nearfullBytes = 2 ** 40) =>
     cleaner.run({
@@ -52,7 +52,7 @@ test.each([
   const { state, run } = createCleaner([1, 50, 5, 95, 13]);
   await run(mode);
   expect(state.cleaned).toEqual(expected);
-  expect(state.throttledBytes / MIB).toBe(expected.reduce((sum, each) => sum + 100 - each, 0));
+  expect(state.throttleCount).toBe(expected.reduce((sum, each) => sum + 100 - each, 0));
 });
 
 test.each([
@@ -85,6 +85,6 @@ test("paces writers by its progress, and releases them when it fails", async () 
   expect(admitted).toEqual(
     admitted.map((_, batch) => Math.ceil((BURST_BYTES / MIB + batch) / 1.25)),
   );
-  expect(state.throttledBytes).toBe(0);
+  expect(state.throttleCount).toBe(0);
   await Promise.all(writes);
 });

@@ -103,6 +103,9 @@ export class DurabilityChecker {
       replica().requireActivation(request);
     } else if (request.type === "push" && response.type === "pushed") {
       if (response.result === "complete") replica().requirePush(request);
+    } else if (request.type === "pushBatch" && response.type === "pushed") {
+      if (response.result === "complete")
+        for (const chunk of request.chunks) replica().requirePush({ ...request, chunk });
     } else if (request.type === "backfillProgress" && response.type === "done") {
       replica().requireBackfill(request);
     } else if (request.type === "history" && response.type === "done") {
@@ -216,7 +219,7 @@ class DurableReplica {
     }
   }
 
-  requirePush({ chunk, logPosition }: OsdMessageOf<"push">): void {
+  requirePush({ chunk, logPosition }: Omit<OsdMessageOf<"push">, "type">): void {
     this.#requireObject(chunk, chunk.change.exists ? chunk.change.version : undefined, logPosition);
   }
 

@@ -105,7 +105,7 @@ test("a partial copy is not used if a former member goes down while it is querie
 
 test("a partial backfill restarts when the PG falls back to an older log", async () => {
   const cluster = await PgCluster.start({ osds: 3, size: 2, minSize: 1, logEntries: 50 });
-  const names = Array.from({ length: 100 }, (_, index) => `o${index}`);
+  const names = Array.from({ length: 300 }, (_, index) => `o${index}`);
   await cluster.putAll(names, "old");
   const [first, second] = cluster.acting as TwoOsds;
   cluster.stop(second);
@@ -114,7 +114,7 @@ test("a partial backfill restarts when the PG falls back to an older log", async
   let count = 0;
   cluster.admit = () => {
     count += 1;
-    return count <= 2 ? Promise.resolve() : new Promise(() => {});
+    return count <= 1 ? Promise.resolve() : new Promise(() => {});
   };
   cluster.setWeight(second, 0);
   const hasBackfillStarted = () =>

@@ -1,5 +1,6 @@
 import { expect, test } from "vitest";
 import { type OsdId, osdId } from "../../../../cluster/base/ids.ts";
+import { ALL_FEATURES, BASELINE } from "../../../../cluster/map/features.ts";
 import { PgPeer } from "../../../../osd/pg/backend/pg-peer.ts";
 import { NOTHING_BACKFILLED } from "../../../../osd/pg/state/pg-info.ts";
 import { positionOf } from "../../../../osd/store/position.ts";
@@ -38,12 +39,12 @@ test("backfill copies and removes objects, including those that change meanwhile
   }
 });
 
-test("backfill throttles omap data and blocks one object with an omap at a time", async () => {
+test("backfill blocks one object with an omap at a time", async () => {
   const cluster = await PgCluster.start({ osds: 4 });
   const entries = [{ key: Uint8Array.of(1), value: new Uint8Array(10_000) }];
   for (const name of ["a", "b", "c"])
     await cluster.execute(name, [{ type: "setOmapValues", entries }]);
-  const [primary, , leaving] = cluster.acting as ThreeOsds;
+  const [, , leaving] = cluster.acting as ThreeOsds;
   let chunkCount = 0;
   cluster.shouldDrop = ({ type }) => {
     if (type === "backfillProgress") chunkCount += 1;
@@ -55,8 +56,72 @@ test("backfill throttles omap data and blocks one object with an omap at a time"
     () => !cluster.acting.includes(leaving) && chunkCount > 0,
   );
   await cluster.untilClean();
-  expect(cluster.osds.get(primary)?.chargedBytes).toBeGreaterThan(30_000);
   expect(chunkCount).toBeGreaterThanOrEqual(3);
+});
+
+/** Stores objects, and moves their PG to the OSD that it returns. */
+async function startMove(cluster: PgCluster, names = NAMES): Promise<OsdId> {
+  await cluster.putAll(names, "old");
+  const [target] = [...cluster.osds.keys()].filter((osd) => !cluster.acting.includes(osd));
+  cluster.setWeight((cluster.acting as ThreeOsds)[2], 0);
+  return target as OsdId;
+}
+
+test("clients can change a chunk while it is pushed, and the target gets their changes", async () => {
+  const cluster = await PgCluster.start({ osds: 4 });
+  await cluster.put("large", "x".repeat(300_000));
+  cluster.shouldDrop = (message) => message.type === "push" && message.chunk.object === "large";
+  const target = await startMove(cluster, ["changed", "removed"]);
+  await cluster.advance(3_000);
+  expect(await cluster.dataOn(target, "removed")).toBe("old");
+  await cluster.putAll(["changed", "added"], "new");
+  await cluster.execute("removed", [{ type: "remove" }]);
+  cluster.shouldDrop = () => false;
+  await cluster.untilClean();
+  for (const name of ["changed", "added"]) expect(await cluster.dataOn(target, name)).toBe("new");
+  expect(await cluster.dataOn(target, "removed")).toBeUndefined();
+});
+
+test.each([
+  { features: ALL_FEATURES, isBatched: true },
+  { features: new Set(BASELINE), isBatched: false },
+])(
+  "pushes each object once, and scans once (batches: $isBatched)",
+  async ({ features, isBatched }) => {
+    const cluster = await PgCluster.start({ osds: 4, features });
+    const names = Array.from({ length: 300 }, (_, index) => `o${index}`);
+    const requests: string[][] = [];
+    let scanCount = 0;
+    cluster.shouldDrop = (message) => {
+      if (message.type === "push") requests.push([message.chunk.object]);
+      if (message.type === "pushBatch") requests.push(message.chunks.map(({ object }) => object));
+      if (message.type === "scan") scanCount += 1;
+      return false;
+    };
+    const target = await startMove(cluster, names);
+    await cluster.until("the first push", () => requests.length > 0);
+    await cluster.untilClean();
+    expect(requests.flat().sort()).toEqual(names.toSorted());
+    if (isBatched) expect(requests.length).toBeLessThan(names.length / 4);
+    else expect(requests).toHaveLength(names.length);
+    // One scan of the target, and one of a replica.
+    expect(scanCount).toBe(2);
+    for (const name of names) expect(await cluster.dataOn(target, name)).toBe("old");
+  },
+);
+
+test("a chunk stops when the target reaches its failsafe limit", async () => {
+  const cluster = await PgCluster.start({ osds: 4 });
+  const primary = cluster.osd(cluster.acting[0] as OsdId);
+  cluster.shouldDrop = ({ type }, _, to) => {
+    if (type === "push") primary.failsafeFullOsds.add(to);
+    return false;
+  };
+  const target = await startMove(cluster);
+  await cluster.until("toofull", () => cluster.primary?.isBackfillTooFull === true);
+  await cluster.advance(3_000);
+  const stored = await Promise.all(NAMES.map((name) => cluster.dataOn(target, name)));
+  expect(stored.filter(Boolean).length).toBeLessThan(NAMES.length / 2);
 });
 
 test("backfill waits while the target is backfillfull", async () => {
@@ -130,8 +195,8 @@ test.each(["Recovery", "Backfill"] as const)(
 );
 
 test.each([
-  [200, 3],
-  [900, 5],
+  [200, 1],
+  [1_100, 2],
 ])("backfill passes %i unchanged objects in %i chunks", async (length, expected) => {
   const cluster = await PgCluster.start({ osds: 3, logEntries: 50 });
   await cluster.putAll(

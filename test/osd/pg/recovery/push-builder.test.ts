@@ -48,8 +48,9 @@ async function push(
   for (let count = 1; ; count++) {
     const next = await buildRecoveryChunk(from, object, cursor, delta);
     if (next === "corrupt") return next;
-    expect(next.payload.byteLength).toBeLessThanOrEqual(MESSAGE_LIMITS.maxPayloadSize);
-    const result = await receiver.receive(next);
+    const payload = Buffer.concat(next.parts);
+    expect(payload.byteLength).toBeLessThanOrEqual(MESSAGE_LIMITS.maxPayloadSize);
+    const result = await receiver.receive({ chunk: next.chunk, payload });
     if (result === "complete") return count;
     if (result === "unexpected") delta = undefined;
     cursor = result === "unexpected" ? undefined : next.chunk.next;

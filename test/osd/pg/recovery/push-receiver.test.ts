@@ -3,7 +3,7 @@ import { EMPTY_BYTES, utf8 } from "../../../../cluster/base/bytes.ts";
 import { xxh64 } from "../../../../cluster/wire/checksum.ts";
 import type { RecoveryChunk } from "../../../../osd/message/peer-messages.ts";
 import { PgWriter } from "../../../../osd/pg/backend/pg-writer.ts";
-import type { RecoveryChunkWithPayload } from "../../../../osd/pg/recovery/push-builder.ts";
+import type { IncomingChunk } from "../../../../osd/pg/recovery/push-receiver.ts";
 import { PushReceiver } from "../../../../osd/pg/recovery/push-receiver.ts";
 import { LocalPg } from "../../../../osd/pg/state/local-pg.ts";
 import type { ObjectStore } from "../../../../osd/store/object-store.ts";
@@ -31,7 +31,7 @@ function pushChunk(
   version: string,
   entry: string,
   { isFirst = false, isLast = false, isPartial = false } = {},
-): RecoveryChunkWithPayload {
+): IncomingChunk {
   const change = {
     ...changeOf({ omapEntries: { [entry]: version }, version: v(version) }),
     resetsObject: isFirst,
@@ -63,7 +63,7 @@ describe("a multi-chunk push", () => {
   });
 
   test("ignores a late duplicate of an earlier chunk", async () => {
-    const part = (offset: number): RecoveryChunkWithPayload => {
+    const part = (offset: number): IncomingChunk => {
       const change = {
         ...changeOf({ version: v("1'5") }),
         resetsObject: offset === 0,

@@ -44,23 +44,19 @@ describe("a missing object", () => {
   });
 });
 
-test("a PG recovers objects concurrently but requests admission for one at a time", async () => {
-  const cluster = await PgCluster.start({ osds: 3 });
-  const [, , third] = cluster.acting as ThreeOsds;
-  const names = Array.from({ length: 20 }, (_, index) => `o${index}`);
-  cluster.stop(third);
-  for (const name of names) await cluster.put(name, "one");
-  let [pendingCount, admittedCount] = [0, 0];
-  cluster.admit = async () => {
-    admittedCount += 1;
-    pendingCount += 1;
-    expect(pendingCount).toBe(1);
-    await cluster.sleep(1);
-    pendingCount -= 1;
-  };
-  await cluster.restart(third);
-  await cluster.untilClean();
-  expect(admittedCount).toBe(names.length);
+test.each([
+  [1, "recovery"],
+  [2, "critical"],
+])("with %i of three copies stale, recovery waits for a turn of kind %s", async (count, kind) => {
+  const cluster = await PgCluster.start({ osds: 3, minSize: 1 });
+  const stale = cluster.acting.slice(-count) as OsdId[];
+  cluster.stopAtOnce(stale);
+  await cluster.put("a", "one");
+  const admit = vi.spyOn(cluster, "admit").mockReturnValue(new Promise(() => {}));
+  for (const osd of stale) await cluster.restart(osd);
+  await cluster.advance(5_000);
+  expect(admit).toHaveBeenLastCalledWith(kind);
+  for (const osd of stale) expect(await cluster.dataOn(osd, "a")).toBeUndefined();
 });
 
 test("recovery to a full OSD resumes when it has space", async () => {
