@@ -145,10 +145,7 @@ export class Backfill {
   }
 
   /** Returns undefined if the target is down. */
-  async #scanWindow(
-    peer: PgPeer,
-    range: PositionRange,
-  ): Promise<ScanWindow | undefined> {
+  async #scanWindow(peer: PgPeer, range: PositionRange): Promise<ScanWindow | undefined> {
     const { host, local, interval, peers } = this.#context;
     const logPosition = local.log.head.number;
     const own = await host.store.list({ pool: local.pg.pool, ...range, limit: MAX_WINDOW_OBJECTS });
