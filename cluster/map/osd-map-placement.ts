@@ -13,9 +13,10 @@ const ABSENT: PlacementOsd = { exists: false, up: false, weight: 0, primaryAffin
 const mappers = new WeakMap<CrushMap, CrushMapper>();
 const placements = new WeakMap<OsdMap, Placement>();
 
-/** Cache entry: the per-OSD placement input, and an OSD table that it is valid for. */
+/** Cache entry: the per-OSD placement input, and the OSD table and marks that it is valid for. */
 interface CachedOsds {
   readonly infos: OsdMap["osds"];
+  readonly slowOsds: OsdMap["slowOsds"];
   readonly osds: readonly PlacementOsd[];
 }
 const osdCache = new WeakMap<OsdMap["reweights"], CachedOsds>();
@@ -65,15 +66,15 @@ export function osdCount({ osds, crush }: OsdMap): number {
 function placementOsds(map: OsdMap): readonly PlacementOsd[] {
   const length = osdCount(map);
   const cached = osdCache.get(map.reweights);
-  const isValid = cached?.osds.length === length && hasSameUpStates(cached.infos, map.osds);
+  const isValid =
+    cached?.osds.length === length &&
+    cached.slowOsds === map.slowOsds &&
+    hasSameUpStates(cached.infos, map.osds);
   const osds = isValid
     ? cached.osds
     : Array.from({ length }, (_, id) => placementOsd(map, osdId(id)));
-  osdCache.set(map.reweights, { infos: map.osds, osds });
-  if (map.slowOsds.size === 0) return osds;
-  return osds.map((osd, id) =>
-    map.slowOsds.has(osdId(id)) ? { ...osd, primaryAffinity: 0 } : osd,
-  );
+  osdCache.set(map.reweights, { infos: map.osds, slowOsds: map.slowOsds, osds });
+  return osds;
 }
 
 function hasSameUpStates(left: OsdMap["osds"], right: OsdMap["osds"]): boolean {
@@ -83,12 +84,12 @@ function hasSameUpStates(left: OsdMap["osds"], right: OsdMap["osds"]): boolean {
   return true;
 }
 
-function placementOsd({ osds, reweights }: OsdMap, id: OsdId): PlacementOsd {
+function placementOsd({ osds, reweights, slowOsds }: OsdMap, id: OsdId): PlacementOsd {
   const info = osds.get(id);
   const reweight = reweights.get(id);
-  return info === undefined || reweight === undefined
-    ? ABSENT
-    : { exists: true, up: info.up, ...reweight };
+  if (info === undefined || reweight === undefined) return ABSENT;
+  const primaryAffinity = slowOsds.has(id) ? 0 : reweight.primaryAffinity;
+  return { exists: true, up: info.up, ...reweight, primaryAffinity };
 }
 
 function mapperOf(crush: CrushMap): CrushMapper {
