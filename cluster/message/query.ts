@@ -310,6 +310,7 @@ export const QUERIES = {
   },
   queryOsdDf: { id: 0x0363, body: messageBody({}) },
   queryPoolDf: { id: 0x0364, body: messageBody({}) },
+  /** Kept for older clients. This build does not send it. */
   queryProgress: { id: 0x0365, body: messageBody({}) },
   queryQuorum: { id: 0x0366, body: messageBody({}) },
   queryPgMap: { id: 0x0367, body: messageBody({}) },

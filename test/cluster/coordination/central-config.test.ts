@@ -191,6 +191,15 @@ describe("CentralConfigWatch", () => {
     expect(fixture.logLines.filter((line) => line.startsWith("warn"))).toEqual([]);
   });
 
+  test("ignores a stored setting that no longer exists, which can still be removed", async () => {
+    const stored = entry("osd recovery-bandwidth-min 16MiB");
+    writeUnvalidated(stored.who, stored.name, stored.text);
+    await set("osd max-backfills 2");
+    await fixture.untilTrue(() => config.values.maxBackfills === 2);
+    expect(fixture.logLines.filter((line) => line.startsWith("warn"))).toEqual([]);
+    expect(await fixture.until(removeCentral(client, stored))).toBe(true);
+  });
+
   test("logs changes that need a restart", async () => {
     await set("osd cache-size 9");
     await fixture.untilTrue(() => updates.includes("cache-size=9"));
