@@ -1,6 +1,6 @@
 /** The undo command: reverts the configuration changes made in an epoch (invariant C8). */
 
-import { sectionOf } from "../../cluster/map/incremental.ts";
+import { sectionOf, withEntries } from "../../cluster/map/incremental.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { pgKey, UPMAP_ITEMS_ID, UPMAP_SECTIONS } from "../../cluster/map/osd-map-sections.ts";
 import { formatPgId } from "../../cluster/map/pg-id.ts";
@@ -64,15 +64,19 @@ function* findOversizedUpmaps({ poolSettings, pgUpmap }: OsdMap): Generator<stri
 }
 
 /**
- * The upmaps that were planned for a change do not prevent its undo. A PG whose items have changed
- * since, or whose pool is gone, is left as it is.
+ * The upmaps that were planned for a change do not prevent its undo. A PG is left as it is if its
+ * items were changed or pinned since, or if its pool or a target of its old items is gone.
  */
 function withoutSupersededPlan(pending: OsdMap, entries: UndoEntries): UndoEntries {
   const isUpmapEpoch = entries.every(({ section }) => UPMAP_SECTIONS.includes(section));
   if (isUpmapEpoch || !pending.features.has("rebalancing")) return entries;
+  const oldValues = entries.map(({ section, key, before }) => ({ section, key, value: before }));
+  const undone = withEntries(pending, oldValues);
   return entries.filter(({ section, key, after }) => {
     if (section !== UPMAP_ITEMS_ID) return true;
     const pg = decode(pgKey, key);
+    if (pgEntry(pending.pinnedUpmaps, pg) && pgEntry(undone.pinnedUpmaps, pg)) return false;
+    if (pgEntry(undone.pgUpmapItems, pg)?.some(({ to }) => !pending.osds.has(to))) return false;
     const isCurrent = isSame(sectionOf(section).valueOf(pending, key), after);
     return isCurrent && pending.pools.has(pg.pool) && !pgEntry(pending.pgUpmap, pg);
   });

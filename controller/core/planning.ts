@@ -9,8 +9,11 @@
 import { type UpmapChanges, withUpmapChanges } from "../../cluster/balancer/upmap-changes.ts";
 import { hasSameContent } from "../../cluster/map/incremental.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
+import { pgState } from "../../cluster/map/pg-state.ts";
 import { pgEntries } from "../../cluster/map/pg-table.ts";
 import type { CommandName } from "../../cluster/message/command.ts";
+import { deviceWeights } from "../stats/osd-df.ts";
+import { isOsdIn } from "../stats/osd-stats.ts";
 import { listPoolsBySize, summarizePgs } from "../stats/pg-stats.ts";
 import type { ControllerState, LeaderState, PlanJob } from "./controller-state.ts";
 
@@ -20,6 +23,7 @@ export const PLAN_TIMEOUT_MS = 8_000;
 const MAX_PLANNED_PGS = 65_536;
 /** Maximum upmap entries that a plan changes. The main thread encodes and hashes each. */
 export const MAX_PLAN_ENTRIES = 8_192;
+const BELOW_MIN_SIZE = pgState("peered", "read_only");
 
 const PLANNED_COMMANDS: ReadonlySet<CommandName> = new Set([
   ...(["osdIn", "osdOut", "osdReweight", "osdPurge", "osdReplace", "osdHandOver"] as const),
@@ -66,9 +70,16 @@ export function needsPlan(
     ([osd]) => before.reweights.get(osd)?.weight !== after.reweights.get(osd)?.weight,
   );
   if (reweighted.length === 0 && before.crush === after.crush) return false;
-  // Marking only down OSDs out starts a repair, which must not wait.
-  if (reweighted.length > 0 && reweighted.every(([, { up }]) => !up)) return false;
-  const { pgCount, unreportedCount, sums } = summarizePgs(pgs, pipeline.published);
+  const [oldWeights, newWeights] = [deviceWeights(before.crush), deviceWeights(after.crush)];
+  const lowered = [...before.osds].filter(
+    ([osd]) => isOsdIn(before, osd) && (newWeights.get(osd) ?? 0) < (oldWeights.get(osd) ?? 0),
+  );
+  // Taking weight only from down OSDs starts a repair, which must not wait.
+  for (const osds of [reweighted, lowered])
+    if (osds.length > 0 && osds.every(([, { up }]) => !up)) return false;
+  const { pgCount, unreportedCount, sums, states } = summarizePgs(pgs, pipeline.published);
+  const isBlocked = [...states].some(([state, count]) => count > 0 && state & BELOW_MIN_SIZE);
+  if (cause === "firstBoot" && isBlocked) return false;
   const creatingCount = [...pgEntries(pipeline.published.creating)].length;
   const mayHaveData = sums.objects > 0 || unreportedCount > creatingCount;
   return mayHaveData && pgCount <= MAX_PLANNED_PGS;

@@ -3,7 +3,7 @@ import type { OsdId } from "../../cluster/base/ids.ts";
 import { edit } from "../edit/edit.ts";
 import { withSlowMark } from "../edit/osd-edits.ts";
 import { deviceClassOf } from "../stats/osd-df.ts";
-import { type DiskSample, findDiskSample } from "../stats/osd-stats.ts";
+import { type DiskSample, findDiskSample, isOsdIn } from "../stats/osd-stats.ts";
 import type { ControllerState, LeaderState } from "./controller-state.ts";
 import { pendingMapOf } from "./pending-map.ts";
 import { proposeEdit } from "./propose-edit.ts";
@@ -36,7 +36,8 @@ export function markSlowDisks(state: ControllerState, leader: LeaderState, nowMs
 
 /** Returns the marks to set or clear in one device class, slowest disk first. */
 function findChanges(leader: LeaderState, members: OsdId[], nowMs: number): [OsdId, boolean][] {
-  const { slowOsds } = pendingMapOf(leader.pipeline);
+  const map = pendingMapOf(leader.pipeline);
+  const { slowOsds } = map;
   const marked = members.filter((osd) => slowOsds.has(osd));
   if (members.length < MIN_GROUP_SIZE) return marked.map((osd) => [osd, false]);
   const samples = members
@@ -44,7 +45,9 @@ function findChanges(leader: LeaderState, members: OsdId[], nowMs: number): [Osd
     .sort((left, right) => right.serviceMs - left.serviceMs);
   const median = samples.length < MIN_GROUP_SIZE ? undefined : samples[(samples.length - 1) >> 1];
   const limitMs = SLOW_FACTOR * (median?.serviceMs ?? 0) + SLOW_MARGIN_MS;
-  let allowedMarks = Math.floor(members.length / MIN_GROUP_SIZE) - marked.length;
+  const isIn = (osd: OsdId): boolean => isOsdIn(map, osd);
+  const maxMarks = Math.floor(members.filter(isIn).length / MIN_GROUP_SIZE);
+  let allowedMarks = maxMarks - marked.filter(isIn).length;
   const changes: [OsdId, boolean][] = [];
   for (const sample of samples) {
     const { osd, serviceMs } = sample;
@@ -52,7 +55,7 @@ function findChanges(leader: LeaderState, members: OsdId[], nowMs: number): [Osd
     const fastMs = trackStreak(sample, "fastSinceMs", serviceMs < limitMs / 2);
     if (slowOsds.has(osd)) {
       if (fastMs >= CLEAR_AFTER_MS) changes.push([osd, false]);
-    } else if (slowMs >= MARK_AFTER_MS && allowedMarks > 0) {
+    } else if (slowMs >= MARK_AFTER_MS && allowedMarks > 0 && isIn(osd)) {
       allowedMarks -= 1;
       changes.push([osd, true]);
     }

@@ -4,6 +4,7 @@ import { osdId } from "../../../cluster/base/ids.ts";
 import { BASELINE } from "../../../cluster/map/features.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { placementOf } from "../../../cluster/map/osd-map-placement.ts";
+import { pgState } from "../../../cluster/map/pg-state.ts";
 import { pgEntries, pgEntry, pgTable } from "../../../cluster/map/pg-table.ts";
 import type { Command } from "../../../cluster/message/command.ts";
 import { MAX_PLAN_ENTRIES, PLAN_TIMEOUT_MS } from "../../../controller/core/planning.ts";
@@ -55,8 +56,8 @@ function preview(...commands: Command[]) {
 }
 
 /** Undoes the first epoch that the harness has published. */
-function undoFirstEpoch(): void {
-  const { map, undoEntries } = assertDefined(harness.effectsOf("publish")[0], "an epoch");
+function undoFirstEpoch(published = harness.effectsOf("publish")): void {
+  const { map, undoEntries } = assertDefined(published[0], "an epoch");
   const command = { type: "undo", epoch: map.epoch } as const;
   const message = { type: "command", requestId: "undo", author: "ops", command } as const;
   harness.step({
@@ -125,6 +126,31 @@ test("a repair overtakes a waiting command, which is planned again", () => {
   expect(movedSince(balanced(harness.map))).toBe(0);
 });
 
+test.each<Command>([{ type: "crushReweight", item: "osd.3", weight: 0 }, PURGE])(
+  "$type of a down OSD is planned only if the OSD is already out",
+  (command) => {
+    for (const isOut of [false, true]) {
+      start(isOut ? markOut(MAP, [osdId(3)]) : MAP);
+      harness.force(down(3));
+      harness.force(command);
+      expect(harness.effectsOf("plan").length > 0).toBe(isOut);
+    }
+  },
+);
+
+test.each(["peered", "read_only"] as const)(
+  "a first boot does not wait while PGs are %s",
+  (name) => {
+    harness.holdsPlans = true;
+    const stat = { objects: 5, state: pgState(name), sequence: 1_000 };
+    for (const { osd, pgs } of fullReports(MAP, () => stat)) harness.sendStats(osd, { pgs });
+    harness.force({ type: "osdNew", uuid: "u12", osd: osdId(12) });
+    harness.boot(12, { uuid: "u12", host: "new", deviceClass: "", bytes: 2 ** 40 });
+    harness.publishAll();
+    expect(harness.map.osds.get(osdId(12))?.up).toBe(true);
+  },
+);
+
 test.each(["late", "failed", "too large"])("a plan that is %s is left out", (problem) => {
   harness.holdsPlans = true;
   const callId = harness.sendCommand(out(3));
@@ -176,6 +202,37 @@ test("later changes to the planned upmaps do not prevent an undo", () => {
     harness.force({ type: "upmapItemsRemove", pg });
   undoFirstEpoch();
   expect(harness.map.reweights).toEqual(MAP.reweights);
+});
+
+test("undo keeps planned items that an operator has pinned since", () => {
+  harness.force(out(3));
+  const added = [...pgEntries(harness.map.pgUpmapItems)].find(
+    ([pg]) => !pgEntry(MAP.pgUpmapItems, pg),
+  );
+  const [pg, items] = assertDefined(added, "planned items");
+  harness.force({ type: "upmapItemsSet", pg, items });
+  undoFirstEpoch();
+  expect(harness.map.reweights).toEqual(MAP.reweights);
+  expect(pgEntry(harness.map.pgUpmapItems, pg)).toEqual(items);
+});
+
+test("undo skips old items whose target has been purged since", () => {
+  const [pg, osd] = [{ pool: POOL, seed: 0 }, osdId(7)];
+  const base = { ...MAP, pgUpmapItems: pgTable([[pg, [{ from: osdId(6), to: osd }]]]) };
+  start(base);
+  harness.holdsPlans = true;
+  harness.sendCommand(out(3));
+  const { map } = assertDefined(harness.effectsOf("plan")[0], "a plan");
+  harness.step({ type: "planned", base: map, changes: { set: [], remove: [pg], removeFull: [] } });
+  harness.publishAll();
+  const published = harness.effectsOf("publish");
+  start(harness.map, { balancer: "off" });
+  harness.force(down(osd));
+  harness.force({ type: "osdPurge", osd, confirm: true });
+  expect(countOn(3)).toBe(0);
+  undoFirstEpoch(published);
+  expect(countOn(3)).toBeGreaterThan(0);
+  expect(pgEntry(harness.map.pgUpmapItems, pg)).toBeUndefined();
 });
 
 test("an operator's upmap items survive plans, the balancer and splits, until they are removed", () => {

@@ -105,6 +105,21 @@ test("at most a third of a class is marked, slowest first", () => {
   expect(harness.sample(70, [8, 200, 300, 8, 8, 8])).toEqual([0, 2]);
 });
 
+test("a marked OSD that is out does not count against the limit", () => {
+  const harness = new Harness();
+  harness.setClass("usb", 5);
+  expect(harness.sample(50, ONE_SLOW)).toEqual([0]);
+  harness.force({ type: "osdOut", osds: [OSD] });
+  expect(harness.sample(70, [undefined, 200, 8, 8, 8])).toEqual([0, 1]);
+});
+
+test("an OSD that is out neither raises the limit nor gets a mark", () => {
+  const harness = new Harness();
+  harness.force({ type: "osdOut", osds: [OSD] });
+  expect(harness.sample(70, ONE_SLOW)).toEqual([]);
+  expect(harness.sample(70, [8, 200, 300, 8, 8, 8])).toEqual([2]);
+});
+
 test("disks are compared within their class", () => {
   const harness = new Harness();
   harness.setClass("archive", 0, 1, 2);
