@@ -34,7 +34,6 @@ import { respondWithoutPg } from "../pg/peer-queries.ts";
 import type { Pg } from "../pg/pg.ts";
 import type { Primary } from "../pg/primary.ts";
 import { chunkBytes } from "../pg/recovery/push-builder.ts";
-import type { Reservations } from "../scheduler/reservations.ts";
 import type { ReadMode } from "../store/object-store.ts";
 import { compareEnds, positionsOfPg } from "../store/position.ts";
 import type { Failsafe } from "./failsafe.ts";
@@ -43,6 +42,7 @@ import type { ClientOperation, OsdActivity } from "./osd-activity.ts";
 import type { MapTracker, PeerClient } from "./peer-client.ts";
 import type { PgRegistry } from "./pg-registry.ts";
 import { describePg } from "./pg-status.ts";
+import type { Reservations } from "./reservations.ts";
 
 /** How long a `waitForPg` request waits for activation. */
 const ACTIVATION_WAIT_MS = 1_000;

@@ -24,7 +24,6 @@ import { createPlanner } from "../op/plan.ts";
 import type { PgHost } from "../pg/backend/pg-host.ts";
 import type { Primary } from "../pg/primary.ts";
 import type { LocalPg } from "../pg/state/local-pg.ts";
-import { acquireReservations, Reservations } from "../scheduler/reservations.ts";
 import { OPERATION_COST_BYTES } from "../scheduler/scheduler.ts";
 import type { ObjectStore, StoreSpace } from "../store/object-store.ts";
 import { ControllerRequests } from "./controller-requests.ts";
@@ -40,6 +39,7 @@ import { MapTracker, PeerClient } from "./peer-client.ts";
 import { PgRegistry } from "./pg-registry.ts";
 import { buildPgStat } from "./pg-status.ts";
 import type { RepairHistory } from "./repair-history.ts";
+import { acquireReservations, Reservations } from "./reservations.ts";
 import { SpaceReclaimer } from "./space-reclaimer.ts";
 import { loadStoredState, type StoredState } from "./stored-state.ts";
 

@@ -1,10 +1,10 @@
 import { expect, test } from "vitest";
 import { epoch, type OsdId, osdId, poolId } from "../../../cluster/base/ids.ts";
 import type { PeerClient } from "../../../osd/daemon/peer-client.ts";
+import { acquireReservations, Reservations } from "../../../osd/daemon/reservations.ts";
 import type { OsdMessage } from "../../../osd/message/peer-messages.ts";
 import { Interval, IntervalEnded } from "../../../osd/pg/backend/interval.ts";
 import { backfillPriority } from "../../../osd/pg/backend/pg-host.ts";
-import { acquireReservations, Reservations } from "../../../osd/scheduler/reservations.ts";
 import { virtualClock } from "../../harness/virtual-clock.ts";
 import { Scheduler } from "../../sim/engine/scheduler.ts";
 import { MAPPING } from "../pg/entries.ts";
