@@ -119,14 +119,20 @@ export class ClientOperations {
       await locks.acquire(object.object, true);
       await recovery.markCorrupt(object).finally(() => locks.release(object.object));
     }
-    if (hadMissing || local.missing.size > 0 || corrupt.length > 0) {
-      // Recover missing objects first, or the listing would omit them. Only this page's range
-      // matters.
-      until = nextCursor(found, limit) ?? until;
-      await recovery.recoverRange({ from, until });
-      found = await host.store.list({ pool, from, until, limit });
-    }
-    found = await this.#context.backend.withObjectSizes(found);
+    let needsRecovery = hadMissing || local.missing.size > 0 || corrupt.length > 0;
+    do {
+      if (needsRecovery) {
+        // Recover missing objects first, or the listing would omit them. Only this page's range
+        // matters.
+        until = nextCursor(found, limit) ?? until;
+        await recovery.recoverRange({ from, until });
+        found = await host.store.list({ pool, from, until, limit });
+      }
+      found = await this.#context.backend.withObjectSizes(found);
+      // An object that a scrub has marked meanwhile may turn out not to exist.
+      const missing = local.missing.within({ from, until });
+      needsRecovery = missing.some(({ object }) => !recovery.unfound.has(object));
+    } while (needsRecovery);
     const listed = withUnfound(found, local.missing.within({ from, until }), limit);
     await replication.untilAllCommitted();
     await waitForLease(this.#context);

@@ -72,7 +72,8 @@ export class Workload {
   async verify(): Promise<void> {
     const { objects } = await this.#client.list(this.#pool);
     const listed = objects.map(({ name }) => name).sort();
-    this.#record(`${listed}` === `${[...this.#model.keys()].sort()}`, `listing: ${listed}`);
+    const stored = [...this.#model.keys()].sort();
+    this.#record(`${listed}` === `${stored}`, `listing: ${listed} instead of ${stored}`);
     await Promise.all(
       NAMES.map(async (object) => {
         const expected = this.#model.get(object);

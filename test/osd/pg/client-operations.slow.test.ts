@@ -1,14 +1,16 @@
-import { describe, expect, test } from "vitest";
+import { describe, expect, test, vi } from "vitest";
 import { indexClass } from "../../../client/class/bucket-index/index-class.ts";
 import { call } from "../../../client/class/class-method.ts";
 import { ALLOW_WHEN_FULL } from "../../../client/class/space.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { EMPTY_BYTES } from "../../../cluster/base/bytes.ts";
+import type { OsdId } from "../../../cluster/base/ids.ts";
 import { peerName } from "../../../cluster/base/ids.ts";
 import { encodeMark, MARK_XATTRS } from "../../../cluster/message/object-mark.ts";
 import { VERSION_ZERO } from "../../../cluster/message/object-version.ts";
 import type { ObjectStep } from "../../../cluster/message/osd-op.ts";
 import { removalChange } from "../../../osd/pg/backend/pg-writer.ts";
+import { positionsOfPg } from "../../../osd/store/position.ts";
 import {
   AUTHORIZED,
   BUCKET,
@@ -259,4 +261,21 @@ test("a write fails if its client is blocklisted while it waits", async () => {
   cluster.shouldDrop = () => false;
   expect(await cluster.waitFor(waiting)).toMatchObject({ type: "failed", code: "BLOCKED" });
   expect(await cluster.get("a")).toBe("two");
+});
+
+test("a listing omits a deleted object that a scrub marks for repair meanwhile", async () => {
+  const cluster = await PgCluster.start({ osds: 3 });
+  await cluster.put("a", "one");
+  const osd = cluster.acting[0] as OsdId;
+  const { store } = cluster.osd(osd);
+  const list = store.list.bind(store);
+  const listAndMark: typeof list = (range) =>
+    list(range).finally(() => {
+      cluster.pgOn(osd)?.local.markMissing({ object: "gone", hash: 1 }, VERSION_ZERO);
+    });
+  vi.spyOn(store, "list").mockImplementationOnce(listAndMark).mockImplementationOnce(listAndMark);
+  const listing = cluster.primary?.list(positionsOfPg(cluster.pg, 1), 10);
+  expect(await cluster.waitFor(Promise.resolve(listing))).toMatchObject({
+    objects: [{ name: "a" }],
+  });
 });

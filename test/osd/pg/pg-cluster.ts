@@ -79,6 +79,7 @@ export interface RequestOptions {
   readonly data?: string;
   readonly client?: string;
   readonly sequence?: number;
+  readonly oldestInFlight?: number;
 }
 
 interface RestartOptions extends Partial<Pick<OsdInfo, "nonce" | "upFrom">> {
@@ -395,7 +396,12 @@ export class PgCluster implements OsdEnvironment {
     osd: OsdId,
     object: string,
     steps: readonly ObjectStep[],
-    { data = "", client = "client.a", sequence = 0 }: RequestOptions = {},
+    {
+      data = "",
+      client = "client.a",
+      sequence = 0,
+      oldestInFlight = sequence,
+    }: RequestOptions = {},
   ): Promise<OperationResponse | undefined> {
     const osdEpoch = this.osds.get(osd)?.map.epoch ?? this.map.epoch;
     const header = {
@@ -403,7 +409,7 @@ export class PgCluster implements OsdEnvironment {
       epoch: osdEpoch,
       object,
       sequence,
-      oldestInFlight: sequence,
+      oldestInFlight,
     };
     const message: Operate = { type: "operate", ...header, steps };
     const request = { message, payload: Buffer.from(data) };
@@ -475,7 +481,10 @@ export class PgCluster implements OsdEnvironment {
   /** Writes the same data to many objects concurrently. */
   async putAll(objects: readonly string[], data: string): Promise<void> {
     const steps = [{ type: "writeFull", length: data.length }] as const;
-    await this.waitFor(Promise.all(objects.map((object) => this.operate(object, steps, { data }))));
+    const options = { data, oldestInFlight: this.#lastRequestNumber + 1 };
+    const writes = objects.map((object) => this.operate(object, steps, options));
+    const responses = await this.waitFor(Promise.all(writes));
+    expect(responses.filter(({ type }) => type !== "operationResult")).toEqual([]);
   }
 
   /** Writes until all current entries have been trimmed from the first PG's log. */

@@ -80,7 +80,7 @@ describe("O9: a split", () => {
     await cluster.putAll(OBJECTS, "data");
     let pushCount = 0;
     cluster.shouldDrop = ({ type }) => {
-      pushCount += Number(type === "push" || type === "pull");
+      pushCount += Number(type === "push" || type === "pushBatch" || type === "pull");
       return false;
     };
     cluster.split(2);
@@ -214,7 +214,7 @@ describe("O9: a split", () => {
 
   test.each([1, 2, 3])("lets the children resume a backfill of %i chunks", async (chunks) => {
     const cluster = await PgCluster.start({ osds: 4 });
-    const objects = names(128);
+    const objects = names(800);
     await cluster.putAll(objects, "data");
     let progressCount = 0;
     cluster.shouldDrop = ({ type }) => type === "backfillProgress" && ++progressCount > chunks;

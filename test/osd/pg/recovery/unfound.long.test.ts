@@ -17,11 +17,11 @@ describe("while an object is unfound", () => {
   /**
    * Remaps a PG from its surviving OSD, which lacks the latest version of `lost`, to two new OSDs.
    */
-  async function withRemap(lost: readonly string[] = ["a"]) {
+  async function withRemap(lost: readonly string[] = ["a"], names = NAMES) {
     const cluster = await PgCluster.start({ osds: 4, size: 2, minSize: 1 });
     const [first, second] = cluster.acting as TwoOsds;
 
-    await cluster.putAll(["a", ...NAMES], "one");
+    await cluster.putAll(["a", ...names], "one");
     cluster.stop(second);
     await cluster.putAll(lost, "two");
     await cluster.restartWithoutRecovery([second]);
@@ -55,7 +55,8 @@ describe("while an object is unfound", () => {
   });
 
   test("recovering the object from a returning OSD takes priority over backfill", async () => {
-    const { cluster, failed } = await withRemap();
+    const names = Array.from({ length: 600 }, (_, index) => `o${index}`);
+    const { cluster, failed } = await withRemap(["a"], names);
     cluster.admit = () => cluster.sleep(500);
     await cluster.restart(failed);
     await cluster.until("the object to be found", () => cluster.primary?.unfoundCount === 0);
