@@ -146,8 +146,8 @@ export const SWIFT_MUTANTS: readonly Mutant[] = [
     invariant: "G21: A form field that is not executed sets no condition key.",
     file: "gateway/s3/access/operation-parameters.ts",
     find: "PostObject: [newObject,",
-    replace: "PostObject: [newObject, conditionalWrite,",
-    killedBy: conditions("write-once"),
+    replace: "PostObject: [newObject, copySource,",
+    killedBy: conditions("the ignored form field"),
   },
   {
     name: "swift/name-crosses-domains",
