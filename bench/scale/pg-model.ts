@@ -6,7 +6,7 @@
  *                           -> up_thru -> backfill -> remove pg_temp -> new interval -> ... -> clean
  *
  * Peering and backfill take random times. An OSD is the source of one backfill at a time and the
- * target of one, as with the default `backfills-max`.
+ * target of one, as with a `backfills-max` of 1.
  */
 import { assertDefined } from "../../cluster/base/assert.ts";
 import type { Clock } from "../../cluster/base/clock.ts";

@@ -28,7 +28,7 @@ export const osdConfig = defineConfig({
   }),
   backfillsMax: integer({
     about: "Maximum concurrent backfills from an OSD, and separately onto it.",
-    default: 1,
+    default: 2,
     min: 1,
     max: 100,
     runtime: true,

@@ -249,7 +249,8 @@ export class Osd {
     this.#watchdog.tick(elapsedMs, commits);
     const { fullness = "ok" } = this.map.osds.get(this.#options.osd) ?? {};
     const isUrgent = fullness !== "ok" || this.#failsafe.isFull(this.#options.osd);
-    this.#reclaimer.tick(elapsedMs, { commits, isUrgent });
+    const hasLeavingPg = [...this.pgs].some((pg) => pg.isLeaving);
+    this.#reclaimer.tick(elapsedMs, { commits, isUrgent, hasLeavingPg });
     this.#failsafe.tick();
     this.#lastTickAtMs = nowMs;
     for (const pg of this.pgs) pg.tick(nowMs);

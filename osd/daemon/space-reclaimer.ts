@@ -21,6 +21,15 @@ export interface SpaceReclaimerOptions {
   readonly fail: (error: unknown) => void;
 }
 
+export interface OsdLoad {
+  /** Client writes so far. */
+  readonly commits: number;
+  /** Whether the disk is nearly full. */
+  readonly isUrgent: boolean;
+  /** Whether a PG is moving to another OSD. Its removal is a bulk delete. */
+  readonly hasLeavingPg: boolean;
+}
+
 export class SpaceReclaimer {
   readonly #options: SpaceReclaimerOptions;
   #maxGarbageBytes = Number.POSITIVE_INFINITY;
@@ -39,9 +48,8 @@ export class SpaceReclaimer {
     this.#options = options;
   }
 
-  /** `commits` counts client writes so far. `isUrgent` means that the disk is nearly full. */
-  tick(elapsedMs: number, { commits, isUrgent }: { commits: number; isUrgent: boolean }): void {
-    this.#idleMs = commits === this.#commits ? this.#idleMs + elapsedMs : 0;
+  tick(elapsedMs: number, { commits, isUrgent, hasLeavingPg }: OsdLoad): void {
+    this.#idleMs = commits === this.#commits && !hasLeavingPg ? this.#idleMs + elapsedMs : 0;
     this.#commits = commits;
     this.#isUrgent = isUrgent;
     if (this.#isRunning) return;

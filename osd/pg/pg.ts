@@ -85,6 +85,11 @@ export class Pg {
     return this.#mapping;
   }
 
+  /** Whether this OSD is outside the up set, so that its copy will be removed. */
+  get isLeaving(): boolean {
+    return !this.#mapping?.up.osds.includes(this.#host.self);
+  }
+
   /**
    * Whether same_interval_since is known. False after a gap in the map history or the loss of the
    * PG info, until a peer supplies it.

@@ -298,9 +298,9 @@ describeInBrowser("the administration pages", () => {
 
     await edit.click();
     await dialog.getByText("remains in effect for osd.1").waitFor();
-    await dialog.getByLabel("Value").fill("2");
+    await dialog.getByLabel("Value").fill("3");
     await submit(page, "Save");
-    await page.getByRole("listitem").filter({ has: edit }).getByText("Default: 1").waitFor();
+    await page.getByRole("listitem").filter({ has: edit }).getByText("Default: 2").waitFor();
     await expectPresentable(page, "configuration");
     expect(await effective("osd.1")).toMatchObject({ value: "4", source: "osd.1" });
 
@@ -308,7 +308,7 @@ describeInBrowser("the administration pages", () => {
     await page.getByText("Controller settings").waitFor({ state: "hidden" });
     await reset.click();
     await reset.waitFor({ state: "hidden" });
-    expect(await effective("osd.1")).toMatchObject({ value: "2", source: "osd" });
+    expect(await effective("osd.1")).toMatchObject({ value: "3", source: "osd" });
   });
 
   test("creates, rotates and disables a master key", async () => {

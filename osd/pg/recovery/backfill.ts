@@ -49,10 +49,9 @@ import { isVoteFor, readStoredVersion } from "./version-vote.ts";
 const MAX_MISSING_PER_CHUNK = 256;
 const MAX_WINDOW_OBJECTS = 1_000;
 const CHUNK_LIMITS = { maxObjects: 256, maxBytes: 16 << 20 };
-/** Bytes being pushed at a time. Client requests queue behind them, on the disk and the network. */
-const IN_FLIGHT_BYTES = { idle: 8 << 20, busy: 2 << 20 };
-/** A push counts as at least this large, for its seek. */
-const MIN_PUSH_BYTES = 128 << 10;
+/** Limits of the pushes in flight. Client requests queue behind them, on the disk and the network. */
+const MAX_PUSH_BYTES = 8 << 20;
+const MAX_PUSHES = { idle: 64, busy: 16 };
 
 /**
  * Listings of a range of several chunks, made without blocking writes. Each costs its OSD a flush of
@@ -77,6 +76,8 @@ interface Transfer {
   readonly window: ScanWindow;
   readonly chunk: PositionRange;
   readonly throttle: ByteThrottle;
+  /** A push counts as at least this large. */
+  readonly minPushBytes: number;
 }
 
 interface ChunkListing {
@@ -133,8 +134,9 @@ export class Backfill {
     const window = isCurrent ? kept : await this.#scanWindow(peer, { from, until: all.until });
     if (window === undefined) return false;
     const chunk = { from, until: this.#chooseChunkEnd(window, from) };
-    const throttle = new ByteThrottle(IN_FLIGHT_BYTES[turn.hasClients ? "busy" : "idle"]);
-    const transfer = { peer, window, chunk, throttle };
+    const throttle = new ByteThrottle(MAX_PUSH_BYTES);
+    const minPushBytes = MAX_PUSH_BYTES / MAX_PUSHES[turn.hasClients ? "busy" : "idle"];
+    const transfer = { peer, window, chunk, throttle, minPushBytes };
     const listed = window.own.filter(({ position }) => isWithin(position, chunk));
     const pushed = await Promise.all(listed.map((object) => this.#pushAhead(transfer, object)));
     if (!pushed.every(Boolean)) return false;
@@ -212,13 +214,13 @@ export class Backfill {
   }
 
   async #throttled(
-    { throttle }: Transfer,
+    { throttle, minPushBytes }: Transfer,
     { size, omapBytes }: ListedObject,
     push: () => Promise<boolean>,
   ): Promise<boolean> {
     const { interval } = this.#context;
     // Rebuilding a fragment reads k others.
-    const bytes = Math.max(size * (interval.mapping.erasure?.k ?? 1) + omapBytes, MIN_PUSH_BYTES);
+    const bytes = Math.max(size * (interval.mapping.erasure?.k ?? 1) + omapBytes, minPushBytes);
     await throttle.acquire(bytes);
     try {
       interval.throwIfEnded();

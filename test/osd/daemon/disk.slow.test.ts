@@ -82,8 +82,8 @@ describe("SpaceReclaimer", () => {
 
   test("a running round stops being urgent once the disk has room", () => {
     const { reclaimer, rounds } = start();
-    reclaimer.tick(3_000, { commits: 1, isUrgent: true });
-    reclaimer.tick(3_000, { commits: 2, isUrgent: false });
+    reclaimer.tick(3_000, { commits: 1, isUrgent: true, hasLeavingPg: false });
+    reclaimer.tick(3_000, { commits: 2, isUrgent: false, hasLeavingPg: false });
     expect(rounds.map((round) => round.isUrgent())).toEqual([false]);
   });
 
@@ -96,7 +96,7 @@ describe("SpaceReclaimer", () => {
     ({ isBusy, isUrgent, seconds }) => {
       const { reclaimer, rounds } = start();
       for (let second = 1; second <= 3 * seconds; second++) {
-        reclaimer.tick(1_000, { commits: isBusy ? second : 0, isUrgent });
+        reclaimer.tick(1_000, { commits: isBusy ? second : 0, isUrgent, hasLeavingPg: false });
         expect(rounds.map((round) => round.isUrgent())).toEqual(second < seconds ? [] : [isUrgent]);
       }
       expect(rounds[0]?.isIdle()).toBe(!isBusy);
@@ -105,10 +105,18 @@ describe("SpaceReclaimer", () => {
 
   test("tells a running round that clients have resumed writing", () => {
     const { reclaimer, rounds } = start();
-    reclaimer.tick(3_000, { commits: 0, isUrgent: false });
+    reclaimer.tick(3_000, { commits: 0, isUrgent: false, hasLeavingPg: false });
     expect(rounds[0]?.isIdle()).toBe(true);
-    reclaimer.tick(1_000, { commits: 1, isUrgent: false });
+    reclaimer.tick(1_000, { commits: 1, isUrgent: false, hasLeavingPg: false });
     expect(rounds[0]?.isIdle()).toBe(false);
+  });
+
+  test("postpones optional cleaning until the last leaving PG has been removed", () => {
+    const { reclaimer, rounds } = start();
+    reclaimer.tick(60_000, { commits: 0, isUrgent: false, hasLeavingPg: true });
+    expect(rounds[0]?.isIdle()).toBe(false);
+    reclaimer.tick(3_000, { commits: 0, isUrgent: false, hasLeavingPg: false });
+    expect(rounds[0]?.isIdle()).toBe(true);
   });
 
   test("on a small disk, writes start a round, end its pauses and reveal new garbage", async () => {
@@ -128,7 +136,7 @@ describe("SpaceReclaimer", () => {
 
   test("runs each step of a round in its own turn", async () => {
     const { reclaimer, rounds, events } = start();
-    reclaimer.tick(3_000, { commits: 0, isUrgent: false });
+    reclaimer.tick(3_000, { commits: 0, isUrgent: false, hasLeavingPg: false });
     await rounds[0]?.throttle();
     await rounds[0]?.throttle();
     expect(events).toEqual(["admit", "end", "admit"]);
