@@ -6,6 +6,7 @@ import {
   type OutputConfiguration,
 } from "@commander-js/extra-typings";
 import { errorWithHint, isOperationError } from "../cluster/base/operation-error.ts";
+import { MOVED_COMMANDS, resolveAlias } from "./args/aliases.ts";
 import { EXIT_CODE_HELP } from "./args/errors.ts";
 import { wrapHanging } from "./output/text.ts";
 
@@ -13,78 +14,64 @@ type CommandLoader = () => Promise<(program: Command) => void>;
 
 const loadStatus = async () => (await import("./commands/status/status.ts")).registerStatus;
 
-/** The top-level commands by help heading, in the order that `kelp --help` lists them. */
+/** The top-level commands by help heading, in the order that `kelp --help --all` lists them. */
 const COMMANDS: Readonly<Record<string, Readonly<Record<string, CommandLoader>>>> = {
-  Everyday: {
+  Start: {
     up: async () => (await import("./commands/cluster/up.ts")).registerUp,
     down: async () => (await import("./commands/cluster/down.ts")).registerDown,
+    bootstrap: async () => (await import("./commands/host/setup.ts")).registerBootstrap,
+    join: async () => (await import("./commands/host/setup.ts")).registerJoin,
+    endpoint: async () => (await import("./commands/cluster/endpoint.ts")).registerEndpoint,
+  },
+  Observe: {
     status: loadStatus,
+    health: loadStatus,
+    watch: async () => (await import("./commands/status/watch.ts")).registerWatch,
+    doctor: async () => (await import("./commands/host/doctor.ts")).registerDoctor,
     dashboard: async () => (await import("./commands/status/dashboard.ts")).registerDashboardLink,
+    df: async () => (await import("./commands/pool/df.ts")).registerDf,
+    log: loadStatus,
+    versions: async () => (await import("./commands/cluster/versions.ts")).registerVersions,
+  },
+  Store: {
+    bucket: async () => (await import("./commands/gateway/bucket.ts")).registerBucket,
     s3: async () => (await import("./commands/s3/s3.ts")).registerS3,
     volume: async () => (await import("./commands/volume/volume.ts")).registerVolume,
     fs: async () => (await import("./commands/fs/fs.ts")).registerFs,
     user: async () => (await import("./commands/gateway/user.ts")).registerUser,
     env: async () => (await import("./commands/s3/env.ts")).registerEnv,
   },
-  Hosts: {
-    bootstrap: async () => (await import("./commands/host/setup.ts")).registerBootstrap,
-    join: async () => (await import("./commands/host/setup.ts")).registerJoin,
-    token: async () => (await import("./commands/host/token.ts")).registerToken,
+  Maintain: {
+    disk: async () => (await import("./commands/osd/disk.ts")).registerDisk,
     host: async () => (await import("./commands/host/host.ts")).registerHost,
-    agent: async () => (await import("./commands/host/agent.ts")).registerAgent,
+    osd: async () => (await import("./commands/osd/osd.ts")).registerOsd,
+    backup: async () => (await import("./commands/backup/backup.ts")).registerBackup,
+    remote: async () => (await import("./commands/gateway/remote.ts")).registerRemote,
+    check: async () => (await import("./commands/cluster/check.ts")).registerCheck,
     restart: async () => (await import("./commands/host/restart.ts")).registerRestart,
   },
-  Monitoring: {
-    health: loadStatus,
-    doctor: async () => (await import("./commands/host/doctor.ts")).registerDoctor,
-    watch: async () => (await import("./commands/status/watch.ts")).registerWatch,
-    df: async () => (await import("./commands/pool/df.ts")).registerDf,
-    log: loadStatus,
-    progress: loadStatus,
-    quorum: async () => (await import("./commands/monitor/quorum.ts")).registerQuorum,
-    versions: async () => (await import("./commands/cluster/versions.ts")).registerVersions,
-  },
-  Data: {
-    bucket: async () => (await import("./commands/gateway/bucket.ts")).registerBucket,
+  Internals: {
+    cluster: async () => (await import("./commands/cluster/cluster.ts")).registerCluster,
+    config: async () => (await import("./commands/cluster/config.ts")).registerConfig,
+    auth: async () => (await import("./commands/auth/auth.ts")).registerAuth,
     pool: async () => (await import("./commands/pool/pool.ts")).registerPool,
+    pg: async () => (await import("./commands/pg/pg.ts")).registerPg,
+    crush: async () => (await import("./commands/crush/crush.ts")).registerCrush,
+    map: async () => (await import("./commands/map/map.ts")).registerMap,
     object: async () => (await import("./commands/object/object.ts")).registerObject,
-    kms: async () => (await import("./commands/gateway/kms.ts")).registerKms,
-    oidc: async () => (await import("./commands/gateway/oidc.ts")).registerOidc,
-    webhook: async () => (await import("./commands/gateway/webhook.ts")).registerWebhook,
-    remote: async () => (await import("./commands/gateway/remote.ts")).registerRemote,
-    import: async () => (await import("./commands/gateway/import.ts")).registerImport,
-    check: async () => (await import("./commands/cluster/check.ts")).registerCheck,
+    znode: async () => (await import("./commands/znode/znode.ts")).registerZnode,
   },
   Daemons: {
-    osd: async () => (await import("./commands/osd/osd.ts")).registerOsd,
+    agent: async () => (await import("./commands/host/agent.ts")).registerAgent,
     monitor: async () => (await import("./commands/monitor/members.ts")).registerMonitor,
+    controller: async () => (await import("./commands/cluster/controller.ts")).registerController,
     gateway: async () => (await import("./commands/servers.ts")).registerGateway,
     nbd: async () => (await import("./commands/servers.ts")).registerNbd,
     nfs: async () => (await import("./commands/servers.ts")).registerNfs,
-    controller: async () => (await import("./commands/cluster/controller.ts")).registerController,
     csi: async () => (await import("./commands/csi.ts")).registerCsi,
-  },
-  Cluster: {
-    cluster: async () => (await import("./commands/cluster/cluster.ts")).registerCluster,
-    config: async () => (await import("./commands/cluster/config.ts")).registerConfig,
-    endpoint: async () => (await import("./commands/cluster/endpoint.ts")).registerEndpoint,
-    backup: async () => (await import("./commands/backup/backup.ts")).registerBackup,
-    auth: async () => (await import("./commands/auth/auth.ts")).registerAuth,
-    flag: async () => (await import("./commands/cluster/flag.ts")).registerFlag,
-    blocklist: async () => (await import("./commands/cluster/blocklist.ts")).registerBlocklist,
-    undo: async () => (await import("./commands/map/undo.ts")).registerUndo,
-  },
-  Placement: {
-    pg: async () => (await import("./commands/pg/pg.ts")).registerPg,
-    crush: async () => (await import("./commands/crush/crush.ts")).registerCrush,
-    balancer: async () => (await import("./commands/map/balancer.ts")).registerBalancer,
-    upmap: async () => (await import("./commands/map/upmap.ts")).registerUpmap,
-    map: async () => (await import("./commands/map/map.ts")).registerMap,
-    epochs: async () => (await import("./commands/map/epochs.ts")).registerEpochs,
   },
   Tools: {
     bench: async () => (await import("./commands/bench/bench.ts")).registerBench,
-    znode: async () => (await import("./commands/znode/znode.ts")).registerZnode,
     completion: async () => (await import("./commands/completion.ts")).registerCompletion,
   },
 };
@@ -106,25 +93,27 @@ const RUN_COMMANDS = new Map(
 /** `kelp --help` fits an 80x24 screen, and is written out here so that it loads no command. */
 const OVERVIEW = `Usage: kelp <command> [options]
 
-Everyday commands:
-  up, down    start or stop a complete cluster on this machine
-  status      show health, capacity and activity
-  dashboard   print a sign-in link for the web dashboard
-  s3          list, copy, share and delete objects and buckets
-  volume      manage block volumes, snapshots and clones
-  fs          manage shared file systems, which mount over NFS
-  user        manage S3 users, keys and quotas
-  env         print shell variables for the aws CLI and SDKs
+Start     up, down    start or stop a complete cluster on this machine
+          bootstrap   create a cluster with this server as its first host
+          join        add this server to a cluster
+Observe   status      show health, capacity and activity
+          health      show what is wrong and what to do
+          watch       follow the cluster live as it heals and rebalances
+          doctor      check clocks, ports, disks and certificates
+          dashboard   print a sign-in link for the web dashboard
+Store     bucket      create, configure and share buckets
+          s3          list, copy, share and delete objects
+          volume      manage block volumes, snapshots and clones
+          fs          manage shared file systems, which mount over NFS
+          user        manage users, keys and quotas
+Maintain  disk        list, add, replace and remove disks
+          host        list, add, drain and remove hosts
+          osd         inspect, kill and start the daemons that serve the disks
+          backup      back up to another S3 server, and restore from it
+Tools     bench       compare placement algorithms, or measure an S3 server
 
-${Object.entries(COMMANDS).slice(1).map(formatGroup).join("\n")}
-
-The usual subcommands are ls, info, create, set and rm.
-See also: kelp <command> --help, kelp --help --all, kelp --version
+Run kelp <command> --help for details, or kelp --help --all for all commands.
 `;
-
-function formatGroup([heading, commands]: [string, object]): string {
-  return `${heading}:`.padEnd(14) + Object.keys(commands).join(", ");
-}
 
 const MAX_HELP_WIDTH = 80;
 
@@ -139,7 +128,7 @@ const HELP: HelpConfiguration = {
  * Creates the program. It throws instead of exiting, so that main.ts decides the exit code.
  *
  * With `args`, only the modules for that command line are loaded: loading all of them takes several
- * times as long as running a typical command.
+ * times as long as running a typical command. Aliases must already be resolved.
  */
 export async function createProgram(
   version: string,
@@ -180,9 +169,10 @@ export async function createProgram(
  */
 export async function runProgram(
   version: string,
-  args: readonly string[],
+  commandLine: readonly string[],
   ask?: (consequence: string) => Promise<boolean>,
 ): Promise<void> {
+  const args = resolveAlias(commandLine);
   const program = await createProgram(version, {}, args);
   try {
     await program.parseAsync(args, { from: "user" });
@@ -226,7 +216,8 @@ async function loadCommand(
   const load = loaders.get(name);
   if (load === undefined) {
     // Commander needs only the names to suggest a correction.
-    for (const known of loaders.keys()) program.command(known);
+    const former = [...MOVED_COMMANDS.keys()].filter((each) => !each.includes(" "));
+    for (const known of [...loaders.keys(), ...former]) program.command(known);
     return;
   }
   const loadRun = RUN_COMMANDS.get(name);

@@ -106,7 +106,7 @@ export class AdminContext extends OperationContext {
   /** Fails at once instead of letting a request wait for the coordinator. */
   requireQuorum(): void {
     if (this.zookeeper.status === "connected") return;
-    const message = "The monitors are unreachable or have no quorum. Run kelp quorum status.";
+    const message = "The monitors are unreachable or have no quorum. Run kelp monitor ls.";
     throw new OperationError("FAILED", message, { reason: "NoQuorum" });
   }
 

@@ -33,7 +33,7 @@ export async function admitPerson(
   const known = await openUsers(context).findByIdentity({ issuer, subject: claims.sub });
   if (adminGroups.length + readOnlyGroups.length + userGroups.length === 0) {
     if (known !== undefined) return known;
-    const message = `No user is bound to ${name} subject ${claims.sub}. Ask an admin to run kelp oidc bind.`;
+    const message = `No user is bound to ${name} subject ${claims.sub}. Ask an admin to run kelp user oidc bind.`;
     throw new OperationError("DENIED", message);
   }
   const rights = mapClaims(provider, claims);

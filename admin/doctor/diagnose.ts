@@ -107,7 +107,7 @@ function* listUnreported({ hosts, hostListError }: Survey): Generator<Finding> {
 
 function* checkCluster({ cluster, hosts, hostListError }: Survey): Check {
   if (cluster.error !== undefined) {
-    const fix = "Run kelp quorum status, and start the monitors that are down.";
+    const fix = "Run kelp monitor ls, and start the monitors that are down.";
     yield problem("NO_QUORUM", "cluster", cluster.error.split("\n")[0] ?? "", fix);
   } else if (cluster.value.health.error !== undefined) {
     const fix = "Check the monitors' logs, and that this machine can reach the controller's port.";
@@ -119,7 +119,7 @@ function* checkCluster({ cluster, hosts, hostListError }: Survey): Check {
     if (error === undefined) continue;
     const peer = hosts.find(({ ports }) => ports.get(address) === "open");
     const fix = peer
-      ? `${peer.name} can connect to ${address}. Check the firewall, the clock and log/agent.log on ${name}. If its credential is expired or revoked, rejoin it with kelp token create --host ${name}.`
+      ? `${peer.name} can connect to ${address}. Check the firewall, the clock and log/agent.log on ${name}. If its credential is expired or revoked, rejoin it with kelp host add --host ${name}.`
       : `Check that ${name} is on and that its firewall allows ${address}. Start Kelp there with kelp agent --detach.`;
     const text = `its agent does not respond (${error})`;
     yield problem("AGENT_UNREACHABLE", name, text, name === LOCAL_HOST ? "Run kelp up." : fix);
@@ -232,7 +232,7 @@ function* checkLimits(survey: Survey): Check {
 
 function* checkDisks(survey: Survey): Check {
   const fix =
-    "Check that the disk is mounted and has space. Look for errors with dmesg, and for overload with iostat -x. Replace a failing or SMR disk with kelp osd replace.";
+    "Check that the disk is mounted and has space. Look for errors with dmesg, and for overload with iostat -x. Replace a failing or SMR disk with kelp disk replace.";
   let slowestMs: number | undefined;
   for (const host of survey.hosts) {
     for (const { name, path, medianMs, error } of host.report?.syncs ?? []) {
@@ -255,7 +255,7 @@ function* checkCertificates(survey: Survey, wallMs: number): Check {
     const fix =
       host.name === LOCAL_HOST
         ? "Run kelp down and kelp up."
-        : `Run kelp token create --host ${host.name}. On that host, run kelp down and kelp join TOKEN.`;
+        : `Run kelp host add --host ${host.name}. On that host, run kelp down and kelp join TOKEN.`;
     for (const { name, error, expiresMs } of host.report?.credentials ?? host.credentials ?? []) {
       count += 1;
       if (expiresMs === undefined) yield problem("CREDENTIAL_UNUSABLE", name, `${error}`, fix);

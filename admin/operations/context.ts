@@ -39,7 +39,7 @@ const PROGRESS_INTERVAL_MS = 10_000;
 
 const TIMEOUT_ADVICE = "Check that a controller is running and reachable from this machine.";
 const UNKNOWN_OUTCOME_ADVICE =
-  "The command may have been applied; check kelp epochs before you repeat it.";
+  "The command may have been applied; check kelp map history before you repeat it.";
 
 /** The coordinator session of one command, or of the admin API's process. */
 export interface Session {
@@ -234,12 +234,14 @@ export interface WaitOptions extends Pick<OperationCaller, "progress" | "signal"
   readonly timeoutMs: number;
   /** Advice for the timeout error. */
   readonly hint: string;
+  /** Replaces the reason in progress lines. The timeout error still has the reason. */
+  readonly label?: string;
 }
 
 /** Polls until `whyNot` returns undefined. An operational error counts as a reason to wait. */
 export async function waitUntil(
   whyNot: () => Promise<string | undefined>,
-  { timeoutMs, hint, progress, signal }: WaitOptions,
+  { timeoutMs, hint, label, progress, signal }: WaitOptions,
 ): Promise<void> {
   const startMs = performance.now();
   let progressDueMs = PROGRESS_INTERVAL_MS;
@@ -257,7 +259,7 @@ export async function waitUntil(
     }
     if (elapsedMs >= progressDueMs) {
       progressDueMs = elapsedMs + PROGRESS_INTERVAL_MS;
-      progress?.printLine(`  waiting (${formatDuration(elapsedMs)}): ${reason}`);
+      progress?.printLine(`  waiting (${formatDuration(elapsedMs)}): ${label ?? reason}`);
     }
     await delay(RETRY_INTERVAL_MS);
   }

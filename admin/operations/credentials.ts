@@ -28,6 +28,7 @@ import {
   DEFAULT_TOKEN_ROLES,
   HOST_ROLES,
   type HostRole,
+  MONITOR_COUNT,
   readJoinedHosts,
 } from "../../cluster/coordination/host-store.ts";
 import {
@@ -219,6 +220,15 @@ export const createJoinToken = defineOperation({
     `created join token ${id} for ${host ? `host ${host} with ` : ""}the roles ${roles.join(", ")}`,
 });
 
+/** Includes the monitor role until the cluster has enough of those hosts to survive losing one. */
+export async function suggestHostRoles(client: Session["client"]): Promise<readonly HostRole[]> {
+  const hosts = [...(await readJoinedHosts(client)).values()];
+  const eligible = hosts.filter(({ roles, isLeaving }) => roles.includes("monitor") && !isLeaving);
+  return eligible.length < MONITOR_COUNT
+    ? ["monitor", ...DEFAULT_TOKEN_ROLES]
+    : DEFAULT_TOKEN_ROLES;
+}
+
 export const removeJoinToken = defineOperation({
   name: "token.remove",
   summary: "Revoke a join token",
@@ -229,7 +239,7 @@ export const removeJoinToken = defineOperation({
     const secret = parseToken(idOrToken)?.secret;
     const id = secret === undefined ? idOrToken : tokenIdOf(secret);
     if (!(await listTokens(client)).has(id))
-      throw errorWithHint("NOT_FOUND", `token ${id} does not exist`, "See kelp token ls.");
+      throw errorWithHint("NOT_FOUND", `token ${id} does not exist`, "See kelp host token ls.");
     await revokeToken(client, id);
     return { id };
   },

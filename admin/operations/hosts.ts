@@ -5,7 +5,7 @@
 
 import { lookup } from "node:dns/promises";
 import { networkInterfaces } from "node:os";
-import { formatPercent, formatQuantity, sanitize } from "../../cluster/base/format.ts";
+import { formatQuantity, sanitize } from "../../cluster/base/format.ts";
 import type { OsdId } from "../../cluster/base/ids.ts";
 import { errorWithHint, OperationError, usageError } from "../../cluster/base/operation-error.ts";
 import {
@@ -45,7 +45,7 @@ import { count, json, optionalFlag, type Shape, text } from "../view/json-schema
 import { hostView } from "../view/schemas.ts";
 import type { OperationContext, Session } from "./context.ts";
 import { defineOperation } from "./operation.ts";
-import { countUndrainablePgs, REDUCTION_HINT, storeUsage } from "./osds.ts";
+import { countUndrainablePgs, REDUCTION_HINT, requireRoom, storeUsage } from "./osds.ts";
 
 const AGENT_PROBE_TIMEOUT_MS = 3_000;
 const PROBE_TIMEOUT_MS = 2_000;
@@ -199,6 +199,15 @@ export const enterMaintenance = defineMapChange(
     const isExempt = force || map.maintenance.has(host);
     const risk = isExempt ? undefined : await whyMonitorsCannotStop(context.session, map, found);
     if (risk === undefined) return { type: "maintenanceEnter", host };
+    if ((await readHosts(context.session, map)).length === 1) {
+      const hint =
+        "Just reboot or shut it down. No data is lost; clients have no service meanwhile.";
+      throw errorWithHint(
+        "REJECTED",
+        `${host} is the only host, so it needs no maintenance mode`,
+        hint,
+      );
+    }
     const message = `host ${host} is not ok to stop: ${risk}; add --force to override`;
     throw new OperationError("REJECTED", message);
   },
@@ -403,22 +412,16 @@ export async function previewDrain(
   reduceRedundancy?: boolean,
 ): Promise<Impact> {
   const { name, osds } = host;
-  const refuse = (problem: string, hint: string) =>
-    errorWithHint("REJECTED", `cannot drain host ${name}: ${problem}`, hint);
   const map = await context.map();
   const undersizedCount = countUndrainablePgs(map, osds, reduceRedundancy);
   if (undersizedCount > 0) {
-    const problem = `${formatQuantity(undersizedCount, "PG")} would have too few hosts for all replicas or fragments`;
+    const problem = `cannot drain host ${name}: ${formatQuantity(undersizedCount, "PG")} would have too few hosts for all replicas or fragments`;
     const coded =
       map.erasureProfiles.size > 0 ? " For an erasure-coded pool, raise fragments_per_domain." : "";
-    throw refuse(problem, `Add a host first. ${REDUCTION_HINT}${coded}`);
+    throw errorWithHint("REJECTED", problem, `Add a host first. ${REDUCTION_HINT}${coded}`);
   }
   const impact = await context.preview({ commands: [{ type: "osdOut", osds, reduceRedundancy }] });
-  const { fullest, bytes } = impact;
-  if (bytes > 0 && fullest !== undefined && fullest.utilization >= map.ratios.backfillfull) {
-    const problem = `osd.${fullest.osd} would be ${formatPercent(fullest.utilization)} full`;
-    throw refuse(problem, "Add OSDs or delete data first.");
-  }
+  requireRoom(map, impact, `host ${name}`);
   return impact;
 }
 

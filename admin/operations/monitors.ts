@@ -116,7 +116,7 @@ async function reconfigure(
   await retry(caller, () => client.sync("/"), 0).catch((error: unknown) => {
     if (!isClusterError(error) && !isZooKeeperError(error)) throw error;
     const problem = "the change is committed, but the new members are not responding";
-    const hint = "Keep the removed monitors running until kelp quorum status shows a leader.";
+    const hint = "Keep the removed monitors running until kelp monitor ls shows a leader.";
     throw errorWithHint("TIMEOUT", problem, hint, error);
   });
   return { config, isChanged: wasSent };
@@ -154,7 +154,7 @@ function explainFailure(
   if (isZooKeeperError(error, "NEWCONFIGNOQUORUM")) {
     if (joining.length === 0) {
       const problem = "too few of the remaining voters are responsive to form a quorum";
-      const hint = "Nothing was changed. Check the members with kelp quorum status.";
+      const hint = "Nothing was changed. Check the members with kelp monitor ls.";
       return errorWithHint("REJECTED", problem, hint, error);
     }
     const problem = `${joining.map(describeServer).join(" or ")} is not running or has not caught up`;
@@ -165,7 +165,7 @@ function explainFailure(
   }
   if (!mayBeApplied || (!isClusterError(error) && !isZooKeeperError(error))) return error;
   const problem = "lost contact with the monitors; the change may or may not take effect";
-  const hint = "Keep all monitors running, and check the members with kelp quorum status.";
+  const hint = "Keep all monitors running, and check the members with kelp monitor ls.";
   return errorWithHint("TIMEOUT", problem, hint, error);
 }
 

@@ -2,7 +2,7 @@
 
 import { setTimeout as delay } from "node:timers/promises";
 import { messageOf } from "../../cluster/base/error.ts";
-import { formatDuration, formatQuantity } from "../../cluster/base/format.ts";
+import { formatDuration, formatPercent, formatQuantity } from "../../cluster/base/format.ts";
 import type { OsdId } from "../../cluster/base/ids.ts";
 import {
   errorWithHint,
@@ -40,6 +40,8 @@ import type { OperationContext } from "./context.ts";
 import { defineOperation } from "./operation.ts";
 
 const POLL_INTERVAL_MS = 1_000;
+const NOT_JOINED_HINT =
+  "See kelp host ls. Under kelp up, omit the path. Under Helm, raise osd.replicas instead.";
 const AGENT_MESSAGES = {
   start: "startOsd",
   stop: "stopOsd",
@@ -134,7 +136,7 @@ async function findAgentForNewOsd(
     throw usageError("a metadata disk needs a data disk");
   if (disk !== undefined && host === undefined) throw usageError("a disk needs a host");
   if (disk !== undefined && !(await readJoinedHosts(client)).has(host ?? ""))
-    throw new OperationError("NOT_FOUND", `host ${host} has not joined the cluster`);
+    throw errorWithHint("NOT_FOUND", `host ${host} has not joined the cluster`, NOT_JOINED_HINT);
   return { ...findAgent(host, await readAgents(client)), keyring };
 }
 
@@ -146,7 +148,7 @@ async function previewRemoval(
 ): Promise<Impact> {
   const map = await context.map();
   if (!map.osds.has(osd)) throw unknownOsdError(osd);
-  if (drain === true) requireDrainable(map, osd, reduceRedundancy);
+  if (drain === true) await requireDrainable(context, osd, reduceRedundancy);
   else await requireSafeToDestroy(context, osd);
   const commands: ControllerCommand[] = [
     ...(drain === true ? [{ type: "osdOut", osds: [osd], reduceRedundancy } as const] : []),
@@ -166,12 +168,27 @@ export function countUndrainablePgs(map: OsdMap, drained: readonly OsdId[], redu
   return countUndersizedWithout({ ...map, osds, pools }, ...drained);
 }
 
-function requireDrainable(map: OsdMap, osd: OsdId, reduceRedundancy?: boolean): void {
+async function requireDrainable(
+  context: OperationContext,
+  osd: OsdId,
+  reduceRedundancy?: boolean,
+): Promise<void> {
+  const map = await context.map();
   const undersizedCount = countUndrainablePgs(map, [osd], reduceRedundancy);
-  if (undersizedCount === 0) return;
-  const problem = `cannot drain osd.${osd}: ${formatQuantity(undersizedCount, "PG")} would become undersized`;
-  const hint = `Add an OSD first, on a new host if necessary: kelp osd add --host NAME. ${REDUCTION_HINT}`;
-  throw errorWithHint("REJECTED", problem, hint);
+  if (undersizedCount > 0) {
+    const problem = `cannot drain osd.${osd}: its data has nowhere to go (${formatQuantity(undersizedCount, "PG")} would become undersized)`;
+    const hint = `Add a disk first with kelp disk add, or swap this one with kelp disk replace. ${REDUCTION_HINT}`;
+    throw errorWithHint("REJECTED", problem, hint);
+  }
+  const commands = [{ type: "osdOut", osds: [osd], reduceRedundancy }] as const;
+  requireRoom(map, await context.preview({ commands }), `osd.${osd}`);
+}
+
+/** Throws if a drain with this impact would stall, because an OSD would refuse more backfill. */
+export function requireRoom(map: OsdMap, { fullest, bytes }: Impact, drained: string): void {
+  if (bytes === 0 || fullest === undefined || fullest.utilization < map.ratios.backfillfull) return;
+  const problem = `cannot drain ${drained}: osd.${fullest.osd} would be ${formatPercent(fullest.utilization)} full`;
+  throw errorWithHint("REJECTED", problem, "Add disks or delete data first.");
 }
 
 async function requireSafeToDestroy(context: OperationContext, osd: OsdId): Promise<void> {
@@ -179,7 +196,7 @@ async function requireSafeToDestroy(context: OperationContext, osd: OsdId): Prom
   if (reason === undefined) return;
   const hint = `Run kelp osd rm ${osd} --drain to migrate its data first.`;
   const isDown = (await context.map()).osds.get(osd)?.up === false;
-  const reuse = ` To give it a new disk instead, run kelp osd replace ${osd}.`;
+  const reuse = ` To give it a new disk instead, run kelp disk replace ${osd}.`;
   throw errorWithHint("REJECTED", reason, isDown ? hint + reuse : hint);
 }
 
@@ -205,7 +222,7 @@ async function remove(
     throw unknownOsdError(osd);
   }
   if (drain === true) {
-    requireDrainable(map, osd, reduceRedundancy);
+    await requireDrainable(context, osd, reduceRedundancy);
     await context.execute({ type: "osdOut", osds: [osd], reduceRedundancy });
     context.caller.progress?.printLine(
       `marked osd.${osd} out and draining it; to cancel, run kelp osd in ${osd}`,
@@ -233,7 +250,7 @@ export async function destroyOsd(
 ): Promise<string> {
   if (agent !== undefined) await runAgentCommand(agent, { type: "killOsd", osd });
   else if (up) {
-    const hint = "stop its process and run this command again";
+    const hint = "stop its process or pod, and run this command again";
     throw new OperationError(
       "REJECTED",
       `osd.${osd} is running on ${host}, which has no agent; ${hint}`,
@@ -312,9 +329,11 @@ function findAgent(
   const found = selectAgent(host, agents);
   if (found !== undefined) return found;
   const problem =
-    host === undefined ? "cannot choose a host; specify --host" : `no agent is running on ${host}`;
+    host === undefined
+      ? "cannot choose a host; name one, as in kelp disk add HOST:PATH"
+      : `no agent is running on ${host}`;
   const hint =
-    "This command needs kelp up or kelp join. Otherwise, start and stop kelp osd run yourself.";
+    "This command needs kelp up or kelp join. Under Helm, change osd.replicas. Otherwise, start and stop kelp osd run yourself.";
   throw errorWithHint("REJECTED", problem, hint);
 }
 

@@ -1,5 +1,5 @@
 /**
- * `kelp osd replace` (invariant O14).
+ * `kelp disk replace` (invariant O14).
  *
  *   old disk   new disk      what happens
  *   dead       any path      The OSD gets an empty store and keeps its ID, so no other data moves.
@@ -11,7 +11,7 @@
  */
 import { createHash, randomUUID } from "node:crypto";
 import { resolve } from "node:path";
-import { formatBytes, formatPercent } from "../../cluster/base/format.ts";
+import { formatBytes, formatPercent, shellQuote } from "../../cluster/base/format.ts";
 import type { OsdId } from "../../cluster/base/ids.ts";
 import {
   errorWithHint,
@@ -119,7 +119,8 @@ async function runStep(context: OperationContext, input: Input): Promise<Replace
   await takeOutOfService(target);
   const [data, metadata] = disks;
   if (agent === undefined || data === undefined) return await retireUnmanaged(target);
-  if (isJoined) return awaitSwap(osd, describeSwap(info.host, data, metadata));
+  if (isJoined)
+    return awaitSwap(osd, describeSwap(info.host, data, metadata), `${info.host}:${data.path}`);
   // An OSD of `kelp up` has a directory instead of a disk, so there is nothing to swap.
   const uuid = randomUUID();
   await context.execute({ type: "osdReplace", osd, store: { uuid } });
@@ -153,7 +154,7 @@ async function checkNewDisk(target: Target) {
   const isSmaller = crushWeightForSize(bytes) < (deviceWeights(map.crush).get(osd) || Infinity);
   if (isSmaller && utilization >= map.ratios.backfillfull && !force) {
     const problem = `${disk} has only ${formatBytes(bytes)}, so osd.${fullest} would be ${formatPercent(utilization)} full`;
-    throw errorWithHint("REJECTED", problem, "Use a larger disk, or kelp osd replace --force.");
+    throw errorWithHint("REJECTED", problem, "Use a larger disk, or kelp disk replace --force.");
   }
   return { agent, paths: { disk, metadataDisk }, store: { uuid, bytes, deviceClass }, impact };
 }
@@ -197,8 +198,12 @@ async function retireUnmanaged({ context, osd, info, confirm }: Target): Promise
   };
 }
 
-function awaitSwap(osd: OsdId, instructions: string): ReplacementView {
-  return { osd, step: "swap", text: `${instructions}\nThen run: kelp osd replace ${osd}` };
+function awaitSwap(osd: OsdId, instructions: string, name = `${osd}`): ReplacementView {
+  return {
+    osd,
+    step: "swap",
+    text: `${instructions}\nThen run: kelp disk replace ${shellQuote(name)}`,
+  };
 }
 
 function rebuilding(osd: OsdId, place: string): ReplacementView {

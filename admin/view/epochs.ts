@@ -1,5 +1,5 @@
 /**
- * The map history as `kelp epochs` and the admin API show it: the map entries that an epoch
+ * The map history as `kelp map history` and the admin API show it: the map entries that an epoch
  * changed, with their previous values if the undo record still exists.
  */
 

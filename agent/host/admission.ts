@@ -82,7 +82,7 @@ async function checkToken(
   source: string,
 ) {
   const token = await findToken({ client, keyring }, request.token);
-  const advice = "get a new one with kelp token create";
+  const advice = "get a new one with kelp host add";
   if (token === undefined) return `the token is unknown, revoked or expired; ${advice}`;
   if (token.expiresAtMs <= client.clock.wallMs()) {
     return `the token expired at ${formatTime(token.expiresAtMs)} UTC; ${advice}`;
@@ -167,7 +167,7 @@ async function recordHost(access: ControllerAccess, applicant: Applicant, token?
     if (earlier !== undefined) return checkRepeat(applicant, ...earlier);
     const transaction = token ? await spendToken(access, token) : client.transaction();
     if (transaction === undefined)
-      return `the token is used up; get a new one with kelp token create --roles ${roles.join()}`;
+      return `the token is used up; get a new one with kelp host add --roles ${roles.join()}`;
     const result =
       (await findConflict(access, applicant, hosts)) ??
       (await createHost(client, name, fields, totals, transaction));
@@ -189,7 +189,7 @@ async function findConflict({ client }: ControllerAccess, applicant: Applicant, 
   const { name, address } = applicant;
   const advice = "choose another name with --name";
   if (hosts.has(name))
-    return `host ${name} already exists; ${advice}, or rejoin it with a token from kelp token create --host ${name}`;
+    return `host ${name} already exists; ${advice}, or rejoin it with a token from kelp host add --host ${name}`;
   const [owner] = [...hosts].find(([, host]) => host.address === address) ?? [];
   if (owner !== undefined) return `${address} belongs to host ${owner}; run kelp host rm ${owner}`;
   if (hosts.size >= MAX_JOINED_HOSTS) return `the limit of ${MAX_JOINED_HOSTS} hosts is reached`;

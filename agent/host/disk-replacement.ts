@@ -57,6 +57,6 @@ async function requireOwnFileSystem(disk: string): Promise<void> {
   if (mount?.point === path && !mount.isSystemDisk) return;
   const place = mount?.isSystemDisk ? "the system disk" : mount?.point;
   throw usageError(
-    `no disk is mounted at ${disk}; mount one, or run kelp osd replace --force to use ${place}`,
+    `no disk is mounted at ${disk}; mount one, or run kelp disk replace --force to use ${place}`,
   );
 }

@@ -1,10 +1,11 @@
 /** How the monitors follow the number of hosts. */
 
 import { formatQuantity } from "../../cluster/base/format.ts";
-import type { HostRecord, Hosts } from "../../cluster/coordination/host-store.ts";
-
-/** The number of monitors that a cluster grows to. */
-const MONITOR_COUNT = 3;
+import {
+  type HostRecord,
+  type Hosts,
+  MONITOR_COUNT,
+} from "../../cluster/coordination/host-store.ts";
 
 export interface MonitorChange {
   readonly joining: readonly HostRecord[];

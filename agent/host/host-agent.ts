@@ -169,7 +169,7 @@ export class HostAgent extends DaemonAgent<JoinedLayout> {
     const self = `agent.${this.layout.member.name}`;
     switch (message.type) {
       case "addOsd":
-        return refuse("an OSD on a host needs a disk; specify --host and --disk");
+        return refuse("an OSD on a host needs a disk; run kelp disk add HOST:PATH");
       case "checkDisk":
         return await this.enqueue(async () => done((await this.#checkDisks(message)).disk));
       case "addDisk":

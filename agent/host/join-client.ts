@@ -56,7 +56,7 @@ async function connectToCluster(token: JoinToken, localAddress?: string): Promis
     problems.push(`  ${formatAddress(host, target.port)}: ${problem}`);
   }
   const problem = ["cannot reach the token's cluster; nothing was changed", ...problems].join("\n");
-  const hint = "Check the network and firewall, or get a new token with kelp token create.";
+  const hint = "Check the network and firewall, or get a new token with kelp host add.";
   throw errorWithHint("TIMEOUT", problem, hint);
 }
 

@@ -78,7 +78,7 @@ async function claimHost(access: ControllerAccess, applicant: Applicant, permit:
     const host = { ...before, roles, secretHash };
     const spending = permit.token && (await spendToken(access, permit.token));
     if (permit.token && !spending && before.secretHash !== secretHash) {
-      return `the token is used up; get a new one with kelp token create --host ${name}`;
+      return `the token is used up; get a new one with kelp host add --host ${name}`;
     }
     const transaction = spending ?? client.transaction();
     const changes = transaction.setData(path, encode(hostRecord, host), node.stat.version);
@@ -87,7 +87,7 @@ async function claimHost(access: ControllerAccess, applicant: Applicant, permit:
 }
 
 function findMismatch(host: HostRecord, { name, address, roles }: Applicant, { hostId }: Permit) {
-  const advice = `get a new token with kelp token create --host ${name}`;
+  const advice = `get a new token with kelp host add --host ${name}`;
   if (host.id !== hostId) return `the token is for another host; ${advice}`;
   if (host.isLeaving) return `${name} is being removed; finish that with kelp host rm ${name}`;
   if (host.address !== address) return `${name} must keep its address ${host.address}`;

@@ -151,7 +151,7 @@ export async function requireStoppedMonitors(hosts: Hosts, force = false): Promi
   );
   if (running) {
     const hint =
-      "If kelp status works there, rejoin this host with a token from kelp token create --host. " +
+      "If kelp status works there, rejoin this host with a token from kelp host add --host. " +
       "Otherwise run kelp down on every host first.";
     throw refusalError(`a monitor is still running on ${running}`, hint);
   }

@@ -283,7 +283,7 @@ async function planSetup(
     (role) => !options.witness || role === "monitor",
   );
   if (options.witness && roles.length === 0)
-    throw usageError("a witness needs the monitor role; run kelp token create --roles monitor");
+    throw usageError("a witness needs the monitor role; run kelp host add --roles monitor");
   const name = options.name ?? hostname().toLowerCase().split(".")[0] ?? "";
   if (!isHostName(name)) {
     const rule = 'up to 40 lower-case letters, digits and "-"';
@@ -293,7 +293,9 @@ async function planSetup(
   if (!roles.includes("osd") && paths.length > 0)
     throw usageError("the token does not grant the osd role; omit --disk");
   if (paths.length > MAX_DISKS_PER_JOIN) {
-    throw usageError(`at most ${MAX_DISKS_PER_JOIN} disks can be given; use kelp osd add for more`);
+    throw usageError(
+      `at most ${MAX_DISKS_PER_JOIN} disks can be given; use kelp disk add for more`,
+    );
   }
   const marker = join(directory, markerName);
   const saved = await readMarker(directory, marker);
@@ -442,7 +444,7 @@ export async function completeSetup(
     if (grant.s3Url) plan.notify(`clients reach the cluster at ${grant.s3Url}`);
     for (const osd of grant.absentOsds ?? []) {
       plan.notify(`osd.${osd} is on none of these disks; rejoin again with its disk, or run`);
-      plan.notify(`  kelp osd replace ${osd} --disk DIR`);
+      plan.notify(`  kelp disk replace ${osd} --disk DIR`);
     }
     return layout;
   } finally {
@@ -470,7 +472,7 @@ async function requireSameHost(layout: JoinedLayout, options: SetupOptions): Pro
     (await Promise.all(paths)).every((path) => daemons.some(({ disk }) => disk === path));
   if (isSame) return layout;
   const problem = `this host is already set up as ${name} at ${address}, with other options`;
-  const hint = `Change it with kelp host set ${name}, or kelp osd add --host ${name} --disk PATH.`;
+  const hint = `Change it with kelp host set ${name}, or kelp disk add ${name}:PATH.`;
   throw errorWithHint("INVALID", problem, hint);
 }
 
@@ -498,7 +500,7 @@ export async function waitForDaemons(
       return isReady ? undefined : `${name} is not up`;
     };
     try {
-      await waitUntil(whyNot, wait);
+      await waitUntil(whyNot, { ...wait, label: `${name} has not started yet` });
     } finally {
       await Promise.race([client.close(), delay(1_000, undefined, { ref: false })]);
     }

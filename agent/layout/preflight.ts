@@ -178,7 +178,7 @@ export async function checkDisk(disk: string, context: DiskContext): Promise<str
     const identity = await readIdentity(path);
     if (identity === undefined || identity.uuid === context.uuid) return path;
     throw problem(
-      "it holds the data of another OSD; to rejoin a host with its OSDs, see kelp token create --host",
+      "it holds the data of another OSD; to rejoin a host with its OSDs, see kelp host add --host",
     );
   } catch (error) {
     if (isClusterError(error, "CONFIG_INVALID")) throw problem("it is not empty");

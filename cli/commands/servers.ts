@@ -6,6 +6,7 @@ import { addOsdOptions } from "../connect/controller.ts";
 import { addQueryOptions, withCluster } from "../connect/coordinator.ts";
 import { print } from "../output/output.ts";
 import { formatTable } from "../output/table.ts";
+import { registerKms } from "./gateway/kms.ts";
 import { registerStorageClass, runGc } from "./gateway/storage.ts";
 import { registerCredential } from "./nbd/credential.ts";
 
@@ -15,6 +16,7 @@ export function registerGateway(program: Command): void {
     .option("--now", "skip the grace period for data that is not being read")
     .action((flags) => runGc(flags));
   registerStorageClass(gateway);
+  registerKms(gateway);
 }
 
 export function registerNbd(program: Command): void {

@@ -29,6 +29,7 @@ export const COORDINATOR_VARIABLE = "KELP_COORDINATOR";
 export const KEY_FILE_VARIABLE = "KELP_KEY_FILE";
 
 const LOCAL_HINT = "For a local cluster, run kelp up, or pass its data directory with --dir PATH.";
+const S3_KEYS_HINT = "For the commands that need only S3 keys, see kelp bucket --help.";
 
 export type CoordinatorFlags = FlagsOf<typeof addClusterOptions>;
 
@@ -82,7 +83,8 @@ export function resolveCluster(flags: CoordinatorFlags): ClusterLocation {
       `no coordinator specified: use --coordinator host:port,host:port or set ${COORDINATOR_VARIABLE}`,
     !keyFile && `no cluster key specified: use --key-file PATH or set ${KEY_FILE_VARIABLE}`,
   ].filter(Boolean);
-  const hint = coordinator ? "" : `\n  ${LOCAL_HINT}`;
+  const s3Hint = "AWS_ENDPOINT_URL" in env ? `\n  ${S3_KEYS_HINT}` : "";
+  const hint = coordinator ? "" : `\n  ${LOCAL_HINT}${s3Hint}`;
   throw usageError(`${missing.join("\n  ")}${hint}`);
 }
 

@@ -200,8 +200,7 @@ function diagnose(
   const tlsFailure = describeTlsFailure(members);
   if (tlsFailure !== undefined) return tlsFailure;
   const quorumLoss = members.some(isRunning) ? describeQuorumLoss(members) : undefined;
-  if (quorumLoss !== undefined)
-    return `${quorumLoss}\n  Run kelp quorum status to see each monitor.`;
+  if (quorumLoss !== undefined) return `${quorumLoss}\n  Run kelp monitor ls to see each monitor.`;
 
   const reason = lastFailure.replace(/^\S+: (?:cannot connect to \S+: )?/, "");
   // Apache ZooKeeper's secure port looks hung to a plaintext probe, but it closes sessions.

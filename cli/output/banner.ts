@@ -50,7 +50,7 @@ export function formatBanner(info: ConnectionInfo, options: BannerOptions): stri
   const examples = [
     "",
     "Or try it from another terminal:",
-    `  ${kelp} s3 mb s3://photos`,
+    `  ${kelp} bucket create photos`,
     `  ${kelp} s3 cp README.md s3://photos/`,
     "",
     "Use the AWS CLI or an SDK:",

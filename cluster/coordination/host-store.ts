@@ -17,6 +17,8 @@ export type HostRole = (typeof HOST_ROLES)[number];
 export const hostRoles = list(oneOf(...HOST_ROLES), { max: HOST_ROLES.length });
 /** NFS clients do not follow a failover to another address, so standby servers must be asked for. */
 export const DEFAULT_TOKEN_ROLES: readonly HostRole[] = ["osd", "gateway", "nbd"];
+/** The number of monitors that the agents run once enough hosts have the monitor role. */
+export const MONITOR_COUNT = 3;
 
 export const MAX_JOINED_HOSTS = 4_096;
 export const MAX_DISKS_PER_JOIN = 128;

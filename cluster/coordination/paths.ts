@@ -42,7 +42,7 @@
  *   /kelp/off-site-lock/...   lock of a backup run
  *   /kelp/check               progress of an unfinished `kelp check`
  *   /kelp/repair              lock of `kelp check --repair`
- *   /kelp/replace/...         lock of `kelp osd replace`
+ *   /kelp/replace/...         lock of `kelp disk replace`
  *   /kelp/mutes               muted health checks
  *   /kelp/recoveries          the runs of `kelp cluster recover`, if there were any
  */

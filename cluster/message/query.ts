@@ -162,7 +162,7 @@ export const osdDf = record({
 });
 export type OsdDf = TypeOf<typeof osdDf>;
 
-/** One pool in the output of `kelp pool df`. */
+/** One pool in the output of `kelp df --pools`. */
 export const poolDfRow = record({
   pool: poolIdCodec,
   name: str,

@@ -1,4 +1,4 @@
-/** The map changes of `kelp osd replace`. Unlike osd destroy, they cannot give up data (invariant O14). */
+/** The map changes of `kelp disk replace`. Unlike osd destroy, they cannot give up data (invariant O14). */
 
 import { formatBytes } from "../../cluster/base/format.ts";
 import type { OsdId } from "../../cluster/base/ids.ts";

@@ -34,7 +34,7 @@ export function undoEpoch(
   if (undoEntries === undefined) {
     return rejected(
       "NOT_FOUND",
-      `undo information for epoch ${epoch} is no longer available; see "kelp epochs"`,
+      `undo information for epoch ${epoch} is no longer available; see "kelp map history"`,
     );
   }
   if (undoEntries.length === 0) {

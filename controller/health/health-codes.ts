@@ -54,14 +54,14 @@ export const HEALTH_CODES = {
     severity: WARN,
     explanation:
       "One or more monitors are out of quorum. Without a majority, the OSD map cannot change.",
-    command: "kelp quorum",
+    command: "kelp monitor ls",
   },
   /** A suspected failure of the coordinator (the monitors or ZooKeeper) rather than of OSDs. */
   COORDINATOR_TROUBLE: {
     severity: WARN,
     explanation:
       "Many OSDs lost their sessions at once, which points to a coordinator problem. A lost session alone will not mark an OSD down.",
-    command: "kelp quorum",
+    command: "kelp monitor ls",
   },
   HOST_IN_MAINTENANCE: {
     severity: WARN,
@@ -73,19 +73,19 @@ export const HEALTH_CODES = {
     severity: WARN,
     explanation:
       "A disk has failed. Check its cables and the kernel log. The command checks that no data depends on it, and guides you through the replacement.",
-    command: "kelp osd replace OSD",
+    command: "kelp disk replace OSD",
   },
   DISK_UNMOUNTED: {
     severity: WARN,
     explanation:
       "An OSD's disk is not at its mount point. Mount it, and the OSD starts by itself. If you have mounted a new disk there instead, run the command.",
-    command: "kelp osd replace OSD",
+    command: "kelp disk replace OSD",
   },
   DISK_FAILING: {
     severity: WARN,
     explanation:
       "SMART reports that a disk is about to fail. Mount a new disk beside it, and the command copies the data. If there is no free slot, omit --disk.",
-    command: "kelp osd replace OSD --disk DIR",
+    command: "kelp disk replace OSD --disk DIR",
   },
   OSD_UNREACHABLE: {
     severity: WARN,
@@ -159,20 +159,20 @@ export const HEALTH_CODES = {
   OSD_SLOW_DISK: {
     severity: WARN,
     explanation:
-      'A disk is much slower than the others of its class. Other OSDs serve its reads until it recovers, but it still delays writes. If it stays slow, run "kelp osd replace OSD".',
+      'A disk is much slower than the others of its class. Other OSDs serve its reads until it recovers, but it still delays writes. If it stays slow, run "kelp disk replace OSD".',
     command: "kelp osd info OSD",
   },
   OSD_TOO_MANY_REPAIRS: {
     severity: WARN,
     explanation:
       "A disk has repeatedly corrupted data and may be failing. The warning ends when the OSD is replaced, or after 30 days without a repair.",
-    command: "kelp osd replace OSD",
+    command: "kelp disk replace OSD",
   },
   OSDMAP_FLAGS: {
     severity: WARN,
     explanation:
       "Cluster flags are blocking client I/O or automatic operations. Unset them when they are no longer needed.",
-    command: "kelp flag unset FLAG",
+    command: "kelp cluster flag unset FLAG",
   },
   SLOW_OPS: {
     severity: WARN,
@@ -220,31 +220,31 @@ export const HEALTH_CODES = {
     severity: WARN,
     explanation:
       "A pool is close to its quota. Raise the quota or delete data before writes are rejected.",
-    command: "kelp pool df",
+    command: "kelp df --pools",
   },
   POOL_NO_REDUNDANCY: {
     severity: WARN,
     explanation:
       "These pools have size 1, so any disk failure loses data. Unless their size is fixed, they gain replicas as disks are added.",
-    command: "kelp osd add --host HOST --disk DIR",
+    command: "kelp disk add HOST:DIR",
   },
   POOL_SINGLE_COPY_WRITES: {
     severity: WARN,
     explanation:
       "During a failure, these pools acknowledge writes that are on one disk only. This ends once they have spread over three disks of a single host, two disks in each of two hosts, or three hosts.",
-    command: "kelp osd add --host HOST --disk DIR",
+    command: "kelp disk add HOST:DIR",
   },
   POOL_UNEVEN_HOSTS: {
     severity: WARN,
     explanation:
       "These pools have a single replica outside their largest host, so they keep their data without that host, but stop I/O. Add a disk to the other host, or add a host.",
-    command: "kelp osd add --host HOST --disk DIR",
+    command: "kelp disk add HOST:DIR",
   },
   POOL_GROWTH_BLOCKED: {
     severity: WARN,
     explanation:
       "These pools could survive more failures on the present hosts, but the copies would not fit. Add a disk or delete data.",
-    command: "kelp osd add --host HOST --disk DIR",
+    command: "kelp disk add HOST:DIR",
   },
   POOL_TOO_FEW_HOSTS: {
     severity: WARN,
@@ -373,8 +373,8 @@ export const HEALTH_CODES = {
   NOTIFICATIONS_DELAYED: {
     severity: WARN,
     explanation:
-      'Bucket notifications are not reaching a webhook in time. They are kept and retried, but writes are refused once a webhook has 100,000 undelivered events. Repair the receiver, or discard its events with "kelp webhook rm NAME".',
-    command: "kelp webhook ls",
+      'Bucket notifications are not reaching a webhook in time. They are kept and retried, but writes are refused once a webhook has 100,000 undelivered events. Repair the receiver, or discard its events with "kelp bucket webhook rm NAME".',
+    command: "kelp bucket webhook ls",
   },
   REPLICATION_DELAYED: {
     severity: WARN,
@@ -410,7 +410,7 @@ export const HEALTH_CODES = {
     severity: WARN,
     explanation:
       "With fewer than three monitors, the loss of one host can stop the cluster. Join another host. With --witness, it needs no disks.",
-    command: "kelp token create --roles monitor,osd,gateway,nbd",
+    command: "kelp host add",
   },
   KEY_ROTATION_UNFINISHED: {
     severity: WARN,

@@ -164,14 +164,14 @@ function* membershipChecks({ map, membership }: HealthInput): Generator<HealthCh
   }
   if (map.flags.size > 0) {
     const summary = `${[...map.flags].join(",")} ${map.flags.size === 1 ? "flag" : "flags"} set`;
-    const command = `kelp flag unset ${[...map.flags].join(" ")}`;
+    const command = `kelp cluster flag unset ${[...map.flags].join(" ")}`;
     yield healthCheck("OSDMAP_FLAGS", { summary, count: map.flags.size, details: [], command });
   }
 }
 
 /** Marking out many OSDs can fill the others, so this suggests only a preview. */
 export function suggestMarkOut({ flags }: OsdMap, osds: readonly OsdId[]): string | undefined {
-  if (flags.has("noout")) return "kelp flag unset noout";
+  if (flags.has("noout")) return "kelp cluster flag unset noout";
   return osds.length > MAX_HEALTH_DETAILS ? undefined : `kelp osd out ${osds.join(" ")} --dry-run`;
 }
 
@@ -186,7 +186,7 @@ function* repairChecks(input: HealthInput): Generator<HealthCheck> {
     const { repairs = 0 } = stat;
     if (repairs < TOO_MANY_REPAIRS) continue;
     count += repairs;
-    command ??= `kelp osd replace ${osd}`;
+    command ??= `kelp disk replace ${osd}`;
     details.push(describeDiskProblem(input, osd, `needed ${repairs} repairs`));
   }
   if (count === 0) return;

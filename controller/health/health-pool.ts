@@ -57,7 +57,7 @@ function* redundancyChecks(input: HealthInput): Generator<HealthCheck> {
   const suggestDisk = (id: PoolId) => {
     const hosts = listHosts(map, id);
     const host = hosts.find((each) => hosts.indexOf(each) === hosts.lastIndexOf(each));
-    return host && `kelp osd add --host ${host} --disk DIR`;
+    return host && `kelp disk add ${host}:DIR`;
   };
   const [, fixed] =
     [...map.poolSettings].find(([id, { size }]) => size <= 1 && !isAutomatic(id)) ?? [];
@@ -101,7 +101,7 @@ function* redundancyChecks(input: HealthInput): Generator<HealthCheck> {
       blockedPools?.has(id)
         ? `pool '${name}' would make osd.${blockedPools.get(id)} nearly full`
         : undefined,
-    () => host && `kelp osd add --host ${host} --disk DIR`,
+    () => host && `kelp disk add ${host}:DIR`,
   );
 }
 
@@ -146,7 +146,9 @@ function* fullChecks(input: HealthInput): Generator<HealthCheck> {
       ...(ratio(bytes, quotaBytes) >= QUOTA_NEARFULL ? ["--bytes SIZE"] : []),
       ...(ratio(objects, quotaObjects) >= QUOTA_NEARFULL ? ["--objects COUNT"] : []),
     ];
-    return options.length > 0 ? `kelp pool set-quota ${name} ${options.join(" ")}` : "kelp pool df";
+    return options.length > 0
+      ? `kelp pool set-quota ${name} ${options.join(" ")}`
+      : "kelp df --pools";
   };
   const describeFull: PoolText = (id, { name }) => {
     if (map.pools.get(id)?.isQuotaFull === true) {

@@ -39,7 +39,7 @@ function* findObstacles(input: HealthInput): Generator<Obstacle> {
   for (const [pool, counts] of pgs.pools)
     if (countPgsInState(counts, "undersized") > 0) yield* findPlacementObstacle(input, pool);
   for (const flag of ["norecover", "nobackfill"] as const)
-    if (map.flags.has(flag)) yield [`${flag} is set; unset it`, `kelp flag unset ${flag}`];
+    if (map.flags.has(flag)) yield [`${flag} is set; unset it`, `kelp cluster flag unset ${flag}`];
   if (states.some((state) => state & NO_SPACE))
     yield ["the remaining OSDs are too full; add an OSD or delete data", "kelp osd df"];
   const osds = membership.blockedMarkOuts.map(({ osd }) => osd);

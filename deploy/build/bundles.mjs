@@ -31,7 +31,8 @@ const COMMANDS = {
   agent: ["agent"],
   up: ["up"],
   status: ["status", "-s", "health", "log", "progress"],
-  s3: ["s3"],
+  // Some other `s3` commands are aliases of `bucket` commands, which this bundle lacks.
+  s3: ["cat", "cp", "du", "info", "ls", "rm", "share"].map((verb) => `s3 ${verb}`),
 };
 
 /** Child processes, threads and libraries. Each keeps the path of its source. */

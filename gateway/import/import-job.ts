@@ -53,7 +53,10 @@ export async function importMasterKey(
   });
   if (found !== undefined) return keyId;
   if ((await job.keys.list()).length >= MAX_IMPORTED_KEYS)
-    throw new OperationError("FAILED", `create its master key with kelp kms create ${name}`);
+    throw new OperationError(
+      "FAILED",
+      `create its master key with kelp gateway kms create ${name}`,
+    );
   try {
     await job.keys.create(name);
     job.note(`created master key ${name}`);

@@ -76,7 +76,7 @@ const SETTINGS: readonly Setting[] = [
 
 /** Settings that name the source's servers. Each is in use if it has the element. */
 const FOREIGN_SETTINGS = [
-  { name: "notification", element: "<Event>", command: "kelp s3 notify" },
+  { name: "notification", element: "<Event>", command: "kelp bucket notify" },
   { name: "replication", element: "<Rule>", command: "kelp bucket replicate" },
 ] as const;
 

@@ -84,7 +84,9 @@ export class Issuers {
     const { iss } = await import("jose").then((jose) => jose.decodeJwt(token)).catch(rejectToken);
     const provider = (await this.listProviders()).find(({ issuer }) => issuer === iss);
     if (provider === undefined || provider.audiences.length === 0) {
-      rejectToken(new Error("its issuer is not a provider with an audience; see kelp oidc ls"));
+      rejectToken(
+        new Error("its issuer is not a provider with an audience; see kelp user oidc ls"),
+      );
     }
     const { sub } = await this.verify(provider, token, provider.audiences);
     return { issuer: provider.issuer, subject: sub };

@@ -73,7 +73,7 @@ export function updateProviders(
 function decodeProviders(data: Uint8Array | undefined): readonly Provider[] {
   const providers = data === undefined ? [] : tryDecode(providerList, data);
   if (providers !== undefined) return providers;
-  const hint = "Remove the znode, and create the providers again with kelp oidc create.";
+  const hint = "Remove the znode, and create the providers again with kelp user oidc create.";
   throw errorWithHint("IO", `the OIDC providers in ${OIDC_PATH} are corrupt`, hint);
 }
 
@@ -92,5 +92,5 @@ export function openClientSecret(
   const secret = openRecord(keyring.secrets("oidcSecrets"), utf8(issuer), sealedSecret);
   if (secret !== undefined) return decodeUtf8(secret);
   const problem = `cannot decrypt the client secret of OIDC provider ${name}`;
-  throw errorWithHint("IO", problem, "Set it again with kelp oidc create --replace.");
+  throw errorWithHint("IO", problem, "Set it again with kelp user oidc create --replace.");
 }

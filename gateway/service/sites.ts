@@ -105,7 +105,10 @@ export async function startTerm(
     return await writeSite(options, bucket, site);
   if (role === "retiring" && site.role === "replica") throw invalidState(bucket, "is a replica.");
   if (site.term >= (role === "source" ? MAX_TERM : MAX_REMOTE_TERM))
-    throw invalidState(bucket, `has changed sites ${site.term} times. Copy it with kelp import.`);
+    throw invalidState(
+      bucket,
+      `has changed sites ${site.term} times. Copy it with kelp bucket import.`,
+    );
   if (site.role === "replica" && hasTarget) {
     // This demoted source would otherwise send the new token to the site that it must shut out.
     await removeReplication(options, bucket);

@@ -146,7 +146,8 @@ export class KeyStore {
     let key = KEY_NAME.test(name) ? await this.#readCached(name) : undefined;
     if (name === DEFAULT_KEY) key ??= await this.#update(name, (old) => old ?? this.#newKey(name));
     if (key === undefined) {
-      const message = "The KMS key does not exist. An operator can create it with kelp kms create.";
+      const message =
+        "The KMS key does not exist. An operator can create it with kelp gateway kms create.";
       throw new ServiceError("MASTER_KEY_NOT_FOUND", message);
     }
     return this.#unwrap(name, key, key.versions.at(-1)?.id);

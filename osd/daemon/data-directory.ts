@@ -186,7 +186,7 @@ async function readIdentityFile(
   const { osd } = identity;
   throw new ClusterError(
     "STORE_CORRUPT",
-    `${directory} belongs to osd.${osd} but has no store; check that the disk is mounted. If the store is lost, run kelp osd replace ${osd}`,
+    `${directory} belongs to osd.${osd} but has no store; check that the disk is mounted. If the store is lost, run kelp disk replace ${osd}`,
   );
 }
 

@@ -78,7 +78,7 @@ export function directoryDisk(
  */
 export function addReplacementHint(cause: unknown, osd: OsdId | undefined): unknown {
   if (osd === undefined || !isClusterError(cause, "STORE_CORRUPT")) return cause;
-  const message = `${cause.message}; to replace the store, run kelp osd replace ${osd}; if it holds the only copy of some data, run kelp osd fsck instead`;
+  const message = `${cause.message}; to replace the store, run kelp disk replace ${osd}; if it holds the only copy of some data, run kelp osd fsck instead`;
   return new ClusterError("STORE_CORRUPT", message, { cause });
 }
 

@@ -185,7 +185,7 @@ function withUnfound(
 /** Returns a BLOCKED failure if the client is on the blocklist. */
 export function checkBlocklist({ blocklist }: OsdMap, client: PeerName): Failure | undefined {
   if (!blocklist.has(client)) return undefined;
-  const detail = `${client} is blocklisted; run kelp blocklist ls to see when the entry expires`;
+  const detail = `${client} is blocklisted; run kelp cluster blocklist ls to see when the entry expires`;
   return { code: "BLOCKED", step: 0, detail };
 }
 

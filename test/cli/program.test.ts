@@ -1,5 +1,6 @@
 import { CommanderError, type CommandUnknownOpts } from "@commander-js/extra-typings";
 import { describe, expect, test, vi } from "vitest";
+import { resolveAlias } from "../../cli/args/aliases.ts";
 import { describeFailure, EXIT_CODE } from "../../cli/args/errors.ts";
 import { VERB_ALIASES } from "../../cli/args/subcommand.ts";
 import { createProgram, runProgram } from "../../cli/program.ts";
@@ -11,7 +12,8 @@ interface Outcome {
   readonly error: unknown;
 }
 
-async function kelp(...args: string[]): Promise<Outcome> {
+async function kelp(...commandLine: string[]): Promise<Outcome> {
+  const args = resolveAlias(commandLine);
   let out = "";
   let err = "";
   const program = await createProgram(
@@ -47,10 +49,14 @@ describe("the command line", () => {
   test.each([
     [["--help", "--all"], "Exit codes:"],
     [["--", "osd", "help"], "Usage: kelp osd"],
-    [["-h"], "Everyday commands:"],
-    [["help"], "Everyday commands:"],
+    [["-h"], "Usage: kelp <command>"],
+    [["help"], "Usage: kelp <command>"],
     [["-s", "--help"], "Usage: kelp status"],
     [["help", "up"], "Usage: kelp up"],
+    [["help", "quorum"], "Usage: kelp monitor ls"],
+    [["s3", "help", "mb"], "Usage: kelp bucket create"],
+    [["bucket", "help", "ls"], "Usage: kelp bucket ls"],
+    [["token", "create", "-h"], "Usage: kelp host add"],
     [["up", "--help"], "Usage: kelp up"],
   ])("%j prints help in at most 80 columns", async (args, part) => {
     const { out, err, error } = await kelp(...args);
@@ -79,12 +85,13 @@ describe("the command line", () => {
 
   test.each([
     [["stauts"], "kelp: unknown command 'stauts'\n(Did you mean status?)"],
+    [["quorom"], "(Did you mean quorum?)"],
     [["--verson"], "kelp: unknown option '--verson'\n(Did you mean --version?)"],
     [["osd", "out"], "kelp: missing required argument 'osds'"],
     [["up", "now"], "kelp: too many arguments for 'up'"],
     [["pu"], "(run kelp --help for a list of commands)"],
     [["osd", "x"], "(run kelp osd --help for a list of commands)"],
-    [["quorum", "status", "--x"], "(run kelp quorum status --help for usage)"],
+    [["quorum", "status", "--x"], "(run kelp monitor ls --help for usage)"],
     [[], "Usage: kelp"],
   ])("%j is a usage error", async (args, message) => {
     const { out, err, error } = await kelp(...args);
@@ -96,11 +103,15 @@ describe("the command line", () => {
 });
 
 describe("help", () => {
-  test("fits one screen with the prompt, and names every command", async () => {
-    const { out } = await kelp("--help");
-    expect(out.split("\n").length).toBeLessThan(24);
+  test("fits one screen with the prompt, and describes commands that exist", async () => {
+    const lines = (await kelp("--help")).out.split("\n");
+    expect(lines.length).toBeLessThanOrEqual(24);
+    const rows = lines.slice(2, -3).map((line) => line.split(/ {2,}/));
+    expect(rows.filter(([, , description]) => !description)).toEqual([]);
+    const shown = rows.flatMap(([, names = ""]) => names.split(", "));
+    expect(shown).toEqual(expect.arrayContaining(["osd", "watch", "bench", "disk"]));
     const { commands } = await createProgram("1.2.3");
-    expect(out.split(/[\s,]/)).toEqual(expect.arrayContaining(commands.map((each) => each.name())));
+    expect(commands.map((each) => each.name())).toEqual(expect.arrayContaining(shown));
     expect((await kelp("--help", "--all")).out).not.toMatch(/^Commands:/m);
   });
 
@@ -176,24 +187,24 @@ describe("conventions", async () => {
     const without = (verb: string) =>
       pathsWhere((each) => hasVerb(each, "create") && !hasVerb(each, verb));
     // `user info` lists a user's keys, and a master key can only be disabled.
-    expect([without("ls"), without("rm")]).toEqual([["user api-key", "user key"], ["kms"]]);
+    expect([without("ls"), without("rm")]).toEqual([["user api-key", "user key"], ["gateway kms"]]);
   });
 
   test("a removal takes --yes, unless it loses no data or only the one object that it names", () => {
-    const removals = /^(?:rm|rb|deleteall|destroy|purge|lost|rollback|recreate)$/;
+    const removals = /^(?:rm|deleteall|destroy|purge|lost|rollback|recreate)$/;
     expect(pathsWhere((each) => removals.test(each.name()) && !hasOption(each, "--yes"))).toEqual(
       [
-        "blocklist",
+        "cluster blocklist",
         "config",
         "crush",
         "crush rule",
         "gateway class",
         "host",
+        "host token",
         "monitor",
         "object",
         "osd",
-        "token",
-        "upmap",
+        "pg upmap",
         "user api-key",
         "user key",
         "user policy",

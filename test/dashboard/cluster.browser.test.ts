@@ -20,7 +20,7 @@ describeInBrowser("the dashboard", () => {
     await page.getByRole("heading", { name: "Get started" }).waitFor();
     await cluster.kelp("flag", "set", "noout");
     const check = page.getByRole("article", { name: "OSDMAP_FLAGS" });
-    await check.getByText("kelp flag unset").waitFor();
+    await check.getByText("kelp cluster flag unset").waitFor();
     await expectPresentable(page, "overview");
 
     await check.getByRole("button", { name: "Mute" }).click();

@@ -9,7 +9,7 @@ import { onTestFinished } from "vitest";
 import { temporaryDirectory } from "../harness/temporary-directory.ts";
 import { createThirdPartyCa } from "../harness/third-party-ca.ts";
 
-/** Returns the arguments for `kelp oidc create NAME`. Every login is in the group "ops". */
+/** Returns the arguments for `kelp user oidc create NAME`. Every login is in the group "ops". */
 export async function startOidcProvider(redirectUri: string): Promise<string[]> {
   const ca = await createThirdPartyCa("provider");
   const pem = await ca.issue("CN=localhost");

@@ -88,7 +88,7 @@ describe.runIf(KELP_LONG && !checkNamespaceSupport())("as root", { timeout: TIME
     });
 
     test("a purge stops the daemons and keeps their data", async () => {
-      await shell("dpkg --purge kelp; [ ! -e /usr/lib/kelp ]");
+      expect(await shell("dpkg --purge kelp; [ ! -e /usr/lib/kelp ]")).toContain("cluster key");
       expect(await listPids("")).toBe("");
       expect(await shell("find /etc/systemd -name 'kelp*'")).toBe("");
       await install("1.0.1");

@@ -47,9 +47,12 @@ export async function followAdvice(
   let [advice, output] = ["", ""];
   const run = (command: string, isLast: boolean) => {
     advice = command;
-    const [program, ...args] = command.split(" ").map((word) => values[word] ?? word);
+    const fill = (word: string) => word.replaceAll(/[^:]+/g, (part) => values[part] ?? part);
+    const [program, ...args] = command.split(" ").map(fill);
     expect(program, `the advice of ${code}`).toBe("kelp");
-    const placeholders = args.filter((word) => /^[A-Z]+$/.test(word));
+    const placeholders = args
+      .flatMap((word) => word.split(":"))
+      .filter((word) => /^[A-Z]+$/.test(word));
     expect(placeholders, `placeholders in "${command}"`).toEqual([]);
     return kelp(...args, ...(confirm && isLast ? ["--yes"] : []));
   };

@@ -2,6 +2,7 @@
 
 import type { CommandUnknownOpts } from "@commander-js/extra-typings";
 import { describeSettings } from "../../admin/view/settings.ts";
+import { MOVED_COMMANDS } from "../../cli/args/aliases.ts";
 import { EXIT_CODE_HELP } from "../../cli/args/errors.ts";
 import { VERB_ALIASES } from "../../cli/args/subcommand.ts";
 import { createProgram } from "../../cli/program.ts";
@@ -31,7 +32,9 @@ export async function renderCliReference(): Promise<string> {
   const program = await createProgram("0.0.0");
   const commands = listSubcommands(program);
   const source = commands.find((command) => command.name() === COMMON_OPTIONS_SOURCE);
-  const common = listParameters(assertDefined(source, "the status command"));
+  const common = listParameters(assertDefined(source, "the status command")).filter(
+    (item) => !item.includes("--progress"),
+  );
   const blocks = [
     "# Command reference",
     NOTICE,
@@ -42,6 +45,13 @@ export async function renderCliReference(): Promise<string> {
     "`--help` shows which of these a command accepts.",
     common.join("\n"),
     ...commands.flatMap((command) => renderCommand(command, ["kelp"], common)),
+    "## Former names",
+    "These names keep working, with the same arguments, output and exit codes.",
+    [
+      "| Former name | Command |",
+      "|---|---|",
+      ...Array.from(MOVED_COMMANDS, ([former, current]) => `| \`${former}\` | \`${current}\` |`),
+    ].join("\n"),
   ];
   return `${blocks.filter((block) => block !== "").join("\n\n")}\n`;
 }

@@ -1,4 +1,4 @@
-/** `kelp blocklist`: manages the list of clients that OSDs reject. */
+/** `kelp cluster blocklist`: manages the list of clients that OSDs reject. */
 import type { Command } from "@commander-js/extra-typings";
 import { formatDuration } from "../../../cluster/base/format.ts";
 import { parseDuration } from "../../args/parsers.ts";
@@ -8,8 +8,8 @@ import { addQueryOptions, withMap } from "../../connect/coordinator.ts";
 import { print } from "../../output/output.ts";
 import { formatTable } from "../../output/table.ts";
 
-export function registerBlocklist(program: Command): void {
-  const blocklist = subcommand(program, "blocklist", "block or unblock clients").description(
+export function registerBlocklist(parent: Command): void {
+  const blocklist = subcommand(parent, "blocklist", "block or unblock clients").description(
     "Manage the list of client addresses whose requests OSDs reject.",
   );
   addChangeOptions(subcommand(blocklist, "add", "add a client to the blocklist"))
@@ -23,7 +23,7 @@ export function registerBlocklist(program: Command): void {
       runControllerCommand(flags, { type: "blocklistAdd", address, durationMs: flags.for }),
     );
   addChangeOptions(subcommand(blocklist, "rm", "remove a client from the blocklist"))
-    .argument("<address>", "client address, as shown by kelp blocklist ls")
+    .argument("<address>", "client address, as shown by kelp cluster blocklist ls")
     .action((address, flags) => runControllerCommand(flags, { type: "blocklistRemove", address }));
   addQueryOptions(subcommand(blocklist, "ls", "list blocklisted clients")).action((flags) =>
     withMap(flags, async (map) => {

@@ -32,16 +32,20 @@ import {
 } from "../../connect/coordinator.ts";
 import { print, printJson } from "../../output/output.ts";
 import { formatFields } from "../../output/table.ts";
+import { registerBlocklist } from "./blocklist.ts";
+import { registerFlag } from "./flag.ts";
 import type { RecoverFlags } from "./recover.ts";
 
 export function registerCluster(program: Command): void {
-  const cluster = subcommand(program, "cluster", "create, identify or recover a cluster");
+  const cluster = subcommand(program, "cluster", "create or recover a cluster, and set its flags");
   registerInit(cluster);
   addQueryOptions(cluster.command("info").aliases(["show", "stat"]))
     .summary("show the cluster ID, creation time and epoch")
     .description("Show the cluster ID, its creation time and the current map epoch.")
     .action(info);
   registerRecovery(cluster);
+  registerFlag(cluster);
+  registerBlocklist(cluster);
 }
 
 function registerInit(cluster: Command): void {

@@ -1,4 +1,4 @@
-/** `kelp flag`: sets and clears cluster-wide flags, like `ceph osd set`. */
+/** `kelp cluster flag`: sets and clears cluster-wide flags, like `ceph osd set`. */
 import { Argument, type Command } from "@commander-js/extra-typings";
 import { MAP_FLAGS, type MapFlag } from "../../../cluster/map/osd-map.ts";
 import { subcommand } from "../../args/subcommand.ts";
@@ -20,8 +20,8 @@ const FLAG_EFFECTS: Readonly<Record<MapFlag, string>> = {
   "nodeep-scrub": "suspend deep scrubbing",
 };
 
-export function registerFlag(program: Command): void {
-  const flag = subcommand(program, "flag", "set or clear cluster flags such as noout").description(
+export function registerFlag(parent: Command): void {
+  const flag = subcommand(parent, "flag", "set or clear cluster flags such as noout").description(
     "Set or clear cluster-wide flags that suspend I/O or automatic actions.",
   );
   const flagsArgument = () => new Argument("<flags...>", "flag names").choices(MAP_FLAGS);

@@ -90,7 +90,7 @@ export async function recover(sources: readonly string[], flags: RecoverFlags): 
 
 async function recoverJoinedHost(sources: readonly string[], flags: RecoverFlags): Promise<void> {
   const next = [
-    "Rejoin each other host: run kelp token create --host NAME here, and there:",
+    "Rejoin each other host: run kelp host add --host NAME here, and there:",
     `  kelp join TOKEN --disk DIR...${flags.systemd ? " --systemd" : ""}`,
   ];
   const setUp = async (directory: string) => {

@@ -3,7 +3,6 @@
  * the same names and produce the same output.
  */
 
-import { createInterface } from "node:readline";
 import { type Command, InvalidArgumentError, Option } from "@commander-js/extra-typings";
 import { changeMap } from "../../../admin/operations/cluster.ts";
 import { runOperation } from "../../../admin/operations/operation.ts";
@@ -33,7 +32,6 @@ import {
   type Range,
   type TestOptions,
 } from "./test-report.ts";
-import { VectorServer } from "./vector-server.ts";
 
 const DEFAULT_X: Range = { min: 0, max: 1023 };
 const MAP_FILE = "CRUSH map file, text or binary; - for standard input";
@@ -48,13 +46,6 @@ export function registerCrush(program: Command): void {
   registerConversions(crush);
   registerTest(crush);
   registerViews(crush);
-  crush
-    .command("serve-vectors", { hidden: true })
-    .description(
-      "Evaluate CRUSH test vectors: read one JSON request per line from standard " +
-        "input and print one JSON response for each.",
-    )
-    .action(serveVectors);
 }
 
 function registerConversions(crush: Command): void {
@@ -173,13 +164,6 @@ function registerViews(crush: Command): void {
       const x = { min: minX, max: maxX };
       await writeOut(process.stdout, formatMovement(left, right, { x, numRep }));
     });
-}
-
-async function serveVectors(): Promise<void> {
-  const server = new VectorServer();
-  for await (const line of createInterface({ input: process.stdin })) {
-    if (line.trim() !== "") await writeOut(process.stdout, [`${server.handle(line)}\n`]);
-  }
 }
 
 function parseInteger(text: string): number {

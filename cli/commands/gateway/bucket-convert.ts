@@ -18,12 +18,13 @@ import { isServiceError } from "../../../gateway/service-error.ts";
 import { type FlagsOf, subcommand } from "../../args/subcommand.ts";
 import { addOsdOptions, withContext } from "../../connect/controller.ts";
 import { print } from "../../output/output.ts";
+import { stripScheme } from "../s3/s3-url.ts";
 
 const POLL_INTERVAL_MS = 1_000;
 
 function declareConvert(group: Command) {
   return addOsdOptions(subcommand(group, "convert", "move existing objects to a storage class"))
-    .argument("[bucket]", "bucket name, or TENANT:NAME")
+    .argument("[bucket]", "bucket name, or TENANT:NAME", stripScheme)
     .option("--all", "convert every bucket")
     .option("--class <name>", "the new class, which also becomes the bucket's default")
     .option("--detach", "do not wait for the conversion to end")

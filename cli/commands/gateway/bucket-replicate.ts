@@ -21,6 +21,7 @@ import { addOsdOptions, perform } from "../../connect/controller.ts";
 import { print, printLine } from "../../output/output.ts";
 import { formatFields, listField, type TableOptions } from "../../output/table.ts";
 import { wrapText } from "../../output/text.ts";
+import { stripScheme } from "../s3/s3-url.ts";
 
 type VerifyCounts = Awaited<ReturnType<typeof verifyReplication.run>>;
 
@@ -36,6 +37,7 @@ export function registerReplication(group: Command): void {
     addOsdOptions(subcommand(group, name, summary)).argument(
       "<bucket>",
       "bucket name, or TENANT:NAME",
+      stripScheme,
     );
   addCommand("replicate", "keep a copy of a bucket on a remote")
     .argument("[target]", "REMOTE/BUCKET; omit it to show the status")

@@ -1,4 +1,4 @@
-/** `kelp bucket`: lists, configures and shares the buckets of all owners. */
+/** `kelp bucket`: creates, configures and shares buckets, through the S3 API or as an administrator. */
 import { type Command, InvalidArgumentError, Option } from "@commander-js/extra-typings";
 import {
   getBucket,
@@ -34,15 +34,40 @@ import {
   tabulate,
   textColumn,
 } from "../../output/table.ts";
+import { registerBucketRules } from "../s3/bucket-rules.ts";
+import { registerBucketSettings } from "../s3/bucket-settings.ts";
+import { registerBucketCreate, registerBucketRemove } from "../s3/create-delete.ts";
+import { registerBucketLock } from "../s3/lock.ts";
+import { stripScheme } from "../s3/s3-url.ts";
+import { registerPublic } from "../s3/share.ts";
 import { registerConvert } from "./bucket-convert.ts";
 import { registerReplication } from "./bucket-replicate.ts";
+import { registerImport } from "./import.ts";
 import { formatS3Quota } from "./user.ts";
+import { registerWebhook } from "./webhook.ts";
 
 /** Has no details if the bucket's record is unavailable. */
 type BucketRow = BucketEntry & Partial<BucketView>;
 
+const HELP = `
+On a host of the cluster, the commands for owners use the default user's keys.
+With only S3 keys, list and inspect your buckets with kelp s3 ls and info.`;
+
 export function registerBucket(program: Command): void {
-  const group = subcommand(program, "bucket", "configure and share the buckets of all owners");
+  const group = subcommand(program, "bucket", "create, configure and share buckets").addHelpText(
+    "after",
+    HELP,
+  );
+  group.commandsGroup("For the bucket's owner, with S3 keys:");
+  registerBucketCreate(group);
+  registerBucketRemove(group);
+  registerPublic(group);
+  registerBucketRules(group);
+  registerBucketSettings(group);
+  registerBucketLock(group);
+  group
+    .commandsGroup("For administrators, with the cluster key:")
+    .helpCommand("help [command]", "print help for a command");
   addOsdOptions(subcommand(group, "ls", "list the buckets of all owners"))
     .option("--user <name>", "only those that this user owns or has a grant on")
     .action(async (flags) =>
@@ -60,12 +85,15 @@ export function registerBucket(program: Command): void {
   registerConvert(group);
   registerGrants(group);
   registerReplication(group);
+  registerImport(group);
+  registerWebhook(group);
 }
 
 function addBucketCommand(group: Command, name: string, summary: string) {
   return addOsdOptions(subcommand(group, name, summary)).argument(
     "<bucket>",
     "bucket name, or TENANT:NAME",
+    stripScheme,
   );
 }
 
@@ -159,7 +187,7 @@ async function readRows(context: OperationContext, user: string | undefined): Pr
 }
 
 function formatBuckets(rows: readonly BucketRow[], options: TableOptions): string[] {
-  if (rows.length === 0) return ["no buckets; create one with kelp s3 mb\n"];
+  if (rows.length === 0) return ["no buckets; create one with kelp bucket create\n"];
   return tabulate(rows, options, [
     textColumn("OWNER", (row) => row.owner),
     textColumn("ACCESS", accessCell),

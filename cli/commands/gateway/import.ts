@@ -1,4 +1,4 @@
-/** `kelp import`: copies buckets from another S3 server. */
+/** `kelp bucket import`: copies buckets from another S3 server. */
 import type { Command } from "@commander-js/extra-typings";
 import {
   type ImportReporter,
@@ -32,8 +32,8 @@ MinIO does not list a key such as a/b while the key a exists. Before you delete
 the source, search it for hidden objects: see docs/how-to/move-from-minio.md.
 `;
 
-export function registerImport(program: Command): void {
-  const command = subcommand(program, "import", "copy buckets from a remote, with all versions");
+export function registerImport(parent: Command): void {
+  const command = subcommand(parent, "import", "copy buckets from a remote, with all versions");
   addConfirmOption(addQueryOptions(command))
     .argument("<source>", "REMOTE for all buckets, or REMOTE/BUCKET; see kelp remote ls")
     .option("--owner <user>", "owner of the new buckets", "default")

@@ -1,4 +1,4 @@
-/** `kelp kms`: manages the master keys of server-side encryption. */
+/** `kelp gateway kms`: manages the master keys of server-side encryption. */
 import type { Command } from "@commander-js/extra-typings";
 import {
   createMasterKey,
@@ -13,8 +13,8 @@ import { addOsdOptions, perform } from "../../connect/controller.ts";
 import { print, printLine } from "../../output/output.ts";
 import { numberColumn, type TableOptions, tabulate, textColumn } from "../../output/table.ts";
 
-export function registerKms(program: Command): void {
-  const kms = subcommand(program, "kms", "manage the keys that encrypt S3 objects");
+export function registerKms(parent: Command): void {
+  const kms = subcommand(parent, "kms", "manage the keys that encrypt S3 objects");
   addOsdOptions(subcommand(kms, "ls", "list the master keys")).action(async (flags) =>
     print(flags, await perform(flags, listMasterKeys, {}), formatKeys),
   );
@@ -37,7 +37,7 @@ export function registerKms(program: Command): void {
 }
 
 function formatKeys(keys: readonly MasterKeyView[], options: TableOptions): string[] {
-  if (keys.length === 0) return ["no keys; create one with kelp kms create\n"];
+  if (keys.length === 0) return ["no keys; create one with kelp gateway kms create\n"];
   return tabulate(keys, options, [
     textColumn("NAME", (key) => key.name),
     textColumn("STATE", (key) =>

@@ -1,4 +1,4 @@
-/** `kelp oidc`: manages OpenID Connect providers, and binds their subjects to users. */
+/** `kelp user oidc`: manages OpenID Connect providers, and binds their subjects to users. */
 import type { Command } from "@commander-js/extra-typings";
 import {
   bindIdentity,
@@ -15,8 +15,8 @@ import { addQueryOptions } from "../../connect/coordinator.ts";
 import { print } from "../../output/output.ts";
 import { formatFields, type TableOptions } from "../../output/table.ts";
 
-export function registerOidc(program: Command): void {
-  const oidc = subcommand(program, "oidc", "manage single sign-on and workload identities");
+export function registerOidc(parent: Command): void {
+  const oidc = subcommand(parent, "oidc", "manage single sign-on and workload identities");
   const addCommand = (name: string, summary: string) =>
     addQueryOptions(subcommand(oidc, name, summary));
   registerCreate(oidc);

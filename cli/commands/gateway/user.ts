@@ -43,6 +43,7 @@ import {
   tabulate,
   textColumn,
 } from "../../output/table.ts";
+import { registerOidc } from "./oidc.ts";
 
 interface UserReport extends UserView {
   readonly keys: readonly (UserView["keys"][number] & { readonly secretKey?: string })[];
@@ -132,6 +133,7 @@ export function registerUser(program: Command): void {
   registerProvisioner(user);
   registerViews(user);
   registerKeys(user);
+  registerOidc(user);
   registerApiKeys(user);
   registerPolicies(user);
   registerChanges(user);

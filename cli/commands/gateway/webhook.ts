@@ -1,4 +1,4 @@
-/** `kelp webhook`: manages the destinations of bucket notifications. */
+/** `kelp bucket webhook`: manages the destinations of bucket notifications. */
 import type { Command } from "@commander-js/extra-typings";
 import {
   listWebhooks,
@@ -15,8 +15,8 @@ import { addQueryOptions } from "../../connect/coordinator.ts";
 import { print, printLine } from "../../output/output.ts";
 import { numberColumn, type TableOptions, tabulate, textColumn } from "../../output/table.ts";
 
-export function registerWebhook(program: Command): void {
-  const webhook = subcommand(program, "webhook", "manage the destinations of bucket notifications");
+export function registerWebhook(parent: Command): void {
+  const webhook = subcommand(parent, "webhook", "manage the destinations of bucket notifications");
   const addCommand = (name: string, summary: string) =>
     addQueryOptions(subcommand(webhook, name, summary));
   addCommand("create", "add a webhook and print its ARN")

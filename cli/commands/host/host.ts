@@ -1,4 +1,4 @@
-/** `kelp host`: lists, drains and removes hosts, and puts them into maintenance. */
+/** `kelp host`: lists, adds, drains and removes hosts, and puts them into maintenance. */
 import type { Command } from "@commander-js/extra-typings";
 import { removeHost, SETTLE_TIMEOUT_MS } from "../../../admin/operations/host-removal.ts";
 import {
@@ -34,6 +34,7 @@ import {
   textColumn,
   withStandardWidth,
 } from "../../output/table.ts";
+import { registerHostAdd, registerToken } from "./token.ts";
 
 const REMOVE_HELP = `
 A running host must be drained first, with kelp host drain. The data of a dead
@@ -41,11 +42,7 @@ host is copied from the other replicas, and this command waits for that. If the
 host runs a monitor, another host with the monitor role takes over.`;
 
 export function registerHost(program: Command): void {
-  const host = subcommand(
-    program,
-    "host",
-    "list, drain and remove hosts, or put them into maintenance",
-  );
+  const host = subcommand(program, "host", "list, add, drain and remove hosts");
   addControllerOptions(subcommand(host, "ls", "list the hosts, their daemons and usage")).action(
     async (flags) => print(flags, await perform(flags, listHosts, {}), formatHosts),
   );
@@ -81,6 +78,8 @@ export function registerHost(program: Command): void {
         `${changes.join("\n") || "nothing to change"}\n`,
       ]);
     });
+  registerHostAdd(host);
+  registerToken(host);
   registerHostRemove(host);
   const maintenance = subcommand(host, "maintenance", "prepare a host for planned downtime");
   addChangeOptions(subcommand(maintenance, "enter", "keep a host's OSDs in while they are down"))

@@ -116,10 +116,10 @@ export function registerJoin(program: Command): void {
     .description(
       "Add this machine to a cluster that kelp bootstrap created, and start its daemons in " +
         "the background. The token decides which daemons it runs. If it is interrupted, run " +
-        "it again. With a token from kelp token create --host, an existing host rejoins with " +
+        "it again. With a token from kelp host add --host, an existing host rejoins with " +
         "new credentials, and --disk lists the disks that hold its OSDs.",
     )
-    .argument("[token]", `from kelp bootstrap or kelp token create (default: $${TOKEN_VARIABLE})`)
+    .argument("[token]", `from kelp bootstrap or kelp host add (default: $${TOKEN_VARIABLE})`)
     .option("--token-file <path>", "read the token from a file")
     .addOption(
       new Option(
@@ -172,7 +172,7 @@ async function readToken(argument: string | undefined, tokenFile?: string): Prom
     throw usageError(`no token; pass it before --disk, or use --token-file or ${TOKEN_VARIABLE}`);
   const token = parseToken(text.trim());
   if (token !== undefined) return token;
-  throw usageError("the token is malformed; copy all of it, or run kelp token create for another");
+  throw usageError("the token is malformed; copy all of it, or run kelp host add for another");
 }
 
 /** Sets the host up, starts its daemons unless they are running, and waits until they are ready. */

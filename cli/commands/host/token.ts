@@ -1,12 +1,14 @@
-/** `kelp token`: creates, lists and revokes the tokens with which hosts join. */
+/** `kelp host add` and `kelp host token`: create, list and revoke the tokens with which hosts join. */
 import { type Command, InvalidArgumentError, Option } from "@commander-js/extra-typings";
 import {
   createJoinToken,
   MAX_TOKEN_LIFETIME_MS,
   removeJoinToken,
+  suggestHostRoles,
 } from "../../../admin/operations/credentials.ts";
+import { runOperation } from "../../../admin/operations/operation.ts";
 import { DEFAULT_TOKEN_LIFETIME_MS } from "../../../agent/host/admission.ts";
-import { formatTime } from "../../../cluster/base/format.ts";
+import { formatQuantity, formatTime } from "../../../cluster/base/format.ts";
 import {
   DEFAULT_TOKEN_ROLES,
   HOST_ROLES,
@@ -16,12 +18,12 @@ import {
 import { listTokens } from "../../../cluster/coordination/join-tokens.ts";
 import { parseCount, parseDuration } from "../../args/parsers.ts";
 import { subcommand } from "../../args/subcommand.ts";
-import { perform } from "../../connect/controller.ts";
+import { perform, withContext } from "../../connect/controller.ts";
 import { addQueryOptions, type MapFlags, withCluster } from "../../connect/coordinator.ts";
-import { print, printLine } from "../../output/output.ts";
+import { print } from "../../output/output.ts";
 import { formatTable } from "../../output/table.ts";
 
-const ROLES_HELP = `
+const ADD_HELP = `
 Roles:
   monitor  receive the cluster key, which grants full access, and run a monitor
            when the cluster needs one
@@ -30,13 +32,14 @@ Roles:
   nbd      run a block server, which can read and write every volume
   nfs      run an NFS server, which can read and write every file system
 
-Only the token is printed to standard output.`;
+The default roles are ${DEFAULT_TOKEN_ROLES}. Until three hosts have the monitor role,
+it is added too, except with --uses, --token-only or --json.`;
 
-export function registerToken(program: Command): void {
-  const token = subcommand(program, "token", "manage the tokens with which hosts join");
-  addQueryOptions(subcommand(token, "create", "create a token for kelp join"))
-    .option("--roles <list>", `roles that it grants (default: ${DEFAULT_TOKEN_ROLES})`, parseRoles)
-    .option("--lifetime <duration>", "how long it is valid (default: 24h)", parseLifetime)
+export function registerHostAdd(parent: Command): void {
+  addQueryOptions(subcommand(parent, "add", "print the command with which another host joins"))
+    .option("--token-only", "print only the token, for scripts")
+    .option("--roles <list>", "roles of the new host", parseRoles)
+    .option("--lifetime <duration>", "how long the token is valid (default: 24h)", parseLifetime)
     .option(
       "--uses <n>",
       "how many hosts may join (default: 1 with the monitor role, else any)",
@@ -48,20 +51,47 @@ export function registerToken(program: Command): void {
         "let this existing host rejoin, with its roles and OSDs",
       ).conflicts("uses"),
     )
-    .addHelpText("after", ROLES_HELP)
-    .action(async ({ roles, lifetime = DEFAULT_TOKEN_LIFETIME_MS, ...flags }) => {
-      const created = await perform(flags, createJoinToken, {
-        roles,
-        lifetimeMs: lifetime,
-        uses: flags.uses,
-        host: flags.host,
-      });
-      await printLine(flags, created, created.token);
-    });
+    .addHelpText("after", ADD_HELP)
+    .action(({ lifetime: lifetimeMs = DEFAULT_TOKEN_LIFETIME_MS, uses, host, ...flags }) =>
+      withContext(flags, async (context) => {
+        // A token yields the cluster key unasked only for one host, and with a warning.
+        const isExplicit = flags.roles || flags.tokenOnly || flags.json || host || uses;
+        const roles = isExplicit ? flags.roles : await suggestHostRoles(context.session.client);
+        const created = await runOperation(context, createJoinToken, {
+          roles,
+          lifetimeMs,
+          uses,
+          host,
+        });
+        await print(flags, created, () =>
+          flags.tokenOnly ? [`${created.token}\n`] : formatJoinSteps(created, host),
+        );
+      }),
+    );
+}
+
+function formatJoinSteps(
+  { token, roles, usesLeft, expiresAtMs }: Awaited<ReturnType<typeof createJoinToken.run>>,
+  rejoiningHost: string | undefined,
+): string[] {
+  const hosts = usesLeft === undefined ? "any number of hosts" : formatQuantity(usesLeft, "host");
+  return [
+    rejoiningHost
+      ? `Run this on ${rejoiningHost}, with the mount points of its disks:\n  kelp down\n`
+      : "Install Kelp on the new host, mount any disks for it, and run this there:\n",
+    `  kelp join ${token}${roles.includes("osd") ? " --disk DIR..." : ""}\n\n`,
+    `The token works for ${hosts}, until ${formatTime(expiresAtMs)} UTC.\n`,
+    `Keep it secret: it grants the roles ${roles.join(", ")}.\n`,
+    roles.includes("monitor") ? "The monitor role includes the cluster key.\n" : "",
+  ];
+}
+
+export function registerToken(parent: Command): void {
+  const token = subcommand(parent, "token", "list or revoke the tokens of kelp host add");
   addQueryOptions(subcommand(token, "ls", "list the tokens that are valid")).action(list);
   addQueryOptions(subcommand(token, "rm", "revoke a token; hosts that have joined stay"))
     .alias("revoke")
-    .argument("<id>", "ID from kelp token ls, or the token itself")
+    .argument("<id>", "ID from kelp host token ls, or the token itself")
     .action(async (idOrToken, flags) => {
       const result = await perform(flags, removeJoinToken, { idOrToken });
       await print(flags, result, ({ id }) => [`revoked token ${id}\n`]);
@@ -86,7 +116,7 @@ function list(flags: MapFlags): Promise<void> {
     ]);
     await print(flags, tokens, (_, options) =>
       rows.length === 0
-        ? ["no tokens; create one with kelp token create\n"]
+        ? ["no tokens; create one with kelp host add\n"]
         : formatTable(columns, rows, options),
     );
   });

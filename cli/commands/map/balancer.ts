@@ -1,4 +1,4 @@
-/** `kelp balancer`: toggles the controller's `balancer` setting and reports PG distribution. */
+/** `kelp pg balancer`: toggles the controller's `balancer` setting and reports PG distribution. */
 
 import type { Command } from "@commander-js/extra-typings";
 import { setSetting } from "../../../admin/operations/config.ts";
@@ -148,8 +148,8 @@ const SETTING = "balancer";
 const PAUSING_FLAGS = ["norebalance", "nobackfill"] as const;
 const SHOWN_SETTINGS = [SETTING, "balancer-interval", "max-misplaced-ratio"];
 
-export function registerBalancer(program: Command): void {
-  const balancer = subcommand(program, "balancer", "control the PG balancer").description(
+export function registerBalancer(parent: Command): void {
+  const balancer = subcommand(parent, "balancer", "control the PG balancer").description(
     "Control the balancer, which evens out the number of PGs per OSD using upmaps.",
   );
   const addToggle = (state: "on" | "off", summary: string) =>

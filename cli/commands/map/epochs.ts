@@ -1,4 +1,4 @@
-/** `kelp epochs`: shows the history of the cluster map. */
+/** `kelp map history`: shows the history of the cluster map. */
 import type { Command } from "@commander-js/extra-typings";
 import {
   buildEpochReport,
@@ -52,8 +52,8 @@ const MARKERS_HELP = `
 Each entry is marked + (added), - (removed), ~ (changed) or = (current value;
 the previous value is not retained).`;
 
-export function registerEpochs(program: Command): void {
-  const epochs = addQueryOptions(subcommand(program, "epochs", "list changes to the cluster map"))
+export function registerHistory(parent: Command): void {
+  const epochs = addQueryOptions(subcommand(parent, "history", "list changes to the cluster map"))
     .enablePositionalOptions()
     .option("-n, --lines <n>", `number of epochs to list (default: ${EPOCHS_SHOWN})`, parsePositive)
     .option("--from <epoch>", "start at this epoch instead of listing the latest", parseCount)
@@ -101,7 +101,7 @@ function unknownEpochError(epochNumber: number, newest: Epoch): OperationError {
   const why =
     epochNumber > newest
       ? `the latest is ${newest}`
-      : "it was trimmed; kelp epochs --from 1 lists the oldest retained epochs";
+      : "it was trimmed; kelp map history --from 1 lists the oldest retained epochs";
   return new OperationError("REJECTED", `cannot show epoch ${epochNumber}: ${why}`);
 }
 

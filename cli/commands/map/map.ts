@@ -12,6 +12,8 @@ import { addQueryOptions, withMap } from "../../connect/coordinator.ts";
 import { printJson, printLine } from "../../output/output.ts";
 import { listCrushRules } from "../crush/crush-items.ts";
 import { osdIds } from "../osd/osd-state.ts";
+import { registerHistory } from "./epochs.ts";
+import { registerUndo } from "./undo.ts";
 
 export function toMapJson(map: OsdMap): object {
   return {
@@ -83,7 +85,9 @@ function toCrushJson(crush: CrushMap): object {
 }
 
 export function registerMap(program: Command): void {
-  const map = subcommand(program, "map", "print the cluster map or its epoch");
+  const map = subcommand(program, "map", "show the cluster map and its history, or undo a change");
+  registerHistory(map);
+  registerUndo(map);
   addQueryOptions(subcommand(map, "epoch", "print the current epoch")).action((flags) =>
     withMap(flags, async ({ epoch, digest }) => {
       const json = { epoch, digest: digest.toString(16).padStart(16, "0") };

@@ -1,4 +1,4 @@
-/** `kelp undo`: reverts a change to the cluster map (invariant C8). */
+/** `kelp map undo`: reverts a change to the cluster map (invariant C8). */
 import type { Command } from "@commander-js/extra-typings";
 import { changeMap } from "../../../admin/operations/cluster.ts";
 import { previewOperation, runOperation } from "../../../admin/operations/operation.ts";
@@ -27,9 +27,9 @@ its undo. Weights, in and out, the CRUSH map, upmaps, flags, ratios and pool
 settings can be undone. Creating or deleting a pool or an OSD cannot, and
 neither can pg_num, pg_autoscale_mode or host maintenance.`;
 
-export function registerUndo(program: Command): void {
-  addForceOptions(subcommand(program, "undo", "revert a change to the cluster map"))
-    .argument("[epoch]", "epoch of the change, as shown by kelp epochs", parsePositive)
+export function registerUndo(parent: Command): void {
+  addForceOptions(subcommand(parent, "undo", "revert a change to the cluster map"))
+    .argument("[epoch]", "epoch of the change, as shown by kelp map history", parsePositive)
     .addHelpText("after", HELP)
     .action(undo);
 }
@@ -73,6 +73,7 @@ async function findLastChange(client: ZooKeeperClient, newest: Epoch): Promise<E
     if (targets.length > 0) continue;
     if (isReversible((await readUndo(client, candidate))?.undoEntries ?? [])) return candidate;
   }
-  const hint = "To revert an automatic change, find it with kelp epochs and run kelp undo EPOCH.";
+  const hint =
+    "To revert an automatic change, find it with kelp map history and run kelp map undo EPOCH.";
   throw errorWithHint("REJECTED", "no recent command can be undone", hint);
 }

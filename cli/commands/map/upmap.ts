@@ -1,5 +1,5 @@
-/** `kelp upmap`: manages explicit PG-to-OSD mappings that override CRUSH. */
-import { type Command, InvalidArgumentError } from "@commander-js/extra-typings";
+/** `kelp pg upmap`: manages explicit PG-to-OSD mappings that override CRUSH. */
+import { type Command, InvalidArgumentError, Option } from "@commander-js/extra-typings";
 import { errorWithHint } from "../../../cluster/base/operation-error.ts";
 import { formatPgId, type PgId } from "../../../cluster/map/pg-id.ts";
 import { type PgTable, pgEntries } from "../../../cluster/map/pg-table.ts";
@@ -17,8 +17,8 @@ const BALANCER_NOTE =
   "\nThe balancer removes upmaps that make the distribution less even. To keep them,\n" +
   "turn the balancer off or set the norebalance flag.";
 
-export function registerUpmap(program: Command): void {
-  const upmap = subcommand(program, "upmap", "override the CRUSH placement of a PG").description(
+export function registerUpmap(parent: Command): void {
+  const upmap = subcommand(parent, "upmap", "override the CRUSH placement of a PG").description(
     "Manage explicit PG-to-OSD mappings that override CRUSH.",
   );
   addChangeOptions(subcommand(upmap, "set-items", "replace individual OSDs in a PG's mapping"))
@@ -39,27 +39,26 @@ export function registerUpmap(program: Command): void {
     );
   addChangeOptions(subcommand(upmap, "rm", "remove a PG's upmap"))
     .argument("<pg>", PG, parsePg)
+    .addOption(
+      new Option("--only <kind>", "remove only what set or set-items made").choices([
+        "mapping",
+        "items",
+      ] as const),
+    )
     .action(async (pg, flags) => {
       const [hasMapping, hasItems] = await withMap(flags, async ({ pgUpmap, pgUpmapItems }) =>
         [pgUpmap, pgUpmapItems].map((table) => table.get(pg.pool)?.has(pg.seed)),
       );
-      if (hasMapping && hasItems) {
-        const hint = "Use kelp upmap rm-pg-upmap or rm-pg-upmap-items.";
+      if (hasMapping && hasItems && !flags.only) {
+        const hint = "Add --only mapping or --only items.";
         throw errorWithHint("REJECTED", `PG ${formatPgId(pg)} has both kinds of upmap`, hint);
       }
+      const isMapping = flags.only ? flags.only === "mapping" : hasMapping;
       await runControllerCommand(flags, {
-        type: hasMapping ? "upmapRemove" : "upmapItemsRemove",
+        type: isMapping ? "upmapRemove" : "upmapItemsRemove",
         pg,
       });
     });
-  for (const [name, type, summary] of [
-    ["rm-pg-upmap", "upmapRemove", "remove only the upmap that set made"],
-    ["rm-pg-upmap-items", "upmapItemsRemove", "remove only the upmap that set-items made"],
-  ] as const) {
-    addChangeOptions(subcommand(upmap, name, summary))
-      .argument("<pg>", PG, parsePg)
-      .action((pg, flags) => runControllerCommand(flags, { type, pg }));
-  }
   addQueryOptions(subcommand(upmap, "ls", "list all upmaps, including the balancer's")).action(
     (flags) =>
       withMap(flags, async ({ pgUpmap, pgUpmapItems }) => {

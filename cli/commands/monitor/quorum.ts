@@ -1,4 +1,4 @@
-/** `kelp quorum status`: probes each member of an ensemble and checks for a leader and a quorum. */
+/** `kelp monitor ls`: probes each member of an ensemble and checks for a leader and a quorum. */
 import type { Command } from "@commander-js/extra-typings";
 import { truncate } from "../../../cluster/base/format.ts";
 import {
@@ -25,7 +25,6 @@ import {
 } from "../../../cluster/zookeeper/client/ensemble-config.ts";
 import { defaultClientAddress, listServers, type ZooCfg } from "../../../monitor/config/zoo-cfg.ts";
 import type { FlagsOf } from "../../args/subcommand.ts";
-import { subcommand } from "../../args/subcommand.ts";
 import {
   addServerOptions,
   openServerNetwork,
@@ -54,18 +53,6 @@ const COLUMNS: readonly Column[] = [
 type Flags = FlagsOf<typeof declareStatus>;
 
 type MemberAddress = Pick<ProbedMember, "name" | "address" | "isObserver">;
-
-export function registerQuorum(program: Command): void {
-  const quorum = subcommand(program, "quorum", "show the state of the monitor quorum").description(
-    "Show the state of an ensemble of Kelp monitors or ZooKeeper servers.",
-  );
-  addQuorumStatus(
-    quorum
-      .command("status", { isDefault: true })
-      .alias("info")
-      .summary("show the role of each member"),
-  );
-}
 
 export function addQuorumStatus(command: Command): void {
   declareStatus(command).action(status);

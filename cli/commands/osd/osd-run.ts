@@ -116,7 +116,7 @@ async function startOsd(flags: Flags, version: string, runDaemon: DaemonRunner):
   const { dir, listen, advertise, http, host, sessionTimeout, logLevel } = flags;
   const owner = findDiskOwner(dir) ?? findDiskOwner(flags.metadataDir ?? dir);
   if (flags.existing && (await asUser(owner, () => readIdentity(dir))) === undefined) {
-    const hint = "Mount its disk. To replace a lost disk, run kelp osd replace.";
+    const hint = "Mount its disk. To replace a lost disk, run kelp disk replace.";
     throw errorWithHint("FAILED", `${dir} holds no OSD`, hint);
   }
   const location = resolveCluster({ ...flags, dir: undefined });

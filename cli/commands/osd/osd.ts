@@ -4,10 +4,8 @@ import { randomUUID } from "node:crypto";
 import { Argument, type Command } from "@commander-js/extra-typings";
 import { runOperation } from "../../../admin/operations/operation.ts";
 import {
-  addOsd,
   controlOsd,
   locateOsd,
-  removeOsd,
   storeUsage,
   unknownOsdError,
 } from "../../../admin/operations/osds.ts";
@@ -29,13 +27,10 @@ import {
   addForceOptions,
   executeOrPreview,
   perform,
-  performDryRun,
   runControllerCommand,
   withContext,
-  withInterrupt,
 } from "../../connect/controller.ts";
 import { addQueryOptions, type MapFlags, withMap } from "../../connect/coordinator.ts";
-import { printDryRun } from "../../output/impact.ts";
 import { print, printList } from "../../output/output.ts";
 import {
   type Cell,
@@ -48,8 +43,8 @@ import {
   tabulate,
 } from "../../output/table.ts";
 import { deviceClassOf } from "../crush/crush-items.ts";
+import { METADATA_DISK_OPTION, runAdd, runRemove } from "./disk.ts";
 import { registerOsdDirectory } from "./osd-directory.ts";
-import { registerOsdDisks } from "./osd-disks.ts";
 import { matchesFilters, OSD_FILTERS, osdIds, osdStatus, STATUS_STYLE } from "./osd-state.ts";
 import { buildOsdTree, formatOsdTree } from "./osd-tree.ts";
 
@@ -58,11 +53,10 @@ const OSDS = "OSD IDs, e.g. 3 or osd.3";
 
 export function registerOsd(program: Command): void {
   const osd = subcommand(program, "osd", "run, inspect, add and remove OSDs").description(
-    "Run, inspect, add and remove object storage daemons (OSDs).",
+    "Run, inspect, add and remove object storage daemons (OSDs). To add, replace or remove a server's disks, use kelp disk.",
   );
   registerOsdDirectory(osd);
   registerOsdAgent(osd);
-  registerOsdDisks(osd);
   registerOsdRemove(osd);
   registerListings(osd);
   registerStateAndWeightCommands(osd);
@@ -233,14 +227,9 @@ function registerOsdAgent(osd: Command): void {
   addChangeOptions(subcommand(osd, "add", "add an OSD to a host, or to the local cluster"))
     .option("--host <name>", "CRUSH host, new or existing (default: has the fewest working OSDs)")
     .option("--disk <path>", "empty directory on that host; not for kelp up")
-    .option(
-      "--metadata-disk <path>",
-      "directory on an SSD for the journal and metadata; OSDs can share it",
-    )
-    .action(async ({ host, disk, metadataDisk, ...flags }) =>
-      flags.dryRun
-        ? printDryRun(flags, await performDryRun(flags, addOsd, { host, disk, metadataDisk }))
-        : printResult(flags, await perform(flags, addOsd, { host, disk, metadataDisk })),
+    .option(...METADATA_DISK_OPTION)
+    .action(({ host, disk, metadataDisk, ...flags }) =>
+      runAdd(flags, { host, disk, metadataDisk }),
     );
   addQueryOptions(subcommand(osd, "corrupt", "corrupt one object replica, to demonstrate scrub"))
     .argument("<osd>", OSD, parseOsd)
@@ -263,18 +252,8 @@ function registerOsdRemove(osd: Command): void {
       "after",
       "\nIf an agent runs the OSD, this also kills the process and deletes its data.",
     )
-    .action(async (id, { drain, reduceRedundancy, ...flags }) =>
-      flags.dryRun
-        ? printDryRun(
-            flags,
-            await performDryRun(flags, removeOsd, { osd: id, drain, reduceRedundancy }),
-          )
-        : printResult(
-            flags,
-            await withInterrupt(flags, (context) =>
-              runOperation(context, removeOsd, { osd: id, drain, reduceRedundancy }),
-            ),
-          ),
+    .action((id, { drain, reduceRedundancy, ...flags }) =>
+      runRemove(flags, { osd: id, drain, reduceRedundancy }),
     );
 }
 

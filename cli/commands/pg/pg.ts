@@ -47,6 +47,8 @@ import {
   tabulate,
   textColumn,
 } from "../../output/table.ts";
+import { registerBalancer } from "../map/balancer.ts";
+import { registerUpmap } from "../map/upmap.ts";
 import { requirePool } from "../pool/pool-list.ts";
 import { buildPgMapping, findObject, formatOsdSet, formatPgMapping } from "./pg-mapping.ts";
 import { registerPgPrimaryCommands } from "./pg-primary.ts";
@@ -58,6 +60,8 @@ export function registerPg(program: Command): void {
   registerMap(pg);
   registerListings(pg);
   registerPgPrimaryCommands(pg);
+  registerUpmap(pg);
+  registerBalancer(pg);
   const recreate = subcommand(pg, "recreate", "recreate a PG as empty after all its OSDs are lost");
   addConfirmOption(addChangeOptions(recreate))
     .argument("<pg>", PG, parsePg)

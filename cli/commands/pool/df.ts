@@ -29,9 +29,16 @@ export interface SpaceReport {
 }
 
 export function registerDf(program: Command): void {
-  addControllerOptions(subcommand(program, "df", "show stored, used and reclaimable space")).action(
-    showSpace,
+  addControllerOptions(subcommand(program, "df", "show stored, used and reclaimable space"))
+    .option("--pools", "show only the usage and available space of each pool")
+    .action((flags) => (flags.pools ? showPools : showSpace)(flags));
+}
+
+async function showPools(flags: ControllerFlags): Promise<void> {
+  const { rows } = await withContext(flags, (context) =>
+    context.request({ type: "queryPoolDf" }, "poolDf"),
   );
+  await print(flags, rows, formatPoolDf);
 }
 
 async function showSpace(flags: ControllerFlags): Promise<void> {

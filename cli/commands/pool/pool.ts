@@ -17,7 +17,6 @@ import {
 import { addConfirmOption, subcommand } from "../../args/subcommand.ts";
 import {
   addChangeOptions,
-  addControllerOptions,
   addForceOptions,
   executeOrPreview,
   runControllerCommand,
@@ -27,7 +26,7 @@ import { addQueryOptions, withMap } from "../../connect/coordinator.ts";
 import { formatImpactLines } from "../../output/impact.ts";
 import { print, printLine, printList, terminalOptions } from "../../output/output.ts";
 import { formatFields } from "../../output/table.ts";
-import { formatPoolDf, formatPools, requirePool } from "./pool-list.ts";
+import { formatPools, requirePool } from "./pool-list.ts";
 
 type Fields<Name extends "poolSet" | "poolScale"> = Omit<
   CommandOf<Name>,
@@ -181,13 +180,6 @@ function registerListings(pool: Command): void {
         }
       }),
     );
-  addControllerOptions(subcommand(pool, "df", "show usage and available space per pool")).action(
-    (flags) =>
-      withContext(flags, async (context) => {
-        const { rows } = await context.request({ type: "queryPoolDf" }, "poolDf");
-        await print(flags, rows, formatPoolDf);
-      }),
-  );
   addQueryOptions(subcommand(pool, "info", "show all settings of a pool, or one"))
     .alias("get")
     .argument("<pool>", POOL)

@@ -1,4 +1,4 @@
-/** `kelp s3 versioning`, `policy` and `lifecycle`. Given only a bucket, each shows its setting. */
+/** `kelp bucket versioning`, `policy` and `lifecycle`. Given only a bucket, each shows its setting. */
 import { type Command, Option } from "@commander-js/extra-typings";
 import { formatS3Url, type S3Url } from "../../../client/s3/protocol/uri.ts";
 import type { S3Client } from "../../../client/s3/s3-client.ts";
@@ -13,9 +13,9 @@ import { JSON_OPTION, s3Subcommand, withS3 } from "./connect.ts";
 import { parseBucketUrl } from "./s3-url.ts";
 import { bucketLifecycle, bucketVersioning } from "./subresources.ts";
 
-export function registerBucketRules(s3: Command): void {
-  s3Subcommand(s3, "versioning", "show or set whether a bucket keeps old versions")
-    .argument("<bucket>", "s3://BUCKET", parseBucketUrl)
+export function registerBucketRules(group: Command): void {
+  s3Subcommand(group, "versioning", "show or set whether a bucket keeps old versions")
+    .argument("<bucket>", "bucket name", parseBucketUrl)
     .option("--on", "keep overwritten and deleted versions")
     .addOption(new Option("--off", "suspend versioning; existing versions stay").conflicts("on"))
     .option(...JSON_OPTION)
@@ -31,8 +31,8 @@ export function registerBucketRules(s3: Command): void {
         );
       }),
     );
-  s3Subcommand(s3, "policy", "print or replace a bucket's policy")
-    .argument("<bucket>", "s3://BUCKET", parseBucketUrl)
+  s3Subcommand(group, "policy", "print or replace a bucket's policy")
+    .argument("<bucket>", "bucket name", parseBucketUrl)
     .argument("[file]", "the new policy as JSON; - for standard input")
     .option("--off", "remove the policy")
     .action((url, file, flags) =>
@@ -48,7 +48,7 @@ export function registerBucketRules(s3: Command): void {
         }
       }),
     );
-  declareLifecycle(s3).action((url, flags) =>
+  declareLifecycle(group).action((url, flags) =>
     withS3(flags, async (client) => {
       const rules = await updateLifecycle(client, url, flags);
       await print(flags, rules, () =>
@@ -60,9 +60,11 @@ export function registerBucketRules(s3: Command): void {
   );
 }
 
-function declareLifecycle(s3: Command) {
-  return addConfirmOption(s3Subcommand(s3, "lifecycle", "show or set when objects expire or move"))
-    .argument("<bucket>", "s3://BUCKET", parseBucketUrl)
+function declareLifecycle(group: Command) {
+  return addConfirmOption(
+    s3Subcommand(group, "lifecycle", "show or set when objects expire or move"),
+  )
+    .argument("<bucket>", "bucket name", parseBucketUrl)
     .option("--prefix <text>", "change the rule for this key prefix", "")
     .option("--days <n>", "delete objects after this many days", parsePositive)
     .option("--version-days <n>", "delete old versions after this many days", parsePositive)

@@ -1,4 +1,4 @@
-/** `kelp s3 encrypt`, `website` and `notify`. Each enables a bucket feature; --off disables it. */
+/** `kelp bucket encrypt`, `website` and `notify`. Each enables a bucket feature; --off disables it. */
 import { type Command, InvalidArgumentError, Option } from "@commander-js/extra-typings";
 import { ignoreStatus } from "../../../client/s3/client-error.ts";
 import { formatS3Url, type S3Url } from "../../../client/s3/protocol/uri.ts";
@@ -32,7 +32,7 @@ const DEFAULT_EVENTS = ["ObjectCreated:*", "ObjectRemoved:*"];
 const WEBSITE_HELP = `
 The site is served on the gateway's port at BUCKET.DOMAIN, or at
 TENANT_BUCKET.DOMAIN. DOMAIN is the gateways' website-domain setting, by default
-${gatewayConfig.websiteDomain.default}. Only public objects are served; see kelp s3 public.
+${gatewayConfig.websiteDomain.default}. Only public objects are served; see kelp bucket public.
 Routing rules are kept.`;
 
 const NOTIFY_HELP = `
@@ -40,11 +40,11 @@ A rule replaces one that has the same webhook, prefix and suffix. With --off,
 the webhook, --prefix and --suffix are optional, and select the rules to remove.
 
 Example:
-  kelp s3 notify s3://photos thumbnails --events 'ObjectCreated:*' --suffix .jpg`;
+  kelp bucket notify photos thumbnails --events 'ObjectCreated:*' --suffix .jpg`;
 
-export function registerBucketSettings(s3: Command): void {
-  s3Subcommand(s3, "encrypt", "encrypt a bucket's new objects by default")
-    .argument("<bucket>", "s3://BUCKET", parseBucketUrl)
+export function registerBucketSettings(group: Command): void {
+  s3Subcommand(group, "encrypt", "encrypt a bucket's new objects by default")
+    .argument("<bucket>", "bucket name", parseBucketUrl)
     .option("--kms-key <name>", "use SSE-KMS with this key instead of SSE-S3")
     .addOption(new Option("--off", "stop encrypting by default").conflicts("kmsKey"))
     .option(...JSON_OPTION)
@@ -62,16 +62,16 @@ export function registerBucketSettings(s3: Command): void {
         );
       }),
     );
-  registerWebsite(s3);
-  declareNotify(s3).action((url, webhook, flags) => {
+  registerWebsite(group);
+  declareNotify(group).action((url, webhook, flags) => {
     if (webhook === undefined && !flags.off) throw usageError("specify a webhook, or --off");
     return withS3(flags, (client) => setNotifications(client, url, webhook, flags));
   });
 }
 
-function registerWebsite(s3: Command): void {
-  s3Subcommand(s3, "website", "serve a bucket as a static website")
-    .argument("<bucket>", "s3://BUCKET", parseBucketUrl)
+function registerWebsite(group: Command): void {
+  s3Subcommand(group, "website", "serve a bucket as a static website")
+    .argument("<bucket>", "bucket name", parseBucketUrl)
     .option("--index <name>", "index document (default: unchanged, or index.html)")
     .option("--error <key>", 'error document, or "" for none (default: unchanged)')
     .addOption(
@@ -108,10 +108,10 @@ function registerWebsite(s3: Command): void {
 
 type NotifyFlags = FlagsOf<typeof declareNotify>;
 
-function declareNotify(s3: Command) {
-  return s3Subcommand(s3, "notify", "send a bucket's events to a webhook")
-    .argument("<bucket>", "s3://BUCKET", parseBucketUrl)
-    .argument("[webhook]", "a name from kelp webhook ls")
+function declareNotify(group: Command) {
+  return s3Subcommand(group, "notify", "send a bucket's events to a webhook")
+    .argument("<bucket>", "bucket name", parseBucketUrl)
+    .argument("[webhook]", "a name from kelp bucket webhook ls")
     .option("--events <list>", `event types (default: ${DEFAULT_EVENTS.join()})`, parseEvents)
     .option("--prefix <text>", "only keys that start with this text")
     .option("--suffix <text>", "only keys that end with this text")

@@ -1,4 +1,4 @@
-/** The options and the client that the `kelp s3` subcommands share. */
+/** The options and the client of the commands that use the S3 API. */
 
 import type { Command } from "@commander-js/extra-typings";
 import type { S3Url } from "../../../client/s3/protocol/uri.ts";
@@ -20,7 +20,7 @@ const CHECK_KEYS =
   'Check AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. For a local cluster, run eval "$(kelp env)" ' +
   "again, or use --dir.";
 const HINTS = new Map([
-  ["NoSuchBucket", "List your buckets with kelp s3 ls, or create one with kelp s3 mb."],
+  ["NoSuchBucket", "List your buckets with kelp s3 ls, or create one with kelp bucket create."],
   ["BucketNotEmpty", "Use --force to delete it with all objects and versions."],
   ["InvalidBucketName", "Use 3 to 63 lowercase letters, digits, hyphens and dots."],
   ["InvalidLocationConstraint", "Pass the server's region with --region."],

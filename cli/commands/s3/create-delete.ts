@@ -1,4 +1,4 @@
-/** `kelp s3 mb`, `rb` and `rm`. */
+/** `kelp bucket create`, `kelp bucket rm` and `kelp s3 rm`. */
 import { type Command, Option } from "@commander-js/extra-typings";
 import { ignoreStatus } from "../../../client/s3/client-error.ts";
 import { createBucket } from "../../../client/s3/create-bucket.ts";
@@ -25,10 +25,9 @@ import {
 import { asDirectory, parseBucketUrl, parseS3Url } from "./s3-url.ts";
 import { bucketLock } from "./subresources.ts";
 
-export function registerCreateAndDelete(s3: Command): void {
-  registerMb(s3);
-  addConfirmOption(s3Subcommand(s3, "rb", "delete a bucket"))
-    .argument("<bucket>", "s3://BUCKET", parseBucketUrl)
+export function registerBucketRemove(group: Command): void {
+  addConfirmOption(s3Subcommand(group, "rm", "delete a bucket"))
+    .argument("<bucket>", "bucket name", parseBucketUrl)
     .option("--force", "delete the bucket even if it is not empty")
     .option(...BYPASS_OPTION)
     .option(...JSON_OPTION)
@@ -53,6 +52,9 @@ export function registerCreateAndDelete(s3: Command): void {
         );
       }),
     );
+}
+
+export function registerObjectRemove(s3: Command): void {
   declareRm(s3).action((url, flags) => {
     if (flags.bypassGovernance && flags.versionId === undefined) {
       throw usageError("--bypass-governance needs --version-id");
@@ -64,10 +66,9 @@ export function registerCreateAndDelete(s3: Command): void {
   });
 }
 
-function registerMb(s3: Command): void {
-  s3Subcommand(s3, "mb", "create a bucket")
-    .alias("create")
-    .argument("<bucket>", "s3://BUCKET", parseBucketUrl)
+export function registerBucketCreate(group: Command): void {
+  s3Subcommand(group, "create", "create a bucket")
+    .argument("<bucket>", "bucket name", parseBucketUrl)
     .option("--object-lock", "enable object lock and versioning permanently")
     .option(...JSON_OPTION)
     .action((url, flags) =>
@@ -78,7 +79,7 @@ function registerMb(s3: Command): void {
           await createBucket(client, url.bucket, { hasObjectLock: flags.objectLock === true });
         } else if (flags.objectLock && (await bucketLock.get(client, url)) === undefined) {
           const problem = `${formatS3Url(url)} already exists, without object lock`;
-          throw errorWithHint("REJECTED", problem, "Enable it with kelp s3 lock.");
+          throw errorWithHint("REJECTED", problem, "Enable it with kelp bucket lock.");
         }
         await print(flags, { bucket: url.bucket, created: !exists }, () => [
           exists ? `${formatS3Url(url)} already exists\n` : `created ${formatS3Url(url)}\n`,
@@ -104,7 +105,7 @@ function declareRm(s3: Command) {
 async function removeOne(client: S3Client, url: S3Url, flags: DeleteFlags): Promise<void> {
   const name = formatS3Url(url);
   if (url.key === "") {
-    const hint = "Use -r to delete all its objects, or kelp s3 rb to delete the bucket.";
+    const hint = "Use -r to delete all its objects, or kelp bucket rm to delete the bucket.";
     throw errorWithHint("INVALID", `${name} is a bucket`, hint);
   }
   const request = { ...url, query: versionQuery(flags) };

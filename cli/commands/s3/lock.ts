@@ -1,4 +1,4 @@
-/** `kelp s3 lock` and `kelp s3 hold`: object lock on buckets and object versions. */
+/** `kelp bucket lock`, `kelp s3 lock` and `kelp s3 hold`: object lock on buckets and versions. */
 import { type Command, InvalidArgumentError, Option } from "@commander-js/extra-typings";
 import type { Retention } from "../../../client/class/bucket-index/index-values.ts";
 import { S3ClientError } from "../../../client/s3/client-error.ts";
@@ -12,7 +12,12 @@ import { DAY_MS } from "../../../cluster/base/units.ts";
 import { legalHoldXml, retentionXml } from "../../../gateway/s3/protocol/object-lock.ts";
 import type { LockConfiguration } from "../../../gateway/service/object-lock.ts";
 import { integerParser } from "../../args/parsers.ts";
-import { addConfirmOption, type FlagsOf, requireConfirmation } from "../../args/subcommand.ts";
+import {
+  addConfirmOption,
+  type FlagsOf,
+  optionGroup,
+  requireConfirmation,
+} from "../../args/subcommand.ts";
 import { printLine } from "../../output/output.ts";
 import {
   BYPASS_OPTION,
@@ -23,29 +28,44 @@ import {
   versionQuery,
   withS3,
 } from "./connect.ts";
-import { parseObjectUrl, parseS3Url } from "./s3-url.ts";
+import { parseBucketUrl, parseObjectUrl, parseS3Url } from "./s3-url.ts";
 import { bucketLock, bucketVersioning, putXml } from "./subresources.ts";
 
 const MAX_DAYS = 36_500;
 const MODES = { governance: "GOVERNANCE", compliance: "COMPLIANCE" } as const;
 
+const BUCKET_HELP = `
+This enables object lock and versioning permanently, and sets the default
+retention of new versions. No user can shorten or remove a retention in
+compliance mode.`;
+
 const HELP = `
-For a bucket, this enables object lock and versioning permanently, and sets the
-default retention of new versions. For an object, it sets the retention of one
-version. No user can shorten or remove a retention in compliance mode.
+This sets the retention of one version. No user can shorten or remove a
+retention in compliance mode. Given a bucket, it acts like kelp bucket lock.
 
 Examples:
-  kelp s3 lock s3://backups --mode governance --days 30
   kelp s3 lock s3://backups/db.tar --mode governance --until 2040-01-01
   kelp s3 lock s3://backups/db.tar --off --bypass-governance`;
 
+const addRetentionOptions = optionGroup((command) =>
+  addConfirmOption(command)
+    .addOption(
+      new Option("--mode <mode>", "retention mode").choices(["governance", "compliance"] as const),
+    )
+    .option("--days <n>", "retention period", integerParser(MAX_DAYS))
+    .addOption(new Option("--off", "remove the retention").conflicts(["mode", "days", "until"]))
+    .option(...JSON_OPTION),
+);
+
+export function registerBucketLock(group: Command): void {
+  addRetentionOptions(s3Subcommand(group, "lock", "protect a bucket's new versions from deletion"))
+    .argument("<bucket>", "bucket name", parseBucketUrl)
+    .addHelpText("after", BUCKET_HELP)
+    .action(lock);
+}
+
 export function registerLocks(s3: Command): void {
-  declareLock(s3).action((url, flags) => {
-    checkLockFlags(url, flags);
-    return withS3(flags, (client) =>
-      (url.key === "" ? lockBucket : lockObject)(client, url, flags),
-    );
-  });
+  declareLock(s3).action(lock);
   s3Subcommand(s3, "hold", "protect a version from deletion until further notice")
     .argument("<url>", "s3://BUCKET/KEY", parseObjectUrl)
     .option("--off", "release the legal hold")
@@ -67,22 +87,23 @@ export function registerLocks(s3: Command): void {
 type LockFlags = FlagsOf<typeof declareLock>;
 
 function declareLock(s3: Command) {
-  return addConfirmOption(s3Subcommand(s3, "lock", "protect versions from deletion for a period"))
-    .argument("<url>", "s3://BUCKET or s3://BUCKET/KEY", parseS3Url)
-    .addOption(
-      new Option("--mode <mode>", "retention mode").choices(["governance", "compliance"] as const),
-    )
-    .option("--days <n>", "retention period", integerParser(MAX_DAYS))
+  return addRetentionOptions(
+    s3Subcommand(s3, "lock", "protect a version from deletion for a period"),
+  )
+    .argument("<url>", "s3://BUCKET/KEY", parseS3Url)
     .addOption(
       new Option("--until <date>", "end of an object's retention, in UTC")
         .argParser(parseDate)
         .conflicts("days"),
     )
-    .addOption(new Option("--off", "remove the retention").conflicts(["mode", "days", "until"]))
     .option(...VERSION_OPTION)
     .option(...BYPASS_OPTION)
-    .option(...JSON_OPTION)
     .addHelpText("after", HELP);
+}
+
+function lock(url: S3Url, flags: LockFlags): Promise<void> {
+  checkLockFlags(url, flags);
+  return withS3(flags, (client) => (url.key === "" ? lockBucket : lockObject)(client, url, flags));
 }
 
 function parseDate(text: string): number {

@@ -9,9 +9,13 @@ export function isS3Url(text: string): boolean {
   return text.startsWith(SCHEME);
 }
 
+export function stripScheme(text: string): string {
+  return isS3Url(text) ? text.slice(SCHEME.length) : text;
+}
+
 /** Accepts `photos` or `photos/cat.jpg`, with or without `s3://`. */
 export function parseS3Url(text: string): S3Url {
-  const [bucket = "", ...segments] = text.slice(isS3Url(text) ? SCHEME.length : 0).split("/");
+  const [bucket = "", ...segments] = stripScheme(text).split("/");
   if (BUCKET.test(bucket)) return { bucket, key: segments.join("/") };
   throw new InvalidArgumentError("Expected s3://BUCKET or s3://BUCKET/KEY.");
 }

@@ -1,4 +1,4 @@
-/** `kelp s3 share` and `kelp s3 public`: access for clients that have no keys. */
+/** `kelp s3 share` and `kelp bucket public`: access for clients that have no keys. */
 import { type Command, InvalidArgumentError, Option } from "@commander-js/extra-typings";
 import { type PublicAccess, withPublicAccess } from "../../../admin/view/public-access.ts";
 import { ignoreStatus } from "../../../client/s3/client-error.ts";
@@ -11,12 +11,7 @@ import { print, printJson, writeOut } from "../../output/output.ts";
 import { JSON_OPTION, s3Subcommand, withS3 } from "./connect.ts";
 import { parseBucketUrl, parseObjectUrl } from "./s3-url.ts";
 
-export function registerSharing(s3: Command): void {
-  registerShare(s3);
-  registerPublic(s3);
-}
-
-function registerShare(s3: Command): void {
+export function registerShare(s3: Command): void {
   s3Subcommand(s3, "share", "print a temporary link to an object")
     .argument("<url>", "s3://BUCKET/KEY", parseObjectUrl)
     .addOption(
@@ -41,9 +36,9 @@ function registerShare(s3: Command): void {
     );
 }
 
-function registerPublic(s3: Command): void {
-  s3Subcommand(s3, "public", "allow or stop anonymous access to a bucket")
-    .argument("<bucket>", "s3://BUCKET", parseBucketUrl)
+export function registerPublic(group: Command): void {
+  s3Subcommand(group, "public", "allow or stop anonymous access to a bucket")
+    .argument("<bucket>", "bucket name", parseBucketUrl)
     .option("--write", "also allow anyone to upload and overwrite objects")
     .addOption(new Option("--off", "remove the access again").conflicts("write"))
     .option(...JSON_OPTION)

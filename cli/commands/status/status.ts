@@ -1,4 +1,4 @@
-/** `kelp status`, `health`, `progress` and `log`. */
+/** `kelp status`, `health` and `log`. */
 import { type Command, Option } from "@commander-js/extra-typings";
 import { muteHealthCheck, unmuteHealthCheck } from "../../../admin/operations/cluster.ts";
 import { formatUnknownName } from "../../../admin/view/did-you-mean.ts";
@@ -81,19 +81,20 @@ export function registerStatus(program: Command): void {
     subcommand(program, "status", "show cluster health, capacity and activity")
       .alias("-s")
       .summary("show cluster health, capacity and activity (also: kelp -s)"),
-  ).action((flags) => withContext(flags, (context) => status(context, flags)));
+  )
+    .option("--progress", "show only the progress of recovery and rebalancing")
+    .action((flags) =>
+      withContext(flags, (context) => (flags.progress ? showProgress : status)(context, flags)),
+    );
   registerHealth(program);
-  addControllerOptions(
-    subcommand(program, "progress", "show the progress of recovery and rebalancing"),
-  ).action((flags) =>
-    withContext(flags, async (context) => {
-      const cluster = await readClusterState(context);
-      await print(flags, cluster.status.progress, (_, { paint }) =>
-        formatRecovery(cluster, process.stdout.columns || 80, paint).map((line) => `${line}\n`),
-      );
-    }),
-  );
   registerLog(program);
+}
+
+async function showProgress(context: CommandContext, flags: ControllerFlags): Promise<void> {
+  const cluster = await readClusterState(context);
+  await print(flags, cluster.status.progress, (_, { paint }) =>
+    formatRecovery(cluster, process.stdout.columns || 80, paint).map((line) => `${line}\n`),
+  );
 }
 
 function registerLog(program: Command): void {

@@ -64,7 +64,7 @@ function useEncryptionFields(initial: Encryption, noneLabel: string, keys: reado
         </select>
       </Field>
       {isKms && (
-        <Field label="KMS key" hint="An operator creates keys with kelp kms create.">
+        <Field label="KMS key" hint="An operator creates keys with kelp gateway kms create.">
           <select required {...kmsKey}>
             <option value="">Select a key</option>
             {keys.map((name) => (

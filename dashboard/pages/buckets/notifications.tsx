@@ -186,7 +186,7 @@ function RuleDialog({ bucket, onClose }: { bucket: Bucket; onClose: () => void }
           ) : (
             <Notice>
               No webhook is available to this bucket's owner. An operator can add one with{" "}
-              <code>kelp webhook create</code>.
+              <code>kelp bucket webhook create</code>.
             </Notice>
           )
         }

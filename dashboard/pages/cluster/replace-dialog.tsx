@@ -1,4 +1,4 @@
-/** The dialog for `kelp osd replace`. */
+/** The dialog for `kelp disk replace`. */
 import { useState } from "preact/hooks";
 import { type RequestError, request, session } from "../../client/api.ts";
 import { live } from "../../client/live.ts";

@@ -80,7 +80,7 @@ function EpochDetails(view: EpochView) {
       {rowCount > rows.length && (
         <Notice>
           Only {rows.length} of {formatCount(rowCount)} entries are shown. For the rest, run{" "}
-          <code>kelp epochs info {view.epoch} --all</code>.
+          <code>kelp map history info {view.epoch} --all</code>.
         </Notice>
       )}
       <EntriesCard

@@ -33,7 +33,7 @@ export function WebhooksPage() {
         title="Add a webhook"
         description="The gateways connect to its URL, so adding one needs a cluster credential."
       >
-        <Copyable text="kelp webhook create NAME URL --allow USER" />
+        <Copyable text="kelp bucket webhook create NAME URL --allow USER" />
       </Card>
     </Page>
   );

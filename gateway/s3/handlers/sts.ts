@@ -147,7 +147,7 @@ async function authenticateToken({ issuers, users }: Gateway, ticket: Ticket, to
   });
   const user = users.byIdentity(identity);
   if (user !== undefined) return { holder: asParent(user) };
-  const message = `No active user is bound to ${formatIdentity(identity)}. See kelp oidc bind.`;
+  const message = `No active user is bound to ${formatIdentity(identity)}. See kelp user oidc bind.`;
   throw new S3Error("AccessDenied", message);
 }
 

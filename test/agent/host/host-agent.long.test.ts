@@ -24,6 +24,7 @@ import {
   readHostTotals,
   readJoinedHosts,
 } from "../../../cluster/coordination/host-store.ts";
+import { parseToken } from "../../../cluster/coordination/join-tokens.ts";
 import { HOSTS_PATH, REPLACE_LOCK_PATH } from "../../../cluster/coordination/paths.ts";
 import { JobRunner } from "../../../cluster/jobs/job-runner.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
@@ -116,6 +117,76 @@ test("osd replace and osd rm spare another OSD's disk that is mounted in its pla
   const out = await kelp.out("osd", "rm", "3", "--drain");
   expect(readdirSync(diskOf(3))).toEqual(["osd.json", "store"]);
   expect(out).toContain("no data was deleted");
+});
+
+describe("kelp disk", () => {
+  const disk = (...args: string[]) => kelp.run("disk", ...args);
+  const weight = () => kelp.map.reweights.get(osdId(3))?.weight;
+
+  beforeEach(async () => {
+    await addHost("h3", ["osd"]);
+    await startAgent([3]);
+    await kelp.out("pool", "create", "images", "8");
+    await kelp.reportStats();
+  });
+
+  test("rm asks first, and deletes the store only once it is drained", async () => {
+    expect([(await disk("rm", `h3:${diskOf(3)}`)).exitCode, weight()]).toEqual([3, 0x10000]);
+    const removing = disk("rm", `h3:${diskOf(3)}/`, "--yes");
+    await expect.poll(weight).toBe(0);
+    expect(readdirSync(diskOf(3))).toContain("store");
+    // The drain and the purge each wait for newer PG reports.
+    await expect.poll(() => kelp.reportStats().then(weight), { timeout: 20_000 }).toBeUndefined();
+    expect((await removing).exitCode).toBe(0);
+    expect(readdirSync(diskOf(3))).toEqual([]);
+  });
+
+  test.each([
+    ["too few", "osd out 0"],
+    ["too full", "osd set-ratios --nearfull 0.05 --backfillfull 0.1"],
+  ])("rm is refused if the other disks are %s", async (_, setUp) => {
+    await kelp.out(...setUp.split(" "));
+    for (const option of ["--dry-run", "--yes"])
+      expect([(await disk("rm", `h3:${diskOf(3)}`, option)).exitCode, weight()]).toEqual([
+        3, 0x10000,
+      ]);
+  });
+
+  test("a path selects only a data disk of the named host", async () => {
+    const ssd = join(root, "ssd");
+    for (const directory of [diskOf(4), ssd]) await mkdir(directory);
+    await kelp.out("disk", "add", `h3:${diskOf(4)}`, "--metadata-disk", ssd);
+    await recordOsd(diskOf(4), await claimDirectory(diskOf(4), CLUSTER_ID), osdId(4));
+    await kelp.bootOsd(osdId(4), undefined, "h3");
+    await expect
+      .poll(() => kelp.json("disk", "ls", "h3"))
+      .toMatchObject([diskOf(3), diskOf(4), ssd].map((path) => ({ path })));
+    const preview = async (name: string) => (await disk("rm", name, "--dry-run")).exitCode;
+    expect(await preview(`h3:${diskOf(4)}`)).toBe(0);
+    for (const name of [`h2:${diskOf(3)}`, `h9:${diskOf(3)}`, `h3:${ssd}`, `h3:${root}`, "h2:/"])
+      expect(await preview(name), name).toBe(3);
+    for (const name of [diskOf(3), "h3", "h3:", ":/mnt"]) expect(await preview(name), name).toBe(2);
+  });
+});
+
+test("host add grants the monitor role until three hosts have it, but never silently", async () => {
+  const grantsKey = async (line: string) => {
+    const [token = ""] = /kelp1_[^\s"]+/.exec(await kelp.out(...line.split(" "))) ?? [];
+    return parseToken(token)?.roles.includes("monitor");
+  };
+  for (const name of ["first", "second"]) await addHost(name, ["monitor"]);
+  await addHost("storage", ["osd"]);
+  expect(await grantsKey("host add")).toBe(true);
+  for (const line of [
+    "token create",
+    "host add --json",
+    "host add --uses 9",
+    "host add --roles osd",
+  ])
+    expect(await grantsKey(line), line).toBe(false);
+  expect(await kelp.out("token", "create")).toMatch(/^kelp1_\S+\n$/);
+  await addHost("third", ["monitor"]);
+  expect(await grantsKey("host add")).toBe(false);
 });
 
 test("osd rm has the agent delete an OSD that has never booted", async () => {
@@ -416,7 +487,11 @@ describe("osd replace", () => {
     expect([(await replace("--yes")).exitCode, isStopped()]).toEqual([3, false]);
     await kelp.out("pool", "set", "images", "min_size", "2");
     await kelp.reportStats();
-    expect(await kelp.json("osd", "replace", "3", "--yes")).toMatchObject({ step: "swap" });
+    const name = `h3:${diskOf(3)}`;
+    expect(await kelp.json("disk", "replace", name, "--yes")).toMatchObject({
+      step: "swap",
+      text: expect.stringContaining(name),
+    });
     expect([uuidInMap(), isStopped()]).toEqual([uuidOf(3), true]);
   });
 

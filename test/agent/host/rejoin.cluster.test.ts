@@ -65,7 +65,7 @@ async function expectOldDiskRefused(host: Machine): Promise<void> {
   const log = "cat /var/lib/kelp/log/mon.*.log";
   await waitForOutput(host, log, (out) => /exited with|following mon/.test(out));
   expect(await host.run(log)).not.toContain("following mon");
-  expect(await host.run(log)).toContain("kelp token create --host");
+  expect(await host.run(log)).toMatch(/kelp\s+host\s+add\s+--host/);
 }
 
 /** Changing a setting triggers a snapshot. */

@@ -13,7 +13,7 @@ import { Workload } from "./workload.ts";
 
 /** More exits than this after one fault are a crash loop. */
 const MAX_EXITS = 3;
-const REPLACEMENT_ADVICE = /kelp\s+osd\s+replace/;
+const REPLACEMENT_ADVICE = /kelp\s+disk\s+replace/;
 
 export interface Outcome {
   /** "restarted" means that the OSD exited and healed. "stopped" means that it asked to be replaced. */

@@ -62,7 +62,7 @@ export class Site {
     const instructions = await this.follow(
       host1,
       "kelp endpoint set --name s3.example.com --address 10.0.0.100/24",
-      "kelp s3 mb s3://photos",
+      "kelp bucket create photos",
       "kelp volume create disk --size 10G",
       "kelp nbd credential hypervisor1 --out /mnt/hypervisor1",
       "kelp volume grant disk hypervisor1",

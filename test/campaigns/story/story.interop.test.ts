@@ -58,7 +58,7 @@ async function replaceFailedDisk(site: Site): Promise<void> {
   site.log("health names the disk");
   await vi.waitFor(() => host1.run("umount /mnt/disk3"), WAIT);
   await host1.run(`mkfs.ext4 -qF ${device}; mount /mnt/disk3`);
-  await site.follow(host1, "kelp osd replace 2");
+  await site.follow(host1, "kelp disk replace host1:/mnt/disk3");
   await site.waitForHealth();
   expect.soft(await site.resume("the replacement")).toEqual([]);
 }
@@ -118,7 +118,7 @@ async function loseAllMonitors(site: Site): Promise<void> {
     "kelp cluster recover /root/extracts/* --key-file /root/kelp.key --disk /mnt/disk* --systemd",
   );
   for (const server of others) {
-    await site.follow(host1, `kelp token create --host ${server.name}`);
+    await site.follow(host1, `kelp host add --host ${server.name}`);
     await site.follow(server, "kelp join TOKEN --disk /mnt/disk* --systemd");
   }
   await site.waitForHealth();

@@ -11,18 +11,22 @@ import { KelpCluster } from "../kelp-cluster.ts";
 const kelp = KelpCluster.use(beforeAll, { osds: 5 });
 const directory = useTemporaryDirectory(beforeAll);
 
-/** The top-level commands whose subcommands can change the cluster map. */
-const GROUPS = ["osd", "pool", "crush", "upmap", "flag", "blocklist", "pg", "undo"];
+/** The commands whose subcommands can change the cluster map. */
+const GROUPS = ["osd", "pool", "disk", "crush", "cluster flag", "cluster blocklist", "pg", "map"];
 
 /** The commands in GROUPS that leave the map alone, or that run a daemon which changes it. */
 const WITHOUT_DRY_RUN = {
-  osd: "run mkfs fsck extract corrupt start tree ls info df disks ok-to-stop safe-to-destroy",
-  pool: "ls df info",
-  crush: "ls get-map export compile decompile test tree diff serve-vectors",
+  osd: "run mkfs fsck extract corrupt start tree ls info df ok-to-stop safe-to-destroy",
+  pool: "ls info",
+  disk: "ls",
+  crush: "ls get-map export compile decompile test tree diff",
   "crush rule": "ls info",
-  upmap: "ls",
-  flag: "ls",
-  blocklist: "ls",
+  "cluster flag": "ls",
+  "cluster blocklist": "ls",
+  map: "dump epoch",
+  "map history": "info",
+  "pg upmap": "ls",
+  "pg balancer": "on off status",
   pg: "map ls dump info inconsistent scrub deep-scrub repair give-up-unfound",
 };
 
@@ -39,7 +43,9 @@ const ARGUMENTS: Readonly<Record<string, string>> = {
   "osd kill": "0 1",
   "osd stop": "0",
   "osd rm": "0 --drain",
-  "osd replace": "0",
+  "disk add": "h9",
+  "disk replace": "0",
+  "disk rm": "h0:osd.0",
   "osd destroy": "4",
   "osd purge": "4",
   "osd lost": "4",
@@ -67,18 +73,16 @@ const ARGUMENTS: Readonly<Record<string, string>> = {
   "crush rule rm": "spare",
   "crush tunables": "optimal",
   "crush set-map": "MAP_FILE",
-  "upmap set": "1.0 0 1 2",
-  "upmap set-items": "1.1 1:0",
-  "upmap rm": "1.1",
-  "upmap rm-pg-upmap": "1.1",
-  "upmap rm-pg-upmap-items": "1.1",
-  "flag set": "noout",
-  "flag unset": "noscrub",
-  "blocklist add": "client.1",
-  "blocklist rm": "client.1",
+  "pg upmap set": "1.0 0 1 2",
+  "pg upmap set-items": "1.1 1:0",
+  "pg upmap rm": "1.1",
+  "cluster flag set": "noout",
+  "cluster flag unset": "noscrub",
+  "cluster blocklist add": "client.1",
+  "cluster blocklist rm": "client.1",
   "pg recreate": "1.0",
   "pg clear-temp": "1.0",
-  undo: "",
+  "map undo": "",
 };
 
 const supervisorCalls: string[] = [];
@@ -118,8 +122,8 @@ function listLeaves(
 test("every command that changes the cluster map takes --dry-run", async () => {
   const { commands } = await createProgram("1.2.3");
   const leaves = commands
-    .filter((command) => GROUPS.includes(command.name()))
-    .flatMap((command) => listLeaves(command, command.name()));
+    .flatMap((command) => listLeaves(command, command.name()))
+    .filter(([path]) => GROUPS.some((group) => path.startsWith(`${group} `)));
   const pathsWhere = (hasDryRun: boolean) =>
     leaves
       .filter(([, { options }]) => options.some(({ long }) => long === "--dry-run") === hasDryRun)

@@ -1,6 +1,5 @@
 import { readdirSync, readFileSync } from "node:fs";
 import { describe, expect, test } from "vitest";
-import { evaluateOsdmap, type OsdmapJson } from "../../../cli/commands/crush/vector-server.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { epoch, type OsdId, osdId, peerName, poolId } from "../../../cluster/base/ids.ts";
 import { MAX_OSD_COUNT, NEW_OSD, osdIdOfPeer } from "../../../cluster/map/osd-info.ts";
@@ -22,6 +21,7 @@ import { NONE } from "../../../crush/map/types.ts";
 import { WEIGHT_ONE } from "../../../crush/map/weight.ts";
 import { hash2 } from "../../../crush/mapper/hash.ts";
 import { buildOsdMap, published } from "./osd-map-fixture.ts";
+import { evaluateOsdmap, type OsdmapJson } from "./osdmap-vectors.ts";
 import { buildPlacementMap, crushText, osdIds, pool, RULES } from "./placement-fixture.ts";
 
 const TREE = { racks: 1, hosts: 6, osds: 2 };

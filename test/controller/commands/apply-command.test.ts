@@ -311,7 +311,7 @@ describe("undo", () => {
     );
     expect(runRejected(MAP, undo(1))).toEqual({
       code: "NOT_FOUND",
-      message: 'undo information for epoch 1 is no longer available; see "kelp epochs"',
+      message: 'undo information for epoch 1 is no longer available; see "kelp map history"',
     });
   });
 

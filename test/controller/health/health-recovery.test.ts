@@ -32,7 +32,11 @@ test.each<[string, GivenHealth, RegExp]>([
   ],
   ["a rule that gives up", UNPLACED, /CRUSH/],
   ["the brake", { membership: BRAKE }, /kelp osd out 1 /],
-  ["a flag", { map: { ...MAP, flags: new Set(["nobackfill"]) } }, /kelp flag unset nobackfill/],
+  [
+    "a flag",
+    { map: { ...MAP, flags: new Set(["nobackfill"]) } },
+    /kelp cluster flag unset nobackfill/,
+  ],
   ["full OSDs", inState("active", "degraded", "backfill_toofull"), /kelp osd df/],
   ["unfound objects", inState("active", "recovery_unfound"), /kelp health --detail/],
 ])("RECOVERY_BLOCKED names %s", (_, given, pattern) => {

@@ -205,7 +205,7 @@ describe("OSDs", () => {
     expect(await run("pg map 1.0")).toContain("slow");
     await followAdvice(kelp, "OSD_SLOW_DISK", {
       shows: new RegExp(`host=h${primary}.*slow`, "s"),
-      fix: "kelp osd replace OSD",
+      fix: "kelp disk replace OSD",
       values: { OSD: `${primary}` },
       confirm: true,
     });
@@ -260,7 +260,7 @@ describe("OSDs", () => {
     // Without an agent, the operator stops the drained OSD and repeats the command.
     await followAdvice(kelp, "OSD_TOO_MANY_REPAIRS", {
       confirm: true,
-      shows: `kelp osd replace ${replica}`,
+      shows: `kelp disk replace ${replica}`,
       async fix() {
         await osd(replica).kill();
         await skipTime(20_000);

@@ -78,7 +78,7 @@ test("a webhook refuses connections", async () => {
   await skipTime(60_000);
   await followAdvice(kelp, "NOTIFICATIONS_DELAYED", {
     shows: /audit: .*ECONNREFUSED/,
-    fix: "kelp webhook rm NAME",
+    fix: "kelp bucket webhook rm NAME",
     values: { NAME: "audit" },
     confirm: true,
   });

@@ -87,7 +87,7 @@ test("rejects a directory that has an OSD ID but no store", async () => {
   await rm(storeDirectory(directory), { recursive: true });
   await expect(readIdentity(directory)).rejects.toMatchObject({
     code: "STORE_CORRUPT",
-    message: expect.stringContaining("kelp osd replace 3"),
+    message: expect.stringContaining("kelp disk replace 3"),
   });
 });
 

@@ -157,7 +157,7 @@ describe("an OSD's disk", () => {
     expect(await disk.claim("ours")).toEqual(joined);
     await expect(disk.open(joined)).rejects.toMatchObject({
       code: "STORE_CORRUPT",
-      message: expect.stringContaining("kelp osd replace 3"),
+      message: expect.stringContaining("kelp disk replace 3"),
     });
   });
 

@@ -82,7 +82,7 @@ test.each(["meta", "partitions", "partitions/index", "segment-index", "segments"
     await rm(join(directory, name), { recursive: true });
     const identity = { cluster: "c", uuid: "u", osd: osdId(3) } as const;
     const opening = directoryDisk(join(directory, "..")).open(identity);
-    await expectRejection(opening, "STORE_CORRUPT", "kelp osd replace 3");
+    await expectRejection(opening, "STORE_CORRUPT", "kelp disk replace 3");
     expect(await runFsck()).toEqual(["store"]);
   },
 );

@@ -14,6 +14,14 @@ export const DISK_REPLACEMENT_MUTANTS: readonly Mutant[] = [
     killedBy: { test: COMMANDS, title: "is refused" },
   },
   {
+    name: "disk-replacement/selects-disk-of-other-host",
+    invariant: "HOST:PATH never selects a disk that another host has at the same path.",
+    file: "cli/commands/osd/disk.ts",
+    find: "await readDisks(flags, host);",
+    replace: "await readDisks(flags, undefined);",
+    killedBy: { test: AGENT, title: "a path selects only a data disk of the named host" },
+  },
+  {
     name: "disk-replacement/trusts-damaged-copies",
     invariant: "O14: a replacement never gives up data that a PG may need.",
     file: "controller/commands/osd-replace.ts",

@@ -82,13 +82,18 @@ describe("maintenance", () => {
     expect((await run("maintenance enter h1")).exitCode).toBe(0);
   });
 
-  test("is refused for the host of the only monitor", async () => {
+  test("is refused on the only host, with the advice to reboot", async () => {
     for (const osd of [1, 2, 3]) {
       await kelp.out("osd", "down", `${osd}`);
       await kelp.reportStats();
       await kelp.out("osd", "purge", `${osd}`, "--yes");
     }
-    expect((await run("maintenance enter h0")).err).toMatch(/0 of 1\s+monitor\s+would\s+remain/);
+    const { exitCode, err } = await run("maintenance enter h0");
+    expect([exitCode, err, kelp.map.maintenance.size]).toEqual([
+      3,
+      expect.stringContaining("reboot"),
+      0,
+    ]);
   });
 
   test.each([

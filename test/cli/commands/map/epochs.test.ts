@@ -17,7 +17,7 @@ beforeAll(async () => {
   }
 }, 30_000);
 
-describe("kelp epochs", () => {
+describe("kelp map history", () => {
   test("lists the latest epochs, or starts at --from", async () => {
     const [, first, second] =
       /^EPOCH {2}TIME \(UTC\) +AUTHOR +CHANGE\n +(\d+) {2}\d{4}-.* set noin\n +(\d+) {2}.* set noup\n$/.exec(

@@ -25,7 +25,7 @@ test("rejects more pairs than the maximum pool size", () => {
   );
 });
 
-describe("kelp upmap", () => {
+describe("kelp pg upmap", () => {
   const cluster = KelpCluster.use(beforeAll, { osds: 4 });
   beforeAll(() => cluster.out("pool", "create", "p", "4"));
   const upSetOf = (pg = "1.0"): readonly number[] =>
@@ -41,6 +41,21 @@ describe("kelp upmap", () => {
     const listed = await cluster.json("upmap", "ls");
     expect(listed.items.map(({ pg }: { pg: string }) => pg)).toEqual(["1.0", "1.1"]);
     for (const pg of pgs) await cluster.out("upmap", "rm", pg);
+  });
+
+  test("rm removes only the named kind from a PG that has both", async () => {
+    const [first, ...rest] = upSetOf();
+    const other = [0, 1, 2, 3].find((osd) => !upSetOf().includes(osd));
+    await cluster.out("pg", "upmap", "set", "1.0", ...[...rest, first].map(String));
+    await cluster.out("pg", "upmap", "set-items", "1.0", `${first}:${other}`);
+    expect((await cluster.run("pg", "upmap", "rm", "1.0")).exitCode).toBe(3);
+    await cluster.out("upmap", "rm-pg-upmap-items", "1.0");
+    expect(await cluster.json("upmap", "ls")).toMatchObject({
+      mappings: [{ pg: "1.0" }],
+      items: [],
+    });
+    await cluster.out("upmap", "rm-pg-upmap", "1.0");
+    expect(await cluster.json("upmap", "ls")).toEqual({ mappings: [], items: [] });
   });
 
   test("sets and removes upmaps", async () => {

@@ -36,7 +36,7 @@ async function startServers(...responses: string[]): Promise<string> {
 
 const kelp = (...args: string[]) => runInProcess(["quorum", "status", ...args]);
 
-describe("kelp quorum status", () => {
+describe("kelp monitor ls", () => {
   test("lists the members and succeeds with a leader and a majority", async () => {
     const list = await startServers(SRVR("follower"), SRVR("leader"));
     const { out, err, exitCode } = await kelp("--server", list);

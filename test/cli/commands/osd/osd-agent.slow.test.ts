@@ -47,7 +47,7 @@ test("explains what to do if no agent is running", async () => {
     exitCode: 3,
     err: expect.stringMatching(/no agent is running on h1/),
   });
-  expect((await kelp.run("osd", "add")).err).toMatch(/specify --host/);
+  expect((await kelp.run("osd", "add")).err).toMatch(/cannot choose a host/);
 });
 
 test("add and its dry run both choose a host that has no OSDs", async () => {

@@ -41,7 +41,7 @@ beforeAll(async () => {
   up = spawnKelp(["up", "--dir", env.KELP_DIR, "--port", "0", "--monitors", "1", "--osds", "3"]);
   await up.waitForLine(/Ready/);
   await shell(`
-    kelp s3 mb s3://demo
+    kelp bucket create demo
     echo hello | kelp s3 cp - s3://demo/small
     head -c 18M /dev/urandom | tee ~/large | kelp s3 cp --part-size 5MiB - s3://demo/large`);
 }, START_TIMEOUT_MS);

@@ -167,7 +167,7 @@ describe("cp", () => {
   test("stops early if the target bucket does not exist", async () => {
     for (let index = 0; index < 20; index++) write(`in/${index}`, "");
     const { err, exitCode } = await s3("cp", "-r", local("in"), "s3://nope", "--concurrency", "2");
-    expect(err).toMatch(/^kelp: s3:\/\/nope: .*\(NoSuchBucket\)\n.*kelp s3 mb.\n$/);
+    expect(err).toMatch(/^kelp: s3:\/\/nope: .*\(NoSuchBucket\)\n.*kelp bucket create.\n$/);
     expect([exitCode, proxy.requests.length]).toEqual([3, 2]);
   });
 });

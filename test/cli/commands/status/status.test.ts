@@ -34,7 +34,9 @@ describe("kelp health", () => {
     expect(await cluster.run("health", "--check")).toMatchObject({ exitCode: 0 });
     expect(process.exitCode).toBe(1);
     process.exitCode = 0;
-    expect(await cluster.out("health", "--detail")).toContain("    > kelp flag unset noout\n");
+    expect(await cluster.out("health", "--detail")).toContain(
+      "    > kelp cluster flag unset noout\n",
+    );
     const muted = await cluster.json("health", "mute", "osdmap_flags", "--for", "1h", "--sticky");
     expect(muted.checks).toMatchObject([{ code: "OSDMAP_FLAGS", isMuted: true }]);
     expect(await cluster.out("health", "unmute", "OSDMAP_FLAGS")).toContain("\nOSDMAP_FLAGS: ");
@@ -62,7 +64,7 @@ describe("kelp health", () => {
   });
 });
 
-describe("kelp progress", () => {
+describe("kelp status --progress", () => {
   test("prints a JSON array", async () => {
     expect(await cluster.json("progress")).toEqual(expect.any(Array));
   });

@@ -1,0 +1,206 @@
+/** `kelp disk`: manages OSDs by the host and mount point of their disks. */
+import { posix } from "node:path";
+import { type Command, InvalidArgumentError } from "@commander-js/extra-typings";
+import { type OperationContext, waitUntil } from "../../../admin/operations/context.ts";
+import { listDisks } from "../../../admin/operations/disks.ts";
+import { readHosts, requireHost } from "../../../admin/operations/hosts.ts";
+import { runOperation } from "../../../admin/operations/operation.ts";
+import { addOsd, removeOsd, waitUntilDrained } from "../../../admin/operations/osds.ts";
+import { replaceOsd } from "../../../admin/operations/replace-osd.ts";
+import type { Shape } from "../../../admin/view/json-schema.ts";
+import type { DiskView } from "../../../admin/view/schemas.ts";
+import { formatBytes } from "../../../cluster/base/format.ts";
+import { type OsdId, osdId } from "../../../cluster/base/ids.ts";
+import { errorWithHint } from "../../../cluster/base/operation-error.ts";
+import { describeDisk } from "../../../cluster/message/disk.ts";
+import { parseOsd } from "../../args/parsers.ts";
+import { addConfirmOption, requireConfirmation, subcommand } from "../../args/subcommand.ts";
+import {
+  addChangeOptions,
+  type ControllerFlags,
+  perform,
+  performDryRun,
+  withContext,
+  withInterrupt,
+} from "../../connect/controller.ts";
+import { addQueryOptions } from "../../connect/coordinator.ts";
+import { printDryRun } from "../../output/impact.ts";
+import { print } from "../../output/output.ts";
+import { numberColumn, type TableOptions, tabulate } from "../../output/table.ts";
+import { wrapHanging } from "../../output/text.ts";
+
+const REMOVAL_TIMEOUT_MS = 120_000;
+const REPLACE_HELP = `
+Mount an empty disk in place of a failed one, then run this command. If the old
+disk still works, its data is copied first: to --disk, or else to other OSDs.
+The command never gives up the last copy of any data. If it is interrupted,
+repeat it.`;
+
+const REMOVE_HELP = `
+Nothing is deleted until the other disks have all of the data. If the command is
+interrupted, the data keeps moving; repeat it to finish.`;
+
+const DISK = "HOST:PATH, or the disk's OSD, e.g. 3 or osd.3";
+
+export const METADATA_DISK_OPTION = [
+  "--metadata-disk <path>",
+  "directory on an SSD for the journal and metadata; OSDs can share it",
+] as const;
+
+interface DiskLocation {
+  readonly host: string;
+  readonly path: string;
+}
+
+export function registerDisk(program: Command): void {
+  const group = subcommand(program, "disk", "list, add, replace and remove disks");
+  addQueryOptions(subcommand(group, "ls", "show each disk's state, device and serial number"))
+    .argument("[host]", "show only the disks of this host")
+    .action(async (host, flags) => print(flags, await readDisks(flags, host), formatDisks));
+  addChangeOptions(subcommand(group, "add", "add an empty disk that is mounted on a host"))
+    .argument("[disk]", "HOST:PATH; for kelp up, only a host or nothing", parseNewDisk)
+    .option(...METADATA_DISK_OPTION)
+    .action((disk, { metadataDisk, ...flags }) =>
+      runAdd(flags, { host: disk?.host, disk: disk?.path, metadataDisk }),
+    );
+  registerReplace(group);
+  addConfirmOption(
+    addChangeOptions(subcommand(group, "rm", "move a disk's data to the others, then remove it")),
+  )
+    .argument("<disk>", DISK, parseDisk)
+    .option("--reduce-redundancy", "fit the pools to the remaining disks, if they are too few")
+    .addHelpText("after", REMOVE_HELP)
+    .action(async (disk, { reduceRedundancy, ...flags }) => {
+      const input = { osd: await resolveOsd(flags, disk), drain: true, reduceRedundancy };
+      if (!flags.yes && !flags.dryRun) {
+        const { bytes } = await performDryRun(flags, removeOsd, input);
+        const name = typeof disk === "number" ? `osd.${disk}` : `${disk.host}:${disk.path}`;
+        requireConfirmation(
+          flags,
+          `this moves ${formatBytes(bytes)} to other disks, and then permanently removes ${name}`,
+        );
+      }
+      await runRemove(flags, input);
+    });
+}
+
+function parseLocation(text: string): DiskLocation {
+  const [, host, path] = /^([^:/]+):(.+)$/.exec(text) ?? [];
+  if (host && path) return { host, path };
+  throw new InvalidArgumentError("Expected HOST:PATH, such as host1:/mnt/disk1.");
+}
+
+function parseNewDisk(text: string): Partial<DiskLocation> {
+  return /[:/]/.test(text) ? parseLocation(text) : { host: text };
+}
+
+function parseDisk(text: string): DiskLocation | OsdId {
+  return /^(?:osd\.)?\d+$/.test(text) ? parseOsd(text) : parseLocation(text);
+}
+
+function readDisks(flags: ControllerFlags, host: string | undefined): Promise<DiskView[]> {
+  return withContext(flags, async (context) => {
+    if (host !== undefined)
+      requireHost(await readHosts(context.session, await context.map()), host);
+    const disks = await runOperation(context, listDisks, {});
+    return disks.filter((disk) => host === undefined || disk.host === host);
+  });
+}
+
+/** Only a host's agent knows the paths, so the disks of a host without one must be named by OSD. */
+async function resolveOsd(flags: ControllerFlags, disk: DiskLocation | OsdId): Promise<OsdId> {
+  if (typeof disk === "number") return disk;
+  const { host, path } = disk;
+  const disks = await readDisks(flags, host);
+  const found = disks.find(
+    (each) => each.path && posix.resolve("/", each.path) === posix.resolve("/", path),
+  );
+  if (found?.role === "data") return osdId(found.osd);
+  const problem = found
+    ? `${host}:${path} holds only the metadata of other disks`
+    : `no disk is known at ${host}:${path}`;
+  const names = disks
+    .filter(({ role }) => role === "data")
+    .map((each) => (each.path ? `${host}:${each.path}` : `osd.${each.osd} (path unknown)`));
+  throw errorWithHint("NOT_FOUND", problem, `Data disks of ${host}: ${names.join(", ") || "none"}`);
+}
+
+export async function runAdd(flags: ControllerFlags, input: Shape<typeof addOsd.input>) {
+  if (flags.dryRun) return await printDryRun(flags, await performDryRun(flags, addOsd, input));
+  await print(flags, await perform(flags, addOsd, input), ({ text }) => [`${text}\n`]);
+}
+
+export async function runRemove(flags: ControllerFlags, input: Shape<typeof removeOsd.input>) {
+  if (flags.dryRun) return await printDryRun(flags, await performDryRun(flags, removeOsd, input));
+  const result = await withInterrupt(flags, (context) => runOperation(context, removeOsd, input));
+  await print(flags, result, ({ text }) => [`${text}\n`]);
+}
+
+function registerReplace(group: Command): void {
+  addConfirmOption(
+    addChangeOptions(subcommand(group, "replace", "replace a failed or working disk")),
+  )
+    .argument("<disk>", DISK, parseDisk)
+    .option("--disk <path>", "mount point of the new disk (default: that of the old one)")
+    .option("--metadata-disk <path>", "directory for its metadata (default: as before)")
+    .option("--force", "accept a new disk that is too small, or not a separate mount point")
+    .addHelpText("after", REPLACE_HELP)
+    .action(async (old, { disk, metadataDisk, force, ...flags }) => {
+      const id = await resolveOsd(flags, old);
+      const input = { osd: id, disk, metadataDisk, force, confirm: flags.yes };
+      if (flags.dryRun)
+        return await printDryRun(flags, await performDryRun(flags, replaceOsd, input));
+      const result = await withInterrupt(flags, async (context) => {
+        for (;;) {
+          const result = await runOperation(context, replaceOsd, input);
+          if (result.step === "done" || result.step === "swap") return result;
+          context.caller.progress.printLine(result.text);
+          if (result.step === "copying") {
+            const text = `osd.${result.successor} has replaced osd.${id}.\n${await waitForRemoval(context, id)}`;
+            return { ...result, step: "done", text };
+          }
+          await waitUntilDrained(context, [id], `osd.${id}`);
+        }
+      });
+      await print(flags, result, ({ text }) =>
+        text.split("\n").map((line) => `${wrapHanging(line, 80)}\n`),
+      );
+    });
+}
+
+/** Waits for the controller to purge an OSD that has a successor. Returns what to do with its disk. */
+async function waitForRemoval(context: OperationContext, osd: OsdId): Promise<string> {
+  const old = (await runOperation(context, listDisks, {})).find((disk) => disk.osd === osd);
+  const whyNotRemoved = async () =>
+    (await context.map()).osds.has(osd) ? `osd.${osd} is not removed yet` : undefined;
+  await waitUntilDrained(context, [osd], `osd.${osd}`).catch(async (error: unknown) => {
+    if (await whyNotRemoved()) throw error;
+  });
+  const hint = "The controller keeps trying. Check that the host's agent is running.";
+  await waitUntil(whyNotRemoved, { ...context.caller, timeoutMs: REMOVAL_TIMEOUT_MS, hint });
+  const name = old?.path ? describeDisk(old) : "the old disk";
+  return `You can remove ${name}. It has not been erased.`;
+}
+
+function formatDisks(disks: readonly DiskView[], options: TableOptions): string[] {
+  const join = (texts: string[]) => texts.filter(Boolean).join(",") || "-";
+  const table = tabulate(disks, options, [
+    numberColumn("OSD", ({ osd }) => osd),
+    { title: "HOST", cell: ({ host }) => host },
+    {
+      title: "PATH",
+      cell: ({ path, role }) => (role === "data" ? path || "-" : `${path} (${role})`),
+    },
+    {
+      title: "STATE",
+      cell: ({ state }) => ({ text: state, style: state === "ok" ? "good" : "warning" }),
+    },
+    { title: "DEVICE", cell: ({ drives }) => join(drives.map(({ device }) => device)) },
+    { title: "SERIAL", cell: ({ drives }) => join(drives.map(({ serial }) => serial)) },
+    { title: "SMART", cell: ({ smart = "-" }) => smart },
+  ]);
+  const warnings = disks.flatMap(({ isSystemDisk, role, host, path }) =>
+    isSystemDisk && role === "data" ? `Warning: ${path} on ${host} is on the system disk.\n` : [],
+  );
+  return [...table, ...warnings];
+}
