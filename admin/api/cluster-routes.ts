@@ -6,13 +6,16 @@ import { readEpoch } from "../../cluster/coordination/map-reader.ts";
 import { PATHS } from "../../cluster/coordination/paths.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { placementMapOf, poolRuleIdOf } from "../../cluster/map/osd-map-placement.ts";
+import { HEALTH_STATUSES, healthCheck } from "../../cluster/message/query.ts";
 import { withRetries } from "../../cluster/zookeeper/recipe/retry.ts";
 import { encodeBinary } from "../../crush/format/binary.ts";
 import { changeMap } from "../operations/cluster.ts";
 import { runDemoAction } from "../operations/demo.ts";
+import { readHealth } from "../operations/incidents.ts";
 import { previewOperation, runOperation } from "../operations/operation.ts";
 import { addOsd, controlOsd, requireOsd } from "../operations/osds.ts";
 import { replaceOsd } from "../operations/replace-osd.ts";
+import { incidentCodec } from "../view/incidents.ts";
 import { json } from "../view/json-schema.ts";
 import { listPools } from "../view/pools.ts";
 import * as views from "../view/schemas.ts";
@@ -22,6 +25,11 @@ import { decimal, defineQuery, defineRoute, describeOperation, serve } from "./r
 /** Lets the agent's own timeout expire first, because its error is more specific. */
 const AGENT_ROUTE = { handlerTimeout: 2 * AGENT_TIMEOUT_MS };
 
+const incidentsView = json.object({
+  status: json.enum(HEALTH_STATUSES),
+  checks: json.array(json.fromCodec(healthCheck)),
+  incidents: json.array(json.fromCodec(incidentCodec)),
+});
 const osdParameter = decimal("OSD ID.");
 const commandFields = {
   body: views.commandBody,
@@ -34,9 +42,7 @@ export const CLUSTER_ROUTES = {
   "GET /status": defineQuery("Get health, capacity and activity", views.statusView, (context) =>
     context.request({ type: "queryStatus" }, "status").then(({ status }) => status),
   ),
-  "GET /health": defineQuery("Get cluster health", views.healthView, (context) =>
-    context.request({ type: "queryHealth" }, "health").then(({ health }) => health),
-  ),
+  "GET /health": defineQuery("Get cluster health", incidentsView, (context) => readHealth(context)),
   "GET /osds": defineQuery("List OSDs with their usage", views.osdDfView, (context) =>
     context.request({ type: "queryOsdDf" }, "osdDf").then(({ df }) => df),
   ),

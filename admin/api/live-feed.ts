@@ -11,6 +11,8 @@ import { OperationError } from "../../cluster/base/operation-error.ts";
 import { readClusterLog } from "../../cluster/coordination/cluster-log.ts";
 import { PATHS } from "../../cluster/coordination/paths.ts";
 import { readActivity } from "../operations/activity.ts";
+import { readIncidents } from "../operations/incidents.ts";
+import { quorumIncident } from "../view/incidents.ts";
 import { json } from "../view/json-schema.ts";
 import { HEARTBEAT_INTERVAL_MS, type LiveTopics } from "../view/live.ts";
 import type { AdminContext } from "./context.ts";
@@ -95,6 +97,7 @@ class LiveFeed {
 
   async #poll(): Promise<void> {
     const context = this.#context;
+    if (context.zookeeper.status !== "connected") this.#publish("incidents", [quorumIncident([])]);
     context.requireQuorum();
     const [{ status }, { pgMap }, activity, log] = await Promise.all([
       context.request({ type: "queryStatus" }, "status"),
@@ -102,6 +105,7 @@ class LiveFeed {
       readActivity(context),
       context.zookeeper.exists(PATHS.event),
     ]);
+    this.#publish("incidents", await readIncidents(context, status));
     this.#publish("status", status);
     this.#publish("pgs", pgMap);
     this.#publish("activity", activity);
@@ -135,7 +139,7 @@ function formatEvent<Name extends Topic>(topic: Name, value: LiveTopics[Name]): 
 }
 
 const DESCRIPTION =
-  "Each event holds the latest value of one topic: status (as /v1/status), osds (as /v1/osds), pgs, activity, log (the end of /v1/log) or heartbeat. A heartbeat with a problem means that the other values are stale. The role user receives only heartbeats.";
+  "Each event holds the latest value of one topic: status (as /v1/status), osds (as /v1/osds), incidents (as in /v1/health), pgs, activity, log (the end of /v1/log) or heartbeat. A heartbeat with a problem means that the other values are stale. The role user receives only heartbeats.";
 
 export function createEventsRoute(context: AdminContext) {
   const feed = new LiveFeed(context);

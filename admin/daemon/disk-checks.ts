@@ -17,6 +17,7 @@ import type { DiskCode } from "../../controller/health/health-disk.ts";
 import { OperationContext } from "../operations/context.ts";
 import { readDiskReports, selectOwnDisks, whyWrongDisk } from "../operations/disks.ts";
 import { finishReplacements } from "../operations/replace-osd.ts";
+import type { Fault } from "./outages.ts";
 
 /** A report outlasts a restart of its agent, but must not hide for long that the host is down. */
 const REPORT_LIFETIME_MS = 20_000;
@@ -32,9 +33,13 @@ const PROBLEMS: Readonly<Partial<Record<DiskState, readonly [DiskCode, string]>>
   failing: ["DISK_FAILING", "is failing"],
 };
 
-type Context = Omit<LeaderJobContext, "settings">;
+type Context = Omit<LeaderJobContext, "settings" | "controller">;
 
 export class DiskChecks {
+  readonly operations: OperationContext;
+  /** Whether each agent responded to the last poll. Undefined before the first one. */
+  agents: ReadonlyMap<string, boolean> | undefined;
+  faults: readonly Fault[] = [];
   readonly #context: Context;
   readonly #closers: (() => Promise<void>)[] = [];
   readonly #hosts: MemberList;
@@ -49,17 +54,20 @@ export class DiskChecks {
     const onClose = (close: () => Promise<void>) => this.#closers.push(close);
     const session = { ...context, label: name, onClose };
     this.#context = context;
-    const operations = new OperationContext(session, { role: "monitor", author: name });
+    this.operations = new OperationContext(session, { role: "monitor", author: name });
     // The connection to a removed host would otherwise be redialed forever.
-    const onChange = () => this.#disconnectAgents();
+    const onChange = () => {
+      this.#disconnectAgents();
+      poll.wake();
+    };
     this.#hosts = new MemberList({ client, path: HOSTS_PATH, onChange, onFailure });
     const start = (name: string, intervalMs: number, run: Job["run"]) =>
       jobs.start({ name, deletesData: false, intervalMs, run });
-    start("disk check", DISK_POLL_MS, (_, alerts) => this.#checkDisks(alerts));
+    const poll = start("disk check", DISK_POLL_MS, (_, alerts) => this.#checkDisks(alerts));
     start("agent check", JOB_POLL_MS, (_, alerts) => this.#checkJobs(alerts));
     start("disk replacement", DISK_POLL_MS, async () => {
       const map = context.map();
-      if (map !== undefined) await finishReplacements(operations, map);
+      if (map !== undefined) await finishReplacements(this.operations, map);
     });
   }
 
@@ -89,19 +97,24 @@ export class DiskChecks {
 
   async #checkDisks(alerts: JobAlerts): Promise<void> {
     const map = this.#context.map();
-    if (map === undefined) return;
+    if (map === undefined || !this.#hosts.isLoaded) return;
+    const agents = new Map([...this.#hosts.members.keys()].map((host) => [host, false]));
     const nowMs = this.#context.client.clock.nowMs();
     await this.#query({ type: "queryDisks" }, (host, response) => {
+      agents.set(host, response !== undefined);
       const disks = readDiskReports(response);
       if (disks !== undefined) this.#reports.set(host, { atMs: nowMs, disks });
     });
     for (const [host, { atMs }] of this.#reports)
       if (nowMs - atMs > REPORT_LIFETIME_MS) this.#reports.delete(host);
     const all = [...this.#reports].flatMap(([host, { disks }]) => selectOwnDisks(map, host, disks));
-    for (const disk of all) {
+    this.agents = agents;
+    this.faults = all.flatMap((disk) => {
       const [code] = PROBLEMS[disk.state] ?? [];
-      if (code !== undefined) alerts.raise(code, describe(map, disk));
-    }
+      if (code === undefined) return [];
+      alerts.raise(code, describe(map, disk));
+      return { ...disk, code, detail: describe(map, disk) };
+    });
   }
 
   async #checkJobs(alerts: JobAlerts): Promise<void> {

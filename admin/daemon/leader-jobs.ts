@@ -56,9 +56,12 @@ export class LeaderJobs {
     const { BACKUP_SOURCES, CatalogCopier } = await import("../recovery/catalog-copier.ts");
     const { ServerChecks } = await import("./server-checks.ts");
     const { DiskChecks } = await import("./disk-checks.ts");
+    const { IncidentTracker } = await import("./incident-tracker.ts");
     if (signal.aborted) return;
     const servers = new ServerChecks(context);
-    this.#checks = [servers, new DiskChecks(context)];
+    const disks = new DiskChecks(context);
+    this.#checks = [servers, disks];
+    new IncidentTracker(context, servers, disks);
     context.jobs.start(new SnapshotScheduler(context, this.#openOsds));
     // Each source has its own job, so that an unavailable PG delays only its own backup.
     for (const source of BACKUP_SOURCES) {

@@ -21,17 +21,21 @@ import { listServerHosts, RegistrationWatch } from "../../cluster/coordination/r
 import type { JobAlerts } from "../../cluster/jobs/job-alerts.ts";
 import { MAX_FILE_SYSTEMS } from "../../cluster/map/pool-info.ts";
 import type { JobHealthCode } from "../../cluster/message/job-report.ts";
+import type { MonitorStatus } from "../../cluster/message/query.ts";
+import { parseAddress } from "../../cluster/net/tcp.ts";
 import { tryDecode } from "../../cluster/wire/codec.ts";
 import { MemberList } from "../../cluster/zookeeper/recipe/service-registry.ts";
 import type { LeaderJobContext } from "../../controller/daemon/controller-process.ts";
 import { FS_SERVICE } from "../../fs/catalog/environment.ts";
 import { type FileSystemRecord, fileSystemRecord } from "../../fs/catalog/record.ts";
 import { decodeBackup, type StoredBackup } from "../recovery/catalog-backup.ts";
+import type { Fault } from "./outages.ts";
 
 /** A server may be absent for this long, which covers a restart or a failover. */
 export const SERVER_GRACE_MS = 15_000;
 
 type Context = Pick<LeaderJobContext, "client" | "log" | "map">;
+type Problem = [code: JobHealthCode, text: string, host?: string | undefined, role?: ServiceRole];
 
 export class ServerChecks {
   readonly #context: Context;
@@ -70,30 +74,42 @@ export class ServerChecks {
     }
   }
 
+  /** Includes the problems that are still within their grace period. */
+  *listFaults(monitors: readonly MonitorStatus[]): Generator<Fault> {
+    for (const [code, , host] of this.#findProblems()) yield { code, host };
+    for (const { name } of monitors.filter(({ isInQuorum }) => !isInQuorum)) {
+      const { host: ip } = parseAddress(name);
+      const [host] = [...this.#decodeHosts()].find(([, { address }]) => address === ip) ?? [];
+      yield { code: "MON_DOWN", host };
+    }
+  }
+
   stop(): void {
     this.#endpoint.stop();
     const lists = [this.#hosts, this.#credentials, this.#addressReports];
     for (const watch of [...lists, ...Object.values(this.#servers)]) void watch.stop();
   }
 
-  *#findProblems(): Generator<[JobHealthCode, string]> {
-    for (const text of this.#findDownServers()) yield ["SERVER_DOWN", text];
+  *#findProblems(): Generator<Problem> {
+    const down = [...this.#findDownServers()];
+    yield* down;
+    const [, , nfsHost] = down.find(([, , , role]) => role === "nfs") ?? [];
     if (this.#endpoint.current?.address) yield* this.#checkAddress(this.#endpoint.current.address);
     if (findPool(FS_SERVICE, this.#context.map()) === undefined) return;
     const groups = [...this.#servers.nfs.daemons.values()].map(({ group }) => group);
     const served = new Set(groups.flatMap((group) => (group?.isActive ? group.name : [])));
     for (const { name, isRemoving, settings } of this.#fileSystems) {
       if (!isRemoving && !served.has(settings.group))
-        yield ["FS_OFFLINE", `${name} has no active server in group ${settings.group}`];
+        yield ["FS_OFFLINE", `${name} has no active server in group ${settings.group}`, nfsHost];
     }
   }
 
-  *#checkAddress(address: string): Generator<[JobHealthCode, string]> {
+  *#checkAddress(address: string): Generator<Problem> {
     const reports = this.#addressReports.members;
     const candidates = describeCandidates(address, this.#decodeHosts(), reports);
     for (const { host, problem } of candidates) {
       if (problem && !this.#context.map()?.maintenance.has(host))
-        yield ["ADDRESS_DEGRADED", `${host} cannot hold ${address}: ${problem}`];
+        yield ["ADDRESS_DEGRADED", `${host} cannot hold ${address}: ${problem}`, host];
     }
     const holders = candidates.flatMap(({ host, isHolder }) => (isHolder ? host : []));
     if (holders.length === 0) yield ["ADDRESS_UNAVAILABLE", `no host holds ${address}`];
@@ -122,7 +138,7 @@ export class ServerChecks {
     }
   }
 
-  *#findDownServers(): Generator<string> {
+  *#findDownServers(): Generator<Problem> {
     const map = this.#context.map();
     const running = SERVICE_ROLES.map(
       (role) => [role, listServerHosts(this.#servers[role].daemons)] as const,
@@ -131,11 +147,12 @@ export class ServerChecks {
       if (host.isLeaving || map?.maintenance.has(name)) continue;
       for (const [role, addresses] of running) {
         if (host.roles.includes(role) && !addresses.has(host.address))
-          yield `${role}.${name} is down`;
+          yield ["SERVER_DOWN", `${role}.${name} is down`, name, role];
       }
     }
     for (const { host, busyPortal } of this.#servers.nbd.daemons.values())
-      if (busyPortal) yield `iSCSI on ${host} is down: stop the program that uses ${busyPortal}`;
+      if (busyPortal)
+        yield ["SERVER_DOWN", `iSCSI on ${host} is down: stop the program that uses ${busyPortal}`];
     // Without agents, as on Kubernetes, a credential is the only record of a block server.
     if (this.#servers.nbd.daemons.size > 0 || findPool(BLOCK_SERVICE, map) === undefined) return;
     const [name] =
@@ -143,6 +160,6 @@ export class ServerChecks {
         ([, data]) => tryDecode(credentialRecord, data)?.role === "nbd",
       ) ?? [];
     if (name !== undefined)
-      yield `no block server is running, although credential "${name}" exists`;
+      yield ["SERVER_DOWN", `no block server is running, although credential "${name}" exists`];
   }
 }

@@ -15,7 +15,7 @@ import {
 } from "../../cluster/coordination/agent-requests.ts";
 import { coordinatorNetwork } from "../../cluster/coordination/identity.ts";
 import { type ProbedMember, probeMember } from "../../cluster/coordination/monitor-probe.ts";
-import { SERVICE_ROLES } from "../../cluster/coordination/paths.ts";
+import { RESTART_PATH, SERVICE_ROLES } from "../../cluster/coordination/paths.ts";
 import { listServerHosts, readRegistrations } from "../../cluster/coordination/registration.ts";
 import { parseAddress } from "../../cluster/net/tcp.ts";
 import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
@@ -182,8 +182,14 @@ class RollingRestart {
     };
     await wait(() => this.#whyUnsafeToStop(step), "was not restarted");
     const oldPid = kindOf(step) === "agent" ? await queryPid(agent) : undefined;
+    // The marker only makes the incident an expected one, so its failure does not stop the restart.
+    const { client } = this.#context.session;
+    await client
+      .create(RESTART_PATH, Buffer.from(`${name} ${agent.uuid}`), { mode: "EPHEMERAL" })
+      .catch(() => {});
     await runAgentCommand(agent, { type: "restartDaemon", name }, timeoutMs);
     await wait(() => this.#whyNotRecovered(step, oldPid), "was restarted, but has not recovered");
+    await withRetries(client, () => client.delete(RESTART_PATH)).catch(() => {});
   }
 
   /** Returns the reason that the daemon is not safe to stop now. */

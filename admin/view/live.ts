@@ -1,12 +1,14 @@
 /** The events of `GET /v1/events`, by name. */
 import type { NumberedEvent } from "../../cluster/coordination/cluster-log.ts";
 import type { ClusterStatus, OsdDf, PgMap } from "../../cluster/message/query.ts";
+import type { Incident } from "./incidents.ts";
 import type { Activity } from "./recovery.ts";
 
 export const HEARTBEAT_INTERVAL_MS = 1_000;
 
 export interface LiveTopics {
   readonly status: ClusterStatus;
+  readonly incidents: readonly Incident[];
   readonly osds: OsdDf;
   readonly pgs: PgMap;
   readonly activity: Activity;

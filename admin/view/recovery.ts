@@ -106,7 +106,7 @@ export function formatCountdown(durationMs: number, stepMs = 1_000): string {
 }
 
 /** Rounds up by at most a fifth, so that the last digits of an estimate do not flicker. */
-function formatEstimate(durationMs: number): string {
+export function formatEstimate(durationMs: number): string {
   const stepMs = [3_600_000, 600_000, 60_000, 10_000].find((each) => 5 * each <= durationMs);
   return formatCountdown(durationMs, stepMs);
 }

@@ -181,10 +181,13 @@ export async function waitForSession(client: ZooKeeperClient, options: WaitOptio
     const isSlow = running.length > members.length / 2 && !isTlsFailure(client.lastFailure);
     deadlineMs *= 2;
     if (isSlow && deadlineMs <= maxDeadlineMs) continue;
-    const problem = diagnose(members, client.lastFailure, hung.includes(true), options);
-    if (client.status !== "connected") throw new OperationError("FAILED", problem);
+    if (client.status === "connected") continue;
+    throw diagnose(members, client.lastFailure, hung.includes(true), options);
   }
 }
+
+export const isQuorumLoss = (error: unknown): boolean =>
+  error instanceof OperationError && error.reason === "NoQuorum";
 
 /** Distinguishes a TLS failure, a lost quorum, a suspended process and a stopped cluster. */
 function diagnose(
@@ -196,17 +199,19 @@ function diagnose(
     flag,
     remedy = `Check that it is running, or specify ${flag} host:port,host:port.`,
   }: WaitOptions,
-): string {
+): OperationError {
   const tlsFailure = describeTlsFailure(members);
-  if (tlsFailure !== undefined) return tlsFailure;
+  if (tlsFailure !== undefined) return new OperationError("FAILED", tlsFailure);
   const quorumLoss = members.some(isRunning) ? describeQuorumLoss(members) : undefined;
-  if (quorumLoss !== undefined) return `${quorumLoss}\n  Run kelp monitor ls to see each monitor.`;
+  const hint = "\n  Run kelp monitor ls to see each monitor.";
+  if (quorumLoss) return new OperationError("FAILED", quorumLoss + hint, { reason: "NoQuorum" });
 
   const reason = lastFailure.replace(/^\S+: (?:cannot connect to \S+: )?/, "");
   // Apache ZooKeeper's secure port looks hung to a plaintext probe, but it closes sessions.
   const isClosed = /closed the connection|ECONNRESET/.test(reason);
   const advice = isClosed ? CLOSED_ADVICE : isAnyHung ? HUNG_ADVICE : remedy;
-  return `cannot connect to a monitor or ZooKeeper at ${server}: ${reason}\n  ${advice}`;
+  const problem = `cannot connect to a monitor or ZooKeeper at ${server}: ${reason}`;
+  return new OperationError("FAILED", `${problem}\n  ${advice}`);
 }
 
 async function authenticate(client: ZooKeeperClient, auth: string): Promise<void> {

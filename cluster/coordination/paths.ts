@@ -44,6 +44,9 @@
  *   /kelp/repair              lock of `kelp check --repair`
  *   /kelp/replace/...         lock of `kelp disk replace`
  *   /kelp/mutes               muted health checks
+ *   /kelp/incidents           the causes of the current health checks
+ *   /kelp/usage-history       daily samples for the capacity forecast
+ *   /kelp/restart             "<daemon> <host>", while a rolling restart waits for that daemon
  *   /kelp/recoveries          the runs of `kelp cluster recover`, if there were any
  */
 import { type Epoch, epoch } from "../base/ids.ts";
@@ -104,6 +107,9 @@ export const BACKUP_LOCK_PATH = `${KELP}/off-site-lock`;
 export const CHECK_PATH = `${KELP}/check`;
 export const REPAIR_LOCK_PATH = `${KELP}/repair`;
 export const REPLACE_LOCK_PATH = `${KELP}/replace`;
+export const INCIDENTS_PATH = `${KELP}/incidents`;
+export const USAGE_HISTORY_PATH = `${KELP}/usage-history`;
+export const RESTART_PATH = `${KELP}/restart`;
 export const GC_PATH = `${KELP}/gc`;
 export const GC_REQUESTS_PATH = `${GC_PATH}/request`;
 export const GC_ROSTER_PATH = `${GC_PATH}/gateway`;

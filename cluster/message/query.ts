@@ -40,7 +40,7 @@ export type StuckState = (typeof STUCK_STATES)[number];
 export const HEALTH_STATUSES = ["HEALTH_OK", "HEALTH_WARN", "HEALTH_ERR"] as const;
 export type HealthStatus = (typeof HEALTH_STATUSES)[number];
 
-const healthCheck = record({
+export const healthCheck = record({
   /** A stable identifier, such as "OSD_DOWN". */
   code: str,
   severity: oneOf(...HEALTH_STATUSES),

@@ -75,6 +75,7 @@ export interface LeaderJobContext
   extends Pick<RunControllerOptions, "coordinator" | "keyring" | "log" | "fail"> {
   readonly name: PeerName;
   readonly client: ZooKeeperClient;
+  readonly controller: Pick<Controller, "state" | "termPath" | "query">;
   /** Stops when the controller steps down. */
   readonly jobs: JobRunner;
   readonly settings: () => Config<typeof controllerConfig>["values"];
@@ -167,7 +168,7 @@ async function start(
 
 function startLeaderJobs(
   controller: Controller,
-  context: Omit<LeaderJobContext, "map" | "jobs"> &
+  context: Omit<LeaderJobContext, "map" | "jobs" | "controller"> &
     Pick<RunControllerOptions, "machine" | "startLeaderJob">,
 ): LeaderJob[] {
   const { machine = DEFAULT_MACHINE, client, coordinator, keyring, startLeaderJob } = context;
@@ -187,7 +188,7 @@ function startLeaderJobs(
   const publish = createAlertPublisher(context, context.name);
   // Less trusted daemons write the jobs' input, so not even an assertion may end the controller.
   const jobs = new JobRunner({ ...context, clock: machine.clock, label: context.name, publish });
-  const leader = { ...context, machine, map, jobs };
+  const leader = { ...context, machine, map, jobs, controller };
   watchBuilds(leader, (daemons) => controller.submit({ type: "buildsSurveyed", daemons }));
   const damageWatch = watchDamage({
     ...context,

@@ -134,6 +134,11 @@ export class Controller {
     return this.state.leader !== undefined;
   }
 
+  /** The election znode that fences the writes of the current term (invariant C2). */
+  get termPath(): string | undefined {
+    return this.#term?.path;
+  }
+
   submit(event: ControllerEvent): void {
     if (this.#overflow.length === 0 && this.#loop.submit(event)) return;
     if (this.#overflow.push(event) === 1) this.#drainOverflow();

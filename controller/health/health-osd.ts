@@ -113,7 +113,7 @@ function locationSuffix({ crush }: OsdMap, item: number): string {
 
 const FULL_CODES: readonly (readonly [Fullness, HealthCode, string])[] = [
   ["full", "OSD_FULL", "full"],
-  ["backfillfull", "OSD_BACKFILLFULL", "backfill full"],
+  ["backfillfull", "OSD_BACKFILLFULL", "almost full"],
   ["nearfull", "OSD_NEARFULL", "near full"],
 ];
 
@@ -123,10 +123,12 @@ function* fullChecks({ map, osdStats }: HealthInput): Generator<HealthCheck> {
     if (osds.length === 0) continue;
     const details = osds.map((osd) => {
       const stat = osdStats.entries.get(osd)?.stat;
-      if (stat === undefined) return `osd.${osd} is ${label}`;
+      const host = map.osds.get(osd)?.host;
+      const text = `osd.${osd}${host ? ` on ${host}` : ""} is ${label}`;
+      if (stat === undefined) return text;
       const peak = peakUtilization(stat);
       const device = peak > ratio(stat.usedBytes, stat.totalBytes) ? " of its metadata device" : "";
-      return `osd.${osd} is ${label} at ${Math.floor(100 * peak)}%${device}`;
+      return `${text} at ${Math.floor(100 * peak)}%${device}`;
     });
     yield healthCheck(code, {
       summary: formatQuantity(osds.length, `${fullness} osd`),
@@ -176,7 +178,7 @@ export function suggestMarkOut({ flags }: OsdMap, osds: readonly OsdId[]): strin
 }
 
 /** The default of Ceph's mon_osd_warn_num_repaired. */
-const TOO_MANY_REPAIRS = 10;
+export const TOO_MANY_REPAIRS = 10;
 
 function* repairChecks(input: HealthInput): Generator<HealthCheck> {
   const details: string[] = [];

@@ -5,10 +5,10 @@
 import { formatQuantity } from "../../cluster/base/format.ts";
 import { formatPgId } from "../../cluster/map/pg-id.ts";
 import { pgEntries } from "../../cluster/map/pg-table.ts";
-import { JOB_HEALTH_CODES, type JobHealthCode } from "../../cluster/message/job-report.ts";
+import { JOB_HEALTH_CODES } from "../../cluster/message/job-report.ts";
 import { HEALTH_STATUSES, type HealthCheck } from "../../cluster/message/query.ts";
 import { HEALTH_CODES, healthCheck } from "./health-codes.ts";
-import { type DiskCode, diskChecks, isDiskCode } from "./health-disk.ts";
+import { diskChecks, isDiskCode } from "./health-disk.ts";
 import type { HealthInput } from "./health-input.ts";
 import { osdChecks } from "./health-osd.ts";
 import { pgChecks } from "./health-pg.ts";
@@ -122,37 +122,13 @@ function* versionChecks({ mixedVersions }: HealthInput): Generator<HealthCheck> 
   });
 }
 
-const JOB_SUMMARIES: Readonly<Record<Exclude<JobHealthCode, DiskCode>, string>> = {
-  JOB_FAILED: "background jobs keep failing",
-  GC_FAILED: "the last garbage collection pass had errors",
-  GATEWAY_CLOCK_SKEW: "clock skew detected on gateways",
-  TRANSITION_FAILED: "objects could not be moved to another storage class",
-  LIFECYCLE_FAILED: "the last lifecycle pass had errors",
-  REPLICATION_DELAYED: "bucket replication is delayed",
-  NOTIFICATIONS_DELAYED: "bucket notifications are delayed",
-  SNAPSHOT_STALE: "the snapshot for disaster recovery is overdue",
-  BACKUP_STALE: "off-site backups have failed or are overdue",
-  BACKUP_KEY_UNSAVED: "the key of the off-site backups has not been saved",
-  CATALOG_BACKUP_STALE: "a catalog or the key store cannot be backed up",
-  USAGE_UPDATE_FAILED: "the last update of S3 usage had errors",
-  CATALOG_UPDATE_FAILED: "the last update of the bucket catalog had errors",
-  ENDPOINT_CERTIFICATE: "the endpoint's certificate is not being renewed",
-  CERTIFICATE_EXPIRING: "certificates were not renewed in time",
-  SERVER_DOWN: "S3, block or NFS servers are down",
-  ADDRESS_UNAVAILABLE: "no host holds the floating address",
-  ADDRESS_DEGRADED: "the floating address may not fail over",
-  FS_OFFLINE: "file systems have no NFS server",
-  KEY_ROTATION_UNFINISHED: "a rotation of the cluster key is unfinished",
-  TOO_FEW_HOSTS: "too few hosts for three monitors",
-};
-
 function* jobChecks({ jobAlerts }: HealthInput): Generator<HealthCheck> {
   for (const code of JOB_HEALTH_CODES) {
     const raised = jobAlerts.filter((alert) => alert.code === code);
     if (raised.length === 0 || isDiskCode(code)) continue;
     const count = raised.reduce((sum, alert) => sum + alert.count, 0);
     const details = raised.flatMap((alert) => alert.details);
-    const finding = { summary: JOB_SUMMARIES[code], count, details, detailCount: count };
+    const finding = { summary: HEALTH_CODES[code].headline, count, details, detailCount: count };
     // `kelp host ls` does not show a busy port, because the server's process is running.
     const isPortBusy = code === "SERVER_DOWN" && details[0]?.startsWith("iSCSI ");
     yield healthCheck(code, isPortBusy ? { ...finding, command: "kelp health --detail" } : finding);

@@ -18,6 +18,7 @@ const createTopic = <Name extends keyof LiveTopics>() =>
 /** Each topic is undefined until its first event, and keeps its last value while stale. */
 export const live = {
   status: createTopic<"status">(),
+  incidents: createTopic<"incidents">(),
   osds: createTopic<"osds">(),
   pgs: createTopic<"pgs">(),
   activity: createTopic<"activity">(),

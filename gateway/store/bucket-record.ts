@@ -197,8 +197,8 @@ export async function annotateBucket(
 export function toSettingStep(setting: BucketSetting, value: Uint8Array | undefined): ObjectStep {
   const key = utf8(setting);
   if (value === undefined) return { type: "removeOmapKeys", keys: [key] };
-  // On a full cluster, an operator must be able to stop the user who is filling it, or move away.
-  if (["grants", "quota", "replication", "site"].includes(setting))
+  // On a full cluster, an operator must be able to stop its writer, expire data, or move away.
+  if (["grants", "quota", "lifecycle", "replication", "site"].includes(setting))
     return call(indexClass.setRowEvenIfFull, { key, value });
   return { type: "setOmapValues", entries: [{ key, value }] };
 }

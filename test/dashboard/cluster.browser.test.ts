@@ -19,7 +19,7 @@ describeInBrowser("the dashboard", () => {
     const page = await open("#/overview");
     await page.getByRole("heading", { name: "Get started" }).waitFor();
     await cluster.kelp("flag", "set", "noout");
-    const check = page.getByRole("article", { name: "OSDMAP_FLAGS" });
+    const check = page.getByRole("article", { name: "osdmap_flags" });
     await check.getByText("kelp cluster flag unset").waitFor();
     await expectPresentable(page, "overview");
 

@@ -1,6 +1,7 @@
 /** What S3 clients and operators see while the data pool is below min_size, with real processes. */
 
 import { expect, onTestFinished, test, vi } from "vitest";
+import { groupIncidents } from "../../admin/view/incidents.ts";
 import { formatStatus } from "../../cli/commands/status/status-screen.ts";
 import { assert } from "../../cluster/base/assert.ts";
 import { GATEWAY_POOL_NAMES } from "../../cluster/map/pool-info.ts";
@@ -37,10 +38,11 @@ test("returns 503 within 30 s for unavailable data, and kelp status reports PG_A
       const response = await cluster.request({ type: "queryStatus" });
       assert(response.type === "status", "the controller responds with a status");
       const idle = { osds: [], flows: [], events: [], activity: { isLocal: false, markOuts: [] } };
-      const screen = formatStatus({ status: response.status, ...idle }).join("");
-      expect(screen).toMatch(
-        /^HEALTH_ERR\n +PG_AVAILABILITY: Data unavailable: .*2 pgs below min_size/,
-      );
+      const incidents = groupIncidents(response.status);
+      const screen = formatStatus({ status: response.status, incidents, ...idle }).join("");
+      expect(screen).toMatch(/^HEALTH_ERR\n/);
+      expect(incidents[0]?.codes).toContain("PG_AVAILABILITY");
+      expect(response.status.health.checks[0]?.summary).toContain("2 pgs below min_size");
       expect(screen).toContain("X 2 down");
     },
     { timeout: 30_000, interval: 200 },

@@ -1,7 +1,7 @@
 /** Polls cluster status continuously, across controller failovers and cluster restarts. */
 import { setTimeout as delay } from "node:timers/promises";
 import { readActivity } from "../../../admin/operations/activity.ts";
-import type { ClusterState } from "../../../admin/view/recovery.ts";
+import { readIncidents } from "../../../admin/operations/incidents.ts";
 import {
   ClusterLogFollower,
   type NumberedEvent,
@@ -12,6 +12,7 @@ import {
   type ControllerFlags,
   withContext,
 } from "../../connect/controller.ts";
+import { isQuorumLoss } from "../../connect/zookeeper.ts";
 import type { Snapshot } from "./status-screen.ts";
 
 const POLL_INTERVAL_MS = 500;
@@ -31,6 +32,7 @@ export async function followCluster(
   flags: ControllerFlags,
   signal: AbortSignal,
   onSnapshot: (cluster: WatchedCluster) => void,
+  onQuorumLoss?: () => void,
 ): Promise<void> {
   let hasSnapshot = false;
   while (!signal.aborted) {
@@ -43,6 +45,7 @@ export async function followCluster(
       );
     } catch (error) {
       if (!hasSnapshot) throw error;
+      if (isQuorumLoss(error)) onQuorumLoss?.();
       await pause(signal);
     }
   }
@@ -76,17 +79,15 @@ async function poll(
   }
 }
 
-export async function readClusterState(
-  context: CommandContext,
-  timeoutMs?: number,
-): Promise<ClusterState> {
+export async function readClusterState(context: CommandContext, timeoutMs?: number) {
   const [{ status }, { df }, { pgMap }, activity] = await Promise.all([
     context.request({ type: "queryStatus" }, "status", timeoutMs),
     context.request({ type: "queryOsdDf" }, "osdDf", timeoutMs),
     context.request({ type: "queryPgMap" }, "pgMap", timeoutMs),
     readActivity(context, timeoutMs),
   ]);
-  return { status, osds: df.rows, flows: pgMap.flows, activity };
+  const incidents = await readIncidents(context, status);
+  return { status, incidents, osds: df.rows, flows: pgMap.flows, activity };
 }
 
 async function pause(signal: AbortSignal): Promise<void> {

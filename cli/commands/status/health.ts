@@ -1,10 +1,13 @@
-/** Formats health reports for `kelp health` and `kelp status`. */
+/** Formats incidents and health checks for `kelp health`, `status` and `watch`. */
 
+import { describeIncident, type Incident } from "../../../admin/view/incidents.ts";
 import { sanitize, truncate } from "../../../cluster/base/format.ts";
 import type { HealthCheck, HealthReport, HealthStatus } from "../../../cluster/message/query.ts";
 import { type Paint, plain, type Style, wrapText } from "../../output/text.ts";
 
 const PROSE_WIDTH = 74;
+/** Longer lists of PGs would scroll the cause off the screen. The check's command lists them all. */
+const MAX_PG_LINES = 3;
 
 export const HEALTH_STYLE: Readonly<Record<HealthStatus, Style>> = {
   HEALTH_OK: "good",
@@ -12,66 +15,56 @@ export const HEALTH_STYLE: Readonly<Record<HealthStatus, Style>> = {
   HEALTH_ERR: "bad",
 };
 
-/** Formats the overall status and one line per check. `detail` adds explanations and remedies. */
+export type Health = HealthReport & { readonly incidents: readonly Incident[] };
+
+/** `detail` adds the checks. They come first, so that the incidents stay on the screen. */
 export function formatHealth(
-  { status, checks }: HealthReport,
+  { status, checks, incidents }: Health,
   { detail, paint = plain }: { readonly detail: boolean; readonly paint?: Paint },
 ): string[] {
-  const lines = [`${paint(HEALTH_STYLE[status], status)}${mutedSuffix(checks)}\n`];
-  for (const check of sortChecks(checks)) {
-    lines.push(`${formatCheck(check, paint)}\n`);
-    if (detail) lines.push(...formatDetails(check));
-  }
-  return lines;
-}
-
-export interface SummaryOptions {
-  readonly paint?: Paint;
-  readonly width: number;
-  readonly maxLines: number;
-}
-
-/** Formats at most `maxLines` checks for the status screen. Muted checks are only counted. */
-export function formatHealthSummary(
-  { checks }: HealthReport,
-  { paint = plain, width, maxLines }: SummaryOptions,
-): string[] {
-  const relevant = sortChecks(checks).filter(({ isMuted }) => !isMuted);
-  const shown = relevant.slice(0, relevant.length > maxLines ? maxLines - 1 : maxLines);
-  const lines = shown.map(({ summary, code, severity }) =>
-    paint(HEALTH_STYLE[severity], truncate(`${sanitize(code)}: ${sanitize(summary)}`, width)),
-  );
-  const more = relevant.length - shown.length;
-  const muted = checks.length - relevant.length;
-  const rest = [...(more > 0 ? [`${more} more`] : []), ...(muted > 0 ? [`${muted} muted`] : [])];
-  return rest.length === 0 ? lines : [...lines, `${rest.join(", ")}; see kelp health`];
-}
-
-function formatCheck({ code, summary, severity, isMuted }: HealthCheck, paint: Paint): string {
-  const prefix = isMuted ? "(muted) " : "";
-  const style = isMuted ? "faint" : HEALTH_STYLE[severity];
-  return `${prefix}${paint(style, sanitize(code))}: ${sanitize(summary)}`;
-}
-
-function formatDetails({ details, explanation, command }: HealthCheck): string[] {
   return [
+    paint(HEALTH_STYLE[status], status),
+    ...(detail ? checks.flatMap((check) => formatCheck(check, paint)) : []),
+    ...incidents.flatMap((incident) => ["", ...formatIncident(incident, PROSE_WIDTH + 4, paint)]),
+  ].map((line) => `${line}\n`);
+}
+
+/** Returns at most `maxLines` lines, with only the headlines if the incidents do not fit. */
+export function summarizeIncidents(
+  all: readonly Incident[],
+  maxLines: number,
+  width: number,
+  paint: Paint,
+): string[] {
+  const blocks = all.map((incident) => formatIncident({ ...incident, details: [] }, width, paint));
+  if (blocks.flat().length <= maxLines) return blocks.flat();
+  const headlines = blocks.slice(0, Math.max(1, maxLines - 1)).map(([headline = ""]) => headline);
+  const more = all.length > headlines.length ? `${all.length - headlines.length} more; ` : "";
+  return [...headlines, `  ${more}see kelp health`].slice(0, maxLines);
+}
+
+function formatIncident(incident: Incident, width: number, paint: Paint): string[] {
+  const { severity, command, isMuted, isExpected } = incident;
+  const headline = truncate(sanitize(`${isMuted ? "(muted) " : ""}${incident.headline}`), width);
+  if (isMuted) return [paint("faint", headline)];
+  const body = describeIncident(incident).flatMap((text) => wrapText(text, width - 2));
+  return [
+    paint(isExpected ? "moving" : HEALTH_STYLE[severity], headline),
+    ...[...body, ...(command ? [`> ${command}`] : [])].map((line) => `  ${sanitize(line)}`),
+  ];
+}
+
+function formatCheck(check: HealthCheck, paint: Paint): string[] {
+  const { code, summary, severity, isMuted, details, explanation, command } = check;
+  const isLong = /^(?:PG|OBJECT)_/.test(code) && details.length > MAX_PG_LINES;
+  const lines = [
     ...wrapText(explanation, PROSE_WIDTH),
-    ...details.flatMap((detail) =>
+    ...(isLong ? [...details.slice(0, MAX_PG_LINES), "..."] : details).flatMap((detail) =>
       wrapText(detail, PROSE_WIDTH).map((line, at) => `${at === 0 ? "-" : " "} ${line}`),
     ),
     // Do not suggest the command that is printing this.
     ...(command === "kelp health --detail" ? [] : [`> ${command}`]),
-  ].map((line) => `    ${sanitize(line)}\n`);
-}
-
-/** Sorts errors first, then warnings, then muted checks. */
-export function sortChecks(checks: readonly HealthCheck[]): HealthCheck[] {
-  const rank = ({ isMuted, severity }: HealthCheck): number =>
-    isMuted ? 2 : severity === "HEALTH_ERR" ? 0 : 1;
-  return checks.toSorted((left, right) => rank(left) - rank(right));
-}
-
-function mutedSuffix(checks: readonly HealthCheck[]): string {
-  const muted = checks.filter(({ isMuted }) => isMuted).length;
-  return muted === 0 ? "" : ` (${muted} muted)`;
+  ].map((line) => `    ${sanitize(line)}`);
+  const name = paint(isMuted ? "faint" : HEALTH_STYLE[severity], sanitize(code));
+  return [`${isMuted ? "(muted) " : ""}${name}: ${sanitize(summary)}`, ...lines];
 }

@@ -2,6 +2,7 @@
 
 import type { NfsServerEntry } from "../../../admin/view/file-system-schemas.ts";
 import { countDegraded } from "../../../admin/view/fragments.ts";
+import type { Incident } from "../../../admin/view/incidents.ts";
 import { MIN_GROUPS } from "../../../admin/view/osd-groups.ts";
 import { type ClusterState, describeLoad } from "../../../admin/view/recovery.ts";
 import {
@@ -26,7 +27,7 @@ import type { ClusterStatus } from "../../../cluster/message/query.ts";
 import { HEALTH_CHECK_PREFIX } from "../../../controller/health/health-codes.ts";
 import { type Cell, type TableOptions, tabulate, textColumn } from "../../output/table.ts";
 import { type Paint, plain, type Style, wrapText } from "../../output/text.ts";
-import { formatHealthSummary, HEALTH_STYLE, sortChecks } from "./health.ts";
+import { HEALTH_STYLE, summarizeIncidents } from "./health.ts";
 import { formatOsdTable, formatRecovery } from "./recovery-screen.ts";
 
 const LEVEL_STYLE: Readonly<Record<EventLevel, Style>> = {
@@ -45,6 +46,7 @@ export function formatLog(events: readonly NumberedEvent[], options: TableOption
 }
 
 export interface Snapshot extends ClusterState {
+  readonly incidents: readonly Incident[];
   /** Oldest first. */
   readonly events: readonly ClusterEvent[];
   /** The URLs of the running block servers. */
@@ -65,7 +67,7 @@ type Field = readonly [name: string, lines: readonly string[]];
 const NAME_WIDTH = 10;
 const MAX_BAR_WIDTH = 70;
 const MAX_KINDS_PER_LINE = 4;
-const MAX_CHECKS = 4;
+const MAX_INCIDENT_LINES = 8;
 const MAX_STATUS_OSDS = 24;
 /** The lines of `kelp watch` that a long OSD table must leave for everything else. */
 const WATCH_OTHER_LINES = 18;
@@ -76,14 +78,10 @@ export function formatStatus(snapshot: Snapshot, options: ScreenOptions = {}): s
   const { status, nbdServers = [], iscsiPortals = [], nfsServers = [] } = snapshot;
   const { paint = plain, columns = 80 } = options;
   const width = columns - NAME_WIDTH;
-  const checks = formatHealthSummary(status.health, {
-    paint,
-    width: columns - 2,
-    maxLines: MAX_CHECKS,
-  });
+  const incidents = summarizeIncidents(snapshot.incidents, MAX_INCIDENT_LINES, columns - 2, paint);
   return [
     formatTitle(status, "", options),
-    ...checks.map((line) => `  ${line}\n`),
+    ...incidents.map((line) => `  ${line}\n`),
     ...formatSections([
       ["monitors", [formatMonitors(status)]],
       ["osds", [formatOsds(status, paint)]],
@@ -102,7 +100,7 @@ export function formatStatus(snapshot: Snapshot, options: ScreenOptions = {}): s
 }
 
 /**
- * Returns exactly `rows` lines. The parts that change their height come last, and health checks and
+ * Returns exactly `rows` lines. The parts that change their height come last, and incidents and
  * events get the lines that remain.
  */
 export function formatWatch(
@@ -125,20 +123,7 @@ export function formatWatch(
   const countSpare = () => Math.max(0, rows - 1 - lines.length);
   if (countSpare() === 0) return [...fitLines(lines.filter(Boolean), rows - 1), footer];
   if (countSpare() > 2) lines.push("");
-  const checks = status.health.checks.filter(({ isMuted }) => !isMuted);
-  const codes = truncate(
-    sanitize(
-      sortChecks(checks)
-        .map(({ code }) => code)
-        .join(" "),
-    ),
-    columns - NAME_WIDTH,
-  );
-  lines.push(
-    ...formatSections([
-      ["checks", codes ? [paint(HEALTH_STYLE[status.health.status], codes)] : []],
-    ]),
-  );
+  lines.push(...summarizeIncidents(snapshot.incidents, countSpare(), columns, paint));
   if (countSpare() > 0) lines.push(...formatEvents(snapshot, columns, paint).slice(-countSpare()));
   return [...fitLines(lines, rows - 1), footer];
 }

@@ -1,8 +1,10 @@
 /** `kelp status`, `health` and `log`. */
 import { type Command, Option } from "@commander-js/extra-typings";
 import { muteHealthCheck, unmuteHealthCheck } from "../../../admin/operations/cluster.ts";
+import { readHealth, readIncidents } from "../../../admin/operations/incidents.ts";
 import { formatUnknownName } from "../../../admin/view/did-you-mean.ts";
 import { listNfsServers } from "../../../admin/view/file-systems.ts";
+import { quorumIncident } from "../../../admin/view/incidents.ts";
 import { formatQuantity } from "../../../cluster/base/format.ts";
 import { isOperationError, usageError } from "../../../cluster/base/operation-error.ts";
 import {
@@ -27,6 +29,7 @@ import {
   withContext,
 } from "../../connect/controller.ts";
 import { addQueryOptions, withCluster } from "../../connect/coordinator.ts";
+import { isQuorumLoss } from "../../connect/zookeeper.ts";
 import {
   formatJsonLine,
   print,
@@ -36,7 +39,7 @@ import {
 } from "../../output/output.ts";
 import { formatFields } from "../../output/table.ts";
 import { readClusterState } from "./cluster-feed.ts";
-import { formatHealth } from "./health.ts";
+import { formatHealth, type Health } from "./health.ts";
 import { formatRecovery } from "./recovery-screen.ts";
 import { formatLog, formatStatus } from "./status-screen.ts";
 
@@ -84,7 +87,7 @@ export function registerStatus(program: Command): void {
   )
     .option("--progress", "show only the progress of recovery and rebalancing")
     .action((flags) =>
-      withContext(flags, (context) => (flags.progress ? showProgress : status)(context, flags)),
+      withQuorum(flags, (context) => (flags.progress ? showProgress : status)(context, flags)),
     );
   registerHealth(program);
   registerLog(program);
@@ -147,7 +150,8 @@ async function status(context: CommandContext, flags: ControllerFlags): Promise<
     };
     if (flags.json === true) {
       const response = await context.request({ type: "queryStatus" }, "status");
-      await printJson({ ...response.status, ...servers });
+      const incidents = await readIncidents(context, response.status);
+      await printJson({ ...response.status, incidents, ...servers });
       return;
     }
     const cluster = await readClusterState(context);
@@ -164,12 +168,21 @@ async function status(context: CommandContext, flags: ControllerFlags): Promise<
   }
 }
 
+/** Like `withContext`, but prints the incident of a lost quorum before it fails. */
+function withQuorum(flags: ControllerFlags, body: (context: CommandContext) => Promise<void>) {
+  return withContext(flags, body).catch(async (error: unknown) => {
+    const health = { status: "HEALTH_ERR", checks: [], incidents: [quorumIncident([])] } as const;
+    if (isQuorumLoss(error)) await printHealth(flags, health);
+    throw error;
+  });
+}
+
 type HealthFlags = FlagsOf<typeof declareHealth>;
 
 function registerHealth(program: Command): void {
   const health = declareHealth(program).action((flags) =>
-    withContext(flags, async (context) => {
-      const { health: report } = await context.request({ type: "queryHealth" }, "health");
+    withQuorum(flags, async (context) => {
+      const report = await readHealth(context);
       await printHealth(flags, report);
       if (flags.check === true && report.status !== "HEALTH_OK") {
         process.exitCode = EXIT_CODE.failure;
@@ -200,7 +213,7 @@ function declareHealth(program: Command) {
     addControllerOptions(subcommand(program, "health", "show or mute health checks"))
       // Lets `health mute` take options with the same names as `health`.
       .enablePositionalOptions()
-      .option("--detail", "explain each check, list affected items and suggest a command")
+      .option("--detail", "also list the health checks, with their codes and affected items")
       .option("--check", "exit with 1 unless the status is HEALTH_OK")
   );
 }
@@ -215,11 +228,13 @@ function parseHealthCode(text: string): string {
 
 async function printHealth(
   flags: HealthFlags,
-  report: HealthReport,
+  report: HealthReport | Health,
   notes: readonly string[] = [],
 ): Promise<void> {
-  await print(flags, report, (_, { paint }) => [
-    ...formatHealth(report, { detail: flags.detail === true, paint }),
+  const health =
+    "incidents" in report ? report : await withContext(flags, (each) => readHealth(each, report));
+  await print(flags, health, (_, { paint }) => [
+    ...formatHealth(health, { detail: flags.detail === true, paint }),
     ...notes,
   ]);
 }

@@ -6,6 +6,7 @@
 import type { ReadStream, WriteStream } from "node:tty";
 import type { Command } from "@commander-js/extra-typings";
 import { runDemoAction } from "../../../admin/operations/demo.ts";
+import { quorumIncident } from "../../../admin/view/incidents.ts";
 import {
   formatCount,
   formatDuration,
@@ -231,11 +232,14 @@ async function watchFullScreen(flags: ControllerFlags): Promise<void> {
   process.once("uncaughtExceptionMonitor", close);
   process.once("exit", close);
   for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const) process.once(signal, onInterrupt);
+  const onSnapshot = (cluster: WatchedCluster): void => {
+    terminal ??= new Terminal({ input: stdin, output: stdout, onKey, onResize: draw });
+    last = { cluster, atMs: performance.now() };
+    draw();
+  };
   try {
-    await followCluster(flags, abort.signal, (cluster) => {
-      terminal ??= new Terminal({ input: stdin, output: stdout, onKey, onResize: draw });
-      last = { cluster, atMs: performance.now() };
-      draw();
+    await followCluster(flags, abort.signal, onSnapshot, () => {
+      last &&= { ...last, cluster: { ...last.cluster, incidents: [quorumIncident([])] } };
     });
   } finally {
     clearInterval(timer);

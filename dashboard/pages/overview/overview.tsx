@@ -1,6 +1,7 @@
 import { Bell, BellOff, FolderOpen, Server, Shuffle, X, Zap } from "lucide";
 import type { ComponentChildren } from "preact";
 import { useEffect } from "preact/hooks";
+import { describeIncident, type Incident } from "../../../admin/view/incidents.ts";
 import {
   formatBytes,
   formatCount,
@@ -8,8 +9,8 @@ import {
   formatQuantity,
 } from "../../../cluster/base/format.ts";
 import { describeTolerance } from "../../../cluster/map/tolerance.ts";
-import type { HealthCheck, HealthReport } from "../../../cluster/message/query.ts";
-import { capitalize, isReadOnly, request, session } from "../../client/api.ts";
+import type { HealthReport } from "../../../cluster/message/query.ts";
+import { isReadOnly, request, session } from "../../client/api.ts";
 import { live, staleness } from "../../client/live.ts";
 import { linkTo } from "../../client/route.ts";
 import { Store, useStore } from "../../client/store.ts";
@@ -170,6 +171,7 @@ function Step(props: { title: string; text: string; children: ComponentChildren 
 
 function HealthCard() {
   const { health, tolerance } = useStore(live.status) ?? {};
+  const incidents = useStore(live.incidents) ?? [];
   const isStale = useStore(staleness) !== undefined;
   if (health === undefined) return <Loading />;
   const { label, tone: currentTone } = HEALTH[health.status];
@@ -180,52 +182,65 @@ function HealthCard() {
         <Icon of={TONE_ICONS[tone]} />
         <div>
           <h2>{isStale ? `Last known health: ${label}` : label}</h2>
-          <p class="muted">{summarize(health)}</p>
+          {incidents.length === 0 && <p class="muted">All health checks pass.</p>}
           <p class="muted">Failure tolerance: {describeTolerance(tolerance)}.</p>
         </div>
         <a class="button" href={linkTo("cluster")}>
           View cluster
         </a>
       </header>
-      {health.checks.map((check) => (
-        <Check key={check.code} check={check} />
+      {incidents.map((incident) => (
+        <IncidentRow key={incident.id} incident={incident} health={health} />
       ))}
     </section>
   );
 }
 
-function summarize({ checks }: HealthReport): string {
-  const mutedCount = checks.filter(({ isMuted }) => isMuted).length;
-  const failingCount = checks.length - mutedCount;
-  if (checks.length === 0) return "All health checks pass.";
-  return `${formatQuantity(failingCount, "failing check")}${mutedCount > 0 ? `, ${mutedCount} muted` : ""}.`;
-}
+/** The page on which to take the next step, by the first part of an incident's ID. */
+const STEP_PAGES: Readonly<Record<string, readonly [label: string, href: string]>> = {
+  osd: ["Manage disks", linkTo("cluster", "hosts")],
+  host: ["Manage hosts", linkTo("cluster", "hosts")],
+  capacity: ["Add a disk", linkTo("cluster", "hosts")],
+  backup: ["Open Backup", linkTo("backup")],
+};
 
-function Check({ check }: { check: HealthCheck }) {
-  const { code, severity, summary, explanation, details, command, isMuted } = check;
+function IncidentRow({ incident, health }: { incident: Incident; health: HealthReport }) {
+  const { id, headline, severity, command, codes, isMuted, isExpected } = incident;
+  const checks = health.checks.filter(({ code }) => codes.includes(code));
+  const lines = checks.flatMap(({ code, summary, details }) => [`${code}: ${summary}`, ...details]);
+  const [label, href] = STEP_PAGES[id.split(":")[0] ?? ""] ?? [];
+  const note = isMuted ? "Muted" : isExpected ? "Expected" : undefined;
   const toggleMute = (): void => {
-    request(`${isMuted ? "DELETE" : "PUT"} /health/mutes/:code`, { code }).catch(showError);
+    for (const code of codes)
+      request(`${isMuted ? "DELETE" : "PUT"} /health/mutes/:code`, { code }).catch(showError);
   };
   return (
-    <article class="overview-check" aria-label={code}>
+    <article class="overview-check" aria-label={id}>
       <div>
         <div class="row">
-          <h3>{capitalize(summary)}</h3>
-          <Badge tone={isMuted ? "neutral" : HEALTH[severity].tone}>{code}</Badge>
+          <h3>{headline}</h3>
+          <Badge tone={note ? "neutral" : HEALTH[severity].tone}>
+            {note ?? HEALTH[severity].label}
+          </Badge>
         </div>
-        <p class="muted">{isMuted ? "Muted until the check clears or gets worse." : explanation}</p>
-        {details.length > 0 && (
-          <details>
-            <summary>Details</summary>
-            <pre>{details.join("\n")}</pre>
-          </details>
-        )}
+        {!isMuted && describeIncident(incident).map((text) => <p key={text}>{text}</p>)}
+        <details hidden={checks.length === 0}>
+          <summary>Health checks</summary>
+          <pre>{lines.join("\n")}</pre>
+        </details>
       </div>
       <div class="row">
-        <Copyable text={command} label="Copy the command" />
-        <ChangeButton kind="quiet" icon={isMuted ? Bell : BellOff} onClick={toggleMute}>
-          {isMuted ? "Unmute" : "Mute"}
-        </ChangeButton>
+        {href && (
+          <a class="button" href={href}>
+            {label}
+          </a>
+        )}
+        {command && <Copyable text={command} label="Copy the command" />}
+        {codes.length > 0 && (
+          <ChangeButton kind="quiet" icon={isMuted ? Bell : BellOff} onClick={toggleMute}>
+            {isMuted ? "Unmute" : "Mute"}
+          </ChangeButton>
+        )}
       </div>
     </article>
   );

@@ -71,7 +71,7 @@ async function setUp({ poolName: name, application }: Service) {
 }
 
 test("reports a host's missing server after a grace period, except during maintenance", async () => {
-  const { fixture, client, map, listAlerts, register } = await setUp(FS_SERVICE);
+  const { fixture, client, map, checks, listAlerts, register } = await setUp(FS_SERVICE);
   await fixture.until(ensurePath(client, HOSTS_PATH));
   const host = {
     address: "fd00::1",
@@ -84,6 +84,11 @@ test("reports a host's missing server after a grace period, except during mainte
   register("nbd", "[fd00::2]");
   expect(await listAlerts(1_000)).toEqual([]);
   expect(await listAlerts()).toEqual(["SERVER_DOWN"]);
+  const monitors = [{ name: "[fd00::1]:2181", isInQuorum: false, isLeader: false }];
+  expect([...checks.listFaults(monitors)]).toEqual([
+    { code: "SERVER_DOWN", host: "a" },
+    { code: "MON_DOWN", host: "a" },
+  ]);
   map.maintenance.add("a");
   expect(await listAlerts()).toEqual([]);
   map.maintenance.clear();

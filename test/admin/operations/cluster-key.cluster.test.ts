@@ -50,6 +50,7 @@ import { GATEWAY_APPLICATION, GATEWAY_POOL_NAMES } from "../../../cluster/map/po
 import { type AgentMessage, CLUSTER_KEY_FILE } from "../../../cluster/message/agent.ts";
 import { encode } from "../../../cluster/wire/codec.ts";
 import { ensurePath } from "../../../cluster/zookeeper/recipe/ensure-path.ts";
+import type { ControllerState } from "../../../controller/core/controller-state.ts";
 import { controllerConfig } from "../../../controller/daemon/controller-config.ts";
 import { operateOrThrow } from "../../../gateway/store/operation.ts";
 import { poolsRecord } from "../../../gateway/store/pools.ts";
@@ -365,6 +366,11 @@ test("health reports a daemon that has missed the retirement", async () => {
   onCleanup(() => runner.stop());
   const jobs = new LeaderJobs({
     jobs: runner,
+    controller: {
+      state: {} as ControllerState,
+      termPath: undefined,
+      query: async () => ({ type: "notController" }),
+    },
     ...admission(),
     name: peerName("controller.a"),
     settings: () => loadConfig(controllerConfig, {}).values,

@@ -174,7 +174,7 @@ async function replaceFirstHost(guide: Guide): Promise<void> {
     await guide.follow("Remove a dead host");
   });
   await expect
-    .poll(async () => (await guide.host(2).try("kelp health")).out)
+    .poll(async () => (await guide.host(2).try("kelp health --detail")).out)
     .toContain("FS_OFFLINE");
   // The standby on host2 precedes the active server in the list of hosts, but must be restarted after it.
   await guide.host(2).run("kelp host set host3 --nfs-listen 0.0.0.0:2049");

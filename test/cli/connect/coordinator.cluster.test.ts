@@ -148,8 +148,9 @@ describe("kelp status on a local cluster that does not accept sessions", () => {
     const monitors = { "mon.1": Number(server.address.split(":")[1]), "mon.2": 1, "mon.3": 2 };
     await writeLayout(directory, { ...layout, ports: { ...layout.ports, ...monitors } });
     await createKeyFile(keyFile);
-    const { err, exitCode } = await runInProcess(["status", "--dir", directory]);
+    const { out, err, exitCode } = await runInProcess(["status", "--json", "--dir", directory]);
     expect(exitCode).toBe(1);
+    expect(out.includes('"quorum"')).toBe(err.includes("quorum lost"));
     return err;
   }
 

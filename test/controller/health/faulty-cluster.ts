@@ -150,6 +150,7 @@ export class FaultyCluster {
     await import("../../../admin/recovery/catalog-copier.ts");
     await import("../../../admin/daemon/server-checks.ts");
     await import("../../../admin/daemon/disk-checks.ts");
+    await import("../../../admin/daemon/incident-tracker.ts");
     await import("../../../client/cluster-client.ts");
     vi.useFakeTimers({
       toFake: ["setTimeout", "clearTimeout", "Date", "performance"],

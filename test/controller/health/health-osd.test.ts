@@ -66,7 +66,7 @@ describe("down subtrees", () => {
 describe("full OSDs", () => {
   test.each([
     ["nearfull", "OSD_NEARFULL", "near full", "HEALTH_WARN"],
-    ["backfillfull", "OSD_BACKFILLFULL", "backfill full", "HEALTH_WARN"],
+    ["backfillfull", "OSD_BACKFILLFULL", "almost full", "HEALTH_WARN"],
     ["full", "OSD_FULL", "full", "HEALTH_ERR"],
   ] as const)("that are %s raise %s", (fullness, code, label, severity) => {
     const map = withOsd(withOsd(MAP, 0, { fullness }), 3, { fullness });

@@ -128,6 +128,7 @@ const INPUT_BY_CODE: Readonly<Record<HealthCode, GivenHealth>> = {
     jobAlerts: [{ code: "CATALOG_UPDATE_FAILED", count: 1, details: ["timeout"] }],
   },
   JOB_FAILED: { jobAlerts: [{ code: "JOB_FAILED", count: 1, details: ["timeout"] }] },
+  CAPACITY_FORECAST: { jobAlerts: [{ code: "CAPACITY_FORECAST", count: 1, details: ["9 days"] }] },
   GC_FAILED: { jobAlerts: [{ code: "GC_FAILED", count: 1, details: ["timeout"] }] },
   GATEWAY_CLOCK_SKEW: { jobAlerts: [{ code: "GATEWAY_CLOCK_SKEW", count: 1, details: ["h1"] }] },
   REPLICATION_DELAYED: {

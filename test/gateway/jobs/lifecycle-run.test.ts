@@ -74,6 +74,18 @@ test("expires noncurrent versions, and then the lone delete marker", async () =>
   expect((await alice.get("/bucket/kept")).text).toBe("3");
 });
 
+test("a full cluster accepts and applies a rule that expires old versions", async () => {
+  const fixture = await startBucket();
+  const alice = fixture.caller();
+  await alice.put("/bucket?versioning", ENABLE_VERSIONING);
+  for (const text of ["1", "2"]) await alice.put("/bucket/a", text);
+  fixture.clock.advance(5 * DAY_MS);
+  fixture.cluster.isFull = true;
+  expect((await alice.put("/bucket?lifecycle", rules(noncurrent()))).outcome).toBe("200");
+  await run(fixture);
+  expect((await alice.get("/bucket?versions")).all("Key")).toEqual(["a"]);
+});
+
 test("aborts only those multipart uploads that are old enough", async () => {
   const fixture = await startBucket();
   const alice = fixture.caller();

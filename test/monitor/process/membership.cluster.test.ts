@@ -152,7 +152,7 @@ test("grows from 1 to 3 to 5, shrinks to 3, replaces a dead member and removes t
   await Promise.all([3, 4, 5].map((id) => member(id).kill()));
 
   await waitFor("health reports the dead member", async () =>
-    (await monitors.kelp("health")).stdout.includes("1/3 mons down"),
+    (await monitors.kelp("health", "--detail")).stdout.includes("1/3 mons down"),
   );
   // The leader counts mon.3 as ready until it has fallen behind or timed out.
   await writer.waitForWrites(100);

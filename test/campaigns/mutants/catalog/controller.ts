@@ -256,6 +256,22 @@ export const CONTROLLER_MUTANTS: readonly Mutant[] = [
     killedBy: { test: "test/controller/stats/progress.test.ts", title: "after an OSD has stopped" },
   },
   {
+    name: "controller/safe-despite-failed-disk",
+    invariant: "C29: an incident claims no more than is proven.",
+    file: "admin/view/incidents.ts",
+    find: "?? -1) - disklessCount",
+    replace: "?? -1) - Math.min(0, disklessCount)",
+    killedBy: { test: "test/admin/view/incidents.test.ts", title: "data is called safe" },
+  },
+  {
+    name: "controller/outage-expected",
+    invariant: "C29: an incident claims no more than is proven.",
+    file: "admin/view/incidents.ts",
+    find: "cause.isExpected && errors.length === 0",
+    replace: "cause.isExpected",
+    killedBy: { test: "test/admin/view/incidents.test.ts", title: "planned work is expected" },
+  },
+  {
     name: "controller/rebuilt-despite-degraded",
     invariant: "C28: the brake ignores an OSD only after its data is rebuilt.",
     file: "controller/core/rebuilt-osds.ts",

@@ -1,8 +1,9 @@
 import { EventEmitter } from "node:events";
 import { beforeEach, describe, expect, test } from "vitest";
+import { groupIncidents } from "../../../../admin/view/incidents.ts";
 import { groupOsds } from "../../../../admin/view/osd-groups.ts";
 import { type Activity, describeRecovery } from "../../../../admin/view/recovery.ts";
-import { formatHealth, formatHealthSummary } from "../../../../cli/commands/status/health.ts";
+import { formatHealth, summarizeIncidents } from "../../../../cli/commands/status/health.ts";
 import {
   formatLog,
   formatPgBar,
@@ -119,6 +120,9 @@ const flow = (from: number, to: number) => ({
 
 /** A four-OSD cluster that is recovering after osd.2 was killed. */
 const RECOVERING: Snapshot = {
+  incidents: groupIncidents({
+    health: { status: "HEALTH_WARN", checks: [check("PG_DEGRADED", DEGRADED)] },
+  }),
   flows: [flow(1, 0), flow(3, 0)],
   activity: { isLocal: true, markOuts: [], episode: EPISODE },
   status: {
@@ -167,7 +171,9 @@ const textOf = (snapshot: Snapshot, options?: ScreenOptions): string =>
 
 describe("the status screen", () => {
   test("renders an empty cluster", () => {
-    expect(textOf({ ...RECOVERING, status: QUIET, osds: [], events: [] })).toMatchInlineSnapshot(`
+    expect(
+      textOf({ ...RECOVERING, status: QUIET, osds: [], events: [], incidents: [] }),
+    ).toMatchInlineSnapshot(`
       "HEALTH_OK
       monitors  external ZooKeeper; controller.a active for 1m 1s
       osds      0: 0 up, 0 in
@@ -185,7 +191,10 @@ describe("the status screen", () => {
     const text = textOf(RECOVERING, { columns: 80, topRight: "epoch 42" });
     expect(text).toMatchInlineSnapshot(`
       "HEALTH_WARN                                                             epoch 42
-        PG_DEGRADED: Degraded data redundancy: 93/537 objects degraded (17.318%), 1...
+        Some data has too few copies
+          It is not known whether all data is intact. Rebuilding.
+          Next: Keep all disks, and find out what the data is waiting for.
+          > kelp pg ls --state degraded
       monitors  2 of 3 in quorum, missing mon.3; controller.a active for 1m 1s
       osds      4: 3 up (for 51s), 3 in (for 31s); 34.2% of 406 GiB used
       data      179 objects, 704 MiB in 2 pools; 93 replicas missing; 10 misplaced
@@ -344,29 +353,19 @@ describe("health output", () => {
   };
 
   test("sorts errors first and muted checks last", () => {
-    expect(formatHealth(REPORT, { detail: false }).join("")).toBe(
-      [
-        "HEALTH_ERR (1 muted)",
-        "OSD_FULL: 1 full osd",
-        "OSD_DOWN: 1 osd down",
-        "(muted) OSDMAP_FLAGS: noout set",
-        "",
-      ].join("\n"),
-    );
-    expect(formatHealthSummary(REPORT, { width: 80, maxLines: 4 })).toEqual([
-      "OSD_FULL: 1 full osd",
-      "OSD_DOWN: 1 osd down",
-      "1 muted; see kelp health",
+    const incidents = groupIncidents({ health: REPORT });
+    expect(incidents.map(({ id }) => id)).toEqual(["capacity", "osds", "osdmap_flags"]);
+    expect(summarizeIncidents(incidents, 2, 80, plain)).toEqual([
+      incidents[0]?.headline,
+      expect.stringContaining("2 more"),
     ]);
-    expect(formatHealthSummary(REPORT, { width: 12, maxLines: 1 })).toEqual([
-      "2 more, 1 muted; see kelp health",
-    ]);
-    const [first] = formatHealthSummary(REPORT, { width: 12, maxLines: 2 });
-    expect(first).toBe("OSD_FULL:...");
   });
 
   test("--detail adds the explanation, affected items and a command", () => {
-    const lines = formatHealth({ status: "HEALTH_WARN", checks: [DOWN] }, { detail: true });
+    const lines = formatHealth(
+      { status: "HEALTH_WARN", checks: [DOWN], incidents: [] },
+      { detail: true },
+    );
     expect(lines.join("")).toMatchInlineSnapshot(`
     "HEALTH_WARN
     OSD_DOWN: 1 osd down
@@ -380,14 +379,20 @@ describe("health output", () => {
 
   test("a healthy cluster prints only HEALTH_OK", () => {
     const paint = (style: string, text: string): string => `${style}:${text}`;
-    const lines = formatHealth({ status: "HEALTH_OK", checks: [] }, { detail: true, paint });
+    const lines = formatHealth(
+      { status: "HEALTH_OK", checks: [], incidents: [] },
+      { detail: true, paint },
+    );
     expect(lines).toEqual(["good:HEALTH_OK\n"]);
   });
 
   test("wraps long explanations without losing words", () => {
     const explanation = Array.from({ length: 60 }, (_, at) => `word${at}`).join(" ");
     const check = { ...DOWN, explanation };
-    const lines = formatHealth({ status: "HEALTH_WARN", checks: [check] }, { detail: true });
+    const lines = formatHealth(
+      { status: "HEALTH_WARN", checks: [check], incidents: [] },
+      { detail: true },
+    );
     expect(Math.max(...lines.map((line) => line.length))).toBeLessThanOrEqual(80);
     const prose = lines.filter((line) => line.includes("word")).map((line) => line.trim());
     expect(prose.join(" ")).toBe(explanation);

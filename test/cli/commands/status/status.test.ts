@@ -29,7 +29,7 @@ describe("kelp health", () => {
     await cluster.out("flag", "set", "noout");
     // Wait for the controller's next health evaluation.
     await vi.waitFor(async () => {
-      expect(await cluster.out("health")).toContain("OSDMAP_FLAGS: ");
+      expect(await cluster.out("health")).toContain("flag unset noout");
     }, WITHIN);
     expect(await cluster.run("health", "--check")).toMatchObject({ exitCode: 0 });
     expect(process.exitCode).toBe(1);
@@ -39,7 +39,8 @@ describe("kelp health", () => {
     );
     const muted = await cluster.json("health", "mute", "osdmap_flags", "--for", "1h", "--sticky");
     expect(muted.checks).toMatchObject([{ code: "OSDMAP_FLAGS", isMuted: true }]);
-    expect(await cluster.out("health", "unmute", "OSDMAP_FLAGS")).toContain("\nOSDMAP_FLAGS: ");
+    expect(muted.incidents).toMatchObject([{ codes: ["OSDMAP_FLAGS"], isMuted: true }]);
+    expect(await cluster.out("health", "unmute", "OSDMAP_FLAGS")).toContain("flag unset noout");
     await cluster.out("flag", "unset", "noout");
   });
 

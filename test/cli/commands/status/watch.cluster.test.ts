@@ -40,6 +40,7 @@ function snapshot(degraded: number, events: readonly string[]): WatchedCluster {
   });
   return {
     status,
+    incidents: [],
     osds: [],
     flows: [],
     activity: { isLocal: false, markOuts: [] },

@@ -1,0 +1,112 @@
+/** Forecasts when the cluster will be full, and finds out what uses its space. */
+import { formatBytes, formatQuantity } from "../../cluster/base/format.ts";
+import { USAGE_HISTORY_PATH } from "../../cluster/coordination/paths.ts";
+import type { JobAlerts } from "../../cluster/jobs/job-alerts.ts";
+import { countPgKinds } from "../../cluster/map/pg-state.ts";
+import type { ClusterStatus } from "../../cluster/message/query.ts";
+import {
+  encode,
+  f64,
+  list,
+  optional,
+  record,
+  type TypeOf,
+  tryDecode,
+} from "../../cluster/wire/codec.ts";
+import { versioned } from "../../cluster/wire/versioned.ts";
+import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
+import { updateNode } from "../../cluster/zookeeper/recipe/update-node.ts";
+import type { LeaderState } from "../../controller/core/controller-state.ts";
+import { summarizePgs } from "../../controller/stats/pg-stats.ts";
+import type { OperationContext } from "../operations/context.ts";
+import { formatBucketName } from "../view/buckets.ts";
+import { codesOf } from "../view/incidents.ts";
+
+const DAY_MS = 86_400_000;
+const MIN_SAMPLES = 8;
+const MAX_SAMPLES = 15;
+/** The warning begins below the first forecast, and ends above the second. */
+const [RAISE_DAYS, CLEAR_DAYS] = [30, 45];
+const MAX_MEASURED_BUCKETS = 200;
+const CONTENTS = new Map(Object.entries({ s3: "buckets", block: "volumes", fs: "file systems" }));
+
+/** One sample per day, oldest first. `daysLeft` is set while the warning is raised. */
+const samples = list(record({ wallMs: f64, bytes: f64 }), { max: MAX_SAMPLES });
+export const usageHistory = versioned(1, record({ samples, daysLeft: optional(f64) }));
+type History = TypeOf<typeof usageHistory>;
+
+/**
+ * Samples count stored bytes, which rebalancing does not change. The median daily growth ignores a
+ * single upload or clock step, and the mean accounts for periodic deletion.
+ */
+export function updateForecast(history: History, status: ClusterStatus, wallMs: number): History {
+  const { storedBytes: bytes, usable, tolerance, pgStates, pgCount } = status;
+  if (tolerance === undefined || usable === undefined) return history;
+  let samples = history.samples.filter((sample) => sample.wallMs <= wallMs);
+  if (wallMs - (samples.at(-1)?.wallMs ?? -Infinity) >= DAY_MS)
+    samples = [...samples, { wallMs, bytes }].slice(-MAX_SAMPLES);
+  // While data moves, it takes space on both its old and its new disk.
+  if (countPgKinds(pgStates).clean < pgCount) return { ...history, samples };
+  const growth = (from = { wallMs, bytes }, to = { wallMs, bytes }) =>
+    ((to.bytes - from.bytes) * DAY_MS) / (to.wallMs - from.wallMs);
+  const rates = samples.slice(1).map((sample, at) => growth(samples[at], sample));
+  const median = rates.sort((left, right) => left - right)[(rates.length - 1) >> 1] ?? 0;
+  const bytesPerDay = samples.length < MIN_SAMPLES ? 0 : Math.min(median, growth(samples[0]));
+  const daysLeft = bytesPerDay > 0 ? Math.ceil(usable.bytes / bytesPerDay) : Infinity;
+  const maxDays = history.daysLeft === undefined ? RAISE_DAYS : CLEAR_DAYS;
+  return daysLeft <= maxDays ? { samples, daysLeft } : { samples };
+}
+
+/** A damaged history starts over. */
+export async function checkForecast(
+  client: ZooKeeperClient,
+  status: ClusterStatus,
+  alerts: JobAlerts,
+) {
+  let history: History = { samples: [] };
+  await updateNode(client, USAGE_HISTORY_PATH, (data) => {
+    const stored = (data && tryDecode(usageHistory, data)) ?? { samples: [] };
+    history = updateForecast(stored, status, client.clock.wallMs());
+    const changed = encode(usageHistory, history);
+    return Buffer.compare(changed, encode(usageHistory, stored)) === 0 ? undefined : changed;
+  });
+  const days = history.daysLeft && formatQuantity(history.daysLeft, "day");
+  if (days) alerts.raise("CAPACITY_FORECAST", `At this rate, it will be full in about ${days}.`);
+}
+
+/** Volumes and file systems count as totals, because measuring a volume reads its whole object map. */
+export async function describeUsage(context: OperationContext, leader: LeaderState | undefined) {
+  if (!leader?.health.checks.some(({ code }) => codesOf("capacity").includes(code))) return [];
+  const map = leader.pipeline.published;
+  const sizes = new Map<string, number>();
+  for (const [pool, { sums }] of summarizePgs(leader.pgs, map).pools) {
+    const { name, application = "" } = map.poolSettings.get(pool) ?? {};
+    const label = CONTENTS.get(application) ?? `pool ${name}`;
+    sizes.set(label, (sizes.get(label) ?? 0) + sums.bytes);
+  }
+  const limit = `Writes stop when any disk is ${Math.round(100 * map.ratios.full)}% full, whatever fills it.`;
+  const total = `${limit} Stored: ${formatLargest(sizes)}.`;
+  if (!sizes.get("buckets")) return [total];
+  return [total, await describeBuckets(context).catch(() => "The buckets cannot be measured.")];
+}
+
+async function describeBuckets(context: OperationContext): Promise<string> {
+  const { buckets } = await (await import("../operations/gateway.ts")).openIndex(context);
+  const sizes = new Map<string, number>();
+  for await (const bucket of buckets.listAll()) {
+    if (sizes.size === MAX_MEASURED_BUCKETS)
+      return `Largest of the first ${sizes.size} buckets: ${formatLargest(sizes)}.`;
+    const { bytes } = await buckets.usage({
+      ...bucket,
+      index: buckets.getIndex(bucket.id, bucket),
+    });
+    const note = bucket.versioning === "off" ? "" : " with its old versions";
+    sizes.set(formatBucketName(bucket) + note, bytes);
+  }
+  return `Largest buckets: ${formatLargest(sizes)}.`;
+}
+
+function formatLargest(sizes: ReadonlyMap<string, number>): string {
+  const largest = [...sizes].sort((left, right) => right[1] - left[1]).slice(0, 3);
+  return largest.map(([name, bytes]) => `${formatBytes(bytes)} in ${name}`).join(", ") || "none";
+}

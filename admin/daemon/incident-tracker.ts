@@ -1,0 +1,132 @@
+/** Finds the causes of the health checks, and publishes them for clients and for the next controller. */
+import { INCIDENTS_PATH, PATHS, RESTART_PATH } from "../../cluster/coordination/paths.ts";
+import { DEFAULT_GRACE_MS } from "../../cluster/jobs/job-runner.ts";
+import { encode, tryDecode } from "../../cluster/wire/codec.ts";
+import { ensurePath } from "../../cluster/zookeeper/recipe/ensure-path.ts";
+import { readNode } from "../../cluster/zookeeper/recipe/update-node.ts";
+import type { LeaderState } from "../../controller/core/controller-state.ts";
+import { baseMapOf } from "../../controller/core/pending-map.ts";
+import type { LeaderJobContext } from "../../controller/daemon/controller-process.ts";
+import { TOO_MANY_REPAIRS } from "../../controller/health/health-osd.ts";
+import { forecastMarkOuts } from "../../controller/membership/membership.ts";
+import {
+  codesOf,
+  DISKLESS_CODES,
+  type Findings,
+  findingsRecord,
+  groupIncidents,
+} from "../view/incidents.ts";
+import { checkForecast, describeUsage } from "./capacity-checks.ts";
+import type { DiskChecks } from "./disk-checks.ts";
+import { type Fault, findOutages } from "./outages.ts";
+import type { ServerChecks } from "./server-checks.ts";
+
+/** A new controller raises most checks within this time. */
+const STARTUP_MS = 30_000;
+const USAGE_INTERVAL_MS = 300_000;
+
+export class IncidentTracker {
+  readonly #context: LeaderJobContext;
+  readonly #servers: ServerChecks;
+  readonly #disks: DiskChecks;
+  #published: Findings | undefined;
+  #usage: readonly string[] = [];
+
+  constructor(context: LeaderJobContext, servers: ServerChecks, disks: DiskChecks) {
+    this.#context = context;
+    this.#servers = servers;
+    this.#disks = disks;
+    const { jobs, client, controller } = context;
+    jobs.start({ name: "incidents", deletesData: false, intervalMs: 1_000, run: this.#update });
+    jobs.start({
+      name: "capacity forecast",
+      deletesData: false,
+      intervalMs: STARTUP_MS,
+      run: async (_, alerts) => checkForecast(client, await this.#readStatus(), alerts),
+    });
+    jobs.start({
+      name: "usage survey",
+      deletesData: false,
+      intervalMs: () => (this.#usage.length > 0 ? USAGE_INTERVAL_MS : 5_000),
+      run: async () => {
+        this.#usage = await describeUsage(disks.operations, controller.state.leader);
+      },
+    });
+  }
+
+  /** An absent incident has ended only if `isComplete`, and none of its codes is pending. */
+  async read() {
+    const status = await this.#readStatus();
+    const ageMs = status.controller.electedAgoMs - STARTUP_MS;
+    const pendingCodes = ageMs < DEFAULT_GRACE_MS ? codesOf("jobs") : [];
+    if (ageMs < this.#context.settings().mixedVersionsDelay)
+      pendingCodes.push("DAEMON_OLD_VERSION");
+    const isComplete = ageMs >= 0 && this.#published !== undefined;
+    return { incidents: groupIncidents(status, this.#published), isComplete, pendingCodes };
+  }
+
+  async #readStatus() {
+    const response = await this.#context.controller.query({ type: "queryStatus" });
+    if (response.type !== "status") throw new Error("this controller is not active");
+    return response.status;
+  }
+
+  readonly #update = async (): Promise<void> => {
+    const { client, controller } = this.#context;
+    const [{ leader }, term, agents] = [controller.state, controller.termPath, this.#disks.agents];
+    if (leader === undefined || term === undefined || agents === undefined) return;
+    const stored = this.#published ? undefined : await readNode(client, INCIDENTS_PATH);
+    const { causes = [] } =
+      this.#published ?? (stored && tryDecode(findingsRecord, stored.data)) ?? {};
+    const faults = [...this.#listFaults(leader)];
+    const map = leader.pipeline.published;
+    const isQuiet = faults.length + causes.length === 0;
+    const restart = isQuiet ? undefined : await readNode(client, RESTART_PATH);
+    const [daemon, host = ""] = Buffer.from(restart?.data ?? [])
+      .toString()
+      .split(" ");
+    const facts = {
+      map,
+      faults,
+      agents,
+      wallMs: client.clock.wallMs(),
+      codes: leader.health.checks.map(({ code }) => code),
+      markOuts: forecastMarkOuts(
+        leader.membership,
+        baseMapOf(leader.pipeline),
+        client.clock.nowMs(),
+      ),
+      isLocal: !isQuiet && agents.size === 0 && !!(await client.exists(PATHS.agent))?.numChildren,
+      restart: daemon ? { daemon, host: agents.has(host) ? host : undefined } : undefined,
+    };
+    const disklessCount = faults.filter(
+      ({ code, osd }) =>
+        osd !== undefined && DISKLESS_CODES.includes(code) && map.osds.get(osd)?.up,
+    ).length;
+    const findings = {
+      term,
+      causes: findOutages(facts, causes),
+      disklessCount,
+      usage: this.#usage,
+    };
+    if (JSON.stringify(findings) === JSON.stringify(this.#published)) return;
+    await ensurePath(client, INCIDENTS_PATH);
+    const data = encode(findingsRecord, findings);
+    await client.transaction().check(term).setData(INCIDENTS_PATH, data).commit();
+    this.#published = findings;
+  };
+
+  *#listFaults({ pipeline: { published: map }, osds, membership }: LeaderState): Generator<Fault> {
+    yield* this.#disks.faults;
+    yield* this.#servers.listFaults(this.#context.controller.state.monitors);
+    for (const [osd, { isConfirmed, reason }] of membership.unreachable)
+      if (isConfirmed) yield { code: "OSD_UNREACHABLE", osd, detail: reason };
+    for (const [osd, { up }] of map.osds) {
+      const { diskName, repairs = 0 } = osds.entries.get(osd)?.stat ?? {};
+      const detail = diskName && `Disk: ${diskName}`;
+      if (repairs >= TOO_MANY_REPAIRS) yield { code: "OSD_TOO_MANY_REPAIRS", osd, detail };
+      if (!up) yield { code: "OSD_DOWN", osd, detail };
+      else if (map.slowOsds.has(osd)) yield { code: "OSD_SLOW_DISK", osd, detail };
+    }
+  }
+}

@@ -1,0 +1,264 @@
+/**
+ * Finds the hosts and disks that cause health checks. This is a pure function of the facts and of
+ * its previous result, which lets a cause keep its ID until its consequences are over.
+ */
+import type { OsdId } from "../../cluster/base/ids.ts";
+import type { OsdMap } from "../../cluster/map/osd-map.ts";
+import type { PendingMarkOut } from "../../cluster/message/episode.ts";
+import { toLogText } from "../../controller/core/log-text.ts";
+import { SHELL_SAFE_COMMAND, TOPICS } from "../../controller/health/health-codes.ts";
+import { isOsdIn } from "../../controller/stats/osd-stats.ts";
+import { type Cause, codesOf, NO_ACTION, OUTAGE_CODES, RECOVERY_CODES } from "../view/incidents.ts";
+import { formatCountdown } from "../view/recovery.ts";
+
+/** One occurrence of a health check, with its place if that is known. */
+export interface Fault {
+  readonly code: string;
+  readonly host?: string | undefined;
+  readonly osd?: OsdId;
+  readonly path?: string;
+  readonly detail?: string | undefined;
+}
+
+export interface Facts {
+  readonly map: OsdMap;
+  readonly wallMs: number;
+  /** The raised checks. */
+  readonly codes: readonly string[];
+  readonly faults: readonly Fault[];
+  readonly markOuts: readonly PendingMarkOut[];
+  /** Whether the agent of each joined host responds. */
+  readonly agents: ReadonlyMap<string, boolean>;
+  /** Whether `kelp up` runs the cluster, whose hosts are only names. */
+  readonly isLocal: boolean;
+  readonly restart?: { readonly daemon: string; readonly host: string | undefined } | undefined;
+}
+
+/** Further hosts and disks share one incident. */
+export const MAX_OUTAGES = 16;
+const MAX_TEXT_LENGTH = 512;
+/** The time for all daemons of a host to fail or to start, and for their checks to follow. */
+export const SETTLING_MS = 120_000;
+/** The time for PGs to report the work that a repair causes. */
+const REPORTING_MS = 10_000;
+
+const SIDE_EFFECTS = [
+  "PG_NOT_DEEP_SCRUBBED",
+  "EPOCH_HISTORY_LONG",
+  "POOL_TOO_FEW_HOSTS",
+  "COORDINATOR_TROUBLE",
+];
+
+/** What each fault says about a disk, most serious first, and the next step. */
+const DISK_FAULTS = [
+  ["DISK_FAILED", "has failed", "Replace the disk. This command guides you through it."],
+  ["DISK_UNMOUNTED", "is not mounted", "Mount the disk. If you have mounted a new one, run this."],
+  ["DISK_FAILING", "is about to fail", "Replace the disk while it still works."],
+  ["OSD_TOO_MANY_REPAIRS", "keeps corrupting data", "Replace the disk while it still works."],
+  ["OSD_SLOW_DISK", "is slow", "Check the disk's cables. If it stays slow, replace it."],
+] as const;
+
+type Outage = Pick<Cause, "id" | "headline" | "nextStep"> & Partial<Cause> & { osds: OsdId[] };
+type Previous = ReadonlyMap<string, Cause>;
+
+export function findOutages(facts: Facts, earlier: readonly Cause[]): Cause[] {
+  const previous = new Map(earlier.map((cause) => [cause.id, cause]));
+  const disks = [...findBadDisks(facts)];
+  const onBadDisks = new Set(disks.flatMap(({ osds }) => osds));
+  const down = [...facts.map.osds.keys()].filter(
+    (osd) => !onBadDisks.has(osd) && isMissed(facts, osd),
+  );
+  // An OSD that failed well before its host has a cause of its own.
+  const recent = down.filter((osd) => {
+    const own = previous.get(`osd:${osd}`);
+    return !own || own.isRepaired || ageOf(own, facts) < SETTLING_MS;
+  });
+  const hosts = findHosts(facts, previous, recent);
+  const onHosts = new Set(hosts.flatMap(({ osds }) => osds));
+  const osds = down.filter((osd) => !onHosts.has(osd)).map((osd) => describeDownOsd(facts, osd));
+  const rank = ({ id }: Outage) => Number(!previous.has(id));
+  const outages = [...hosts, ...disks, ...osds].sort((left, right) => rank(left) - rank(right));
+  const rest = outages.splice(MAX_OUTAGES).flatMap(({ osds }) => osds);
+  const headline = `${rest.length} more OSDs are down or faulty`;
+  if (rest.length > 0) outages.push({ id: "more", headline, nextStep: TOPICS.osds, osds: rest });
+  const causes = outages.map((outage) => toCause(facts, outage, previous.get(outage.id)));
+  return [...causes, ...findRepaired(facts, previous, causes).slice(0, MAX_OUTAGES)];
+}
+
+const ageOf = ({ sinceMs = 0 }: Cause, { wallMs }: Facts) => Math.abs(wallMs - sinceMs);
+const isRecovering = ({ codes }: Facts) => codes.some((code) => RECOVERY_CODES.includes(code));
+
+/** A down OSD that an operator has marked out is missed only until its data is rebuilt. */
+function isMissed(facts: Facts, osd: OsdId): boolean {
+  const { up, destroyed, isNew, weightBeforeOut } = facts.map.osds.get(osd) ?? {};
+  if (up || destroyed) return false;
+  if (isOsdIn(facts.map, osd) || weightBeforeOut !== undefined) return true;
+  return !isNew && !facts.map.rebuiltOsds.has(osd) && isRecovering(facts);
+}
+
+/** Several OSDs can share a metadata disk, and one OSD can have several faults. */
+function* findBadDisks({ map, faults }: Facts): Generator<Outage> {
+  const seen = new Set<OsdId>();
+  for (const [code, state, nextStep] of DISK_FAULTS) {
+    for (const { osd, host, path, detail } of faults.filter((fault) => fault.code === code)) {
+      if (osd === undefined || seen.has(osd) || !map.osds.has(osd)) continue;
+      const own = faults.filter(
+        (each) => each.osd === osd || (path && each.path === path && each.host === host),
+      );
+      const osds = [...new Set(own.flatMap((each) => each.osd ?? []))];
+      for (const each of osds) seen.add(each);
+      const disk = path ? `Disk ${path}` : `The disk of osd.${osd}`;
+      const isNamed = path && osds.length === 1 && /^[\w./-]+$/.test(path);
+      yield {
+        id: `osd:${osd}`,
+        headline: `${disk} in ${map.osds.get(osd)?.host} ${state}`,
+        details: detail ? [detail] : [],
+        nextStep,
+        command: `kelp disk replace ${isNamed ? `${host}:${path}` : `osd.${osd}`}`,
+        codes: [...new Set(own.map(({ code }) => code))].filter((code) => code !== "OSD_DOWN"),
+        osds,
+      };
+    }
+  }
+}
+
+/** The hosts explain a check of monitors or servers only if all of its faults are on them. */
+function findHosts(facts: Facts, previous: Previous, down: readonly OsdId[]): Outage[] {
+  const { map, agents, isLocal, restart } = facts;
+  const hostOf = (osd: OsdId) => map.osds.get(osd)?.host ?? "";
+  const faults = facts.faults.filter(({ osd }) => osd === undefined);
+  const running = new Set([...map.osds.values()].flatMap(({ up, host }) => (up ? host : [])));
+  const suspects = [
+    ...map.maintenance,
+    ...down.map(hostOf),
+    ...faults.flatMap(({ host }) => host ?? []),
+  ];
+  const outages = new Map<string | undefined, Outage>();
+  for (const host of new Set(suspects)) {
+    const [id, osds] = [`host:${host}`, down.filter((osd) => hostOf(osd) === host)];
+    const before = previous.get(id);
+    // Without an agent, the failure of a host's only OSD may as well be that of its disk.
+    const isSilent = agents.has(host) ? !agents.get(host) : !isLocal && osds.length > 1;
+    if (map.maintenance.has(host)) outages.set(host, { id, osds, ...describeMaintenance(host) });
+    else if (isSilent && !running.has(host))
+      outages.set(host, { id, osds, ...describeDownHost(host) });
+    else if (before && (!before.isRepaired || ageOf(before, facts) < SETTLING_MS))
+      outages.set(host, { ...toRepaired(facts, before), osds });
+  }
+  if (restart && !outages.has(restart.host)) {
+    const osds = down.filter((osd) => `osd.${osd}` === restart.daemon);
+    const text = { headline: `Restarting ${restart.daemon}`, nextStep: NO_ACTION };
+    outages.set(restart.host, { id: "restart", osds, isExpected: true, ...text });
+  }
+  const elsewhere = faults.filter(({ host }) => !outages.has(host)).map(({ code }) => code);
+  return [...outages].map(([host, outage]) => {
+    const here = faults.filter((fault) => fault.host === host).map(({ code }) => code);
+    const codes = new Set([...(outage.codes ?? []), ...here]);
+    return { ...outage, codes: [...codes].filter((code) => !elsewhere.includes(code)) };
+  });
+}
+
+const describeMaintenance = (host: string) => ({
+  headline: `Host ${host} is in maintenance`,
+  nextStep: "When the work is done and the host is running, end the maintenance.",
+  command: `kelp host maintenance exit ${host}`,
+  codes: ["HOST_IN_MAINTENANCE"],
+  isExpected: true,
+});
+
+const describeDownHost = (host: string) => ({
+  headline: `Host ${host} is down`,
+  nextStep: `Check its power and network, and start it. If it is beyond repair, add another host and see "kelp host rm --help".`,
+  codes: ["OSD_HOST_DOWN"],
+});
+
+function describeDownOsd({ map, faults, agents, isLocal }: Facts, osd: OsdId): Outage {
+  const { host = "" } = map.osds.get(osd) ?? {};
+  const { code = "OSD_DOWN", detail } = faults.find((fault) => fault.osd === osd) ?? {};
+  const headline = `osd.${osd} on ${host} is down`;
+  const outage = {
+    id: `osd:${osd}`,
+    headline,
+    details: detail ? [detail] : [],
+    codes: [code],
+    osds: [osd],
+  };
+  if (code === "OSD_UNREACHABLE") return { ...outage, nextStep: "Check firewalls and routes." };
+  if (isLocal || agents.has(host))
+    return {
+      ...outage,
+      nextStep: `Start it, or retire it with "kelp disk rm osd.${osd}".`,
+      command: `kelp osd start ${osd}`,
+    };
+  const nextStep = "Start its pod or process. If its log says STORE_FAILED, replace the disk.";
+  return { ...outage, nextStep, command: `kelp disk replace osd.${osd}` };
+}
+
+function toCause(facts: Facts, { osds, ...outage }: Outage, before?: Cause): Cause {
+  const { map, markOuts, wallMs } = facts;
+  const { details = [], codes = [], isExpected = false, isRepaired = false } = outage;
+  const down = osds.filter((osd) => !map.osds.get(osd)?.up);
+  const isRebuilt = down.every((osd) => map.rebuiltOsds.has(osd));
+  const isStillRecovering = before?.consequences[0] && isRecovering(facts);
+  const affectsData = !isRebuilt || isExpected || isRepaired || isStillRecovering;
+  const { dueInMs, obstacle } = markOuts.find(({ osd }) => down.includes(osd)) ?? {};
+  let activity = down.length > 0 && isRebuilt ? "Its data is rebuilt on other disks." : undefined;
+  if (obstacle) activity = `Kelp is not rebuilding its data, because ${obstacle}.`;
+  else if (dueInMs !== undefined)
+    activity = `Unless it returns, rebuilding starts within ${formatCountdown(dueInMs, 60_000)}.`;
+  return {
+    ...outage,
+    headline: toLogText(outage.headline, MAX_TEXT_LENGTH),
+    details: details.map((text) => toLogText(text, MAX_TEXT_LENGTH)),
+    activity,
+    command: outage.command?.match(SHELL_SAFE_COMMAND)?.[0],
+    codes,
+    consequences: affectsData ? listConsequences(facts, before) : [],
+    isExpected,
+    isRepaired,
+    sinceMs: before?.isRepaired === isRepaired ? before.sinceMs : wallMs,
+  };
+}
+
+/** A side effect counts only if it begins during the outage. Jobs fail only on unavailable data. */
+function listConsequences({ codes }: Facts, before: Cause | undefined): string[] {
+  const isBlocked = codes.includes("PG_AVAILABILITY") || codes.includes("PG_READ_ONLY");
+  const effects = [...SIDE_EFFECTS, ...codesOf("jobs"), "FS_FAILED", "SLOW_OPS"].filter((code) =>
+    codes.includes(code)
+      ? before?.consequences.includes(code)
+      : isBlocked || SIDE_EFFECTS.includes(code),
+  );
+  return [...OUTAGE_CODES, ...effects];
+}
+
+/** A repaired cause explains the remaining recovery, unless a current cause does. */
+function findRepaired(facts: Facts, previous: Previous, current: readonly Cause[]): Cause[] {
+  if (current.some(({ consequences, isRepaired }) => consequences[0] && !isRepaired)) return [];
+  const taken = current.flatMap(({ codes }) => codes);
+  return [...previous.values()].flatMap((before) => {
+    if (current.some(({ id }) => id === before.id)) return [];
+    const cause = toRepaired(facts, before);
+    const ageMs = ageOf(cause, facts);
+    const hasChecks = before.consequences.some((code) => facts.codes.includes(code));
+    const isHealing = isRecovering(facts) && !facts.codes.includes("RECOVERY_BLOCKED");
+    if (ageMs >= (hasChecks ? SETTLING_MS : REPORTING_MS) && !isHealing) return [];
+    const codes = cause.codes.filter((code) => ageMs < REPORTING_MS && !taken.includes(code));
+    return { ...cause, codes };
+  });
+}
+
+function toRepaired(facts: Facts, before: Cause): Cause {
+  const [kind, name] = before.id.split(":");
+  const subject = name === undefined ? "some daemons" : kind === "osd" ? `osd.${name}` : name;
+  return {
+    ...before,
+    headline: `Recovering from the outage of ${subject}`,
+    details: [],
+    activity: undefined,
+    nextStep: NO_ACTION,
+    command: undefined,
+    consequences: listConsequences(facts, before),
+    isRepaired: true,
+    sinceMs: before.isRepaired ? before.sinceMs : facts.wallMs,
+  };
+}

@@ -1,0 +1,185 @@
+/**
+ * Groups health checks into incidents (invariant C29). A check belongs to the causes that the active
+ * controller has found for it, or else to the incident of its topic or code.
+ */
+import type { ClusterStatus, HealthCheck } from "../../cluster/message/query.ts";
+import {
+  bool,
+  f64,
+  list,
+  oneOf,
+  optional,
+  record,
+  str,
+  type TypeOf,
+} from "../../cluster/wire/codec.ts";
+import { versioned } from "../../cluster/wire/versioned.ts";
+import { HEALTH_CODES, TOPICS } from "../../controller/health/health-codes.ts";
+import { formatEstimate } from "./recovery.ts";
+
+const textList = list(str, { max: 128 });
+const CAUSE_FIELDS = {
+  /** Stable for as long as the cause lasts, such as "osd:3", "host:host2" or "capacity". */
+  id: str,
+  headline: str,
+  details: textList,
+  activity: optional(str),
+  nextStep: str,
+  command: optional(str),
+  codes: textList,
+  /** Maintenance, a rolling restart or rebalancing, while all data is available. */
+  isExpected: bool,
+};
+
+const severity = oneOf("HEALTH_WARN", "HEALTH_ERR");
+export const incidentCodec = record({ ...CAUSE_FIELDS, severity, safety: str, isMuted: bool });
+export type Incident = TypeOf<typeof incidentCodec>;
+
+const cause = record({
+  ...CAUSE_FIELDS,
+  /** Codes that follow from the cause, whereas `codes` report the cause itself. */
+  consequences: textList,
+  /** A repaired cause is shown only while it still explains a check. */
+  isRepaired: bool,
+  /** The wall-clock time at which the cause began, or was repaired. */
+  sinceMs: optional(f64),
+});
+export type Cause = TypeOf<typeof cause>;
+
+const findings = record({
+  /** The election znode of the controller that wrote the record. */
+  term: str,
+  causes: list(cause, { max: 64 }),
+  /** The OSDs that are up although their disk has failed. Their PGs still count their copies. */
+  disklessCount: f64,
+  /** What uses the space, if it is running out. */
+  usage: textList,
+});
+export const findingsRecord = versioned(1, findings);
+export type Findings = TypeOf<typeof findings>;
+
+type Status = Pick<ClusterStatus, "health"> & Partial<ClusterStatus>;
+
+const KNOWN_CODES = new Map(Object.entries(HEALTH_CODES));
+export const codesOf = (...topics: (keyof typeof TOPICS)[]): string[] =>
+  [...KNOWN_CODES].flatMap(([code, { topic }]) => (topic && topics.includes(topic) ? code : []));
+
+export const RECOVERY_CODES = codesOf("recovery");
+export const OUTAGE_CODES = codesOf("osds", "recovery");
+export const DISKLESS_CODES = ["DISK_FAILED", "DISK_UNMOUNTED"];
+const DOUBT_CODES = [...codesOf("corruption"), "OBJECT_UNFOUND", "PG_UNVERIFIED"];
+const CONSEQUENCES = new Map<string, readonly string[]>([
+  ...DISKLESS_CODES.map((code) => [code, OUTAGE_CODES] as const),
+  ["OSD_FULL", ["POOL_FULL", "OBJECT_MISPLACED", ...codesOf("jobs")]],
+  ["OSD_BACKFILLFULL", ["OBJECT_MISPLACED"]],
+]);
+export const NO_ACTION = "No action is needed.";
+
+/** An older or newly elected controller has no `findings`. The most urgent incident comes first. */
+export function groupIncidents(status: Status, findings?: Findings): Incident[] {
+  const { checks } = status.health;
+  const causes = [...(findings?.causes ?? [])];
+  const explains = ({ codes, consequences }: Cause, { code }: HealthCheck) =>
+    codes.includes(code) || consequences.includes(code);
+  // A check of the data is the least likely to be a cause.
+  const rankCheck = ({ code, isMuted }: HealthCheck) =>
+    RECOVERY_CODES.includes(code) ? 2 : Number(isMuted);
+  const sorted = checks.toSorted((left, right) => rankCheck(left) - rankCheck(right));
+  for (const check of sorted) {
+    const unexplained = sorted.filter((each) => !causes.some((cause) => explains(cause, each)));
+    if (unexplained.includes(check)) causes.push(inferCause(check, unexplained));
+  }
+  const diskless = checks.filter(({ code }) => DISKLESS_CODES.includes(code));
+  const disklessCount = findings?.disklessCount ?? diskless.reduce((n, { count }) => n + count, 0);
+  const safety = describeSafety(status, disklessCount);
+  const incidents = causes.flatMap((cause) => {
+    const explained = checks.filter((check) => explains(cause, check));
+    if (cause.isRepaired && explained.length === 0) return [];
+    const usage = cause.id === "capacity" ? (findings?.usage ?? []) : [];
+    const details = [...cause.details, ...usage];
+    return { ...buildIncident(cause, explained, status), details, safety };
+  });
+  const rank = ({ isMuted, isExpected, severity }: Incident) =>
+    isMuted ? 3 : isExpected ? 2 : Number(severity === "HEALTH_WARN");
+  return incidents.sort((left, right) => rank(left) - rank(right));
+}
+
+/** Takes a check as the cause of the unexplained checks of its topic. */
+function inferCause(check: HealthCheck, unexplained: readonly HealthCheck[]): Cause {
+  const { code, summary, explanation, command } = check;
+  const { headline = summary, topic } = KNOWN_CODES.get(code) ?? {};
+  const own = topic ? unexplained.filter((each) => codesOf(topic).includes(each.code)) : [check];
+  const isStarting = code === "PG_AVAILABILITY" && check.severity === "HEALTH_WARN";
+  const isExpected = isStarting || code === "OBJECT_MISPLACED";
+  const step = (topic && TOPICS[topic]) ?? explanation;
+  return {
+    id: topic ?? code.toLowerCase(),
+    headline: isStarting ? "The disks have not all reported yet" : headline,
+    details: topic === "recovery" ? [] : own.map((each) => each.details[0] ?? each.summary),
+    ...(isExpected
+      ? { nextStep: NO_ACTION }
+      : { nextStep: step, command: topic === "capacity" ? "kelp disk add HOST:PATH" : command }),
+    codes: own.map((each) => each.code),
+    consequences: topic === "osds" ? OUTAGE_CODES : (CONSEQUENCES.get(code) ?? []),
+    isExpected,
+    isRepaired: false,
+  };
+}
+
+function buildIncident(cause: Cause, checks: readonly HealthCheck[], { progress }: Status) {
+  const { id, headline, nextStep, command } = cause;
+  const find = (wanted: string) => checks.find(({ code }) => code === wanted);
+  const errors = checks.filter(({ severity }) => severity === "HEALTH_ERR");
+  const own = checks.filter(({ code }) => cause.codes.includes(code));
+  const decisive = own.length > 0 ? [...own, ...errors] : checks;
+  const isExpected = cause.isExpected && errors.length === 0 && !find("OBJECT_UNFOUND");
+  const [obstacle] = find("RECOVERY_BLOCKED")?.details ?? [];
+  const { etaMs } = progress?.find(({ finishedAgoMs }) => finishedAgoMs === undefined) ?? {};
+  const work = find("PG_DEGRADED") ? "Rebuilding" : find("OBJECT_MISPLACED") && "Moving data";
+  const timeLeft = etaMs === undefined ? "" : `, about ${formatEstimate(etaMs)} left`;
+  const activity = cause.activity ?? (work && `${work}${timeLeft}.`);
+  return {
+    id,
+    severity: errors.length > 0 ? "HEALTH_ERR" : "HEALTH_WARN",
+    headline,
+    activity: obstacle && !isExpected ? `Kelp cannot rebuild: ${obstacle}.` : activity,
+    nextStep: nextStep === NO_ACTION && errors.length > 0 ? TOPICS.recovery : nextStep,
+    command: command ?? errors[0]?.command,
+    codes: checks.map(({ code }) => code),
+    isMuted: decisive.length > 0 && decisive.every(({ isMuted }) => isMuted),
+    isExpected,
+  } as const;
+}
+
+/** The tolerance is known only while every PG has reported its copies (invariant C23). */
+function describeSafety({ health, tolerance }: Status, disklessCount: number): string {
+  const find = (...codes: string[]) => health.checks.find(({ code }) => codes.includes(code));
+  if (find(...codesOf("loss"))) return "Some data is damaged or lost.";
+  if (find("PG_AVAILABILITY")?.severity === "HEALTH_ERR")
+    return "Some data is unavailable, and may exist only on disks that are down. Erase none of them.";
+  const spareDisks = (tolerance?.data.disks ?? -1) - disklessCount;
+  if (spareDisks < 0 || find(...DOUBT_CODES)) return "It is not known whether all data is intact.";
+  const risk = spareDisks === 0 ? ", but the next disk failure could lose some" : "";
+  return `No data is lost${risk}.${find("PG_READ_ONLY") ? " Some writes are rejected." : ""}`;
+}
+
+export function quorumIncident(details: readonly string[]): Incident {
+  return {
+    id: "quorum",
+    severity: "HEALTH_ERR",
+    headline: "Too few of the servers that manage the cluster are reachable",
+    details,
+    safety: "The state of the data is unknown. S3 requests fail after five minutes.",
+    nextStep: "Start the hosts that are down, or repair their network. Do not restart the others.",
+    command: "kelp monitor ls",
+    codes: [],
+    isMuted: false,
+    isExpected: false,
+  };
+}
+
+/** Returns the paragraphs between an incident's headline and its command. */
+export function describeIncident({ details, safety, activity, nextStep }: Incident): string[] {
+  const step = nextStep === NO_ACTION ? nextStep : `Next: ${nextStep}`;
+  return [...details, activity ? `${safety} ${activity}` : safety, step];
+}
