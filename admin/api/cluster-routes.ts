@@ -13,7 +13,7 @@ import { changeMap } from "../operations/cluster.ts";
 import { runDemoAction } from "../operations/demo.ts";
 import { readHealth } from "../operations/incidents.ts";
 import { previewOperation, runOperation } from "../operations/operation.ts";
-import { addOsd, controlOsd, requireOsd } from "../operations/osds.ts";
+import { addOsd, controlOsd, removeOsd, requireOsd } from "../operations/osds.ts";
 import { replaceOsd } from "../operations/replace-osd.ts";
 import { incidentCodec } from "../view/incidents.ts";
 import { json } from "../view/json-schema.ts";
@@ -118,8 +118,26 @@ export const CLUSTER_ROUTES = {
       return await context.preview({ commands, force: true });
     },
   }),
+  "POST /previews/removed-osd/:osd": defineRoute({
+    summary: "Predict the effect of draining and removing an OSD",
+    input: { osd: osdParameter },
+    output: views.impactView,
+    async handle(input, { context, contextOf, request }) {
+      const { osd } = requireOsd(await context.map(), Number(input.osd));
+      return await previewOperation(contextOf(request), removeOsd, { osd, drain: true });
+    },
+  }),
   "POST /demo": serve(runDemoAction, { options: AGENT_ROUTE }),
   "POST /osds": serve(addOsd, { options: AGENT_ROUTE }),
+  "DELETE /osds/:osd": defineRoute({
+    ...describeOperation(removeOsd),
+    options: AGENT_ROUTE,
+    input: { osd: osdParameter },
+    async handle(input, { context, contextOf, request }) {
+      const { osd } = requireOsd(await context.map(), Number(input.osd));
+      return await runOperation(contextOf(request), removeOsd, { osd });
+    },
+  }),
   "POST /osds/:osd/replace": defineRoute({
     ...describeOperation(replaceOsd),
     options: AGENT_ROUTE,

@@ -137,14 +137,14 @@ async function describeSession(
   const { name, id, tenant, displayName } = caller.user;
   const endpoint = context.endpoint.current;
   const [gateway] = listUrls(context.gateways, host);
+  const agents = [...context.agents.daemons];
+  // The agent of a joined host has the host's name as its UUID.
+  const hasJoinedHosts = agents.some(([name, { uuid }]) => name === uuid);
   return {
     user: { name, id, tenant, displayName, role: caller.role },
     s3Url: gateway && (endpoint ? s3UrlOf(endpoint) : gateway.url),
     dashboards: listUrls(context.dashboards, host),
-    canManageOsds: caller.role === "admin" && context.agents.daemons.size > 0,
-    // The agent of a joined host has the host's name as its UUID.
-    ...([...context.agents.daemons].some(([name, { uuid }]) => name === uuid) && {
-      needsDisk: true,
-    }),
+    canManageOsds: caller.role === "admin" && agents.length > 0,
+    ...(agents.length > 0 && (hasJoinedHosts ? { needsDisk: true } : { isLocal: true })),
   };
 }

@@ -30,7 +30,10 @@ export const listDisks = defineOperation({
     const unknown = { role: "data", path: "", state: "unknown", isSystemDisk: false, drives: [] };
     for (const [osd, { host }] of map.osds)
       if (!reported.has(osd)) disks.push({ osd, host, ...unknown });
-    return disks.sort((left, right) => left.osd - right.osd);
+    const slow = new Set<number>(map.slowOsds);
+    return disks
+      .map((disk) => (slow.has(disk.osd) ? { ...disk, isSlow: true } : disk))
+      .sort((left, right) => left.osd - right.osd);
   },
   audit: "read-only",
 });

@@ -107,10 +107,10 @@ type RemovalOptions = Partial<Record<"drain" | "reduceRedundancy", boolean | und
 /** Can be repeated after an interruption. Nothing is deleted until the OSD is safe to destroy. */
 export const removeOsd = defineOperation({
   name: "osd.remove",
-  summary: "Permanently remove an OSD",
-  allow: [],
+  summary: "Permanently remove an OSD on which no data depends",
+  allow: ["apiAdmin"],
   input: { osd: json.fromCodec(osdIdCodec), drain: optionalFlag, reduceRedundancy: optionalFlag },
-  output: "internal",
+  output: osdResultView,
   run: async (context, { osd, ...options }) => ({ osd, text: await remove(context, osd, options) }),
   dryRun: (context, { osd, ...options }) => previewRemoval(context, osd, options),
   audit: ({ osd }) => `removed osd.${osd}`,

@@ -292,6 +292,7 @@ export const sessionView = share(
     s3Url: json.optional(json.string({ description: "Omitted if no gateway is running." })),
     dashboards: json.array(json.object({ name: text, url: text })),
     canManageOsds: json.boolean({ description: "Whether an agent can start and stop OSDs." }),
+    isLocal: json.optional(json.boolean({ description: "Whether kelp up runs the cluster." })),
     needsDisk: json.optional(
       json.boolean({
         description: "Whether a new OSD needs a host and a disk, as it does outside kelp up.",
@@ -340,6 +341,7 @@ export const diskView = json.object({
   }),
   smart: json.optional(json.string({ description: "passed, or the problem." })),
   isSystemDisk: json.boolean(),
+  isSlow: json.optional(json.boolean({ description: "Whether its OSD is marked slow." })),
   drives: json.array(json.object({ device: text, model: text, serial: text })),
 });
 export type DiskView = View<typeof diskView>;

@@ -116,10 +116,12 @@ export async function signOut(): Promise<void> {
   location.reload();
 }
 
-/** Returns the error's message as a sentence. The cluster's messages start in lower case. */
+/** Returns the error's message as sentences. The cluster's messages start in lower case. */
 export function describeError(error: unknown): string {
   const text = error instanceof Error ? error.message : String(error);
-  return `${capitalize(text)}${/[.?]$/.test(text) ? "" : "."}`;
+  // A hint follows its message on a new line.
+  const sentences = text.split("\n").map((line) => (/[^.?:]$/.test(line) ? `${line}.` : line));
+  return capitalize(sentences.join(" "));
 }
 
 /** Leaves identifiers such as osd.3 unchanged. */

@@ -3,12 +3,29 @@ import { Store } from "./store.ts";
 
 export interface Route {
   readonly page: string;
-  /** The decoded path segment after the page, or "". */
+  /** The decoded path after the page, or "". */
   readonly item: string;
   readonly query: URLSearchParams;
 }
 
-function parseRoute(): Route {
+/** The routes of earlier versions, for bookmarks. The first matching prefix applies. */
+const MOVED_ROUTES = [
+  ["#/account", "#/users?view=keys"],
+  ["#/configuration", "#/settings/advanced"],
+  ["#/doctor", "#/overview"],
+  ["#/encryption", "#/settings"],
+  ["#/history", "#/settings/history"],
+  ["#/hosts", "#/cluster/hosts"],
+  ["#/monitors/znodes", "#/settings/znodes"],
+  ["#/monitors", "#/cluster/hosts"],
+  ["#/off-site", "#/backup"],
+  ["#/pools", "#/settings/pools"],
+  ["#/webhooks", "#/settings"],
+] as const;
+
+function resolveRoute(): Route {
+  const [from, to] = MOVED_ROUTES.find(([prefix]) => location.hash.startsWith(prefix)) ?? [];
+  if (from) history.replaceState(null, "", to + location.hash.slice(from.length));
   const [, page = "", item = "", query] =
     /^#\/([^/?]*)(?:\/([^?]*))?(\?.*)?$/.exec(location.hash) ?? [];
   // Unlike decodeURIComponent, URLSearchParams does not throw for a malformed escape.
@@ -16,8 +33,8 @@ function parseRoute(): Route {
   return { page, item: decoded, query: new URLSearchParams(query) };
 }
 
-export const route = new Store(parseRoute());
-addEventListener("hashchange", () => route.set(parseRoute()));
+export const route = new Store(resolveRoute());
+addEventListener("hashchange", () => route.set(resolveRoute()));
 
 /** Omits query parameters that are undefined or empty. */
 export function linkTo(

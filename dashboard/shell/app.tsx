@@ -1,6 +1,7 @@
 /** The frame around the pages: signing in, navigation and the theme. */
-import { LogOut, Menu as MenuIcon, SearchX, SunMoon } from "lucide";
-import { type ComponentChildren, Fragment } from "preact";
+
+import { LogOut, Menu as MenuIcon, SunMoon } from "lucide";
+import type { ComponentChildren } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 import type { SessionView } from "../../admin/view/schemas.ts";
 import {
@@ -17,12 +18,12 @@ import {
 import { followCluster, live, staleness } from "../client/live.ts";
 import { linkTo, type Route, route } from "../client/route.ts";
 import { useStore } from "../client/store.ts";
-import { useQuery } from "../client/use-query.ts";
 import { Button, Field, Icon, useInput } from "../ui/controls.tsx";
 import { HEALTH } from "../ui/health.ts";
-import { Badge, Empty, Loaded, Loading, Notice, Page } from "../ui/layout.tsx";
+import { Badge, Loading, Notice } from "../ui/layout.tsx";
 import { Dialog, OverlayHost, showError, useSubmit } from "../ui/overlays.tsx";
-import { PAGE_GROUPS, type PageEntry } from "./pages.ts";
+import { LazyView, NotFound } from "../ui/views.tsx";
+import { PAGES, type PageEntry } from "./pages.ts";
 import { StaleBanner } from "./stale-banner.tsx";
 import "./shell.css";
 
@@ -84,9 +85,7 @@ async function startSession(current: Route): Promise<unknown> {
 
 function Frame({ user, isSignedIn }: { user: User; isSignedIn: boolean }) {
   const { page } = useStore(route);
-  const pages = Object.values(PAGE_GROUPS)
-    .flat()
-    .filter(({ isForAllUsers }) => user.role !== "user" || isForAllUsers);
+  const pages = PAGES.filter(({ userLabel }) => user.role !== "user" || userLabel);
   const entry = page === "" ? pages[0] : pages.find(({ id }) => id === page);
   const main = useRef<HTMLElement>(null);
   useEffect(() => (isSignedIn ? followCluster() : undefined), [isSignedIn]);
@@ -101,7 +100,7 @@ function Frame({ user, isSignedIn }: { user: User; isSignedIn: boolean }) {
         {entry === undefined ? (
           <NotFound />
         ) : (
-          <LazyPage key={`${user.id} ${user.role}`} entry={entry} />
+          <LazyView key={`${user.id} ${user.role}`} view={entry} />
         )}
       </main>
       <OverlayHost />
@@ -139,23 +138,16 @@ function Sidebar(props: {
         />
       </div>
       <nav aria-label="Pages">
-        {Object.entries(PAGE_GROUPS).map(([heading, entries]) => (
-          <Fragment key={heading}>
-            {user.role !== "user" && <small>{heading}</small>}
-            {entries
-              .filter((entry) => pages.includes(entry))
-              .map((entry) => (
-                <a
-                  key={entry.id}
-                  href={linkTo(entry.id)}
-                  aria-current={entry === current ? "page" : undefined}
-                  onClick={() => setOpen(false)}
-                >
-                  <Icon of={entry.icon} />
-                  {entry.title}
-                </a>
-              ))}
-          </Fragment>
+        {pages.map((entry) => (
+          <a
+            key={entry.id}
+            href={linkTo(entry.id)}
+            aria-current={entry === current ? "page" : undefined}
+            onClick={() => setOpen(false)}
+          >
+            <Icon of={entry.icon} />
+            {user.role === "user" ? entry.userLabel : entry.label}
+          </a>
         ))}
       </nav>
       <div class="account">
@@ -180,22 +172,6 @@ function HealthBadge() {
   if (useStore(staleness) !== undefined) return <Badge>Stale</Badge>;
   return status === undefined ? null : (
     <Badge tone={HEALTH[status].tone}>{HEALTH[status].label}</Badge>
-  );
-}
-
-function LazyPage({ entry }: { entry: PageEntry }) {
-  const query = useQuery(entry.id, async () => ({ Content: await entry.load() }));
-  // Browsers remember that a module failed to load, so only reloading the document retries it.
-  const withReload = { ...query, reload: () => location.reload() };
-  return <Loaded query={withReload}>{({ Content }) => <Content />}</Loaded>;
-}
-
-function NotFound() {
-  const description = "It does not exist, or only admins can open it.";
-  return (
-    <Page title="Not found">
-      <Empty icon={SearchX} title="This page is not available" description={description} />
-    </Page>
   );
 }
 

@@ -27,7 +27,8 @@ export function StaleBanner() {
     const timer = setInterval(() => {
       void findOtherDashboard().then((found) => {
         setOther(found);
-        if (found !== undefined && canLeave()) location.assign(linkToDashboard(found.url));
+        if (found && sharesSession(found.url) && canLeave())
+          location.assign(linkToDashboard(found.url));
       });
     }, FAILOVER_DELAY_MS);
     return () => clearInterval(timer);
@@ -48,11 +49,15 @@ export function StaleBanner() {
   );
 }
 
+/** Under another host name, the user would have to sign in again. */
+function sharesSession(url: string): boolean {
+  return new URL(url).hostname === location.hostname;
+}
+
 /** Another port of this host gets the same cookie, but has its own local storage. */
 function linkToDashboard(url: string): string {
-  const { hostname, hash } = location;
-  const isSameHost = new URL(url).hostname === hostname;
-  return `${url}/${isSameHost ? linkTo("resume", readSessionSecret(), { hash }) : hash}`;
+  const { hash } = location;
+  return `${url}/${sharesSession(url) ? linkTo("resume", readSessionSecret(), { hash }) : hash}`;
 }
 
 /** Returns another dashboard that responds, unless this one does. */

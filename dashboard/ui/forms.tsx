@@ -96,7 +96,7 @@ export function useTargetFields(initial: string) {
   const remote = selected.value || remotes.data?.[0]?.name;
   const fields = (
     <>
-      <Field label="Remote" hint="Add remotes on the Off-site page.">
+      <Field label="Remote" hint="Add remotes on the Backup page.">
         <select required {...selected} value={remote}>
           {remotes.data?.map(({ name }) => (
             <option key={name}>{name}</option>

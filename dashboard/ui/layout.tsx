@@ -16,7 +16,8 @@ interface SectionProps {
   readonly children?: ComponentChildren;
 }
 
-export function Page({ title, description, actions, children }: SectionProps) {
+export function Page(props: SectionProps & { tabs?: ComponentChildren }) {
+  const { title, description, tabs, actions, children } = props;
   useEffect(() => {
     document.title = `${title} · Kelp`;
   }, [title]);
@@ -27,6 +28,7 @@ export function Page({ title, description, actions, children }: SectionProps) {
           <h1>{title}</h1>
           {description && <div class="muted">{description}</div>}
         </div>
+        {tabs}
         {actions && <div class="row">{actions}</div>}
       </header>
       {children}

@@ -879,6 +879,9 @@ components:
         canManageOsds:
           type: boolean
           description: Whether an agent can start and stop OSDs.
+        isLocal:
+          type: boolean
+          description: Whether kelp up runs the cluster.
         needsDisk:
           type: boolean
           description: Whether a new OSD needs a host and a disk, as it does outside kelp
@@ -3470,6 +3473,9 @@ paths:
                       description: passed, or the problem.
                     isSystemDisk:
                       type: boolean
+                    isSlow:
+                      type: boolean
+                      description: Whether its OSD is marked slow.
                     drives:
                       type: array
                       items:
@@ -8984,6 +8990,31 @@ paths:
             application/json:
               schema:
                 $ref: "#/components/schemas/Failure"
+  /v1/previews/removed-osd/{osd}:
+    post:
+      summary: Predict the effect of draining and removing an OSD
+      parameters:
+        - schema:
+            type: string
+            pattern: ^[0-9]{1,15}$
+          in: path
+          name: osd
+          required: true
+          description: OSD ID.
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Impact"
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
   /v1/demo:
     post:
       summary: Under kelp up, kill, start or add an OSD, or start or stop the demo load
@@ -9009,6 +9040,41 @@ paths:
                   minimum: 0
                   maximum: 9007199254740991
       x-operation: demo.run
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: object
+                required:
+                  - text
+                properties:
+                  osd:
+                    type: integer
+                    minimum: 0
+                    maximum: 9007199254740991
+                  text:
+                    type: string
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/osds/{osd}:
+    delete:
+      summary: Permanently remove an OSD on which no data depends
+      parameters:
+        - schema:
+            type: string
+            pattern: ^[0-9]{1,15}$
+          in: path
+          name: osd
+          required: true
+          description: OSD ID.
+      x-operation: osd.remove
       x-audience: admin
       responses:
         "200":

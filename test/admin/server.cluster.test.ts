@@ -297,6 +297,7 @@ test.each([
   ["POST", "/v1/commands", { type: "osdOut", osds: [2 ** 31] }, 400, "INVALID"],
   ["POST", "/v1/commands", { type: "osdOut", osds: [7] }, 409, "NOT_FOUND"],
   ["POST", "/v1/osds/7/kill", undefined, 404, "NOT_FOUND"],
+  ["DELETE", "/v1/osds/7", undefined, 404, "NOT_FOUND"],
   ["POST", "/v1/osds", { host: "default" }, 409, "Rejected"],
   ["POST", "/v1/s3/presigned-urls", { method: "GET", query: { "a\n": 1 } }, 400, "INVALID"],
   ["PUT", "/v1/config/controller/down-out-interval", { text: "soon" }, 400, "INVALID"],

@@ -41,7 +41,7 @@ describeInBrowser("the administration pages", () => {
 
   test("lists and removes a webhook", async () => {
     await cluster.kelp("webhook", "add", "thumbnails", "https://example.com/a", "--allow", "*");
-    const page = await open("#/webhooks");
+    const page = await open("#/settings");
     await row(page, "arn:aws:sns:::thumbnails").waitFor();
     await expectPresentable(page, "webhooks");
     await button(page, "Remove thumbnails").click();
@@ -173,9 +173,13 @@ describeInBrowser("the administration pages", () => {
     const pages = await page.evaluate<string[]>(
       '[...document.querySelectorAll("nav a")].map(({ hash }) => hash)',
     );
-    expect(pages).toContain("#/pools");
+    expect(pages).toContain("#/settings");
+    expect(pages.length).toBeLessThanOrEqual(10);
     const details = [
       "#/users/viewer",
+      "#/users?view=keys",
+      "#/cluster/hosts",
+      ...["pools", "history", "advanced"].map((tab) => `#/settings/${tab}`),
       ...["", "sharing", "settings"].map((view) => `#/buckets/viewed?view=${view}`),
     ];
     // Placement only simulates its changes. A refused request would be a console error.
@@ -198,7 +202,9 @@ describeInBrowser("the administration pages", () => {
   });
 
   test("creates, changes and deletes a pool", async () => {
-    const page = await open("#/pools", { expectedErrors: /status of 409.*\/previews\/command/ });
+    const page = await open("#/settings/pools", {
+      expectedErrors: /status of 409.*\/previews\/command/,
+    });
     const dialog = dialogOf(page);
     await button(page, "Create pool").click();
     await dialog.getByLabel("Name").fill("scratch");
@@ -253,13 +259,14 @@ describeInBrowser("the administration pages", () => {
   });
 
   test("shows the quorum and browses znodes", async () => {
-    const page = await open("#/monitors", { expectedErrors: /status of 404.*\/v1\/znodes/ });
+    const page = await open("#/cluster/hosts", { expectedErrors: /status of 404.*\/v1\/znodes/ });
     await row(page, cluster.info.zookeeper).getByText("Leader").waitFor();
-    await row(page, "mon.1").getByText("Active controller").waitFor();
+    await page.getByText("controller.mon.1").waitFor();
     await expectPresentable(page, "monitors");
 
     await cluster.kelp("config", "set", "osd.1", "slow-operation", "7s");
-    for (const name of ["Znodes", "kelp", "config", "osd.1", "slow-operation"]) {
+    await page.getByRole("link", { name: "Settings" }).click();
+    for (const name of ["Advanced", "Browse znodes", "kelp", "config", "osd.1", "slow-operation"]) {
       await link(page, name).click();
     }
     await page.reload();
@@ -275,12 +282,14 @@ describeInBrowser("the administration pages", () => {
     await link(page, "cluster").click();
     await page.getByText("binary").waitFor();
     await expectPresentable(page, "znode");
-    await page.evaluate('location.hash = "#/monitors/znodes?path=/kelp/missing"');
+    await page.evaluate('location.hash = "#/settings/znodes?path=/kelp/missing"');
     await alertOf(page, "/kelp/missing does not exist").waitFor();
   });
 
   test("sets and resets a setting", async () => {
-    const page = await open("#/configuration", { expectedErrors: /status of 400.*\/v1\/config/ });
+    const page = await open("#/settings/advanced", {
+      expectedErrors: /status of 400.*\/v1\/config/,
+    });
     const dialog = dialogOf(page);
     const effective = (who: string) => json("config", "get", who, "backfills-max");
     const edit = button(page, "Edit backfills-max for all OSDs");
@@ -312,7 +321,7 @@ describeInBrowser("the administration pages", () => {
   });
 
   test("creates, rotates and disables a master key", async () => {
-    const page = await open("#/encryption");
+    const page = await open("#/settings");
     await page.getByText("No master keys").waitFor();
     await button(page, "Create key").click();
     await dialogOf(page).getByLabel("Key name").fill("acme:invoices");
@@ -329,13 +338,16 @@ describeInBrowser("the administration pages", () => {
   });
 
   test("shows a map change as it happens, and undoes it", async () => {
-    const page = await open("#/history");
+    const page = await open("#/settings/history");
     await page.getByRole("table").waitFor();
     const { epoch } = await json("osd", "reweight", "1", "0.5");
     await button(page, `Undo epoch ${epoch}`).waitFor();
     await expectPresentable(page, "history");
 
-    await link(page, "Configuration changes").click();
+    const rows = page.getByRole("row");
+    const shownCount = await rows.count();
+    await page.getByRole("checkbox").click();
+    await rows.nth(shownCount).waitFor();
     await link(page, `${epoch}`).click();
     await row(page, "Weight of osd 1").getByText("1 → 0.5").waitFor();
     await expectPresentable(page, "epoch");
@@ -344,7 +356,7 @@ describeInBrowser("the administration pages", () => {
     await submit(page, "Undo");
     expect(await cluster.kelp("epochs")).toMatch(/default@\S+ +undid epoch/);
 
-    await page.evaluate(`location.hash = "#/history?to=${epoch - 1}"`);
+    await page.evaluate(`location.hash = "#/settings/history?all=1&to=${epoch - 1}"`);
     await link(page, `${epoch - 1}`).waitFor();
     expect(await link(page, `${epoch}`).count()).toBe(0);
     const creation = row(page, "Created pool").last();
@@ -475,7 +487,7 @@ describeInBrowser("the administration pages", () => {
     );
 
     await cluster.kelp("fs", "create", "home");
-    const page = await open("#/off-site", { expectedErrors: /status of 404/ });
+    const page = await open("#/backup", { expectedErrors: /status of 404/ });
     const state = (name: string, text: string) => row(page, name).getByText(text, { exact: true });
     await state("Bucket ledger", "unprotected").waitFor();
     await state("File system home", "manual").waitFor();
@@ -527,9 +539,9 @@ describeInBrowser("the administration pages", () => {
     expect(await auditor.getByText(HOSTILE).count()).toBe(0);
     expect(await button(auditor, "Stop replicating").count()).toBe(0);
 
-    await page.getByRole("link", { name: "Off-site" }).click();
+    await page.getByRole("link", { name: "Backup", exact: true }).click();
     await state("Bucket ledger", "behind").waitFor();
-    await expectPresentable(page, "off-site");
+    await expectPresentable(page, "backup");
     await button(page, "Stop backups").click();
     await submit(page, "Stop backups");
     await button(page, "Schedule backups").waitFor();

@@ -1,15 +1,17 @@
 /** Drives the dashboard of a real cluster with Debian's Chromium. */
+
 import { join } from "node:path";
 import axe from "axe-core";
 import { type Browser, chromium, type Page } from "playwright-core";
 import { afterAll, beforeAll, expect, onTestFinished } from "vitest";
+import type { SessionView } from "../../admin/view/schemas.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import type { LocalCluster } from "../harness/cluster/local-cluster.ts";
 import { interopTool } from "../harness/interop.ts";
 
 export const CHROMIUM = "/usr/bin/chromium";
 const TIMEOUT_MS = 120_000;
-const DESKTOP = { width: 1440, height: 900 };
+const DESKTOP = { width: 1280, height: 800 };
 const PHONE = { width: 390, height: 844 };
 /** If set, `expectPresentable` saves its screenshots in this directory. */
 const { KELP_SCREENSHOTS } = process.env;
@@ -23,7 +25,7 @@ export interface TabOptions {
   readonly expectedErrors?: RegExp;
 }
 
-/** Returns a function that opens a route, such as "#/pools", in a new browser profile. */
+/** Returns a function that opens a route, such as "#/settings/pools", in a new browser profile. */
 export function useBrowser(cluster: LocalCluster) {
   let browser: Browser | undefined;
   beforeAll(async () => {
@@ -59,6 +61,15 @@ export function useBrowser(cluster: LocalCluster) {
     await page.goto(`${origin}/${route}`);
     return page;
   };
+}
+
+/** Reloads the page with a changed session, to imitate a deployment other than `kelp up`. */
+export async function rewriteSession(page: Page, change: (session: SessionView) => SessionView) {
+  const session = await page.evaluate<SessionView>(`
+    fetch("/v1/session", { headers: { "x-session-secret": localStorage["session-secret"] } })
+      .then((response) => response.json())`);
+  await page.route("**/v1/session", (route) => route.fulfill({ json: change(session) }));
+  await page.reload();
 }
 
 /** Checks accessibility and the page width, in both themes and at both screen sizes. */

@@ -474,6 +474,8 @@ describeInBrowser("the Buckets page", () => {
     await button(page, "New folder").click();
     await page.getByLabel("Name").fill("drafts");
     await submit(page, "Create");
+    const pages = page.getByRole("navigation", { name: "Pages" }).getByRole("link");
+    expect(await pages.allTextContents()).toEqual(["Buckets", "My keys"]);
     await page.getByRole("link", { name: "My keys" }).click();
     await button(page, "Add scoped key").click();
     await page.getByLabel("Bucket name").fill("alices");
@@ -502,11 +504,13 @@ describeInBrowser("the Buckets page", () => {
     await submit(page, "Add");
     const { settings } = JSON.parse(await cluster.kelp("bucket", "info", "alices", "--json"));
     expect(settings).toMatchObject({ quota: { bytesMax: 1_024 }, tags: [{ key: "team" }] });
-    await page.getByRole("link", { name: "Hosts" }).click();
-    for (const name of [/^osd.2 /, / up 127.0.0.1 /])
+    await page.getByRole("link", { name: "Cluster" }).click();
+    await link(page, "Hosts and disks").click();
+    for (const name of [/ up osd.2 /, / up 127.0.0.1 /])
       await page.getByRole("row", { name }).first().waitFor();
-    await page.getByRole("button", { name: /^Copy http:/ }).waitFor();
     await expectPresentable(page, "hosts");
+    await page.getByRole("link", { name: "Settings" }).click();
+    await page.getByRole("button", { name: /^Copy http:/ }).waitFor();
     await page.getByRole("link", { name: "Overview" }).click();
     await page.getByText(/objects? in \d+ buckets/).waitFor();
     await page.getByText("With 3 replicas").waitFor();

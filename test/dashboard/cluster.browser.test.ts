@@ -1,13 +1,17 @@
 /** The Overview and Cluster pages. The tests share one cluster and run in order. */
+
 import { randomBytes } from "node:crypto";
 import { buffer } from "node:stream/consumers";
 import { S3 } from "@aws-sdk/client-s3";
 import type { Page } from "playwright-core";
 import { expect, onTestFinished, test } from "vitest";
+import type { SessionView } from "../../admin/view/schemas.ts";
 import type { PgMapping } from "../../cli/commands/pg/pg-mapping.ts";
 import type { HealthReport, OsdDf } from "../../cluster/message/query.ts";
 import { useLocalCluster } from "../harness/cluster/local-cluster.ts";
-import { describeInBrowser, expectPresentable, useBrowser } from "./browser.ts";
+import { describeInBrowser, expectPresentable, rewriteSession, useBrowser } from "./browser.ts";
+
+const POLL = { timeout: 120_000, interval: 1_000 };
 
 describeInBrowser("the dashboard", () => {
   const cluster = useLocalCluster("--monitors", "1");
@@ -41,23 +45,33 @@ describeInBrowser("the dashboard", () => {
     expect(await readBackground()).not.toBe(light);
   });
 
-  test("Doctor shows a problem with its fix", async () => {
+  test("Overview runs the doctor only on request, and shows a problem with its fix", async () => {
     await cluster.kelp("config", "rm", "controller", "snapshot-pool");
-    const page = await open("#/doctor");
+    const page = await open("#/overview");
+    let runCount = 0;
+    page.on("request", (request) => {
+      if (request.url().endsWith("/diagnosis")) runCount += 1;
+    });
+    await page.reload();
+    await page.getByRole("button", { name: "Run checks" }).click();
     await page.getByRole("alert").getByText("kelp config set controller snapshot-pool").waitFor();
-    const ports = page.locator(".card", { has: page.getByRole("heading", { name: "Ports" }) });
+    expect(runCount).toBe(1);
+    const ports = page.getByRole("article", { name: "ports" });
     expect(await ports.locator(".badge.good").count()).toBe(1);
     await expectPresentable(page, "doctor");
   });
 
-  test("Hosts replaces a disk", async () => {
+  test("Cluster replaces a disk", async () => {
     const readOsd = () => query<{ uuid: string; up: boolean }>("osd", "info", "0");
     const { uuid } = await readOsd();
     await cluster.kelp("config", "set", "controller", "down-out-interval", "10m");
     await cluster.kelp("osd", "stop", "0");
-    const page = await open("#/hosts");
-    await page.getByRole("row", { name: /^osd.0 .* down osd.0/ }).waitFor();
+    const page = await open("#/cluster/hosts");
+    await page.getByRole("row", { name: /^h0 .* down osd.0/ }).waitFor();
     await expectPresentable(page, "hosts-disks");
+    await page.setViewportSize({ width: 390, height: 844 });
+    const menu = await page.getByRole("button", { name: "Actions for osd.0" }).boundingBox();
+    expect(menu && menu.x + menu.width).toBeLessThan(390);
     await chooseAction(page, "osd.0", "Replace disk");
     await expectPresentable(page, "hosts-replace");
     await page.getByRole("dialog").getByRole("button", { name: "Replace" }).click();
@@ -129,21 +143,59 @@ describeInBrowser("the dashboard", () => {
     expect(repair).toContain(`on ${victim}`);
   });
 
-  test("Cluster adds an OSD on a new host and drains it", async () => {
-    const page = await open("#/cluster");
-    await page.getByRole("button", { name: "Add OSD" }).click();
-    await page.getByRole("combobox").selectOption("A new host");
+  test("Cluster adds a host, and removes its disk if the others can take the data", async () => {
+    const page = await open("#/cluster/hosts", { expectedErrors: /status of 409.*removed-osd/ });
+    const dialog = page.getByRole("dialog");
+    await cluster.kelp("balancer", "off");
+    await page.getByRole("button", { name: "Add host" }).click();
     await page.getByLabel("Name of the new host").fill("spare");
     await confirm(page, "Add");
-    await page.getByRole("article", { name: "osd.4" }).getByText("up", { exact: true }).waitFor();
-    await chooseAction(page, "osd.4", "Drain");
+    await page.getByRole("row", { name: /^spare .* up osd.4/ }).waitFor();
+
+    // The other three hosts cannot hold four replicas.
+    await cluster.kelp("pool", "create", "wide", "4", "--size", "4");
+    await chooseAction(page, "osd.4", "Remove disk");
+    await dialog.getByRole("alert").waitFor();
+    expect(await dialog.getByRole("button", { name: "Drain" }).isDisabled()).toBe(true);
+    await expectPresentable(page, "hosts-remove");
+    await dialog.getByRole("button", { name: "Cancel" }).click();
+
+    await cluster.kelp("pool", "set", "wide", "size", "3", "--yes");
+    await chooseAction(page, "osd.4", "Remove disk");
     await confirm(page, "Drain");
-    const { rows } = await query<OsdDf>("osd", "df");
-    expect(rows[4]).toMatchObject({ host: "spare", crushWeight: 0, reweight: 1 });
+    await page.getByRole("row", { name: / up out osd.4/ }).waitFor();
+    await chooseAction(page, "osd.4", "Remove disk");
+    await expect.poll(() => cluster.kelp("osd", "safe-to-destroy", "4"), POLL).toBeDefined();
+    await dialog.getByRole("button", { name: "Remove" }).click();
+    await dialog.waitFor({ state: "detached" });
+    expect((await query<OsdDf>("osd", "df")).rows).toHaveLength(4);
+  });
+
+  test("Cluster guides a join and notices the new host, and offers no demo outside kelp up", async () => {
+    const page = await open("#/cluster");
+    const reloadWith = (traits: Partial<SessionView>) =>
+      rewriteSession(page, (session) => ({ ...session, isLocal: false, ...traits }));
+    await reloadWith({ needsDisk: true });
+    await page.getByRole("button", { name: "Add disk" }).waitFor();
+    expect(await page.getByRole("button", { name: "Load sample data" }).count()).toBe(0);
+    await page.getByRole("link", { name: "Hosts and disks" }).click();
+    await page.getByRole("button", { name: "Add host" }).click();
+    await page.getByText("kelp host add").waitFor();
+    await cluster.kelp("osd", "add", "--host", "newcomer");
+    const notices = page.getByRole("dialog").getByRole("status");
+    await notices.getByText("newcomer").waitFor();
+    expect(await notices.count()).toBe(1);
+    await expectPresentable(page, "hosts-add");
+
+    await reloadWith({ needsDisk: false, canManageOsds: false });
+    await page.getByRole("button", { name: "Add host" }).click();
+    await page.getByText("osd.replicas").waitFor();
   });
 
   test("Pools previews and creates an erasure-coded pool", async () => {
-    const page = await open("#/pools", { expectedErrors: /status of 4.*\/previews\/command/ });
+    const page = await open("#/settings/pools", {
+      expectedErrors: /status of 4.*\/previews\/command/,
+    });
     await page.getByRole("button", { name: "Create pool" }).click();
     await page.getByLabel("Use erasure coding").check();
     await page.getByLabel("Name", { exact: true }).fill("coded");

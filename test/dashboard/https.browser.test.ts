@@ -62,7 +62,7 @@ describeInBrowser("the dashboard over HTTPS", () => {
   test("sets the endpoint, and uploads a file under its name", async () => {
     // Chromium resolves the subdomains of localhost itself.
     const name = "s3.kelp.localhost";
-    const page = await open("#/configuration?search=proxies", { expectedErrors: /status of 404/ });
+    const page = await open("#/settings", { expectedErrors: /status of 404/ });
     const ca = await createThirdPartyCa("Operator CA");
     await page.getByRole("button", { name: "Set endpoint" }).click();
     await page.getByLabel("DNS name").fill(name);

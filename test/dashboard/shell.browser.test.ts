@@ -2,7 +2,7 @@ import { readFileSync } from "node:fs";
 import { gzipSync } from "node:zlib";
 import { expect, test } from "vitest";
 import { useLocalCluster } from "../harness/cluster/local-cluster.ts";
-import { describeInBrowser, expectPresentable, useBrowser } from "./browser.ts";
+import { describeInBrowser, expectPresentable, rewriteSession, useBrowser } from "./browser.ts";
 
 const MAX_FIRST_PAGE_BYTES = 250_000;
 
@@ -39,26 +39,64 @@ describeInBrowser("the dashboard's frame", () => {
     await page.getByRole("heading", { name: "Sign in to Kelp" }).waitFor();
   });
 
+  test("opens the routes of earlier versions", async () => {
+    const page = await open("#/pools");
+    await page.getByRole("heading", { name: "Pools" }).waitFor();
+    const headings = {
+      account: "My keys",
+      "configuration?search=lease-time": "NFS server settings",
+      doctor: "Doctor",
+      encryption: "Encryption",
+      "history/2": "Epoch 2",
+      hosts: "Disks",
+      "monitors/znodes?path=/kelp": "ACL",
+      monitors: "Monitors",
+      "off-site": "Backup",
+      webhooks: "Bucket webhooks",
+    };
+    for (const [path, name] of Object.entries(headings)) {
+      await page.evaluate(`location.hash = "#/${path}"`);
+      await page.getByRole("heading", { name, exact: true }).waitFor();
+    }
+    await page.goBack();
+    expect(new URL(page.url()).hash).toBe("#/backup");
+  });
+
+  test("only offers a monitor under another host name, which has no session", async () => {
+    const page = await open("#/overview", { expectedErrors: /net::ERR_/ });
+    const { origin, port } = new URL(page.url());
+    await page.route(`${origin}/{healthz,v1/events}`, (route) => route.abort());
+    // The page's policy lists only the real dashboards.
+    const devTools = await page.context().newCDPSession(page);
+    await devTools.send("Page.enable");
+    await devTools.send("Page.setBypassCSP", { enabled: true });
+    const dashboards = [{ name: "other", url: `http://localhost:${port}` }];
+    await rewriteSession(page, (session) => ({ ...session, dashboards }));
+    await page.getByRole("link", { name: "Switch to other" }).waitFor();
+    await page.waitForRequest(`${origin}/healthz`);
+    expect(new URL(page.url()).origin).toBe(origin);
+  });
+
   test("says that data is stale when its monitor dies, and recovers by itself", async () => {
-    const page = await open("#/monitors", { expectedErrors: /net::ERR_|status of 503/ });
-    await page.getByRole("heading", { name: "Monitors", level: 1 }).waitFor();
+    const page = await open("#/cluster/hosts", { expectedErrors: /net::ERR_|status of 503/ });
+    await page.getByRole("heading", { name: "Monitors" }).waitFor();
     const banner = page.getByText("This data is stale");
     process.kill(await cluster.pidOf("mon.1"), "SIGKILL");
     await banner.waitFor();
     await banner.waitFor({ state: "hidden" });
-    expect(page.url()).toMatch(/#\/monitors$/);
+    expect(page.url()).toMatch(/#\/cluster\/hosts$/);
   });
 
   test("moves to another monitor if its own stays down", async () => {
-    const page = await open("#/pools", { expectedErrors: /net::ERR_|status of 503/ });
-    await page.getByRole("heading", { name: "Pools", level: 1 }).waitFor();
+    const page = await open("#/settings/pools", { expectedErrors: /net::ERR_|status of 503/ });
+    await page.getByRole("heading", { name: "Pools" }).waitFor();
     const { origin } = new URL(page.url());
     const [monitor, server] = [await cluster.pidOf("mon.1"), await cluster.pidOf("mon.1.admin")];
     process.kill(monitor, "SIGSTOP");
     process.kill(server, "SIGKILL");
     try {
       await page.getByText("This data is stale").waitFor();
-      await page.waitForURL((url) => url.origin !== origin && url.hash === "#/pools");
+      await page.waitForURL((url) => url.origin !== origin && url.hash === "#/settings/pools");
       await page.getByText("gateway.data").first().waitFor();
     } finally {
       process.kill(monitor, "SIGCONT");

@@ -1,5 +1,6 @@
 /** The buckets of all owners, or those that one user owns or has a grant on. */
-import { Archive, Plus, Settings, Sparkles, Trash, Users } from "lucide";
+
+import { Archive, Plus, Settings, Trash, Users } from "lucide";
 import { useState } from "preact/hooks";
 import type { BucketEntry, BucketView } from "../../../admin/view/bucket-schemas.ts";
 import { formatBucketName } from "../../../admin/view/buckets.ts";
@@ -10,13 +11,13 @@ import { linkTo } from "../../client/route.ts";
 import { useListing } from "../../client/use-listing.ts";
 import { ChangeButton, Checkbox, Field, Icon, Menu, useInput } from "../../ui/controls.tsx";
 import { Badge, Card, type Column, Empty, Loaded, Page, Table, Time } from "../../ui/layout.tsx";
-import { FormDialog, openDialog, useSubmit } from "../../ui/overlays.tsx";
+import { FormDialog, openDialog } from "../../ui/overlays.tsx";
 import { Pager, usePaging } from "../../ui/pager.tsx";
 import { confirmDeleteBucket } from "./delete-dialogs.tsx";
 import { KeyName, linkToBucket } from "./names.tsx";
 import { fullNameOf, readBucket } from "./queries.tsx";
 import { actingUser, type Bucket, changeBucket, hasCode, type Owner } from "./s3.ts";
-import { loadSampleData } from "./sample-data.ts";
+import { SampleDataButton } from "./sample-data-button.tsx";
 import { AccessBadges } from "./sharing.tsx";
 
 const NAME_RULE =
@@ -90,23 +91,15 @@ export function BucketList(props: BucketListProps) {
 }
 
 function NoBuckets({ owner }: { owner: Owner }) {
-  const { onSubmit, isBusy, errorNotice } = useSubmit(loadSampleData);
   if (actingUser(owner) !== undefined)
     return <Empty icon={Archive} title="This user has no buckets" />;
   return (
-    <>
-      <Empty
-        icon={Archive}
-        title="No buckets yet"
-        description="Create a bucket for your own files, or start with 100 MB of generated images, text and random data."
-        actions={
-          <ChangeButton icon={Sparkles} isBusy={isBusy} onClick={onSubmit}>
-            Load sample data
-          </ChangeButton>
-        }
-      />
-      {errorNotice}
-    </>
+    <Empty
+      icon={Archive}
+      title="No buckets yet"
+      description="Create a bucket to store your files."
+      actions={<SampleDataButton />}
+    />
   );
 }
 

@@ -1,49 +1,45 @@
 import { Plus } from "lucide";
-import { formatCount, formatQuantity } from "../../../cluster/base/format.ts";
 import { session } from "../../client/api.ts";
-import { live } from "../../client/live.ts";
+import { route } from "../../client/route.ts";
 import { useStore } from "../../client/store.ts";
 import { Button } from "../../ui/controls.tsx";
-import { Page } from "../../ui/layout.tsx";
+import { TabbedPage, type View } from "../../ui/views.tsx";
+import { SampleDataButton } from "../buckets/sample-data-button.tsx";
 import { DemoLoadButton } from "./demo-buttons.tsx";
 import { EventsCard } from "./events.tsx";
 import { openAddDialog } from "./osd-actions.tsx";
 import { PgCard } from "./pg-map.tsx";
 import { RecoveryCard } from "./recovery.tsx";
-import { SampleDataButton } from "./sample-data-button.tsx";
 import { TopologyCard } from "./topology.tsx";
 import "./cluster.css";
 
+const VIEWS: readonly View[] = [
+  { id: "", label: "Activity", load: async () => Activity },
+  { id: "hosts", label: "Hosts and disks", load: async () => (await import("./hosts.tsx")).Hosts },
+];
+
 export function ClusterPage() {
-  const actions = useStore(session)?.canManageOsds && (
+  const { canManageOsds, isLocal } = useStore(session) ?? {};
+  const isActivity = useStore(route).item === "";
+  const actions = canManageOsds && isActivity && (
     <>
       <SampleDataButton />
       <DemoLoadButton />
       <Button kind="primary" icon={Plus} onClick={openAddDialog}>
-        Add OSD
+        {isLocal ? "Add OSD" : "Add disk"}
       </Button>
     </>
   );
-  return (
-    <Page title="Cluster" description={<Summary />} actions={actions}>
-      <div class="cluster-layout">
-        <TopologyCard />
-        <PgCard />
-        <RecoveryCard />
-        <EventsCard />
-      </div>
-    </Page>
-  );
+  return <TabbedPage title="Cluster" views={VIEWS} actions={actions} />;
 }
 
-function Summary() {
-  const status = useStore(live.status);
-  if (status === undefined) return <>Connecting…</>;
-  const { osds, pgCount, epoch } = status;
+function Activity() {
   return (
-    <>
-      {formatQuantity(osds.count, "OSD")}, {formatCount(osds.up)} up, {formatCount(osds.in)} in ·{" "}
-      {formatQuantity(pgCount, "PG")} · epoch {epoch}
-    </>
+    <div class="cluster-layout">
+      <TopologyCard />
+      <PgCard />
+      <RecoveryCard />
+      <EventsCard />
+    </div>
   );
 }

@@ -1,29 +1,22 @@
-/** The Hosts page: the servers, their disks and the gateways. */
-import { Plus, Unplug } from "lucide";
+/** The second tab of the Cluster page: the servers, their disks and the monitors. */
+
+import { Plus } from "lucide";
+import { useEffect } from "preact/hooks";
 import type { DiskView, HostView } from "../../../admin/view/schemas.ts";
 import { formatBytes, formatPercent } from "../../../cluster/base/format.ts";
 import type { OsdDfRow } from "../../../cluster/message/query.ts";
 import { session } from "../../client/api.ts";
 import { live } from "../../client/live.ts";
 import { useStore } from "../../client/store.ts";
-import { useApi, usePolling } from "../../client/use-query.ts";
-import { Button, Copyable } from "../../ui/controls.tsx";
-import {
-  Badge,
-  Card,
-  type Column,
-  Empty,
-  Loaded,
-  Meter,
-  Page,
-  Stat,
-  Table,
-  type Tone,
-} from "../../ui/layout.tsx";
+import { refreshListings, useApiListing, usePolledListings } from "../../client/use-listing.ts";
+import { Button, ChangeButton } from "../../ui/controls.tsx";
+import { Badge, Card, type Column, Loaded, Meter, Table, type Tone } from "../../ui/layout.tsx";
+import { openDialog } from "../../ui/overlays.tsx";
 import { Pager, usePaging } from "../../ui/pager.tsx";
 import { toneOfUsage } from "../../ui/quota.tsx";
+import { AddHostDialog } from "./add-host.tsx";
+import { MonitorsCard } from "./monitors.tsx";
 import { OsdMenu, openAddDialog } from "./osd-actions.tsx";
-import { UsableSpace } from "./usable-space.tsx";
 
 /** Listing the hosts queries every agent. */
 const POLL_INTERVAL_MS = 10_000;
@@ -58,18 +51,21 @@ const HOST_COLUMNS: Column<HostView>[] = [
       [...new Set([...monitors.map(() => "monitor"), ...servers])].join(", "),
   },
   {
-    title: "OSDs up",
+    title: "Disks up",
     kind: "number",
     cell: ({ upOsdCount, osds }) => `${upOsdCount} of ${osds.length}`,
   },
-  { title: "Data", kind: "number", cell: ({ dataBytes }) => formatBytes(dataBytes) },
+  { title: "Data", kind: "number secondary", cell: ({ dataBytes }) => formatBytes(dataBytes) },
 ];
 
 const hasProblem = ({ state }: DiskView): boolean => state !== "ok" && state !== "unknown";
 
 const DISK_COLUMNS: Column<OsdDfRow & { disks: DiskView[] }>[] = [
-  { title: "OSD", cell: ({ osd }) => `osd.${osd}` },
   { title: "Host", cell: ({ host }) => host },
+  {
+    title: "Disk",
+    cell: ({ disks }) => disks.map((disk) => <DiskIdentity key={disk.role} disk={disk} />),
+  },
   {
     title: "State",
     cell: ({ isUp, reweight }) => (
@@ -79,10 +75,7 @@ const DISK_COLUMNS: Column<OsdDfRow & { disks: DiskView[] }>[] = [
       </div>
     ),
   },
-  {
-    title: "Disk",
-    cell: ({ disks }) => disks.map((disk) => <DiskIdentity key={disk.role} disk={disk} />),
-  },
+  { title: "OSD", kind: "secondary", cell: ({ osd }) => `osd.${osd}` },
   { title: "Class", kind: "secondary", cell: ({ deviceClass }) => deviceClass },
   {
     title: "Used",
@@ -98,17 +91,22 @@ const DISK_COLUMNS: Column<OsdDfRow & { disks: DiskView[] }>[] = [
         <span class="muted">unknown</span>
       ),
   },
-  { title: "Actions", kind: "actions", cell: (row) => <OsdMenu row={row} /> },
+  {
+    title: "Actions",
+    kind: "actions",
+    cell: (row) => <OsdMenu row={row} path={row.disks.find(({ role }) => role === "data")?.path} />,
+  },
 ];
 
 function DiskIdentity({ disk }: { disk: DiskView }) {
-  const { role, path, state, smart, isSystemDisk, drives } = disk;
+  const { role, path, state, smart, isSystemDisk, isSlow, drives } = disk;
   return (
-    <div>
+    <div class="cluster-disk">
       <div class="row">
         {role === "metadata" && "Metadata:"}
-        {path ? <code>{path}</code> : <span class="muted">unknown</span>}
+        {path ? <code>{path}</code> : <span class="muted">unknown path</span>}
         {hasProblem(disk) && <Badge tone={state === "failing" ? "warning" : "bad"}>{state}</Badge>}
+        {isSlow && <Badge tone="warning">slow</Badge>}
         {isSystemDisk && role === "data" && <Badge tone="warning">system disk</Badge>}
       </div>
       {drives.map(({ device, model, serial }) => (
@@ -127,79 +125,63 @@ function DiskUsage(props: NonNullable<OsdDfRow["metadata"]> & { label: string; p
   return (
     <>
       {prefix}
-      {formatPercent(fraction)} of {formatBytes(totalBytes)}
+      <span>
+        {formatPercent(fraction)} <small class="secondary">of {formatBytes(totalBytes)}</small>
+      </span>
       <Meter label={label} fraction={fraction} tone={toneOfUsage(fraction)} />
     </>
   );
 }
 
-export function HostsPage() {
+export function Hosts() {
   const osds = useStore(live.osds)?.rows ?? [];
-  const upCount = osds.filter(({ isUp }) => isUp).length;
-  const version = `${usePolling(POLL_INTERVAL_MS)} ${upCount}`;
-  const hosts = useApi("GET /hosts", {}, version);
-  const gateways = useApi("GET /s3/gateways", {}, version);
-  const { data: disks = [] } = useApi("GET /disks", {}, version);
+  usePolledListings(POLL_INTERVAL_MS);
+  const hosts = useApiListing("GET /hosts", {});
+  const disks = useApiListing("GET /disks", {});
+  useEffect(refreshListings, [osds.filter(({ isUp }) => isUp).length]);
+  const add = () => openDialog((close) => <AddHostDialog onClose={close} />);
+  const actions = (
+    <ChangeButton icon={Plus} onClick={add}>
+      Add host
+    </ChangeButton>
+  );
   return (
-    <Page
-      title="Hosts"
-      description={
-        <>
-          To add, drain or remove a host, see <code>kelp host --help</code>.
-        </>
-      }
-    >
-      <div class="stats">
-        <UsableSpace />
-        <Stat label="Disks in service" value={`${upCount} of ${osds.length}`}>
-          {disks.some(hasProblem) && `${disks.filter(hasProblem).length} with problems`}
-        </Stat>
-      </div>
-      <Card>
+    <>
+      <Card title="Hosts" actions={actions}>
         <Loaded query={hosts}>
           {(rows) => (
             <Table label="Hosts" columns={HOST_COLUMNS} rows={rows} keyOf={({ name }) => name} />
           )}
         </Loaded>
       </Card>
-      <DisksCard osds={osds} disks={disks} />
-      <Card title="Gateways" description="Each one serves all buckets.">
-        <Loaded query={gateways}>
-          {(rows) =>
-            rows.length === 0 ? (
-              <Empty icon={Unplug} title="No gateway is running" />
-            ) : (
-              <div class="row">
-                {rows.map(({ name, url }) => (
-                  <Copyable key={name} text={url} label={`Copy ${url}`} />
-                ))}
-              </div>
-            )
-          }
-        </Loaded>
-      </Card>
-    </Page>
+      <DisksCard osds={osds} disks={disks.data ?? []} />
+      <MonitorsCard />
+    </>
   );
 }
 
-/** Lists the disks with problems first. */
+/** Lists the disks with problems first, and the others by host. */
 function DisksCard({ osds, disks }: { osds: readonly OsdDfRow[]; disks: readonly DiskView[] }) {
   const paging = usePaging<number>();
   const start = paging.cursor ?? 0;
   const end = start + DISKS_PER_PAGE;
-  const troubled = new Set(disks.filter(hasProblem).map(({ osd }) => osd));
+  const troubled = new Set(
+    disks.filter((disk) => hasProblem(disk) || disk.isSlow).map(({ osd }) => osd),
+  );
+  const rank = ({ osd, isUp }: OsdDfRow) => (troubled.has(osd) || !isUp ? 0 : 1);
+  const { compare } = new Intl.Collator("en", { numeric: true });
   const rows = osds
-    .toSorted((left, right) => Number(troubled.has(right.osd)) - Number(troubled.has(left.osd)))
+    .toSorted((left, right) => rank(left) - rank(right) || compare(left.host, right.host))
     .slice(start, end)
     .map((row) => ({ ...row, disks: disks.filter(({ osd }) => osd === row.osd) }));
   const actions = useStore(session)?.canManageOsds && (
     <Button icon={Plus} onClick={openAddDialog}>
-      Add OSD
+      Add disk
     </Button>
   );
   return (
     <>
-      <Card title="Disks" description="Each OSD stores data on one disk." actions={actions}>
+      <Card title="Disks" description="Each is served by one OSD." actions={actions}>
         <Table label="Disks" columns={DISK_COLUMNS} rows={rows} keyOf={({ osd }) => osd} />
       </Card>
       <Pager paging={paging} next={end < osds.length ? end : undefined} />

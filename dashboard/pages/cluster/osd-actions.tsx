@@ -3,11 +3,11 @@ import {
   Bug,
   CircleMinus,
   CirclePlus,
-  Droplets,
   HardDrive,
   Play,
   Power,
   Scale,
+  Trash2,
   Weight,
   Zap,
 } from "lucide";
@@ -19,7 +19,9 @@ import type { Command } from "../../../cluster/message/command.ts";
 import type { OsdDfRow } from "../../../cluster/message/query.ts";
 import { request, session } from "../../client/api.ts";
 import { live } from "../../client/live.ts";
+import { useApi } from "../../client/use-query.ts";
 import { Checkbox, Field, Menu, useInput } from "../../ui/controls.tsx";
+import { change } from "../../ui/forms.tsx";
 import { CommandDialog, ImpactPreview, usePreview } from "../../ui/map-change.tsx";
 import { FormDialog, openDialog, showError, showToast } from "../../ui/overlays.tsx";
 import { ReplaceDialog } from "./replace-dialog.tsx";
@@ -29,27 +31,38 @@ interface OsdDialogProps {
   readonly onClose: () => void;
 }
 
-export function OsdMenu({ row: { osd, isUp, reweight, crushWeight } }: { row: OsdDfRow }) {
+interface DiskDialogProps extends OsdDialogProps {
+  /** HOST:PATH if the page knows the path, or else osd.N. */
+  readonly name: string;
+}
+
+export function OsdMenu({ row, path }: { row: OsdDfRow; path?: string | undefined }) {
+  const { osd, host, isUp, reweight } = row;
+  const name = path ? `${host}:${path}` : `osd.${osd}`;
   const canManage = session.value?.canManageOsds === true;
-  const open = (Dialog: ComponentType<OsdDialogProps>) => () =>
-    openDialog((close) => <Dialog osd={osd} onClose={close} />);
+  const open = (Dialog: ComponentType<DiskDialogProps>) => () =>
+    openDialog((close) => <Dialog osd={osd} name={name} onClose={close} />);
   const start = (): void => {
     showToast(`Starting osd.${osd}…`, "neutral");
     runAction(osd, "start").catch(showError);
   };
   const items = [
     canManage && !isUp && { label: "Start", icon: Play, onSelect: start },
+    { label: "Replace disk", icon: HardDrive, onSelect: open(ReplaceDialog) },
+    {
+      label: "Remove disk",
+      icon: Trash2,
+      onSelect: open(reweight > 0 ? DrainDialog : RemoveDialog),
+    },
     reweight > 0
       ? { label: "Mark out", icon: CircleMinus, onSelect: open(OutDialog) }
       : { label: "Mark in", icon: CirclePlus, onSelect: open(InDialog) },
     { label: "Reweight", icon: Scale, onSelect: open(ReweightDialog) },
     { label: "Set CRUSH weight", icon: Weight, onSelect: open(CrushWeightDialog) },
-    crushWeight > 0 && { label: "Drain", icon: Droplets, onSelect: open(DrainDialog) },
-    { label: "Replace disk", icon: HardDrive, onSelect: open(ReplaceDialog) },
     ...(canManage && isUp
       ? [
           { label: "Stop", icon: Power, onSelect: () => openStopDialog(osd, "stop") },
-          session.value?.needsDisk !== true && {
+          session.value?.isLocal && {
             label: "Corrupt a replica",
             icon: Bug,
             isDangerous: true,
@@ -99,15 +112,43 @@ function InDialog({ osd, onClose }: OsdDialogProps) {
   );
 }
 
-function DrainDialog({ osd, onClose }: OsdDialogProps) {
-  const command: Command = { type: "crushReweight", item: `osd.${osd}`, weight: 0 };
+function DrainDialog({ osd, name, onClose }: DiskDialogProps) {
+  // The preview fails if the other disks cannot take the data.
+  const preview = usePreview("POST /previews/removed-osd/:osd", { osd: `${osd}` });
+  const body: Command = { type: "osdOut", osds: [osd] };
   return (
-    <CommandDialog title={`Drain osd.${osd}`} submitLabel="Drain" {...{ command, onClose }}>
+    <FormDialog
+      title={`Remove ${name}`}
+      submitLabel="Drain"
+      canSubmit={preview.data !== undefined}
+      onSubmit={() => change(`Draining ${name}.`, "POST /commands", { body })}
+      onClose={onClose}
+    >
       <p>
-        This sets its CRUSH weight to 0, so all of its data moves to other OSDs. Once it is empty,
-        you can remove it with <code>kelp osd rm {osd}</code> without moving data again.
+        First drain the disk, which moves its data to the other disks. When the Activity tab shows
+        that this has finished, choose Remove disk again. To cancel, choose Mark in.
       </p>
-    </CommandDialog>
+      <ImpactPreview preview={preview} />
+    </FormDialog>
+  );
+}
+
+function RemoveDialog({ osd, name, onClose }: DiskDialogProps) {
+  const submit = async () =>
+    showToast((await request("DELETE /osds/:osd", { osd: `${osd}` })).text);
+  return (
+    <FormDialog
+      title={`Remove ${name}`}
+      submitLabel="Remove"
+      isDangerous
+      onSubmit={submit}
+      onClose={onClose}
+    >
+      <p>
+        This removes the disk from the cluster and deletes Kelp's files on it. Nothing changes if
+        any data still depends on the disk.
+      </p>
+    </FormDialog>
   );
 }
 
@@ -143,7 +184,7 @@ function CrushWeightDialog({ osd, onClose }: OsdDialogProps) {
     >
       <Field
         label="CRUSH weight"
-        hint="OSDs receive data in proportion to this. It is usually the disk size in TiB."
+        hint="OSDs receive data in proportion to this. It is usually the disk size in TiB, and 0 drains the OSD."
       >
         <input type="number" required min={0} step="any" {...input} />
       </Field>
@@ -209,7 +250,9 @@ export function openAddDialog(): void {
 }
 
 function AddDiskDialog({ onClose }: { onClose: () => void }) {
-  const hosts = [...new Set(live.osds.value?.rows.flatMap(({ host }) => host || []))];
+  // The listing is slower, but also has the hosts without a disk.
+  const listed = useApi("GET /hosts", {}).data?.map(({ name }) => name);
+  const hosts = listed ?? [...new Set(live.osds.value?.rows.flatMap(({ host }) => host || []))];
   const host = useInput(hosts[0]);
   const disk = useInput();
   const metadataDisk = useInput();
@@ -224,7 +267,7 @@ function AddDiskDialog({ onClose }: { onClose: () => void }) {
   };
   return (
     <FormDialog
-      title="Add an OSD"
+      title="Add a disk"
       submitLabel="Add"
       canSubmit={preview.data !== undefined}
       onSubmit={submit}
@@ -256,9 +299,11 @@ function AddDiskDialog({ onClose }: { onClose: () => void }) {
 /** The value of the "A new host" option. It cannot collide with a valid host name. */
 const NEW_HOST = "+";
 
-function AddDialog({ onClose }: { onClose: () => void }) {
+/** Adds an OSD under `kelp up`, where a host is only a name. */
+export function AddDialog(props: { prefersNewHost?: boolean; onClose: () => void }) {
+  const { prefersNewHost, onClose } = props;
   const hosts = new Set(live.osds.value?.rows.flatMap(({ host }) => host || []));
-  const choice = useInput();
+  const choice = useInput(prefersNewHost ? NEW_HOST : "");
   const newName = useInput(`h${hosts.size}`);
   const isNewHost = choice.value === NEW_HOST;
   const host = isNewHost ? newName.value.trim() : choice.value || undefined;

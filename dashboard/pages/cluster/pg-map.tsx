@@ -35,7 +35,7 @@ export function PgCard() {
   const [selected, setSelected] = useState(() => parsePgId(route.value.query.get("pg") ?? ""));
   const [hovered, setHovered] = useState<PgId>();
   if (allPools === undefined || allPools.length === 0) {
-    const link = <a href={linkTo("pools")}>Create a pool</a>;
+    const link = <a href={linkTo("settings", "pools")}>Create a pool</a>;
     return (
       <Card title="Placement groups">
         {allPools ? <Empty icon={Grid3x3} title="No pools yet" actions={link} /> : <Loading />}

@@ -6,12 +6,13 @@ import { useStore } from "../../client/store.ts";
 import { Checkbox, Field, useInput } from "../../ui/controls.tsx";
 import { Dialog, FormDialog, openDialog, showToast } from "../../ui/overlays.tsx";
 
-export function ReplaceDialog({ osd, onClose }: { osd: number; onClose: () => void }) {
+export function ReplaceDialog(props: { osd: number; name: string; onClose: () => void }) {
+  const { osd, name, onClose } = props;
   const row = useStore(live.osds)?.rows.find((each) => each.osd === osd);
   const disk = useInput();
   const [isWarned, setWarned] = useState(false);
   const [confirm, setConfirm] = useState(false);
-  const title = `Replace the disk of osd.${osd}`;
+  const title = `Replace ${name}`;
   const submit = async () => {
     const input = { osd: `${osd}`, disk: disk.value.trim() || undefined, confirm };
     const replacing = request("POST /osds/:osd/replace", input);

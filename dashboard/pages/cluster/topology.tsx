@@ -51,8 +51,17 @@ export function TopologyCard() {
       ))}
     </select>
   );
+  const { osds, epoch } = cluster.status;
+  const actions = (
+    <>
+      <span class="muted">
+        {osds.up} of {osds.count} up, {osds.in} in · epoch {epoch}
+      </span>
+      {picker}
+    </>
+  );
   return (
-    <Card title={isByHost ? "OSDs by host" : "OSDs"} actions={picker}>
+    <Card title={isByHost ? "OSDs by host" : "OSDs"} actions={actions}>
       <div class="cluster-tiles">
         {groups.map((group) => renderTile(group, isByHost ? undefined : group.osds[0]))}
         {selected && renderTile(createOsdGroup(selected, cluster), selected)}

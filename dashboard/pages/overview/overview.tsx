@@ -1,4 +1,4 @@
-import { Bell, BellOff, FolderOpen, Server, Shuffle, X, Zap } from "lucide";
+import { Bell, BellOff, Shuffle, X, Zap } from "lucide";
 import type { ComponentChildren } from "preact";
 import { useEffect } from "preact/hooks";
 import { describeIncident, type Incident } from "../../../admin/view/incidents.ts";
@@ -8,6 +8,7 @@ import {
   formatPercent,
   formatQuantity,
 } from "../../../cluster/base/format.ts";
+import { formatProfile } from "../../../cluster/erasure/profile.ts";
 import { describeTolerance } from "../../../cluster/map/tolerance.ts";
 import type { HealthReport } from "../../../cluster/message/query.ts";
 import { isReadOnly, request, session } from "../../client/api.ts";
@@ -19,12 +20,11 @@ import { Button, ChangeButton, Copyable, Icon } from "../../ui/controls.tsx";
 import { HEALTH } from "../../ui/health.ts";
 import { Badge, Card, Loading, Meter, Page, Stat, TONE_ICONS } from "../../ui/layout.tsx";
 import { showError } from "../../ui/overlays.tsx";
+import { SampleDataButton } from "../buckets/sample-data-button.tsx";
 import { EventsCard } from "../cluster/events.tsx";
 import { openStopDialog } from "../cluster/osd-actions.tsx";
-import { RecoveryCard } from "../cluster/recovery.tsx";
-import { SampleDataButton } from "../cluster/sample-data-button.tsx";
-import { UsableSpace } from "../cluster/usable-space.tsx";
 import { LatencyChart, ThroughputChart } from "./charts.tsx";
+import { DoctorCard } from "./doctor.tsx";
 import "./overview.css";
 
 export function OverviewPage() {
@@ -38,8 +38,8 @@ export function OverviewPage() {
         <LatencyChart />
       </div>
       <div class="columns">
-        <RecoveryCard />
         <EventsCard />
+        <DoctorCard />
       </div>
     </Page>
   );
@@ -48,7 +48,7 @@ export function OverviewPage() {
 function Stats() {
   const status = useStore(live.status);
   if (status === undefined) return null;
-  const { usedBytes, totalBytes, storedBytes, osds, monitors, rates, health } = status;
+  const { usedBytes, totalBytes, storedBytes, osds, monitors, rates, usable, health } = status;
   const utilization = totalBytes > 0 ? usedBytes / totalBytes : 0;
   const isFilling = health.checks.some(
     ({ code }) => code.startsWith("OSD_") && code.endsWith("FULL"),
@@ -56,15 +56,24 @@ function Stats() {
   const inQuorum = monitors.filter(({ isInQuorum }) => isInQuorum).length;
   return (
     <div class="stats overview-stats">
-      <Stat label="Disk space used" value={formatPercent(utilization)}>
-        {formatBytes(usedBytes)} of {formatBytes(totalBytes)}
+      <Stat label="Usable free space" value={usable ? formatBytes(usable.bytes) : "…"}>
+        {usable && (
+          <p>
+            With{" "}
+            {usable.erasure
+              ? `erasure coding ${formatProfile(usable.erasure)}`
+              : formatQuantity(usable.size, "replica")}
+          </p>
+        )}
         <Meter
           label="Disk space used"
           fraction={utilization}
           tone={isFilling ? "warning" : "good"}
         />
+        <small>
+          {formatPercent(utilization)} of {formatBytes(totalBytes)} used
+        </small>
       </Stat>
-      <UsableSpace />
       <DataStored bytes={storedBytes} />
       <Stat
         label="Operations"
@@ -73,14 +82,12 @@ function Stats() {
         {formatQuantity(Math.round(rates.readOps), "read")},{" "}
         {formatQuantity(Math.round(rates.writeOps), "write")}
       </Stat>
-      <Stat label="OSDs up" value={<Ratio count={osds.up} total={osds.count} />}>
-        {formatCount(osds.in)} in, {formatCount(osds.count - osds.in)} out
+      <Stat label="Disks up" value={<Ratio count={osds.up} total={osds.count} />}>
+        {monitors.length > 0 && `${inQuorum} of ${formatQuantity(monitors.length, "monitor")} up`}
+        <p>
+          <a href={linkTo("cluster", "hosts")}>Hosts and disks</a>
+        </p>
       </Stat>
-      {monitors.length > 0 && (
-        <Stat label="Monitors in quorum" value={<Ratio count={inQuorum} total={monitors.length} />}>
-          Leader: {monitors.find(({ isLeader }) => isLeader)?.name ?? "none"}
-        </Stat>
-      )}
     </div>
   );
 }
@@ -117,11 +124,11 @@ const isShown = new Store<boolean | undefined>(undefined);
 
 function GettingStarted() {
   const storedBytes = useStore(live.status)?.storedBytes;
-  const canManage = useStore(session)?.canManageOsds;
+  const isLocal = useStore(session)?.isLocal;
   useEffect(() => {
     if (storedBytes !== undefined) isShown.set(isShown.value ?? storedBytes <= MAX_EMPTY_BYTES);
   }, [storedBytes]);
-  if (!useStore(isShown) || isReadOnly()) return null;
+  if (!useStore(isShown) || !isLocal || isReadOnly()) return null;
   const dismiss = (
     <Button kind="quiet" icon={X} label="Hide these steps" onClick={() => isShown.set(false)} />
   );
@@ -129,20 +136,14 @@ function GettingStarted() {
     <Card title="Get started" actions={dismiss}>
       <ol class="overview-steps">
         <Step title="Store some objects" text="They are spread across the OSDs.">
-          {canManage ? (
-            <SampleDataButton />
-          ) : (
-            <a class="button" href={linkTo("buckets")}>
-              <Icon of={FolderOpen} /> Create a bucket
-            </a>
-          )}
+          <SampleDataButton />
         </Step>
-        <Step title="Lose an OSD" text="Watch the cluster rebuild the missing data.">
-          <a class="button" href={linkTo("cluster")} onClick={canManage ? offerKill : undefined}>
-            <Icon of={canManage ? Zap : Server} /> {canManage ? "Kill an OSD" : "Mark an OSD out"}
+        <Step title="Lose an OSD" text="Watch its data being rebuilt.">
+          <a class="button" href={linkTo("cluster")} onClick={offerKill}>
+            <Icon of={Zap} /> Kill an OSD
           </a>
         </Step>
-        <Step title="Explore placement" text="See how CRUSH differs from other schemes.">
+        <Step title="Explore placement" text="Compare CRUSH with other schemes.">
           <a class="button" href={linkTo("placement")}>
             <Icon of={Shuffle} /> Compare placements
           </a>

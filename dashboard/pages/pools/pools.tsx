@@ -13,7 +13,7 @@ import { live } from "../../client/live.ts";
 import { useStore } from "../../client/store.ts";
 import { useApi, usePolling } from "../../client/use-query.ts";
 import { ChangeButton, Menu } from "../../ui/controls.tsx";
-import { Badge, Card, type Column, Empty, Loaded, Meter, Page, Table } from "../../ui/layout.tsx";
+import { Badge, Card, type Column, Empty, Loaded, Meter, Table } from "../../ui/layout.tsx";
 import { openDialog } from "../../ui/overlays.tsx";
 import { describeQuota, toneOfUsage } from "../../ui/quota.tsx";
 import { useSearch } from "../../ui/search.tsx";
@@ -31,29 +31,10 @@ import "./pools.css";
 
 const USAGE_INTERVAL_MS = 5_000;
 
-export function PoolsPage() {
+export function Pools() {
   const version = `${useStore(live.status)?.epoch} ${usePolling(USAGE_INTERVAL_MS)}`;
   const query = useApi("GET /pools", {}, version);
-  const rules = query.data?.rules ?? [];
-  const create = () => openDialog((close) => <CreatePoolDialog rules={rules} onClose={close} />);
-  return (
-    <Page
-      title="Pools"
-      description="A pool sets whether its objects are replicated or erasure-coded, and where they are placed."
-      actions={
-        <ChangeButton
-          kind="primary"
-          icon={Plus}
-          disabled={query.data === undefined}
-          onClick={create}
-        >
-          Create pool
-        </ChangeButton>
-      }
-    >
-      <Loaded query={query}>{(view) => <PoolList {...view} />}</Loaded>
-    </Page>
-  );
+  return <Loaded query={query}>{(view) => <PoolList {...view} />}</Loaded>;
 }
 
 const COLUMNS: readonly Column<Pool>[] = [
@@ -90,8 +71,21 @@ function PoolList({ pools, rules }: PoolsView) {
     kind: "actions",
     cell: (pool) => <PoolMenu pool={pool} rules={rules} />,
   };
+  const create = () => openDialog((close) => <CreatePoolDialog rules={rules} onClose={close} />);
+  const actions = (
+    <>
+      <div>{input}</div>
+      <ChangeButton icon={Plus} onClick={create}>
+        Create pool
+      </ChangeButton>
+    </>
+  );
   return (
-    <Card title={formatQuantity(pools.length, "pool")} actions={input}>
+    <Card
+      title="Pools"
+      description="A pool sets how its data is protected and placed."
+      actions={actions}
+    >
       {pools.length === 0 && (
         <Empty
           icon={Database}

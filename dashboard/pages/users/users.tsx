@@ -1,7 +1,9 @@
-/** The list of users. `#/users/NAME` shows one user. */
+/** The list of users. `#/users/NAME` shows one user, and `?view=keys` the caller's own keys. */
+
 import { UserPlus } from "lucide";
 import type { UserView } from "../../../admin/view/schemas.ts";
 import { formatQuantity } from "../../../cluster/base/format.ts";
+import { session } from "../../client/api.ts";
 import { linkTo, route } from "../../client/route.ts";
 import { useStore } from "../../client/store.ts";
 import { useApi } from "../../client/use-query.ts";
@@ -10,12 +12,14 @@ import { Card, type Column, Loaded, Page, Table, Time } from "../../ui/layout.ts
 import { openDialog } from "../../ui/overlays.tsx";
 import { describeQuota } from "../../ui/quota.tsx";
 import { useSearch } from "../../ui/search.tsx";
+import { AccountPage } from "./account.tsx";
 import { UserBadges, UserMenu, UserPage } from "./user.tsx";
 import { CreateUserDialog } from "./user-dialogs.tsx";
 import "./users.css";
 
 export function UsersPage() {
-  const { item } = useStore(route);
+  const { item, query } = useStore(route);
+  if (session.value?.user?.role === "user" || query.get("view") === "keys") return <AccountPage />;
   return item === "" ? <UserListPage /> : <UserPage name={item} />;
 }
 
@@ -27,9 +31,14 @@ function UserListPage() {
       title="Users"
       description="Users own buckets and sign S3 requests with their access keys."
       actions={
-        <ChangeButton kind="primary" icon={UserPlus} onClick={create}>
-          Create user
-        </ChangeButton>
+        <>
+          <a class="button" href={linkTo("users", "", { view: "keys" })}>
+            My keys
+          </a>
+          <ChangeButton kind="primary" icon={UserPlus} onClick={create}>
+            Create user
+          </ChangeButton>
+        </>
       }
     >
       <Loaded query={query}>{(users) => <UserList users={users} onChange={query.reload} />}</Loaded>

@@ -128,7 +128,7 @@ const CASES: Record<string, string | [command: string, options: Options]> = {
   "demo.run": ["", { input: { action: "stop-load" } }],
   "osd.add": ["osd add --host default", { stub: { text: "added" }, refusal: 409 }],
   "osd.replace": ["osd replace 0", { stub: { step: "done", text: "replaced" }, refusal: 409 }],
-  "osd.remove": ["osd rm 0", { stub: { text: "removed" } }],
+  "osd.remove": ["osd rm 0", { stub: { text: "removed" }, refusal: 409 }],
   "host.drain": ["host drain HOST", { stub: { osds: [9] }, refusal: 409 }],
   "host.drain.cancel": ["host drain HOST --cancel", { undo: "osd out 0 --force" }],
   "host.set": ["host set HOST --nbd", { stub: { changes: ["started nbd"] } }],

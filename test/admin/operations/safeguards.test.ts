@@ -4,8 +4,10 @@ import { changeMap } from "../../../admin/operations/cluster.ts";
 import { removeSetting, setSetting } from "../../../admin/operations/config.ts";
 import { OperationContext } from "../../../admin/operations/context.ts";
 import { type Operation, runOperation } from "../../../admin/operations/operation.ts";
+import { removeOsd } from "../../../admin/operations/osds.ts";
 import type { Fields, Shape } from "../../../admin/view/json-schema.ts";
 import { withContext } from "../../../cli/connect/controller.ts";
+import { osdId } from "../../../cluster/base/ids.ts";
 import type { Command } from "../../../cluster/message/command.ts";
 import { KelpCluster } from "../../cli/kelp-cluster.ts";
 
@@ -52,4 +54,10 @@ test("the admin API can protect a pool, but cannot unprotect it or give up data"
   const harmless = await send({ type: "poolSet", ...pool, quotaObjects: 5 });
   await send({ type: "undo", epoch: harmless.epoch });
   expect(cluster.map.poolSettings).toEqual(before);
+});
+
+test("the admin API cannot remove an OSD that may hold data", async () => {
+  await send({ type: "poolCreate", name: "kept", application: "", confirm: true });
+  await expect(callApi(removeOsd, { osd: osdId(0) })).rejects.toThrow("not safe to destroy");
+  expect(cluster.map.osds.size).toBe(3);
 });

@@ -1,6 +1,7 @@
 /** Provokes the health checks of monitors, OSDs, PGs and pools, and follows their advice. */
 import { fileURLToPath } from "node:url";
 import { describe, expect, test, vi } from "vitest";
+import type { DiskView } from "../../../admin/view/schemas.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { sleep } from "../../../cluster/base/clock.ts";
 import { withControllerClient } from "../../../cluster/coordination/client-messenger.ts";
@@ -203,6 +204,8 @@ describe("OSDs", () => {
     );
     expect(await run("osd tree")).toMatch(new RegExp(`osd.${primary} .* slow`));
     expect(await run("pg map 1.0")).toContain("slow");
+    const disks: DiskView[] = JSON.parse(await run("disk ls --json"));
+    expect(disks.filter(({ isSlow }) => isSlow)).toMatchObject([{ osd: primary }]);
     await followAdvice(kelp, "OSD_SLOW_DISK", {
       shows: new RegExp(`host=h${primary}.*slow`, "s"),
       fix: "kelp disk replace OSD",

@@ -69,6 +69,14 @@ export const IDENTITY_MUTANTS: readonly Mutant[] = [
     killedBy: { test: "test/admin/operations/safeguards.test.ts", title: "cannot unprotect" },
   },
   {
+    name: "identity/removes-needed-osd",
+    invariant: "A5: the admin API cannot give up an OSD's data.",
+    file: "admin/operations/osds.ts",
+    find: "await requireSafeToDestroy(context, osd);\n  return await destroyOsd",
+    replace: "return await destroyOsd",
+    killedBy: { test: "test/admin/operations/safeguards.test.ts", title: "cannot remove an OSD" },
+  },
+  {
     name: "identity/any-audience",
     invariant: "A6: a token for another audience is refused.",
     file: "gateway/oidc/issuers.ts",

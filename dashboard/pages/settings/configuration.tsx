@@ -9,31 +9,34 @@ import {
   POOL_DELETE_SETTING,
   resolveSetting,
 } from "../../../cluster/coordination/config-scopes.ts";
-import { capitalize, RequestError, request } from "../../client/api.ts";
+import { capitalize, isReadOnly, RequestError, request } from "../../client/api.ts";
 import { live } from "../../client/live.ts";
-import { route } from "../../client/route.ts";
+import { linkTo, route } from "../../client/route.ts";
 import { useStore } from "../../client/store.ts";
 import { useApi } from "../../client/use-query.ts";
 import { ChangeButton, Field, useInput } from "../../ui/controls.tsx";
-import { Badge, Card, Loaded, Notice, Page } from "../../ui/layout.tsx";
+import { Badge, Card, Loaded, Notice } from "../../ui/layout.tsx";
 import { FormDialog, openDialog, showError, showToast } from "../../ui/overlays.tsx";
 import { useSearch } from "../../ui/search.tsx";
-import { EndpointCard } from "./endpoint.tsx";
 import "./configuration.css";
 
-export function ConfigurationPage() {
+/** The settings that an owner is most likely to change. They are listed first. */
+const COMMON_SETTINGS = [
+  "down-out-interval",
+  "background-share",
+  "deep-scrub-interval",
+  "access-log",
+  "storage-classes",
+  "website-domain",
+];
+
+export function Configuration() {
   const initial = useStore(route).query.get("search") ?? "";
   const query = useApi("GET /config", {});
   return (
-    <Page
-      title="Configuration"
-      description="Settings stored in the cluster. A daemon's own flags and environment take precedence."
-    >
-      <EndpointCard />
-      <Loaded query={query}>
-        {(view) => <Settings key={initial} {...view} initial={initial} onChange={query.reload} />}
-      </Loaded>
-    </Page>
+    <Loaded query={query}>
+      {(view) => <Settings key={initial} {...view} initial={initial} onChange={query.reload} />}
+    </Loaded>
   );
 }
 
@@ -45,15 +48,22 @@ function Settings(props: ConfigView & { initial: string; onChange: () => void })
     textOf: ({ kind, name, about }) => `${kind} ${name} ${about}`,
     initial,
   });
-  const kinds = [...new Set(matches.map(({ kind }) => kind))];
+  const groupOf = ({ name, kind }: SettingProps["setting"]) =>
+    COMMON_SETTINGS.includes(name) ? "common" : nounOf(kind);
+  const common = matches.filter(({ name }) => COMMON_SETTINGS.includes(name));
+  const groups = [...new Set([...common, ...matches].map(groupOf))];
   return (
     <>
-      <div class="field configuration-search">{input}</div>
-      {kinds.map((kind) => (
-        <Card key={kind} title={capitalize(`${nounOf(kind)} settings`)}>
+      <div class="section-header">
+        <div>{input}</div>
+        <p class="muted">A daemon's own flags and environment take precedence.</p>
+        {!isReadOnly() && <a href={linkTo("settings", "znodes")}>Browse znodes</a>}
+      </div>
+      {groups.map((group) => (
+        <Card key={group} title={capitalize(`${group} settings`)}>
           <ul class="configuration-list">
             {matches
-              .filter((setting) => setting.kind === kind)
+              .filter((setting) => groupOf(setting) === group)
               .map((setting) => (
                 <SettingRow key={setting.name} {...{ setting, entries, onChange }} />
               ))}

@@ -1,4 +1,4 @@
-/** The Off-site page: protection status, backup schedule and remotes. */
+/** The Backup page: protection status, backup schedule and remotes. */
 import type { ProtectionItem, ProtectionView } from "../../../admin/view/protection.ts";
 import { formatDuration, formatQuantity } from "../../../cluster/base/format.ts";
 import { DURATION_UNITS } from "../../../cluster/base/units.ts";
@@ -41,16 +41,16 @@ const COLUMNS: readonly Column<ProtectionItem & { kind: string }>[] = [
   { title: "Detail", kind: "secondary", cell: ({ detail }) => printable(detail) },
 ];
 
-export function OffSitePage() {
+export function BackupPage() {
   usePolledListings(POLL_INTERVAL_MS);
   const query = useApiListing("GET /protection", {});
   return (
-    <Page title="Off-site" description="What would survive the loss of this cluster.">
+    <Page title="Backup" description="What would survive the loss of this cluster.">
       <Loaded query={query}>
         {(view) => (
           <>
-            <CopiesCard {...view} />
             <ScheduleCard {...view} />
+            <CopiesCard {...view} />
           </>
         )}
       </Loaded>

@@ -4,13 +4,14 @@ import { useState } from "preact/hooks";
 import { describeHolders } from "../../../admin/view/address-holders.ts";
 import type { EndpointStatus, EndpointView } from "../../../admin/view/endpoint-schemas.ts";
 import { useApiListing } from "../../client/use-listing.ts";
-import { ChangeButton, Checkbox, Field, useInput } from "../../ui/controls.tsx";
+import { ChangeButton, Checkbox, Copyable, Field, useInput } from "../../ui/controls.tsx";
 import { change } from "../../ui/forms.tsx";
 import { Card, Facts, Loaded, Time } from "../../ui/layout.tsx";
 import { FormDialog, openDialog } from "../../ui/overlays.tsx";
 
 export function EndpointCard() {
   const query = useApiListing("GET /endpoint", {});
+  const gateways = useApiListing("GET /s3/gateways", {});
   const endpoint = query.data?.endpoint;
   const edit = () => openDialog((close) => <EndpointDialog endpoint={endpoint} onClose={close} />);
   const actions = query.data && (
@@ -24,6 +25,16 @@ export function EndpointCard() {
   return (
     <Card title="Endpoint" description="One name for S3, the dashboard and NFS." actions={actions}>
       <Loaded query={query}>{() => endpoint && <EndpointFacts {...endpoint} />}</Loaded>
+      <Loaded query={gateways}>
+        {(rows) => (
+          <div class="row">
+            <span class="muted">{rows.length > 0 ? "S3 gateways" : "No gateway is running."}</span>
+            {rows.map(({ name, url }) => (
+              <Copyable key={name} text={url} label={`Copy ${url}`} />
+            ))}
+          </div>
+        )}
+      </Loaded>
     </Card>
   );
 }

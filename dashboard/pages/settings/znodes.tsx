@@ -1,13 +1,16 @@
 /** A read-only browser for the coordinator's znode tree. */
+
 import { RefreshCw } from "lucide";
 import { useState } from "preact/hooks";
 import type { ZnodeView } from "../../../admin/view/schemas.ts";
 import { formatBytes, formatCount } from "../../../cluster/base/format.ts";
-import { linkTo } from "../../client/route.ts";
+import { linkTo, route } from "../../client/route.ts";
+import { useStore } from "../../client/store.ts";
 import { useApi } from "../../client/use-query.ts";
 import { Button, Checkbox } from "../../ui/controls.tsx";
 import { Card, Facts, Loaded, Time } from "../../ui/layout.tsx";
 import { useSearch } from "../../ui/search.tsx";
+import "./znodes.css";
 
 const BYTES_PER_LINE = 16;
 const HIDDEN_BY_ACL = "The ACL does not let Kelp read this.";
@@ -21,15 +24,16 @@ const PERMISSIONS: Readonly<Record<string, string>> = {
 
 const splitPath = (path: string) => path.split("/").filter((name) => name !== "");
 const znodeLink = (names: string[]) =>
-  linkTo("monitors", "znodes", { path: `/${names.join("/")}` });
+  linkTo("settings", "znodes", { path: `/${names.join("/")}` });
 
-export function ZnodeBrowser({ path }: { path: string }) {
+export function ZnodeBrowser() {
+  const path = useStore(route).query.get("path") || "/";
   const query = useApi("GET /znodes", { path });
   const names = splitPath(path);
   return (
     <>
       <div class="section-header">
-        <nav class="monitors-path" aria-label="Znode path">
+        <nav class="znodes-path" aria-label="Znode path">
           {["Root", ...names].map((name, depth) => (
             <span key={names.slice(0, depth).join("/")}>
               <a
@@ -47,7 +51,7 @@ export function ZnodeBrowser({ path }: { path: string }) {
       </div>
       <Loaded query={query}>
         {(znode) => (
-          <div key={path} class="monitors-znode">
+          <div key={path} class="znodes-layout">
             <ChildrenCard znode={znode} />
             <div class="stack">
               <DataCard {...znode} />
@@ -77,7 +81,7 @@ function ChildrenCard({ znode: { path, children, numChildren } }: { znode: Znode
     <Card title={`Children (${formatCount(numChildren)})`}>
       {children?.length ? input : <p class="muted">{missing}</p>}
       {matches.length > 0 && (
-        <ul class="monitors-children">
+        <ul class="znodes-children">
           {matches.map((name) => (
             <li key={name}>
               <a href={znodeLink([...splitPath(path), name])}>{name}</a>
@@ -112,7 +116,7 @@ function DataCard({ data, dataLength }: ZnodeView) {
       actions={isText && <Checkbox label="Hex dump" checked={isHex} onChange={setHex} />}
     >
       {/* biome-ignore lint/a11y/noNoninteractiveTabindex: keyboard users must be able to scroll it. */}
-      <pre class={`monitors-data ${isText && !isHex ? "" : "monitors-hex"}`} tabIndex={0}>
+      <pre class={`znodes-data ${isText && !isHex ? "" : "znodes-hex"}`} tabIndex={0}>
         {isText && !isHex ? data.text : formatHexDump(bytes)}
       </pre>
     </Card>
@@ -152,7 +156,7 @@ function AclCard({ acl }: ZnodeView) {
   return (
     <Card title="ACL" description={acl === undefined && HIDDEN_BY_ACL}>
       {acl?.map(({ scheme, id, permissions }) => (
-        <div key={`${scheme}:${id}:${permissions}`} class="monitors-acl">
+        <div key={`${scheme}:${id}:${permissions}`} class="znodes-acl">
           <code>{`${scheme}:${id}`}</code>
           <span class="muted">
             {[...permissions].map((letter) => PERMISSIONS[letter]).join(", ")}

@@ -1,46 +1,34 @@
 /** The webhooks that receive bucket notifications, and their undelivered events. */
-import { Trash2, Webhook } from "lucide";
+import { Trash2 } from "lucide";
 import type { WebhookView } from "../../../admin/view/schemas.ts";
-import { formatCount, formatQuantity } from "../../../cluster/base/format.ts";
+import { formatCount } from "../../../cluster/base/format.ts";
 import { request } from "../../client/api.ts";
 import { refreshListings, useApiListing, usePolledListings } from "../../client/use-listing.ts";
 import { ChangeButton, Copyable } from "../../ui/controls.tsx";
-import {
-  Badge,
-  Card,
-  type Column,
-  Empty,
-  Loaded,
-  Notice,
-  Page,
-  Table,
-  Time,
-} from "../../ui/layout.tsx";
+import { Badge, Card, type Column, Loaded, Notice, Table, Time } from "../../ui/layout.tsx";
 import { FormDialog, openDialog } from "../../ui/overlays.tsx";
 
-const POLL_INTERVAL_MS = 5_000;
+const POLL_INTERVAL_MS = 10_000;
 
-export function WebhooksPage() {
+export function WebhooksCard() {
   usePolledListings(POLL_INTERVAL_MS);
   const query = useApiListing("GET /webhooks", {});
   return (
-    <Page
-      title="Webhooks"
+    <Card
+      title="Bucket webhooks"
       description="Webhooks receive bucket notifications. A bucket's rules name one by its ARN."
     >
       <Loaded query={query}>{(webhooks) => <WebhookList webhooks={webhooks} />}</Loaded>
-      <Card
-        title="Add a webhook"
-        description="The gateways connect to its URL, so adding one needs a cluster credential."
-      >
+      <div class="row muted">
+        To add one, run this on a server:
         <Copyable text="kelp bucket webhook create NAME URL --allow USER" />
-      </Card>
-    </Page>
+      </div>
+    </Card>
   );
 }
 
 function WebhookList({ webhooks }: { webhooks: readonly WebhookView[] }) {
-  if (webhooks.length === 0) return <Empty icon={Webhook} title="No webhooks" />;
+  if (webhooks.length === 0) return <p>No webhooks.</p>;
   const columns: Column<WebhookView>[] = [
     { title: "ARN", cell: ({ arn }) => <Copyable text={arn} label="Copy ARN" /> },
     { title: "Server", kind: "secondary", cell: ({ origin }) => origin },
@@ -73,9 +61,7 @@ function WebhookList({ webhooks }: { webhooks: readonly WebhookView[] }) {
           Cannot notify {name}: {lastError}
         </Notice>
       ))}
-      <Card title={formatQuantity(webhooks.length, "webhook")}>
-        <Table label="Webhooks" columns={columns} rows={webhooks} keyOf={({ name }) => name} />
-      </Card>
+      <Table label="Webhooks" columns={columns} rows={webhooks} keyOf={({ name }) => name} />
     </>
   );
 }

@@ -3,20 +3,9 @@ import { useState } from "preact/hooks";
 import type { EpochView } from "../../../admin/view/schemas.ts";
 import { formatCount, formatQuantity } from "../../../cluster/base/format.ts";
 import { capitalize } from "../../client/api.ts";
-import { linkTo } from "../../client/route.ts";
 import { useApi } from "../../client/use-query.ts";
 import { Button } from "../../ui/controls.tsx";
-import {
-  Badge,
-  Card,
-  type Column,
-  Facts,
-  Loaded,
-  Notice,
-  Page,
-  Table,
-  Time,
-} from "../../ui/layout.tsx";
+import { Badge, Card, type Column, Facts, Loaded, Notice, Table, Time } from "../../ui/layout.tsx";
 import { UndoButton } from "../../ui/map-change.tsx";
 
 /** Creating a pool adds one entry for each of its PGs. */
@@ -44,17 +33,9 @@ export function Causes({ causes, max }: Pick<EpochView, "causes"> & { max: numbe
   );
 }
 
-export function EpochPage({ epoch }: { epoch: string }) {
+export function Epoch({ epoch }: { epoch: string }) {
   const query = useApi("GET /epochs/:epoch", { epoch });
-  return (
-    <Page
-      title={`Epoch ${epoch}`}
-      description={<a href={linkTo("history")}>All epochs</a>}
-      actions={query.data?.isUndoable && <UndoButton epoch={query.data.epoch} />}
-    >
-      <Loaded query={query}>{(view) => <EpochDetails key={epoch} {...view} />}</Loaded>
-    </Page>
-  );
+  return <Loaded query={query}>{(view) => <EpochDetails key={epoch} {...view} />}</Loaded>;
 }
 
 function EpochDetails(view: EpochView) {
@@ -62,7 +43,10 @@ function EpochDetails(view: EpochView) {
   const text = causes.map(({ what, author }) => `${capitalize(what)} (${author})`).join("\n");
   return (
     <>
-      <Card>
+      <Card
+        title={`Epoch ${view.epoch}`}
+        actions={view.isUndoable && <UndoButton epoch={view.epoch} />}
+      >
         <Facts
           rows={[
             [

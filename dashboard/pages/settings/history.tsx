@@ -1,4 +1,5 @@
-/** The epochs of the cluster map, newest first. `#/history/12` shows one epoch. */
+/** The epochs of the cluster map, newest first. `#/settings/history/12` shows one epoch. */
+
 import { History } from "lucide";
 import { useRef } from "preact/hooks";
 import type { EpochListView } from "../../../admin/view/schemas.ts";
@@ -7,9 +8,10 @@ import { live } from "../../client/live.ts";
 import { linkTo, route } from "../../client/route.ts";
 import { useStore } from "../../client/store.ts";
 import { useQuery } from "../../client/use-query.ts";
-import { Card, type Column, Empty, Loaded, Page, Table, Tabs, Time } from "../../ui/layout.tsx";
+import { Checkbox } from "../../ui/controls.tsx";
+import { Card, type Column, Empty, Loaded, Table, Time } from "../../ui/layout.tsx";
 import { UndoButton } from "../../ui/map-change.tsx";
-import { authorsOf, Causes, EpochPage } from "./epoch.tsx";
+import { authorsOf, Causes, Epoch } from "./epoch.tsx";
 import "./history.css";
 
 const EPOCHS_PER_PAGE = 50;
@@ -18,14 +20,18 @@ const MAX_SEARCHED_EPOCHS = 500;
 
 type EpochSummary = EpochListView[number];
 
-export function HistoryPage() {
+export function MapHistory() {
   const { item, query } = useStore(route);
-  if (item !== "") return <EpochPage epoch={item} />;
-  return <EpochListPage to={query.get("to") ?? ""} only={query.get("only") ?? ""} />;
+  const [, epoch] = item.split("/");
+  if (epoch) return <Epoch epoch={epoch} />;
+  return <EpochList to={query.get("to") ?? ""} all={query.get("all") ?? ""} />;
 }
 
 const COLUMNS: readonly Column<EpochSummary>[] = [
-  { title: "Epoch", cell: ({ epoch }) => <a href={linkTo("history", `${epoch}`)}>{epoch}</a> },
+  {
+    title: "Epoch",
+    cell: ({ epoch }) => <a href={linkTo("settings/history", `${epoch}`)}>{epoch}</a>,
+  },
   { title: "Time", kind: "secondary", cell: ({ wallMs }) => <Time ms={wallMs} /> },
   { title: "Author", kind: "secondary", cell: authorsOf },
   { title: "Change", cell: ({ causes }) => <Causes causes={causes} max={3} /> },
@@ -36,48 +42,47 @@ const COLUMNS: readonly Column<EpochSummary>[] = [
   },
 ];
 
-function EpochListPage({ to, only }: { to: string; only: string }) {
+function EpochList({ to, all }: { to: string; all: string }) {
   const newest = useStore(live.status)?.epoch;
-  const isShown = ({ isConfiguration }: EpochSummary) => only === "" || isConfiguration;
+  const isShown = ({ isConfiguration }: EpochSummary) => all !== "" || isConfiguration;
   const known = useRef<EpochListView>([]);
   const load = async () => (known.current = await readEpochs(to, isShown, known.current));
-  const query = useQuery(`${to} ${only}`, load, to || newest);
-  const tabs = [
-    { label: "All epochs", href: linkTo("history"), isCurrent: only === "" },
-    {
-      label: "Configuration changes",
-      href: linkTo("history", "", { only: "configuration" }),
-      isCurrent: only !== "",
-    },
-  ];
+  const query = useQuery(`${to} ${all}`, load, to || newest);
+  const toggle = (
+    <Checkbox
+      label="Include routine changes of state"
+      checked={all !== ""}
+      onChange={(isOn) => location.assign(linkTo("settings/history", "", isOn ? { all: "1" } : {}))}
+    />
+  );
   const rows = query.data?.filter(isShown) ?? [];
   const older = (query.data?.at(-1)?.epoch ?? 0) - 1;
   return (
-    <Page title="Map history" description="Every change to the cluster map starts a new epoch.">
-      <Tabs label="Filter" tabs={tabs} />
-      <Loaded query={query}>
-        {(epochs) => (
-          <Card>
-            {rows.length > 0 && (
+    <>
+      <Card title="Changes to the cluster map" actions={toggle}>
+        <Loaded query={query}>
+          {(epochs) =>
+            rows.length > 0 ? (
               <Table label="Epochs" columns={COLUMNS} rows={rows} keyOf={({ epoch }) => epoch} />
-            )}
-            {rows.length === 0 && <NoEpochs searchedCount={epochs.length} />}
-          </Card>
-        )}
-      </Loaded>
+            ) : (
+              <NoEpochs searchedCount={epochs.length} />
+            )
+          }
+        </Loaded>
+      </Card>
       <div class="row end">
         {to !== "" && (
-          <a class="button" href={linkTo("history", "", { only })}>
+          <a class="button" href={linkTo("settings/history", "", { all })}>
             Newest
           </a>
         )}
         {older > 0 && (
-          <a class="button" href={linkTo("history", "", { only, to: `${older}` })}>
+          <a class="button" href={linkTo("settings/history", "", { all, to: `${older}` })}>
             Older
           </a>
         )}
       </div>
-    </Page>
+    </>
   );
 }
 

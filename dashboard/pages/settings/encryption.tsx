@@ -1,44 +1,37 @@
 /** The master keys of server-side encryption. */
-import { Ban, KeyRound, Play, Plus, RefreshCw } from "lucide";
+import { Ban, Play, Plus, RefreshCw } from "lucide";
 import type { MasterKeyView } from "../../../admin/view/schemas.ts";
-import { formatQuantity } from "../../../cluster/base/format.ts";
 import { request } from "../../client/api.ts";
 import { refreshListings, useApiListing } from "../../client/use-listing.ts";
 import { ChangeButton, Field, Menu, useInput } from "../../ui/controls.tsx";
 import { change } from "../../ui/forms.tsx";
-import { Badge, Card, type Column, Empty, Loaded, Page, Table, Time } from "../../ui/layout.tsx";
+import { Badge, Card, type Column, Loaded, Table, Time } from "../../ui/layout.tsx";
 import { FormDialog, openDialog, showError } from "../../ui/overlays.tsx";
 
 /** The key of SSE-S3, which cannot be disabled. */
 const DEFAULT_KEY = "default";
 
-export function EncryptionPage() {
+export function EncryptionCard() {
   const query = useApiListing("GET /kms/keys", {});
   const create = () => openDialog((close) => <CreateKeyDialog onClose={close} />);
   return (
-    <Page
+    <Card
       title="Encryption"
       description="Master keys protect the objects that use server-side encryption."
       actions={
-        <ChangeButton kind="primary" icon={Plus} onClick={create}>
+        <ChangeButton icon={Plus} onClick={create}>
           Create key
         </ChangeButton>
       }
     >
       <Loaded query={query}>{(keys) => <KeyList keys={keys} />}</Loaded>
-    </Page>
+    </Card>
   );
 }
 
 function KeyList({ keys }: { keys: readonly MasterKeyView[] }) {
-  if (keys.length === 0) {
-    const description = "SSE-S3 creates its key on first use. For SSE-KMS, create a named key.";
-    return (
-      <Card>
-        <Empty icon={KeyRound} title="No master keys" description={description} />
-      </Card>
-    );
-  }
+  if (keys.length === 0)
+    return <p>No master keys. SSE-S3 creates its key on first use. For SSE-KMS, create one.</p>;
   const columns: Column<MasterKeyView>[] = [
     { title: "Key", cell: ({ name }) => name },
     {
@@ -67,11 +60,7 @@ function KeyList({ keys }: { keys: readonly MasterKeyView[] }) {
       cell: (key) => key.versionCount > 0 && <KeyMenu {...key} />,
     },
   ];
-  return (
-    <Card title={formatQuantity(keys.length, "master key")}>
-      <Table label="Master keys" columns={columns} rows={keys} keyOf={({ name }) => name} />
-    </Card>
-  );
+  return <Table label="Master keys" columns={columns} rows={keys} keyOf={({ name }) => name} />;
 }
 
 function KeyMenu({ name, isEnabled }: MasterKeyView) {
