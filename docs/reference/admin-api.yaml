@@ -6279,7 +6279,102 @@ paths:
           content:
             application/json:
               schema:
-                $ref: "#/components/schemas/Health"
+                type: object
+                required:
+                  - status
+                  - checks
+                  - incidents
+                properties:
+                  status:
+                    enum:
+                      - HEALTH_OK
+                      - HEALTH_WARN
+                      - HEALTH_ERR
+                  checks:
+                    type: array
+                    items:
+                      type: object
+                      properties:
+                        code:
+                          type: string
+                        severity:
+                          type: string
+                          enum:
+                            - HEALTH_OK
+                            - HEALTH_WARN
+                            - HEALTH_ERR
+                        summary:
+                          type: string
+                        explanation:
+                          type: string
+                        command:
+                          type: string
+                        count:
+                          type: number
+                        details:
+                          type: array
+                          items:
+                            type: string
+                          maxItems: 51
+                        isMuted:
+                          type: boolean
+                      required:
+                        - code
+                        - severity
+                        - summary
+                        - explanation
+                        - command
+                        - count
+                        - details
+                        - isMuted
+                      additionalProperties: false
+                  incidents:
+                    type: array
+                    items:
+                      type: object
+                      properties:
+                        id:
+                          type: string
+                        headline:
+                          type: string
+                        details:
+                          type: array
+                          items:
+                            type: string
+                          maxItems: 128
+                        activity:
+                          type: string
+                        nextStep:
+                          type: string
+                        command:
+                          type: string
+                        codes:
+                          type: array
+                          items:
+                            type: string
+                          maxItems: 128
+                        isExpected:
+                          type: boolean
+                        severity:
+                          type: string
+                          enum:
+                            - HEALTH_WARN
+                            - HEALTH_ERR
+                        safety:
+                          type: string
+                        isMuted:
+                          type: boolean
+                      required:
+                        - id
+                        - headline
+                        - details
+                        - nextStep
+                        - codes
+                        - isExpected
+                        - severity
+                        - safety
+                        - isMuted
+                      additionalProperties: false
         default:
           description: Default Response
           content:
@@ -9647,9 +9742,10 @@ paths:
     get:
       summary: Follow the cluster's state
       description: "Each event holds the latest value of one topic: status (as
-        /v1/status), osds (as /v1/osds), pgs, activity, log (the end of /v1/log)
-        or heartbeat. A heartbeat with a problem means that the other values are
-        stale. The role user receives only heartbeats."
+        /v1/status), osds (as /v1/osds), incidents (as in /v1/health), pgs,
+        activity, log (the end of /v1/log) or heartbeat. A heartbeat with a
+        problem means that the other values are stale. The role user receives
+        only heartbeats."
       x-audience: user
       responses:
         "200":
