@@ -136,7 +136,6 @@ export type ControllerEffect =
       readonly epoch: Epoch;
     }
   | ({ readonly type: "balance"; readonly map: OsdMap } & BalanceRequest)
-  | ({ readonly type: "plan"; readonly map: OsdMap } & BalanceRequest)
   | { readonly type: "wake"; readonly afterMs: number };
 
 export interface PendingBoot {

@@ -92,7 +92,7 @@ export function startPlan(
   nowMs: number,
 ): PlanJob {
   const pools = listPoolsBySize(summarizePgs(pgs, pipeline.published));
-  out.push({ type: "plan", map: after, before, pools, maxMisplacedRatio: 1 });
+  out.push({ type: "balance", map: after, before, pools, maxMisplacedRatio: 1 });
   return { map: after, deadlineMs: nowMs + PLAN_TIMEOUT_MS };
 }
 

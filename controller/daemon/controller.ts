@@ -293,7 +293,6 @@ export class Controller {
         void this.#probe(effect);
         return;
       case "balance":
-      case "plan":
         void this.#balance(effect.map, effect);
         return;
       case "wake":

@@ -327,7 +327,7 @@ class RunningOperation {
     const retry = this.#isMutation ? this.#request : undefined;
     while (!this.#isRecovered()) {
       const { map } = host;
-      if ((await recovery.recover(this.#object, "client", retry)) === "unfound") {
+      if ((await recovery.recover(this.#object, { retry })) === "unfound") {
         // An immutable object can be deleted without knowing its contents.
         const isRemoval = this.#request.operation.steps[0]?.type === "remove";
         if (isRemoval && !backend.allowsOverwrites) return "lost";

@@ -26,16 +26,18 @@ export interface ClientRequest {
 /** `change` and `payload` are what the primary stores, and by default also what its peers store. */
 export type BackendPlan = Plan & Pick<PlannedWrite, "changeFor">;
 
-/** The background work that needs an object recovered, or "client" if a client is waiting. */
-export type RecoveryCause = "recovery" | "backfill" | "scrub" | "client";
 export type RecoveryOutcome = "recovered" | "unfound";
 
-export interface RestoreOptions {
-  readonly cause: RecoveryCause;
+export interface RecoveryOptions {
+  /** Skips full OSDs, and objects that are known to stay unfound. */
+  readonly isBackground?: boolean;
+  /** A retry of the request that wrote the object, which carries its data once more. */
+  readonly retry?: ClientRequest | undefined;
+}
+
+export interface RestoreOptions extends RecoveryOptions {
   /** The peers to push to. The list grows if a source turns out to be damaged. */
   readonly listTargets: () => readonly PgPeer[];
-  /** A retry of the request that wrote the object, which carries its data once more. */
-  readonly retry: ClientRequest | undefined;
 }
 
 /**

@@ -112,13 +112,13 @@ export class ErasureBackend implements PgBackend {
 
   async restore(
     object: ObjectRef,
-    { cause, listTargets, retry }: RestoreOptions,
+    { isBackground, listTargets, retry }: RestoreOptions,
   ): Promise<RecoveryOutcome | undefined> {
     const { host, local } = this.#context;
     const { object: name } = object;
     const need = (local.missing.get(name) ?? listTargets()[0]?.missing.get(name))?.need;
     if (need === undefined) return "recovered";
-    if (cause === "recovery" && this.createUnfoundFilter()(name)) return "unfound";
+    if (isBackground && this.createUnfoundFilter()(name)) return "unfound";
     const { epoch } = host.map;
     const sources = this.#describeSources();
     const search = new FragmentSearch(this.#context, object, need);

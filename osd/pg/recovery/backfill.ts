@@ -287,7 +287,7 @@ export class Backfill {
       if (stored?.number === 0) await recovery.markCorrupt(object);
       else if (isSameVersion(stored ?? VERSION_ZERO, expected ?? VERSION_ZERO)) continue;
       else await recovery.resolveVersion(object);
-      await recovery.recover(object, "recovery");
+      await recovery.recover(object, { isBackground: true });
       isOutdated = true;
     }
     return isOutdated;
@@ -335,7 +335,7 @@ export class Backfill {
     const { host, backend, recovery } = this.#context;
     if (recovery.isAtUnfoundLimit || !hasBackfillSpace(host, peer.osd)) return false;
     if (await backend.backfill(peer, object, version)) return true;
-    await recovery.recover(object, "backfill");
+    await recovery.recover(object);
     return false;
   }
 }

@@ -14,12 +14,7 @@ import type { BackgroundKind } from "../../scheduler/scheduler.ts";
 import type { PositionRange } from "../../store/position.ts";
 import type { ObjectRef } from "../../types/log-entry.ts";
 import type { WriteBlocker } from "../backend/chunk.ts";
-import type {
-  ClientRequest,
-  PgBackend,
-  RecoveryCause,
-  RecoveryOutcome,
-} from "../backend/pg-backend.ts";
+import type { PgBackend, RecoveryOptions, RecoveryOutcome } from "../backend/pg-backend.ts";
 import { type PgContext, recordDamage, requestHeader, runInTurn } from "../backend/pg-context.ts";
 import type { PgPeer } from "../backend/pg-peer.ts";
 import { removalChange } from "../backend/pg-writer.ts";
@@ -74,14 +69,10 @@ export class Recovery {
   }
 
   /** Recovers the object on every member. The caller holds its lock. */
-  async recover(
-    object: ObjectRef,
-    cause: RecoveryCause = "client",
-    retry?: ClientRequest,
-  ): Promise<RecoveryOutcome> {
+  async recover(object: ObjectRef, options?: RecoveryOptions): Promise<RecoveryOutcome> {
     const { object: name } = object;
     await this.#context.replication.untilObjectCommitted(name);
-    const outcome = await this.#restore(object, cause, retry);
+    const outcome = await this.#restore(object, options);
     if (outcome === "recovered") this.unfound.delete(name);
     return outcome;
   }
@@ -189,14 +180,14 @@ export class Recovery {
     else peer.missing.set({ object, hash, need, have: undefined, omapKeys: [] });
     const { missing } = peer ?? local;
     while (missing.has(object) && !this.unfound.has(object)) {
-      await this.#restore({ object, hash }, "client");
+      await this.#restore({ object, hash });
     }
   }
 
   /** Recovers the objects that the primary is missing in a range, on behalf of a client. */
   async recoverRange(range: PositionRange): Promise<void> {
     for (const missing of this.#context.local.missing.within(range)) {
-      await this.#recoverLocked(missing, "client");
+      await this.#recoverLocked(missing);
     }
   }
 
@@ -228,7 +219,7 @@ export class Recovery {
       while (!next.done && host.clock.nowMs() < untilMs) {
         const object = next.value;
         next = queue.next();
-        await this.#recoverLocked(object, "recovery");
+        await this.#recoverLocked(object, { isBackground: true });
         interval.throwIfEnded();
       }
     };
@@ -279,41 +270,31 @@ export class Recovery {
     return batcher;
   }
 
-  async #recoverLocked(object: ObjectRef, cause: RecoveryCause): Promise<void> {
+  async #recoverLocked(object: ObjectRef, options?: RecoveryOptions): Promise<void> {
     const { locks, interval } = this.#context;
     await locks.acquire(object.object, true);
     try {
       interval.throwIfEnded();
-      await this.recover(object, cause);
+      await this.recover(object, options);
     } finally {
       locks.release(object.object);
     }
   }
 
   /** Restores the object on the members that are missing it. Concurrent calls share one run. */
-  #restore(
-    object: ObjectRef,
-    cause: RecoveryCause,
-    retry?: ClientRequest,
-  ): Promise<RecoveryOutcome> {
+  #restore(object: ObjectRef, options: RecoveryOptions = {}): Promise<RecoveryOutcome> {
     const { object: name } = object;
     const known = this.#running.get(name);
     if (known !== undefined) return known;
-    const running = this.#runRestore(object, cause, retry).finally(() =>
-      this.#running.delete(name),
-    );
+    const running = this.#runRestore(object, options).finally(() => this.#running.delete(name));
     this.#running.set(name, running);
     return running;
   }
 
-  async #runRestore(
-    object: ObjectRef,
-    cause: RecoveryCause,
-    retry: ClientRequest | undefined,
-  ): Promise<RecoveryOutcome> {
+  async #runRestore(object: ObjectRef, options: RecoveryOptions): Promise<RecoveryOutcome> {
     const { interval, peers } = this.#context;
     const { object: name } = object;
-    const hasSpace = (osd: OsdId): boolean => cause !== "recovery" || !this.#isFull(osd);
+    const hasSpace = (osd: OsdId): boolean => !options.isBackground || !this.#isFull(osd);
     const listTargets = () =>
       peers.filter(({ osd, missing }) => missing.has(name) && hasSpace(osd));
     const needsVote = (): boolean =>
@@ -326,7 +307,7 @@ export class Recovery {
         continue;
       }
       const outcome = isDecided
-        ? await this.backend.restore(object, { cause: cause, listTargets, retry })
+        ? await this.backend.restore(object, { listTargets, ...options })
         : "unfound";
       if (outcome === "unfound") this.unfound.add(name);
       if (outcome !== undefined) return outcome;

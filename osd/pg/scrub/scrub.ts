@@ -186,7 +186,7 @@ export class Scrub {
     for (const osd of wrong) recovery.reportDamage(osd, object, !isDeep);
     await recovery.markMissingOn(wrong, object, need);
     // A repair replaces existing data, so it runs even on a full OSD.
-    return (await recovery.recover(object, "scrub")) === "recovered";
+    return (await recovery.recover(object)) === "recovered";
   }
 }
 

@@ -58,7 +58,7 @@ export class ControllerHarness {
   readonly effects: ControllerEffect[] = [];
   /** If set, plans are computed only by `finishPlan`. */
   holdsPlans = false;
-  readonly #plans: EffectOf<"plan">[] = [];
+  readonly #plans: EffectOf<"balance">[] = [];
   #lastCall = 0;
   #lastRequest = 0;
   #isInFlight = false;
@@ -102,7 +102,7 @@ export class ControllerHarness {
         assert(!this.#isInFlight, "two epochs are in flight");
         this.#isInFlight = true;
       }
-      if (effect.type === "plan") this.#plans.push(effect);
+      if (effect.type === "balance" && effect.before) this.#plans.push(effect);
       if (effect.type === "respond") {
         assert(
           this.responseTo(effect.callId) === undefined,

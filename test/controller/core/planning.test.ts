@@ -133,7 +133,7 @@ test.each<Command>([{ type: "crushReweight", item: "osd.3", weight: 0 }, PURGE])
       start(isOut ? markOut(MAP, [osdId(3)]) : MAP);
       harness.force(down(3));
       harness.force(command);
-      expect(harness.effectsOf("plan").length > 0).toBe(isOut);
+      expect(harness.effectsOf("balance").length > 0).toBe(isOut);
     }
   },
 );
@@ -154,7 +154,7 @@ test.each(["peered", "read_only"] as const)(
 test.each(["late", "failed", "too large"])("a plan that is %s is left out", (problem) => {
   harness.holdsPlans = true;
   const callId = harness.sendCommand(out(3));
-  const { map: base } = assertDefined(harness.effectsOf("plan")[0], "a plan");
+  const { map: base } = assertDefined(harness.effectsOf("balance")[0], "a plan");
   const remove = Array.from({ length: MAX_PLAN_ENTRIES + 1 }, (_, seed) => ({ pool: POOL, seed }));
   const changes = problem === "failed" ? undefined : { set: [], remove, removeFull: [] };
   if (problem === "late") harness.advance(PLAN_TIMEOUT_MS);
@@ -186,7 +186,7 @@ test.each([
 ])("nothing is planned without %s", (_, setUp) => {
   setUp();
   harness.force(out(3));
-  expect(harness.effectsOf("plan")).toEqual([]);
+  expect(harness.effectsOf("balance")).toEqual([]);
 });
 
 test("undo reverts a change with its plan", () => {
@@ -222,7 +222,7 @@ test("undo skips old items whose target has been purged since", () => {
   start(base);
   harness.holdsPlans = true;
   harness.sendCommand(out(3));
-  const { map } = assertDefined(harness.effectsOf("plan")[0], "a plan");
+  const { map } = assertDefined(harness.effectsOf("balance")[0], "a plan");
   harness.step({ type: "planned", base: map, changes: { set: [], remove: [pg], removeFull: [] } });
   harness.publishAll();
   const published = harness.effectsOf("publish");
