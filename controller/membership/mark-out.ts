@@ -24,7 +24,7 @@ export interface DownOsd {
 
 /**
  * OSDs that have been down past the down-out interval but are not marked out, grouped by the
- * reason: the noout flag, the minimum in ratio, or the subtree limit.
+ * reason: the noout flag or an interval of 0, the minimum in ratio, or the subtree limit.
  */
 export interface BlockedMarkOuts {
   readonly noout: readonly OsdId[];
@@ -54,8 +54,8 @@ export function decideOuts(
   const overdue = downOsds
     .filter(({ osd, downForMs }) => downForMs >= intervalMs && isDownAndIn(pending, osd))
     .sort((left, right) => right.downForMs - left.downForMs || left.osd - right.osd);
-  if (intervalMs <= 0 || overdue.length === 0) return NO_OUTS;
-  if (pending.flags.has("noout")) {
+  if (overdue.length === 0) return NO_OUTS;
+  if (intervalMs <= 0 || pending.flags.has("noout")) {
     return { ...NO_OUTS, blocked: { ...NONE_BLOCKED, noout: overdue.map(({ osd }) => osd) } };
   }
   const isInDownSubtree = buildDownSubtreePredicate(pending, downOutSubtreeLimit);

@@ -207,7 +207,7 @@ export function membershipHealth(state: Membership, map: OsdMap, nowMs: number):
       .filter(([, { isConfirmed }]) => isConfirmed)
       .map(([osd, { reason }]) => ({ osd, reason })),
     blockedMarkOuts: [
-      ...withReason(noout, "noout is set"),
+      ...withReason(noout, map.flags.has("noout") ? "noout is set" : "down-out-interval is 0"),
       ...withReason(ratio, `the fraction of in OSDs would fall below ${minInRatio}`),
       ...withReason(subtree, `its entire ${downOutSubtreeLimit}, or a larger subtree, is down`),
     ],

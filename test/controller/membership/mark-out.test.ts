@@ -41,7 +41,11 @@ const withWeights = (weights: Readonly<Record<number, number>>) => (osd: number)
 const CASES: Readonly<Record<string, Case>> = {
   "no OSD before the interval": { downFor: { 0: 599 } },
   "an OSD after the interval": { downFor: { 0: 600 }, out: [0] },
-  "no OSD if the interval is 0": { downFor: { 0: 9_999 }, options: { downOutInterval: 0 } },
+  "no OSD if the interval is 0": {
+    downFor: { 0: 9_999 },
+    options: { downOutInterval: 0 },
+    blocked: { noout: [osdId(0)] },
+  },
   "no OSD under noout": { downFor: { 0: 600 }, noout: true, blocked: { noout: [osdId(0)] } },
   "no OSD that is already out": { downFor: { 0: 600 }, osd: withWeights({ 0: 0 }) },
   "no destroyed OSD": { downFor: { 0: 600 }, osd: (id) => (id === 0 ? { destroyed: true } : {}) },
