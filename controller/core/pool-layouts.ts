@@ -16,6 +16,7 @@ import { countPlaces, findMinPerDomain, layoutOf } from "../../cluster/map/pool-
 import { isRejection } from "../commands/format.ts";
 import { countPlaced, surveyDomains, withLayout } from "../commands/layout-rules.ts";
 import { withSettings } from "../commands/pool.ts";
+import { countOsds } from "../commands/pool-hazards.ts";
 import {
   fitPool,
   type Hardware,
@@ -90,15 +91,16 @@ function planGrowth(context: PoolContext, hardware: Hardware, mayMove: boolean):
   const current = map.automaticPools.get(pool) && readReplication(map, pool, hardware);
   if (!current) return undefined;
   const isPaused = !mayMove || map.flags.has("norebalance");
-  const targets = listImprovements(hardware, settings.name, current);
-  // The default rule leaves some PGs undersized once the hosts have become very uneven.
+  const targets = isPaused ? [] : listImprovements(hardware, settings.name, current);
+  // The default rule leaves some PGs undersized once the hosts have become very uneven, or many OSDs
+  // are out. Replacing it restores missing copies, so norebalance does not pause that.
   const hasOutgrownRule =
     settings.rule === hardware.template.ruleset &&
     hardware.osdCounts.length >= current.size &&
     !suitsTemplate(hardware, current) &&
-    countPlaced(map, pool) < current.size;
-  if (hasOutgrownRule) targets.push(current);
-  for (const target of isPaused ? [] : targets) {
+    hasUnplacedReplicas(context);
+  if (hasOutgrownRule && mayMove) targets.push(current);
+  for (const target of targets) {
     const move = fitPool(map, pool, settings, hardware, target);
     if (!isRejection(move) && checkRoom(context, move.map)) return move;
   }
@@ -106,6 +108,15 @@ function planGrowth(context: PoolContext, hardware: Hardware, mayMove: boolean):
   if (minSize <= settings.minSize || !hasAllReplicas(context)) return undefined;
   const raised = withSettings(map, pool, { ...settings, minSize });
   return edit(raised, `raised min_size of pool "${settings.name}" to ${minSize}`);
+}
+
+/** `countPlaced` only samples a large pool, so this also checks the PGs that are reported undersized. */
+function hasUnplacedReplicas({ map, pool, settings: { size }, leader }: PoolContext): boolean {
+  const isUnplaced = (state: number, seed: number): boolean =>
+    isInState(state, "undersized") && countOsds(map, { pool, seed }) < size;
+  return (
+    countPlaced(map, pool) < size || leader.pgs.pools.get(pool)?.states.some(isUnplaced) === true
+  );
 }
 
 /** A report from before the last remapping may call a PG clean at its old size (invariant C22). */

@@ -113,6 +113,27 @@ describe("growth", () => {
     expect(cluster.check()).toEqual([3, 2, 1]);
   });
 
+  test("places every replica with most of the weight out, even under norebalance", () => {
+    const cluster = new Cluster({
+      ...buildHosts([6, 6, 6, 6, 6, 6]),
+      flags: new Set(["norebalance"]),
+    });
+    const failed = [...cluster.map.osds.keys()].filter((osd) => osd % 12 !== 0);
+    cluster.force({ type: "osdOut", osds: failed });
+    expect(cluster.check()).toEqual([3, 2, 1]);
+  });
+
+  test("places every replica if CRUSH gives up on only a few PGs of a large pool", () => {
+    const map = buildHosts([6, 6, 6]);
+    const settings = { poolDefaultSize: undefined, poolDeleteAllowed: false, pgsPerOsdMax: 250 };
+    const created = runCommand(map, { ...CREATE, pgNum: 1_024 }, { settings });
+    const cluster = new Cluster(published(map, created.map));
+    cluster.force({ type: "osdOut", osds: osds(0, 1, 2, 3) });
+    expect(listMappings(cluster.map).findIndex(({ length }) => length < 3)).toBeGreaterThan(256);
+    cluster.pgStat = { state: pgState("active", "undersized") };
+    expect(cluster.check()).toEqual([3, 2, 1]);
+  });
+
   test("evens out the four replicas of an index when the smaller host gains a disk", () => {
     const cluster = new Cluster([5, 1], { gatewayDataErasure: { k: 3, m: 3 } });
     expect(cluster.check()).toEqual([4, 1, 3]);
