@@ -85,7 +85,9 @@ export function syncProgress(
   }
   const episode = progress.current ?? openEpisode(progress, recordOrigin(stats, before), nowMs);
   const earlier = episode.causes.filter((cause) => !causes.includes(cause));
-  episode.causes = [...earlier, ...causes].slice(-MAX_CAUSES);
+  // The first cause stays, so that a few restarts do not hide why the data is moving.
+  const all = [...earlier, ...causes];
+  episode.causes = all.toSpliced(1, Math.max(0, all.length - MAX_CAUSES));
   episode.advancedAtMs = nowMs;
   episode.cleanAtMs = undefined;
 }

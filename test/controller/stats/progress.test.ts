@@ -120,6 +120,13 @@ describe("an episode", () => {
     expect(advance()).toEqual([]);
   });
 
+  test("keeps its first cause in the title, however many follow", () => {
+    publish(withOut(map, 1));
+    advance(recovering(5));
+    for (const osd of [0, 2, 3]) publish(withDown(map, osd));
+    expect(latest()?.event.title.match(/\d/g)).toEqual(["1", "2", "3"]);
+  });
+
   test("does not count an exchange of PGs toward the minimum", () => {
     const move = (from: number, to: number) => {
       const seed = SEEDS.findIndex((each) => !osdsOf(each).includes(to));
