@@ -42,6 +42,10 @@ export function upmapSet(pending: OsdMap, { pg, osds }: CommandOf<"upmapSet">): 
   );
 }
 
+/**
+ * Applies the pairs to the PG's present mapping, so that the copies that a plan has placed stay.
+ * As in Ceph, a pair may also start from CRUSH's choice for a position.
+ */
 export function upmapItemsSet(
   pending: OsdMap,
   { pg, items }: CommandOf<"upmapItemsSet">,
@@ -50,9 +54,13 @@ export function upmapItemsSet(
   if (error !== undefined) return error;
   if (items.length === 0) return rejected("INVALID", "no OSD pairs specified");
   const name = `PG ${formatPgId(pg)}`;
-  const mapping = mappingWithoutUpmapItems(pending, pg);
+  const base = mappingWithoutUpmapItems(pending, pg);
+  const current = placementOf(pending).pgToUpmap(pg).osds;
+  const mapping = [...current];
   for (const { from, to } of items) {
-    const position = mapping.indexOf(from);
+    const isApplied = !mapping.includes(from) && mapping.includes(to) && !base.includes(to);
+    if (isApplied) continue;
+    const position = (mapping.includes(from) ? mapping : base).indexOf(from);
     if (position < 0) {
       return rejected(
         "INVALID",
@@ -65,13 +73,17 @@ export function upmapItemsSet(
   const violation = checkMapping(pending, pg, mapping);
   if (violation !== undefined) return violation;
   const pairs = items.map(({ from, to }) => `osd.${from} to osd.${to}`);
-  const current = pgEntry(pending.pgUpmapItems, pg) ?? [];
-  const isSame = current.map(({ from, to }) => `osd.${from} to osd.${to}`).join() === pairs.join();
+  const isSame = mapping.join() === current.join();
   const pinned = pending.features.has("rebalancing")
     ? { ...pending, pinnedUpmaps: updatePgTable<true>(pending.pinnedUpmaps, [[pg, true]]) }
     : pending;
   if (isSame) return edit(pinned, `${name} is already upmapped from ${formatList(pairs)}`);
-  const pgUpmapItems = updatePgTable(pending.pgUpmapItems, [[pg, items]]);
+  const targets = mapping.filter(isOsd).filter((osd) => !base.includes(osd));
+  const replaced = base.filter(isOsd).filter((osd) => !mapping.includes(osd));
+  const merged = replaced.flatMap((from) => targets.splice(0, 1).map((to) => ({ from, to })));
+  const pgUpmapItems = updatePgTable(pending.pgUpmapItems, [
+    [pg, merged.length > 0 ? merged : undefined],
+  ]);
   return edit({ ...pinned, pgUpmapItems }, `upmapped ${name} from ${formatList(pairs)}`);
 }
 

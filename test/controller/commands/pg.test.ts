@@ -30,9 +30,9 @@ describe("upmap items", () => {
     expect(description).toBe(`upmapped PG 1.0 from osd.${first} to osd.${sibling(first)}`);
     expect(mappingOf(map)).toEqual([sibling(first), ...MAPPING.slice(1)]);
     expect(runNoOp(map, command)).toContain("already");
-    // New items replace the existing ones.
+    // Further items leave the first copy where it is.
     const other = runCommand(map, items([second, FREE_HOST * 2])).map;
-    expect(mappingOf(other)).toEqual([first, FREE_HOST * 2, MAPPING[2]]);
+    expect(mappingOf(other)).toEqual([sibling(first), FREE_HOST * 2, MAPPING[2]]);
   });
 
   test("are applied in order", () => {

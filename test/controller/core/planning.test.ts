@@ -239,13 +239,32 @@ test("an operator's upmap items survive plans, the balancer and splits, until th
   const entries = PGS.filter((pg) => placementOf(MAP).pgToRaw(pg).osds.includes(osdId(0)));
   const items = [{ from: osdId(0), to: osdId(1) }];
   for (const pg of entries) harness.force({ type: "upmapItemsSet", pg, items });
+  const listItems = (map: OsdMap) => entries.map((pg) => pgEntry(map.pgUpmapItems, pg));
+  const pinned = listItems(harness.map);
+  expect(countOn(1)).toBeGreaterThanOrEqual(PGS_PER_OSD + entries.length / 2);
   harness.force({ type: "osdReweight", osd: osdId(1), weight: 0.1 });
-  for (const map of [harness.map, balanced(harness.map)])
-    for (const pg of entries) expect(pgEntry(map.pgUpmapItems, pg)).toEqual(items);
+  for (const map of [harness.map, balanced(harness.map)]) expect(listItems(map)).toEqual(pinned);
   const split = splitPgs(harness.map, POOL, 256);
   expect(split.pinnedUpmaps.get(POOL)?.size).toBeGreaterThanOrEqual(2 * entries.length);
   for (const pg of entries) harness.force({ type: "upmapItemsRemove", pg });
   expect(harness.map.pinnedUpmaps.size).toBe(0);
+});
+
+test("an operator moves one copy from where a plan put it, and the others stay", () => {
+  start(
+    ["host0", "host2", "new", "new"].reduce((map, host) => planned(map, addOsd(map, host)), MAP),
+  );
+  const entries = [...pgEntries(harness.map.pgUpmapItems)].filter(([, { length }]) => length > 1);
+  expect(entries.length).toBeGreaterThan(3);
+  for (const [pg] of entries) {
+    const listOsds = () => placementOf(harness.map).pgToUpmap(pg).osds.map(osdId);
+    for (const from of listOsds().filter((osd) => MAP.osds.has(osd))) {
+      const sibling = osdId(from ^ 1);
+      const expected = new Set(listOsds().map((osd) => (osd === from ? sibling : osd)));
+      harness.force({ type: "upmapItemsSet", pg, items: [{ from, to: sibling }] });
+      expect(new Set(listOsds())).toEqual(expected);
+    }
+  }
 });
 
 test("a mark-out among many upmaps keeps the copies on different hosts, and spares healthy ones", () => {
