@@ -5,7 +5,7 @@ import {
   formatDuration,
   formatQuantity,
 } from "../../cluster/base/format.ts";
-import { countPgKinds } from "../../cluster/map/pg-state.ts";
+import { countPgKinds, isInState } from "../../cluster/map/pg-state.ts";
 import type { DemoLoadReport } from "../../cluster/message/agent.ts";
 import {
   type EpisodeReport,
@@ -52,6 +52,11 @@ export function describeRecovery({ status, flows, activity }: ClusterState): Rec
   const blocked = status.health.checks.find(({ code }) => code === "RECOVERY_BLOCKED");
   const notices = describeMarkOuts(markOuts);
   if (blocked) notices.unshift({ text: blocked.summary, tone: "bad" });
+  else if (status.pgStates.some(({ state }) => isInState(state, "backfill_toofull")))
+    notices.unshift({
+      text: "An OSD is too full to receive data; add a disk or delete data",
+      tone: "warning",
+    });
   const uncleanCount = status.pgCount - countPgKinds(status.pgStates).clean;
   if (uncleanCount === 0) {
     const summary = episode && event?.finishedAgoMs !== undefined && summarizeEpisode(episode);

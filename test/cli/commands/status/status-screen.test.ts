@@ -284,6 +284,14 @@ describe("kelp watch at 80x24", () => {
       expect(text).toContain(part);
   });
 
+  test("gives the reason instead of a time left while a target is too full", () => {
+    const pgStates = [{ state: pgState("active", "misplaced", "backfill_toofull"), count: 1 }];
+    const text = draw({ ...RECOVERING, status: { ...RECOVERING.status, pgStates } });
+    expect(draw(RECOVERING)).toMatch(/\ds left/);
+    expect(text).not.toMatch(/\ds left/);
+    expect(text).toContain("full");
+  });
+
   test("shows the failed and the receiving hosts among 100, and sums up the rest", () => {
     const osds = Array.from({ length: 1_000 }, (_, osd) =>
       osdDfRow(osd, { isUp: osd !== 715, host: `h${Math.floor(osd / 10)}` }),
