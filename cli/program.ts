@@ -46,6 +46,7 @@ const COMMANDS: Readonly<Record<string, Readonly<Record<string, CommandLoader>>>
     host: async () => (await import("./commands/host/host.ts")).registerHost,
     osd: async () => (await import("./commands/osd/osd.ts")).registerOsd,
     backup: async () => (await import("./commands/backup/backup.ts")).registerBackup,
+    alert: async () => (await import("./commands/cluster/alert.ts")).registerAlert,
     remote: async () => (await import("./commands/gateway/remote.ts")).registerRemote,
     check: async () => (await import("./commands/cluster/check.ts")).registerCheck,
     restart: async () => (await import("./commands/host/restart.ts")).registerRestart,
@@ -110,6 +111,7 @@ Maintain  disk        list, add, replace and remove disks
           host        list, add, drain and remove hosts
           osd         inspect, kill and start the daemons that serve the disks
           backup      back up to another S3 server, and restore from it
+          alert       get a message when the cluster needs help
 Tools     bench       compare placement algorithms, or measure an S3 server
 
 Run kelp <command> --help for details, or kelp --help --all for all commands.

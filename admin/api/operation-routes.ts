@@ -5,6 +5,7 @@ import { readRegistrations } from "../../cluster/coordination/registration.ts";
 import type { FileSystemRecord } from "../../fs/catalog/record.ts";
 import { diagnose } from "../doctor/diagnose.ts";
 import { createOwnKey, getAccount, removeOwnKey } from "../operations/account.ts";
+import * as alerts from "../operations/alerts.ts";
 import { disableBackups, enableBackups, getBackupStatus } from "../operations/backups.ts";
 import { getCapacity } from "../operations/capacity.ts";
 import { muteHealthCheck, unmuteHealthCheck } from "../operations/cluster.ts";
@@ -75,6 +76,10 @@ export const OPERATION_ROUTES = {
   "POST /kms/keys/:name/versions": serve(gateway.rotateMasterKey),
   "GET /webhooks": serve(gateway.listWebhooks),
   "DELETE /webhooks/:name": serveEmpty(gateway.removeWebhook),
+  "GET /alerts": serve(alerts.listAlerts),
+  "POST /alerts": serve(alerts.createAlert, { status: 201 }),
+  "POST /alerts/:name/test": serve(alerts.testAlert),
+  "DELETE /alerts/:name": serve(alerts.removeAlert),
   "GET /remotes": serve(listRemotes),
   "POST /remotes": serve(createRemote, { status: 201 }),
   "PATCH /remotes/:name": serve(updateRemote),

@@ -14,6 +14,8 @@ import { readRotation } from "../../cluster/coordination/key-rotation.ts";
 import type { JobHealthCode } from "../../cluster/message/job-report.ts";
 import { clientRegistry } from "../../cluster/message/osd-op.ts";
 import type { LeaderJobContext } from "../../controller/daemon/controller-process.ts";
+import { startAlerts } from "../alerts/controller-alerts.ts";
+import { sendMessage } from "../alerts/send.ts";
 import type { CatalogCopier } from "../recovery/catalog-copier.ts";
 import { SnapshotScheduler } from "../recovery/snapshot-scheduler.ts";
 import { BackupScheduler } from "./backup-scheduler.ts";
@@ -61,7 +63,8 @@ export class LeaderJobs {
     const servers = new ServerChecks(context);
     const disks = new DiskChecks(context);
     this.#checks = [servers, disks];
-    new IncidentTracker(context, servers, disks);
+    const incidents = new IncidentTracker(context, servers, disks);
+    startAlerts({ ...context, sendMessage, observe: () => incidents.read() });
     context.jobs.start(new SnapshotScheduler(context, this.#openOsds));
     // Each source has its own job, so that an unavailable PG delays only its own backup.
     for (const source of BACKUP_SOURCES) {

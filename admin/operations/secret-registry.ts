@@ -14,6 +14,7 @@ import {
   updateProviders,
 } from "../../gateway/oidc/provider.ts";
 import { MAX_KEY_VERSIONS } from "../../gateway/store/key-store.ts";
+import { updateDestinations } from "../alerts/destination-store.ts";
 import { resealBackupKey } from "../backup/plan.ts";
 import type { Session } from "./context.ts";
 import { openMasterKeys, openWebhooks } from "./gateway.ts";
@@ -35,6 +36,7 @@ export const SECRET_REGISTRY: Readonly<Record<SecretName | GatewaySecretName, Tr
   oidcSecrets: resealClientSecrets,
   endpointKeys: resealEndpoint,
   backupKey: resealBackupKey,
+  alertDestinations: (session) => updateDestinations(session, (all) => all),
   keyStore: rewrapMasterKeys,
   webhooks: async (session) => await (await openWebhooks({ session })).records.reseal(),
   remotes: async (session) => await (await openRemotes({ session })).reseal(),

@@ -9,6 +9,7 @@ import { messageOf } from "../../cluster/base/error.ts";
 import { formatTime } from "../../cluster/base/format.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
 import {
+  ALERT_DESTINATIONS_PATH,
   BACKUP_PLAN_PATH,
   CREDENTIALS_PATH,
   ENDPOINT_PATH,
@@ -94,6 +95,7 @@ export class SnapshotScheduler implements Job {
       this.#watchChanges(HOSTS_PATH, 0),
       this.#watchChanges(ENDPOINT_PATH, 0),
       this.#watchChanges(BACKUP_PLAN_PATH, 0),
+      this.#watchChanges(ALERT_DESTINATIONS_PATH, 0),
       this.#watchChanges(PATHS.user, 0),
       this.#watchChanges(PATHS.config, 2),
       this.#watchChanges(CREDENTIALS_PATH, 0),

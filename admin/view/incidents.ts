@@ -17,7 +17,7 @@ import { versioned } from "../../cluster/wire/versioned.ts";
 import { HEALTH_CODES, TOPICS } from "../../controller/health/health-codes.ts";
 import { formatEstimate } from "./recovery.ts";
 
-const textList = list(str, { max: 128 });
+export const textList = list(str, { max: 128 });
 const CAUSE_FIELDS = {
   /** Stable for as long as the cause lasts, such as "osd:3", "host:host2" or "capacity". */
   id: str,

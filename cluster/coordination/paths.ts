@@ -20,6 +20,9 @@
  *   /kelp/janitor/...         the gateways that share the background jobs
  *   /kelp/job/<name>          a health alert of a gateway
  *   /kelp/alert/<name>        a health alert of a controller or an agent
+ *   /kelp/alert-destinations    the encrypted destinations of `kelp alert`
+ *   /kelp/alert-delivery/<id>    the incidents that a destination has been told about
+ *   /kelp/alert-journal       the latest lines for the systemd journal
  *   /kelp/gateway-pools       ids of the pools that hold S3 data
  *   /kelp/gc/...              reports of reads in flight, for `kelp gateway gc --now`
  *   /kelp/config/<who>/<key>  central configuration
@@ -80,6 +83,9 @@ export const JANITOR_PATH = `${KELP}/janitor`;
 /** The job reports of gateways. Created on first use. */
 export const JOB_REPORTS_PATH = `${KELP}/job`;
 export const ALERTS_PATH = `${KELP}/alert`;
+export const ALERT_DESTINATIONS_PATH = `${KELP}/alert-destinations`;
+export const ALERT_DELIVERY_PATH = `${KELP}/alert-delivery`;
+export const ALERT_JOURNAL_PATH = `${KELP}/alert-journal`;
 /** Created on first use. */
 export const DASHBOARDS_PATH = `${KELP}/dashboard`;
 export const NBD_PATH = `${KELP}/nbd`;

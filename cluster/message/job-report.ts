@@ -30,7 +30,12 @@ export const ENCODED_CODES = [
   "REPLICATION_DELAYED",
 ] as const;
 /** Health codes that a job can raise. Add new ones here, which changes no format. */
-export const JOB_HEALTH_CODES = [...ENCODED_CODES, "JOB_FAILED", "CAPACITY_FORECAST"] as const;
+export const JOB_HEALTH_CODES = [
+  ...ENCODED_CODES,
+  "JOB_FAILED",
+  "CAPACITY_FORECAST",
+  "ALERT_FAILED",
+] as const;
 export type JobHealthCode = (typeof JOB_HEALTH_CODES)[number];
 
 /** The controller ignores other codes in a gateway's report (invariant S2). */

@@ -476,6 +476,12 @@ export const HEALTH_CODES = {
       'The backups cannot be restored without their key, which would be lost with the cluster. Print it, store it away from these servers, and confirm your copy with "kelp backup key --check FILE".',
     command: "kelp backup key",
   },
+  ALERT_FAILED: {
+    ...warning("Alerts cannot be delivered"),
+    explanation:
+      "Kelp keeps retrying, but you may miss incidents. Repair the receiver, or replace or remove its destination.",
+    command: "kelp alert ls",
+  },
   SNAPSHOT_STALE: {
     ...warning("The snapshot for disaster recovery is overdue", "jobs"),
     explanation:

@@ -2864,6 +2864,182 @@ paths:
             application/json:
               schema:
                 $ref: "#/components/schemas/Failure"
+  /v1/alerts:
+    get:
+      summary: List the destinations of alerts
+      x-operation: alert.list
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: array
+                items:
+                  type: object
+                  required:
+                    - name
+                    - kind
+                    - target
+                  properties:
+                    name:
+                      type: string
+                    kind:
+                      enum:
+                        - mail
+                        - slack
+                        - ntfy
+                        - webhook
+                        - heartbeat
+                    target:
+                      type: string
+                    lastError:
+                      type: string
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+    post:
+      summary: Send a test message to a destination, and add it
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required:
+                - name
+                - url
+              additionalProperties: false
+              properties:
+                name:
+                  type: string
+                url:
+                  type: string
+                password:
+                  type: string
+                ca:
+                  type: string
+                replace:
+                  type: boolean
+      x-operation: alert.create
+      x-audience: admin
+      responses:
+        "201":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: object
+                required:
+                  - name
+                  - kind
+                  - target
+                properties:
+                  name:
+                    type: string
+                  kind:
+                    enum:
+                      - mail
+                      - slack
+                      - ntfy
+                      - webhook
+                      - heartbeat
+                  target:
+                    type: string
+                  warning:
+                    type: string
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/alerts/{name}/test:
+    post:
+      summary: Send a test message to a destination
+      parameters:
+        - schema:
+            type: string
+          in: path
+          name: name
+          required: true
+      x-operation: alert.test
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: object
+                required:
+                  - name
+                  - kind
+                  - target
+                properties:
+                  name:
+                    type: string
+                  kind:
+                    enum:
+                      - mail
+                      - slack
+                      - ntfy
+                      - webhook
+                      - heartbeat
+                  target:
+                    type: string
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/alerts/{name}:
+    delete:
+      summary: Remove a destination of alerts, and tell it so
+      parameters:
+        - schema:
+            type: string
+          in: path
+          name: name
+          required: true
+      x-operation: alert.remove
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: object
+                required:
+                  - name
+                  - kind
+                  - target
+                properties:
+                  name:
+                    type: string
+                  kind:
+                    enum:
+                      - mail
+                      - slack
+                      - ntfy
+                      - webhook
+                      - heartbeat
+                  target:
+                    type: string
+                  warning:
+                    type: string
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
   /v1/remotes:
     get:
       summary: List remotes

@@ -15,9 +15,12 @@ const AGENT_OPTIONS = { keepAlive: true, timeout: 4_000 };
 export interface WebhookMessage {
   /** The same in each attempt, so that the receiver can detect duplicates. */
   readonly id: string;
-  /** JSON. */
+  /** JSON, unless `headers` has another content type. */
   readonly body: string;
+  readonly headers?: Readonly<Record<string, string>> | undefined;
 }
+
+type Target = Omit<Webhook, "owners">;
 
 export class WebhookClient {
   readonly #clock: Clock;
@@ -29,7 +32,7 @@ export class WebhookClient {
   }
 
   /** Throws unless the response has a 2xx status. Redirects are not followed. */
-  async post(webhook: Webhook, message: WebhookMessage): Promise<void> {
+  async post(webhook: Target, message: WebhookMessage): Promise<void> {
     const status = await this.#send(webhook, message);
     if (status < 200 || status > 299) throw new Error(`HTTP status ${status}`);
   }
@@ -40,7 +43,7 @@ export class WebhookClient {
     this.#httpsAgent.destroy();
   }
 
-  #send(webhook: Webhook, message: WebhookMessage): Promise<number> {
+  #send(webhook: Target, message: WebhookMessage): Promise<number> {
     const url = new URL(webhook.url);
     const options = { method: "POST", headers: this.#headers(webhook, message) };
     const request =
@@ -76,13 +79,14 @@ export class WebhookClient {
     });
   }
 
-  #headers({ token, signingSecret }: Webhook, { id, body }: WebhookMessage) {
+  #headers({ token, signingSecret }: Target, { id, body, headers: extra }: WebhookMessage) {
     const timestamp = String(Math.floor(this.#clock.wallMs() / 1_000));
     const headers: Record<string, string> = {
       "content-type": "application/json",
       "user-agent": "Kelp",
       "webhook-id": id,
       "webhook-timestamp": timestamp,
+      ...extra,
       ...(token && { authorization: `Bearer ${token.reveal()}` }),
     };
     if (signingSecret !== undefined) {

@@ -133,6 +133,7 @@ export const STORE_MARKER_FILE = "kelp.created";
 
 export interface RunningMonitor {
   readonly monitor: Monitor;
+  readonly keyring: Keyring | undefined;
   /** The bound addresses. A monitor with only a secure port has it as `clientAddress` too. */
   readonly clientAddress: string;
   readonly secureAddress: string | undefined;
@@ -251,7 +252,7 @@ async function run(options: RunOptions): Promise<RunningMonitor> {
   await peers.open(monitor.state.replica.consensus.membership);
   const http = await openHttp(cfg, { monitor, clients, shutdown, metrics, observe });
   await openAdminServer(options, monitor, serverInfo);
-  return { monitor, ...http, ...(await openClientPorts(clients, member, secureNetwork)) };
+  return { monitor, keyring, ...http, ...(await openClientPorts(clients, member, secureNetwork)) };
 }
 
 function logStart({ config, version, log }: RunOptions, members: readonly number[]): void {

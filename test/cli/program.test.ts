@@ -194,6 +194,7 @@ describe("conventions", async () => {
     const removals = /^(?:rm|deleteall|destroy|purge|lost|rollback|recreate)$/;
     expect(pathsWhere((each) => removals.test(each.name()) && !hasOption(each, "--yes"))).toEqual(
       [
+        "alert",
         "cluster blocklist",
         "config",
         "crush",

@@ -6,6 +6,7 @@ import {
 } from "@aws-sdk/client-s3";
 import type { Locator, Page } from "playwright-core";
 import { expect, onTestFinished, test } from "vitest";
+import { startHttp } from "../admin/alerts/receivers.ts";
 import { Nfs4Client } from "../fs/nfs4/nfs4-client.ts";
 import { useLocalCluster } from "../harness/cluster/local-cluster.ts";
 import { waitFor } from "../harness/cluster/wait.ts";
@@ -48,6 +49,22 @@ describeInBrowser("the administration pages", () => {
     await submit(page, "Remove webhook");
     await page.getByText("No webhooks").waitFor();
     expect(await json("webhook", "ls")).toEqual([]);
+  });
+
+  test("adds, tests and removes an alert destination", async () => {
+    const { url, requests } = await startHttp();
+    const page = await open("#/settings/alerts");
+    await button(page, "Add destination").click();
+    await dialogOf(page).getByLabel(/^Name/).fill("pager");
+    await dialogOf(page).getByLabel(/^URL/).fill(url);
+    await expectPresentable(page, "alerts-dialog");
+    await submit(page, "Test and add");
+    await button(row(page, "pager"), "Test").click();
+    await expectPresentable(page, "alerts");
+    await button(row(page, "pager"), "Remove").click();
+    await submit(page, "Remove");
+    expect(await json("alert", "ls")).toEqual([]);
+    expect(requests).toHaveLength(3);
   });
 
   test("manages a user, its quota and its keys", async () => {

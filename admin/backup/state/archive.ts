@@ -9,7 +9,7 @@ import {
   str,
   type TypeOf,
 } from "../../../cluster/wire/codec.ts";
-import { versioned } from "../../../cluster/wire/versioned.ts";
+import { extendedRecord } from "../../../cluster/wire/versioned.ts";
 import { fileSystemRecord } from "../../../fs/catalog/record.ts";
 import { providerRecord } from "../../../gateway/oidc/provider.ts";
 import { remoteRecord } from "../../../gateway/remotes/remote.ts";
@@ -22,6 +22,7 @@ import {
 import { exportedKey } from "../../../gateway/store/key-store.ts";
 import { userRecord } from "../../../gateway/users/user.ts";
 import { webhookRecord } from "../../../gateway/webhooks/webhook.ts";
+import { alertDestinations } from "../../alerts/destination.ts";
 
 const MAX_STATE_RECORDS = 1_000_000;
 const many = <T>(codec: Codec<T>) => list(codec, { max: MAX_STATE_RECORDS });
@@ -36,9 +37,8 @@ export type SavedBucket = TypeOf<typeof savedBucket>;
 
 export const savedProvider = record({ settings: providerRecord, secret: optional(str) });
 
-export const clusterState = versioned(
-  1,
-  record({
+export const clusterState = extendedRecord(
+  {
     users: many(userRecord),
     /** Swift account metadata, named by the owner's ID. */
     accounts: many(record({ name: str, settings: storedSwiftSettings })),
@@ -52,7 +52,8 @@ export const clusterState = versioned(
     config: many(record({ name: str, text: str })),
     /** Describes the records that were damaged, and are therefore missing. */
     omissions: many(str),
-  }),
+  },
+  { alerts: optional(alertDestinations) },
 );
 export type ClusterState = TypeOf<typeof clusterState>;
 

@@ -49,6 +49,7 @@ import { storedNotification } from "../../../gateway/store/notification-rules.ts
 import { KEY_STORE_OBJECT } from "../../../gateway/store/roots.ts";
 import { chargedSettingsBytes } from "../../../gateway/store/settings-limit.ts";
 import { AccountStore } from "../../../gateway/swift/account-store.ts";
+import { readDestinations } from "../../alerts/destination-store.ts";
 import type { OperationContext } from "../../operations/context.ts";
 import { openFileSystems } from "../../operations/file-systems.ts";
 import { openIndex, openMasterKeys, openWebhooks } from "../../operations/gateway.ts";
@@ -127,7 +128,11 @@ export async function readState(
     ...buckets.map(({ record }) => record.owner),
   ]);
   const config = await listCentralConfig(client);
+  const listAlerts = () => readDestinations(context.session);
+  const alerts = await collect("alert destination", listAlerts, (destination) => destination);
   return {
+    // Without destinations, older builds can read the backup.
+    alerts: alerts.length > 0 ? alerts : undefined,
     buckets,
     users,
     accounts: await collect(

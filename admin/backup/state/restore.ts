@@ -4,7 +4,7 @@
  * A restore adds what is missing, and reports what differs. It stores no progress: after an
  * interruption, the next restore finds the records that are still missing.
  */
-import { randomBytes } from "node:crypto";
+import { randomBytes, randomUUID } from "node:crypto";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { equalBytes, toHex } from "../../../cluster/base/bytes.ts";
 import { messageOf } from "../../../cluster/base/error.ts";
@@ -27,6 +27,8 @@ import {
   userRecord,
 } from "../../../gateway/users/user.ts";
 import { MAX_WEBHOOKS, webhookRecord } from "../../../gateway/webhooks/webhook.ts";
+import { alertDestination } from "../../alerts/destination.ts";
+import { updateDestinations, withDestination } from "../../alerts/destination-store.ts";
 import { readClasses } from "../../operations/config.ts";
 import type { OperationContext } from "../../operations/context.ts";
 import { openFileSystems } from "../../operations/file-systems.ts";
@@ -89,6 +91,7 @@ export async function restoreState(
     ...(await planServers(merge)),
     ...(await planBuckets(merge)),
     ...planFileSystems(merge),
+    ...planAlerts(merge),
     ...planConfig(merge),
   ];
   const items: RestoredItem[] = [];
@@ -233,6 +236,22 @@ function* planProviders({ context, backup, local, identities }: Merge): Generato
         all.some(isRival) ? all : [...all, { ...settings, sealedSecret }],
       );
     yield { kind: "OIDC provider", name, ...result, apply };
+  }
+}
+
+function* planAlerts({ context, backup, local }: Merge): Generator<Step> {
+  for (const saved of backup.alerts ?? []) {
+    const item = { kind: "alert destination", name: saved.name };
+    const existing = findNamed(local.alerts ?? [], saved.name);
+    const restored = { ...saved, id: existing?.id ?? randomUUID() };
+    const apply = async () => {
+      const map = await context.map();
+      await updateDestinations(context.session, (all) => withDestination(all, restored, { map }));
+    };
+    // The heartbeat of a test restore would hide an outage of the original cluster.
+    yield saved.kind === "heartbeat" && !existing
+      ? { ...item, outcome: "skipped", notes: ["add this heartbeat with kelp alert create"] }
+      : { ...item, ...compare(alertDestination, restored, existing), apply };
   }
 }
 

@@ -2,6 +2,7 @@
 
 import { hostname } from "node:os";
 import { type Command, Option } from "@commander-js/extra-typings";
+import { followJournal } from "../../../admin/alerts/journal.ts";
 import { openAdminPort, registerDashboard } from "../../../admin/daemon/admin-port.ts";
 import { LeaderJobs } from "../../../admin/daemon/leader-jobs.ts";
 import { openKeyring } from "../../../agent/layout/keyring.ts";
@@ -89,6 +90,7 @@ async function run(flags: Flags): Promise<void> {
       startLeaderJob: (context) => new LeaderJobs(context),
     });
     const { address, client } = running;
+    followJournal(client, foreground.log);
     const httpAddress = await openHttp(flags.http, running, foreground);
     const target = { name: daemon.name, httpAddress, serviceAddress: address };
     advertiseMetrics(client, { ...foreground, ...target, kind: "controller" });

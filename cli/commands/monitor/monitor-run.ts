@@ -1,6 +1,9 @@
 /** `kelp monitor`: runs a monitor, or prepares one to rejoin its ensemble. */
 
 import { Argument, type Command, InvalidArgumentError } from "@commander-js/extra-typings";
+import { followJournal } from "../../../admin/alerts/journal.ts";
+import { startQuorumAlerts } from "../../../admin/alerts/quorum-alerts.ts";
+import { sendMessage } from "../../../admin/alerts/send.ts";
 import { openAdminPort, registerDashboard } from "../../../admin/daemon/admin-port.ts";
 import { LeaderJobs } from "../../../admin/daemon/leader-jobs.ts";
 import type { LogLevel } from "../../../cluster/base/log.ts";
@@ -114,6 +117,11 @@ async function run(version: string, options: Options, runDaemon: DaemonRunner): 
       { dashboardUrl: dashboard, floatingIp },
       running,
     );
+    const { keyring, monitor } = running;
+    if (keyring === undefined) return;
+    const context = { ...foreground, ...config, keyring, state: monitor.state };
+    const { close } = startQuorumAlerts({ ...context, clock: realClock, sendMessage });
+    foreground.shutdown.register({ name: "alerts", phase: "drain", close });
   });
 }
 
@@ -165,6 +173,7 @@ function runController(
     options.log.info(`controller listening on ${address}`);
     const target = { kind: "monitor", httpAddress, serviceAddress: address } as const;
     advertiseMetrics(client, { ...options, ...attempt, ...target });
+    followJournal(client, options.log);
     if (dashboardUrl === undefined) return;
     const settings = { name: options.name, publicUrl: cfg.dashboard?.url };
     registerDashboard(client, settings, { ...attempt, url: dashboardUrl });

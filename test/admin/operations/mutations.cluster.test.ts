@@ -1,6 +1,9 @@
 /** Runs every mutation as a command, and then sends the same input to its route (invariant A2). */
 import { randomUUID } from "node:crypto";
+import { once } from "node:events";
 import { readFileSync, writeFileSync } from "node:fs";
+import { createServer } from "node:http";
+import type { AddressInfo } from "node:net";
 import { join } from "node:path";
 import { beforeAll, expect, onTestFinished, test, vi } from "vitest";
 import { resolveCluster } from "../../../cli/connect/coordinator.ts";
@@ -78,6 +81,9 @@ const CASES: Record<string, string | [command: string, options: Options]> = {
     "webhook rm one --yes",
     { undo: "webhook create two http://127.0.0.1:1 --allow *" },
   ],
+  "alert.create": `alert create one HOOK_URL/${SECRET}`,
+  "alert.test": "alert test one",
+  "alert.remove": "alert rm one",
   "gateway.gc": "gateway gc",
   "backup.enable": "backup enable self/backups --every 12h --exclude one",
   "backup.key.export": "backup key",
@@ -148,19 +154,24 @@ const CASES: Record<string, string | [command: string, options: Options]> = {
   "credential.issue-nbd": "nbd credential guest --out ~/guest",
 };
 
+const receiver = createServer((_, response) => response.end());
+beforeAll(async () => {
+  await once(receiver.listen(0, "127.0.0.1"), "listening");
+  return () => void receiver.close();
+});
+
 let host = "";
 let routes: { method: string; path: string; operation: string | undefined }[] = [];
 
 async function kelp(command: string): Promise<string> {
   const { coordinator, keyFile } = resolveCluster({ dir: cluster.directory });
-  const args = command
-    .split(" ")
-    .map((word) =>
-      word
-        .replace("~", directory)
-        .replace("HOST", host)
-        .replace("S3_URL", cluster.info.s3.endpoint),
-    );
+  const args = command.split(" ").map((word) =>
+    word
+      .replace("~", directory)
+      .replace("HOOK_URL", `http://127.0.0.1:${(receiver.address() as AddressInfo).port}`)
+      .replace("HOST", host)
+      .replace("S3_URL", cluster.info.s3.endpoint),
+  );
   const { out, ...rest } = await runInProcess([
     ...args,
     "--json",

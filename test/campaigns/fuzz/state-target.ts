@@ -1,5 +1,7 @@
 /** Restores mutated state archives into an in-memory cluster that has no clients. */
 import { deepStrictEqual } from "node:assert";
+import { parseDestination } from "../../../admin/alerts/destination.ts";
+import { updateDestinations } from "../../../admin/alerts/destination-store.ts";
 import { clusterState } from "../../../admin/backup/state/archive.ts";
 import { exportState, openAccounts } from "../../../admin/backup/state/export.ts";
 import { restoreState } from "../../../admin/backup/state/restore.ts";
@@ -91,6 +93,7 @@ async function createRecords(context: OperationContext, name: string): Promise<v
   const { buckets } = await openIndex(context);
   await buckets.create({ tenant: "", name, owner: name, bucketsMax: 1, settings });
   await grantAccess.run(context, { bucket: name, type: "group", name, access: "read" });
+  await updateDestinations(context.session, () => [parseDestination({ id: name, name, url })]);
   await putWebhook.run(context, { name, url, owners: [name] });
   await createFileSystem.run(context, { name });
   await (await openMasterKeys(context)).create(name);

@@ -2,6 +2,7 @@ import { ACCESS_MUTANTS } from "./catalog/access.ts";
 import { ADDRESS_MUTANTS } from "./catalog/address.ts";
 import { ADMIN_MUTANTS } from "./catalog/admin.ts";
 import { ADMISSION_MUTANTS } from "./catalog/admission.ts";
+import { ALERT_MUTANTS } from "./catalog/alerts.ts";
 import { AUTH_MUTANTS } from "./catalog/auth.ts";
 import { BACKUP_MUTANTS } from "./catalog/backups.ts";
 import { BUCKET_INDEX_MUTANTS } from "./catalog/bucket-index.ts";
@@ -92,6 +93,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...PAXOS_MUTANTS,
   ...MEMBERSHIP_MUTANTS,
   ...NOTIFICATION_MUTANTS,
+  ...ALERT_MUTANTS,
   ...S3_IMPORT_MUTANTS,
   ...OPERATOR_MUTANTS,
   ...PEERING_MUTANTS,

@@ -158,6 +158,7 @@ const INPUT_BY_CODE: Readonly<Record<HealthCode, GivenHealth>> = {
   ADDRESS_UNAVAILABLE: { jobAlerts: [{ code: "ADDRESS_UNAVAILABLE", count: 1, details: ["a"] }] },
   ADDRESS_DEGRADED: { jobAlerts: [{ code: "ADDRESS_DEGRADED", count: 1, details: ["a"] }] },
   FS_OFFLINE: { jobAlerts: [{ code: "FS_OFFLINE", count: 1, details: ["a"] }] },
+  ALERT_FAILED: { jobAlerts: [{ code: "ALERT_FAILED", count: 1, details: ["a"] }] },
   BACKUP_STALE: { jobAlerts: [{ code: "BACKUP_STALE", count: 1, details: ["a"] }] },
   BACKUP_KEY_UNSAVED: { jobAlerts: [{ code: "BACKUP_KEY_UNSAVED", count: 1, details: ["a"] }] },
   ENDPOINT_CERTIFICATE: {

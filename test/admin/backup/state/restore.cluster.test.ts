@@ -1,5 +1,7 @@
 import { S3 } from "@aws-sdk/client-s3";
 import { beforeAll, expect, test, vi } from "vitest";
+import { parseDestination } from "../../../../admin/alerts/destination.ts";
+import { updateDestinations } from "../../../../admin/alerts/destination-store.ts";
 import { clusterState } from "../../../../admin/backup/state/archive.ts";
 import { exportState, openAccounts, readState } from "../../../../admin/backup/state/export.ts";
 import { restoreState } from "../../../../admin/backup/state/restore.ts";
@@ -88,6 +90,9 @@ beforeAll(async () => {
     await createUser.run(context, { name: "bob", ...keyOf("bob") });
     await grantAccess.run(context, { ...STAFF, access: "read" });
     await grantAccess.run(context, { bucket: Bucket, type: "user", name: "bob", access: "write" });
+    await updateDestinations(context.session, () => [
+      parseDestination({ id: "1", name: "pager", url: "http://127.0.0.1:1" }),
+    ]);
     await putWebhook.run(context, {
       name: "hook",
       url: "http://127.0.0.1:1",
@@ -169,6 +174,7 @@ test("a dry run predicts the restore, which keeps the local master key and can b
     webhooks: [{ owners: ["bob-restored"] }],
     providers: [{ secret: "client secret" }],
     remotes: [{ name: "vault" }],
+    alerts: [{ name: "pager" }],
     fileSystems: [{ settings: { maxFiles: 77 } }],
     omissions: [],
   });

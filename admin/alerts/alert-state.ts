@@ -1,0 +1,172 @@
+/**
+ * Decides what to tell one destination, and when (invariant A12). This is a pure state machine.
+ *
+ * A message is the difference between the current incidents and the delivery record, so there is no
+ * queue that could grow during an outage of the receiver. All times are sums of observed intervals,
+ * which makes them independent of wall clocks.
+ */
+import { exponentialBackoffMs } from "../../cluster/base/clock.ts";
+import { DAY_MS, HOUR_MS, MINUTE_MS } from "../../cluster/base/units.ts";
+import { map, optional, record, str, type TypeOf, u8, u53 } from "../../cluster/wire/codec.ts";
+import { versioned } from "../../cluster/wire/versioned.ts";
+import { type Incident, NO_ACTION, textList } from "../view/incidents.ts";
+
+export const OPEN_HOLD_MS = 45_000;
+/** Doubles each time that an incident returns, up to the maximum. */
+export const END_HOLD_MS = MINUTE_MS;
+const MAX_END_HOLD_MS = HOUR_MS;
+/** A message also includes the changes that would be due within this time. */
+const BATCH_MS = 15_000;
+/** An incident that returns after this long does not count as flapping. */
+const FLAP_WINDOW_MS = 2 * HOUR_MS;
+/** A longer interval between observations is a stall, and counts only this much. */
+const MAX_STEP_MS = 25_000;
+/** Further incidents wait until others have ended. */
+const MAX_INCIDENTS = 256;
+
+const deliveryEntry = record({
+  /** The announced headline, which the message about the end repeats. */
+  headline: str,
+  codes: textList,
+  /** The highest level that the receiver has accepted, or 0 before the first delivery. */
+  level: u8,
+});
+
+export const deliveryRecord = versioned(
+  1,
+  record({
+    entries: map(str, deliveryEntry, { max: MAX_INCIDENTS }),
+    /** How long incidents have been open since the last message. */
+    quietMs: u53,
+    lastError: optional(str),
+  }),
+);
+export type DeliveryRecord = TypeOf<typeof deliveryRecord>;
+export const EMPTY_RECORD: DeliveryRecord = { entries: new Map(), quietMs: 0 };
+
+export interface Observation {
+  readonly incidents: readonly Incident[];
+  /** An incomplete observation is ignored. */
+  readonly isComplete: boolean;
+  /** The health checks that the observer cannot have raised yet. */
+  readonly pendingCodes: readonly string[];
+}
+
+export type Notice =
+  | (Incident & { readonly event: "opened" | "worsened" | "ongoing" })
+  | (Pick<Incident, "id" | "headline"> & { readonly event: "resolved" });
+
+interface Timing {
+  /** The total time at each level or above. Absences shorter than the end hold do not reset it. */
+  activeMs: number[];
+  absentMs: number;
+  endCount: number;
+}
+
+/** A failed disk is worse than a failing one, although both are warnings. */
+const levelOf = ({ severity, codes }: Incident): number =>
+  severity === "HEALTH_ERR" ? 3 : codes.includes("DISK_FAILED") ? 2 : 1;
+const endHoldOf = ({ endCount }: Timing): number =>
+  exponentialBackoffMs(endCount, END_HOLD_MS, MAX_END_HOLD_MS);
+
+/** A host that is down cannot report its disks, and its incident absorbs the checks of others. */
+function mayBeOpen(id: string, codes: readonly string[], { incidents, pendingCodes }: Observation) {
+  const hosts = incidents.filter((each) => each.id.startsWith("host:") && !id.startsWith("host:"));
+  const hidden = [...pendingCodes, ...hosts.flatMap((host) => host.codes)];
+  if (hosts.length > 0 && id.startsWith("osd:")) return true;
+  return incidents.some((each) => each.id === id) || codes.some((code) => hidden.includes(code));
+}
+
+export class AlertState {
+  record: DeliveryRecord;
+  readonly #timings = new Map<string, Timing>();
+  /** The incidents that need the owner. */
+  #active: readonly Incident[] = [];
+  #observedAtMs: number | undefined;
+
+  constructor(stored: DeliveryRecord) {
+    this.record = stored;
+  }
+
+  observe(observation: Observation, nowMs: number): void {
+    const { incidents, isComplete } = observation;
+    const elapsedMs = Math.round(Math.min(nowMs - (this.#observedAtMs ?? nowMs), MAX_STEP_MS));
+    this.#observedAtMs = nowMs;
+    if (!isComplete) return;
+    const { entries, quietMs, lastError } = this.record;
+    this.#active = incidents
+      .filter((each) => !each.isMuted && !each.isExpected && each.nextStep !== NO_ACTION)
+      // A message that tells a destination of its own failure would be outdated on arrival.
+      .filter(({ codes }) => !(lastError && codes.includes("ALERT_FAILED")));
+    for (const incident of this.#active) {
+      const timing = this.#timingOf(incident.id);
+      const advance = (_: unknown, level: number) => (timing.activeMs[level] ?? 0) + elapsedMs;
+      timing.activeMs = Array.from({ length: levelOf(incident) + 1 }, advance);
+    }
+    for (const id of new Set([...entries.keys(), ...this.#timings.keys()])) {
+      const timing = this.#timingOf(id);
+      const isOpen = mayBeOpen(id, entries.get(id)?.codes ?? [], observation);
+      timing.absentMs = isOpen ? 0 : timing.absentMs + elapsedMs;
+      if (timing.absentMs >= endHoldOf(timing)) timing.activeMs = [];
+      if (timing.absentMs >= FLAP_WINDOW_MS && !entries.has(id)) this.#timings.delete(id);
+    }
+    if (entries.size > 0) this.record = { ...this.record, quietMs: quietMs + elapsedMs };
+  }
+
+  get isDue(): boolean {
+    const isReminderDue = this.record.quietMs >= DAY_MS;
+    return this.listNotices(0).some(({ event }) => event !== "ongoing" || isReminderDue);
+  }
+
+  /** Returns the content of the next message, which always includes the ongoing incidents. */
+  listNotices(earlyMs = BATCH_MS): Notice[] {
+    const { entries } = this.record;
+    const notices: Notice[] = [];
+    let room = MAX_INCIDENTS - entries.size;
+    for (const incident of this.#active) {
+      const sentLevel = entries.get(incident.id)?.level;
+      const worseMs = this.#timingOf(incident.id).activeMs[(sentLevel ?? 0) + 1] ?? 0;
+      const isHeld = worseMs + earlyMs < OPEN_HOLD_MS;
+      if (sentLevel === undefined && (isHeld || room-- <= 0)) continue;
+      const event = isHeld ? "ongoing" : "worsened";
+      notices.push({ ...incident, event: sentLevel ? event : "opened" });
+    }
+    for (const [id, { headline }] of entries) {
+      const timing = this.#timingOf(id);
+      if (timing.absentMs + earlyMs >= endHoldOf(timing))
+        notices.push({ id, headline, event: "resolved" });
+    }
+    return notices;
+  }
+
+  /** Records new incidents before the attempt, so that they are reported even if they end first. */
+  markPending(notices: readonly Notice[]): void {
+    const entries = new Map(this.record.entries);
+    for (const notice of notices) {
+      if (notice.event !== "opened" || entries.has(notice.id)) continue;
+      entries.set(notice.id, { headline: notice.headline, codes: notice.codes, level: 0 });
+    }
+    this.record = { ...this.record, entries };
+  }
+
+  markDelivered(notices: readonly Notice[]): void {
+    const entries = new Map(this.record.entries);
+    for (const notice of notices) {
+      const { id, headline } = notice;
+      if (notice.event === "resolved") {
+        entries.delete(id);
+        const endCount = this.#timingOf(id).endCount + 1;
+        this.#timings.set(id, { activeMs: [], absentMs: 0, endCount });
+      } else if (notice.event !== "ongoing") {
+        entries.set(id, { headline, codes: notice.codes, level: levelOf(notice) });
+      }
+    }
+    this.record = { entries, quietMs: 0 };
+  }
+
+  #timingOf(id: string): Timing {
+    const timing = this.#timings.get(id) ?? { activeMs: [], absentMs: 0, endCount: 0 };
+    this.#timings.set(id, timing);
+    return timing;
+  }
+}

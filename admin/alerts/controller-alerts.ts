@@ -1,0 +1,50 @@
+/** Sends the incidents of the active controller, which keeps its delivery records in znodes. */
+import {
+  ALERT_DELIVERY_PATH,
+  ALERT_DESTINATIONS_PATH,
+  ALERT_JOURNAL_PATH,
+} from "../../cluster/coordination/paths.ts";
+import { childPath } from "../../cluster/zookeeper/protocol/path.ts";
+import { ensurePath } from "../../cluster/zookeeper/recipe/ensure-path.ts";
+import { ignoreError } from "../../cluster/zookeeper/recipe/retry.ts";
+import { readNode, updateNode } from "../../cluster/zookeeper/recipe/update-node.ts";
+import type { LeaderJobContext } from "../../controller/daemon/controller-process.ts";
+import { readDestinations } from "./destination-store.ts";
+import { type DispatcherOptions, JOURNAL, startDispatcher } from "./dispatcher.ts";
+
+export function startAlerts(
+  options: Pick<LeaderJobContext, "client" | "keyring" | "jobs"> &
+    Pick<DispatcherOptions, "observe" | "sendMessage">,
+): void {
+  const { client, jobs } = options;
+  const pathOf = (id: string) => childPath(ALERT_DELIVERY_PATH, id);
+  const setDestinations = startDispatcher({
+    ...options,
+    clock: client.clock,
+    reportsMissed: true,
+    writeJournal: (lines) => updateNode(client, ALERT_JOURNAL_PATH, () => lines),
+    load: async (id) => (await readNode(client, pathOf(id)))?.data,
+    async save(id, record) {
+      await ensurePath(client, ALERT_DELIVERY_PATH);
+      await updateNode(client, pathOf(id), () => record);
+    },
+  });
+  const watch = (): void => job.wake();
+  const job = jobs.start({
+    name: "alert destinations",
+    deletesData: false,
+    intervalMs: Infinity,
+    failureCode: "ALERT_FAILED",
+    graceMs: 10_000,
+    async run() {
+      await client.exists(ALERT_DESTINATIONS_PATH, { watch });
+      // If the record is damaged, the known destinations keep running and are told so.
+      const destinations = await readDestinations(options);
+      setDestinations(destinations);
+      const ids = [JOURNAL, ...destinations.map(({ id }) => id)];
+      const stored = await ignoreError("NONODE", client.getChildren(ALERT_DELIVERY_PATH));
+      for (const id of stored?.children ?? [])
+        if (!ids.includes(id)) await client.delete(pathOf(id));
+    },
+  });
+}

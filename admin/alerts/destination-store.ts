@@ -1,0 +1,68 @@
+/** Stores the destinations in one encrypted znode, so that alerts depend on no OSD. */
+import { randomBytes } from "node:crypto";
+import { NONCE_SIZE, openRecord, sealRecord } from "../../cluster/auth/gcm.ts";
+import type { Keyring } from "../../cluster/auth/keyring.ts";
+import { EMPTY_BYTES, utf8 } from "../../cluster/base/bytes.ts";
+import { configError } from "../../cluster/base/error.ts";
+import { errorWithHint } from "../../cluster/base/operation-error.ts";
+import { ALERT_DESTINATIONS_PATH } from "../../cluster/coordination/paths.ts";
+import type { OsdMap } from "../../cluster/map/osd-map.ts";
+import { encode, tryDecode } from "../../cluster/wire/codec.ts";
+import { versioned } from "../../cluster/wire/versioned.ts";
+import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
+import { readNode, updateNode } from "../../cluster/zookeeper/recipe/update-node.ts";
+import { alertDestinations, type Destination, MAX_DESTINATIONS } from "./destination.ts";
+
+const CONTEXT = utf8("alert destinations");
+const DAMAGED = "the alert destinations are damaged; add them with kelp alert create --replace";
+const storedDestinations = versioned(1, alertDestinations);
+
+interface Session {
+  readonly client: ZooKeeperClient;
+  readonly keyring: Keyring;
+}
+
+/** Throws CONFIG_INVALID if the record is damaged, unless `ifDamaged` replaces it. */
+export function openDestinations(keyring: Keyring, data?: Uint8Array, ifDamaged?: []) {
+  if (!data?.byteLength) return [];
+  const plaintext = openRecord(keyring.secrets("alertDestinations"), CONTEXT, data);
+  const destinations = (plaintext && tryDecode(storedDestinations, plaintext)) ?? ifDamaged;
+  if (destinations === undefined) throw configError(DAMAGED);
+  return destinations;
+}
+
+export async function readDestinations({ client, keyring }: Session, ifDamaged?: []) {
+  const node = await readNode(client, ALERT_DESTINATIONS_PATH);
+  return openDestinations(keyring, node?.data, ifDamaged);
+}
+
+/** Without destinations the znode is empty, so its size shows whether there are any. */
+export function updateDestinations(
+  { client, keyring }: Session,
+  change: (all: readonly Destination[]) => readonly Destination[],
+  ifDamaged?: [],
+): Promise<void> {
+  return updateNode(client, ALERT_DESTINATIONS_PATH, (data) => {
+    const all = change(openDestinations(keyring, data, ifDamaged));
+    if (all.length === 0) return data && EMPTY_BYTES;
+    const [key, nonce] = [keyring.secret("alertDestinations"), randomBytes(NONCE_SIZE)];
+    return sealRecord({ key, nonce, additionalData: CONTEXT }, encode(storedDestinations, all));
+  });
+}
+
+/** Returns the list with `added`, or throws. It is idempotent, as `updateDestinations` requires. */
+export function withDestination(
+  all: readonly Destination[],
+  added: Destination,
+  { map, replacedId }: { map: Pick<OsdMap, "features">; replacedId?: string | undefined },
+): Destination[] {
+  // An older controller would send nothing, and an older key rotation would lose the record.
+  if (!map.features.has("alerts"))
+    throw errorWithHint("REJECTED", "alerts need a finished upgrade", "See kelp versions.");
+  const others = all.filter(({ id }) => id !== added.id && id !== replacedId);
+  if (others.some(({ name }) => name === added.name))
+    throw errorWithHint("EXISTS", `destination ${added.name} already exists`, "Use --replace.");
+  if (others.length < MAX_DESTINATIONS) return [...others, added];
+  const problem = `there are already ${MAX_DESTINATIONS} destinations`;
+  throw errorWithHint("REJECTED", problem, "Remove one with kelp alert rm.");
+}

@@ -1,0 +1,135 @@
+/** Runs a state machine for each destination. Each has its own job, so that none delays another. */
+import { isDeepStrictEqual } from "node:util";
+import { type Clock, exponentialBackoffMs } from "../../cluster/base/clock.ts";
+import { messageOf } from "../../cluster/base/error.ts";
+import { MINUTE_MS } from "../../cluster/base/units.ts";
+import type { JobAlerts } from "../../cluster/jobs/job-alerts.ts";
+import type { JobRunner, ScheduledJob } from "../../cluster/jobs/job-runner.ts";
+import { encode, tryDecode } from "../../cluster/wire/codec.ts";
+import {
+  AlertState,
+  type DeliveryRecord,
+  deliveryRecord,
+  EMPTY_RECORD,
+  type Notice,
+  type Observation,
+} from "./alert-state.ts";
+import type { Destination } from "./destination.ts";
+import { formatJournalLines, hasJournal } from "./journal.ts";
+import { composeMessage, type sendMessage } from "./send.ts";
+
+/** The ID of the journal's delivery record. */
+export const JOURNAL = "journal";
+export const OBSERVE_INTERVAL_MS = 5_000;
+const MIN_MESSAGE_GAP_MS = 30_000;
+const HEARTBEAT_INTERVAL_MS = MINUTE_MS;
+const FIRST_RETRY_MS = 10_000;
+const MAX_RETRY_MS = 5 * MINUTE_MS;
+/** The time since the last message is stored in these steps. */
+const QUIET_STEP_MS = 10 * MINUTE_MS;
+
+const DAMAGE = "The record of sent alerts was damaged, so some may be missing or repeated";
+/** No incident matches the entry, so the destination is told about the damage once. */
+const DAMAGED_RECORD: DeliveryRecord = {
+  entries: new Map([["alert-record", { headline: DAMAGE, codes: [], level: 0 }]]),
+  quietMs: 0,
+  lastError: DAMAGE,
+};
+
+export function decodeDeliveryRecord(data: Uint8Array | undefined): DeliveryRecord {
+  return data === undefined ? EMPTY_RECORD : (tryDecode(deliveryRecord, data) ?? DAMAGED_RECORD);
+}
+
+export interface DispatcherOptions {
+  readonly clock: Clock;
+  readonly jobs: JobRunner;
+  /** Whether an incident is reported even if it ends before a delivery succeeds. */
+  readonly reportsMissed: boolean;
+  readonly sendMessage: typeof sendMessage;
+  writeJournal(lines: Uint8Array): Promise<void>;
+  observe(): Promise<Observation>;
+  load(id: string): Promise<Uint8Array | undefined>;
+  save(id: string, record: Uint8Array): Promise<void>;
+}
+
+/** Returns the function that sets the destinations. */
+export function startDispatcher(options: DispatcherOptions) {
+  const { jobs, writeJournal, sendMessage } = options;
+  const running = new Map<string, ScheduledJob>();
+  const send: Receiver["send"] = (notices) => writeJournal(formatJournalLines(notices));
+  if (hasJournal()) jobs.start(new DeliveryJob({ id: JOURNAL, name: JOURNAL, send }, options));
+  return (destinations: readonly Destination[]): void => {
+    for (const [id, job] of running) {
+      if (destinations.some((each) => each.id === id)) continue;
+      void job.stop();
+      running.delete(id);
+    }
+    for (const each of destinations.filter(({ id }) => !running.has(id))) {
+      const send: Receiver["send"] = (notices) => sendMessage(each, composeMessage(notices));
+      running.set(each.id, jobs.start(new DeliveryJob({ ...each, send }, options)));
+    }
+  };
+}
+
+interface Receiver extends Pick<Destination, "id" | "name"> {
+  readonly kind?: Destination["kind"];
+  send(notices: readonly Notice[]): Promise<void>;
+}
+
+class DeliveryJob {
+  readonly name: string;
+  readonly deletesData = false;
+  readonly intervalMs = OBSERVE_INTERVAL_MS;
+  readonly #options: Receiver & DispatcherOptions;
+  #state: AlertState | undefined;
+  #saved = EMPTY_RECORD;
+  #nextSendAtMs = Number.NEGATIVE_INFINITY;
+  #failureCount = 0;
+
+  constructor(receiver: Receiver, options: DispatcherOptions) {
+    this.name = `alerts to ${receiver.name}`;
+    this.#options = { ...options, ...receiver };
+  }
+
+  async run(signal: AbortSignal, alerts: JobAlerts): Promise<void> {
+    const { id, name, kind, clock, reportsMissed, load, observe } = this.#options;
+    if (this.#state === undefined) this.#saved = decodeDeliveryRecord(await load(id));
+    this.#state ??= new AlertState(this.#saved);
+    const state = this.#state;
+    const observation = await observe();
+    if (kind !== "heartbeat") state.observe(observation, clock.nowMs());
+    // Only a delivery can clear the error.
+    const hasMessage = state.isDue || (reportsMissed && state.record.lastError !== undefined);
+    const isDue = kind === "heartbeat" || (hasMessage && observation.isComplete);
+    if (isDue && clock.nowMs() >= this.#nextSendAtMs) await this.#deliver(state, signal);
+    await this.#save(state, signal);
+    if (state.record.lastError) alerts.raise("ALERT_FAILED", `${name}: ${state.record.lastError}`);
+  }
+
+  async #deliver(state: AlertState, signal: AbortSignal): Promise<void> {
+    const { clock, kind, reportsMissed, send } = this.#options;
+    const notices = state.listNotices();
+    if (reportsMissed) state.markPending(notices);
+    await this.#save(state, signal);
+    let pauseMs = kind === "heartbeat" ? HEARTBEAT_INTERVAL_MS : MIN_MESSAGE_GAP_MS;
+    try {
+      await send(notices);
+      state.markDelivered(notices);
+      this.#failureCount = 0;
+    } catch (error) {
+      state.record = { ...state.record, lastError: messageOf(error) };
+      const maxMs = kind === "heartbeat" ? pauseMs : MAX_RETRY_MS;
+      pauseMs = exponentialBackoffMs(this.#failureCount++, FIRST_RETRY_MS, maxMs);
+    }
+    this.#nextSendAtMs = clock.nowMs() + pauseMs;
+  }
+
+  async #save({ record }: AlertState, signal: AbortSignal): Promise<void> {
+    // A controller that has stepped down must not overwrite its successor's record.
+    signal.throwIfAborted();
+    const rounded = { ...record, quietMs: record.quietMs - (record.quietMs % QUIET_STEP_MS) };
+    if (isDeepStrictEqual(rounded, this.#saved)) return;
+    await this.#options.save(this.#options.id, encode(deliveryRecord, rounded));
+    this.#saved = rounded;
+  }
+}

@@ -1,0 +1,55 @@
+/**
+ * Writes incidents to the systemd journal. A daemon's own output goes to its log file, so this uses
+ * systemd-cat. The active controller publishes the lines in a znode, and all controllers copy them.
+ */
+import { execFile } from "node:child_process";
+import { utf8 } from "../../cluster/base/bytes.ts";
+import { truncate } from "../../cluster/base/format.ts";
+import type { Log } from "../../cluster/base/log.ts";
+import { ALERT_JOURNAL_PATH } from "../../cluster/coordination/paths.ts";
+import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
+import { Reconciler } from "../../cluster/zookeeper/recipe/reconciler.ts";
+import type { Notice } from "./alert-state.ts";
+import { describeNotice } from "./send.ts";
+
+/** The priorities err, warning and notice of syslog(3). */
+const PRIORITIES = { HEALTH_ERR: 3, HEALTH_WARN: 4, resolved: 5 };
+const MAX_LINE_LENGTH = 1_000;
+const TIMEOUT_MS = 10_000;
+
+/** systemd sets this variable for the service, whose daemons inherit it. */
+export const hasJournal = (): boolean => "JOURNAL_STREAM" in process.env;
+
+export function formatJournalLines(notices: readonly Notice[]): Uint8Array {
+  const lines = notices.map((notice) => {
+    const priority = PRIORITIES[notice.event === "resolved" ? "resolved" : notice.severity];
+    return `<${priority}>${truncate(describeNotice(notice).join(" "), MAX_LINE_LENGTH)}\n`;
+  });
+  return utf8(lines.join(""));
+}
+
+export function writeJournal(lines: Uint8Array): Promise<void> {
+  return new Promise((resolve, reject) => {
+    const done = (error: Error | null) => (error ? reject(error) : resolve());
+    const child = execFile("systemd-cat", ["--identifier=kelp"], { timeout: TIMEOUT_MS }, done);
+    child.stdin?.on("error", reject).end(lines);
+  });
+}
+
+/** Copies the lines that are published from now on, until the client is closed. */
+export function followJournal(client: ZooKeeperClient, log: Log): void {
+  if (!hasJournal()) return;
+  const warn = (error: unknown) => log.warn("cannot write incidents to the journal", { error });
+  let copiedZxid: number | undefined;
+  const reconciler: Reconciler = new Reconciler({
+    client,
+    async reconcile() {
+      const stat = await client.exists(ALERT_JOURNAL_PATH, { watch: reconciler.trigger });
+      if (stat && copiedZxid !== undefined && stat.mzxid !== copiedZxid)
+        await writeJournal((await client.getData(ALERT_JOURNAL_PATH)).data).catch(warn);
+      copiedZxid = stat?.mzxid ?? 0;
+    },
+    onStatus: ({ status }) => status === "closed" && reconciler.stop(),
+    onFailure: warn,
+  });
+}

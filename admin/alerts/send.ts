@@ -1,0 +1,132 @@
+/** Composes messages, and sends them over SMTP or HTTP. The clients are loaded on first use. */
+import { randomUUID } from "node:crypto";
+import { hostname } from "node:os";
+import { toWellFormed } from "../../cluster/base/bytes.ts";
+import { messageOf } from "../../cluster/base/error.ts";
+import { sanitize, truncate } from "../../cluster/base/format.ts";
+import { OperationError } from "../../cluster/base/operation-error.ts";
+import { REDACTED } from "../../cluster/runtime/log-fields.ts";
+import { realClock } from "../../cluster/runtime/real-clock.ts";
+import { describeIncident } from "../view/incidents.ts";
+import type { Notice } from "./alert-state.ts";
+import { type Destination, describeTarget, readMailAddresses } from "./destination.ts";
+
+const MAIL_TIMEOUT_MS = 20_000;
+const SMTP_PORTS = { relay: 25, submission: 587, tls: 465 };
+/** Discord rejects more than 2,000 characters, and ntfy more than 4,096 bytes. */
+const MAX_CHAT_LENGTH = 1_800;
+const MAX_ERROR_LENGTH = 250;
+/** In the order in which a message lists them. */
+const PREFIXES = {
+  worsened: "Worse: ",
+  opened: "",
+  resolved: "Resolved: ",
+  ongoing: "Still open: ",
+};
+
+export interface Message {
+  readonly title: string;
+  readonly text: string;
+  readonly incidents: readonly Notice[];
+}
+
+/** Returns the headline, followed by the other paragraphs. */
+export function describeNotice(notice: Notice): string[] {
+  const lines = [`${PREFIXES[notice.event]}${notice.headline}.`];
+  if (notice.event !== "resolved")
+    lines.push(...describeIncident(notice), ...(notice.command ? [`  ${notice.command}`] : []));
+  return lines.map(sanitize);
+}
+
+export function composeMessage(notices: readonly Notice[]): Message {
+  const incidents = Object.keys(PREFIXES).flatMap((event) =>
+    notices.filter((notice) => notice.event === event),
+  );
+  const sections = incidents.map(describeNotice);
+  const headline = sections[0]?.[0];
+  if (headline === undefined) return composeNote("Alerts reach this destination again.");
+  const title = notices.length > 1 ? `${headline} (+${notices.length - 1} more)` : headline;
+  return { title, text: sections.map((lines) => lines.join("\n")).join("\n\n"), incidents };
+}
+
+/** Returns a message about the destination itself. */
+export function composeNote(text: string): Message {
+  return { title: sanitize(text), text: sanitize(text), incidents: [] };
+}
+
+/** Throws FAILED, without a cause and without secrets (invariant A13). */
+export async function sendMessage(destination: Destination, message: Message): Promise<void> {
+  await (destination.kind === "mail" ? sendMail : post)(destination, message).catch((error) => {
+    const password = destination.password?.reveal();
+    const text = password ? messageOf(error).replaceAll(password, REDACTED) : messageOf(error);
+    const reason = toWellFormed(truncate(sanitize(text), MAX_ERROR_LENGTH));
+    const isUntrusted = /self.signed|unable to (?:verify|get)/.test(text);
+    const advice = isUntrusted ? "; give the server's CA certificate (--ca-file)" : "";
+    const problem = `cannot send to ${describeTarget(destination)}: ${reason}${advice}`;
+    throw new OperationError("FAILED", problem);
+  });
+}
+
+async function sendMail(destination: Destination, { title, text }: Message): Promise<void> {
+  const { createTransport } = await import("nodemailer");
+  const { user, password, ca } = destination;
+  const url = new URL(destination.url.reveal());
+  const secure = url.protocol === "smtps:" || Number(url.port) === SMTP_PORTS.tls;
+  // Other mail uses opportunistic TLS (RFC 7435), because relays rarely have a valid certificate.
+  const needsTls = secure || password !== undefined || ca !== undefined;
+  const startTlsPort = user ? SMTP_PORTS.submission : SMTP_PORTS.relay;
+  const transport = createTransport({
+    host: url.hostname.replaceAll(/[[\]]/g, ""),
+    port: Number(url.port) || (secure ? SMTP_PORTS.tls : startTlsPort),
+    secure,
+    requireTLS: needsTls,
+    tls: { ca, rejectUnauthorized: needsTls },
+    ...(user && password && { auth: { user, pass: password.reveal() } }),
+  });
+  const signal = AbortSignal.timeout(MAIL_TIMEOUT_MS);
+  const mail = { subject: `[Kelp] ${title}`, text: withSender(text), signal };
+  await transport.sendMail({ ...mail, ...readMailAddresses(destination) }).catch((error) => {
+    if (signal.aborted) throw new Error(`no response within ${MAIL_TIMEOUT_MS / 1_000} s`);
+    // These responses could quote the encoded password, or the banner of another service.
+    if (error.code === "EAUTH") throw new Error("the server rejected the user name or password");
+    if (error.code === "EPROTOCOL") throw new Error("the server refused the SMTP session");
+    throw error;
+  });
+}
+
+async function post(destination: Destination, message: Message): Promise<void> {
+  const { WebhookClient } = await import("../../gateway/webhooks/webhook-client.ts");
+  const { kind, user, password } = destination;
+  const url = new URL(destination.url.reveal());
+  if (user && password) {
+    url.username = encodeURIComponent(user);
+    url.password = encodeURIComponent(password.reveal());
+  }
+  const client = new WebhookClient(realClock);
+  const target = { ...destination, url: url.href, token: user ? undefined : password };
+  await client
+    .post(target, { id: randomUUID(), ...formatRequest(kind, message) })
+    .finally(() => client.close());
+}
+
+function formatRequest(kind: Destination["kind"], message: Message) {
+  const text = withSender(truncate(message.text, MAX_CHAT_LENGTH));
+  switch (kind) {
+    case "slack":
+      // A name in angle brackets would become a link or a mention.
+      return { body: JSON.stringify({ text: text.replaceAll("<", "&lt;") }) };
+    case "ntfy": {
+      const isUrgent = message.incidents.some(
+        (notice) => notice.event !== "resolved" && notice.severity === "HEALTH_ERR",
+      );
+      const priority = isUrgent ? "high" : "default";
+      return { body: text, headers: { "content-type": "text/plain", title: "Kelp", priority } };
+    }
+    default:
+      return { body: JSON.stringify({ ...(kind === "webhook" && message), host: hostname() }) };
+  }
+}
+
+function withSender(text: string): string {
+  return `${text}\n\nSent by Kelp on ${hostname()}.`;
+}

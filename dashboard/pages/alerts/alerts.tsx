@@ -1,0 +1,84 @@
+/** The destinations that are told about incidents. */
+import { useState } from "preact/hooks";
+import type { AlertView } from "../../../admin/operations/alerts.ts";
+import { useApiListing, usePolledListings } from "../../client/use-listing.ts";
+import { ChangeButton, Checkbox, Field, useInput } from "../../ui/controls.tsx";
+import { ConfirmButton, change } from "../../ui/forms.tsx";
+import { Badge, Card, type Column, Loaded, Table } from "../../ui/layout.tsx";
+import { FormDialog, openDialog, showError } from "../../ui/overlays.tsx";
+
+const POLL_INTERVAL_MS = 5_000;
+const URL_HINT =
+  "Mail: smtp://USER@SERVER?to=ADDRESS. Chat: slack+https://… Push: ntfy+https://… " +
+  "A request every minute: heartbeat+https://… Other URLs receive JSON.";
+
+const add = () => openDialog((close) => <DestinationDialog onClose={close} />);
+const test = (name: string) => change("Sent a test message.", "POST /alerts/:name/test", { name });
+const remove = (name: string) => change(`Removed ${name}.`, "DELETE /alerts/:name", { name });
+
+const COLUMNS: readonly Column<AlertView>[] = [
+  { title: "Name", cell: ({ name }) => name },
+  { title: "Target", kind: "secondary", cell: ({ kind, target }) => `${target} (${kind})` },
+  { title: "State", cell: ({ lastError }) => lastError ?? <Badge tone="good">OK</Badge> },
+  {
+    title: "Actions",
+    kind: "actions",
+    cell: ({ name }) => (
+      <>
+        <ChangeButton onClick={() => test(name).catch(showError)}>Test</ChangeButton>{" "}
+        <ConfirmButton label="Remove" onConfirm={() => remove(name)}>
+          The destination {name} gets one last message.
+        </ConfirmButton>
+      </>
+    ),
+  },
+];
+
+export function AlertSettings() {
+  usePolledListings(POLL_INTERVAL_MS);
+  return (
+    <Card
+      title="Alerts"
+      description="Kelp sends a message when an incident opens, gets worse or ends."
+      actions={<ChangeButton onClick={add}>Add destination</ChangeButton>}
+    >
+      <Loaded query={useApiListing("GET /alerts", {})}>
+        {(rows) =>
+          rows.length > 0 && (
+            <Table label="Destinations" columns={COLUMNS} rows={rows} keyOf={({ name }) => name} />
+          )
+        }
+      </Loaded>
+    </Card>
+  );
+}
+
+function DestinationDialog({ onClose }: { onClose: () => void }) {
+  const [name, url, password, ca] = [useInput(), useInput(), useInput(), useInput()];
+  const [replace, setReplace] = useState(false);
+  const submit = () =>
+    change("Sent a test message and added the destination.", "POST /alerts", {
+      name: name.value.trim(),
+      url: url.value.trim(),
+      password: password.value,
+      ca: ca.value.trim() || undefined,
+      replace,
+    });
+  return (
+    <FormDialog title="Destination" submitLabel="Test and add" onSubmit={submit} onClose={onClose}>
+      <Field label="Name">
+        <input required autocapitalize="none" {...name} />
+      </Field>
+      <Field label="URL" hint={URL_HINT}>
+        <input required autocapitalize="none" autocomplete="off" spellcheck={false} {...url} />
+      </Field>
+      <Field label="Password or token" hint="Optional.">
+        <input type="password" autocomplete="new-password" {...password} />
+      </Field>
+      <Field label="CA certificate" hint="Optional, in PEM format.">
+        <textarea rows={2} {...ca} />
+      </Field>
+      <Checkbox label="Replace an existing destination" checked={replace} onChange={setReplace} />
+    </FormDialog>
+  );
+}

@@ -1,0 +1,65 @@
+/** Real SMTP and HTTP servers on loopback, which stop when the test ends. */
+import { once } from "node:events";
+import http from "node:http";
+import https from "node:https";
+import type { AddressInfo } from "node:net";
+import { text } from "node:stream/consumers";
+import { SMTPServer } from "smtp-server";
+import { onTestFinished } from "vitest";
+import { createThirdPartyCa } from "../../harness/third-party-ca.ts";
+
+export const PASSWORD = "p@ss/w%rd";
+
+async function createIdentity() {
+  const { pem: ca, issue } = await createThirdPartyCa("private");
+  const key = await issue("CN=receiver");
+  return { ca, tls: { key, cert: key } };
+}
+
+/** Accepts logins without TLS too, so that a leaked password shows in `logins`. */
+export async function startSmtp({ hasTls = true, secure = false } = {}) {
+  const { ca, tls } = await createIdentity();
+  const logins: { isSecure: boolean }[] = [];
+  const mails: string[] = [];
+  const smtp = new SMTPServer({
+    ...tls,
+    secure,
+    authOptional: true,
+    allowInsecureAuth: true,
+    disableReverseLookup: true,
+    closeTimeout: 1,
+    disabledCommands: hasTls ? [] : ["STARTTLS"],
+    onAuth({ username, password }, session, done) {
+      logins.push({ isSecure: session.secure });
+      if (username === "ann@example.com" && password === PASSWORD) done(null, { user: username });
+      else done(new Error(`${password} is wrong`));
+    },
+    async onData(stream, _, done) {
+      mails.push(await text(stream));
+      done();
+    },
+  });
+  smtp.on("error", () => {}).listen(0, "127.0.0.1");
+  await once(smtp.server, "listening");
+  onTestFinished(() => void smtp.close(() => {}));
+  const host = `127.0.0.1:${(smtp.server.address() as AddressInfo).port}`;
+  const url = `smtp${secure ? "s" : ""}://ann@example.com@${host}?to=bob+kelp@example.com`;
+  return { host, url, ca, logins, mails };
+}
+
+/** With status 0, requests get no response. */
+export async function startHttp({ hasTls = false } = {}) {
+  const { ca, tls } = await createIdentity();
+  const requests: { path: string; headers: http.IncomingHttpHeaders; body: string }[] = [];
+  const handle: http.RequestListener = async (request, response) => {
+    const body = await text(request).catch(() => "");
+    requests.push({ path: `${request.url}`, headers: request.headers, body });
+    if (receiver.status > 0) response.writeHead(receiver.status).end(request.url);
+  };
+  const server = hasTls ? https.createServer(tls, handle) : http.createServer(handle);
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  onTestFinished(() => server.close().closeAllConnections());
+  const url = `http${hasTls ? "s" : ""}://127.0.0.1:${(server.address() as AddressInfo).port}`;
+  const receiver = { url, ca, requests, status: 200 };
+  return receiver;
+}

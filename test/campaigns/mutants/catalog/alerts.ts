@@ -1,0 +1,55 @@
+import type { Mutant } from "../mutant.ts";
+
+const controller = "test/admin/alerts/controller-alerts.test.ts";
+const commands = "test/admin/alerts/commands.slow.test.ts";
+
+export const ALERT_MUTANTS: readonly Mutant[] = [
+  {
+    name: "alerts/ends-on-incomplete-view",
+    invariant: "A12: a new controller ends no incident.",
+    file: "admin/alerts/alert-state.ts",
+    find: "if (!isComplete) return;",
+    replace: "void isComplete;",
+    killedBy: { test: controller, title: "cannot know yet" },
+  },
+  {
+    name: "alerts/ends-hidden-disk",
+    invariant: "A12: an incident that a dead host may hide does not end.",
+    file: "admin/alerts/alert-state.ts",
+    find: "hosts.length > 0",
+    replace: "hosts.length > 1",
+    killedBy: { test: controller, title: "dead host" },
+  },
+  {
+    name: "alerts/forgets-undelivered",
+    invariant: "A12: an incident is recorded before the first attempt.",
+    file: "admin/alerts/dispatcher.ts",
+    find: "if (reportsMissed) state",
+    replace: "if (!reportsMissed) state",
+    killedBy: { test: controller, title: "during the outage" },
+  },
+  {
+    name: "alerts/password-without-tls",
+    invariant: "A13: a password needs TLS.",
+    file: "admin/alerts/send.ts",
+    find: "requireTLS: needsTls",
+    replace: "requireTLS: false",
+    killedBy: { test: commands, title: "verified TLS" },
+  },
+  {
+    name: "alerts/password-to-unverified-server",
+    invariant: "A13: a password needs a verified certificate.",
+    file: "admin/alerts/send.ts",
+    find: "rejectUnauthorized: needsTls",
+    replace: "rejectUnauthorized: false",
+    killedBy: { test: commands, title: "verified TLS" },
+  },
+  {
+    name: "alerts/damaged-list-is-empty",
+    invariant: "A13: a damaged list is an error.",
+    file: "admin/alerts/destination-store.ts",
+    find: "?? ifDamaged;",
+    replace: "?? ifDamaged ?? [];",
+    killedBy: { test: commands, title: "damaged list" },
+  },
+];
