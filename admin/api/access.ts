@@ -44,6 +44,8 @@ declare module "fastify" {
     readonly audience?: Audience;
     readonly allowsReadOnly?: boolean;
     readonly allowsProvisioner?: boolean;
+    /** Takes the session's secret from the URL instead of a header. */
+    readonly openTicket?: (request: FastifyRequest) => { readonly secret: unknown };
   }
 }
 
@@ -186,7 +188,8 @@ export class Access {
   async #findSession(request: FastifyRequest): Promise<Caller | undefined> {
     const { signIns, users } = this.#context;
     const cookie = request.cookies[this.cookieName];
-    const secret = request.headers["x-session-secret"];
+    const { openTicket } = request.routeOptions.config;
+    const secret = openTicket ? openTicket(request).secret : request.headers["x-session-secret"];
     if (cookie === undefined || typeof secret !== "string") return undefined;
     const session = toSessionToken(cookie, secret);
     const signIn = await signIns.verify("session", session, users);

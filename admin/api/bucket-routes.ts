@@ -1,21 +1,23 @@
 /**
  * Admin API routes for buckets and objects.
  *
- * The dashboard never holds a secret key. It asks for presigned URLs and sends its S3 requests
- * directly to a gateway, which authorizes them as it does for any client. Only changes to a bucket
- * itself are forwarded from here, so that the security log names the person who is signed in.
+ * The dashboard never holds a secret key. It asks for a URL for each S3 request (see s3-relay.ts).
+ * Changes to a bucket itself are operations, so that the security log names the person who is signed in.
  */
+
+import { hostname } from "node:os";
 import { presignUrl } from "../../client/s3/protocol/signing.ts";
 import { PromiseCache } from "../../cluster/base/cache.ts";
 import { OperationError, usageError } from "../../cluster/base/operation-error.ts";
 import { listCentralConfig } from "../../cluster/coordination/central-config.ts";
-import { floatingIpOf, s3UrlOf } from "../../cluster/coordination/endpoint.ts";
+import { s3UrlOf } from "../../cluster/coordination/endpoint.ts";
 import { httpUrlOf } from "../../cluster/coordination/registration.ts";
-import { formatAddress, isLoopbackHost, parseAddress } from "../../cluster/net/tcp.ts";
 import { realClock } from "../../cluster/runtime/real-clock.ts";
 import { gatewayConfig } from "../../gateway/daemon/gateway-config.ts";
-import { ORIGIN_TOKEN_PARAMETER, signOrigin } from "../../gateway/http/dashboard-access.ts";
+import { sealJson } from "../../gateway/http/dashboard-access.ts";
+import { toHttpRequest } from "../../gateway/http/listen.ts";
 import { checkKey } from "../../gateway/s3/protocol/names.ts";
+import { isSecureRequest } from "../../gateway/s3/protocol/request.ts";
 import { formatWebsiteUrl } from "../../gateway/s3/protocol/website.ts";
 import { STANDARD } from "../../gateway/service/storage-classes.ts";
 import type { Bucket } from "../../gateway/store/buckets.ts";
@@ -26,6 +28,7 @@ import {
   credentialsOf,
   gatewayError,
   PRESIGNED_SECONDS,
+  type S3Access,
 } from "../operations/buckets.ts";
 import { openIndex, openMasterKeys, openWebhooks } from "../operations/gateway.ts";
 import { runOperation } from "../operations/operation.ts";
@@ -44,6 +47,9 @@ const TOTAL_USAGE_TTL_MS = 30_000;
 const MAX_LOCATED_STRIPES = 1_000;
 const MAX_LOCATED_ERASURE_STRIPES = 50;
 const USER_ROUTE = { audience: "user" } as const;
+export const RELAY_PATH = "/v1/s3/relay";
+
+export type RelayTicket = { readonly secret: unknown; readonly target: views.PresignRequest };
 
 export function createBucketRoutes() {
   // Every open overview page polls the total usage, which reads the index of each bucket.
@@ -111,7 +117,7 @@ export const S3_ROUTES = {
     config: USER_ROUTE,
     input: views.presignFields,
     output: json.object({ url: json.string() }),
-    async handle({ user, shareSeconds, ...target }, call) {
+    async handle({ shareSeconds, ...target }, call) {
       const { context, access, request } = call;
       const { method, key } = target;
       if ((method === "PUT" || method === "DELETE") && !(target.bucket && key)) {
@@ -120,52 +126,48 @@ export const S3_ROUTES = {
       if (shareSeconds !== undefined && method !== "GET") {
         throw usageError(`A share link must use GET, not ${method}.`);
       }
+      const credentials = selectCredentials(call, target.user, shareSeconds);
+      if (shareSeconds === undefined && access.callerOf(request).session !== undefined) {
+        const ticket: RelayTicket = { secret: request.headers["x-session-secret"], target };
+        const sealed = sealJson(context.options.keyring.secret("relayTickets"), method, ticket);
+        return { url: `${access.originOf(request)}${RELAY_PATH}?ticket=${sealed}` };
+      }
       const [gateway] = listUrls(context.gateways, request.host);
       if (gateway === undefined) throw gatewayError();
-      // A browser that uses a host's own address may be unable to resolve or reach the name.
-      const named =
-        shareSeconds === undefined
-          ? context.findEndpointAt(request.host)
-          : context.endpoint.current;
+      // A client that uses a host's own address may be unable to resolve or reach the name.
+      const named = shareSeconds ? context.endpoint.current : context.findEndpointAt(request.host);
       const endpoint = named ? s3UrlOf(named) : gateway.url;
-      const query = { ...target.query };
-      if (shareSeconds === undefined && access.callerOf(request).session !== undefined) {
-        if (access.isSecure(request)) rejectMixedContent(new URL(endpoint));
-        query[ORIGIN_TOKEN_PARAMETER] = signOrigin(
-          context.options.keyring,
-          access.originOf(request),
-        );
-      }
       const validity = { nowMs: Date.now(), expiresSeconds: shareSeconds ?? PRESIGNED_SECONDS };
-      const credentials = selectCredentials(call, user, shareSeconds);
-      return { url: presignUrl({ ...target, ...validity, query, endpoint }, credentials) };
+      return { url: presignUrl({ ...target, ...validity, endpoint }, credentials) };
     },
   }),
   "POST /s3/bucket-changes": defineRoute({
     ...describeOperation(changeBucket),
     async handle(change, call) {
-      const { context, access, contextOf, request } = call;
-      const { user } = change;
-      // Use the gateway that the browser reads from, whose cache then has the new setting.
-      const gateway = context.gateways.daemons.get(listUrls(context.gateways)[0]?.name ?? "");
-      if (gateway === undefined) throw gatewayError();
-      const ip = floatingIpOf(context.findEndpointAt(request.host));
-      const holder = ip && `https://${formatAddress(ip, parseAddress(gateway.address).port)}`;
-      return await runOperation(contextOf(request), changeBucket, change, {
-        endpoint: holder ?? httpUrlOf(gateway),
-        credentials: selectCredentials(call, user),
-        tenant: context.users.byId(user ?? access.callerOf(request).user.id)?.tenant,
-      });
+      const s3 = selectS3Access(call, change.user);
+      return await runOperation(call.contextOf(call.request), changeBucket, change, s3);
     },
   }),
 };
 
-/** Browsers do not let an HTTPS page send plain HTTP requests, except to loopback. */
-function rejectMixedContent({ protocol, hostname, host }: URL): void {
-  if (protocol === "https:" || isLoopbackHost(hostname.replace(/^\[|\]$/g, ""))) return;
-  throw gatewayError(
-    `The S3 gateway at ${host} serves plain HTTP, which browsers block on an HTTPS page. Start it with --tls, --tls-cert or an https --public-url.`,
-  );
+/** Prefers this host's gateway. The choice is stable, so reads see a changed setting at once. */
+export function selectS3Access(call: RequestContext, userId: string | undefined): S3Access {
+  const { context, access, request } = call;
+  const { daemons } = context.gateways;
+  const all = listUrls({ daemons }).flatMap(({ name }) => daemons.get(name) ?? []);
+  const gateway = all.find(({ host }) => host === hostname().split(".")[0]) ?? all[0];
+  if (gateway === undefined) throw gatewayError();
+  // A certificate may cover only the public URL. Plain HTTP can bypass a proxy or a published port.
+  const isHttps = httpUrlOf(gateway).startsWith("https:");
+  const proxies = context.endpoint.listProxies(context.config.values.trustedProxies);
+  const client = toHttpRequest(request.raw, "/", proxies);
+  const isSecure = isHttps && isSecureRequest(client, undefined);
+  return {
+    endpoint: httpUrlOf(isHttps ? gateway : { ...gateway, publicUrl: undefined }),
+    credentials: selectCredentials(call, userId),
+    tenant: context.users.byId(userId ?? access.callerOf(request).user.id)?.tenant,
+    client: { remoteAddress: request.ip, tlsVersion: client.tlsVersion, proxy: { isSecure } },
+  };
 }
 
 /**

@@ -202,7 +202,7 @@ export function addRoute(routes: RouteContext, name: string, route: Route): void
 }
 
 /** Fastify's `request.signal` follows the request stream, which closes once the body is read. */
-function abortOnClose({ raw }: FastifyReply): AbortSignal {
+export function abortOnClose({ raw }: FastifyReply): AbortSignal {
   const controller = new AbortController();
   const abort = () => controller.abort(new OperationError("INTERRUPTED", "the request has ended"));
   if (raw.destroyed) abort();

@@ -17,7 +17,6 @@ import fastify, {
 } from "fastify";
 import { USER_AUTHOR_PREFIX } from "../../cluster/base/author.ts";
 import { OperationError, usageError } from "../../cluster/base/operation-error.ts";
-import { s3UrlOf } from "../../cluster/coordination/endpoint.ts";
 import { ConnectionTable } from "../../cluster/net/connection-table.ts";
 import { addressPrincipal, userPrincipal } from "../../cluster/net/ledger.ts";
 import { Turns } from "../../cluster/net/turns.ts";
@@ -34,6 +33,7 @@ import type { AdminContext } from "./context.ts";
 import { toErrorResponse } from "./errors.ts";
 import { createRoutes } from "./routes.ts";
 import { addRoute, type RouteContext } from "./routing.ts";
+import { s3Relay } from "./s3-relay.ts";
 import { addOidcCallback, listUrls } from "./session-routes.ts";
 
 export const MAX_CONNECTIONS = 1_024;
@@ -83,29 +83,23 @@ export async function createAdminApp(context: AdminContext): Promise<FastifyInst
   await addDashboard(app);
   await addOpenApi(app);
   addOidcCallback(app);
+  await app.register(s3Relay, routes);
   for (const [name, route] of Object.entries(createRoutes(context))) addRoute(routes, name, route);
   await app.ready();
   return app;
 }
 
 async function addSecurity({ app, context, access }: RouteContext): Promise<void> {
-  /** Builds a CSP source list from the dashboard's origin and those of the registered daemons. */
-  const sources =
-    (...kinds: ("gateways" | "dashboards")[]) =>
-    ({ headers }: IncomingMessage) => {
-      const urls = kinds.flatMap((kind) => listUrls(context[kind], headers.host));
-      const endpoint = context.endpoint.current;
-      if (endpoint) urls.push({ name: endpoint.name, url: s3UrlOf(endpoint) });
-      return ["'self'", ...new Set(urls.map(({ url }) => new URL(url).origin))].join(" ");
-    };
+  const listDashboards = ({ headers }: IncomingMessage) =>
+    listUrls(context.dashboards, headers.host).map(({ url }) => new URL(url).origin);
   const directives = {
     defaultSrc: ["'none'"],
     // CRUSH computes hashes in WebAssembly.
     scriptSrc: ["'self'", "'wasm-unsafe-eval'"],
     styleSrc: ["'self'"],
-    connectSrc: [sources("gateways", "dashboards")],
-    imgSrc: [sources("gateways")],
-    mediaSrc: [sources("gateways")],
+    connectSrc: ["'self'", (request: IncomingMessage) => listDashboards(request).join(" ")],
+    imgSrc: ["'self'"],
+    mediaSrc: ["'self'"],
     baseUri: ["'none'"],
     formAction: ["'none'"],
     frameAncestors: ["'none'"],
@@ -239,7 +233,7 @@ const OPENAPI_INFO: NonNullable<FastifyDynamicSwaggerOptions["openapi"]> = {
   security: [{ apiKey: [] }, { signature: [] }],
 };
 
-/** The connection limit also bounds the memory of request bodies, which are small. */
+/** The connection limit also bounds the memory of request bodies, which are small or streamed. */
 function limitConnections({ app, access }: RouteContext): void {
   const table = new ConnectionTable<Socket>({
     capacity: MAX_CONNECTIONS,

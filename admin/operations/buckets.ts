@@ -1,32 +1,37 @@
-/** Changes a bucket through a gateway, which authorizes the request as it does for any S3 client. */
+/** Sends S3 requests to a gateway, which authorizes them as it does for any S3 client. */
 
 import { randomBytes } from "node:crypto";
-import { once } from "node:events";
+import { addAbortListener, once } from "node:events";
 import { readFile } from "node:fs/promises";
 import http, { type IncomingMessage } from "node:http";
 import https from "node:https";
-import { rootCertificates } from "node:tls";
+import { Readable } from "node:stream";
+import { createSecureContext, rootCertificates } from "node:tls";
 import { presignUrl } from "../../client/s3/protocol/signing.ts";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { deriveGatewaySecrets } from "../../cluster/auth/secrets.ts";
 import { OperationError, usageError } from "../../cluster/base/operation-error.ts";
 import { readBody } from "../../cluster/net/bounded-fetch.ts";
+import { RELAY_SCHEME, RELAYED_HEADER, sealJson } from "../../gateway/http/dashboard-access.ts";
 import { sealSession } from "../../gateway/s3/auth/session-token.ts";
 import { asParent, parentClaimsOf } from "../../gateway/s3/auth/signers.ts";
 import { readBucketAddress } from "../../gateway/s3/protocol/names.ts";
+import type { HttpRequest } from "../../gateway/s3/protocol/request.ts";
 import { findUnscopedKey, type User } from "../../gateway/users/user.ts";
-import { bucketChangeFields, s3ResponseView } from "../view/schemas.ts";
-import { perSession } from "./context.ts";
+import { bucketChangeFields, type PresignRequest, s3ResponseView } from "../view/schemas.ts";
+import { type OperationContext, perSession } from "./context.ts";
 import { defineOperation } from "./operation.ts";
 
 export const PRESIGNED_SECONDS = 900;
 const GATEWAY_TIMEOUT_MS = 25_000;
+const IDLE_TIMEOUT_MS = 300_000;
 
-interface S3Access {
+export interface S3Access {
   readonly endpoint: string;
   readonly credentials: { readonly accessKey: string; readonly secretKey: string };
   /** The tenant of the credentials' user. */
   readonly tenant: string | undefined;
+  readonly client: Pick<HttpRequest, "remoteAddress" | "proxy" | "tlsVersion">;
 }
 
 /**
@@ -57,11 +62,12 @@ export const changeBucket = defineOperation({
       ...(setting && { [setting]: "" }),
       ...(hasObjectLock && { "x-amz-bucket-object-lock-enabled": "true" }),
     };
-    const target = { endpoint: access.endpoint, method, bucket, query };
-    const validity = { nowMs: Date.now(), expiresSeconds: PRESIGNED_SECONDS };
-    const url = presignUrl({ ...target, ...validity }, access.credentials);
-    const response = await forward(url, { method, document }, () => openHttpsAgent(context));
-    return { ...response, bucket: tenant ? `${tenant}:${name}` : name };
+    const headers = { "content-length": Buffer.byteLength(document ?? "") };
+    const signal = AbortSignal.timeout(GATEWAY_TIMEOUT_MS);
+    const transfer = { headers, signal, body: Readable.from(document ?? "") };
+    const response = await sendToGateway(context, access, { method, bucket, query }, transfer);
+    const result = { status: response.statusCode ?? 0, document: await readBody(response) };
+    return { ...result, bucket: tenant ? `${tenant}:${name}` : name };
   },
   audit: ({ user, method, setting, hasObjectLock }, { status, bucket }) => {
     if (status >= 300) return undefined;
@@ -83,31 +89,40 @@ const openHttpsAgent = perSession(async ({ keyring }) => {
         () => [],
       )
     : [];
-  return new https.Agent({
-    ca: [...rootCertificates, ...extra, await keyring.exportAuthorities()],
-  });
+  const ca = [...rootCertificates, ...extra, await keyring.exportAuthorities()];
+  const secureContext = createSecureContext({ ca });
+  return new https.Agent({ secureContext, keepAlive: true, timeout: GATEWAY_TIMEOUT_MS });
 });
 
-async function forward(
-  url: string,
-  { method, document }: { readonly method: string; readonly document: string | undefined },
-  openAgent: () => Promise<https.Agent>,
-) {
-  const agent = url.startsWith("https:") && (await openAgent());
-  try {
-    const signal = AbortSignal.timeout(GATEWAY_TIMEOUT_MS);
-    const headers = { "content-length": Buffer.byteLength(document ?? "") };
-    const outgoing = (agent ? https : http).request(url, { method, headers, signal, agent });
-    outgoing.on("error", () => {}).end(document);
-    const [response] = (await once(outgoing, "response")) as [IncomingMessage];
-    return { status: response.statusCode ?? 0, document: await readBody(response) };
-  } catch (cause) {
-    const { code = "", message } = cause as NodeJS.ErrnoException;
-    const problem = /CERT|SIGNATURE/.test(code)
-      ? `has a certificate that the admin API rejects: ${message}`
+/** Resolves when the response headers have arrived. Throws NO_GATEWAY. */
+export async function sendToGateway(
+  context: OperationContext,
+  { endpoint, credentials, client }: S3Access,
+  target: PresignRequest,
+  transfer: { headers: http.OutgoingHttpHeaders; body: Readable; signal: AbortSignal },
+): Promise<IncomingMessage> {
+  const [{ method }, { origin, host, protocol }] = [target, new URL(endpoint)];
+  const validity = { nowMs: Date.now(), expiresSeconds: PRESIGNED_SECONDS };
+  const url = presignUrl({ ...target, ...validity, endpoint: origin }, credentials);
+  const [rawPath, rawQuery] = url.slice(origin.length).split("?");
+  const key = context.session.keyring.secret("dashboardOrigin");
+  const sealed = sealJson(key, method, { ...client, method, rawPath, rawQuery });
+  const agent = protocol === "https:" ? await openHttpsAgent(context) : undefined;
+  const options = { headers: transfer.headers, method, agent, timeout: IDLE_TIMEOUT_MS };
+  const outgoing = (agent ? https : http).request(`${endpoint}/`, options);
+  outgoing.on("error", () => {}).on("timeout", () => outgoing.destroy());
+  // With the `signal` option, a late abort would emit an unhandled error on a pooled socket.
+  addAbortListener(transfer.signal, () => outgoing.destroy());
+  transfer.body.pipe(outgoing.setHeader("authorization", RELAY_SCHEME + sealed));
+  const [response] = await once(outgoing, "response", transfer).catch((cause) => {
+    const problem = /CERT|SIGNATURE/.test(cause.code)
+      ? `has a certificate that the admin API rejects: ${cause.message}`
       : "did not respond. Try again.";
-    throw gatewayError(`The S3 gateway at ${new URL(url).host} ${problem}`, cause);
-  }
+    throw gatewayError(`The S3 gateway at ${host} ${problem}`, cause);
+  });
+  if (response.headers[RELAYED_HEADER]) return response;
+  outgoing.destroy();
+  throw gatewayError(`The S3 gateway at ${host} is down or outdated. See kelp versions.`);
 }
 
 export function gatewayError(

@@ -54,6 +54,7 @@ export const SECRET_REGISTRY: Readonly<Record<SecretName | GatewaySecretName, Tr
   prometheusToken: "expires",
   joinTokens: "expires",
   signIns: "expires",
+  relayTickets: "expires",
   dashboardOrigin: "expires",
   sessionTokens: "expires",
   swiftTokens: "expires",

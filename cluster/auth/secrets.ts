@@ -26,6 +26,7 @@ const SECRETS = {
   prometheusToken: { label: "kelp prometheus token 1", roles: [] },
   joinTokens: { label: "kelp join tokens 1", roles: [] },
   signIns: { label: "kelp sign-ins 1", roles: [] },
+  relayTickets: { label: "kelp relay tickets 1", roles: [] },
   oidcSecrets: { label: "kelp oidc client secrets 1", roles: [] },
   backupKey: { label: "kelp backup key 1", roles: [] },
   alertDestinations: { label: "kelp alert destinations 1", roles: [] },

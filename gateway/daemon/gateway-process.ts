@@ -4,6 +4,7 @@
  */
 
 import { randomBytes } from "node:crypto";
+import { listLocalAddresses } from "../../cluster/net/floating-ip.ts";
 import { ClusterClient } from "../../client/cluster-client.ts";
 import { createDamageReporter } from "../../client/damage-reports.ts";
 import { type CertificateChoice, openCertificate } from "../../cluster/auth/https-certificate.ts";
@@ -34,7 +35,7 @@ import type { Shutdown } from "../../cluster/runtime/shutdown.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { AccessLog } from "../http/access-log.ts";
 import { Admission } from "../http/admission.ts";
-import { signOrigin } from "../http/dashboard-access.ts";
+import { unwrapRelayed } from "../http/dashboard-access.ts";
 import type { RatePeers } from "../http/rate-limiter.ts";
 import { ServedEndpoint } from "../http/served-endpoint.ts";
 import { S3Server } from "../http/server.ts";
@@ -168,8 +169,11 @@ export async function runGateway(options: RunGatewayOptions): Promise<RunningGat
   const whyNotReady = () => (users.isUsable ? undefined : "user cache is stale");
   const httpAddress = await serveMetrics(options, { metrics, whyNotReady });
   const [url] = options.publicUrls;
-  const publicUrl = url === undefined ? https && `https://${address}` : formatPublicUrl(url);
-  announceService("gateway", options, zookeeper, { name, address, publicUrl, httpAddress });
+  const publicUrl = url ? formatPublicUrl(url) : `${https ? "https" : "http"}://${address}`;
+  // The admin API cannot resolve the host name of a container, but can reach its only address.
+  const [sole, other] = listLocalAddresses().filter(({ ip }) => !ip.includes(":"));
+  const direct = sole && !other && !https ? address.replace(/^0\.0\.0\.0/, sole.ip) : address;
+  announceService("gateway", options, zookeeper, { name, address: direct, publicUrl, httpAddress });
   return { name, address, metrics, httpAddress };
 }
 
@@ -192,7 +196,7 @@ function watchDashboards(
   const watch = new RegistrationWatch({ ...options, kind: "dashboard" });
   shutdown.register({ name: "dashboards", phase: "drain", close: () => watch.stop() });
   return {
-    signOrigin: (origin) => signOrigin(keyring, origin),
+    unwrap: (request) => unwrapRelayed(keyring, request),
     listUrls: () =>
       endpoint.current?.dashboardUrl
         ? [endpoint.current.dashboardUrl]

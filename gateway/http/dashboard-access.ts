@@ -1,41 +1,42 @@
 /**
- * Gateway support for the dashboard: CORS headers for the dashboard's requests, and a landing page
- * that links to the dashboard.
+ * Gateway support for the dashboard: requests that the admin API relays, and a landing page that
+ * links to the dashboard.
  *
- * The dashboard's presigned requests must work without CORS rules on a bucket. The admin API adds
- * a token to each URL, an HMAC of the dashboard's origin, and the gateway allows that origin only.
- * The token grants no access to data: the request is authenticated and authorized as usual.
+ * The admin API encrypts a presigned request together with its client's address and scheme. A gateway
+ * that cannot decrypt them has no request to run, so no policy sees the relay as the client (invariant S20).
  */
-import { createHmac, timingSafeEqual } from "node:crypto";
+import { randomBytes } from "node:crypto";
+import { NONCE_SIZE, openRecord, sealRecord } from "../../cluster/auth/gcm.ts";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
-import type { Headers, S3Response } from "../s3/handlers/call.ts";
+import type { Generations } from "../../cluster/auth/secrets.ts";
+import { decodeUtf8Lossy, utf8 } from "../../cluster/base/bytes.ts";
+import type { S3Response } from "../s3/handlers/call.ts";
 import type { Gateway } from "../s3/handlers/gateway.ts";
 import type { HttpRequest } from "../s3/protocol/request.ts";
-import type { Route } from "../s3/protocol/route.ts";
 
-export const ORIGIN_TOKEN_PARAMETER = "x-kelp-origin";
+export const RELAY_SCHEME = "Kelp-Relay ";
+/** A response header, which confirms that the gateway has decrypted the request. */
+export const RELAYED_HEADER = "x-kelp-relayed";
 
-export function signOrigin(keyring: Keyring, origin: string): string {
-  return createHmac("sha256", keyring.secret("dashboardOrigin")).update(origin).digest("base64url");
+/** The result opens only for a request with the same HTTP method. */
+export function sealJson(key: Uint8Array, method: string, value: object): string {
+  const parameters = { key, nonce: randomBytes(NONCE_SIZE), additionalData: utf8(method) };
+  return Buffer.from(sealRecord(parameters, utf8(JSON.stringify(value)))).toString("base64url");
 }
 
-/** Returns undefined unless the request has a valid token for its origin. */
-export function dashboardCorsHeaders(
-  { dashboard }: Gateway,
-  { headers: { origin } }: HttpRequest,
-  route: Route | undefined,
-): Headers | undefined {
-  const token = route?.query.get(ORIGIN_TOKEN_PARAMETER);
-  if (dashboard === undefined || origin === undefined || token === undefined) return undefined;
-  const [sent, expected] = [Buffer.from(token), Buffer.from(dashboard.signOrigin(origin))];
-  if (sent.length !== expected.length || !timingSafeEqual(sent, expected)) return undefined;
-  return {
-    "access-control-allow-origin": origin,
-    "access-control-allow-methods": "GET, HEAD, PUT, POST, DELETE",
-    "access-control-allow-headers": "*",
-    "access-control-expose-headers": "*",
-    vary: "Origin",
-  };
+export function openJson<T>(keys: Generations<Uint8Array>, method: string, text: string) {
+  const plaintext = openRecord(keys, utf8(method), Buffer.from(text, "base64url"));
+  return plaintext && (JSON.parse(decodeUtf8Lossy(plaintext)) as T);
+}
+
+/** Returns undefined unless the admin API has relayed the request. */
+export function unwrapRelayed(keyring: Keyring, request: HttpRequest): HttpRequest | undefined {
+  const { authorization } = request.headers;
+  if (!authorization?.startsWith(RELAY_SCHEME)) return undefined;
+  const { authorization: _, ...headers } = request.headers;
+  const keys = keyring.secrets("dashboardOrigin");
+  const original = openJson<HttpRequest>(keys, request.method, authorization.split(" ")[1] ?? "");
+  return original && { ...original, headers };
 }
 
 /** Returns a page with links to the dashboard if the request is from a browser's address bar. */

@@ -30,7 +30,7 @@ import { toServiceError } from "../store/operation.ts";
 import type { SwiftGateway } from "../swift/gateway.ts";
 import { classifyRequest } from "../swift/route.ts";
 import { runBulk } from "../ticket.ts";
-import { dashboardCorsHeaders, dashboardPointer } from "./dashboard-access.ts";
+import { dashboardPointer } from "./dashboard-access.ts";
 import type { IncomingRequest, RequestIds } from "./incoming-request.ts";
 import { respondToSwift } from "./respond-swift.ts";
 import { isStreamed, prefetchBody } from "./streamed-body.ts";
@@ -211,8 +211,6 @@ async function preflight(
   request: HttpRequest,
   route: Route,
 ): Promise<S3Response> {
-  const headers = dashboardCorsHeaders(gateway, request, route);
-  if (headers !== undefined) return { status: 200, headers };
   const bucket = await findBucket(gateway, request, route);
   const rules = bucket && getCorsRules(bucket);
   const configured = rules?.length === 0 ? undefined : rules;
@@ -224,8 +222,6 @@ async function lookUpCorsHeaders(
   request: HttpRequest,
   route: Route | undefined,
 ): Promise<Headers> {
-  const headers = dashboardCorsHeaders(gateway, request, route);
-  if (headers !== undefined) return headers;
   const bucket = route && (await findBucket(gateway, request, route).catch(() => undefined));
   return bucket === undefined ? {} : corsHeaders(getCorsRules(bucket), request);
 }

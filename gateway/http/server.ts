@@ -5,6 +5,7 @@
  * not be decoded or rejected before route.ts sees them.
  */
 import { randomBytes } from "node:crypto";
+import { RELAYED_HEADER } from "./dashboard-access.ts";
 import { lookup } from "node:dns/promises";
 import { once } from "node:events";
 import type { IncomingMessage, ServerResponse } from "node:http";
@@ -224,7 +225,9 @@ export class S3Server {
     const isPipelined = out.socket === null;
     if (isPipelined) await this.#waitForEarlierRequests(socket, out, target);
     const isQueuedAfter503 = this.#socketsAfter503.delete(socket) && isPipelined;
-    const request = toHttpRequest(raw, target, this.#options.trustedProxies?.());
+    const received = toHttpRequest(raw, target, this.#options.trustedProxies?.());
+    const request = this.#options.gateway.dashboard?.unwrap(received) ?? received;
+    if (request !== received) out.setHeader(RELAYED_HEADER, "true");
     if (entry !== undefined) entry.remoteAddress = request.remoteAddress;
     const { gateway, admission } = this.#options;
     const ticket = new RequestTicket(admission, raw, request);

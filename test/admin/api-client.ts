@@ -69,6 +69,7 @@ type Headers = Readonly<Record<string, string | undefined>>;
 export class CookieClient {
   origin: string;
   secret: string | undefined;
+  localAddress: string | undefined;
   readonly cookies = new Map<string, string>();
 
   constructor(url: string) {
@@ -95,7 +96,8 @@ export class CookieClient {
       ...headers,
     };
     const present = Object.entries(all).filter(([, value]) => value !== undefined);
-    const options = { method, headers: Object.fromEntries(present), agent: false };
+    const { localAddress } = this;
+    const options = { localAddress, method, headers: Object.fromEntries(present), agent: false };
     const request = httpRequest(`${this.origin}${path}`, options);
     const response = once(request, "response").then(([first]) => first as IncomingMessage);
     return { request, response };
@@ -113,6 +115,6 @@ export class CookieClient {
     const isJson = response.headers["content-type"]?.startsWith("application/json");
     const content = await text(response);
     const json = isJson ? JSON.parse(content) : undefined;
-    return { status: response.statusCode, headers: response.headers, json };
+    return { status: response.statusCode, headers: response.headers, json, content };
   }
 }

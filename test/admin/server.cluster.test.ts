@@ -133,9 +133,8 @@ test.each(["javascript:alert(1)", "https://a;script-src-elem"])(
         );
       await register("0", publicUrl);
       await register("z", marker);
-      const readPolicy = async () =>
-        (await request("GET", "/v1/session")).headers["content-security-policy"];
-      await expect.poll(readPolicy).toContain(marker);
+      const listGateways = async () => (await request("GET", "/v1/s3/gateways")).text;
+      await expect.poll(listGateways).toContain(marker);
       expect(json(await request("GET", "/v1/session")).s3Url).toBe(cluster.info.s3.endpoint);
     }),
 );

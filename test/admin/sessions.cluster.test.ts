@@ -217,16 +217,11 @@ test("a user's own key has no more rights than the user's session", async () => 
   expect((await bob.send("DELETE", `/v1/account/keys/${key.accessKey}`)).status).toBe(204);
 });
 
-test("presigned URLs allow only the dashboard's origin, and only the user's own buckets", async () => {
+test("presigned URLs allow only the user's own buckets", async () => {
   await signingClient(cluster.info.s3.endpoint, "root").send("PUT", "/secrets");
   const presign = (body: object) => bob.send("POST", "/v1/s3/presigned-urls", body);
   const { url } = (await presign({ method: "GET", bucket: "secrets" })).json;
-  const send = async (origin: string) => {
-    const { status, headers } = await fetch(url, { headers: { origin } });
-    return [status, headers.get("access-control-allow-origin")];
-  };
-  expect(await send(bob.origin)).toEqual([403, bob.origin]);
-  expect(await send("http://evil.test")).toEqual([403, null]);
+  expect((await bob.send("GET", url.slice(bob.origin.length))).status).toBe(403);
   expect((await presign({ method: "GET", bucket: "secrets", user: "root" })).status).toBe(403);
   expect((await presign({ method: "PUT", bucket: "unlogged" })).status).toBe(400);
   expect((await bob.send("GET", "/v1/buckets/secrets")).status).toBe(403);
@@ -254,7 +249,7 @@ test("a policy ends a key's access, and applies when an admin acts as its user",
   expect((await signer.get("/v1/users")).text).toContain("has a policy");
 
   const presign = () =>
-    admin.send("POST", "/v1/s3/presigned-urls", { method: "GET", user: "erin" });
+    admin.send("POST", "/v1/s3/presigned-urls", { method: "GET", user: "erin", shareSeconds: 900 });
   // The user has only a scoped key, so this URL has temporary credentials.
   const { url } = (await presign()).json;
   await admin.send("POST", "/v1/users/erin/keys", keyPairOf("erin2"));

@@ -123,9 +123,13 @@ describeInBrowser("the Buckets page", () => {
     const bytes = randomBytes(17 << 20);
     await writeFile(join(directory, "large.bin"), bytes);
     let attemptCount = 0;
-    await page.route(/partNumber=2/, async (route) => {
-      const headers = { "access-control-allow-origin": "*" };
-      if (++attemptCount === 1) await route.fulfill({ status: 503, headers });
+    await page.route("**/presigned-urls", (route) =>
+      route.request().postDataJSON().query?.partNumber === "2"
+        ? route.fulfill({ json: { url: "/part-2" } })
+        : route.continue(),
+    );
+    await page.route("**/part-2", async (route) => {
+      if (++attemptCount === 1) await route.fulfill({ status: 503 });
     });
     await page.getByLabel("Upload files").setInputFiles(join(directory, "large.bin"));
     await expect.poll(() => attemptCount).toBe(2);
@@ -187,7 +191,7 @@ describeInBrowser("the Buckets page", () => {
       await page.getByText(createHash("md5").update(key).digest("hex")).waitFor();
     }
     await visit("..");
-    await page.getByText('A browser cannot request the key ".."').waitFor();
+    await page.getByText("This object does not exist").waitFor();
     await visit("x/../victim");
     expect(`${await download(page)}`).toBe("x/../victim");
     expect(dialogs).toEqual([]);
@@ -517,22 +521,17 @@ describeInBrowser("the Buckets page", () => {
     await expectPresentable(page, "overview-usage");
   });
 
-  test("says when the gateway is unreachable or blocked by the page's policy", async () => {
-    const page = await open("#/buckets", { expectedErrors: /ERR_FAILED|Content Security Policy/ });
+  test("says when a relayed request fails", async () => {
+    const page = await open("#/buckets", { expectedErrors: /ERR_FAILED/ });
     await link(page, "admin-only").waitFor();
     await expectPresentable(page, "buckets-list");
-    await page.route(/X-Amz-Signature/, (route) => route.abort());
+    await page.route(/s3\/relay/, (route) => route.abort());
     await link(page, "admin-only").click();
-    await page.getByText(/The S3 gateway at \S+ is not responding/).waitFor();
+    await page.getByText("The monitor is not responding").waitFor();
     await expectPresentable(page, "buckets-unreachable");
 
-    await page.route("**/presigned-urls", (route) =>
-      route.fulfill({ json: { url: "http://127.0.0.1:7/" } }),
-    );
-    await button(page, "Retry").click();
-    await page.getByText("Reload to reach the S3 gateway").waitFor();
     await page.unrouteAll();
-    await button(page, "Reload").click();
+    await button(page, "Retry").click();
     await link(page, "secret.txt").waitFor();
   });
 });

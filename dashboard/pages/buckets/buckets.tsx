@@ -1,5 +1,5 @@
 /** The Buckets page: selects the owner, then shows the bucket list or one bucket. */
-import { FolderPlus, RefreshCw, Unplug, UserX } from "lucide";
+import { FolderPlus, UserX } from "lucide";
 import { useRef } from "preact/hooks";
 import type { BucketView } from "../../../admin/view/bucket-schemas.ts";
 import { formatBytes, formatQuantity } from "../../../cluster/base/format.ts";
@@ -9,7 +9,7 @@ import { useStore } from "../../client/store.ts";
 import { useListing } from "../../client/use-listing.ts";
 import { useQuery } from "../../client/use-query.ts";
 import { Button, Field, useInput } from "../../ui/controls.tsx";
-import { Card, Empty, Loaded, Page, Tabs } from "../../ui/layout.tsx";
+import { Empty, Loaded, Page, Tabs } from "../../ui/layout.tsx";
 import { FormDialog, openDialog } from "../../ui/overlays.tsx";
 import { BucketList } from "./bucket-list.tsx";
 import { Breadcrumbs, folderOf, linkToBucket } from "./names.tsx";
@@ -18,7 +18,7 @@ import { ObjectPage } from "./object-page.tsx";
 import { readBucket } from "./queries.tsx";
 import { QuotaAndTags } from "./quota-and-tags.tsx";
 import { ReplicationCard } from "./replication.tsx";
-import { type Bucket, hasCode, isGatewayBlocked, send } from "./s3.ts";
+import { type Bucket, hasCode, send } from "./s3.ts";
 import { BucketSettings, readVersioning } from "./settings.tsx";
 import { AccessBadges, SharedPrefixes, SharingTab } from "./sharing.tsx";
 import { StorageClassCard } from "./storage-class.tsx";
@@ -34,7 +34,6 @@ export function BucketsPage() {
   );
   const ownerId = (self?.role === "admin" && query.get("user")) || self?.id;
   const owner = ownerId === self?.id ? self : users.data?.find(({ id }) => id === ownerId);
-  if (useStore(isGatewayBlocked)) return <ReloadPrompt />;
   if (owner === undefined) {
     return (
       <Page title="Buckets">
@@ -53,25 +52,6 @@ export function BucketsPage() {
     );
   }
   return <BucketPage key={`${owner.id}/${item}`} bucket={{ owner, name: item }} />;
-}
-
-function ReloadPrompt() {
-  return (
-    <Page title="Buckets">
-      <Card>
-        <Empty
-          icon={Unplug}
-          title="Reload to reach the S3 gateway"
-          description="The gateway started after this page loaded, so the browser blocks requests to it."
-          actions={
-            <Button kind="primary" icon={RefreshCw} onClick={() => location.reload()}>
-              Reload
-            </Button>
-          }
-        />
-      </Card>
-    </Page>
-  );
 }
 
 function BucketPage({ bucket }: { bucket: Bucket }) {

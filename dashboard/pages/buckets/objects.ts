@@ -125,18 +125,14 @@ export interface ObjectHead extends ObjectId {
 }
 
 export async function headObject(bucket: Bucket, object: ObjectId): Promise<ObjectHead> {
-  const target = readRequest(object, { "cache-control": "no-store" });
-  const response = await send(bucket, { ...target, method: "HEAD" }).catch(
+  const response = await send(bucket, { ...readRequest(object), method: "HEAD" }).catch(
     async (error: unknown) => {
       // A HEAD response has no error document, so get the reason from a GET.
       if (hasCode(error, "BadRequest")) await readFirstByte(bucket, object);
       throw error;
     },
   );
-  // Chromium logs an error if getResponseHeader asks for a missing x-amz header.
-  const lines = response.getAllResponseHeaders().split("\r\n");
-  const header = (name: string) =>
-    lines.find((line) => line.startsWith(`${name}: `))?.slice(`${name}: `.length) ?? "";
+  const header = (name: string) => response.getResponseHeader(name) ?? "";
   const kmsKey = header(KMS_KEY_HEADER);
   return {
     ...object,
@@ -151,7 +147,7 @@ export async function headObject(bucket: Bucket, object: ObjectId): Promise<Obje
 }
 
 function readFirstByte(bucket: Bucket, object: ObjectId) {
-  const overrides = { "cache-control": "no-store", "content-encoding": "identity" };
+  const overrides = { "content-encoding": "identity" };
   return send(bucket, { ...readRequest(object, overrides), headers: { range: "bytes=0-0" } });
 }
 
@@ -180,10 +176,7 @@ export async function presignDownload(bucket: Bucket, object: ObjectId): Promise
     /['()*]/g,
     (found) => `%${found.charCodeAt(0).toString(16)}`,
   );
-  const overrides = {
-    "content-disposition": `attachment; filename*=UTF-8''${name}`,
-    "content-type": "application/octet-stream",
-  };
+  const overrides = { "content-disposition": `attachment; filename*=UTF-8''${name}` };
   return await presign(bucket, readRequest(object, overrides));
 }
 

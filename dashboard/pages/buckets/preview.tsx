@@ -13,8 +13,6 @@ import { type Bucket, CUSTOMER_KEY_MESSAGE, presign, send } from "./s3.ts";
 
 const MAX_TEXT_BYTES = 64 << 10;
 const MAX_IMAGE_BYTES = 32 << 20;
-/** A player keeps sending range requests for as long as the user watches. */
-const MEDIA_URL_SECONDS = 6 * 3_600;
 
 const TYPES_BY_EXTENSION = new Map([
   ...["avif", "gif", "jpeg", "png", "webp"].map((name) => [name, `image/${name}`] as const),
@@ -63,11 +61,8 @@ function NoPreview({ reason }: { reason: string }) {
 
 function MediaPreview({ bucket, object, media }: PreviewProps & { media: Media }) {
   const [hasFailed, setFailed] = useState(false);
-  // As an attachment, an SVG that the user opens in a new tab is downloaded instead of run.
-  const overrides = { "content-type": media.type, "content-disposition": "attachment" };
-  const url = useQuery("url", () =>
-    presign(bucket, { ...readRequest(object, overrides), shareSeconds: MEDIA_URL_SECONDS }),
-  );
+  const target = readRequest(object, { "content-type": media.type });
+  const url = useQuery("url", () => presign(bucket, target));
   if (hasFailed)
     return <NoPreview reason={`The browser could not load this ${media.kind} file.`} />;
   const [name, onError] = [printable(object.key), () => setFailed(true)];
@@ -88,12 +83,8 @@ function MediaPreview({ bucket, object, media }: PreviewProps & { media: Media }
 }
 
 function TextPreview({ bucket, object }: PreviewProps) {
-  const overrides = {
-    "content-type": "text/plain; charset=utf-8",
-    // The browser cannot decompress part of an object.
-    "content-encoding": "identity",
-    "cache-control": "no-store",
-  };
+  // The browser cannot decompress part of an object.
+  const overrides = { "content-encoding": "identity" };
   const headers = { range: `bytes=0-${MAX_TEXT_BYTES - 1}` };
   const response = useQuery("text", () =>
     send(bucket, { ...readRequest(object, overrides), headers }),

@@ -1,13 +1,8 @@
-/**
- * S3 requests from the browser. The admin API presigns each request, which then goes directly to a
- * gateway, so the page holds no secret key and object data never passes through a monitor.
- */
+/** S3 requests from the browser. The admin API signs and relays them, so the page holds no key. */
 import type { BucketChange, PresignRequest } from "../../../admin/view/schemas.ts";
 import { RequestError, request, session } from "../../client/api.ts";
-import { Store } from "../../client/store.ts";
 import { parseXml, textOf } from "./xml.ts";
 
-const MAX_KEY_BYTES = 1_024;
 const IDLE_TIMEOUT_MS = 120_000;
 const RETRY_DELAYS_MS = [500, 1_000, 2_000, 4_000, 8_000, 16_000];
 const TRANSIENT_CODES = [
@@ -16,7 +11,6 @@ const TRANSIENT_CODES = [
   "InternalError",
   "RequestTimeout",
   "NoGateway",
-  "GatewayUnreachable",
   "Unreachable",
 ];
 
@@ -26,6 +20,7 @@ const MESSAGES: Readonly<Record<string, string>> = {
   BucketNotEmpty: "The bucket still holds objects or old versions. Delete them first.",
   NoSuchKey: "This object does not exist. It may have been deleted.",
   SlowDown: "The cluster is overloaded, or the OSDs that hold this data are down. Try again.",
+  Unreachable: "The monitor is not responding.",
 };
 
 export const CUSTOMER_KEY_MESSAGE =
@@ -42,8 +37,9 @@ const NO_SETTING_CODES = [
 /** Sent as a query parameter, because presigned requests carry x-amz headers in the query. */
 export const BYPASS_GOVERNANCE = { "x-amz-bypass-governance-retention": "true" };
 
-/** Error codes for HEAD responses, which have no body. A delete marker returns 405. */
+/** Error codes for network errors and HEAD, which have no body. A delete marker returns 405. */
 const CODES_BY_STATUS: Readonly<Record<number, string>> = {
+  0: "Unreachable",
   400: "BadRequest",
   403: "AccessDenied",
   404: "NoSuchKey",
@@ -74,37 +70,14 @@ interface Transfer {
   readonly onProgress?: (sentBytes: number) => void;
 }
 
-/**
- * Whether the content security policy has blocked a gateway. The policy lists the gateways that
- * were registered when the page loaded, so only a reload helps.
- */
-export const isGatewayBlocked = new Store(false);
-let gatewayOrigin: string | undefined;
-document.addEventListener("securitypolicyviolation", ({ blockedURI }) => {
-  if (`${blockedURI}/`.startsWith(`${gatewayOrigin}/`)) isGatewayBlocked.set(true);
-});
-
 /** Returns undefined if the owner is the user who is signed in. */
 export function actingUser({ id }: Owner): string | undefined {
   return id === session.value?.user?.id ? undefined : id;
 }
 
 export async function presign(bucket: Bucket, target: Target) {
-  if (target.key !== undefined) checkKey(target.key);
   const body = { ...target, user: bucket.owner.id, bucket: bucket.name };
-  const { url } = await request("POST /s3/presigned-urls", body);
-  gatewayOrigin = new URL(url).origin;
-  return url;
-}
-
-/** The gateway rejects an invalid key without CORS headers, which would hide the reason. */
-function checkKey(key: string): void {
-  const size = new TextEncoder().encode(key).length;
-  const message =
-    (size > MAX_KEY_BYTES && `The key has ${size} bytes, but the limit is ${MAX_KEY_BYTES}.`) ||
-    (/[\u0080-\u009f]/.test(key) && "The key contains a C1 control character. Remove it.") ||
-    (/^\.\.?$/.test(key) && `A browser cannot request the key "${key}". Use an S3 client.`);
-  if (message) throw new RequestError({ code: "InvalidKey", message });
+  return (await request("POST /s3/presigned-urls", body)).url;
 }
 
 /** Throws RequestError, or the signal's reason. */
@@ -141,27 +114,15 @@ export async function send(
   // A request that has succeeded counts, even if it was cancelled at the last moment.
   if (xhr.status >= 200 && xhr.status < 300) return xhr;
   signal?.throwIfAborted();
-  throw xhr.status === 0 ? networkError(url) : responseError(xhr.status, xhr.responseText);
+  throw responseError(xhr.status, xhr.responseText);
 }
 
 export async function sendForXml(...args: Parameters<typeof send>): Promise<Element> {
   return parseXml((await send(...args)).responseText);
 }
 
-function networkError(url: string): RequestError {
-  const gateway = `The S3 gateway at ${new URL(url).host}`;
-  const trust = url.startsWith("https:") ? " and trusts its certificate" : "";
-  return new RequestError(
-    isGatewayBlocked.value
-      ? { code: "Blocked", message: `${gateway} started after this page loaded. Reload the page.` }
-      : {
-          code: "GatewayUnreachable",
-          message: `${gateway} is not responding. Check that it is running and that this browser can reach it${trust}.`,
-        },
-  );
-}
-
 function responseError(status: number, document: string): RequestError {
+  if (document.startsWith('{"code"')) return new RequestError(JSON.parse(document));
   // Chromium reports an XML syntax error with inline styles, which violate the security policy.
   const root = parseXml(document.startsWith("<?xml") ? document : "<Error/>");
   const code = textOf(root, "Code") || (CODES_BY_STATUS[status] ?? "Unknown");

@@ -6,8 +6,8 @@ import { Semaphore } from "../../../cluster/base/waiters.ts";
 import { type Bucket, send, sendForXml, withRetries } from "./s3.ts";
 import { element, textOf } from "./xml.ts";
 
-/** Limit for all files together. Browsers allow six connections per server; browsing needs two. */
-export const MAX_CONCURRENT_PUTS = 4;
+/** Limit for all files together. Browsers allow six connections per server; the page needs three. */
+export const MAX_CONCURRENT_PUTS = 3;
 const PART_BYTES = 16 << 20;
 const MAX_PARTS = 10_000;
 

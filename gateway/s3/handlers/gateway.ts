@@ -13,7 +13,7 @@ import type { WebhookStore } from "../../webhooks/webhook-store.ts";
 import type { Accounts, Acl } from "../access/acl.ts";
 import type { Authenticator } from "../auth/authenticator.ts";
 import type { Signers } from "../auth/signers.ts";
-import type { PublicUrl } from "../protocol/request.ts";
+import type { HttpRequest, PublicUrl } from "../protocol/request.ts";
 
 export interface Users extends Accounts {
   byId(id: string): User | undefined;
@@ -62,7 +62,7 @@ export interface Gateway {
   readonly dayMs: number;
   /** See gateway/http/dashboard-access.ts. */
   readonly dashboard?: {
-    signOrigin(origin: string): string;
+    unwrap(request: HttpRequest): HttpRequest | undefined;
     listUrls(): readonly string[];
   };
   readonly observe: (event: CompletedRequest | AbortedResponse) => void;

@@ -132,6 +132,7 @@ function adminRequests(name: string, { accessKey, secretKey }: Credentials): Rec
       key: "a/b c",
       query: { partNumber: "1" },
     }),
+    AdminRelay: createDraft(`GET /v1/s3/relay?ticket=${"A".repeat(64)}`),
     AdminChangeBucket: json("POST /v1/s3/bucket-changes", { method: "PUT", bucket: name }),
     AdminGetBucket: createDraft(`GET /v1/buckets/${name}`),
     AdminUpdateBucket: json(`PATCH /v1/buckets/${name}`, {

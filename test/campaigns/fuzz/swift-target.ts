@@ -157,6 +157,7 @@ function workflows(prng: Prng, state: SessionState): Draft[][] {
   const form = { ...limits, signature: signText(`${box}/\n\n100\n2\n${EXPIRES}`, KEY) };
   const preflight = { origin: ORIGIN, "access-control-request-method": "GET" };
   return [
+    [createDraft("GET /info", "", { authorization: `Kelp-Relay ${"A".repeat(64)}` })],
     [createDraft("GET /info"), putContainer(state), createDraft(`HEAD ${box}`)],
     [
       createDraft(`POST ${account}`, "", { "x-account-meta-a": "1" }),

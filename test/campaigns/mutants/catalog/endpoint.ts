@@ -59,4 +59,20 @@ export const ENDPOINT_MUTANTS: readonly Mutant[] = [
     replace: "false",
     killedBy: { test, title: "no root reader" },
   },
+  {
+    name: "endpoint/relayed-script",
+    invariant: "S20: a stored script cannot load in the dashboard's origin.",
+    file: "admin/api/s3-relay.ts",
+    find: 'MEDIA_TYPE.exec(type)?.[0] ?? "application/octet-stream"',
+    replace: "MEDIA_TYPE.exec(type)?.[0] ?? type",
+    killedBy: { test: "test/admin/s3-relay.cluster.test.ts", title: "as an inert attachment" },
+  },
+  {
+    name: "endpoint/relay-as-client",
+    invariant: "S20: policies see the browser's address.",
+    file: "gateway/http/dashboard-access.ts",
+    find: "{ ...original, headers }",
+    replace: "{ ...original, headers, remoteAddress: request.remoteAddress }",
+    killedBy: { test: "test/admin/s3-relay.cluster.test.ts", title: "policies see" },
+  },
 ];
