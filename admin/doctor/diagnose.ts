@@ -65,6 +65,7 @@ const HEALTH_TOPICS: Readonly<Record<string, keyof typeof CHECKS>> = {
   DISK_UNMOUNTED: "disks",
   DISK_FAILING: "disks",
   CERTIFICATE_EXPIRING: "certificates",
+  ENDPOINT_PORT: "endpoint",
   ENDPOINT_CERTIFICATE: "endpoint",
   ADDRESS_UNAVAILABLE: "endpoint",
   ADDRESS_DEGRADED: "endpoint",

@@ -5,6 +5,7 @@
  * with the cluster key also admits hosts, and runs a monitor when `planMonitors` selects its host.
  * All such agents may propose the same membership change; its version check lets one succeed.
  */
+import { existsSync } from "node:fs";
 import { rm } from "node:fs/promises";
 import { isIPv6 } from "node:net";
 import { setTimeout as delay } from "node:timers/promises";
@@ -18,6 +19,7 @@ import {
   renewIfExpired,
   startCredentialRenewal,
 } from "../../cluster/coordination/credential-renewal.ts";
+import { EndpointWatch, readEndpoint } from "../../cluster/coordination/endpoint.ts";
 import type { EnrolledOsd } from "../../cluster/coordination/host-osds.ts";
 import { decodeHosts, type HostRecord, type Hosts } from "../../cluster/coordination/host-store.ts";
 import { openCoordinator } from "../../cluster/coordination/identity.ts";
@@ -25,10 +27,11 @@ import { HOSTS_PATH, type ServiceRole } from "../../cluster/coordination/paths.t
 import { RegistrationWatch, registerDaemon } from "../../cluster/coordination/registration.ts";
 import type { JobAlerts } from "../../cluster/jobs/job-alerts.ts";
 import { type Job, JobRunner } from "../../cluster/jobs/job-runner.ts";
+import { writeDurableFile } from "../../cluster/kv/durable-file.ts";
 import type { AgentMessage } from "../../cluster/message/agent.ts";
 import { isWorking } from "../../cluster/message/disk.ts";
 import { FAILED_JOB_FILE, type HostFile } from "../../cluster/message/doctor.ts";
-import { parseAddress } from "../../cluster/net/tcp.ts";
+import { HTTPS_PORT, parseAddress } from "../../cluster/net/tcp.ts";
 import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
 import { Shutdown } from "../../cluster/runtime/shutdown.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
@@ -53,6 +56,7 @@ import {
   credentialPath,
   findEntry,
   type HostMembership,
+  httpsPortPath,
   idOf,
   type JoinedLayout,
   keyPath,
@@ -83,6 +87,8 @@ import { JoinServer } from "./join-server.ts";
 import { kelpProgram } from "./service.ts";
 
 const RECONCILE_INTERVAL_MS = 1_000;
+/** Keeps the gateways from restarting together when the endpoint's port changes. */
+const RESTART_STAGGER_MS = 10_000;
 const RENEWAL_INTERVAL_MS = 10_000;
 /** Time allowed for closing the session; the monitors may be unreachable. */
 const SESSION_CLOSE_TIMEOUT_MS = 1_000;
@@ -149,6 +155,9 @@ export class HostAgent extends DaemonAgent<JoinedLayout> {
     start("peer list", RECONCILE_INTERVAL_MS, () =>
       peers.update(this.options.directory, this.#hosts, keyring.revocations()),
     );
+    const portJob = start("endpoint port", Infinity, () => this.#followEndpointPort());
+    const onChange = () => portJob.wake(((this.layout.member.id - 1) % 6) * RESTART_STAGGER_MS);
+    new EndpointWatch({ client: this.#client, log, onChange, onFailure: fail });
     if (this.layout.member.externalTls !== undefined) return;
     start("host count", RECONCILE_INTERVAL_MS, async (_, alerts) => this.#checkHostCount(alerts));
     start("monitor placement", RECONCILE_INTERVAL_MS, () => this.#reconcileMonitors());
@@ -294,6 +303,17 @@ export class HostAgent extends DaemonAgent<JoinedLayout> {
     return this.launch(name, `${name} started`);
   }
 
+  /** A gateway gains and loses the right to bind port 443 only when it starts (invariant S8). */
+  async #followEndpointPort(): Promise<void> {
+    const name = `gateway.${this.layout.member.name}`;
+    const path = httpsPortPath(this.options.directory);
+    const { port, proxies } = (await readEndpoint(this.#client)) ?? {};
+    const isWanted = port === HTTPS_PORT && !proxies?.length && portOf(this.layout, name) !== port;
+    if (isWanted === existsSync(path)) return;
+    await (isWanted ? writeDurableFile(path, "") : rm(path));
+    await this.handle({ type: "restartDaemon", name });
+  }
+
   /** Moves the floating address away before `stop`, if the daemon serves clients on it. */
   #moveAddressFrom<Result>(daemon: string, stop: () => Promise<Result>): Promise<Result> {
     const isServing = kindOf(daemon) === "gateway" || kindOf(daemon) === "nfs";
@@ -328,7 +348,7 @@ export class HostAgent extends DaemonAgent<JoinedLayout> {
     this.#jobs.stop();
     for (const daemon of this.listDaemons().toReversed()) await supervisor.stop(daemon.name);
     await this.deleteFiles(`mon.${id}`);
-    for (const path of [drivesPath, keyPath, tlsDirectory, layoutPath])
+    for (const path of [drivesPath, httpsPortPath, keyPath, tlsDirectory, layoutPath])
       await rm(path(directory), DELETE);
     shutdown();
     return done(`stopped the daemons of ${name} and deleted its keys`);

@@ -103,6 +103,7 @@ export async function runIsolated(program: readonly [string, ...string[]]): Prom
     process.stdout.writableLength < MAX_UNSENT_LOG_BYTES && respond("log")(text);
   const events = { onReady: respond("ready"), onLog, onExit: respond("exit") };
   const exit = () => process.stdout.write("", () => process.exit());
+  const { KELP_CAPABILITY_ON_DEMAND } = process.env;
   let server: DaemonProcess | undefined;
   for await (const line of createInterface({ input: process.stdin })) {
     const { files = {}, args, signal }: RunnerRequest = JSON.parse(line);
@@ -110,7 +111,11 @@ export async function runIsolated(program: readonly [string, ...string[]]): Prom
       await createDirectory(dirname(path));
       await writeDurableFile(path, text);
     }
-    if (args) server = spawnDaemon([...program, ...args], "pipe", events).on("close", exit);
+    const mustDrop = KELP_CAPABILITY_ON_DEMAND === "true" && !args?.includes("--https-port");
+    const command = mustDrop
+      ? (["setpriv", "--ambient-caps=-net_bind_service", ...program] as const)
+      : program;
+    if (args) server = spawnDaemon([...command, ...args], "pipe", events).on("close", exit);
     if (signal) server?.kill(signal);
   }
   server?.kill("SIGKILL");

@@ -131,6 +131,8 @@ export const RESTORE_ADVICE =
 export const layoutPath = (directory: string): string => join(directory, "host.json");
 export const osdDirectory = (directory: string, id: number): string => join(directory, `osd.${id}`);
 export const keyPath = (directory: string): string => join(directory, "key");
+/** An empty file that exists while the gateway should also listen on port 443. */
+export const httpsPortPath = (directory: string): string => join(directory, "https-port");
 export const keystonePath = (directory: string): string => join(directory, "keystone.json");
 export const tlsDirectory = (directory: string): string => join(directory, "tls");
 export const caPath = (directory: string): string => join(tlsDirectory(directory), "ca.pem");

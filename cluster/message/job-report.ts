@@ -35,12 +35,14 @@ export const JOB_HEALTH_CODES = [
   "JOB_FAILED",
   "CAPACITY_FORECAST",
   "ALERT_FAILED",
+  "ENDPOINT_PORT",
 ] as const;
 export type JobHealthCode = (typeof JOB_HEALTH_CODES)[number];
 
 /** The controller ignores other codes in a gateway's report (invariant S2). */
 export const GATEWAY_HEALTH_CODES: readonly JobHealthCode[] = [
   "JOB_FAILED",
+  "ENDPOINT_PORT",
   "GC_FAILED",
   "LIFECYCLE_FAILED",
   "GATEWAY_CLOCK_SKEW",

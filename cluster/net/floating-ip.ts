@@ -28,6 +28,9 @@ export interface FloatingIp {
   readonly clients?: ClientRecord | undefined;
 }
 
+/** The client record holds the connections of only one port. */
+type PortOptions = ServerOpts & { readonly log: Log; readonly skipsClientRecord?: boolean };
+
 /** Lists the addresses of the interfaces that are up, except loopback. */
 export function listLocalAddresses() {
   return Object.entries(networkInterfaces()).flatMap(([label, entries = []]) =>
@@ -49,16 +52,18 @@ export function holdsIp(ip: string | undefined): boolean {
 export function listenOnFloatingIp(
   server: Server,
   floatingIp: FloatingIp | undefined,
-  { log, ...socketOptions }: ServerOpts & { readonly log: Log },
+  options: PortOptions,
 ): (() => Promise<void>) | undefined {
   const bound = server.address();
   if (floatingIp === undefined || bound === null || typeof bound === "string") return undefined;
   if (["0.0.0.0", "::"].includes(bound.address) || isLoopbackHost(bound.address)) return undefined;
-  const listener = createServer(socketOptions, (socket) => server.emit("connection", socket));
-  return new FloatingPort(listener, bound.port, floatingIp, log).close;
+  return new FloatingPort(server, bound.port, floatingIp, options).close;
 }
 
-class FloatingPort {
+/** Keeps trying to listen on the current address. */
+export class FloatingPort {
+  /** Why the port is not being served. */
+  problem: string | undefined;
   readonly #listener: Server;
   readonly #port: number;
   readonly #floatingIp: FloatingIp;
@@ -66,19 +71,21 @@ class FloatingPort {
   #host: string | undefined;
   #isClosed = false;
 
-  constructor(listener: Server, port: number, floatingIp: FloatingIp, log: Log) {
+  constructor(server: Server, port: number, floatingIp: FloatingIp, options: PortOptions) {
+    const { log, skipsClientRecord, ...socketOptions } = options;
+    const listener = createServer(socketOptions, (socket) => server.emit("connection", socket));
     this.#listener = listener;
     this.#port = port;
     this.#floatingIp = floatingIp;
-    let lastError: string | undefined;
+    listener.on("listening", () => (this.problem = undefined));
     listener.on("error", ({ code, message }: NodeJS.ErrnoException) => {
       // Without ip_nonlocal_bind, binding fails until the address first arrives.
-      if (code !== "EADDRNOTAVAIL" && message !== lastError)
-        log.warn(`cannot serve the floating address: ${message}`);
-      lastError = message;
+      if (code === "EADDRNOTAVAIL" || message === this.problem) return;
+      log.warn(`cannot serve the endpoint: ${message}`);
+      this.problem = message;
     });
     this.#listen();
-    if (floatingIp.clients) void this.#trackClients(floatingIp.clients, log);
+    if (floatingIp.clients && !skipsClientRecord) void this.#trackClients(floatingIp.clients, log);
   }
 
   readonly close = (): Promise<void> => {
@@ -90,6 +97,7 @@ class FloatingPort {
   #listen(): void {
     const [listener, host] = [this.#listener, this.#floatingIp.current];
     if (listener.listening && host !== this.#host) listener.close();
+    if (host !== this.#host) this.problem = undefined;
     this.#host = host;
     if (host !== undefined && !listener.listening && !this.#isClosed)
       listener.listen({ host, port: this.#port, backlog: LISTEN_BACKLOG });

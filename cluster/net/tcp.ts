@@ -42,6 +42,7 @@ const SHORT_READ_BUFFER = READ_BUFFER.subarray(0, 2 << 10);
 const REFUSAL_LINGER_MS = 1_000;
 /** With Node's default of 511, a burst of connections makes other clients retry their SYNs. */
 export const LISTEN_BACKLOG = 4_096;
+export const HTTPS_PORT = 443;
 const TLS_REQUIRED = "this port requires TLS; use a credential or KELP_TLS=always";
 
 const LOOPBACK = new BlockList();

@@ -446,6 +446,12 @@ export const HEALTH_CODES = {
       "The old cluster key still works. Until it is retired, hosts cannot join and certificates are not renewed. Finish the rotation with the key file that it created.",
     command: "kelp auth rotate-cluster-key FILE --retire",
   },
+  ENDPOINT_PORT: {
+    ...warning("A gateway cannot use port 443"),
+    explanation:
+      "A gateway cannot listen on port 443, but still serves its own port. Stop the program that uses port 443, or give the endpoint the gateways' port.",
+    command: "kelp health --detail",
+  },
   ENDPOINT_CERTIFICATE: {
     ...warning("The endpoint's certificate is not being renewed"),
     explanation:

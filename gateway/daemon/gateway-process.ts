@@ -4,7 +4,6 @@
  */
 
 import { randomBytes } from "node:crypto";
-import { listLocalAddresses } from "../../cluster/net/floating-ip.ts";
 import { ClusterClient } from "../../client/cluster-client.ts";
 import { createDamageReporter } from "../../client/damage-reports.ts";
 import { type CertificateChoice, openCertificate } from "../../cluster/auth/https-certificate.ts";
@@ -25,6 +24,7 @@ import {
 } from "../../cluster/coordination/service-daemon.ts";
 import { controllerRegistry } from "../../cluster/message/controller.ts";
 import { clientRegistry } from "../../cluster/message/osd-op.ts";
+import { listLocalAddresses } from "../../cluster/net/floating-ip.ts";
 import { addAdmissionMetrics } from "../../cluster/runtime/admission-metrics.ts";
 import { createDeferredMessenger } from "../../cluster/runtime/deferred-messenger.ts";
 import { serveMetrics } from "../../cluster/runtime/http-port.ts";
@@ -86,6 +86,7 @@ export interface RunGatewayOptions extends AccessLogOptions, AssemblyOptions, Se
   readonly listen: string;
   /** Also listens on the endpoint's floating address. */
   readonly floatingAddress?: boolean | undefined;
+  readonly httpsPort?: boolean | undefined;
   readonly ratePeers?: RatePeers | undefined;
   /** The certificate of the S3 port. Undefined means plain HTTP. */
   readonly https?: CertificateChoice | undefined;
@@ -100,7 +101,7 @@ export interface RunningGateway {
 
 /** Resolves when the gateway is accepting requests. */
 export async function runGateway(options: RunGatewayOptions): Promise<RunningGateway> {
-  const { keyring, log, shutdown, fail, host, https } = options;
+  const { keyring, log, shutdown, fail, host, https, ratePeers } = options;
   const certificate = https && (await openCertificate(https, keyring, log));
   const zookeeper = await joinCluster("gateway", options);
   // The name prefixes every ID that this process generates, so it must be unique.
@@ -144,18 +145,16 @@ export async function runGateway(options: RunGatewayOptions): Promise<RunningGat
   const mayHaveReverted = () => client.mayHaveReverted(pools.index);
   const metadata = { mayHaveReverted, nextMap: () => client.nextMap() };
   const label = `gateway on ${host}`;
-  const jobRunner = startGatewayJobs({ client: zookeeper, log, label, name, metadata, fail }, jobs);
-  shutdown.register({ name: "jobs", phase: "stop accepting", close: () => jobRunner.stop() });
   await respondToSurveys(shutdown, { zookeeper, name, readers, fail });
   addCertificateMetric(metrics, certificate);
   const accessLog = await openAccessLog(options, { config, metrics });
   const observe = addAdmissionMetrics(metrics);
-  const { ratePeers } = options;
   const admission = new Admission({ clock: realClock, users, observe, ratePeers });
   const server = new S3Server({
     admission,
     gateway,
     listen: options.listen,
+    httpsPort: options.httpsPort,
     floatingIp: options.floatingAddress
       ? new FloatingIpWatch(openClientRecord(zookeeper)).follow(zookeeper, options)
       : undefined,
@@ -164,6 +163,9 @@ export async function runGateway(options: RunGatewayOptions): Promise<RunningGat
     endpoint: served,
     trustedProxies: () => served.listProxies(config.values.trustedProxies),
   });
+  if (options.httpsPort) jobs.push(portCheck(server, host));
+  const jobRunner = startGatewayJobs({ client: zookeeper, log, label, name, metadata, fail }, jobs);
+  shutdown.register({ name: "jobs", phase: "stop accepting", close: () => jobRunner.stop() });
   const address = await server.listen();
   shutdown.register({ name: "S3 port", phase: "stop accepting", close: () => server.close() });
   const whyNotReady = () => (users.isUsable ? undefined : "user cache is stale");
@@ -175,6 +177,14 @@ export async function runGateway(options: RunGatewayOptions): Promise<RunningGat
   const direct = sole && !other && !https ? address.replace(/^0\.0\.0\.0/, sole.ip) : address;
   announceService("gateway", options, zookeeper, { name, address: direct, publicUrl, httpAddress });
   return { name, address, metrics, httpAddress };
+}
+
+function portCheck({ httpsPorts }: S3Server, host: string): GatewayJob {
+  const run: GatewayJob["run"] = async (_, alerts) => {
+    for (const { problem } of httpsPorts)
+      if (problem) alerts.raise("ENDPOINT_PORT", `${host}: ${problem}`);
+  };
+  return { name: "ports", intervalMs: 5_000, deletesData: false, runsOnEveryGateway: true, run };
 }
 
 async function watchEndpoint(

@@ -5,7 +5,6 @@
  * not be decoded or rejected before route.ts sees them.
  */
 import { randomBytes } from "node:crypto";
-import { RELAYED_HEADER } from "./dashboard-access.ts";
 import { lookup } from "node:dns/promises";
 import { once } from "node:events";
 import type { IncomingMessage, ServerResponse } from "node:http";
@@ -17,9 +16,13 @@ import { writeXml } from "../../client/s3/protocol/xml-writer.ts";
 import type { CertificateSource } from "../../cluster/auth/https-certificate.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import { toHex } from "../../cluster/base/bytes.ts";
-import { type FloatingIp, listenOnFloatingIp } from "../../cluster/net/floating-ip.ts";
+import {
+  type FloatingIp,
+  FloatingPort,
+  listenOnFloatingIp,
+} from "../../cluster/net/floating-ip.ts";
 import type { IpRange } from "../../cluster/net/ip-range.ts";
-import { formatAddress, parseAddress } from "../../cluster/net/tcp.ts";
+import { formatAddress, HTTPS_PORT, parseAddress } from "../../cluster/net/tcp.ts";
 import { recyclePayload } from "../../cluster/wire/payload-pool.ts";
 import type { S3Response } from "../s3/handlers/call.ts";
 import { formatRequest } from "../s3/protocol/request.ts";
@@ -27,6 +30,7 @@ import type { SwiftGateway } from "../swift/gateway.ts";
 import type { Ticket } from "../ticket.ts";
 import type { AccessEntry, AccessLog } from "./access-log.ts";
 import { type Admission, RequestTicket } from "./admission.ts";
+import { RELAYED_HEADER } from "./dashboard-access.ts";
 import { abortConnection, acceptHttps } from "./https.ts";
 import type { IncomingRequest, RequestIds } from "./incoming-request.ts";
 import { listenAt, toHttpRequest } from "./listen.ts";
@@ -78,6 +82,7 @@ export interface S3ServerOptions {
   readonly admission: Admission;
   /** `host:port`. Port 0 picks a free port. */
   readonly listen: string;
+  readonly httpsPort?: boolean | undefined;
   readonly floatingIp?: FloatingIp | undefined;
   /** Serves HTTPS instead of HTTP. */
   readonly certificate?: CertificateSource | undefined;
@@ -94,6 +99,8 @@ interface ServedRequest extends IncomingRequest {
 }
 
 export class S3Server {
+  /** The listeners on port 443. Their failure does not affect the main port. */
+  readonly httpsPorts: FloatingPort[] = [];
   readonly #options: S3ServerOptions;
   readonly #timeouts: Timeouts;
   readonly #app: FastifyInstance;
@@ -169,20 +176,24 @@ export class S3Server {
 
   /** Resolves with the bound address. Rejects with CANNOT_LISTEN. */
   async listen(): Promise<string> {
-    const { listen, certificate, floatingIp, gateway } = this.#options;
+    const { listen, certificate, floatingIp, httpsPort, gateway } = this.#options;
     const { host, port } = parseAddress(listen);
     // For "localhost", Fastify would add a plain HTTP server on each further loopback address.
     const needsLookup = certificate !== undefined && host === "localhost";
     const address = needsLookup ? formatAddress((await lookup(host)).address, port) : listen;
     const bound = await listenAt(this.#app, address);
     const options = { log: gateway.log, allowHalfOpen: true, noDelay: true };
-    this.#closeFloating = listenOnFloatingIp(this.#app.server, floatingIp, options);
+    const main = { ...options, skipsClientRecord: httpsPort === true };
+    this.#closeFloating = listenOnFloatingIp(this.#app.server, floatingIp, main);
+    for (const ip of httpsPort ? [{ current: host }, floatingIp] : [])
+      if (ip) this.httpsPorts.push(new FloatingPort(this.#app.server, HTTPS_PORT, ip, options));
     return bound;
   }
 
   /** Waits for requests in flight to finish. */
   async close(): Promise<void> {
-    const closing = Promise.all([this.#app.close(), this.#closeFloating?.()]);
+    const extra = this.httpsPorts.map((port) => port.close());
+    const closing = Promise.all([this.#app.close(), this.#closeFloating?.(), ...extra]);
     // Connections that become idle during shutdown would otherwise stay open for keep-alive.
     const timer = setInterval(() => {
       this.#app.server.closeIdleConnections();

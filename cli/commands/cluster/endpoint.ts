@@ -51,11 +51,11 @@ function declareSet(endpoint: Command) {
     .option("--no-proxy", "remove the proxies")
     .option(
       "--port <port>",
-      "port in the S3 URL (default: the gateways', or 443 with a proxy)",
+      "port in the S3 URL, such as 443 (default: the gateways', or 443 with a proxy)",
       parseCount,
     )
     .option("--dashboard-url <url>", "URL of the dashboard behind a proxy")
-    .addHelpText("after", "\nSettings that you omit keep their values. No daemon restarts.");
+    .addHelpText("after", "\nSettings that you omit keep their values.");
 }
 
 async function runSet(flags: FlagsOf<typeof declareSet>): Promise<void> {

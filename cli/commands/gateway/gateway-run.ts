@@ -47,6 +47,7 @@ function declareRun(gateway: Command) {
       "127.0.0.1:9000",
     )
     .option("--floating-address", "also listen on the endpoint's floating address")
+    .option("--https-port", "also listen on port 443")
     .addOption(
       new Option(
         "--admin [address]",
@@ -134,6 +135,7 @@ async function run(flags: Flags, version: string, runDaemon: DaemonRunner): Prom
       ...foreground,
       coordinator: location.coordinator,
       floatingAddress: flags.floatingAddress,
+      httpsPort: flags.httpsPort,
       keyring,
       listen,
       https,

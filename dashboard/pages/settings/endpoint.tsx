@@ -101,12 +101,14 @@ function EndpointDialog({ endpoint, onClose }: EndpointStatus & { onClose: () =>
     "Optional CIDR ranges that may use plain HTTP.",
     endpoint?.proxies.join(", "),
   );
+  const port = useTextField("S3 port", "Optional, such as 443.", endpoint?.port.toString());
   const url = useTextField("Dashboard URL", "Needed only behind a proxy.", endpoint?.dashboardUrl);
   const [hasOwn, setHasOwn] = useState(endpoint?.certificate !== undefined);
   const pem = useInput();
   const body = {
     name: name.edited,
     address: address.edited,
+    port: port.edited ? Number(port.edited) : undefined,
     proxies: proxies.edited?.split(/[\s,]/).filter(Boolean),
     dashboardUrl: url.edited,
     ...(hasOwn && pem.value !== "" && { cert: pem.value, key: pem.value }),
@@ -115,7 +117,7 @@ function EndpointDialog({ endpoint, onClose }: EndpointStatus & { onClose: () =>
   const save = () => change("Saved the endpoint.", "PATCH /endpoint", body);
   return (
     <FormDialog title="Set endpoint" submitLabel="Save" onSubmit={save} onClose={onClose}>
-      {[name, address, proxies, url].map(({ field }) => field)}
+      {[name, port, address, proxies, url].map(({ field }) => field)}
       <Checkbox label="Use my own certificate" checked={hasOwn} onChange={setHasOwn} />
       {hasOwn && (
         <Field label="New chain and private key" hint="Paste both in PEM format.">

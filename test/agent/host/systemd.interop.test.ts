@@ -269,6 +269,55 @@ client.start(60); print(client.create("/app", sequence=True)); client.stop()'`);
   });
 });
 
+describe.skipIf(checkNamespaceSupport())("an endpoint on port 443", { timeout: TIMEOUT_MS }, () => {
+  interopTool({ command: "systemd-nspawn", debianPackage: "systemd-container" })("systemd", () => {
+    useContainer();
+    const name = "s3.kelp.test";
+    const kelp = (...args: string[]) => run(`kelp ${args.join(" ")}`);
+    const get = (url: string, ip = FLOATING_IP) =>
+      run(`curl -fsS -m 20 --cacert /var/lib/kelp/tls/ca.pem --connect-to ::${ip}: '${url}'`);
+    const readCapabilities = async () =>
+      Number(`0x${await run(`grep CapPrm /proc/${await pidOf("gateway")}/status | cut -f 2`)}`);
+
+    test("S8: the gateway has no capability, and cannot debug its runner", async () => {
+      await kelp(
+        `bootstrap --name host1 --address ${ADDRESS} --disk /mnt/disk1 --no-nbd --no-nfs --systemd`,
+      );
+      expect(await readCapabilities()).toBe(0);
+      const runner = await run("pgrep -u kelp-gateway -f -- --runner");
+      const asGateway = "setpriv --reuid kelp-gateway --regid kelp-gateway --init-groups";
+      await expect(run(`${asGateway} cat /proc/${runner}/mem`)).rejects.toThrow(/denied/);
+      await run(`kill -USR1 ${runner}`);
+      await expect.poll(() => run("curl -si 127.0.0.1:9229/json/list"), WAIT).toContain(" 404 ");
+    });
+
+    test("reports a busy port, keeps serving its own, and takes the port once it is free", async () => {
+      await run(`echo hello > /mnt/a; kelp s3 mb s3://photos; kelp s3 cp /mnt/a s3://photos/
+        systemd-run --unit busy --socket-property ListenStream=0.0.0.0:443 sleep 1d
+        kelp endpoint set --name ${name} --address ${FLOATING_IP}/24 --port 443`);
+      await followAdvice(kelp, "ENDPOINT_PORT", {
+        shows: "EADDRINUSE",
+        async fix() {
+          await vi.waitFor(() => get(`https://${name}:9000/healthcheck`), WAIT);
+          await run("systemctl stop busy.socket");
+        },
+      });
+      const { url } = JSON.parse(await kelp("s3 share s3://photos/a --json"));
+      expect(url).toContain(`https://${name}/photos/a?`);
+      for (const ip of [FLOATING_IP, ADDRESS])
+        await expect.poll(() => get(url, ip), WAIT).toBe("hello");
+      expect(JSON.parse(await kelp("env --json")).AWS_ENDPOINT_URL).toBe(`https://${name}`);
+      await kelp("s3 public s3://photos");
+      expect(await get(`https://photos.${name}/a`)).toBe("hello");
+    });
+
+    test("gives up the capability when a proxy takes over", async () => {
+      await kelp("endpoint set --proxy 198.19.0.50");
+      await expect.poll(readCapabilities, WAIT).toBe(0);
+    });
+  });
+});
+
 /** Mounts a new ext4 file system in the container, and returns its device. */
 async function mountDisk(path: string): Promise<string> {
   const create = "truncate -s 1G image; mkfs.ext4 -q image; losetup --find --show image";
