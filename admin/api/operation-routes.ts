@@ -21,6 +21,7 @@ import { evictNfsClient, listNfsClients } from "../operations/nfs-clients.ts";
 import * as oidc from "../operations/oidc.ts";
 import type { Operation } from "../operations/operation.ts";
 import { getProtection } from "../operations/protection.ts";
+import { listReminders } from "../operations/reminders.ts";
 import { createRemote, listRemotes, removeRemote, updateRemote } from "../operations/remotes.ts";
 import * as users from "../operations/users.ts";
 import * as volumes from "../operations/volumes.ts";
@@ -63,6 +64,7 @@ export const OPERATION_ROUTES = {
   "GET /oidc/providers": serve(oidc.listProviders),
   "PUT /oidc/providers/:name": serve(oidc.putProvider),
   "DELETE /oidc/providers/:name": serveEmpty(oidc.removeProvider),
+  "GET /reminders": serve(listReminders),
   "GET /endpoint": serve(getEndpoint),
   "PATCH /endpoint": serve(setEndpoint),
   "DELETE /endpoint": serveEmpty(removeEndpoint),

@@ -54,6 +54,7 @@ const CHECKS = {
   certificates: checkCertificates,
   endpoint: checkEndpoint,
   backups: checkBackups,
+  setup: checkSetup,
 };
 
 /** Health checks are reported under "cluster", except for these. */
@@ -310,12 +311,6 @@ function* listUnprotected(cluster: Survey["cluster"]): Generator<Finding> {
 
 function* checkBackups({ cluster }: Survey): Check {
   yield* listUnprotected(cluster);
-  yield note(
-    "EXTERNAL_BACKUPS",
-    "cluster",
-    "Kelp cannot see your copy of the cluster key",
-    "Keep one elsewhere, and test it with kelp status --key-file COPY.",
-  );
   const state = cluster.value?.health.value && cluster.value.snapshots.value;
   if (state === undefined) yield unchecked("cluster", "this needs the controller");
   if (state === "external")
@@ -326,4 +321,11 @@ function* checkBackups({ cluster }: Survey): Check {
     yield problem("SNAPSHOTS_OFF", "cluster", text, fix);
   }
   return `monitor snapshots: ${state ?? "unknown"}`;
+}
+
+function* checkSetup({ cluster }: Survey): Check {
+  const { value, error } = cluster.value?.reminders ?? { error: "this needs a quorum" };
+  if (error !== undefined) yield unchecked("cluster", error);
+  for (const { code, text, command } of value ?? []) yield note(code, "cluster", text, command);
+  return value ? `${formatQuantity(value.length, "step")} left` : "unknown";
 }

@@ -48,6 +48,7 @@ interface ClusterSurvey {
   readonly health: Attempt<HealthReport>;
   /** "external" if the coordinator is Apache ZooKeeper. */
   readonly snapshots: Attempt<"on" | "off" | "external">;
+  readonly reminders: Attempt<readonly Record<"code" | "text" | "command", string>[]>;
   readonly protection: ProtectionView;
   readonly endpoint: Attempt<EndpointSample | undefined>;
 }

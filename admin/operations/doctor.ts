@@ -13,6 +13,7 @@ import { resolveSettings } from "../view/settings.ts";
 import type { OperationContext } from "./context.ts";
 import { defineOperation } from "./operation.ts";
 import { readProtection } from "./protection.ts";
+import { listReminders } from "./reminders.ts";
 
 const MAX_BUNDLED_EVENTS = 2_000;
 
@@ -26,7 +27,7 @@ export const surveyCluster = defineOperation({
   async run(context): Promise<Survey> {
     const { value, error } = await attempt(listHosts(context));
     if (value === undefined) throw new OperationError("FAILED", `cannot list the hosts: ${error}`);
-    const [hosts, health, snapshots, endpoint, protection] = await Promise.all([
+    const [hosts, health, snapshots, endpoint, protection, reminders] = await Promise.all([
       surveyHosts(context.session.keyring, value),
       attempt(
         context
@@ -36,8 +37,9 @@ export const surveyCluster = defineOperation({
       attempt(readSnapshotState(context)),
       attempt(sampleEndpoint(context), 2 * STEP_TIMEOUT_MS),
       readProtection(context, STEP_TIMEOUT_MS),
+      attempt(listReminders.run(context, {})),
     ]);
-    return { hosts, cluster: { value: { health, snapshots, endpoint, protection } } };
+    return { hosts, cluster: { value: { health, snapshots, endpoint, protection, reminders } } };
   },
   audit: "read-only",
 });

@@ -34,6 +34,7 @@
  *   /kelp/event/<first>.<n>   cluster log
  *   /kelp/security/<source>.<day>    security log
  *   /kelp/auth/<name>         issued credentials; /kelp/auth holds the revocation list
+ *   /kelp/saved-key           the ID of the last cluster key whose copy was checked
  *   /kelp/key-rotation        exists while a rotation of the cluster key is unfinished
  *   /kelp/host/<name>         hosts added by `kelp bootstrap` and `kelp join`
  *   /kelp/token/<id>          hashes of join tokens
@@ -100,6 +101,7 @@ export const ADDRESS_PATH = `${KELP}/address`;
 export const CONNECTIONS_PATH = `${KELP}/connections`;
 export const RECOVERIES_PATH = `${KELP}/recoveries`;
 export const CREDENTIALS_PATH = `${KELP}/auth`;
+export const SAVED_KEY_PATH = `${KELP}/saved-key`;
 export const KEY_ROTATION_PATH = `${KELP}/key-rotation`;
 /** Each running rotation command holds an ephemeral sequential znode with this prefix. */
 export const KEY_ROTATION_LOCK_PATH = `${KELP}/key-rotation-lock`;

@@ -2290,6 +2290,37 @@ paths:
             application/json:
               schema:
                 $ref: "#/components/schemas/Failure"
+  /v1/reminders:
+    get:
+      summary: List the setup steps that remain
+      x-operation: reminder.list
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: array
+                items:
+                  type: object
+                  required:
+                    - code
+                    - text
+                    - command
+                  properties:
+                    code:
+                      type: string
+                    text:
+                      type: string
+                    command:
+                      type: string
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
   /v1/endpoint:
     get:
       summary: Get the name, address and certificate that clients use

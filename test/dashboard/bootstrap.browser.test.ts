@@ -8,7 +8,7 @@ import { beforeEach, expect, test } from "vitest";
 import { Machine } from "../agent/host/machine.ts";
 import { useCleanup } from "../harness/cleanup.ts";
 import { useTemporaryDirectory } from "../harness/temporary-directory.ts";
-import { CHROMIUM, describeInBrowser } from "./browser.ts";
+import { CHROMIUM, describeInBrowser, expectPresentable } from "./browser.ts";
 
 const OPTIONS = { timeout: 600_000, skip: spawnSync("unshare", ["-mu", "true"]).status !== 0 };
 /** Hosts use fixed ports, so this one gets a loopback address that no other test has. */
@@ -17,8 +17,16 @@ const SCRIPT = 'localStorage.ran = "yes"';
 const HOSTILE_FILES = [
   ["a.js", "text/javascript", `if (self.document) ${SCRIPT}; else postMessage(1)`],
   ["a.html", "text/html", `<script>${SCRIPT}</script>`],
-  ["a.svg", "image/svg+xml", `<svg xmlns="http://www.w3.org/2000/svg" width="9" height="9"><script>${SCRIPT}</script></svg>`],
-  ["a.pdf", "application/pdf", "%PDF-1.4\n1 0 obj<</OpenAction<</S/JavaScript/JS(app.alert(1))>>>>"],
+  [
+    "a.svg",
+    "image/svg+xml",
+    `<svg xmlns="http://www.w3.org/2000/svg" width="9" height="9"><script>${SCRIPT}</script></svg>`,
+  ],
+  [
+    "a.pdf",
+    "application/pdf",
+    "%PDF-1.4\n1 0 obj<</OpenAction<</S/JavaScript/JS(app.alert(1))>>>>",
+  ],
 ].map(([name = "", mimeType = "", text = ""]) => ({ name, mimeType, buffer: Buffer.from(text) }));
 
 const root = useTemporaryDirectory(beforeEach);
@@ -29,7 +37,9 @@ function requestUrl(page: Page, secret: string, key: string, type: string): Prom
   const query = { "response-content-type": type, "response-content-disposition": "inline" };
   const body = JSON.stringify({ method: "GET", bucket: "photos", key, query });
   const init = JSON.stringify({ method: "POST", headers: { "x-session-secret": secret }, body });
-  return page.evaluate(`fetch("/v1/s3/presigned-urls", ${init}).then((r) => r.json()).then((r) => r.url)`);
+  return page.evaluate(
+    `fetch("/v1/s3/presigned-urls", ${init}).then((r) => r.json()).then((r) => r.url)`,
+  );
 }
 
 async function expectInert(page: Page, url: string, content: Buffer): Promise<void> {
@@ -57,8 +67,13 @@ describeInBrowser("a bootstrapped host", () => {
     const script = "/mnt/kelp/dist/cli/main.js";
     const host = new Machine({ name: "a", root, script, mounts: { "/mnt/kelp": process.cwd() } });
     onCleanup(async () => host.kill());
-    const banner = await host.run(`kelp bootstrap --address ${ADDRESS} --no-nbd --no-nfs --disk /mnt/disk1`);
-    const browser = await chromium.launch({ executablePath: CHROMIUM, args: ["--no-proxy-server"] });
+    const banner = await host.run(
+      `kelp bootstrap --address ${ADDRESS} --no-nbd --no-nfs --disk /mnt/disk1`,
+    );
+    const browser = await chromium.launch({
+      executablePath: CHROMIUM,
+      args: ["--no-proxy-server"],
+    });
     onCleanup(() => browser.close());
     const page = await browser.newPage();
     page.setDefaultTimeout(60_000);
@@ -69,6 +84,12 @@ describeInBrowser("a bootstrapped host", () => {
     await page.locator("#details-button").click();
     await page.locator("#proceed-link").click();
     await button("Sign out").waitFor();
+    const { out: diagnosis } = await host.try("kelp doctor");
+    for (const command of ["kelp auth check-key", "kelp alert create", "kelp backup enable"]) {
+      for (const output of [banner, diagnosis]) expect(output).toContain(command);
+      await page.getByText(command).waitFor();
+    }
+    await expectPresentable(page, "overview-reminders");
     const origins = new Set<string>();
     let secret = "";
     page.on("request", (request) => {

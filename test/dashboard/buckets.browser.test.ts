@@ -12,7 +12,7 @@ import { describeInBrowser, expectPresentable, useBrowser } from "./browser.ts";
 const SCRIPT = "<script>localStorage.ran = 1; alert(1)</script>";
 const MARKUP_KEY = '<img src=x onerror="alert(1)">';
 const HOSTILE_KEYS = [
-  ...[MARKUP_KEY, "a+b %2F?c#d&e", "bell\u0007", "line\r\nbreak", "\u202egpj.exe"],
+  ...[MARKUP_KEY, "..", "a+b %2F?c#d&e", "bell\u0007", "line\r\nbreak", "\u202egpj.exe"],
   ...["/leading", "x//double", "x/../victim", "x/./dot", "x/trailing/", "é".repeat(512)],
 ];
 /** Chromium logs every failed response, including the 404 for a missing setting or object. */
@@ -135,7 +135,7 @@ describeInBrowser("the Buckets page", () => {
     await expect.poll(() => attemptCount).toBe(2);
     await expectPresentable(page, "buckets-uploading");
     expect(await isUnloadPrevented(page)).toBe(true);
-    await page.getByRole("link", { name: "Pools" }).click();
+    await page.getByRole("link", { name: "Volumes" }).click();
     expect((await s3.listMultipartUploads({ Bucket: "uploads" })).Uploads).toHaveLength(1);
     await button(page, "Cancel large.bin").click();
     await page.getByText("Cancelled").waitFor();
@@ -190,8 +190,6 @@ describeInBrowser("the Buckets page", () => {
       await visit(key);
       await page.getByText(createHash("md5").update(key).digest("hex")).waitFor();
     }
-    await visit("..");
-    await page.getByText("This object does not exist").waitFor();
     await visit("x/../victim");
     expect(`${await download(page)}`).toBe("x/../victim");
     expect(dialogs).toEqual([]);

@@ -1,4 +1,4 @@
-/** `kelp auth rotate-cluster-key` and `kelp auth rekey-host`. */
+/** `kelp auth check-key`, `rotate-cluster-key` and `rekey-host`. */
 import { existsSync } from "node:fs";
 import { realpath } from "node:fs/promises";
 import type { Command } from "@commander-js/extra-typings";
@@ -11,7 +11,11 @@ import { writeNewKeyFile } from "../../../cluster/auth/key-file.ts";
 import { Keyring } from "../../../cluster/auth/keyring.ts";
 import { generateNextKey, isRotatedKey } from "../../../cluster/auth/secrets.ts";
 import { sanitize } from "../../../cluster/base/format.ts";
-import { refusalError, usageError } from "../../../cluster/base/operation-error.ts";
+import {
+  refusalError,
+  usageError,
+  withUsageErrors,
+} from "../../../cluster/base/operation-error.ts";
 import {
   generationIdOf,
   readRotation,
@@ -19,6 +23,7 @@ import {
 } from "../../../cluster/coordination/key-rotation.ts";
 import { writeDurableFile } from "../../../cluster/kv/durable-file.ts";
 import { asUser, readConfinedFile } from "../../../cluster/kv/path-owner.ts";
+import { readInput } from "../../args/map-file.ts";
 import { parseDuration } from "../../args/parsers.ts";
 import {
   addConfirmOption,
@@ -47,6 +52,15 @@ const STAGE_TITLES = {
 };
 
 export function registerClusterKey(auth: Command): void {
+  addQueryOptions(subcommand(auth, "check-key", "confirm that you have saved the cluster key"))
+    .argument("<copy>", "your copy of a key file such as /var/lib/kelp/key; - for standard input")
+    .action(async (file, flags) => {
+      const copy = withUsageErrors(() => Keyring.parse(file, readInput(file).toString()));
+      if (file !== "-") await requireSeparateFile(file, flags);
+      const { checkClusterKey } = await import("../../../admin/operations/reminders.ts");
+      await withContext(flags, (context) => runOperation(context, checkClusterKey, {}, copy));
+      await printLine(flags, {}, "The key is correct. Keep it away from these servers.");
+    });
   declareRotate(auth).action(rotate);
   addQueryOptions(subcommand(auth, "rekey-host", "update a host that has missed a key rotation"))
     .description(
@@ -113,13 +127,17 @@ async function rotate(file: string, flags: Flags): Promise<void> {
   ]);
 }
 
+async function requireSeparateFile(file: string, flags: MapFlags): Promise<void> {
+  if ((await realpath(file)) === (await realpath(resolveCluster(flags).keyFile)))
+    throw usageError(`${file} is the key file in use; name a separate file`);
+}
+
 /** Opens the rotation's key file. It is durable before any host receives the new key. */
 async function openRotation(file: string, flags: Flags): Promise<Keyring> {
   const { keyFile } = resolveCluster(flags);
   const { tls } = await openKeyring(keyFile);
   const isNew = !existsSync(file);
-  if (!isNew && (await realpath(file)) === (await realpath(keyFile)))
-    throw usageError(`${file} is the key file in use; name a separate file`);
+  if (!isNew) await requireSeparateFile(file, flags);
   const keys = isNew ? await withCluster(flags, chooseKeys) : await Keyring.open(file);
   const text = keys.exportClusterKeys();
   const keyring = Keyring.parse(file, text, tls);

@@ -4,6 +4,7 @@ import { join } from "node:path";
 import { type Command, InvalidArgumentError, Option } from "@commander-js/extra-typings";
 import { createJoinToken } from "../../../admin/operations/credentials.ts";
 import { runOperation } from "../../../admin/operations/operation.ts";
+import { listReminders } from "../../../admin/operations/reminders.ts";
 import { listPools } from "../../../admin/view/pools.ts";
 import { DEFAULT_TOKEN_LIFETIME_MS } from "../../../agent/host/admission.ts";
 import { findServicePid } from "../../../agent/host/service.ts";
@@ -21,7 +22,7 @@ import {
   resolveDirectory,
   withDirectoryErrors,
 } from "../../../agent/layout/data-directory.ts";
-import { type JoinedLayout, osdsOf } from "../../../agent/layout/layout.ts";
+import { type JoinedLayout, keyPath, osdsOf } from "../../../agent/layout/layout.ts";
 import { listSystemDiskWarnings } from "../../../agent/layout/preflight.ts";
 import { bootstrapCluster } from "../../../agent/local/bootstrap.ts";
 import { createConnectionInfo } from "../../../agent/local/local-cluster.ts";
@@ -235,7 +236,8 @@ async function printSummary(
       uses: 2,
       lifetimeMs: DEFAULT_TOKEN_LIFETIME_MS,
     });
-    return { ...(await createConnectionInfo(session, directory, layout, key)), token };
+    const reminders = await runOperation(context, listReminders, {});
+    return { ...(await createConnectionInfo(session, directory, layout, key)), token, reminders };
   });
   if (flags.json === true) return await printJson(summary);
   const { paint } = terminalOptions();
@@ -248,6 +250,7 @@ async function printSummary(
     ...(nbd ? [`  NBD         ${nbd}`] : []),
     ...(nfs ? [`  NFS         ${nfs}`] : []),
     `  CA          ${caFile}`,
+    `  cluster key ${keyPath(directory)}`,
     "",
     "Open the dashboard. The link works once; kelp dashboard prints another.",
     `  ${dashboard}`,
@@ -257,6 +260,7 @@ async function printSummary(
     "it yields the cluster key. It works for two hosts, within 24 hours.",
     `  ${paint("strong", `kelp join ${token} --disk DIR${flags.systemd ? " --systemd" : ""}`)}`,
     "",
+    ...summary.reminders.map(({ text, command }) => `${text}: ${paint("strong", command)}`),
     "To give clients one name and address for all hosts, use kelp endpoint set.",
     describeRestart(flags),
   ];

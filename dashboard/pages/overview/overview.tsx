@@ -15,10 +15,10 @@ import { isReadOnly, request, session } from "../../client/api.ts";
 import { live, staleness } from "../../client/live.ts";
 import { linkTo } from "../../client/route.ts";
 import { Store, useStore } from "../../client/store.ts";
-import { usePolling, useQuery } from "../../client/use-query.ts";
+import { useApi, usePolling, useQuery } from "../../client/use-query.ts";
 import { Button, ChangeButton, Copyable, Icon } from "../../ui/controls.tsx";
 import { HEALTH } from "../../ui/health.ts";
-import { Badge, Card, Loading, Meter, Page, Stat, TONE_ICONS } from "../../ui/layout.tsx";
+import { Badge, Card, Facts, Loading, Meter, Page, Stat, TONE_ICONS } from "../../ui/layout.tsx";
 import { showError } from "../../ui/overlays.tsx";
 import { SampleDataButton } from "../buckets/sample-data-button.tsx";
 import { EventsCard } from "../cluster/events.tsx";
@@ -32,6 +32,7 @@ export function OverviewPage() {
     <Page title="Overview">
       <GettingStarted />
       <HealthCard />
+      <SetupReminders />
       <Stats />
       <div class="columns">
         <ThroughputChart />
@@ -42,6 +43,15 @@ export function OverviewPage() {
         <DoctorCard />
       </div>
     </Page>
+  );
+}
+
+function SetupReminders() {
+  const { data = [] } = useApi("GET /reminders", {}, usePolling(30_000));
+  return data.length === 0 ? null : (
+    <Card title="Finish the setup">
+      <Facts rows={data.map(({ text, command }) => [text, <Copyable text={command} />])} />
+    </Card>
   );
 }
 

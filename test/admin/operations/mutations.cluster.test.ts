@@ -144,6 +144,7 @@ const CASES: Record<string, string | [command: string, options: Options]> = {
   "monitor.remove": ["monitor rm 2", MEMBERS],
   "token.create": ["token create", { stub: { id: "a", token: SECRET, roles: ["osd"] } }],
   "token.remove": [`token rm ${SECRET}`, { stub: { id: "a" } }],
+  "cluster-key.check": "auth check-key ~/saved",
   // These need a cluster of their own. See cluster-key.cluster.test.ts.
   "cluster-key.rotate": "",
   "cluster-key.rekey-host": "",
@@ -204,6 +205,7 @@ beforeAll(async () => {
     policy,
     jwks: PUBLIC_KEYS,
     secret: SECRET,
+    saved: readFileSync(join(cluster.directory, "key"), "utf8"),
     diff: "rbd diff v1\ne",
   }))
     writeFileSync(join(directory, name), text);

@@ -233,6 +233,7 @@ function optionalRequests(name: string): Record<string, Draft> {
       isExclusive: true,
     }),
     AdminGetCapacity: createDraft("GET /v1/capacity?pool=volumes"),
+    AdminListReminders: createDraft("GET /v1/reminders"),
     AdminGetProtection: createDraft("GET /v1/protection"),
     AdminGetBackups: createDraft("GET /v1/backups"),
     AdminEnableBackups: json("PUT /v1/backups", {
