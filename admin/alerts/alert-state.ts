@@ -63,9 +63,15 @@ interface Timing {
   endCount: number;
 }
 
-/** A failed disk is worse than a failing one, although both are warnings. */
-const levelOf = ({ severity, codes }: Incident): number =>
-  severity === "HEALTH_ERR" ? 3 : codes.includes("DISK_FAILED") ? 2 : 1;
+/** The stages of a bad disk, and those of a filling cluster, from the mildest to the worst. */
+const STAGES = ["DISK_FAILING", "DISK_FAILED", "OSD_NEARFULL", "OSD_BACKFILLFULL", "OSD_FULL"];
+
+/** An incident worsens when its level rises. Levels start at 1, and order by severity, then stage. */
+function levelOf({ severity, codes }: Incident): number {
+  const stage = STAGES.findLastIndex((code) => codes.includes(code)) + 1;
+  return 1 + stage + (severity === "HEALTH_ERR" ? STAGES.length + 1 : 0);
+}
+
 const endHoldOf = ({ endCount }: Timing): number =>
   exponentialBackoffMs(endCount, END_HOLD_MS, MAX_END_HOLD_MS);
 

@@ -36,7 +36,7 @@ export async function readDestinations({ client, keyring }: Session, ifDamaged?:
   return openDestinations(keyring, node?.data, ifDamaged);
 }
 
-/** Without destinations the znode is empty, so its size shows whether there are any. */
+/** An empty list needs no key, so a key rotation on a cluster without alerts creates no znode. */
 export function updateDestinations(
   { client, keyring }: Session,
   change: (all: readonly Destination[]) => readonly Destination[],

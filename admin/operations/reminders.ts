@@ -3,9 +3,10 @@ import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { equalBytes, utf8 } from "../../cluster/base/bytes.ts";
 import { usageError } from "../../cluster/base/operation-error.ts";
 import { generationIdOf } from "../../cluster/coordination/key-rotation.ts";
-import { ALERT_DESTINATIONS_PATH, SAVED_KEY_PATH } from "../../cluster/coordination/paths.ts";
+import { SAVED_KEY_PATH } from "../../cluster/coordination/paths.ts";
 import { readRegistrations } from "../../cluster/coordination/registration.ts";
 import { readNode, updateNode } from "../../cluster/zookeeper/recipe/update-node.ts";
+import { readDestinations } from "../alerts/destination-store.ts";
 import { readPlan } from "../backup/plan.ts";
 import { json, text } from "../view/json-schema.ts";
 import { defineOperation } from "./operation.ts";
@@ -29,9 +30,10 @@ export const listReminders = defineOperation({
     const agents = await readRegistrations(client, "agent");
     if ([...agents].some(([name, { uuid }]) => name !== uuid)) return [];
     const saved = await readNode(client, SAVED_KEY_PATH);
+    const destinations = await readDestinations({ client, keyring }, []);
     const isDone = {
       KEY_UNSAVED: saved && equalBytes(saved.data, keyIdOf(keyring)),
-      NO_ALERTS: Boolean((await readNode(client, ALERT_DESTINATIONS_PATH))?.data.byteLength),
+      NO_ALERTS: destinations.some(({ kind }) => kind !== "heartbeat"),
       NO_BACKUPS: (await readPlan(client))?.isEnabled,
     };
     return REMINDERS.filter(({ code }) => !isDone[code]);

@@ -72,6 +72,15 @@ test("sends one message when an incident opens, worsens and ends", async () => {
   expect(await pass(200)).toEqual(["resolved osd:1"]);
 });
 
+test("reports each stage of a filling cluster once", async () => {
+  const { pass } = await setUp();
+  const reach = (code: string) => pass(60, incident("capacity", { codes: [code] }));
+  expect(await reach("CAPACITY_FORECAST")).toEqual(["opened capacity"]);
+  expect(await reach("OSD_NEARFULL")).toEqual(["worsened capacity"]);
+  expect(await reach("OSD_BACKFILLFULL")).toEqual(["worsened capacity"]);
+  expect([await reach("OSD_NEARFULL"), await reach("OSD_BACKFILLFULL")]).toEqual([[], []]);
+});
+
 test("ignores brief incidents", async () => {
   const { pass } = await setUp();
   for (let round = 0; round < 3; round++)

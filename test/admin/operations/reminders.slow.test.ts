@@ -2,12 +2,15 @@ import { randomBytes } from "node:crypto";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { beforeEach, expect, test } from "vitest";
+import { parseDestination } from "../../../admin/alerts/destination.ts";
+import { updateDestinations } from "../../../admin/alerts/destination-store.ts";
 import { updatePlan } from "../../../admin/backup/plan.ts";
 import { OperationContext, type Session } from "../../../admin/operations/context.ts";
 import { listReminders } from "../../../admin/operations/reminders.ts";
 import { Keyring } from "../../../cluster/auth/keyring.ts";
 import { generateNextKey } from "../../../cluster/auth/secrets.ts";
-import { ALERT_DESTINATIONS_PATH, PATHS } from "../../../cluster/coordination/paths.ts";
+import { unlockKeyring } from "../../../cluster/coordination/credential-renewal.ts";
+import { PATHS } from "../../../cluster/coordination/paths.ts";
 import { encodeRegistration } from "../../../cluster/coordination/registration.ts";
 import { KelpCluster } from "../../cli/kelp-cluster.ts";
 import { temporaryDirectory } from "../../harness/temporary-directory.ts";
@@ -16,9 +19,13 @@ const kelp = KelpCluster.use(beforeEach);
 
 async function listCodes(keyring = kelp.keyring): Promise<string[]> {
   const session = { client: kelp.client, keyring } as Session;
+  await unlockKeyring(session);
   const context = new OperationContext(session, { role: "admin", author: "ann" });
   return (await listReminders.run(context, {})).map(({ code }) => code);
 }
+
+const setDestination = (url: string) =>
+  updateDestinations(kelp, () => [parseDestination({ id: "a", name: "a", url })]);
 
 test("only a copy of the current key counts as saved", async () => {
   const directory = temporaryDirectory();
@@ -35,7 +42,8 @@ test("only a copy of the current key counts as saved", async () => {
   writeFileSync(copy, readFileSync(kelp.keyFile));
   expect(await check(copy)).toBe(0);
   expect(await listCodes()).not.toContain("KEY_UNSAVED");
-  expect(await listCodes(await Keyring.open(credential))).not.toContain("KEY_UNSAVED");
+  await setDestination("https://example.com");
+  expect(await listCodes(await Keyring.open(credential))).toEqual(["NO_BACKUPS"]);
   for (const rotated of [new Keyring(kelp.keyring.clusterKey, undefined, { next }), next])
     expect(await listCodes(rotated)).toContain("KEY_UNSAVED");
 });
@@ -52,10 +60,10 @@ test("alerts and backups count only while they are on", async () => {
     isKeySaved: true,
   };
   await updatePlan(kelp.client, () => ({ ...plan, isEnabled: true }));
-  await kelp.client.create(ALERT_DESTINATIONS_PATH, randomBytes(1));
+  await setDestination("https://example.com");
   expect(await listCodes()).toEqual(["KEY_UNSAVED"]);
   await updatePlan(kelp.client, () => ({ ...plan, isEnabled: false }));
-  await kelp.client.setData(ALERT_DESTINATIONS_PATH, randomBytes(0));
+  await setDestination("heartbeat+https://example.com");
   expect(await listCodes()).toEqual(["KEY_UNSAVED", "NO_ALERTS", "NO_BACKUPS"]);
 });
 
