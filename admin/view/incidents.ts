@@ -67,7 +67,10 @@ export const codesOf = (...topics: (keyof typeof TOPICS)[]): string[] =>
 export const RECOVERY_CODES = codesOf("recovery");
 export const OUTAGE_CODES = codesOf("osds", "recovery");
 export const DISKLESS_CODES = ["DISK_FAILED", "DISK_UNMOUNTED"];
-const DOUBT_CODES = [...codesOf("corruption"), "OBJECT_UNFOUND", "PG_UNVERIFIED"];
+const OFFLINE_CODES = [...DISKLESS_CODES, "OSD_DOWN", "OSD_HOST_DOWN", "OSD_UNREACHABLE"];
+/** Muting the cause of an offline OSD covers these consequences, and no others. */
+const ROUTINE_CODES = [...OFFLINE_CODES, "PG_DEGRADED", "PG_UNDERSIZED", "OBJECT_MISPLACED"];
+const POSSIBLE_LOSS_CODES = [...codesOf("corruption"), "OBJECT_UNFOUND", "PG_UNVERIFIED"];
 const CONSEQUENCES = new Map<string, readonly string[]>([
   ...DISKLESS_CODES.map((code) => [code, OUTAGE_CODES] as const),
   ["OSD_FULL", ["POOL_FULL", "OBJECT_MISPLACED", ...codesOf("jobs")]],
@@ -81,7 +84,7 @@ export function groupIncidents(status: Status, findings?: Findings): Incident[] 
   const causes = [...(findings?.causes ?? [])];
   const explains = ({ codes, consequences }: Cause, { code }: HealthCheck) =>
     codes.includes(code) || consequences.includes(code);
-  // A check of the data is the least likely to be a cause.
+  // Unmuted checks become causes first. Recovery checks come last, because they are usually effects.
   const rankCheck = ({ code, isMuted }: HealthCheck) =>
     RECOVERY_CODES.includes(code) ? 2 : Number(isMuted);
   const sorted = checks.toSorted((left, right) => rankCheck(left) - rankCheck(right));
@@ -131,8 +134,10 @@ function buildIncident(cause: Cause, checks: readonly HealthCheck[], { progress 
   const find = (wanted: string) => checks.find(({ code }) => code === wanted);
   const errors = checks.filter(({ severity }) => severity === "HEALTH_ERR");
   const own = checks.filter(({ code }) => cause.codes.includes(code));
-  const decisive = own.length > 0 ? [...own, ...errors] : checks;
-  const isExpected = cause.isExpected && errors.length === 0 && !find("OBJECT_UNFOUND");
+  const routine = own.some(({ code }) => OFFLINE_CODES.includes(code)) ? ROUTINE_CODES : [];
+  const mustBeMuted = [...own, ...checks.filter(({ code }) => !routine.includes(code))];
+  const urgent = errors[0] ?? find("OBJECT_UNFOUND");
+  const isExpected = cause.isExpected && !urgent;
   const [obstacle] = find("RECOVERY_BLOCKED")?.details ?? [];
   const { etaMs } = progress?.find(({ finishedAgoMs }) => finishedAgoMs === undefined) ?? {};
   const work = find("PG_DEGRADED") ? "Rebuilding" : find("OBJECT_MISPLACED") && "Moving data";
@@ -143,10 +148,10 @@ function buildIncident(cause: Cause, checks: readonly HealthCheck[], { progress 
     severity: errors.length > 0 ? "HEALTH_ERR" : "HEALTH_WARN",
     headline,
     activity: obstacle && !isExpected ? `Kelp cannot rebuild: ${obstacle}.` : activity,
-    nextStep: nextStep === NO_ACTION && errors.length > 0 ? TOPICS.recovery : nextStep,
-    command: command ?? errors[0]?.command,
+    nextStep: nextStep === NO_ACTION && urgent ? TOPICS.recovery : nextStep,
+    command: command ?? urgent?.command,
     codes: checks.map(({ code }) => code),
-    isMuted: decisive.length > 0 && decisive.every(({ isMuted }) => isMuted),
+    isMuted: mustBeMuted.length > 0 && mustBeMuted.every(({ isMuted }) => isMuted),
     isExpected,
   } as const;
 }
@@ -158,7 +163,8 @@ function describeSafety({ health, tolerance }: Status, disklessCount: number): s
   if (find("PG_AVAILABILITY")?.severity === "HEALTH_ERR")
     return "Some data is unavailable, and may exist only on disks that are down. Erase none of them.";
   const spareDisks = (tolerance?.data.disks ?? -1) - disklessCount;
-  if (spareDisks < 0 || find(...DOUBT_CODES)) return "It is not known whether all data is intact.";
+  if (spareDisks < 0 || find(...POSSIBLE_LOSS_CODES))
+    return "It is not known whether all data is intact.";
   const risk = spareDisks === 0 ? ", but the next disk failure could lose some" : "";
   return `No data is lost${risk}.${find("PG_READ_ONLY") ? " Some writes are rejected." : ""}`;
 }

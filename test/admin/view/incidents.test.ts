@@ -9,6 +9,7 @@ import {
   type Cause,
   findingsRecord,
   groupIncidents,
+  NO_ACTION,
   quorumIncident,
 } from "../../../admin/view/incidents.ts";
 import { formatHealth } from "../../../cli/commands/status/health.ts";
@@ -184,6 +185,27 @@ describe("a failed disk", () => {
     expect(isMuted("PG_DEGRADED")).toBe(false);
     timeline.muted = ["DISK_FAILED"];
     expect([isMuted("PG_DEGRADED"), isMuted("PG_AVAILABILITY")]).toEqual([true, false]);
+  });
+
+  test.each<[HealthCode, HealthCode]>([
+    ["DISK_FAILED", "RECOVERY_BLOCKED"],
+    ["DISK_FAILED", "OBJECT_UNFOUND"],
+    ["DISK_FAILING", "OSD_DOWN"],
+    ["OSD_SLOW_DISK", "PG_DEGRADED"],
+  ])("a muted %s does not silence %s", (code, problem) => {
+    const timeline = new Timeline();
+    const facts = { map: DOWN, faults: [{ ...FAILED, code }] };
+    timeline.muted = [code];
+    expect(timeline.step([code, problem], facts)).toMatchObject([{ isMuted: false }]);
+    timeline.muted = [code, problem];
+    expect(timeline.step([code, problem], facts)).toMatchObject([{ isMuted: true }]);
+  });
+
+  test("needs action after its replacement if objects are unfound", () => {
+    const timeline = new Timeline();
+    timeline.step(["DISK_FAILED"], { map: DOWN, faults });
+    expect(timeline.step(DEGRADED)[0]?.nextStep).toBe(NO_ACTION);
+    expect(timeline.step(["OBJECT_UNFOUND"])[0]?.nextStep).not.toBe(NO_ACTION);
   });
 
   test("fits on 80x24, also at the end of --detail", () => {
