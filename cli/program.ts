@@ -146,7 +146,7 @@ export async function createProgram(
       ...output,
       getOutHelpWidth: helpWidth,
       getErrHelpWidth: helpWidth,
-      outputError: (text, write) => write(wrapHanging(formatUsageError(text), helpWidth())),
+      outputError,
     })
     .configureHelp(HELP)
     .description("Kelp: Ceph-style object, block and file storage on a ZooKeeper-compatible core.")
@@ -220,6 +220,10 @@ async function loadCommand(
     // Commander needs only the names to suggest a correction.
     const former = [...MOVED_COMMANDS.keys()].filter((each) => !each.includes(" "));
     for (const known of [...loaders.keys(), ...former]) program.command(known);
+    // A misspelled former name is corrected to its replacement.
+    const rename = (text: string) =>
+      text.replace(/\b\w+(?=[,?])/g, (word) => MOVED_COMMANDS.get(word) ?? word);
+    program.configureOutput({ outputError: (text, write) => outputError(rename(text), write) });
     return;
   }
   const loadRun = RUN_COMMANDS.get(name);
@@ -233,6 +237,10 @@ async function loadCommand(
 function findCommand(parent: Command, name: string): Command | undefined {
   const found = parent.commands.find((each) => [each.name(), ...each.aliases()].includes(name));
   return found as Command | undefined;
+}
+
+function outputError(text: string, write: (text: string) => void): void {
+  write(wrapHanging(formatUsageError(text), helpWidth()));
 }
 
 /** Shortens commander's messages for invalid values. The parser's own explanation follows them. */

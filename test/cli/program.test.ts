@@ -85,7 +85,7 @@ describe("the command line", () => {
 
   test.each([
     [["stauts"], "kelp: unknown command 'stauts'\n(Did you mean status?)"],
-    [["quorom"], "(Did you mean quorum?)"],
+    [["quorom"], "(Did you mean monitor ls?)"],
     [["--verson"], "kelp: unknown option '--verson'\n(Did you mean --version?)"],
     [["osd", "out"], "kelp: missing required argument 'osds'"],
     [["up", "now"], "kelp: too many arguments for 'up'"],
