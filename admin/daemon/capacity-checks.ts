@@ -1,5 +1,6 @@
 /** Forecasts when the cluster will be full, and finds out what uses its space. */
 import { formatBytes, formatQuantity } from "../../cluster/base/format.ts";
+import { DAY_MS } from "../../cluster/base/units.ts";
 import { USAGE_HISTORY_PATH } from "../../cluster/coordination/paths.ts";
 import type { JobAlerts } from "../../cluster/jobs/job-alerts.ts";
 import { countPgKinds } from "../../cluster/map/pg-state.ts";
@@ -22,10 +23,9 @@ import type { OperationContext } from "../operations/context.ts";
 import { formatBucketName } from "../view/buckets.ts";
 import { codesOf } from "../view/incidents.ts";
 
-const DAY_MS = 86_400_000;
 const MIN_SAMPLES = 8;
 const MAX_SAMPLES = 15;
-/** The warning begins below the first forecast, and ends above the second. */
+/** The warning begins with RAISE_DAYS left, and ends only with more than CLEAR_DAYS. */
 const [RAISE_DAYS, CLEAR_DAYS] = [30, 45];
 const MAX_MEASURED_BUCKETS = 200;
 const CONTENTS = new Map(Object.entries({ s3: "buckets", block: "volumes", fs: "file systems" }));

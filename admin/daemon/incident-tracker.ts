@@ -1,4 +1,6 @@
 /** Finds the causes of the health checks, and publishes them for clients and for the next controller. */
+
+import { decodeUtf8Lossy } from "../../cluster/base/bytes.ts";
 import { INCIDENTS_PATH, PATHS, RESTART_PATH } from "../../cluster/coordination/paths.ts";
 import { DEFAULT_GRACE_MS } from "../../cluster/jobs/job-runner.ts";
 import { encode, tryDecode } from "../../cluster/wire/codec.ts";
@@ -76,26 +78,22 @@ export class IncidentTracker {
     const [{ leader }, term, agents] = [controller.state, controller.termPath, this.#disks.agents];
     if (leader === undefined || term === undefined || agents === undefined) return;
     const stored = this.#published ? undefined : await readNode(client, INCIDENTS_PATH);
-    const { causes = [] } =
+    const { causes: earlier = [] } =
       this.#published ?? (stored && tryDecode(findingsRecord, stored.data)) ?? {};
     const faults = [...this.#listFaults(leader)];
-    const map = leader.pipeline.published;
-    const isQuiet = faults.length + causes.length === 0;
+    const { pipeline, membership } = leader;
+    const map = pipeline.published;
+    // A healthy cluster needs no further reads from the coordinator.
+    const isQuiet = faults.length + earlier.length === 0;
     const restart = isQuiet ? undefined : await readNode(client, RESTART_PATH);
-    const [daemon, host = ""] = Buffer.from(restart?.data ?? [])
-      .toString()
-      .split(" ");
+    const [daemon, host = ""] = restart ? decodeUtf8Lossy(restart.data).split(" ") : [];
     const facts = {
       map,
       faults,
       agents,
       wallMs: client.clock.wallMs(),
       codes: leader.health.checks.map(({ code }) => code),
-      markOuts: forecastMarkOuts(
-        leader.membership,
-        baseMapOf(leader.pipeline),
-        client.clock.nowMs(),
-      ),
+      markOuts: forecastMarkOuts(membership, baseMapOf(pipeline), client.clock.nowMs()),
       isLocal: !isQuiet && agents.size === 0 && !!(await client.exists(PATHS.agent))?.numChildren,
       restart: daemon ? { daemon, host: agents.has(host) ? host : undefined } : undefined,
     };
@@ -103,12 +101,8 @@ export class IncidentTracker {
       ({ code, osd }) =>
         osd !== undefined && DISKLESS_CODES.includes(code) && map.osds.get(osd)?.up,
     ).length;
-    const findings = {
-      term,
-      causes: findOutages(facts, causes),
-      disklessCount,
-      usage: this.#usage,
-    };
+    const causes = findOutages(facts, earlier);
+    const findings = { term, causes, disklessCount, usage: this.#usage };
     if (JSON.stringify(findings) === JSON.stringify(this.#published)) return;
     await ensurePath(client, INCIDENTS_PATH);
     const data = encode(findingsRecord, findings);

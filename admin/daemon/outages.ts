@@ -42,6 +42,7 @@ export const SETTLING_MS = 120_000;
 /** The time for PGs to report the work that a repair causes. */
 const REPORTING_MS = 10_000;
 
+/** Checks that an outage can cause, but that also have other causes. */
 const SIDE_EFFECTS = [
   "PG_NOT_DEEP_SCRUBBED",
   "EPOCH_HISTORY_LONG",
@@ -66,7 +67,7 @@ export function findOutages(facts: Facts, earlier: readonly Cause[]): Cause[] {
   const disks = [...findBadDisks(facts)];
   const onBadDisks = new Set(disks.flatMap(({ osds }) => osds));
   const down = [...facts.map.osds.keys()].filter(
-    (osd) => !onBadDisks.has(osd) && isMissed(facts, osd),
+    (osd) => !onBadDisks.has(osd) && isInOutage(facts, osd),
   );
   // An OSD that failed well before its host has a cause of its own.
   const recent = down.filter((osd) => {
@@ -88,8 +89,8 @@ export function findOutages(facts: Facts, earlier: readonly Cause[]): Cause[] {
 const ageOf = ({ sinceMs = 0 }: Cause, { wallMs }: Facts) => Math.abs(wallMs - sinceMs);
 const isRecovering = ({ codes }: Facts) => codes.some((code) => RECOVERY_CODES.includes(code));
 
-/** A down OSD that an operator has marked out is missed only until its data is rebuilt. */
-function isMissed(facts: Facts, osd: OsdId): boolean {
+/** A down OSD that an operator has marked out counts only until its data is rebuilt. */
+function isInOutage(facts: Facts, osd: OsdId): boolean {
   const { up, destroyed, isNew, weightBeforeOut } = facts.map.osds.get(osd) ?? {};
   if (up || destroyed) return false;
   if (isOsdIn(facts.map, osd) || weightBeforeOut !== undefined) return true;
@@ -176,13 +177,8 @@ function describeDownOsd({ map, faults, agents, isLocal }: Facts, osd: OsdId): O
   const { host = "" } = map.osds.get(osd) ?? {};
   const { code = "OSD_DOWN", detail } = faults.find((fault) => fault.osd === osd) ?? {};
   const headline = `osd.${osd} on ${host} is down`;
-  const outage = {
-    id: `osd:${osd}`,
-    headline,
-    details: detail ? [detail] : [],
-    codes: [code],
-    osds: [osd],
-  };
+  const details = detail ? [detail] : [];
+  const outage = { id: `osd:${osd}`, headline, details, codes: [code], osds: [osd] };
   if (code === "OSD_UNREACHABLE") return { ...outage, nextStep: "Check firewalls and routes." };
   if (isLocal || agents.has(host))
     return {
@@ -199,7 +195,7 @@ function toCause(facts: Facts, { osds, ...outage }: Outage, before?: Cause): Cau
   const { details = [], codes = [], isExpected = false, isRepaired = false } = outage;
   const down = osds.filter((osd) => !map.osds.get(osd)?.up);
   const isRebuilt = down.every((osd) => map.rebuiltOsds.has(osd));
-  const isStillRecovering = before?.consequences[0] && isRecovering(facts);
+  const isStillRecovering = before?.consequences.length && isRecovering(facts);
   const affectsData = !isRebuilt || isExpected || isRepaired || isStillRecovering;
   const { dueInMs, obstacle } = markOuts.find(({ osd }) => down.includes(osd)) ?? {};
   let activity = down.length > 0 && isRebuilt ? "Its data is rebuilt on other disks." : undefined;
@@ -233,7 +229,7 @@ function listConsequences({ codes }: Facts, before: Cause | undefined): string[]
 
 /** A repaired cause explains the remaining recovery, unless a current cause does. */
 function findRepaired(facts: Facts, previous: Previous, current: readonly Cause[]): Cause[] {
-  if (current.some(({ consequences, isRepaired }) => consequences[0] && !isRepaired)) return [];
+  if (current.some((cause) => cause.consequences.length > 0 && !cause.isRepaired)) return [];
   const taken = current.flatMap(({ codes }) => codes);
   return [...previous.values()].flatMap((before) => {
     if (current.some(({ id }) => id === before.id)) return [];

@@ -200,13 +200,9 @@ export const enterMaintenance = defineMapChange(
     const risk = isExempt ? undefined : await whyMonitorsCannotStop(context.session, map, found);
     if (risk === undefined) return { type: "maintenanceEnter", host };
     if ((await readHosts(context.session, map)).length === 1) {
-      const hint =
-        "Just reboot or shut it down. No data is lost; clients have no service meanwhile.";
-      throw errorWithHint(
-        "REJECTED",
-        `${host} is the only host, so it needs no maintenance mode`,
-        hint,
-      );
+      const problem = `${host} is the only host, so it needs no maintenance mode`;
+      const hint = "Reboot or shut it down. No data is lost; clients have no service meanwhile.";
+      throw errorWithHint("REJECTED", problem, hint);
     }
     const message = `host ${host} is not ok to stop: ${risk}; add --force to override`;
     throw new OperationError("REJECTED", message);

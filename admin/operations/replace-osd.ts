@@ -199,11 +199,8 @@ async function retireUnmanaged({ context, osd, info, confirm }: Target): Promise
 }
 
 function awaitSwap(osd: OsdId, instructions: string, name = `${osd}`): ReplacementView {
-  return {
-    osd,
-    step: "swap",
-    text: `${instructions}\nThen run: kelp disk replace ${shellQuote(name)}`,
-  };
+  const text = `${instructions}\nThen run: kelp disk replace ${shellQuote(name)}`;
+  return { osd, step: "swap", text };
 }
 
 function rebuilding(osd: OsdId, place: string): ReplacementView {

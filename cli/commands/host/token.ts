@@ -54,15 +54,11 @@ export function registerHostAdd(parent: Command): void {
     .addHelpText("after", ADD_HELP)
     .action(({ lifetime: lifetimeMs = DEFAULT_TOKEN_LIFETIME_MS, uses, host, ...flags }) =>
       withContext(flags, async (context) => {
-        // A token yields the cluster key unasked only for one host, and with a warning.
+        // The monitor role grants the cluster key, so scripts and reusable tokens must ask for it.
         const isExplicit = flags.roles || flags.tokenOnly || flags.json || host || uses;
         const roles = isExplicit ? flags.roles : await suggestHostRoles(context.session.client);
-        const created = await runOperation(context, createJoinToken, {
-          roles,
-          lifetimeMs,
-          uses,
-          host,
-        });
+        const input = { roles, lifetimeMs, uses, host };
+        const created = await runOperation(context, createJoinToken, input);
         await print(flags, created, () =>
           flags.tokenOnly ? [`${created.token}\n`] : formatJoinSteps(created, host),
         );

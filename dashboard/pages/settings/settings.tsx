@@ -6,11 +6,7 @@ import { WebhooksCard } from "./webhooks.tsx";
 
 const VIEWS: readonly View[] = [
   { id: "", label: "General", load: async () => General },
-  {
-    id: "alerts",
-    label: "Alerts",
-    load: async () => (await import("../alerts/alerts.tsx")).AlertSettings,
-  },
+  { id: "alerts", label: "Alerts", load: async () => (await import("./alerts.tsx")).AlertSettings },
   { id: "pools", label: "Pools", load: async () => (await import("../pools/pools.tsx")).Pools },
   { id: "history", label: "History", load: async () => (await import("./history.tsx")).MapHistory },
   {
