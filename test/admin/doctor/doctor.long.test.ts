@@ -234,6 +234,7 @@ test("finishes despite a hung disk, agent and controller, and starts one probe p
   ]);
   expect(checks.filter(({ status }) => status === "ok").map(({ name }) => name)).toEqual([
     "endpoint",
+    "setup",
   ]);
   expect(readFileSync(join(root, "opened"), "utf8").match(/disk1/g)).toHaveLength(1);
   expect(list(others)).toContain("NO_CONTROLLER cluster");
