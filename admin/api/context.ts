@@ -24,6 +24,7 @@ import { UserDirectory } from "../../gateway/users/user-directory.ts";
 import { UserSeal } from "../../gateway/users/user-seal.ts";
 import { OperationContext } from "../operations/context.ts";
 import { SignIns } from "../operations/sign-ins.ts";
+import { quorumIncident } from "../view/incidents.ts";
 import { VolumeService } from "./volume-service.ts";
 
 const SESSION_TIMEOUT_MS = 10_000;
@@ -106,7 +107,9 @@ export class AdminContext extends OperationContext {
   /** Fails at once instead of letting a request wait for the coordinator. */
   requireQuorum(): void {
     if (this.zookeeper.status === "connected") return;
-    const message = "The monitors are unreachable or have no quorum. Run kelp monitor ls.";
+    // Sessions cannot be verified without a quorum, so this error is all that the dashboard gets.
+    const { headline, nextStep, command } = quorumIncident([]);
+    const message = `${headline}. ${nextStep} See ${command}.`;
     throw new OperationError("FAILED", message, { reason: "NoQuorum" });
   }
 

@@ -63,6 +63,9 @@ export class IncidentTracker {
     const pendingCodes = ageMs < DEFAULT_GRACE_MS ? codesOf("jobs") : [];
     if (ageMs < this.#context.settings().mixedVersionsDelay)
       pendingCodes.push("DAEMON_OLD_VERSION");
+    // Only its agent can tell whether the disk of a running OSD is still bad.
+    if ([...(this.#disks.agents?.values() ?? [])].includes(false))
+      pendingCodes.push("DISK_FAILING", ...DISKLESS_CODES);
     const isComplete = ageMs >= 0 && this.#published !== undefined;
     return { incidents: groupIncidents(status, this.#published), isComplete, pendingCodes };
   }

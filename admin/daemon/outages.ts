@@ -3,6 +3,8 @@
  * its previous result, which lets a cause keep its ID until its consequences are over.
  */
 import type { OsdId } from "../../cluster/base/ids.ts";
+import { DAY_MS } from "../../cluster/base/units.ts";
+import { DEFAULT_TOKEN_ROLES } from "../../cluster/coordination/host-store.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import type { PendingMarkOut } from "../../cluster/message/episode.ts";
 import { toLogText } from "../../controller/core/log-text.ts";
@@ -41,6 +43,8 @@ const MAX_TEXT_LENGTH = 512;
 export const SETTLING_MS = 120_000;
 /** The time for PGs to report the work that a repair causes. */
 const REPORTING_MS = 10_000;
+/** A longer maintenance may be forgotten, and it keeps the host's data from being rebuilt. */
+export const MAX_MAINTENANCE_MS = DAY_MS;
 
 /** Checks that an outage can cause, but that also have other causes. */
 const SIDE_EFFECTS = [
@@ -140,9 +144,14 @@ function findHosts(facts: Facts, previous: Previous, down: readonly OsdId[]): Ou
     const before = previous.get(id);
     // Without an agent, the failure of a host's only OSD may as well be that of its disk.
     const isSilent = agents.has(host) ? !agents.get(host) : !isLocal && osds.length > 1;
-    if (map.maintenance.has(host)) outages.set(host, { id, osds, ...describeMaintenance(host) });
-    else if (isSilent && !running.has(host))
-      outages.set(host, { id, osds, ...describeDownHost(host) });
+    const codes = faults.filter((fault) => fault.host === host).map(({ code }) => code);
+    // A joining host is silent too, but its servers start before their checks are raised.
+    const hasFailed = before || osds.length > 0 || codes.some((code) => facts.codes.includes(code));
+    const isOverdue = before?.isRepaired === false && ageOf(before, facts) >= MAX_MAINTENANCE_MS;
+    if (map.maintenance.has(host))
+      outages.set(host, { id, osds, ...describeMaintenance(host, isOverdue) });
+    else if (hasFailed && isSilent && !running.has(host))
+      outages.set(host, { id, osds, ...describeDownHost(host, codes.includes("MON_DOWN")) });
     else if (before && (!before.isRepaired || ageOf(before, facts) < SETTLING_MS))
       outages.set(host, { ...toRepaired(facts, before), osds });
   }
@@ -159,19 +168,23 @@ function findHosts(facts: Facts, previous: Previous, down: readonly OsdId[]): Ou
   });
 }
 
-const describeMaintenance = (host: string) => ({
-  headline: `Host ${host} is in maintenance`,
+const describeMaintenance = (host: string, isOverdue: boolean) => ({
+  headline: `Host ${host} is ${isOverdue ? "still " : ""}in maintenance`,
   nextStep: "When the work is done and the host is running, end the maintenance.",
   command: `kelp host maintenance exit ${host}`,
   codes: ["HOST_IN_MAINTENANCE"],
-  isExpected: true,
+  isExpected: !isOverdue,
 });
 
-const describeDownHost = (host: string) => ({
-  headline: `Host ${host} is down`,
-  nextStep: `Check its power and network, and start it. If it is beyond repair, add another host and see "kelp host rm --help".`,
-  codes: ["OSD_HOST_DOWN"],
-});
+/** The dead host still has the monitor role, so `kelp host add` would not grant it by default. */
+function describeDownHost(host: string, hasMonitor: boolean) {
+  const add = hasMonitor ? ` with "kelp host add --roles monitor,${DEFAULT_TOKEN_ROLES}"` : "";
+  return {
+    headline: `Host ${host} is down`,
+    nextStep: `Check its power and network, and start it. If it is beyond repair, add another host${add}, then run "kelp host rm ${host}".`,
+    codes: ["OSD_HOST_DOWN"],
+  };
+}
 
 function describeDownOsd({ map, faults, agents, isLocal }: Facts, osd: OsdId): Outage {
   const { host = "" } = map.osds.get(osd) ?? {};

@@ -76,6 +76,8 @@ const CONSEQUENCES = new Map<string, readonly string[]>([
   ["OSD_FULL", ["POOL_FULL", "OBJECT_MISPLACED", ...codesOf("jobs")]],
   ["OSD_BACKFILLFULL", ["OBJECT_MISPLACED"]],
 ]);
+/** An incident names this many disks at each stage of fullness. */
+const MAX_FULL_DISKS = 3;
 export const NO_ACTION = "No action is needed.";
 
 /** An older or newly elected controller has no `findings`. The most urgent incident comes first. */
@@ -118,7 +120,7 @@ function inferCause(check: HealthCheck, unexplained: readonly HealthCheck[]): Ca
   return {
     id: topic ?? code.toLowerCase(),
     headline: isStarting ? "The disks have not all reported yet" : headline,
-    details: topic === "recovery" ? [] : own.map((each) => each.details[0] ?? each.summary),
+    details: topic === "recovery" ? [] : own.flatMap(selectDetails),
     ...(isExpected
       ? { nextStep: NO_ACTION }
       : { nextStep: step, command: topic === "capacity" ? "kelp disk add HOST:PATH" : command }),
@@ -127,6 +129,12 @@ function inferCause(check: HealthCheck, unexplained: readonly HealthCheck[]): Ca
     isExpected,
     isRepaired: false,
   };
+}
+
+function selectDetails({ code, summary, details }: HealthCheck): string[] {
+  const shown = details.slice(0, codesOf("capacity").includes(code) ? MAX_FULL_DISKS : 1);
+  if (shown.length < details.length) shown.push('"kelp health --detail" lists more.');
+  return shown.length > 0 ? shown : [summary];
 }
 
 function buildIncident(cause: Cause, checks: readonly HealthCheck[], { progress }: Status) {

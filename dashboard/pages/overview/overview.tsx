@@ -221,6 +221,7 @@ function IncidentRow({ incident, health }: { incident: Incident; health: HealthR
   const lines = checks.flatMap(({ code, summary, details }) => [`${code}: ${summary}`, ...details]);
   const [label, href] = STEP_PAGES[id.split(":")[0] ?? ""] ?? [];
   const note = isMuted ? "Muted" : isExpected ? "Expected" : undefined;
+  const safety = useStore(staleness) ? "The state of the data is unknown." : incident.safety;
   const toggleMute = (): void => {
     for (const code of codes)
       request(`${isMuted ? "DELETE" : "PUT"} /health/mutes/:code`, { code }).catch(showError);
@@ -234,7 +235,8 @@ function IncidentRow({ incident, health }: { incident: Incident; health: HealthR
             {note ?? HEALTH[severity].label}
           </Badge>
         </div>
-        {!isMuted && describeIncident(incident).map((text) => <p key={text}>{text}</p>)}
+        {!isMuted &&
+          describeIncident({ ...incident, safety }).map((text) => <p key={text}>{text}</p>)}
         <details hidden={checks.length === 0}>
           <summary>Health checks</summary>
           <pre>{lines.join("\n")}</pre>

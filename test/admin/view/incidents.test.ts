@@ -2,6 +2,7 @@ import { describe, expect, test } from "vitest";
 import {
   type Facts,
   findOutages,
+  MAX_MAINTENANCE_MS,
   MAX_OUTAGES,
   SETTLING_MS,
 } from "../../../admin/daemon/outages.ts";
@@ -234,6 +235,24 @@ describe("a dead host", () => {
     expect(timeline.ids([])).toEqual([]);
   });
 
+  test("is replaced by a host with the monitor role only if it ran a monitor", () => {
+    const stepFor = (given: Partial<Facts>) =>
+      new Timeline().step(["OSD_DOWN"], given)[0]?.nextStep;
+    expect(stepFor(DEAD_HOST)).toContain("--roles monitor,");
+    expect(stepFor({ ...DEAD_HOST, faults: [] })).not.toContain("--roles");
+  });
+
+  test("is not confused with a joining host", () => {
+    const timeline = new Timeline();
+    const silent = {
+      agents: new Map([["h3", false]]),
+      faults: [{ code: "SERVER_DOWN", host: "h3" }],
+    };
+    expect(timeline.ids([], silent)).toEqual([]);
+    expect(timeline.ids(["OBJECT_MISPLACED"])).toEqual(["recovery"]);
+    expect(timeline.ids(["SERVER_DOWN"], silent)).toEqual(["host:h3"]);
+  });
+
   test("does not cover for an OSD that fails to start with it", () => {
     const timeline = new Timeline();
     timeline.step(codes, DEAD_HOST);
@@ -279,6 +298,26 @@ test.each<[string, Partial<Facts>]>([
     { id: "osd:4", isExpected: false },
     { id },
   ]);
+});
+
+test("a forgotten maintenance stops being expected", () => {
+  const timeline = new Timeline();
+  const facts = { map: { ...DOWN, maintenance: new Set(["h0"]) } };
+  for (const wallMs of [0, MAX_MAINTENANCE_MS - 1, MAX_MAINTENANCE_MS, MAX_MAINTENANCE_MS + 1]) {
+    timeline.wallMs = wallMs;
+    expect(timeline.step(["HOST_IN_MAINTENANCE", ...DEGRADED], facts)).toMatchObject([
+      { id: "host:h0", isExpected: wallMs < MAX_MAINTENANCE_MS },
+    ]);
+  }
+});
+
+test("names several full disks, and says where to find the rest", () => {
+  const shown = (...details: string[]) => {
+    const checks = [healthCheck("OSD_FULL", { summary: "", count: details.length, details })];
+    return groupIncidents({ health: { status: "HEALTH_ERR", checks } })[0]?.details;
+  };
+  expect(shown("a", "b", "c")).toEqual(["a", "b", "c"]);
+  expect(shown("a", "b", "c", "d")).toEqual(["a", "b", "c", expect.stringContaining("--detail")]);
 });
 
 test("data is called safe only if that is proven", () => {
