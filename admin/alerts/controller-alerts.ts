@@ -22,6 +22,11 @@ export function startAlerts(
     ...options,
     clock: client.clock,
     reportsMissed: true,
+    async observe() {
+      const view = await options.observe();
+      // A controller that is cut off from the quorum keeps running, with an outdated map.
+      return client.status === "connected" ? view : { ...view, isComplete: false };
+    },
     writeJournal: (lines) => updateNode(client, ALERT_JOURNAL_PATH, () => lines),
     load: async (id) => (await readNode(client, pathOf(id)))?.data,
     async save(id, record) {

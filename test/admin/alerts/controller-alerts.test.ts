@@ -1,5 +1,5 @@
 /** The alerts of a controller, in virtual time (invariant A12). */
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
 import { AlertState, EMPTY_RECORD } from "../../../admin/alerts/alert-state.ts";
 import { startAlerts } from "../../../admin/alerts/controller-alerts.ts";
 import { parseDestination } from "../../../admin/alerts/destination.ts";
@@ -58,7 +58,7 @@ async function setUp(url = "https://example.com") {
   const codes = () => jobs?.alerts.map(({ code }) => code);
   const damage = (path: string) => fixture.until(session.client.setData(path, utf8("damaged")));
   const listRecords = () => fixture.until(session.client.getChildren(ALERT_DELIVERY_PATH));
-  return { view, receivers, failOver, pass, codes, damage, setDestinations, listRecords };
+  return { session, view, receivers, failOver, pass, codes, damage, setDestinations, listRecords };
 }
 
 test("sends one message when an incident opens, worsens and ends", async () => {
@@ -165,6 +165,15 @@ test("a new controller ends nothing that it cannot know yet", async () => {
   expect(await pass(120)).toEqual([]);
   view.pendingCodes = [];
   expect(await pass(120)).toEqual(["resolved osd:1"]);
+});
+
+test("a controller without a quorum neither opens nor ends an incident", async () => {
+  const { pass, session } = await setUp();
+  await pass(60, DISK);
+  const status = vi.spyOn(session.client, "status", "get").mockReturnValue("disconnected");
+  expect(await pass(120, incident("slow_ops"))).toEqual([]);
+  status.mockRestore();
+  expect(await pass(120, DISK)).toEqual([]);
 });
 
 test("retries with backoff, and reports an incident that ended during the outage", async () => {

@@ -13,6 +13,14 @@ export const ALERT_MUTANTS: readonly Mutant[] = [
     killedBy: { test: controller, title: "cannot know yet" },
   },
   {
+    name: "alerts/observes-without-quorum",
+    invariant: "A12: a controller without a quorum ends no incident.",
+    file: "admin/alerts/controller-alerts.ts",
+    find: "isComplete: false",
+    replace: "isComplete: true",
+    killedBy: { test: controller, title: "without a quorum" },
+  },
+  {
     name: "alerts/ends-hidden-disk",
     invariant: "A12: an incident that a dead host may hide does not end.",
     file: "admin/alerts/alert-state.ts",
