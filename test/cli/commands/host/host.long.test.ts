@@ -91,7 +91,7 @@ describe("maintenance", () => {
     const { exitCode, err } = await run("maintenance enter h0");
     expect([exitCode, err, kelp.map.maintenance.size]).toEqual([
       3,
-      expect.stringContaining("reboot"),
+      expect.stringMatching(/reboot/i),
       0,
     ]);
   });
