@@ -132,7 +132,6 @@ function adminRequests(name: string, { accessKey, secretKey }: Credentials): Rec
       key: "a/b c",
       query: { partNumber: "1" },
     }),
-    AdminRelay: createDraft(`GET /v1/s3/relay?ticket=${"A".repeat(64)}`),
     AdminChangeBucket: json("POST /v1/s3/bucket-changes", { method: "PUT", bucket: name }),
     AdminGetBucket: createDraft(`GET /v1/buckets/${name}`),
     AdminUpdateBucket: json(`PATCH /v1/buckets/${name}`, {
@@ -233,6 +232,7 @@ function optionalRequests(name: string): Record<string, Draft> {
       isExclusive: true,
     }),
     AdminGetCapacity: createDraft("GET /v1/capacity?pool=volumes"),
+    AdminRelay: createDraft(`GET /v1/s3/relay?ticket=${"A".repeat(64)}`),
     AdminListReminders: createDraft("GET /v1/reminders"),
     AdminGetProtection: createDraft("GET /v1/protection"),
     AdminGetBackups: createDraft("GET /v1/backups"),

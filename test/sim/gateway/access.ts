@@ -296,8 +296,10 @@ class AccessWorkload implements Workload {
 
 /** Whether the step changes an object or a bucket setting. */
 function isCommit(step: ObjectStep): boolean {
-  if (step.type === "call") return COMMIT_METHODS.includes(step.method);
-  return step.type === "setOmapValues" || step.type === "removeOmapKeys";
+  if (step.type !== "call") return step.type === "setOmapValues" || step.type === "removeOmapKeys";
+  if (step.method !== "setRowEvenIfFull") return COMMIT_METHODS.includes(step.method);
+  const { key } = decode(indexClass.setRowEvenIfFull.input, step.input);
+  return Buffer.from(key).toString() === "lifecycle";
 }
 
 function expiredKey([step]: readonly ObjectStep[]): string {
