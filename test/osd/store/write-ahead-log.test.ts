@@ -1,6 +1,7 @@
 import { beforeEach, expect, test, vi } from "vitest";
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import { ClusterError } from "../../../cluster/base/error.ts";
+import { Latch } from "../../../cluster/base/waiters.ts";
 import {
   type ChecksummedStore,
   openChecksummedStore,
@@ -86,6 +87,19 @@ test("concurrent transactions share a journal entry and are applied later", asyn
   await wal.flush();
   expect([await stored("a"), await stored("c")]).toEqual(["a", "c"]);
   expect(inner.batches - before).toBe(1);
+});
+
+test("metadata is applied only once its extents are stored (invariant R3)", async () => {
+  await putWithExtent("a", "1");
+  const diskIsReady = new Latch();
+  vi.spyOn(extents, "batch").mockReturnValue(diskIsReady.released);
+  const flushed = wal.flush();
+  // The stores are in memory, so all work that does not wait for the extents ends in this turn.
+  await new Promise(setImmediate);
+  expect(await stored("a")).toBeUndefined();
+  diskIsReady.release();
+  await flushed;
+  expect(await stored("a")).toBe("1");
 });
 
 test.each([

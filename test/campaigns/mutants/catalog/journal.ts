@@ -15,10 +15,7 @@ export const JOURNAL_MUTANTS: readonly Mutant[] = [
     file: "osd/store/write-ahead-log.ts",
     find: "await extents.write(",
     replace: "void extents.write(",
-    killedBy: {
-      test: "test/osd/store/kv-object-store.crash.test.ts",
-      title: "a crash leaves a prefix of each sequencer and no leaks: seeds 1 to",
-    },
+    killedBy: { test: "test/osd/store/write-ahead-log.test.ts", title: "(invariant R3)" },
   },
   {
     name: "journal/skips-replay",
