@@ -25,6 +25,8 @@ export interface FileSystemEnvironment extends FencingEnvironment {
   randomBytes(size: number): Uint8Array;
   /** Random for each process. Undefined until the cluster has the feature "safeguards". */
   inodeGeneration(): number | undefined;
+  /** Whether the cluster has the feature "fs-snapshots". */
+  hasSnapshotFeature(): boolean;
   /** Waits until `client` has the newest map, and returns its epoch. */
   syncMap(): Promise<Epoch>;
   /** Creates the catalog's pool if necessary, and returns the data pool. */

@@ -14,11 +14,11 @@ import { requireInode } from "./inodes.ts";
 import { ReadAhead, type ReadStream } from "./read-ahead.ts";
 import type { FileSystemOptions } from "./types.ts";
 
-const ZEROS = new Uint8Array(OBJECT_SIZE);
+export const ZEROS = new Uint8Array(OBJECT_SIZE);
 
 export interface DataObjectOptions
   extends Pick<FileSystemOptions, "layout" | "clock" | "readAhead"> {
-  readonly store: MetadataStore;
+  readonly store: Pick<MetadataStore, "client" | "fence" | "transact">;
 }
 
 interface DataWrite extends ByteRange {
@@ -27,14 +27,15 @@ interface DataWrite extends ByteRange {
 }
 
 export class DataObjects {
-  readonly #store: MetadataStore;
+  readonly #store: DataObjectOptions["store"];
   readonly #layout: Layout;
   readonly #readAhead: ReadAhead;
 
-  constructor({ store, layout, clock, readAhead }: DataObjectOptions) {
+  /** `treeId` tells the readers of a file and of its snapshots apart. */
+  constructor({ store, layout, clock, readAhead }: DataObjectOptions, treeId = layout.id) {
     this.#store = store;
     this.#layout = layout;
-    this.#readAhead = new ReadAhead(readAhead, clock, layout.id);
+    this.#readAhead = new ReadAhead(readAhead, clock, treeId);
   }
 
   /** Reads a range of an object. The part beyond the extent's length reads as zeros. */
@@ -78,6 +79,17 @@ export class DataObjects {
       ? this.#store.fence.create(this.#addressOf(object), [step], data)
       : this.#change(object, [...firstSteps, step], data));
     if (isMissingData(result)) await this.#throwMissing(ino, object);
+  }
+
+  /** Creates `object` with the data of `source` and the write applied to it. */
+  async copyAndWrite(write: DataWrite, source: Extent, object: number): Promise<void> {
+    const { ino, offset, length } = write;
+    if (offset === 0 && length >= source.length) return await this.write(write, object, []);
+    const old = await this.#readStored(ino, source.object, { offset: 0, length: source.length });
+    const data = new Uint8Array(Math.max(source.length, offset + length));
+    data.set(old);
+    data.set(write.data, offset);
+    await this.write({ ino, offset: 0, length: data.byteLength, data }, object, []);
   }
 
   async zero(ino: number, { object }: Extent, offset: number, end: number): Promise<void> {

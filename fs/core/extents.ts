@@ -10,10 +10,13 @@ import {
   TRIM_TABLE,
 } from "../store/schema.ts";
 import type { MetadataTransaction } from "../store/transaction.ts";
+import { isShared } from "../store/versions.ts";
 import type { SeekTarget } from "./types.ts";
 
 /** Maximum extents that one transaction scans or releases. A large file takes several transactions. */
 const MAX_EXTENTS_PER_TRANSACTION = 256;
+/** Each released extent then also rewrites its old versions, which must fit into a journal record. */
+const MAX_EXTENTS_WITH_SNAPSHOTS = 32;
 
 export interface PlacedExtent extends Extent {
   /** The offset in the file at which the extent starts. */
@@ -65,7 +68,7 @@ export function listExtents(
   findExtent(transaction, inode, Math.floor(from / OBJECT_SIZE), 0);
   const found = scanExtents(transaction, inode.ino, from, end);
   const extents = found.filter(({ start, length }) => start + length > from);
-  const last = found[MAX_EXTENTS_PER_TRANSACTION - 1];
+  const last = found[batchSizeOf(transaction) - 1];
   return last === undefined ? { extents } : { extents, next: last.start + OBJECT_SIZE };
 }
 
@@ -99,7 +102,7 @@ export function releaseExtents(transaction: MetadataTransaction, ino: number, si
     const keptLength = Math.min(extent.length, Math.max(0, size - extent.start));
     releasedBytes += shortenExtent(transaction, ino, extent, keptLength);
   }
-  const isTrimming = extents.length === MAX_EXTENTS_PER_TRANSACTION;
+  const isTrimming = extents.length === batchSizeOf(transaction);
   if (isTrimming) transaction.put(TRIM_TABLE, ino, MARKER);
   return { releasedBytes, isTrimming };
 }
@@ -111,15 +114,31 @@ export function shortenExtent(
   { start, object, length }: PlacedExtent,
   keptLength: number,
 ): number {
+  if (keptLength === length) return 0;
   const table = extentTable(ino);
   const key = start / OBJECT_SIZE;
   if (keptLength > 0) transaction.put(table, key, { object, length: keptLength });
   else {
     transaction.delete(table, key);
-    transaction.put(GARBAGE_TABLE, object, MARKER);
+    releaseObject(transaction, ino, key, object);
   }
   transaction.counters.usedBytes -= length - keptLength;
   return length - keptLength;
+}
+
+/** Turns the former object of an extent into garbage, unless a snapshot uses it. */
+export function releaseObject(
+  transaction: MetadataTransaction,
+  ino: number,
+  index: number,
+  object: number,
+): void {
+  if (!isShared(transaction, ino, index)) transaction.put(GARBAGE_TABLE, object, MARKER);
+}
+
+function batchSizeOf({ counters }: MetadataTransaction): number {
+  const hasSnapshots = counters.snapshotRevision !== undefined;
+  return hasSnapshots ? MAX_EXTENTS_WITH_SNAPSHOTS : MAX_EXTENTS_PER_TRANSACTION;
 }
 
 function scanExtents(
@@ -131,7 +150,7 @@ function scanExtents(
   const items = transaction.scan(extentTable(ino), {
     from: Math.floor(from / OBJECT_SIZE),
     until: Math.ceil(until / OBJECT_SIZE),
-    limit: MAX_EXTENTS_PER_TRANSACTION,
+    limit: batchSizeOf(transaction),
   });
   return items.map(({ key, item }) => ({ start: key * OBJECT_SIZE, ...item }));
 }

@@ -1,15 +1,17 @@
 /**
- * Reads, writes, truncates and deallocates the data of files (invariant F4).
+ * Writes, truncates and deallocates the data of files (invariant F4).
  *
  * A write stores its data first, and then commits the extent, size and mtime. A crash in between
  * can leave bytes beyond the extent's length, which reads ignore and the next extension removes.
  *
  * Reads and writes share a lock per file, which a truncation or deallocation takes exclusively.
  * Writes that create or extend an object also exclude each other. Removing a file takes no lock.
+ *
+ * A write to an object that a snapshot uses goes to a copy (invariant F18). The copy first waits for
+ * the object's running overwrites, which it would otherwise lose.
  */
 
 import { type ByteRange, type ObjectRange, splitRange } from "../../client/striping.ts";
-import { waitForAll } from "../../cluster/base/concurrency.ts";
 import { ObjectLocks } from "../../cluster/base/object-locks.ts";
 import type { ObjectStep } from "../../cluster/message/osd-op.ts";
 import { DamageError, FileError } from "../store/errors.ts";
@@ -22,13 +24,14 @@ import {
   OBJECT_SIZE,
   RESERVED_TABLE,
 } from "../store/schema.ts";
-import { type DataObjectOptions, DataObjects } from "./data-objects.ts";
+import { isShared } from "../store/versions.ts";
+import { type DataObjects, ZEROS } from "./data-objects.ts";
 import {
   findExtent,
   hasTruncatedExtents,
   listExtents,
   type PlacedExtent,
-  seekExtents,
+  releaseObject,
   shortenExtent,
 } from "./extents.ts";
 import {
@@ -40,19 +43,16 @@ import {
   updateInode,
 } from "./inodes.ts";
 import type { ObjectAllocator } from "./object-allocator.ts";
+import type { OverwriteGate } from "./overwrite-gate.ts";
 import { checkDataAccess, modeAfterWrite } from "./permissions.ts";
-import type {
-  Caller,
-  FileSystemOptions,
-  Outcome,
-  ReadResult,
-  SeekResult,
-  SeekTarget,
-} from "./types.ts";
+import type { Caller, FileSystemOptions, Outcome } from "./types.ts";
 
 const MAX_CREATE_ATTEMPTS = 4;
 
-export interface FileDataOptions extends DataObjectOptions, Pick<FileSystemOptions, "quota"> {
+export interface FileDataOptions extends Pick<FileSystemOptions, "quota"> {
+  readonly store: MetadataStore;
+  readonly objects: DataObjects;
+  readonly overwrites: OverwriteGate;
   readonly allocator: ObjectAllocator;
   readonly modify: <T>(caller: Caller, body: (context: CallContext) => T) => Promise<T>;
 }
@@ -79,28 +79,12 @@ export class FileData {
   constructor(options: FileDataOptions) {
     this.#options = options;
     this.#store = options.store;
-    this.#objects = new DataObjects(options);
+    this.#objects = options.objects;
   }
 
-  read(caller: Caller, ino: number, { offset, length: maxLength }: ByteRange): Promise<ReadResult> {
-    return this.#withLock(`${ino}`, "shared", async () => {
-      const { inode, length, ranges, extents } = await this.#store.transact((transaction) => {
-        const inode = requireInode(transaction, ino);
-        checkDataAccess(caller, inode, "read");
-        const length = Math.max(0, Math.min(maxLength, inode.size - offset));
-        const ranges = [...splitRange({ offset, length }, OBJECT_SIZE)];
-        const extents = ranges.map(({ index, offset, length }) =>
-          findExtent(transaction, inode, index, offset + length),
-        );
-        return { inode, length, ranges, extents };
-      });
-      const reads = ranges.map((range, position) =>
-        this.#objects.read(ino, extents[position], range),
-      );
-      if (length > 0 && length < inode.size) this.#objects.readAhead(ino, { offset, length });
-      const parts = (await waitForAll(reads)).flat();
-      return { inode, parts, length, isEnd: offset + length >= inode.size };
-    });
+  /** Runs a read while no truncation or deallocation of the file is running. */
+  withReadLock<T>(ino: number, read: () => Promise<T>): Promise<T> {
+    return this.#withLock(`${ino}`, "shared", read);
   }
 
   /** If a write spans objects and a later one fails, the outcome is a short write. */
@@ -114,16 +98,12 @@ export class FileData {
         const writtenCount = outcome.value + range.length;
         const part = data.subarray(outcome.value, writtenCount);
         const isLast = writtenCount === data.byteLength;
+        const { isTrimming } = inode;
+        const write = { caller, ino, data: part, writtenCount, isLast, isTrimming, ...range };
         try {
-          outcome = await this.#writeObject({
-            caller,
-            ino,
-            data: part,
-            writtenCount,
-            isLast,
-            isTrimming: inode.isTrimming,
-            ...range,
-          });
+          outcome = await this.#options.overwrites.run((mayOverwrite) =>
+            this.#writeObject(write, mayOverwrite),
+          );
         } catch (error) {
           if (outcome.value === 0 || !isFinal(error)) throw error;
           break;
@@ -149,46 +129,25 @@ export class FileData {
         const after = requireInode(transaction, ino);
         const index = Math.floor(after.size / OBJECT_SIZE);
         const hasShrunk = after.usedBytes < usedBytes;
-        return { outcome, lastExtent: hasShrunk && transaction.get(extentTable(ino), index) };
+        const canShorten = hasShrunk && !isShared(transaction, ino, index);
+        return { outcome, lastExtent: canShorten && transaction.get(extentTable(ino), index) };
       });
       if (lastExtent) await this.#objects.shorten(lastExtent);
       return outcome;
     });
   }
 
-  async seek(
-    caller: Caller,
-    ino: number,
-    start: number,
-    target: SeekTarget,
-  ): Promise<SeekResult | undefined> {
-    for (let from = start; ; ) {
-      const { size, offset, isFinal } = await this.#store.transact((transaction) => {
-        const inode = requireInode(transaction, ino);
-        const { size } = inode;
-        checkDataAccess(caller, inode, "read");
-        if (from >= size) return { size, offset: size, isFinal: true };
-        return { size, ...seekExtents(transaction, inode, from, target) };
-      });
-      if ((target === "data" ? offset : start) >= size) return undefined;
-      if (isFinal) return { offset, isEnd: offset === size };
-      from = offset;
-    }
-  }
-
   /** Releases the lock between batches of extents, so that a large range does not stall the file. */
   async deallocate(caller: Caller, ino: number, { offset, length }: ByteRange): Promise<Outcome> {
     for (let from = offset; ; ) {
       const { outcome, next } = await this.#withLock(`${ino}`, "exclusive", () =>
-        this.#deallocateBatch(caller, ino, from, offset + length),
+        this.#options.overwrites.run((mayOverwrite) =>
+          this.#deallocateBatch(caller, ino, { from, until: offset + length }, mayOverwrite),
+        ),
       );
       if (next === undefined) return outcome;
       from = next;
     }
-  }
-
-  dropPrefetched(): void {
-    this.#objects.dropPrefetched();
   }
 
   /** Checks write access, and releases the truncated extents that a size of `end` would expose. */
@@ -206,7 +165,12 @@ export class FileData {
   }
 
   /** Returns the offset at which to continue, if the range has more extents. */
-  async #deallocateBatch(caller: Caller, ino: number, from: number, until: number) {
+  async #deallocateBatch(
+    caller: Caller,
+    ino: number,
+    { from, until }: { from: number; until: number },
+    mayOverwrite: boolean,
+  ) {
     const { inode, extents, next } = await this.#store.transact((transaction) => {
       const inode = requireInode(transaction, ino);
       checkDataAccess(caller, inode, "write");
@@ -219,22 +183,46 @@ export class FileData {
     for (const extent of extents) {
       const offset = Math.max(0, from - extent.start);
       const end = until - extent.start;
-      if (end < extent.length) await this.#objects.zero(ino, extent, offset, end);
+      const hole = { caller, ino, offset, length: end - offset };
+      if (end < extent.length) await this.#zero(extent, hole, mayOverwrite);
       // Dropping the zeros before the hole too releases an object that is deallocated in pieces.
       else keptLengths.set(extent, await this.#objects.findDataEnd(ino, extent, offset));
     }
-    const outcome = await this.#options.modify(caller, (context) => {
+    const { outcome, unshared } = await this.#options.modify(caller, (context) => {
       const before = requireInode(context.transaction, ino);
       let { usedBytes } = before;
-      for (const [extent, length] of keptLengths)
+      const unshared: Extent[] = [];
+      for (const [extent, length] of keptLengths) {
         usedBytes -= shortenExtent(context.transaction, ino, extent, length);
+        if (length > 0 && !isShared(context.transaction, ino, extent.start / OBJECT_SIZE))
+          unshared.push({ object: extent.object, length });
+      }
       const changes = { usedBytes, mode: modeAfterWrite(caller, before), mtimeNs: context.nowNs };
       const outcome = { value: 0, file: updateInode(context, before, changes) };
-      return next === undefined ? recordReply(context, outcome) : outcome;
+      if (next === undefined) recordReply(context, outcome);
+      return { outcome, unshared };
     });
-    for (const [{ object }, length] of keptLengths)
-      if (length > 0) await this.#objects.shorten({ object, length });
+    for (const extent of unshared) await this.#objects.shorten(extent);
     return { outcome, next };
+  }
+
+  /** Requires the file's exclusive lock. */
+  async #zero(
+    extent: PlacedExtent,
+    hole: Pick<ObjectWrite, "caller" | "ino" | "offset" | "length">,
+    mayOverwrite: boolean,
+  ): Promise<void> {
+    const { ino, offset, length } = hole;
+    const index = extent.start / OBJECT_SIZE;
+    const needsCopy = await this.#store.transact((transaction) => {
+      // A snapshot can still use the object of a file that has been removed meanwhile.
+      requireInode(transaction, ino);
+      return !mayOverwrite || isShared(transaction, ino, index);
+    });
+    if (!needsCopy) return await this.#objects.zero(ino, extent, offset, offset + length);
+    const data = ZEROS.subarray(0, length);
+    const write = { index, data, writtenCount: 0, isLast: false, isTrimming: false, ...hole };
+    await this.#createObject(write, extent);
   }
 
   /** New data is visible before its commit, and must never run with the file's old privileges. */
@@ -246,38 +234,54 @@ export class FileData {
     });
   }
 
-  async #writeObject(write: ObjectWrite): Promise<Outcome> {
+  async #writeObject(write: ObjectWrite, mayOverwrite: boolean): Promise<Outcome> {
     const { ino, index, offset, length } = write;
+    const overwriteLock = `${ino}.${index}.data`;
     const result = await this.#withLock(`${ino}.${index}`, "exclusive", async () => {
-      const extent = await this.#store.transact((transaction) =>
-        findExtent(transaction, requireInode(transaction, ino), index, offset),
-      );
-      const isOverwrite = extent !== undefined && offset + length <= extent.length;
-      if (isOverwrite) return extent;
-      return await (extent ? this.#extend(write, extent) : this.#createExtent(write));
+      const { extent, needsCopy } = await this.#store.transact((transaction) => ({
+        extent: findExtent(transaction, requireInode(transaction, ino), index, offset),
+        needsCopy: !mayOverwrite || isShared(transaction, ino, index),
+      }));
+      if (extent === undefined || needsCopy)
+        return await this.#withLock(overwriteLock, "exclusive", () =>
+          this.#createObject(write, extent),
+        );
+      if (offset + length > extent.length)
+        return await this.#writeExtent(write, extent, extent.object);
+      await this.#locks.acquire(overwriteLock, false);
+      return extent;
     });
     if ("value" in result) return result;
     // Overwrites leave the extent as it is, so they run concurrently.
-    await this.#objects.write(write, result.object, [createWriteGuard(write, result)]);
+    try {
+      await this.#objects.write(write, result.object, [createWriteGuard(write, result)]);
+    } finally {
+      this.#locks.release(overwriteLock);
+    }
     return await this.#options.modify(write.caller, (context) => commitWrite(context, write, 0));
   }
 
   /** Retries with another object number if the PG of the new object is unavailable. */
-  async #createExtent(write: ObjectWrite): Promise<Outcome> {
+  async #createObject(write: ObjectWrite, previous: Extent | undefined): Promise<Outcome> {
     for (let attempt = 1; ; attempt++) {
       try {
-        return await this.#extend(write, undefined);
+        return await this.#writeExtent(write, previous, await this.#options.allocator.allocate());
       } catch (error) {
         if (!isRefusal(error) || attempt === MAX_CREATE_ATTEMPTS) throw error;
       }
     }
   }
 
-  async #extend(write: ObjectWrite, previous: Extent | undefined): Promise<Outcome> {
+  /** Creates, extends or copies an extent. `object` is its current object or a reserved one. */
+  async #writeExtent(
+    write: ObjectWrite,
+    previous: Extent | undefined,
+    object: number,
+  ): Promise<Outcome> {
     const { allocator, modify, quota } = this.#options;
-    const length = write.offset + write.length;
+    const length = Math.max(write.offset + write.length, previous?.length ?? 0);
     const addedBytes = length - (previous?.length ?? 0);
-    const object = previous?.object ?? (await allocator.allocate());
+    const isNew = object !== previous?.object;
     let isPending = true;
     const endPending = (): void => {
       if (isPending) this.#pendingBytes -= addedBytes;
@@ -285,20 +289,18 @@ export class FileData {
     };
     this.#pendingBytes += addedBytes;
     try {
-      const { maxBytes } = quota();
+      const maxBytes = addedBytes > 0 ? quota().maxBytes : 0;
       let { isTrimming } = write;
       while (maxBytes > 0 && this.#store.counters.usedBytes + this.#pendingBytes > maxBytes) {
         if (!isTrimming) throw new FileError("DQUOT");
         // Truncated extents count against the quota until they are released.
         isTrimming = await this.#store.transact((each) => continueTrim(each, write.ino));
       }
-      const firstSteps: ObjectStep[] = previous
-        ? [createWriteGuard(write, previous), { type: "truncate", size: previous.length }]
-        : [];
-      await this.#objects.write(write, object, firstSteps);
+      await this.#storeData(write, previous, object);
       return await modify(write.caller, (context) => {
         const { transaction } = context;
-        if (previous === undefined) transaction.delete(RESERVED_TABLE, object);
+        if (isNew) transaction.delete(RESERVED_TABLE, object);
+        if (isNew && previous) releaseObject(transaction, write.ino, write.index, previous.object);
         transaction.put(extentTable(write.ino), write.index, { object, length });
         transaction.onCommit = endPending;
         return commitWrite(context, write, addedBytes);
@@ -306,9 +308,18 @@ export class FileData {
     } catch (error) {
       endPending();
       // After a timeout the object may still appear, so it stays reserved until the next open.
-      if (previous === undefined && isFinal(error)) await allocator.discard([object]);
+      if (isNew && isFinal(error)) await allocator.discard([object]);
       throw error;
     }
+  }
+
+  #storeData(write: ObjectWrite, previous: Extent | undefined, object: number): Promise<void> {
+    if (previous === undefined) return this.#objects.write(write, object, []);
+    if (previous.object !== object) return this.#objects.copyAndWrite(write, previous, object);
+    return this.#objects.write(write, object, [
+      createWriteGuard(write, previous),
+      { type: "truncate", size: previous.length },
+    ]);
   }
 
   async #withLock<T>(name: string, mode: "shared" | "exclusive", body: () => Promise<T>) {

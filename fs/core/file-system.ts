@@ -6,23 +6,23 @@
  */
 
 import type { ByteRange } from "../../client/striping.ts";
-import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
 import { TransientMap } from "../../cluster/base/transient-map.ts";
-import { Semaphore, Waiters } from "../../cluster/base/waiters.ts";
+import { Waiters } from "../../cluster/base/waiters.ts";
 import { DamageError, FileError } from "../store/errors.ts";
 import { MetadataStore } from "../store/metadata-store.ts";
 import type { Reply } from "../store/reply-cache.ts";
 import {
   type ByteString,
   type Counters,
-  type Inode,
+  GARBAGE_TABLE,
   type InodeId,
   ROOT_INO,
+  TRIM_TABLE,
 } from "../store/schema.ts";
-import type { MetadataTransaction } from "../store/transaction.ts";
-import { findSlot, listEntries, type Slot } from "./directories.ts";
+import { DataObjects } from "./data-objects.ts";
 import { FileData } from "./file-data.ts";
+import { FileReader } from "./file-reader.ts";
 import {
   allocateInode,
   type CallContext,
@@ -34,32 +34,31 @@ import {
 } from "./inodes.ts";
 import { create, link, remove, rename } from "./namespace.ts";
 import { ObjectAllocator } from "./object-allocator.ts";
-import { EXECUTE, permissionsOf } from "./permissions.ts";
+import { OverwriteGate } from "./overwrite-gate.ts";
+import { Snapshots } from "./snapshots.ts";
 import {
   type AttributeChanges,
   type Caller,
   type FileSystemOptions,
-  type Listing,
-  type ListOptions,
   type Location,
   type NewFile,
   type Outcome,
   type ReadResult,
-  type SeekResult,
-  type SeekTarget,
   SUPERUSER,
+  type XattrChange,
 } from "./types.ts";
+import { changeXattr } from "./xattrs.ts";
 
-/** Maximum inodes that a listing loads at a time. A shared limit would let one PG stall them all. */
-const MAX_CONCURRENT_LOADS = 16;
 /** This many calls since its previous batch throttle garbage collection. */
 const MIN_BUSY_CALLS = 16;
 const NS_PER_MS = 1_000_000n;
 
-export class FileSystem {
+export class FileSystem extends FileReader {
+  readonly snapshots: Snapshots;
   readonly #options: FileSystemOptions;
   readonly #store: MetadataStore;
   readonly #allocator: ObjectAllocator;
+  readonly #objects: DataObjects;
   readonly #data: FileData;
   readonly #runningCalls = new TransientMap<ByteString, Promise<Outcome>>();
   readonly #drained = new Waiters();
@@ -86,88 +85,43 @@ export class FileSystem {
   }
 
   private constructor(store: MetadataStore, options: FileSystemOptions) {
+    const objects = new DataObjects({ ...options, store });
+    super(store, objects);
     const allocator = new ObjectAllocator(store, options, () => this.#sampleActivity());
     this.#options = options;
     this.#store = store;
     this.#allocator = allocator;
-    this.#data = new FileData({ ...options, store, allocator, modify: this.#modify });
+    this.#objects = objects;
+    const parts = { ...options, store, allocator, overwrites: new OverwriteGate(store.fence) };
+    this.#data = new FileData({ ...parts, objects, modify: this.#modify });
+    this.snapshots = new Snapshots(parts);
   }
 
   get usage(): Counters {
     return this.#store.counters;
   }
 
+  get hasSnapshotFeature(): boolean {
+    return this.#options.hasSnapshotFeature();
+  }
+
   /** Whether no call is running and no garbage is waiting. */
   get isIdle(): boolean {
-    return this.#runningCount === 0 && this.#allocator.isIdle;
-  }
-
-  getAttributes(ino: number): Promise<Inode> {
-    return this.#query((transaction) => requireInode(transaction, ino));
-  }
-
-  /**
-   * Fails with STALE if the number belongs to another file, or still can (invariant F15). A removed
-   * file passes, so that a retransmitted call gets its saved reply.
-   */
-  checkGeneration({ ino, generation }: InodeId): Promise<void> {
-    const check = (transaction: MetadataTransaction): void => {
-      const inode = findInode(transaction, ino);
-      if (inode ? inode.generation !== generation : ino >= transaction.counters.nextIno)
-        throw new FileError("STALE", `inode ${ino} of this generation does not exist`);
-      // A generation never changes, so the result need not wait for the journal.
-      transaction.readSequence = 0;
-    };
-    return this.#track(() => this.#store.transact(check), 0);
+    return this.#runningCount === 0 && this.#allocator.isIdle && this.snapshots.isIdle;
   }
 
   /** Identifies the file of a `create`, whose saved reply has only the inode number. */
   async identifyCreated({ value: ino, file }: Outcome): Promise<InodeId> {
-    const inode = file?.after ?? (await this.#query((transaction) => findInode(transaction, ino)));
+    const inode = file?.after ?? (await this.query((transaction) => findInode(transaction, ino)));
     return { ino, generation: inode?.generation };
   }
 
-  lookup(caller: Caller, location: Location): Promise<Pick<Slot, "directory" | "inode">> {
-    return this.#query((transaction) => findSlot(transaction, caller, location));
-  }
-
-  async list(caller: Caller, ino: number, options: ListOptions): Promise<Listing> {
-    const listing = await this.#query((transaction) =>
-      listEntries(transaction, caller, ino, options),
-    );
-    if (!options.withInodes || !(permissionsOf(caller, listing.directory) & EXECUTE))
-      return listing;
-    // One transaction would load the uncached inodes one after another.
-    const entries = [...listing.entries];
-    const slots = new Semaphore(MAX_CONCURRENT_LOADS);
-    await forEachConcurrently(entries.entries(), slots, async ([position, entry]) => {
-      try {
-        const inode = await this.#query((transaction) => findInode(transaction, entry.ino));
-        entries[position] = { inode, ...entry };
-      } catch (error) {
-        // A damaged inode is listed without attributes, so that its siblings remain accessible.
-        if (!(error instanceof DamageError)) throw error;
-      }
-    });
-    return { ...listing, entries };
-  }
-
-  read(caller: Caller, ino: number, range: ByteRange): Promise<ReadResult> {
-    return this.#track(() => this.#data.read(caller, ino, range));
+  override read(caller: Caller, ino: number, range: ByteRange): Promise<ReadResult> {
+    return this.#data.withReadLock(ino, () => super.read(caller, ino, range));
   }
 
   write(caller: Caller, ino: number, offset: number, data: Uint8Array): Promise<Outcome> {
     return this.#once(caller, () => this.#data.write(caller, ino, offset, data));
-  }
-
-  /** Finds the next data or hole. Returns undefined where lseek(2) fails with ENXIO. */
-  seek(
-    caller: Caller,
-    ino: number,
-    offset: number,
-    target: SeekTarget,
-  ): Promise<SeekResult | undefined> {
-    return this.#track(() => this.#data.seek(caller, ino, offset, target));
   }
 
   /** Punches a hole, without changing the size. The range may extend beyond the end of the file. */
@@ -190,6 +144,12 @@ export class FileSystem {
     const { size } = changes;
     if (size === undefined) return this.#modifyOnce(caller, body);
     return this.#once(caller, () => this.#data.resize(caller, ino, size, body));
+  }
+
+  async changeXattr(caller: Caller, ino: number, change: XattrChange): Promise<Outcome> {
+    // This failure is not journaled, because older builds cannot decode its code.
+    if (!this.hasSnapshotFeature) throw new FileError("NOTSUPP");
+    return await this.#modifyOnce(caller, (context) => changeXattr(context, ino, change));
   }
 
   /** Whether a call with this ID would get a saved reply instead of being executed. */
@@ -233,16 +193,17 @@ export class FileSystem {
   /** Finishes the running calls. If this resolves, no write can still change a file. */
   async close(): Promise<void> {
     this.#isClosing = true;
-    await this.#allocator.stop();
+    await Promise.all([this.#allocator.stop(), this.snapshots.stop()]);
     while (this.#runningCount > 0) await this.#drained.wait();
-    await this.#store.close().finally(() => this.#data.dropPrefetched());
+    await this.#store.close().finally(() => this.#objects.dropPrefetched());
   }
 
   /** Stops without waiting. Also call this after `onFailure`. */
   abort(reason: unknown): void {
     void this.#allocator.stop();
+    void this.snapshots.stop();
     this.#store.stop(reason);
-    this.#data.dropPrefetched();
+    this.#objects.dropPrefetched();
   }
 
   /** Resizing an existing file needs its lock, and therefore a second transaction. */
@@ -268,10 +229,6 @@ export class FileSystem {
     }
   }
 
-  #query<T>(body: (transaction: MetadataTransaction) => T): Promise<T> {
-    return this.#track(() => this.#store.transact(body));
-  }
-
   readonly #modify = <T>(caller: Caller, body: (context: CallContext) => T): Promise<T> =>
     this.#store.transact((transaction) => {
       const result = body({
@@ -280,8 +237,12 @@ export class FileSystem {
         nowNs: this.#nextTimeNs(),
         limits: this.#options,
       });
-      if (transaction.counters.usedBytes < this.usage.usedBytes)
-        transaction.onCommit = () => this.#allocator.scheduleCollection();
+      const { changes, onCommit } = transaction;
+      if (changes.some(({ table }) => table === GARBAGE_TABLE || table === TRIM_TABLE))
+        transaction.onCommit = () => {
+          onCommit?.();
+          this.#allocator.scheduleCollection();
+        };
       return result;
     });
 
@@ -293,10 +254,10 @@ export class FileSystem {
 
   /** Executes a call unless it is a retransmission of a running or finished one (invariant F3). */
   async #once({ callId }: Caller, execute: () => Promise<Outcome>): Promise<Outcome> {
-    if (callId === undefined) return await this.#track(execute);
+    if (callId === undefined) return await this.track(execute);
     const original = this.#runningCalls.get(callId);
     if (original !== undefined) return await original;
-    const running = this.#track(() => this.#replayOrExecute(callId, execute));
+    const running = this.track(() => this.#replayOrExecute(callId, execute));
     this.#runningCalls.set(callId, running);
     try {
       return await running;
@@ -326,7 +287,7 @@ export class FileSystem {
     await this.#store.transact(({ replies }) => replies.push(reply));
   }
 
-  async #track<T>(execute: () => Promise<T>, callCount = 1): Promise<T> {
+  protected async track<T>(execute: () => Promise<T>, callCount = 1): Promise<T> {
     if (this.#isClosing) throw new ClusterError("INTERRUPTED", "the file system is closing");
     this.#runningCount += 1;
     this.#recentCount += callCount;

@@ -7,6 +7,7 @@ import {
   MARKER,
   ORPHAN_TABLE,
   TRIM_TABLE,
+  xattrTable,
 } from "../store/schema.ts";
 import type { MetadataTransaction } from "../store/transaction.ts";
 import { releaseExtents } from "./extents.ts";
@@ -17,6 +18,7 @@ import {
   type FileSystemOptions,
   type InodeChange,
   MAX_FILE_SIZE,
+  MAX_XATTRS,
   type Outcome,
 } from "./types.ts";
 
@@ -25,7 +27,10 @@ export interface CallContext {
   readonly transaction: MetadataTransaction;
   readonly caller: Caller;
   readonly nowNs: bigint;
-  readonly limits: Pick<FileSystemOptions, "quota" | "isFull" | "isRetained" | "inodeGeneration">;
+  readonly limits: Pick<
+    FileSystemOptions,
+    "quota" | "isFull" | "isRetained" | "inodeGeneration" | "hasSnapshotFeature"
+  >;
 }
 
 /** Journals the reply to a call together with its changes (invariant F3). */
@@ -82,6 +87,9 @@ export function buildInode(ino: number, fields: InodeFields, nowNs: bigint): Ino
     hasLostExtents: undefined,
     change: undefined,
     generation,
+    stamp: undefined,
+    xattrBytes: undefined,
+    lastEntry: undefined,
   };
 }
 
@@ -131,10 +139,14 @@ export function deleteOrphan(transaction: MetadataTransaction, ino: number): boo
 }
 
 function deleteInode(transaction: MetadataTransaction, inode: Inode): void {
-  const { ino, usedBytes } = inode;
+  const { ino, usedBytes, xattrBytes } = inode;
   transaction.delete(inodeTable(ino), ino);
   transaction.counters.inodeCount -= 1;
   if (usedBytes > 0) trim(transaction, { ...inode, size: 0 });
+  if (xattrBytes === undefined) return;
+  transaction.counters.usedBytes -= xattrBytes;
+  for (const { key } of transaction.scan(xattrTable(ino), { limit: MAX_XATTRS }))
+    transaction.delete(xattrTable(ino), key);
 }
 
 /** A change of the size requires the file's exclusive lock, and must not expose truncated extents. */

@@ -55,7 +55,8 @@ export function create(context: CallContext, location: Location, newFile: NewFil
   const resolved = resolveAttributes(caller, inode, requested, nowNs);
   if (type === "directory") resolved.mode |= inherited;
   const size = type === "file" ? (attributes.size ?? 0) : inode.size;
-  const file = updateInode(context, inode, { size, ...resolved });
+  const lastEntry = locateEntry(context, slot);
+  const file = updateInode(context, inode, { size, lastEntry, ...resolved });
   return { value: inode.ino, file, directory: setEntry(context, slot, inode) };
 }
 
@@ -69,7 +70,8 @@ export function link(context: CallContext, ino: number, location: Location): Out
   if (inode.nlink === 0) throw new FileError("NOENT");
   if (inode.nlink >= MAX_LINKS) throw new FileError("MLINK");
   checkSpace(context);
-  const file = updateInode(context, inode, { nlink: inode.nlink + 1 });
+  const lastEntry = locateEntry(context, slot);
+  const file = updateInode(context, inode, { nlink: inode.nlink + 1, lastEntry });
   return { value: 0, file, directory: setEntry(context, slot, inode) };
 }
 
@@ -100,7 +102,8 @@ export function rename(context: CallContext, from: Location, to: Location): Outc
     checkRemovedType(replaced, isDirectory);
     unlinkInode(context, replaced);
   }
-  updateInode(context, inode, isDirectory ? { parent: to.directory } : {});
+  const parent = isDirectory ? to.directory : undefined;
+  updateInode(context, inode, { parent, lastEntry: locateEntry(context, target) });
   const directory = setEntry(context, source, undefined);
   const targetDirectory = setEntry(context, target, inode);
   return { value: 0, directory: isMove ? directory : targetDirectory, targetDirectory };
@@ -121,6 +124,11 @@ function setEntry(context: CallContext, slot: Slot, inode: Inode | undefined): I
   else transaction.put(entryTable(directory.ino), key, { name, ino: inode.ino });
   const { after } = updateInode(context, directory, { size, nlink, mtimeNs: nowNs });
   return { before: slot.directory, after };
+}
+
+function locateEntry({ limits }: CallContext, { directory, key }: Slot): Inode["lastEntry"] {
+  if (key === undefined || !limits.hasSnapshotFeature()) return undefined;
+  return { directory: directory.ino, key };
 }
 
 /** Returns the inode of a stored entry, which excludes "." and "..". */

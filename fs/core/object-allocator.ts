@@ -9,7 +9,6 @@ import { sleep } from "../../cluster/base/clock.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
 import type { ScheduledJob } from "../../cluster/jobs/job-runner.ts";
-import { FileError } from "../store/errors.ts";
 import type { MetadataStore } from "../store/metadata-store.ts";
 import { checkResult, succeedsWithin } from "../store/objects.ts";
 import {
@@ -224,10 +223,7 @@ export class ObjectAllocator {
       const range = { from, until, limit: BATCH_SIZE };
       const items = await this.#store.transact((transaction) => transaction.scan(table, range));
       const keys = items.map(({ key }) => key);
-      // A reverted shard can list objects as reserved that files now use (invariant C15).
-      // The store has its own client, which can learn of the loss before the job runner does.
-      if (keys.length > 0 && this.#options.mayHaveReverted?.())
-        throw new FileError("IO", "a PG of the metadata pool was declared lost; run kelp check");
+      if (keys.length > 0) this.#store.throwIfReverted();
       if (keys.length > 0) yield keys;
       if (keys.length < BATCH_SIZE) return;
       from = Math.max(...keys) + 1;

@@ -46,6 +46,12 @@ export function checkRemoval(caller: Caller, directory: Inode, inode: Inode): vo
     throw new FileError("PERM");
 }
 
+export function checkXattrChange(caller: Caller, inode: Inode): void {
+  const isProtected = inode.mode & STICKY && !isOwner(caller, inode);
+  if (inode.type === "directory" ? isProtected : inode.type !== "file") throw new FileError("PERM");
+  checkPermission(caller, inode, WRITE);
+}
+
 /** Returns the mode after the caller has changed the file's data. */
 export function modeAfterWrite(caller: Caller, { mode }: Inode): number {
   return caller.uid === 0 ? mode : dropPrivileges(mode);

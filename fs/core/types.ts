@@ -11,6 +11,10 @@ export const MAX_FILE_SIZE = 2 ** 50;
 export const MAX_LINKS = 65_000;
 /** A directory is stored in one object, which recovery copies as a whole. */
 export const MAX_DIRECTORY_ENTRIES = 1_000_000;
+export const MAX_XATTR_SIZE = 64 << 10;
+/** The limits on the number and total size of one inode's extended attributes. */
+export const MAX_XATTRS = 128;
+export const MAX_XATTR_BYTES = 128 << 10;
 
 /** A limit of 0 means none. */
 export interface Quota {
@@ -30,6 +34,8 @@ export interface FileSystemOptions extends StoreOptions {
   readonly isRetained: (ino: number) => boolean;
   /** Returns the generation of new inodes (invariant F15). */
   readonly inodeGeneration: () => number | undefined;
+  /** Whether the cluster has the feature "fs-snapshots", which also covers extended attributes. */
+  readonly hasSnapshotFeature: () => boolean;
   readonly readAhead: ReadAheadBudget;
 }
 
@@ -58,6 +64,14 @@ export interface AttributeChanges {
   readonly size?: number | undefined;
   readonly atimeNs?: bigint | "now" | undefined;
   readonly mtimeNs?: bigint | "now" | undefined;
+}
+
+export interface XattrChange {
+  readonly name: ByteString;
+  /** Undefined removes the attribute. */
+  readonly value: ByteString | undefined;
+  /** True only replaces an attribute, and false only creates one. */
+  readonly mustExist?: boolean | undefined;
 }
 
 export interface NewFile extends Pick<Inode, "type" | "target" | "device" | "verifier"> {

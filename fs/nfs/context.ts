@@ -67,8 +67,9 @@ export function createHandler<Args extends { readonly handle: Uint8Array }, Resu
 
 /** Rethrows any error but a FileError, because the outcome of the call is unknown. */
 export function toFailure(error: unknown): Failure {
-  if (error instanceof FileError) return { status: error.code };
-  throw error;
+  if (!(error instanceof FileError)) throw error;
+  const { code } = error;
+  return { status: code === "NOXATTR" || code === "XATTR2BIG" ? "NOTSUPP" : code };
 }
 
 export function attributesOf({ signer }: Context, inode: Inode): Attributes {

@@ -53,6 +53,8 @@ export const status = enumeration({
   NOT_ONLY_OP: 10_081,
   WRONG_TYPE: 10_083,
   UNION_NOTSUPP: 10_090,
+  NOXATTR: 10_095,
+  XATTR2BIG: 10_096,
 });
 export type Status = TypeOf<typeof status>;
 export type ErrorStatus = Exclude<Status, "OK">;

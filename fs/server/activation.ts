@@ -177,6 +177,7 @@ export class Activation {
       root,
       quota: () => record().settings,
       inodeGeneration: environment.inodeGeneration,
+      hasSnapshotFeature: environment.hasSnapshotFeature,
       isFull: () => isPoolFull(metadataPool),
       isRetained: (ino) =>
         !isExportedBy(group, record()) || tenure.state?.isRetained(id, ino) !== false,

@@ -1,4 +1,4 @@
-/** The NFSv3 names of the errors. The journal stores an index, so add new codes only at the end. */
+/** The NFS names of the errors. The journal stores an index, so add new codes only at the end. */
 export const FILE_ERROR_CODES = [
   "PERM",
   "NOENT",
@@ -16,6 +16,9 @@ export const FILE_ERROR_CODES = [
   "DQUOT",
   "STALE",
   "NOT_SYNC",
+  "NOTSUPP",
+  "NOXATTR",
+  "XATTR2BIG",
 ] as const;
 export type FileErrorCode = (typeof FILE_ERROR_CODES)[number];
 

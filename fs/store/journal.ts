@@ -24,13 +24,14 @@ import {
   tryDecode,
   u53,
 } from "../../cluster/wire/codec.ts";
-import { versioned } from "../../cluster/wire/versioned.ts";
+import { extended, versioned } from "../../cluster/wire/versioned.ts";
 import { readAttributes, readRange, type StoreClient } from "./objects.ts";
 import { type Reply, type ReplyGroup, replyCodec } from "./reply-cache.ts";
 import {
   type Counters,
   codecOf,
   counters,
+  countersWithSnapshots,
   decodeKey,
   END_KEY,
   encodeKey,
@@ -85,7 +86,11 @@ const journalRecord = versioned(
 );
 export type JournalRecord = TypeOf<typeof journalRecord>;
 
-const headAttribute = versioned(1, record({ sequence: u53, counters }));
+const headAttribute = extended<Pick<JournalHead, "sequence" | "counters">>(
+  versioned(1, record({ sequence: u53, counters })),
+  record({ sequence: u53, counters: countersWithSnapshots }),
+  (head) => head.counters.snapshotRevision !== undefined,
+);
 
 export interface JournalHead {
   /** The sequence number of the last record. The first record has number 1. */
@@ -239,13 +244,14 @@ export class Journal {
   }
 
   append(transaction: JournalRecord, counters: Counters): void {
+    const bytes = measureRecord(transaction);
+    if ((this.#openBatch?.bytes ?? 0) + bytes > MAX_BATCH_BYTES) this.closeBatch();
     this.#openBatch ??= this.#addBatch(counters);
     const batch = this.#openBatch;
     batch.changes.push(...transaction.changes);
     batch.replies.push(...transaction.replies);
     batch.counters = counters;
-    batch.bytes += measureRecord(transaction);
-    if (batch.bytes >= MAX_BATCH_BYTES) this.closeBatch();
+    batch.bytes += bytes;
   }
 
   /** Makes the next transaction start a new record. */
@@ -356,15 +362,17 @@ export async function commitRepair(
   ]);
 }
 
-function* splitChanges(changes: Iterable<ItemChange>): Generator<ItemChange[]> {
+/** Yields at least one batch. Each fits into a record or an operation. */
+export function* splitChanges(changes: Iterable<ItemChange>): Generator<ItemChange[]> {
   const batch: ItemChange[] = [];
   let bytes = 0;
   for (const change of changes) {
+    if (bytes >= MAX_BATCH_BYTES) {
+      yield batch.splice(0);
+      bytes = 0;
+    }
     batch.push(change);
     bytes += measureItem(change.item);
-    if (bytes < MAX_BATCH_BYTES) continue;
-    yield batch.splice(0);
-    bytes = 0;
   }
   yield batch;
 }

@@ -10,6 +10,7 @@
 import type { Clock, Timer } from "../../cluster/base/clock.ts";
 import { ClusterError, PgUnavailableError } from "../../cluster/base/error.ts";
 import type { Log } from "../../cluster/base/log.ts";
+import { isOperationError } from "../../cluster/base/operation-error.ts";
 import { Waiters } from "../../cluster/base/waiters.ts";
 import { FileError } from "./errors.ts";
 import {
@@ -25,12 +26,14 @@ import {
   readShardList,
 } from "./journal.ts";
 import { isStall, type StoreClient } from "./objects.ts";
-import { findKeyPosition, type Page, type PageCache, PageIndex, setItem } from "./page-cache.ts";
+import { type Page, type PageCache, PageIndex, setItem } from "./page-cache.ts";
+import { PageLoader } from "./page-loader.ts";
 import { type Reply, ReplyCache, type ReplyGroup } from "./reply-cache.ts";
 import { type ByteString, type Counters, type Layout, shardOf, type Table } from "./schema.ts";
-import { type DirtyItems, Shards } from "./shards.ts";
+import { type DirtyItems, markDirty, Shards } from "./shards.ts";
 import type { StoreBudget } from "./store-budget.ts";
 import { CacheMiss, MetadataTransaction } from "./transaction.ts";
+import { preserveVersions } from "./versions.ts";
 import { WriteFence } from "./write-fence.ts";
 
 /** A checkpoint starts when this much has been journaled, or CHECKPOINT_DELAY_MS after a change. */
@@ -60,6 +63,8 @@ export interface StoreOptions {
   readonly onDamage: (message: string) => void;
 }
 
+const isFinalResult = (error: unknown) => error instanceof FileError || isOperationError(error);
+
 export class MetadataStore {
   /** The client for shards and data. It fails fast, because waiting calls would hold memory. */
   readonly client: StoreClient;
@@ -72,7 +77,7 @@ export class MetadataStore {
   readonly #options: StoreOptions;
   readonly #journal: Journal;
   readonly #pages: PageIndex;
-  readonly #loads = new Map<string, Promise<void>>();
+  readonly #loader: PageLoader;
   #counters: Counters;
   /** The changes since the latest checkpoint started. */
   #dirty: DirtyItems = new Map();
@@ -105,6 +110,7 @@ export class MetadataStore {
     this.#options = options;
     this.#counters = head.counters;
     this.#pages = new PageIndex(options.cache);
+    this.#loader = new PageLoader(this.#pages, (...range) => this.#load(...range));
     this.client = {
       operate: (address, steps, options) =>
         this.#operate(address, steps, { failFast: true, ...options }),
@@ -137,10 +143,11 @@ export class MetadataStore {
         let result: T;
         try {
           result = body(transaction);
+          preserveVersions(transaction);
         } catch (error) {
-          if (error instanceof FileError) await this.#confirm(transaction.readSequence);
+          if (isFinalResult(error)) await this.#confirm(transaction.readSequence);
           if (!(error instanceof CacheMiss)) throw error;
-          pinned.push(await this.#loadAndPin(error));
+          pinned.push(await this.#loader.loadAndPin(error));
           this.#options.cache.evict();
           continue;
         }
@@ -157,6 +164,15 @@ export class MetadataStore {
       for (const page of pinned) page.pinCount -= 1;
       this.#options.cache.evict();
     }
+  }
+
+  /**
+   * Call this before deleting data, because a reverted shard can list objects as unused that files
+   * now use (invariant C15). The store's client can learn of the loss before the job runner does.
+   */
+  throwIfReverted(): void {
+    if (this.#options.mayHaveReverted?.())
+      throw new FileError("IO", "a PG of the metadata pool was declared lost; run kelp check");
   }
 
   /** Runs a last checkpoint and stops. Rejects if a timed-out write may still execute. */
@@ -273,36 +289,12 @@ export class MetadataStore {
   #apply(record: JournalRecord): void {
     for (const change of record.changes) {
       const { table, key, item } = change;
-      this.#markDirty(change);
+      markDirty(this.#dirty, change);
       this.#pages.update(table, key, item, this.#journal.lastSequence);
     }
     this.#replies.add(record.replies);
     this.#unflushedBytes += measureRecord(record);
     this.#reportUsage();
-  }
-
-  #markDirty(change: ItemChange): void {
-    const { table, key } = change;
-    this.#dirty.set(table, (this.#dirty.get(table) ?? new Map()).set(key, change));
-  }
-
-  async #loadAndPin({ table, key, pageStart }: CacheMiss): Promise<Page> {
-    // The start only advances, in case the pages before the key are evicted as they arrive.
-    for (let from = pageStart; ; ) {
-      const page = this.#pages.find(table, key);
-      if (page !== undefined) {
-        page.pinCount += 1;
-        return page;
-      }
-      const gap = this.#pages.findGap(table, key);
-      from = Math.max(from, gap.from);
-      const id = `${table}.${from}`;
-      if (!this.#loads.has(id)) {
-        const forget = () => this.#loads.delete(id);
-        this.#loads.set(id, this.#load(table, from, gap.until).finally(forget));
-      }
-      await this.#loads.get(id);
-    }
   }
 
   async #load(table: Table, from: number, until: number): Promise<void> {
@@ -311,10 +303,7 @@ export class MetadataStore {
     this.#throwIfStopped();
     // The read may have missed changes that a checkpoint has since dropped from memory.
     if (checkpointCount !== this.#checkpointCount) return;
-    if (this.#pages.find(table, from) !== undefined) return;
-    page.until = Math.min(page.until, this.#pages.findGap(table, from).until);
-    page.keys.length = findKeyPosition(page.keys, page.until);
-    page.items.length = page.keys.length;
+    if (!this.#pages.fitIntoGap(table, page)) return;
     for (const dirty of [this.#flushing, this.#dirty]) {
       for (const { key, item } of dirty?.get(table)?.values() ?? []) {
         if (key < from || key >= page.until) continue;
@@ -374,7 +363,7 @@ export class MetadataStore {
     for (const change of changes) {
       if (this.#dirty.get(change.table)?.has(change.key)) continue;
       this.#journal.append({ changes: [change], replies: [] }, this.#counters);
-      this.#markDirty(change);
+      markDirty(this.#dirty, change);
     }
     await this.#journal.untilSettled(this.#journal.lastSequence);
   }

@@ -81,6 +81,15 @@ export class PageIndex {
     return { from: pages[position - 1]?.until ?? 0, until: pages[position]?.from ?? END_KEY };
   }
 
+  /** Cuts a page off where the next cached one starts. Returns false if its own start is cached. */
+  fitIntoGap(table: Table, page: PageContents): boolean {
+    if (this.find(table, page.from) !== undefined) return false;
+    page.until = Math.min(page.until, this.findGap(table, page.from).until);
+    page.keys.length = findKeyPosition(page.keys, page.until);
+    page.items.length = page.keys.length;
+    return true;
+  }
+
   /** The page must lie within a gap. */
   add(table: Table, { from, until, keys, items, sequence }: PageContents): void {
     const page = {

@@ -10,12 +10,14 @@
  */
 
 import type { ObjectAddress } from "../../client/cluster-client.ts";
+import { assertDefined } from "../../cluster/base/assert.ts";
 import { readU53BE, transientBytes, writeU53BE } from "../../cluster/base/bytes.ts";
 import type { Brand, PoolId } from "../../cluster/base/ids.ts";
 import {
   bool,
   type Codec,
   i64,
+  list,
   oneOf,
   optional,
   record,
@@ -31,6 +33,8 @@ export const ROOT_INO = 1;
 export const OBJECT_SIZE = 1 << 20;
 export const INODES_PER_SHARD = 4_096;
 export const INODES_PER_TABLE = 64;
+/** Includes the snapshots that are being deleted. This bounds the old versions of an item. */
+export const MAX_SNAPSHOTS = 256;
 /** Exceeds every key of a table. */
 export const END_KEY = Number.MAX_SAFE_INTEGER;
 
@@ -55,6 +59,12 @@ export const byteString: Codec<ByteString> = {
   },
   minSize: 4,
 };
+
+/** Orders the creation of an item relative to the snapshots (see versions.ts). */
+const stampField = { stamp: optional(u53) };
+export interface StampedItem {
+  readonly stamp?: number | undefined;
+}
 
 const inodeFields = {
   ino: u53,
@@ -95,16 +105,98 @@ export const inodeCodec = extendedRecord(
     /** Tells apart the files that get one number before and after a rollback (invariant F15). */
     generation: optional(u32),
   },
+  {
+    ...stampField,
+    /** The total size of the extended attributes, as `measureXattr` counts it. */
+    xattrBytes: optional(u32),
+    /** The entry that last gave the inode a name. Only a hint, because it may have been removed. */
+    lastEntry: optional(record({ directory: u53, key: u53 })),
+  },
 );
 export type Inode = TypeOf<typeof inodeCodec>;
 export type InodeId = Pick<Inode, "ino" | "generation">;
 
-const directoryEntry = versioned(1, record({ name: byteString, ino: u53 }));
+const directoryEntry = extendedRecord({ name: byteString, ino: u53 }, stampField);
 export type DirectoryEntry = TypeOf<typeof directoryEntry>;
 
 /** Only the first `length` bytes of the data object are valid. The rest reads as zeros. */
-const extent = versioned(1, record({ object: u53, length: u32 }));
+const extent = extendedRecord({ object: u53, length: u32 }, stampField);
 export type Extent = TypeOf<typeof extent>;
+
+const xattr = versioned(1, record({ name: byteString, value: byteString, ...stampField }));
+export type Xattr = TypeOf<typeof xattr>;
+export const measureXattr = ({ name, value }: Xattr) => name.length + value.length;
+
+/** An item that was replaced or removed at the stamp `end`. */
+export interface Version<Item extends object = StampedItem> {
+  readonly item: Item;
+  readonly end: number;
+}
+
+/** The old versions of one item, oldest first. */
+export interface Versions<Item extends object = StampedItem> {
+  readonly versions: readonly Version<Item>[];
+}
+
+const versionsOf = <Item extends object>(item: Codec<Item>) =>
+  record({
+    versions: list(record({ item, end: u53 }), { max: MAX_SNAPSHOTS }),
+  }) as unknown as Codec<Versions<Item>>;
+
+const entryVersions = versioned(1, versionsOf(directoryEntry));
+const extentVersions = versioned(1, versionsOf(extent));
+const xattrVersions = versioned(1, versionsOf(xattr));
+const storedInodeVersions = versioned(1, versionsOf(inodeCodec));
+/** The target of a symbolic link can be large and never changes, so only the first version has it. */
+const inodeVersions: Codec<Versions<Inode>> = {
+  encode: (out, value) => storedInodeVersions.encode(out, withLaterTargets(value, undefined)),
+  decode(input) {
+    const value = storedInodeVersions.decode(input);
+    return withLaterTargets(value, value.versions[0]?.item.target);
+  },
+};
+
+function withLaterTargets({ versions }: Versions<Inode>, target: ByteString | undefined) {
+  const update = (version: Version<Inode>, position: number) =>
+    position > 0 && version.item.type === "symlink"
+      ? { ...version, item: { ...version.item, target } }
+      : version;
+  return { versions: versions.map(update) };
+}
+
+/** The creation of an item, or the end of a version. */
+export interface Change {
+  readonly table: Table;
+  readonly key: number;
+  /** The stamp of the version that has ended, or 0 if it has none. Undefined for a creation. */
+  readonly endedStamp?: number | undefined;
+}
+const stampedChange: Codec<Change> = versioned(
+  1,
+  record({ table: u53 as Codec<Table>, key: u53, endedStamp: optional(u53) }),
+);
+
+/** The shard has changed since each snapshot before this stamp, and since no later one. */
+const changedShard = versioned(1, record({ stamp: u53 }));
+
+const snapshot = record({
+  /** A stamp. */
+  id: u53,
+  name: byteString,
+  createdMs: u53,
+  /** The file system's counters when the snapshot was taken. */
+  nextIno: u53,
+  inodeCount: u53,
+  usedBytes: u53,
+  isDeleting: bool,
+});
+export type Snapshot = TypeOf<typeof snapshot>;
+
+const snapshotList = versioned(
+  1,
+  record({ revision: u53, snapshots: list(snapshot, { max: MAX_SNAPSHOTS }) }),
+);
+export type SnapshotList = TypeOf<typeof snapshotList>;
 
 const marker = versioned(1, record({}));
 /** An item of a table that is only a set of keys. */
@@ -119,11 +211,27 @@ const ITEM_CODECS = {
   garbage: marker,
   trims: marker,
   orphans: marker,
+  xattrs: xattr,
+  inodeVersions,
+  entryVersions,
+  extentVersions,
+  xattrVersions,
+  changes: stampedChange,
+  changedShards: changedShard,
+  snapshots: snapshotList,
 };
 export type TableKind = keyof typeof ITEM_CODECS;
 const KINDS = Object.keys(ITEM_CODECS) as TableKind[];
 const CODECS = Object.values(ITEM_CODECS);
 const MAX_KINDS = 16;
+/** The kinds that snapshots contain, and the kinds that hold their old versions. */
+export const VERSION_KINDS: ReadonlyMap<TableKind | undefined, TableKind> = new Map([
+  ["inodes", "inodeVersions"],
+  ["entries", "entryVersions"],
+  ["extents", "extentVersions"],
+  ["xattrs", "xattrVersions"],
+]);
+const OLD_KINDS = new Set<TableKind | undefined>(VERSION_KINDS.values());
 
 /** A table's ID, which combines its kind with the number of the inode that owns it. */
 export type Table<Item extends object = object> = Brand<number, "Table"> & { readonly item?: Item };
@@ -146,16 +254,38 @@ export const GARBAGE_TABLE = tableOf("garbage", 0);
 export const TRIM_TABLE = tableOf("trims", 0);
 /** The files that have no link, but may still be open (invariant F12). */
 export const ORPHAN_TABLE = tableOf("orphans", 0);
+/** Returns the table of an inode's extended attributes, in the order in which they were set. */
+export const xattrTable = (ino: number) => tableOf("xattrs", ino);
+/** Returns the table of a shard's changes since the oldest snapshot, by stamp. */
+export const changeTable = (shard: number) => tableOf("changes", shard * INODES_PER_SHARD);
+/** The shards that have a change table. */
+export const CHANGED_SHARD_TABLE = tableOf("changedShards", 0);
+/** Holds the list of snapshots at key 0. */
+export const SNAPSHOT_TABLE = tableOf("snapshots", 0);
+
+/** Returns the table with the old versions of a table's items. It has the same keys and shard. */
+export function versionTable<Item extends object>(table: Table<Item>) {
+  const kind = assertDefined(VERSION_KINDS.get(kindOf(table)), "the kind of a version table");
+  return tableOf(kind, ownerOf(table)) as Table as Table<Versions<Item>>;
+}
 
 export const kindOf = (table: Table) => KINDS[table % MAX_KINDS];
 export const ownerOf = (table: Table) => Math.floor(table / MAX_KINDS);
 export const shardOf = (table: Table) => Math.floor(ownerOf(table) / INODES_PER_SHARD);
 export const codecOf = (table: Table) => CODECS[table % MAX_KINDS] as Codec<object>;
+export const isVersioned = (table: Table) => VERSION_KINDS.has(kindOf(table));
+export const isVersionTable = (table: Table) => OLD_KINDS.has(kindOf(table));
+/** Returns the inode to which an item of a versioned table belongs. */
+export const inoOf = (table: Table, key: number) =>
+  kindOf(table) === "inodes" ? key : ownerOf(table);
 
 /** Estimates the memory that an item takes, which also exceeds its encoded size. */
-export function measureItem(item: Partial<Inode & DirectoryEntry> | undefined): number {
-  if (item?.type !== undefined) return 240 + (item.target?.length ?? 0);
-  return 88 + (item?.name?.length ?? 0);
+export function measureItem(item: Partial<Inode & Xattr & Versions & SnapshotList> = {}): number {
+  if (item.type !== undefined) return (item.lastEntry ? 320 : 240) + (item.target?.length ?? 0);
+  let bytes = 88 + (item.name?.length ?? 0) + (item.value?.length ?? 0);
+  for (const version of item.versions ?? []) bytes += 48 + measureItem(version.item);
+  for (const { name } of item.snapshots ?? []) bytes += 128 + name.length;
+  return bytes;
 }
 
 /** Returns an omap key that sorts by `prefix` and then by `key`. */
@@ -170,8 +300,16 @@ export function decodeKey(bytes: Uint8Array): { prefix: number; key: number } {
   return { prefix: readU53BE(bytes, 0), key: readU53BE(bytes, 8) };
 }
 
-export const counters = record({ nextIno: u53, nextObject: u53, inodeCount: u53, usedBytes: u53 });
-export type Counters = TypeOf<typeof counters>;
+const counterFields = { nextIno: u53, nextObject: u53, inodeCount: u53, usedBytes: u53 };
+export const counters = record(counterFields);
+export const countersWithSnapshots = record({
+  ...counterFields,
+  /** The revision of the list of snapshots. Undefined if there are none. */
+  snapshotRevision: optional(u53),
+  /** The data that only snapshots use. It is not part of `usedBytes`. */
+  snapshotBytes: optional(u53),
+});
+export type Counters = TypeOf<typeof countersWithSnapshots>;
 export const INITIAL_COUNTERS: Counters = {
   nextIno: ROOT_INO,
   nextObject: 0,

@@ -9,7 +9,7 @@ import { Semaphore } from "../../cluster/base/waiters.ts";
 import type { OmapEntry } from "../../cluster/message/osd-op.ts";
 import { encode, tryDecode } from "../../cluster/wire/codec.ts";
 import { DamageError } from "./errors.ts";
-import type { ItemChange, ShardListChanges } from "./journal.ts";
+import { type ItemChange, type ShardListChanges, splitChanges } from "./journal.ts";
 import { checkResult, readRange, type StoreClient, succeedsWithin } from "./objects.ts";
 import type { PageContents } from "./page-cache.ts";
 import {
@@ -17,6 +17,7 @@ import {
   decodeKey,
   encodeKey,
   inodeTable,
+  isVersionTable,
   type Layout,
   shardAddress,
   shardOf,
@@ -24,15 +25,18 @@ import {
 } from "./schema.ts";
 import type { WriteFence } from "./write-fence.ts";
 
-const ITEMS_PER_READ = 256;
-/** Small enough for one operation even if every item is a symbolic link of maximum length. */
-const ITEMS_PER_WRITE = 512;
+export const ITEMS_PER_READ = 256;
 const MAX_CONCURRENT_WRITES = 8;
 /** A checkpoint continues without a shard that takes longer than this. */
 const MAX_WAIT_MS = 2_000;
 
 /** The latest change of each item, by table and key. */
 export type DirtyItems = Map<Table, Map<number, ItemChange>>;
+
+export function markDirty(dirty: DirtyItems, change: ItemChange): void {
+  const { table, key } = change;
+  dirty.set(table, (dirty.get(table) ?? new Map()).set(key, change));
+}
 
 export interface ShardOptions {
   readonly client: StoreClient;
@@ -63,25 +67,12 @@ export class Shards {
   /** Reads the items of a range. The result covers only its beginning if there are many. */
   async readPage(table: Table, from: number, until: number): Promise<PageContents> {
     const shard = shardOf(table);
-    const address = shardAddress(this.#options.layout, shard);
+    const { client, layout } = this.#options;
     const hasExisted = this.#existing.has(shard);
-    const stored = await readRange(this.#options.client, address, {
-      from: encodeKey(table, from),
-      until: encodeKey(table, until),
-      limit: ITEMS_PER_READ,
-    });
-    if (stored === undefined) {
-      if (hasExisted && this.#existing.has(shard)) throw missingShard(shard);
-      return { from, until, keys: [], items: [], sequence: 0 };
-    }
-    const keys = stored.entries.map(({ key }) => decodeKey(key).key);
-    const items = stored.entries.map(({ value }) => {
-      const item = tryDecode(codecOf(table), value);
-      if (item !== undefined) return item;
-      throw new DamageError(`shard ${shard} has a corrupt item`);
-    });
-    const end = stored.isComplete ? until : (keys.at(-1) as number) + 1;
-    return { from, until: end, keys, items, sequence: 0 };
+    const page = await readShardPage(client, layout, table, { from, until });
+    if (page !== undefined) return page;
+    if (hasExisted && this.#existing.has(shard)) throw missingShard(shard);
+    return { from, until, keys: [], items: [], sequence: 0 };
   }
 
   /** Throws if the shard lags because it is missing, since waiting for it would not help. */
@@ -142,8 +133,11 @@ export class Shards {
       this.#existing.add(shard);
       this.#listChanges.set(shard, true);
     }
-    for (let start = 0; start < changes.length; start += ITEMS_PER_WRITE)
-      await this.#writeItems(shard, changes.slice(start, start + ITEMS_PER_WRITE));
+    // A reader in another process must find an old version once its item is gone (invariant F19).
+    const versions = changes.filter(({ table }) => isVersionTable(table));
+    const others = changes.filter(({ table }) => !isVersionTable(table));
+    for (const batch of splitChanges([...versions, ...others]))
+      await this.#writeItems(shard, batch);
     // Only a shard that can get no new inodes stays empty.
     if (shard >= shardOf(inodeTable(nextIno)) || changes.some(({ item }) => item)) return;
     const remaining = await readRange(client, address, { from: EMPTY_BYTES, limit: 1 });
@@ -174,6 +168,30 @@ export class Shards {
   }
 }
 
-function missingShard(shard: number): DamageError {
+/** Returns undefined if the table's shard does not exist. */
+export async function readShardPage(
+  client: StoreClient,
+  layout: Layout,
+  table: Table,
+  { from, until }: Pick<PageContents, "from" | "until">,
+): Promise<PageContents | undefined> {
+  const shard = shardOf(table);
+  const stored = await readRange(client, shardAddress(layout, shard), {
+    from: encodeKey(table, from),
+    until: encodeKey(table, until),
+    limit: ITEMS_PER_READ,
+  });
+  if (stored === undefined) return undefined;
+  const keys = stored.entries.map(({ key }) => decodeKey(key).key);
+  const items = stored.entries.map(({ value }) => {
+    const item = tryDecode(codecOf(table), value);
+    if (item !== undefined) return item;
+    throw new DamageError(`shard ${shard} has a corrupt item`);
+  });
+  const end = stored.isComplete ? until : (keys.at(-1) as number) + 1;
+  return { from, until: end, keys, items, sequence: 0 };
+}
+
+export function missingShard(shard: number): DamageError {
   return new DamageError(`shard ${shard} is missing`);
 }

@@ -33,7 +33,7 @@ export interface ScanOptions {
 export class MetadataTransaction {
   readonly changes: ItemChange[] = [];
   readonly replies: Reply[] = [];
-  readonly counters: { -readonly [Name in keyof Counters]: number };
+  readonly counters: { -readonly [Name in keyof Counters]: Counters[Name] };
   /** The last journal record on which the items that were read may depend. */
   readSequence = 0;
   /** Called when the changes take effect in memory, before they are durable. */
@@ -48,7 +48,11 @@ export class MetadataTransaction {
   /** Sees this transaction's own changes. */
   get<Item extends object>(table: Table<Item>, key: number): Item | undefined {
     const own = this.changes.findLast((change) => change.table === table && change.key === key);
-    if (own !== undefined) return own.item as Item | undefined;
+    return own === undefined ? this.getOriginal(table, key) : (own.item as Item | undefined);
+  }
+
+  /** Does not see this transaction's own changes. */
+  getOriginal<Item extends object>(table: Table<Item>, key: number): Item | undefined {
     const { keys, items } = this.#readPage(table, key, INODES_PER_TABLE);
     const position = findKeyPosition(keys, key);
     return keys[position] === key ? (items[position] as Item) : undefined;

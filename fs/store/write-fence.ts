@@ -13,6 +13,7 @@ import { isClusterError } from "../../cluster/base/error.ts";
 import type { ObjectStep } from "../../cluster/message/osd-op.ts";
 import { decode, encode, u53 } from "../../cluster/wire/codec.ts";
 import { checkResult, readAttributes, type StoreClient } from "./objects.ts";
+import { parseObjectName } from "./schema.ts";
 
 const ATTRIBUTE = "fence";
 /** Beyond this many objects with timed-out writes, the whole client is fenced instead. */
@@ -24,6 +25,8 @@ export class WriteFence {
   readonly #onOverflow: (error: unknown) => void;
   /** The highest counter that a timed-out write expects, by object name. */
   readonly #unsettled = new Map<string, number>();
+  /** The unsettled objects that hold the data of extents. */
+  readonly #unsettledData = new Map<string, ObjectAddress>();
   readonly #counters = new Map<string, number>();
 
   constructor(client: StoreClient, onOverflow: (error: unknown) => void) {
@@ -38,7 +41,7 @@ export class WriteFence {
 
   /** Writes a new object. After a timeout, do not use or delete the object until the next open. */
   create(address: ObjectAddress, steps: readonly ObjectStep[], data: Uint8Array) {
-    return this.#send(address, 0, steps, data);
+    return this.#send(address, undefined, steps, data);
   }
 
   /** The steps must fail if the object is missing, because a deleted object has no counter. */
@@ -64,12 +67,20 @@ export class WriteFence {
       { type: "setAttributes", attributes: new Map([[ATTRIBUTE, encode(u53, counter + 1)]]) },
     ]);
     if (!isFenced(result)) checkResult(result, "NOT_FOUND");
-    if (this.#unsettled.get(address.object) === counter) this.#unsettled.delete(address.object);
+    if (this.#unsettled.get(address.object) !== counter) return;
+    this.#unsettled.delete(address.object);
+    this.#unsettledData.delete(address.object);
   }
 
+  /** Settles the timed-out writes to the data of all extents. */
+  async settleData(): Promise<void> {
+    for (const address of this.#unsettledData.values()) await this.settle(address);
+  }
+
+  /** A creation expects no counter. */
   async #send(
     address: ObjectAddress,
-    counter: number,
+    counter: number | undefined,
     steps: readonly ObjectStep[],
     data: Uint8Array,
   ) {
@@ -78,7 +89,9 @@ export class WriteFence {
     } catch (error) {
       if (!isClusterError(error, "TIMEOUT")) throw error;
       const { object } = address;
-      this.#unsettled.set(object, Math.max(counter, this.#unsettled.get(object) ?? 0));
+      this.#unsettled.set(object, Math.max(counter ?? 0, this.#unsettled.get(object) ?? 0));
+      if (counter !== undefined && parseObjectName(object)?.kind === "data")
+        this.#unsettledData.set(object, address);
       if (this.#unsettled.size > MAX_UNSETTLED_OBJECTS) this.#onOverflow(error);
       throw error;
     }

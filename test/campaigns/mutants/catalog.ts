@@ -21,6 +21,7 @@ import { EXPOSURE_MUTANTS } from "./catalog/exposure.ts";
 import { FEATURE_MUTANTS } from "./catalog/features.ts";
 import { FILE_DATA_MUTANTS } from "./catalog/file-data.ts";
 import { FILE_SYSTEM_MUTANTS } from "./catalog/file-systems.ts";
+import { FS_SNAPSHOT_MUTANTS } from "./catalog/fs-snapshots.ts";
 import { IDENTITY_MUTANTS } from "./catalog/identity.ts";
 import { INPUT_MUTANTS } from "./catalog/input.ts";
 import { ISCSI_MUTANTS } from "./catalog/iscsi.ts";
@@ -114,5 +115,6 @@ export const MUTANTS: readonly Mutant[] = [
   ...PATH_MUTANTS,
   ...FILE_DATA_MUTANTS,
   ...FILE_SYSTEM_MUTANTS,
+  ...FS_SNAPSHOT_MUTANTS,
   ...ZOOKEEPER_MUTANTS,
 ];

@@ -39,6 +39,7 @@ export class MemoryStorage {
       readAhead: new ReadAheadBudget(),
       isRetained: () => false,
       inodeGeneration: () => 7,
+      hasSnapshotFeature: () => true,
       budget: new StoreBudget(),
       root: { uid: 0, gid: 0, mode: 0o777 },
       quota: () => ({ maxBytes: 0, maxFiles: 0 }),

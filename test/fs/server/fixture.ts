@@ -136,6 +136,7 @@ export class ServerFixture extends ClientFixture {
       listPools: () => [INDEX_POOL, DATA_POOL],
       isPoolDeleted: (pool) => this.deletedPools.has(pool),
       inodeGeneration: () => 7,
+      hasSnapshotFeature: () => true,
       isPoolFull: () => this.cluster.objects.isFull,
       readFreeBytes: async () => 1_000,
     };

@@ -190,8 +190,8 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
     name: "admin/collects-reverted-reservations",
     invariant: "C15: file data is not deleted while a metadata PG is lost.",
     file: "fs/core/object-allocator.ts",
-    find: "keys.length > 0 && this",
-    replace: "keys.length < 0 && this",
+    find: "if (keys.length > 0) this.#store.throwIfReverted();",
+    replace: "",
     killedBy: { test: "test/fs/check/repair.slow.test.ts", title: "objects that were reserved" },
   },
   {

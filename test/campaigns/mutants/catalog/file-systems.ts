@@ -223,7 +223,7 @@ export const FILE_SYSTEM_MUTANTS: readonly Mutant[] = [
     name: "file-systems/late-write-executes",
     invariant: "F6: A timed-out write cannot execute after a later one.",
     file: "fs/store/write-fence.ts",
-    find: "await this.settle(address);",
+    find: "      await this.settle(address);",
     replace: "",
     killedBy: stalled("cannot overwrite"),
   },

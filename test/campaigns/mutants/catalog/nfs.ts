@@ -23,8 +23,8 @@ export const NFS_MUTANTS: readonly Mutant[] = [
     name: "nfs/unknown-outcome-answered",
     invariant: "F3: a call that may have been executed gets no error reply.",
     file: "fs/nfs/context.ts",
-    find: "  throw error;",
-    replace: '  return { status: "IO" };',
+    find: "throw error;",
+    replace: 'return { status: "IO" };',
     killedBy: { test: TEST, title: "after an unknown outcome" },
   },
   {
@@ -158,7 +158,7 @@ export const NFS_MUTANTS: readonly Mutant[] = [
   {
     name: "nfs/generation-ignored",
     invariant: "F15: A handle never reaches a later file with the same inode number.",
-    file: "fs/core/file-system.ts",
+    file: "fs/core/file-reader.ts",
     find: "inode.generation !== generation",
     replace: "false",
     killedBy: { test: "test/fs/nfs4/rollback.test.ts", title: "never reaches a later file" },

@@ -1,0 +1,54 @@
+/** Compares two snapshots by reading the change tables. */
+import {
+  CHANGED_SHARD_TABLE,
+  changeTable,
+  inoOf,
+  type Snapshot,
+  type StampedItem,
+  type Table,
+} from "../store/schema.ts";
+import { type SnapshotSource, scanTable } from "./snapshot-source.ts";
+import type { SnapshotView } from "./snapshot-view.ts";
+
+/** An inode, directory entry, extent or extended attribute. */
+export interface ChangedItem {
+  readonly table: Table;
+  readonly key: number;
+  readonly before: StampedItem | undefined;
+  readonly after: StampedItem | undefined;
+}
+
+export async function* listChangedShards(source: SnapshotSource, since: Snapshot) {
+  for await (const [shard, { stamp }] of scanTable(source, CHANGED_SHARD_TABLE))
+    if (stamp > since.id) yield shard;
+}
+
+/**
+ * Yields each item that was added, replaced or removed between two snapshots once. It omits the items
+ * of newer inodes, which are reachable from the added entries. The results are valid only if the
+ * generator ends without an error.
+ */
+export async function* listChangedItems(
+  older: SnapshotView,
+  newer: SnapshotView,
+): AsyncGenerator<ChangedItem> {
+  const { source } = newer;
+  const { id, nextIno } = older.snapshot;
+  for await (const shard of listChangedShards(source, older.snapshot)) {
+    for await (const [stamp, change] of scanTable(
+      source,
+      changeTable(shard),
+      id,
+      newer.snapshot.id,
+    )) {
+      const { table, key, endedStamp } = change;
+      if (inoOf(table, key) >= nextIno || (endedStamp ?? 0) > id) continue;
+      const readFrom = ({ tables }: SnapshotView) =>
+        tables.transact((transaction) => transaction.get<StampedItem>(table, key));
+      const after = await readFrom(newer);
+      const isFinal = endedStamp === undefined ? after?.stamp === stamp : after === undefined;
+      if (isFinal) yield { table, key, before: await readFrom(older), after };
+    }
+  }
+  await Promise.all([older.confirm(), newer.confirm()]);
+}

@@ -1,0 +1,140 @@
+/** The files of one snapshot. Its tables never change, so it caches them in pages of its own. */
+
+import { DamageError, FileError } from "../store/errors.ts";
+import {
+  type Page,
+  type PageCache,
+  type PageContents,
+  PageIndex,
+  setItem,
+} from "../store/page-cache.ts";
+import { PageLoader } from "../store/page-loader.ts";
+import {
+  type Counters,
+  inoOf,
+  type Snapshot,
+  type Table,
+  type Versions,
+  versionTable,
+} from "../store/schema.ts";
+import { CacheMiss, MetadataTransaction } from "../store/transaction.ts";
+import { contains } from "../store/versions.ts";
+import { WriteFence } from "../store/write-fence.ts";
+import { DataObjects } from "./data-objects.ts";
+import { FileReader } from "./file-reader.ts";
+import type { SnapshotSource } from "./snapshot-source.ts";
+import type { FileSystemOptions } from "./types.ts";
+
+export type ViewOptions = Pick<FileSystemOptions, "layout" | "clock" | "cache" | "readAhead"> &
+  Partial<Pick<FileSystemOptions, "onDamage">>;
+
+/** Every call fails with STALE once the snapshot has been deleted. */
+export class SnapshotView extends FileReader {
+  readonly snapshot: Snapshot;
+  readonly source: SnapshotSource;
+  /** Results are valid only if `confirm` succeeds afterwards. */
+  readonly tables: SnapshotTables;
+  readonly #objects: DataObjects;
+  readonly #options: ViewOptions;
+
+  /** `snapshot` must have been listed by `source`. */
+  constructor(source: SnapshotSource, snapshot: Snapshot, options: ViewOptions) {
+    const tables = new SnapshotTables(source, snapshot, options.cache);
+    const { client } = source;
+    const store = { client, transact: tables.transact, fence: new WriteFence(client, () => {}) };
+    const objects = new DataObjects({ ...options, store }, `${options.layout.id}@${snapshot.id}`);
+    super(tables, objects);
+    this.snapshot = snapshot;
+    this.source = source;
+    this.tables = tables;
+    this.#objects = objects;
+    this.#options = options;
+  }
+
+  /** After a deletion, versions disappear and objects are overwritten (invariant F19). */
+  async confirm(): Promise<void> {
+    const { id, name } = this.snapshot;
+    if (!(await this.source.listSnapshots()).some((snapshot) => snapshot.id === id))
+      throw new FileError("STALE", `snapshot ${name} has been deleted`);
+  }
+
+  /** Releases the cached metadata and data. */
+  close(): void {
+    this.tables.clear();
+    this.#objects.dropPrefetched();
+  }
+
+  protected async track<T>(execute: () => Promise<T>): Promise<T> {
+    try {
+      return await execute().finally(() => this.confirm());
+    } catch (error) {
+      if (error instanceof DamageError)
+        this.#options.onDamage?.(`snapshot ${this.snapshot.name}: ${error.message}`);
+      throw error;
+    }
+  }
+}
+
+/** Runs read-only transactions on the tables as they were when a snapshot was taken. */
+class SnapshotTables {
+  readonly #source: SnapshotSource;
+  readonly #snapshot: Snapshot;
+  readonly #counters: Counters;
+  readonly #cache: PageCache;
+  readonly #pages: PageIndex;
+  readonly #loader: PageLoader;
+
+  constructor(source: SnapshotSource, snapshot: Snapshot, cache: PageCache) {
+    const { id, nextIno, inodeCount, usedBytes } = snapshot;
+    this.#source = source;
+    this.#snapshot = snapshot;
+    this.#counters = { nextIno, nextObject: id, inodeCount, usedBytes };
+    this.#cache = cache;
+    this.#pages = new PageIndex(cache);
+    this.#loader = new PageLoader(this.#pages, async (table, from, until) => {
+      const page = await this.readPage(table, from, until);
+      if (this.#pages.fitIntoGap(table, page)) this.#pages.add(table, page);
+    });
+  }
+
+  readonly transact = async <T>(body: (transaction: MetadataTransaction) => T): Promise<T> => {
+    const pinned: Page[] = [];
+    try {
+      for (;;) {
+        try {
+          return body(new MetadataTransaction(this.#pages, this.#counters));
+        } catch (error) {
+          if (!(error instanceof CacheMiss)) throw error;
+          pinned.push(await this.#loader.loadAndPin(error));
+        }
+      }
+    } finally {
+      for (const page of pinned) page.pinCount -= 1;
+      this.#cache.evict();
+    }
+  };
+
+  /** Reads the beginning of a range. The page is empty only if the whole range is. */
+  async readPage(table: Table, from: number, until: number): Promise<PageContents> {
+    const page: PageContents = { from, until: from, keys: [], items: [], sequence: 0 };
+    const add = (key: number, item: object, end?: number): void => {
+      if (key < page.until && contains(this.#snapshot, inoOf(table, key), item, end))
+        setItem(page, key, item);
+    };
+    while (page.until < until && page.keys.length === 0) {
+      // In this order, an item that is replaced meanwhile is found twice instead of never.
+      const current = await this.#source.readPage(table, page.until, until);
+      const old = await this.#source.readPage(versionTable(table), page.until, current.until);
+      page.until = old.until;
+      for (const [position, key] of current.keys.entries())
+        add(key, current.items[position] as object);
+      for (const [position, key] of old.keys.entries())
+        for (const { item, end } of (old.items[position] as Versions).versions) add(key, item, end);
+    }
+    return page;
+  }
+
+  clear(): void {
+    this.#pages.clear();
+  }
+}

@@ -1,0 +1,175 @@
+/** Creates and deletes the snapshots of an open file system. */
+import { createChecks } from "../../client/service.ts";
+import { OperationError } from "../../cluster/base/operation-error.ts";
+import type { ScheduledJob } from "../../cluster/jobs/job-runner.ts";
+import { FileError } from "../store/errors.ts";
+import { measureRecord } from "../store/journal.ts";
+import type { MetadataStore } from "../store/metadata-store.ts";
+import { CHANGED_SHARD_TABLE, changeTable, MAX_SNAPSHOTS, type Snapshot } from "../store/schema.ts";
+import type { MetadataTransaction } from "../store/transaction.ts";
+import {
+  isLive,
+  nextStamp,
+  readSnapshots,
+  releaseChange,
+  writeSnapshots,
+} from "../store/versions.ts";
+import type { ObjectAllocator } from "./object-allocator.ts";
+import type { OverwriteGate } from "./overwrite-gate.ts";
+import { listChangedShards } from "./snapshot-changes.ts";
+import { createServerSource, type SnapshotSource } from "./snapshot-source.ts";
+import { SnapshotView } from "./snapshot-view.ts";
+import type { FileSystemOptions } from "./types.ts";
+
+/** A transaction of a deletion ends at either limit. */
+const MAX_RELEASED_CHANGES = 32;
+const MAX_RELEASE_BYTES = 256 << 10;
+
+const { checkName } = createChecks();
+
+export interface SnapshotOptions extends FileSystemOptions {
+  readonly store: MetadataStore;
+  readonly allocator: ObjectAllocator;
+  readonly overwrites: OverwriteGate;
+}
+
+export class Snapshots {
+  readonly #options: SnapshotOptions;
+  readonly #store: MetadataStore;
+  readonly #source: SnapshotSource;
+  readonly #views = new Map<number, SnapshotView>();
+  readonly #deletion: ScheduledJob;
+
+  constructor(options: SnapshotOptions) {
+    const { store, jobs, name } = options;
+    this.#options = options;
+    this.#store = store;
+    this.#source = createServerSource(store);
+    this.#deletion = jobs.start(
+      {
+        name: `snapshot deletion in file system ${name}`,
+        deletesData: true,
+        isLongRunning: true,
+        intervalMs: Infinity,
+        run: (signal) => this.#finishDeletions(signal),
+      },
+      store.counters.snapshotRevision === undefined ? Infinity : 0,
+    );
+  }
+
+  /** Whether no deletion is running or due. */
+  get isIdle(): boolean {
+    return this.#deletion.isIdle;
+  }
+
+  /** Returns the snapshots, oldest first. */
+  list(): Promise<readonly Snapshot[]> {
+    return this.#source.listSnapshots();
+  }
+
+  /** Fails with STALE if the snapshot does not exist. */
+  open(id: number): Promise<SnapshotView> {
+    return this.#store.transact((transaction) => {
+      const snapshot = readSnapshots(transaction).find((each) => each.id === id && isLive(each));
+      if (snapshot === undefined) throw new FileError("STALE", `snapshot ${id} does not exist`);
+      const view = this.#views.get(id) ?? new SnapshotView(this.#source, snapshot, this.#options);
+      this.#views.set(id, view);
+      return view;
+    });
+  }
+
+  /** The snapshot contains exactly the changes that were committed before it (invariant F18). */
+  async create(name: string): Promise<Snapshot> {
+    const { overwrites, clock } = this.#options;
+    checkName("snapshot", name);
+    await this.#store.transact((transaction) => this.#checkCreation(transaction, name));
+    return await overwrites.suspend(() =>
+      this.#store.transact((transaction) => {
+        this.#checkCreation(transaction, name);
+        const { nextIno, inodeCount, usedBytes } = transaction.counters;
+        const id = nextStamp(transaction);
+        const createdMs = Math.floor(clock.wallMs());
+        const snapshot = { id, name, createdMs, nextIno, inodeCount, usedBytes, isDeleting: false };
+        writeSnapshots(transaction, [...readSnapshots(transaction), snapshot]);
+        return snapshot;
+      }),
+    );
+  }
+
+  /** Frees the name at once, and the space in the background. Does nothing if the ID is unknown. */
+  async delete(id: number): Promise<void> {
+    await this.#store.transact((transaction) => {
+      const snapshots = readSnapshots(transaction);
+      if (!snapshots.some((each) => each.id === id && isLive(each))) return;
+      const mark = (each: Snapshot) => (each.id === id ? { ...each, isDeleting: true } : each);
+      writeSnapshots(transaction, snapshots.map(mark));
+    });
+    this.#views.get(id)?.close();
+    this.#views.delete(id);
+    this.#deletion.wake();
+  }
+
+  /** Resolves when a running deletion has finished its current transaction. */
+  stop(): Promise<void> {
+    for (const view of this.#views.values()) view.close();
+    return this.#deletion.stop();
+  }
+
+  #checkCreation(transaction: MetadataTransaction, name: string): void {
+    const { hasSnapshotFeature, isFull, name: fileSystem } = this.#options;
+    const snapshots = readSnapshots(transaction);
+    if (!hasSnapshotFeature())
+      throw new OperationError("REJECTED", 'the cluster lacks the feature "fs-snapshots"');
+    if (snapshots.some((each) => each.name === name && isLive(each)))
+      throw new OperationError("EXISTS", `snapshot ${fileSystem}@${name} already exists`);
+    if (isFull()) throw new OperationError("FULL", "cannot take a snapshot: the cluster is full");
+    if (snapshots.length < MAX_SNAPSHOTS) return;
+    const advice = snapshots.every(isLive) ? "remove one" : "retry when a deletion has finished";
+    const problem = `file system ${fileSystem} has ${MAX_SNAPSHOTS} snapshots`;
+    throw new OperationError("REJECTED", `${problem}; ${advice}`);
+  }
+
+  async #finishDeletions(signal: AbortSignal): Promise<void> {
+    for (;;) {
+      const snapshots = await this.#store.transact(readSnapshots);
+      const deleted = snapshots.find(({ isDeleting }) => isDeleting);
+      if (deleted === undefined) return;
+      // A version that ends after the next snapshot is in that snapshot too.
+      const next = snapshots.find((each) => each.id > deleted.id && isLive(each));
+      const until = next?.id ?? this.#store.counters.nextObject;
+      for await (const shard of listChangedShards(this.#source, deleted))
+        await this.#releaseShard(shard, deleted.id, until, signal);
+      await this.#transactDeletion(signal, (transaction) => {
+        const others = readSnapshots(transaction).filter(({ id }) => id !== deleted.id);
+        writeSnapshots(transaction, others);
+      });
+    }
+  }
+
+  async #releaseShard(shard: number, start: number, until: number, signal: AbortSignal) {
+    const table = changeTable(shard);
+    for (let from = start; from < until; ) {
+      from = await this.#transactDeletion(signal, (transaction) => {
+        const changes = transaction.scan(table, { from, until, limit: MAX_RELEASED_CHANGES });
+        for (const { key, item } of changes) {
+          if (measureRecord(transaction) >= MAX_RELEASE_BYTES) return key;
+          releaseChange(transaction, key, item);
+        }
+        return (changes.at(-1)?.key ?? until) + 1;
+      });
+      this.#options.allocator.scheduleCollection();
+    }
+    await this.#transactDeletion(signal, (transaction) => {
+      if (transaction.scan(table, { limit: 1 }).length === 0)
+        transaction.delete(CHANGED_SHARD_TABLE, shard);
+    });
+  }
+
+  #transactDeletion<T>(signal: AbortSignal, body: (transaction: MetadataTransaction) => T) {
+    return this.#store.transact((transaction) => {
+      signal.throwIfAborted();
+      this.#store.throwIfReverted();
+      return body(transaction);
+    });
+  }
+}

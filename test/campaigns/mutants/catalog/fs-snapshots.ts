@@ -1,0 +1,103 @@
+import type { Mutant } from "../mutant.ts";
+
+const MODEL = { test: "test/fs/core/snapshot-model.slow.test.ts", title: "leak nothing" };
+const unit = (title: string) => ({ test: "test/fs/core/snapshots.test.ts", title });
+
+export const FS_SNAPSHOT_MUTANTS: readonly Mutant[] = [
+  {
+    name: "fs-snapshots/drops-needed-version",
+    invariant: "F17: a deletion keeps the versions of other snapshots.",
+    file: "fs/store/versions.ts",
+    find: ".some(isNeededBy)",
+    replace: ".slice(0, 1).some(isNeededBy)",
+    killedBy: MODEL,
+  },
+  {
+    name: "fs-snapshots/deletes-shared-object",
+    invariant: "F17: an object becomes garbage only with its last version.",
+    file: "fs/store/versions.ts",
+    find: "!others.some(",
+    replace: "!others.slice(0, 1).some(",
+    killedBy: MODEL,
+  },
+  {
+    name: "fs-snapshots/leaks-changes",
+    invariant: "F17: an item that no snapshot has seen leaves no change behind.",
+    file: "fs/store/versions.ts",
+    find: "if (stamp !== undefined) transaction.delete",
+    replace: "if (stamp === 0) transaction.delete",
+    killedBy: unit("temporary files"),
+  },
+  {
+    name: "fs-snapshots/trusts-outdated-list",
+    invariant: "F17: files cannot change without the current list of snapshots.",
+    file: "fs/store/versions.ts",
+    find: "stored?.revision === snapshotRevision",
+    replace: "stored !== undefined",
+    killedBy: unit("is outdated"),
+  },
+  {
+    name: "fs-snapshots/overwrites-truncated-object",
+    invariant: "F18: an object stays shared after a truncation.",
+    file: "fs/store/versions.ts",
+    find: "item.object === extent.object",
+    replace: "item.object < 0",
+    killedBy: unit("survives a truncation"),
+  },
+  {
+    name: "fs-snapshots/shortens-shared-object",
+    invariant: "F18: a truncation leaves a shared object as it is.",
+    file: "fs/core/file-data.ts",
+    find: "hasShrunk && !isShared(transaction, ino, index)",
+    replace: "hasShrunk",
+    killedBy: unit("survives a truncation"),
+  },
+  {
+    name: "fs-snapshots/overtakes-overwrite",
+    invariant: "F18: a snapshot waits for running overwrites.",
+    file: "fs/core/overwrite-gate.ts",
+    find: "this.#runningCount > 0",
+    replace: "this.#runningCount < 0",
+    killedBy: unit("waits for a running overwrite"),
+  },
+  {
+    name: "fs-snapshots/admits-overwrite",
+    invariant: "F18: no overwrite starts while a snapshot is being taken.",
+    file: "fs/core/overwrite-gate.ts",
+    find: "write(false)",
+    replace: "write(true)",
+    killedBy: unit("starts meanwhile"),
+  },
+  {
+    name: "fs-snapshots/copy-overtakes-overwrite",
+    invariant: "F18: a copy waits for the running overwrites of its source.",
+    file: "fs/core/file-data.ts",
+    find: '(overwriteLock, "exclusive"',
+    replace: '(overwriteLock, "shared"',
+    killedBy: unit("starts meanwhile"),
+  },
+  {
+    name: "fs-snapshots/admits-late-write",
+    invariant: "F18: a snapshot settles the writes that have timed out.",
+    file: "fs/core/overwrite-gate.ts",
+    find: "await this.#fence.settleData();",
+    replace: "void this.#fence;",
+    killedBy: unit("has timed out"),
+  },
+  {
+    name: "fs-snapshots/reads-after-deletion",
+    invariant: "F19: a read confirms that its snapshot still exists.",
+    file: "fs/core/snapshot-view.ts",
+    find: ".finally(() => this.confirm())",
+    replace: "",
+    killedBy: unit("its snapshot is deleted"),
+  },
+  {
+    name: "fs-snapshots/writes-versions-last",
+    invariant: "F19: a checkpoint writes old versions before current items.",
+    file: "fs/store/shards.ts",
+    find: "[...versions, ...others]",
+    replace: "[...others, ...versions]",
+    killedBy: unit("a part of a shard"),
+  },
+];
