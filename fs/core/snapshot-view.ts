@@ -65,13 +65,12 @@ export class SnapshotView extends FileReader {
   }
 
   protected async track<T>(execute: () => Promise<T>): Promise<T> {
-    try {
-      return await execute().finally(() => this.confirm());
-    } catch (error) {
-      if (error instanceof DamageError)
-        this.#options.onDamage?.(`snapshot ${this.snapshot.name}: ${error.message}`);
-      throw error;
-    }
+    const [outcome] = await Promise.allSettled([execute()]);
+    await this.confirm();
+    if (outcome.status === "fulfilled") return outcome.value;
+    if (outcome.reason instanceof DamageError)
+      this.#options.onDamage?.(`snapshot ${this.snapshot.name}: ${outcome.reason.message}`);
+    throw outcome.reason;
   }
 }
 

@@ -23,6 +23,7 @@ import {
 import { erasureInMemory } from "./erasure/erasure.ts";
 import { fileSystems, fileSystemsInMemory } from "./fs/file-systems.ts";
 import { fileLocks, fileLocksOnCluster } from "./fs/locks.ts";
+import { fileSystemSnapshots } from "./fs/snapshots.ts";
 import { gatewayAccess } from "./gateway/access.ts";
 import { gateway, gatewayInMemory, gatewayWithConversions } from "./gateway/gateway.ts";
 import { monitors } from "./monitor/monitors.ts";
@@ -56,6 +57,7 @@ const SCENARIOS: readonly Scenario[] = [
   volumesInMemory(),
   fileSystems(),
   fileSystemsInMemory(),
+  fileSystemSnapshots(),
   fileLocks(),
   fileLocksOnCluster(),
 ];

@@ -23,7 +23,7 @@ const RESTART_MS_MEAN = 1_000;
 const PAUSE_MS_MEAN = 8_000;
 /** Metadata cache sizes, from no cache to one that never evicts. */
 const CACHE_SIZES = [0, 4 << 10, 64 << 10, 64 << 20];
-const BURST_PERIOD_MS = 1_000;
+export const BURST_PERIOD_MS = 1_000;
 const CHECK_PERIOD_MS = 4 * BURST_PERIOD_MS;
 const BULK_THINK_MS_MEAN = 15_000;
 
@@ -71,12 +71,17 @@ export function startWorkload(world: World, body: (world: World) => Promise<void
   };
 }
 
-async function run(world: World): Promise<void> {
+export function startServers(world: World): void {
   const { simulation, backend, servers } = world;
   for (let count = simulation.choose("servers", 2, 3); count > 0; count--)
     world.startServer(CACHE_SIZES[simulation.choose("cache size", 0, CACHE_SIZES.length - 1)]);
   backend.startFaults(servers.map(({ node }) => node));
   simulation.repeatFault(SERVER_FAULT_MS_MEAN, () => injectServerFault(world, servers));
+}
+
+async function run(world: World): Promise<void> {
+  const { simulation, servers } = world;
+  startServers(world);
   const hasBulk = simulation.choose("workload mix", 0, 2) === 0;
   const mounts = await Promise.all([runContended(world), ...(hasBulk ? [runBulk(world)] : [])]);
   // The audit must read from the OSDs, not from a cache.
@@ -104,7 +109,7 @@ async function runBulk(world: World): Promise<Mount> {
 }
 
 /** Each check starts together with a burst of calls. */
-function runChecks(mount: Mount): Promise<void> {
+export function runChecks(mount: Mount): Promise<void> {
   const { isHealed, scheduler } = mount.world.simulation;
   return mount.world.runCommand(async (environment) => {
     while (!isHealed()) {

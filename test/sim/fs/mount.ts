@@ -26,6 +26,11 @@ const MAX_CONFIGURATIONS = 200_000;
 /** The data model is slow, so it gets only the start of a longer read. */
 const MAX_CHECKED_BYTES = 1_024;
 
+export interface SnapshotContents {
+  readonly nodes: string[];
+  readonly ranges: { ino: number; offset: number; data: Uint8Array }[];
+}
+
 export class Mount {
   /** Set this while concurrent calls commute. They are then checked in the order of their replies. */
   isOrdered = false;
@@ -184,6 +189,22 @@ export class Mount {
 
   rename(from: Location, to: Location): Promise<Outcome> {
     return this.#modify({ type: "rename", from, to }, (fs, caller) => fs.rename(caller, from, to));
+  }
+
+  /** Unless `take` returns undefined, `verify` must be called before `checkHistory`. */
+  async recordSnapshot<T>(take: () => Promise<T | undefined>) {
+    const calledAt = this.world.tick();
+    const nodes: string[] = [];
+    const end = this.#begin({ type: "snapshot", nodes });
+    const result = await take();
+    end(result === undefined ? undefined : 0);
+    const returnedAt = this.world.tick();
+    const verify = (contents: SnapshotContents): void => {
+      nodes.push(...contents.nodes);
+      for (const { ino, offset: from, data } of contents.ranges)
+        this.data.reads.push({ ino, from, until: from + data.length, data, calledAt, returnedAt });
+    };
+    return { result, verify };
   }
 
   /** Compares all calls with the models. No call may be running. */

@@ -26,6 +26,8 @@ export type Operation =
 
 type Call =
   | { type: "getAttributes"; ino: number }
+  /** `nodes` describes all inodes of the snapshot. It is filled when the snapshot has been read. */
+  | { type: "snapshot"; nodes: readonly string[] }
   | { type: "lookup"; at: Location }
   | { type: "list"; ino: number }
   | { type: "read"; ino: number; offset: number; length: number }
@@ -44,7 +46,14 @@ export type Outcome = string | number;
 
 const ROOT = 1;
 const EMPTY = { uid: 0, size: 0, entries: new Map<string, number>() };
-const QUERIES: readonly Operation["type"][] = ["getAttributes", "lookup", "list", "read", "seek"];
+const QUERIES: readonly Operation["type"][] = [
+  "getAttributes",
+  "lookup",
+  "list",
+  "read",
+  "seek",
+  "snapshot",
+];
 
 export function describeAttributes(node: {
   type: string;
@@ -106,6 +115,13 @@ class Draft {
     switch (operation.type) {
       case "getAttributes":
         return this.#describe(operation.ino);
+      case "snapshot": {
+        const nodes = Array.from(
+          this.tree,
+          ([ino, { entries }]) => `${ino} ${this.#describe(ino)} ${describeEntries(entries)}`,
+        );
+        return `${nodes.sort()}` === `${operation.nodes.toSorted()}` ? 0 : "another tree";
+      }
       case "lookup":
         return this.#lookup(operation.at);
       case "list":

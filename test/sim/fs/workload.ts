@@ -14,9 +14,9 @@ import { randomExponential } from "../../harness/exponential.ts";
 import { type Mount, NAMES } from "./mount.ts";
 import type { NodeSpec, Outcome } from "./tree-model.ts";
 
-const ZONE_SIZE = 400;
+export const ZONE_SIZE = 400;
 /** Reads and writes start in these zones. One spans an object boundary, and one follows a hole. */
-const ZONES = [0, 0, OBJECT_SIZE - ZONE_SIZE / 2, 70 * OBJECT_SIZE];
+export const ZONES = [0, 0, OBJECT_SIZE - ZONE_SIZE / 2, 70 * OBJECT_SIZE];
 const HOLE_SIZES = [ZONE_SIZE / 4, ZONE_SIZE, 100 * OBJECT_SIZE];
 /** Clients share a few recent handles, so that their calls conflict. */
 const MAX_HANDLES = 3;

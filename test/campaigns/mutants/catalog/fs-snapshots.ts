@@ -88,7 +88,7 @@ export const FS_SNAPSHOT_MUTANTS: readonly Mutant[] = [
     name: "fs-snapshots/reads-after-deletion",
     invariant: "F19: a read confirms that its snapshot still exists.",
     file: "fs/core/snapshot-view.ts",
-    find: ".finally(() => this.confirm())",
+    find: "await this.confirm();",
     replace: "",
     killedBy: unit("its snapshot is deleted"),
   },
