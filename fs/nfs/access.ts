@@ -8,9 +8,10 @@ import { EXECUTE, permissionsOf, READ, WRITE } from "../core/permissions.ts";
 import type { Caller } from "../core/types.ts";
 import type { Call, Peer } from "../rpc/service.ts";
 import { CLIENT_ID_SIZE } from "../store/reply-cache.ts";
-import type { ByteString, Inode } from "../store/schema.ts";
+import type { ByteString } from "../store/schema.ts";
 import type { Export, ExportOptions } from "./exports.ts";
-import { ACCESS } from "./protocol.ts";
+import type { ScopedInode } from "./file-identity.ts";
+import { ACCESS, XATTR_ACCESS } from "./protocol.ts";
 
 const FIRST_UNPRIVILEGED_PORT = 1_024;
 const NOBODY = 65_534;
@@ -78,11 +79,13 @@ export function callerOf(call: Call, options: ExportOptions, callId?: ByteString
   return { uid: squash(uid), gid: squash(gid), groups: groups.map(squash), callId };
 }
 
-/** Returns the ACCESS bits that the caller has. */
-export function grantedAccess(caller: Caller, inode: Inode, { isReadOnly }: ExportOptions): number {
+/** Returns the ACCESS bits that the caller has, including those that only version 4.2 defines. */
+export function grantedAccess(caller: Caller, inode: ScopedInode, options: ExportOptions): number {
+  const isReadOnly = options.isReadOnly || inode.scope !== undefined;
   const permissions = permissionsOf(caller, inode);
   const has = (bits: number): boolean => (permissions & bits) === bits;
-  let granted = has(READ) ? ACCESS.read : 0;
+  let granted = has(READ) ? ACCESS.read | XATTR_ACCESS.read | XATTR_ACCESS.list : 0;
+  if (has(WRITE) && !isReadOnly) granted |= XATTR_ACCESS.write;
   if (inode.type === "directory") {
     if (has(EXECUTE)) granted |= ACCESS.lookup;
     if (has(WRITE | EXECUTE) && !isReadOnly)

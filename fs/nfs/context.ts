@@ -6,6 +6,8 @@ import { FileError } from "../store/errors.ts";
 import type { Inode } from "../store/schema.ts";
 import { allowsPeer, callerOf, identifyCall } from "./access.ts";
 import type { Export, ExportTable } from "./exports.ts";
+import { fileidOf } from "./file-identity.ts";
+import { type FileTree, openTree } from "./file-tree.ts";
 import { fileSystemIdOf, type HandleSigner, signerOf } from "./handles.ts";
 import type { Attributes, Failure, Wcc } from "./protocol.ts";
 
@@ -14,7 +16,9 @@ export const NO_DEVICE = { major: 0, minor: 0 };
 /** An authorized call. */
 export interface Context {
   readonly exported: Export;
+  /** Only for changes. Reads use `tree`, because the handle may be in a snapshot. */
   readonly files: FileSystem;
+  readonly tree: FileTree;
   readonly signer: HandleSigner;
   readonly caller: Caller;
   /** The inode that the call's first handle names. */
@@ -50,13 +54,14 @@ export function createHandler<Args extends { readonly handle: Uint8Array }, Resu
       const signer = signerOf(exported);
       const file = signer.verify(args.handle);
       if (file === undefined) return { status: "BADHANDLE" };
+      if (kind === "modify" && file.scope) return { status: "to" in args ? "XDEV" : "ROFS" };
       const files = await exported.fileSystem(kind);
-      await files.checkGeneration(file);
+      const tree = await openTree(files, file);
       // During a takeover, the client may have given up and the options may have changed.
       call.peer.signal.throwIfAborted();
       const callId = kind === "modify" ? identifyCall(call) : undefined;
       const caller = callerOf(call, exported.options, callId);
-      const context = { exported, files, signer, caller, ino: file.ino };
+      const context = { exported, files, tree, signer, caller, ino: file.ino };
       return checkOptions(exported, call, kind) ?? (await operation(context, args));
     } catch (error) {
       return toFailure(error);
@@ -83,7 +88,7 @@ export function attributesOf({ signer }: Context, inode: Inode): Attributes {
     usedBytes: inode.usedBytes,
     device: inode.device ?? NO_DEVICE,
     fsid: signer.fsid,
-    ino: inode.ino,
+    ino: fileidOf(inode),
     atimeNs: inode.atimeNs,
     mtimeNs: inode.mtimeNs,
     ctimeNs: inode.ctimeNs,

@@ -29,7 +29,7 @@ export interface Capacity {
 /** A file system that clients mount as `/NAME`. Use one object for as long as it is served. */
 export interface Export {
   readonly name: string;
-  /** The layout's ID, of at most 39 ASCII characters. It is part of every file handle. */
+  /** The layout's ID, of at most 22 ASCII characters. It is part of every file handle. */
   readonly id: string;
   /** The key that authenticates file handles. It never changes. */
   readonly secret: Uint8Array;

@@ -1,10 +1,12 @@
 /** The MOUNT protocol, which turns a path into a file handle. The server keeps no list of mounts. */
 import { AUTH_NONE, AUTH_SYS, type ResultOf } from "../rpc/message.ts";
 import { type Call, createService, type Service } from "../rpc/service.ts";
-import { type InodeId, ROOT_INO } from "../store/schema.ts";
+import { ROOT_INO } from "../store/schema.ts";
 import { allowsHost, allowsPeer, callerOf } from "./access.ts";
 import { toFailure } from "./context.ts";
 import type { ExportTable } from "./exports.ts";
+import type { FileIdentity } from "./file-identity.ts";
+import { lookupName, openTree } from "./file-tree.ts";
 import { signerOf } from "./handles.ts";
 import { type Failure, MOUNT } from "./protocol.ts";
 
@@ -50,11 +52,11 @@ async function mount(
   const exported = exportName === undefined ? undefined : await exports.findByName(exportName);
   if (exported === undefined) return { status: "NOENT" };
   if (!allowsPeer(exported.options, call.peer)) return { status: "ACCES" };
-  let directory: InodeId = { ino: ROOT_INO };
+  let directory: FileIdentity = { ino: ROOT_INO };
   for (const name of names) {
-    const files = await exported.fileSystem();
+    const tree = await openTree(await exported.fileSystem(), directory);
     const location = { directory: directory.ino, name };
-    const { inode } = await files.lookup(callerOf(call, exported.options), location);
+    const { inode } = await lookupName(tree, callerOf(call, exported.options), location);
     if (inode === undefined) return { status: "NOENT" };
     if (inode.type !== "directory") return { status: "NOTDIR" };
     directory = inode;

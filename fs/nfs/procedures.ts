@@ -6,8 +6,10 @@ import { paddingOf } from "../rpc/xdr.ts";
 import { grantedAccess } from "./access.ts";
 import { attributesOf, type Context, createHandler, type Operation, wccOf } from "./context.ts";
 import type { ExportTable } from "./exports.ts";
+import { checkNewName, lookupName } from "./file-tree.ts";
 import { fileSystemIdOf } from "./handles.ts";
 import {
+  ALL_ACCESS,
   ATTRIBUTES_SIZE,
   type Failure,
   NFS,
@@ -62,7 +64,7 @@ export function createNfsService(exports: ExportTable): Service {
 }
 
 async function readAttributes(context: Context) {
-  return attributesOf(context, await context.files.getAttributes(context.ino));
+  return attributesOf(context, await context.tree.getAttributes(context.ino));
 }
 
 const getattr: Implementation<"getattr"> = async (context) => ({
@@ -77,8 +79,8 @@ const setattr: Implementation<"setattr"> = async (context, { changes, guardCtime
 };
 
 const lookup: Implementation<"lookup"> = async (context, { name }) => {
-  const { files, signer, caller, ino } = context;
-  const found = await files.lookup(caller, { directory: ino, name });
+  const { tree, signer, caller, ino } = context;
+  const found = await lookupName(tree, caller, { directory: ino, name });
   const directory = attributesOf(context, found.directory);
   if (found.inode === undefined) return { status: "NOENT", directory };
   const attributes = attributesOf(context, found.inode);
@@ -86,21 +88,21 @@ const lookup: Implementation<"lookup"> = async (context, { name }) => {
 };
 
 const access: Implementation<"access"> = async (context, args) => {
-  const inode = await context.files.getAttributes(context.ino);
-  const granted = grantedAccess(context.caller, inode, context.exported.options);
+  const inode = await context.tree.getAttributes(context.ino);
+  const granted = grantedAccess(context.caller, inode, context.exported.options) & ALL_ACCESS;
   return { status: "OK", attributes: attributesOf(context, inode), access: args.access & granted };
 };
 
 const readlink: Implementation<"readlink"> = async (context) => {
-  const inode = await context.files.getAttributes(context.ino);
+  const inode = await context.tree.getAttributes(context.ino);
   if (inode.target === undefined) return { status: "INVAL" };
   return { status: "OK", attributes: attributesOf(context, inode), target: inode.target };
 };
 
 const read: Implementation<"read"> = async (context, { offset, count }) => {
-  const { files, caller, ino } = context;
+  const { tree, caller, ino } = context;
   const range = { offset, length: Math.min(count, MAX_TRANSFER_SIZE) };
-  const { inode, length, isEnd, parts } = await files.read(caller, ino, range);
+  const { inode, length, isEnd, parts } = await tree.read(caller, ino, range);
   const attributes = attributesOf(context, inode);
   return { status: "OK", attributes, count: length, isEnd, data: parts };
 };
@@ -128,6 +130,7 @@ const commit: Implementation<"commit"> = async (context) => {
 
 async function createFile(context: Context, name: string, newFile: NewFile) {
   const { files, signer, caller, ino } = context;
+  await checkNewName(files, caller, { directory: ino, name });
   const outcome = await files.create(caller, { directory: ino, name }, newFile);
   const { file, directory } = outcome;
   return {
@@ -169,18 +172,23 @@ const rmdir: Implementation<"rmdir"> = async (context, { name }) => {
   return { status: "OK", wcc: wccOf(context, directory) };
 };
 
-/** Verifies the second handle of a call, and returns its inode number. */
-async function verifyTarget(context: Context, handle: Uint8Array): Promise<number | Failure> {
+/** Verifies the new name in a RENAME or LINK, and returns the inode number of its directory. */
+async function verifyTarget(
+  context: Context,
+  { handle, name }: NfsArgs<"link">["to"],
+): Promise<number | Failure> {
   const id = fileSystemIdOf(handle);
   if (id !== context.exported.id) return { status: id === undefined ? "BADHANDLE" : "XDEV" };
   const target = context.signer.verify(handle);
   if (target === undefined) return { status: "BADHANDLE" };
+  if (target.scope !== undefined) return { status: "XDEV" };
   await context.files.checkGeneration(target);
+  await checkNewName(context.files, context.caller, { directory: target.ino, name });
   return target.ino;
 }
 
 const rename: Implementation<"rename"> = async (context, { name, to }) => {
-  const directory = await verifyTarget(context, to.handle);
+  const directory = await verifyTarget(context, to);
   if (typeof directory !== "number") return directory;
   const from = { directory: context.ino, name };
   const outcome = await context.files.rename(context.caller, from, { directory, name: to.name });
@@ -190,7 +198,7 @@ const rename: Implementation<"rename"> = async (context, { name, to }) => {
 
 const link: Implementation<"link"> = async (context, { to }) => {
   const { files, caller, ino } = context;
-  const directory = await verifyTarget(context, to.handle);
+  const directory = await verifyTarget(context, to);
   if (typeof directory !== "number") return directory;
   const outcome = await files.link(caller, ino, { directory, name: to.name });
   const attributes = outcome.file && attributesOf(context, outcome.file.after);
@@ -202,23 +210,23 @@ async function listDirectory(
   args: NfsArgs<"readdir">,
   withInodes: boolean,
 ): Promise<NfsResult<"readdirplus">> {
-  const { files, signer, caller } = context;
+  const { tree, signer, caller } = context;
   const cookie = Number(args.cookie);
   if (!Number.isSafeInteger(cookie)) return { status: "BAD_COOKIE" };
-  const inodeSize =
-    4 + ATTRIBUTES_SIZE + 8 + signer.minHandleSize + paddingOf(signer.minHandleSize);
+  const minHandleSize = signer.minHandleSize + paddingOf(signer.minHandleSize);
+  const inodeSize = 4 + ATTRIBUTES_SIZE + 8 + minHandleSize;
   const entrySize = ENTRY_OVERHEAD + (withInodes ? inodeSize : 0);
   let space = Math.min(args.count, MAX_LISTING_SIZE) - LISTING_OVERHEAD;
   if (space < 0) return { status: "TOOSMALL" };
   const limit = Math.max(1, Math.floor(space / (entrySize + 4)));
-  const listing = await files.list(caller, context.ino, { cookie, limit, withInodes });
+  const listing = await tree.list(caller, context.ino, { cookie, limit, withInodes });
   const entries = [];
   for (const { ino, name, cookie, inode } of listing.entries) {
     const attributes = inode && attributesOf(context, inode);
     // A caller without search permission gets no inodes, and must get no handles (invariant F5).
     const handle = inode && signer.sign(inode);
-    const generationSize = handle ? handle.length - signer.minHandleSize : 0;
-    space -= entrySize + generationSize + name.length + paddingOf(name.length);
+    const extraSize = handle ? handle.length + paddingOf(handle.length) - minHandleSize : 0;
+    space -= entrySize + extraSize + name.length + paddingOf(name.length);
     if (space < 0) break;
     entries.push({ ino, name, cookie: BigInt(cookie), attributes, handle });
   }

@@ -24,6 +24,9 @@ import {
 
 export const MAX_HANDLE_SIZE = 64;
 export const ACCESS = { read: 1, lookup: 2, modify: 4, extend: 8, delete: 16, execute: 32 };
+export const ALL_ACCESS = 0x3f;
+/** The bits that RFC 8276 adds. */
+export const XATTR_ACCESS = { read: 0x40, write: 0x80, list: 0x100, all: 0x1c0 };
 export const PROPERTY = { link: 1, symlink: 2, homogeneous: 8, canSetTime: 16 };
 export const NS_PER_SECOND = 1_000_000_000n;
 

@@ -14,11 +14,12 @@ import {
 import { callerOf, grantedAccess } from "../nfs/access.ts";
 import { NO_DEVICE } from "../nfs/context.ts";
 import type { Capacity } from "../nfs/exports.ts";
+import { fileidOf, type ScopedInode } from "../nfs/file-identity.ts";
 import { signerOf } from "../nfs/handles.ts";
 import { COOKIE_VERIFIER, MAX_LISTING_SIZE, MAX_TRANSFER_SIZE } from "../nfs/procedures.ts";
-import { ACCESS } from "../nfs/protocol.ts";
+import { ACCESS, ALL_ACCESS, XATTR_ACCESS } from "../nfs/protocol.ts";
 import { paddingOf } from "../rpc/xdr.ts";
-import { type Inode, ROOT_INO } from "../store/schema.ts";
+import { ROOT_INO } from "../store/schema.ts";
 import {
   type Attributes,
   type Bitmap,
@@ -30,6 +31,7 @@ import {
   maskOf,
   overlaps,
   SUPPORTED_MASK,
+  VERSION_41_MASK,
 } from "./attributes.ts";
 import type { CompoundContext, Implementations } from "./context.ts";
 import type { Entry, Result } from "./protocol.ts";
@@ -47,11 +49,11 @@ const CAPACITY_MASK = maskOf(
   "totalBytes",
 );
 const HANDLE_MASK = maskOf("handle");
+const XATTR_MASK = maskOf("supportsXattrs");
 const READ_ERROR_MASK = maskOf("readError");
 /** The attributes of a directory entry that are known without its inode. */
 const ENTRY_MASK = maskOf("readError", "ino", "mountedOnIno");
 const NO_CAPACITY: Capacity = { totalBytes: 0, freeBytes: 0, totalFiles: 0, freeFiles: 0 };
-const ALL_ACCESS = Object.values(ACCESS).reduce((all, bit) => all | bit);
 /** The size of a listing without entries: verifier, end of the list and EOF flag. */
 const LISTING_OVERHEAD = 8 + 4 + 4;
 /** The fixed part of an entry: list marker, cookie, and the lengths of name, bitmap and values. */
@@ -64,7 +66,9 @@ export const ATTRIBUTE_OPERATIONS = {
     const granted = options
       ? grantedAccess(callerOf(context.call, options), inode, options)
       : ACCESS.read | ACCESS.lookup;
-    return { supported: access & ALL_ACCESS, access: access & granted };
+    const supported =
+      access & (ALL_ACCESS | (context.args.minorVersion > 1 ? XATTR_ACCESS.all : 0));
+    return { supported, access: supported & granted };
   },
 
   async getattr(context, { mask }) {
@@ -88,7 +92,7 @@ export const ATTRIBUTE_OPERATIONS = {
       files.setAttributes(caller, ino, changes);
     const { file } = await (changes.size === undefined
       ? context.modify("setattr", apply)
-      : context.runIo("setattr", stateid, apply));
+      : context.changeData("setattr", stateid, apply));
     context.inode = file?.after;
     return { appliedMask: attributes.mask };
   },
@@ -130,19 +134,24 @@ async function hasAttributes(context: CompoundContext, { mask, values }: Encoded
   return equalBytes((await createEncoder(context, mask))(inode).values, values);
 }
 
-type Encoder = (inode: Inode) => EncodedAttributes;
+type Encoder = (inode: ScopedInode) => EncodedAttributes;
 
 /** Returns an encoder for the inodes of the current file system. */
-async function createEncoder({ file, slot }: CompoundContext, mask: Bitmap): Promise<Encoder> {
+async function createEncoder(context: CompoundContext, requested: Bitmap): Promise<Encoder> {
+  const { file, slot, args } = context;
+  const supportedMask = args.minorVersion > 1 ? SUPPORTED_MASK : VERSION_41_MASK;
+  const mask = intersect(requested, supportedMask);
   if (overlaps(mask, WRITE_ONLY_MASK)) throw new StatusError("INVAL");
   const { exported } = file;
   const capacity =
     exported && overlaps(mask, CAPACITY_MASK) ? await exported.capacity() : NO_CAPACITY;
+  const files = overlaps(mask, XATTR_MASK) ? await exported?.fileSystem() : undefined;
   const fsid = { major: exported ? signerOf(exported).fsid : 0, minor: 0 };
   const leaseMs = slot?.session.client.leaseMs ?? 0;
   const hasHandle = overlaps(mask, HANDLE_MASK);
   return (inode) => {
-    const { ino, generation } = inode;
+    const { ino, generation, scope } = inode;
+    const fileid = fileidOf(inode);
     // One literal is much faster than merging the constant attributes into each file's.
     const values: Omit<Attributes, "newAtimeNs" | "newMtimeNs"> = {
       type: inode.type,
@@ -157,9 +166,9 @@ async function createEncoder({ file, slot }: CompoundContext, mask: Bitmap): Pro
       atimeNs: inode.atimeNs,
       ctimeNs: inode.ctimeNs,
       mtimeNs: inode.mtimeNs,
-      ino,
-      mountedOnIno: exported && ino === ROOT_INO ? fsid.major : ino,
-      handle: hasHandle ? handleOf({ exported, ino, generation }) : EMPTY_BYTES,
+      ino: fileid,
+      mountedOnIno: exported && fileid === ROOT_INO ? fsid.major : fileid,
+      handle: hasHandle ? handleOf({ exported, ino, generation, scope }) : EMPTY_BYTES,
       fsid,
       availableFiles: capacity.freeFiles,
       freeFiles: capacity.freeFiles,
@@ -168,7 +177,8 @@ async function createEncoder({ file, slot }: CompoundContext, mask: Bitmap): Pro
       freeBytes: capacity.freeBytes,
       totalBytes: capacity.totalBytes,
       leaseSeconds: Math.floor(leaseMs / 1_000),
-      supportedMask: SUPPORTED_MASK,
+      supportedMask,
+      supportsXattrs: files?.hasSnapshotFeature ?? false,
       exclusiveCreateMask: WRITABLE_MASK,
       readError: "OK",
       handleExpiry: 0,

@@ -101,12 +101,14 @@ const ATTRIBUTES = {
   newMtimeNs: [54, timeChange],
   mountedOnIno: [55, hyper],
   exclusiveCreateMask: [75, bitmap],
+  supportsXattrs: [82, bool],
 } as const;
 export type AttributeName = keyof typeof ATTRIBUTES;
 export type Attributes = { readonly [N in AttributeName]: TypeOf<(typeof ATTRIBUTES)[N][1]> };
 
 const NAMES = Object.keys(ATTRIBUTES) as AttributeName[];
 export const SUPPORTED_MASK = maskOf(...NAMES);
+export const VERSION_41_MASK = maskOf(...NAMES.filter((name) => name !== "supportsXattrs"));
 
 export function maskOf(...names: readonly AttributeName[]): Bitmap {
   const mask: number[] = [];

@@ -30,12 +30,14 @@ import {
 import { SESSION_OPERATIONS } from "./session-operations.ts";
 import { MAX_CACHED_SIZE, type Session, type SlotRequest } from "./sessions.ts";
 import { type ErrorStatus, type Status, StatusError } from "./status.ts";
+import { XATTR_OPERATIONS } from "./xattr-operations.ts";
 
 const IMPLEMENTATIONS: Required<Implementations> = {
   ...ATTRIBUTE_OPERATIONS,
   ...FILE_OPERATIONS,
   ...NAMESPACE_OPERATIONS,
   ...SESSION_OPERATIONS,
+  ...XATTR_OPERATIONS,
 };
 
 type OperationType = Operation["type"];
@@ -62,8 +64,10 @@ const MODIFYING = new Set<OperationType>([
   "openDowngrade",
   "reclaimComplete",
   "remove",
+  "removexattr",
   "rename",
   "setattr",
+  "setxattr",
   "write",
 ]);
 const FIRST_OPCODE = 3;

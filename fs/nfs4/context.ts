@@ -9,6 +9,8 @@ import type { Caller, NewFile, Outcome } from "../core/types.ts";
 import { callerOf, identifyClient } from "../nfs/access.ts";
 import { type AccessKind, checkOptions } from "../nfs/context.ts";
 import type { Export, ExportTable } from "../nfs/exports.ts";
+import { fileidOf } from "../nfs/file-identity.ts";
+import { checkNewName, type FileTree, openTree } from "../nfs/file-tree.ts";
 import type { Call } from "../rpc/service.ts";
 import type { Client } from "../state/client.ts";
 import type { StateTable } from "../state/state-table.ts";
@@ -43,7 +45,11 @@ export type Implementations = {
   ) => Result<N> | Promise<Result<N>>;
 };
 
-export type FileAction<T> = (files: FileSystem, caller: Caller, ino: number) => Promise<T>;
+export type FileAction<T, Files = FileSystem> = (
+  files: Files,
+  caller: Caller,
+  ino: number,
+) => Promise<T>;
 
 export class CompoundContext {
   readonly server: Server;
@@ -82,10 +88,11 @@ export class CompoundContext {
     return requireHandle(this.current);
   }
 
+  /** Opens and locks in a snapshot neither conflict with the live file nor retain it. */
   get fileId(): FileId {
-    const { exported, ino } = this.file;
+    const { exported } = this.file;
     if (exported === undefined) throw new StatusError("ISDIR");
-    return { fileSystem: exported.id, ino };
+    return { fileSystem: exported.id, ino: fileidOf(this.file) };
   }
 
   select(file: FileReference | undefined, inode?: Inode): void {
@@ -94,8 +101,8 @@ export class CompoundContext {
   }
 
   setStateid(stateid: Stateid): { readonly stateid: Stateid } {
-    const { exported, ino, generation } = this.file;
-    this.current = { exported, ino, generation, stateid };
+    const { exported, ino, generation, scope } = this.file;
+    this.current = { exported, ino, generation, scope, stateid };
     return { stateid };
   }
 
@@ -116,6 +123,7 @@ export class CompoundContext {
     if (exported === undefined) throw new StatusError(kind === "read" ? "ISDIR" : "ROFS");
     const refusal = checkOptions(exported, this.call, kind);
     if (refusal !== undefined) throw new StatusError(refusal.status === "ROFS" ? "ROFS" : "ACCESS");
+    if (kind === "modify" && this.file.scope) throw new StatusError("ROFS");
     return exported;
   }
 
@@ -126,32 +134,32 @@ export class CompoundContext {
     return this.inode;
   }
 
-  async query<T>(action: FileAction<T>): Promise<T> {
-    const files = await this.#openFileSystem("read");
-    return await action(files, this.admit("read"), this.file.ino);
+  async query<T>(action: FileAction<T, FileTree>): Promise<T> {
+    const tree = await openTree(await this.authorize("read").fileSystem("read"), this.file);
+    return await action(tree, this.admit("read"), this.file.ino);
   }
 
   /** Makes a change, which the expiry of the client waits for. */
   async modify<T>(name: OperationName, action: FileAction<T>): Promise<T> {
-    const files = await this.#openFileSystem("modify");
+    const files = await this.#openForChange();
     return await this.client.run(() => action(files, this.admit(name), this.file.ino));
   }
 
-  /** Reads or changes the data of the current file under a stateid. */
-  async runIo<T>(name: OperationName, stateid: Stateid, action: FileAction<T>): Promise<T> {
-    const kind = name === "read" ? "read" : "modify";
-    const access = name === "read" ? SHARE.read : SHARE.write;
-    const { client, fileId } = this;
-    const files = await this.#openFileSystem(kind);
-    const resolved = this.resolveStateid(stateid);
-    return await this.server.state.runIo(client, fileId, resolved, access, (hasOpenAccess) =>
-      action(files, { hasOpenAccess, ...this.admit(name) }, fileId.ino),
-    );
+  /** Reads the data of the current file under a stateid. */
+  async readData<T>(stateid: Stateid, action: FileAction<T, FileTree>): Promise<T> {
+    const tree = await openTree(await this.authorize("read").fileSystem("read"), this.file);
+    return await this.#runIo("read", stateid, tree, action);
+  }
+
+  /** Changes the data of the current file under a stateid. */
+  async changeData<T>(name: OperationName, stateid: Stateid, action: FileAction<T>): Promise<T> {
+    return await this.#runIo(name, stateid, await this.#openForChange(), action);
   }
 
   /** Creates a file in the current directory, and makes it the current file. */
   create(operation: OperationName, name: string, newFile: NewFile): Promise<Outcome> {
     return this.modify(operation, async (files, caller, directory) => {
+      await checkNewName(files, caller, { directory, name });
       const outcome = await files.create(caller, { directory, name }, newFile);
       const created = await files.identifyCreated(outcome);
       this.select({ exported: this.file.exported, ...created }, outcome.file?.after);
@@ -159,8 +167,21 @@ export class CompoundContext {
     });
   }
 
-  async #openFileSystem(kind: AccessKind): Promise<FileSystem> {
-    const files = await this.authorize(kind).fileSystem(kind);
+  #runIo<T, Files>(
+    name: OperationName,
+    stateid: Stateid,
+    files: Files,
+    action: FileAction<T, Files>,
+  ) {
+    const access = name === "read" ? SHARE.read : SHARE.write;
+    const resolved = this.resolveStateid(stateid);
+    return this.server.state.runIo(this.client, this.fileId, resolved, access, (hasOpenAccess) =>
+      action(files, { hasOpenAccess, ...this.admit(name) }, this.file.ino),
+    );
+  }
+
+  async #openForChange(): Promise<FileSystem> {
+    const files = await this.authorize("modify").fileSystem("modify");
     await files.checkGeneration(this.file);
     return files;
   }

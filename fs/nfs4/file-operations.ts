@@ -37,7 +37,7 @@ export const FILE_OPERATIONS = {
     // If no data fits, reading one byte produces the error for an oversized reply.
     const room = Math.max(1, (context.room - READ_OVERHEAD) & ~3);
     const range = { offset, length: Math.min(count, MAX_TRANSFER_SIZE, room) };
-    const { isEnd, parts } = await context.runIo("read", stateid, (files, caller, ino) =>
+    const { isEnd, parts } = await context.readData(stateid, (files, caller, ino) =>
       files.read(caller, ino, range),
     );
     return { isEnd, data: parts };
@@ -46,7 +46,7 @@ export const FILE_OPERATIONS = {
   async write(context, { stateid, offset, data }) {
     const verifier = context.authorize("modify").writeVerifier;
     const bytes = concatBytes(...data).subarray(0, MAX_TRANSFER_SIZE);
-    const { value, file } = await context.runIo("write", stateid, (files, caller, ino) =>
+    const { value, file } = await context.changeData("write", stateid, (files, caller, ino) =>
       files.write(caller, ino, offset, bytes),
     );
     context.inode = file?.after;
@@ -60,7 +60,7 @@ export const FILE_OPERATIONS = {
   },
 
   async seek(context, { stateid, offset, content }) {
-    const found = await context.runIo("read", stateid, (files, caller, ino) =>
+    const found = await context.readData(stateid, (files, caller, ino) =>
       files.seek(caller, ino, offset, content),
     );
     if (found === undefined) throw new StatusError("NXIO");
@@ -68,7 +68,7 @@ export const FILE_OPERATIONS = {
   },
 
   async deallocate(context, { stateid, ...range }) {
-    await context.runIo("deallocate", stateid, (files, caller, ino) =>
+    await context.changeData("deallocate", stateid, (files, caller, ino) =>
       files.deallocate(caller, ino, range),
     );
     return {};

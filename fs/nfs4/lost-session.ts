@@ -1,5 +1,5 @@
 /**
- * Answers a retransmitted CREATE, LINK, REMOVE or RENAME whose session was lost (invariant F3).
+ * Answers a retransmitted change of a name or extended attribute in a lost session (invariant F3).
  *
  * After BADSESSION, the client would repeat the change in a new session and get EXIST or NOENT.
  * SQLite, which commits by removing its journal, would report an I/O error. If the file system has
@@ -13,13 +13,14 @@ import { CompoundContext, type FileAction } from "./context.ts";
 import { NAMESPACE_OPERATIONS } from "./namespace-operations.ts";
 import type { Args, OperationName, OperationResult } from "./protocol.ts";
 import { StatusError } from "./status.ts";
+import { XATTR_OPERATIONS } from "./xattr-operations.ts";
 
 /** The client cannot reclaim its locks, in any file system, until it has a reply. */
 export const MAX_REPLAY_WAIT_MS = 3_000;
 /** The supported COMPOUNDs. They read nothing until the change has proved to be a retransmission. */
 const REPLAYABLE =
-  /^putfh (?:savefh putfh )?(?:create|link|remove|rename)(?: getfh| restorefh)?(?: getattr)?$/;
-const IMPLEMENTATIONS = { ...ATTRIBUTE_OPERATIONS, ...NAMESPACE_OPERATIONS };
+  /^putfh (?:savefh putfh )?(?:create|link|remove|rename|setxattr|removexattr)(?: getfh| restorefh)?(?: getattr)?$/;
+const IMPLEMENTATIONS = { ...ATTRIBUTE_OPERATIONS, ...NAMESPACE_OPERATIONS, ...XATTR_OPERATIONS };
 
 class ReplayContext extends CompoundContext {
   override async modify<T>(name: OperationName, action: FileAction<T>): Promise<T> {

@@ -2,6 +2,7 @@
 import { equalBytes } from "../../cluster/base/bytes.ts";
 import { changeOf } from "../core/inodes.ts";
 import type { InodeChange } from "../core/types.ts";
+import { checkNewName, lookupName } from "../nfs/file-tree.ts";
 import { fileSystemIdOf, signerOf } from "../nfs/handles.ts";
 import { AUTH_NONE, AUTH_SYS } from "../rpc/message.ts";
 import { FileError } from "../store/errors.ts";
@@ -79,6 +80,7 @@ export const NAMESPACE_OPERATIONS = {
     const saved = savedFileOf(context);
     const outcome = await context.modify("link", async (files, caller, directory) => {
       await files.checkGeneration(saved);
+      await checkNewName(files, caller, { directory, name });
       return await files.link(caller, saved.ino, { directory, name: checkName(name) });
     });
     return { changeInfo: changeInfoOf(outcome.directory) };
@@ -96,6 +98,7 @@ export const NAMESPACE_OPERATIONS = {
     const from = { directory: saved.ino, name: checkName(name) };
     const outcome = await context.modify("rename", async (files, caller, directory) => {
       await files.checkGeneration(saved);
+      await checkNewName(files, caller, { directory, name: newName });
       return await files.rename(caller, from, { directory, name: checkName(newName) });
     });
     return {
@@ -123,10 +126,11 @@ export async function selectChild(context: CompoundContext, name: string): Promi
   if (exported === undefined) return await selectFileSystem(context, name);
   try {
     const { directory, inode } = await context.query((files, caller, ino) =>
-      files.lookup(caller, { directory: ino, name }),
+      lookupName(files, caller, { directory: ino, name }),
     );
     if (inode === undefined) throw new StatusError("NOENT");
-    context.select({ exported, ino: inode.ino, generation: inode.generation }, inode);
+    const { ino, generation, scope } = inode;
+    context.select({ exported, ino, generation, scope }, inode);
     return directory;
   } catch (error) {
     if (!(error instanceof FileError && error.code === "NOTDIR")) throw error;
@@ -149,9 +153,9 @@ function selectRoot(context: CompoundContext) {
 }
 
 async function selectParent(context: CompoundContext) {
-  const { exported, ino } = context.file;
+  const { exported, ino, scope } = context.file;
   if (exported === undefined) throw new StatusError("NOENT");
-  if (ino === ROOT_INO) return selectRoot(context);
+  if (ino === ROOT_INO && scope === undefined) return selectRoot(context);
   await selectChild(context, "..");
   return {};
 }
@@ -165,7 +169,7 @@ function listFlavors(context: CompoundContext) {
 
 /** The saved handle must belong to the current file's export, whose options then cover both. */
 function savedFileOf({ saved, file }: CompoundContext): InodeId {
-  const { exported, ino, generation } = requireHandle(saved);
-  if (exported?.id !== file.exported?.id) throw new StatusError("XDEV");
+  const { exported, ino, generation, scope } = requireHandle(saved);
+  if (exported?.id !== file.exported?.id || scope || file.scope) throw new StatusError("XDEV");
   return { ino, generation };
 }

@@ -147,7 +147,7 @@ async function register(
     await context.readInode();
     if (size === undefined) return stateid;
     const writer = request.access & SHARE.write ? { ...stateid, seqid: 0 } : ANONYMOUS_STATEID;
-    await context.runIo("setattr", writer, (files, caller, ino) =>
+    await context.changeData("setattr", writer, (files, caller, ino) =>
       files.setAttributes(caller, ino, { size }),
     );
     return stateid;

@@ -1,5 +1,6 @@
-/** The messages of NFS version 4.1 (RFC 8881), and SEEK and DEALLOCATE of version 4.2 (RFC 7862). */
+/** The messages of NFS version 4.1 (RFC 8881), and a part of version 4.2 (RFCs 7862 and 8276). */
 import { type Codec, type Fields, record, type TypeOf } from "../../cluster/wire/codec.ts";
+import { MAX_XATTRS } from "../core/types.ts";
 import { device, NFS, stability, TYPE } from "../nfs/protocol.ts";
 import { AUTH_NONE, AUTH_SYS, payload, systemCredential } from "../rpc/message.ts";
 import {
@@ -66,6 +67,7 @@ const newFile = union({
 });
 const entry = record({ cookie: hyper64, name, attributes });
 export type Entry = TypeOf<typeof entry>;
+const xattrMode = enumeration({ either: 0, create: 1, replace: 2 });
 const flavors = array(uint, 16);
 
 const createMode = union({
@@ -218,6 +220,14 @@ export const OPERATIONS = {
     { stateid, offset: hyper, content: enumeration({ data: 0, hole: 1 }) },
     { isEnd: bool, offset: hyper },
   ),
+  getxattr: define(72, { name }, { value: string() }),
+  setxattr: define(73, { how: xattrMode, name, value: string() }, { changeInfo }),
+  listxattrs: define(
+    74,
+    { cookie: hyper, count: uint },
+    { cookie: hyper, names: array(name, MAX_XATTRS), isEnd: bool },
+  ),
+  removexattr: define(75, { name }, { changeInfo }),
 };
 export type OperationName = keyof typeof OPERATIONS;
 export type Args<N extends OperationName> = TypeOf<(typeof OPERATIONS)[N]["args"]>;

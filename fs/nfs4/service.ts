@@ -1,7 +1,7 @@
 /** Version 4 of the NFS program: binds COMPOUND to the RPC layer and to the current state table. */
 import type { Clock } from "../../cluster/base/clock.ts";
 import { record } from "../../cluster/wire/codec.ts";
-import { MAX_TARGET_SIZE } from "../core/types.ts";
+import { MAX_TARGET_SIZE, MAX_XATTR_SIZE } from "../core/types.ts";
 import type { ExportTable } from "../nfs/exports.ts";
 import { listingCost, readCost } from "../nfs/procedures.ts";
 import { MAX_RECORD_SIZE } from "../rpc/connection.ts";
@@ -77,6 +77,7 @@ function resultCost({ operations }: CompoundArgs): number {
     if (type === "read") cost += readCost(args);
     else if (type === "readdir") cost += listingCost(args);
     else if (type === "readlink") cost += MAX_TARGET_SIZE;
+    else if (type === "getxattr" || type === "listxattrs") cost += MAX_XATTR_SIZE;
   }
   return Math.min(cost, MAX_RESULT_COST);
 }

@@ -2,11 +2,12 @@
 import { Waiters } from "../../cluster/base/waiters.ts";
 import { isPrivileged } from "../nfs/access.ts";
 import type { Export } from "../nfs/exports.ts";
+import type { FileIdentity } from "../nfs/file-identity.ts";
 import { MAX_RECORD_SIZE } from "../rpc/connection.ts";
 import type { Peer } from "../rpc/service.ts";
 import type { Client } from "../state/client.ts";
 import { HostBudget } from "../state/collections.ts";
-import type { ByteString, InodeId } from "../store/schema.ts";
+import type { ByteString } from "../store/schema.ts";
 import { BackChannel } from "./back-channel.ts";
 import {
   type ChannelLimits,
@@ -32,7 +33,7 @@ const HOST_SHARE = 1 / 8;
 export const NOTICE_LIMITS = { max: 16_384, maxPerHost: 1_024, reservePerHost: 64 };
 
 /** The target of a verified handle. The root directory has no export. */
-export interface FileReference extends InodeId {
+export interface FileReference extends FileIdentity {
   readonly exported: Export | undefined;
   /** The current stateid, which is saved and cleared together with the handle. */
   readonly stateid?: Stateid;

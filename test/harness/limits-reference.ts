@@ -140,6 +140,7 @@ A request that exceeds a limit fails, unless noted. Connections and memory are
 | File name and symbolic link | ${bytes("fs/core/types.ts", "MAX_NAME_SIZE")} and ${bytes("fs/core/types.ts", "MAX_TARGET_SIZE")} |
 | Hard links per file | ${count("fs/core/types.ts", "MAX_LINKS")} |
 | Entries per directory | ${count("fs/core/types.ts", "MAX_DIRECTORY_ENTRIES")} |
+| Extended attributes per file | ${count("fs/core/types.ts", "MAX_XATTRS")}, with ${bytes("fs/core/types.ts", "MAX_XATTR_SIZE")} per value and ${bytes("fs/core/types.ts", "MAX_XATTR_BYTES")} in total |
 | Read or write | ${bytes("fs/nfs/procedures.ts", "MAX_TRANSFER_SIZE")} |
 | Connections per server | ${count("fs/rpc/server.ts", "MAX_CONNECTIONS - UNAUTHORIZED_RESERVE")} |
 | NFSv4.1 clients | ${count("fs/state/client-records.ts", "MAX_CLIENTS")} |

@@ -8,6 +8,7 @@ import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { encode } from "../../../cluster/wire/codec.ts";
 import { Reader } from "../../../cluster/wire/reader.ts";
 import { NfsServer } from "../../../fs/daemon/nfs-server.ts";
+import { INDEX_NAMES } from "../../../fs/nfs/file-identity.ts";
 import { MOUNT, NFS } from "../../../fs/nfs/protocol.ts";
 import {
   callHeader,
@@ -27,7 +28,19 @@ import { mutateBinary, mutateWord } from "./mutate.ts";
 import type { FuzzRequest, Outcome, System, Target } from "./runner.ts";
 
 const TIMEOUT_MS = 20_000;
-const NAMES = ["", ".", "..", "a/b", "\0", "\xff", "n".repeat(255), "n".repeat(5_000)];
+const SNAPSHOT = "first";
+const NAMES = [
+  ...INDEX_NAMES,
+  SNAPSHOT,
+  "",
+  ".",
+  "..",
+  "a/b",
+  "\0",
+  "\xff",
+  "n".repeat(255),
+  "n".repeat(5_000),
+];
 
 type Samples = Awaited<ReturnType<typeof createSamples>>;
 type SampleCall = readonly [program: Program, name: string, args: object];
@@ -50,6 +63,8 @@ export async function startNfsTarget(onFailure: (reason: string) => void): Promi
   const address = await server.listen("127.0.0.1:0");
   const client = await NfsClient.mount(address, "/fuzz");
   const samples = await createSamples(client);
+  await (await exported.opened).snapshots.create(SNAPSHOT);
+  const handles = [...Object.values(samples), ...(await listSnapshotHandles(client))];
   const target: Target = {
     weight: 2,
     requiredOperations: [NFS, MOUNT].flatMap((program) =>
@@ -58,7 +73,13 @@ export async function startNfsTarget(onFailure: (reason: string) => void): Promi
     *session(prng, number) {
       // REMOVE depends on several earlier calls, so it rarely succeeds unless they are all valid.
       for (let round = 0; ; round++)
-        yield* fuzzConnection(prng, address, samples, `${number}.${round}.`, round > 0);
+        yield* fuzzConnection(
+          prng,
+          address,
+          { samples, handles },
+          `${number}.${round}.`,
+          round > 0,
+        );
     },
   };
   const stop = async (): Promise<void> => {
@@ -70,20 +91,27 @@ export async function startNfsTarget(onFailure: (reason: string) => void): Promi
   return { targets: [target], stop };
 }
 
+/** Returns the handles of the root's indexes, and of the two levels below them. */
+async function listSnapshotHandles(client: NfsClient): Promise<Handle[]> {
+  const list = async (directory: Handle) =>
+    (await client.list(directory)).flatMap(({ handle }) => (handle ? [handle] : []));
+  const indexes = await Promise.all(INDEX_NAMES.map((name) => client.lookup(client.root, name)));
+  const tops = (await Promise.all(indexes.map(list))).flat();
+  return [...indexes, ...tops, ...(await Promise.all(tops.map(list))).flat()];
+}
+
 /** Calls every procedure, and ends with a corrupt header or framing. */
 function* fuzzConnection(
   prng: Prng,
   address: string,
-  samples: Samples,
+  { samples, handles }: { samples: Samples; handles: readonly Handle[] },
   prefix: string,
   isHostile: boolean,
 ): Generator<FuzzRequest> {
   const rpc = new RpcClient(address, { timeoutMs: TIMEOUT_MS });
-  const handles = Object.values(samples);
+  const path = randomPick(prng, ["/fuzz/samples", `/fuzz/.snapshot/${SNAPSHOT}/samples`]);
   const calls: SampleCall[] = [
-    ...Object.keys(MOUNT.procedures).map(
-      (name) => [MOUNT, name, { path: "/fuzz/samples" }] as const,
-    ),
+    ...Object.keys(MOUNT.procedures).map((name) => [MOUNT, name, { path }] as const),
     [NFS, "null", {}],
     ...sampleCalls(samples, prefix).map((call) => [NFS, ...call] as const),
   ];
@@ -92,7 +120,7 @@ function* fuzzConnection(
     const procedure = program.procedures[name] as Procedure;
     const { xid, header, args } = createCall(prng, program, procedure, isHostile, {
       ...valid,
-      ...(isHostile && randomChance(prng, 0.1) && { handle: randomPick(prng, handles) }),
+      ...(isHostile && randomChance(prng, 0.3) && { handle: randomPick(prng, handles) }),
       ...(isHostile && randomChance(prng, 0.1) && { name: randomPick(prng, NAMES) }),
     });
     const bytes = fragment(prng, Buffer.concat([header, args]));

@@ -32,6 +32,7 @@ export interface LiveState {
   /** Substitutes for the values above, including those of the bystander. */
   readonly others: {
     readonly files: readonly OpenFile[];
+    readonly directories: readonly Handle[];
     readonly sessionIds: readonly string[];
     readonly clientIds: readonly bigint[];
   };
@@ -56,6 +57,7 @@ export const SESSION_OPTIONS = {
   back: CHANNEL,
   ...CALLBACK_OPTIONS,
 };
+export const XATTR = { how: "either", name: "tag", value: "value" } as const;
 export const LOCKED_RANGE = { lockType: "write", offset: 2n, length: 8n } as const;
 const attributes = encodeAttributes({
   size: 3,
@@ -65,7 +67,16 @@ const attributes = encodeAttributes({
   newMtimeNs: 1n,
 });
 const mode = encodeAttributes({ mode: 0o755, gid: 6 });
-const mask = maskOf("type", "change", "size", "handle", "uid", "freeBytes", "mtimeNs");
+const mask = maskOf(
+  "type",
+  "change",
+  "size",
+  "handle",
+  "uid",
+  "freeBytes",
+  "mtimeNs",
+  "supportsXattrs",
+);
 
 /** Each sample ends with the operation that it is named after. The caller adds the SEQUENCE. */
 export function createSamples(prng: Prng, live: LiveState): Samples {
@@ -135,7 +146,7 @@ function createFileSamples(prng: Prng, { directory, opened, locked, isReclaim }:
   const range = { lockType: "blockingRead", offset: 10n, length: 4n } as const;
   const unlock = op.locku({ stateid: locked.stateid, ...LOCKED_RANGE });
   return {
-    access: [file, op.access({ access: 63 })],
+    access: [file, op.access({ access: 0x1ff })],
     getattr: [file, op.getattr({ mask })],
     setattr: [file, op.setattr({ stateid: io.stateid, attributes })],
     verify: [file, op.verify({ attributes: encodeAttributes({ type: "file" }) })],
@@ -151,6 +162,10 @@ function createFileSamples(prng: Prng, { directory, opened, locked, isReclaim }:
     commit: [file, op.commit({ offset: 0, count: 1 })],
     seek: [file, op.seek({ ...io, content: randomPick(prng, ["data", "hole"] as const) })],
     deallocate: [file, op.deallocate({ ...io, length: 2 })],
+    getxattr: [file, op.getxattr(XATTR)],
+    setxattr: [file, op.setxattr(XATTR)],
+    listxattrs: [file, op.listxattrs({ cookie: 0, count: 64 })],
+    removexattr: [file, op.removexattr(XATTR)],
     lock: [file, op.lock({ ...range, isReclaim, locker })],
     lockt: [file, op.lockt({ ...range, owner: "other" })],
     locku: [file, unlock],
@@ -199,11 +214,26 @@ function substitute(
   const file = randomPick(prng, others.files);
   const special = randomPick(prng, [ANONYMOUS_STATEID, CURRENT_STATEID, INVALID_STATEID]);
   const values = {
-    handle: randomPick(prng, [file.handle, file.handle, directory, ROOT_HANDLE]),
+    handle: randomPick(prng, [
+      file.handle,
+      file.handle,
+      directory,
+      ROOT_HANDLE,
+      ...others.directories,
+    ]),
     stateid: randomPick(prng, [file.stateid, { ...file.stateid, seqid: 0 }, special]),
     sessionId: randomPick(prng, others.sessionIds),
     clientId: randomPick(prng, others.clientIds),
-    name: randomPick(prng, ["victim", "victim", "file", "symlink", "fuzz", ".."]),
+    name: randomPick(prng, [
+      "victim",
+      "victim",
+      "file",
+      "symlink",
+      "fuzz",
+      "..",
+      ".snapshot",
+      "latest",
+    ]),
   };
   const replace = (args: object = {}): object =>
     Object.fromEntries(

@@ -17,6 +17,7 @@ import {
   type LiveState,
   LOCKED_RANGE,
   SESSION_OPTIONS,
+  XATTR,
 } from "./nfs4-requests.ts";
 
 const TIMEOUT_MS = 20_000;
@@ -43,6 +44,7 @@ export async function startServer(prng: Prng, onFailure: (reason: string) => voi
     ...IDENTITY,
   });
   let count = 0;
+  let oldFiles: OpenFile[] = [];
 
   /** Creates a new session and new files. Earlier state remains, unless the server fails over. */
   const prepare = async (fore: ChannelLimits, isReclaim: boolean): Promise<LiveState> => {
@@ -52,12 +54,19 @@ export async function startServer(prng: Prng, onFailure: (reason: string) => voi
     const directory = await createDirectory(client, name, bystander.locked);
     let opened = await client.create(directory, "file", { mode: 0o664 });
     await client.write(opened, 0, DATA);
+    await client.callOn(opened.handle, op.setxattr(XATTR));
     let locked = await client.lock(opened, LOCKED_RANGE);
     // A request that releases the lock now causes a callback.
     await rejects(client.lock(opened, { lockType: "blockingWrite", owner: "waiter", length: 4n }), {
       code: "DENIED",
     });
     const files = [await client.open(directory, "victim", { access: SHARE.read }), opened];
+    const directories = await replaceSnapshot(exported, client, directory);
+    // The first of these is in the snapshot that has just been deleted.
+    oldFiles = [
+      ...oldFiles.slice(-1),
+      await client.open(directories[1], "victim", { access: SHARE.read }),
+    ];
     if (isReclaim) {
       await exports.closeState();
       await bystander.reclaim();
@@ -72,7 +81,8 @@ export async function startServer(prng: Prng, onFailure: (reason: string) => voi
     const added = await client.callAlone(op.exchangeId({ ...IDENTITY, ownerId: `new ${name}` }));
     const rebooted = await client.callAlone(op.exchangeId({ ...IDENTITY, verifier: 2n }));
     const others = {
-      files: [...files, locked, bystander.opened, bystander.locked],
+      directories,
+      files: [...files, ...oldFiles, locked, bystander.opened, bystander.locked],
       sessionIds: [client.sessionId, bystander.client.sessionId],
       clientIds: [clientId, rebooted.clientId, bystander.client.clientId],
     };
@@ -101,6 +111,15 @@ export async function startServer(prng: Prng, onFailure: (reason: string) => voi
       onFailure(`the NFS server did not release ${inspect(held)}`);
   };
   return { rpc, client, bystander, prepare, stop };
+}
+
+/** Returns the directory's index, and its version in the new snapshot. */
+async function replaceSnapshot(exported: MemoryExport, client: Nfs4Client, directory: Uint8Array) {
+  const { snapshots } = await exported.opened;
+  for (const { id } of await snapshots.list()) await snapshots.delete(id);
+  await snapshots.create("latest");
+  const index = await client.lookup(directory, ".snapshot");
+  return [index, await client.lookup(index, "latest")] as const;
 }
 
 async function createDirectory(client: Nfs4Client, name: string, victim: OpenFile) {

@@ -35,7 +35,7 @@ const { compound } = NFS4.procedures;
 const NAMES = Object.keys(OPERATIONS) as OperationName[];
 const SESSIONLESS = ["exchangeId", "createSession", "destroySession", "destroyClientid"];
 /** The server answers a retransmission of these even after their session has ended. */
-const REPLAYABLE = ["create", "link", "remove", "rename"];
+const REPLAYABLE = ["create", "link", "remove", "rename", "setxattr", "removexattr"];
 /** These errors can be returned before the operation's own code runs. */
 const DISPATCH_ERRORS: readonly Status[] = [
   "OP_NOT_IN_SESSION",

@@ -2,6 +2,7 @@ import type { Mutant } from "../mutant.ts";
 
 const MODEL = { test: "test/fs/core/snapshot-model.slow.test.ts", title: "leak nothing" };
 const unit = (title: string) => ({ test: "test/fs/core/snapshots.test.ts", title });
+const nfs = (title: string) => ({ test: "test/fs/nfs/snapshots.test.ts", title });
 
 export const FS_SNAPSHOT_MUTANTS: readonly Mutant[] = [
   {
@@ -99,5 +100,77 @@ export const FS_SNAPSHOT_MUTANTS: readonly Mutant[] = [
     find: "[...versions, ...others]",
     replace: "[...others, ...versions]",
     killedBy: unit("a part of a shard"),
+  },
+  {
+    name: "fs-snapshots/writes-through-version-3",
+    invariant: "F20: a handle in a snapshot changes nothing.",
+    file: "fs/nfs/context.ts",
+    find: 'kind === "modify" && file.scope',
+    replace: '"to" in args && file.scope',
+    killedBy: nfs("refuses every change"),
+  },
+  {
+    name: "fs-snapshots/writes-through-version-4",
+    invariant: "F20: a handle in a snapshot changes nothing.",
+    file: "fs/nfs4/context.ts",
+    find: 'kind === "modify" && this.file.scope',
+    replace: "false",
+    killedBy: nfs("refuses every change"),
+  },
+  {
+    name: "fs-snapshots/links-from-snapshot",
+    invariant: "F20: a saved handle in a snapshot does not reach the live file.",
+    file: "fs/nfs4/namespace-operations.ts",
+    find: " || scope || ",
+    replace: " || ",
+    killedBy: nfs("refuses every change"),
+  },
+  {
+    name: "fs-snapshots/leaves-top-directory",
+    invariant: "F20: the parent of a snapshot's top directory is its index.",
+    file: "fs/nfs/file-tree.ts",
+    find: "directory === this.#scope.top",
+    replace: "directory === 0",
+    killedBy: nfs("former parent"),
+  },
+  {
+    name: "fs-snapshots/keeps-setuid",
+    invariant: "F20: no file in a snapshot is setuid or setgid.",
+    file: "fs/nfs/file-tree.ts",
+    find: "= 0o6000",
+    replace: "= 0o2000",
+    killedBy: nfs("neither setuid"),
+  },
+  {
+    name: "fs-snapshots/shares-state",
+    invariant: "F20: opens in a snapshot are separate from those of the live file.",
+    file: "fs/nfs4/context.ts",
+    find: "fileidOf(this.file)",
+    replace: "this.file.ino",
+    killedBy: nfs("apart from the live file"),
+  },
+  {
+    name: "fs-snapshots/signs-one-block",
+    invariant: "F20: the MAC covers the snapshot and the top directory.",
+    file: "fs/nfs/handles.ts",
+    find: ".update(fields)",
+    replace: ".update(fields.subarray(0, 16))",
+    killedBy: nfs("cannot be altered"),
+  },
+  {
+    name: "fs-snapshots/survives-rollback",
+    invariant: "F20: a handle never reaches another snapshot with its ID.",
+    file: "fs/nfs/file-tree.ts",
+    find: "view.snapshot.createdMs >>> 0",
+    replace: "0",
+    killedBy: nfs("after a rollback"),
+  },
+  {
+    name: "fs-snapshots/hides-index",
+    invariant: "F20: no new entry takes the name of an index.",
+    file: "fs/nfs/file-tree.ts",
+    find: "inode?.scope !== undefined",
+    replace: "inode === undefined",
+    killedBy: nfs("not to a new one"),
   },
 ];
