@@ -15,9 +15,9 @@ import {
 import { SparseArray } from "./compact-tables.ts";
 import { type Inspection, inspect, type Target } from "./inspection.ts";
 import { type FileExtent, type Metadata, type MetadataProblem, VERIFIED } from "./metadata.ts";
+import { classifyFault, type Fault } from "./metadata-copy.ts";
 import { confirmFaults, type FaultyExtent, findFaultyExtents } from "./objects.ts";
 import type { SharedListing } from "./shared-listing.ts";
-import { classifyFault, type Fault } from "./snapshot.ts";
 
 const STATE_BITS = { damaged: 1, unavailable: 2, dependent: 4, degraded: 8 };
 
@@ -36,11 +36,11 @@ function describeMetadataFault(object: string, fault: Fault): Problem {
 }
 
 /** Yields the extents within their files' sizes whose objects the listing did not show in full. */
-async function* listUnverified({ snapshot, extentLengths }: Metadata): AsyncGenerator<FileExtent> {
-  for await (const [index, extent, table] of snapshot.list<Extent>("extents")) {
+async function* listUnverified({ copy, extentLengths }: Metadata): AsyncGenerator<FileExtent> {
+  for await (const [index, extent, table] of copy.list<Extent>("extents")) {
     if (extentLengths.get(extent.object) === VERIFIED) continue;
     const ino = ownerOf(table);
-    if (index * OBJECT_SIZE < (snapshot.findInode(ino)?.size ?? 0)) yield { ino, index, ...extent };
+    if (index * OBJECT_SIZE < (copy.findInode(ino)?.size ?? 0)) yield { ino, index, ...extent };
   }
 }
 
@@ -88,20 +88,20 @@ class FileSystemCheck {
   }
 
   async #reportDependents(metadata: Metadata): Promise<void> {
-    const { snapshot } = metadata;
+    const { copy } = metadata;
     const report = (ino: number, what: string) =>
       this.#reportInode(metadata, ino, { state: "dependent", message: `${what} is in this PG` });
     const affected = new Set<number>();
-    for await (const [ino] of snapshot.list("inodes")) {
+    for await (const [ino] of copy.list("inodes")) {
       if (!this.#isSelected(shardAddress(this.#target, shardOf(inodeTable(ino))))) continue;
       if (metadata.isDirectory(ino)) affected.add(ino);
       await report(ino, "the inode");
     }
-    for await (const [, { object }, table] of snapshot.list<Extent>("extents"))
+    for await (const [, { object }, table] of copy.list<Extent>("extents"))
       if (this.#isSelected(dataAddress(this.#target, object)))
         await report(ownerOf(table), "file data");
     for (const directory of affected) {
-      for await (const [, { ino }] of snapshot.list(entryTable(directory))) {
+      for await (const [, { ino }] of copy.list(entryTable(directory))) {
         if (metadata.isDirectory(ino)) affected.add(ino);
         await report(ino, "a parent directory");
       }
@@ -144,7 +144,7 @@ class FileSystemCheck {
         faulty.set(shard, { ...describeMetadataFault(`shard ${shard}`, fault), ...repair });
     if (faulty.size === 0) return;
     const unnamed = new Map(faulty);
-    for await (const [ino] of metadata.snapshot.list("inodes")) {
+    for await (const [ino] of metadata.copy.list("inodes")) {
       const shard = shardOf(inodeTable(ino));
       const problem = faulty.get(shard);
       if (problem !== undefined) await this.#reportInode(metadata, ino, problem);

@@ -23,9 +23,9 @@ import {
   shardOf,
 } from "../store/schema.ts";
 import { Metadata, VERIFIED } from "./metadata.ts";
+import { type Fault, MetadataCopy, withMetadataCopy } from "./metadata-copy.ts";
 import { dropDeletedObjects, listObjects } from "./objects.ts";
 import type { SharedListing } from "./shared-listing.ts";
-import { type Fault, MetadataSnapshot, withSnapshot } from "./snapshot.ts";
 
 export type Target = Layout & Pick<FileSystemRecord, "name" | "root">;
 
@@ -49,15 +49,13 @@ export async function inspect(
   target: Target,
   shared?: SharedListing,
 ): Promise<Inspection | undefined> {
-  const { snapshot, shards, problem } = await loadMetadata(context, target).catch(
-    (error: unknown) => {
-      if (!isClusterError(error, "STORE_CORRUPT")) throw error;
-      return salvageMetadata(context, target, error.message);
-    },
-  );
-  const stored = snapshot.counters;
+  const { copy, shards, problem } = await loadMetadata(context, target).catch((error: unknown) => {
+    if (!isClusterError(error, "STORE_CORRUPT")) throw error;
+    return salvageMetadata(context, target, error.message);
+  });
+  const stored = copy.counters;
   if (problem === undefined && stored.nextIno === ROOT_INO) return undefined;
-  const metadata = await Metadata.reconcile(snapshot, target.root);
+  const metadata = await Metadata.reconcile(copy, target.root);
   const { counters } = metadata;
   const objects = await listData(context, target, metadata, shared);
   const { orphanObjects } = objects;
@@ -74,7 +72,7 @@ export async function inspect(
   for (const object of orphanObjects.keys()) {
     // If metadata was lost or has reverted, a reserved object may hold acknowledged data.
     const isReserved =
-      object >= stored.nextObject || (!mayHaveReverted && snapshot.get(RESERVED_TABLE, object));
+      object >= stored.nextObject || (!mayHaveReverted && copy.get(RESERVED_TABLE, object));
     if (isReserved && journalProblem === undefined) orphanObjects.delete(object);
     else counters.nextObject = Math.max(counters.nextObject, object + 1);
   }
@@ -89,18 +87,18 @@ async function loadMetadata(context: CheckContext, layout: Layout) {
   // A reverted journal does not list the newer shards.
   const { pool, object } = journalAddress(layout);
   const found = isLost(pool, object) ? await searchShards(context, layout) : [];
-  return await withSnapshot(context, layout, async (snapshot) => {
+  return await withMetadataCopy(context, layout, async (copy) => {
     const shards = new Map<number, Fault | undefined>();
     for (const shard of new Set([...(await listShards()), ...found].sort((a, b) => a - b))) {
-      const fault = await snapshot.loadShard(shard, async (itemCount) => {
-        await snapshot.catchUp();
+      const fault = await copy.loadShard(shard, async (itemCount) => {
+        await copy.catchUp();
         onProgress(itemCount);
       });
       // The server may have emptied and deleted the shard meanwhile.
       if (fault !== "missing" || (await listShards()).has(shard)) shards.set(shard, fault);
     }
-    await snapshot.catchUp();
-    return { snapshot, shards, problem: undefined };
+    await copy.catchUp();
+    return { copy, shards, problem: undefined };
   });
 }
 
@@ -111,12 +109,12 @@ async function salvageMetadata(context: CheckContext, layout: Layout, problem: s
     if (isClusterError(error, "STORE_CORRUPT")) return EMPTY_HEAD;
     throw error;
   });
-  const snapshot = new MetadataSnapshot(context, layout, head);
-  await snapshot.applyRecords(head);
+  const copy = new MetadataCopy(context, layout, head);
+  await copy.applyRecords(head);
   const shards = new Map<number, Fault | undefined>();
   for (const shard of await searchShards(context, layout))
-    shards.set(shard, await snapshot.loadShard(shard, onProgress));
-  return { snapshot, shards, problem };
+    shards.set(shard, await copy.loadShard(shard, onProgress));
+  return { copy, shards, problem };
 }
 
 async function searchShards(context: CheckContext, layout: Layout): Promise<number[]> {
@@ -129,14 +127,14 @@ async function searchShards(context: CheckContext, layout: Layout): Promise<numb
 async function listData(
   context: CheckContext,
   layout: Layout,
-  { snapshot, extentLengths }: Metadata,
+  { copy, extentLengths }: Metadata,
   shared: SharedListing | undefined,
 ) {
   const orphanObjects = new Map<number, number>();
   const add = (number: number, size: number) => {
     const length = extentLengths.get(number);
     if (length > 0 && size >= length) extentLengths.set(number, VERIFIED);
-    if (length === 0 && !snapshot.get(GARBAGE_TABLE, number)) orphanObjects.set(number, size);
+    if (length === 0 && !copy.get(GARBAGE_TABLE, number)) orphanObjects.set(number, size);
   };
   try {
     const earlier = await shared?.find(context, layout);

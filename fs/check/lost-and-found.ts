@@ -1,4 +1,4 @@
-/** Links orphans into `lost+found`, within a snapshot. */
+/** Links orphans into `lost+found`, within a copy of the metadata. */
 import { hashName, KEYS_PER_HASH } from "../core/directories.ts";
 import { buildInode } from "../core/inodes.ts";
 import { MAX_DIRECTORY_ENTRIES } from "../core/types.ts";
@@ -32,13 +32,13 @@ export class LostAndFound {
   }
 
   addObject(object: number, size: number): void {
-    const { snapshot, counters } = this.#metadata;
+    const { copy, counters } = this.#metadata;
     // An unfound object is listed with size 0, which is not a valid length.
     const length = Math.min(size || OBJECT_SIZE, OBJECT_SIZE);
     const ino = this.#createInode("file", 0o600, length);
-    snapshot.set(extentTable(ino), 0, { object, length });
+    copy.set(extentTable(ino), 0, { object, length });
     // The next server would delete a reserved object.
-    if (snapshot.get(RESERVED_TABLE, object)) snapshot.set(RESERVED_TABLE, object, undefined);
+    if (copy.get(RESERVED_TABLE, object)) copy.set(RESERVED_TABLE, object, undefined);
     counters.usedBytes += length;
     this.#add(`object-${object}`, ino);
   }
@@ -61,29 +61,29 @@ export class LostAndFound {
     if (freeKey === undefined) return inode;
     const ino = this.#createInode("directory", DIRECTORY_MODE, 0);
     this.#link(ROOT_INO, freeKey, name, ino);
-    return this.#metadata.snapshot.findInode(ino);
+    return this.#metadata.copy.findInode(ino);
   }
 
   #lookUp(directory: number, name: string) {
-    const { snapshot } = this.#metadata;
+    const { copy } = this.#metadata;
     const from = hashName(name);
     let freeKey: number | undefined;
     for (let key = from; key < from + KEYS_PER_HASH; key++) {
-      const entry = snapshot.get(entryTable(directory), key);
-      if (entry?.name === name) return { inode: snapshot.findInode(entry.ino) };
+      const entry = copy.get(entryTable(directory), key);
+      if (entry?.name === name) return { inode: copy.findInode(entry.ino) };
       if (entry === undefined) freeKey ??= key;
     }
     return { freeKey };
   }
 
   #link(directory: number, key: number, name: string, ino: number): void {
-    const { snapshot } = this.#metadata;
-    const parent = snapshot.findInode(directory) as Inode;
-    const child = snapshot.findInode(ino) as Inode;
+    const { copy } = this.#metadata;
+    const parent = copy.findInode(directory) as Inode;
+    const child = copy.findInode(ino) as Inode;
     const isDirectory = child.type === "directory";
-    snapshot.set(entryTable(directory), key, { name, ino });
-    if (isDirectory) snapshot.putInode({ ...child, parent: directory });
-    snapshot.putInode({
+    copy.set(entryTable(directory), key, { name, ino });
+    if (isDirectory) copy.putInode({ ...child, parent: directory });
+    copy.putInode({
       ...parent,
       size: parent.size + 1,
       nlink: parent.nlink + Number(isDirectory),
@@ -91,10 +91,10 @@ export class LostAndFound {
   }
 
   #createInode(type: Inode["type"], mode: number, size: number): number {
-    const { snapshot, counters } = this.#metadata;
+    const { copy, counters } = this.#metadata;
     const ino = counters.nextIno++;
     counters.inodeCount += 1;
-    snapshot.putInode({
+    copy.putInode({
       ...buildInode(ino, { type, mode, uid: 0, gid: 0, generation: this.#generation }, this.#nowNs),
       size,
       usedBytes: size,

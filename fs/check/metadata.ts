@@ -1,8 +1,8 @@
 /**
- * Makes the tables of a snapshot agree with each other, and lists what it had to change. A check
+ * Makes the tables of a metadata copy agree with each other, and lists what it had to change. A check
  * discards the changes and a repair commits them, so a preview shows what the repair will do.
  *
- * The snapshot is read in scans. Values that need random access are copied to arrays.
+ * The copy is read in scans. Values that need random access are copied to arrays.
  */
 import { hashName, KEYS_PER_HASH } from "../core/directories.ts";
 import { buildInode } from "../core/inodes.ts";
@@ -25,7 +25,7 @@ import {
   TRIM_TABLE,
 } from "../store/schema.ts";
 import { SparseArray } from "./compact-tables.ts";
-import type { MetadataSnapshot } from "./snapshot.ts";
+import type { MetadataCopy } from "./metadata-copy.ts";
 
 /** Replaces the length of an extent once a listing has shown that its object is long enough. */
 export const VERIFIED = -1;
@@ -44,7 +44,7 @@ export interface MetadataProblem {
 }
 
 export class Metadata {
-  readonly snapshot: MetadataSnapshot;
+  readonly copy: MetadataCopy;
   /** The problems that make data or names inaccessible. */
   readonly losses: MetadataProblem[] = [];
   /** The problems that cost no data, such as a wrong link count. */
@@ -67,18 +67,18 @@ export class Metadata {
   /** The number of inodes that the tree walk has reached, including the root. */
   #reachedCount = 1;
 
-  private constructor(snapshot: MetadataSnapshot) {
-    this.snapshot = snapshot;
+  private constructor(copy: MetadataCopy) {
+    this.copy = copy;
   }
 
-  static reconcile(snapshot: MetadataSnapshot, root: FileSystemOptions["root"]): Promise<Metadata> {
-    return new Metadata(snapshot).#reconcile(root);
+  static reconcile(copy: MetadataCopy, root: FileSystemOptions["root"]): Promise<Metadata> {
+    return new Metadata(copy).#reconcile(root);
   }
 
   async #reconcile(root: FileSystemOptions["root"]): Promise<this> {
-    const { snapshot } = this;
-    for await (const [ino, { type }] of snapshot.list<Inode>("inodes")) this.#addInode(ino, type);
-    for (const { table, key } of snapshot.corruptItems)
+    const { copy } = this;
+    for await (const [ino, { type }] of copy.list<Inode>("inodes")) this.#addInode(ino, type);
+    for (const { table, key } of copy.corruptItems)
       this.#addLoss(
         table === inodeTable(key) ? key : ownerOf(table) || undefined,
         "a metadata item is corrupt",
@@ -87,12 +87,12 @@ export class Metadata {
     await this.#restoreInodes(root);
     await this.#connectTree();
     await this.#collectExtents();
-    for await (const [, inode] of snapshot.list<Inode>("inodes")) {
+    for await (const [, inode] of copy.list<Inode>("inodes")) {
       if (inode.type === "directory") await this.#fixDirectory(inode);
       else await this.#fixFile(inode);
     }
     for (const name of ["inodeCount", "usedBytes"] as const)
-      this.#compare(undefined, name, snapshot.counters[name], this.counters[name]);
+      this.#compare(undefined, name, copy.counters[name], this.counters[name]);
     return this;
   }
 
@@ -108,7 +108,7 @@ export class Metadata {
       let [path, top] = ["", ino];
       for (let link = last; link !== 0; link = this.#links.lastByInode.get(top)) {
         top = this.#links.directory.get(link);
-        path = `/${this.snapshot.get(entryTable(top), this.#links.key.get(link))?.name}${path}`;
+        path = `/${this.copy.get(entryTable(top), this.#links.key.get(link))?.name}${path}`;
       }
       return Buffer.from(top === ROOT_INO ? path : `<inode ${top}>${path}`, "latin1").toString();
     });
@@ -129,7 +129,7 @@ export class Metadata {
 
   /** Recreates each inode that an item refers to. Only root may access any surviving contents. */
   async #restoreInodes(root: FileSystemOptions["root"]): Promise<void> {
-    const { snapshot } = this;
+    const { copy } = this;
     const exists = (ino: number) => this.#types.get(ino) !== TYPE.missing;
     const restore = (
       ino: number,
@@ -138,35 +138,35 @@ export class Metadata {
     ) => {
       if (exists(ino)) return;
       this.#addInode(ino, fields.type);
-      snapshot.putInode({ ...buildInode(ino, { uid: 0, gid: 0, ...fields }, 0n), ...fields });
+      copy.putInode({ ...buildInode(ino, { uid: 0, gid: 0, ...fields }, 0n), ...fields });
       this.#addLoss(ino, "the inode is missing", repair);
     };
     restore(ROOT_INO, { type: "directory", ...root }, "recreate the root directory");
-    for await (const [, , table] of snapshot.list("entries"))
+    for await (const [, , table] of copy.list("entries"))
       restore(ownerOf(table), { type: "directory", mode: 0o700 }, "recreate the directory");
-    for await (const [, , table] of snapshot.list("extents"))
-      if (!exists(ownerOf(table)) && snapshot.get(TRIM_TABLE, ownerOf(table)) === undefined)
+    for await (const [, , table] of copy.list("extents"))
+      if (!exists(ownerOf(table)) && copy.get(TRIM_TABLE, ownerOf(table)) === undefined)
         restore(ownerOf(table), { type: "file", mode: 0o600 }, "recreate the file");
     // The name stays, so that the loss does not look like a deletion, for example to a backup tool.
     const placeholder = { type: "file", mode: 0o444, size: 1, hasLostExtents: true } as const;
-    for await (const [key, { ino }, table] of snapshot.list<DirectoryEntry>("entries")) {
+    for await (const [key, { ino }, table] of copy.list<DirectoryEntry>("entries")) {
       // An interrupted checkpoint can leave the entry of a removed file.
-      if (!exists(ino) && snapshot.get(TRIM_TABLE, ino)) snapshot.set(table, key, undefined);
+      if (!exists(ino) && copy.get(TRIM_TABLE, ino)) copy.set(table, key, undefined);
       else restore(ino, placeholder, "replace it with an unreadable file that can be removed");
     }
   }
 
   async #connectTree(): Promise<void> {
-    const { snapshot } = this;
+    const { copy } = this;
     await this.#visit(ROOT_INO);
     const children = new SparseArray(Uint8Array);
-    for await (const [, { ino }, table] of snapshot.list<DirectoryEntry>("entries"))
+    for await (const [, { ino }, table] of copy.list<DirectoryEntry>("entries"))
       if (!this.#isReached(ownerOf(table))) children.set(ino, 1);
     const isTop = (ino: number) => children.get(ino) === 0;
     // A directory that is still unreached after the tops is in or below a cycle.
     for (const isOrphan of [isTop, (ino: number) => this.isDirectory(ino), () => true]) {
       if (this.#reachedCount === this.counters.inodeCount) return;
-      for await (const [ino, { type, nlink }] of snapshot.list<Inode>("inodes")) {
+      for await (const [ino, { type, nlink }] of copy.list<Inode>("inodes")) {
         // A file that was removed while open needs no name (invariant F12).
         if (type === "file" && nlink === 0) continue;
         if (this.#isReached(ino) || !isOrphan(ino)) continue;
@@ -184,15 +184,15 @@ export class Metadata {
 
   /** Records the links below a directory, and removes the entries that a tree cannot have. */
   async #visit(top: number): Promise<void> {
-    const { snapshot } = this;
+    const { copy } = this;
     const directories = [top];
     for (const directory of directories) {
       const names = new Set<ByteString>();
-      for await (const [key, { name, ino }] of snapshot.list(entryTable(directory))) {
+      for await (const [key, { name, ino }] of copy.list(entryTable(directory))) {
         const isDirectory = this.isDirectory(ino);
         const isMisplaced = key - (key % KEYS_PER_HASH) !== hashName(name);
         if (isMisplaced || names.has(name) || (isDirectory && this.#isReached(ino))) {
-          snapshot.set(entryTable(directory), key, undefined);
+          copy.set(entryTable(directory), key, undefined);
           const message = `the entry for inode ${ino} is ${isMisplaced ? "misplaced" : "a duplicate"}`;
           this.#addLoss(directory, message, "remove the entry");
           continue;
@@ -211,20 +211,20 @@ export class Metadata {
 
   /** Gives each data object a single use (invariant F4). An extent wins over the other uses. */
   async #collectExtents(): Promise<void> {
-    const { snapshot, extentLengths, counters } = this;
+    const { copy, extentLengths, counters } = this;
     const unused = new SparseArray(Uint8Array);
     for (const table of [RESERVED_TABLE, GARBAGE_TABLE]) {
-      for await (const [object] of snapshot.list(table)) {
+      for await (const [object] of copy.list(table)) {
         counters.nextObject = Math.max(counters.nextObject, object + 1);
         unused.set(object, 1);
       }
     }
-    for await (const [index, { object, length }, table] of snapshot.list<Extent>("extents")) {
+    for await (const [index, { object, length }, table] of copy.list<Extent>("extents")) {
       const ino = ownerOf(table);
       const isFile = (this.#types.get(ino) || TYPE.file) === TYPE.file;
       counters.nextObject = Math.max(counters.nextObject, object + 1);
       if (!isFile || length === 0 || length > OBJECT_SIZE || extentLengths.get(object) !== 0) {
-        snapshot.set(table, index, undefined);
+        copy.set(table, index, undefined);
         this.#addLoss(ino, `extent ${index} is invalid`, "remove the extent");
         continue;
       }
@@ -232,7 +232,7 @@ export class Metadata {
       counters.usedBytes += length;
       if (unused.get(object) === 0) continue;
       for (const markers of [RESERVED_TABLE, GARBAGE_TABLE])
-        if (snapshot.get(markers, object)) snapshot.set(markers, object, undefined);
+        if (copy.get(markers, object)) copy.set(markers, object, undefined);
       const message = `data object ${object} is marked as unused`;
       this.mismatches.push({ ino, message, repair: "keep it" });
     }
@@ -242,7 +242,7 @@ export class Metadata {
     const { ino } = inode;
     let size = 0;
     let nlink = 2;
-    for await (const [, entry] of this.snapshot.list(entryTable(ino))) {
+    for await (const [, entry] of this.copy.list(entryTable(ino))) {
       size += 1;
       if (this.isDirectory(entry.ino)) nlink += 1;
     }
@@ -257,12 +257,12 @@ export class Metadata {
   }
 
   async #fixFile(inode: Inode): Promise<void> {
-    const { snapshot } = this;
+    const { copy } = this;
     const { ino, isTrimming } = inode;
     let { size, hasLostExtents } = inode;
     let usedBytes = 0;
     let visibleBytes = 0;
-    for await (const [index, { length }] of snapshot.list(extentTable(ino))) {
+    for await (const [index, { length }] of copy.list(extentTable(ino))) {
       usedBytes += length;
       if (isTrimming && index * OBJECT_SIZE >= inode.size) continue;
       visibleBytes += length;
@@ -273,13 +273,13 @@ export class Metadata {
       this.#addLoss(ino, "extents are missing", "keep the others");
     } else if (visibleBytes < size && hasLostExtents)
       this.losses.push({ ino, message: "data was lost; remove or replace the file" });
-    if (isTrimming && snapshot.get(TRIM_TABLE, ino) === undefined) {
-      snapshot.set(TRIM_TABLE, ino, MARKER);
+    if (isTrimming && copy.get(TRIM_TABLE, ino) === undefined) {
+      copy.set(TRIM_TABLE, ino, MARKER);
       this.mismatches.push({ ino, message: "a truncation is unfinished", repair: "finish it" });
     }
     const nlink = this.#listLinks(ino).length || Number(this.orphans.has(ino));
-    if (nlink === 0 && snapshot.get(ORPHAN_TABLE, ino) === undefined) {
-      snapshot.set(ORPHAN_TABLE, ino, MARKER);
+    if (nlink === 0 && copy.get(ORPHAN_TABLE, ino) === undefined) {
+      copy.set(ORPHAN_TABLE, ino, MARKER);
       this.mismatches.push({ ino, message: "a removal is unfinished", repair: "finish it" });
     }
     this.#correct(hasLostExtents ? { ...inode, hasLostExtents } : inode, {
@@ -295,7 +295,7 @@ export class Metadata {
   ): void {
     for (const [name, value] of Object.entries(expected))
       if (!this.#compare(inode.ino, name, inode[name as keyof typeof expected], value))
-        this.snapshot.putInode({ ...inode, ...expected });
+        this.copy.putInode({ ...inode, ...expected });
   }
 
   #compare(

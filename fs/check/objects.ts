@@ -1,4 +1,4 @@
-/** Compares the objects in the pools with an earlier snapshot of the metadata (invariant F4). */
+/** Compares the objects in the pools with an earlier copy of the metadata (invariant F4). */
 
 import { type CheckContext, listParsedObjects } from "../../client/damage.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
@@ -13,10 +13,10 @@ import {
   parseObjectName,
 } from "../store/schema.ts";
 import type { FileExtent } from "./metadata.ts";
-import { classifyFault, type Fault, withSnapshot } from "./snapshot.ts";
+import { classifyFault, type Fault, withMetadataCopy } from "./metadata-copy.ts";
 
 /** Few enough extents to check before the server trims the journal. */
-const EXTENTS_PER_SNAPSHOT = 256;
+const EXTENTS_PER_COPY = 256;
 const MAX_CONCURRENT_REQUESTS = 32;
 
 export interface FaultyExtent extends FileExtent {
@@ -44,7 +44,7 @@ export async function findFaultyExtents(
 }
 
 /**
- * Drops the extents that a server has truncated or removed since the first snapshot. An object is
+ * Drops the extents that a server has truncated or removed since the first copy. An object is
  * damaged only if it is too short while its extent does not change.
  */
 export async function confirmFaults(
@@ -55,17 +55,17 @@ export async function confirmFaults(
   const confirmed = suspects.filter(({ fault }) => fault === "unavailable");
   const remaining = suspects.filter(({ fault }) => fault !== "unavailable");
   while (remaining.length > 0) {
-    const batch = remaining.splice(-EXTENTS_PER_SNAPSHOT);
-    await withSnapshot(context, layout, async (snapshot) => {
-      const findItem = ({ ino, index }: FileExtent) => snapshot.get(extentTable(ino), index);
+    const batch = remaining.splice(-EXTENTS_PER_COPY);
+    await withMetadataCopy(context, layout, async (copy) => {
+      const findItem = ({ ino, index }: FileExtent) => copy.get(extentTable(ino), index);
       await forEachConcurrently(batch, new Semaphore(MAX_CONCURRENT_REQUESTS), ({ ino, index }) =>
-        snapshot.loadItem(extentTable(ino), index),
+        copy.loadItem(extentTable(ino), index),
       );
-      await snapshot.catchUp();
+      await copy.catchUp();
       const items = new Set(batch.flatMap((extent) => findItem(extent) ?? []));
       const current = batch.filter(findItem).map((extent) => ({ ...extent, ...findItem(extent) }));
       const faulty = await findFaultyExtents(context, layout, current);
-      await snapshot.catchUp();
+      await copy.catchUp();
       for (const extent of faulty) {
         const item = findItem(extent);
         if (item !== undefined && items.has(item)) confirmed.push(extent);
@@ -75,7 +75,7 @@ export async function confirmFaults(
   return confirmed;
 }
 
-/** A listing that is older than the snapshot includes objects that a server has since deleted. */
+/** A listing that is older than the copy includes objects that a server has since deleted. */
 export async function dropDeletedObjects(
   { client }: CheckContext,
   layout: Layout,

@@ -122,11 +122,11 @@ class Repair {
 
   async #commit(record: FileSystemRecord, inspection: Inspection): Promise<void> {
     const { metadata, shards, orphanObjects } = inspection;
-    const { snapshot, counters } = metadata;
+    const { copy, counters } = metadata;
     const isReset = inspection.journalProblem !== undefined;
     const start = isReset ? await this.#startGeneration(record, metadata) : undefined;
-    counters.nextIno = start ?? snapshot.counters.nextIno;
-    counters.nextObject = start ?? snapshot.counters.nextObject;
+    counters.nextIno = start ?? copy.counters.nextIno;
+    counters.nextObject = start ?? copy.counters.nextObject;
     const nowNs = BigInt(Math.floor(this.#environment.clock.wallMs())) * 1_000_000n;
     const lostAndFound = new LostAndFound(metadata, nowNs, this.#environment.inodeGeneration());
     for (const ino of metadata.orphans) {
@@ -137,11 +137,11 @@ class Repair {
       lostAndFound.addObject(object, size);
       await this.#context.yieldTurn();
     }
-    snapshot.touchChangedInodes(nowNs);
+    copy.touchChangedInodes(nowNs);
     await commitRepair(this.#session.client, record, {
-      after: start ?? snapshot.sequence,
+      after: start ?? copy.sequence,
       isReset,
-      changes: snapshot.listChanges(),
+      changes: copy.listChanges(),
       counters,
       // A checkpoint recreates a missing shard once it is off the list.
       shards: [...shards.keys()].filter((shard) => shards.get(shard) === undefined),
@@ -149,11 +149,8 @@ class Repair {
   }
 
   /** Returns a number beyond all that were issued, including those of which no trace survives. */
-  async #startGeneration(
-    record: FileSystemRecord,
-    { snapshot, counters }: Metadata,
-  ): Promise<number> {
-    const highest = Math.max(counters.nextIno, counters.nextObject, snapshot.sequence);
+  async #startGeneration(record: FileSystemRecord, { copy, counters }: Metadata): Promise<number> {
+    const highest = Math.max(counters.nextIno, counters.nextObject, copy.sequence);
     const generation = Math.max(record.generation ?? 0, Math.floor(highest / GENERATION_SIZE)) + 1;
     if (generation > MAX_GENERATION)
       throw new OperationError("IO", `file system ${record.name} has no unused inode numbers left`);

@@ -271,7 +271,7 @@ export const FILE_SYSTEM_MUTANTS: readonly Mutant[] = [
     name: "file-systems/orphan-stays-reserved",
     invariant: "F8: No server deletes an orphan after a repair.",
     file: "fs/check/lost-and-found.ts",
-    find: "snapshot.set(RESERVED_TABLE, object, undefined)",
+    find: "copy.set(RESERVED_TABLE, object, undefined)",
     replace: "void 0",
     killedBy: repair("keeps recent data"),
   },

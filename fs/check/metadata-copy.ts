@@ -53,19 +53,19 @@ export function classifyFault(error: unknown): Fault {
   throw error;
 }
 
-/** The server has trimmed journal records that the snapshot still needed. */
+/** The server has trimmed journal records that the copy still needed. */
 class JournalGap extends Error {}
 
-/** Runs `read` on an empty snapshot, and starts over if the snapshot falls behind the journal. */
-export async function withSnapshot<T>(
+/** Runs `read` on an empty copy, and starts over if the copy falls behind the journal. */
+export async function withMetadataCopy<T>(
   context: CheckContext,
   layout: Layout,
-  read: (snapshot: MetadataSnapshot) => Promise<T>,
+  read: (copy: MetadataCopy) => Promise<T>,
 ): Promise<T> {
   for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt++) {
     try {
       const head = await readHead(context.client, layout);
-      return await read(new MetadataSnapshot(context, layout, head));
+      return await read(new MetadataCopy(context, layout, head));
     } catch (error) {
       if (!(error instanceof JournalGap)) throw error;
     }
@@ -77,8 +77,8 @@ export async function withSnapshot<T>(
 }
 
 /** The items and counters are consistent after each `catchUp`. */
-export class MetadataSnapshot {
-  /** The stored items that do not decode. The snapshot treats them as deleted. */
+export class MetadataCopy {
+  /** The stored items that do not decode. The copy treats them as deleted. */
   readonly corruptItems: Pick<ItemChange, "table" | "key">[] = [];
   counters: Counters;
   readonly #context: CheckContext;
