@@ -3,20 +3,21 @@ import type { ObjectAddress } from "../../client/cluster-client.ts";
 import type { CheckContext, Problem } from "../../client/damage.ts";
 import {
   dataAddress,
+  END_KEY,
   type Extent,
   entryTable,
   inodeTable,
   journalAddress,
   OBJECT_SIZE,
-  ownerOf,
   shardAddress,
   shardOf,
 } from "../store/schema.ts";
 import { SparseArray } from "./compact-tables.ts";
+import { findSpan, intersect, isEmpty, type Span } from "./history.ts";
 import { type Inspection, inspect, type Target } from "./inspection.ts";
 import { type FileExtent, type Metadata, type MetadataProblem, VERIFIED } from "./metadata.ts";
 import { classifyFault, type Fault } from "./metadata-copy.ts";
-import { confirmFaults, type FaultyExtent, findFaultyExtents } from "./objects.ts";
+import { confirmFaults, type FaultyExtent, findFaultyExtents, listSnapshotIds } from "./objects.ts";
 import type { SharedListing } from "./shared-listing.ts";
 
 const STATE_BITS = { damaged: 1, unavailable: 2, dependent: 4, degraded: 8 };
@@ -35,12 +36,27 @@ function describeMetadataFault(object: string, fault: Fault): Problem {
   return { state: "damaged", message, isRepairBlocked: true };
 }
 
-/** Yields the extents within their files' sizes whose objects the listing did not show in full. */
-async function* listUnverified({ copy, extentLengths }: Metadata): AsyncGenerator<FileExtent> {
-  for await (const [index, extent, table] of copy.list<Extent>("extents")) {
-    if (extentLengths.get(extent.object) === VERIFIED) continue;
-    const ino = ownerOf(table);
-    if (index * OBJECT_SIZE < (copy.findInode(ino)?.size ?? 0)) yield { ino, index, ...extent };
+function isInCurrentFile({ copy }: Metadata, { ino, index, end }: FileExtent): boolean {
+  return end === END_KEY && index * OBJECT_SIZE < (copy.findInode(ino)?.size ?? 0);
+}
+
+/** Returns the snapshots in which an extent is within the size of a file that has a name. */
+function listVisibleSpans({ history }: Metadata, extent: FileExtent): Span[] {
+  const span = findSpan(history.snapshots, extent.ino, extent, extent.end);
+  return history
+    .listInodes(extent.ino)
+    .filter(({ item }) => item.nlink > 0 && extent.index * OBJECT_SIZE < item.size)
+    .map((inode) => intersect(inode, span))
+    .filter((visible) => !isEmpty(visible));
+}
+
+/** Yields the readable extents whose objects the listing did not show in full. */
+async function* listUnverified(metadata: Metadata): AsyncGenerator<FileExtent> {
+  for await (const { ino, key, item, end } of metadata.history.list<Extent>("extents")) {
+    if (metadata.extentLengths.get(item.object) === VERIFIED) continue;
+    const extent = { ino, index: key, end, ...item };
+    if (isInCurrentFile(metadata, extent) || listVisibleSpans(metadata, extent).length > 0)
+      yield extent;
   }
 }
 
@@ -57,6 +73,7 @@ class FileSystemCheck {
   readonly #context: CheckContext;
   /** An inode gets at most one finding of each state. */
   readonly #reported = new SparseArray(Uint8Array);
+  readonly #snapshotProblems = new Map<string, { ino: number; span: Span; problem: Problem }>();
   #hasRepair = false;
 
   constructor(target: Target, context: CheckContext) {
@@ -80,6 +97,7 @@ class FileSystemCheck {
       this.#report({ state: "damaged", message: inspection.journalProblem });
     await this.#reportShards(inspection, isComplete);
     await this.#reportData(inspection);
+    await this.#reportSnapshots(inspection);
     if (listingError && this.#hasRepair)
       this.#report({
         state: "unavailable",
@@ -88,18 +106,26 @@ class FileSystemCheck {
   }
 
   async #reportDependents(metadata: Metadata): Promise<void> {
-    const { copy } = metadata;
-    const report = (ino: number, what: string) =>
-      this.#reportInode(metadata, ino, { state: "dependent", message: `${what} is in this PG` });
+    const { copy, history } = metadata;
+    const report = async (ino: number, what: string, version?: Span & { end: number }) => {
+      const problem = { state: "dependent", message: `${what} is in this PG` } as const;
+      if (version && version.end !== END_KEY) this.#addSnapshotProblem(ino, version, problem);
+      else await this.#reportInode(metadata, ino, problem);
+    };
+    const isShardSelected = (ino: number) =>
+      this.#isSelected(shardAddress(this.#target, shardOf(inodeTable(ino))));
     const affected = new Set<number>();
     for await (const [ino] of copy.list("inodes")) {
-      if (!this.#isSelected(shardAddress(this.#target, shardOf(inodeTable(ino))))) continue;
+      if (!isShardSelected(ino)) continue;
       if (metadata.isDirectory(ino)) affected.add(ino);
       await report(ino, "the inode");
     }
-    for await (const [, { object }, table] of copy.list<Extent>("extents"))
-      if (this.#isSelected(dataAddress(this.#target, object)))
-        await report(ownerOf(table), "file data");
+    for await (const [ino] of copy.list("inodeVersions"))
+      if (isShardSelected(ino))
+        for (const version of history.listInodes(ino)) await report(ino, "the inode", version);
+    for await (const extent of history.list<Extent>("extents"))
+      if (this.#isSelected(dataAddress(this.#target, extent.item.object)))
+        await report(extent.ino, "file data", extent);
     for (const directory of affected) {
       for await (const [, { ino }] of copy.list(entryTable(directory))) {
         if (metadata.isDirectory(ino)) affected.add(ino);
@@ -128,6 +154,8 @@ class FileSystemCheck {
     if (!this.#hasRepair && ![...shards.values()].includes("missing"))
       for (const mismatch of metadata.mismatches) await report(mismatch);
     for (const loss of metadata.losses) if (!loss.repair) await report(loss);
+    for (const { ino, from, until, ...loss } of metadata.trees.losses)
+      this.#addSnapshotProblem(ino, { from, until }, { state, ...loss });
     const problem = {
       state,
       message: "the data belongs to no file",
@@ -155,15 +183,44 @@ class FileSystemCheck {
 
   async #reportData({ metadata, journalProblem }: Inspection): Promise<void> {
     const suspects = await findFaultyExtents(this.#context, this.#target, listUnverified(metadata));
+    const byOffset = (a: FileExtent, b: FileExtent) => a.ino - b.ino || a.index - b.index;
+    const describe = ({ index, fault }: FaultyExtent) =>
+      describeFault(`the data at offset ${index * OBJECT_SIZE}`, fault);
+    const current: FaultyExtent[] = [];
+    for (const extent of suspects.sort(byOffset)) {
+      if (isInCurrentFile(metadata, extent)) current.push(extent);
+      for (const span of listVisibleSpans(metadata, extent))
+        this.#addSnapshotProblem(extent.ino, span, describe(extent));
+      await this.#context.yieldTurn();
+    }
     const faulty = journalProblem
-      ? suspects
-      : await confirmFaults(this.#context, this.#target, suspects);
-    for (const { ino, index, fault } of faulty.sort((a, b) => a.ino - b.ino || a.index - b.index))
-      await this.#reportInode(
-        metadata,
-        ino,
-        describeFault(`the data at offset ${index * OBJECT_SIZE}`, fault),
-      );
+      ? current
+      : await confirmFaults(this.#context, this.#target, current);
+    for (const extent of faulty.sort(byOffset))
+      await this.#reportInode(metadata, extent.ino, describe(extent));
+  }
+
+  #addSnapshotProblem(ino: number, span: Span, problem: Problem): void {
+    const id = `${problem.state}.${ino}.${span.from}.${span.until}`;
+    if (!this.#snapshotProblems.has(id)) this.#snapshotProblems.set(id, { ino, span, problem });
+  }
+
+  /** Skips the snapshots that were deleted during the check, because their objects may be gone. */
+  async #reportSnapshots({ metadata: { history }, journalProblem }: Inspection): Promise<void> {
+    const problems = [...this.#snapshotProblems.values()];
+    if (problems.length === 0) return;
+    const ids = journalProblem ? undefined : await listSnapshotIds(this.#context, this.#target);
+    const listPaths = await history.indexPaths(problems.map(({ ino }) => ino));
+    for (const { ino, span, problem } of problems) {
+      const [first, ...later] = history.snapshots
+        .slice(span.from, span.until)
+        .filter(({ id }) => ids?.has(id) ?? true);
+      if (first === undefined) continue;
+      const range = later.length > 0 ? `in each snapshot up to ${later.at(-1)?.name}, ` : "";
+      for (const path of listPaths(ino, history.snapshots.indexOf(first)))
+        this.#report({ ...problem, message: range + problem.message }, path);
+      await this.#context.yieldTurn();
+    }
   }
 
   async #reportInode(metadata: Metadata, ino: number, problem: Problem): Promise<void> {

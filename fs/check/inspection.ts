@@ -11,6 +11,7 @@ import {
   readHead,
   readSavedReplies,
   readShardList,
+  readSnapshotListCopy,
   readUsage,
 } from "../store/journal.ts";
 import {
@@ -19,6 +20,7 @@ import {
   type Layout,
   RESERVED_TABLE,
   ROOT_INO,
+  SNAPSHOT_TABLE,
   shardAddress,
   shardOf,
 } from "../store/schema.ts";
@@ -55,7 +57,8 @@ export async function inspect(
   });
   const stored = copy.counters;
   if (problem === undefined && stored.nextIno === ROOT_INO) return undefined;
-  const metadata = await Metadata.reconcile(copy, target.root);
+  const list = await findSnapshotList(context, target, copy);
+  const metadata = await Metadata.reconcile(copy, target.root, list);
   const { counters } = metadata;
   const objects = await listData(context, target, metadata, shared);
   const { orphanObjects } = objects;
@@ -115,6 +118,17 @@ async function salvageMetadata(context: CheckContext, layout: Layout, problem: s
   for (const shard of await searchShards(context, layout))
     shards.set(shard, await copy.loadShard(shard, onProgress));
   return { copy, shards, problem };
+}
+
+/** Returns the newest list of snapshots that survives in shard 0 or the journal (invariant F21). */
+async function findSnapshotList(context: CheckContext, layout: Layout, copy: MetadataCopy) {
+  const { nextObject, snapshotRevision } = copy.counters;
+  const stored = copy.getStored(SNAPSHOT_TABLE, 0);
+  const current = copy.get(SNAPSHOT_TABLE, 0);
+  if (stored !== undefined && stored.revision >= nextObject) return stored;
+  if (snapshotRevision === undefined) return undefined;
+  if (current?.revision === snapshotRevision) return current;
+  return (await readSnapshotListCopy(context.client, layout)) ?? current;
 }
 
 async function searchShards(context: CheckContext, layout: Layout): Promise<number[]> {

@@ -81,7 +81,7 @@ export class LostAndFound {
     const parent = copy.findInode(directory) as Inode;
     const child = copy.findInode(ino) as Inode;
     const isDirectory = child.type === "directory";
-    copy.set(entryTable(directory), key, { name, ino });
+    copy.edit(entryTable(directory), key, { name, ino });
     if (isDirectory) copy.putInode({ ...child, parent: directory });
     copy.putInode({
       ...parent,

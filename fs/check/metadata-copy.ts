@@ -31,11 +31,15 @@ import {
   inodeTable,
   kindOf,
   type Layout,
+  type SnapshotList,
+  type StampedItem,
   shardAddress,
   shardOf,
   type Table,
   type TableKind,
+  type Versions,
 } from "../store/schema.ts";
+import { type DirtyItems, markDirty } from "../store/shards.ts";
 import { CompressedItems, type EncodedItem } from "./compact-tables.ts";
 
 const MAX_ATTEMPTS = 10;
@@ -80,7 +84,11 @@ export async function withMetadataCopy<T>(
 export class MetadataCopy {
   /** The stored items that do not decode. The copy treats them as deleted. */
   readonly corruptItems: Pick<ItemChange, "table" | "key">[] = [];
+  /** The items that a repair replaces in the current tree, as snapshots must still see them. */
+  readonly originals: DirtyItems = new Map();
   counters: Counters;
+  /** The highest stamp in the shards. */
+  lastStamp = -1;
   readonly #context: CheckContext;
   readonly #layout: Layout;
   readonly #stored = new Map<TableKind | undefined, CompressedItems>();
@@ -104,7 +112,16 @@ export class MetadataCopy {
 
   get<Item extends object>(table: Table<Item>, key: number): Item | undefined {
     const changed = this.#changed.get(table);
-    if (changed?.has(key)) return changed.get(key) as Item | undefined;
+    return changed?.has(key) ? (changed.get(key) as Item | undefined) : this.getStored(table, key);
+  }
+
+  getOriginal<Item extends object>(table: Table<Item>, key: number): Item | undefined {
+    const original = this.originals.get(table)?.get(key);
+    return original ? (original.item as Item | undefined) : this.get(table, key);
+  }
+
+  /** Returns the item as it was in its shard. */
+  getStored<Item extends object>(table: Table<Item>, key: number): Item | undefined {
     const stored = this.#stored.get(kindOf(table))?.scan(table, key).next().value;
     if (stored?.table !== table || stored.key !== key) return undefined;
     return decode(codecOf(table), stored.value) as Item;
@@ -113,6 +130,21 @@ export class MetadataCopy {
   /** Changes only this copy. Undefined deletes the item. */
   set<Item extends object>(table: Table<Item>, key: number, item: NoInfer<Item> | undefined): void {
     this.#changed.set(table, (this.#changed.get(table) ?? new Map()).set(key, item));
+  }
+
+  /** Like `set`, but snapshots keep the previous item (invariant F21). */
+  edit<Item extends object>(
+    table: Table<Item>,
+    key: number,
+    item: NoInfer<Item> | undefined,
+  ): void {
+    this.setOriginal(table, key, this.getOriginal(table, key));
+    this.set(table, key, item);
+  }
+
+  /** Changes a current item only for the snapshots. */
+  setOriginal(table: Table, key: number, item: object | undefined): void {
+    markDirty(this.originals, { table, key, item });
   }
 
   *listChanges(): Generator<ItemChange> {
@@ -125,7 +157,7 @@ export class MetadataCopy {
   }
 
   putInode(inode: Inode): void {
-    this.set(inodeTable(inode.ino), inode.ino, inode);
+    this.edit(inodeTable(inode.ino), inode.ino, inode);
     this.#changedInodes.add(inode.ino);
   }
 
@@ -158,6 +190,14 @@ export class MetadataCopy {
       if (only !== undefined && table !== only) return;
       if (!this.#changed.get(table)?.has(stored.key))
         yield [stored.key, decode(codecOf(table), stored.value) as Item, table];
+    }
+  }
+
+  /** Like `list`, but as snapshots see the items. Omits those that `edit` has deleted. */
+  async *listOriginals<Item extends object>(scope: Table<Item> | TableKind) {
+    for await (const [key, current, table] of this.list(scope)) {
+      const { item } = this.originals.get(table)?.get(key) ?? { item: current };
+      if (item !== undefined) yield [key, item as Item, table] as const;
     }
   }
 
@@ -231,12 +271,24 @@ export class MetadataCopy {
     const table = prefix as Table;
     if (kindOf(table) === undefined || shardOf(table) !== shard) return;
     const isInode = kindOf(table) === "inodes";
-    if ((isInode && table !== inodeTable(key)) || this.#changed.get(table)?.has(key)) return;
+    if (isInode && table !== inodeTable(key)) return;
     const item = tryDecode(codecOf(table), entry.value);
-    if (item !== undefined && (!isInode || (item as Inode).ino === key))
+    if (item !== undefined && (!isInode || (item as Inode).ino === key)) {
+      this.lastStamp = Math.max(this.lastStamp, findLastStamp(table, key, item));
       return { table, key, value: entry.value };
+    }
+    if (this.#changed.get(table)?.has(key)) return;
     this.corruptItems.push({ table, key });
     this.set(table, key, undefined);
     return;
   }
+}
+
+function findLastStamp(
+  table: Table,
+  key: number,
+  item: Partial<StampedItem & Versions & SnapshotList>,
+) {
+  const isKeyStamp = kindOf(table) === "xattrs" || kindOf(table) === "changes";
+  return item.stamp ?? item.revision ?? item.versions?.at(-1)?.end ?? (isKeyStamp ? key : -1);
 }

@@ -15,17 +15,25 @@ import {
   extentTable,
   GARBAGE_TABLE,
   type Inode,
-  inodeTable,
+  inoOf,
+  isVersioned,
   MARKER,
+  measureXattr,
   OBJECT_SIZE,
   ORPHAN_TABLE,
   ownerOf,
   RESERVED_TABLE,
   ROOT_INO,
+  SNAPSHOT_TABLE,
+  type SnapshotList,
   TRIM_TABLE,
+  xattrTable,
 } from "../store/schema.ts";
 import { SparseArray } from "./compact-tables.ts";
+import { History } from "./history.ts";
 import type { MetadataCopy } from "./metadata-copy.ts";
+import { SnapshotTrees } from "./snapshot-trees.ts";
+import { VersionTables } from "./version-tables.ts";
 
 /** Replaces the length of an extent once a listing has shown that its object is long enough. */
 export const VERIFIED = -1;
@@ -34,6 +42,8 @@ const TYPE = { missing: 0, file: 1, directory: 2, other: 3 };
 export interface FileExtent extends Extent {
   readonly ino: number;
   readonly index: number;
+  /** The stamp at which an old version has ended, or END_KEY. */
+  readonly end: number;
 }
 
 export interface MetadataProblem {
@@ -45,17 +55,28 @@ export interface MetadataProblem {
 
 export class Metadata {
   readonly copy: MetadataCopy;
+  readonly history: History;
+  readonly trees: SnapshotTrees;
   /** The problems that make data or names inaccessible. */
   readonly losses: MetadataProblem[] = [];
   /** The problems that cost no data, such as a wrong link count. */
   readonly mismatches: MetadataProblem[] = [];
   /** The inodes that are in no directory, although they were not removed. */
   readonly orphans = new Set<number>();
-  /** The length of each extent by object number, or VERIFIED. Zero if no extent uses the object. */
+  /** The longest extent of each object number, or VERIFIED. Zero if no extent uses the object. */
   readonly extentLengths = new SparseArray(Int32Array);
   /** The lowest counters that fit the tables. */
-  readonly counters = { nextIno: ROOT_INO, nextObject: 0, inodeCount: 0, usedBytes: 0 };
+  readonly counters = {
+    nextIno: ROOT_INO,
+    nextObject: 0,
+    inodeCount: 0,
+    usedBytes: 0,
+    snapshotBytes: 0,
+  };
   readonly #types = new SparseArray(Uint8Array);
+  readonly #hasXattrs = new SparseArray(Uint8Array);
+  /** The objects that are reserved or garbage. */
+  readonly #unused = new SparseArray(Uint8Array);
   /** The directory entries of each inode, as a linked list. Links are numbered from 1. */
   readonly #links = {
     count: 0,
@@ -67,12 +88,20 @@ export class Metadata {
   /** The number of inodes that the tree walk has reached, including the root. */
   #reachedCount = 1;
 
-  private constructor(copy: MetadataCopy) {
+  private constructor(copy: MetadataCopy, list: SnapshotList | undefined) {
     this.copy = copy;
+    this.history = new History(copy, list?.snapshots ?? []);
+    this.trees = new SnapshotTrees(this.history);
+    this.counters.nextIno = list?.snapshots.at(-1)?.nextIno ?? ROOT_INO;
+    this.counters.nextObject = copy.lastStamp + 1;
   }
 
-  static reconcile(copy: MetadataCopy, root: FileSystemOptions["root"]): Promise<Metadata> {
-    return new Metadata(copy).#reconcile(root);
+  static reconcile(
+    copy: MetadataCopy,
+    root: FileSystemOptions["root"],
+    list: SnapshotList | undefined,
+  ): Promise<Metadata> {
+    return new Metadata(copy, list).#reconcile(root);
   }
 
   async #reconcile(root: FileSystemOptions["root"]): Promise<this> {
@@ -80,19 +109,26 @@ export class Metadata {
     for await (const [ino, { type }] of copy.list<Inode>("inodes")) this.#addInode(ino, type);
     for (const { table, key } of copy.corruptItems)
       this.#addLoss(
-        table === inodeTable(key) ? key : ownerOf(table) || undefined,
+        isVersioned(table) ? inoOf(table, key) : undefined,
         "a metadata item is corrupt",
         "remove the item",
       );
+    this.#checkSnapshotList();
+    await this.#collectExtents();
+    for (const shard of await new VersionTables(this).reconcile()) {
+      const message = `the history of shard ${shard} does not match the snapshots`;
+      this.mismatches.push({ ino: undefined, message, repair: "rebuild it" });
+    }
+    await this.trees.reconcile();
     await this.#restoreInodes(root);
     await this.#connectTree();
-    await this.#collectExtents();
     for await (const [, inode] of copy.list<Inode>("inodes")) {
       if (inode.type === "directory") await this.#fixDirectory(inode);
       else await this.#fixFile(inode);
+      if (inode.xattrBytes || this.#hasXattrs.get(inode.ino)) await this.#fixXattrs(inode.ino);
     }
-    for (const name of ["inodeCount", "usedBytes"] as const)
-      this.#compare(undefined, name, copy.counters[name], this.counters[name]);
+    for (const name of ["inodeCount", "usedBytes", "snapshotBytes"] as const)
+      this.#compare(undefined, name, copy.counters[name] ?? 0, this.counters[name]);
     return this;
   }
 
@@ -112,6 +148,33 @@ export class Metadata {
       }
       return Buffer.from(top === ROOT_INO ? path : `<inode ${top}>${path}`, "latin1").toString();
     });
+  }
+
+  /**
+   * Gives a data object a single use (invariant F4), which only the versions of one extent can share.
+   * An extent wins over the other uses. Returns false if the extent is invalid.
+   */
+  claimObject(ino: number | undefined, { object, length }: Extent, isShared = false): boolean {
+    const { copy, extentLengths, counters } = this;
+    const claimedLength = extentLengths.get(object);
+    counters.nextObject = Math.max(counters.nextObject, object + 1);
+    if (length === 0 || length > OBJECT_SIZE || (claimedLength !== 0 && !isShared)) return false;
+    extentLengths.set(object, Math.max(length, claimedLength));
+    if (isShared || this.#unused.get(object) === 0) return true;
+    for (const markers of [RESERVED_TABLE, GARBAGE_TABLE])
+      if (copy.get(markers, object)) copy.set(markers, object, undefined);
+    const message = `data object ${object} is marked as unused`;
+    this.mismatches.push({ ino, message, repair: "keep it" });
+    return true;
+  }
+
+  /** The repair stores the new list when it commits. */
+  #checkSnapshotList(): void {
+    const { copy, history } = this;
+    if (copy.get(SNAPSHOT_TABLE, 0)?.revision === copy.counters.snapshotRevision) return;
+    copy.set(SNAPSHOT_TABLE, 0, undefined);
+    const repair = `rebuild it with the snapshots that are still known (${history.snapshots.length})`;
+    this.#addLoss(undefined, "the list of snapshots does not match the journal", repair);
   }
 
   #listLinks(ino: number): number[] {
@@ -149,9 +212,13 @@ export class Metadata {
         restore(ownerOf(table), { type: "file", mode: 0o600 }, "recreate the file");
     // The name stays, so that the loss does not look like a deletion, for example to a backup tool.
     const placeholder = { type: "file", mode: 0o444, size: 1, hasLostExtents: true } as const;
+    for await (const [, , table] of copy.list("xattrs")) {
+      this.#hasXattrs.set(ownerOf(table), 1);
+      restore(ownerOf(table), { ...placeholder, mode: 0o600 }, "recreate the file");
+    }
     for await (const [key, { ino }, table] of copy.list<DirectoryEntry>("entries")) {
       // An interrupted checkpoint can leave the entry of a removed file.
-      if (!exists(ino) && copy.get(TRIM_TABLE, ino)) copy.set(table, key, undefined);
+      if (!exists(ino) && copy.get(TRIM_TABLE, ino)) copy.edit(table, key, undefined);
       else restore(ino, placeholder, "replace it with an unreadable file that can be removed");
     }
   }
@@ -192,7 +259,7 @@ export class Metadata {
         const isDirectory = this.isDirectory(ino);
         const isMisplaced = key - (key % KEYS_PER_HASH) !== hashName(name);
         if (isMisplaced || names.has(name) || (isDirectory && this.#isReached(ino))) {
-          copy.set(entryTable(directory), key, undefined);
+          copy.edit(entryTable(directory), key, undefined);
           const message = `the entry for inode ${ino} is ${isMisplaced ? "misplaced" : "a duplicate"}`;
           this.#addLoss(directory, message, "remove the entry");
           continue;
@@ -209,32 +276,22 @@ export class Metadata {
     }
   }
 
-  /** Gives each data object a single use (invariant F4). An extent wins over the other uses. */
   async #collectExtents(): Promise<void> {
-    const { copy, extentLengths, counters } = this;
-    const unused = new SparseArray(Uint8Array);
+    const { copy, counters } = this;
     for (const table of [RESERVED_TABLE, GARBAGE_TABLE]) {
       for await (const [object] of copy.list(table)) {
         counters.nextObject = Math.max(counters.nextObject, object + 1);
-        unused.set(object, 1);
+        this.#unused.set(object, 1);
       }
     }
-    for await (const [index, { object, length }, table] of copy.list<Extent>("extents")) {
+    for await (const [index, extent, table] of copy.list<Extent>("extents")) {
       const ino = ownerOf(table);
       const isFile = (this.#types.get(ino) || TYPE.file) === TYPE.file;
-      counters.nextObject = Math.max(counters.nextObject, object + 1);
-      if (!isFile || length === 0 || length > OBJECT_SIZE || extentLengths.get(object) !== 0) {
+      if (isFile && this.claimObject(ino, extent)) counters.usedBytes += extent.length;
+      else {
         copy.set(table, index, undefined);
         this.#addLoss(ino, `extent ${index} is invalid`, "remove the extent");
-        continue;
       }
-      extentLengths.set(object, length);
-      counters.usedBytes += length;
-      if (unused.get(object) === 0) continue;
-      for (const markers of [RESERVED_TABLE, GARBAGE_TABLE])
-        if (copy.get(markers, object)) copy.set(markers, object, undefined);
-      const message = `data object ${object} is marked as unused`;
-      this.mismatches.push({ ino, message, repair: "keep it" });
     }
   }
 
@@ -287,6 +344,24 @@ export class Metadata {
       usedBytes,
       nlink,
     });
+  }
+
+  async #fixXattrs(ino: number): Promise<void> {
+    const { copy } = this;
+    const inode = copy.findInode(ino) as Inode;
+    const names = new Set<ByteString>();
+    let bytes = 0;
+    for await (const [key, xattr, table] of copy.list(xattrTable(ino))) {
+      if (names.has(xattr.name)) {
+        copy.edit(table, key, undefined);
+        this.#addLoss(ino, "an extended attribute has two values", "keep one");
+      } else bytes += measureXattr(xattr);
+      names.add(xattr.name);
+    }
+    this.counters.usedBytes += bytes;
+    if (bytes === inode.xattrBytes) return;
+    copy.putInode({ ...inode, xattrBytes: bytes || undefined });
+    this.#addLoss(ino, "extended attributes are missing or outdated", "keep those that exist");
   }
 
   #correct(

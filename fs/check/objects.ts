@@ -11,7 +11,9 @@ import {
   extentTable,
   type Layout,
   parseObjectName,
+  SNAPSHOT_TABLE,
 } from "../store/schema.ts";
+import { isLive } from "../store/versions.ts";
 import type { FileExtent } from "./metadata.ts";
 import { classifyFault, type Fault, withMetadataCopy } from "./metadata-copy.ts";
 
@@ -73,6 +75,17 @@ export async function confirmFaults(
     });
   }
   return confirmed;
+}
+
+/** Returns the IDs of the snapshots that exist now, or undefined if their list is unreadable. */
+export function listSnapshotIds(context: CheckContext, layout: Layout) {
+  return withMetadataCopy(context, layout, async (copy) => {
+    await copy.loadItem(SNAPSHOT_TABLE, 0);
+    await copy.catchUp();
+    const list = copy.get(SNAPSHOT_TABLE, 0);
+    if (list?.revision !== copy.counters.snapshotRevision) return undefined;
+    return new Set(list?.snapshots.filter(isLive).map(({ id }) => id));
+  });
 }
 
 /** A listing that is older than the copy includes objects that a server has since deleted. */

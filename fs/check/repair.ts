@@ -21,8 +21,11 @@ import {
 } from "../catalog/record.ts";
 import { commitRepair } from "../store/journal.ts";
 import { MetadataStore } from "../store/metadata-store.ts";
-import { PageCache } from "../store/page-cache.ts";
+import { PageCache, PageIndex } from "../store/page-cache.ts";
+import type { Counters, Snapshot } from "../store/schema.ts";
 import { StoreBudget } from "../store/store-budget.ts";
+import { MetadataTransaction } from "../store/transaction.ts";
+import { preserveVersions, writeSnapshots } from "../store/versions.ts";
 import { type Inspection, inspect } from "./inspection.ts";
 import { LostAndFound } from "./lost-and-found.ts";
 import type { Metadata } from "./metadata.ts";
@@ -138,14 +141,39 @@ class Repair {
       await this.#context.yieldTurn();
     }
     copy.touchChangedInodes(nowNs);
+    const finalCounters = await this.#preserveSnapshots(metadata);
     await commitRepair(this.#session.client, record, {
       after: start ?? copy.sequence,
       isReset,
-      changes: copy.listChanges(),
-      counters,
+      changes: [...copy.listChanges()],
+      counters: finalCounters,
       // A checkpoint recreates a missing shard once it is off the list.
       shards: [...shards.keys()].filter((shard) => shards.get(shard) === undefined),
     });
+  }
+
+  /** Stamps the repaired items and saves their originals, as a server would (invariant F21). */
+  async #preserveSnapshots({ copy, counters, history, trees }: Metadata): Promise<Counters> {
+    if (history.listed.length === 0) return counters;
+    const transaction = new MetadataTransaction(new PageIndex(new PageCache()), counters);
+    // The transaction reads the copy instead of cached pages.
+    transaction.getOriginal = (table, key) => copy.getOriginal(table, key);
+    const apply = (): void => {
+      preserveVersions(transaction);
+      for (const { table, key, item } of transaction.changes.splice(0)) copy.set(table, key, item);
+    };
+    const mark = (each: Snapshot) =>
+      trees.incomplete.has(each) ? { ...each, isIncomplete: true } : each;
+    writeSnapshots(transaction, history.listed.map(mark));
+    apply();
+    for (const [table, items] of copy.originals) {
+      for (const key of items.keys()) {
+        transaction.changes.push({ table, key, item: copy.get(table, key) });
+        apply();
+        await this.#context.yieldTurn();
+      }
+    }
+    return transaction.counters;
   }
 
   /** Returns a number beyond all that were issued, including those of which no trace survives. */

@@ -85,15 +85,18 @@ export function listEntries(
   if (items.length === 0) checkEntriesExist(transaction, directory);
   for (const { key, item } of items)
     entries.push({ name: item.name, ino: item.ino, cookie: key + FIRST_COOKIE });
-  return { directory, entries: entries.slice(0, limit), isEnd: entries.length <= limit };
+  const isEnd = entries.length <= limit && !directory.hasLostEntries;
+  return { directory, entries: entries.slice(0, limit), isEnd };
 }
 
 export function parentOf({ ino, parent = ino }: Inode): number {
   return parent;
 }
 
-/** A directory that has lost its entries must not look empty. */
-function checkEntriesExist(transaction: MetadataTransaction, { ino, size }: Inode): void {
+/** A directory that has lost entries must not look empty or complete (invariant F21). */
+function checkEntriesExist(transaction: MetadataTransaction, directory: Inode): void {
+  const { ino, size, hasLostEntries } = directory;
+  if (hasLostEntries) throw new DamageError(`directory ${ino} has lost entries`);
   if (size > 0 && transaction.scan(entryTable(ino), { limit: 1 }).length === 0)
     throw new DamageError(`the entries of directory ${ino} are missing`);
 }

@@ -90,6 +90,7 @@ export function buildInode(ino: number, fields: InodeFields, nowNs: bigint): Ino
     stamp: undefined,
     xattrBytes: undefined,
     lastEntry: undefined,
+    hasLostEntries: undefined,
   };
 }
 

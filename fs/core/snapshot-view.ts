@@ -11,7 +11,9 @@ import {
 import { PageLoader } from "../store/page-loader.ts";
 import {
   type Counters,
+  inodeTable,
   inoOf,
+  ROOT_INO,
   type Snapshot,
   type Table,
   type Versions,
@@ -117,8 +119,9 @@ class SnapshotTables {
   async readPage(table: Table, from: number, until: number): Promise<PageContents> {
     const page: PageContents = { from, until: from, keys: [], items: [], sequence: 0 };
     const add = (key: number, item: object, end?: number): void => {
+      const isMarked = this.#snapshot.isIncomplete && key === ROOT_INO && table === inodeTable(key);
       if (key < page.until && contains(this.#snapshot, inoOf(table, key), item, end))
-        setItem(page, key, item);
+        setItem(page, key, isMarked ? { ...item, hasLostEntries: true } : item);
     };
     while (page.until < until && page.keys.length === 0) {
       // In this order, an item that is replaced meanwhile is found twice instead of never.

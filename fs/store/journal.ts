@@ -40,6 +40,8 @@ import {
   journalAddress,
   type Layout,
   measureItem,
+  SNAPSHOT_TABLE,
+  type SnapshotList,
   shardAddress,
   shardOf,
   type Table,
@@ -54,6 +56,7 @@ const READ_PAGE_SIZE = 2_000;
 const RECORD_PREFIX = 1;
 const REPLIES_PREFIX = 2;
 const SHARD_PREFIX = 3;
+const SNAPSHOTS_PREFIX = 4;
 const ASSERT_EXISTS = { type: "assertExists" } as const;
 
 export interface ItemChange {
@@ -178,6 +181,12 @@ export async function readShardList(client: StoreClient, layout: Layout, head: J
   for (let shard = 1; shard <= shardOf(inodeTable(head.counters.nextIno - 1)); shard++)
     if (await readAttributes(client, shardAddress(layout, shard))) shards.add(shard);
   return shards;
+}
+
+/** Returns the journal's copy of the list of snapshots, which only a check reads (invariant F21). */
+export async function readSnapshotListCopy(client: StoreClient, layout: Layout) {
+  const stored = (await readEntries(client, layout, SNAPSHOTS_PREFIX).next()).value;
+  return (stored && tryDecode(itemChange, stored.value)?.item) as SnapshotList | undefined;
 }
 
 async function* readEntries(
@@ -313,6 +322,7 @@ export class Journal {
         { type: "compareAttribute", name: "head", value: this.#storedHead },
         setAttribute("head", head),
         storeRecord(batch.sequence, batch),
+        ...copySnapshotList(batch.changes),
       ]);
       this.#storedHead = head;
       this.#durableSequence = batch.sequence;
@@ -331,7 +341,7 @@ export interface RepairTransaction {
   readonly after: number;
   /** Discards all earlier records and replies, and creates the journal if necessary. */
   readonly isReset: boolean;
-  readonly changes: Iterable<ItemChange>;
+  readonly changes: readonly ItemChange[];
   readonly counters: Counters;
   readonly shards: Iterable<number>;
 }
@@ -358,6 +368,7 @@ export async function commitRepair(
   await writeJournal(client, layout, [
     ...(isReset ? reset : guards),
     ...replaceShardList(repair.shards),
+    ...copySnapshotList(repair.changes),
     setAttribute("head", encode(headAttribute, { sequence, counters })),
   ]);
 }
@@ -401,6 +412,13 @@ function removeEntries(prefix: number, until = END_KEY): ObjectStep {
 function storeRecord(sequence: number, record: JournalRecord): ObjectStep {
   const key = encodeKey(RECORD_PREFIX, sequence);
   return { type: "setOmapValues", entries: [{ key, value: encode(journalRecord, record) }] };
+}
+
+function copySnapshotList(changes: readonly ItemChange[]): ObjectStep[] {
+  const change = changes.findLast(({ table }) => table === SNAPSHOT_TABLE);
+  if (change === undefined) return [];
+  const key = encodeKey(SNAPSHOTS_PREFIX, 0);
+  return [{ type: "setOmapValues", entries: [{ key, value: encode(itemChange, change) }] }];
 }
 
 function replaceShardList(shards: Iterable<number>): ObjectStep[] {

@@ -111,6 +111,8 @@ export const inodeCodec = extendedRecord(
     xattrBytes: optional(u32),
     /** The entry that last gave the inode a name. Only a hint, because it may have been removed. */
     lastEntry: optional(record({ directory: u53, key: u53 })),
+    /** Set by a repair on a directory in a snapshot. A listing then ends with an error. */
+    hasLostEntries: optional(bool),
   },
 );
 export type Inode = TypeOf<typeof inodeCodec>;
@@ -189,6 +191,8 @@ const snapshot = record({
   inodeCount: u53,
   usedBytes: u53,
   isDeleting: bool,
+  /** Set by a repair that cannot locate a loss. It acts as `hasLostEntries` of the root. */
+  isIncomplete: optional(bool),
 });
 export type Snapshot = TypeOf<typeof snapshot>;
 
@@ -225,7 +229,7 @@ const KINDS = Object.keys(ITEM_CODECS) as TableKind[];
 const CODECS = Object.values(ITEM_CODECS);
 const MAX_KINDS = 16;
 /** The kinds that snapshots contain, and the kinds that hold their old versions. */
-export const VERSION_KINDS: ReadonlyMap<TableKind | undefined, TableKind> = new Map([
+export const VERSION_KINDS: ReadonlyMap<TableKind, TableKind> = new Map([
   ["inodes", "inodeVersions"],
   ["entries", "entryVersions"],
   ["extents", "extentVersions"],
@@ -236,7 +240,7 @@ const OLD_KINDS = new Set<TableKind | undefined>(VERSION_KINDS.values());
 /** A table's ID, which combines its kind with the number of the inode that owns it. */
 export type Table<Item extends object = object> = Brand<number, "Table"> & { readonly item?: Item };
 
-function tableOf<Kind extends TableKind>(kind: Kind, owner: number) {
+export function tableOf<Kind extends TableKind>(kind: Kind, owner: number) {
   return (owner * MAX_KINDS + KINDS.indexOf(kind)) as Table<TypeOf<(typeof ITEM_CODECS)[Kind]>>;
 }
 
@@ -265,7 +269,10 @@ export const SNAPSHOT_TABLE = tableOf("snapshots", 0);
 
 /** Returns the table with the old versions of a table's items. It has the same keys and shard. */
 export function versionTable<Item extends object>(table: Table<Item>) {
-  const kind = assertDefined(VERSION_KINDS.get(kindOf(table)), "the kind of a version table");
+  const kind = assertDefined(
+    VERSION_KINDS.get(kindOf(table) as TableKind),
+    "the kind of a version table",
+  );
   return tableOf(kind, ownerOf(table)) as Table as Table<Versions<Item>>;
 }
 
@@ -273,11 +280,11 @@ export const kindOf = (table: Table) => KINDS[table % MAX_KINDS];
 export const ownerOf = (table: Table) => Math.floor(table / MAX_KINDS);
 export const shardOf = (table: Table) => Math.floor(ownerOf(table) / INODES_PER_SHARD);
 export const codecOf = (table: Table) => CODECS[table % MAX_KINDS] as Codec<object>;
-export const isVersioned = (table: Table) => VERSION_KINDS.has(kindOf(table));
+export const isVersioned = (table: Table) => VERSION_KINDS.has(kindOf(table) as TableKind);
 export const isVersionTable = (table: Table) => OLD_KINDS.has(kindOf(table));
-/** Returns the inode to which an item of a versioned table belongs. */
+/** Returns the inode to which an item or its old version belongs. */
 export const inoOf = (table: Table, key: number) =>
-  kindOf(table) === "inodes" ? key : ownerOf(table);
+  kindOf(table) === "inodes" || kindOf(table) === "inodeVersions" ? key : ownerOf(table);
 
 /** Estimates the memory that an item takes, which also exceeds its encoded size. */
 export function measureItem(item: Partial<Inode & Xattr & Versions & SnapshotList> = {}): number {

@@ -1,6 +1,8 @@
 /** Reads whole trees and stored tables, to compare snapshots and to find leaks. */
 import { hash } from "node:crypto";
 import { EMPTY_BYTES } from "../../../cluster/base/bytes.ts";
+import { DEFAULT_ROOT } from "../../../fs/catalog/record.ts";
+import { checkFileSystem } from "../../../fs/check/check.ts";
 import type { FileReader } from "../../../fs/core/file-reader.ts";
 import type { FileSystem } from "../../../fs/core/file-system.ts";
 import { ReadAheadBudget } from "../../../fs/core/read-ahead.ts";
@@ -16,6 +18,7 @@ import {
   type Table,
 } from "../../../fs/store/schema.ts";
 import { FakeClient } from "../../gateway/store/fake-cluster.ts";
+import { createCheckContext } from "../../harness/check-context.ts";
 import { LAYOUT, type MemoryStorage, ROOT } from "./fixture.ts";
 
 export async function readFile(files: FileReader, ino: number): Promise<Buffer> {
@@ -63,4 +66,18 @@ export async function listStoredKinds({ cluster }: MemoryStorage) {
     .flatMap((page) => page?.entries ?? [])
     .map(({ key }) => kindOf(decodeKey(key).prefix as Table))
     .filter((kind) => kind !== "reserved");
+}
+
+/** Returns the sorted paths that a check names, or "all". A "+" marks those that have a repair. */
+export async function findDamage(...parameters: Parameters<typeof createCheckContext>) {
+  const context = createCheckContext(...parameters);
+  await checkFileSystem(
+    { ...LAYOUT, isInitialized: true, name: "test", root: DEFAULT_ROOT },
+    context,
+  );
+  return context.findings
+    .map(
+      ({ location, repair }) => ("path" in location ? location.path : "all") + (repair ? "+" : ""),
+    )
+    .sort();
 }

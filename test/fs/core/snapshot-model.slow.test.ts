@@ -20,10 +20,17 @@ import {
   type Table,
   xattrTable,
 } from "../../../fs/store/schema.ts";
+import { FakeClient } from "../../gateway/store/fake-cluster.ts";
 import { LAYOUT, MemoryStorage, ROOT } from "./fixture.ts";
-import { listStoredKinds, openDirectly, readTree, waitUntilIdle } from "./snapshot-fixture.ts";
+import {
+  findDamage,
+  listStoredKinds,
+  openDirectly,
+  readTree,
+  waitUntilIdle,
+} from "./snapshot-fixture.ts";
 
-const SEEDS = Array.from({ length: process.env.KELP_LONG ? 100 : 4 }, (_, index) => index + 1);
+const SEEDS = Array.from({ length: process.env["KELP_LONG"] ? 100 : 4 }, (_, index) => index + 1);
 const STEP_COUNT = 250;
 const NAMES = ["a", "b", "c"];
 const at = (name: string) => ({ directory: ROOT_INO, name });
@@ -84,6 +91,7 @@ test.each(SEEDS)("snapshots keep their trees and leak nothing: seed %i", async (
   const storage = new MemoryStorage();
   const open = () => storage.open({ cache: new PageCache(randomPick(random, [2_000, 1 << 20])) });
   const taken: { snapshot: Snapshot; tree: object; direct: SnapshotView }[] = [];
+  const checks: Promise<string[]>[] = [];
   let fs = await open();
   const take = async (step: number) => {
     const snapshot = await fs.snapshots.create(`s${step}`);
@@ -120,10 +128,13 @@ test.each(SEEDS)("snapshots keep their trees and leak nothing: seed %i", async (
     );
     if (randomInt(random, 6) === 0)
       await randomPick(random, [take, take, take, verifyAndDelete, verifyAndDelete, crash])(step);
+    // The check overlaps the following steps.
+    if (step % 3 === 0) checks.push(findDamage(new FakeClient(storage.cluster)));
     storage.clock.advance(randomInt(random, 400));
   }
   while (taken.length > 0) await verifyAndDelete();
   await waitUntilIdle(storage, fs);
+  expect((await Promise.all(checks)).flat()).toEqual([]);
   await readTree(fs);
   for (const name of NAMES)
     if ((await fs.lookup(ROOT, at(name))).inode) await fs.remove(ROOT, at(name));

@@ -3,6 +3,7 @@ import type { Mutant } from "../mutant.ts";
 const MODEL = { test: "test/fs/core/snapshot-model.slow.test.ts", title: "leak nothing" };
 const unit = (title: string) => ({ test: "test/fs/core/snapshots.test.ts", title });
 const nfs = (title: string) => ({ test: "test/fs/nfs/snapshots.test.ts", title });
+const repair = (title: string) => ({ test: "test/fs/check/snapshots.slow.test.ts", title });
 
 export const FS_SNAPSHOT_MUTANTS: readonly Mutant[] = [
   {
@@ -172,5 +173,37 @@ export const FS_SNAPSHOT_MUTANTS: readonly Mutant[] = [
     find: "inode?.scope !== undefined",
     replace: "inode === undefined",
     killedBy: nfs("not to a new one"),
+  },
+  {
+    name: "fs-snapshots/repair-alters-snapshot",
+    invariant: "F21: snapshots keep the items that a repair replaces.",
+    file: "fs/check/repair.ts",
+    find: "preserveVersions(transaction);",
+    replace: "void preserveVersions;",
+    killedBy: repair("an orphaned object"),
+  },
+  {
+    name: "fs-snapshots/lost-version-reads-zeros",
+    invariant: "F21: a lost extent of a snapshot does not become a hole.",
+    file: "fs/check/snapshot-trees.ts",
+    find: "[mark]: true",
+    replace: "[mark]: isDirectory",
+    killedBy: repair("any one item"),
+  },
+  {
+    name: "fs-snapshots/lost-entry-is-hidden",
+    invariant: "F21: a directory that has lost entries does not look complete.",
+    file: "fs/core/directories.ts",
+    find: " && !directory.hasLostEntries",
+    replace: "",
+    killedBy: repair("any one item"),
+  },
+  {
+    name: "fs-snapshots/list-has-no-copy",
+    invariant: "F21: the list of snapshots survives the loss of its shard.",
+    file: "fs/store/journal.ts",
+    find: "...copySnapshotList(batch.changes),",
+    replace: "",
+    killedBy: repair("a lost list"),
   },
 ];
