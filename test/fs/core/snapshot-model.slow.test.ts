@@ -30,7 +30,8 @@ import {
   waitUntilIdle,
 } from "./snapshot-fixture.ts";
 
-const SEEDS = Array.from({ length: process.env["KELP_LONG"] ? 100 : 4 }, (_, index) => index + 1);
+const { KELP_LONG } = process.env;
+const SEEDS = Array.from({ length: KELP_LONG ? 100 : 4 }, (_, index) => index + 1);
 const STEP_COUNT = 250;
 const NAMES = ["a", "b", "c"];
 const at = (name: string) => ({ directory: ROOT_INO, name });
