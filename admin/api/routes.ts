@@ -3,6 +3,7 @@ import { createBucketRoutes, S3_ROUTES } from "./bucket-routes.ts";
 import { CLUSTER_ROUTES } from "./cluster-routes.ts";
 import type { AdminContext } from "./context.ts";
 import { COORDINATOR_ROUTES } from "./coordinator-routes.ts";
+import { createSnapshotRoutes } from "./fs-snapshot-routes.ts";
 import { createEventsRoute } from "./live-feed.ts";
 import {
   createDoctorRoute,
@@ -22,6 +23,7 @@ export function createRoutes(context: AdminContext) {
     ...VOLUME_QUERY_ROUTES,
     ...createVolumeRoutes(context),
     ...createFileSystemRoutes(context),
+    ...createSnapshotRoutes(context),
     "GET /diagnosis": createDoctorRoute(context),
     ...createBucketRoutes(),
     ...S3_ROUTES,

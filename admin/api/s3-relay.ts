@@ -16,6 +16,7 @@ import { RELAY_PATH, type RelayTicket, selectS3Access } from "./bucket-routes.ts
 import { abortOnClose, type RouteContext } from "./routing.ts";
 
 export const MAX_RELAYS_PER_USER = 64;
+export const DOWNLOAD_POLICY = "default-src 'none'; frame-ancestors 'none'; sandbox";
 const MAX_UPLOAD_MS = 6 * 3_600_000;
 const REQUEST_HEADERS =
   /^(?:content-(?:length|type)|if-(?:match|none-match|range)|range|user-agent)$/;
@@ -85,6 +86,6 @@ function toSafeHeaders(response: IncomingMessage, method: string) {
     ...pickHeaders(response, RESPONSE_HEADERS),
     "content-type": method === "HEAD" ? type : safeType,
     "content-disposition": disposition?.startsWith("attachment;") ? disposition : "attachment",
-    "content-security-policy": "default-src 'none'; frame-ancestors 'none'; sandbox",
+    "content-security-policy": DOWNLOAD_POLICY,
   };
 }

@@ -207,7 +207,7 @@ const OPENAPI_INFO: NonNullable<FastifyDynamicSwaggerOptions["openapi"]> = {
     title: "Kelp admin API",
     version: "1",
     description:
-      "Inspect and change the cluster, its users and its configuration. An operation whose x-audience is admin requires the API key of an admin. The role read-only may use the GET operations, except for znodes and objects. The role provisioner may use those of its own volumes and file systems, and get the capacity.",
+      "Inspect and change the cluster, its users and its configuration. An operation whose x-audience is admin requires the API key of an admin. The role read-only may use the GET operations, except for znodes, objects and files. The role provisioner may use those of its own volumes and file systems, and get the capacity.",
   },
   components: {
     securitySchemes: {

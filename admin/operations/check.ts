@@ -8,7 +8,7 @@ import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { formatPgId, type PgId } from "../../cluster/map/pg-id.ts";
 import { APPLICATION_BY_ROLE } from "../../cluster/map/pool-info.ts";
 import { pgIdCodec } from "../../cluster/message/osd-report.ts";
-import { checkNotRemoving } from "../../fs/catalog/record.ts";
+import { checkComplete } from "../../fs/catalog/record.ts";
 import { createFileSystemChecker } from "../../fs/check/checker.ts";
 import { openS3Checker } from "../../gateway/check/checker.ts";
 import { type CheckAccess, type CheckOptions, checkCluster } from "../check/check.ts";
@@ -64,7 +64,7 @@ async function openCheckers(context: OperationContext, fileSystem?: string): Pro
     const s3 = await openS3Checker({ zookeeper, client, clock: zookeeper.clock, keyring });
     if (s3 !== undefined) checkers.set("gateway", s3);
     checkers.set("nbd", (await openVolumes(context)).createChecker());
-  } else checkNotRemoving(await fileSystems.require(fileSystem));
+  } else checkComplete(await fileSystems.require(fileSystem));
   checkers.set("nfs", createFileSystemChecker(environment));
   return { zookeeper, client, controller: context, checkers };
 }

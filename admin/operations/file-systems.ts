@@ -121,13 +121,14 @@ export const revokeFileSystem = defineOperation({
 /** The caller passes the result to `finishRemoval`. Repeating it resumes an interrupted removal. */
 export const removeFileSystem = defineOperation({
   name: "fs.remove",
-  summary: "Start removing a file system with all its files",
+  summary: "Start removing a file system with all its files and snapshots",
   allow,
   input: { name },
   output: "internal",
   async run(context, { name }) {
     const { fileSystems } = await openFileSystems(context);
-    const loss = `removing file system ${name} deletes all its files, even if it is mounted`;
+    await fileSystems.checkNotCopied(await fileSystems.require(name));
+    const loss = `removing file system ${name} deletes all its files and snapshots, even if it is mounted`;
     return await fileSystems.startRemoval(name, () => context.caller.confirm?.(loss));
   },
   audit: ({ name }) => `removed file system ${name}`,

@@ -28,23 +28,27 @@ const server = json.object({
 });
 export type NfsServerEntry = View<typeof server>;
 
+const snapshotBytes = json.integer({ description: "Data that only snapshots use, if any exist." });
+
 const entry = json.object({
   name: text,
   id: text,
   owner: json.optional(json.string({ description: "The user ID of its provisioner." })),
+  origin: json.optional(json.string({ description: "The NAME@SNAPSHOT of a clone's source." })),
+  isCloning: json.optional(json.boolean({ description: "Set until a clone has all its files." })),
   pool: json.string({ description: "The name of the data pool, or its ID if it was deleted." }),
   createdMs: timeMs,
   ...settings.properties,
   grants: json.array(json.object({ host: text, addresses: json.array(text) }), {
     description: "The hosts that have access in addition to `clients`.",
   }),
-  state: json.enum(["active", "starting", "failed", "offline", "removing"], {
+  state: json.enum(["active", "starting", "failed", "offline", "cloning", "removing"], {
     description:
       "A file system is offline while its group has no active server. It is failed after an error, until a server reopens it.",
   }),
   usage: json.optional(
     json.object(
-      { bytes: count, files: count },
+      { bytes: count, files: count, snapshotBytes: json.optional(snapshotBytes) },
       { description: "Before replication. Absent if it cannot be read." },
     ),
   ),
@@ -65,6 +69,24 @@ export const fileSystemList = json.object({
   fileSystems: json.array(fileSystemEntry),
   next: json.optional(json.string({ description: "Pass as `after` to get the next page." })),
 });
+
+export const snapshotEntry = json.object({
+  name: text,
+  createdMs: timeMs,
+  bytes: count,
+  files: count,
+});
+export type SnapshotEntry = View<typeof snapshotEntry>;
+
+const listedFile = json.object({
+  name: json.string({ description: "Backslashes and unprintable bytes are written as `\\xNN`." }),
+  type: json.string({ description: "file, directory, symlink, a special type, or damaged." }),
+  ...json.partial({ bytes: count, modifiedMs: json.integer() }),
+});
+export type ListedFile = View<typeof listedFile>;
+
+const { next } = fileSystemList.properties;
+export const directoryPage = json.object({ files: json.array(listedFile), next });
 
 const lock = json.object({
   fileSystem: text,

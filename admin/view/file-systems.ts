@@ -37,16 +37,23 @@ export async function describeFileSystem(
     state === "active" ? [ownerGroup] : [...daemons.values()].map(({ group }) => group);
   if (groups.some((group) => group?.failedIds.includes(id))) state = "failed";
   if (state === "active" && owner?.server === REPAIR_SERVER) state = "starting";
+  if (state === "active" && record.isCloning) state = "cloning";
   if (isRemoving) state = "removing";
   // One damaged file system must not make a listing fail.
   const counters = await fileSystems.measure(record).catch(() => undefined);
-  const usage = counters && { bytes: counters.usedBytes, files: counters.inodeCount };
+  const usage = counters && {
+    bytes: counters.usedBytes,
+    files: counters.inodeCount,
+    snapshotBytes: counters.snapshotRevision && (counters.snapshotBytes ?? 0),
+  };
   const { requiresPrivilegedPort = false, trustsLoopback = false } = settings;
   const options = { ...settings, requiresPrivilegedPort, trustsLoopback };
   return {
     name,
     id,
     owner: record.provisioner,
+    origin: record.origin?.name,
+    isCloning: record.isCloning,
     pool,
     createdMs,
     ...options,

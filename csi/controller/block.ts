@@ -15,12 +15,7 @@ import {
   volumeIdOf,
 } from "../protocol/names.ts";
 import { CsiError, type RequestOf } from "../protocol/server.ts";
-import {
-  type CONTROLLER,
-  type ContentSource,
-  listFeatures,
-  type Snapshot,
-} from "../protocol/services.ts";
+import { type CONTROLLER, type ContentSource, listFeatures } from "../protocol/services.ts";
 import { type AdminClient, ignoreRemoved } from "./admin-client.ts";
 import {
   COMMON_FEATURES,
@@ -29,15 +24,16 @@ import {
   chooseSize,
   createQueries,
   isInRange,
+  pageSnapshots,
   resolveAddress,
   throwAttached,
   throwNotFound,
+  toSnapshot,
 } from "./common.ts";
 
 const MIN_SIZE = 16 << 20;
 /** mkfs.xfs refuses file systems below 300 MiB. */
 const MIN_XFS_SIZE = 320 << 20;
-const MAX_LISTED_SNAPSHOTS = 1_000;
 
 type Request<M extends keyof typeof CONTROLLER.methods> = RequestOf<typeof CONTROLLER, M>;
 
@@ -45,13 +41,7 @@ export function createBlockController(api: AdminClient): ControllerHandlers {
   return {
     ...createQueries(api, "block", requireVolume),
     ControllerGetCapabilities: async () =>
-      listFeatures(
-        ...COMMON_FEATURES,
-        "CREATE_DELETE_SNAPSHOT",
-        "LIST_SNAPSHOTS",
-        "CLONE_VOLUME",
-        "PUBLISH_READONLY",
-      ),
+      listFeatures(...COMMON_FEATURES, "CLONE_VOLUME", "PUBLISH_READONLY"),
     async CreateVolume(request) {
       const { name: volumeId, size: capacityBytes } = await createVolume(api, request);
       return { volume: { volumeId, capacityBytes, contentSource: request.volumeContentSource } };
@@ -89,7 +79,7 @@ export function createBlockController(api: AdminClient): ControllerHandlers {
       if (isSnapshotId(snapshotId))
         await api.remove("DELETE /volumes/:volume", { volume: snapshotId });
     },
-    ListSnapshots: (request) => listSnapshots(api, request),
+    ListSnapshots: (request) => pageSnapshots(request, isSnapshotId, scanSnapshots(api, request)),
   };
 }
 
@@ -155,41 +145,16 @@ async function publish(api: AdminClient, request: Request<"ControllerPublishVolu
   return isUnwritten ? { ...context, unwrittenSize: `${size}` } : context;
 }
 
-async function listSnapshots(api: AdminClient, request: Request<"ListSnapshots">) {
-  const { maxEntries, startingToken, sourceVolumeId } = request;
-  if (maxEntries < 0) throw new CsiError("INVALID_ARGUMENT", "maxEntries must not be negative");
-  if (startingToken && !isSnapshotId(startingToken))
-    throw new CsiError("ABORTED", `invalid starting token ${JSON.stringify(startingToken)}`);
-  const limit = Math.min(maxEntries || MAX_LISTED_SNAPSHOTS, MAX_LISTED_SNAPSHOTS);
-  const entries: { snapshot: Snapshot }[] = [];
-  for await (const volume of scanSnapshots(api, request)) {
-    if (sourceVolumeId && volume.origin !== sourceVolumeId) continue;
-    if (entries.length === limit)
-      return { entries, nextToken: entries.at(-1)?.snapshot.snapshotId };
-    entries.push({ snapshot: toSnapshot(volume) });
-  }
-  return { entries };
-}
-
 async function* scanSnapshots(api: AdminClient, request: Request<"ListSnapshots">) {
   if (request.snapshotId) {
     const volume = await findSnapshot(api, request.snapshotId);
-    if (volume !== undefined) yield volume;
+    if (volume !== undefined) yield toSnapshot(volume);
     return;
   }
   for (let after: string | undefined = request.startingToken; after !== undefined; ) {
     const page: VolumePage = await api.request("GET /volumes", { prefix: SNAPSHOT_PREFIX, after });
-    yield* page.volumes.filter(({ name, state }) => isSnapshotId(name) && state !== "removing");
+    for (const volume of page.volumes)
+      if (isSnapshotId(volume.name) && volume.state !== "removing") yield toSnapshot(volume);
     after = page.next;
   }
-}
-
-function toSnapshot({ name, size, origin = "", createdMs }: VolumeEntry): Snapshot {
-  return {
-    snapshotId: name,
-    sourceVolumeId: origin,
-    sizeBytes: size,
-    creationTime: { seconds: Math.floor(createdMs / 1_000), nanos: (createdMs % 1_000) * 1e6 },
-    readyToUse: true,
-  };
 }

@@ -1,12 +1,13 @@
 /** The parts of the controller service that both drivers share. */
 import { lookup } from "node:dns/promises";
+import type { VolumeEntry } from "../../admin/view/volume-schemas.ts";
 import { BLOCK_SERVICE } from "../../block/volume/environment.ts";
 import { formatAddress, parseAddress } from "../../cluster/net/tcp.ts";
 import { FS_SERVICE } from "../../fs/catalog/environment.ts";
 import { type DriverKind, findUnsupported } from "../protocol/capabilities.ts";
 import type { StringMap } from "../protocol/protobuf.ts";
-import { CsiError, type Handlers } from "../protocol/server.ts";
-import type { CapacityRange, CONTROLLER } from "../protocol/services.ts";
+import { CsiError, type Handlers, type RequestOf } from "../protocol/server.ts";
+import type { CapacityRange, CONTROLLER, Snapshot } from "../protocol/services.ts";
 import type { AdminClient } from "./admin-client.ts";
 
 export type ControllerHandlers = Handlers<typeof CONTROLLER>;
@@ -16,11 +17,14 @@ export const COMMON_FEATURES = [
   "PUBLISH_UNPUBLISH_VOLUME",
   "GET_CAPACITY",
   "EXPAND_VOLUME",
+  "CREATE_DELETE_SNAPSHOT",
+  "LIST_SNAPSHOTS",
 ] as const;
 
 const SERVICES = { block: BLOCK_SERVICE, shared: FS_SERVICE };
 const DEFAULT_SIZE = 2 ** 30;
 const SIZE_UNIT = 4_096;
+const MAX_LISTED_SNAPSHOTS = 1_000;
 
 export function createQueries(
   api: AdminClient,
@@ -37,6 +41,38 @@ export function createQueries(
       const { availableBytes } = await api.request("GET /capacity", { pool });
       return { availableCapacity: availableBytes };
     },
+  };
+}
+
+/** `snapshots` starts after the request's token, which is a snapshot ID. */
+export async function pageSnapshots(
+  { maxEntries, startingToken, sourceVolumeId }: RequestOf<typeof CONTROLLER, "ListSnapshots">,
+  isValidId: (id: string) => boolean,
+  snapshots: AsyncIterable<Snapshot> | Iterable<Snapshot>,
+) {
+  if (maxEntries < 0) throw new CsiError("INVALID_ARGUMENT", "maxEntries must not be negative");
+  if (startingToken && !isValidId(startingToken))
+    throw new CsiError("ABORTED", `invalid starting token ${JSON.stringify(startingToken)}`);
+  const limit = Math.min(maxEntries || MAX_LISTED_SNAPSHOTS, MAX_LISTED_SNAPSHOTS);
+  const entries: { snapshot: Snapshot }[] = [];
+  for await (const snapshot of snapshots) {
+    if (sourceVolumeId && snapshot.sourceVolumeId !== sourceVolumeId) continue;
+    if (entries.length === limit)
+      return { entries, nextToken: entries.at(-1)?.snapshot.snapshotId };
+    entries.push({ snapshot });
+  }
+  return { entries };
+}
+
+type SnapshotFields = Pick<VolumeEntry, "name" | "size" | "origin" | "createdMs">;
+
+export function toSnapshot({ name, size, origin = "", createdMs }: SnapshotFields) {
+  return {
+    snapshotId: name,
+    sourceVolumeId: origin,
+    sizeBytes: size,
+    creationTime: { seconds: Math.floor(createdMs / 1_000), nanos: (createdMs % 1_000) * 1e6 },
+    readyToUse: true,
   };
 }
 

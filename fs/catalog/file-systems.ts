@@ -9,8 +9,9 @@ import type { PoolId } from "../../cluster/base/ids.ts";
 import { OperationError, usageError } from "../../cluster/base/operation-error.ts";
 import { Semaphore, SerialQueue } from "../../cluster/base/waiters.ts";
 import { MAX_FILE_SYSTEMS } from "../../cluster/map/pool-info.ts";
+import { DirectSource } from "../core/snapshot-source.ts";
 import { readUsage } from "../store/journal.ts";
-import type { Counters } from "../store/schema.ts";
+import type { Counters, Snapshot } from "../store/schema.ts";
 import { checkName, checkResult, type FileSystemEnvironment } from "./environment.ts";
 import { endHold } from "./holds.ts";
 import {
@@ -37,6 +38,8 @@ export type Changes<T> = { readonly [Key in keyof T]?: T[Key] | undefined };
 export interface CreateOptions {
   readonly settings?: Changes<Settings> | undefined;
   readonly root?: Changes<RootAttributes> | undefined;
+  /** Makes a clone, whose files the active server then copies. */
+  readonly source?: { readonly record: FileSystemRecord; readonly snapshot: Snapshot };
   /** The name of an existing pool. Defaults to the catalog's pool. */
   readonly dataPool?: string | undefined;
   /** Recorded in the map history if a pool has to be set up. */
@@ -76,7 +79,8 @@ export class FileSystems {
   async create(name: string, options: CreateOptions = {}): Promise<FileSystemRecord> {
     const { clock, label, newId, randomBytes, findPool, ensurePools, syncMap } = this.#environment;
     checkName("file system", name);
-    const settings = checkSettings(applyChanges(DEFAULT_SETTINGS, options.settings));
+    const defaults = options.source?.record.settings ?? DEFAULT_SETTINGS;
+    const settings = checkSettings(applyChanges(defaults, options.settings));
     const root = checkRoot(applyChanges(DEFAULT_ROOT, options.root));
     // Check early as well, so that a refused command does not tag the data pool.
     if (findPool() !== undefined)
@@ -97,6 +101,7 @@ export class FileSystems {
         settings,
         fenceEpoch,
         isRemoving: false,
+        ...(options.source && toCloneFields(options.source.record, options.source.snapshot)),
       });
     };
     return await this.#creates.run(() => this.catalog.transact(insert));
@@ -114,6 +119,20 @@ export class FileSystems {
   /** Reads the usage counters, with one request. Does not wait for an unavailable PG. */
   measure(record: FileSystemRecord): Promise<Counters> {
     return readUsage(withFailFast(this.#environment.client), record);
+  }
+
+  async openSnapshots(record: FileSystemRecord): Promise<DirectSource> {
+    await this.#environment.syncMap();
+    return new DirectSource(withFailFast(this.#environment.client), record);
+  }
+
+  /** Throws while a clone still needs the file system, or the given one of its snapshots. */
+  async checkNotCopied({ id }: FileSystemRecord, snapshotId?: number): Promise<void> {
+    for (const { name, origin, isCloning, isRemoving } of (await this.catalog.survey()).records) {
+      if (!isCloning || isRemoving || origin?.id !== id) continue;
+      if (snapshotId === undefined || snapshotId === origin.snapshotId)
+        throw new OperationError("BUSY", `${origin.name} is being copied to ${name}; retry later`);
+    }
   }
 
   /** The changes apply to new mounts at once, and to other calls within LEASE_MS. */
@@ -226,6 +245,11 @@ export class FileSystems {
       if (cursor === undefined) return;
     }
   }
+}
+
+function toCloneFields({ name, id, dataPool, generation }: FileSystemRecord, snapshot: Snapshot) {
+  const origin = { name: `${name}@${snapshot.name}`, id, dataPool, snapshotId: snapshot.id };
+  return { origin, generation, isCloning: true };
 }
 
 function applyChanges<T extends object>(current: T, changes: Changes<T> = {}): T {

@@ -145,17 +145,28 @@ const version5 = extended(
   ({ holder, moveCount }) => (holder ?? moveCount) !== undefined,
 );
 
+const version6Fields = {
+  ...version5Fields,
+  /** The ID of the user that manages the file system. The admin API calls it the owner. */
+  provisioner: optional(str),
+  /** Further clients, by host name, so that each can be revoked whatever its current addresses. */
+  grants: optional(map(str, list(str, { max: MAX_GRANT_ADDRESSES }), { max: MAX_GRANTS })),
+};
+const version6 = extended(
+  version5,
+  record(version6Fields),
+  ({ provisioner, grants }) => (provisioner ?? grants) !== undefined,
+);
+
+/** The source of a clone. `name` is NAME@SNAPSHOT, and `id` is that of the file system. */
+const cloneOrigin = record({ name: str, id: str, dataPool: poolIdCodec, snapshotId: u53 });
+export type Origin = TypeOf<typeof cloneOrigin>;
+
 /** A record is also the file system's `Layout`. */
 export const fileSystemRecord = extended(
-  version5,
-  record({
-    ...version5Fields,
-    /** The ID of the user that manages the file system. The admin API calls it the owner. */
-    provisioner: optional(str),
-    /** Further clients, by host name, so that each can be revoked whatever its current addresses. */
-    grants: optional(map(str, list(str, { max: MAX_GRANT_ADDRESSES }), { max: MAX_GRANTS })),
-  }),
-  ({ provisioner, grants }) => (provisioner ?? grants) !== undefined,
+  version6,
+  record({ ...version6Fields, origin: optional(cloneOrigin), isCloning: optional(bool) }),
+  ({ origin }) => origin !== undefined,
 );
 export type FileSystemRecord = TypeOf<typeof fileSystemRecord>;
 
@@ -259,6 +270,15 @@ export function checkNotRemoving({ name, isRemoving }: FileSystemRecord): void {
     throw new OperationError(
       "BUSY",
       `file system ${name} is being removed; to finish, run kelp fs rm ${name}`,
+    );
+}
+
+export function checkComplete(entry: FileSystemRecord): void {
+  checkNotRemoving(entry);
+  if (entry.isCloning)
+    throw new OperationError(
+      "BUSY",
+      `file system ${entry.name} is still being cloned; retry later`,
     );
 }
 

@@ -50,7 +50,7 @@ export function createFileSystemChecker(environment: FileSystemEnvironment): Che
     },
 
     async checkRecord(record, context) {
-      if (record.isRemoving) return;
+      if (record.isRemoving || record.isCloning) return;
       const shared = listings.get(context.client) ?? new SharedListing();
       listings.set(context.client, shared);
       if (!isPoolDeleted(record.dataPool)) return await checkFileSystem(record, context, shared);

@@ -13,7 +13,7 @@ import type { FileSystemEnvironment } from "../catalog/environment.ts";
 import { endHold } from "../catalog/holds.ts";
 import {
   Catalog,
-  checkNotRemoving,
+  checkComplete,
   type FileSystemRecord,
   laterEpoch,
   REPAIR_RENEW_MS,
@@ -91,7 +91,7 @@ class Repair {
     const owner = { client: this.#session.name, server: REPAIR_SERVER, label };
     return await this.#catalog.transact(async (transaction) => {
       const current = await transaction.require({ name });
-      checkNotRemoving(current);
+      checkComplete(current);
       const { owner: predecessor, fenceEpoch } = current;
       const epoch = predecessor ? await blocklist(predecessor.client) : fenceEpoch;
       return transaction.put({

@@ -125,6 +125,17 @@ export class DirectSource implements SnapshotSource {
     return page;
   }
 
+  /** Returns the shards that can have items of the listed snapshots, in ascending order. */
+  async listShards(): Promise<number[]> {
+    const journaled = Array.from(this.#journaled.keys(), shardOf);
+    return [...new Set([...journaled, ...(await this.#readShardList())])].sort((a, b) => a - b);
+  }
+
+  async #readShardList(): Promise<Set<number>> {
+    const head = await readHead(this.client, this.#layout);
+    return await readShardList(this.client, this.#layout, head);
+  }
+
   /** Returns false if records are missing, which is normal after two further checkpoints. */
   async #readJournal(head: JournalHead): Promise<boolean> {
     const journaled: DirtyItems = new Map();
@@ -143,10 +154,7 @@ export class DirectSource implements SnapshotSource {
   async #readShard(table: Table, from: number, until: number): Promise<PageContents> {
     const shard = shardOf(table);
     const read = () => readShardPage(this.client, this.#layout, table, { from, until });
-    const isListed = async () => {
-      const head = await readHead(this.client, this.#layout);
-      return (await readShardList(this.client, this.#layout, head)).has(shard);
-    };
+    const isListed = async () => (await this.#readShardList()).has(shard);
     // A checkpoint can create or delete the shard between any two of these reads (invariant F7).
     for (let attempt = 0; attempt < 2; attempt++) {
       const page = await read();

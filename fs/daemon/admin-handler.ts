@@ -1,6 +1,7 @@
 /** Executes admin requests on the active server's state table. */
 import { decodeUtf8Lossy } from "../../cluster/base/bytes.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
+import { isOperationError } from "../../cluster/base/operation-error.ts";
 import { Latch } from "../../cluster/base/waiters.ts";
 import { FIRST_COOKIE } from "../core/directories.ts";
 import type { FileSystem } from "../core/file-system.ts";
@@ -9,6 +10,7 @@ import type { ExportTable } from "../nfs/exports.ts";
 import { MAX_CLIENTS } from "../state/client-records.ts";
 import type { StateTable } from "../state/state-table.ts";
 import type { ClientSummary, FileId } from "../state/types.ts";
+import { FileError } from "../store/errors.ts";
 import { type ByteString, ROOT_INO } from "../store/schema.ts";
 import {
   type AdminRequest,
@@ -17,6 +19,8 @@ import {
   MAX_LISTED_CLIENTS,
   MAX_LISTED_LOCKS,
   MAX_LISTED_PATH_SIZE,
+  type Refusal,
+  type SnapshotRequest,
 } from "./admin-requests.ts";
 
 /** The search for the paths of locked files ends at either limit. */
@@ -35,7 +39,7 @@ type Paths = Map<string, Map<number, string | undefined>>;
 
 export async function handleAdminRequest(
   target: AdminTarget,
-  request: AdminRequest,
+  request: Exclude<AdminRequest, SnapshotRequest>,
 ): Promise<AdminResult> {
   const { table } = target;
   // The table of a deposed server is outdated.
@@ -54,6 +58,26 @@ export async function handleAdminRequest(
   });
   const paths = await findPaths(target, withPaths ? clients.flatMap(({ locks }) => locks) : []);
   return { clients: clients.map((client) => toListedClient(client, paths)), total };
+}
+
+export async function handleSnapshotRequest(
+  exports: AdminTarget["exports"],
+  request: SnapshotRequest,
+): Promise<AdminResult | Refusal> {
+  try {
+    const files = await (await exports.findById(request.fileSystem))?.fileSystem("modify");
+    if (files === undefined)
+      return { type: "refused", code: "REJECTED", message: "the file system was moved or removed" };
+    if (request.type === "deleteSnapshot") await files.snapshots.delete(request.id);
+    else await files.snapshots.create(request.name);
+  } catch (error) {
+    if (!(isOperationError(error) || error instanceof FileError)) throw error;
+    const { code, message } = error;
+    if (code === "REJECTED" || code === "FULL" || code === "IO")
+      return { type: "refused", code, message };
+    if (code !== "EXISTS") throw error;
+  }
+  return { clients: [], total: 0 };
 }
 
 function toListedClient(client: ClientSummary, paths?: Paths): ListedClient {

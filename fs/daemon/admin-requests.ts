@@ -5,12 +5,19 @@
  * The caller creates the ephemeral znode /kelp/nfs-request/<server>.<id>, and the server replaces
  * its data with the response. Only the cluster key and admin credentials can create such a znode.
  */
+
+import { sleep } from "../../cluster/base/clock.ts";
 import { messageOf } from "../../cluster/base/error.ts";
 import { formatDuration } from "../../cluster/base/format.ts";
 import type { Log } from "../../cluster/base/log.ts";
-import { OperationError } from "../../cluster/base/operation-error.ts";
+import {
+  isOperationError,
+  OperationError,
+  refusalError,
+} from "../../cluster/base/operation-error.ts";
 import { Latch } from "../../cluster/base/waiters.ts";
 import { NFS_REQUESTS_PATH } from "../../cluster/coordination/paths.ts";
+import { readRegistrations } from "../../cluster/coordination/registration.ts";
 import {
   bool,
   encode,
@@ -38,6 +45,11 @@ import { CLIENT_STATUSES, MAX_LISTED_FILE_SYSTEMS } from "../state/types.ts";
 export const MAX_LISTED_CLIENTS = 500;
 export const MAX_LISTED_LOCKS = 500;
 export const MAX_LISTED_PATH_SIZE = 256;
+
+/** A snapshot request outlasts a failover, but not the admin API's timeout. */
+const SNAPSHOT_TIMEOUT_MS = 30_000;
+const ATTEMPT_TIMEOUT_MS = 5_000;
+const RETRY_MS = 500;
 
 const listedLock = record({
   fileSystem: str,
@@ -67,9 +79,13 @@ const adminRequest = versioned(
   union({
     list: { id: 1, body: record({ fileSystem: optional(str), withPaths: bool }) },
     evict: { id: 2, body: record({ id: str }) },
+    ensureSnapshot: { id: 5, body: record({ fileSystem: str, name: str }) },
+    deleteSnapshot: { id: 6, body: record({ fileSystem: str, id: u53 }) },
   }),
 );
 export type AdminRequest = TypeOf<typeof adminRequest>;
+/** These requests are idempotent, and need the feature "fs-snapshots". */
+export type SnapshotRequest = Extract<AdminRequest, { type: `${string}Snapshot` }>;
 
 /** The variant IDs differ from those of requests, because both use the same znode. */
 const adminResponse = versioned(
@@ -80,8 +96,12 @@ const adminResponse = versioned(
       body: record({ clients: list(listedClient, { max: MAX_LISTED_CLIENTS }), total: u53 }),
     },
     failed: { id: 4, body: record({ message: str }) },
+    /** A retry of this snapshot request would not help. */
+    refused: { id: 7, body: record({ code: oneOf("REJECTED", "FULL", "IO"), message: str }) },
   }),
 );
+
+export type Refusal = Extract<TypeOf<typeof adminResponse>, { type: "refused" }>;
 
 /** The clients that were listed or evicted. `total` includes those beyond the limit. */
 export interface AdminResult {
@@ -123,6 +143,32 @@ export async function sendAdminRequest(
   }
 }
 
+/** Retries across a failover. Throws a refusal, and returns the problem if the outcome is unknown. */
+export async function sendSnapshotRequest(
+  request: SnapshotRequest,
+  { client, group, newId }: { client: ZooKeeperClient; group: string; newId: () => string },
+): Promise<string | undefined> {
+  const { clock } = client;
+  const deadlineMs = clock.nowMs() + SNAPSHOT_TIMEOUT_MS;
+  let problem: string | undefined;
+  for (; clock.nowMs() < deadlineMs; await sleep(clock, RETRY_MS)) {
+    const all = [...(await readRegistrations(client, "nfs"))];
+    const members = all.filter(([, each]) => each.group?.name === group);
+    if (members.length === 0 && problem === undefined) break;
+    const servers = members.flatMap(([name, each]) => (each.group?.isActive ? name : []));
+    if (servers.length === 0) continue;
+    try {
+      const options = { servers, id: newId(), timeoutMs: ATTEMPT_TIMEOUT_MS };
+      return void (await sendAdminRequest(client, request, options));
+    } catch (error) {
+      if (isOperationError(error) && !["TIMEOUT", "FAILED"].includes(error.code)) throw error;
+      problem = messageOf(error);
+    }
+  }
+  if (problem !== undefined) return problem;
+  throw refusalError(`no NFS server of group ${group} is active`, "See kelp health.");
+}
+
 /** Returns the response, or undefined at the deadline. */
 async function exchange(client: ZooKeeperClient, path: string, data: Uint8Array, deadline: Latch) {
   try {
@@ -147,6 +193,7 @@ async function exchange(client: ZooKeeperClient, path: string, data: Uint8Array,
 function decodeResult(data: Uint8Array): AdminResult {
   const response = tryDecode(adminResponse, data);
   if (response?.type === "done") return response;
+  if (response?.type === "refused") throw new OperationError(response.code, response.message);
   throw new OperationError("FAILED", response?.message ?? "cannot decode the response");
 }
 
@@ -154,7 +201,7 @@ export interface ResponderOptions {
   readonly client: ZooKeeperClient;
   readonly server: string;
   readonly log: Log;
-  readonly handle: (request: AdminRequest) => Promise<AdminResult>;
+  readonly handle: (request: AdminRequest) => Promise<AdminResult | Refusal>;
   readonly fail: (error: unknown) => void;
 }
 

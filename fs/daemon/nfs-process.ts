@@ -30,7 +30,7 @@ import { FileSystemConnection } from "../connect/connect.ts";
 import { ReadAheadBudget } from "../core/read-ahead.ts";
 import { GroupMember, type OpenPort } from "../server/group-member.ts";
 import { PageCache } from "../store/page-cache.ts";
-import { handleAdminRequest } from "./admin-handler.ts";
+import { handleAdminRequest, handleSnapshotRequest } from "./admin-handler.ts";
 import { serveAdminRequests } from "./admin-requests.ts";
 import { watchNfsConfig } from "./nfs-config.ts";
 import { addNfsMetrics, type ServerState } from "./nfs-metrics.ts";
@@ -180,6 +180,8 @@ function startAdminResponder(
       const { exports } = member;
       if (exports === undefined)
         throw new ClusterError("UNAVAILABLE", "the server is no longer active");
+      if (request.type === "ensureSnapshot" || request.type === "deleteSnapshot")
+        return await handleSnapshotRequest(exports, request);
       return await handleAdminRequest({ clock, exports, table: await exports.state() }, request);
     },
   });

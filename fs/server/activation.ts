@@ -2,12 +2,13 @@
 import { isReadOnly } from "../../client/objecter.ts";
 import { sleep } from "../../cluster/base/clock.ts";
 import { ClusterError, PgUnavailableError } from "../../cluster/base/error.ts";
-import { Latch, Waiters } from "../../cluster/base/waiters.ts";
+import { Latch, type Semaphore, Waiters } from "../../cluster/base/waiters.ts";
 import { endHold, fenceLastOpener, hasLostHolder } from "../catalog/holds.ts";
 import { type FileSystemRecord, isExportedBy, laterEpoch } from "../catalog/record.ts";
 import { writeRecordCopy } from "../catalog/record-copy.ts";
 import { FileSystem } from "../core/file-system.ts";
 import type { FileSystemOptions } from "../core/types.ts";
+import { copySnapshot } from "../snapshots/clone.ts";
 import { readHead } from "../store/journal.ts";
 import { isRefusal, type StoreClient } from "../store/objects.ts";
 import { journalAddress } from "../store/schema.ts";
@@ -22,6 +23,7 @@ const UNUSED_CHECK_MS = 10_000;
 export interface ActivationContext extends ServerContext, Pick<FileSystemOptions, "budget"> {
   /** Waits until a new read of the catalog has been applied. */
   readonly refresh: () => Promise<void>;
+  readonly cloneSlots: Semaphore;
 }
 
 export interface ActivationOptions {
@@ -75,13 +77,15 @@ export class Activation {
     const { tenure, record } = this.#options;
     if (this.#phase !== "acquiring" && !tenure.holds(record()))
       this.abort(new ClusterError("FENCED", "the group no longer holds the file system"));
+    // Opening the file system again corrects a reverted record (invariant F22).
+    if (this.#fileSystem && record().isCloning) this.close();
     this.#changed.wakeAll();
   }
 
   /** Closes the file system after the running calls. */
   close(): void {
     if (this.#phase === "closing") return;
-    if (this.#phase === "acquiring") return void this.abort();
+    if (this.#phase === "acquiring" || this.#options.record().isCloning) return void this.abort();
     this.#phase = "closing";
     this.#changed.wakeAll();
     const timer = this.#context.environment.clock.after(RELEASE_TIMEOUT_MS, () =>
@@ -155,7 +159,7 @@ export class Activation {
   }
 
   async #open(): Promise<FileSystem> {
-    const { cache, budget, readAhead, group, environment, refresh } = this.#context;
+    const { cache, budget, readAhead, group, environment, cloneSlots } = this.#context;
     const { clock, log, isPoolFull } = environment;
     const { tenure, record, onDamage } = this.#options;
     this.#aborted.signal.throwIfAborted();
@@ -163,8 +167,8 @@ export class Activation {
     this.onRecordChange();
     await tenure.client.waitForEpoch(record().fenceEpoch);
     if (this.#isJournalSuspect) await this.#waitForCheck();
-    const { id, metadataPool, dataPool, isInitialized, root } = record();
-    this.#fileSystem = await FileSystem.open({
+    const { id, metadataPool, dataPool, isInitialized, root, origin, isCloning } = record();
+    const options: FileSystemOptions = {
       name: record().name,
       jobs: this.#context.jobs,
       client: this.#client,
@@ -185,16 +189,29 @@ export class Activation {
       waitForLease: tenure.waitForLease,
       onFailure: this.abort,
       onDamage,
-    });
+    };
+    if (origin && isCloning) {
+      await cloneSlots.run(() => copySnapshot(options, origin, () => this.#markInitialized()));
+      await this.#updateRecord({ isInitialized: true, isCloning: undefined });
+      return await this.#open();
+    }
+    this.#fileSystem = await FileSystem.open(options);
     if (this.#ended.isReleased) this.#fileSystem.abort(undefined);
     // The replay may have waited for a PG that has been declared lost since.
     if (this.#isJournalSuspect) throw new ClusterError("INTERRUPTED", SUSPECT_JOURNAL);
-    if (!isInitialized) {
-      await tenure.catalog.update(record(), (current) => ({ ...current, isInitialized: true }));
-      await refresh();
-    }
-    await this.#updateCopy();
+    await this.#markInitialized();
     return this.#fileSystem;
+  }
+
+  async #markInitialized(): Promise<void> {
+    if (!this.#options.record().isInitialized) await this.#updateRecord({ isInitialized: true });
+    await this.#updateCopy();
+  }
+
+  async #updateRecord(changes: Partial<FileSystemRecord>): Promise<void> {
+    const { tenure, record } = this.#options;
+    await tenure.catalog.update(record(), (current) => ({ ...current, ...changes }));
+    await this.#context.refresh();
   }
 
   /** Writes the journal's copy of the record if it is outdated, and returns whether it was. */

@@ -8,7 +8,7 @@ import { equalBytes } from "../../cluster/base/bytes.ts";
 import { ClusterError, messageOf } from "../../cluster/base/error.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
 import { Poller } from "../../cluster/base/poller.ts";
-import { Waiters } from "../../cluster/base/waiters.ts";
+import { Semaphore, Waiters } from "../../cluster/base/waiters.ts";
 import type { ScheduledJob } from "../../cluster/jobs/job-runner.ts";
 import { CatalogFollower, type CatalogUpdate } from "../catalog/catalog-follower.ts";
 import { FileSystems } from "../catalog/file-systems.ts";
@@ -23,6 +23,7 @@ import { type ExportContext, MAX_WAIT_MS, ServedExport } from "./served-export.t
 import { type ServerContext, Tenure } from "./tenure.ts";
 
 const RENEW_MS = 1_000;
+const MAX_CONCURRENT_CLONES = 2;
 /** The background pass opens one file system in this time. */
 const VISIT_INTERVAL_MS = 1_000;
 /** The failed file systems are listed in the server's registration znode. */
@@ -66,6 +67,7 @@ export class CatalogExports implements ExportTable {
     this.#context = {
       ...context,
       budget: new StoreBudget(),
+      cloneSlots: new Semaphore(MAX_CONCURRENT_CLONES),
       awaitsVisit: (served) => this.#unvisited.has(served),
       failures: new Map(),
       refresh: () => this.#refresh(),
@@ -258,6 +260,7 @@ export class CatalogExports implements ExportTable {
     const hasLeft = known?.isExported && (isRemoving || moveCount !== known.record.moveCount);
     if (hasLeft) this.#tenure?.dropState(id);
     if (hasLeft || !known || !hasSameSettings(known.record, record)) this.#list = undefined;
+    if (known?.record.isCloning !== record.isCloning) this.#list = undefined;
     if (known === undefined && record.isInitialized) this.#unvisited.add(served);
     this.#byId.set(id, served);
     this.#byName.set(name, served);

@@ -76,7 +76,7 @@ export class ServedExport implements Export {
   }
 
   get isExported(): boolean {
-    return isExportedBy(this.#context.group, this.#record);
+    return isExportedBy(this.#context.group, this.#record) && !this.#record.isCloning;
   }
 
   get record(): FileSystemRecord {
@@ -157,7 +157,7 @@ export class ServedExport implements Export {
     if (!tenure || this.#closeReason || this.#activation || this.#isReleasingHold) return;
     if (tenure.holds(this.#record) && isReleaseRequested(this.#record))
       void this.#releaseHold(tenure);
-    else if (!isRefused && (this.#shouldOpen || this.hasFailed)) {
+    else if (!isRefused && (this.#shouldOpen || this.hasFailed || this.#record.isCloning)) {
       const delayMs = Math.max(this.#backoff.retryAtMs, this.#repairTimeoutAtMs) - nowMs;
       if (delayMs > 0) this.#reconcileAfter(delayMs);
       else this.#activation = this.#activate(tenure);
@@ -275,7 +275,7 @@ export class ServedExport implements Export {
   /** Returns the error for calls, if this server should not open the file system. */
   #findRefusal(): Error | undefined {
     if (this.#closeReason !== undefined) return this.#closeReason;
-    if (!this.isExported) return new FileError("STALE");
+    if (!isExportedBy(this.#context.group, this.#record)) return new FileError("STALE");
     if (!this.#context.environment.isPoolDeleted(this.#record.dataPool)) return undefined;
     return new FileError("IO", `the data pool of file system ${this.name} was deleted`);
   }

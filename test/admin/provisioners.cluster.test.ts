@@ -25,6 +25,9 @@ function clientOf(user: string) {
 }
 const [root, ann, eve] = [clientOf("root"), clientOf("ann"), clientOf("eve")];
 
+/** Only admins may read the files in a snapshot. */
+const FILE_ROUTE = /\/(?:files|content|tickets)$/;
+
 async function listRoutes(): Promise<string[]> {
   const { paths } = await root("GET /openapi.json");
   return Object.entries<object>(paths).flatMap(([path, methods]) =>
@@ -55,7 +58,9 @@ test("may use only the routes of volumes, file systems and capacity", async () =
     // These routes need no key.
     if (/^(?:GET|POST) \/session/.test(route)) continue;
     const { status } = await eve(route.replaceAll(/\{\w{1,20}\}/g, "0"));
-    expect(status !== 403, route).toBe(/ \/(?:volumes|file-systems|capacity)/.test(route));
+    expect(status !== 403, route).toBe(
+      / \/(?:volumes|file-systems|capacity)/.test(route) && !FILE_ROUTE.test(route),
+    );
   }
   const { dashboard } = cluster.info;
   expect((await signingClient(dashboard, "eve").get("/v1/volumes")).status).toBe(403);
@@ -67,6 +72,8 @@ test.each(["ann", "root"])("no route finds or changes the resources of %s", asyn
   await owner("POST /volumes", { name, size });
   await owner(`POST /volumes/${name}/snapshots`, { name: "s" });
   await owner("POST /file-systems", { name });
+  const snapshot = await owner(`POST /file-systems/${name}/snapshots`, { snapshot: "s" });
+  expect(snapshot).toMatchObject({ status: 201 });
   const before = await owner(`GET /volumes/${name}`);
   expect(before).toMatchObject({ status: 200, snapshotCount: 1 });
   const values: Record<string, string> = {
@@ -78,6 +85,8 @@ test.each(["ann", "root"])("no route finds or changes the resources of %s", asyn
   };
   const bodies: Record<string, object> = {
     "PUT /file-systems/{name}/grants/{host}": { addresses: ["10.0.0.1"] },
+    "POST /file-systems/{name}/snapshots": { snapshot: "t" },
+    "POST /file-systems/{name}/snapshots/{snapshot}/clones": { clone: "stolen" },
     "PATCH /volumes/{volume}": { size: 2 * size },
     "POST /volumes/{volume}/clones": { name: "stolen" },
     "POST /volumes/{volume}/snapshots": { name: "t" },
@@ -85,6 +94,7 @@ test.each(["ann", "root"])("no route finds or changes the resources of %s", asyn
   };
   for (const route of await listRoutes()) {
     if (!/ \/(?:volumes|file-systems)\//.test(route) || route === "PUT /volumes/{volume}") continue;
+    if (FILE_ROUTE.test(route)) continue;
     const line = route.replaceAll(/\{(\w{1,20})\}/g, (_, field) => values[field] ?? "0");
     const body = route.startsWith("P") ? (bodies[route] ?? {}) : undefined;
     expect(await eve(line, body), route).toMatchObject({ status: 404, code: "NOT_FOUND" });

@@ -88,13 +88,13 @@ test("every operation rejects callers outside its audience, including an admin's
   }
 });
 
-test("the role read-only may use every GET route but those of znodes and objects, and no other", async () => {
+test("the role read-only may use every GET route but those of znodes, objects and files, and no other", async () => {
   const viewer = apiClient(cluster.info.dashboard, "viewer");
   for (const { method, path, audience } of await listRoutes()) {
     if (audience === "prometheus" || /^\/v1\/(?:session|events)/.test(path)) continue;
     const { status, text } = await viewer.send(method, path.replace("/users/0", "/users/root"));
     expect(status === 403, `${method} ${path}`).toBe(
-      method !== "GET" || /\/(?:znodes|location)$/.test(path),
+      method !== "GET" || /\/(?:znodes|location|files|content)$/.test(path),
     );
     expect(text, path).not.toMatch(/-secret-key|secretHash/);
   }

@@ -111,3 +111,33 @@ test("a shared volume admits only its nodes, even if their addresses change", as
   await expect.poll(() => query("fs ls")).toEqual([]);
   await shared.ControllerUnpublishVolume(on("b@10.0.0.1"));
 });
+
+test("a shared volume stays until its snapshots are deleted, and a restore copies one", async () => {
+  const { shared } = await startController(cluster);
+  const take = (name: string, sourceVolumeId = "a") =>
+    shared.CreateSnapshot({ name, sourceVolumeId });
+  for (const name of ["a", "a-b"]) await shared.CreateVolume(claim(name));
+  const { snapshot } = await take("Nightly snapshot");
+  const others = [await take("snapshot-z"), await take("snapshot-0", "a-b")];
+  await cluster.kelp("fs", "snapshot", "a@by-hand");
+  expect(await take("Nightly snapshot")).toEqual({ snapshot });
+  await expectRejection(take("Nightly snapshot", "a-b"), "ALREADY_EXISTS");
+  const { entries, nextToken: startingToken } = await shared.ListSnapshots({ maxEntries: 1 });
+  expect(entries).toEqual([{ snapshot }]);
+  expect((await shared.ListSnapshots({ startingToken })).entries).toEqual(others);
+  await expectRejection(shared.DeleteVolume({ volumeId: "a" }), "FAILED_PRECONDITION");
+
+  const restore = { ...claim("restored", 32), volumeContentSource: { snapshot } };
+  const restored = await shared.CreateVolume(restore);
+  expect(await query("fs info restored")).toMatchObject({
+    state: "active",
+    origin: snapshot?.snapshotId,
+    maxBytes: 32 * MIB,
+  });
+  for (const each of [{ snapshot }, ...others]) await shared.DeleteSnapshot({ ...each.snapshot });
+  await shared.DeleteVolume({ volumeId: "a" });
+  await shared.DeleteSnapshot({ ...snapshot });
+  expect(await shared.CreateVolume(restore)).toEqual(restored);
+  await expectRejection(shared.CreateVolume({ ...restore, name: "third" }), "NOT_FOUND");
+  await expectRejection(shared.CreateVolume(claim("restored", 32)), "ALREADY_EXISTS");
+});

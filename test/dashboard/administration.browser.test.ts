@@ -1,3 +1,4 @@
+import { readFileSync } from "node:fs";
 import {
   CreateBucketCommand,
   ListBucketsCommand,
@@ -400,6 +401,8 @@ describeInBrowser("the administration pages", () => {
     const client = await Nfs4Client.mount(cluster.info.nfs ?? "", "/shared", { ownerId: HOSTILE });
     await client.lock(await client.create(client.root, "orders.db"));
     await client.lock(await client.create(client.root, "x".repeat(200)), { length: 512n });
+    const report = await client.create(await client.mkdir(client.root, "reports"), HOSTILE);
+    await client.write(report, 0, Buffer.from(HOSTILE));
     client.close();
     await page.getByRole("link", { name: "Clients", exact: true }).click();
     await page.getByText("shared:/orders.db").waitFor();
@@ -408,6 +411,27 @@ describeInBrowser("the administration pages", () => {
     await submit(page, "Evict client");
     await page.getByText("No clients").waitFor();
     await page.getByRole("link", { name: "All file systems" }).click();
+
+    await link(page, "Snapshots").click();
+    await button(page, "Take snapshot").click();
+    await dialog.getByLabel("Name").fill("monday");
+    await submit(page, "Take snapshot");
+    await link(page, "monday").waitFor();
+    await expectPresentable(page, "fs-snapshots");
+    await link(page, "monday").click();
+    await link(page, "reports/").waitFor();
+    await expectPresentable(page, "fs-snapshot-files");
+    await link(page, "reports/").click();
+    const download = page.waitForEvent("download");
+    await button(page, `Download ${HOSTILE}`).click();
+    expect(readFileSync(await (await download).path(), "utf8")).toBe(HOSTILE);
+    expect((await download).suggestedFilename()).toContain("img src=x");
+    await link(page, "Parent directory").click();
+    await link(page, "All snapshots").click();
+    await button(page, "Remove").click();
+    await submit(page, "Remove");
+    await page.getByText("No snapshots yet").waitFor();
+    await link(page, "All file systems").click();
 
     await chooseAction(page, "shared", "Settings");
     await dialog.getByLabel("Clients").fill(HOSTILE);

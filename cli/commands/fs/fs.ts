@@ -9,6 +9,7 @@ import {
   removeFileSystem,
   updateFileSystem,
 } from "../../../admin/operations/file-systems.ts";
+import { removeFsSnapshot } from "../../../admin/operations/fs-snapshots.ts";
 import { runOperation } from "../../../admin/operations/operation.ts";
 import type { FileSystemEntry } from "../../../admin/view/file-system-schemas.ts";
 import {
@@ -26,7 +27,7 @@ import {
 } from "../../../cluster/base/format.ts";
 import { errorWithHint, usageError } from "../../../cluster/base/operation-error.ts";
 import { isLoopbackHost } from "../../../cluster/net/tcp.ts";
-import { checkNotRemoving, DEFAULT_SETTINGS } from "../../../fs/catalog/record.ts";
+import { checkComplete, DEFAULT_SETTINGS } from "../../../fs/catalog/record.ts";
 import { DEFAULT_NFS_PORT } from "../../../fs/nfs/port.ts";
 import { parseCount, parseSize } from "../../args/parsers.ts";
 import {
@@ -48,6 +49,7 @@ import {
   textColumn,
 } from "../../output/table.ts";
 import { registerClients } from "./clients.ts";
+import { listFiles, listSnapshots, parseSnapshot, registerSnapshots } from "./snapshots.ts";
 
 const CREATE_HELP = `
 By default, a file system belongs to the group "default", has no quota, and is
@@ -58,9 +60,10 @@ export function registerFs(program: Command): void {
   const fs = subcommand(program, "fs", "manage shared file systems, which mount over NFS");
   registerCreate(fs);
   declareSet(fs).action(set);
-  addConfirmOption(addQueryOptions(subcommand(fs, "rm", "remove a file system with all its files")))
-    .argument("<fs>", "file system name")
-    .action(remove);
+  addConfirmOption(addQueryOptions(subcommand(fs, "rm", "remove a file system or a snapshot")))
+    .argument("<fs>", "NAME or NAME@SNAPSHOT")
+    .action((name, flags) => (name.includes("@") ? removeSnapshot : remove)(name, flags));
+  registerSnapshots(fs);
   registerReports(fs);
   registerClients(fs);
   registerMountCommand(fs);
@@ -155,6 +158,12 @@ async function remove(name: string, flags: MapFlags & ConfirmFlags): Promise<voi
   await printLine(flags, { name, removed: true }, `Removed file system ${name}.`);
 }
 
+async function removeSnapshot(text: string, flags: MapFlags & ConfirmFlags): Promise<void> {
+  const spec = parseSnapshot(text);
+  await perform(flags, removeFsSnapshot, spec);
+  await printLine(flags, { ...spec, removed: true }, `Removed snapshot ${text}.`);
+}
+
 function parseClients(text: string, previous: readonly string[] = []): readonly string[] {
   return text === "none" ? [] : [...previous, ...text.split(",").map((each) => each.trim())];
 }
@@ -175,9 +184,14 @@ The check changes nothing, and can run while the file system is in use. It exits
 with status 1 if it finds a problem.`;
 
 function registerReports(fs: Command): void {
-  addQueryOptions(subcommand(fs, "ls", "list file systems"))
-    .addOption(new Option("--names", "print only names").conflicts("json"))
-    .action((flags) => (flags.names ? listNames(flags) : list(flags)));
+  addQueryOptions(subcommand(fs, "ls", "list file systems, snapshots or a snapshot's files"))
+    .argument("[fs]", "NAME for its snapshots, or NAME@SNAPSHOT[/PATH] for files")
+    .addOption(new Option("--names", "print only file system names").conflicts("json"))
+    .action((name, flags) => {
+      if (name === undefined) return flags.names ? listNames(flags) : list(flags);
+      if (flags.names) throw usageError("--names lists file systems, and takes no argument");
+      return name.includes("@") ? listFiles(name, flags) : listSnapshots(name, flags);
+    });
   addQueryOptions(subcommand(fs, "info", "show a file system's usage, settings and servers"))
     .argument("<fs>", "file system name")
     .action(async (name, flags) =>
@@ -222,11 +236,17 @@ function formatEntries(entries: readonly FileSystemEntry[], options: TableOption
     textColumn("NAME", (fs) => fs.name),
     numberColumn("USED", (fs) => (fs.usage ? formatBytes(fs.usage.bytes) : "?")),
     numberColumn("QUOTA", (fs) => (fs.maxBytes > 0 ? formatBytes(fs.maxBytes) : "none")),
+    numberColumn("SNAPSHOTS", formatSnapshotUsage),
     numberColumn("FILES", (fs) => (fs.usage ? formatCount(fs.usage.files) : "?")),
     textColumn("STATE", (fs) => fs.state),
     textColumn("GROUP", (fs) => fs.group),
     textColumn("SERVER", (fs) => fs.servers.find(({ isActive }) => isActive)?.address ?? ""),
   ]);
+}
+
+function formatSnapshotUsage({ usage }: FileSystemEntry): string {
+  if (usage === undefined) return "?";
+  return usage.snapshotBytes === undefined ? "none" : formatBytes(usage.snapshotBytes);
 }
 
 function formatDetails(entry: FileSystemEntry, options: TableOptions): string[] {
@@ -246,6 +266,7 @@ function formatDetails(entry: FileSystemEntry, options: TableOptions): string[] 
       ["State", entry.state],
       ["Used", formatUsage(entry.usage?.bytes, entry.maxBytes, formatBytes)],
       ["Files", formatUsage(entry.usage?.files, entry.maxFiles, formatCount)],
+      ["Snapshots", formatSnapshotUsage(entry)],
       ["Pool", entry.pool],
       ["Provisioner", entry.owner ?? "-"],
       ["Created", `${formatTime(entry.createdMs)} UTC`],
@@ -275,7 +296,7 @@ function registerMountCommand(fs: Command): void {
       const server = await withContext(flags, async (context) => {
         const { fileSystems } = await openFileSystems(context);
         const record = await fileSystems.require(name);
-        checkNotRemoving(record);
+        checkComplete(record);
         const chosen =
           flags.server ?? findServer(await describeResult(context, async () => record));
         const isLoopbackOnly = record.settings.clients.join() === DEFAULT_SETTINGS.clients.join();

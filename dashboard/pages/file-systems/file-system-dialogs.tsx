@@ -150,7 +150,7 @@ export function RemoveDialog({ entry: { name }, onClose }: FileSystemDialogProps
       onClose={onClose}
     >
       <Notice tone="warning">
-        This deletes all its files, even if it is mounted, and cannot be undone.
+        This deletes all its files and snapshots, even if it is mounted, and cannot be undone.
       </Notice>
       {field}
     </FormDialog>

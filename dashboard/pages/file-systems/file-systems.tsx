@@ -21,17 +21,20 @@ import {
   RemoveDialog,
   SettingsDialog,
 } from "./file-system-dialogs.tsx";
+import { linkToSnapshots, SnapshotsPage } from "./snapshots.tsx";
 
 const STATE_BADGES = {
   active: <Badge tone="good">Active</Badge>,
   starting: <Badge tone="moving">Starting</Badge>,
   failed: <Badge tone="bad">Failed</Badge>,
   offline: <Badge tone="bad">Offline</Badge>,
+  cloning: <Badge tone="moving">Cloning</Badge>,
   removing: <Badge tone="warning">Removing</Badge>,
 };
 
 export function FileSystemsPage() {
   const { item, query } = useStore(route);
+  if (item === "snapshots") return <SnapshotsPage query={query} />;
   return item === "clients" ? <ClientsPage fileSystem={query.get("fileSystem")} /> : <ListPage />;
 }
 
@@ -107,6 +110,11 @@ function FileSystemCard({ entry }: { entry: FileSystemEntry }) {
           Clients
         </a>
       )}
+      {isUsable && (
+        <a class="button" href={linkToSnapshots({ name })}>
+          Snapshots
+        </a>
+      )}
       {isUsable && <Button onClick={opener(MountDialog)}>Mount</Button>}
       <Menu label={`Actions for ${name}`} items={items} />
     </>
@@ -165,6 +173,9 @@ function Usage({ entry: { name, usage, maxBytes, maxFiles } }: { entry: FileSyst
         limit={maxFiles || undefined}
         format={formatCount}
       />
+      {usage.snapshotBytes !== undefined && (
+        <p class="muted">Snapshots use another {formatBytes(usage.snapshotBytes)}.</p>
+      )}
     </div>
   );
 }

@@ -119,6 +119,9 @@ const CASES: Record<string, string | [command: string, options: Options]> = {
   "volume.snapshot.remove": "volume rm one@a --yes",
   "fs.create": "fs create one --quota 0 --owner 1:2 --mode 755",
   "user.provisioner.assign": "user assign csi fs one",
+  "fs.snapshot.create": "fs snapshot one@a",
+  "fs.snapshot.remove": "fs rm one@a --yes",
+  "fs.snapshot.clone": ["fs clone one@a one-copy", { stub: {}, refusal: 404 }],
   "fs.update": "fs set one --read-only",
   "fs.grant": ["", { input: { name: "one", host: "a", addresses: ["10.0.0.1"] } }],
   "fs.revoke": ["fs revoke one a", { stub: { hadGrant: true } }],
@@ -227,9 +230,14 @@ beforeAll(async () => {
 
 test("covers every mutation, and every route that changes the cluster", () => {
   const mutations = ALL_OPERATIONS.filter(({ audit }) => audit !== "read-only");
-  expect(Object.keys(CASES).toSorted()).toEqual(mutations.map(({ name }) => name).toSorted());
+  // These only read, but are not declared read-only because they reveal user data.
+  const readers = ["fs.file.browse", "fs.file.read"];
+  expect([...Object.keys(CASES), ...readers].toSorted()).toEqual(
+    mutations.map(({ name }) => name).toSorted(),
+  );
   const others = routes.filter(({ method, operation }) => method !== "GET" && !operation);
-  const harmless = /^\/v1\/(?:session|previews\/|s3\/presigned-urls|volumes\/\{volume\}\/resume)/;
+  const harmless =
+    /^\/v1\/(?:session|previews\/|s3\/presigned-urls|volumes\/\{volume\}\/resume|file-systems\/.*\/tickets$)/;
   expect(others.filter(({ path }) => !harmless.test(path))).toEqual([]);
 });
 

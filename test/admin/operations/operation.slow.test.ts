@@ -17,13 +17,13 @@ const PERMITTED: Record<Exclude<CallerRole, "apiReadOnly">, RegExp> = {
   admin: /./,
   monitor: /./,
   apiAdmin:
-    /^(?:user\.(?!reveal|sign-in|provisioner)|volume\.(?!grant|import|initiator\.grant)|(?:alert|kms|remote|oidc|endpoint|fs|config|diagnosis|health|map|account|protection|capacity|demo|reminder)\.|bucket\.(?!failback|replication\.verify)|backup\.(?:enable|disable|status)|webhook\.(?:list|remove)|host\.(?:list|drain|maintenance)|disk\.list|osd\.(?:add|control|replace|remove))/,
-  apiProvisioner: /^(?:volume\.(?!grant|import)|fs\.(?!client)|capacity\.)/,
+    /^(?:user\.(?!reveal|sign-in|provisioner)|volume\.(?!grant|import|initiator\.grant)|(?:alert|kms|remote|oidc|endpoint|config|diagnosis|health|map|account|protection|capacity|demo|reminder)\.|fs\.(?!change)|bucket\.(?!failback|replication\.verify)|backup\.(?:enable|disable|status)|webhook\.(?:list|remove)|host\.(?:list|drain|maintenance)|disk\.list|osd\.(?:add|control|replace|remove))/,
+  apiProvisioner: /^(?:volume\.(?!grant|import)|fs\.(?!client|file|change)|capacity\.)/,
   apiUser: /^(?:account\.|bucket\.(?!usage|replication|fail))/,
   gateway:
     /^(?:user\.(?:list|get|reveal)|(?:kms|webhook|remote|gateway|map)\.|data\.check|credential\.list)/,
   nbd: /^(?:volume\.|map\.|data\.check|credential\.list)/,
-  nfs: /^(?:fs\.(?!client)|map\.|data\.check|credential\.list)/,
+  nfs: /^(?:fs\.(?!client|snapshot|file|change)|map\.|data\.check|credential\.list)/,
   osd: /^(?:map\.|credential\.list)/,
   client: /^(?:volume\.|credential\.list)/,
 };

@@ -17,7 +17,7 @@ type Requests = { [M in keyof Controller]?: Parameters<Controller[M]>[0] };
 
 function listRequests(name: string, isBlock: boolean): Requests {
   const volumeId = name;
-  const snapshotId = `snapshot-${name}`;
+  const prefix = isBlock ? "snapshot-" : `${volumeId}@snapshot-`;
   const volumeCapability = {
     ...(isBlock ? EXT4 : SHARED),
     mount: { fsType: "", mountFlags: ["noatime"] },
@@ -33,17 +33,20 @@ function listRequests(name: string, isBlock: boolean): Requests {
     ControllerPublishVolume: { volumeId, nodeId, volumeCapability },
     ControllerUnpublishVolume: { volumeId, nodeId },
     ControllerExpandVolume: { volumeId, capacityRange: { requiredBytes: 32 * MIB } },
-    ...(isBlock && {
-      CreateSnapshot: { name: snapshotId, sourceVolumeId: volumeId },
-      ListSnapshots: { sourceVolumeId: volumeId, maxEntries: 1, startingToken: "snapshot-a" },
-      DeleteSnapshot: { snapshotId },
-    }),
+    CreateSnapshot: { name: `snapshot-${name}`, sourceVolumeId: volumeId },
+    ListSnapshots: { sourceVolumeId: volumeId, maxEntries: 1, startingToken: `${prefix}a` },
+    DeleteSnapshot: { snapshotId: prefix + name },
     // The volume stays, so that later requests find it.
     DeleteVolume: { volumeId: `${name}-other` },
   };
 }
 
-function createTrial(controller: Controller, method: keyof Controller, valid: object): RunTrial {
+function createTrial(
+  controller: Controller,
+  method: keyof Controller,
+  valid: object,
+  isShared: boolean,
+): RunTrial {
   return async (trial) => {
     const request = trial.isIntact ? valid : Object(mutateField(trial.prng, valid));
     trial.bytes = Buffer.from(JSON.stringify(request));
@@ -52,9 +55,10 @@ function createTrial(controller: Controller, method: keyof Controller, valid: ob
       return true;
     } catch (error) {
       const { code } = Object(error);
-      // This cluster has no block or NFS server, so an attachment gets no further.
+      // This cluster has no block or NFS server, so an attachment or a shared snapshot gets no further.
       const lacksServer = code === "UNAVAILABLE" || code === "FAILED_PRECONDITION";
       if (lacksServer && method === "ControllerPublishVolume") return true;
+      if (code === "FAILED_PRECONDITION" && method === "CreateSnapshot" && isShared) return true;
       // The sidecars would repeat such a request forever.
       if (trial.isIntact || ["INTERNAL", "UNKNOWN", "UNAVAILABLE"].includes(code)) throw error;
       return false;
@@ -74,7 +78,12 @@ export async function startCsiTarget(adminUrl: URL, apiKey: string): Promise<Sys
       for (const [method, valid] of Object.entries(
         listRequests(`pvc-${session}-a`, path === Block),
       ))
-        trials[`Csi${kind}${method}`] = createTrial(controller, method as keyof Controller, valid);
+        trials[`Csi${kind}${method}`] = createTrial(
+          controller,
+          method as keyof Controller,
+          valid,
+          path === Shared,
+        );
     }
     return trialTarget(trials);
   };

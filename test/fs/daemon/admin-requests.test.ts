@@ -1,18 +1,24 @@
+import { randomUUID } from "node:crypto";
 import { expect, test, vi } from "vitest";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import { NFS_REQUESTS_PATH } from "../../../cluster/coordination/paths.ts";
+import { DAEMON_PATHS, encodeRegistration } from "../../../cluster/coordination/registration.ts";
+import { ensurePath } from "../../../cluster/zookeeper/recipe/ensure-path.ts";
 import type { FileSystem } from "../../../fs/core/file-system.ts";
-import { handleAdminRequest } from "../../../fs/daemon/admin-handler.ts";
+import { handleAdminRequest, handleSnapshotRequest } from "../../../fs/daemon/admin-handler.ts";
 import {
   type AdminRequest,
   MAX_LISTED_LOCKS,
   MAX_LISTED_PATH_SIZE,
+  type SnapshotRequest,
   sendAdminRequest,
+  sendSnapshotRequest,
   serveAdminRequests,
 } from "../../../fs/daemon/admin-requests.ts";
 import type { Export } from "../../../fs/nfs/exports.ts";
 import { ROOT_INO } from "../../../fs/store/schema.ts";
 import { MapFixture } from "../../cluster/coordination/map-fixture.ts";
+import { expectRejection } from "../../harness/expect-rejection.ts";
 import { MemoryStorage, ROOT } from "../core/fixture.ts";
 import { StateFixture } from "../state/fixture.ts";
 
@@ -23,7 +29,7 @@ test("executes each request once, and answers while another request or server is
   const client = fixture.connect();
   const handle = vi.fn(async (request: AdminRequest) => {
     if (request.type === "evict") await new Promise(() => {});
-    else if (!request.withPaths) throw new Error("broken");
+    else if (request.type === "list" && !request.withPaths) throw new Error("broken");
     return { clients: [], total: 7 };
   });
   serveAdminRequests({
@@ -46,6 +52,35 @@ test("executes each request once, and answers while another request or server is
   expect(await fixture.until(stuck)).toMatchObject({ code: "TIMEOUT" });
   expect(handle).toHaveBeenCalledTimes(3);
   expect((await fixture.until(client.getChildren(NFS_REQUESTS_PATH))).children).toEqual([]);
+});
+
+test("a snapshot request survives a lost response, and tells a refusal from an unknown outcome", async () => {
+  const fixture = await MapFixture.start();
+  const client = fixture.connect();
+  const storage = new MemoryStorage();
+  const files = await storage.open();
+  const exports = { findById: () => ({ fileSystem: () => files }) as unknown as Export };
+  let lostCount = 1;
+  const handle = async (request: AdminRequest) => {
+    const result = await handleSnapshotRequest(exports, request as SnapshotRequest);
+    return lostCount-- > 0 ? new Promise<never>(() => {}) : result;
+  };
+  const options = { client, group: "default", newId: randomUUID };
+  const take = (name: string) =>
+    fixture.until(sendSnapshotRequest({ type: "ensureSnapshot", fileSystem: "", name }, options));
+  await fixture.until(ensurePath(client, DAEMON_PATHS.nfs));
+  await expectRejection(take("a"), "REJECTED");
+
+  const group = { name: "default", isActive: true, failedIds: [] };
+  const daemon = { address: "a:1", nonce: 1, host: "a", version: "", uuid: "", group };
+  await fixture.until(client.create(`${DAEMON_PATHS.nfs}/a`, encodeRegistration(daemon)));
+  serveAdminRequests({ client, server: "a", log: SILENT_LOG, handle, fail: vi.fn() });
+  expect(await take("a")).toBeUndefined();
+  storage.cluster.isFull = true;
+  await expectRejection(take("b"), "FULL");
+  lostCount = Infinity;
+  expect(await take("b")).toBeTypeOf("string");
+  expect(await files.snapshots.list()).toMatchObject([{ name: "a" }]);
 });
 
 /** One client that holds `count` locks on a file with a long path. */

@@ -83,7 +83,7 @@ spec:
             - { name: ca, mountPath: /etc/kelp/ca, readOnly: true }
         {{- range $kind := $kinds }}
         {{- range $sidecar, $tag := $csi.sidecars.tags }}
-        {{- if or (ne $sidecar "snapshotter") (and (eq $kind "block") (include "kelp.hasSnapshots" $)) }}
+        {{- if or (ne $sidecar "snapshotter") (include "kelp.hasSnapshots" $) }}
         - name: {{ $kind }}-{{ $sidecar }}
           image: "{{ $registry }}/csi-{{ $sidecar }}:{{ $tag }}"
           imagePullPolicy: {{ $.Values.image.pullPolicy }}

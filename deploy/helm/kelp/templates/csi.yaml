@@ -34,12 +34,12 @@ parameters: {{ toJson . }}
 {{- with $class.mountOptions }}
 mountOptions: {{ toJson . }}
 {{- end }}
-{{- if and (eq $kind "block") (include "kelp.hasSnapshots" $) }}
+{{- if include "kelp.hasSnapshots" $ }}
 ---
 apiVersion: snapshot.storage.k8s.io/v1
 kind: VolumeSnapshotClass
 metadata:
-  name: {{ $name }}-block
+  name: {{ $name }}-{{ $kind }}
   labels: {{ $labels }}
   annotations:
     # Each driver has its own default.

@@ -175,8 +175,8 @@ export const FILE_SYSTEM_MUTANTS: readonly Mutant[] = [
     name: "file-systems/lost-journal-recreated",
     invariant: "F4: A lost journal does not restart the object numbers.",
     file: "fs/server/activation.ts",
-    find: "isInitialized: true",
-    replace: "isInitialized: false",
+    find: "isInitialized: true }",
+    replace: "isInitialized: false }",
     killedBy: { test: "test/fs/server/server.slow.test.ts", title: "replace a lost journal" },
   },
   {

@@ -7,6 +7,38 @@ const repair = (title: string) => ({ test: "test/fs/check/snapshots.slow.test.ts
 
 export const FS_SNAPSHOT_MUTANTS: readonly Mutant[] = [
   {
+    name: "fs-snapshots/exports-incomplete-clone",
+    invariant: "F22: a clone is exported only once it is complete.",
+    file: "fs/server/served-export.ts",
+    find: " && !this.#record.isCloning;",
+    replace: ";",
+    killedBy: { test: "test/fs/snapshots/clone.slow.test.ts", title: "is never exported" },
+  },
+  {
+    name: "fs-snapshots/clones-deleted-snapshot",
+    invariant: "F22: a clone is complete only if its snapshot still exists.",
+    file: "fs/snapshots/clone.ts",
+    find: "await view.confirm();",
+    replace: "",
+    killedBy: { test: "test/fs/snapshots/clone.slow.test.ts", title: "deleted meanwhile" },
+  },
+  {
+    name: "fs-snapshots/clones-twice",
+    invariant: "F22: a reverted record does not restart a finished copy.",
+    file: "fs/snapshots/clone.ts",
+    find: "nextObject > 0",
+    replace: "nextObject < 0",
+    killedBy: { test: "test/fs/snapshots/clone.slow.test.ts", title: "reverted record" },
+  },
+  {
+    name: "fs-snapshots/trusts-entry-hint",
+    invariant: "F19: a comparison verifies the hint from which it takes a path.",
+    file: "fs/snapshots/diff.ts",
+    find: "entry?.ino !== ino",
+    replace: "entry === undefined",
+    killedBy: { test: "test/fs/snapshots/diff.slow.test.ts", title: "outdated hint" },
+  },
+  {
     name: "fs-snapshots/drops-needed-version",
     invariant: "F17: a deletion keeps the versions of other snapshots.",
     file: "fs/store/versions.ts",

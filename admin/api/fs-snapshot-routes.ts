@@ -1,0 +1,77 @@
+/** The routes for file system snapshots. Downloads follow the rules of the S3 relay (invariant S20). */
+import { pipeline } from "node:stream/promises";
+import { openJson, sealJson } from "../../gateway/http/dashboard-access.ts";
+import * as fs from "../operations/fs-snapshots.ts";
+import { runOperation } from "../operations/operation.ts";
+import { json, optionalText, type Shape, text } from "../view/json-schema.ts";
+import type { AdminContext } from "./context.ts";
+import { defineRoute, limitOperations, type RequestContext, serve, serveEmpty } from "./routing.ts";
+import { DOWNLOAD_POLICY } from "./s3-relay.ts";
+
+const IDLE_TIMEOUT_MS = 120_000;
+
+const { input: fileInput, summary } = fs.readSnapshotFile;
+type FileInput = Shape<typeof fileInput>;
+
+/** A ticket holds a session's secret, and can be decrypted only for one file. */
+const scopeOf = ({ name, snapshot, path }: FileInput) => JSON.stringify([name, snapshot, path]);
+
+export function createSnapshotRoutes({ options: { keyring } }: AdminContext) {
+  // Stuck changes and slow downloads must not block listings.
+  const [query, change] = [{ respond: limitOperations() }, { respond: limitOperations() }];
+  const creation = { ...change, status: 201 } as const;
+  const limitDownload = limitOperations();
+  return {
+    "GET /file-systems/:name/snapshots": serve(fs.listFsSnapshots, query),
+    "POST /file-systems/:name/snapshots": serve(fs.createFsSnapshot, creation),
+    "DELETE /file-systems/:name/snapshots/:snapshot": serveEmpty(fs.removeFsSnapshot, change),
+    "POST /file-systems/:name/snapshots/:snapshot/clones": serve(fs.cloneFileSystem, creation),
+    "GET /file-systems/:name/snapshots/:snapshot/files": defineRoute({
+      ...serve(fs.browseSnapshot, query),
+      config: { allowsReadOnly: false },
+    }),
+    "POST /file-systems/:name/snapshots/:snapshot/tickets": defineRoute({
+      summary: "Get the ticket with which this session's browser can download a file",
+      input: fileInput,
+      output: json.object({ ticket: text }),
+      async handle(file, { request }) {
+        const secret = request.headers["x-session-secret"];
+        return { ticket: sealJson(keyring.secret("relayTickets"), scopeOf(file), { secret }) };
+      },
+    }),
+    "GET /file-systems/:name/snapshots/:snapshot/content": defineRoute({
+      summary,
+      operation: fs.readSnapshotFile,
+      input: { ...fileInput, ticket: optionalText },
+      output: json.raw<void>({ type: "string", contentMediaType: "application/octet-stream" }),
+      options: { exposeHeadRoute: false },
+      config: {
+        allowsReadOnly: false,
+        openTicket({ query, params }) {
+          const input = { ...Object(query), ...Object(params) };
+          const keys = keyring.secrets("relayTickets");
+          return openJson(keys, scopeOf(input), `${input.ticket}`) ?? { secret: undefined };
+        },
+      },
+      handle: ({ ticket: _, ...file }, call) =>
+        limitDownload(() => sendFile(file, call), call.access.callerOf(call.request).user.id),
+    }),
+  };
+}
+
+function sendFile(input: FileInput, { context, contextOf, request, reply }: RequestContext) {
+  return runOperation(contextOf(request), fs.readSnapshotFile, input, async (data, size) => {
+    const response = reply.hijack().raw.setTimeout(IDLE_TIMEOUT_MS);
+    response.writeHead(200, {
+      "cache-control": "no-store",
+      "content-length": size,
+      "content-type": "application/octet-stream",
+      "content-disposition": "attachment",
+      "content-security-policy": DOWNLOAD_POLICY,
+    });
+    // A failure closes the connection before the announced length, which the client notices.
+    await pipeline(data, response).catch((error: unknown) =>
+      context.session.log.warn(`a download from file system ${input.name} failed`, { error }),
+    );
+  });
+}
