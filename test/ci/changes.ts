@@ -27,7 +27,7 @@ export const PATH_RULES: Readonly<Record<string, readonly string[]>> = {
   "deploy/": ["test/deploy/", "testing/package", "/story/"],
   "deploy/cinder/": ["openstack/cinder"],
   "deploy/prometheus/": ["/prometheus/"],
-  "docs/how-to/": ["s3/guides", "vm/libvirt", "/story/"],
+  "docs/how-to/": ["s3/guides", "vm/libvirt", "vm/nfs-snapshots", "/story/"],
   "fs/": ["/fs/", "vm/nfs", "fuzz"],
   "gateway/": ["/gateway/", "/s3/", "sim/sites/", "/openstack.", "dashboard/buckets", "fuzz"],
   "monitor/": ["/monitor/", "/zookeeper/", "sim/paxos/", "/coordination/"],
