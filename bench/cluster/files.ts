@@ -3,7 +3,7 @@
  *
  * The parts `small` and `large` compare Kelp with its baseline and with CephFS behind NFS-Ganesha on
  * files of those sizes, in alternating rounds. `write` is the sequential write of `large` alone.
- * `directory` measures a very large directory over NFSv3.
+ * `directory` measures a very large directory over NFSv3, and `snapshots` the cost of snapshots.
  */
 import { randomBytes, randomInt } from "node:crypto";
 import type { ConnectionInfo } from "../../agent/local/local-cluster.ts";
@@ -51,16 +51,19 @@ const CEPH_PACKAGES = [
 ];
 const MAX_SERVER_MIB = 400;
 const MIN_LARGE_DIRECTORY_RATIO = 0.8;
+const MIN_SNAPSHOT_RATIO = 0.85;
+const MAX_SNAPSHOT_PAUSE_MS = 1_000;
 /** Lookups are so fast that each file needs several for a stable measurement. */
 const LOOKUPS_PER_FILE = 10;
 
-const { BENCH_PARTS = "small,large,directory", BENCH_MIB = 200, BENCH_NFS = "4.1" } = process.env;
+const { BENCH_PARTS = "small,large,directory,snapshots", BENCH_MIB = 200, BENCH_NFS = "4.1" } = process.env;
 const SIZES = {
   full: {
     files: 4_000,
     warmUpCount: SMALL.warmUpCount,
     mib: Number(BENCH_MIB),
     entries: 200_000,
+snapshots: 100,
     rounds: 5,
     maxWaitMs: 60_000,
     usesCeph: true,
@@ -70,6 +73,7 @@ const SIZES = {
     warmUpCount: 16,
     mib: 2,
     entries: 100,
+snapshots: 2,
     rounds: 1,
     maxWaitMs: 0,
     usesCeph: false,
@@ -156,7 +160,7 @@ const nameOf = (index: number) => `file-${index}.txt`;
 
 export const filesBench: Bench = {
   name: "files",
-  about: "file systems over NFS, relative to CephFS; a large directory",
+  about: "file systems over NFS, relative to CephFS; a large directory; snapshots",
   skippedParts: () =>
     hasCeph() ? [] : [`CephFS: run as root, after apt-get install ${CEPH_PACKAGES.join(" ")}`],
   async run(scale, progress) {
@@ -165,6 +169,7 @@ export const filesBench: Bench = {
       large: LARGE_FILE_WORKLOADS,
       write: [SEQUENTIAL_WRITE],
       directory: [],
+snapshots: [],
     };
     const workloads = selectCases(parts, BENCH_PARTS).flat();
     const measurements: Measurement[] = [];
@@ -172,6 +177,8 @@ export const filesBench: Bench = {
       measurements.push(...(await compareWithCephFs(workloads, SIZES[scale], progress)));
     if (BENCH_PARTS.includes("directory"))
       measurements.push(...(await measureLargeDirectory(SIZES[scale], progress)));
+    if (BENCH_PARTS.includes("snapshots"))
+      measurements.push(...(await measureSnapshots(SIZES[scale], progress)));
     return measurements;
   },
 };
@@ -270,6 +277,87 @@ function measureLargeDirectory(sizes: Sizes, progress: Progress): Promise<Measur
       measureMemory("NFS server, peak memory with a large directory", server),
     ];
   });
+}
+
+/** Compares a large file system that has many snapshots with one that has none. */
+function measureSnapshots(sizes: Sizes, progress: Progress): Promise<Measurement[]> {
+  return withLocalKelp(async (kelp) => {
+    const server = await createFileSystem(kelp, await startKelp(kelp));
+    for (const name of ["plain", "small"]) await kelp.run("fs", "create", name);
+    progress(`creating ${sizes.entries} files`);
+    const small = await fillDirectory(server, "small", 10);
+    const plain = await fillDirectory(server, "plain", sizes.files);
+    const large = await fillDirectory(server, "bench", sizes.files);
+    await repeat(sizes.entries, (index) => large.client.create(large.client.root, nameOf(index)));
+    for (let index = 0; index < sizes.snapshots; index++) {
+      progress(`snapshot ${index + 1}`);
+      for (const side of index % 10 === 0 ? [small, large] : [large])
+        await side.snapshotWhileWriting(kelp, `s${index}`);
+    }
+    const measurements: Measurement[] = [];
+    for (const operation of ["read", "list", "create"] as const) {
+      progress(operation);
+      const [withSnapshots, without]: [number[], number[]] = [[], []];
+      const turns = [{ side: large, rates: withSnapshots }, { side: plain, rates: without }];
+      for (let round = 0; round < 2 * sizes.rounds; round++) {
+        for (const { side, rates } of orderTurns(turns, round)) {
+          await waitUntilIdle(server.pids, sizes.maxWaitMs);
+          rates.push((await measureRate(() => side[operation](round))).perSecond);
+        }
+      }
+      const what = `${operation}, ${sizes.snapshots} snapshots vs none`;
+      measurements.push({ ...ratioOf(what, withSnapshots, without), atLeast: MIN_SNAPSHOT_RATIO });
+    }
+    for (const { client } of [small, plain, large]) client.close();
+    const pairedMs = large.snapshotsMs.filter((_, index) => index % 10 === 0);
+    const value = Math.max(...large.longestWritesMs);
+    return [
+      ratioOf("kelp fs snapshot, time with many files vs ten", pairedMs, small.snapshotsMs),
+      { what: "longest write during a snapshot", value, unit: "ms", atMost: MAX_SNAPSHOT_PAUSE_MS },
+      ...measurements,
+      measureMemory("NFS server, peak memory with snapshots", server),
+    ];
+  });
+}
+
+/** Creates a directory of small files, and returns the workloads that use it. */
+async function fillDirectory({ address }: Server, fileSystem: string, count: number) {
+  const client = await NfsClient.mount(address, `/${fileSystem}`);
+  const directory = await client.mkdir(client.root, "files");
+  const data = randomBytes(SMALL_FILE_SIZE);
+  const files: Handle[] = [];
+  await repeat(count, async (index) => {
+    const file = await client.create(directory, nameOf(index));
+    await client.write(file, 0, data);
+    files.push(file);
+  });
+  const pickFile = () => files[randomInt(count)] as Handle;
+  const snapshotsMs: number[] = [];
+  const longestWritesMs: number[] = [];
+  return {
+    client,
+    snapshotsMs,
+    longestWritesMs,
+    read: () => repeat(count, () => client.read(pickFile(), 0, SMALL_FILE_SIZE)),
+    list: () => repeat(DEPTH, () => client.list(directory)),
+    create: (round: number) => repeat(count, (index) => client.create(directory, `${round}-${nameOf(index)}`)),
+    async snapshotWhileWriting(kelp: LocalKelp, name: string): Promise<void> {
+      let isRunning = true;
+      let longestMs = 0;
+      const snapshot = elapsedMs(() => kelp.run("fs", "snapshot", `${fileSystem}@${name}`)).finally(() => {
+        isRunning = false;
+      });
+      const write = async (): Promise<void> => {
+        while (isRunning) {
+          const durationMs = await elapsedMs(() => client.write(pickFile(), 0, data));
+          longestMs = Math.max(longestMs, durationMs);
+        }
+      };
+      const [durationMs] = await Promise.all([snapshot, repeat(4, write)]);
+      snapshotsMs.push(durationMs);
+      longestWritesMs.push(longestMs);
+    },
+  };
 }
 
 async function createFileSystem(kelp: LocalKelp, { nfs }: ConnectionInfo): Promise<Server> {
