@@ -56,14 +56,18 @@ const MAX_SNAPSHOT_PAUSE_MS = 1_000;
 /** Lookups are so fast that each file needs several for a stable measurement. */
 const LOOKUPS_PER_FILE = 10;
 
-const { BENCH_PARTS = "small,large,directory,snapshots", BENCH_MIB = 200, BENCH_NFS = "4.1" } = process.env;
+const {
+  BENCH_PARTS = "small,large,directory,snapshots",
+  BENCH_MIB = 200,
+  BENCH_NFS = "4.1",
+} = process.env;
 const SIZES = {
   full: {
     files: 4_000,
     warmUpCount: SMALL.warmUpCount,
     mib: Number(BENCH_MIB),
     entries: 200_000,
-snapshots: 100,
+    snapshots: 100,
     rounds: 5,
     maxWaitMs: 60_000,
     usesCeph: true,
@@ -73,7 +77,7 @@ snapshots: 100,
     warmUpCount: 16,
     mib: 2,
     entries: 100,
-snapshots: 2,
+    snapshots: 2,
     rounds: 1,
     maxWaitMs: 0,
     usesCeph: false,
@@ -169,7 +173,7 @@ export const filesBench: Bench = {
       large: LARGE_FILE_WORKLOADS,
       write: [SEQUENTIAL_WRITE],
       directory: [],
-snapshots: [],
+      snapshots: [],
     };
     const workloads = selectCases(parts, BENCH_PARTS).flat();
     const measurements: Measurement[] = [];
@@ -298,7 +302,10 @@ function measureSnapshots(sizes: Sizes, progress: Progress): Promise<Measurement
     for (const operation of ["read", "list", "create"] as const) {
       progress(operation);
       const [withSnapshots, without]: [number[], number[]] = [[], []];
-      const turns = [{ side: large, rates: withSnapshots }, { side: plain, rates: without }];
+      const turns = [
+        { side: large, rates: withSnapshots },
+        { side: plain, rates: without },
+      ];
       for (let round = 0; round < 2 * sizes.rounds; round++) {
         for (const { side, rates } of orderTurns(turns, round)) {
           await waitUntilIdle(server.pids, sizes.maxWaitMs);
@@ -340,13 +347,16 @@ async function fillDirectory({ address }: Server, fileSystem: string, count: num
     longestWritesMs,
     read: () => repeat(count, () => client.read(pickFile(), 0, SMALL_FILE_SIZE)),
     list: () => repeat(DEPTH, () => client.list(directory)),
-    create: (round: number) => repeat(count, (index) => client.create(directory, `${round}-${nameOf(index)}`)),
+    create: (round: number) =>
+      repeat(count, (index) => client.create(directory, `${round}-${nameOf(index)}`)),
     async snapshotWhileWriting(kelp: LocalKelp, name: string): Promise<void> {
       let isRunning = true;
       let longestMs = 0;
-      const snapshot = elapsedMs(() => kelp.run("fs", "snapshot", `${fileSystem}@${name}`)).finally(() => {
-        isRunning = false;
-      });
+      const snapshot = elapsedMs(() => kelp.run("fs", "snapshot", `${fileSystem}@${name}`)).finally(
+        () => {
+          isRunning = false;
+        },
+      );
       const write = async (): Promise<void> => {
         while (isRunning) {
           const durationMs = await elapsedMs(() => client.write(pickFile(), 0, data));

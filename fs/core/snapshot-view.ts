@@ -94,7 +94,9 @@ class SnapshotTables {
     this.#pages = new PageIndex(cache);
     this.#loader = new PageLoader(this.#pages, async (table, from, until) => {
       const page = await this.readPage(table, from, until);
-      if (this.#pages.fitIntoGap(table, page)) this.#pages.add(table, page);
+      return () => {
+        if (this.#pages.fitIntoGap(table, page)) this.#pages.add(table, page);
+      };
     });
   }
 

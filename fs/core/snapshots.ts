@@ -2,7 +2,7 @@
 import { createChecks } from "../../client/service.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
 import type { ScheduledJob } from "../../cluster/jobs/job-runner.ts";
-import { FileError } from "../store/errors.ts";
+import { DamageError, FileError } from "../store/errors.ts";
 import { measureRecord } from "../store/journal.ts";
 import type { MetadataStore } from "../store/metadata-store.ts";
 import { CHANGED_SHARD_TABLE, changeTable, MAX_SNAPSHOTS, type Snapshot } from "../store/schema.ts";
@@ -165,11 +165,16 @@ export class Snapshots {
     });
   }
 
-  #transactDeletion<T>(signal: AbortSignal, body: (transaction: MetadataTransaction) => T) {
-    return this.#store.transact((transaction) => {
-      signal.throwIfAborted();
-      this.#store.throwIfReverted();
-      return body(transaction);
-    });
+  async #transactDeletion<T>(signal: AbortSignal, body: (transaction: MetadataTransaction) => T) {
+    try {
+      return await this.#store.transact((transaction) => {
+        signal.throwIfAborted();
+        this.#store.throwIfReverted();
+        return body(transaction);
+      });
+    } catch (error) {
+      if (error instanceof DamageError) this.#options.onDamage(error.message);
+      throw error;
+    }
   }
 }

@@ -154,7 +154,11 @@ class SnapshotIndex implements FileTree {
 
   async #readTop({ id }: Snapshot): Promise<ScopedInode> {
     const tree = await SnapshotTree.open(this.#files, { ...this.#scope, snapshot: id });
-    return await tree.getAttributes(this.#scope.top);
+    const top = await ignoring(["STALE"], tree.getAttributes(this.#scope.top));
+    if (top !== undefined) return top;
+    // Fails with STALE if the snapshot has been deleted meanwhile.
+    await this.#files.snapshots.open(id);
+    throw new FileError("IO", `snapshot ${id} has lost directory ${this.#scope.top}`);
   }
 }
 

@@ -26,7 +26,7 @@ import {
   readShardList,
 } from "./journal.ts";
 import { isStall, type StoreClient } from "./objects.ts";
-import { type Page, type PageCache, PageIndex, setItem } from "./page-cache.ts";
+import { type Page, type PageCache, type PageContents, PageIndex, setItem } from "./page-cache.ts";
 import { PageLoader } from "./page-loader.ts";
 import { type Reply, ReplyCache, type ReplyGroup } from "./reply-cache.ts";
 import { type ByteString, type Counters, type Layout, shardOf, type Table } from "./schema.ts";
@@ -297,16 +297,20 @@ export class MetadataStore {
     this.#reportUsage();
   }
 
-  async #load(table: Table, from: number, until: number): Promise<void> {
+  async #load(table: Table, from: number, until: number): Promise<() => void> {
     const checkpointCount = this.#checkpointCount;
     const page = await this.#shards.readPage(table, from, until);
+    return () => this.#addPage(table, page, checkpointCount);
+  }
+
+  #addPage(table: Table, page: PageContents, checkpointCount: number): void {
     this.#throwIfStopped();
     // The read may have missed changes that a checkpoint has since dropped from memory.
     if (checkpointCount !== this.#checkpointCount) return;
     if (!this.#pages.fitIntoGap(table, page)) return;
     for (const dirty of [this.#flushing, this.#dirty]) {
       for (const { key, item } of dirty?.get(table)?.values() ?? []) {
-        if (key < from || key >= page.until) continue;
+        if (key < page.from || key >= page.until) continue;
         setItem(page, key, item);
         page.sequence = this.#journal.lastSequence;
       }

@@ -3,13 +3,13 @@ import type { Page, PageIndex } from "./page-cache.ts";
 import type { Table } from "./schema.ts";
 import type { CacheMiss } from "./transaction.ts";
 
-/** Adds a page that starts at `from` to the index. It is called again if it adds none. */
-type Load = (table: Table, from: number, until: number) => Promise<void>;
+/** Reads a page that starts at `from`. The result adds it to the index, unless it is outdated. */
+type Load = (table: Table, from: number, until: number) => Promise<() => void>;
 
 export class PageLoader {
   readonly #pages: PageIndex;
   readonly #load: Load;
-  readonly #loads = new Map<string, Promise<void>>();
+  readonly #loads = new Map<string, Promise<unknown>>();
 
   constructor(pages: PageIndex, load: Load) {
     this.#pages = pages;
@@ -27,11 +27,14 @@ export class PageLoader {
       const gap = this.#pages.findGap(table, key);
       from = Math.max(from, gap.from);
       const id = `${table}.${from}`;
-      if (!this.#loads.has(id)) {
-        const forget = () => this.#loads.delete(id);
-        this.#loads.set(id, this.#load(table, from, gap.until).finally(forget));
+      if (this.#loads.has(id)) await this.#loads.get(id);
+      else {
+        const load = this.#load(table, from, gap.until).finally(() => this.#loads.delete(id));
+        this.#loads.set(id, load);
+        // The page is added and pinned in one step, or two loads could evict each other forever.
+        const addPage = await load;
+        addPage();
       }
-      await this.#loads.get(id);
     }
   }
 }

@@ -93,10 +93,13 @@ async function runOperator(mount: Mount): Promise<void> {
   }
 }
 
+/** Retries after an injected read error. The transport reports every other I/O error. */
 async function call<T>({ transport }: Mount, body: (fs: FileSystem) => Promise<T>): Promise<T> {
-  const reply = await transport.send(body);
-  if (reply instanceof FileError) throw reply;
-  return reply;
+  for (;;) {
+    const reply = await transport.send(body);
+    if (!(reply instanceof FileError)) return reply;
+    if (reply.code !== "IO") throw reply;
+  }
 }
 
 /** Returns undefined if the cluster is full. */
