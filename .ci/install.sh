@@ -70,6 +70,15 @@ install_minio() {
     minio-server=2025.01.20.14.49.07 minio-client=2025.08.13.08.35.41
 }
 
+# The programs of test/interop/applications that Debian does not package.
+install_applications() {
+  export KELP_CONDA_TOOLS=$SCRATCH/applications
+  [[ -x $KELP_CONDA_TOOLS/bin/tofu ]] && return
+  micromamba create --yes --quiet -p "$KELP_CONDA_TOOLS" -c conda-forge \
+    opentofu=1.11.5 terraform-provider-aws=6.46.0 minio-client=2025.08.13.08.35.41 \
+    bun=1.3.11 litestream=0.5.10 python=3.12 deltalake=1.5.0 polars=1.44.2
+}
+
 # The kernel of the guests in test/interop/vm. It is only unpacked, because installing it would run
 # the initramfs and boot loader hooks of this machine.
 unpack_guest_kernel() {

@@ -98,6 +98,12 @@ stage_interop() {
   run_tests test:interop "$@"
 }
 
+stage_applications() {
+  install_debian_packages system s3-clients applications
+  install_applications
+  run_tests test:interop "$@"
+}
+
 stage_benchmarks() {
   install_debian_packages system zookeeper tools swift s3-clients nbd-clients
   run_tests test:interop "$@"

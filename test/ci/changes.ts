@@ -30,6 +30,7 @@ export const PATH_RULES: Readonly<Record<string, readonly string[]>> = {
   "docs/how-to/": ["s3/guides", "vm/libvirt", "/story/"],
   "fs/": ["/fs/", "vm/nfs", "fuzz"],
   "gateway/": ["/gateway/", "/s3/", "sim/sites/", "/openstack.", "dashboard/buckets", "fuzz"],
+  "gateway/s3/": ["/applications/"],
   "monitor/": ["/monitor/", "/zookeeper/", "sim/paxos/", "/coordination/"],
   "osd/": ["/osd/", "sim/cluster/", "sim/invariants/", "/upgrade/", "damage", "chaos"],
   "osd/blob/": ["power"],

@@ -90,6 +90,7 @@ const FILE_STAGES: readonly FileStage[] = [
     setupSeconds: 45,
   },
   { name: "vm", files: /\/vm\/.*\.interop\./, workers: 2, setupSeconds: 60 },
+  { name: "applications", files: /\/applications\/.*\.interop\./, workers: 2, setupSeconds: 120 },
   { name: "interop", files: /\.interop\./, workers: 2, setupSeconds: 90 },
 ];
 

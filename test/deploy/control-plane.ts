@@ -4,14 +4,10 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { Daemon } from "../harness/cluster/daemon.ts";
 import type { NetHost } from "../harness/cluster/net-hosts.ts";
+import { condaToolPath } from "../harness/interop.ts";
 import { run } from "./containers.ts";
 
-const { KELP_CONDA_TOOLS = "/usr/local" } = process.env;
 const START_TIMEOUT_MS = 180_000;
-
-export function toolPath(name: string): string {
-  return join(KELP_CONDA_TOOLS, "bin", name);
-}
 
 export class ControlPlane {
   readonly #host: NetHost;
@@ -71,7 +67,7 @@ export class ControlPlane {
 
   #spawn(name: string, flags: Readonly<Record<string, string | number>>): Daemon {
     const args = Object.entries(flags).map(([flag, value]) => `--${flag}=${value}`);
-    const daemon = new Daemon([toolPath(name), ...args], {
+    const daemon = new Daemon([condaToolPath(name), ...args], {
       env: this.#env,
       namespace: this.#host.namespace,
     });
@@ -84,11 +80,11 @@ export class ControlPlane {
   }
 
   kubectl(...args: string[]): Promise<string> {
-    return run([toolPath("kubectl"), ...args], this.#env);
+    return run([condaToolPath("kubectl"), ...args], this.#env);
   }
 
   helm(...args: string[]): Promise<string> {
-    return run([toolPath("helm"), ...args], this.#env);
+    return run([condaToolPath("helm"), ...args], this.#env);
   }
 
   /** Unknown fields are errors, and so are warnings, such as those of Pod Security. */

@@ -14,7 +14,7 @@ import { join } from "node:path";
 import { Daemon } from "../harness/cluster/daemon.ts";
 import type { NetHost } from "../harness/cluster/net-hosts.ts";
 import { waitFor } from "../harness/cluster/wait.ts";
-import { toolPath } from "./control-plane.ts";
+import { condaToolPath } from "../harness/interop.ts";
 
 const CGROUPS = "/sys/fs/cgroup";
 const CONTAINERD_CONFIG = `version = 2
@@ -83,7 +83,7 @@ export function configureNode(options: NodeOptions): string {
     imageGCHighThresholdPercent: 100,
   });
   const script = join(import.meta.dirname, "node.sh");
-  return `env -i TMPDIR=/run XDG_RUNTIME_DIR=/run PATH=${toolPath("")}:/usr/sbin:/usr/bin bash ${script} ${name} ${address} ${directory}`;
+  return `env -i TMPDIR=/run XDG_RUNTIME_DIR=/run PATH=${condaToolPath("")}:/usr/sbin:/usr/bin bash ${script} ${name} ${address} ${directory}`;
 }
 
 export class Node {

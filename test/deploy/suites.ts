@@ -1,15 +1,14 @@
 import { afterAll, afterEach, beforeAll, describe } from "vitest";
 import { checkNamespaceSupport } from "../harness/cluster/net-hosts.ts";
-import { interopTool } from "../harness/interop.ts";
+import { condaToolPath, interopTool } from "../harness/interop.ts";
 import { useTemporaryDirectory } from "../harness/temporary-directory.ts";
 import { Containers } from "./containers.ts";
-import { toolPath } from "./control-plane.ts";
 
 export const TIMEOUT = { timeout: 1_200_000 };
 
 const withPodman = interopTool({ command: "podman", debianPackage: "podman" });
 export const withKubernetes = interopTool({
-  command: toolPath("kubelet"),
+  command: condaToolPath("kubelet"),
   condaPackage: "kubernetes-node",
 });
 

@@ -40,7 +40,12 @@ export interface Environment {
   readonly fail: (name: string, reason: string) => void;
 }
 
-const { CI, PATH = "" } = process.env;
+const { CI, KELP_CONDA_TOOLS = "/usr/local", PATH = "" } = process.env;
+
+/** Returns the path of a program from conda-forge. */
+export function condaToolPath(name: string): string {
+  return join(KELP_CONDA_TOOLS, "bin", name);
+}
 
 const DEFAULT_ENVIRONMENT: Environment = {
   path: PATH,

@@ -296,7 +296,7 @@ export class TestCluster {
     const overrides = { ...MAIN_PORT_ONLY, "access-log-file": false, "session-timeout": false };
     const daemon = this.spawn([...this.#argsOf({ name: "gateway.1" }, overrides), ...flags]);
     const line = await daemon.waitForLine(/listening on/);
-    const url = assertDefined(/http:[^\s,]+/.exec(line)?.[0], "the gateway's URL");
+    const url = assertDefined(/https?:[^\s,]+/.exec(line)?.[0], "the gateway's URL");
     return { daemon, url, port: Number(new URL(url).port) };
   }
 
