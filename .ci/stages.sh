@@ -80,6 +80,12 @@ stage_packages() {
   stage_cloud "$@"
 }
 
+stage_nova() {
+  install_debian_packages system linux-guest vm nbd-clients openstack nova
+  unpack_guest_kernel
+  run_tests test:interop "$@"
+}
+
 stage_vm() {
   install_debian_packages system linux-guest vm nbd-clients
   unpack_guest_kernel

@@ -78,7 +78,7 @@ async function main(): Promise<number> {
   const isDefault = !isFull && names.length === 0 && values.shard === undefined;
   if (!isDefault && values.since !== undefined)
     throw new Error("--since applies only to the default run");
-  const suites = selectSuites(listSuites(inventory, isFull), names);
+  const suites = selectSuites(listSuites(inventory, isFull), names, isFull);
   const { id, description, history } = readRevision(inventory, values.since);
   const plan = isDefault
     ? planDefaultRun(suites, rankChangedSuites(suites, history), id)

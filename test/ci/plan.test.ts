@@ -17,8 +17,9 @@ import {
 import { FULL_SHARDS, listSuites, type Suite, selectSuites } from "./suites.ts";
 
 const inventory = readInventory();
-const sampled = listSuites(inventory, false);
-const full = listSuites(inventory, true);
+const available = listSuites(inventory, false);
+const sampled = selectSuites(available, []);
+const full = selectSuites(listSuites(inventory, true), [], true);
 const NFS_GUEST = "test/interop/vm/nfs.interop.test.ts";
 const KAZOO = "test/interop/zookeeper/kazoo.interop.test.ts";
 
@@ -29,12 +30,12 @@ const rank = (...history: string[][]) => namesOf(rankChangedSuites(sampled, hist
 describe("the suites", () => {
   test("include every test file that is not in the unit or slow tier", () => {
     const expected = inventory.testFiles.filter((path) => /\.(?!slow\.)\w+\.test\.ts$/.test(path));
-    expect(new Set(sampled.flatMap(({ testFile }) => testFile ?? []))).toEqual(new Set(expected));
+    expect(new Set(available.flatMap(({ testFile }) => testFile ?? []))).toEqual(new Set(expected));
   });
 
   test("use every function of stages.sh, and no other", () => {
     const functions = readFileSync(".ci/stages.sh", "utf8").match(/(?<=^stage_)\w+/gm);
-    for (const suites of [sampled, full])
+    for (const suites of [available, full])
       expect(new Set(["build", ...suites.map(({ stage }) => stage.name)])).toEqual(
         new Set(functions),
       );
@@ -47,6 +48,14 @@ describe("the suites", () => {
       expect(parts.filter(({ titlePattern = "" }) => title.match(titlePattern))).toHaveLength(1);
     },
   );
+
+  test("include Nova only in a full run or by name", () => {
+    const nova = "test/interop/openstack/nova.interop.test.ts";
+    expect(namesOf(sampled)).not.toContain(nova);
+    expect(namesOf(selectSuites(available, ["cloud"]))).not.toContain(nova);
+    expect(namesOf(selectSuites(available, ["nova"]))).toEqual([nova]);
+    expect(namesOf(full)).toContain(nova);
+  });
 
   test("split seeds into ranges without gaps", () => {
     const seeds = selectSuites(full, ["simulations/sites/"]).flatMap(({ args }) => {

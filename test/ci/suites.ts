@@ -12,6 +12,8 @@ export interface Stage {
   readonly setupSeconds?: number;
   /** Whether the stage runs with KELP_LONG=1. By default, it does so only in a full run. */
   readonly isLong?: boolean;
+  /** Whether only a full run or a name on the command line selects the stage. */
+  readonly isOnRequest?: boolean;
 }
 
 /** The unit of planning: a test file or a part of one, a mutant, or a campaign's sample. */
@@ -47,7 +49,8 @@ interface FileStage extends Stage {
 const FILE_STAGES: readonly FileStage[] = [
   { name: "journey", files: /\/journey\.browser\./, isGate: true },
   { name: "browser", files: /\.browser\./, workers: 1, setupSeconds: 15 },
-  // The files of these two stages skip all their tests without KELP_LONG.
+  // The files of these three stages skip all their tests without KELP_LONG.
+  { name: "nova", files: /\/nova\.interop\./, isLong: true, isOnRequest: true, setupSeconds: 150 },
   {
     name: "drills",
     files:
@@ -195,7 +198,12 @@ function toSuite({ name, file, killedBy }: Mutant): Suite {
 }
 
 /** Returns the suites that `names` select: "gate", a stage, or the start of a suite's name. */
-export function selectSuites(suites: readonly Suite[], names: readonly string[]): Suite[] {
+export function selectSuites(
+  suites: readonly Suite[],
+  names: readonly string[],
+  isFull = false,
+): Suite[] {
+  if (names.length === 0) return suites.filter(({ stage }) => isFull || !stage.isOnRequest);
   const matches = ({ name, stage }: Suite, wanted: string) =>
     wanted === "gate" ? stage.isGate : stage.name === wanted || name.startsWith(wanted);
   const unknown = names.find((name) => !suites.some((suite) => matches(suite, name)));
@@ -205,5 +213,5 @@ export function selectSuites(suites: readonly Suite[], names: readonly string[])
       `no suite matches "${unknown}"; use a path in test/, gate or any of: ${stages}`,
     );
   }
-  return suites.filter((suite) => names.length === 0 || names.some((name) => matches(suite, name)));
+  return suites.filter((suite) => names.some((name) => matches(suite, name)));
 }

@@ -67,17 +67,6 @@ interopTool(pythonPackage("cinder"))("Cinder", () => {
       ({ initiator = "" }) => initiator.split(":")[1],
     );
 
-  async function create(kind: "volume" | "snapshot", fields: object, path = `${kind}s`) {
-    const { id } = (await cinder.send(`POST /${path}`, { [kind]: fields }))[kind];
-    expect(await cinder.settle(kind, id)).toBe("available");
-    return id as string;
-  }
-
-  async function remove(kind: "volume" | "snapshot", id: string): Promise<void> {
-    await cinder.send(`DELETE /${kind}s/${id}`);
-    expect(await cinder.settle(kind, id)).toBe("deleted");
-  }
-
   async function attach(volume_uuid: string, host: string, instance_uuid = randomUUID()) {
     const connector = { host, initiator: initiatorOf(host), multipath: true };
     const body = { attachment: { volume_uuid, instance_uuid, connector } };
@@ -121,7 +110,7 @@ interopTool(pythonPackage("cinder"))("Cinder", () => {
 
   describe("driver", () => {
     test("both hosts have access during a live migration, and no secret is logged", async () => {
-      const id = await create("volume", { size: 1 });
+      const id = await cinder.create("volume", { size: 1 });
       const source = await attach(id, "a");
       await attach(id, "b", source.instance);
       expect(await listHosts(id)).toEqual(["a", "b"]);
@@ -136,7 +125,7 @@ interopTool(pythonPackage("cinder"))("Cinder", () => {
     test("a host keeps access until its last detach, or a forced one", async () => {
       const volume_type = { name: "shared", extra_specs: { multiattach: "<is> True" } };
       await cinder.send("POST /types", { volume_type });
-      const id = await create("volume", { size: 1, volume_type: "shared" });
+      const id = await cinder.create("volume", { size: 1, volume_type: "shared" });
       const [first, second] = [await attach(id, "a"), await attach(id, "a")];
       expect(second.connection_info.auth_password).toBe(first.connection_info.auth_password);
       await cinder.send(`DELETE /attachments/${first.id}`);
@@ -151,19 +140,19 @@ interopTool(pythonPackage("cinder"))("Cinder", () => {
     });
 
     test("deletes a volume and its snapshot before their clones", async () => {
-      const id = await create("volume", { size: 1 });
-      const snapshot_id = await create("snapshot", { volume_id: id });
+      const id = await cinder.create("volume", { size: 1 });
+      const snapshot_id = await cinder.create("snapshot", { volume_id: id });
       const clones = [
-        await create("volume", { size: 2, snapshot_id }),
-        await create("volume", { size: 2, source_volid: id }),
+        await cinder.create("volume", { size: 2, snapshot_id }),
+        await cinder.create("volume", { size: 2, source_volid: id }),
       ];
-      await remove("snapshot", snapshot_id);
-      await remove("volume", id);
+      await cinder.remove("snapshot", snapshot_id);
+      await cinder.remove("volume", id);
       for (const clone of clones) {
         expect(await readKelp(`/volume-${clone}`)).toMatchObject({ size: 2 * GIB });
         // Cinder can also delete a volume that is already gone.
         await cluster.kelp("volume", "rm", `volume-${clone}`, "--yes");
-        await remove("volume", clone);
+        await cinder.remove("volume", clone);
       }
     });
 
@@ -172,13 +161,13 @@ interopTool(pythonPackage("cinder"))("Cinder", () => {
       await cluster.kelp("volume", "snapshot", "old@s");
       await cluster.kelp("user", "assign", "cinder", "volume", "old");
       const volume = { host: "node@kelp#kelp", ref: { "source-name": "old" } };
-      const id = await create("volume", volume, "manageable_volumes");
+      const id = await cinder.create("volume", volume, "manageable_volumes");
       const again = (await cinder.send("POST /manageable_volumes", { volume })).volume.id;
       expect(await cinder.settle("volume", again)).toBe("error");
-      await remove("volume", again);
+      await cinder.remove("volume", again);
 
       const snapshot = { volume_id: id, ref: { "source-name": "s" } };
-      const snapshot_id = await create("snapshot", snapshot, "manageable_snapshots");
+      const snapshot_id = await cinder.create("snapshot", snapshot, "manageable_snapshots");
       await cinder.send(`POST /volumes/${id}/action`, { revert: { snapshot_id } });
       expect(await cinder.settle("volume", id)).toBe("available");
       expect(await readKelp("/old")).toMatchObject({ size: GIB });

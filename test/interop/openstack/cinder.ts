@@ -2,12 +2,13 @@
 import { readFileSync } from "node:fs";
 import { writeFile } from "node:fs/promises";
 import { join, resolve } from "node:path";
+import { expect } from "vitest";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { Daemon } from "../../harness/cluster/daemon.ts";
 import { waitFor } from "../../harness/cluster/wait.ts";
 import { freePorts } from "../../harness/free-ports.ts";
 import { formatIni, type Ini } from "../../harness/ini.ts";
-import { type Keystone, PASSWORD, PYTHON } from "./keystone.ts";
+import { type Keystone, PYTHON } from "./keystone.ts";
 
 const GUIDE = readFileSync("docs/how-to/cinder.md", "utf8");
 export const BACKENDS = ["kelp", "kelp2"];
@@ -20,16 +21,19 @@ export function pythonCommand(script: string): string[] {
   return ["env", `PYTHONPATH=${resolve("deploy/cinder")}`, PYTHON, "-B", "-Wignore", path];
 }
 
-/** Returns the guide's section of cinder.conf, with other values for the options in `overrides`. */
-export function backendSettings(overrides: Record<string, string>): Record<string, string> {
-  const section = assertDefined(GUIDE.split("[kelp]\n")[1]?.split("\n```")[0], "[kelp]");
-  const entries = section.split("\n").map((line) => line.split(" = "));
-  return Object.fromEntries(
-    entries.map(([name = "", value = ""]) => [name, overrides[name] ?? value]),
-  );
+/** Returns the options of an INI section that ends a code block of the guide. */
+export function readGuideSection(name: string): Record<string, string> {
+  const section = assertDefined(GUIDE.split(`[${name}]\n`)[1]?.split("\n```")[0], `[${name}]`);
+  return Object.fromEntries(section.split("\n").map((line) => line.split(" = ")));
 }
 
-const filter = (factory: string) => ({ "paste.filter_factory": factory });
+/** Returns the guide's section of cinder.conf, with other values for the options in `overrides`. */
+export function backendSettings(overrides: Record<string, string>): Record<string, string> {
+  const entries = Object.entries(readGuideSection("kelp"));
+  return Object.fromEntries(entries.map(([name, value]) => [name, overrides[name] ?? value]));
+}
+
+export const filter = (factory: string) => ({ "paste.filter_factory": factory });
 const API_PIPELINE: Ini = {
   "composite:osapi_volume": { use: "call:cinder.api:root_app_factory", "/": "root", "/v3": "v3" },
   "app:root": { "paste.app_factory": "cinder.api.versions:Versions.factory" },
@@ -63,9 +67,10 @@ export class Cinder {
     keystone: Keystone,
     directory: string,
     settings: Record<string, string>,
+    otherSections: Ini = {},
   ): Promise<Cinder> {
     const [port = 0] = await freePorts(1);
-    const url = `http://127.0.0.1:${port}/v3`;
+    const url = `http://${keystone.address}:${port}/v3`;
     await keystone.addService("cinder", "volumev3", `${url}/%(project_id)s`);
     const user = await keystone.createUser("cinder", "admin");
     const write = async (name: string, text: string) => {
@@ -82,27 +87,20 @@ export class Cinder {
         // Only the last service of a process sends heartbeats.
         service_down_time: 86_400,
         enabled_backends: BACKENDS.join(),
-        osapi_volume_listen: "127.0.0.1",
+        osapi_volume_listen: keystone.address,
         osapi_volume_listen_port: port,
         api_paste_config: await write("paste.ini", formatIni(API_PIPELINE)),
         resource_query_filters_file: await write("filters.json", JSON.stringify(FILTERS)),
       },
       database: { connection: `sqlite:///${directory}/cinder.db`, sqlite_synchronous: false },
       oslo_concurrency: { lock_path: directory },
-      keystone_authtoken: {
-        auth_type: "password",
-        auth_url: keystone.url,
-        username: user.name,
-        password: PASSWORD,
-        user_domain_id: "default",
-        project_id: user.projectId,
-        service_token_roles: "admin",
-      },
+      keystone_authtoken: { service_token_roles: "admin", ...keystone.credentialsOf(user) },
       // The scheduler subtracts the full size of new volumes until the next capacity report.
       backend_defaults: { max_over_subscription_ratio: 1_000 },
       ...Object.fromEntries(
         BACKENDS.map((name) => [name, backendSettings({ volume_backend_name: name, ...settings })]),
       ),
+      ...otherSections,
     });
     const configFile = await write("cinder.conf", config);
     const daemon = new Daemon([...pythonCommand("cinder-server.py"), "--config-file", configFile]);
@@ -131,6 +129,18 @@ export class Cinder {
     if (response.ok || (method === "GET" && response.status === 404))
       return JSON.parse(text || "{}");
     throw new Error(`Cinder: ${line} failed with status ${response.status}: ${text}`);
+  }
+
+  /** Returns the ID of the new resource, once it is available. */
+  async create(kind: "volume" | "snapshot", fields: object, path = `${kind}s`): Promise<string> {
+    const { id } = (await this.send(`POST /${path}`, { [kind]: fields }))[kind];
+    expect(await this.settle(kind, id)).toBe("available");
+    return id;
+  }
+
+  async remove(kind: "volume" | "snapshot", id: string): Promise<void> {
+    await this.send(`DELETE /${kind}s/${id}`);
+    expect(await this.settle(kind, id)).toBe("deleted");
   }
 
   /** Waits for the end of an operation, and returns the status of its resource. */

@@ -1,6 +1,6 @@
-"""Creates Keystone's database and admin user, and serves its API on loopback.
+"""Creates Keystone's database and admin user, and serves its API.
 
-Usage: keystone-server.py CONFIG_FILE PORT ADMIN_PASSWORD
+Usage: keystone-server.py CONFIG_FILE ADDRESS PORT ADMIN_PASSWORD
 
 keystone-manage would do the same, but it imports Keystone again for each step, which takes seconds.
 """
@@ -14,7 +14,7 @@ from keystone.common.sql import upgrades
 from keystone.server import backends
 from keystone.server.flask import core
 
-config_file, port, password = sys.argv[1:]
+config_file, address, port, password = sys.argv[1:]
 # Keystone parses the command line itself.
 del sys.argv[1:]
 
@@ -36,7 +36,7 @@ admin.admin_username = admin.admin_role_name = admin.project_name = "admin"
 admin.admin_password = password
 admin.service_name = "keystone"
 admin.region_id = "RegionOne"
-admin.public_url = admin.internal_url = admin.admin_url = f"http://127.0.0.1:{port}/v3"
+admin.public_url = admin.internal_url = admin.admin_url = f"http://{address}:{port}/v3"
 admin.bootstrap()
 
 
@@ -45,6 +45,6 @@ class QuietHandler(WSGIRequestHandler):
         pass
 
 
-server = make_server("127.0.0.1", int(port), application, handler_class=QuietHandler)
+server = make_server(address, int(port), application, handler_class=QuietHandler)
 print("listening", flush=True)
 server.serve_forever()

@@ -6,13 +6,14 @@ import { fileURLToPath } from "node:url";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { Daemon } from "../../harness/cluster/daemon.ts";
 import { freePorts } from "../../harness/free-ports.ts";
-import { formatIni } from "../../harness/ini.ts";
+import { formatIni, type Ini } from "../../harness/ini.ts";
 import type { InteropTool } from "../../harness/interop.ts";
 
 /** Debian's Python packages are installed for this interpreter, which may not be first in PATH. */
 export const PYTHON = "/usr/bin/python3";
 /** The password of every user. */
 export const PASSWORD = "kelp-test-password";
+const START_TIMEOUT_MS = 180_000;
 const SERVER_SCRIPT = fileURLToPath(new URL("keystone-server.py", import.meta.url));
 
 /** Describes a module that Debian packages as python3-NAME. */
@@ -41,7 +42,7 @@ export class Keystone {
   }
 
   /** The user `admin` has the role `admin` in the project `admin`. */
-  static async start(directory: string): Promise<Keystone> {
+  static async start(directory: string, address = "127.0.0.1"): Promise<Keystone> {
     const [port] = await freePorts(1);
     const keys = join(directory, "keys");
     await mkdir(keys, { recursive: true, mode: 0o700 });
@@ -57,16 +58,36 @@ export class Keystone {
       credential: { key_repository: keys },
     });
     await writeFile(configFile, config);
-    const daemon = new Daemon([PYTHON, "-B", SERVER_SCRIPT, configFile, `${port}`, PASSWORD]);
-    const keystone = new Keystone(`http://127.0.0.1:${port}/v3`, daemon);
+    const args = [configFile, address, `${port}`, PASSWORD];
+    const daemon = new Daemon([PYTHON, "-B", SERVER_SCRIPT, ...args]);
+    const keystone = new Keystone(`http://${address}:${port}/v3`, daemon);
     try {
-      await daemon.waitForLine(/^listening$/);
+      await daemon.until("Keystone is listening", () => daemon.stdout.includes("listening"), {
+        timeoutMs: START_TIMEOUT_MS,
+      });
       await keystone.#signIn();
       return keystone;
     } catch (error) {
       await daemon.kill();
       throw error;
     }
+  }
+
+  /** The IP address, on which the other services of this machine also listen. */
+  get address(): string {
+    return new URL(this.url).hostname;
+  }
+
+  /** Returns the settings with which a service signs in as `user`. */
+  credentialsOf(user: KeystoneUser): Ini[string] {
+    return {
+      auth_type: "password",
+      auth_url: this.url,
+      username: user.name,
+      password: PASSWORD,
+      user_domain_id: "default",
+      project_id: user.projectId,
+    };
   }
 
   /** Adds an object store to the catalog. `origin` is a scheme, host and port. */

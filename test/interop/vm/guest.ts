@@ -21,13 +21,21 @@ export class Guest {
     const descriptor = openSync(terminalPath, constants.O_RDWR | constants.O_NOCTTY);
     // The stream opens the terminal again, and closes only its own descriptor.
     onTestFinished(() => closeSync(descriptor));
-    const guest = new Guest(new ReadStream(descriptor));
+    return Guest.waitForBoot(new ReadStream(descriptor));
+  }
+
+  /** Like `connect`, for a serial port that is already open. */
+  static async waitForBoot(terminal: Duplex, timeoutMs = GUEST_TIMEOUT_MS): Promise<Guest> {
+    const guest = new Guest(terminal);
     // Input is lost until the guest has set up its serial port. The quotes tell output from echo.
     const isReady = () => {
       guest.#terminal.write("\necho console' 'ready\n");
       return guest.#output.includes("console ready");
     };
-    await guest.#until("the guest has booted", isReady, { intervalMs: PROBE_INTERVAL_MS });
+    await guest.#until("the guest has booted", isReady, {
+      intervalMs: PROBE_INTERVAL_MS,
+      timeoutMs,
+    });
     return guest;
   }
 
