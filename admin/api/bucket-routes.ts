@@ -12,6 +12,7 @@ import { OperationError, usageError } from "../../cluster/base/operation-error.t
 import { listCentralConfig } from "../../cluster/coordination/central-config.ts";
 import { s3UrlOf } from "../../cluster/coordination/endpoint.ts";
 import { httpUrlOf } from "../../cluster/coordination/registration.ts";
+import { parseBuild } from "../../cluster/map/build.ts";
 import { realClock } from "../../cluster/runtime/real-clock.ts";
 import { gatewayConfig } from "../../gateway/daemon/gateway-config.ts";
 import { sealJson } from "../../gateway/http/dashboard-access.ts";
@@ -155,8 +156,12 @@ export function selectS3Access(call: RequestContext, userId: string | undefined)
   const { context, access, request } = call;
   const { daemons } = context.gateways;
   const all = listUrls({ daemons }).flatMap(({ name }) => daemons.get(name) ?? []);
-  const gateway = all.find(({ host }) => host === hostname().split(".")[0]) ?? all[0];
-  if (gateway === undefined) throw gatewayError();
+  if (all.length === 0) throw gatewayError();
+  // Builds without this feature reject relayed requests.
+  const upgraded = all.filter(({ version }) => parseBuild(version).features.includes("alerts"));
+  const gateway = upgraded.find(({ host }) => host === hostname().split(".")[0]) ?? upgraded[0];
+  if (gateway === undefined)
+    throw gatewayError("Upgrade an S3 gateway to use buckets here. See kelp versions.");
   // A certificate may cover only the public URL. Plain HTTP can bypass a proxy or a published port.
   const isHttps = httpUrlOf(gateway).startsWith("https:");
   const proxies = context.endpoint.listProxies(context.config.values.trustedProxies);
