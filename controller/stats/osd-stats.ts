@@ -102,8 +102,14 @@ export function recordOsdStat(
   let disk = findDiskSample(stats, osd, nowMs);
   if (diskServiceUs !== undefined)
     disk = { ...disk, osd, serviceMs: diskServiceUs / 1_000, atMs: nowMs };
-  stats.entries.set(osd, { nonce, stat, reportedAtMs: nowMs, samples, disk });
+  const capped = capUsage(stat.metadata ? { ...stat, metadata: capUsage(stat.metadata) } : stat);
+  stats.entries.set(osd, { nonce, stat: capped, reportedAtMs: nowMs, samples, disk });
   return true;
+}
+
+/** An OSD excludes its reserve from the capacity, so a full disk can report more than 100%. */
+function capUsage<Space extends Capacity>(space: Space): Space {
+  return space.usedBytes > space.totalBytes ? { ...space, usedBytes: space.totalBytes } : space;
 }
 
 /** Returns undefined unless the OSD's current incarnation has sent a recent sample. */

@@ -50,6 +50,13 @@ test("latency is the mean over the recent operations of all OSDs", () => {
   expect(clusterLatencies(stats, 1_000 + RATE_WINDOW_MS).readLatencyMs).toBe(21);
 });
 
+test("a disk that has filled its reserve is 100% full", () => {
+  const space = { totalBytes: 100, usedBytes: 104 };
+  sendReport(0, { ...space, metadata: space }, 0);
+  const full = { totalBytes: 100, usedBytes: 100 };
+  expect(stats.entries.get(osdId(0))?.stat).toMatchObject({ ...full, metadata: full });
+});
+
 describe("rates", () => {
   test("ignore the first report", () => {
     sendReport(0, { readOps: 1_000_000 }, 100);
