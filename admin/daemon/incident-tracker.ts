@@ -26,6 +26,8 @@ import type { ServerChecks } from "./server-checks.ts";
 /** A new controller raises most checks within this time. */
 const STARTUP_MS = 30_000;
 const USAGE_INTERVAL_MS = 300_000;
+/** An older restart marker is ignored, so that a stuck command cannot suppress alerts. */
+export const MAX_RESTART_MS = 600_000;
 
 export class IncidentTracker {
   readonly #context: LeaderJobContext;
@@ -89,12 +91,14 @@ export class IncidentTracker {
     // A healthy cluster needs no further reads from the coordinator.
     const isQuiet = faults.length + earlier.length === 0;
     const restart = isQuiet ? undefined : await readNode(client, RESTART_PATH);
-    const [daemon, host = ""] = restart ? decodeUtf8Lossy(restart.data).split(" ") : [];
+    const wallMs = client.clock.wallMs();
+    const isRecent = restart && Math.abs(wallMs - restart.stat.mtime) < MAX_RESTART_MS;
+    const [daemon, host = ""] = isRecent ? decodeUtf8Lossy(restart.data).split(" ") : [];
     const facts = {
       map,
       faults,
       agents,
-      wallMs: client.clock.wallMs(),
+      wallMs,
       codes: leader.health.checks.map(({ code }) => code),
       markOuts: forecastMarkOuts(membership, baseMapOf(pipeline), client.clock.nowMs()),
       isLocal: !isQuiet && agents.size === 0 && !!(await client.exists(PATHS.agent))?.numChildren,

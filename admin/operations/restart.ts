@@ -182,7 +182,7 @@ class RollingRestart {
     };
     await wait(() => this.#whyUnsafeToStop(step), "was not restarted");
     const oldPid = kindOf(step) === "agent" ? await queryPid(agent) : undefined;
-    // The marker only makes the incident an expected one, so its failure does not stop the restart.
+    // The marker only suppresses alerts and expires by itself, so errors do not stop the restart.
     const { client } = this.#context.session;
     await client
       .create(RESTART_PATH, Buffer.from(`${name} ${agent.uuid}`), { mode: "EPHEMERAL" })
