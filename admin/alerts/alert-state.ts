@@ -72,6 +72,10 @@ function levelOf({ severity, codes }: Incident): number {
   return 1 + stage + (severity === "HEALTH_ERR" ? STAGES.length + 1 : 0);
 }
 
+/** A warning without a health check is an outage whose data has been rebuilt. */
+const needsReminder = ({ severity, codes }: Incident): boolean =>
+  severity === "HEALTH_ERR" || codes.length > 0;
+
 const endHoldOf = ({ endCount }: Timing): number =>
   exponentialBackoffMs(endCount, END_HOLD_MS, MAX_END_HOLD_MS);
 
@@ -121,7 +125,9 @@ export class AlertState {
 
   get isDue(): boolean {
     const isReminderDue = this.record.quietMs >= DAY_MS;
-    return this.listNotices(0).some(({ event }) => event !== "ongoing" || isReminderDue);
+    return this.listNotices(0).some(
+      (notice) => notice.event !== "ongoing" || (isReminderDue && needsReminder(notice)),
+    );
   }
 
   /** Returns the content of the next message, which always includes the ongoing incidents. */

@@ -74,7 +74,7 @@ function observeQuorum({ cfg, state, clock }: Options, graceEndMs: number): Obse
   const details = currentServers(membership, cfg.servers)
     .filter(({ id }) => id !== self && voters.includes(id) && !responds(id))
     .map((server) => `No response from ${parseAddress(peerAddressOf(server)).host}.`);
-  // Of the survivors that reach each other, the one with the lowest ID reports.
+  // To avoid duplicate alerts, a monitor stays silent if it can reach a voter with a lower ID.
   const isMuted = voters.some(
     (id) => id < self && responds(id) && peers.get(id)?.memberState === "acceptor",
   );

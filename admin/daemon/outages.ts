@@ -191,6 +191,8 @@ function describeDownOsd({ map, faults, agents, isLocal }: Facts, osd: OsdId): O
   const { code = "OSD_DOWN", detail } = faults.find((fault) => fault.osd === osd) ?? {};
   const headline = `osd.${osd} on ${host} is down`;
   const details = detail ? [detail] : [];
+  if (map.rebuiltOsds.has(osd))
+    details.push(`If it is down on purpose, "kelp osd out ${osd}" dismisses this incident.`);
   const outage = { id: `osd:${osd}`, headline, details, codes: [code], osds: [osd] };
   if (code === "OSD_UNREACHABLE") return { ...outage, nextStep: "Check firewalls and routes." };
   if (isLocal || agents.has(host))

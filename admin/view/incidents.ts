@@ -116,7 +116,8 @@ function inferCause(check: HealthCheck, unexplained: readonly HealthCheck[]): Ca
   const own = topic ? unexplained.filter((each) => codesOf(topic).includes(each.code)) : [check];
   const isStarting = code === "PG_AVAILABILITY" && check.severity === "HEALTH_WARN";
   const isExpected = isStarting || code === "OBJECT_MISPLACED";
-  const step = (topic && TOPICS[topic]) ?? explanation;
+  const [, remedy] = splitObstacle(check);
+  const step = remedy ? `To rebuild, ${remedy}.` : ((topic && TOPICS[topic]) ?? explanation);
   return {
     id: topic ?? code.toLowerCase(),
     headline: isStarting ? "The disks have not all reported yet" : headline,
@@ -129,6 +130,11 @@ function inferCause(check: HealthCheck, unexplained: readonly HealthCheck[]): Ca
     isExpected,
     isRepaired: false,
   };
+}
+
+/** Returns why recovery is blocked, and the remedy. An outage shows its own next step instead. */
+function splitObstacle(check: HealthCheck | undefined): string[] {
+  return check?.code === "RECOVERY_BLOCKED" ? (check.details[0]?.split("; ") ?? []) : [];
 }
 
 function selectDetails({ code, summary, details }: HealthCheck): string[] {
@@ -146,7 +152,7 @@ function buildIncident(cause: Cause, checks: readonly HealthCheck[], { progress 
   const mustBeMuted = [...own, ...checks.filter(({ code }) => !routine.includes(code))];
   const urgent = errors[0] ?? find("OBJECT_UNFOUND");
   const isExpected = cause.isExpected && !urgent;
-  const [obstacle] = find("RECOVERY_BLOCKED")?.details ?? [];
+  const [obstacle] = splitObstacle(find("RECOVERY_BLOCKED"));
   const { etaMs } = progress?.find(({ finishedAgoMs }) => finishedAgoMs === undefined) ?? {};
   const work = find("PG_DEGRADED") ? "Rebuilding" : find("OBJECT_MISPLACED") && "Moving data";
   const timeLeft = etaMs === undefined ? "" : `, about ${formatEstimate(etaMs)} left`;

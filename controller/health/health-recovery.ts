@@ -19,6 +19,7 @@ const NO_SOURCE = pgState("down", "incomplete", "recovery_unfound", "backfill_un
 const NO_SPACE = pgState("recovery_toofull", "backfill_toofull");
 const LACKS_COPIES = pgState("degraded") | UNDERSIZED | NO_SOURCE;
 
+/** Incidents split the text at its semicolon. */
 type Obstacle = readonly [causeAndRemedy: string, command?: string | undefined];
 
 export function* recoveryChecks(input: HealthInput): Generator<HealthCheck> {

@@ -142,6 +142,17 @@ test("reminds daily, although each controller's clock has another origin", () =>
   expect(days).toEqual(["0.0", "1.0", "2.0"]);
 });
 
+test("reminds of a lost quorum, but not of an OSD whose data is rebuilt", () => {
+  const isReminded = (open: Incident) => {
+    const state = new AlertState(EMPTY_RECORD);
+    state.markDelivered([{ ...open, event: "opened" }]);
+    state.record = { ...state.record, quietMs: DAY_MS };
+    state.observe({ incidents: [open], isComplete: true, pendingCodes: [] }, 0);
+    return state.isDue;
+  };
+  expect([quorumIncident([]), incident("osd:1")].map(isReminded)).toEqual([true, false]);
+});
+
 test("a failover repeats only the message in flight", async () => {
   const { pass, failOver, receivers } = await setUp();
   receivers.set("a", "hangs");

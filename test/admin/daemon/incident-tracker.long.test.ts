@@ -1,6 +1,7 @@
 /** Incidents of real daemons, as the CLI reports them. */
-import { test } from "vitest";
+import { test, vi } from "vitest";
 import { usageHistory } from "../../../admin/daemon/capacity-checks.ts";
+import { MAX_RESTART_MS } from "../../../admin/daemon/incident-tracker.ts";
 import { findingsRecord, type Incident } from "../../../admin/view/incidents.ts";
 import {
   INCIDENTS_PATH,
@@ -42,6 +43,24 @@ test("a stopped OSD is one incident until its advice is followed", async () => {
   await run("config set controller down-out-interval 1s");
   const rebuilt = await waitForOnly("osd:1", ({ codes }) => codes.length === 0);
   await run(rebuilt?.command?.replace("kelp ", "") ?? "");
+  await waitForOnly();
+});
+
+test("a restart marker that is left behind expires", async () => {
+  const { client, osd, waitForOnly } = await start();
+  await client.create(RESTART_PATH, Buffer.from("osd.1 local"));
+  await osd(1).kill();
+  await waitForOnly("restart", ({ codes }) => codes.includes("OSD_DOWN"));
+  vi.setSystemTime(Date.now() + MAX_RESTART_MS);
+  await waitForOnly("osd:1", ({ isExpected, codes }) => !isExpected && codes.includes("OSD_DOWN"));
+});
+
+test("the incident of a rebuilt OSD says how to dismiss it", async () => {
+  const { run, osd, waitForOnly } = await start();
+  await run("config set controller down-out-interval 1s");
+  await osd(1).kill();
+  await waitForOnly("osd:1", ({ details }) => details.join().includes('"kelp osd out 1"'));
+  await run("osd out 1");
   await waitForOnly();
 });
 

@@ -311,6 +311,20 @@ test("a forgotten maintenance stops being expected", () => {
   }
 });
 
+test("the remedy for a blocked rebuild is shown only if no outage has a next step", () => {
+  const details = ["no space; add an OSD"];
+  const blocked = healthCheck("RECOVERY_BLOCKED", { summary: "", count: 1, details });
+  const group = (...codes: HealthCode[]) => {
+    const { health } = statusOf([...codes, ...DEGRADED]);
+    const checks = sortChecks([...health.checks, blocked]);
+    return groupIncidents({ health: { ...health, checks } });
+  };
+  const activity = expect.stringContaining("no space");
+  expect(group()).toMatchObject([{ activity, nextStep: expect.stringContaining("add an OSD") }]);
+  expect(group("DISK_FAILED")).toMatchObject([{ activity }]);
+  expect(JSON.stringify(group("DISK_FAILED"))).not.toContain("add an OSD");
+});
+
 test("names several full disks, and says where to find the rest", () => {
   const shown = (...details: string[]) => {
     const checks = [healthCheck("OSD_FULL", { summary: "", count: details.length, details })];
