@@ -1,9 +1,11 @@
 /** Fuzzes the admin API. Each session works on a user, a bucket and volumes of its own. */
+
+import { RELAY_PATH } from "../../../admin/api/bucket-routes.ts";
 import { forkPrng, randomChance, randomPick } from "../../../cluster/base/prng.ts";
 import { basicHeader } from "../../admin/api-client.ts";
 import { PUBLIC_KEYS } from "../../gateway/oidc/fake-issuer.ts";
 import type { Credentials } from "../../gateway/s3/auth/signer.ts";
-import { HttpConnection } from "./http-connection.ts";
+import { HttpConnection, type WireRequest } from "./http-connection.ts";
 import {
   createDraft,
   type Draft,
@@ -60,6 +62,8 @@ function adminRequests(name: string, { accessKey, secretKey }: Credentials): Rec
     bytesPerSecond: 1 << 20,
   };
   const policy = '{"Statement":{"Effect":"Allow","Action":"s3:Get*","Resource":"*"}}';
+  const presign = (method: string, query: object) =>
+    json("POST /v1/s3/presigned-urls", { method, bucket: name, key: "a", query });
   return {
     AdminCreateUser: json("POST /v1/users", {
       name,
@@ -160,6 +164,11 @@ function adminRequests(name: string, { accessKey, secretKey }: Credentials): Rec
     AdminListGateways: createDraft("GET /v1/s3/gateways"),
     AdminGetAccount: createDraft("GET /v1/account"),
     AdminGetBucketOptions: createDraft(`GET /v1/buckets/${name}/options`),
+    // Each relayed request uses the ticket from the response before it.
+    AdminRelayUploadTicket: presign("PUT", { "x-amz-meta-a": "b" }),
+    AdminRelayUpload: createDraft(`PUT ${RELAY_PATH}`, "hello", { "content-type": "image/png" }),
+    AdminRelayTicket: presign("GET", { "response-content-disposition": "attachment; filename=a" }),
+    AdminRelay: createDraft(`GET ${RELAY_PATH}`, "", { range: "bytes=1-3", "if-none-match": "a" }),
     AdminGetStatus: createDraft("GET /v1/status"),
     AdminListOsds: createDraft("GET /v1/osds"),
     AdminListDisks: createDraft("GET /v1/disks"),
@@ -232,7 +241,7 @@ function optionalRequests(name: string): Record<string, Draft> {
       isExclusive: true,
     }),
     AdminGetCapacity: createDraft("GET /v1/capacity?pool=volumes"),
-    AdminRelay: createDraft(`GET /v1/s3/relay?ticket=${"A".repeat(64)}`),
+    AdminForgeTicket: createDraft(`GET ${RELAY_PATH}?ticket=${"A".repeat(64)}`),
     AdminListReminders: createDraft("GET /v1/reminders"),
     AdminGetProtection: createDraft("GET /v1/protection"),
     AdminGetBackups: createDraft("GET /v1/backups"),
@@ -312,13 +321,24 @@ export async function adminTarget(
       const connection = new HttpConnection(address);
       const name = `fuzz${number}`;
       const requests = { ...adminRequests(name, credentials), ...optionalRequests(name) };
+      let ticket = "";
+      const send = async (wire: WireRequest) => {
+        const outcome = await connection.send(wire);
+        ticket = /\?ticket=([\w-]+)/.exec(outcome.text)?.[1] ?? ticket;
+        return outcome;
+      };
       try {
         for (let round = 0; ; round++) {
-          for (const [operation, valid] of Object.entries(requests)) {
+          for (const [operation, request] of Object.entries(requests)) {
             const prng = forkPrng(sessionPrng);
             const chance = (probability: number) => round > 0 && randomChance(prng, probability);
+            const needsTicket = request.path === RELAY_PATH && request.query.length === 0;
+            const valid: Draft = needsTicket
+              ? { ...request, query: [["ticket", ticket]] }
+              : request;
+            const needsCookie = operation.startsWith("AdminRelay");
             // All fuzz sessions share one sign-in, so they must not sign out with its cookie.
-            const hasCookie = operation !== "AdminSignOut" && chance(0.3);
+            const hasCookie = needsCookie || (operation !== "AdminSignOut" && chance(0.3));
             const apiKey = apiKeys[operation.startsWith("Provisioner") ? "provisioner" : "admin"];
             const intact = hasCookie ? fromBrowser(valid) : fromScript(valid, apiKey);
             const mutated = chance(0.6) ? mutateDraft(prng, intact, DICTIONARY) : intact;
@@ -326,7 +346,7 @@ export async function adminTarget(
             const scheme = chance(0.1) ? randomPick(prng, ["v4", "v2"] as const) : "anonymous";
             const signed = sign(prng, draft, scheme, { ...credentials, nowMs: Date.now() });
             const wire = chance(0.1) ? frameMalformed(prng, signed) : frame(prng, signed);
-            yield { operation, bytes: wire.bytes, send: () => connection.send(wire) };
+            yield { operation, bytes: wire.bytes, send: () => send(wire) };
           }
         }
       } finally {
