@@ -1,6 +1,7 @@
 import { readFileSync } from "node:fs";
 import { gzipSync } from "node:zlib";
 import { expect, test } from "vitest";
+import { quorumIncident } from "../../admin/view/incidents.ts";
 import { useLocalCluster } from "../harness/cluster/local-cluster.ts";
 import { describeInBrowser, expectPresentable, rewriteSession, useBrowser } from "./browser.ts";
 
@@ -75,6 +76,24 @@ describeInBrowser("the dashboard's frame", () => {
     await page.getByRole("link", { name: "Switch to other" }).waitFor();
     await page.waitForRequest(`${origin}/healthz`);
     expect(new URL(page.url()).origin).toBe(origin);
+  });
+
+  test("says what to do without a quorum, also after a reload", async () => {
+    const page = await open("", { expectedErrors: /net::ERR_|status of 503/ });
+    const health = page.getByRole("region", { name: "Health" });
+    await health.waitFor();
+    const advice = page.getByText(quorumIncident([]).nextStep).first();
+    const pids = [await cluster.pidOf("mon.2"), await cluster.pidOf("mon.3")];
+    for (const pid of pids) process.kill(pid, "SIGSTOP");
+    try {
+      await advice.waitFor();
+      await page.reload();
+      await advice.waitFor();
+    } finally {
+      for (const pid of pids) process.kill(pid, "SIGCONT");
+    }
+    await health.waitFor();
+    await advice.waitFor({ state: "hidden" });
   });
 
   test("says that data is stale when its monitor dies, and recovers by itself", async () => {

@@ -12,6 +12,7 @@ import { expect, onTestFinished } from "vitest";
 import type { OsdTree } from "../../cli/commands/osd/osd-tree.ts";
 import { sendFourLetterWord } from "../../cluster/coordination/four-letter-word.ts";
 import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
+import { CookieClient } from "../admin/api-client.ts";
 import { waitFor } from "../harness/cluster/wait.ts";
 import { run, type Shell } from "./containers.ts";
 
@@ -52,6 +53,27 @@ export async function storeObject(shell: Shell, address: string) {
     const { Body } = await connect(gateway).send(new GetObjectCommand(OBJECT));
     expect(BODY.equals((await Body?.transformToByteArray()) ?? Buffer.of())).toBe(true);
   };
+}
+
+/** Uploads and lists through the S3 relay of the dashboard at `address`. Needs `storeObject`. */
+export async function checkDashboard(shell: Shell, address: string): Promise<void> {
+  const link = new URL((await shell("kelp dashboard")).trim());
+  const headers = { host: link.host, origin: link.origin };
+  const browser = new CookieClient(`http://${address}`);
+  const token = link.hash.split("/").at(-1);
+  const session = await browser.send("POST", "/v1/session", { token }, headers);
+  expect(session.status, session.content).toBe(200);
+  browser.secret = session.json.secret;
+  const relay = async (method: string, key?: string, body?: object) => {
+    const target = { method, bucket: OBJECT.Bucket, key };
+    const { json } = await browser.send("POST", "/v1/s3/presigned-urls", target, headers);
+    const response = await browser.send(method, json.url.replace(link.origin, ""), body, headers);
+    expect(response.status, response.content).toBe(200);
+    return response.content;
+  };
+  await relay("PUT", "relayed", ["hello"]);
+  expect(await relay("GET")).toContain("<Key>relayed</Key>");
+  expect(await relay("GET", "relayed")).toBe('["hello"]');
 }
 
 /** Checks that a monitor ignores a client without a credential until the operator opens the port. */

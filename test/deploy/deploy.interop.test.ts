@@ -6,6 +6,7 @@ import { parse } from "yaml";
 import { interopTool } from "../harness/interop.ts";
 import {
   BODY,
+  checkDashboard,
   checkPortals,
   checkVolume,
   checkZooKeeperPort,
@@ -67,6 +68,7 @@ async function testCompose(): Promise<void> {
   expect(
     await run(["curl", "-fsS", "--noproxy", "*", "-H", "Host: localhost:9080", dashboard]),
   ).toContain("<script");
+  await checkDashboard(containers.shellOf("mon1"), new URL(dashboard).host);
 
   // The new containers have new addresses.
   await containers.remove(...[...hosts.keys()].filter((name) => !name.startsWith("mon")));

@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import type { ProtectionView } from "../../admin/view/protection.ts";
 import {
+  checkDashboard,
   checkPortals,
   checkVolume,
   checkZooKeeperPort,
@@ -100,14 +101,15 @@ async function scale(release: Release, component: string, count: number): Promis
 async function testZones(directory: string): Promise<void> {
   const release = await openRelease("full");
   await createStorageClass(release);
-  const values =
-    "failureDomain=zone gateway.replicas=1 nbd.enabled=true osd.metadataStorage.size=4Gi erasure=2+1";
+  const values = `failureDomain=zone gateway.replicas=1 nbd.enabled=true osd.metadataStorage.size=4Gi
+    erasure=2+1 dashboardUrl=http://kelp.test`;
   await release.helm("install", values);
   const names = await release.waitForPods(9);
   const admin = release.shellOf("kelp-monitor-0");
   await waitUntilHealthy(admin);
   const gateway = await release.addressOf("kelp-s3");
   const checkObject = await storeObject(admin, gateway);
+  await checkDashboard(admin, await release.addressOf("kelp-dashboard"));
   expect(await listOsdLocations(admin)).toEqual([
     "root=default zone=a host=node0",
     "root=default zone=b host=node1",

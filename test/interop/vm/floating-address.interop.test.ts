@@ -34,6 +34,29 @@ async function formCluster(site: Site): Promise<string> {
 }
 
 describeWithLinux("floating address", () => {
+  test.runIf(KELP_LONG)("all hosts serve port 443, which outlives the holder", async () => {
+    const site = new Site();
+    await formCluster(site);
+    const first = site.host(1);
+    await expect.poll(() => first.run("kelp health --detail"), WAIT).toContain("HEALTH_OK");
+    await first.run("echo hello > /mnt/a; kelp s3 cp /mnt/a s3://photos/");
+    await first.run("kelp endpoint set --port 443");
+    const { url } = await vi.waitFor(() => first.json("kelp s3 share s3://photos/a"), WAIT);
+    expect(new URL(url).origin).toBe("https://s3.example.test");
+    const waitForObject = (client: number, ip: string) => {
+      const get = `curl -fsS -m 10 --cacert /var/lib/kelp/tls/ca.pem --connect-to ::${ip}: '${url}'`;
+      return expect.poll(() => site.host(client).run(get), WAIT).toBe("hello\n");
+    };
+    for (const number of [1, 2, 3]) await waitForObject(1, site.ipOf(number));
+    await waitForObject(1, site.ip);
+    await expect.poll(() => first.run("kelp health --detail"), WAIT).toContain("HEALTH_OK");
+
+    const [holder = 0] = site.listHolders();
+    site.net.host(holder).disconnect();
+    site.host(holder).kill();
+    await waitForObject((holder % 3) + 1, site.ip);
+  });
+
   test.runIf(KELP_LONG)("clients follow restarts, maintenance and a power loss", async () => {
     const site = new Site();
     const banner = await formCluster(site);
