@@ -29,6 +29,14 @@ export const ALERT_MUTANTS: readonly Mutant[] = [
     killedBy: { test: controller, title: "dead host" },
   },
   {
+    name: "alerts/trusts-old-restart-marker",
+    invariant: "C29: a restart that never finishes does not hide an outage.",
+    file: "admin/daemon/incident-tracker.ts",
+    find: "< MAX_RESTART_MS",
+    replace: "< Infinity",
+    killedBy: { test: "test/admin/daemon/incident-tracker.long.test.ts", title: "left behind" },
+  },
+  {
     name: "alerts/forgets-undelivered",
     invariant: "A12: an incident is recorded before the first attempt.",
     file: "admin/alerts/dispatcher.ts",
