@@ -318,6 +318,12 @@ export class ClusterClient {
     return { objects, cursor };
   }
 
+  /** Rejects unless the PG's primary confirms that the PG is active. Call `ready` first. */
+  async checkPgActive(pg: PgId, timeoutMs: number): Promise<void> {
+    const buildRequest = ({ epoch }: OsdMap) => ({ type: "waitForPg", pg, epoch }) as const;
+    await this.#requestPg(pg, buildRequest, "pgActive", timeoutMs);
+  }
+
   /** Returns the primary's description of a PG as JSON, like `ceph pg query`. */
   async describePg(pg: PgId, timeoutMs = OPERATION_TIMEOUT_MS): Promise<string> {
     const buildRequest = ({ epoch }: OsdMap) => ({ type: "describePg", pg, epoch }) as const;

@@ -72,7 +72,7 @@ export const openIndex = perSession(async (session) => {
   const index = { client: timed, pool: pools.index, marker, clock: zookeeper.clock };
   const audit = (text: string, author = `kelp@${hostname()}`) =>
     new OperationContext(session, { role: "admin", author }).audit(text);
-  const buckets = new Buckets({ ...index, newId, audit });
+  const buckets = new Buckets({ ...index, newId, audit, features: () => client.map?.features });
   const collector: CollectorOptions = { ...index, stripes: { client: timed, pool: pools.data } };
   return { client, pools, index, buckets, collector };
 });

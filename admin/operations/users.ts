@@ -318,7 +318,7 @@ export async function findGrantee(
   return { type, name, granteeId: groupGranteeId(name) };
 }
 
-async function readUser(context: OperationContext, name: string): Promise<User> {
+export async function readUser(context: OperationContext, name: string): Promise<User> {
   try {
     return await openUsers(context).get(name);
   } catch (error) {

@@ -6,9 +6,12 @@
  */
 import { createHash } from "node:crypto";
 import { crc32 } from "node:zlib";
+import { Xxh64 } from "../../cluster/wire/checksum.ts";
 import { CRC32C, Crc } from "../../cluster/wire/crc.ts";
 
-export const CHECKSUM_ALGORITHMS = ["CRC32", "CRC32C", "CRC64NVME", "SHA1", "SHA256"] as const;
+const BASELINE_ALGORITHMS = ["CRC32", "CRC32C", "CRC64NVME", "SHA1", "SHA256"] as const;
+/** Stored records refer to an algorithm by its position. */
+export const CHECKSUM_ALGORITHMS = [...BASELINE_ALGORITHMS, "SHA512", "MD5", "XXHASH64"] as const;
 
 export type ChecksumAlgorithm = (typeof CHECKSUM_ALGORITHMS)[number];
 
@@ -33,6 +36,9 @@ export const CHECKSUM_SIZES: Readonly<Record<ChecksumAlgorithm, number>> = {
   CRC64NVME: 8,
   SHA1: 20,
   SHA256: 32,
+  SHA512: 64,
+  MD5: 16,
+  XXHASH64: 8,
 };
 
 const CRCS: Readonly<Record<CrcAlgorithm, Crc>> = {
@@ -41,12 +47,17 @@ const CRCS: Readonly<Record<CrcAlgorithm, Crc>> = {
   CRC64NVME: new Crc(64, 0x9a6c9329ac4bc9b5n),
 };
 
+/** Whether only a cluster with the feature "s3-additions" can store the algorithm. */
+export function needsAdditions(algorithm: ChecksumAlgorithm): boolean {
+  return !BASELINE_ALGORITHMS.some((each) => each === algorithm);
+}
+
 /** The header or trailer name for an algorithm. */
 export function checksumHeaderName(algorithm: ChecksumAlgorithm): string {
   return `x-amz-checksum-${algorithm.toLowerCase()}`;
 }
 
-export function startHash(algorithm: ChecksumAlgorithm | "MD5"): Hash {
+export function startHash(algorithm: ChecksumAlgorithm): Hash {
   switch (algorithm) {
     case "CRC32":
       // zlib is twice as fast as the Crc class, but returns 0 for empty input whatever the seed.
@@ -61,7 +72,12 @@ export function startHash(algorithm: ChecksumAlgorithm | "MD5"): Hash {
     case "MD5":
     case "SHA1":
     case "SHA256":
+    case "SHA512":
       return createHash(algorithm);
+    case "XXHASH64": {
+      const hash = new Xxh64();
+      return { update: (bytes) => hash.update(bytes), digest: () => bytesOf(hash.digest(), 8) };
+    }
   }
 }
 

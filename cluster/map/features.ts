@@ -18,7 +18,14 @@ export const BASELINE = [
 ] as const;
 
 /** The features that this build supports. Names are stored on disk and must never change. */
-export const FEATURES = [...BASELINE, "safeguards", "bulk-load", "rebalancing", "alerts"] as const;
+export const FEATURES = [
+  ...BASELINE,
+  "safeguards",
+  "bulk-load",
+  "rebalancing",
+  "alerts",
+  "s3-additions",
+] as const;
 export type Feature = (typeof FEATURES)[number];
 
 export const ALL_FEATURES: ReadonlySet<Feature> = new Set(FEATURES);

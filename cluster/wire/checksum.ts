@@ -24,13 +24,22 @@ export function xxh64OfChunks(chunks: readonly Uint8Array[]): bigint {
 }
 
 function hashIncrementally(chunks: readonly Uint8Array[]): bigint {
-  const state = create64();
-  for (const chunk of chunks) {
-    for (let from = 0; from < chunk.byteLength; from += HASH_STEP_SIZE) {
-      state.update(chunk.subarray(from, from + HASH_STEP_SIZE));
-    }
+  const hash = new Xxh64();
+  for (const chunk of chunks) hash.update(chunk);
+  return hash.digest();
+}
+
+export class Xxh64 {
+  readonly #state = create64();
+
+  update(bytes: Uint8Array): void {
+    for (let from = 0; from < bytes.byteLength; from += HASH_STEP_SIZE)
+      this.#state.update(bytes.subarray(from, from + HASH_STEP_SIZE));
   }
-  return state.digest();
+
+  digest(): bigint {
+    return this.#state.digest();
+  }
 }
 
 // Checksum cache. Received bytes are hashed once, for verification, and the checksum is reused when

@@ -21,6 +21,8 @@ import { Signers } from "../s3/auth/signers.ts";
 import type { Gateway } from "../s3/handlers/gateway.ts";
 import type { PublicUrl } from "../s3/protocol/request.ts";
 import { ObjectService, type ObjectServiceOptions } from "../service/object-service.ts";
+import { STANDARD } from "../service/storage-classes.ts";
+import { AvailabilityCheck } from "../store/availability.ts";
 import { Buckets } from "../store/buckets.ts";
 import { KeyStore } from "../store/key-store.ts";
 import { withRequestTimeout } from "../store/operation.ts";
@@ -32,6 +34,7 @@ import { Reservations } from "../store/reservations.ts";
 import type { RootedPool } from "../store/roots.ts";
 import { createSwiftServices, type SwiftGateway } from "../swift/gateway.ts";
 import type { KeystoneConfig } from "../swift/keystone-config.ts";
+import type { UserDirectory } from "../users/user-directory.ts";
 import { WebhookClient } from "../webhooks/webhook-client.ts";
 import { WebhookStore } from "../webhooks/webhook-store.ts";
 import type { GatewayConfig } from "./gateway-config.ts";
@@ -58,9 +61,9 @@ export interface AssemblyOptions {
   readonly shutdown: Shutdown;
 }
 
-interface GatewayParts
-  extends Required<Pick<Gateway, "users" | "issuers" | "dashboard" | "newId">> {
+interface GatewayParts extends Required<Pick<Gateway, "issuers" | "dashboard" | "newId">> {
   readonly name: string;
+  readonly users: UserDirectory;
   readonly client: ClusterClient;
   readonly pools: GatewayPools;
   readonly roots: Required<Pick<RootedPool, "marker" | "reportDamage">>;
@@ -81,7 +84,6 @@ export function assembleGateway(
   const stripes = { client: index.client, pool: pools.data };
   const webhooks = new WebhookStore(index, deriveGatewaySecrets(keyring, "webhooks"), randomBytes);
   const notifier = startNotifier(options, webhooks, metrics);
-  const onPending = createWaker(index, clock, name);
   const buckets = new Buckets({
     ...index,
     lister: client,
@@ -89,7 +91,7 @@ export function assembleGateway(
     newId,
     features: () => client.map?.features,
     delivery: notifier,
-    onPending,
+    onPending: createWaker(index, clock, name),
     audit: (text, author = "gateway") => reportChange(parts.controller, log, text, author),
   });
   const shared = { buckets, quotas: new Quotas(buckets, clock), users, clock, log, newId };
@@ -108,6 +110,8 @@ export function assembleGateway(
       findClassPool({ config, map: client.map, pools }, storageClass),
   };
   const objects = new ObjectService(storage);
+  const listPools = () => [pools.index, objects.resolveStorageClass(STANDARD) ?? pools.data];
+  const availability = new AvailabilityCheck({ client, clock, listPools });
   const secrets = deriveGatewaySecrets(keyring, "sessionTokens");
   const signers = new Signers({ users, secrets, clock, randomBytes });
   const gateway: SwiftGateway = {
@@ -117,6 +121,7 @@ export function assembleGateway(
     remotes: new RemoteStore(index, deriveGatewaySecrets(keyring, "remotes"), randomBytes),
     signers,
     issuers: parts.issuers,
+    health: { isReady: () => users.isUsable, checkStorage: () => availability.get() },
     randomBytes,
     authenticator: new Authenticator({ findKey: signers.find.bind(signers), publicUrls }),
     swift: createSwiftServices(shared, {

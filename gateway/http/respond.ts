@@ -32,6 +32,7 @@ import { classifyRequest } from "../swift/route.ts";
 import { runBulk } from "../ticket.ts";
 import { dashboardPointer } from "./dashboard-access.ts";
 import type { IncomingRequest, RequestIds } from "./incoming-request.ts";
+import * as minio from "./minio.ts";
 import { respondToSwift } from "./respond-swift.ts";
 import { isStreamed, prefetchBody } from "./streamed-body.ts";
 
@@ -73,7 +74,10 @@ async function respondToS3(gateway: Gateway, incoming: IncomingRequest): Promise
   let toErrorXml = errorXml;
   try {
     const website = routeWebsite(request, gateway.websiteDomain());
+    if (website === undefined) minio.rejectAdminClient(request);
     route = website ?? routeRequest(request, gateway.domains);
+    if (minio.isProbe(request, route))
+      return await minio.respondToProbe(gateway, route, incoming.ticket);
     if (trace !== undefined) trace.route = route;
     const isSts = route.operation === "STS";
     if (isSts) toErrorXml = stsErrorXml;
@@ -94,7 +98,7 @@ async function respondToS3(gateway: Gateway, incoming: IncomingRequest): Promise
     }
   } catch (cause) {
     // Any step can fail with an index error, for example if the cached bucket has been deleted.
-    const error = toServiceError(cause, route?.key ?? "");
+    const error = minio.explainAdminFailure(request, toServiceError(cause, route?.key ?? ""));
     response = errorResponse(gateway, incoming, error, toErrorXml);
   }
   const { operation = "none" } = route ?? {};
@@ -135,6 +139,7 @@ async function dispatch(
   const { request, body, ticket, trace } = incoming;
   const { operation } = route;
   if (operation === "Preflight") return await preflight(gateway, request, route);
+  minio.rejectExtensions(request, route);
   rejectUnsupportedQuery(request, route);
   const nowMs = gateway.clock.wallMs();
   const { hostBucket } = route;
@@ -264,7 +269,7 @@ function errorResponse(
   const s3Error = expected ?? unexpectedError(cause);
   const { status, headers } = s3Error;
   if (trace !== undefined) trace.errorCode = s3Error.code;
-  if (status >= 500 && s3Error.code !== "NotImplemented" && !isServiceError(cause, "THROTTLED")) {
+  if (status >= 500 && status !== 501 && !isServiceError(cause, "THROTTLED")) {
     log.error(`${formatRequest(request)}: ${s3Error.message}`, {
       error: expected ?? cause,
       ...ids,

@@ -15,21 +15,21 @@ import { utf8 } from "../../cluster/base/bytes.ts";
 import { errorWithHint } from "../../cluster/base/operation-error.ts";
 import { encode, map, record, str } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
-import { privateAcl } from "../s3/access/acl.ts";
 import { readOwnershipControls, readPublicAccessBlock } from "../s3/access/bucket-controls.ts";
 import { parseBucketPolicy } from "../s3/access/policy.ts";
 import { malformedPolicy } from "../s3/access/policy-json.ts";
 import { checkPolicyNotBlocked } from "../s3/access/requested-acl.ts";
 import {
+  encodeLifecycle,
   getAccessSettings,
-  storedAcl,
+  openOrCreateBucket,
   storedCors,
   storedOwnership,
   storedPublicAccessBlock,
 } from "../s3/handlers/stored-settings.ts";
 import { readCors } from "../s3/protocol/cors.ts";
 import { readEncryptionRule } from "../s3/protocol/encryption.ts";
-import { storedLifecycle } from "../s3/protocol/lifecycle.ts";
+import { MINIMUM_SIZE_HEADER, parseMinimumSize } from "../s3/protocol/lifecycle.ts";
 import { readLifecycle } from "../s3/protocol/lifecycle-xml.ts";
 import { isBucketName } from "../s3/protocol/names.ts";
 import { readLockConfiguration } from "../s3/protocol/object-lock.ts";
@@ -37,7 +37,7 @@ import { MAX_BUCKET_TAGS, readTagging, storedTags } from "../s3/protocol/tagging
 import { readWebsite, storedWebsite } from "../s3/protocol/website.ts";
 import { encryptionRule } from "../service/encryption.ts";
 import { lockConfiguration } from "../service/object-lock.ts";
-import { isServiceError, retryOnConflict, ServiceError } from "../service-error.ts";
+import { retryOnConflict, ServiceError } from "../service-error.ts";
 import { BUCKET_SETTINGS, type BucketSetting } from "../store/bucket-record.ts";
 import { isReplica } from "../store/bucket-replication.ts";
 import { type Bucket, readSetting } from "../store/buckets.ts";
@@ -149,22 +149,16 @@ export async function importLifecycle(job: ImportJob, bucket: Bucket, isComplete
 /** Refuses a bucket with unrelated objects, which the source's settings could publish or expire. */
 async function claimBucket(job: ImportJob): Promise<Bucket> {
   const { buckets, targetBucket: name } = job;
-  const { id: owner, tenant, bucketsMax } = job.owner;
   const refuse = (problem: string, hint = "Choose another name with --as.") =>
     errorWithHint("REJECTED", `bucket ${name} ${problem}`, hint);
   if (!isBucketName(name)) throw refuse("has a name that Kelp does not allow");
-  const bucket = await buckets.get({ tenant, name }).catch(async (error: unknown) => {
-    if (!isServiceError(error, "BUCKET_NOT_FOUND")) throw error;
-    const settings = new Map([["acl", encode(storedAcl, privateAcl(owner))] as const]);
-    await buckets.create({ tenant, name, owner, bucketsMax, settings });
-    return await buckets.get({ tenant, name });
-  });
+  const bucket = await openOrCreateBucket(buckets, job.owner, name);
   await editBucket(job, bucket, async (current) => {
     const source = `${job.remoteName}/${job.sourceBucket}`;
     if (isReplica(current)) throw refuse("is a read-only replica");
     if (readSetting(current, "import", storedImport)?.source === source) return;
     // Any user could create an empty bucket with the right name, and wait for its data.
-    if (current.owner !== owner)
+    if (current.owner !== job.owner.id)
       throw refuse(`belongs to ${current.owner}`, "Name that user with --owner, or use --as.");
     await current.index.forEachShard(({ header }) => {
       if (header.counts.keys > 0) throw refuse(`has objects that are not from ${source}`);
@@ -256,11 +250,10 @@ async function convertEncryption(body: Buffer, job: ImportJob, bucket: Bucket) {
   return encode(encryptionRule, { ...rule, keyId });
 }
 
-function convertLifecycle(body: Buffer, { objects }: ImportJob): Uint8Array {
-  const rules = readLifecycle(body);
-  for (const { storageClass } of rules.flatMap(({ transitions = [] }) => transitions))
-    objects.resolveStorageClass(storageClass);
-  return encode(storedLifecycle, rules);
+async function convertLifecycle(body: Buffer, job: ImportJob): Promise<Uint8Array> {
+  const request = { method: "GET", bucket: job.sourceBucket, query: { lifecycle: "" } } as const;
+  const header = (await job.client.send(request)).headers[MINIMUM_SIZE_HEADER];
+  return encodeLifecycle(job, readLifecycle(body), parseMinimumSize(header?.toString()));
 }
 
 /** A name may belong to another user here. Dropping only its statement could drop a Deny. */

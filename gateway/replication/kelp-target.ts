@@ -1,6 +1,7 @@
 /** A replica on another Kelp cluster (service/replica-protocol.ts). Every request is idempotent. */
 
 import { MAX_INLINE_BYTES } from "../../client/class/bucket-index/index-class.ts";
+import { needsAdditions } from "../../client/s3/checksums.ts";
 import { S3ClientError } from "../../client/s3/client-error.ts";
 import type { Headers } from "../../client/s3/s3-client.ts";
 import {
@@ -59,7 +60,20 @@ export class KelpTarget implements ReplicaTarget {
     }
   }
 
+  /** A target that lacks the checksum's algorithm gets a copy without it, rather than none. */
   async #send(version: LocalVersion, content: ReplicaVersion["content"], data: Body = []) {
+    try {
+      return await this.#sendOnce(version, content, data);
+    } catch (error) {
+      const code = error instanceof S3ClientError && error.s3Code;
+      const isRefused = code === "InvalidRequest" || code === "NotImplemented";
+      if (!(isRefused && version.checksum && needsAdditions(version.checksum.algorithm)))
+        throw error;
+      return await this.#sendOnce({ ...version, checksum: undefined }, content, data);
+    }
+  }
+
+  async #sendOnce(version: LocalVersion, content: ReplicaVersion["content"], data: Body) {
     const { client, replication } = this.#options;
     const { content: stored, indexed, ...fields } = version;
     const { descriptor, headers, ...request } = encodeVersionRequest({

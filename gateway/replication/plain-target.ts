@@ -11,7 +11,6 @@ import {
   isValidHeader,
   METADATA_PREFIX,
 } from "../../client/s3/protocol/object-headers.ts";
-import { encodeUri } from "../../client/s3/protocol/uri.ts";
 import { encodeXml, fieldsXml, type XmlNode } from "../../client/s3/protocol/xml-writer.ts";
 import type { Headers, S3Response } from "../../client/s3/s3-client.ts";
 import { type Clock, MAX_CLOCK_SKEW_MS } from "../../cluster/base/clock.ts";
@@ -21,7 +20,7 @@ import {
   readLockHeaders,
   retentionXml,
 } from "../s3/protocol/object-lock.ts";
-import { taggingXml } from "../s3/protocol/tagging.ts";
+import { formatTagQuery, taggingXml } from "../s3/protocol/tagging.ts";
 import { inspectTarget } from "./destination.ts";
 import type { LocalVersion } from "./local-source.ts";
 import {
@@ -116,10 +115,9 @@ export class PlainTarget implements ReplicaTarget {
       throw new UncopyableError(
         "only a Kelp target can store the manifest of a Swift large object",
       );
-    const tags = version.tags.map(({ key, value }) => `${encodeUri(key)}=${encodeUri(value)}`);
     const headers = {
       ...Object.fromEntries([...version.headers].filter((header) => isValidHeader(...header))),
-      ...(tags.length > 0 && { "x-amz-tagging": tags.join("&") }),
+      ...(version.tags.length > 0 && { "x-amz-tagging": formatTagQuery(version.tags) }),
       ...lockHeaders(this.#lockOf(version)),
       ...storageHeaders(replication, version),
     };

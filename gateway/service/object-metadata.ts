@@ -21,6 +21,8 @@ import {
 import { extendedRecord } from "../../cluster/wire/versioned.ts";
 
 const MAX_HEADERS = 2_048;
+/** An index entry has room for the base64 SHA-256 of every part, but not for its SHA-512. */
+const MAX_PART_CHECKSUM_BYTES = 44 * MAX_PARTS;
 
 /** A composite checksum covers the checksums of the parts, and not the object's bytes. */
 export const CHECKSUM_TYPES = ["COMPOSITE", "FULL_OBJECT"] as const;
@@ -86,6 +88,13 @@ export function withEnvelope(
   envelope: Envelope | undefined,
 ): ObjectMetadata {
   return metadata.envelope === envelope ? metadata : { ...metadata, envelope };
+}
+
+/** Omits the checksums of the parts if they do not fit. The object's own checksum remains. */
+export function limitPartChecksums(metadata: ObjectMetadata): ObjectMetadata {
+  const { upload } = metadata;
+  if (!upload || upload.checksums.join("").length <= MAX_PART_CHECKSUM_BYTES) return metadata;
+  return { ...metadata, upload: { id: upload.id, checksums: [] } };
 }
 
 export function listedContentType(headers: ObjectMetadata["headers"]): string | undefined {

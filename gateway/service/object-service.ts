@@ -30,6 +30,7 @@ import {
 } from "../../client/class/bucket-index/index-values.ts";
 import { formatVersionId } from "../../client/class/bucket-index/version-id.ts";
 import type { ReportDamage } from "../../client/damage.ts";
+import { type ChecksumAlgorithm, needsAdditions } from "../../client/s3/checksums.ts";
 import type { ByteRange } from "../../client/striping.ts";
 import { MAX_CLOCK_SKEW_MS } from "../../cluster/base/clock.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
@@ -37,6 +38,7 @@ import { decode, encode } from "../../cluster/wire/codec.ts";
 import { retryOnConflict } from "../service-error.ts";
 import { formatRequester } from "../store/bucket-changes.ts";
 import type { Conversion } from "../store/bucket-class.ts";
+import { additionsDisabled } from "../store/bucket-errors.ts";
 import { type BucketName, bucketSubject } from "../store/bucket-record.ts";
 import type { Bucket, Buckets } from "../store/buckets.ts";
 import type { KeyStore } from "../store/key-store.ts";
@@ -81,6 +83,7 @@ import {
 } from "./object-lock.ts";
 import {
   type Envelope,
+  limitPartChecksums,
   listedContentType,
   type ObjectMetadata,
   objectMetadata,
@@ -208,6 +211,12 @@ export class ObjectService {
   /** Throws unless the bucket can use this encryption now. */
   async checkEncryption(bucket: Bucket, request: EncryptionRequest): Promise<void> {
     await this.#options.keys.getNewest(masterKeyName(bucket, request));
+  }
+
+  /** Throws FEATURE_DISABLED unless every gateway can decode a record with this algorithm. */
+  checkAlgorithm(algorithm: ChecksumAlgorithm | undefined): void {
+    if (algorithm && needsAdditions(algorithm) && !this.#options.buckets.hasS3Additions)
+      throw additionsDisabled(`The checksum ${algorithm}`);
   }
 
   /** Throws CUSTOMER_KEY_INVALID like `read`, for requests that return only metadata. */
@@ -394,6 +403,7 @@ export class ObjectService {
       const { id: stripes, size, runs } = await storeStripes(write, body.source, striped);
       const newPart = await describe();
       const { etag, checksum } = newPart;
+      this.checkAlgorithm(checksum?.algorithm);
       const tag = dataKey?.sign("part", [{ stripes, size, part: number }]);
       const part = { size, etag, checksum: encode(partMetadata, { checksum, tag }), stripes, runs };
       await write.reserve(size);
@@ -591,11 +601,12 @@ export class ObjectService {
     envelope: Envelope | undefined,
   ) {
     const { size, etag, tags, condition, extras, copy } = version;
-    const metadata = withEnvelope(version.metadata, envelope);
+    const metadata = withEnvelope(limitPartChecksums(version.metadata), envelope);
     const { clock } = this.#options;
     if (hasObjectLock(current)) checkNotManifest(metadata.headers, extras);
     const { owner, acl } = version.resolveAcl(current);
     const { algorithm, type } = metadata.checksum ?? {};
+    this.checkAlgorithm(algorithm);
     const checksum = algorithm === undefined ? "" : `${algorithm} ${type}`;
     if (copy !== undefined) checkCopiedLock(current, extras?.lock);
     const isImport = copy !== undefined && copy.sequence === undefined;

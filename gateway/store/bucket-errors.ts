@@ -13,6 +13,18 @@ export function lockNeedsVersioning(): ServiceError {
   return new ServiceError("LOCK_NEEDS_VERSIONING", message);
 }
 
+/** Terraform's AWS provider can destroy a locked bucket only if it gets Amazon's exact message. */
+export function versioningLocked(): ServiceError {
+  const message =
+    "An Object Lock configuration is present on this bucket, so the versioning state cannot be changed.";
+  return new ServiceError("LOCK_NEEDS_VERSIONING", message);
+}
+
+export function additionsDisabled(subject: string): ServiceError {
+  const message = `${subject} needs the cluster feature s3-additions. See kelp versions.`;
+  return new ServiceError("FEATURE_DISABLED", message);
+}
+
 export function bucketNotFound({ name }: BucketName): ServiceError {
   return new ServiceError("BUCKET_NOT_FOUND", `Bucket ${name} does not exist.`, { bucket: name });
 }

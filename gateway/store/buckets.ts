@@ -38,6 +38,7 @@ import {
   bucketNotFound,
   conflict,
   lockNeedsVersioning,
+  versioningLocked,
 } from "./bucket-errors.ts";
 import { type GrantRecipient, granteeIdsOf } from "./bucket-grants.ts";
 import { BucketIndex } from "./bucket-index.ts";
@@ -375,13 +376,17 @@ export class Buckets {
     return this.#options.features?.()?.has("safeguards") ?? false;
   }
 
+  get hasS3Additions(): boolean {
+    return this.#options.features?.()?.has("s3-additions") ?? false;
+  }
+
   advanceCheckpoint(bucket: BucketName, from: number): Promise<number> {
     return advanceCheckpoint(this.#options, bucket, from);
   }
 
   /** Once this returns, every shard applies the new versioning state (invariant G1). */
   async setVersioning(bucket: Bucket, versioning: IndexVersioning): Promise<void> {
-    if (bucket.settings.has("objectLock") && versioning !== "enabled") throw lockNeedsVersioning();
+    if (bucket.settings.has("objectLock") && versioning !== "enabled") throw versioningLocked();
     if (bucket.settings.has("replication") && versioning !== "enabled") {
       const message = `Bucket ${bucket.name} needs versioning until its replication is stopped.`;
       throw new ServiceError("INVALID_REPLICATION_STATE", message);

@@ -121,6 +121,13 @@ export class UserStore {
     return user;
   }
 
+  /** Throws EXISTS if another user has the access key. `update` checks this again atomically. */
+  async checkAccessKeyFree(accessKey: string, { name }: User): Promise<void> {
+    const claim = claimOf("accessKey", accessKey);
+    const holder = await withRetries(this.#options.client, () => this.#readHolder(claim));
+    if (holder !== undefined && holder !== name) throw claimTakenError(holder, claim);
+  }
+
   /** Whether the user's ID belonged to a removed user. */
   async isRetired(user: User): Promise<boolean> {
     return (await this.#options.client.exists(this.#tombstonePath(user))) !== undefined;

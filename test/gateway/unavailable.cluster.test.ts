@@ -31,6 +31,13 @@ test("returns 503 within 30 s for unavailable data, and kelp status reports PG_A
   };
   const body = "x".repeat(100_000);
   expect([await send("PUT", "/bucket"), await send("PUT", "/bucket/a", body)]).toEqual([200, 200]);
+  const probe = () =>
+    Promise.all(
+      ["live", "ready", "cluster", "cluster/read"].map(
+        async (name) => (await fetch(`${url}/minio/health/${name}`)).status,
+      ),
+    );
+  await expect.poll(probe, { timeout: 60_000 }).toEqual([200, 200, 200, 200]);
 
   await cluster.osd(1).kill("SIGTERM");
   await vi.waitFor(
@@ -54,5 +61,6 @@ test("returns 503 within 30 s for unavailable data, and kelp status reports PG_A
     send("PUT", "/bucket/c", undefined, { "x-amz-copy-source": "/bucket/a" }),
   ]);
   expect(new Set(statuses)).toEqual(new Set([503]));
+  expect(await probe()).toEqual([200, 200, 503, 503]);
   expect(await send("HEAD", "/bucket/a")).toBe(200);
 });

@@ -3,6 +3,7 @@
 import { readFileSync } from "node:fs";
 import { Argument, type Command, Option } from "@commander-js/extra-typings";
 import { assignToProvisioner } from "../../../admin/operations/assignment.ts";
+import { putBucketKey } from "../../../admin/operations/bucket-key.ts";
 import {
   createAccessKey,
   createApiKey,
@@ -251,7 +252,20 @@ function registerKeys(user: Command): void {
   addKeyOptions(addUserCommand(key, "create", "add an access key and print it with its secret key"))
     .option("--policy <file>", "restrict the key with this JSON policy")
     .option("--read-all-buckets", "let it read every owner's buckets and write nothing")
-    .action(async (user, flags) => {
+    .addOption(
+      new Option(
+        "--bucket <name>",
+        "create this bucket and limit the key to it; safe to repeat",
+      ).conflicts(["policy", "readAllBuckets"]),
+    )
+    .option("--read-only", "with --bucket, allow only listing and downloading")
+    .action(async (user, { bucket, readOnly, ...flags }) => {
+      if (bucket !== undefined) {
+        const { policy: _, ...pair } = readKey(flags);
+        const input = { user, bucket, access: readOnly ? "read" : "write", ...pair } as const;
+        return await printKey(flags, await perform(flags, putBucketKey, input));
+      }
+      if (readOnly) throw usageError("--read-only needs --bucket");
       const input = { user, readsAllBuckets: flags.readAllBuckets, ...readKey(flags) };
       await printKey(flags, await perform(flags, createAccessKey, input));
     });

@@ -151,6 +151,7 @@ export const S3_ERRORS = {
     400,
     "The email address that you provided does not match any account on record.",
   ],
+  UnsupportedExtension: [501, "This extension of S3 is not supported."],
   ValidationError: [400, "A parameter is not valid."],
   XAmzContentSHA256Mismatch: [
     400,

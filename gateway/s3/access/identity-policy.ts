@@ -12,14 +12,20 @@ import type { Session } from "../auth/session-token.ts";
 import type { IdentityAction } from "./actions.ts";
 import type { ConditionContext } from "./condition-keys.ts";
 import { evaluatePolicy, type Policy, parseIdentityPolicy } from "./policy.ts";
-import { compactJson, malformedPolicy, readPolicyJson } from "./policy-json.ts";
+import {
+  asList,
+  asObject,
+  compactJson,
+  type JsonObject,
+  malformedPolicy,
+  readPolicyJson,
+} from "./policy-json.ts";
 import { PolicyBudget } from "./wildcard.ts";
 
 /** Validates a new policy and returns the text to store. Throws MalformedPolicy. */
 export function compactIdentityPolicy(text: string, maxBytes: number): string {
   if (/\p{Cs}/u.test(text)) throw malformedPolicy("The policy is not valid Unicode.");
-  readPolicyJson(text);
-  const compact = compactJson(text);
+  const compact = dropForeignActions(readPolicyJson(text)) ?? compactJson(text);
   const size = utf8Size(compact);
   if (size > maxBytes) {
     throw malformedPolicy(
@@ -28,6 +34,34 @@ export function compactIdentityPolicy(text: string, maxBytes: number): string {
   }
   parseIdentityPolicy(compact);
   return compact;
+}
+
+/** Actions of other services, and S3 actions that only MinIO or Amazon has. */
+const FOREIGN_ACTION =
+  /^(?:(?:admin|iam|kms|sts):|s3:(?:HeadBucket|ForceDeleteBucket|Listen(?:Bucket)?Notification|(?:Get|Put|Delete|List)Object(?:Version)?Annotations?)$)/i;
+
+/**
+ * Removes foreign actions from Allow statements, where they grant nothing. A Deny keeps them and is
+ * rejected, because Kelp would not enforce it. Returns undefined if the text is to stay as it is.
+ */
+function dropForeignActions(policy: JsonObject): string | undefined {
+  const { Statement: statements = [] } = policy;
+  let isChanged = false;
+  const kept = asList(statements).flatMap((each) => {
+    const statement = asObject(each, "Statement");
+    const { Effect: effect, Action: listed } = statement;
+    const all = asList(listed);
+    const own = all.filter((action) => typeof action !== "string" || !FOREIGN_ACTION.test(action));
+    if (effect !== "Allow" || own.length === all.length) return [statement];
+    isChanged = true;
+    return own.length === 0 ? [] : [{ ...statement, Action: own }];
+  });
+  if (!isChanged || kept.length === 0) return undefined;
+  try {
+    return JSON.stringify({ ...policy, Statement: kept });
+  } catch (cause) {
+    throw malformedPolicy("The policy is nested too deeply.", cause);
+  }
 }
 
 /** Has no Allow, so it denies every request. */

@@ -120,8 +120,10 @@ function isBase64(text: string, size: number): boolean {
   return bytes.byteLength === size && bytes.toString("base64") === text;
 }
 
-/** Case-insensitive. */
+/** Case-insensitive. Throws NotImplemented for an algorithm that only Amazon S3 has. */
 export function parseAlgorithm(name: string): ChecksumAlgorithm | undefined {
+  if (/^XXHASH(?:3|128)$/i.test(name))
+    throw new S3Error("NotImplemented", `The checksum ${name} is not implemented. Use XXHASH64.`);
   return CHECKSUM_ALGORITHMS.find((algorithm) => algorithm === name.toUpperCase());
 }
 

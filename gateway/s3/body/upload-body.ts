@@ -207,7 +207,7 @@ export interface VerifiedDigests {
 /** Hashes a body as it streams, and compares the result with the declared digests. */
 export class BodyDigests {
   readonly #declared: DeclaredDigests;
-  readonly #hashes = new Map<ChecksumAlgorithm | "MD5", Hash>();
+  readonly #hashes = new Map<ChecksumAlgorithm, Hash>();
 
   constructor(declared: DeclaredDigests) {
     this.#declared = declared;
@@ -230,7 +230,7 @@ export class BodyDigests {
   verify(trailer: ReadonlyMap<string, string>): VerifiedDigests {
     const { md5, sha256, checksum } = this.#declared;
     const digests = new Map([...this.#hashes].map(([name, hash]) => [name, hash.digest()]));
-    const digestOf = (algorithm: ChecksumAlgorithm | "MD5") =>
+    const digestOf = (algorithm: ChecksumAlgorithm) =>
       assertDefined(digests.get(algorithm), algorithm);
     if (sha256 !== undefined) checkSha256(sha256, digestOf("SHA256").toString("hex"));
     if (md5 !== undefined) checkMd5(md5, digestOf("MD5").toString("base64"));

@@ -30,7 +30,7 @@ import { MAX_POLICY_BYTES, malformedPolicy } from "../access/policy-json.ts";
 import { checkPolicyNotBlocked, resolveAclUpdate } from "../access/requested-acl.ts";
 import { corsXml, MAX_CORS_BYTES, readCors } from "../protocol/cors.ts";
 import { encryptionRuleXml, readEncryptionRule } from "../protocol/encryption.ts";
-import { storedLifecycle } from "../protocol/lifecycle.ts";
+import { getLifecycleRules, MINIMUM_SIZE_HEADER, parseMinimumSize } from "../protocol/lifecycle.ts";
 import { lifecycleXml, readLifecycle } from "../protocol/lifecycle-xml.ts";
 import {
   MAX_NOTIFICATION_BYTES,
@@ -42,6 +42,7 @@ import { MAX_BUCKET_TAGS, readTagging, storedTags, taggingXml } from "../protoco
 import { MAX_WEBSITE_BYTES, readWebsite, storedWebsite, websiteXml } from "../protocol/website.ts";
 import { type ApiCall, NO_CONTENT, OK, type S3Response, xmlResponse } from "./call.ts";
 import {
+  encodeLifecycle,
   getAccessSettings,
   storedAcl,
   storedCors,
@@ -54,7 +55,7 @@ interface Setting<T> {
   readonly codec: Codec<T>;
   /** Maximum size of the document, if lower than the general limit for XML. */
   readonly maxBytes?: number;
-  read(body: XmlElement, bucket: Bucket, call: ApiCall): T;
+  read(body: XmlElement, bucket: Bucket): T;
   write(value: T): XmlNode;
   /** The error returned if the bucket has no such configuration. */
   readonly notFoundCode: S3ErrorCode;
@@ -70,7 +71,7 @@ function settingHandlers<T>({ name, codec, maxBytes, read, write, notFoundCode }
     async put(call: ApiCall): Promise<S3Response> {
       await call.authorizeBucket();
       const body = await call.readXml(maxBytes);
-      await commitSetting(call, name, (bucket) => encode(codec, read(body, bucket, call)));
+      await commitSetting(call, name, (bucket) => encode(codec, read(body, bucket)));
       return OK;
     },
     remove: (call: ApiCall) => removeSetting(call, name),
@@ -120,18 +121,25 @@ export const bucketEncryption = {
   },
 };
 
-export const bucketLifecycle = settingHandlers({
-  name: "lifecycle",
-  codec: storedLifecycle,
-  read(body, _, { gateway }) {
-    const rules = readLifecycle(body);
-    for (const { storageClass } of rules.flatMap(({ transitions = [] }) => transitions))
-      gateway.objects.resolveStorageClass(storageClass);
-    return rules;
+export const bucketLifecycle = {
+  async get(call: ApiCall): Promise<S3Response> {
+    const rules = getLifecycleRules(await call.authorizeBucket());
+    if (rules.length === 0) throw new S3Error("NoSuchLifecycleConfiguration");
+    const minimumSize = rules[0]?.minimumSize;
+    return xmlResponse(lifecycleXml(rules), minimumSize && { [MINIMUM_SIZE_HEADER]: minimumSize });
   },
-  write: lifecycleXml,
-  notFoundCode: "NoSuchLifecycleConfiguration",
-});
+  async put(call: ApiCall): Promise<S3Response> {
+    await call.authorizeBucket();
+    const requested = parseMinimumSize(call.headers[MINIMUM_SIZE_HEADER]);
+    const rules = readLifecycle(await call.readXml());
+    // Most tools edit a rule by sending back only the document, which must not reset the minimum.
+    await commitSetting(call, "lifecycle", (bucket) =>
+      encodeLifecycle(call.gateway, rules, requested ?? getLifecycleRules(bucket)[0]?.minimumSize),
+    );
+    return requested ? { status: 200, headers: { [MINIMUM_SIZE_HEADER]: requested } } : OK;
+  },
+  remove: (call: ApiCall) => removeSetting(call, "lifecycle"),
+};
 
 export const bucketTagging = settingHandlers({
   name: "tags",

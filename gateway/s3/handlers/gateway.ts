@@ -5,6 +5,7 @@ import type { Log } from "../../../cluster/base/log.ts";
 import type { Issuers } from "../../oidc/issuers.ts";
 import type { RemoteStore } from "../../remotes/remote-store.ts";
 import type { ObjectService } from "../../service/object-service.ts";
+import type { Availability } from "../../store/availability.ts";
 import type { Bucket, Buckets } from "../../store/buckets.ts";
 import type { Quotas } from "../../store/quotas.ts";
 import type { OidcIdentity, User } from "../../users/user.ts";
@@ -46,6 +47,7 @@ export interface Gateway {
   readonly authenticator: Authenticator;
   readonly signers: Signers;
   readonly issuers: Issuers;
+  readonly health: { isReady(): boolean; checkStorage(): Promise<Availability> };
   readonly clock: Clock;
   readonly log: Log;
   /** Returns an ID that is unique across all gateways. */

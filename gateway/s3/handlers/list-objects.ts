@@ -44,6 +44,7 @@ import {
 import { parseVersionId } from "../protocol/names.ts";
 import { type ApiCall, type S3Response, xmlResponse } from "./call.ts";
 import type { Users } from "./gateway.ts";
+import { addMetadata, limitPageSize } from "./listed-metadata.ts";
 
 /** After this many index reads without a result, ListObjectsV2 ends its page at the next shard. */
 export const MAX_EMPTY_READS = 100;
@@ -57,6 +58,7 @@ export async function listObjects(call: ApiCall): Promise<S3Response> {
   let earlyEnd: Cursor | undefined;
   const { items, isComplete } = await collectPages(bucket, {
     ...query,
+    limit: limitPageSize(call, query.limit),
     from: positionAfter(query.after),
     async fetchPage(page) {
       const { items: encoded, end, to } = await bucket.index.listPage(indexClass.list, page);
@@ -72,6 +74,7 @@ export async function listObjects(call: ApiCall): Promise<S3Response> {
     if (item.type === "commonPrefix") commonPrefixes.push(item.prefix);
     else entries.push(toListedObject(item.key, item, users));
   }
+  await addMetadata(call, entries);
   const last = isComplete ? undefined : items.at(-1);
   const next = last === undefined ? earlyEnd : cursorOf(last);
   return xmlResponse(objectsXml(bucket.name, query, { entries, commonPrefixes, next }));
@@ -100,6 +103,7 @@ export async function listObjectVersions(call: ApiCall): Promise<S3Response> {
   const { users } = call.gateway;
   const { items, isComplete } = await collectPages(bucket, {
     ...query,
+    limit: limitPageSize(call, query.limit),
     from: await positionAfterVersionCursor(bucket, query.after),
     fetchPage: (page) => bucket.index.listPage(indexClass.listVersions, page),
   });
@@ -109,6 +113,7 @@ export async function listObjectVersions(call: ApiCall): Promise<S3Response> {
     if (item.type === "commonPrefix") commonPrefixes.push(item.prefix);
     else entries.push(toListedVersion(item, users));
   }
+  await addMetadata(call, entries);
   const last = isComplete ? undefined : items.at(-1);
   const next = last && {
     ...cursorOf(last),

@@ -1,11 +1,13 @@
-/** Decodes a bucket's stored settings. Results are cached per Bucket object. */
+/** Encodes and decodes a bucket's stored settings. Decoded ones are cached per Bucket object. */
 import { assert } from "../../../cluster/base/assert.ts";
 import { decodeUtf8, equalBytes } from "../../../cluster/base/bytes.ts";
 import { decode, encode } from "../../../cluster/wire/codec.ts";
 import { versioned } from "../../../cluster/wire/versioned.ts";
+import { isServiceError } from "../../service-error.ts";
+import { additionsDisabled } from "../../store/bucket-errors.ts";
 import { readGrants } from "../../store/bucket-grants.ts";
-
-import { type Bucket, cachePerBucket, readSetting } from "../../store/buckets.ts";
+import { type Bucket, type Buckets, cachePerBucket, readSetting } from "../../store/buckets.ts";
+import type { User } from "../../users/user.ts";
 import { type Acl, aclRecord, privateAcl } from "../access/acl.ts";
 import type { BucketAccessSettings } from "../access/authorize.ts";
 import { ownershipRecord, publicAccessBlockRecord } from "../access/bucket-controls.ts";
@@ -15,7 +17,10 @@ import {
   expirationHeader,
   getLifecycleRules,
   type LifecycleObject,
+  type LifecycleRule,
+  storedLifecycle,
 } from "../protocol/lifecycle.ts";
+import type { Gateway } from "./gateway.ts";
 
 export const storedAcl = versioned(1, aclRecord);
 
@@ -24,6 +29,36 @@ export const BUCKET_OWNER_ACL = encode(storedAcl, { owner: "", grants: [] });
 
 export function readObjectAcl({ owner }: Pick<Bucket, "owner">, stored: Uint8Array): Acl {
   return equalBytes(stored, BUCKET_OWNER_ACL) ? privateAcl(owner) : decode(storedAcl, stored);
+}
+
+/** A new bucket is private. The caller must check the owner of the result. */
+export async function openOrCreateBucket(
+  buckets: Buckets,
+  { id: owner, tenant, bucketsMax }: Pick<User, "id" | "tenant" | "bucketsMax">,
+  name: string,
+  author?: string,
+): Promise<Bucket> {
+  return await buckets.get({ tenant, name }).catch(async (error: unknown) => {
+    if (!isServiceError(error, "BUCKET_NOT_FOUND")) throw error;
+    const settings = new Map([["acl", encode(storedAcl, privateAcl(owner))] as const]);
+    await buckets.create({ tenant, name, owner, bucketsMax, settings, author }).catch((cause) => {
+      if (!isServiceError(cause, "BUCKET_ALREADY_OWNED")) throw cause;
+    });
+    return await buckets.get({ tenant, name });
+  });
+}
+
+/** Throws unless the cluster can apply the rules. */
+export function encodeLifecycle(
+  { buckets, objects }: Pick<Gateway, "buckets" | "objects">,
+  rules: readonly LifecycleRule[],
+  minimumSize: LifecycleRule["minimumSize"],
+): Uint8Array {
+  if (minimumSize && !buckets.hasS3Additions) throw additionsDisabled("A minimum object size");
+  for (const { storageClass } of rules.flatMap(({ transitions = [] }) => transitions))
+    objects.resolveStorageClass(storageClass);
+  const stored = rules.map((rule) => ({ ...rule, minimumSize }));
+  return encode(storedLifecycle, stored);
 }
 
 export const storedCors = versioned(1, corsRules);

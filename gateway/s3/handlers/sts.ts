@@ -28,6 +28,11 @@ import type { RequestTrace, S3Response } from "./call.ts";
 import type { Gateway } from "./gateway.ts";
 
 const API_VERSION = "2011-06-15";
+const IAM_VERSION = "2010-05-08";
+const NO_IAM =
+  "Kelp has no IAM API. Use kelp user create, kelp user key create --bucket or kelp user policy set.";
+/** From MinIO's documentation, for SDKs that require a role. It promises no particular rights. */
+const PLACEHOLDER_ROLE = "arn:xxx:xxx:xxx:xxxx";
 const NAMESPACE = { xmlns: `https://sts.amazonaws.com/doc/${API_VERSION}/` };
 /** Leaves room for a policy that is indented and percent-encoded. */
 const MAX_BODY_BYTES = 32 << 10;
@@ -82,6 +87,7 @@ export async function readStsRequest(
   if (parameters.size < fields.length) throw invalid("A parameter occurs more than once.");
   const action = parameters.get("Action") ?? "";
   if (!isAction(action)) {
+    if (parameters.get("Version") === IAM_VERSION) throw new S3Error("InvalidAction", NO_IAM);
     const supported = Object.keys(ACTIONS).join(", ");
     throw new S3Error("InvalidAction", `Action "${action}" is not supported. Use ${supported}.`);
   }
@@ -165,7 +171,7 @@ function assumeRole(call: StsCall): readonly XmlNode[] {
   const { user } = signer.holder;
   const ownRole = arnOf(user).replace(":user/", ":role/");
   const role = parameters.get("RoleArn") ?? ownRole;
-  if (role !== ownRole) {
+  if (role !== ownRole && role !== PLACEHOLDER_ROLE) {
     throw new S3Error("AccessDenied", `Cannot assume ${role}. Your only role is ${ownRole}.`);
   }
   const name = parameters.get("RoleSessionName") ?? "session";

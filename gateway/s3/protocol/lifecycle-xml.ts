@@ -101,12 +101,12 @@ export function readFilter(filter: XmlElement): LifecycleFilter {
   const texts = (name: string) => parents.flatMap((parent) => optionalText(parent, name) ?? []);
   const sizes = (name: string) => texts(name).map((text) => readInteger(text, name));
   const [greater, less] = [sizes("ObjectSizeGreaterThan"), sizes("ObjectSizeLessThan")];
+  // The tags keep their order, because Terraform waits until it reads back what it sent.
+  const tags = parents.flatMap((parent) => childrenNamed(parent, "Tag").map(readTag));
+  validateTags(tags, MAX_BUCKET_TAGS);
   return {
     prefix: longestPrefix(texts("Prefix")),
-    tags: validateTags(
-      parents.flatMap((parent) => childrenNamed(parent, "Tag").map(readTag)),
-      MAX_BUCKET_TAGS,
-    ),
+    tags,
     sizeGreaterThan: greater.length === 0 ? undefined : Math.max(...greater),
     sizeLessThan: less.length === 0 ? undefined : Math.min(...less),
   };

@@ -1,11 +1,13 @@
 /** Lifecycle rules: their stored form, and whether they expire or move a given version or upload. */
 
+import { invalidArgument } from "../../../client/s3/protocol/s3-error.ts";
 import { formatHttpDate } from "../../../client/s3/protocol/timestamp.ts";
 import { encodeUri } from "../../../client/s3/protocol/uri.ts";
 import { DAY_MS } from "../../../cluster/base/units.ts";
 import {
   bool,
   list,
+  oneOf,
   optional,
   record,
   str,
@@ -18,6 +20,10 @@ import { type Tags, tagList } from "./tagging.ts";
 
 export const MAX_LIFECYCLE_RULES = 1000;
 export const MAX_RULE_TRANSITIONS = 16;
+export const MINIMUM_SIZE_HEADER = "x-amz-transition-default-minimum-object-size";
+const MINIMUM_SIZES = ["all_storage_classes_128K", "varies_by_storage_class"] as const;
+const MIN_TRANSITION_BYTES = 128 << 10;
+const ARCHIVE_CLASSES = ["GLACIER", "DEEP_ARCHIVE"];
 
 /** An object must satisfy every condition that is set. */
 const lifecycleFilter = record({
@@ -54,17 +60,30 @@ const ruleFields = {
   retainedVersions: optional(u53),
   abortDays: optional(u53),
 } as const;
-const lifecycleRule = record({
+const ruleFieldsV2 = {
   ...ruleFields,
   transitions: optional(list(transition, { max: MAX_RULE_TRANSITIONS })),
-});
+} as const;
+/** All rules of a bucket have the same `minimumSize`. Without one, objects of any size move. */
+const lifecycleRule = record({ ...ruleFieldsV2, minimumSize: optional(oneOf(...MINIMUM_SIZES)) });
 export type LifecycleRule = TypeOf<typeof lifecycleRule>;
-export const lifecycleRules = list(lifecycleRule, { max: MAX_LIFECYCLE_RULES });
+export const lifecycleRules = list(record(ruleFieldsV2), { max: MAX_LIFECYCLE_RULES });
 export const storedLifecycle = extended(
-  versioned(1, list(record(ruleFields), { max: MAX_LIFECYCLE_RULES })),
-  lifecycleRules,
-  (rules) => rules.some(({ transitions }) => transitions !== undefined),
+  extended(
+    versioned(1, list(record(ruleFields), { max: MAX_LIFECYCLE_RULES })),
+    lifecycleRules,
+    (rules) => rules.some(({ transitions }) => transitions !== undefined),
+  ),
+  list(lifecycleRule, { max: MAX_LIFECYCLE_RULES }),
+  (rules) => rules.some(({ minimumSize }) => minimumSize !== undefined),
 );
+
+export function parseMinimumSize(text: string | undefined): LifecycleRule["minimumSize"] {
+  const found = MINIMUM_SIZES.find((each) => each === text);
+  if (text === undefined || found !== undefined) return found;
+  const message = `The minimum object size must be ${MINIMUM_SIZES.join(" or ")}.`;
+  throw invalidArgument(MINIMUM_SIZE_HEADER, text, message);
+}
 
 export const getLifecycleRules = cachePerBucket(
   (bucket) => readSetting(bucket, "lifecycle", storedLifecycle) ?? [],
@@ -138,7 +157,9 @@ export function selectTransition(
   const { replacedAtMs: startAtMs = modifiedAtMs, newerCount = 0 } = noncurrent ?? {};
   const object = { isDeleteMarker: false, ...version };
   const schedule = enabledRules
-    .flatMap(({ filter, transitions = [] }) => (matchesFilter(filter, object) ? transitions : []))
+    .flatMap((rule) =>
+      matchesFilter(rule.filter, object) ? transitionsFor(rule, object.size) : [],
+    )
     .filter(
       ({ isNoncurrent, retainedVersions = 0 }) =>
         isNoncurrent === (noncurrent !== undefined) && newerCount >= retainedVersions,
@@ -152,6 +173,14 @@ export function selectTransition(
   return schedule.findLast(
     ({ storageClass, atMs }) => atMs <= nowMs || storageClass === version.storageClass,
   )?.storageClass;
+}
+
+/** As in Amazon S3, a size filter overrides the minimum size. */
+function transitionsFor({ filter, minimumSize, transitions = [] }: LifecycleRule, size: number) {
+  const hasSizeFilter = (filter.sizeGreaterThan ?? filter.sizeLessThan) !== undefined;
+  if (!minimumSize || hasSizeFilter || size >= MIN_TRANSITION_BYTES) return transitions;
+  if (minimumSize === "all_storage_classes_128K") return [];
+  return transitions.filter(({ storageClass }) => ARCHIVE_CLASSES.includes(storageClass));
 }
 
 export interface LifecycleUpload {

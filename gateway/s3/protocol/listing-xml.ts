@@ -24,6 +24,7 @@ import {
   type VersionsQuery,
 } from "./listing-query.ts";
 import { checksumXml, type XmlChecksum } from "./multipart.ts";
+import { formatTagQuery, type Tags } from "./tagging.ts";
 
 export interface Owner {
   readonly id: string;
@@ -45,6 +46,9 @@ export interface ListedObject {
   readonly storageClass: string;
   readonly owner: Owner;
   readonly checksum?: Pick<XmlChecksum, "algorithm" | "type"> | undefined;
+  /** Set only for MinIO's `metadata=true`, as is `tags`. */
+  readonly headers?: ReadonlyMap<string, string> | undefined;
+  readonly tags?: Tags | undefined;
 }
 
 export function objectsXml(
@@ -88,15 +92,28 @@ function contentsXml(object: ListedObject, encode: Encoder, withOwner: boolean):
 
 /** Written as a string for speed. Values that cannot contain markup are not escaped. */
 function objectXml(object: ListedObject, withOwner: boolean): string {
-  const { modifiedAtMs, etag, checksum, size, owner, storageClass } = object;
+  const { modifiedAtMs, etag, checksum, size, owner, storageClass, headers, tags } = object;
   const { algorithm, type } = checksum ?? {};
   return (
     `<LastModified>${formatIsoTime(modifiedAtMs)}</LastModified><ETag>&quot;${escapeXml(etag)}&quot;</ETag>` +
     (algorithm === undefined ? "" : `<ChecksumAlgorithm>${algorithm}</ChecksumAlgorithm>`) +
     (type === undefined ? "" : `<ChecksumType>${type}</ChecksumType>`) +
     `<Size>${size}</Size>${withOwner ? ownerText(owner) : ""}` +
-    element("StorageClass", storageClass)
+    element("StorageClass", storageClass) +
+    (headers === undefined ? "" : userMetadataXml(headers)) +
+    (tags === undefined ? "" : element("UserTags", formatTagQuery(tags)))
   );
+}
+
+/** Capitalizes user metadata as MinIO does, and omits a name that is not valid for an element. */
+function userMetadataXml(headers: ReadonlyMap<string, string>): string {
+  const elements = Array.from(headers, ([name, value]) => {
+    if (!/^[a-z][\w.-]*$/.test(name)) return "";
+    const capitalized = name.replaceAll(/^.|-[a-z]/g, (start) => start.toUpperCase());
+    const text = Buffer.from(value, "latin1").toString();
+    return element(name.startsWith("x-amz-") ? capitalized : name, text);
+  });
+  return `<UserMetadata>${elements.join("")}</UserMetadata>`;
 }
 
 function ownerText({ id, displayName }: Owner): string {

@@ -1,6 +1,7 @@
 /** Bucket and object tags, sorted by key: XML, the x-amz-tagging header and the stored form. */
 
 import { S3Error } from "../../../client/s3/protocol/s3-error.ts";
+import { encodeUri } from "../../../client/s3/protocol/uri.ts";
 import {
   checkChildren,
   childrenNamed,
@@ -90,4 +91,9 @@ export function tagXml({ key, value }: Tag): XmlNode {
 
 export function tagMap(tags: Tags): ReadonlyMap<string, string> {
   return new Map(tags.map(({ key, value }) => [key, value]));
+}
+
+/** Formats tags as in the header x-amz-tagging. */
+export function formatTagQuery(tags: Tags): string {
+  return tags.map(({ key, value }) => `${encodeUri(key)}=${encodeUri(value)}`).join("&");
 }

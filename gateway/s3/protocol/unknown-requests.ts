@@ -43,8 +43,6 @@ function acceptsParameter(request: HttpRequest, route: Route, name: string, valu
   if (SUBRESOURCES.has(name) || MAY_BE_EMPTY.has(name)) return true;
   if (name === "x-id") return namesOperation(value, operation);
   if (name === "list-type" && operation === "ListObjects") return value === "1";
-  // MinIO's ListenBucketNotification.
-  if (name === "events" && key === undefined) return false;
   if (name === "versionId") return isRead(request) || key !== undefined;
   if (name === "partNumber") return isRead(request) || operation.startsWith("UploadPart");
   const { authorization } = request.headers;

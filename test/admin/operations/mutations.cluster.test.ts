@@ -38,6 +38,7 @@ const CASES: Record<string, string | [command: string, options: Options]> = {
   "user.create": `user create one --secret-key ${SECRET}`,
   "user.update": "user quota one --bytes 0 --objects 5",
   "user.key.create": `user key create one --access-key one --secret-key ${SECRET}`,
+  "user.bucket-key.put": "user key create root --bucket application",
   "remote.create": `remote create one S3_URL --access-key=peer --secret-key ${SECRET}`,
   "remote.update": `remote set one --secret-key ${SECRET} --allow one=a,group:b=b-* --bandwidth 1M`,
   "gateway.import": "import one",

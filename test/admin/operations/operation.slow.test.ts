@@ -17,7 +17,7 @@ const PERMITTED: Record<Exclude<CallerRole, "apiReadOnly">, RegExp> = {
   admin: /./,
   monitor: /./,
   apiAdmin:
-    /^(?:user\.(?!reveal|sign-in|provisioner)|volume\.(?!grant|import|initiator\.grant)|(?:alert|kms|remote|oidc|endpoint|fs|config|diagnosis|health|map|account|protection|capacity|demo|reminder)\.|bucket\.(?!failback|replication\.verify)|backup\.(?:enable|disable|status)|webhook\.(?:list|remove)|host\.(?:list|drain|maintenance)|disk\.list|osd\.(?:add|control|replace|remove))/,
+    /^(?:user\.(?!reveal|sign-in|provisioner|bucket-key)|volume\.(?!grant|import|initiator\.grant)|(?:alert|kms|remote|oidc|endpoint|fs|config|diagnosis|health|map|account|protection|capacity|demo|reminder)\.|bucket\.(?!failback|replication\.verify)|backup\.(?:enable|disable|status)|webhook\.(?:list|remove)|host\.(?:list|drain|maintenance)|disk\.list|osd\.(?:add|control|replace|remove))/,
   apiProvisioner: /^(?:volume\.(?!grant|import)|fs\.(?!client)|capacity\.)/,
   apiUser: /^(?:account\.|bucket\.(?!usage|replication|fail))/,
   gateway:

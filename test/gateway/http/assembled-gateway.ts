@@ -155,6 +155,7 @@ export function assembleGateway<Client extends CollectorOptions["client"] & Data
     signers,
     issuers: new Issuers({ clock, log, readProviders: async () => [] }),
     region: "us-east-1",
+    health: { isReady: () => true, checkStorage: async () => "writable" },
     domains: [HOST],
     websiteDomain: () => WEBSITE_DOMAIN,
     publicUrls: [],

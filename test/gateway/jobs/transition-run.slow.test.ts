@@ -495,3 +495,48 @@ describe("lifecycle rules", () => {
     );
   });
 });
+
+describe("the minimum object size", () => {
+  const HEADER = "x-amz-transition-default-minimum-object-size";
+  const rules = (storageClass: string, filter = "") =>
+    `<LifecycleConfiguration><Rule><Status>Enabled</Status><Filter>${filter}</Filter><Transition><Days>0</Days><StorageClass>${storageClass}</StorageClass></Transition></Rule></LifecycleConfiguration>`;
+
+  test.each([
+    ["all_storage_classes_128K", "GLACIER", "", "STANDARD"],
+    [
+      "all_storage_classes_128K",
+      "COLD",
+      "<ObjectSizeGreaterThan>0</ObjectSizeGreaterThan>",
+      "COLD",
+    ],
+    ["varies_by_storage_class", "COLD", "", "STANDARD"],
+    ["varies_by_storage_class", "GLACIER", "", "GLACIER"],
+  ])(
+    "%s with a rule for %s %s leaves a small object in %s",
+    async (size, target, filter, small) => {
+      const { fixture, alice, run, listClasses } = await start();
+      fixture.classPools.set("GLACIER", FROZEN_POOL);
+      await alice.put("/bucket/a", Buffer.alloc((128 << 10) - 1));
+      await alice.put("/bucket/b", Buffer.alloc(128 << 10));
+      const put = await alice.put("/bucket?lifecycle", rules("FROZEN"), { [HEADER]: size });
+      await alice.put("/bucket?lifecycle", rules(target, filter));
+      const get = await alice.get("/bucket?lifecycle");
+      expect([put.headers[HEADER], get.headers[HEADER]]).toEqual([size, size]);
+      fixture.clock.advance(2 * DAY_MS);
+      await run();
+      expect(await listClasses()).toBe(`${small},${target}`);
+    },
+  );
+
+  test.each([
+    ["all_storage_classes_128K", 501],
+    ["none", 400],
+  ])("%s is refused before the cluster feature", async (size, status) => {
+    const { fixture, alice } = await start();
+    fixture.cluster.features = new Set();
+    expect((await alice.put("/bucket?lifecycle", rules("COLD"), { [HEADER]: size })).status).toBe(
+      status,
+    );
+    expect((await alice.get("/bucket?lifecycle")).status).toBe(404);
+  });
+});

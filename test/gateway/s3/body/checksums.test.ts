@@ -118,7 +118,7 @@ test.each([
   ["InvalidDigest", { "content-md5": "AWS HAHAHA" }],
   ["BadDigest", { "x-amz-checksum-sha256": "bad" }],
   ["InvalidRequest", { "x-amz-checksum-crc32": CRC32, "x-amz-checksum-crc32c": CRC32 }],
-  ["InvalidRequest", { "x-amz-checksum-xxhash64": CRC32 }],
+  ["InvalidRequest", { "x-amz-checksum-md4": CRC32 }],
   ["InvalidRequest", { "x-amz-sdk-checksum-algorithm": "SHA1" }],
   ["InvalidRequest", { "x-amz-sdk-checksum-algorithm": "SHA1", "x-amz-checksum-crc32": CRC32 }],
 ])("fails with %s for the headers %o", (code, headers) => {

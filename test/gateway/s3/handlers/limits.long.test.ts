@@ -141,15 +141,17 @@ const LAST_PART = "the last part";
 const PART_NUMBERS = Array.from({ length: MAX_PARTS }, (_, index) => index + 1);
 
 /** Uploads the last part. The other 49 GiB exist only as copies of that part's index entry. */
-async function startLargestUpload(key: string) {
+async function startLargestUpload(key: string, algorithm = "sha256") {
   const fixture = await startBucket();
   const { client, buckets } = fixture.gateway;
   const alice = fixture.caller();
   const path = `/bucket/${encodeURIComponent(key)}`;
-  const created = await alice.post(`${path}?uploads`, "", { "x-amz-checksum-algorithm": "SHA256" });
+  const created = await alice.post(`${path}?uploads`, "", {
+    "x-amz-checksum-algorithm": algorithm,
+  });
   const id = assertDefined(created.one("UploadId"), "the upload ID");
   const checksum = {
-    "x-amz-checksum-sha256": createHash("sha256").update(LAST_PART).digest("base64"),
+    [`x-amz-checksum-${algorithm}`]: createHash(algorithm).update(LAST_PART).digest("base64"),
   };
   await alice.put(`${path}?partNumber=${MAX_PARTS}&uploadId=${id}`, LAST_PART, checksum);
 
@@ -194,19 +196,28 @@ async function startLargestUpload(key: string) {
   return { alice, path, upload: `${path}?uploadId=${id}`, etag: last.part.etag, expectCollected };
 }
 
-test("10,000 parts with a 1,024-byte key complete, and are read and collected", async () => {
-  const { alice, path, upload, etag, expectCollected } = await startLargestUpload(
-    "k".repeat(1_024),
-  );
-  expect((await alice.get(`${upload}&part-number-marker=9999`)).one("PartNumber")).toBe("10000");
-  const body = completionXml(PART_NUMBERS.map((number) => ({ number, etag })));
-  expect((await alice.post(upload, body)).outcome).toBe("200");
-  const size = (MAX_PARTS - 1) * PART_BYTES + LAST_PART.length;
-  expect((await alice.get("/bucket")).one("Size")).toBe(String(size));
-  expect((await alice.get(`${path}?partNumber=${MAX_PARTS}`)).text).toBe(LAST_PART);
-  expect((await alice.delete(path)).outcome).toBe("204");
-  await expectCollected();
-});
+test.each(["sha256", "sha512"])(
+  "10,000 parts with a 1,024-byte key complete with %s, and are read and collected",
+  async (algorithm) => {
+    const { alice, path, upload, etag, expectCollected } = await startLargestUpload(
+      "k".repeat(1_024),
+      algorithm,
+    );
+    expect((await alice.get(`${upload}&part-number-marker=9999`)).one("PartNumber")).toBe("10000");
+    const body = completionXml(PART_NUMBERS.map((number) => ({ number, etag })));
+    expect((await alice.post(upload, body)).outcome).toBe("200");
+    const hasChecksum = async (target: string) =>
+      `x-amz-checksum-${algorithm}` in
+      (await alice.head(target, { "x-amz-checksum-mode": "ENABLED" })).headers;
+    expect(await hasChecksum(path)).toBe(true);
+    expect(await hasChecksum(`${path}?partNumber=1`)).toBe(algorithm === "sha256");
+    const size = (MAX_PARTS - 1) * PART_BYTES + LAST_PART.length;
+    expect((await alice.get("/bucket")).one("Size")).toBe(String(size));
+    expect((await alice.get(`${path}?partNumber=${MAX_PARTS}`)).text).toBe(LAST_PART);
+    expect((await alice.delete(path)).outcome).toBe("204");
+    await expectCollected();
+  },
+);
 
 // The index escapes zero bytes, which doubles the length of this key in every omap key.
 test("10,000 parts with a key of 1,024 zero bytes abort and are collected", async () => {

@@ -1,3 +1,4 @@
+import { hash } from "node:crypto";
 import { PassThrough, Readable } from "node:stream";
 import { buffer } from "node:stream/consumers";
 import { expect, test } from "vitest";
@@ -49,6 +50,17 @@ test("stores the file with the metadata in the form fields", async () => {
   const found = await alice.get(path);
   expect([found.text, found.headers["content-type"]]).toEqual(["text", "text/x"]);
   expect(found.headers).toMatchObject({ "x-amz-meta-color": "red", "x-amz-tagging-count": "1" });
+});
+
+test.each(["sha512", "md5"])("verifies and stores the checksum %s", async (algorithm) => {
+  const { alice, anonymous } = await startPublicBucket();
+  const checksum = { [`x-amz-checksum-${algorithm}`]: hash(algorithm, "text", "base64") };
+  const post = (file: string) =>
+    anonymous.post("/bucket", formOf({ key: "key", ...checksum }, file), FORM);
+  expect((await post("other")).outcome).toBe("400 BadDigest");
+  await post("text");
+  const { headers } = await alice.get("/bucket/key", { "x-amz-checksum-mode": "ENABLED" });
+  expect(headers).toMatchObject(checksum);
 });
 
 test("substitutes the file name into the key, if there is one", async () => {

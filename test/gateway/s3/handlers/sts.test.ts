@@ -254,6 +254,41 @@ test("a tenant's session uses the tenant's buckets, also for CORS", async () => 
   expect((await send(fixture, httpRequest("OPTIONS", url, headers))).outcome).toBe("200");
 });
 
+test("MinIO's placeholder role gives a session of the caller", async () => {
+  const response = await callSts(await startBucket(), {
+    ...ASSUME,
+    RoleArn: "arn:xxx:xxx:xxx:xxxx",
+  });
+  expect(response.one("AssumedRoleId")).toBe("alice:session");
+});
+
+test("a policy may allow foreign actions, which grant nothing, but not deny them", async () => {
+  const fixture = await startBucket("key");
+  const foreign = [
+    "s3:HeadBucket",
+    "s3:ListenBucketNotification",
+    "s3:GetObjectAnnotation",
+    "kms:Decrypt",
+    "sts:AssumeRole",
+  ];
+  const read = { Effect: "Allow", Action: ["s3:GetObject", ...foreign], Resource: "*" };
+  const assume = (other: object) => ({
+    ...ASSUME,
+    Policy: JSON.stringify({ Statement: [read, other] }),
+  });
+  const session = await startSession(fixture, assume({ Effect: "Allow", Action: "admin:*" }));
+  expect(await callS3(fixture, session, "GET /bucket/key")).toBe("200");
+  expect(await callS3(fixture, session, "GET /bucket")).toBe(DENIED);
+  for (const rejected of [
+    { Effect: "Deny", Action: "kms:Decrypt" },
+    { Effect: "Allow", NotAction: "sts:AssumeRole" },
+    { Effect: "Allow", Action: "s3:GetObjects" },
+  ]) {
+    const { outcome } = await callSts(fixture, assume({ ...rejected, Resource: "*" }));
+    expect(outcome).toBe("400 MalformedPolicyDocument");
+  }
+});
+
 test("STS rejects what it does not support, in its own error format", async () => {
   const fixture = await startBucket();
   const invalid = "400 ValidationError";

@@ -193,8 +193,8 @@ test("combines sibling conditions with those inside And", () => {
   expect(rule?.filter).toMatchObject({
     prefix: "a/",
     tags: [
-      { key: "b", value: "" },
       { key: "k", value: "v" },
+      { key: "b", value: "" },
     ],
   });
 });
@@ -247,4 +247,14 @@ test.each([
   ],
 ])("rejects %s with %s", (_, code, body) => {
   expect(() => readLifecycle(body)).toThrow(withCode(code));
+});
+
+test("a filter keeps the order of its tags", () => {
+  const tags = ["b", "a"].map((key) => `<Tag><Key>${key}</Key><Value/></Tag>`).join("");
+  const [parsed] = readLifecycle(
+    Buffer.from(
+      `<LifecycleConfiguration><Rule><Status>Enabled</Status><Filter><And>${tags}</And></Filter><Expiration><Days>1</Days></Expiration></Rule></LifecycleConfiguration>`,
+    ),
+  );
+  expect(parsed?.filter.tags.map(({ key }) => key)).toEqual(["b", "a"]);
 });

@@ -17,9 +17,8 @@ const HARMLESS = [
   "x-amz-mfa",
   "x-amz-object-annotation-directive",
   "x-amz-optional-object-attributes",
-  // These affect only the cost at AWS.
+  // This affects only the cost at AWS.
   "x-amz-server-side-encryption-bucket-key-enabled",
-  "x-amz-transition-default-minimum-object-size",
   // These satisfy or skip checks that Kelp does not make.
   "x-amz-bucket-object-lock-token",
   "x-amz-skip-destination-validation",

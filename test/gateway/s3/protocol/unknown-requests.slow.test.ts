@@ -33,7 +33,6 @@ describe("S3", () => {
     ["GET", "/bucket/key?annotation"],
     ["GET", "/bucket?futureSetting"],
     ["GET", "/bucket?list-type=3"],
-    ["GET", "/bucket?events=b&events=a&ping=10"],
     ["PUT", "/bucket/key?x-amz-server-side-encryption=AES256"],
     ["PUT", "/bucket/key?If-Match=a"],
     ["PUT", "/bucket/key", { "x-amz-object-lock-future": "1" }],
