@@ -1,7 +1,8 @@
-/** Runs the services of deploy/compose/compose.yaml under podman, in the order of `depends_on`. */
+/** Runs the services of a Compose file under podman, in the order of `depends_on`. */
 import { parse } from "yaml";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import type { NetHost } from "../harness/cluster/net-hosts.ts";
+import { waitUntil } from "./checks.ts";
 import { type Containers, run } from "./containers.ts";
 
 interface Service {
@@ -14,12 +15,17 @@ interface Service {
   readonly cap_drop: readonly string[];
   readonly security_opt: readonly string[];
   readonly restart: string;
+  readonly network_mode: string;
+  readonly healthcheck: { readonly test: string };
 }
 
 /** Like `docker compose up --detach`. Returns each service's host. Volumes are kept between calls. */
-export async function composeUp(containers: Containers): Promise<Map<string, NetHost>> {
+export async function composeUp(
+  containers: Containers,
+  file = "deploy/compose/compose.yaml",
+): Promise<Map<string, NetHost>> {
   // This validates the file, and resolves its anchors and relative paths.
-  const text = await run(["docker-compose", "--file=deploy/compose/compose.yaml", "config"]);
+  const text = await run(["docker-compose", `--file=${file}`, "config"]);
   const services: Record<string, Partial<Service>> = parse(text).services;
   const hosts = new Map<string, NetHost>();
   const jobHost = containers.addHost();
@@ -28,12 +34,23 @@ export async function composeUp(containers: Containers): Promise<Map<string, Net
     const service = assertDefined(services[name], name);
     await Promise.all(Object.keys(service.depends_on ?? {}).map(launchOnce));
     const args = toPodmanArgs(service);
+    const sharedHost = hosts.get(service.network_mode?.replace("service:", "") ?? "");
     if (service.restart === undefined)
-      return await containers.complete({ name, host: jobHost, args });
+      return await containers.complete({ name, host: sharedHost ?? jobHost, args });
     const host = containers.addHost();
     hosts.set(name, host);
     containers.setName(name, host);
     containers.start({ name, host, args });
+    const check = service.healthcheck?.test;
+    if (check === undefined) return;
+    const isHealthy = () =>
+      containers
+        .shellOf(name)(check)
+        .then(
+          () => true,
+          () => false,
+        );
+    await waitUntil(`${name} is healthy`, isHealthy, containers.logs);
   };
   const launchOnce = (name: string): Promise<void> => {
     const launched = launches.get(name) ?? launch(name);
@@ -53,6 +70,6 @@ function toPodmanArgs(service: Partial<Service>): string[] {
     ...cap_drop.map((capability) => `--cap-drop=${capability}`),
     ...security_opt.map((option) => `--security-opt=${option}`),
     assertDefined(service.image, "the image"),
-    ...assertDefined(service.command, "the command").split(" "),
+    ...(service.command?.split(" ") ?? []),
   ];
 }

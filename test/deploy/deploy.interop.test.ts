@@ -1,4 +1,4 @@
-import { mkdirSync, readdirSync, readFileSync, renameSync } from "node:fs";
+import { mkdirSync, readdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { GetObjectCommand, PutObjectCommand, S3Client } from "@aws-sdk/client-s3";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
@@ -43,6 +43,9 @@ describeWithImage(
     withCompose("with the Compose file", () =>
       test("serves S3 as non-root, also after down and up", TIMEOUT, testCompose),
     );
+    withCompose("with the MinIO guide's Compose file", () =>
+      test("sets up a bucket and its key at every start", TIMEOUT, () => testMinioGuide(directory)),
+    );
     withKubernetes("with the Helm chart", () => describeChart(directory));
   },
 );
@@ -74,6 +77,23 @@ async function testCompose(): Promise<void> {
   await containers.remove(...[...hosts.keys()].filter((name) => !name.startsWith("mon")));
   await containers.removeAll();
   await checkObject((await up()).gateway);
+}
+
+async function testMinioGuide(directory: string): Promise<void> {
+  const guide = readFileSync("docs/how-to/move-from-minio.md", "utf8");
+  const file = join(directory, "compose.yaml");
+  writeFileSync(file, guide.split("```yaml\n")[1]?.split("```")[0] ?? "");
+  const credentials = { accessKeyId: "photos-app", secretAccessKey: "choose-a-secret" };
+  const up = async () => {
+    const endpoint = `http://${(await composeUp(containers, file)).get("s3")?.address}:9000`;
+    const client = new S3Client({ endpoint, region: "us-east-1", credentials });
+    onTestFinished(() => client.destroy());
+    return client;
+  };
+  await (await up()).send(new PutObjectCommand({ ...OBJECT, Body: "kept" }));
+  await containers.removeAll();
+  const { Body } = await (await up()).send(new GetObjectCommand(OBJECT));
+  expect(await Body?.transformToString()).toBe("kept");
 }
 
 function describeChart(directory: string): void {

@@ -110,7 +110,7 @@ interface S3Access {
 }
 
 /** Returns the first code block under the client's heading, with the real port and keys. */
-function documentedSetup(client: string, access: S3Access): string {
+export function documentedSetup(client: string, access: S3Access): string {
   const section = readFileSync(DOCUMENT, "utf8").split(`\n## ${client}\n`)[1];
   const block = /^```\w+\n(.*?)^```$/ms.exec(assertDefined(section, `a section on ${client}`))?.[1];
   return assertDefined(block, `a block on ${client}`)
