@@ -105,7 +105,7 @@ stage_interop() {
 }
 
 stage_applications() {
-  install_debian_packages system s3-clients applications
+  install_debian_packages system applications
   install_applications
   run_tests test:interop "$@"
 }

@@ -43,13 +43,8 @@ export async function composeUp(
     containers.start({ name, host, args });
     const check = service.healthcheck?.test;
     if (check === undefined) return;
-    const isHealthy = () =>
-      containers
-        .shellOf(name)(check)
-        .then(
-          () => true,
-          () => false,
-        );
+    const shell = containers.shellOf(name);
+    const isHealthy = async () => (await shell(check).catch(() => undefined)) !== undefined;
     await waitUntil(`${name} is healthy`, isHealthy, containers.logs);
   };
   const launchOnce = (name: string): Promise<void> => {

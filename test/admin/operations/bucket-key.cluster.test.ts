@@ -3,8 +3,6 @@ import { expect, onTestFinished, test, vi } from "vitest";
 import { runInProcess } from "../../cli/kelp-command.ts";
 import { useLocalCluster } from "../../harness/cluster/local-cluster.ts";
 
-vi.setConfig({ testTimeout: 180_000 });
-
 const cluster = useLocalCluster("--single");
 const DENIED = { name: "AccessDenied" };
 

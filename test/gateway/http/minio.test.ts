@@ -54,7 +54,7 @@ test.each([
   expect((await alice.send(method, path, "", headers)).outcome).toBe(REFUSED);
 });
 
-test.each(["list-type=2", "versions"])("?%s has the metadata that one may read", async (query) => {
+test.each(["list-type=2", "versions"])("?%s shows what the caller may read", async (query) => {
   const fixture = await startBucket();
   const alice = fixture.caller();
   await alice.put("/bucket?versioning", ENABLE_VERSIONING);

@@ -138,7 +138,7 @@ resource "aws_s3_bucket_replication_configuration" "records" {
   }
 }
 
-# The provider waits until it reads back exactly what it sent, so each rule has another form.
+# The provider waits until it reads back exactly what it sent, so these rules cover each form of filter.
 resource "aws_s3_bucket_lifecycle_configuration" "records" {
   bucket = local.records
   rule {

@@ -1,8 +1,6 @@
-import { expect, test, vi } from "vitest";
+import { expect, test } from "vitest";
 import { condaToolPath, interopTool } from "../../harness/interop.ts";
 import { ApplicationCluster, BUCKET, POLL } from "./application-cluster.ts";
-
-vi.setConfig({ testTimeout: 300_000, hookTimeout: 180_000 });
 
 const MC = condaToolPath("mc");
 

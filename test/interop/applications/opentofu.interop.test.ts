@@ -6,7 +6,7 @@ import { condaToolPath, interopTool } from "../../harness/interop.ts";
 import { documentedSetup } from "../s3/s3-cluster.ts";
 import { ApplicationCluster, BUCKET, POLL } from "./application-cluster.ts";
 
-vi.setConfig({ testTimeout: 900_000, hookTimeout: 180_000 });
+vi.setConfig({ testTimeout: 900_000 });
 
 const TOFU = condaToolPath("tofu");
 const APPLY = ["apply", "-auto-approve"];

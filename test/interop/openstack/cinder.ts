@@ -33,15 +33,15 @@ export function backendSettings(overrides: Record<string, string>): Record<strin
   return Object.fromEntries(entries.map(([name, value]) => [name, overrides[name] ?? value]));
 }
 
-export const filter = (factory: string) => ({ "paste.filter_factory": factory });
+export const pasteFilter = (factory: string) => ({ "paste.filter_factory": factory });
 const API_PIPELINE: Ini = {
   "composite:osapi_volume": { use: "call:cinder.api:root_app_factory", "/": "root", "/v3": "v3" },
   "app:root": { "paste.app_factory": "cinder.api.versions:Versions.factory" },
   "pipeline:v3": { pipeline: "id faults token context router" },
-  "filter:id": filter("cinder.api.middleware.request_id:RequestId.factory"),
-  "filter:faults": filter("cinder.api.middleware.fault:FaultWrapper.factory"),
-  "filter:token": filter("keystonemiddleware.auth_token:filter_factory"),
-  "filter:context": filter("cinder.api.middleware.auth:CinderKeystoneContext.factory"),
+  "filter:id": pasteFilter("cinder.api.middleware.request_id:RequestId.factory"),
+  "filter:faults": pasteFilter("cinder.api.middleware.fault:FaultWrapper.factory"),
+  "filter:token": pasteFilter("keystonemiddleware.auth_token:filter_factory"),
+  "filter:context": pasteFilter("cinder.api.middleware.auth:CinderKeystoneContext.factory"),
   "app:router": { "paste.app_factory": "cinder.api.v3.router:APIRouter.factory" },
 };
 

@@ -10,12 +10,12 @@ import { waitFor } from "../../harness/cluster/wait.ts";
 import { formatIni, type Ini } from "../../harness/ini.ts";
 import { temporaryDirectory } from "../../harness/temporary-directory.ts";
 import { Guest } from "../vm/guest.ts";
-import { filter, pythonCommand, readGuideSection } from "./cinder.ts";
+import { pasteFilter, pythonCommand, readGuideSection } from "./cinder.ts";
 import { type ComputeHost, installFiles } from "./compute-host.ts";
 import type { Keystone, KeystoneUser } from "./keystone.ts";
 
 /** Nova shares the compute host's only CPU with an emulated instance, so polls must be rare. */
-export const WAIT = { timeoutMs: 600_000, intervalMs: 3_000 };
+const WAIT = { timeoutMs: 600_000, intervalMs: 3_000 };
 const API_PORT = 8_774;
 const MICROVERSION = "2.79";
 
@@ -25,10 +25,10 @@ const API_PIPELINE: Ini = {
     "/v2.1": "v21",
   },
   "pipeline:v21": { pipeline: "id faults token context router" },
-  "filter:id": filter("nova.api.compute_req_id:ComputeReqIdMiddleware.factory"),
-  "filter:faults": filter("nova.api.openstack:FaultWrapper.factory"),
-  "filter:token": filter("keystonemiddleware.auth_token:filter_factory"),
-  "filter:context": filter("nova.api.auth:NovaKeystoneContext.factory"),
+  "filter:id": pasteFilter("nova.api.compute_req_id:ComputeReqIdMiddleware.factory"),
+  "filter:faults": pasteFilter("nova.api.openstack:FaultWrapper.factory"),
+  "filter:token": pasteFilter("keystonemiddleware.auth_token:filter_factory"),
+  "filter:context": pasteFilter("nova.api.auth:NovaKeystoneContext.factory"),
   "app:router": { "paste.app_factory": "nova.api.openstack.compute:APIRouterV21.factory" },
 };
 

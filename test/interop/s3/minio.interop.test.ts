@@ -18,14 +18,14 @@ import {
 import { Daemon } from "../../harness/cluster/daemon.ts";
 import { type LocalCluster, useLocalCluster } from "../../harness/cluster/local-cluster.ts";
 import { freePorts } from "../../harness/free-ports.ts";
-import { interopTool } from "../../harness/interop.ts";
+import { condaToolPath, interopTool } from "../../harness/interop.ts";
 import { KELP_SCRIPT } from "../../harness/kelp-script.ts";
 import { useTemporaryDirectory } from "../../harness/temporary-directory.ts";
 
 vi.setConfig({ testTimeout: 180_000, hookTimeout: 180_000 });
 
-const { KELP_CONDA_TOOLS = "/usr/local", KELP_LONG, PATH } = process.env;
-const MINIO = join(KELP_CONDA_TOOLS, "bin", "minio");
+const { KELP_LONG, PATH } = process.env;
+const MINIO = condaToolPath("minio");
 const SECRET = "a-secret-key";
 const POLL = { timeout: 60_000, interval: 500 };
 const Bucket = "records";
@@ -211,7 +211,7 @@ async function startMinio() {
 
 function shell(script: string) {
   const env = {
-    PATH: `${join(KELP_CONDA_TOOLS, "bin")}:${PATH}`,
+    PATH: `${condaToolPath("")}:${PATH}`,
     HOME: home,
     KELP_DIR: cluster.directory,
     MC_HOST_minio: minioUrl.replace("//", `//minioadmin:${SECRET}@`),

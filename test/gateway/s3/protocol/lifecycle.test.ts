@@ -187,7 +187,7 @@ test("generates a unique ID for a rule without one", () => {
   expect(rules.map(({ id }) => id)).toEqual(["rule-2", "rule-1", "rule-3"]);
 });
 
-test("combines sibling conditions with those inside And", () => {
+test("combines sibling conditions with those inside And, and keeps the order of tags", () => {
   const inner = "<And><Prefix>a</Prefix><Tag><Key>b</Key><Value></Value></Tag></And>";
   const [rule] = readLifecycle(bodyOf(`<Filter>${PREFIX}${TAG}${inner}</Filter>${ENABLED}${DAYS}`));
   expect(rule?.filter).toMatchObject({
@@ -247,14 +247,4 @@ test.each([
   ],
 ])("rejects %s with %s", (_, code, body) => {
   expect(() => readLifecycle(body)).toThrow(withCode(code));
-});
-
-test("a filter keeps the order of its tags", () => {
-  const tags = ["b", "a"].map((key) => `<Tag><Key>${key}</Key><Value/></Tag>`).join("");
-  const [parsed] = readLifecycle(
-    Buffer.from(
-      `<LifecycleConfiguration><Rule><Status>Enabled</Status><Filter><And>${tags}</And></Filter><Expiration><Days>1</Days></Expiration></Rule></LifecycleConfiguration>`,
-    ),
-  );
-  expect(parsed?.filter.tags.map(({ key }) => key)).toEqual(["b", "a"]);
 });
