@@ -14,7 +14,7 @@ import { openUsers, readUser } from "./users.ts";
 export const putBucketKey = defineOperation({
   name: "user.bucket-key.put",
   summary: "Create a bucket and a key for only that bucket, unless they exist",
-  // A repetition returns a stored secret, which the admin API must not do.
+  // A repeated call returns a stored secret, which the admin API must not do.
   allow: [],
   input: {
     user: text,
@@ -31,7 +31,7 @@ export const putBucketKey = defineOperation({
       throw usageError("with --bucket, pass both --access-key and --secret-key, or neither");
     const users = openUsers(context);
     const owner = await readUser(context, user);
-    // A derived ID lets a repetition find its own key, and not another with the same policy.
+    // A derived ID lets a repeated call find its own key, and not another with the same policy.
     const digest = hash("sha256", `${owner.id} ${owner.createdMs} ${name} ${access}`);
     const accessKey = chosenKey ?? digest.slice(0, 20).toUpperCase();
     const wanted = {

@@ -63,7 +63,7 @@ async function runProbe({ health }: Gateway, { key }: Route, ticket: Ticket): Pr
   return key === "health/cluster" ? availability === "writable" : availability !== "unavailable";
 }
 
-/** Otherwise, `mc admin user add` could store an object and report success (invariant G41). */
+/** Prevents `mc admin user add` from storing an object and reporting success (invariant G41). */
 export function rejectAdminClient({ rawPath, rawQuery, headers }: HttpRequest): void {
   if (!ADMIN_PATH.test(rawPath)) return;
   if (headers["user-agent"]?.includes("madmin-go") || ADMIN_QUERY.test(rawQuery))

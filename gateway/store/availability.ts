@@ -17,7 +17,7 @@ export type Availability = "writable" | "readable" | "unavailable";
 
 const PG_TIMEOUT_MS = 3_000;
 const MAX_CONCURRENT_PGS = 16;
-/** A result is reused in proportion to its cost, unless the map changes. */
+/** A check of more PGs is cached for longer. A new map invalidates the result. */
 const TTL_PER_PG_MS = 10;
 const MIN_TTL_MS = 1_000;
 

@@ -42,7 +42,8 @@ const FOREIGN_ACTION =
 
 /**
  * Removes foreign actions from Allow statements, where they grant nothing. A Deny keeps them and is
- * rejected, because Kelp would not enforce it. Returns undefined if the text is to stay as it is.
+ * rejected, because Kelp would not enforce it. Returns undefined if nothing or everything would be
+ * removed.
  */
 function dropForeignActions(policy: JsonObject): string | undefined {
   const { Statement: statements = [] } = policy;

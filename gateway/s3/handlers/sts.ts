@@ -31,7 +31,7 @@ const API_VERSION = "2011-06-15";
 const IAM_VERSION = "2010-05-08";
 const NO_IAM =
   "Kelp has no IAM API. Use kelp user create, kelp user key create --bucket or kelp user policy set.";
-/** From MinIO's documentation, for SDKs that require a role. It promises no particular rights. */
+/** MinIO's documentation uses this ARN where an SDK requires one. It means the caller's role. */
 const PLACEHOLDER_ROLE = "arn:xxx:xxx:xxx:xxxx";
 const NAMESPACE = { xmlns: `https://sts.amazonaws.com/doc/${API_VERSION}/` };
 /** Leaves room for a policy that is indented and percent-encoded. */
