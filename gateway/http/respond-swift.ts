@@ -89,10 +89,11 @@ function errorResponse(
   if (status >= 500 && status !== 501 && !isServiceError(cause, "THROTTLED")) {
     log.error(`${formatRequest(request)}: ${message}`, { error: cause, ...ids });
   }
-  if (request.method === "HEAD" || status === 304) return { status, headers };
+  if (status === 304) return { status, headers };
+  if (request.method === "HEAD") return { status, headers: { "content-length": "0", ...headers } };
   return {
     status,
     headers: { "x-content-type-options": "nosniff", ...headers },
-    body: `${message}\n`,
+    body: message,
   };
 }

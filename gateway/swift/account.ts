@@ -13,12 +13,14 @@ import {
   readListingQuery,
   toPage,
 } from "./listing.ts";
-import { applyChanges, readChanges, visibleSettings } from "./settings.ts";
-import { ignoreMissing, SwiftError } from "./swift-error.ts";
+import { ACCOUNT_QUOTAS, applyChanges, readChanges, visibleSettings } from "./settings.ts";
+import { ignoreMissing, SwiftError, unsupported } from "./swift-error.ts";
 
 /** Swift's term for a storage class is storage policy. Every Swift write uses the default class. */
 export const STORAGE_POLICY = STANDARD;
 const ACCOUNT_QUOTA = "x-account-meta-quota-bytes";
+/** Matches the quotas of storage policies, for example. */
+const UNSUPPORTED_QUOTA = /^x-(?:remove-)?account-quota-(?!bytes$|count$)/;
 
 type Container = BucketName & OwnedBucket;
 
@@ -59,7 +61,8 @@ async function toRow(
     name: container.name,
     count: objects,
     bytes,
-    last_modified: formatListingTime(container.createdMs),
+    // Clients round this time up to compare it with the container's Last-Modified.
+    last_modified: formatListingTime(Math.floor(container.createdMs / 1_000) * 1_000),
     storage_policy: STORAGE_POLICY,
   };
 }
@@ -86,23 +89,30 @@ async function accountHeaders(call: SwiftCall, containers: readonly Container[])
     "x-account",
     `x-account-storage-policy-${STORAGE_POLICY.toLowerCase()}`,
   ].flatMap((prefix) => totals.map(([name, total]) => [`${prefix}-${name}`, String(total)]));
-  return {
+  const headers: Record<string, string> = {
     ...(user?.quota.bytesMax !== undefined && { [ACCOUNT_QUOTA]: String(user.quota.bytesMax) }),
     ...visibleSettings(await swift.accounts.get(owner), call.hasFullControl()),
     ...Object.fromEntries(counters),
     "x-timestamp": formatTimestamp(user?.createdMs ?? 0),
     "accept-ranges": "bytes",
   };
+  for (const [name, stored] of ACCOUNT_QUOTAS) if (headers[stored]) headers[name] = headers[stored];
+  const { project } = call.principal;
+  if (project?.owner === owner && project.domain)
+    headers["x-account-project-domain-id"] = project.domain;
+  return headers;
 }
 
 export async function postAccount(call: SwiftCall): Promise<S3Response> {
   const authorize = () => call.requireFullControl("change the account's metadata");
   authorize();
   const changes = readChanges("account", call.headers);
-  const hasQuota = changes.has(ACCOUNT_QUOTA) || changes.has("x-account-meta-quota-count");
-  if (hasQuota && !call.principal.isResellerAdmin) {
+  const hasQuota = [...ACCOUNT_QUOTAS.values()].some((name) => changes.has(name));
+  const otherQuota = Object.keys(call.headers).find((name) => UNSUPPORTED_QUOTA.test(name));
+  if ((hasQuota || otherQuota) && !call.principal.isResellerAdmin) {
     throw new SwiftError(403, "Only a reseller admin may change the account's quota.");
   }
+  if (otherQuota) throw unsupported(`The header ${otherQuota}`);
   await call.gateway.swift.accounts.update(call.route.owner, (current) => {
     authorize();
     return applyChanges("account", current, changes);

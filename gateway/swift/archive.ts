@@ -46,12 +46,14 @@ export function putWithArchive(call: SwiftCall, object: NewObject, upload: Uploa
 export async function deleteWithArchive(call: SwiftCall, ref: ObjectRef) {
   const { bucket, key, versionId } = ref;
   const location = getLocation(bucket);
-  if (location === undefined || versionId !== undefined) return await removeObject(call, ref);
+  const isCurrent =
+    versionId === undefined || (versionId === "null" && bucket.versioning === "off");
+  if (location === undefined || !isCurrent) return await removeObject(call, ref);
   authorizeDelete(call, ref);
   const archive = await findArchive(call, bucket, location);
   if (getContainerSettings(bucket).has(HISTORY_LOCATION)) {
     const current = await archiveCurrent(call, ref, archive);
-    if (current !== undefined) await archiveMarker(call, current, archive);
+    await archiveMarker(call, ref, archive, current?.version.modifiedAtMs);
     return await removeObject(call, ref);
   }
   const query = { prefix: archivePrefix(key), limit: 2, isReverse: true };
@@ -102,10 +104,11 @@ async function archiveCurrent(call: SwiftCall, { bucket, key }: ObjectRef, archi
 
 async function archiveMarker(
   call: SwiftCall,
-  { bucket, key, version }: FoundObject,
+  { bucket, key }: ObjectRef,
   archive: Bucket,
+  afterMs = 0,
 ) {
-  const name = archiveName(key, Math.max(Math.floor(call.nowMs), version.modifiedAtMs + 1), 0);
+  const name = archiveName(key, Math.max(Math.floor(call.nowMs), afterMs + 1), 0);
   const headers = new Map([["content-type", DELETE_MARKER_TYPE]]);
   const marker = { bucket: archive, key: name, headers, writeTo: bucket };
   await withUpload([], 0, (upload) => storeObject(call, marker, upload));

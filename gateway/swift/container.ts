@@ -60,7 +60,7 @@ export async function headContainer(call: SwiftCall): Promise<S3Response> {
 
 export async function listObjects(call: SwiftCall): Promise<S3Response> {
   const query = readListingQuery(call.route.query);
-  const type = negotiateType(call, query.hasAllVersions ? "application/json" : "text/plain");
+  const type = negotiateType(call, query.hasAllVersions ? ["application/json"] : undefined);
   const bucket = await call.container();
   const entries = await listEntries(call, bucket, query);
   const rows = entries.map((entry) => toRow(entry, query.hasAllVersions));

@@ -7,8 +7,13 @@ import { deleteWithArchive } from "./archive.ts";
 import { BulkReport } from "./bulk-report.ts";
 import type { SwiftCall } from "./call.ts";
 import { removeContainer } from "./container.ts";
-import { appearsStatic } from "./get-object.ts";
-import { checkNesting, findSegment, manifestBytes, readManifest } from "./large-objects.ts";
+import {
+  appearsStatic,
+  checkNesting,
+  findSegment,
+  manifestBytes,
+  readManifest,
+} from "./large-objects.ts";
 import { parsePath } from "./names.ts";
 import { authorizeDelete, type FoundObject, findObject, type ObjectRef } from "./objects.ts";
 import { ignoreMissing, SwiftError, toSwiftError, unauthorized } from "./swift-error.ts";
@@ -68,8 +73,6 @@ async function listSegments(call: SwiftCall, root: FoundObject): Promise<string[
 /** The body has one URL-encoded path per line, relative to the account whatever the request's path. */
 export async function bulkDelete(call: SwiftCall): Promise<S3Response> {
   if (call.principal.type !== "token") throw unauthorized();
-  if (call.route.key !== "")
-    throw new SwiftError(400, "Send bulk-delete to an account or a container.");
   const deletion = new BulkDeletion(call);
   const text = Buffer.from(await call.readDocument(MAX_LIST_BYTES)).toString("latin1");
   const lines = text.split("\n", 2 * MAX_DELETES + 1);

@@ -53,7 +53,7 @@ const BULK_OPERATIONS = new Set<keyof typeof HANDLERS>([
 
 /** Matches the headers that request an unsupported feature. Only writes are rejected for them. */
 const UNSUPPORTED_HEADER =
-  /^(?:x-(?:symlink-|container-sync-|container-meta-web-|account-access-control|account-quota-|if-delete-at|amz-)|if-match|if-unmodified-since|content-range)/;
+  /^(?:x-(?:symlink-|container-sync-|container-meta-web-|account-access-control|if-delete-at|amz-)|if-match|if-unmodified-since|content-range)/;
 /** Headers and query parameters that only certain writes may have (invariant G41). */
 const WRITES_BY_OPTION = new Map<string, readonly StorageOperation[]>([
   ["destination", ["CopyObject"]],
@@ -61,6 +61,7 @@ const WRITES_BY_OPTION = new Map<string, readonly StorageOperation[]>([
   ["x-copy-from", ["CopyObject"]],
   ["?bulk-delete", ["BulkDelete"]],
   ["?extract-archive", ["ExtractArchive"]],
+  ["?part-number", ["CopyObject"]],
   ["?version-id", ["PutObject", "CopyObject", "DeleteObject"]],
 ]);
 const OPERATIONS_BY_MANIFEST_MODE = new Map<string, readonly StorageOperation[]>([
@@ -102,7 +103,6 @@ function authenticate(incoming: SwiftRequest): Principal | Promise<Principal> {
 
 function rejectUnsupported({ request, route: { query, operation } }: SwiftRequest): void {
   const { headers } = request;
-  if (query.has("part-number")) throw unsupported("part-number");
   const mode = query.get("multipart-manifest");
   if (mode && !OPERATIONS_BY_MANIFEST_MODE.get(mode)?.includes(operation))
     throw unsupported(`In ${operation}, multipart-manifest=${mode}`);

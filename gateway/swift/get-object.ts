@@ -19,21 +19,32 @@ import {
 } from "../s3/protocol/conditions.ts";
 import type { SwiftCall } from "./call.ts";
 import {
+  appearsStatic,
   type Content,
   isLargeObject,
   openContent,
   readManifest,
   storedContent,
+  wantsManifest,
 } from "./large-objects.ts";
 import { formatTimestamp } from "./listing.ts";
 import { toRequestFormat } from "./manifest.ts";
 import { DEFAULT_CONTENT_TYPE, toResponseHeaders } from "./object-headers.ts";
 import { type FoundObject, findObject } from "./objects.ts";
+import { findPart, type Part, requirePartRange } from "./parts.ts";
 import { SwiftError } from "./swift-error.ts";
 import { adaptTempUrlHeaders } from "./temp-url.ts";
 
 const MAX_RANGES = 50;
 const NO_BYTES: ByteRange = { offset: 0, length: 0 };
+const ERROR_HEADERS = new Set([
+  "accept-ranges",
+  "etag",
+  "last-modified",
+  "x-object-version-id",
+  "x-parts-count",
+  STATIC_MANIFEST,
+]);
 
 interface PreparedRead {
   readonly status: number;
@@ -48,7 +59,7 @@ export async function getObject(call: SwiftCall): Promise<S3Response> {
     const object = await findTarget(call);
     const isPlain = !isLargeObject(object) && !call.route.query.has("multipart-manifest");
     const content = isPlain ? storedContent(call, object) : await selectContent(call, object);
-    const prepared = prepareRead(call, object, content);
+    const prepared = prepareRead(call, object, content, await findPart(call, object));
     // A plain object is read with this lookup. Manifests and multiple ranges look it up again.
     const composed = prepared.body ?? (isPlain ? undefined : content.read(prepared.range));
     const range = composed ? NO_BYTES : prepared.range;
@@ -62,7 +73,8 @@ export async function getObject(call: SwiftCall): Promise<S3Response> {
 
 export async function headObject(call: SwiftCall): Promise<S3Response> {
   const object = await findTarget(call);
-  const { status, headers } = prepareRead(call, object, await selectContent(call, object));
+  const content = await selectContent(call, object);
+  const { status, headers } = prepareRead(call, object, content, await findPart(call, object));
   return { status, headers };
 }
 
@@ -70,18 +82,6 @@ async function findTarget(call: SwiftCall): Promise<FoundObject> {
   const { key, query } = call.route;
   const versionId = query.get("version-id");
   return await findObject(call, { bucket: await call.container(), key, versionId });
-}
-
-export function wantsManifest({ route }: SwiftCall): boolean {
-  return route.query.get("multipart-manifest") === "get";
-}
-
-/**
- * Swift clients compare an ETag with the MD5 of the data, except for large objects. An object from
- * an S3 multipart upload therefore appears as a static large object that has no segments.
- */
-export function appearsStatic({ version: { summary, extras } }: FoundObject): boolean {
-  return extras?.largeObject !== undefined || summary.etag.includes("-");
 }
 
 async function selectContent(call: SwiftCall, object: FoundObject): Promise<Content> {
@@ -99,12 +99,21 @@ async function selectContent(call: SwiftCall, object: FoundObject): Promise<Cont
   };
 }
 
-function prepareRead(call: SwiftCall, object: FoundObject, content: Content): PreparedRead {
+function prepareRead(
+  call: SwiftCall,
+  object: FoundObject,
+  content: Content,
+  part: Part | undefined,
+): PreparedRead {
   const { size, etag } = content;
   const headers = objectHeaders(call, object, etag);
   // Unlike S3, Swift honors an If-Modified-Since in the future.
   const validators = { etag, modifiedAtMs: lastModifiedMs(object), nowMs: Infinity };
-  const failure = evaluateConditions(call.headers, "", validators);
+  // It also evaluates If-Unmodified-Since if the request has If-Match.
+  const unmodified = { "if-unmodified-since": call.headers["if-unmodified-since"] };
+  const failure =
+    evaluateConditions(unmodified, "", validators) ??
+    evaluateConditions(call.headers, "", validators);
   if (failure === "changed") {
     const options = { headers: errorHeaders(headers) };
     throw new SwiftError(412, "The object does not meet the condition.", options);
@@ -116,6 +125,10 @@ function prepareRead(call: SwiftCall, object: FoundObject, content: Content): Pr
     call.request.method === "GET" &&
     (ifRange === etag || matchesIfRange(call.headers, validators));
   const ranges = isRanged ? readRanges(rangeHeader, size, headers) : [];
+  if (part !== undefined) {
+    headers["x-parts-count"] = String(part.partCount);
+    ranges.push(requirePartRange(part, unsatisfiableHeaders(headers, size)));
+  }
   if (ranges.length > 1) return prepareMultipart(headers, content, ranges);
   const [range] = ranges;
   const bytes = toByteRange(range ?? { first: 0, last: size - 1 });
@@ -135,6 +148,7 @@ function objectHeaders(call: SwiftCall, object: FoundObject, etag: string): Reco
   const headers = toResponseHeaders(content.metadata.headers);
   const [isStatic, isManifest] = [appearsStatic(object), wantsManifest(call)];
   if (isStatic) headers[STATIC_MANIFEST] = "True";
+  if (extras?.largeObject && !isManifest) headers["x-manifest-etag"] = version.summary.etag;
   // A raw manifest keeps the object's type, so that a client can upload it again unchanged.
   if (isStatic && isManifest && call.route.query.get("format") !== "raw") {
     headers["content-type"] = "application/json; charset=utf-8";
@@ -158,8 +172,12 @@ function objectHeaders(call: SwiftCall, object: FoundObject, etag: string): Reco
 }
 
 /** Selects the object's headers that a 412 or 416 response also has. */
-function errorHeaders({ etag = "" }: Headers): Headers {
-  return { etag, "accept-ranges": "bytes" };
+function errorHeaders(headers: Headers): Headers {
+  return Object.fromEntries(Object.entries(headers).filter(([name]) => ERROR_HEADERS.has(name)));
+}
+
+function unsatisfiableHeaders(headers: Headers, size: number): Headers {
+  return { ...errorHeaders(headers), "content-range": `bytes */${size}` };
 }
 
 /** Returns the satisfiable ranges, or none if the header is malformed and must be ignored. */
@@ -167,9 +185,7 @@ function readRanges(text: string, size: number, headers: Headers): HttpRange[] {
   const header = text.replaceAll(" ", "").toLowerCase();
   const specs = header.startsWith("bytes=") ? header.slice("bytes=".length).split(",") : [];
   const unsatisfiable = (message: string) =>
-    new SwiftError(416, message, {
-      headers: { ...errorHeaders(headers), "content-range": `bytes */${size}` },
-    });
+    new SwiftError(416, message, { headers: unsatisfiableHeaders(headers, size) });
   if (specs.length > MAX_RANGES) throw unsatisfiable(`Request at most ${MAX_RANGES} ranges.`);
   const ranges: HttpRange[] = [];
   for (const spec of specs) {

@@ -21,7 +21,7 @@ import { listEntries } from "./listing.ts";
 import { parsePath } from "./names.ts";
 import { readDynamicManifest } from "./object-headers.ts";
 import { type FoundObject, findObject, readStored } from "./objects.ts";
-import { ignoreMissing, SwiftError } from "./swift-error.ts";
+import { SwiftError, toSwiftError } from "./swift-error.ts";
 
 export const MAX_DYNAMIC_SEGMENTS = 10_000;
 /** Maximum depth of static large objects that are segments of one another. */
@@ -47,6 +47,18 @@ export function describeVersion({ summary, extras }: IndexedVersion) {
 export function isLargeObject({ version, content }: FoundObject): boolean {
   const isStatic = version.extras?.largeObject !== undefined;
   return isStatic || readDynamicManifest(content.metadata.headers) !== undefined;
+}
+
+export function wantsManifest({ route }: SwiftCall): boolean {
+  return route.query.get("multipart-manifest") === "get";
+}
+
+/**
+ * Swift clients compare an ETag with the MD5 of the data, except for large objects. An object from
+ * an S3 multipart upload therefore appears as a static large object that has no segments.
+ */
+export function appearsStatic({ version: { summary, extras } }: FoundObject): boolean {
+  return extras?.largeObject !== undefined || summary.etag.includes("-");
 }
 
 /** Returns the stored bytes of an object, which for a large object are its manifest. */
@@ -145,17 +157,28 @@ async function* readSegments(
       yield new Uint8Array(Buffer.from(segment.data, "base64").subarray(from, until));
       continue;
     }
-    const found = await findSegment(call, object.bucket.owner, segment.name).catch(ignoreMissing);
+    const found = await findSegment(call, object.bucket.owner, segment.name).catch(
+      ignoreUnreadable,
+    );
     if (found?.version.extras?.largeObject !== undefined && !segment.sub_slo)
       throw new SwiftError(409, `Segment ${segment.name} must not be a static large object.`);
     const content = found && staticContent(call, found, depth + 1);
     if (content?.etag !== segment.hash || content.size !== segment.bytes) {
-      throw new SwiftError(409, `Segment ${segment.name} is missing or has changed.`);
+      throw new SwiftError(
+        409,
+        `Segment ${segment.name} is missing, has changed or may not be read.`,
+      );
     }
     for await (const chunk of content.read({ offset: used.offset + from, length: until - from })) {
       yield chunk.byteLength < MIN_SHARED_CHUNK_BYTES ? new Uint8Array(chunk) : chunk;
     }
   }
+}
+
+/** Swift reports a forbidden segment as a conflict, because the request itself was authorized. */
+function ignoreUnreadable(error: unknown): undefined {
+  if (![401, 403, 404].includes(toSwiftError(error).status)) throw error;
+  return undefined;
 }
 
 export async function findSegment(call: SwiftCall, owner: string, path: string) {

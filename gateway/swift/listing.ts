@@ -13,6 +13,7 @@ import {
   isExpired,
   MAX_PAGE_ITEMS,
 } from "../../client/class/bucket-index/index-values.ts";
+import { formatVersionId } from "../../client/class/bucket-index/version-id.ts";
 import { formatIsoTime } from "../../client/s3/protocol/timestamp.ts";
 import { element, escapeXml } from "../../client/s3/protocol/xml-writer.ts";
 import { compareBytes, trimTrailing, utf8 } from "../../cluster/base/bytes.ts";
@@ -45,7 +46,7 @@ export interface ListingQuery {
   /** For the `path` parameter: lists directory marker objects instead of common prefixes. */
   readonly isPath?: boolean;
   readonly hasAllVersions?: boolean;
-  readonly afterVersionId?: string | undefined;
+  readonly versionMarker?: string | undefined;
 }
 
 export function readListingQuery(query: Query): Required<ListingQuery> {
@@ -62,9 +63,9 @@ export function readListingQuery(query: Query): Required<ListingQuery> {
   const [isPath, isReverse] = [query.has("path"), readBoolean(query.get("reverse"))];
   const directory = read("path") && `${trimTrailing(read("path"), "/")}/`;
   checkKeySize(directory);
-  const afterVersionId = read("version_marker") || undefined;
-  if (afterVersionId !== undefined && (read("marker") === "" || isReverse)) {
-    throw new SwiftError(400, "version_marker needs marker, and cannot be used with reverse.");
+  const versionMarker = read("version_marker") || undefined;
+  if (versionMarker !== undefined && read("marker") === "") {
+    throw new SwiftError(400, "version_marker needs marker.");
   }
   return {
     prefix: isPath ? directory : read("prefix"),
@@ -75,7 +76,7 @@ export function readListingQuery(query: Query): Required<ListingQuery> {
     isReverse,
     isPath,
     hasAllVersions: query.has("versions"),
-    afterVersionId,
+    versionMarker,
   };
 }
 
@@ -96,7 +97,7 @@ export async function listEntries(
   bucket: Bucket,
   query: ListingQuery,
 ): Promise<IndexEntry[]> {
-  const { prefix, after = "", before = "", limit, isReverse, isPath } = query;
+  const { prefix, after = "", limit, isReverse, isPath } = query;
   authorizeListing(call, bucket, query);
   const entries: IndexEntry[] = [];
   if (limit === 0) return entries;
@@ -105,7 +106,7 @@ export async function listEntries(
   for await (const page of reservePages(call, scanIndex(bucket, query), limit)) {
     for (let entry of page) {
       const { name } = entry;
-      if (before !== "" && compareNames(name, before) >= 0) return toPage(entries, query);
+      if (isPastEnd(entry, query)) return toPage(entries, query);
       scanned += isPath && entry.version === undefined ? LOOKUP_COST : 1;
       if (scanned > MAX_SCANNED_ENTRIES) {
         const message = `The listing must scan more than ${MAX_SCANNED_ENTRIES} entries. Narrow it with prefix, marker or end_marker.`;
@@ -125,6 +126,14 @@ export async function listEntries(
     if (entries.length > limit) entries.splice(0, entries.length - limit);
   }
   return toPage(entries, query);
+}
+
+/** If the version marker of a reverse listing has been deleted, the key's versions are repeated. */
+function isPastEnd({ name, version }: IndexEntry, query: ListingQuery): boolean {
+  const { before = "", isReverse, hasAllVersions, versionMarker } = query;
+  if (name === before && isReverse && hasAllVersions && version && versionMarker)
+    return formatVersionId(version) === versionMarker;
+  return before !== "" && compareNames(name, before) >= 0;
 }
 
 /** Reserves memory for up to `limit` entries while a listing is being collected. */
@@ -157,8 +166,9 @@ export function toPage<Entry>(entries: Entry[], { limit, isReverse }: ListingQue
 }
 
 async function* scanIndex(bucket: Bucket, query: ListingQuery): AsyncGenerator<IndexEntry[]> {
-  const { prefix, delimiter = "", after = "", hasAllVersions = false, afterVersionId } = query;
-  const cursor = { key: after, isCommonPrefix: false, versionId: afterVersionId };
+  const { prefix, delimiter = "", after = "", hasAllVersions = false, versionMarker } = query;
+  const versionId = query.isReverse ? undefined : versionMarker;
+  const cursor = { key: after, isCommonPrefix: false, versionId };
   let from: IndexPosition | undefined =
     after === ""
       ? positionOfPrefix("")
@@ -196,13 +206,11 @@ export type MediaType = (typeof MEDIA_TYPES)[number];
 /** Chooses the response format from the `format` parameter or the Accept header. */
 export function negotiateType(
   { route, headers: { accept } }: SwiftCall,
-  preferred: MediaType = "text/plain",
+  offered: readonly MediaType[] = MEDIA_TYPES,
 ): MediaType {
   const format = route.query.get("format")?.toLowerCase();
-  if (format === "json" || format === "xml") return `application/${format}`;
-  if (format) return "text/plain";
-  if (!accept || accept === "*/*") return preferred;
-  const ranges = accept.split(",").map((text) => {
+  const formatType = format === "json" || format === "xml" ? `application/${format}` : "text/plain";
+  const ranges = (format ? formatType : accept || "*/*").split(",").map((text) => {
     const [range = "", ...parameters] = text.split(";").map((part) => part.trim().toLowerCase());
     const quality = parameters.find((parameter) => parameter.startsWith("q="))?.slice(2) ?? "1";
     return { range, quality: Number(quality) || 0 };
@@ -210,12 +218,10 @@ export function negotiateType(
   const isWildcard = ({ range }: { range: string }) => Number(range.endsWith("*"));
   ranges.sort((a, b) => b.quality - a.quality || isWildcard(a) - isWildcard(b));
   for (const { range, quality } of ranges) {
-    const type = MEDIA_TYPES.find((each) =>
-      [each, "*/*", each.replace(/\/.*/, "/*")].includes(range),
-    );
+    const type = offered.find((each) => [each, "*/*", each.replace(/\/.*/, "/*")].includes(range));
     if (type !== undefined && quality > 0) return type;
   }
-  throw new SwiftError(406, `Accept must allow one of ${MEDIA_TYPES.join(", ")}.`);
+  throw new SwiftError(406, `format or Accept must allow one of ${offered.join(", ")}.`);
 }
 
 export type ListingRow =

@@ -9,9 +9,10 @@ import {
 } from "../service/static-manifest.ts";
 import { formatStatus } from "./bulk-report.ts";
 import type { SwiftCall } from "./call.ts";
-import { describeVersion, findSegment } from "./large-objects.ts";
+import { describeVersion, findSegment, manifestBytes, readManifest } from "./large-objects.ts";
 import { formatListingTime } from "./listing.ts";
 import { parsePath } from "./names.ts";
+import type { FoundObject, ObjectRef } from "./objects.ts";
 import { SwiftError, toSwiftError } from "./swift-error.ts";
 
 export const MAX_MANIFEST_BYTES = 2 << 20;
@@ -20,18 +21,42 @@ interface RequestedObject {
   readonly path: string;
   readonly etag?: string | null;
   readonly size_bytes?: number | string | null;
-  readonly range?: string | null;
+  readonly range?: string | null | undefined;
 }
 type RequestedSegment = RequestedObject | { readonly data: string };
 
 /** Reads the request body, and returns the manifest to store. */
-export async function receiveManifest(call: SwiftCall): Promise<Segment[]> {
+export async function receiveManifest(call: SwiftCall, target: ObjectRef): Promise<Segment[]> {
   const requested = parseManifest(await call.readDocument(MAX_MANIFEST_BYTES));
+  return await resolveSegments(call, target, requested);
+}
+
+/** Checks a copied manifest like an uploaded one. Its paths will refer to the target's account. */
+export async function checkManifestCopy(call: SwiftCall, source: FoundObject, target: ObjectRef) {
+  const { owner } = target.bucket;
+  if (source.bucket.owner === owner && call.hasFullControl(owner)) return;
+  const segments = await readManifest(call, source);
+  authorizeNesting(call, target, segments);
+  await call.ticket.run("bulk", () => resolveSegments(call, target, toRequestFormat(segments)));
+  call.ticket.release(manifestBytes(source));
+}
+
+/** Only the direct segments of a manifest are authorized when it is written. */
+export function authorizeNesting(call: SwiftCall, target: ObjectRef, segments: readonly Segment[]) {
+  if (segments.some((segment) => "name" in segment && segment.sub_slo))
+    call.requireFullControl("nest static large objects", target.bucket.owner);
+}
+
+async function resolveSegments(
+  call: SwiftCall,
+  target: ObjectRef,
+  requested: readonly RequestedSegment[],
+): Promise<Segment[]> {
   const problems: string[] = [];
   const segments = await call.mapBatched(requested, async (segment, index) => {
     if ("data" in segment) return [segment];
     try {
-      return [await resolveSegment(call, segment, index === requested.length - 1)];
+      return [await resolveSegment(call, target, segment, index === requested.length - 1)];
     } catch (cause) {
       const { status, message, isClientError } = toSwiftError(cause);
       if (!isClientError) throw cause;
@@ -91,15 +116,16 @@ function isSegment(segment: unknown): segment is RequestedSegment {
 
 async function resolveSegment(
   call: SwiftCall,
+  target: ObjectRef,
   requested: RequestedObject,
   isLast: boolean,
 ): Promise<Segment> {
   const { container, key } = parsePath(requested.path);
   if (key === "") throw invalid("Path must be of the form /container/object");
-  if (container === call.route.container && key === call.route.key) {
+  if (container === target.bucket.name && key === target.key) {
     throw invalid("Manifest must not include itself");
   }
-  const { version } = await findSegment(call, call.route.owner, requested.path);
+  const { version } = await findSegment(call, target.bucket.owner, requested.path);
   const { size, etag } = describeVersion(version);
   if (unquoteEtag(requested.etag ?? etag) !== etag) throw invalid("Etag Mismatch");
   if (Number(requested.size_bytes ?? size) !== size) throw invalid("Size Mismatch");
@@ -119,7 +145,7 @@ async function resolveSegment(
 }
 
 /** Converts a stored manifest to the format of a PUT, for `format=raw`. */
-export function toRequestFormat(segments: readonly Segment[]): object[] {
+export function toRequestFormat(segments: readonly Segment[]): RequestedSegment[] {
   return segments.map((segment) => {
     if ("data" in segment) return segment;
     const { name: path, hash: etag, bytes, range } = segment;

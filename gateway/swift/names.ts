@@ -61,8 +61,13 @@ export function ownerOfAccount(account: string): string {
   throw new SwiftError(404, "The account name must be AUTH_ followed by a user or project ID.");
 }
 
+export function rejectNul(name: string): void {
+  if (name.includes("\0")) throw new SwiftError(412, "Invalid UTF8 or contains NULL");
+}
+
 /** Swift allows many names that S3 does not. Such a container is reachable only through Swift. */
 export function checkContainerName(name: string): void {
+  rejectNul(name);
   const size = utf8Size(name);
   if (size > MAX_CONTAINER_NAME_BYTES) {
     const message = `Container name length of ${size} longer than ${MAX_CONTAINER_NAME_BYTES}`;

@@ -33,6 +33,7 @@ import { getClassSetting } from "../service/storage-classes.ts";
 import { readSwiftQuota } from "../store/bucket-quota.ts";
 import { type Bucket, cachePerBucket } from "../store/buckets.ts";
 import type { AccessDetails, SwiftCall } from "./call.ts";
+import { rejectNul } from "./names.ts";
 import { DELETE_MARKER_TYPE, type StoredHeaders } from "./object-headers.ts";
 import { SwiftError } from "./swift-error.ts";
 
@@ -203,7 +204,7 @@ export async function storeObject(
 ) {
   const { objects, swift } = call.gateway;
   const { bucket, key, headers, isExclusive, expiresAtMs, largeObject, encryption } = object;
-  if (key.includes("\0")) throw new SwiftError(412, "An object name cannot contain NUL.");
+  rejectNul(key);
   const guard = authorizeWrite(call, object);
   const quota = readSwiftQuota("account", await swift.accounts.get(bucket.owner));
   const getAccount = () => ({ id: bucket.owner, quota });

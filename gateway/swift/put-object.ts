@@ -18,10 +18,10 @@ import { readReplication, readSite } from "../store/bucket-replication.ts";
 import { MIN_TRANSFER_BYTES } from "../ticket.ts";
 import { putWithArchive } from "./archive.ts";
 import { type SwiftCall, UNSIGNED } from "./call.ts";
-import { toByteRange, wantsManifest } from "./get-object.ts";
-import { manifestBytes, openContent, storedContent } from "./large-objects.ts";
+import { toByteRange } from "./get-object.ts";
+import { manifestBytes, openContent, storedContent, wantsManifest } from "./large-objects.ts";
 import { authorizeListing, MAX_LISTING_LIMIT } from "./listing.ts";
-import { receiveManifest } from "./manifest.ts";
+import { authorizeNesting, checkManifestCopy, receiveManifest } from "./manifest.ts";
 import { accountOfOwner, type ObjectPath, ownerOfAccount, readObjectHeader } from "./names.ts";
 import {
   readDynamicManifest,
@@ -44,6 +44,7 @@ import {
   storeObject,
   withUpload,
 } from "./objects.ts";
+import { findPart, requirePartRange } from "./parts.ts";
 import { readBoolean } from "./settings.ts";
 import { SwiftError, unsupported } from "./swift-error.ts";
 
@@ -127,11 +128,8 @@ async function authorizeSegments(
 async function putManifest(call: SwiftCall, object: NewObject): Promise<S3Response> {
   if (object.headers.has(DYNAMIC_MANIFEST)) throw bothManifests();
   authorizeWrite(call, object);
-  const segments = await receiveManifest(call);
-  if (segments.some((segment) => "name" in segment && segment.sub_slo)) {
-    // Only the direct segments have been authorized.
-    call.requireFullControl("nest static large objects");
-  }
+  const segments = await receiveManifest(call, object);
+  authorizeNesting(call, object, segments);
   const largeObject = describeSegments(segments);
   if (!Number.isSafeInteger(largeObject.size))
     throw new SwiftError(413, "The object is too large.");
@@ -209,13 +207,15 @@ async function copy(
     requestedObject.expiresAtMs ?? (keepsExpiry ? source.version.extras?.expiresAtMs : undefined);
   const object = { ...requestedObject, expiresAtMs, largeObject, encryption, source };
   if (largeObject !== undefined && object.headers.has(DYNAMIC_MANIFEST)) throw bothManifests();
-  if (largeObject !== undefined) {
-    call.requireFullControl("copy a static manifest", target.bucket.owner);
-  }
   await authorizeSegments(call, object);
   await call.ticket.reserve(0, 2 * MIN_TRANSFER_BYTES + manifestBytes(source));
+  if (largeObject !== undefined) {
+    authorizeWrite(call, object);
+    await checkManifestCopy(call, source, target);
+  }
   const content = copiesManifest ? storedContent(call, source) : await openContent(call, source);
-  const requested = readRange(rangeHeader, content.size);
+  const part = await findPart(call, source);
+  const requested = part ? requirePartRange(part) : readRange(rangeHeader, content.size);
   if (rangeHeader !== undefined && requested === undefined) {
     throw new SwiftError(400, "The Range of a copy must be a single byte range.");
   }

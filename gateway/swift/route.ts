@@ -87,11 +87,12 @@ export function routeStorageRequest(request: HttpRequest): SwiftRoute {
   const path = decodeUri(request.rawPath);
   const slash = path.indexOf("/", STORAGE_PATH.length);
   const account = path.slice(STORAGE_PATH.length, slash < 0 ? undefined : slash);
+  const owner = ownerOfAccount(account);
   const rest = slash < 0 ? "/" : path.slice(slash);
   const { container, key } = rest === "/" ? { container: "", key: "" } : parsePath(rest);
   const query = readQuery(request.rawQuery);
   const operation = selectOperation(request, levelOf({ container, key }), query);
-  return { operation, account, owner: ownerOfAccount(account), container, key, path, query };
+  return { operation, account, owner, container, key, path, query };
 }
 
 export function allowedMethods(path: ObjectPath): string[] {

@@ -25,6 +25,12 @@ export const VERSIONS_LOCATION = "x-versions-location";
 export const HISTORY_LOCATION = "x-history-location";
 const CONTAINER_SETTINGS = [READ_ACL, WRITE_ACL, VERSIONS_LOCATION, HISTORY_LOCATION];
 
+/** Maps the headers of account quotas to their older names, under which they are stored. */
+export const ACCOUNT_QUOTAS: ReadonlyMap<string, string> = new Map([
+  ["x-account-quota-bytes", "x-account-meta-quota-bytes"],
+  ["x-account-quota-count", "x-account-meta-quota-count"],
+]);
+
 /** Names the setting that holds the Keystone domain of an ACL's names. No header sets or shows it. */
 export function domainSettingOf(acl: string): string {
   return `domain-of-${acl}`;
@@ -49,7 +55,8 @@ export function readChanges(scope: Scope, headers: HttpRequest["headers"]): Map<
   for (const [header, value = ""] of Object.entries(headers)) {
     const isRemoval = header.startsWith("x-remove-");
     // Swift runs on WSGI, which does not distinguish underscores from hyphens.
-    const name = header.replace(/^x-remove-/, "x-").replaceAll("_", "-");
+    const requested = header.replace(/^x-remove-/, "x-").replaceAll("_", "-");
+    const name = ACCOUNT_QUOTAS.get(requested) ?? requested;
     const isSetting = scope === "container" && CONTAINER_SETTINGS.includes(name);
     if (!isSetting && !name.startsWith(prefix)) continue;
     if (!isRemoval) changes.set(name, value);

@@ -36,7 +36,7 @@ const DICTIONARY: Dictionary = {
     ...new URLSearchParams(
       "format=xml&limit=2&marker=a&end_marker=z&prefix=d&delimiter=/&path=dir&reverse=on&versions=" +
         "&version_marker=null&version-id=null&multipart-manifest=get&multipart-manifest=delete" +
-        "&format=raw&filename=a&inline=&temp_url_prefix=a&temp_url_ip_range=127.0.0.0/8",
+        "&format=raw&filename=a&inline=&temp_url_prefix=a&temp_url_ip_range=127.0.0.0/8&part-number=2",
     ),
   ],
   headers: Object.entries({
@@ -56,6 +56,7 @@ const DICTIONARY: Dictionary = {
     "x-container-read": "AUTH_a, *:*, .rlistings",
     "x-detect-content-type": "true",
     "x-container-meta-quota-count": "1000",
+    "x-account-quota-count": "1000",
     "x-remove-versions-location": "x",
     "x-auth-token": "AUTH_tkYQ.4000000000.YQ",
   }),
@@ -144,6 +145,7 @@ function workflows(prng: Prng, state: SessionState): Draft[][] {
   ]);
   const large = [
     createDraft(`GET ${box}/large`, "", randomChance(prng, 0.5) ? { range: "bytes=1-2,4-" } : {}),
+    createDraft(`GET ${box}/large?part-number=1`),
     createDraft(`COPY ${box}/large`, "", { destination: `${container}/copy` }),
     createDraft(`DELETE ${box}/large?multipart-manifest=delete`),
   ];

@@ -98,7 +98,7 @@ describe("G13: Swift cannot bypass", () => {
       anonymous.get(tempUrl("GET", "/box/a")),
       anonymous.get("/box/a"),
     ];
-    expect(await Promise.all(responses.map(statusOf))).toEqual([403, 403, 403, 403, 403, 401]);
+    expect(await Promise.all(responses.map(statusOf))).toEqual([403, 409, 409, 403, 403, 401]);
   });
 
   test("the conditions of a policy", async () => {
@@ -195,7 +195,7 @@ describe("G13: Swift cannot bypass", () => {
       alice.put("/box/p/a?multipart-manifest=put", '[{"path":"/box/p/static"}]'),
       alice.put("/box/p/a?multipart-manifest=get", "", { "x-copy-from": "box/p/static" }),
     ];
-    expect(await Promise.all(attempts.map(statusOf))).toEqual([403, 403]);
+    expect(await Promise.all(attempts.map(statusOf))).toEqual([403, 400]);
     await s3.put("/box?policy", deny("s3:GetObject", "box/p/1"));
     expect(await putDynamic("p/")).toBe(403);
   });

@@ -168,3 +168,25 @@ test("buckets named info and auth stay usable through S3", async () => {
   expect(JSON.parse((await root.get("/info")).text)).toHaveProperty("slo");
   expect((await root.get("/healthcheck")).text).toBe("OK");
 });
+
+test("the account listing has the container's Last-Modified", async () => {
+  const { fixture, alice } = await startContainer();
+  fixture.clock.advance(1_234);
+  await alice.put("/a");
+  const [row] = JSON.parse((await alice.get("/?format=json")).text);
+  const { headers } = await alice.head("/a");
+  expect(Date.parse(`${row.last_modified}Z`)).toBe(Date.parse(`${headers["last-modified"]}`));
+});
+
+test("a name with NUL gets the exact response of Swift", async () => {
+  const { alice } = await startContainer();
+  for (const path of ["/a%00b", "/box/a%00b"]) {
+    const { status, text } = await alice.put(path);
+    expect([status, text]).toEqual([412, "Invalid UTF8 or contains NULL"]);
+  }
+});
+
+test("a path without an account gets a 404, even if the rest is malformed", async () => {
+  const { fixture } = await startContainer();
+  expect(await statusOf(swiftCaller(fixture.gateway).get("/v1///a"))).toBe(404);
+});

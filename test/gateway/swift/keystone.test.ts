@@ -149,3 +149,29 @@ test("G13: names in an ACL match only in the account's domain, and never match a
     expect(await statusOf(as(token).get("/box")), token).toBe(403);
   }
 });
+
+test.each(["bytes", "count"])(
+  "X-Account-Quota-%s sets, shows and removes the quota",
+  async (unit) => {
+    const { as } = start();
+    const [operator, reseller] = [as("operator"), as("reseller")];
+    const name = `account-quota-${unit}`;
+    await operator.put("/box");
+    for (const header of [`x-${name}`, `x-remove-${name}`, `x-remove-${name}-policy-standard`])
+      expect(await statusOf(operator.post("/", "", { [header]: "1" }))).toBe(403);
+    for (const headers of [{ [`x-${name}`]: "many" }, { [`x-${name}-policy-standard`]: "1" }])
+      expect(await statusOf(reseller.post("/", "", headers))).toBe(400);
+    await reseller.post("/", "", { [`x-${name}`]: "0" });
+    expect((await operator.head("/")).headers[`x-${name}`]).toBe("0");
+    expect(await statusOf(operator.put("/box/a", "a"))).toBe(413);
+    await reseller.post("/", "", { [`x-remove-${name}`]: "1" });
+    expect(await statusOf(operator.put("/box/a", "a"))).toBe(201);
+  },
+);
+
+test("an account shows its domain to the tokens of its project", async () => {
+  const { as } = start();
+  const name = "x-account-project-domain-id";
+  expect((await as("operator").head("/")).headers[name]).toBe("default");
+  expect((await as("reseller").head("/")).headers[name]).toBeUndefined();
+});

@@ -219,7 +219,7 @@ describe("large objects", () => {
       manifest({ path: "/box/a" }, { path: "/box/b" }),
     );
     await alice.put("/box/b", "x");
-    await expect(alice.get("/box/large")).rejects.toThrow("/box/b is missing or has changed");
+    await expect(alice.get("/box/large")).rejects.toThrow("/box/b is missing, has changed");
     expect(await statusOf(alice.get("/box/large", { range: "bytes=1-" }))).toBe(409);
   });
 
@@ -370,12 +370,11 @@ describe("archive extraction", () => {
   });
 });
 
-test("rejects a condition on an archive, and X-Account-Quota-Bytes", async () => {
+test("rejects a condition on an archive", async () => {
   const { alice } = await startContainer("a");
   const archive = Buffer.concat([tarEntry("a", "new"), TAR_END]);
   const exclusive = { "if-none-match": "*" };
   expect(await statusOf(alice.put("/box?extract-archive=tar", archive, exclusive))).toBe(400);
-  expect(await statusOf(alice.post("/", "", { "x-account-quota-bytes": "1" }))).toBe(400);
 });
 
 test.each([
@@ -426,4 +425,16 @@ test("rejects NUL in a name, and ignores a limit that is not a number", async ()
   const { alice } = await startContainer("a");
   expect(await statusOf(alice.put("/box/a%00b"))).toBe(412);
   expect((await alice.get("/box?limit=all")).text).toBe("a\n");
+});
+
+test("If-Unmodified-Since applies even if If-Match holds", async () => {
+  const { alice } = await startContainer("a");
+  const headers = { "if-match": md5("a"), "if-unmodified-since": new Date(0).toUTCString() };
+  expect(await statusOf(alice.get("/box/a", headers))).toBe(412);
+});
+
+test("a bulk delete that is sent to an object deletes only the listed paths", async () => {
+  const { alice } = await startContainer("a", "b");
+  await alice.post("/box/a?bulk-delete", "box/b");
+  expect(await linesOf(alice.get("/box"))).toEqual(["a"]);
 });

@@ -94,3 +94,38 @@ test("a write ACL covers POST and archiving, but gives no access to the archive"
   expect(await Promise.all(attempts.map(statusOf))).toEqual([403, 403, 403, 403]);
   expect((await alice.get(archived)).text).toBe("a");
 });
+
+test("pages through versions in reverse", async () => {
+  const { alice } = await startVersioned();
+  for (const key of "abbbc") await alice.put(`/box/${key}`);
+  const list = async (query = "") =>
+    JSON.parse((await alice.get(`/box?versions&reverse=on${query}`)).text);
+  const all = await list();
+  expect(all).toHaveLength(6);
+  const after = (index: number) =>
+    `&marker=${all[index].name}&version_marker=${all[index].version_id}`;
+  for (const index of all.keys())
+    expect(await list(`${after(index)}&limit=2`)).toEqual(all.slice(index + 1, index + 3));
+  expect(await list(`${after(1)}&end_marker=a`)).toEqual(all.slice(2, 4));
+  await alice.delete(`/box/b?version-id=${all[1].version_id}`);
+  expect(await list(after(1))).toEqual(all.slice(2));
+});
+
+test("lists versions only as JSON", async () => {
+  const { alice } = await startVersioned();
+  expect(await statusOf(alice.get("/box?versions&format=xml"))).toBe(406);
+  expect(await statusOf(alice.get("/box?versions", { accept: "text/plain" }))).toBe(406);
+  const { text } = await alice.get("/box?versions", { accept: "text/plain, */*" });
+  expect(JSON.parse(text)).toHaveLength(1);
+});
+
+test("history mode archives a deletion with version-id=null, and that of a missing object", async () => {
+  const { alice } = await startContainer("a");
+  await alice.put("/old");
+  await alice.post("/box", "", { "x-history-location": "old" });
+  expect(await statusOf(alice.delete("/box/a?version-id=null"))).toBe(204);
+  expect(await statusOf(alice.delete("/box/missing"))).toBe(404);
+  const marker = { content_type: expect.stringContaining("x-deleted") };
+  const archived = JSON.parse((await alice.get("/old?format=json")).text);
+  expect(archived).toMatchObject([{ bytes: 1 }, marker, marker]);
+});

@@ -22,6 +22,14 @@ export const SWIFT_MUTANTS: readonly Mutant[] = [
     killedBy: killer("access", "a new key policy"),
   },
   {
+    name: "swift/manifest-copy-unchecked",
+    invariant: "G13: Copying a static manifest needs permission to read its segments.",
+    file: "gateway/swift/manifest.ts",
+    find: "owner && call.hasFullControl(owner)",
+    replace: "owner",
+    killedBy: killer("static-manifests", "copying a manifest needs access"),
+  },
+  {
     name: "swift/no-reauthorization",
     invariant: "G13: A Swift write is authorized again when it commits.",
     file: "gateway/swift/call.ts",
