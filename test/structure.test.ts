@@ -87,6 +87,7 @@ const OTHER_ENTRY_POINTS = [
   "test/campaigns/fuzz/client-record.ts",
   "test/campaigns/fuzz/main.ts",
   "test/interop/s3-tests/main.ts",
+  "test/interop/swift-tests/main.ts",
   "test/interop/zookeeper/main.ts",
   "test/campaigns/mutants/main.ts",
   "test/campaigns/power/main.ts",

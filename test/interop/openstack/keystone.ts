@@ -2,19 +2,19 @@
 import { randomBytes } from "node:crypto";
 import { mkdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { fileURLToPath } from "node:url";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { Daemon } from "../../harness/cluster/daemon.ts";
 import { freePorts } from "../../harness/free-ports.ts";
 import { formatIni, type Ini } from "../../harness/ini.ts";
 import type { InteropTool } from "../../harness/interop.ts";
+import { sourcePath } from "../../harness/kelp-script.ts";
 
 /** Debian's Python packages are installed for this interpreter, which may not be first in PATH. */
 export const PYTHON = "/usr/bin/python3";
 /** The password of every user. */
 export const PASSWORD = "kelp-test-password";
 const START_TIMEOUT_MS = 180_000;
-const SERVER_SCRIPT = fileURLToPath(new URL("keystone-server.py", import.meta.url));
+const SERVER_SCRIPT = sourcePath("test/interop/openstack/keystone-server.py");
 
 /** Describes a module that Debian packages as python3-NAME. */
 export function pythonPackage(name: string): InteropTool {
@@ -22,7 +22,7 @@ export function pythonPackage(name: string): InteropTool {
   return { command, debianPackage: `python3-${name.replace("_", "-")}` };
 }
 
-/** A user with a role in a project. Both are in the default domain. */
+/** A user with a role in a project. Both are in the same domain. */
 export interface KeystoneUser {
   readonly name: string;
   readonly userId: string;
@@ -105,10 +105,20 @@ export class Keystone {
     });
   }
 
+  /** Returns the ID of the new domain. */
+  createDomain(name: string): Promise<string> {
+    return this.#create("domain", { name });
+  }
+
   /** Also creates the project and the role, unless they exist. */
-  async createUser(name: string, role: string, project = name): Promise<KeystoneUser> {
-    const projectId = await this.#findOrCreate("project", project);
-    const userId = await this.#create("user", { name, domain_id: "default", password: PASSWORD });
+  async createUser(
+    name: string,
+    role: string,
+    project = name,
+    domain_id = "default",
+  ): Promise<KeystoneUser> {
+    const projectId = await this.#findOrCreate("project", project, { domain_id });
+    const userId = await this.#create("user", { name, domain_id, password: PASSWORD });
     const roleId = await this.#findOrCreate("role", role);
     await this.#send("PUT", `projects/${projectId}/users/${userId}/roles/${roleId}`);
     return { name, userId, project, projectId };
@@ -137,10 +147,10 @@ export class Keystone {
     this.#adminToken = await this.issueToken({ name: "admin", project: "admin" });
   }
 
-  async #findOrCreate(type: string, name: string): Promise<string> {
+  async #findOrCreate(type: string, name: string, fields = {}): Promise<string> {
     const response = await this.#send("GET", `${type}s?name=${name}`);
     const found = JSON.parse(await response.text());
-    return found[`${type}s`][0]?.id ?? (await this.#create(type, { name }));
+    return found[`${type}s`][0]?.id ?? (await this.#create(type, { name, ...fields }));
   }
 
   /** Returns the ID of the new resource. */

@@ -9,8 +9,8 @@ export const HERE: string = sourcePath("test/interop/s3-tests");
 export type TestTable = ReadonlyMap<string, string>;
 
 /** Reads a two-column TSV file. Lines that start with "#" are comments. */
-export function readTable(file: string): TestTable {
-  const lines = readFileSync(join(HERE, file), "utf8").split("\n");
+export function readTable(file: string, directory = HERE): TestTable {
+  const lines = readFileSync(join(directory, file), "utf8").split("\n");
   const rows = lines.filter((line) => line !== "" && !line.startsWith("#"));
   return new Map(
     rows.map((row) => {
