@@ -12,7 +12,7 @@ const SCRIPTS = {
   mirror: `
     mkdir in; head -c 20M /dev/urandom > in/big; echo one > 'in/a b+c'
     mc mirror --preserve in $B/d; mc mirror --preserve $B/d out; diff -r in out
-    test -z "$(mc mirror --json --preserve in $B/d | grep 'source\\|error')"
+    mc mirror --json --preserve in $B/d > again; test -z "$(grep 'source\\|error' again)"
     mc cp --checksum CRC64NVME in/big $B/a; mc cp $B/a $B/b; mc mv $B/b $B/c
     mc cat $B/c | cmp - in/big
     mc stat $B; mc du $B | grep '4 objects'; mc tree $B; mc rb --force $B`,
@@ -66,7 +66,7 @@ interopTool({ command: MC, condaPackage: "minio-client" })("mc", () => {
 
   test.each([
     ["admin info k", "kelp status"],
-    ["admin user add k web web-secret", "kelp user"],
+    ["admin user add k web web-secret", "Use kelp user."],
     ["admin policy attach k readwrite --user web", "kelp bucket grant"],
     ["admin accesskey create k", "kelp user key"],
     [`quota set k/${BUCKET} --size 1GiB`, "kelp bucket set --quota"],

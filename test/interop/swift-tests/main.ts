@@ -18,6 +18,8 @@ import { Keystone, PASSWORD, PYTHON } from "../openstack/keystone.ts";
 import { parseOutcomes, readTable, HERE as S3_TESTS } from "../s3-tests/outcomes.ts";
 
 const HERE = sourcePath("test/interop/swift-tests");
+/** The number of cases in Swift 2.38.1. */
+const CASE_COUNT = 866;
 
 /** The users of Swift's test/sample.conf. The suite refers to some of them by name. */
 const USERS = [
@@ -100,7 +102,10 @@ try {
   await startGateway(cluster, keystone);
   await runSuite();
   const exceptions = readTable("exceptions.tsv", HERE);
-  for (const [name, outcome] of parseOutcomes([], await readFile(report, "utf8"))) {
+  const outcomes = [...parseOutcomes([], await readFile(report, "utf8"))];
+  if (positionals.length === 0 && outcomes.length < CASE_COUNT)
+    throw new Error(`only ${outcomes.length} of ${CASE_COUNT} cases have reported`);
+  for (const [name, outcome] of outcomes) {
     const expected = exceptions.get(name)?.split("\t")[0] ?? "passed";
     if (outcome === expected || expected === "varies") continue;
     process.stdout.write(`unexpected: ${name}: ${outcome} instead of ${expected}\n`);

@@ -94,7 +94,7 @@ export const SHARING_MUTANTS: readonly Mutant[] = [
   },
   {
     name: "sharing/listing-reveals-tags",
-    invariant: "G22: a listing shows only the tags that the requester may read.",
+    invariant: "A listing shows only the tags that the requester may read.",
     file: "gateway/s3/handlers/listed-metadata.ts",
     find: 'allows("GetObjectTagging")',
     replace: 'allows("HeadObject")',
