@@ -80,6 +80,12 @@ stage_packages() {
   stage_cloud "$@"
 }
 
+stage_nova() {
+  install_debian_packages system linux-guest vm nbd-clients openstack nova
+  unpack_guest_kernel
+  run_tests test:interop "$@"
+}
+
 stage_vm() {
   install_debian_packages system linux-guest vm nbd-clients
   unpack_guest_kernel
@@ -95,6 +101,12 @@ stage_locks() {
 stage_interop() {
   install_debian_packages system zookeeper tools swift s3-clients nbd-clients
   if [[ $* == *minio* ]]; then install_minio; fi
+  run_tests test:interop "$@"
+}
+
+stage_applications() {
+  install_debian_packages system applications
+  install_applications
   run_tests test:interop "$@"
 }
 

@@ -24,6 +24,7 @@ export const FEATURES = [
   "bulk-load",
   "rebalancing",
   "alerts",
+  "s3-additions",
   "fs-snapshots",
 ] as const;
 export type Feature = (typeof FEATURES)[number];

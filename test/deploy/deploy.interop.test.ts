@@ -1,4 +1,4 @@
-import { mkdirSync, readdirSync, readFileSync, renameSync } from "node:fs";
+import { mkdirSync, readdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { GetObjectCommand, PutObjectCommand, S3Client } from "@aws-sdk/client-s3";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
@@ -6,6 +6,7 @@ import { parse } from "yaml";
 import { interopTool } from "../harness/interop.ts";
 import {
   BODY,
+  checkDashboard,
   checkPortals,
   checkVolume,
   checkZooKeeperPort,
@@ -42,6 +43,9 @@ describeWithImage(
     withCompose("with the Compose file", () =>
       test("serves S3 as non-root, also after down and up", TIMEOUT, testCompose),
     );
+    withCompose("with the MinIO guide's Compose file", () =>
+      test("sets up a bucket and its key at every start", TIMEOUT, () => testMinioGuide(directory)),
+    );
     withKubernetes("with the Helm chart", () => describeChart(directory));
   },
 );
@@ -67,11 +71,29 @@ async function testCompose(): Promise<void> {
   expect(
     await run(["curl", "-fsS", "--noproxy", "*", "-H", "Host: localhost:9080", dashboard]),
   ).toContain("<script");
+  await checkDashboard(containers.shellOf("mon1"), new URL(dashboard).host);
 
   // The new containers have new addresses.
   await containers.remove(...[...hosts.keys()].filter((name) => !name.startsWith("mon")));
   await containers.removeAll();
   await checkObject((await up()).gateway);
+}
+
+async function testMinioGuide(directory: string): Promise<void> {
+  const guide = readFileSync("docs/how-to/move-from-minio.md", "utf8");
+  const file = join(directory, "compose.yaml");
+  writeFileSync(file, guide.split("```yaml\n")[1]?.split("```")[0] ?? "");
+  const credentials = { accessKeyId: "photos-app", secretAccessKey: "choose-a-secret" };
+  const up = async () => {
+    const endpoint = `http://${(await composeUp(containers, file)).get("s3")?.address}:9000`;
+    const client = new S3Client({ endpoint, region: "us-east-1", credentials });
+    onTestFinished(() => client.destroy());
+    return client;
+  };
+  await (await up()).send(new PutObjectCommand({ ...OBJECT, Body: "kept" }));
+  await containers.removeAll();
+  const { Body } = await (await up()).send(new GetObjectCommand(OBJECT));
+  expect(await Body?.transformToString()).toBe("kept");
 }
 
 function describeChart(directory: string): void {

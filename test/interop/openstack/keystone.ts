@@ -2,18 +2,19 @@
 import { randomBytes } from "node:crypto";
 import { mkdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { fileURLToPath } from "node:url";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { Daemon } from "../../harness/cluster/daemon.ts";
 import { freePorts } from "../../harness/free-ports.ts";
-import { formatIni } from "../../harness/ini.ts";
+import { formatIni, type Ini } from "../../harness/ini.ts";
 import type { InteropTool } from "../../harness/interop.ts";
+import { sourcePath } from "../../harness/kelp-script.ts";
 
 /** Debian's Python packages are installed for this interpreter, which may not be first in PATH. */
 export const PYTHON = "/usr/bin/python3";
 /** The password of every user. */
 export const PASSWORD = "kelp-test-password";
-const SERVER_SCRIPT = fileURLToPath(new URL("keystone-server.py", import.meta.url));
+const START_TIMEOUT_MS = 180_000;
+const SERVER_SCRIPT = sourcePath("test/interop/openstack/keystone-server.py");
 
 /** Describes a module that Debian packages as python3-NAME. */
 export function pythonPackage(name: string): InteropTool {
@@ -21,7 +22,7 @@ export function pythonPackage(name: string): InteropTool {
   return { command, debianPackage: `python3-${name.replace("_", "-")}` };
 }
 
-/** A user with a role in a project. Both are in the default domain. */
+/** A user with a role in a project. Both are in the same domain. */
 export interface KeystoneUser {
   readonly name: string;
   readonly userId: string;
@@ -41,7 +42,7 @@ export class Keystone {
   }
 
   /** The user `admin` has the role `admin` in the project `admin`. */
-  static async start(directory: string): Promise<Keystone> {
+  static async start(directory: string, address = "127.0.0.1"): Promise<Keystone> {
     const [port] = await freePorts(1);
     const keys = join(directory, "keys");
     await mkdir(keys, { recursive: true, mode: 0o700 });
@@ -57,16 +58,36 @@ export class Keystone {
       credential: { key_repository: keys },
     });
     await writeFile(configFile, config);
-    const daemon = new Daemon([PYTHON, "-B", SERVER_SCRIPT, configFile, `${port}`, PASSWORD]);
-    const keystone = new Keystone(`http://127.0.0.1:${port}/v3`, daemon);
+    const args = [configFile, address, `${port}`, PASSWORD];
+    const daemon = new Daemon([PYTHON, "-B", SERVER_SCRIPT, ...args]);
+    const keystone = new Keystone(`http://${address}:${port}/v3`, daemon);
     try {
-      await daemon.waitForLine(/^listening$/);
+      await daemon.until("Keystone is listening", () => daemon.stdout.includes("listening"), {
+        timeoutMs: START_TIMEOUT_MS,
+      });
       await keystone.#signIn();
       return keystone;
     } catch (error) {
       await daemon.kill();
       throw error;
     }
+  }
+
+  /** The IP address, on which the other services of this machine also listen. */
+  get address(): string {
+    return new URL(this.url).hostname;
+  }
+
+  /** Returns the settings with which a service signs in as `user`. */
+  credentialsOf(user: KeystoneUser): Ini[string] {
+    return {
+      auth_type: "password",
+      auth_url: this.url,
+      username: user.name,
+      password: PASSWORD,
+      user_domain_id: "default",
+      project_id: user.projectId,
+    };
   }
 
   /** Adds an object store to the catalog. `origin` is a scheme, host and port. */
@@ -84,10 +105,20 @@ export class Keystone {
     });
   }
 
+  /** Returns the ID of the new domain. */
+  createDomain(name: string): Promise<string> {
+    return this.#create("domain", { name });
+  }
+
   /** Also creates the project and the role, unless they exist. */
-  async createUser(name: string, role: string, project = name): Promise<KeystoneUser> {
-    const projectId = await this.#findOrCreate("project", project);
-    const userId = await this.#create("user", { name, domain_id: "default", password: PASSWORD });
+  async createUser(
+    name: string,
+    role: string,
+    project = name,
+    domain_id = "default",
+  ): Promise<KeystoneUser> {
+    const projectId = await this.#findOrCreate("project", project, { domain_id });
+    const userId = await this.#create("user", { name, domain_id, password: PASSWORD });
     const roleId = await this.#findOrCreate("role", role);
     await this.#send("PUT", `projects/${projectId}/users/${userId}/roles/${roleId}`);
     return { name, userId, project, projectId };
@@ -116,10 +147,10 @@ export class Keystone {
     this.#adminToken = await this.issueToken({ name: "admin", project: "admin" });
   }
 
-  async #findOrCreate(type: string, name: string): Promise<string> {
+  async #findOrCreate(type: string, name: string, fields = {}): Promise<string> {
     const response = await this.#send("GET", `${type}s?name=${name}`);
     const found = JSON.parse(await response.text());
-    return found[`${type}s`][0]?.id ?? (await this.#create(type, { name }));
+    return found[`${type}s`][0]?.id ?? (await this.#create(type, { name, ...fields }));
   }
 
   /** Returns the ID of the new resource. */

@@ -187,14 +187,14 @@ test("generates a unique ID for a rule without one", () => {
   expect(rules.map(({ id }) => id)).toEqual(["rule-2", "rule-1", "rule-3"]);
 });
 
-test("combines sibling conditions with those inside And", () => {
+test("combines sibling conditions with those inside And, and keeps the order of tags", () => {
   const inner = "<And><Prefix>a</Prefix><Tag><Key>b</Key><Value></Value></Tag></And>";
   const [rule] = readLifecycle(bodyOf(`<Filter>${PREFIX}${TAG}${inner}</Filter>${ENABLED}${DAYS}`));
   expect(rule?.filter).toMatchObject({
     prefix: "a/",
     tags: [
-      { key: "b", value: "" },
       { key: "k", value: "v" },
+      { key: "b", value: "" },
     ],
   });
 });
