@@ -1,4 +1,5 @@
 /** Compares two snapshots by reading the change tables. */
+import { DamageError } from "../store/errors.ts";
 import {
   CHANGED_SHARD_TABLE,
   changeTable,
@@ -34,14 +35,11 @@ export async function* listChangedItems(
 ): AsyncGenerator<ChangedItem> {
   const { source } = newer;
   const { id, nextIno } = older.snapshot;
+  for (const { name, isIncomplete } of [older.snapshot, newer.snapshot])
+    if (isIncomplete) throw new DamageError(`snapshot ${name} has lost files`);
   for await (const shard of listChangedShards(source, older.snapshot)) {
-    for await (const [stamp, change] of scanTable(
-      source,
-      changeTable(shard),
-      id,
-      newer.snapshot.id,
-    )) {
-      const { table, key, endedStamp } = change;
+    const changes = scanTable(source, changeTable(shard), id, newer.snapshot.id);
+    for await (const [stamp, { table, key, endedStamp }] of changes) {
       if (inoOf(table, key) >= nextIno || (endedStamp ?? 0) > id) continue;
       const readFrom = ({ tables }: SnapshotView) =>
         tables.transact((transaction) => transaction.get<StampedItem>(table, key));

@@ -82,6 +82,7 @@ async function copyShard(copy: Copy, shard: number): Promise<void> {
 
 async function copyInode(copy: Copy, inode: schema.Inode): Promise<void> {
   const { ino, type, size, usedBytes, xattrBytes = 0 } = inode;
+  if (inode.hasLostEntries) throw new DamageError(`directory ${ino} has lost entries`);
   if (type === "directory") await copyTable(copy, schema.entryTable(ino), size, () => 1);
   await copyTable(copy, schema.xattrTable(ino), xattrBytes, schema.measureXattr);
   await copyTable(copy, schema.extentTable(ino), usedBytes, ({ length }) => length);

@@ -1,8 +1,9 @@
 /** The active server's copy of a snapshot to a new file system (invariant F22). */
-import { expect, test, vi } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 import { checkFileSystem } from "../../../fs/check/check.ts";
 import { SharedListing } from "../../../fs/check/shared-listing.ts";
 import type { FileReader } from "../../../fs/core/file-reader.ts";
+import { DirectSource } from "../../../fs/core/snapshot-source.ts";
 import type { NewFile } from "../../../fs/core/types.ts";
 import { OBJECT_SIZE, ROOT_INO } from "../../../fs/store/schema.ts";
 import { DATA_POOL, FakeClient } from "../../gateway/store/fake-cluster.ts";
@@ -106,6 +107,18 @@ test("the clone of a damaged snapshot is never exported, and can be removed", as
   const { cluster, client, expectFailure } = await start();
   const object = cluster.objects.namesIn(DATA_POOL).at(-1) ?? "";
   await client.operate({ pool: DATA_POOL, object }, [{ type: "remove" }]);
+  await expectFailure();
+});
+
+test("the clone of a snapshot that a repair has marked as incomplete is never exported", async () => {
+  const { snapshot, expectFailure } = await start();
+  const list = DirectSource.prototype.listSnapshots;
+  const spy = vi.spyOn(DirectSource.prototype, "listSnapshots");
+  onTestFinished(() => spy.mockRestore());
+  spy.mockImplementation(async function (this: DirectSource) {
+    await list.call(this);
+    return [{ ...snapshot, isIncomplete: true }];
+  });
   await expectFailure();
 });
 

@@ -81,6 +81,12 @@ test("ignores an outdated hint whose name another file has taken", async () => {
   expect((await diff(older)).lines).toEqual(["modified /kept"]);
 });
 
+test("refuses a snapshot that a repair has marked as incomplete", async () => {
+  const { begin, diff } = await start();
+  const older = { ...(await begin()), isIncomplete: true };
+  await expect(diff(older)).rejects.toMatchObject({ code: "IO" });
+});
+
 test("reads depend on the changes, and files without a hint share one walk", async () => {
   const countReads = async (directoryCount: number, changeCount: number, hasHints = true) => {
     const { create, mkdir, write, begin, diff } = await start(hasHints);

@@ -39,6 +39,22 @@ export const FS_SNAPSHOT_MUTANTS: readonly Mutant[] = [
     killedBy: { test: "test/fs/snapshots/diff.slow.test.ts", title: "outdated hint" },
   },
   {
+    name: "fs-snapshots/clones-incomplete-snapshot",
+    invariant: "F22: a snapshot that has lost entries cannot be cloned.",
+    file: "fs/snapshots/clone.ts",
+    find: "if (inode.hasLostEntries)",
+    replace: "if (inode.hasLostEntries === false)",
+    killedBy: { test: "test/fs/snapshots/clone.slow.test.ts", title: "marked as incomplete" },
+  },
+  {
+    name: "fs-snapshots/compares-incomplete-snapshot",
+    invariant: "F21: a comparison does not hide that a snapshot has lost files.",
+    file: "fs/core/snapshot-changes.ts",
+    find: "if (isIncomplete)",
+    replace: "if (isIncomplete === false)",
+    killedBy: { test: "test/fs/snapshots/diff.slow.test.ts", title: "marked as incomplete" },
+  },
+  {
     name: "fs-snapshots/drops-needed-version",
     invariant: "F17: a deletion keeps the versions of other snapshots.",
     file: "fs/store/versions.ts",
