@@ -1,4 +1,4 @@
-/** The snapshots of shared volumes. Their IDs are VOLUME@SNAPSHOT. An operator's own are not listed. */
+/** The driver's snapshots of shared volumes. Their IDs are VOLUME@SNAPSHOT. */
 import type { ResultOf } from "../../admin/api/requests.ts";
 import { isSnapshotId, isVolumeId, snapshotIdOf } from "../protocol/names.ts";
 import { CsiError } from "../protocol/server.ts";

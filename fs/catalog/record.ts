@@ -275,11 +275,8 @@ export function checkNotRemoving({ name, isRemoving }: FileSystemRecord): void {
 
 export function checkComplete(entry: FileSystemRecord): void {
   checkNotRemoving(entry);
-  if (entry.isCloning)
-    throw new OperationError(
-      "BUSY",
-      `file system ${entry.name} is still being cloned; retry later`,
-    );
+  if (!entry.isCloning) return;
+  throw new OperationError("BUSY", `file system ${entry.name} is still being cloned; retry later`);
 }
 
 function checkInteger(what: string, value: number, max: number, radix = 10): void {

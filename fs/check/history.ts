@@ -108,12 +108,7 @@ export class History {
     };
   }
 
-  #addSpan<Item extends object>(
-    table: Table,
-    key: number,
-    version: Version<Item>,
-  ): SpannedItem<Item> {
-    const { item, end } = version;
+  #addSpan<Item extends object>(table: Table, key: number, { item, end }: Version<Item>) {
     const ino = inoOf(table, key);
     return { ino, key, item, end, ...findSpan(this.snapshots, ino, item, end) };
   }

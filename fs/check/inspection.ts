@@ -58,7 +58,7 @@ export async function inspect(
   const stored = copy.counters;
   if (problem === undefined && stored.nextIno === ROOT_INO) return undefined;
   const list = await findSnapshotList(context, target, copy);
-  const metadata = await Metadata.reconcile(copy, target.root, list);
+  const metadata = await new Metadata(copy, list).reconcile(target.root);
   const { counters } = metadata;
   const objects = await listData(context, target, metadata, shared);
   const { orphanObjects } = objects;

@@ -14,6 +14,7 @@ import {
   entryTable,
   extentTable,
   GARBAGE_TABLE,
+  INITIAL_COUNTERS,
   type Inode,
   inoOf,
   isVersioned,
@@ -66,13 +67,7 @@ export class Metadata {
   /** The longest extent of each object number, or VERIFIED. Zero if no extent uses the object. */
   readonly extentLengths = new SparseArray(Int32Array);
   /** The lowest counters that fit the tables. */
-  readonly counters = {
-    nextIno: ROOT_INO,
-    nextObject: 0,
-    inodeCount: 0,
-    usedBytes: 0,
-    snapshotBytes: 0,
-  };
+  readonly counters = { ...INITIAL_COUNTERS, snapshotBytes: 0 };
   readonly #types = new SparseArray(Uint8Array);
   readonly #hasXattrs = new SparseArray(Uint8Array);
   /** The objects that are reserved or garbage. */
@@ -88,7 +83,7 @@ export class Metadata {
   /** The number of inodes that the tree walk has reached, including the root. */
   #reachedCount = 1;
 
-  private constructor(copy: MetadataCopy, list: SnapshotList | undefined) {
+  constructor(copy: MetadataCopy, list: SnapshotList | undefined) {
     this.copy = copy;
     this.history = new History(copy, list?.snapshots ?? []);
     this.trees = new SnapshotTrees(this.history);
@@ -96,15 +91,7 @@ export class Metadata {
     this.counters.nextObject = copy.lastStamp + 1;
   }
 
-  static reconcile(
-    copy: MetadataCopy,
-    root: FileSystemOptions["root"],
-    list: SnapshotList | undefined,
-  ): Promise<Metadata> {
-    return new Metadata(copy, list).#reconcile(root);
-  }
-
-  async #reconcile(root: FileSystemOptions["root"]): Promise<this> {
+  async reconcile(root: FileSystemOptions["root"]): Promise<this> {
     const { copy } = this;
     for await (const [ino, { type }] of copy.list<Inode>("inodes")) this.#addInode(ino, type);
     for (const { table, key } of copy.corruptItems)

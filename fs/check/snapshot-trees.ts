@@ -162,13 +162,9 @@ export class SnapshotTrees {
 
   /** A shard that has reverted is consistent in itself, so only the totals show what it has lost. */
   #checkTotals(): void {
+    const message = "files are missing or outdated";
     for (const [from, snapshot] of this.#history.snapshots.entries()) {
-      const loss = {
-        ino: ROOT_INO,
-        from,
-        until: from + 1,
-        message: "files are missing or outdated",
-      };
+      const loss = { ino: ROOT_INO, from, until: from + 1, message };
       this.#totals.inodes.add(loss, -snapshot.inodeCount);
       this.#totals.bytes.add(loss, -snapshot.usedBytes);
       const mismatches = Object.values(this.#totals).flatMap((total) => total.listNonzero());

@@ -88,11 +88,8 @@ export class VersionTables {
       copy.setOriginal(table, key, undefined);
       this.#wrongShards.add(shardOf(table));
     }
-    metadata.counters.snapshotBytes += measureVersions(
-      table,
-      copy.getOriginal(table, key),
-      versions,
-    );
+    const original = copy.getOriginal(table, key);
+    metadata.counters.snapshotBytes += measureVersions(table, original, versions);
   }
 
   /** A stamp outlives its change, which only the earlier snapshots of the file need. */

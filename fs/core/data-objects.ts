@@ -31,7 +31,7 @@ export class DataObjects {
   readonly #layout: Layout;
   readonly #readAhead: ReadAhead;
 
-  /** `treeId` tells the readers of a file and of its snapshots apart. */
+  /** `treeId` separates the read-ahead streams of a file from those of its snapshots. */
   constructor({ store, layout, clock, readAhead }: DataObjectOptions, treeId = layout.id) {
     this.#store = store;
     this.#layout = layout;

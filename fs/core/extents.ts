@@ -15,7 +15,7 @@ import type { SeekTarget } from "./types.ts";
 
 /** Maximum extents that one transaction scans or releases. A large file takes several transactions. */
 const MAX_EXTENTS_PER_TRANSACTION = 256;
-/** Each released extent then also rewrites its old versions, which must fit into a journal record. */
+/** With snapshots, the old versions of all released extents must fit into one journal record. */
 const MAX_EXTENTS_WITH_SNAPSHOTS = 32;
 
 export interface PlacedExtent extends Extent {

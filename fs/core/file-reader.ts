@@ -1,4 +1,4 @@
-/** The operations that only read. A file system and each of its snapshots have them. */
+/** The read-only operations, which a file system shares with its snapshots. */
 import { type ByteRange, splitRange } from "../../client/striping.ts";
 import { forEachConcurrently, waitForAll } from "../../cluster/base/concurrency.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
@@ -27,11 +27,11 @@ const MAX_CONCURRENT_LOADS = 16;
 
 export abstract class FileReader {
   readonly #store: Pick<MetadataStore, "transact">;
-  readonly #objects: DataObjects;
+  protected readonly objects: DataObjects;
 
   protected constructor(store: Pick<MetadataStore, "transact">, objects: DataObjects) {
     this.#store = store;
-    this.#objects = objects;
+    this.objects = objects;
   }
 
   getAttributes(ino: number): Promise<Inode> {
@@ -69,10 +69,23 @@ export abstract class FileReader {
   seek(
     caller: Caller,
     ino: number,
-    offset: number,
+    start: number,
     target: SeekTarget,
   ): Promise<SeekResult | undefined> {
-    return this.track(() => this.#seek(caller, ino, offset, target));
+    return this.track(async () => {
+      for (let from = start; ; ) {
+        const { size, offset, isFinal } = await this.#store.transact((transaction) => {
+          const inode = requireInode(transaction, ino);
+          const { size } = inode;
+          checkDataAccess(caller, inode, "read");
+          if (from >= size) return { size, offset: size, isFinal: true };
+          return { size, ...seekExtents(transaction, inode, from, target) };
+        });
+        if ((target === "data" ? offset : start) >= size) return undefined;
+        if (isFinal) return { offset, isEnd: offset === size };
+        from = offset;
+      }
+    });
   }
 
   /** Returns the extended attributes. Their keys ascend, and can serve as cookies. */
@@ -127,8 +140,8 @@ export abstract class FileReader {
       return { inode, length, ranges, extents };
     };
     const { inode, length, ranges, extents } = await this.#store.transact(locate);
-    const reads = ranges.map((part, position) => this.#objects.read(ino, extents[position], part));
-    if (length > 0 && length < inode.size) this.#objects.readAhead(ino, { offset, length });
+    const reads = ranges.map((part, position) => this.objects.read(ino, extents[position], part));
+    if (length > 0 && length < inode.size) this.objects.readAhead(ino, { offset, length });
     try {
       const parts = (await waitForAll(reads)).flat();
       return { inode, parts, length, isEnd: offset + length >= inode.size };
@@ -138,26 +151,6 @@ export abstract class FileReader {
       const current = (await this.#store.transact(locate)).extents;
       if (extents.every((old, position) => old?.object === current[position]?.object)) throw error;
       return await this.#read(caller, ino, range);
-    }
-  }
-
-  async #seek(
-    caller: Caller,
-    ino: number,
-    start: number,
-    target: SeekTarget,
-  ): Promise<SeekResult | undefined> {
-    for (let from = start; ; ) {
-      const { size, offset, isFinal } = await this.#store.transact((transaction) => {
-        const inode = requireInode(transaction, ino);
-        const { size } = inode;
-        checkDataAccess(caller, inode, "read");
-        if (from >= size) return { size, offset: size, isFinal: true };
-        return { size, ...seekExtents(transaction, inode, from, target) };
-      });
-      if ((target === "data" ? offset : start) >= size) return undefined;
-      if (isFinal) return { offset, isEnd: offset === size };
-      from = offset;
     }
   }
 }

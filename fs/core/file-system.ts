@@ -58,7 +58,6 @@ export class FileSystem extends FileReader {
   readonly #options: FileSystemOptions;
   readonly #store: MetadataStore;
   readonly #allocator: ObjectAllocator;
-  readonly #objects: DataObjects;
   readonly #data: FileData;
   readonly #runningCalls = new TransientMap<ByteString, Promise<Outcome>>();
   readonly #drained = new Waiters();
@@ -91,7 +90,6 @@ export class FileSystem extends FileReader {
     this.#options = options;
     this.#store = store;
     this.#allocator = allocator;
-    this.#objects = objects;
     const parts = { ...options, store, allocator, overwrites: new OverwriteGate(store.fence) };
     this.#data = new FileData({ ...parts, objects, modify: this.#modify });
     this.snapshots = new Snapshots(parts);
@@ -195,7 +193,7 @@ export class FileSystem extends FileReader {
     this.#isClosing = true;
     await Promise.all([this.#allocator.stop(), this.snapshots.stop()]);
     while (this.#runningCount > 0) await this.#drained.wait();
-    await this.#store.close().finally(() => this.#objects.dropPrefetched());
+    await this.#store.close().finally(() => this.objects.dropPrefetched());
   }
 
   /** Stops without waiting. Also call this after `onFailure`. */
@@ -203,7 +201,7 @@ export class FileSystem extends FileReader {
     void this.#allocator.stop();
     void this.snapshots.stop();
     this.#store.stop(reason);
-    this.#objects.dropPrefetched();
+    this.objects.dropPrefetched();
   }
 
   /** Resizing an existing file needs its lock, and therefore a second transaction. */

@@ -9,7 +9,7 @@ import {
 } from "../store/journal.ts";
 import type { MetadataStore } from "../store/metadata-store.ts";
 import type { StoreClient } from "../store/objects.ts";
-import { type PageContents, setItem } from "../store/page-cache.ts";
+import { emptyPage, type PageContents, setItem } from "../store/page-cache.ts";
 import {
   END_KEY,
   isVersionTable,
@@ -153,13 +153,11 @@ export class DirectSource implements SnapshotSource {
 
   async #readShard(table: Table, from: number, until: number): Promise<PageContents> {
     const shard = shardOf(table);
-    const read = () => readShardPage(this.client, this.#layout, table, { from, until });
-    const isListed = async () => (await this.#readShardList()).has(shard);
     // A checkpoint can create or delete the shard between any two of these reads (invariant F7).
     for (let attempt = 0; attempt < 2; attempt++) {
-      const page = await read();
+      const page = await readShardPage(this.client, this.#layout, table, { from, until });
       if (page !== undefined) return page;
-      if (!(await isListed())) return { from, until, keys: [], items: [], sequence: 0 };
+      if (!(await this.#readShardList()).has(shard)) return emptyPage(from, until);
     }
     throw missingShard(shard);
   }

@@ -2,6 +2,7 @@
 
 import { DamageError, FileError } from "../store/errors.ts";
 import {
+  emptyPage,
   type Page,
   type PageCache,
   type PageContents,
@@ -10,7 +11,6 @@ import {
 } from "../store/page-cache.ts";
 import { PageLoader } from "../store/page-loader.ts";
 import {
-  type Counters,
   inodeTable,
   inoOf,
   ROOT_INO,
@@ -36,7 +36,6 @@ export class SnapshotView extends FileReader {
   readonly source: SnapshotSource;
   /** Results are valid only if `confirm` succeeds afterwards. */
   readonly tables: SnapshotTables;
-  readonly #objects: DataObjects;
   readonly #options: ViewOptions;
 
   /** `snapshot` must have been listed by `source`. */
@@ -49,7 +48,6 @@ export class SnapshotView extends FileReader {
     this.snapshot = snapshot;
     this.source = source;
     this.tables = tables;
-    this.#objects = objects;
     this.#options = options;
   }
 
@@ -63,7 +61,7 @@ export class SnapshotView extends FileReader {
   /** Releases the cached metadata and data. */
   close(): void {
     this.tables.clear();
-    this.#objects.dropPrefetched();
+    this.objects.dropPrefetched();
   }
 
   protected async track<T>(execute: () => Promise<T>): Promise<T> {
@@ -80,16 +78,13 @@ export class SnapshotView extends FileReader {
 class SnapshotTables {
   readonly #source: SnapshotSource;
   readonly #snapshot: Snapshot;
-  readonly #counters: Counters;
   readonly #cache: PageCache;
   readonly #pages: PageIndex;
   readonly #loader: PageLoader;
 
   constructor(source: SnapshotSource, snapshot: Snapshot, cache: PageCache) {
-    const { id, nextIno, inodeCount, usedBytes } = snapshot;
     this.#source = source;
     this.#snapshot = snapshot;
-    this.#counters = { nextIno, nextObject: id, inodeCount, usedBytes };
     this.#cache = cache;
     this.#pages = new PageIndex(cache);
     this.#loader = new PageLoader(this.#pages, async (table, from, until) => {
@@ -101,11 +96,12 @@ class SnapshotTables {
   }
 
   readonly transact = async <T>(body: (transaction: MetadataTransaction) => T): Promise<T> => {
+    const counters = { nextObject: this.#snapshot.id, ...this.#snapshot };
     const pinned: Page[] = [];
     try {
       for (;;) {
         try {
-          return body(new MetadataTransaction(this.#pages, this.#counters));
+          return body(new MetadataTransaction(this.#pages, counters));
         } catch (error) {
           if (!(error instanceof CacheMiss)) throw error;
           pinned.push(await this.#loader.loadAndPin(error));
@@ -119,7 +115,7 @@ class SnapshotTables {
 
   /** Reads the beginning of a range. The page is empty only if the whole range is. */
   async readPage(table: Table, from: number, until: number): Promise<PageContents> {
-    const page: PageContents = { from, until: from, keys: [], items: [], sequence: 0 };
+    const page = emptyPage(from, from);
     const add = (key: number, item: object, end?: number): void => {
       const isMarked = this.#snapshot.isIncomplete && key === ROOT_INO && table === inodeTable(key);
       if (key < page.until && contains(this.#snapshot, inoOf(table, key), item, end))

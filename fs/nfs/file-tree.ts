@@ -2,7 +2,7 @@
  * Adds snapshots to the namespace of both NFS versions (invariant F20).
  *
  * Every live directory has two unlisted subdirectories, the *indexes*. Their entries are the versions
- * of that directory, named after their snapshots or after the times of those.
+ * of that directory, named by snapshot in one index and by time in the other.
  */
 import type { ByteRange } from "../../client/striping.ts";
 import { utf8 } from "../../cluster/base/bytes.ts";
@@ -266,7 +266,7 @@ function nameByTime(snapshots: readonly Snapshot[]): Snapshot[] {
   });
 }
 
-/** A client would apply the error of an entry to the directory that it has asked about. */
+/** Turns these errors into undefined. A client would attribute an entry's error to its directory. */
 function ignoring<T>(codes: readonly FileErrorCode[], result: Promise<T>): Promise<T | undefined> {
   return result.catch((error: unknown) => {
     if (error instanceof FileError && codes.includes(error.code)) return undefined;

@@ -22,7 +22,7 @@ import { escapePath } from "./files.ts";
 /** The changes that wait for a walk of the tree take at most about this much memory. */
 const MAX_DEFERRED_BYTES = 64 << 20;
 const CHANGE_BYTES = 256;
-/** This also ends a cycle in damaged metadata. */
+/** The longest path in a diff. The limit also ends a cycle in damaged metadata. */
 const MAX_PATH_SIZE = 64 << 10;
 
 export interface PathChange<Path = string> {

@@ -158,6 +158,10 @@ export class PageIndex {
   }
 }
 
+export function emptyPage(from: number, until: number): PageContents {
+  return { from, until, keys: [], items: [], sequence: 0 };
+}
+
 /** Sets or deletes an item, and returns the item that it replaces. */
 export function setItem({ keys, items }: PageContents, key: number, item: object | undefined) {
   const position = findKeyPosition(keys, key);

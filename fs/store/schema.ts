@@ -269,10 +269,7 @@ export const SNAPSHOT_TABLE = tableOf("snapshots", 0);
 
 /** Returns the table with the old versions of a table's items. It has the same keys and shard. */
 export function versionTable<Item extends object>(table: Table<Item>) {
-  const kind = assertDefined(
-    VERSION_KINDS.get(kindOf(table) as TableKind),
-    "the kind of a version table",
-  );
+  const kind = assertDefined(VERSION_KINDS.get(kindOf(table) as TableKind), "the version table");
   return tableOf(kind, ownerOf(table)) as Table as Table<Versions<Item>>;
 }
 

@@ -11,7 +11,7 @@ import { encode, tryDecode } from "../../cluster/wire/codec.ts";
 import { DamageError } from "./errors.ts";
 import { type ItemChange, type ShardListChanges, splitChanges } from "./journal.ts";
 import { checkResult, readRange, type StoreClient, succeedsWithin } from "./objects.ts";
-import type { PageContents } from "./page-cache.ts";
+import { emptyPage, type PageContents } from "./page-cache.ts";
 import {
   codecOf,
   decodeKey,
@@ -72,7 +72,7 @@ export class Shards {
     const page = await readShardPage(client, layout, table, { from, until });
     if (page !== undefined) return page;
     if (hasExisted && this.#existing.has(shard)) throw missingShard(shard);
-    return { from, until, keys: [], items: [], sequence: 0 };
+    return emptyPage(from, until);
   }
 
   /** Throws if the shard lags because it is missing, since waiting for it would not help. */

@@ -111,7 +111,7 @@ export function releaseChange(transaction: MetadataTransaction, stamp: number, c
     countRetainedBytes(transaction, change, () => dropVersion(transaction, change, stamp));
 }
 
-/** Returns the bytes of data and attributes that the old versions of one item add to the current. */
+/** Returns the bytes of data and attributes that the old versions of one item use on their own. */
 export function measureVersions(
   table: Table,
   current: StampedItem | undefined,

@@ -77,7 +77,7 @@ export class WriteFence {
     for (const address of this.#unsettledData.values()) await this.settle(address);
   }
 
-  /** A creation expects no counter. */
+  /** `counter` is undefined if the steps create the object. */
   async #send(
     address: ObjectAddress,
     counter: number | undefined,
