@@ -49,6 +49,7 @@ declare module "fastify" {
   }
 }
 
+export const DOWNLOAD_POLICY = "default-src 'none'; frame-ancestors 'none'; sandbox";
 const LOOPBACK_HOSTS = ["localhost", "127.0.0.1", "::1"];
 
 export class Access {

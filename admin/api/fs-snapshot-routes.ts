@@ -4,9 +4,9 @@ import { openJson, sealJson } from "../../gateway/http/dashboard-access.ts";
 import * as fs from "../operations/fs-snapshots.ts";
 import { runOperation } from "../operations/operation.ts";
 import { json, optionalText, type Shape, text } from "../view/json-schema.ts";
+import { DOWNLOAD_POLICY } from "./access.ts";
 import type { AdminContext } from "./context.ts";
 import { defineRoute, limitOperations, type RequestContext, serve, serveEmpty } from "./routing.ts";
-import { DOWNLOAD_POLICY } from "./s3-relay.ts";
 
 const IDLE_TIMEOUT_MS = 120_000;
 

@@ -11,12 +11,11 @@ import type { FastifyPluginAsync, FastifyRequest } from "fastify";
 import { OperationError, usageError } from "../../cluster/base/operation-error.ts";
 import { openJson } from "../../gateway/http/dashboard-access.ts";
 import { sendToGateway } from "../operations/buckets.ts";
-import { accessDenied } from "./access.ts";
+import { accessDenied, DOWNLOAD_POLICY } from "./access.ts";
 import { RELAY_PATH, type RelayTicket, selectS3Access } from "./bucket-routes.ts";
 import { abortOnClose, type RouteContext } from "./routing.ts";
 
 export const MAX_RELAYS_PER_USER = 64;
-export const DOWNLOAD_POLICY = "default-src 'none'; frame-ancestors 'none'; sandbox";
 const MAX_UPLOAD_MS = 6 * 3_600_000;
 const REQUEST_HEADERS =
   /^(?:content-(?:length|type)|if-(?:match|none-match|range)|range|user-agent)$/;

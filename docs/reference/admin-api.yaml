@@ -4,9 +4,9 @@ info:
   version: "1"
   description: Inspect and change the cluster, its users and its configuration. An
     operation whose x-audience is admin requires the API key of an admin. The
-    role read-only may use the GET operations, except for znodes and objects.
-    The role provisioner may use those of its own volumes and file systems, and
-    get the capacity.
+    role read-only may use the GET operations, except for znodes, objects and
+    files. The role provisioner may use those of its own volumes and file
+    systems, and get the capacity.
 components:
   securitySchemes:
     apiKey:
@@ -345,6 +345,12 @@ components:
         owner:
           type: string
           description: The user ID of its provisioner.
+        origin:
+          type: string
+          description: The NAME@SNAPSHOT of a clone's source.
+        isCloning:
+          type: boolean
+          description: Set until a clone has all its files.
         pool:
           type: string
           description: The name of the data pool, or its ID if it was deleted.
@@ -400,6 +406,7 @@ components:
             - starting
             - failed
             - offline
+            - cloning
             - removing
           description: A file system is offline while its group has no active server. It
             is failed after an error, until a server reopens it.
@@ -418,6 +425,9 @@ components:
               type: integer
               minimum: 0
               maximum: 9007199254740991
+            snapshotBytes:
+              type: integer
+              description: Data that only snapshots use, if any exist.
         mountAddress:
           type: string
           description: The host:port that follows a failover, if there is a floating
@@ -4993,7 +5003,7 @@ paths:
               schema:
                 $ref: "#/components/schemas/Failure"
     delete:
-      summary: Start removing a file system with all its files
+      summary: Start removing a file system with all its files and snapshots
       parameters:
         - schema:
             type: string
@@ -5150,6 +5160,387 @@ paths:
             application/json:
               schema:
                 $ref: "#/components/schemas/NfsClient"
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/file-systems/{name}/snapshots:
+    get:
+      summary: List a file system's snapshots, oldest first
+      parameters:
+        - schema:
+            type: string
+            minLength: 1
+            maxLength: 128
+          in: path
+          name: name
+          required: true
+      x-operation: fs.snapshot.list
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: array
+                items:
+                  type: object
+                  required:
+                    - name
+                    - createdMs
+                    - bytes
+                    - files
+                  properties:
+                    name:
+                      type: string
+                    createdMs:
+                      type: integer
+                      description: Milliseconds since 1970-01-01 UTC.
+                    bytes:
+                      type: integer
+                      minimum: 0
+                      maximum: 9007199254740991
+                    files:
+                      type: integer
+                      minimum: 0
+                      maximum: 9007199254740991
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+    post:
+      summary: Take a snapshot of a file system
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required:
+                - snapshot
+              additionalProperties: false
+              properties:
+                snapshot:
+                  type: string
+                  minLength: 1
+                  maxLength: 128
+      parameters:
+        - schema:
+            type: string
+            minLength: 1
+            maxLength: 128
+          in: path
+          name: name
+          required: true
+      x-operation: fs.snapshot.create
+      x-audience: admin
+      responses:
+        "201":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: object
+                required:
+                  - name
+                  - createdMs
+                  - bytes
+                  - files
+                properties:
+                  name:
+                    type: string
+                  createdMs:
+                    type: integer
+                    description: Milliseconds since 1970-01-01 UTC.
+                  bytes:
+                    type: integer
+                    minimum: 0
+                    maximum: 9007199254740991
+                  files:
+                    type: integer
+                    minimum: 0
+                    maximum: 9007199254740991
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/file-systems/{name}/snapshots/{snapshot}:
+    delete:
+      summary: Remove a snapshot of a file system
+      parameters:
+        - schema:
+            type: string
+            minLength: 1
+            maxLength: 128
+          in: path
+          name: name
+          required: true
+        - schema:
+            type: string
+            minLength: 1
+            maxLength: 128
+          in: path
+          name: snapshot
+          required: true
+      x-operation: fs.snapshot.remove
+      x-audience: admin
+      responses:
+        "204":
+          description: Done.
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/file-systems/{name}/snapshots/{snapshot}/clones:
+    post:
+      summary: Start copying a snapshot to a new file system, by default with the
+        source's settings
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required:
+                - clone
+              additionalProperties: false
+              properties:
+                clone:
+                  type: string
+                  minLength: 1
+                  maxLength: 128
+                pool:
+                  type: string
+                group:
+                  type: string
+                  description: The group of NFS servers that exports the file system.
+                clients:
+                  type: array
+                  items:
+                    type: string
+                  description: The IP addresses and CIDR ranges that have access.
+                isReadOnly:
+                  type: boolean
+                squashesRoot:
+                  type: boolean
+                  description: Whether user and group 0 are treated as 65534.
+                requiresPrivilegedPort:
+                  type: boolean
+                  description: Whether source ports must be below 1024.
+                trustsLoopback:
+                  type: boolean
+                  description: Exempts connections over loopback from root squashing and the port
+                    check.
+                maxBytes:
+                  type: integer
+                  minimum: 0
+                  description: 0 means no limit.
+                maxFiles:
+                  type: integer
+                  minimum: 0
+                  description: 0 means no limit.
+      parameters:
+        - schema:
+            type: string
+            minLength: 1
+            maxLength: 128
+          in: path
+          name: name
+          required: true
+        - schema:
+            type: string
+            minLength: 1
+            maxLength: 128
+          in: path
+          name: snapshot
+          required: true
+      x-operation: fs.snapshot.clone
+      x-audience: admin
+      responses:
+        "201":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/FileSystem"
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/file-systems/{name}/snapshots/{snapshot}/files:
+    get:
+      summary: List a directory of a snapshot, in no particular order
+      parameters:
+        - schema:
+            type: string
+            maxLength: 16384
+          in: query
+          name: path
+          required: true
+          description: Write any byte as `\xNN`.
+        - schema:
+            type: string
+            pattern: ^[0-9]{1,16}$
+          in: query
+          name: after
+          required: false
+        - schema:
+            type: string
+            minLength: 1
+            maxLength: 128
+          in: path
+          name: name
+          required: true
+        - schema:
+            type: string
+            minLength: 1
+            maxLength: 128
+          in: path
+          name: snapshot
+          required: true
+      x-operation: fs.file.browse
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: object
+                required:
+                  - files
+                properties:
+                  files:
+                    type: array
+                    items:
+                      type: object
+                      required:
+                        - name
+                        - type
+                      properties:
+                        name:
+                          type: string
+                          description: Backslashes and unprintable bytes are written as `\xNN`.
+                        type:
+                          type: string
+                          description: file, directory, symlink, a special type, or damaged.
+                        bytes:
+                          type: integer
+                          minimum: 0
+                          maximum: 9007199254740991
+                        modifiedMs:
+                          type: integer
+                  next:
+                    type: string
+                    description: Pass as `after` to get the next page.
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/file-systems/{name}/snapshots/{snapshot}/tickets:
+    post:
+      summary: Get the ticket with which this session's browser can download a file
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required:
+                - path
+              additionalProperties: false
+              properties:
+                path:
+                  type: string
+                  maxLength: 16384
+                  description: Write any byte as `\xNN`.
+      parameters:
+        - schema:
+            type: string
+            minLength: 1
+            maxLength: 128
+          in: path
+          name: name
+          required: true
+        - schema:
+            type: string
+            minLength: 1
+            maxLength: 128
+          in: path
+          name: snapshot
+          required: true
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: object
+                required:
+                  - ticket
+                properties:
+                  ticket:
+                    type: string
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/file-systems/{name}/snapshots/{snapshot}/content:
+    get:
+      summary: Download a file from a snapshot
+      parameters:
+        - schema:
+            type: string
+            maxLength: 16384
+          in: query
+          name: path
+          required: true
+          description: Write any byte as `\xNN`.
+        - schema:
+            type: string
+          in: query
+          name: ticket
+          required: false
+        - schema:
+            type: string
+            minLength: 1
+            maxLength: 128
+          in: path
+          name: name
+          required: true
+        - schema:
+            type: string
+            minLength: 1
+            maxLength: 128
+          in: path
+          name: snapshot
+          required: true
+      x-operation: fs.file.read
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: string
+                contentMediaType: application/octet-stream
         default:
           description: Default Response
           content:
