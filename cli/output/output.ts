@@ -49,7 +49,9 @@ export async function pageOut(
 
 /** Returns undefined if the pager cannot be started. $PAGER is run as a shell command. */
 async function startPager(env: PagerOptions["env"]): Promise<Pager | undefined> {
-  const { PAGER: pagerCommand } = env;
+  const { PAGER: pagerCommand, TERM: terminal } = env;
+  // On such a terminal, less waits for a key before it prints anything.
+  if (pagerCommand === undefined && (!terminal || terminal === "dumb")) return undefined;
   const child = spawn(pagerCommand ?? DEFAULT_PAGER, {
     shell: pagerCommand !== undefined,
     stdio: ["pipe", "inherit", "inherit"],

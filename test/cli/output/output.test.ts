@@ -1,4 +1,4 @@
-import { readFileSync } from "node:fs";
+import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { PassThrough, Writable } from "node:stream";
 import { buffer } from "node:stream/consumers";
@@ -105,8 +105,23 @@ describe("pageOut", () => {
 
   test("writes directly if no pager is installed", async () => {
     const output = new CapturingStream();
-    await pageOut(asyncLines(1), { isTerminal: true, env: { PATH: folder }, output });
+    await pageOut(asyncLines(1), {
+      isTerminal: true,
+      env: { PATH: folder, TERM: "xterm" },
+      output,
+    });
     expect(output.text).toBe("line 0\n");
+  });
+
+  test.each([
+    ["xterm", ""],
+    ["dumb", "line 0\n"],
+    [undefined, "line 0\n"],
+  ])("runs less only on a capable terminal: TERM=%s", async (TERM, unpaged) => {
+    writeFileSync(join(folder, "less"), "#!/bin/sh\nread line\n", { mode: 0o755 });
+    const output = new CapturingStream();
+    await pageOut(asyncLines(1), { isTerminal: true, env: { PATH: folder, TERM }, output });
+    expect(output.text).toBe(unpaged);
   });
 
   test("stops when the user quits the pager", async () => {
