@@ -155,5 +155,5 @@ function describeRule({ bucket }: S3Url, rule: LifecycleRule): string {
     rule.retainedVersions && `keep the newest ${rule.retainedVersions}`,
     rule.removesDeleteMarkers && "remove expired delete markers",
   ];
-  return `${formatS3Url({ bucket, key: `${rule.filter.prefix ?? ""}*` })}: ${effects.filter(Boolean).join(", ")}`;
+  return `${formatS3Url({ bucket, key: `${rule.filter.prefix ?? ""}*` })}: ${effects.filter(Boolean).join(", ") || "no action"}`;
 }

@@ -55,6 +55,8 @@ export function encodeLifecycle(
   minimumSize: LifecycleRule["minimumSize"],
 ): Uint8Array {
   if (minimumSize && !buckets.hasS3Additions) throw additionsDisabled("A minimum object size");
+  if (rules.some((rule) => rule.hasEmptyExpiration) && !buckets.hasS3Additions)
+    throw additionsDisabled("An Expiration with only ExpiredObjectDeleteMarker=false");
   for (const { storageClass } of rules.flatMap(({ transitions = [] }) => transitions))
     objects.resolveStorageClass(storageClass);
   const stored = rules.map((rule) => ({ ...rule, minimumSize }));

@@ -119,13 +119,14 @@ function longestPrefix(prefixes: readonly string[]): string | undefined {
   throw invalid("The filter has conflicting prefixes.");
 }
 
-type Expiration = Pick<LifecycleRule, "expirationDays" | "expiresAtMs" | "removesDeleteMarkers">;
-
-function readExpiration(element: XmlElement | undefined): Expiration {
+function readExpiration(element: XmlElement | undefined) {
   if (element === undefined) return { removesDeleteMarkers: false };
   checkChildren(element, "Days", "Date", "ExpiredObjectDeleteMarker");
   const [days, date] = [optionalText(element, "Days"), optionalText(element, "Date")];
-  const removesDeleteMarkers = optionalText(element, "ExpiredObjectDeleteMarker") === "true";
+  const marker = optionalText(element, "ExpiredObjectDeleteMarker");
+  const removesDeleteMarkers = marker === "true";
+  if (marker === "false" && days === undefined && date === undefined)
+    return { removesDeleteMarkers, hasEmptyExpiration: true };
   if ([days !== undefined, date !== undefined, removesDeleteMarkers].filter(Boolean).length !== 1) {
     throw malformedXml(
       "Expiration must have exactly one of Days, Date and ExpiredObjectDeleteMarker.",
@@ -244,6 +245,7 @@ function ruleXml(rule: LifecycleRule): XmlNode {
     ...optionalNode("Days", expirationDays),
     ...optionalNode("Date", expiresAtMs === undefined ? undefined : formatIsoTime(expiresAtMs)),
     ...optionalNode("ExpiredObjectDeleteMarker", removesDeleteMarkers ? "true" : undefined),
+    ...optionalNode("ExpiredObjectDeleteMarker", rule.hasEmptyExpiration ? "false" : undefined),
   ];
   const noncurrent = [
     ...optionalNode("NoncurrentDays", noncurrentDays),

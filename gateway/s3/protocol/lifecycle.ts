@@ -64,8 +64,13 @@ const ruleFieldsV2 = {
   ...ruleFields,
   transitions: optional(list(transition, { max: MAX_RULE_TRANSITIONS })),
 } as const;
-/** All rules of a bucket have the same `minimumSize`. Without one, objects of any size move. */
-const lifecycleRule = record({ ...ruleFieldsV2, minimumSize: optional(oneOf(...MINIMUM_SIZES)) });
+const lifecycleRule = record({
+  ...ruleFieldsV2,
+  /** All rules of a bucket have the same `minimumSize`. Without one, objects of any size move. */
+  minimumSize: optional(oneOf(...MINIMUM_SIZES)),
+  /** Expiration has only ExpiredObjectDeleteMarker=false, which Terraform must read back. */
+  hasEmptyExpiration: optional(bool),
+});
 export type LifecycleRule = TypeOf<typeof lifecycleRule>;
 export const lifecycleRules = list(record(ruleFieldsV2), { max: MAX_LIFECYCLE_RULES });
 export const storedLifecycle = extended(
@@ -75,7 +80,7 @@ export const storedLifecycle = extended(
     (rules) => rules.some(({ transitions }) => transitions !== undefined),
   ),
   list(lifecycleRule, { max: MAX_LIFECYCLE_RULES }),
-  (rules) => rules.some(({ minimumSize }) => minimumSize !== undefined),
+  (rules) => rules.some((rule) => (rule.minimumSize ?? rule.hasEmptyExpiration) !== undefined),
 );
 
 export function parseMinimumSize(text: string | undefined): LifecycleRule["minimumSize"] {

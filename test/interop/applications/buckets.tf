@@ -167,6 +167,12 @@ resource "aws_s3_bucket_lifecycle_configuration" "records" {
     }
   }
   rule {
+    id     = "empty expiration"
+    status = "Enabled"
+    filter {}
+    expiration { expired_object_delete_marker = false }
+  }
+  rule {
     id     = "no filter"
     status = "Disabled"
     expiration { date = "2100-01-01T00:00:00Z" }
