@@ -42,6 +42,12 @@ const REPLICATE_ACTIONS: readonly S3Action[] = [
   "s3:ListMultipartUploadParts",
 ];
 const OBJECT_ACTIONS = { read: READ_ACTIONS, write: WRITE_ACTIONS, replicate: REPLICATE_ACTIONS };
+/** Only uploads and copies have this condition key, and they also need s3:PutObject. */
+const UPLOAD_TAGGING = {
+  Effect: "Allow",
+  Action: "s3:PutObjectTagging",
+  Condition: { Null: { "s3:ObjectCreationOperation": "false" } },
+};
 
 /** Returns the text of an identity policy. */
 export function formatAccessPolicy(
@@ -61,6 +67,7 @@ export function formatAccessPolicy(
       { Effect: "Allow", Action: [...BUCKET_ACTIONS, ...extra], Resource: arn },
       { Effect: "Allow", Action: LIST_ACTIONS, Resource: arn, Condition: inPrefix },
       { Effect: "Allow", Action: OBJECT_ACTIONS[access], Resource: `${arn}/${keys}` },
+      ...(access === "write" ? [{ ...UPLOAD_TAGGING, Resource: `${arn}/*` }] : []),
     ],
   });
 }

@@ -117,6 +117,14 @@ export const SHARING_MUTANTS: readonly Mutant[] = [
     killedBy: { test: "test/gateway/s3/handlers/checksums.slow.test.ts", title: "cluster feature" },
   },
   {
+    name: "sharing/writer-changes-tags",
+    invariant: "G22: write access does not allow changing the tags of an existing version.",
+    file: "gateway/s3/access/grants.ts",
+    find: 'Condition: { Null: { "s3:ObjectCreationOperation": "false" } },',
+    replace: "",
+    killedBy: { test: "test/gateway/s3/access/grants.test.ts", title: "existing tags" },
+  },
+  {
     name: "sharing/bucket-key-of-other-rights",
     invariant: "G16: a request for a bucket key never returns a key with other rights.",
     file: "admin/operations/bucket-key.ts",

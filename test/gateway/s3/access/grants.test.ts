@@ -2,6 +2,7 @@
 import { describe, expect, test, vi } from "vitest";
 import { Secret } from "../../../../cluster/config/config-value.ts";
 import { encode } from "../../../../cluster/wire/codec.ts";
+import { formatAccessPolicy } from "../../../../gateway/s3/access/grants.ts";
 import {
   type BucketGrant,
   type GrantRecipient,
@@ -151,6 +152,21 @@ test("a write grant changes no ACL, setting, lock or old version", async () => {
     ]),
   ]);
   expect(responses.map(({ outcome }) => outcome)).toEqual(responses.map(() => "403 AccessDenied"));
+});
+
+test("a key with write access can tag its uploads, but cannot change existing tags", async () => {
+  const { fixture, bob } = await share({});
+  const scope = { access: "write", prefix: "bob/" } as const;
+  const keyPolicy = formatAccessPolicy({ tenant: "", name: "bucket" }, scope);
+  fixture.changeUser("bob", { keys: [{ ...BOBS_KEY, policy: keyPolicy }] });
+  const tagged = { "x-amz-tagging": "a=b" };
+  await bob.put("/bucket/bob/new", "data", tagged);
+  await bob.put("/bucket/bob/copy", "", { "x-amz-copy-source": "bucket/bob/new" });
+  expect(await statusOf(bob.post("/bucket/bob/new?uploads", "", tagged))).toBe(200);
+  expect(await statusOf(bob.put("/bucket/outside", "data", tagged))).toBe(403);
+  const noTags = "<Tagging><TagSet/></Tagging>";
+  expect(await statusOf(bob.put("/bucket/bob/copy?tagging", noTags))).toBe(403);
+  expect((await bob.get("/bucket/bob/copy?tagging")).all("Value")).toEqual(["b"]);
 });
 
 test("a Deny, a user policy and a key policy each override a grant", async () => {
