@@ -3,6 +3,7 @@ import { DamageError } from "../store/errors.ts";
 import {
   CHANGED_SHARD_TABLE,
   changeTable,
+  type Inode,
   inoOf,
   type Snapshot,
   type StampedItem,
@@ -45,7 +46,11 @@ export async function* listChangedItems(
         tables.transact((transaction) => transaction.get<StampedItem>(table, key));
       const after = await readFrom(newer);
       const isFinal = endedStamp === undefined ? after?.stamp === stamp : after === undefined;
-      if (isFinal) yield { table, key, before: await readFrom(older), after };
+      if (!isFinal) continue;
+      const before = await readFrom(older);
+      if ([before, after].some((item) => (item as Partial<Inode> | undefined)?.hasLostEntries))
+        throw new DamageError(`directory ${key} has lost entries`);
+      yield { table, key, before, after };
     }
   }
   await Promise.all([older.confirm(), newer.confirm()]);

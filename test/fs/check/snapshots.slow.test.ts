@@ -1,4 +1,5 @@
 /** Checks and repairs file systems that have snapshots (invariant F21). */
+import { Readable } from "node:stream";
 import { expect, test } from "vitest";
 import type { ObjectAddress } from "../../../client/cluster-client.ts";
 import { createCatalog } from "../../../client/record-catalog.ts";
@@ -10,6 +11,7 @@ import { repairFileSystem } from "../../../fs/check/repair.ts";
 import { hashName } from "../../../fs/core/directories.ts";
 import type { FileReader } from "../../../fs/core/file-reader.ts";
 import type { FileSystem } from "../../../fs/core/file-system.ts";
+import { listChangedItems } from "../../../fs/core/snapshot-changes.ts";
 import { FileError } from "../../../fs/store/errors.ts";
 import { commitRepair, readHead } from "../../../fs/store/journal.ts";
 import { readRange } from "../../../fs/store/objects.ts";
@@ -362,4 +364,17 @@ test("accepts a snapshot of unfinished truncations and removals", async () => {
   await fs.close();
   await f.serve(async () => {});
   expect(await findDamage(f.client)).toEqual([]);
+});
+
+test("a comparison fails if it may lack a removal from a repaired directory", async () => {
+  const f = await Fixture.create();
+  await f.change((fs) => fs.snapshots.create("s3"));
+  for (const item of await f.listItems())
+    if (tableOf(item) === versionTable(entryTable(D))) await f.store(item.key);
+  await f.repair();
+  await f.serve(async ({ snapshots }) => {
+    const [, older = 0, newer = 0] = (await snapshots.list()).map(({ id }) => id);
+    const changes = listChangedItems(await snapshots.open(older), await snapshots.open(newer));
+    await expect(Readable.from(changes).toArray()).rejects.toMatchObject({ code: "IO" });
+  });
 });

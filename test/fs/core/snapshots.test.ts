@@ -141,6 +141,19 @@ describe("a read is exact or fails (invariant F19)", () => {
     expect([await reading, storage.damage]).toEqual(["1aaa", []]);
   });
 
+  test("when a file is removed between the reads of its items and of their versions", async () => {
+    const snapshot = await fs.snapshots.create("s");
+    await reopen();
+    const view = await openDirectly(storage, snapshot, { operate });
+    intercepts.set(SHARD, async (send) => {
+      const result = await send();
+      await fs.remove(ROOT, at("a"));
+      await fs.close();
+      return result;
+    });
+    expect(String(await readFile(view, A))).toBe("aaaa");
+  });
+
   test("when a checkpoint has written only a part of a shard", async () => {
     const names = Array.from({ length: 12 }, (_, index) => `f${index}`);
     const snapshot = await fs.snapshots.create("s");
