@@ -108,6 +108,7 @@ export async function mergeRecord(catalog: Catalog, record: FileSystemRecord): P
         ...current,
         revision,
         settings,
+        isCloning: record.isCloning,
         grants: record.grants,
         provisioner: record.provisioner,
         generation,

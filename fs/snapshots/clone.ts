@@ -17,7 +17,7 @@ import * as schema from "../store/schema.ts";
 
 const MAX_CONCURRENT_ITEMS = 16;
 
-interface Copy {
+interface Copy extends Pick<FileSystemOptions, "isFull"> {
   readonly view: SnapshotView;
   readonly store: MetadataStore;
   readonly from: schema.Layout;
@@ -43,7 +43,10 @@ export async function copySnapshot(
     await commitCounters(store, {});
     await onStart();
     for (const shard of await source.listShards())
-      await copyShard({ view, store, from, to: options.layout, slots }, shard);
+      await copyShard(
+        { view, store, from, to: options.layout, slots, isFull: options.isFull },
+        shard,
+      );
     await view.confirm();
     if (store.counters.inodeCount < snapshot.inodeCount)
       throw new DamageError(`inodes of snapshot ${name} are missing`);
@@ -86,6 +89,7 @@ async function copyInode(copy: Copy, inode: schema.Inode): Promise<void> {
   if (type === "directory") await copyTable(copy, schema.entryTable(ino), size, () => 1);
   await copyTable(copy, schema.xattrTable(ino), xattrBytes, schema.measureXattr);
   await copyTable(copy, schema.extentTable(ino), usedBytes, ({ length }) => length);
+  checkSpace(copy);
   await copy.store.transact((transaction) => {
     transaction.put(schema.inodeTable(ino), ino, { ...inode, stamp: undefined });
     if (inode.nlink === 0) transaction.put(schema.ORPHAN_TABLE, ino, schema.MARKER);
@@ -105,6 +109,7 @@ async function copyTable<Item extends object>(
   const kind = schema.kindOf(table);
   let missing = total;
   await forEachConcurrently(scanTable(view.tables, table), slots, async ([key, item]) => {
+    checkSpace(copy);
     missing -= measure(item);
     if (kind === "extents") {
       // An earlier attempt may have copied a part of a large file.
@@ -115,6 +120,11 @@ async function copyTable<Item extends object>(
     await store.transact((transaction) => transaction.put(table, key, unstamped));
   });
   if (missing > 0) throw new DamageError(`${kind} of inode ${schema.ownerOf(table)} are missing`);
+}
+
+/** OSDs accept metadata even when they are full, so the copy has to stop by itself. */
+function checkSpace({ isFull }: Copy): void {
+  if (isFull()) throw new FileError("NOSPC", "the metadata pool is full");
 }
 
 async function copyObject({ store, from, to }: Copy, { object, length }: schema.Extent) {

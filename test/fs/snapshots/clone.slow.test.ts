@@ -1,5 +1,6 @@
 /** The active server's copy of a snapshot to a new file system (invariant F22). */
 import { expect, onTestFinished, test, vi } from "vitest";
+import { mergeRecord } from "../../../fs/check/catalog.ts";
 import { checkFileSystem } from "../../../fs/check/check.ts";
 import { SharedListing } from "../../../fs/check/shared-listing.ts";
 import type { FileReader } from "../../../fs/core/file-reader.ts";
@@ -126,4 +127,30 @@ test("a copy fails if its snapshot is deleted meanwhile", async () => {
   const { home, snapshot, interrupt, expectFailure } = await start();
   await interrupt(70, () => home.snapshots.delete(snapshot.id));
   await expectFailure();
+});
+
+test("a copy without file data waits while the cluster is full", async () => {
+  const { fixture, fileSystems, cluster, first, record, ino } = await startServing();
+  const home = await fixture.open(first);
+  await fixture.until(home.setAttributes(ROOT, ino, { size: 0 }));
+  const snapshot = await fixture.until(home.snapshots.create("monday"));
+  const clone = await fileSystems.create("copy", { source: { record, snapshot } });
+  cluster.objects.isFull = true;
+  await fixture.untilTrue(() => first.member.exports?.listFailedIds().length === 1);
+  expect((await fileSystems.measure(clone)).inodeCount).toBe(0);
+  cluster.objects.isFull = false;
+  await fixture.untilTrue(() => first.member.exports?.list().length === 2);
+});
+
+test("the repair of a reverted catalog restores the end of a copy, so that checks cover it", async () => {
+  const { fileSystems, first, clone, readClone } = await start();
+  await readClone(first);
+  const { catalog } = fileSystems;
+  const reverted = await catalog.update(clone, (record) => ({ ...record, isCloning: true }));
+  await mergeRecord(catalog, {
+    ...reverted,
+    revision: reverted.revision + 1,
+    isCloning: undefined,
+  });
+  expect((await fileSystems.require("copy")).isCloning).toBeUndefined();
 });
