@@ -81,7 +81,7 @@ export async function listFiles(text: string, flags: MapFlags): Promise<void> {
     tabulate(rows, { paint }, [
       textColumn("TYPE", (row) => row.type),
       numberColumn("SIZE", ({ bytes }) => (bytes === undefined ? "" : formatBytes(bytes))),
-      textColumn("MODIFIED (UTC)", ({ modifiedMs }) => (modifiedMs ? formatTime(modifiedMs) : "")),
+      textColumn("MODIFIED (UTC)", ({ modifiedMs }) => formatTime(modifiedMs ?? Number.NaN)),
       textColumn("NAME", (row) => row.name),
     ]),
   );
