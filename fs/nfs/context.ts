@@ -56,7 +56,7 @@ export function createHandler<Args extends { readonly handle: Uint8Array }, Resu
       if (file === undefined) return { status: "BADHANDLE" };
       if (kind === "modify" && file.scope) return { status: "to" in args ? "XDEV" : "ROFS" };
       const files = await exported.fileSystem(kind);
-      const tree = await openTree(files, file);
+      const tree = await openTree(files, callerOf(call, exported.options), file);
       // During a takeover, the client may have given up and the options may have changed.
       call.peer.signal.throwIfAborted();
       const callId = kind === "modify" ? identifyCall(call) : undefined;

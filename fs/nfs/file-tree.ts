@@ -7,7 +7,7 @@
 import type { ByteRange } from "../../client/striping.ts";
 import { utf8 } from "../../cluster/base/bytes.ts";
 import { xxh64 } from "../../cluster/wire/checksum.ts";
-import { FIRST_COOKIE } from "../core/directories.ts";
+import { FIRST_COOKIE, parentOf } from "../core/directories.ts";
 import type { FileReader } from "../core/file-reader.ts";
 import { FileSystem } from "../core/file-system.ts";
 import { buildInode } from "../core/inodes.ts";
@@ -15,7 +15,7 @@ import { checkPermission, EXECUTE, permissionsOf, READ } from "../core/permissio
 import type { SnapshotView } from "../core/snapshot-view.ts";
 import type { Caller, ListedEntry, ListOptions, Location, SeekTarget } from "../core/types.ts";
 import { FileError, type FileErrorCode } from "../store/errors.ts";
-import type { Inode, Snapshot } from "../store/schema.ts";
+import { type Inode, ROOT_INO, type Snapshot } from "../store/schema.ts";
 import {
   type FileIdentity,
   fileidOf,
@@ -40,8 +40,8 @@ export interface FileTree
   lookup(caller: Caller, location: Location): Promise<LookupResult>;
 }
 
-/** Returns the tree that contains the file of a verified handle, or fails with STALE. */
-export async function openTree(files: FileSystem, file: FileIdentity): Promise<FileTree> {
+/** Returns the tree that contains the file of a verified handle, or fails with STALE or ACCES. */
+export async function openTree(files: FileSystem, caller: Caller, file: FileIdentity) {
   const { scope } = file;
   if (scope === undefined) {
     await files.checkGeneration(file);
@@ -49,8 +49,29 @@ export async function openTree(files: FileSystem, file: FileIdentity): Promise<F
   }
   const kind = scope.snapshot === NO_SNAPSHOT ? SnapshotIndex : SnapshotTree;
   const tree = await kind.open(files, scope);
-  if (tree.generation === file.generation) return tree;
-  throw new FileError("STALE", "the handle is from before a rollback");
+  if (tree.generation !== file.generation)
+    throw new FileError("STALE", "the handle is from before a rollback");
+  // Every call on the top directory is checked, because the users of a client share its lookups.
+  if (kind === SnapshotTree && file.ino === scope.top && caller.uid !== 0) {
+    const barrier = await findBarrier(tree, caller, scope.top);
+    // If the live directory is behind the same barrier, the caller uses a mount below it.
+    if (barrier !== undefined && barrier !== (await findBarrier(files, caller, scope.top)))
+      throw new FileError("ACCES");
+  }
+  return tree;
+}
+
+/** Returns the nearest ancestor that the caller cannot search, or the inode where the path breaks. */
+async function findBarrier(tree: FileTree, caller: Caller, start: number) {
+  const visited = new Set<number>();
+  for (let ino = start; ; ) {
+    const inode = await ignoring(["STALE"], tree.getAttributes(ino));
+    if (inode === undefined || visited.has(ino)) return ino;
+    if (ino !== start && !(permissionsOf(caller, inode) & EXECUTE)) return ino;
+    if (ino === ROOT_INO) return undefined;
+    visited.add(ino);
+    ino = parentOf(inode);
+  }
 }
 
 /** Like `tree.lookup`, but finds an index unless a stored entry has its name. */

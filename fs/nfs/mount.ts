@@ -54,7 +54,8 @@ async function mount(
   if (!allowsPeer(exported.options, call.peer)) return { status: "ACCES" };
   let directory: FileIdentity = { ino: ROOT_INO };
   for (const name of names) {
-    const tree = await openTree(await exported.fileSystem(), directory);
+    const files = await exported.fileSystem();
+    const tree = await openTree(files, callerOf(call, exported.options), directory);
     const location = { directory: directory.ino, name };
     const { inode } = await lookupName(tree, callerOf(call, exported.options), location);
     if (inode === undefined) return { status: "NOENT" };

@@ -19,6 +19,7 @@ import { signerOf } from "../nfs/handles.ts";
 import { COOKIE_VERIFIER, MAX_LISTING_SIZE, MAX_TRANSFER_SIZE } from "../nfs/procedures.ts";
 import { ACCESS, ALL_ACCESS, XATTR_ACCESS } from "../nfs/protocol.ts";
 import { paddingOf } from "../rpc/xdr.ts";
+import { FileError } from "../store/errors.ts";
 import { ROOT_INO } from "../store/schema.ts";
 import {
   type Attributes,
@@ -72,7 +73,13 @@ export const ATTRIBUTE_OPERATIONS = {
   },
 
   async getattr(context, { mask }) {
-    const inode = await context.readInode();
+    const inode = await context.readInode().catch((error: unknown) => {
+      // Linux sends GETATTR before CLOSE, and forgets the open if its snapshot has been deleted.
+      const next = context.args.operations[context.position + 1];
+      if (next?.type === "close" && error instanceof FileError && error.code === "STALE")
+        context.server.state.closeFile(context.client, context.fileId, next.args.stateid);
+      throw error;
+    });
     return { attributes: (await createEncoder(context, mask))(inode) };
   },
 

@@ -135,8 +135,7 @@ export class CompoundContext {
   }
 
   async query<T>(action: FileAction<T, FileTree>): Promise<T> {
-    const tree = await openTree(await this.authorize("read").fileSystem("read"), this.file);
-    return await action(tree, this.admit("read"), this.file.ino);
+    return await action(await this.#openTree(), this.admit("read"), this.file.ino);
   }
 
   /** Makes a change, which the expiry of the client waits for. */
@@ -147,8 +146,7 @@ export class CompoundContext {
 
   /** Reads the data of the current file under a stateid. */
   async readData<T>(stateid: Stateid, action: FileAction<T, FileTree>): Promise<T> {
-    const tree = await openTree(await this.authorize("read").fileSystem("read"), this.file);
-    return await this.#runIo("read", stateid, tree, action);
+    return await this.#runIo("read", stateid, await this.#openTree(), action);
   }
 
   /** Changes the data of the current file under a stateid. */
@@ -178,6 +176,11 @@ export class CompoundContext {
     return this.server.state.runIo(this.client, this.fileId, resolved, access, (hasOpenAccess) =>
       action(files, { hasOpenAccess, ...this.admit(name) }, this.file.ino),
     );
+  }
+
+  async #openTree(): Promise<FileTree> {
+    const files = await this.authorize("read").fileSystem("read");
+    return await openTree(files, this.admit("read"), this.file);
   }
 
   async #openForChange(): Promise<FileSystem> {

@@ -1,5 +1,5 @@
 /** Snapshots over both versions of NFS (invariant F20). */
-import { describe, expect, test, vi } from "vitest";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { decodeUtf8, toHex, utf8 } from "../../../cluster/base/bytes.ts";
 import { encode } from "../../../cluster/wire/codec.ts";
 import { INDEX_NAMES } from "../../../fs/nfs/file-identity.ts";
@@ -180,6 +180,31 @@ describe("a file in a snapshot", () => {
     expect(await codeOf(client.getAttributes(handle))).toBe("ACCESS");
   });
 
+  test.each(["chmod", "move"])("stays protected by its old ancestors after a %s", async (how) => {
+    const { version3, files, root, resolve, mount, address } = await setUp();
+    const home = await version3.mkdir(root, "home");
+    const chmod = (mode: number) => version3.call("setattr", { handle: home, changes: { mode } });
+    const parent = await version3.mkdir(home, "parent");
+    await version3.rename(root, "a", parent, "a");
+    await chmod(0o700);
+    await files.snapshots.create("private");
+    const user3 = await NfsClient.mount(address, "/home", USER);
+    onTestFinished(() => user3.close());
+    const users = [await mount(USER), user3];
+    const index = await resolve("a/.snapshot", parent);
+    const enter = async (snapshot: string) => {
+      const top = await resolve(snapshot, index);
+      const calls = users.flatMap((user) => [user.lookup(top, "file"), user.list(top)]);
+      return (await Promise.all(calls.map(codeOf))).join(" ");
+    };
+    // The users have these handles if their hosts mount a directory below the private one.
+    expect(await enter("private")).toBe("OK OK OK OK");
+    await (how === "chmod" ? chmod(0o755) : version3.rename(parent, "a", root, "a"));
+    expect(await enter("private")).toBe("ACCESS ACCESS ACCES ACCES");
+    expect(await enter("first")).toBe("OK OK OK OK");
+    await resolve("private/file", index);
+  });
+
   test("is opened, locked and reclaimed apart from the live file", async () => {
     const { client, table, directory, file, old } = await setUp();
     const exclusive = { owner: "writer", deny: SHARE.both };
@@ -205,6 +230,14 @@ describe("a file in a snapshot", () => {
     const calls = [version3.read(old, 0, 1), version3.list(top), client.read(opened, 0, 1)];
     expect(await Promise.all(calls.map(codeOf))).toEqual(calls.map(() => "STALE"));
     await client.closeFile(opened);
+  });
+
+  test("is closed after a deletion, although the GETATTR before the CLOSE fails", async () => {
+    const { client, files, first, old, statusOf } = await setUp();
+    const close = op.close({ stateid: (await client.open(old, undefined, READ_ONLY)).stateid });
+    await files.snapshots.delete(first.id);
+    expect(await statusOf(old, op.getattr({ mask: maskOf("size") }), close)).toBe("STALE");
+    expect(await statusOf(old, close)).toBe("BAD_STATEID");
   });
 
   test("is stale if another snapshot gets its ID after a rollback", async () => {

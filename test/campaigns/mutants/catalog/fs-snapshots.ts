@@ -23,6 +23,14 @@ export const FS_SNAPSHOT_MUTANTS: readonly Mutant[] = [
     killedBy: { test: "test/fs/snapshots/clone.slow.test.ts", title: "deleted meanwhile" },
   },
   {
+    name: "fs-snapshots/clones-when-full",
+    invariant: "A clone adds no metadata to a full pool.",
+    file: "fs/snapshots/clone.ts",
+    find: "if (isFull())",
+    replace: "if (!isFull)",
+    killedBy: { test: "test/fs/snapshots/clone.slow.test.ts", title: "cluster is full" },
+  },
+  {
     name: "fs-snapshots/clones-twice",
     invariant: "F22: a reverted record does not restart a finished copy.",
     file: "fs/snapshots/clone.ts",
@@ -181,6 +189,14 @@ export const FS_SNAPSHOT_MUTANTS: readonly Mutant[] = [
     find: "directory === this.#scope.top",
     replace: "directory === 0",
     killedBy: nfs("former parent"),
+  },
+  {
+    name: "fs-snapshots/skips-private-ancestors",
+    invariant: "F20: the ancestors in a snapshot protect its top directory.",
+    file: "fs/nfs/file-tree.ts",
+    find: "caller.uid !== 0",
+    replace: "caller.uid === 0",
+    killedBy: nfs("old ancestors"),
   },
   {
     name: "fs-snapshots/keeps-setuid",
