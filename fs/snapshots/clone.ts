@@ -17,11 +17,11 @@ import * as schema from "../store/schema.ts";
 
 const MAX_CONCURRENT_ITEMS = 16;
 
-interface Copy extends Pick<FileSystemOptions, "isFull"> {
+interface Copy {
   readonly view: SnapshotView;
   readonly store: MetadataStore;
   readonly from: schema.Layout;
-  readonly to: schema.Layout;
+  readonly to: Pick<FileSystemOptions, "layout" | "isFull">;
   readonly slots: Semaphore;
 }
 
@@ -43,10 +43,7 @@ export async function copySnapshot(
     await commitCounters(store, {});
     await onStart();
     for (const shard of await source.listShards())
-      await copyShard(
-        { view, store, from, to: options.layout, slots, isFull: options.isFull },
-        shard,
-      );
+      await copyShard({ view, store, from, to: options, slots }, shard);
     await view.confirm();
     if (store.counters.inodeCount < snapshot.inodeCount)
       throw new DamageError(`inodes of snapshot ${name} are missing`);
@@ -116,19 +113,19 @@ async function copyTable<Item extends object>(
       if (key > 0 && (await store.transact((transaction) => transaction.get(table, key)))) return;
       await copyObject(copy, item as schema.Extent);
     }
-    const unstamped = { ...item, stamp: undefined };
-    await store.transact((transaction) => transaction.put(table, key, unstamped));
+    await store.transact((each) => each.put(table, key, { ...item, stamp: undefined }));
   });
   if (missing > 0) throw new DamageError(`${kind} of inode ${schema.ownerOf(table)} are missing`);
 }
 
 /** OSDs accept metadata even when they are full, so the copy has to stop by itself. */
-function checkSpace({ isFull }: Copy): void {
-  if (isFull()) throw new FileError("NOSPC", "the metadata pool is full");
+function checkSpace({ to }: Copy): void {
+  if (to.isFull()) throw new FileError("NOSPC", "the metadata pool is full");
 }
 
 async function copyObject({ store, from, to }: Copy, { object, length }: schema.Extent) {
-  const [source, target] = [schema.dataAddress(from, object), schema.dataAddress(to, object)];
+  const source = schema.dataAddress(from, object);
+  const target = schema.dataAddress(to.layout, object);
   const result = await store.client.operate(source, [{ type: "read", offset: 0, length }]);
   const data = checkResult(result, "NOT_FOUND")?.data;
   if (data?.byteLength !== length)

@@ -26,8 +26,8 @@ export const FS_SNAPSHOT_MUTANTS: readonly Mutant[] = [
     name: "fs-snapshots/clones-when-full",
     invariant: "A clone adds no metadata to a full pool.",
     file: "fs/snapshots/clone.ts",
-    find: "if (isFull())",
-    replace: "if (!isFull)",
+    find: "if (to.isFull())",
+    replace: "if (!to)",
     killedBy: { test: "test/fs/snapshots/clone.slow.test.ts", title: "cluster is full" },
   },
   {
