@@ -21,7 +21,7 @@ interface Copy {
   readonly view: SnapshotView;
   readonly store: MetadataStore;
   readonly from: schema.Layout;
-  readonly to: schema.Layout;
+  readonly to: Pick<FileSystemOptions, "layout" | "isFull">;
   readonly slots: Semaphore;
 }
 
@@ -43,7 +43,7 @@ export async function copySnapshot(
     await commitCounters(store, {});
     await onStart();
     for (const shard of await source.listShards())
-      await copyShard({ view, store, from, to: options.layout, slots }, shard);
+      await copyShard({ view, store, from, to: options, slots }, shard);
     await view.confirm();
     if (store.counters.inodeCount < snapshot.inodeCount)
       throw new DamageError(`inodes of snapshot ${name} are missing`);
@@ -86,6 +86,7 @@ async function copyInode(copy: Copy, inode: schema.Inode): Promise<void> {
   if (type === "directory") await copyTable(copy, schema.entryTable(ino), size, () => 1);
   await copyTable(copy, schema.xattrTable(ino), xattrBytes, schema.measureXattr);
   await copyTable(copy, schema.extentTable(ino), usedBytes, ({ length }) => length);
+  checkSpace(copy);
   await copy.store.transact((transaction) => {
     transaction.put(schema.inodeTable(ino), ino, { ...inode, stamp: undefined });
     if (inode.nlink === 0) transaction.put(schema.ORPHAN_TABLE, ino, schema.MARKER);
@@ -105,20 +106,26 @@ async function copyTable<Item extends object>(
   const kind = schema.kindOf(table);
   let missing = total;
   await forEachConcurrently(scanTable(view.tables, table), slots, async ([key, item]) => {
+    checkSpace(copy);
     missing -= measure(item);
     if (kind === "extents") {
       // An earlier attempt may have copied a part of a large file.
       if (key > 0 && (await store.transact((transaction) => transaction.get(table, key)))) return;
       await copyObject(copy, item as schema.Extent);
     }
-    const unstamped = { ...item, stamp: undefined };
-    await store.transact((transaction) => transaction.put(table, key, unstamped));
+    await store.transact((each) => each.put(table, key, { ...item, stamp: undefined }));
   });
   if (missing > 0) throw new DamageError(`${kind} of inode ${schema.ownerOf(table)} are missing`);
 }
 
+/** OSDs accept metadata even when they are full, so the copy has to stop by itself. */
+function checkSpace({ to }: Copy): void {
+  if (to.isFull()) throw new FileError("NOSPC", "the metadata pool is full");
+}
+
 async function copyObject({ store, from, to }: Copy, { object, length }: schema.Extent) {
-  const [source, target] = [schema.dataAddress(from, object), schema.dataAddress(to, object)];
+  const source = schema.dataAddress(from, object);
+  const target = schema.dataAddress(to.layout, object);
   const result = await store.client.operate(source, [{ type: "read", offset: 0, length }]);
   const data = checkResult(result, "NOT_FOUND")?.data;
   if (data?.byteLength !== length)
