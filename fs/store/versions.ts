@@ -87,11 +87,11 @@ export function preserveVersions(transaction: MetadataTransaction): void {
     return;
   const snapshots = readSnapshots(transaction);
   const latest = snapshots.findLast(isLive);
-  const finalChanges = new Map(
-    changes.splice(0).map((change) => [`${change.table}.${change.key}`, change]),
-  );
-  for (const change of finalChanges.values()) {
+  const requested = changes.splice(0);
+  for (const change of requested) {
     const { table, key } = change;
+    if (requested.findLast((other) => other.table === table && other.key === key) !== change)
+      continue;
     if (isVersioned(table) && mayHaveVersions(snapshots, inoOf(table, key)))
       countRetainedBytes(transaction, change, () => replaceItem(transaction, change, latest));
     else changes.push(change);
@@ -160,11 +160,19 @@ function replaceItem(transaction: MetadataTransaction, change: ItemChange, lates
   }
   if (item !== undefined) {
     stamp ??= recordChange(transaction, latest, { table, key, endedStamp: undefined });
-    transaction.put(table, key, { ...item, stamp });
+    const isStamped = (item as StampedItem).stamp === stamp;
+    transaction.put(table, key, isStamped ? item : withStamp(item, stamp));
     return;
   }
   transaction.delete(table, key);
   if (stamp !== undefined) transaction.delete(changeTable(shardOf(table)), stamp);
+}
+
+/** Adding the field after the spread would create a hidden class for each item. */
+function withStamp(item: StampedItem, stamp: number): StampedItem {
+  const stamped = { stamp, ...item };
+  stamped.stamp = stamp;
+  return stamped;
 }
 
 /** Returns the stamp of the change. */
