@@ -10,6 +10,7 @@ import {
   findCertificateProblem,
   renewClusterCertificate,
 } from "../../cluster/coordination/endpoint-certificates.ts";
+import { createHistoryClockJob } from "../../cluster/coordination/history-clock.ts";
 import { readRotation } from "../../cluster/coordination/key-rotation.ts";
 import type { JobHealthCode } from "../../cluster/message/job-report.ts";
 import { clientRegistry } from "../../cluster/message/osd-op.ts";
@@ -35,6 +36,8 @@ export class LeaderJobs {
   constructor(context: LeaderJobContext) {
     this.#context = context;
     this.#backups = new BackupScheduler(context);
+    const hasHistory = () => context.map()?.features.has("history") ?? false;
+    context.jobs.start(createHistoryClockJob(context.client, hasHistory));
     this.#start().catch(context.fail);
   }
 

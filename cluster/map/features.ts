@@ -26,6 +26,7 @@ export const FEATURES = [
   "alerts",
   "s3-additions",
   "fs-snapshots",
+  "history",
 ] as const;
 export type Feature = (typeof FEATURES)[number];
 

@@ -33,6 +33,8 @@ export const MARKS = [
   "pending",
   // This bucket has a replication configuration.
   "replication",
+  // Changes in this shard, or a hold or the deleted bucket in this record, expire at this time.
+  "history",
 ] as const;
 export type Mark = (typeof MARKS)[number];
 

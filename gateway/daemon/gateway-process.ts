@@ -15,6 +15,7 @@ import { type PoolId, peerName } from "../../cluster/base/ids.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import { ControllerClient } from "../../cluster/coordination/controller-client.ts";
 import { FloatingIpWatch, openClientRecord } from "../../cluster/coordination/floating-address.ts";
+import { readHistoryClock } from "../../cluster/coordination/history-clock.ts";
 import { PATHS } from "../../cluster/coordination/paths.ts";
 import { httpUrlOf, RegistrationWatch } from "../../cluster/coordination/registration.ts";
 import {
@@ -33,6 +34,8 @@ import { counter, Metrics } from "../../cluster/runtime/metrics.ts";
 import { realClock } from "../../cluster/runtime/real-clock.ts";
 import type { Shutdown } from "../../cluster/runtime/shutdown.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
+import { expireHistory } from "../history/expiry.ts";
+import type { HistoryStore } from "../history/retention.ts";
 import { AccessLog } from "../http/access-log.ts";
 import { Admission } from "../http/admission.ts";
 import { unwrapRelayed } from "../http/dashboard-access.ts";
@@ -131,13 +134,13 @@ export async function runGateway(options: RunGatewayOptions): Promise<RunningGat
     marker: createRootMarker(zookeeper, pools.index),
     reportDamage: createDamageReporter({ client: zookeeper, role: "gateway", log }),
   };
-  const issuers = openIssuers(zookeeper, log);
-  const cluster = { client, controller, pools, roots };
-  const parts = { ...cluster, name, users, issuers, config, metrics, dashboard, newId };
+  const cluster = { client, controller, pools, roots, issuers: openIssuers(zookeeper, log) };
+  const parts = { ...cluster, name, users, config, metrics, dashboard, newId };
   const { gateway, stripes, readers, storage, sweepJob } = assembleGateway(options, parts, served);
   const index = { client, pool: pools.index, stripes, ...roots };
   const jobs = [
     ...createJobs({ gateway, storage, controller, config }, index),
+    createHistoryJob({ ...index, buckets: gateway.buckets }, zookeeper, config),
     sweepJob,
     createReplicationJob(gateway, parts),
     clockCheck(zookeeper, realClock, host),
@@ -268,8 +271,7 @@ export function createJobs(
     {
       name: "garbage collection",
       ...GC_JOB,
-      intervalMs: () =>
-        Math.min(config.values.gcGracePeriod / GC_RUNS_PER_GRACE_PERIOD, MAX_GC_INTERVAL_MS),
+      intervalMs: () => gcIntervalOf(config),
       runsOnEveryGateway: true,
       run(signal, alerts, share) {
         const gracePeriodMs = config.values.gcGracePeriod;
@@ -335,6 +337,28 @@ export function createJobs(
       run: (_, alerts) => continueAudit({ ...index, clock, newId, reporter, alerts }),
     },
   ];
+}
+
+function createHistoryJob(
+  store: HistoryStore,
+  zookeeper: ZooKeeperClient,
+  config: JobContext["config"],
+): GatewayJob {
+  return {
+    name: "history expiry",
+    ...GC_JOB,
+    intervalMs: () => gcIntervalOf(config),
+    runsOnEveryGateway: true,
+    async run(signal, alerts, share) {
+      if (!store.buckets.hasHistory) return;
+      const historyClock = await readHistoryClock(zookeeper);
+      await expireHistory({ ...store, clock: realClock, historyClock, alerts, share }, signal);
+    },
+  };
+}
+
+function gcIntervalOf({ values }: JobContext["config"]): number {
+  return Math.min(values.gcGracePeriod / GC_RUNS_PER_GRACE_PERIOD, MAX_GC_INTERVAL_MS);
 }
 
 async function hasClockSkew(controller: JobContext["controller"]): Promise<boolean> {

@@ -6,6 +6,7 @@
 import { SHARD_MARKS } from "../../client/class/bucket-index/index-class.ts";
 import { MAX_REPORTS } from "../../client/class/bucket-index/usage-ledger.ts";
 import { encode, type TypeOf, tryDecode } from "../../cluster/wire/codec.ts";
+import { parseDeletedObjectName } from "../store/bucket-history.ts";
 import type { CollectorOptions } from "../store/collector.ts";
 import { markStep, parseIndexObject, refreshMark } from "../store/marks.ts";
 import {
@@ -72,11 +73,12 @@ async function auditPage(options: AuditOptions, state: AuditState): Promise<Audi
 async function auditObject(options: AuditOptions, object: string): Promise<void> {
   const { client, pool } = options;
   const shard = parseIndexObject(object);
-  if (shard === undefined) return await adoptObject(options, object);
-  if (!shard.isShard) {
+  if (shard === undefined && !parseDeletedObjectName(object))
+    return await adoptObject(options, object);
+  if (!shard?.isShard) {
     await operateIfExists(client, { pool, object }, [
       { type: "assertExists" },
-      markStep("maintenance"),
+      markStep(shard ? "maintenance" : "history"),
     ]);
     return;
   }

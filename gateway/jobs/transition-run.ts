@@ -24,13 +24,13 @@ import {
 } from "../s3/protocol/lifecycle.ts";
 import { parseVersionId } from "../s3/protocol/names.ts";
 import { storedTags, type Tags } from "../s3/protocol/tagging.ts";
+import { WINDOW_BYTES } from "../service/segment-copier.ts";
 import { getClassSetting } from "../service/storage-classes.ts";
 import {
   ClassUnavailableError,
   poolOfClass,
   type TransitionOptions,
   transitionVersion,
-  WINDOW_BYTES,
 } from "../service/transition.ts";
 import {
   PROGRESS_XATTR,

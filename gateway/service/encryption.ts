@@ -12,7 +12,7 @@ import { createHash } from "node:crypto";
 import type { ObjectData } from "../../client/class/bucket-index/index-values.ts";
 import { TAG_SIZE } from "../../cluster/auth/gcm.ts";
 import { unwrapKey, wrapKey } from "../../cluster/auth/secrets.ts";
-import { equalBytes, toHex } from "../../cluster/base/bytes.ts";
+import { concatBytes, equalBytes, toHex } from "../../cluster/base/bytes.ts";
 import { bool, optional, record, str, type TypeOf } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
 import { ServiceError } from "../service-error.ts";
@@ -146,9 +146,30 @@ export function unsealData({ dataKey, envelope }: ObjectCipher, data: ObjectData
   return data;
 }
 
-/** Throws unless the envelope was created for this object. */
-export function checkBinding(envelope: Envelope, bucket: Bucket, key: string): void {
-  if (equalBytes(envelope.binding, bindingOf(bucket, key))) return;
+/**
+ * Makes an envelope valid under another name without opening it. The original binding still wraps the
+ * data key, and a tag after it authenticates the new name.
+ */
+export function rebind(
+  keys: KeyStore,
+  envelope: Envelope,
+  bucket: Pick<Bucket, "id">,
+  key: string,
+): Envelope {
+  const [original, name] = [envelope.binding.subarray(0, BINDING_SIZE), bindingOf(bucket, key)];
+  if (equalBytes(original, name)) return { ...envelope, binding: original };
+  const tag = keys.signBinding(concatBytes(original, name, envelope.wrappedKey));
+  return { ...envelope, binding: concatBytes(original, tag.subarray(0, BINDING_SIZE)) };
+}
+
+/** Throws unless the envelope was created or rebound for this object. */
+export function checkBinding(
+  keys: KeyStore,
+  envelope: Envelope,
+  bucket: Pick<Bucket, "id">,
+  key: string,
+): void {
+  if (equalBytes(envelope.binding, rebind(keys, envelope, bucket, key).binding)) return;
   throw decryptionFailed("The name of the object");
 }
 
@@ -161,13 +182,13 @@ export function checkSize(data: ObjectData, size: number): void {
   if (size !== dataSize) throw decryptionFailed("The size of the object");
 }
 
-function bindingOf({ id }: Bucket, key: string): Uint8Array {
+function bindingOf({ id }: Pick<Bucket, "id">, key: string): Uint8Array {
   const digest = createHash("sha256").update(JSON.stringify([id, key]));
   return digest.digest().subarray(0, BINDING_SIZE);
 }
 
 function wrappingKey(masterKey: Uint8Array, binding: Uint8Array): Uint8Array {
-  return deriveKey(masterKey, "data key", toHex(binding));
+  return deriveKey(masterKey, "data key", toHex(binding.subarray(0, BINDING_SIZE)));
 }
 
 export function storedUnencrypted(): ServiceError {

@@ -244,7 +244,7 @@ export class ObjectService {
         metadata: decode(objectMetadata, stored.details.metadata),
       };
       if (content?.metadata.envelope !== undefined) {
-        checkBinding(content.metadata.envelope, bucket, key);
+        checkBinding(this.#options.keys, content.metadata.envelope, bucket, key);
         checkSize(content.data, version.summary.size);
       }
       return { version, isCurrent, content };
@@ -550,7 +550,7 @@ export class ObjectService {
   #openUpload(bucket: Bucket, target: UploadTarget): Promise<DataKey | undefined> {
     const { key, envelope, customerKey } = target;
     checkUploadEncrypted(bucket, target);
-    if (envelope !== undefined) checkBinding(envelope, bucket, key);
+    if (envelope !== undefined) checkBinding(this.#options.keys, envelope, bucket, key);
     return openDataKey(this.#options.keys, envelope, customerKey);
   }
 

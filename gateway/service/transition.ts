@@ -13,43 +13,24 @@ import {
   MAX_MOVED_SEGMENTS,
   type VersionSelector,
 } from "../../client/class/bucket-index/index-class.ts";
-import {
-  type IndexedVersion,
-  originalStripesId,
-  type Segment,
-  STRIPE_BYTES,
-  type StoredDetails,
-  type Stripes,
-  stripeCount,
+import type {
+  IndexedVersion,
+  Segment,
+  StoredDetails,
 } from "../../client/class/bucket-index/index-values.ts";
-import { splitRange } from "../../client/striping.ts";
-import { waitForAll } from "../../cluster/base/concurrency.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
 import { decode } from "../../cluster/wire/codec.ts";
 import { retryOnConflict, ServiceError } from "../service-error.ts";
 import type { Bucket } from "../store/buckets.ts";
 import { isIndexError } from "../store/operation.ts";
-import {
-  poolOfStripes,
-  readSmallRange,
-  type StripeFormat,
-  stripesIdInPool,
-  writeStripe,
-} from "../store/stripes.ts";
-import { toEncryptedRange } from "./data-key.ts";
-import { INTENT_RENEW_MS } from "./object-data.ts";
+import { poolOfStripes, readSmallRange } from "../store/stripes.ts";
 import { hasMd5Form, objectMetadata } from "./object-metadata.ts";
 import type { ObjectServiceOptions } from "./object-service.ts";
+import { CIPHERTEXT, SegmentCopier } from "./segment-copier.ts";
 import { resolveStorageClass } from "./storage-classes.ts";
 
-/** The data that a transition holds in memory. */
-export const WINDOW_BYTES = 4 * STRIPE_BYTES;
 /** Each commit rewrites a manifest of up to 1 MiB, so small parts are committed together. */
 const BATCH_BYTES = 256 << 20;
-/** 48 bits tell the copies of one segment apart. 10,000 whole IDs would not fit in a manifest. */
-const COPY_TAG_LENGTH = 8;
-
-const CIPHERTEXT: StripeFormat = { toStoredRange: toEncryptedRange, decode: (_, stored) => stored };
 
 export interface TransitionOptions {
   readonly gateway: Pick<
@@ -123,15 +104,14 @@ class Transition {
   readonly #plan: TransitionPlan;
   readonly #pool: PoolId;
   readonly #isEncrypted: boolean;
-  readonly #intents: Stripes[] = [];
-  #renewedAtMs: number;
+  readonly #copier: SegmentCopier;
 
   constructor(options: TransitionOptions, plan: TransitionPlan) {
     this.#options = options;
     this.#plan = plan;
     this.#pool = poolOfClass(options, plan.storageClass);
     this.#isEncrypted = decode(objectMetadata, plan.stored.details.metadata).envelope !== undefined;
-    this.#renewedAtMs = options.gateway.clock.nowMs();
+    this.#copier = new SegmentCopier(options.gateway, plan.bucket, plan.key);
   }
 
   async run(): Promise<number | undefined> {
@@ -155,55 +135,30 @@ class Transition {
     return isLast ? undefined : misplacedBytes - movedBytes;
   }
 
-  /** Returns the ID of the copy, whose stripes have the full size whatever those of the source have. */
   async #copySegment(segment: Segment): Promise<string> {
-    const { stripes, newId } = this.#options.gateway;
+    const { gateway, pace, findPoolProblem } = this.#options;
     const { version, storageClass } = this.#plan;
-    const { size, part } = segment;
-    const tag = createHash("sha256").update(newId()).digest("base64url").slice(0, COPY_TAG_LENGTH);
-    const id = stripesIdInPool(`${originalStripesId(segment.stripes)}~${tag}`, this.#pool);
+    const { part } = segment;
     const format = this.#isEncrypted ? CIPHERTEXT : undefined;
     // The index has no digest of ciphertext or of a single part. The OSDs' checksums cover those.
     const hasDigest = !this.#isEncrypted && part === 0 && hasMd5Form(version.summary.etag);
     const md5 = hasDigest ? createHash("md5") : undefined;
-    for (let offset = 0; offset < size; offset += WINDOW_BYTES) {
-      await this.#options.pace();
-      const problem = this.#options.findPoolProblem(this.#pool);
-      if (problem !== undefined) throw new ClassUnavailableError(storageClass, problem);
-      const window = { offset, length: Math.min(WINDOW_BYTES, size - offset) };
-      const copies = await waitForAll(
-        Array.from(splitRange(window, STRIPE_BYTES), async ({ index, length }) => {
-          const range = { offset: index * STRIPE_BYTES, length };
-          return { index, data: await readSmallRange(stripes, [segment], range, format) };
-        }),
-      );
-      for (const { data } of copies) md5?.update(data);
-      await this.#renewIntents();
-      if (offset === 0) await this.#recordIntent({ id, count: stripeCount({ size }) });
-      await waitForAll(
-        copies.map(({ index, data }) => writeStripe(stripes, { id, index, offset: 0 }, [data])),
-      ).catch((cause: unknown) => {
+    const id = await this.#copier.copy(segment, {
+      pool: this.#pool,
+      read: (range) => readSmallRange(gateway.stripes, [segment], range, format),
+      beforeWindow: async () => {
+        await pace();
+        const problem = findPoolProblem(this.#pool);
+        if (problem !== undefined) throw new ClassUnavailableError(storageClass, problem);
+      },
+      onData: (data) => md5?.update(data),
+      onWriteError(cause) {
         throw new ClassUnavailableError(storageClass, cause);
-      });
-    }
+      },
+    });
     if (md5 !== undefined && md5.digest("hex") !== version.summary.etag)
       throw new ServiceError("DATA_DAMAGED", "The stored data does not match its ETag.");
     return id;
-  }
-
-  async #recordIntent(stripes: Stripes): Promise<void> {
-    const { bucket, key } = this.#plan;
-    await bucket.index.callByKey(indexClass.intend, key, { stripes, isRenewal: false });
-    this.#intents.push(stripes);
-  }
-
-  async #renewIntents(): Promise<void> {
-    const { bucket, key } = this.#plan;
-    const nowMs = this.#options.gateway.clock.nowMs();
-    if (nowMs - this.#renewedAtMs < INTENT_RENEW_MS) return;
-    for (const stripes of this.#intents)
-      await bucket.index.callByKey(indexClass.intend, key, { stripes, isRenewal: true });
-    this.#renewedAtMs = nowMs;
   }
 
   /** Returns false if the target has changed, or another gateway has moved a segment first. */

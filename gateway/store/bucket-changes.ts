@@ -2,6 +2,8 @@
 
 import { USER_AUTHOR_PREFIX } from "../../cluster/base/author.ts";
 import { EMPTY_BYTES, equalBytes } from "../../cluster/base/bytes.ts";
+import { formatDuration } from "../../cluster/base/format.ts";
+import { readHistory } from "./bucket-history.ts";
 import { BUCKET_SETTINGS, qualifiedName, type StoredBucket } from "./bucket-record.ts";
 import { readSite } from "./bucket-replication.ts";
 
@@ -14,6 +16,10 @@ export function describeChange(before: StoredBucket, after: StoredBucket): strin
   const changes = BUCKET_SETTINGS.flatMap((name) => {
     const [old, value] = [before.settings.get(name), after.settings.get(name)];
     if (equalBytes(old ?? EMPTY_BYTES, value ?? EMPTY_BYTES)) return [];
+    if (name === "history") {
+      const { periodMs } = readHistory(after);
+      return periodMs === readHistory(before).periodMs ? [] : `history ${formatDuration(periodMs)}`;
+    }
     const site = name === "site" && readSite(after);
     if (site) return `role ${site.role} in term ${site.term}`;
     return `${value === undefined ? "removed" : "set"} ${name}`;

@@ -16,16 +16,28 @@ import {
   positionOfKey,
   positionOfPrefix,
 } from "../../client/class/bucket-index/index-keys.ts";
-import type { ShardHeader, ShardSettings } from "../../client/class/bucket-index/index-values.ts";
+import {
+  NO_COUNTS,
+  type ShardHeader,
+  type ShardSettings,
+} from "../../client/class/bucket-index/index-values.ts";
 import { type ClassMethod, call } from "../../client/class/class-method.ts";
-import { compareBytes } from "../../cluster/base/bytes.ts";
+import { compareBytes, EMPTY_BYTES } from "../../cluster/base/bytes.ts";
 import { type Clock, sleep } from "../../cluster/base/clock.ts";
 import { Waiters } from "../../cluster/base/waiters.ts";
 import { ServiceError } from "../service-error.ts";
+import { historyPolicyOf } from "./bucket-history.ts";
 import type { StoredBucket } from "./bucket-record.ts";
 import { shardReplicationOf } from "./bucket-replication.ts";
 import { type BatcherOptions, CallBatcher } from "./call-batcher.ts";
-import { callIndex, decodeIndexResult, isIndexError } from "./operation.ts";
+import {
+  callIndex,
+  decodeIndexResult,
+  type IndexPool,
+  isIndexError,
+  operateOrThrow,
+} from "./operation.ts";
+import { firstShardName } from "./shard-directory.ts";
 import { fanOut } from "./shard-fan-out.ts";
 import {
   ignoreMissingShard,
@@ -60,6 +72,32 @@ type BucketSettings = Pick<StoredBucket, "generation" | "versioning" | "settings
 export function shardSettingsOf(bucket: BucketSettings): ShardSettings {
   const { generation, versioning } = bucket;
   return { generation, versioning, replication: shardReplicationOf(bucket) };
+}
+
+export const NEW_SHARD = {
+  generation: 0,
+  state: "open",
+  token: "",
+  from: EMPTY_BYTES,
+  sequence: 0,
+  counts: NO_COUNTS,
+} as const;
+
+export async function createFirstShard(
+  { client, pool }: IndexPool,
+  settings: BucketSettings & Pick<StoredBucket, "id">,
+): Promise<void> {
+  const { id: bucket, versioning } = settings;
+  const steps = [
+    call(indexClass.create, { header: { ...NEW_SHARD, bucket, versioning } }),
+    ...historySteps(bucket, settings),
+  ];
+  await operateOrThrow(client, { pool, object: firstShardName(bucket) }, steps);
+}
+
+function historySteps(bucket: string, settings: BucketSettings) {
+  const policy = historyPolicyOf(settings);
+  return policy === undefined ? [] : [call(indexClass.configureHistory, { bucket, ...policy })];
 }
 
 interface KeyInput {
@@ -224,16 +262,37 @@ export class BucketIndex {
     const { generation } = settings;
     const { client, pool, bucket } = this.#options;
     const { directory } = this.#locator;
-    const input = { bucket, ...shardSettingsOf(settings) };
+    const steps = [
+      call(indexClass.configure, { bucket, ...shardSettingsOf(settings) }),
+      ...historySteps(bucket, settings),
+    ];
     const running =
       this.#configuring.get(generation) ??
       fanOut(this.#options, {
-        visit: ({ object }) => callIndex(client, { pool, object }, indexClass.configure, input),
+        async visit({ object }) {
+          const address = { pool, object };
+          return decodeIndexResult(
+            await client.operate(address, steps),
+            address,
+            indexClass.configure,
+          );
+        },
         onProgress: async (from) => await directory?.saveCheckpoint(generation, from),
         loadProgress: async () => await directory?.readCheckpoint(generation),
       }).finally(() => this.#configuring.delete(generation));
     this.#configuring.set(generation, running);
     return running;
+  }
+
+  /** Like `configure`, but sends only the history setting, and reopens no shard. */
+  async configureHistory(settings: BucketSettings): Promise<void> {
+    const { client, pool, bucket } = this.#options;
+    const policy = historyPolicyOf(settings);
+    if (policy === undefined) return;
+    await fanOut(this.#options, {
+      visit: ({ object }) =>
+        callIndex(client, { pool, object }, indexClass.configureHistory, { bucket, ...policy }),
+    });
   }
 
   /** Closes every shard for DeleteBucket. Calls `onProgress` regularly if there are many. */

@@ -68,6 +68,7 @@ export const BUCKET_SETTINGS = [
   "cors",
   "encryption",
   "grants",
+  "history",
   "import",
   "lifecycle",
   "notification",
@@ -120,8 +121,9 @@ export interface StoredBucket extends BucketName, BucketRecord {
 export async function readBucket(
   { client, pool }: IndexPool,
   { tenant, name }: BucketName,
+  object = bucketObjectName({ tenant, name }),
 ): Promise<StoredBucket | undefined> {
-  const address = { pool, object: bucketObjectName({ tenant, name }) };
+  const address = { pool, object };
   const results = await operateIfExists(client, address, [
     { type: "getAttributes" },
     { type: "getOmapValues", keys: BUCKET_SETTINGS.map(utf8) },
@@ -158,6 +160,7 @@ export function settingMarkSteps({ settings }: Pick<StoredBucket, "settings">): 
     markStep("lifecycle", hasRules),
     markStep("replication", settings.has("replication")),
     markStep("transitions", hasRules || settings.has("storageClass")),
+    ...(settings.has("history") ? [markStep("history")] : []),
   ];
 }
 
@@ -185,10 +188,10 @@ export type OwnedBucket = TypeOf<typeof ownedBucket>;
 /** Updates the xattrs that jobs keep on a bucket. Returns false if the bucket has changed or is gone. */
 export async function annotateBucket(
   { client, pool }: IndexPool,
-  bucket: StoredBucket,
+  bucket: StoredBucket & { readonly object?: string },
   ...steps: readonly ObjectStep[]
 ): Promise<boolean> {
-  const address = { pool, object: bucketObjectName(bucket) };
+  const address = { pool, object: bucket.object ?? bucketObjectName(bucket) };
   const value = encode(bucketRecord, bucket);
   const compare = { type: "compareAttribute", name: RECORD_ATTRIBUTE, value } as const;
   return await operateIfMatches(client, address, [compare, ...steps]);
@@ -198,7 +201,7 @@ export function toSettingStep(setting: BucketSetting, value: Uint8Array | undefi
   const key = utf8(setting);
   if (value === undefined) return { type: "removeOmapKeys", keys: [key] };
   // On a full cluster, an operator must be able to stop its writer, expire data, or move away.
-  if (["grants", "quota", "lifecycle", "replication", "site"].includes(setting))
+  if (["grants", "history", "quota", "lifecycle", "replication", "site"].includes(setting))
     return call(indexClass.setRowEvenIfFull, { key, value });
   return { type: "setOmapValues", entries: [{ key, value }] };
 }

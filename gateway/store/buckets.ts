@@ -8,13 +8,9 @@
  */
 
 import { createHash } from "node:crypto";
-import { indexClass, type KeyMutation } from "../../client/class/bucket-index/index-class.ts";
+import type { KeyMutation } from "../../client/class/bucket-index/index-class.ts";
 import { positionOfKey } from "../../client/class/bucket-index/index-keys.ts";
-import {
-  type IndexVersioning,
-  NO_COUNTS,
-  type WebhookRef,
-} from "../../client/class/bucket-index/index-values.ts";
+import type { IndexVersioning, WebhookRef } from "../../client/class/bucket-index/index-values.ts";
 import { ledgerClass } from "../../client/class/bucket-index/usage-ledger.ts";
 import type { ClassMethod } from "../../client/class/class-method.ts";
 import { assert } from "../../cluster/base/assert.ts";
@@ -41,9 +37,11 @@ import {
   versioningLocked,
 } from "./bucket-errors.ts";
 import { type GrantRecipient, granteeIdsOf } from "./bucket-grants.ts";
-import { BucketIndex } from "./bucket-index.ts";
+import { recordDeletion } from "./bucket-history.ts";
+import { BucketIndex, createFirstShard } from "./bucket-index.ts";
 import {
   type BucketName,
+  type BucketRecord,
   type BucketSetting,
   bucketObjectName,
   bucketRecord,
@@ -268,16 +266,37 @@ export class Buckets {
     return this.#settingsLimit.admit(bucket, () => this.#create(bucket));
   }
 
-  async #create(
-    { tenant, name, owner, settings, bucketsMax, author }: NewBucket,
-    restored?: Pick<Bucket, "createdMs" | "versioning">,
-  ): Promise<void> {
-    const { client, clock, pool, newId } = this.#options;
-    const id = newId();
+  /** Puts back the record of a deleted bucket, and reopens its shards like a rollback of the deletion. */
+  async revive(bucket: Bucket, bucketsMax: number): Promise<void> {
+    const { id, owner, createdMs, versioning, generation } = bucket;
+    const record = {
+      id,
+      owner,
+      createdMs,
+      versioning,
+      generation,
+      closing: { startedAtMs: REOPENING },
+    };
+    await this.#insert({ ...bucket, bucketsMax }, record);
+    await this.reload(bucket);
+  }
+
+  #create(bucket: NewBucket, restored?: Pick<Bucket, "createdMs" | "versioning">): Promise<void> {
+    const { owner, settings } = bucket;
+    const id = this.#options.newId();
     assert(parseIndexObject(firstShardName(id))?.bucket === id, `jobs must recognize the ID ${id}`);
-    const createdMs = restored?.createdMs ?? Math.floor(clock.wallMs());
+    const createdMs = restored?.createdMs ?? Math.floor(this.#options.clock.wallMs());
     const versioning = restored?.versioning ?? (settings.has("objectLock") ? "enabled" : "off");
-    const record = { id, owner, createdMs, versioning, generation: 0 };
+    return this.#insert(bucket, { id, owner, createdMs, versioning, generation: 0 });
+  }
+
+  async #insert(
+    { tenant, name, owner, settings, bucketsMax, author }: NewBucket,
+    record: BucketRecord,
+  ): Promise<void> {
+    const { client, pool } = this.#options;
+    const { id, generation } = record;
+    const isNew = generation === 0;
     // Otherwise any user could take the name of a lost bucket.
     await this.#checkNotLost({ tenant, name });
     await this.#owned.markPending(owner, name, record);
@@ -291,13 +310,12 @@ export class Buckets {
         `User ${owner} may own at most ${bucketsMax} buckets.`,
       );
     }
-    const header = { ...NEW_SHARD, bucket: id, versioning };
-    await callIndex(client, { pool, object: firstShardName(id) }, indexClass.create, { header });
+    if (isNew) await createFirstShard(this.#options, { settings, ...record });
     const address = { pool, object: bucketObjectName({ tenant, name }) };
     const result = await client.operate(address, createBucketSteps({ settings, ...record }));
     this.#invalidate({ tenant, name });
     if (result.type === "failed") {
-      await client.operate({ pool, object: firstShardName(id) }, [{ type: "remove" }]);
+      if (isNew) await client.operate({ pool, object: firstShardName(id) }, [{ type: "remove" }]);
       if (result.failure.code !== "EXISTS") throw failureToError(result.failure, address);
       const isOwner = await this.#reconcileOwner(owner, { tenant, name, id });
       // The first attempt of this request may have ended before it updated the catalog.
@@ -326,7 +344,7 @@ export class Buckets {
     else settings.set(setting, value);
     const next = { ...nextGeneration(bucket, isSame), settings };
     const steps = [toSettingStep(setting, value)];
-    if (setting === "lifecycle" || setting === "replication")
+    if (setting === "lifecycle" || setting === "replication" || setting === "history")
       steps.push(markStep(setting, value !== undefined));
     if (setting === "lifecycle" || setting === "storageClass") steps.push(markStep("transitions"));
     await this.#settingsLimit.admit(next, () => this.#updateRecord(bucket, next, steps), bucket);
@@ -380,6 +398,10 @@ export class Buckets {
     return this.#options.features?.()?.has("s3-additions") ?? false;
   }
 
+  get hasHistory(): boolean {
+    return this.#options.features?.()?.has("history") ?? false;
+  }
+
   advanceCheckpoint(bucket: BucketName, from: number): Promise<number> {
     return advanceCheckpoint(this.#options, bucket, from);
   }
@@ -423,7 +445,8 @@ export class Buckets {
       await this.#reopen(closing);
       throw error.code === "BUSY" ? bucketBusy(bucket, error) : bucketNotEmpty(bucket, error);
     }
-    await writeTombstone(this.#options, closing);
+    if (bucket.settings.has("history")) await recordDeletion(this.#options, closing);
+    else await writeTombstone(this.#options, closing);
     await this.#updateCatalog(closing);
     // Fails if this deletion was so slow that another gateway has started to roll it back.
     const change = `deleted bucket ${qualifiedName(bucket, ":")}`;
@@ -601,15 +624,6 @@ export class Buckets {
     return this.#owned.reconcile(owner, bucket, () => this.#find(bucket));
   }
 }
-
-export const NEW_SHARD = {
-  generation: 0,
-  state: "open",
-  token: "",
-  from: EMPTY_BYTES,
-  sequence: 0,
-  counts: NO_COUNTS,
-} as const;
 
 function toIdSuffix(unique: string): string {
   return createHash("sha256").update(unique).digest("hex").slice(0, 16);

@@ -173,6 +173,10 @@ export class KeyStore {
     return deriveKey(this.#customerSalt, "customer key", toHex(customerKey));
   }
 
+  signBinding(binding: Uint8Array): Uint8Array {
+    return deriveKey(this.#customerSalt, "binding", toHex(binding));
+  }
+
   /** Returns all keys in name order, including damaged ones. Skips entries with invalid names. */
   async list(): Promise<KeySummary[]> {
     const keys: KeySummary[] = [];

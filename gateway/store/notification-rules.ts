@@ -109,6 +109,8 @@ function eventTypeOf(
   switch (method) {
     case "put":
       return `ObjectCreated:${subtype === "Post" || subtype === "Copy" ? subtype : "Put"}`;
+    case "revive":
+      return "ObjectCreated:Put";
     case "completeUpload":
       return "ObjectCreated:CompleteMultipartUpload";
     case "remove":

@@ -76,6 +76,7 @@ export async function splitShard(
       from: at,
       counts: NO_COUNTS,
       backlog: undefined,
+      retained: undefined,
       split: undefined,
     } as const;
     await callShard(target, indexClass.create, { header: { ...header, ...filling } });
@@ -147,7 +148,12 @@ async function commitSplit(context: SplitContext, split: Split, lastChange: numb
   try {
     await copyChanges(callShard, split, { from: lastChange, backlog: 0 });
     const { header } = await callShard(target, indexClass.header, {});
-    const input = { token, moved: header.counts, movedBacklog: header.backlog };
+    const input = {
+      token,
+      moved: header.counts,
+      movedBacklog: header.backlog,
+      movedRetained: header.retained,
+    };
     const { sequence } = await callShard(object, indexClass.closeSplit, input);
     await callShard(target, indexClass.openFilled, { token, sequence });
   } catch (error) {

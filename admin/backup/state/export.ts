@@ -37,6 +37,7 @@ import { isServiceError } from "../../../gateway/service-error.ts";
 import { BucketCatalog } from "../../../gateway/store/bucket-catalog.ts";
 import { storedClass } from "../../../gateway/store/bucket-class.ts";
 import { storedGrants } from "../../../gateway/store/bucket-grants.ts";
+import { storedHistory } from "../../../gateway/store/bucket-history.ts";
 import { storedQuota, storedSwiftSettings } from "../../../gateway/store/bucket-quota.ts";
 import type { BucketSetting } from "../../../gateway/store/bucket-record.ts";
 import {
@@ -68,6 +69,7 @@ const SETTING_CODECS: Readonly<Record<Exclude<BucketSetting, "policy">, Codec<un
   cors: storedCors,
   encryption: encryptionRule,
   grants: storedGrants,
+  history: storedHistory,
   import: storedImport,
   lifecycle: storedLifecycle,
   notification: storedNotification,

@@ -22,7 +22,9 @@ import {
   u53,
   union,
 } from "../../../cluster/wire/codec.ts";
+import { extendedRecord } from "../../../cluster/wire/versioned.ts";
 import { boundedString, cleanup, declareClass, mutation, query } from "../class-method.ts";
+import { historySignatures } from "./history-class.ts";
 import {
   backlog,
   id,
@@ -36,6 +38,7 @@ import {
   outcomeFields,
   pendingFields,
   position,
+  retainedCounts,
   retention,
   shardCounts,
   shardHeader,
@@ -114,7 +117,10 @@ const maintenanceMethods = {
   freeze: mutation(splitFields, {}),
   /** Commits the split. `moved` is what the source subtracts from its counters. */
   closeSplit: mutation(
-    { ...splitFields, moved: shardCounts, movedBacklog: optional(backlog) },
+    extendedRecord(
+      { ...splitFields, moved: shardCounts, movedBacklog: optional(backlog) },
+      { movedRetained: optional(retainedCounts) },
+    ),
     { sequence: u53 },
   ),
   /** Activates the new shard. */
@@ -588,6 +594,9 @@ export const indexClass = declareClass("bucket-index", {
     { needsSplit: bool },
   ),
 
+  /** Like `put`, but takes over the data that the change `holder` retains, and so needs no space. */
+  revive: cleanup({ ...mutationFields, ...newVersionFields, holder: u53 }, writeResult),
+  ...historySignatures,
   ...eventMethods,
   ...replicationMethods,
   ...maintenanceMethods,

@@ -5,6 +5,7 @@
  *   e key                    entry: the current version
  *   v key, sequence          noncurrent version, newest first
  *   d key, sequence          details of a version: headers, ACL, tags, inline data or manifest
+ *   h key, sequence          history: the state that a change replaced, oldest first
  *   m key, upload ID         multipart upload
  *   p key, upload ID, part   part of a multipart upload
  *   n key, webhook, sequence notification event that awaits delivery
@@ -30,7 +31,7 @@ import {
 } from "../../../cluster/base/bytes.ts";
 
 /** In sort order. */
-export const ENTRY_KINDS = ["a", "d", "e", "i", "m", "n", "p", "r", "t", "v", "x"] as const;
+export const ENTRY_KINDS = ["a", "d", "e", "h", "i", "m", "n", "p", "r", "t", "v", "x"] as const;
 export type EntryKind = (typeof ENTRY_KINDS)[number];
 
 /** Prefix of a split's change log. Sorts after all entry kinds. */

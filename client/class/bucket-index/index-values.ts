@@ -7,6 +7,7 @@ import {
   list,
   oneOf,
   optional,
+  type RecordOf,
   record,
   str,
   type TypeOf,
@@ -325,6 +326,38 @@ export const shardReplication = record({
   isReplica: optional(bool),
 });
 
+/** The part of a bucket's history setting that its shards need. */
+export const historyPolicyFields = {
+  /** Unlike the other settings, the policy does not travel with mutations, so it is ordered separately. */
+  generation: u32,
+  periodMs: u53,
+  /** Later changes are recorded and kept, whatever the period. */
+  heldFromMs: optional(u53),
+} as const;
+export type HistoryPolicy = RecordOf<typeof historyPolicyFields>;
+
+export function isRetaining(policy: HistoryPolicy | undefined): boolean {
+  return policy !== undefined && (policy.periodMs > 0 || policy.heldFromMs !== undefined);
+}
+
+/** Expiry reads all changes of a shard, so it lets them accumulate for this much longer. */
+export function expirySlackOf(periodMs: number): number {
+  return Math.ceil(periodMs / 32);
+}
+
+/** The size of a shard's history. Its entries are also part of the shard's counts. */
+export const retainedCounts = record({
+  /** Removed versions whose data is kept. */
+  objects: u53,
+  /** The size of their stripes, plus `entryBytes`. */
+  bytes: u53,
+  entries: u53,
+  entryBytes: u53,
+  /** No change is older. */
+  oldestMs: u53,
+});
+export type RetainedCounts = TypeOf<typeof retainedCounts>;
+
 /** The state of a split in progress, kept by its source shard (invariant G3). */
 const shardSplit = record({
   token: str,
@@ -376,6 +409,11 @@ export const shardHeader = extendedRecord(
     backlog: optional(backlog),
     /** The pending entries from this position onwards do not reflect the current epoch yet. */
     backfillFrom: optional(position),
+  },
+  {
+    /** The shard has every change that is later than `sinceMs` (invariant H4). */
+    history: optional(record({ ...historyPolicyFields, sinceMs: u53 })),
+    retained: optional(retainedCounts),
   },
 );
 export type ShardHeader = TypeOf<typeof shardHeader>;

@@ -7,11 +7,12 @@
 import { indexClass } from "../../../client/class/bucket-index/index-class.ts";
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import { encode } from "../../../cluster/wire/codec.ts";
-import { implement, type MethodContext, type MethodsOf } from "../object-class.ts";
+import { implement, type MethodsOf } from "../object-class.ts";
 import { copyMethods } from "./copies.ts";
 import { eventMethods } from "./events.ts";
 import { expirationMethods } from "./expiration.ts";
 import { gcMethods } from "./gc.ts";
+import { historyMethods } from "./history.ts";
 import { listingMethods } from "./listings.ts";
 import { markMethods } from "./mark-methods.ts";
 import { setMark } from "./marks.ts";
@@ -20,7 +21,7 @@ import { intentCodec, objectMethods } from "./objects.ts";
 import { pendingMethods } from "./pending.ts";
 import { reservationMethods } from "./reservations.ts";
 import { sealingMethods } from "./sealing.ts";
-import { failWith, openForKey, openShard, readHeader, Shard } from "./shard.ts";
+import { failWith, openForKey, openShard, openUnsealed, readHeader, Shard } from "./shard.ts";
 import { splittingMethods } from "./splitting.ts";
 import { uploadMethods } from "./uploads.ts";
 
@@ -71,13 +72,6 @@ const shardMethods = {
   },
 } satisfies Partial<MethodsOf<typeof indexClass>>;
 
-/** The predecessor may already have copied a sealed shard's header, so it must not change. */
-function openUnsealed(context: MethodContext, bucket: string): Shard {
-  const shard = openShard(context, bucket);
-  if (shard.header.state === "sealed") failWith(context, "ELSEWHERE");
-  return shard;
-}
-
 export const bucketIndexMethods = implement(indexClass, {
   ...shardMethods,
   ...objectMethods,
@@ -87,6 +81,7 @@ export const bucketIndexMethods = implement(indexClass, {
   ...eventMethods,
   ...copyMethods,
   ...pendingMethods,
+  ...historyMethods,
   ...gcMethods,
   ...markMethods,
   ...reservationMethods,

@@ -106,7 +106,7 @@ async function addCopy(
   } else if (copy.id === "null" && rival === undefined) id = undefined;
   const fields = {
     summary,
-    sequence: await chooseSequence(omap, versions, copy),
+    sequence: await skipRetained(shard, versions, await chooseSequence(omap, versions, copy)),
     modifiedAtMs,
     isNull: id === undefined,
     extras,
@@ -184,6 +184,16 @@ async function chooseSequence(
   return Math.max(1, above.sequence - IMPORT_GAP);
 }
 
+/** The details entry of a retained version must not be overwritten (invariant H3). */
+async function skipRetained(shard: Shard, versions: KeyVersions, from: number): Promise<number> {
+  let sequence = from;
+  for (; shard.header.retained !== undefined && (await versions.isTaken(sequence)); sequence++) {
+    if (await versions.find({ type: "sequence", sequence }))
+      reject(shard, "a version in the history has its sequence number");
+  }
+  return sequence;
+}
+
 export const copyMethods = {
   async raiseVersion(context, { sequence, to, isCopy, ...request }) {
     const omap = openForMutation(context, request);
@@ -196,7 +206,7 @@ export const copyMethods = {
       // The target chose this number, which must leave room for the term's writes.
       if (to > sequenceFloorAt(shard.term, Infinity)) reject(shard, `${to} is out of range`);
       if (version === versions.current) await versions.raiseCurrent({ ...version, sequence: to });
-    } else if (!(await versions.find({ type: "sequence", sequence: to }))) {
+    } else if (!(await versions.isTaken(to))) {
       await releaseSequence(omap, to);
       // The noncurrent days of the version that it replaces start now (invariant G35).
       await versions.move(version, { sequence: to, receivedAtMs: shard.timestampOf(request) });
@@ -234,6 +244,8 @@ export const copyMethods = {
       stored: { ...stored, details },
       extras: { ...extras, expiresAtMs, lock: hasNewLock ? { retention, hasLegalHold } : old },
     };
+    if (!equalBytes(details.tags, stored.details.tags))
+      versions.retainDetails(version, stored.details);
     // Only a source assigns revisions. It needs one to pass a merged state on to its own target.
     if (shard.header.replication?.isReplica)
       versions.amend(version, { ...changes, revision: Math.max(revision ?? 0, oldRevision) });

@@ -75,6 +75,8 @@ export const expirationMethods = {
       await versions.remove(version, request);
       recordEvent(omap, request, version);
     } else {
+      const stored = await versions.details(version);
+      if (stored !== undefined) versions.retainDetails(version, stored.details);
       // Like a DELETE without a version ID, expiry only hides the current version.
       versions.revise(version, {
         extras: { ...version.extras, expiresAtMs: undefined },

@@ -21,6 +21,7 @@ import {
   indexedVersionV1,
   indexedVersionV2,
   isQueued,
+  isRetaining,
   type KeyEntry,
   keyEntry,
   keyEntryV1,
@@ -32,6 +33,7 @@ import {
   type StoredDetails,
   type Stripes,
   stripeCount,
+  type VersionDetails,
   type VersionSummary,
 } from "../../../client/class/bucket-index/index-values.ts";
 import {
@@ -53,6 +55,7 @@ import {
   u53,
 } from "../../../cluster/wire/codec.ts";
 import { extended, extendedRecord, versioned } from "../../../cluster/wire/versioned.ts";
+import { recordChange } from "./changes.ts";
 import { checkDeletable, type LockOverride } from "./object-lock.ts";
 import { checkGatewayClock, type KeyOmap, type Shard } from "./shard.ts";
 
@@ -91,6 +94,8 @@ export class KeyVersions {
   readonly #omap: KeyOmap;
   #entry: KeyEntry | undefined;
   #entrySize: number;
+  /** Whether the history has the version that was current before this transaction. */
+  #isCurrentRecorded = false;
 
   private constructor(omap: KeyOmap, stored: Uint8Array | undefined) {
     this.#omap = omap;
@@ -224,6 +229,7 @@ export class KeyVersions {
       this.#setEntry({ ...before, noncurrentCount: before.noncurrentCount + 1, nullSequence });
       return;
     }
+    this.#recordCurrent();
     if (before !== undefined) this.#setNoncurrent(before.version);
     this.#setEntry({
       version,
@@ -233,19 +239,48 @@ export class KeyVersions {
   }
 
   /**
-   * Removes a version and queues its stripes for garbage collection. Every deletion and overwrite
-   * ends here, so this is where object lock is enforced (invariant G12).
+   * Removes a version, and retains its data or queues it for garbage collection. Every deletion and
+   * overwrite ends here, so this is where object lock is enforced (invariant G12).
    */
   async remove(version: IndexedVersion, mutation: KeyMutation & LockOverride): Promise<void> {
     checkDeletable(this.#omap.shard.context, version, mutation);
-    const stored = version.isStriped ? await this.details(version) : undefined;
+    const isRetained = isRetaining(this.#omap.shard.header.history);
+    if (isRetained) this.#recordRemoval(version);
+    const stored = version.isStriped && !isRetained ? await this.details(version) : undefined;
     if (stored?.data.type === "striped") deferSegments(this.#omap, stored.data.segments);
     const { replication } = this.#omap.shard.header;
     const wasCurrent = version.sequence === this.current?.sequence;
-    await this.unlink(version);
+    await this.unlink(version, { keepsDetails: isRetained });
     if (!wasCurrent || replication === undefined || replication.isReplica) return;
     if (this.current === undefined) this.#queueMarker(version, replication.epoch);
     else await this.raiseCurrent(version);
+  }
+
+  #recordCurrent(): void {
+    if (this.#isCurrentRecorded) return;
+    this.#isCurrentRecorded = true;
+    recordChange(this.#omap, { version: this.current, wasCurrent: true, isRemoved: false });
+  }
+
+  #recordRemoval(version: IndexedVersion): void {
+    const wasCurrent = version.sequence === this.current?.sequence;
+    this.#isCurrentRecorded ||= wasCurrent;
+    // No new version may get the number of a copy whose details entry remains.
+    if (version.sequence > this.#omap.shard.header.sequence) this.nextSequence(version.sequence);
+    recordChange(this.#omap, { version, wasCurrent, isRemoved: true });
+  }
+
+  /** Call this before a client's request replaces the metadata or the tags of a version. */
+  retainDetails(version: IndexedVersion, details: VersionDetails): void {
+    const wasCurrent = version.sequence === this.current?.sequence;
+    recordChange(this.#omap, { version, wasCurrent, isRemoved: false, details });
+  }
+
+  /** Whether a version has this sequence number, even one that only the history keeps. */
+  async isTaken(sequence: number): Promise<boolean> {
+    if (await this.find({ type: "sequence", sequence })) return true;
+    if (this.#omap.shard.header.retained === undefined) return false;
+    return (await this.#omap.get("d", sequenceSuffix(sequence))) !== undefined;
   }
 
   /** Queues the current version to replace `rival`, which only the target has (invariant G44). */
@@ -281,11 +316,12 @@ export class KeyVersions {
   }
 
   /** Removes a version's entries, but keeps its stripes. */
-  async unlink(version: IndexedVersion): Promise<void> {
+  async unlink(version: IndexedVersion, { keepsDetails = false } = {}): Promise<void> {
+    if (version.sequence === this.current?.sequence) this.#recordCurrent();
     this.#updateExpiry(version.sequence, version, undefined);
     this.#updatePending(version.sequence, version, undefined);
     this.#updateAlias(version, false);
-    this.#removeDetails(version);
+    if (!keepsDetails) this.#removeDetails(version);
     this.#count(version, -1);
     const entry = assertDefined(this.#entry, "the key's current entry");
     const noncurrentCount = entry.noncurrentCount - 1;

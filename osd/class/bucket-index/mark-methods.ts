@@ -10,6 +10,7 @@ import type { MethodsOf } from "../object-class.ts";
 import { deferredCodec, expiryCodec, pendingCodec } from "./key-versions.ts";
 import {
   MARKED_KINDS,
+  markHistory,
   markUnreportedUsage,
   needsMaintenance,
   REPORTED_XATTR,
@@ -37,6 +38,7 @@ export const markMethods = {
     const shard = openShard(context, bucket);
     if (mark !== "maintenance") setMark(context, mark, await findEarliestTime(shard, mark));
     else if (needsMaintenance(shard.header)) setMark(context, mark, shard.wallMs);
+    markHistory(context, shard.header);
     return {};
   },
 

@@ -2,7 +2,12 @@
  * Sets the marks of an index shard, in the transaction that creates the work (invariant G25). Only
  * the first such write changes a mark. The jobs clear marks through mark-methods.ts.
  */
-import { needsMerge, type ShardHeader } from "../../../client/class/bucket-index/index-values.ts";
+import {
+  expirySlackOf,
+  isRetaining,
+  needsMerge,
+  type ShardHeader,
+} from "../../../client/class/bucket-index/index-values.ts";
 import { NO_USAGE, usage } from "../../../client/class/bucket-index/usage-ledger.ts";
 import {
   decodeMark,
@@ -55,7 +60,20 @@ export function markEntry(context: MethodContext, key: Uint8Array, timeMs: numbe
 export function needsMaintenance(header: ShardHeader): boolean {
   const { state, split } = header;
   if (needsMerge(header)) return true;
-  return state === "filling" || state === "closing" || split?.isFrozen === true;
+  if (state === "closing") return !isRetaining(header.history);
+  return state === "filling" || split?.isFrozen === true;
+}
+
+/** Marks the shard with the time at which it has changes to expire. */
+export function markHistory(context: MethodContext, { history, retained }: ShardHeader): void {
+  if (history === undefined) return;
+  const { periodMs, heldFromMs = Infinity } = history;
+  const canExpire = retained !== undefined && retained.oldestMs < heldFromMs;
+  const dueMs = canExpire
+    ? periodMs && retained.oldestMs + periodMs + expirySlackOf(periodMs)
+    : undefined;
+  const old = context.attributes.get(MARK_XATTRS.history);
+  if (dueMs !== (old && decodeMark(old))) setMark(context, "history", dueMs);
 }
 
 /** Updates the marks that follow from the header. `before` is the header that the method found. */
@@ -63,6 +81,7 @@ export function markHeader(context: MethodContext, before: ShardHeader, header: 
   const isNeeded = needsMaintenance(header);
   if (isNeeded !== hasMark(context, "maintenance"))
     setMark(context, "maintenance", isNeeded ? context.time.wallMs : undefined);
+  markHistory(context, header);
   if (header.backfillFrom !== undefined && !hasMark(context, "pending"))
     setMark(context, "pending", 0);
   if (hasMark(context, "usage")) return;

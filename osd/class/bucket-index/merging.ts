@@ -120,7 +120,7 @@ async function addVersion(
     if (locked !== undefined) versions.insert({ ...rival, isNull: false }, locked);
   }
   const { current } = versions;
-  const isTaken = await versions.find({ type: "sequence", sequence: version.sequence });
+  const isTaken = await versions.isTaken(version.sequence);
   const added = isTaken ? { ...version, sequence: versions.nextSequence(0) } : version;
   versions.insert(added, stored);
   if (current === undefined) return;

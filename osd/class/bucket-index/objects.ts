@@ -138,6 +138,7 @@ export const objectMethods = {
     const { details } = stored;
     const amended = { ...details, acl: acl ?? details.acl, tags: tags ?? details.tags };
     const changes = { stored: { ...stored, details: amended } };
+    if (!equalBytes(amended.tags, details.tags)) versions.retainDetails(version, details);
     // ACLs are not replicated.
     if (tags === undefined) versions.amend(version, changes);
     else versions.revise(version, changes);
@@ -150,6 +151,7 @@ export const objectMethods = {
     const { omap, versions, version, stored } = await openVersion(context, request);
     checkDeletable(context, version, request);
     if (extras.expiresAtMs !== undefined) checkGatewayClock(context, request.gatewayTimeMs);
+    versions.retainDetails(version, stored.details);
     versions.revise(version, {
       stored: { ...stored, details: { ...stored.details, metadata } },
       extras: { ...extras, lock: version.extras?.lock },

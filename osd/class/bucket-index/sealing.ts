@@ -11,9 +11,13 @@
 
 import type { indexClass } from "../../../client/class/bucket-index/index-class.ts";
 import { ENTRY_KINDS, rangeOfKind } from "../../../client/class/bucket-index/index-keys.ts";
-import { needsMerge, type ShardHeader } from "../../../client/class/bucket-index/index-values.ts";
+import {
+  isRetaining,
+  needsMerge,
+  type ShardHeader,
+} from "../../../client/class/bucket-index/index-values.ts";
 import type { MethodContext, MethodsOf } from "../object-class.ts";
-import { failWith, openShard } from "./shard.ts";
+import { failWith, openShard, type Shard } from "./shard.ts";
 
 export const sealingMethods = {
   async seal(context, { bucket, isBucketDeleted }) {
@@ -43,10 +47,20 @@ export const sealingMethods = {
     if ((sealed.fencedThroughMs ?? -1) > (header.fencedThroughMs ?? -1))
       header.fencedThroughMs = sealed.fencedThroughMs;
     shard.applySettings(sealed);
+    absorbHistory(shard, sealed);
     shard.save();
     return {};
   },
 } satisfies Partial<MethodsOf<typeof indexClass>>;
+
+/** The history of the merged range starts when the later of the two does (invariant H4). */
+function absorbHistory(shard: Shard, { history: sealed }: ShardHeader): void {
+  if (sealed !== undefined) shard.applyHistoryPolicy(sealed);
+  const { history } = shard.header;
+  if (history === undefined) return;
+  const sinceMs = sealed !== undefined && isRetaining(sealed) ? sealed.sinceMs : shard.wallMs;
+  shard.header.history = { ...history, sinceMs: Math.max(history.sinceMs, sinceMs) };
+}
 
 /** Reads the omap itself, so that a wrong counter cannot cause data loss. */
 async function hasEntries(context: MethodContext, { from, to }: ShardHeader): Promise<boolean> {

@@ -25,7 +25,10 @@ import {
 import {
   addBacklog,
   type Backlog,
+  type HistoryPolicy,
+  isRetaining,
   MAX_PAGE_ITEMS,
+  type RetainedCounts,
   type ShardCounts,
   type ShardHeader,
   type ShardSettings,
@@ -48,11 +51,15 @@ type Mutable<T> = { -readonly [K in keyof T]: T[K] };
 export const MAX_SINGLE_REMOVALS = 100;
 const SPLIT_THRESHOLD_ENTRIES = 10_000;
 const SPLIT_THRESHOLD_BYTES = 16 << 20;
+/** History counts less towards a split, because listings must visit every shard but never read it. */
+const HISTORY_DISCOUNT = { entries: 7 / 8, bytes: 3 / 4 };
 /** A split is overdue at this multiple of a threshold. */
 const OVERDUE_FACTOR = 4;
 
 /** Abort a split after this many concurrent changes. It is retried when the shard is less busy. */
 const MAX_SPLIT_CHANGES = 10_000;
+
+const NOTHING_RETAINED = { objects: 0, bytes: 0, entries: 0, entryBytes: 0, oldestMs: Infinity };
 
 export class Shard {
   readonly context: MethodContext;
@@ -100,6 +107,16 @@ export class Shard {
       header.backfillFrom = header.counts.keys > 0 || header.backlog ? header.from : undefined;
     Object.assign(header, { generation, versioning, replication, state });
     // The target shard of a split copied the old header, so abort the split.
+    this.endSplit();
+    return true;
+  }
+
+  /** Returns false unless the policy is newer. */
+  applyHistoryPolicy({ generation, periodMs, heldFromMs }: HistoryPolicy): boolean {
+    const old = this.header.history;
+    if (old !== undefined && generation <= old.generation) return false;
+    const sinceMs = old !== undefined && isRetaining(old) ? old.sinceMs : this.wallMs;
+    this.header.history = { generation, periodMs, heldFromMs, sinceMs };
     this.endSplit();
     return true;
   }
@@ -167,11 +184,25 @@ export class Shard {
     this.header.backlog = backlog.versions > 0 ? backlog : undefined;
   }
 
+  countRetained(change: RetainedCounts, sign: 1 | -1): void {
+    const old = this.header.retained ?? NOTHING_RETAINED;
+    const retained = {
+      objects: old.objects + sign * change.objects,
+      bytes: old.bytes + sign * change.bytes,
+      entries: old.entries + sign * change.entries,
+      entryBytes: old.entryBytes + sign * change.entryBytes,
+      oldestMs: Math.min(old.oldestMs, change.oldestMs),
+    };
+    this.header.retained = retained.entries > 0 ? retained : undefined;
+  }
+
   /** Whether the shard should be split. The limits bound the duration of a split or a recovery. */
   get splitNeed(): SplitNeed {
-    const { entryBytes } = this.#counts;
+    const { backlog, retained = NOTHING_RETAINED } = this.header;
+    const entryBytes = this.#counts.entryBytes - HISTORY_DISCOUNT.bytes * retained.entryBytes;
     // Pending entries are temporary, and extra splits would slow the clients during an outage.
-    const entries = this.#counts.entries - (this.header.backlog?.versions ?? 0);
+    const entries =
+      this.#counts.entries - (backlog?.versions ?? 0) - HISTORY_DISCOUNT.entries * retained.entries;
     const fill = Math.max(entries / SPLIT_THRESHOLD_ENTRIES, entryBytes / SPLIT_THRESHOLD_BYTES);
     if (fill > OVERDUE_FACTOR) return "overdue";
     return fill > 1 ? "due" : "none";
@@ -231,6 +262,13 @@ export function openShard(context: MethodContext, bucket: string): Shard {
   if (header.bucket !== bucket) failWith(context, "GONE", `it belongs to bucket ${header.bucket}`);
   if (header.state === "detached") failWith(context, "GONE", "a repair has detached it");
   return new Shard(context, header);
+}
+
+/** The predecessor may already have copied a sealed shard's header, so it must not change. */
+export function openUnsealed(context: MethodContext, bucket: string): Shard {
+  const shard = openShard(context, bucket);
+  if (shard.header.state === "sealed") failWith(context, "ELSEWHERE");
+  return shard;
 }
 
 /** Opens the shard for an S3 request. Fails unless it is in service and owns the position. */

@@ -12,6 +12,7 @@
  * A split can be aborted before `closeSplit`. After that it can only be completed.
  */
 
+import { changeCodec } from "../../../client/class/bucket-index/history-class.ts";
 import type { indexClass } from "../../../client/class/bucket-index/index-class.ts";
 import {
   afterEntry,
@@ -19,6 +20,8 @@ import {
   type EntryKind,
   type IndexPosition,
   objectKeyOf,
+  omapKey,
+  positionAfterKey,
   positionOfKey,
   rangeOfKind,
   SPLIT_LOG_PREFIX,
@@ -29,8 +32,9 @@ import { assertDefined } from "../../../cluster/base/assert.ts";
 import { compareBytes, concatBytes, prefixEnd, toHex } from "../../../cluster/base/bytes.ts";
 import { decode } from "../../../cluster/wire/codec.ts";
 import type { MethodContext, MethodsOf } from "../object-class.ts";
+import { countChange } from "./changes.ts";
 import { countPending, entryCodec, noncurrentCodec, pendingCodec } from "./key-versions.ts";
-import { failWith, openShard, readHeader, Shard } from "./shard.ts";
+import { failWith, openShard, readHeader, readPage, Shard } from "./shard.ts";
 import { countPart, countUpload, partCodec } from "./uploads.ts";
 
 /** A split that has not frozen the shard within this time can be replaced by a new one. */
@@ -55,7 +59,11 @@ export const splittingMethods = {
       failWith(context, "BUSY");
     }
     const tail = await findTailSplit(shard, positionOfKey(triggerKey));
-    const at = tail ?? (await findSplitKey(shard)) ?? failWith(context, "TOO_SMALL");
+    const at =
+      tail ??
+      (await findSplitKey(shard)) ??
+      (await findHistorySplit(shard, triggerKey)) ??
+      failWith(context, "TOO_SMALL");
     // Sequential writes all hit the tail, so a brief freeze is cheaper than writing them twice.
     const isFrozen = tail !== undefined && (await hasFewEntriesFrom(shard, at));
     shard.endSplit();
@@ -125,7 +133,7 @@ export const splittingMethods = {
     return {};
   },
 
-  closeSplit(context, { bucket, token, moved, movedBacklog }) {
+  closeSplit(context, { bucket, token, moved, movedBacklog, movedRetained }) {
     const shard = openShard(context, bucket);
     const { at, target, isFrozen } = requireSplit(shard, token);
     if (!isFrozen) failWith(context, "BUSY");
@@ -139,6 +147,7 @@ export const splittingMethods = {
       entryBytes: -entryBytes,
     });
     shard.countBacklog(movedBacklog, -1);
+    if (movedRetained !== undefined) shard.countRetained(movedRetained, -1);
     shard.endSplit();
     shard.save();
     return { sequence: shard.header.sequence };
@@ -275,6 +284,17 @@ async function findSplitKey({ context, header, splitNeed }: Shard) {
   }
 }
 
+/** Separates the key that is being written from the history of deleted keys before or after it. */
+async function findHistorySplit(shard: Shard, key: string): Promise<IndexPosition | undefined> {
+  const position = positionOfKey(key);
+  if (!shard.owns(position)) return undefined;
+  if ((await readPage(shard, "h", { until: position, limit: 1 })).entries.length > 0)
+    return position;
+  const from = omapKey("h", positionAfterKey(key));
+  const [next] = (await readPage(shard, "h", { from, limit: 1 })).entries;
+  return next && positionOfKey(objectKeyOf(next.key));
+}
+
 /** Updates the key, object and byte counters for a copied entry. `Shard` counts the entry itself. */
 function countEntry(
   shard: Shard,
@@ -284,6 +304,7 @@ function countEntry(
 ): void {
   const kind = String.fromCharCode(key[0] ?? 0) as EntryKind;
   if (value === undefined) return;
+  if (kind === "h") countChange(shard, { key, value }, decode(changeCodec, value), by);
   if (kind === "m") countUpload(shard, value, by);
   if (kind === "r") countPending(shard, decode(pendingCodec, value), by);
   if (kind === "p") countPart(shard, decode(partCodec, value), by);

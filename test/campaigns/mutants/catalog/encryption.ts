@@ -65,8 +65,8 @@ export const ENCRYPTION_MUTANTS: readonly Mutant[] = [
     name: "encryption/data-key-not-bound",
     invariant: "G15: a data key cannot be moved to another object.",
     file: "gateway/service/encryption.ts",
-    find: '"data key", toHex(binding)',
-    replace: '"data key", toHex(binding).length',
+    find: '"data key", toHex(binding.subarray(0, BINDING_SIZE))',
+    replace: '"data key", toHex(binding.subarray(0, BINDING_SIZE)).length',
     killedBy: { test: DATA_TESTS, title: "taken from another object" },
   },
   {

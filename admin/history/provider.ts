@@ -1,0 +1,67 @@
+/** What the history operations need from buckets, volumes and file systems. */
+
+export interface HistoryTarget {
+  readonly name: string;
+  /** A key or prefix, or a path in a file system. Empty for everything. */
+  readonly path: string;
+}
+
+/** A bucket, volume or file system that has history. Several removed ones can share a name. */
+export interface HistorySubject {
+  readonly name: string;
+  readonly periodMs: number;
+  /** The earliest time that can be restored, if there is one. */
+  readonly sinceMs?: number | undefined;
+  readonly removedAtMs?: number | undefined;
+  /** What a purge would free, before replication. Undefined if it has not been measured. */
+  readonly bytes?: number | undefined;
+}
+
+/** One state of a path. A restore at any time from `fromMs` until `untilMs` yields it. */
+export interface HistoryEntry {
+  readonly path: string;
+  readonly fromMs: number;
+  readonly untilMs?: number | undefined;
+  /** Undefined if the path did not exist. */
+  readonly size?: number | undefined;
+}
+
+export interface RestoreInput extends HistoryTarget {
+  readonly atMs: number;
+  readonly to?: HistoryTarget | undefined;
+  readonly deletesNewer: boolean;
+  readonly isDryRun: boolean;
+}
+
+export interface RestoredItem {
+  readonly path: string;
+  readonly outcome: "restored" | "unchanged" | "deleted" | "failed";
+  readonly bytes: number;
+  readonly problem?: string | undefined;
+}
+
+export interface RestoreReport extends Record<RestoredItem["outcome"] | "bytes", number> {
+  /** The time of the state that was restored. A snapshot can be older than the requested time. */
+  readonly usedMs: number;
+  /** A restore to this time undoes this one. Undefined if nothing was replaced. */
+  readonly undoMs?: number | undefined;
+  /** The first MAX_REPORTED_ITEMS of each outcome, other than "unchanged". */
+  readonly items: readonly RestoredItem[];
+  /** Further things that the user must know, such as settings that did not come back. */
+  readonly notes: readonly string[];
+}
+
+export const MAX_REPORTED_ITEMS = 20;
+
+/** Long methods report to the caller's `progress`, and stop at its `signal`. */
+export interface HistoryProvider {
+  listSubjects(name?: string): AsyncIterable<HistorySubject>;
+  /** Yields the states by path, oldest first. */
+  listEntries(target: HistoryTarget): AsyncIterable<HistoryEntry>;
+  /** Calls `confirm` before it shortens the period. */
+  setPeriod(name: string, periodMs: number, confirm: () => void): Promise<void>;
+  /** Repeating a restore resumes it. Throws with the reason BEFORE_HISTORY if `atMs` is too early. */
+  restore(input: RestoreInput): Promise<RestoreReport>;
+  /** Erases the history up to `untilMs`, including removed subjects. Only buckets accept a path. */
+  purge(target: HistoryTarget, untilMs: number): Promise<void>;
+}

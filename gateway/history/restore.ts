@@ -1,0 +1,286 @@
+/**
+ * Restores objects from a bucket's history (invariant H6).
+ *
+ * Each key is one ordinary write, so the target's history keeps what it replaces. Keys that already
+ * have the old content are skipped, so repeating a restore resumes it. In place, a restore reads only
+ * the changed keys, and takes retained data back without copying it.
+ */
+import { indexClass } from "../../client/class/bucket-index/index-class.ts";
+import {
+  type IndexedVersion,
+  type ObjectData,
+  originalStripesId,
+} from "../../client/class/bucket-index/index-values.ts";
+import { assertDefined } from "../../cluster/base/assert.ts";
+import { equalBytes, utf8 } from "../../cluster/base/bytes.ts";
+import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
+import { isOperationError, OperationError } from "../../cluster/base/operation-error.ts";
+import { Semaphore } from "../../cluster/base/waiters.ts";
+import { decode, encode } from "../../cluster/wire/codec.ts";
+import { checkKey } from "../s3/protocol/names.ts";
+import { checkBinding, hasDefaultEncryption, rebind } from "../service/encryption.ts";
+import { checkNotManifest, hasObjectLock } from "../service/object-lock.ts";
+import { objectMetadata } from "../service/object-metadata.ts";
+import type { ObjectServiceOptions } from "../service/object-service.ts";
+import { CIPHERTEXT } from "../service/segment-copier.ts";
+import { retryOnConflict, ServiceError, type ServiceErrorCode } from "../service-error.ts";
+import { readHistory } from "../store/bucket-history.ts";
+import { checkWritable } from "../store/bucket-replication.ts";
+import type { Bucket } from "../store/buckets.ts";
+import { isIndexError, toServiceError } from "../store/operation.ts";
+import { readSmallRange } from "../store/stripes.ts";
+import {
+  listChangedKeys,
+  listCurrent,
+  listPast,
+  type PastKey,
+  rangeOfKey,
+  rangeOfPath,
+  readPast,
+} from "./past.ts";
+import { type HistoryStore, HOLD_MS, holdHistory, releaseHistory } from "./retention.ts";
+import { type StoredVersion, VersionWriter } from "./version-writer.ts";
+
+const CONCURRENCY = 8;
+/** These errors concern one key. Any other ends the restore. */
+const KEY_ERRORS: readonly ServiceErrorCode[] = [
+  "DATA_DAMAGED",
+  "DECRYPTION_FAILED",
+  "MANIFEST_NOT_LOCKABLE",
+  "OBJECT_LOCKED",
+  "UPLOAD_NOT_ENCRYPTED",
+];
+
+export interface RestoreRequest {
+  readonly source: Bucket;
+  readonly path: string;
+  readonly atMs: number;
+  /** A live bucket. In a dry run, it can also be deleted, or undefined if it does not exist yet. */
+  readonly target: Bucket | undefined;
+  /** Replaces `path` at the start of each key. */
+  readonly targetPath: string;
+  readonly deletesNewer: boolean;
+  readonly isDryRun: boolean;
+  readonly signal?: AbortSignal | undefined;
+  onKey(result: KeyResult): void;
+}
+
+export interface KeyResult {
+  /** The key in the target. */
+  readonly key: string;
+  readonly outcome: "restored" | "unchanged" | "deleted" | "failed";
+  readonly bytes: number;
+  readonly problem?: string;
+}
+
+type PastVersion = Pick<PastKey, "key" | "from"> & { readonly version: IndexedVersion };
+
+export class BucketRestore {
+  readonly #gateway: ObjectServiceOptions & HistoryStore;
+  readonly #request: RestoreRequest;
+  readonly #isInPlace: boolean;
+  #heldAtMs: number | undefined;
+
+  constructor(gateway: ObjectServiceOptions & HistoryStore, request: RestoreRequest) {
+    const { source, path, target, targetPath } = request;
+    this.#gateway = gateway;
+    this.#request = request;
+    this.#isInPlace = source.id === target?.id && path === targetPath;
+    if (target === undefined) return;
+    checkWritable(target);
+    if (readHistory(target).periodMs > 0 || target.versioning === "enabled") return;
+    const message = `bucket ${target.name} keeps no history, so a restore into it could not be undone`;
+    throw new OperationError("REJECTED", message);
+  }
+
+  /** Counts the keys to compare. Call it first: it throws if a shard's history starts too late. */
+  async survey(): Promise<number> {
+    let count = 0;
+    for await (const { key } of this.#listVersions()) {
+      this.#request.signal?.throwIfAborted();
+      checkKey(this.#toTargetKey(key));
+      count += 1;
+    }
+    return count;
+  }
+
+  async run(): Promise<void> {
+    const { source, atMs, deletesNewer } = this.#request;
+    try {
+      // Deleting first makes room in the quota.
+      if (deletesNewer) await this.#forEach(this.#listNewer(), (key) => this.#delete(key));
+      await this.#forEach(this.#listVersions(), (past) => this.restoreVersion(past));
+    } finally {
+      // A hold that cannot be released lapses.
+      if (this.#heldAtMs !== undefined)
+        await releaseHistory(this.#gateway, source, `restore ${atMs}`).catch(() => {});
+    }
+  }
+
+  /** Also accepts the version of any listed change, with the change's sequence number as `from`. */
+  restoreVersion(past: PastVersion): Promise<void> {
+    const { readers } = this.#gateway;
+    const key = this.#toTargetKey(past.key);
+    return this.#report(key, past.version.summary.size, () =>
+      readers.withRead(async (read) => {
+        const content = await readPast(this.#request.source, past);
+        readers.pin(read, content.data);
+        return await this.#write(key, past, content);
+      }),
+    );
+  }
+
+  async *#listVersions(): AsyncGenerator<PastVersion> {
+    const { source, path, atMs } = this.#request;
+    const list = this.#isInPlace ? listChangedKeys : listPast;
+    for await (const { key, version, from } of list(source, rangeOfPath(path), atMs))
+      if (version !== undefined) yield { key, version, from };
+  }
+
+  /** Yields the target's keys that the source did not have. */
+  async *#listNewer(): AsyncGenerator<string> {
+    const { source, path, atMs, target, targetPath } = this.#request;
+    if (this.#isInPlace) {
+      for await (const { key, version, isChanged } of listChangedKeys(
+        source,
+        rangeOfPath(path),
+        atMs,
+      ))
+        if (isChanged && version === undefined) yield key;
+      return;
+    }
+    for await (const { items } of target ? listCurrent(target, rangeOfPath(targetPath)) : []) {
+      for (const { key } of items) {
+        const original = rangeOfKey(path + key.slice(targetPath.length));
+        if ((await listPast(source, original, atMs).next()).done) yield key;
+      }
+    }
+  }
+
+  #toTargetKey(key: string): string {
+    return this.#request.targetPath + key.slice(this.#request.path.length);
+  }
+
+  #forEach<T>(items: AsyncIterable<T>, apply: (item: T) => Promise<void>): Promise<void> {
+    return forEachConcurrently(items, new Semaphore(CONCURRENCY), async (item) => {
+      await this.#proceed();
+      await apply(item);
+    });
+  }
+
+  /** Throws if the restore was cancelled, and holds the history if it is about to expire. */
+  async #proceed(): Promise<void> {
+    const { source, atMs, isDryRun, signal } = this.#request;
+    const { clock } = this.#gateway;
+    signal?.throwIfAborted();
+    const remainingMs = atMs + readHistory(source).periodMs - clock.wallMs();
+    const isHeld = clock.nowMs() - (this.#heldAtMs ?? -Infinity) < HOLD_MS / 2;
+    if (isDryRun || isHeld || remainingMs > HOLD_MS) return;
+    this.#heldAtMs = clock.nowMs();
+    await holdHistory(this.#gateway, source, `restore ${atMs}`, atMs);
+  }
+
+  async #report(key: string, bytes: number, attempt: () => Promise<KeyResult["outcome"]>) {
+    try {
+      this.#request.onKey({ key, bytes, outcome: await retryOnConflict(attempt) });
+    } catch (cause) {
+      const error = toServiceError(cause, key);
+      const isOfKey = error instanceof ServiceError && KEY_ERRORS.includes(error.code);
+      if (!isOfKey && !isOperationError(error, "NOT_FOUND")) throw error;
+      this.#request.onKey({ key, bytes, outcome: "failed", problem: error.message });
+    }
+  }
+
+  async #delete(key: string): Promise<void> {
+    const { buckets } = this.#gateway;
+    const current = await this.#findCurrent(key);
+    if (current === undefined) return;
+    await this.#report(key, current.summary.size, async () => {
+      if (this.#request.isDryRun) return "deleted";
+      const bucket = await buckets.refresh(assertDefined(this.#request.target, "the target"));
+      await buckets.mutate(bucket, indexClass.remove, key, {
+        selector: { type: "current" },
+        owner: bucket.owner,
+      });
+      return "deleted";
+    });
+  }
+
+  async #findCurrent(key: string): Promise<(StoredVersion & IndexedVersion) | undefined> {
+    try {
+      const found = await this.#request.target?.index.callByKey(indexClass.get, key, {
+        selector: { type: "current" },
+      });
+      return found?.stored && { extras: undefined, ...found.version, ...found.stored };
+    } catch (error) {
+      if (!isIndexError(error, "NO_KEY", "CLOSING")) throw error;
+      return undefined;
+    }
+  }
+
+  async #write(key: string, past: PastVersion, content: Awaited<ReturnType<typeof readPast>>) {
+    const { keys, clock, quotas, users, stripes } = this.#gateway;
+    const { source, target, isDryRun } = this.#request;
+    if (target === undefined) return "restored";
+    const {
+      envelope,
+      updatedAtMs: _,
+      ...fields
+    } = decode(objectMetadata, content.details.metadata);
+    const { expiresAtMs = 0, contentType, largeObject } = past.version.extras ?? {};
+    const extras = {
+      contentType,
+      largeObject,
+      expiresAtMs: expiresAtMs > clock.wallMs() ? expiresAtMs : undefined,
+    };
+    if (hasObjectLock(target)) checkNotManifest(fields.headers, extras);
+    if (envelope !== undefined) checkBinding(keys, envelope, source, past.key);
+    else if (target.id !== source.id && hasDefaultEncryption(target))
+      throw new ServiceError("UPLOAD_NOT_ENCRYPTED", "The target bucket needs encrypted objects.");
+    const metadata = encode(objectMetadata, {
+      ...fields,
+      envelope: envelope && rebind(keys, envelope, target, key),
+    });
+    const version = { ...content, extras, details: { ...content.details, metadata } };
+    const current = await this.#findCurrent(key);
+    if (current !== undefined && hasSameContent(current, version)) return "unchanged";
+    if (isDryRun) return "restored";
+    const replaced = current?.isNull && target.versioning !== "enabled" ? current : undefined;
+    const getOwner = () => users.byId(target.owner);
+    const { splitNeed } = await quotas.withBucketReservation(
+      target,
+      getOwner,
+      replaced ? 0 : 1,
+      async (reserve) => {
+        await reserve(Math.max(0, version.summary.size - (replaced?.summary.size ?? 0)));
+        const writer = new VersionWriter(this.#gateway, target, key, version);
+        if (this.#isInPlace && content.holder !== undefined)
+          return await writer.revive(content.holder);
+        return await writer.copy(async (segment, range) => {
+          await this.#proceed();
+          return await readSmallRange(stripes, [segment], range, envelope && CIPHERTEXT);
+        });
+      },
+    );
+    // The next write repeats a split that fails.
+    if (splitNeed !== "none") await target.index.split(key).catch(() => {});
+    return "restored";
+  }
+}
+
+function hasSameContent(current: StoredVersion, restored: StoredVersion): boolean {
+  const { updatedAtMs: _, ...metadata } = decode(objectMetadata, current.details.metadata);
+  return (
+    current.summary.etag === restored.summary.etag &&
+    current.extras?.expiresAtMs === restored.extras?.expiresAtMs &&
+    equalBytes(identifyData(current.data), identifyData(restored.data)) &&
+    equalBytes(encode(objectMetadata, metadata), restored.details.metadata) &&
+    equalBytes(current.details.tags, restored.details.tags)
+  );
+}
+
+/** Copies keep the original IDs of their segments (invariant G31). */
+function identifyData(data: ObjectData): Uint8Array {
+  if (data.type === "inline") return data.bytes;
+  return utf8(data.segments.map(({ stripes }) => originalStripesId(stripes)).join());
+}
