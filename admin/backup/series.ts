@@ -1,5 +1,5 @@
 /**
- * The backups of one volume, or of the cluster state.
+ * The backups of one volume, bucket or file system (see tree.ts), or of the cluster state.
  *
  *   SERIES/manifest/ID           the indexes of backup ID, and the list of kept backups
  *   SERIES/PAGE/ID-index-HASH    the chunks of one page, which covers 1 GiB
@@ -9,9 +9,10 @@
  * describes the whole image, so there is no chain of increments to replay.
  */
 import { readAhead } from "../../block/transfer/changes.ts";
-import { MAX_GRANTS, MAX_VOLUME_SIZE } from "../../block/volume/record.ts";
+import { MAX_GRANTS } from "../../block/volume/record.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
 import {
+  bytes,
   list,
   map,
   oneOf,
@@ -19,15 +20,17 @@ import {
   record,
   str,
   type TypeOf,
+  u8,
   u32,
   u53,
 } from "../../cluster/wire/codec.ts";
-import { extendedRecord, versioned } from "../../cluster/wire/versioned.ts";
+import { extended, extendedRecord, versioned } from "../../cluster/wire/versioned.ts";
 import type { Repository } from "./repository.ts";
 
 export const CHUNK_SIZE = 1 << 20;
 export const PAGE_CHUNKS = 1_024;
 export const PAGE_SIZE = PAGE_CHUNKS * CHUNK_SIZE;
+export const MAX_PAGES = 1 << 16;
 export const MAX_BACKUPS = 500;
 /** The name of the cluster state's series, which is not a valid name for a volume. */
 export const STATE = "@state";
@@ -36,7 +39,7 @@ const backupSummary = record({
   id: u53,
   createdMs: u53,
   size: u53,
-  /** "partial" lacks damaged records. "absent" stands for a removed or excluded volume. */
+  /** "partial" is unfinished, or lacks damaged records. "absent" stands for a removal or exclusion. */
   kind: oneOf("complete", "partial", "absent"),
 });
 export type BackupSummary = TypeOf<typeof backupSummary>;
@@ -60,7 +63,7 @@ export const backupManifest = extendedRecord(
       record({ objectSize: u32, grants: map(str, oneOf("read", "write"), { max: MAX_GRANTS }) }),
     ),
     /** The name of each page's index. */
-    pages: map(u32, str, { max: MAX_VOLUME_SIZE / PAGE_SIZE }),
+    pages: map(u32, str, { max: MAX_PAGES }),
   },
   {
     /** The name of the volume's data pool. */
@@ -71,6 +74,10 @@ export const backupManifest = extendedRecord(
   {
     /** Covers this backup and the earlier ones, by ID. Needs the feature "safeguards". */
     notes: optional(map(u53, backupNote, { max: MAX_BACKUPS + 1 })),
+  },
+  {
+    /** The root node's position, and the fields of the TreeSource. Needs the feature "full-backup". */
+    tree: optional(record({ root: u32, height: u8, missingCount: u53, scope: str, header: bytes })),
   },
 );
 export type Manifest = TypeOf<typeof backupManifest>;
@@ -84,16 +91,22 @@ export function listKept(newest: Manifest | undefined): KeptBackup[] {
   return [...earlier, backup].map((each) => ({ ...each, ...(notes?.get(each.id) ?? legacy) }));
 }
 
-const indexEntry = record({
+const entryFields = {
   /** The chunk's position in the image, in units of CHUNK_SIZE. */
   position: u32,
   /** See `SourceChunk.origin`. */
   origin: optional(str),
   /** Undefined for zeros. */
   object: optional(record({ name: str, etag: str })),
-});
+};
+/** The chunks of a tree also have their size, and how much of it the tree refers to. */
+const indexEntry = record({ ...entryFields, size: optional(u32), usedBytes: optional(u32) });
 export type IndexEntry = TypeOf<typeof indexEntry>;
-export const backupIndex = versioned(1, record({ chunks: list(indexEntry, { max: PAGE_CHUNKS }) }));
+export const backupIndex = extended(
+  versioned(1, record({ chunks: list(record(entryFields), { max: PAGE_CHUNKS }) })),
+  record({ chunks: list(indexEntry, { max: PAGE_CHUNKS }) }),
+  ({ chunks }) => chunks[0]?.size !== undefined,
+);
 
 /** Returns the number at the start of a name. For a foreign name it is NaN, which no comparison matches. */
 export function numberOf(name: string): number {

@@ -9,6 +9,7 @@ import { readAhead } from "../../block/transfer/changes.ts";
 import { findNonZero } from "../../block/volume/writer.ts";
 import { refusalError } from "../../cluster/base/operation-error.ts";
 import { encode } from "../../cluster/wire/codec.ts";
+import { ChunkHeap } from "./chunk-heap.ts";
 import type { Plan } from "./plan.ts";
 import type { StoredObject } from "./repository.ts";
 import {
@@ -26,6 +27,8 @@ import {
   PAGE_SIZE,
   type Series,
 } from "./series.ts";
+import { TreeReader } from "./tree.ts";
+import { type Slice, type TreeSource, TreeWriter } from "./tree-writer.ts";
 
 export interface SourceChunk {
   readonly position: number;
@@ -94,7 +97,7 @@ export class BackupWriter {
   }
 
   async write(source: Source): Promise<Manifest> {
-    const { id, base, retention, checkLock, onPage, scrubCycle } = this.#options;
+    const { id, retention, onPage } = this.#options;
     const { name, volume, pool, size, kind, createdMs } = source;
     const backup = { id, createdMs, size, kind };
     const earlier = selectKept(await this.#trimHistory(createdMs), backup, retention);
@@ -105,9 +108,69 @@ export class BackupWriter {
       pages.set(page, await this.#writePage(page, chunks, size));
       if ((page + 1) * PAGE_SIZE < size) await onPage?.(((page + 1) * PAGE_SIZE) / size);
     }
-    const notes = this.#buildNotes(earlier);
+    return await this.#commit({ name, backup, earlier, volume, pool, pages });
+  }
+
+  /** Stores one slice of a tree. If it returns `resumeKey`, the backup is partial. */
+  async writeTree(source: TreeSource & Pick<Source, "name" | "createdMs">, slice: Slice) {
+    const { id, base, retention, verify } = this.#options;
+    const { name, createdMs, scope, header } = source;
+    const history = await this.#trimHistory(createdMs);
+    const heap = new ChunkHeap(this.#series, id);
+    for (const [page, index] of base?.pages ?? []) await this.#surveyHeap(heap, page, index);
+    const trustsValues = slice.from !== undefined || (!verify && base?.tree?.scope === scope);
+    const writer = new TreeWriter(
+      heap,
+      base?.tree && new TreeReader(this.#series, base),
+      slice,
+      trustsValues,
+    );
+    const { pages, size, resumeKey, ...root } = await writer.write(source);
+    this.counts.newBytes += heap.addedBytes;
+    const backup = {
+      id,
+      createdMs,
+      size,
+      kind: resumeKey === undefined ? "complete" : "partial",
+    } as const;
+    const earlier = selectKept(history, backup, retention);
+    return {
+      manifest: await this.#commit({
+        name,
+        backup,
+        earlier,
+        pages,
+        tree: { scope, header, ...root },
+      }),
+      resumeKey,
+    };
+  }
+
+  async #surveyHeap(heap: ChunkHeap, page: number, index: string): Promise<void> {
+    const series = this.#series;
+    const [objects, entries] = await Promise.all([
+      series.repository.store.list(series.pathOf(page)),
+      series.readIndex(page, index),
+    ]);
+    const listed = new Map(objects.map(({ name, etag }) => [name, etag]));
+    const cycle = this.#options.verify === "all" ? 1 : undefined;
+    for await (const name of this.#scrub(page, entries ?? [], cycle)) listed.delete(name);
+    this.counts.repairedObjects += Number(entries === undefined);
+    for (const entry of entries ?? []) {
+      const isIntact =
+        entry.object !== undefined && listed.get(entry.object.name) === entry.object.etag;
+      this.counts.repairedObjects += Number(!isIntact);
+      heap.addBase(index, entry, isIntact);
+    }
+  }
+
+  async #commit(
+    fields: Manifest & { readonly earlier: readonly NotedBackup[] },
+  ): Promise<Manifest> {
+    const { id, base, checkLock, scrubCycle } = this.#options;
+    const notes = this.#buildNotes(fields.earlier);
     const scrubCount = (base?.scrubCount ?? 0) + (scrubCycle ? 1 : 0);
-    const manifest = { name, backup, earlier, volume, pool, pages, scrubCount, notes };
+    const manifest = { ...fields, scrubCount, notes };
     await checkLock();
     await this.#series.repository.write(
       this.#series.pathOf("manifest", id),
@@ -157,8 +220,12 @@ export class BackupWriter {
   }
 
   /** Downloads this backup's share of a page's chunks, and yields the names of the damaged ones. */
-  async *#scrub(page: number, entries: readonly IndexEntry[]): AsyncGenerator<string> {
-    const { base, scrubCycle } = this.#options;
+  async *#scrub(
+    page: number,
+    entries: readonly IndexEntry[],
+    scrubCycle = this.#options.scrubCycle,
+  ): AsyncGenerator<string> {
+    const { base } = this.#options;
     if (!scrubCycle) return;
     const series = this.#series;
     const share = (base?.scrubCount ?? 0) % scrubCycle;

@@ -27,6 +27,7 @@ export const FEATURES = [
   "s3-additions",
   "fs-snapshots",
   "history",
+  "full-backup",
 ] as const;
 export type Feature = (typeof FEATURES)[number];
 

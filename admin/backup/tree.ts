@@ -1,0 +1,189 @@
+/**
+ * The format of a bucket's or file system's backup: a B-tree of items, each with an optional blob.
+ *
+ * Nodes, large blobs and packs of small blobs are the chunks of a series, and refer to each other by
+ * position. Retention, pruning, locks and scrubs therefore work as they do for a volume, and a restore
+ * needs no listing to find an item (invariant B19).
+ */
+import { PromiseCache } from "../../cluster/base/cache.ts";
+import { OperationError } from "../../cluster/base/operation-error.ts";
+import {
+  bytes,
+  list,
+  oneOf,
+  optional,
+  record,
+  str,
+  type TypeOf,
+  tryDecode,
+  u32,
+} from "../../cluster/wire/codec.ts";
+import { versioned } from "../../cluster/wire/versioned.ts";
+import { type ByteString, byteString } from "../../fs/store/schema.ts";
+import { type IndexEntry, type Manifest, PAGE_CHUNKS, type Series } from "./series.ts";
+
+export const MAX_NODE_ITEMS = 4_096;
+/** Smaller blobs are packed. */
+export const MIN_UNPACKED_BYTES = 256 << 10;
+/** The writer repacks a leaf whose blobs are scattered over more packs than these. */
+export const CACHED_PACKS = 48;
+const CACHED_NODES = 32;
+const CACHED_INDEXES = 16;
+
+/** Only a blob that has its own chunk has a digest. */
+const blobRef = record({ position: u32, offset: u32, length: u32, digest: optional(str) });
+export type BlobRef = TypeOf<typeof blobRef>;
+
+/** In an inner node, the blob is a child, and the key is the child's first. */
+const treeItem = record({
+  key: byteString,
+  value: bytes,
+  blob: optional(blobRef),
+  /**
+   * "missing" has lost its blob. With an empty value, it stands for unknown items up to the next key.
+   * "stale" occurs only in partial backups, and must be read from the source again.
+   */
+  flaw: optional(oneOf("missing", "stale")),
+});
+export type TreeItem = TypeOf<typeof treeItem>;
+export const treeNode = versioned(1, list(treeItem, { max: MAX_NODE_ITEMS }));
+
+interface KeyRange {
+  readonly from?: ByteString | undefined;
+  readonly until?: ByteString | undefined;
+}
+
+interface Scan extends KeyRange {
+  /** Receives the reference to each readable inner node or leaf, other than the root. */
+  readonly onNode?: (node: BlobRef) => void;
+}
+
+export function createGap(key: ByteString, flaw: TreeItem["flaw"] = "missing"): TreeItem {
+  return { key, value: new Uint8Array(), flaw };
+}
+
+export function damagedBackup(subject: string): OperationError {
+  return new OperationError("IO", `${subject} is missing or damaged`, { reason: "DamagedBackup" });
+}
+
+export class TreeReader {
+  readonly tree: NonNullable<Manifest["tree"]>;
+  readonly #series: Series;
+  readonly #manifest: Manifest;
+  readonly #indexes = createCache<ReadonlyMap<number, IndexEntry>>(CACHED_INDEXES);
+  readonly #nodes = createCache<readonly TreeItem[] | undefined>(CACHED_NODES);
+  readonly #packs = createCache<Uint8Array | undefined>(CACHED_PACKS);
+
+  constructor(series: Series, manifest: Manifest) {
+    if (manifest.tree === undefined)
+      throw damagedBackup(`the tree of backup ${manifest.backup.id}`);
+    this.tree = manifest.tree;
+    this.#series = series;
+    this.#manifest = manifest;
+  }
+
+  /** Yields the items in a range, a leaf at a time. An unreadable node yields a gap. */
+  scan(scan: Scan = {}): AsyncGenerator<readonly TreeItem[]> {
+    return this.#scanNode(this.tree.root, this.tree.height, {}, scan);
+  }
+
+  async get(key: ByteString): Promise<TreeItem | undefined> {
+    for await (const [item] of this.scan({ from: key, until: `${key}\0` })) return item;
+    return undefined;
+  }
+
+  /** Returns the key at about this fraction of the items, for a sample. */
+  async findKeyAt(fraction: number): Promise<ByteString> {
+    let item: TreeItem | undefined;
+    for (let [height, rest] = [this.tree.height, fraction]; height >= 0; height--) {
+      const items = (await this.#readNode(item?.blob?.position ?? this.tree.root)) ?? [];
+      item = items[Math.floor(rest * items.length)] ?? item;
+      rest = (rest * items.length) % 1;
+    }
+    return item?.key ?? "";
+  }
+
+  /** Throws with the reason DamagedBackup. */
+  async readBlob({ blob }: TreeItem): Promise<Uint8Array> {
+    if (blob !== undefined) {
+      const { position, offset, length } = blob;
+      const load = () => this.#readChunk(position);
+      const chunk = await (length < MIN_UNPACKED_BYTES
+        ? this.#packs.get(`${position}`, load)
+        : load());
+      if (chunk && offset + length <= chunk.byteLength)
+        return chunk.subarray(offset, offset + length);
+    }
+    throw damagedBackup(`its data in backup ${this.#manifest.backup.id}`);
+  }
+
+  async *#scanNode(
+    position: number | undefined,
+    height: number,
+    bounds: KeyRange,
+    scan: Scan,
+  ): AsyncGenerator<readonly TreeItem[]> {
+    const { from = "", until } = scan;
+    const items = position === undefined ? undefined : await this.#readNode(position);
+    if (items === undefined || !fitsBounds(items, bounds))
+      return yield [
+        createGap(bounds.from !== undefined && bounds.from > from ? bounds.from : from),
+      ];
+    const found: TreeItem[] = [];
+    for (let at = findStart(items, from); at < items.length; at++) {
+      const item = items[at] as TreeItem;
+      if (until !== undefined && item.key >= until) break;
+      if (height > 0) {
+        if (item.blob && (await this.#readNode(item.blob.position))) scan.onNode?.(item.blob);
+        const child = { from: item.key, until: items[at + 1]?.key ?? bounds.until };
+        yield* this.#scanNode(item.blob?.position, height - 1, child, scan);
+      } else if (item.key >= from) found.push(item);
+      else if (item.flaw && item.value.byteLength === 0) found.push(createGap(from));
+    }
+    if (found.length > 0) yield found;
+  }
+
+  #readNode(position: number) {
+    return this.#nodes.get(`${position}`, async () => {
+      const data = await this.#readChunk(position);
+      const items = data && tryDecode(treeNode, data);
+      const isSorted = items?.every(
+        ({ key }, at) => at === 0 || (items[at - 1] as TreeItem).key < key,
+      );
+      return isSorted ? items : undefined;
+    });
+  }
+
+  async #readChunk(position: number): Promise<Uint8Array | undefined> {
+    const series = this.#series;
+    const page = Math.floor(position / PAGE_CHUNKS);
+    const index = await this.#indexes.get(`${page}`, async () => {
+      const entries = await series.readIndex(page, this.#manifest.pages.get(page));
+      return new Map(entries?.map((entry) => [entry.position, entry]));
+    });
+    const object = index.get(position)?.object;
+    return object && (await series.repository.read(series.pathOf(page, object.name)));
+  }
+}
+
+/** This keeps a forged tree from repeating a node. Only the root has no `from`, and can be empty. */
+function fitsBounds(items: readonly TreeItem[], { from, until }: KeyRange): boolean {
+  if (from === undefined) return true;
+  return items[0]?.key === from && (until === undefined || (items.at(-1) as TreeItem).key < until);
+}
+
+/** Returns the index of the last item at or before `key`, or 0. */
+function findStart(items: readonly TreeItem[], key: ByteString): number {
+  let [low, high] = [0, items.length];
+  while (high - low > 1) {
+    const middle = (low + high) >> 1;
+    if ((items[middle] as TreeItem).key <= key) low = middle;
+    else high = middle;
+  }
+  return low;
+}
+
+/** Chunks never change, so their entries do not expire. */
+function createCache<T>(maxSize: number): PromiseCache<T> {
+  return new PromiseCache({ nowMs: () => 0 }, { ttlMs: Infinity, maxSize });
+}
