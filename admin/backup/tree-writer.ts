@@ -53,6 +53,8 @@ export interface TreeSource {
   readonly scope: string;
   /** Describes the bucket or file system itself. */
   readonly header: Uint8Array;
+  /** Whether the items are known to equal those of the backup with that header, in the same scope. */
+  isUnchangedSince?(header: Uint8Array): boolean | Promise<boolean>;
   /** May also yield items before `from`. */
   listItems(from: ByteString): SourceItems;
 }

@@ -1,0 +1,55 @@
+/** What backups need from buckets, volumes and file systems. */
+import type { ByteString } from "../../../fs/store/schema.ts";
+import type { RestoreInput, RestoreReport } from "../../history/provider.ts";
+import type { Manifest, Series } from "../series.ts";
+import type { TreeItem, TreeReader } from "../tree.ts";
+import type { TreeSource } from "../tree-writer.ts";
+import type { Source } from "../writer.ts";
+
+/** Long methods report to the caller's `progress`, and stop at its `signal`. */
+export interface BackupProvider {
+  /** Reads only a catalog, and creates no pool. Throws rather than omit a live subject. */
+  listSubjects(): AsyncIterable<BackupSubject>;
+  /** Creates the destination if it is missing. Repeating a restore resumes it. */
+  restore(series: Series, manifest: Manifest, input: BackupRestoreInput): Promise<RestoreReport>;
+}
+
+export interface BackupSubject {
+  readonly name: string;
+  /** Differs from that of every earlier subject with this name. */
+  readonly id: string;
+  readonly createdMs: number;
+  /** Why the subject is left out, unless the plan includes it. */
+  readonly exclusion?: string | undefined;
+  /** Returns the approximate size of the data. */
+  measure(): Promise<number>;
+  /** The first call fixes the instant that `withSource` shows. Later calls renew the hold. */
+  hold?(): Promise<void>;
+  /** Removes the hold, and what abandoned runs have left. Sends no request if there is neither. */
+  release(): Promise<void>;
+  /** The source shows one instant until `body` ends. `id` is unique among the subject's backups. */
+  withSource<T>(id: number, body: (source: Source | OpenTree) => Promise<T>): Promise<T>;
+}
+
+export interface OpenTree extends TreeSource {
+  readonly createdMs: number;
+  /** Names the object or file to which a flawed item belongs. */
+  describeItem(item: TreeItem, reader: TreeReader): string | Promise<string>;
+  /** Reads a sample as a restore does, and throws unless it equals the source (invariant B21). */
+  prove(reader: TreeReader, sample: Sample): Promise<void>;
+}
+
+/** Starts with the object or file that has the item `from`, and ends at either limit. */
+export interface Sample {
+  readonly from: ByteString;
+  readonly maxItems: number;
+  readonly maxBytes: number;
+}
+
+export interface BackupRestoreInput extends RestoreInput {
+  /** Set when a cluster is rebuilt: all that is missing comes back as it was, and nothing is replaced. */
+  readonly rebuild?: {
+    /** Translates a user's ID in the backup. Returns undefined if that user does not exist here. */
+    mapUserId(id: string): string | undefined;
+  };
+}
