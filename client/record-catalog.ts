@@ -12,7 +12,8 @@ import { OperationError, usageError } from "../cluster/base/operation-error.ts";
 import { type ObjectStep, type OmapEntry, objectStep } from "../cluster/message/osd-op.ts";
 import { xxh64OfChunks } from "../cluster/wire/checksum.ts";
 import { type Codec, encode, tryDecode, u53, u64 } from "../cluster/wire/codec.ts";
-import { ALLOW_WHEN_FULL } from "./class/space.ts";
+import { call, decodeOutput } from "./class/class-method.ts";
+import { ALLOW_WHEN_FULL, spaceClass } from "./class/space.ts";
 import type { ObjectAddress, OperateOptions } from "./cluster-client.ts";
 import type { CheckContext, Subject } from "./damage.ts";
 import type { FencingEnvironment, ObjectClient } from "./fencing.ts";
@@ -387,6 +388,12 @@ export class RecordCatalog<Entry extends CatalogRecord> {
     const result = await restoreObject((steps) => this.#send(steps), entries);
     if (this.#checks.checkResult(result, "MISMATCH")) return;
     throw new OperationError("EXISTS", `the ${this.#service.noun} catalog already exists`);
+  }
+
+  /** Returns the OSDs' time (invariant G20). Requires the feature "history". */
+  async readTime() {
+    const result = await this.operate([call(spaceClass.readTime, {})]);
+    return decodeOutput(spaceClass.readTime, this.#checks.checkResult(result).results.at(-1));
   }
 
   requirePool(): PoolId {

@@ -62,6 +62,7 @@ export class LeaderJobs {
     const { ServerChecks } = await import("./server-checks.ts");
     const { DiskChecks } = await import("./disk-checks.ts");
     const { IncidentTracker } = await import("./incident-tracker.ts");
+    const { startHistory } = await import("./history-jobs.ts");
     if (signal.aborted) return;
     const servers = new ServerChecks(context);
     const disks = new DiskChecks(context);
@@ -73,6 +74,7 @@ export class LeaderJobs {
     for (const source of BACKUP_SOURCES) {
       const copier = new CatalogCopier(source, context);
       this.#startCopier(copier, formatSubject(source.subject));
+      startHistory(context, source.role, copier, signal);
       if (source.role !== "nfs") continue;
       context.jobs.start({
         name: "server check",

@@ -7,5 +7,5 @@ import { ledgerMethods } from "../class/usage-ledger.ts";
 export const OBJECT_CLASSES: ClassRegistry = new Map([
   ...bucketIndexMethods,
   ...ledgerMethods,
-  ...implement(spaceClass, { allowWhenFull: () => ({}) }),
+  ...implement(spaceClass, { allowWhenFull: () => ({}), readTime: ({ time }) => time }),
 ]);

@@ -1,0 +1,34 @@
+/** Starts the snapshot schedules in the active controller. Their libraries load on first use. */
+import type { ConnectionOptions } from "../../client/service-connection.ts";
+import type { ServiceRole } from "../../cluster/coordination/paths.ts";
+import type { LeaderJobContext } from "../../controller/daemon/controller-process.ts";
+import { type HistoryAdapter, type HistoryKind, HistoryScheduler } from "../history/scheduler.ts";
+import type { CatalogCopier } from "../recovery/catalog-copier.ts";
+
+const POLL_MS = 2_000;
+
+interface Kind extends Omit<HistoryKind, "open"> {
+  open(options: ConnectionOptions, context: LeaderJobContext): Promise<HistoryAdapter>;
+}
+
+const KINDS: Partial<Record<ServiceRole, Kind>> = {};
+
+export function startHistory(
+  context: LeaderJobContext,
+  role: ServiceRole,
+  copier: CatalogCopier,
+  signal: AbortSignal,
+): void {
+  const { client: zookeeper, jobs, name: label, keyring, log, fail } = context;
+  const kind = KINDS[role];
+  if (kind === undefined) return;
+  const open = async () => {
+    const { processIo } = await import("../../client/service-connection.ts");
+    const io = processIo({ keyring, log, fail });
+    return await kind.open({ zookeeper, io, log, label, fail }, context);
+  };
+  const scheduler = new HistoryScheduler({ ...kind, open }, zookeeper);
+  const run = () => scheduler.update(copier.backup, signal);
+  jobs.start({ name: `${kind.noun} history`, deletesData: false, intervalMs: POLL_MS, run });
+  signal.addEventListener("abort", () => scheduler.stop());
+}

@@ -1,0 +1,97 @@
+/** Decides which snapshots of a volume or file system to take, keep and restore (invariant H7). */
+import { OperationError } from "../../cluster/base/operation-error.ts";
+import { findHorizon, type HistoryClock } from "../../cluster/coordination/history-clock.ts";
+import type { OsdMap } from "../../cluster/map/osd-map.ts";
+
+const MIN_INTERVAL_MS = 5_000;
+const MAX_INTERVAL_MS = 15 * 60_000;
+const INTERVALS_PER_PERIOD = 672;
+/** Thinning keeps this many snapshots for each doubling of their age. */
+const POINTS_PER_TIER = 6;
+export const MAX_SCHEDULED_POINTS = 100;
+
+/** A snapshot in the history. It stands for all times until the next one. */
+export interface HistoryPoint {
+  readonly atMs: number;
+  /** False if a restore or a removal took it, which exempts it from thinning. */
+  readonly isScheduled: boolean;
+}
+
+export interface Timeline<Point extends HistoryPoint = HistoryPoint> {
+  readonly periodMs: number;
+  readonly removedAtMs?: number | undefined;
+  /** In order of creation. After a step of the clock, that is not the order of their times. */
+  readonly points: readonly Point[];
+}
+
+export interface PlanInput {
+  readonly historyClock: HistoryClock;
+  /** The OSDs' time (invariant G20). */
+  readonly time: { readonly wallMs: number; readonly earliestMs: number };
+  readonly skipsSnapshots: boolean;
+}
+
+export function computeInterval(periodMs: number): number {
+  return Math.min(Math.max(MIN_INTERVAL_MS, periodMs / INTERVALS_PER_PERIOD), MAX_INTERVAL_MS);
+}
+
+/** Whether the cluster is too full for scheduled snapshots. */
+export function areSnapshotsSkipped({ osds }: OsdMap): boolean {
+  return [...osds.values()].some(({ up, fullness }) => up && fullness !== "ok");
+}
+
+/** Returns the points to drop, and whether to take a snapshot if the data has changed. */
+export function planHistory<Point extends HistoryPoint>(
+  { periodMs, removedAtMs, points }: Timeline<Point>,
+  { historyClock, time, skipsSnapshots }: PlanInput,
+): { isDue: boolean; dropped: readonly Point[] } {
+  const horizonOf = (ageMs: number) =>
+    Math.min(findHorizon(historyClock, ageMs), time.earliestMs - ageMs);
+  const [horizonMs, intervalMs] = [horizonOf(periodMs), computeInterval(periodMs)];
+  if (periodMs === 0 || (removedAtMs ?? Infinity) < horizonMs)
+    return { isDue: false, dropped: points };
+  const base = points.findLastIndex(({ atMs }) => atMs < horizonMs);
+  const isInPeriod = ({ atMs }: Point) => atMs >= horizonMs && atMs <= time.wallMs;
+  let kept = points.filter((point, index) => index >= base || isInPeriod(point));
+  // Each slot keeps its last snapshot, whose data may have stayed current for much longer.
+  for (let slotMs = 2 * intervalMs; slotMs * POINTS_PER_TIER < periodMs; slotMs *= 2) {
+    const tierMs = horizonOf(slotMs * POINTS_PER_TIER);
+    const slotOf = (atMs: number) => Math.floor(atMs / slotMs);
+    const thinned = listThinnable(kept).filter(
+      ({ point, untilMs }) => untilMs < tierMs && slotOf(point.atMs) === slotOf(untilMs),
+    );
+    kept = kept.filter((each) => !thinned.some(({ point }) => point === each));
+  }
+  // Nothing ages while the clocks are wrong, so the shortest-lived states give way instead.
+  while (kept.filter(({ isScheduled }) => isScheduled).length >= MAX_SCHEDULED_POINTS) {
+    const [shortest] = listThinnable(kept).sort((left, right) => left.spanMs - right.spanMs);
+    kept = kept.filter((each) => each !== shortest?.point);
+  }
+  const isRecent = Math.abs(time.wallMs - (points.at(-1)?.atMs ?? -Infinity)) < intervalMs / 2;
+  const isDue = removedAtMs === undefined && !skipsSnapshots && !isRecent;
+  return { isDue, dropped: points.filter((each) => !kept.includes(each)) };
+}
+
+function listThinnable<Point extends HistoryPoint>(points: readonly Point[]) {
+  return points.flatMap((point, index) => {
+    const untilMs = points[index + 1]?.atMs;
+    if (index === 0 || untilMs === undefined || !point.isScheduled) return [];
+    return { point, untilMs, spanMs: Math.abs(untilMs - point.atMs) };
+  });
+}
+
+/** Returns the latest point up to `atMs`, among the current and removed holders of one name. */
+export function choosePoint<T extends Timeline>(
+  title: string,
+  timelines: readonly T[],
+  atMs: number,
+): { timeline: T; point: T["points"][number] } {
+  const all = timelines
+    .flatMap((timeline) => timeline.points.map((point) => ({ timeline, point })))
+    .sort((left, right) => left.point.atMs - right.point.atMs);
+  const chosen = all.findLast(({ point }) => point.atMs <= atMs);
+  if (chosen !== undefined) return chosen;
+  const limit = all[0] ? ` before ${new Date(all[0].point.atMs).toISOString()}` : "";
+  const reason = "BEFORE_HISTORY";
+  throw new OperationError("REJECTED", `${title} has no history${limit}`, { reason });
+}
