@@ -29,6 +29,13 @@ const classPools: SettingType<ReadonlyMap<string, string>> = {
   format: (pools) => [...pools].map(([name, pool]) => `${name}=${pool}`).join(","),
 };
 
+const period = duration({ about: "", min: "30s", max: "3650d" });
+const historyPeriod: SettingType<number> = {
+  expects: `off, or ${period.expects}`,
+  parse: (text) => (text === "off" ? 0 : period.parse(text)),
+  format: (periodMs) => (periodMs === 0 ? "off" : period.format(periodMs)),
+};
+
 export const gatewayConfig = defineConfig({
   // The destination is only a command-line option. As a central setting, it would let an S3 admin
   // append to any file on the gateways' hosts.
@@ -42,6 +49,11 @@ export const gatewayConfig = defineConfig({
     about: "Size at which the access log file is rotated. One old file is kept.",
     default: "256MiB",
     min: "1MiB",
+    runtime: true,
+  }),
+  defaultHistory: setting(historyPeriod, {
+    about: "The history period of new buckets, volumes and file systems. kelp bootstrap sets 7d.",
+    default: "off",
     runtime: true,
   }),
   gcGracePeriod: duration({
