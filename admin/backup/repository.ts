@@ -38,7 +38,8 @@ export interface ObjectStore {
   /** Returns undefined if the object is missing, or too large to belong to a backup. */
   get(name: string): Promise<Uint8Array | undefined>;
   /** Names are relative to `directory`. Those of subdirectories end with a slash. */
-  list(directory: string): Promise<StoredObject[]>;
+  list(directory: string, includesDeleted?: boolean): Promise<StoredObject[]>;
+  /** Deletes all versions, except those that are still locked. The caller must try those again. */
   remove(names: readonly string[]): Promise<void>;
 }
 

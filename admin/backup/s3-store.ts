@@ -1,54 +1,106 @@
 /** The objects of a backup repository, under a prefix of a bucket on a remote. */
 import { hash } from "node:crypto";
-import { ignoreStatus } from "../../client/s3/client-error.ts";
+import { ignoreStatus, isLockError } from "../../client/s3/client-error.ts";
 import { createBucket } from "../../client/s3/create-bucket.ts";
 import { deleteObjects } from "../../client/s3/deletion.ts";
-import { listEntries } from "../../client/s3/listing.ts";
-import type { S3Client } from "../../client/s3/s3-client.ts";
+import {
+  listEntries,
+  listVersionEntries,
+  type ObjectVersion,
+  type VersionEntry,
+} from "../../client/s3/listing.ts";
+import { encodeXml, fieldsXml } from "../../client/s3/protocol/xml-writer.ts";
+import {
+  type Headers,
+  type S3Client,
+  type S3ClientOptions,
+  type S3Request,
+  textOf,
+} from "../../client/s3/s3-client.ts";
+import type { Clock } from "../../cluster/base/clock.ts";
 import { isOperationError, OperationError } from "../../cluster/base/operation-error.ts";
+import { realClock } from "../../cluster/runtime/real-clock.ts";
 import { connectRemote, parseRemotePath, type Remote } from "../../gateway/remotes/remote.ts";
 import type { ObjectStore, StoredObject } from "./repository.ts";
 
 /** About twice the objects of a page that each of MAX_BACKUPS backups has rewritten. */
-const MAX_LISTED_OBJECTS = 1 << 20;
+export const MAX_LISTED_OBJECTS = 1 << 20;
 /** Also bounds a listing whose pages are empty. */
 const MAX_LISTING_PAGES = 1 << 14;
 const MAX_NAME_LENGTH = 64;
+const MAX_VERSION_ID_LENGTH = 1_024;
+/** The limit that S3 applies to signatures. */
+const MAX_CLOCK_SKEW_MS = 15 * 60_000;
+/** The statuses with which servers refuse a request that is forbidden or unsupported. */
+export const REFUSALS = [400, 403, 405, 409, 501];
+
+export interface StoredVersion extends StoredObject {
+  readonly versionId: string | undefined;
+  /** NaN for a subdirectory. */
+  readonly modifiedMs: number;
+  readonly isDeleteMarker: boolean;
+  /** Whether a request without a version ID returns this data. */
+  readonly isCurrent: boolean;
+}
 
 export class S3Store implements ObjectStore {
   readonly client: S3Client;
   readonly #bucket: string;
   readonly #prefix: string;
+  readonly #clock: Clock;
+  /** The remote's time minus the monotonic clock. */
+  #offsetMs: number | undefined;
+  #isVersioned: boolean | undefined;
 
   /** `target` is REMOTE/BUCKET[/PREFIX]. The caller must close `client`. */
-  constructor(remote: Remote, target: string) {
+  constructor(remote: Remote, target: string, options?: S3ClientOptions) {
     const { bucket, prefix } = parseRemotePath(target);
-    this.client = connectRemote(remote);
+    this.client = connectRemote(remote, options);
     this.#bucket = bucket;
     this.#prefix = prefix && `${prefix}/`;
+    this.#clock = options?.clock ?? realClock;
   }
 
-  async ensureBucket(): Promise<void> {
-    const bucket = this.#bucket;
-    const probe = {
-      method: "GET",
-      bucket,
-      query: { prefix: this.#prefix, "max-keys": "1" },
-    } as const;
-    if (await ignoreStatus(this.client.send(probe), 404)) return;
-    await createBucket(this.client, bucket);
+  async ensureBucket(options?: { hasObjectLock: boolean }): Promise<void> {
+    if (await ignoreStatus(this.#listOne(), 404)) return;
+    await createBucket(this.client, this.#bucket, options);
+  }
+
+  /** False also if the key may not list versions. */
+  async isVersioned(): Promise<boolean> {
+    const check = async () => {
+      const { body } = await this.send({ method: "GET", query: { versioning: "" } });
+      return body.includes("<Status>") && (await this.#listOne({ versions: "" }));
+    };
+    this.#isVersioned ??= Boolean(await ignoreStatus(check(), ...REFUSALS));
+    return this.#isVersioned;
+  }
+
+  /** Returns the remote's time. Both clocks must agree, so that neither can lock data for years. */
+  async readClock(): Promise<number> {
+    const clock = this.#clock;
+    this.#offsetMs ??= Date.parse((await this.#listOne()).headers.date ?? "") - clock.nowMs();
+    const timeMs = Math.floor(this.#offsetMs + clock.nowMs());
+    if (Math.abs(timeMs - clock.wallMs()) <= MAX_CLOCK_SKEW_MS) return timeMs;
+    const problem = `the remote's time (${new Date(timeMs).toUTCString()}) differs from this host's`;
+    throw new OperationError("REJECTED", `${problem}; check both clocks`);
   }
 
   async put(name: string, data: Uint8Array): Promise<string> {
-    // Buckets with object lock require a checksum.
-    const headers = { "content-md5": hash("md5", data, "base64") };
-    const request = { method: "PUT", ...this.#locate(name), headers, body: [data] } as const;
-    return shortenEtag((await this.client.send(request)).headers.etag ?? "");
+    return (await this.putVersion(name, data)).etag;
   }
 
-  async get(name: string): Promise<Uint8Array | undefined> {
+  async putVersion(key: string, data: Uint8Array, headers: Headers = {}) {
+    const result = (await this.send({ method: "PUT", key, headers }, data)).headers;
+    return {
+      etag: shortenEtag(result.etag ?? ""),
+      versionId: result["x-amz-version-id"]?.toString(),
+    };
+  }
+
+  async get(key: string, versionId?: string): Promise<Uint8Array | undefined> {
     try {
-      const response = this.client.send({ method: "GET", ...this.#locate(name) });
+      const response = this.send({ method: "GET", key, query: versionId ? { versionId } : {} });
       return (await ignoreStatus(response, 404))?.body;
     } catch (error) {
       if (isOperationError(error) && error.reason === "ResponseTooLarge") return undefined;
@@ -56,32 +108,132 @@ export class S3Store implements ObjectStore {
     }
   }
 
-  async list(directory: string): Promise<StoredObject[]> {
-    const location = this.#locate(directory);
+  putLock(key: string, untilMs: number, versionId?: string) {
+    const fields = { Mode: "COMPLIANCE", RetainUntilDate: new Date(untilMs).toISOString() };
+    const query = { retention: "", ...(versionId && { versionId }) };
+    return this.send({ method: "PUT", key, query }, encodeXml(["Retention", fieldsXml(fields)]));
+  }
+
+  /** Returns when the COMPLIANCE lock ends, or NaN. */
+  async readLock(name: string, versionId?: string): Promise<number> {
+    const query = { retention: "", ...(versionId && { versionId }) };
+    const request = { method: "GET", ...this.#locate(name), query } as const;
+    const date = this.client.sendForXml(request, "Retention", (root) =>
+      textOf(root, "Mode") === "COMPLIANCE" ? textOf(root, "RetainUntilDate") : "",
+    );
+    return Date.parse((await ignoreStatus(date, 404, ...REFUSALS)) ?? "");
+  }
+
+  async list(directory: string, includesDeleted = false): Promise<StoredObject[]> {
     const objects: StoredObject[] = [];
-    let pageCount = 0;
-    for await (const page of listEntries(this.client, location, "/")) {
-      for (const entry of page) {
-        // A substring would keep the whole response in memory.
-        const name = Buffer.from(entry.key.slice(location.key.length)).toString();
-        const etag = entry.type === "object" ? shortenEtag(entry.etag) : "";
-        if (name.length <= MAX_NAME_LENGTH) objects.push({ name, etag });
-      }
-      if (objects.length > MAX_LISTED_OBJECTS || ++pageCount > MAX_LISTING_PAGES)
-        throw new OperationError("FAILED", `the remote lists too many objects in ${location.key}`);
+    for await (const { name, etag } of this.scan(directory, { includesDeleted })) {
+      if (name !== objects.at(-1)?.name) objects.push({ name, etag });
+      if (objects.length > MAX_LISTED_OBJECTS) throw tooManyObjects(directory);
     }
     return objects;
   }
 
+  /** Yields the subdirectories and each name's versions, newest first. Returns their number. */
+  async *scan(
+    directory: string,
+    { includesDeleted = true, initial = "" } = {},
+  ): AsyncGenerator<StoredVersion, number> {
+    const list = includesDeleted && (await this.isVersioned()) ? listVersionEntries : listEntries;
+    let [count, pageCount] = [0, 0];
+    for await (const page of list(this.client, this.#locate(directory + initial), "/")) {
+      if (++pageCount > MAX_LISTING_PAGES) throw tooManyObjects(directory);
+      for (const entry of page) {
+        const {
+          etag = "",
+          modified = "",
+          versionId,
+          isDeleteMarker = false,
+          isLatest = true,
+        }: Partial<VersionEntry> = entry;
+        const name = copyString(entry.key.slice(this.#prefix.length + directory.length));
+        if (name === "" || name.length > MAX_NAME_LENGTH) continue;
+        count += 1;
+        yield {
+          name,
+          etag: shortenEtag(etag),
+          versionId: versionId && copyString(versionId.slice(0, MAX_VERSION_ID_LENGTH)),
+          modifiedMs: Date.parse(modified),
+          isDeleteMarker,
+          isCurrent: isLatest && !isDeleteMarker,
+        };
+      }
+    }
+    return count;
+  }
+
+  /** A locked object stays visible. A key that may not delete versions adds delete markers instead. */
   async remove(names: readonly string[]): Promise<void> {
-    const pages = [names.map((name) => this.#locate(name))];
-    await deleteObjects(this.client, this.#bucket, pages, { headers: {}, onDeleted: () => {} });
+    for (const directory of new Set(names.map(directoryOf))) {
+      let rest = names.filter((name) => directoryOf(name) === directory);
+      const doomed = new Set(rest);
+      if (await this.isVersioned()) {
+        if (await this.removeVersions(directory, ({ name }) => doomed.has(directory + name)))
+          continue;
+        rest = (await this.list(directory)).map(({ name }) => directory + name);
+      }
+      const pages = [rest.filter((name) => doomed.has(name)).map((name) => this.#locate(name))];
+      await deleteObjects(this.client, this.#bucket, pages, { headers: {}, onDeleted: () => {} });
+    }
+  }
+
+  /** Returns false if a deletion has failed for another reason than a lock. */
+  async removeVersions(directory: string, selects: (version: StoredVersion) => boolean) {
+    const versions: ObjectVersion[] = [];
+    for await (const version of this.scan(directory)) {
+      const { name, versionId } = version;
+      if (selects(version) && versionId && versions.length < MAX_LISTED_OBJECTS)
+        versions.push({ ...this.#locate(directory + name), versionId });
+    }
+    let isPermitted = true;
+    await deleteObjects(this.client, this.#bucket, [versions], {
+      headers: {},
+      onDeleted: () => {},
+      onRefused({ code, message }) {
+        isPermitted &&= isLockError(code, message);
+      },
+    });
+    return isPermitted;
+  }
+
+  /** `key` is relative to the prefix. A request without one addresses the bucket. */
+  send({ key, ...request }: S3Request, data?: Uint8Array) {
+    // The request may enable versioning.
+    if (key === undefined && data) this.#isVersioned = undefined;
+    return this.client.send({
+      ...request,
+      ...(key === undefined ? { bucket: this.#bucket } : this.#locate(key)),
+      // Buckets with object lock require a checksum.
+      headers: { ...request.headers, ...(data && { "content-md5": hash("md5", data, "base64") }) },
+      body: data ? [data] : [],
+    });
+  }
+
+  #listOne(query = {}) {
+    return this.send({ method: "GET", query: { prefix: this.#prefix, "max-keys": "1", ...query } });
   }
 
   #locate(name: string) {
     return { bucket: this.#bucket, key: this.#prefix + name };
   }
 }
+
+export const directoryOf = (name: string) => name.slice(0, name.lastIndexOf("/") + 1);
+
+export const lockHeaders = (untilMs: number): Headers => ({
+  "x-amz-object-lock-mode": "COMPLIANCE",
+  "x-amz-object-lock-retain-until-date": new Date(untilMs).toISOString(),
+});
+
+export const tooManyObjects = (directory: string) =>
+  new OperationError("FAILED", `the remote lists too many objects in ${directory}`);
+
+/** A substring would keep the whole response in memory. */
+const copyString = (text: string) => Buffer.from(text).toString();
 
 /** ETags are only compared, and the server chooses their length. */
 function shortenEtag(etag: string): string {

@@ -4,6 +4,7 @@
  *   SERIES/manifest/ID           the indexes of backup ID, and the list of kept backups
  *   SERIES/PAGE/ID-index-HASH    the chunks of one page, which covers 1 GiB
  *   SERIES/PAGE/ID-chunk-HASH    1 MiB of data; chunks of zeros are not stored
+ *   SERIES/PAGE/locks            when the locks of the page's objects end (see locks.ts)
  *
  * An object's name has the ID of the backup that uploaded it. The manifest is written last and
  * describes the whole image, so there is no chain of increments to replay.
@@ -32,6 +33,7 @@ export const PAGE_CHUNKS = 1_024;
 export const PAGE_SIZE = PAGE_CHUNKS * CHUNK_SIZE;
 export const MAX_PAGES = 1 << 16;
 export const MAX_BACKUPS = 500;
+export const LOCK_RECEIPT = "locks";
 /** The name of the cluster state's series, which is not a valid name for a volume. */
 export const STATE = "@state";
 
@@ -201,7 +203,7 @@ export class Series {
   async prune(id: number): Promise<void> {
     const manifest = await this.readManifest(id);
     if (manifest === undefined) return;
-    for (const { name } of await this.repository.store.list(this.directory)) {
+    for (const { name } of await this.repository.store.list(this.directory, true)) {
       const page = numberOf(name);
       const index = manifest.pages.get(page);
       const entries = await this.readIndex(page, index);
@@ -218,8 +220,10 @@ export class Series {
   ): Promise<void> {
     const { store } = this.repository;
     const needed = new Set(except);
-    const objects = await store.list(this.pathOf(page));
+    const objects = await store.list(this.pathOf(page), true);
     const garbage = objects.filter(({ name }) => numberOf(name) <= id && !needed.has(name));
+    if (garbage.length === objects.length - 1)
+      garbage.push(...objects.filter(({ name }) => name === LOCK_RECEIPT));
     await store.remove(garbage.map(({ name }) => this.pathOf(page, name)));
   }
 }

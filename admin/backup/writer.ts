@@ -193,7 +193,10 @@ export class BackupWriter {
     for (const each of listKept(base))
       if (each.id > id && !kept.has(each.id))
         await this.#series.repository.store.remove([this.#series.pathOf("manifest", each.id)]);
-    if (earlier.length === 0 && backup.kind === "absent")
+    if (earlier.length > 0 || backup.kind !== "absent") return;
+    // A manifest that is still locked would otherwise become the newest again.
+    const manifests = await this.#series.repository.store.list(this.#series.pathOf("manifest"));
+    if (!manifests.some(({ name }) => numberOf(name) < id))
       await this.#series.removeUpTo(id, "manifest");
   }
 

@@ -48,11 +48,48 @@ type Connected = Pick<OperationContext, "session">;
 
 export const openRemotes = perSession(async (session) => {
   const { index } = await openIndex({ session });
-  return new RemoteStore(index, deriveGatewaySecrets(session.keyring, "remotes"), randomBytes);
+  const { keyring } = session;
+  const adminSecrets = keyring.hasClusterKey ? keyring.secrets("backupKey") : undefined;
+  return new RemoteStore(
+    index,
+    deriveGatewaySecrets(keyring, "remotes"),
+    randomBytes,
+    adminSecrets,
+  );
 });
 
 export function requireRemote(context: Connected, name: string): Promise<Remote> {
   return accessRemote(context, name, (store) => store.get(name));
+}
+
+/** Hides the secret key from the gateways. Returns the reason if they can still read it. */
+export async function hideRemoteKey(context: OperationContext, name: string) {
+  if (!(await context.map()).features.has("full-backup")) return "the upgrade is not finished";
+  const store = await openRemotes(context);
+  const { id, accessKey, isKeyHidden } = await requireRemote(context, name);
+  let reason: string | undefined;
+  const hide = async (remote: Remote) => {
+    reason = remote.grants[0] && `users may replicate to remote ${name}`;
+    for await (const bucket of (await openIndex(context)).buckets.listAll())
+      if (readReplication(bucket)?.remote.id === id)
+        reason = `replication also uses remote ${name}`;
+    return reason ? remote : { ...remote, isKeyHidden: true };
+  };
+  if (!isKeyHidden) await store.update(name, hide);
+  const twin = (await store.list()).find(
+    (each) => each.accessKey === accessKey && !each.isKeyHidden,
+  );
+  return reason ?? (twin && `remote ${twin.name} has the same key`);
+}
+
+/** Only an operator's command does this, because a gateway can forge grants and replication rules. */
+export function revealKey({ caller }: OperationContext, remote: Remote): Remote {
+  if (!remote.isKeyHidden) return remote;
+  const hint = "Add another remote, with its own key, for replication.";
+  if (caller.role === "apiAdmin")
+    throw errorWithHint("DENIED", `remote ${remote.name} is reserved for backups.`, hint);
+  caller.progress?.printLine(`Gateways can now read the key of the backups' remote. ${hint}`);
+  return { ...remote, isKeyHidden: undefined };
 }
 
 export const listRemotes = defineOperation({
@@ -103,6 +140,7 @@ export const updateRemote = defineOperation({
       throw usageError("to change the URL, give the secret key again");
     }
     const change = async (old: Remote): Promise<Remote> => {
+      if (old.isKeyHidden) context.session.keyring.requireClusterKey();
       const remote = {
         ...old,
         url: url ?? old.url,
@@ -117,7 +155,7 @@ export const updateRemote = defineOperation({
       await checkAddedGrants(context, old, remote);
       // Grants and the bandwidth limit can be changed while the server is down.
       if (listChanged(connection).length > 0) await testConnection(remote);
-      return remote;
+      return grants?.length ? revealKey(context, remote) : remote;
     };
     return toRemoteView(await accessRemote(context, name, (store) => store.update(name, change)));
   },

@@ -49,7 +49,7 @@ import { fullBucketName } from "../view/schemas.ts";
 import { editBucket, openManagedBucket } from "./bucket-settings.ts";
 import type { OperationContext } from "./context.ts";
 import { defineOperation } from "./operation.ts";
-import { openRemotes, requireRemote } from "./remotes.ts";
+import { openRemotes, requireRemote, revealKey } from "./remotes.ts";
 import { checkPrefix } from "./users.ts";
 
 const POLL_INTERVAL_MS = 500;
@@ -282,6 +282,9 @@ async function replicateTo(
   rule: ReplicationRule,
 ) {
   const { remote, client, bucket: targetName } = target;
+  const remotes = await openRemotes(context);
+  const reveal = () => remotes.update(remote.name, (current) => revealKey(context, current));
+  await reveal();
   let targetId: string | undefined;
   await editSite(context, name, async (options, bucket) => {
     checkWritable(bucket);
@@ -301,6 +304,8 @@ async function replicateTo(
   await editSite(context, name, (options, bucket) =>
     configureReplication(options, bucket, { isByOperator: true, ...replication }),
   );
+  // A backup run may have hidden the key again before the configuration existed.
+  await reveal();
 }
 
 function checkPlainTarget({ remote, bucket, mustBeKelp }: Target, { owner }: Bucket): void {

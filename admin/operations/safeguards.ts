@@ -3,6 +3,7 @@
  * remove its protection (invariant A5).
  */
 import { errorWithHint, OperationError } from "../../cluster/base/operation-error.ts";
+import { DAY_MS } from "../../cluster/base/units.ts";
 import { POOL_DELETE_SETTING } from "../../cluster/coordination/config-scopes.ts";
 import { readUndo } from "../../cluster/coordination/map-reader.ts";
 import { withEntries } from "../../cluster/map/incremental.ts";
@@ -20,6 +21,9 @@ const DATA_LOSS_COMMANDS: readonly CommandName[] = [
   "lostPgsClear",
 ];
 
+const MAX_API_LOCK_DAYS = 90;
+
+type Locks = { isLocked?: boolean | undefined; keepMs: number; target: string };
 type Protection = Pick<CommandOf<"poolSet">, "nodelete" | "application">;
 
 /** Also applies to removal, which could uncover the value of a wider scope. */
@@ -40,6 +44,20 @@ export function guardUser({ caller }: OperationContext, before: User, after: Use
 export function guardBackupRetention({ caller }: OperationContext): void {
   if (caller.role === "apiAdmin") refuse("shorten the retention of stored backups");
   caller.confirm?.("this shortens the retention of the stored backups, and deletes the older ones");
+}
+
+/** A lock cannot be undone, so a very long one is also an attack (invariant B22). */
+export function guardBackupLocks(
+  { caller }: OperationContext,
+  old: Locks | undefined,
+  next: Locks,
+) {
+  if (caller.role !== "apiAdmin") return;
+  if (old?.isLocked && (!next.isLocked || next.keepMs < old.keepMs || next.target !== old.target))
+    refuse("unlock, shorten or move locked backups");
+  const maxMs = Math.max(old?.isLocked ? old.keepMs : 0, MAX_API_LOCK_DAYS * DAY_MS);
+  if (next.isLocked && next.keepMs > maxMs)
+    refuse(`keep locked backups for more than ${MAX_API_LOCK_DAYS} days`);
 }
 
 export async function guardCommand(

@@ -15,8 +15,9 @@ export function formatHint(hints: Hints, code: string): string {
   return hints.has(code) ? `\n  ${hints.get(code)}` : "";
 }
 
-/** S3 has no error code for a locked version, but Kelp and Amazon both name the cause. */
+/** S3 has no error code for a locked version, but Kelp, Amazon and MinIO name the cause. */
 export function isLockError(code: string, message: string): boolean {
+  if (code === "InvalidRequest") return message.includes("WORM protected");
   return code === "AccessDenied" && message.includes("object lock");
 }
 

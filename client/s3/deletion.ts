@@ -21,6 +21,8 @@ export interface DeleteOptions {
   /** Sent with every deletion. */
   readonly headers: Headers;
   onDeleted(count: number): void;
+  /** If given, it receives the refusals, which are then not errors. */
+  onRefused?(refusal: Refusal): void;
 }
 
 type Pages<T> = AsyncIterable<readonly T[]> | Iterable<readonly T[]>;
@@ -35,7 +37,7 @@ export async function deleteObjects(
   client: S3Client,
   bucket: string,
   pages: Pages<ObjectVersion>,
-  { headers, onDeleted }: DeleteOptions,
+  { headers, onDeleted, onRefused }: DeleteOptions,
 ): Promise<void> {
   let lockedCount = 0;
   let firstLocked: ObjectVersion | undefined;
@@ -45,6 +47,7 @@ export async function deleteObjects(
       refusals.push(...(await deleteOne(client, { bucket, headers }, object)));
     }
     onDeleted(batch.length - refusals.length);
+    if (onRefused) return refusals.forEach(onRefused);
     const failure = refusals.find(({ code, message }) => !isLockError(code, message));
     if (failure !== undefined) {
       const { key, code, message } = failure;

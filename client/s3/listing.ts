@@ -72,9 +72,6 @@ export function listEntries(
   const query = { "list-type": "2", prefix, ...(delimiter && { delimiter }) };
   return paginate<ListedEntry>(client, listRequest(bucket, query), "ListBucketResult", (root) => {
     const keyOf = keyReader(root);
-    const prefixes = childrenNamed(root, "CommonPrefixes").map(
-      (element) => ({ type: "prefix", key: keyOf(element, "Prefix") }) as const,
-    );
     const objects = childrenNamed(root, "Contents").map(
       (element): ListedObject => ({
         type: "object",
@@ -83,7 +80,7 @@ export function listEntries(
       }),
     );
     const next = { "continuation-token": textOf(root, "NextContinuationToken") };
-    return { items: [...prefixes, ...objects], next: ifTruncated(root, next) };
+    return { items: [...readPrefixes(root), ...objects], next: ifTruncated(root, next) };
   });
 }
 
@@ -105,25 +102,42 @@ export function listVersions(
   filter: Record<string, string> = {},
 ): AsyncGenerator<readonly VersionEntry[]> {
   const query = { versions: "", ...filter, ...(afterKey && { "key-marker": afterKey }) };
-  return paginate(client, listRequest(bucket, query), "ListVersionsResult", (root) => {
-    const keyOf = keyReader(root);
-    const versions = root.children.filter(
-      ({ name }) => name === "Version" || name === "DeleteMarker",
-    );
-    return {
-      items: versions.map((element) => ({
-        key: keyOf(element, "Key"),
-        versionId: textOf(element, "VersionId"),
-        isDeleteMarker: element.name === "DeleteMarker",
-        isLatest: textOf(element, "IsLatest") === "true",
-        ...readSummary(element),
-      })),
-      next: ifTruncated(root, {
-        "key-marker": keyOf(root, "NextKeyMarker"),
-        "version-id-marker": textOf(root, "NextVersionIdMarker"),
-      }),
-    };
+  return paginate(client, listRequest(bucket, query), "ListVersionsResult", readVersions);
+}
+
+/** Like `listEntries`, with all versions and delete markers. */
+export function listVersionEntries(client: S3Client, { bucket, key }: S3Url, delimiter: string) {
+  const request = listRequest(bucket, { versions: "", prefix: key, delimiter });
+  return paginate(client, request, "ListVersionsResult", (root) => {
+    const { items, next } = readVersions(root);
+    return { items: [...readPrefixes(root), ...items], next };
   });
+}
+
+function readPrefixes(root: XmlElement): ListedEntry[] {
+  const keyOf = keyReader(root);
+  const elements = childrenNamed(root, "CommonPrefixes");
+  return elements.map((element) => ({ type: "prefix", key: keyOf(element, "Prefix") }));
+}
+
+function readVersions(root: XmlElement): Page<VersionEntry> {
+  const keyOf = keyReader(root);
+  const versions = root.children.filter(
+    ({ name }) => name === "Version" || name === "DeleteMarker",
+  );
+  return {
+    items: versions.map((element) => ({
+      key: keyOf(element, "Key"),
+      versionId: textOf(element, "VersionId"),
+      isDeleteMarker: element.name === "DeleteMarker",
+      isLatest: textOf(element, "IsLatest") === "true",
+      ...readSummary(element),
+    })),
+    next: ifTruncated(root, {
+      "key-marker": keyOf(root, "NextKeyMarker"),
+      "version-id-marker": textOf(root, "NextVersionIdMarker"),
+    }),
+  };
 }
 
 export function listUploads(

@@ -1,8 +1,17 @@
 /** Remotes: the S3 servers that Kelp replicates to, imports from and backs up to. */
 import { S3Client, type S3ClientOptions } from "../../client/s3/s3-client.ts";
 import { usageError } from "../../cluster/base/operation-error.ts";
-import { list, oneOf, optional, record, str, type TypeOf, u53 } from "../../cluster/wire/codec.ts";
-import { versioned } from "../../cluster/wire/versioned.ts";
+import {
+  bool,
+  list,
+  oneOf,
+  optional,
+  record,
+  str,
+  type TypeOf,
+  u53,
+} from "../../cluster/wire/codec.ts";
+import { extendedRecord } from "../../cluster/wire/versioned.ts";
 import { type GrantRecipient, granteeIdsOf } from "../store/bucket-grants.ts";
 import { secret } from "../users/user.ts";
 import { findUrlProblem } from "../webhooks/webhook.ts";
@@ -19,9 +28,8 @@ const remoteGrant = record({
   buckets: str,
 });
 
-export const remoteRecord = versioned(
-  1,
-  record({
+export const remoteRecord = extendedRecord(
+  {
     /** Never reused, so a new remote does not get the data of a removed one of the same name. */
     id: str,
     name: str,
@@ -33,7 +41,11 @@ export const remoteRecord = versioned(
     secretKey: secret,
     grants: list(remoteGrant, { max: MAX_REMOTE_GRANTS }),
     bytesPerSecond: optional(u53),
-  }),
+  },
+  {
+    /** Whether gateways are unable to read the secret key. Needs the feature "full-backup". */
+    isKeyHidden: optional(bool),
+  },
 );
 export type Remote = TypeOf<typeof remoteRecord>;
 export type RemoteSettings = Omit<Remote, "id">;

@@ -258,6 +258,7 @@ function* planAlerts({ context, backup, local }: Merge): Generator<Step> {
 /** Webhooks keep their IDs, to which notification rules refer. */
 async function planServers({ context, backup, local, identities }: Merge): Promise<Step[]> {
   const [webhooks, remotes] = [(await openWebhooks(context)).records, await openRemotes(context)];
+  const { features } = await context.map();
   const add = async <T extends { name: string }>(
     store: SealedRecords<T>,
     record: T,
@@ -288,6 +289,7 @@ async function planServers({ context, backup, local, identities }: Merge): Promi
         name,
         id: existing?.id ?? toHex(randomBytes(8)),
         grants: identities.mapGrants(saved.grants),
+        isKeyHidden: features.has("full-backup") ? (existing ?? saved).isKeyHidden : undefined,
       };
       return {
         kind: "remote",

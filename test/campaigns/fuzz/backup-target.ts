@@ -1,25 +1,38 @@
 /** Fuzzes the objects of a backup repository, before and after their encryption. */
 import { deepStrictEqual } from "node:assert";
+import { AsOfStore, findTampering } from "../../../admin/backup/as-of.ts";
 import { findLoss, readHistories, selectBackup } from "../../../admin/backup/history.ts";
+import { lockReceipt } from "../../../admin/backup/locks.ts";
+import { probeRemote } from "../../../admin/backup/probe.ts";
 import { backupInventory, Repository } from "../../../admin/backup/repository.ts";
 import {
   backupIndex,
   backupManifest,
   CHUNK_SIZE,
+  LOCK_RECEIPT,
   Series,
   STATE,
 } from "../../../admin/backup/series.ts";
+import { TreeReader, treeNode } from "../../../admin/backup/tree.ts";
 import { restoreVolume } from "../../../admin/backup/volumes.ts";
 import { BackupWriter } from "../../../admin/backup/writer.ts";
 import { assert, assertDefined } from "../../../cluster/base/assert.ts";
 import { equalBytes } from "../../../cluster/base/bytes.ts";
 import { OperationError } from "../../../cluster/base/operation-error.ts";
 import { randomPick } from "../../../cluster/base/prng.ts";
+import { DAY_MS } from "../../../cluster/base/units.ts";
 import { type Codec, tryDecode } from "../../../cluster/wire/codec.ts";
 import { CodecError } from "../../../cluster/wire/codec-error.ts";
+import { listAllVersions } from "../../admin/backup/attack.ts";
+import {
+  backUp as backUpLocked,
+  LockedRemote,
+  seriesIn,
+} from "../../admin/backup/locked-remote.ts";
 import { MemoryStore } from "../../admin/backup/memory-store.ts";
 import { TransferFixture } from "../../block/transfer/fixture.ts";
 import { mutateBinary } from "./mutate.ts";
+import { HostileRemote } from "./remote-target.ts";
 import { encodeInput, succeeds, type Trial, trialTarget } from "./trial.ts";
 
 async function backUp(series: Series, id: number): Promise<void> {
@@ -101,7 +114,93 @@ async function fuzzInventory(trial: Trial): Promise<boolean> {
   return hasInventory;
 }
 
+async function backUpTree(series: Series, id: number) {
+  const base = (await series.readNewest()).newest;
+  const writer = new BackupWriter(series, {
+    id,
+    base,
+    retention: { intervalMs: 1, keepMs: 1 },
+    checkLock: async () => {},
+  });
+  // The large value ends a leaf, so that the tree has two levels.
+  const items = [..."abcd"].map((key) => ({
+    key,
+    value: Buffer.alloc(key === "a" ? 512 << 10 : 1),
+    read: async () => Buffer.from(key),
+  }));
+  const source = {
+    name: "a",
+    createdMs: id,
+    scope: "",
+    header: Buffer.of(),
+    listItems: () => [items],
+  };
+  return (await writer.writeTree(source, { isOver: () => false })).manifest;
+}
+
+async function readTree(series: Series): Promise<void> {
+  const reader = new TreeReader(
+    series,
+    assertDefined((await series.readNewest()).newest, "the manifest"),
+  );
+  await reader.get(await reader.findKeyAt(0.7));
+  const items = [];
+  for await (const leaf of reader.scan()) items.push(...leaf);
+  const keys = items.map(({ key }) => key);
+  deepStrictEqual(keys, [...new Set(keys)].sort());
+  for (const item of items) await reader.readBlob(item);
+}
+
+async function fuzzTree<T>(trial: Trial, kind: string, codec: Codec<T>): Promise<boolean> {
+  const store = new MemoryStore();
+  const repository = new Repository(store, new Uint8Array(32));
+  const series = Series.named(repository, "a");
+  await backUpTree(series, 1);
+  const records = [];
+  for (const name of store.find(kind).sort()) {
+    const data = assertDefined(await repository.read(name), name);
+    const valid = data.byteLength < 4_096 && tryDecode(codec, data);
+    if (valid) records.push({ name, valid });
+  }
+  const { name, valid } = randomPick(trial.prng, records);
+  await repository.write(name, encodeInput(trial, codec, valid));
+  const isRead = await succeeds(readTree(series), OperationError, CodecError);
+  return (await succeeds(backUpTree(series, 2), OperationError, CodecError)) && isRead;
+}
+
+/** Neither a response nor a receipt may cause wrong data, or a lock beyond twice the retention. */
+async function fuzzLocks(trial: Trial): Promise<boolean> {
+  const remote = new LockedRemote();
+  const honest = remote.open();
+  await honest.ensureBucket({ hasObjectLock: true });
+  const timeMs = await remote.runDay(1);
+  const [{ repository }, path] = [seriesIn(honest), seriesIn(honest).pathOf(0, LOCK_RECEIPT)];
+  const receipt = assertDefined(await repository.readRecord(path, lockReceipt), path);
+  await repository.write(path, encodeInput(trial, lockReceipt, receipt));
+  const hostile = new HostileRemote(trial, remote.transport);
+  hostile.attack(45);
+  const store = remote.open(hostile);
+  const run = async () => {
+    const series = seriesIn(new AsOfStore(store, timeMs));
+    const { newest } = await series.readNewest();
+    for await (const { offset, data } of newest ? series.readChunks(newest) : [])
+      deepStrictEqual(`${data}`, offset === 0 ? "day " : "1");
+    await findTampering(store, repository);
+    await backUpLocked(store, 2);
+    await probeRemote(store, true);
+  };
+  const isAccepted = await succeeds(run(), OperationError);
+  const maxMs = remote.clock.wallMs() + 4 * DAY_MS + 15 * 60_000;
+  for (const { key, versionId } of await listAllVersions(honest, ""))
+    assert(!((await honest.readLock(key, versionId)) > maxMs), `${key} is locked for too long`);
+  return isAccepted;
+}
+
 export const backupTarget = trialTarget({
+  BackupLocks: fuzzLocks,
+  BackupTreeNode: (trial) => fuzzTree(trial, "chunk", treeNode),
+  BackupTreeIndex: (trial) => fuzzTree(trial, "index", backupIndex),
+  BackupTreeManifest: (trial) => fuzzTree(trial, "manifest", backupManifest),
   BackupCiphertext: fuzzCiphertext,
   BackupInventory: fuzzInventory,
   BackupManifest: (trial) => fuzzRecord(trial, "manifest", backupManifest),

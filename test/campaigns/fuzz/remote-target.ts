@@ -48,7 +48,7 @@ const STEP_MS = 1_000;
 const MAX_STEPS = 2_000;
 
 /** Mutates one of the first `count` responses, and repeats it whenever its request is repeated. */
-class HostileRemote implements S3Transport {
+export class HostileRemote implements S3Transport {
   isKelp = true;
   /** The request whose response was mutated. */
   victim = "";
@@ -59,9 +59,9 @@ class HostileRemote implements S3Transport {
   #victimNumber = -1;
   #repeat: (() => HttpResponse) | undefined;
 
-  constructor(trial: Trial, site: Site) {
+  constructor(trial: Trial, direct: S3Transport) {
     this.#trial = trial;
-    this.#direct = transportTo(site.gateway);
+    this.#direct = direct;
   }
 
   attack(count: number): void {
@@ -111,7 +111,7 @@ class HostileRemote implements S3Transport {
 async function createSites(trial: Trial) {
   const clock = new FakeClock();
   const [near, far] = [new ReplicatedBucket(clock), new ReplicatedBucket(clock)];
-  const remote = new HostileRemote(trial, far);
+  const remote = new HostileRemote(trial, transportTo(far.gateway));
   near.clientOptions = { transport: remote, clock, maxAttempts: 1 };
   // Both clusters would otherwise give their bucket the same ID.
   far.gateway.newId();

@@ -73,3 +73,17 @@ test("reseals remotes, which webhooks do not see", async () => {
   await expect(open(old).get("far")).rejects.toMatchObject({ code: "CONFIG_INVALID" });
   expect(await gateway.webhooks.list()).toBeUndefined();
 });
+
+test("a gateway can neither read nor redirect a hidden key, also after a rotation", async () => {
+  const { gateway, cluster } = startFixture();
+  const index = { client: gateway.client, pool: INDEX_POOL, marker: cluster.marker };
+  const [shared, old, next] = [randomBytes(32), randomBytes(32), randomBytes(32)];
+  const open = (secrets?: [Buffer, ...Buffer[]]) =>
+    new RemoteStore(index, [shared], randomBytes, secrets);
+  await open([old]).add({ ...SETTINGS, isKeyHidden: true });
+  await open([next, old]).reseal();
+  expect((await open([next]).get("far"))?.secretKey.reveal()).toBe("hidden");
+  expect((await open().get("far"))?.secretKey.reveal()).toMatch(/^[\da-f]{68}$/);
+  await open().update("far", (remote) => ({ ...remote, url: "https://example.org" }));
+  await expect(open([next]).get("far")).rejects.toMatchObject({ code: "CONFIG_INVALID" });
+});

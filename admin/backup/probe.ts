@@ -1,0 +1,79 @@
+/** Finds out what the cluster's own key can do to the backups, by attacking an object of its own. */
+import { randomUUID } from "node:crypto";
+import { ignoreStatus } from "../../client/s3/client-error.ts";
+import { BYPASS_HEADERS } from "../../client/s3/deletion.ts";
+import { encodeXml, type XmlNode } from "../../client/s3/protocol/xml-writer.ts";
+import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
+import { bool, oneOf, record, type TypeOf } from "../../cluster/wire/codec.ts";
+import { lockHeaders, REFUSALS, type S3Store } from "./s3-store.ts";
+
+const DIRECTORY = "kelp-probe/";
+const LOCK_MS = 600_000;
+const PAST = "2001-01-01T00:00:00Z";
+const MAX_REMOVED_PROBES = 1_000;
+
+export const remoteSafety = record({
+  /** "denied" rests on permissions alone, so a lifecycle rule may still delete the versions. */
+  deletion: oneOf("locked", "denied", "allowed"),
+  /** Whether the key can choose the dates that a restore relies on (invariant B23). */
+  canBackdate: bool,
+});
+export type RemoteSafety = TypeOf<typeof remoteSafety>;
+
+/** Turns on object lock, after `confirm`, if the remote has it. Returns whether it is enforced. */
+export async function prepareLocks(store: S3Store, confirm: () => void): Promise<boolean> {
+  await ignoreStatus(store.ensureBucket({ hasObjectLock: true }), ...REFUSALS);
+  await store.ensureBucket();
+  const request = ignoreStatus(store.send({ method: "GET", query: { "object-lock": "" } }), 404);
+  const isEnabled = await ignoreStatus(
+    request.then((found) => found?.body.includes(">Enabled<") ?? false),
+    ...REFUSALS,
+  );
+  if (isEnabled === undefined) return false;
+  confirm();
+  const configure = (setting: string, document: XmlNode) =>
+    ignoreStatus(
+      store.send({ method: "PUT", query: { [setting]: "" } }, encodeXml(document)),
+      ...REFUSALS,
+    );
+  if (!isEnabled) {
+    await configure("versioning", ["VersioningConfiguration", [["Status", "Enabled"]]]);
+    await configure("object-lock", ["ObjectLockConfiguration", [["ObjectLockEnabled", "Enabled"]]]);
+  }
+  return (await probeRemote(store, true)).deletion === "locked";
+}
+
+/** Throws if the key cannot write, read or delete objects. */
+export async function probeRemote(store: S3Store, isLocked: boolean): Promise<RemoteSafety> {
+  const key = DIRECTORY + randomUUID();
+  const tryUpload = (name: string, headers = {}) =>
+    ignoreStatus(store.putVersion(name, EMPTY_BYTES, headers), ...REFUSALS);
+  await tryUpload(`${key}-dated`, { "x-minio-source-mtime": PAST });
+  const untilMs = isLocked ? (await store.readClock()) + LOCK_MS : 0;
+  const locked = isLocked ? await tryUpload(key, lockHeaders(untilMs)) : undefined;
+  const { versionId } = locked ?? (await store.putVersion(key, EMPTY_BYTES));
+  await store.get(key);
+  let deletion: RemoteSafety["deletion"] = "allowed";
+  if (versionId !== undefined && versionId !== "null") {
+    if (locked)
+      await ignoreStatus(store.putLock(key, untilMs - LOCK_MS / 2, versionId), ...REFUSALS);
+    const request = store.send({
+      method: "DELETE",
+      key,
+      query: { versionId },
+      headers: BYPASS_HEADERS,
+    });
+    if (!(await ignoreStatus(request, ...REFUSALS))) {
+      const holds = locked && (await store.readLock(key, versionId)) > untilMs - LOCK_MS / 4;
+      deletion = holds && (await store.isVersioned()) ? "locked" : "denied";
+    }
+  }
+  const names = new Set([key]);
+  let canBackdate = false;
+  for await (const { name, modifiedMs } of store.scan(DIRECTORY)) {
+    canBackdate ||= modifiedMs === Date.parse(PAST);
+    if (names.size < MAX_REMOVED_PROBES) names.add(DIRECTORY + name);
+  }
+  await store.remove([...names]);
+  return { deletion, canBackdate };
+}
