@@ -17,6 +17,7 @@ export interface Subject {
 export type Location =
   | { readonly type: "all" }
   | { readonly type: "key"; readonly key: string; readonly versionId?: string }
+  | { readonly type: "history"; readonly key: string }
   /** S3 keys whose names are unknown. `until` is exclusive, and absent at the end of the bucket. */
   | { readonly type: "key-range"; readonly from: string; readonly until?: string }
   | {

@@ -109,8 +109,9 @@ export const S3_ROUTES = {
     output: views.usageView,
     async handle({ user }, { context, contextOf, request }) {
       const { id } = await runOperation(contextOf(request), getUser, { user });
-      const { objects, bytes } = await (await openIndex(context)).buckets.totalUsage(id);
-      return { objects, bytes };
+      const { buckets } = await openIndex(context);
+      const { objects, bytes, historyBytes } = await buckets.totalUsage(id);
+      return { objects, bytes, historyBytes };
     },
   }),
   "POST /s3/presigned-urls": defineRoute({

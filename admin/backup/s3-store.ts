@@ -36,7 +36,7 @@ export class S3Store implements ObjectStore {
       query: { prefix: this.#prefix, "max-keys": "1" },
     } as const;
     if (await ignoreStatus(this.client.send(probe), 404)) return;
-    await createBucket(this.client, bucket);
+    await createBucket(this.client, bucket, { declinesHistory: true });
   }
 
   async put(name: string, data: Uint8Array): Promise<string> {

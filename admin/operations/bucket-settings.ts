@@ -51,6 +51,7 @@ import {
   corsRuleView,
   grantedAccess,
   granteeFields,
+  type TotalUsage,
   tagsView,
   totalUsageView,
 } from "../view/bucket-schemas.ts";
@@ -113,9 +114,10 @@ export const sumBucketUsage = defineOperation({
   allow: ["apiAdmin"],
   input: {},
   output: totalUsageView,
-  async run(context) {
-    const { objects, bytes, buckets } = await (await openIndex(context)).buckets.totalUsage();
-    return { objects, bytes, buckets };
+  async run(context): Promise<TotalUsage> {
+    const index = await openIndex(context);
+    const { objects, bytes, historyBytes, buckets } = await index.buckets.totalUsage();
+    return { objects, bytes, historyBytes, buckets };
   },
   audit: "read-only",
 });
@@ -163,6 +165,8 @@ async function describeBucket(context: OperationContext, fullName: string): Prom
   const { tenant, name, owner, createdMs, versioning } = bucket;
   const access = getAccessSettings(bucket);
   const canListAll = isManager || callerGrants.some(({ prefix }) => prefix === "");
+  const usage = canListAll ? await buckets.usage(bucket).catch(ignoreUnavailable) : undefined;
+  const historyBytes = isManager ? usage?.historyBytes : undefined;
   return {
     tenant,
     name,
@@ -171,11 +175,7 @@ async function describeBucket(context: OperationContext, fullName: string): Prom
     versioning,
     isPublic: isPublicBucket({ ...access, acl: withPublicContainerGrant(bucket, access.acl) }),
     callerGrants: callerGrants.map(({ access, prefix }) => ({ access, prefix })),
-    usage: canListAll
-      ? await buckets
-          .usage(bucket)
-          .then(({ objects, bytes }) => ({ objects, bytes }), ignoreUnavailable)
-      : undefined,
+    usage: usage && { objects: usage.objects, bytes: usage.bytes, historyBytes },
     settings: isManager ? await describeSettings(context, bucket) : undefined,
   };
 }

@@ -72,7 +72,10 @@ export const openIndex = perSession(async (session) => {
   const index = { client: timed, pool: pools.index, marker, clock: zookeeper.clock };
   const audit = (text: string, author = `kelp@${hostname()}`) =>
     new OperationContext(session, { role: "admin", author }).audit(text);
-  const buckets = new Buckets({ ...index, newId, audit, features: () => client.map?.features });
+  const features = () => client.map?.features;
+  const readDefaultHistory = async () =>
+    (await readGatewayConfig({ session })).values.defaultHistory;
+  const buckets = new Buckets({ ...index, newId, audit, features, readDefaultHistory });
   const collector: CollectorOptions = { ...index, stripes: { client: timed, pool: pools.data } };
   return { client, pools, index, buckets, collector };
 });
@@ -289,13 +292,13 @@ export async function measureStored(context: OperationContext, pools: readonly P
   const sum = (rows: typeof pools) => rows.reduce((bytes, row) => bytes + row.storedBytes, 0);
   try {
     const { collector, buckets } = await openIndex(context);
-    const { bytes: storedBytes } = await buckets.totalUsage();
+    const { bytes: storedBytes, historyBytes } = await buckets.totalUsage();
     const garbageBytes = await measureGarbage(collector);
     const { poolSettings } = await context.map();
     const others = pools.filter(
       ({ pool }) => poolSettings.get(pool)?.application !== GATEWAY_APPLICATION,
     );
-    return { storedBytes: storedBytes + sum(others), pendingGcBytes: garbageBytes };
+    return { storedBytes: storedBytes + sum(others), historyBytes, pendingGcBytes: garbageBytes };
   } catch (error) {
     if (isOperationError(error, "NO_GATEWAY"))
       return { storedBytes: sum(pools), pendingGcBytes: 0 };

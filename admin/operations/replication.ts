@@ -327,7 +327,8 @@ async function prepareTarget(target: Target, source: Bucket): Promise<boolean> {
   const existing = await ignoreStatus(client.send(versioning), 404);
   const probe = existing ?? (await ignoreStatus(client.send({ method: "GET" }), 403));
   if (!(probe && REPLICA_HEADER in probe.headers)) checkPlainTarget(target, source);
-  if (existing === undefined) await createBucket(client, bucket, { hasObjectLock: needsLock });
+  if (existing === undefined)
+    await createBucket(client, bucket, { hasObjectLock: needsLock, declinesHistory: true });
   const isKelp = REPLICA_HEADER in (await client.send(versioning)).headers;
   if (needsLock && (await ignoreStatus(client.send(get("object-lock")), 404)) === undefined)
     throw refuse("cannot store locked objects", "Enable its object lock, or choose a new bucket.");

@@ -3,7 +3,7 @@
  * remove its protection (invariant A5).
  */
 import { errorWithHint, OperationError } from "../../cluster/base/operation-error.ts";
-import { POOL_DELETE_SETTING } from "../../cluster/coordination/config-scopes.ts";
+import { GUARDED_SETTINGS } from "../../cluster/coordination/config-scopes.ts";
 import { readUndo } from "../../cluster/coordination/map-reader.ts";
 import { withEntries } from "../../cluster/map/incremental.ts";
 import type { Command, CommandName, CommandOf } from "../../cluster/message/command.ts";
@@ -24,7 +24,7 @@ type Protection = Pick<CommandOf<"poolSet">, "nodelete" | "application">;
 
 /** Also applies to removal, which could uncover the value of a wider scope. */
 export function guardSetting({ caller }: OperationContext, name: string): void {
-  if (caller.role === "apiAdmin" && name === POOL_DELETE_SETTING) refuse(`change ${name}`);
+  if (caller.role === "apiAdmin" && GUARDED_SETTINGS.includes(name)) refuse(`change ${name}`);
 }
 
 /** A provisioner's key gives access to the data of volumes, which API admins lack (invariant A9). */

@@ -56,7 +56,7 @@ const conversionView = json.object({
   state: json.enum(["running", "waiting", "incomplete", "done"]),
   startedAtMs: timeMs,
   keepsClasses: json.boolean({ description: "Each object moves to the pool of its own class." }),
-  scanned: usageView,
+  scanned: json.object({ objects: count, bytes: count }),
   failures: count,
   problem: json.optional(
     json.string({ description: "Why the conversion waits, or its first failure." }),

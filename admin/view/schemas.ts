@@ -159,7 +159,11 @@ export const newUserFields = {
   ...newKeyFields,
 };
 
-export const usageView = json.object({ objects: count, bytes: count });
+export const usageView = json.object({
+  objects: count,
+  bytes: count,
+  historyBytes: json.optional(count),
+});
 
 export const masterKeyName = json.string({
   description: "NAME, or TENANT:NAME for the buckets of a tenant.",

@@ -101,6 +101,7 @@ const MONITOR_WAIT_MS = 60_000;
 
 const FIRST_HOST_ID = 1;
 const MARKERS = ["bootstrap.pending", "join.pending"] as const;
+const HISTORY = { who: "global", name: "default-history", text: "7d" } as const;
 
 export interface SetupOptions {
   readonly directory: string;
@@ -256,7 +257,7 @@ async function admitFirstHost(
   try {
     if (externalTls === undefined) await start();
     return await withSession({ coordinator, keyring, waitMs: MONITOR_WAIT_MS }, async (client) => {
-      const settings = externalTls ? [] : SNAPSHOTS;
+      const settings = [HISTORY, ...(externalTls ? [] : SNAPSHOTS)];
       const erasure = profile && formatProfile(profile);
       await bootstrapCluster(client, { id: layout.cluster, keyring, erasure, settings });
       await ensurePath(client, HOSTS_PATH);

@@ -16,6 +16,7 @@ import { CredentialStore, readCredential } from "../../cluster/coordination/cred
 import { issueDaemonCredential } from "../../cluster/coordination/host-osds.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { controllerConfig } from "../../controller/daemon/controller-config.ts";
+import { gatewayConfig } from "../../gateway/daemon/gateway-config.ts";
 import {
   createKeyPair,
   DEFAULT_USER,
@@ -32,10 +33,10 @@ import { DAEMON_KINDS, type Daemon, definitionOf, ipOf } from "../layout/daemons
 import { saveCredential } from "../layout/data-directory.ts";
 import { credentialPath, idOf, kindOf, type Layout, tlsDirectory } from "../layout/layout.ts";
 
-const TABLES = { controller: controllerConfig, osd: osdConfig };
+const TABLES = { controller: controllerConfig, gateway: gatewayConfig, osd: osdConfig };
 
 export interface InitialSetting {
-  readonly who: keyof typeof TABLES;
+  readonly who: keyof typeof TABLES | "global";
   readonly name: string;
   readonly text: string;
 }

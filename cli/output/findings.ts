@@ -72,6 +72,8 @@ function formatLocation(location: Location): string {
       return "";
     case "key":
       return `${quote(location.key)}${location.versionId ? ` version ${location.versionId}` : ""}`;
+    case "history":
+      return `history of ${quote(location.key)} (kelp history purge discards it)`;
     case "key-range": {
       const from = location.from === "" ? "" : ` from ${quote(location.from)}`;
       return `all keys${from}${location.until === undefined ? "" : ` before ${quote(location.until)}`}`;

@@ -53,5 +53,6 @@ export function findOverrides(
   });
 }
 
-/** The admin API and the dashboard cannot change this setting (invariant A5). */
 export const POOL_DELETE_SETTING = "pool-delete-allowed";
+/** The admin API and the dashboard cannot change these settings (invariant A5). */
+export const GUARDED_SETTINGS = [POOL_DELETE_SETTING, "default-history"];

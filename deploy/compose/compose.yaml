@@ -41,7 +41,7 @@ services:
     volumes: [key:/etc/kelp/key]
   init:
     <<: *with-key
-    command: cluster init --if-not-exists --wait 5m --set controller/expected-osds=3
+    command: cluster init --if-not-exists --wait 5m --set controller/expected-osds=3 --set global/default-history=7d
     depends_on: { key: *completed, mon1: &started { condition: service_started }, mon2: *started, mon3: *started }
     volumes: [key:/etc/kelp/key:ro]
   osd-credential:

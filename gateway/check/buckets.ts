@@ -8,6 +8,7 @@ import { CodecError } from "../../cluster/wire/codec-error.ts";
 import { privateAcl } from "../s3/access/acl.ts";
 import { storedAcl, storedPublicAccessBlock } from "../s3/handlers/stored-settings.ts";
 import { BucketCatalog } from "../store/bucket-catalog.ts";
+import { readHistory, withHistory } from "../store/bucket-history.ts";
 import { BucketIndex } from "../store/bucket-index.ts";
 import {
   type BucketName,
@@ -36,6 +37,11 @@ import {
 } from "./shards.ts";
 import { VersionCheck } from "./versions.ts";
 
+export function createReporter({ context }: Scan, name: BucketName) {
+  return (location: Location, problem: Problem | undefined) =>
+    problem && context.report({ subject: bucketSubject(name), location, ...problem });
+}
+
 /** `findLost` returns the copy of the bucket if its record is lost. */
 export async function checkBucket(
   scan: Scan,
@@ -43,9 +49,7 @@ export async function checkBucket(
   findLost: () => Promise<StoredBucket | undefined>,
   mayHaveReverted: (bucketId: string) => Promise<boolean>,
 ): Promise<void> {
-  const subject = bucketSubject(name);
-  const report = (location: Location, problem: Problem | undefined) =>
-    problem && scan.context.report({ subject, location, ...problem });
+  const report = createReporter(scan, name);
   report({ type: "all" }, findDependency(scan, bucketObjectName(name)));
   const replacement = await findCopyIfCorrupt(scan, name);
   const stored = replacement ? undefined : await readBucket(scan, name);
@@ -57,6 +61,18 @@ export async function checkBucket(
     const repair = "restore it from the bucket catalog; review the bucket's settings afterwards";
     report({ type: "all" }, { state: "damaged", message, repair });
   }
+  const isGone = async () =>
+    stored !== undefined && (await readBucket(scan, name))?.id !== bucket.id;
+  await checkIndex(scan, bucket, isGone, mayHaveReverted);
+}
+
+export async function checkIndex(
+  scan: Scan,
+  bucket: StoredBucket,
+  isGone: () => Promise<boolean>,
+  mayHaveReverted?: (bucketId: string) => Promise<boolean>,
+): Promise<void> {
+  const report = createReporter(scan, bucket);
   const locator = new ShardLocator({ ...scan, bucket: bucket.id });
   const versions = new VersionCheck(scan, bucket, locator);
   await scan.context.resume(bucket.id, async (start, advance) => {
@@ -76,13 +92,14 @@ export async function checkBucket(
           : item.problem;
       if (problem === undefined) continue;
       // The garbage collector removes the shards of a bucket that was deleted during the check.
-      if (stored !== undefined && (await readBucket(scan, name))?.id !== bucket.id) return;
+      if (await isGone()) return;
       report(range, problem);
     }
-    if (!(await mayHaveReverted(bucket.id))) return;
+    if (!(await mayHaveReverted?.(bucket.id))) return;
     for (const { object, header } of await findUnlinkedShards(scan, bucket.id)) {
       const message = `index shard ${object} is unreachable, because it or an earlier shard has reverted to an older version; these keys may be missing or outdated`;
-      report(toKeyRange(header), { state: "damaged", message, repair: "merge it into the index" });
+      const repair = `merge it into the index${header.history ? "; these keys lose their history" : ""}`;
+      report(toKeyRange(header), { state: "damaged", message, repair });
     }
   });
 }
@@ -149,12 +166,16 @@ async function restoreRecord(
 ): Promise<void> {
   let { generation, versioning } = copy;
   let term = 0;
+  let { periodMs } = readHistory(copy);
   for (const { header } of await searchShards({ ...scan, bucket: copy.id }, scan.listing)) {
     if (header.generation >= generation) ({ generation, versioning } = header);
     term = Math.max(term, header.replication?.term ?? 0);
+    if (header.history !== undefined && header.history.generation >= copy.generation)
+      periodMs = Math.max(periodMs, header.history.periodMs);
   }
   const isCurrent = generation === copy.generation && copy.settings.has("acl");
-  const settings = new Map(isCurrent ? copy.settings : restrictSettings(copy));
+  const updated = periodMs > 0 ? withHistory(copy, { periodMs }) : copy;
+  const settings = new Map(isCurrent ? updated.settings : restrictSettings(updated));
   const site = readSite(copy) ?? { lineage: copy.id, term: 0, tokens: [] };
   if (site.term < term) {
     // The copy predates a failover. Empty tokens match no sender (invariant G37).

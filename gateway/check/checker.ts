@@ -17,6 +17,7 @@ import { listObjectNames } from "../store/operation.ts";
 import { createRootMarker, readRecordedPools } from "../store/pools.ts";
 import { CATALOG_OBJECT, ROOT_OBJECTS, type RootName, rootSubject } from "../store/roots.ts";
 import { checkBucket, repairBucket } from "./buckets.ts";
+import { checkDeleted, type DeletedRef, findDeleted, repairDeleted } from "./deleted.ts";
 import {
   checkRoot,
   exists,
@@ -54,6 +55,7 @@ export class S3Checker implements Checker {
   #lostEntries: readonly OmapEntry[] | undefined;
   /** Shares one listing of the pool among the checks of all buckets. */
   #revertibleBuckets: ReadonlySet<string> | undefined;
+  #deleted: readonly DeletedRef[] | undefined;
 
   constructor(options: S3CheckerOptions) {
     this.#options = options;
@@ -83,6 +85,7 @@ export class S3Checker implements Checker {
         () => this.#findLost(scan, name),
         (id) => this.#mayHaveReverted(scan, id),
       );
+      for (const ref of await this.#findDeleted(scan, subject)) await checkDeleted(scan, ref);
     } catch (error) {
       report(toProblem(error));
     }
@@ -92,8 +95,9 @@ export class S3Checker implements Checker {
     const scan = startScan(this.#options, context);
     this.#lostEntries = undefined;
     this.#revertibleBuckets = undefined;
-    if (subject.kind === "bucket") await repairBucket(scan, bucketNameOf(subject));
-    else await ROOT_REPAIRS[rootNameOf(subject)](scan);
+    if (subject.kind !== "bucket") return await ROOT_REPAIRS[rootNameOf(subject)](scan);
+    await repairBucket(scan, bucketNameOf(subject));
+    for (const ref of await this.#findDeleted(scan, subject)) await repairDeleted(scan, ref);
   }
 
   async rebuildHints(subject: Subject, context: CheckContext): Promise<void> {
@@ -101,6 +105,11 @@ export class S3Checker implements Checker {
     const scan = startScan(this.#options, context);
     const bucket = await readBucket(scan, bucketNameOf(subject));
     if (bucket !== undefined) await rebuildDirectory(scan, bucket.id);
+  }
+
+  async #findDeleted(scan: Scan, only?: Subject): Promise<DeletedRef[]> {
+    this.#deleted ??= await findDeleted(scan);
+    return this.#deleted.filter((ref) => !only || bucketSubject(ref).name === only.name);
   }
 
   async #mayHaveReverted(scan: Scan, bucketId: string): Promise<boolean> {
@@ -122,6 +131,7 @@ export class S3Checker implements Checker {
     }
     const hasCatalog = await scan.writer.marker.isSet();
     yield* listObjectNames(hasCatalog ? scan.partialListing : scan.listing);
+    yield* (await this.#findDeleted(scan)).map(bucketObjectName);
   }
 
   async #findLost(scan: Scan, name: BucketName) {

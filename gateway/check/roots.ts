@@ -14,6 +14,7 @@ import {
   toBucketEntry,
   toOwnerEntry,
 } from "../store/bucket-catalog.ts";
+import { deletedObjectName } from "../store/bucket-history.ts";
 import {
   bucketObjectName,
   OwnedBuckets,
@@ -264,7 +265,8 @@ export async function recoverLostEntries(scan: Scan): Promise<OmapEntry[]> {
       if (!buckets.has(owned.name)) buckets.set(owned.name, owned);
     }
     for (const bucket of buckets.values()) {
-      if (!(await exists(scan, bucketObjectName(bucket)))) entries.push(toBucketEntry(bucket));
+      if (await exists(scan, bucketObjectName(bucket))) continue;
+      if (!(await exists(scan, deletedObjectName(bucket)))) entries.push(toBucketEntry(bucket));
     }
   }
   return entries;

@@ -20,8 +20,8 @@ import { encode } from "../../cluster/wire/codec.ts";
 import { privateAcl } from "../s3/access/acl.ts";
 import { storedAcl } from "../s3/handlers/stored-settings.ts";
 import { isServiceError } from "../service-error.ts";
-import type { BucketIndex } from "../store/bucket-index.ts";
-import { NEW_SHARD } from "../store/bucket-index.ts";
+import { historyPolicyOf } from "../store/bucket-history.ts";
+import { type BucketIndex, NEW_SHARD } from "../store/bucket-index.ts";
 import type { StoredBucket } from "../store/bucket-record.ts";
 import { shardReplicationOf } from "../store/bucket-replication.ts";
 import { parseIndexObject } from "../store/marks.ts";
@@ -178,6 +178,11 @@ export async function mergeUnlinkedShards(
       await recoverSplit({ client, pool, bucket }, header.next).catch(ignoreMissingShard);
     for (const isCurrent of [true, false])
       await mergeVersions(scan, index, { object, header }, isCurrent);
+    // Two undo logs of one key cannot be combined (invariant H12).
+    for (let from = header.history && header.from; from !== undefined; ) {
+      const range = { bucket, from, until: header.to };
+      ({ end: from } = await index.callAt(indexClass.restartHistory, from, range));
+    }
     await callIndex(client, { pool, object }, indexClass.retire, { bucket });
   }
   // A gateway may have split an unlinked shard meanwhile.
@@ -220,6 +225,7 @@ export async function fillGaps(scan: Scan, bucket: StoredBucket): Promise<void> 
   const { client, pool } = scan.writer;
   const { id, generation, versioning, closing } = bucket;
   const replication = shardReplicationOf(bucket);
+  const policy = historyPolicyOf(bucket);
   let survivors: readonly Shard[] = [];
   const search = async () => {
     survivors = await searchShards({ ...scan, bucket: id }, scan.listing);
@@ -235,8 +241,11 @@ export async function fillGaps(scan: Scan, bucket: StoredBucket): Promise<void> 
         ignoreMissingShard,
       );
     }
+    // The lost keys count as purged, so that the others can still be restored.
+    const sinceMs = attached[0]?.header.history?.sinceMs ?? Math.floor(scan.clock.wallMs());
     const header = {
       ...NEW_SHARD,
+      history: policy && { ...policy, sinceMs },
       bucket: id,
       versioning,
       replication,

@@ -150,7 +150,7 @@ export class VersionCheck {
   }
 
   /**
-   * Returns undefined if the version has been deleted or moved to another pool. Stripes are
+   * Returns undefined if the version is no longer retained, or has moved to another pool. Stripes are
    * collected only after that, so those that a version still references were really lost.
    */
   async #locate(shard: string, checked: OmapEntry): Promise<Location | undefined> {
@@ -174,13 +174,14 @@ export class VersionCheck {
         ...(versioning !== "off" && { versionId: formatVersionId(version) }),
       };
     } catch (error) {
-      if (isIndexError(error, "NO_VERSION", "CLOSING")) return undefined;
-      if (isIndexError(error, "BUSY")) {
+      if (isIndexError(error, "BUSY", "NO_VERSION", "CLOSING")) {
         // The target of a split rejects lookups until it is opened, but its entries are complete.
         const found = await operateIfExists(client, { pool, object: shard }, [
           { type: "getOmapValues", keys: [entry] },
         ]);
-        return omapEntriesOf(found?.[0]).length === 0 ? undefined : { type: "key", key };
+        const [kept] = omapEntriesOf(found?.[0]);
+        if (error.code === "BUSY") return kept && { type: "key", key };
+        return kept && equalBytes(kept.value, checked.value) ? { type: "history", key } : undefined;
       }
       if (!isIndexError(error, "ELSEWHERE", "GONE")) throw error;
       const { object, header } = await this.#locator.locate(positionOfEntry(entry));

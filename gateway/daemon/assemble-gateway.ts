@@ -90,6 +90,7 @@ export function assembleGateway(
     clock,
     newId,
     features: () => client.map?.features,
+    readDefaultHistory: async () => config.values.defaultHistory,
     delivery: notifier,
     onPending: createWaker(index, clock, name),
     audit: (text, author = "gateway") => reportChange(parts.controller, log, text, author),
@@ -106,8 +107,7 @@ export function assembleGateway(
     readers,
     reportDamage: roots.reportDamage,
     keys: new KeyStore({ ...index, clock, keyring, randomBytes }),
-    findClassPool: (storageClass) =>
-      findClassPool({ config, map: client.map, pools }, storageClass),
+    findClassPool: (className) => findClassPool({ config, map: client.map, pools }, className),
   };
   const objects = new ObjectService(storage);
   const listPools = () => [pools.index, objects.resolveStorageClass(STANDARD) ?? pools.data];

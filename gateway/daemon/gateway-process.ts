@@ -61,11 +61,12 @@ import { withRequestTimeout } from "../store/operation.ts";
 import { findPoolProblem } from "../store/pool-problem.ts";
 import { createRootMarker, openPools } from "../store/pools.ts";
 import type { RootedPool } from "../store/roots.ts";
+import { UsageReader } from "../store/usage-ledger.ts";
 import { UserDirectory } from "../users/user-directory.ts";
 import { UserSeal } from "../users/user-seal.ts";
 import { type AssemblyOptions, assembleGateway, createReplicationJob } from "./assemble-gateway.ts";
 import type { GatewayConfig } from "./gateway-config.ts";
-import { addCertificateMetric } from "./gateway-metrics.ts";
+import { addCertificateMetric, HISTORY_BYTES } from "./gateway-metrics.ts";
 import { fileDestination, LogWriter, standardOutput } from "./log-writer.ts";
 import { watchConfig } from "./watch-config.ts";
 
@@ -140,7 +141,7 @@ export async function runGateway(options: RunGatewayOptions): Promise<RunningGat
   const index = { client, pool: pools.index, stripes, ...roots };
   const jobs = [
     ...createJobs({ gateway, storage, controller, config }, index),
-    createHistoryJob({ ...index, buckets: gateway.buckets }, zookeeper, config),
+    createHistoryJob({ ...index, buckets: gateway.buckets }, zookeeper, parts),
     sweepJob,
     createReplicationJob(gateway, parts),
     clockCheck(zookeeper, realClock, host),
@@ -342,8 +343,10 @@ export function createJobs(
 function createHistoryJob(
   store: HistoryStore,
   zookeeper: ZooKeeperClient,
-  config: JobContext["config"],
+  { config, metrics }: Pick<JobContext, "config"> & { readonly metrics: Metrics },
 ): GatewayJob {
+  const { size } = metrics.add({ size: HISTORY_BYTES });
+  const reader = new UsageReader(store, realClock);
   return {
     name: "history expiry",
     ...GC_JOB,
@@ -353,6 +356,8 @@ function createHistoryJob(
       if (!store.buckets.hasHistory) return;
       const historyClock = await readHistoryClock(zookeeper);
       await expireHistory({ ...store, clock: realClock, historyClock, alerts, share }, signal);
+      const ledger = await reader.tryReadTotal({ type: "cluster", name: "" });
+      size.read((set) => ledger?.total && set(ledger.total.historyBytes ?? 0));
     },
   };
 }

@@ -79,6 +79,8 @@ export class BucketRestore {
   readonly #gateway: ObjectServiceOptions & HistoryStore;
   readonly #request: RestoreRequest;
   readonly #isInPlace: boolean;
+  /** The room in the quota that this restore has made and not used. The stored usage lags behind. */
+  readonly #room = { objects: 0, bytes: 0 };
   #heldAtMs: number | undefined;
 
   constructor(gateway: ObjectServiceOptions & HistoryStore, request: RestoreRequest) {
@@ -202,8 +204,18 @@ export class BucketRestore {
         selector: { type: "current" },
         owner: bucket.owner,
       });
+      if (current.isNull && bucket.versioning !== "enabled")
+        this.#takeRoom(-1, -current.summary.size);
       return "deleted";
     });
+  }
+
+  /** Returns false if there is too little. Negative amounts add room. */
+  #takeRoom(objects: number, bytes: number): boolean {
+    if (objects > this.#room.objects || bytes > this.#room.bytes) return false;
+    this.#room.objects -= objects;
+    this.#room.bytes -= bytes;
+    return true;
   }
 
   async #findCurrent(key: string): Promise<(StoredVersion & IndexedVersion) | undefined> {
@@ -246,13 +258,16 @@ export class BucketRestore {
     if (current !== undefined && hasSameContent(current, version)) return "unchanged";
     if (isDryRun) return "restored";
     const replaced = current?.isNull && target.versioning !== "enabled" ? current : undefined;
+    const growth = version.summary.size - (replaced?.summary.size ?? 0);
     const getOwner = () => users.byId(target.owner);
     const { splitNeed } = await quotas.withBucketReservation(
       target,
       getOwner,
       replaced ? 0 : 1,
       async (reserve) => {
-        await reserve(Math.max(0, version.summary.size - (replaced?.summary.size ?? 0)));
+        const quota = this.#takeRoom(replaced ? 0 : 1, Math.max(0, growth));
+        const allowance = this.#isInPlace && content.holder !== undefined;
+        await reserve(Math.max(0, growth), { quota, allowance });
         const writer = new VersionWriter(this.#gateway, target, key, version);
         if (this.#isInPlace && content.holder !== undefined)
           return await writer.revive(content.holder);
@@ -262,6 +277,7 @@ export class BucketRestore {
         });
       },
     );
+    this.#takeRoom(0, Math.min(0, growth));
     // The next write repeats a split that fails.
     if (splitNeed !== "none") await target.index.split(key).catch(() => {});
     return "restored";

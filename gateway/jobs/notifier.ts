@@ -20,7 +20,7 @@ import { messageOf } from "../../cluster/base/error.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import { Semaphore, Waiters } from "../../cluster/base/waiters.ts";
 import { ServiceError } from "../service-error.ts";
-import type { EventDelivery, IndexedKey } from "../store/buckets.ts";
+import type { EventDelivery, IndexedKey } from "../store/bucket-index.ts";
 import { isIndexError } from "../store/operation.ts";
 import { isBacklogFull, type Webhook } from "../webhooks/webhook.ts";
 import type { WebhookClient, WebhookMessage } from "../webhooks/webhook-client.ts";

@@ -16,12 +16,14 @@ import type { JobAlerts } from "../../cluster/jobs/job-alerts.ts";
 import type { OmapEntry } from "../../cluster/message/osd-op.ts";
 import { decode, type TypeOf } from "../../cluster/wire/codec.ts";
 import { isServiceError } from "../service-error.ts";
+import { deletedObjectName } from "../store/bucket-history.ts";
 import type { Buckets } from "../store/buckets.ts";
 import {
   callIndex,
   type IndexPool,
   isIndexError,
   listOmapEntries,
+  objectExists,
   operateIfMatches,
 } from "../store/operation.ts";
 import { RESERVATIONS_OBJECT, reservationRecord, reservedStripeId } from "../store/reservations.ts";
@@ -117,7 +119,7 @@ async function findStripes(
 }
 
 async function abandonUnreferenced(
-  { buckets, stripes }: ReservationSweepOptions,
+  { client, pool, buckets, stripes }: ReservationSweepOptions,
   { owner: { bucket, key }, candidates }: KeyStripes,
   reservedAtMs: number,
 ): Promise<void> {
@@ -129,6 +131,8 @@ async function abandonUnreferenced(
     }
   } catch (error) {
     if (!isIndexError(error, "GONE") || !(await isDeleted(buckets, bucket))) throw error;
+    // A shard after a lost one may still retain the stripes (invariant H12).
+    if (await objectExists(client, { pool, object: deletedObjectName(bucket) })) throw error;
     // The bucket was empty when it was deleted, and nothing can commit to it again.
     const orphans = candidates.map(({ stripes: id }) => ({ id, count: 1 }));
     await removeStripes(stripes, orphans);

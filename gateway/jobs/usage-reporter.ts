@@ -3,12 +3,17 @@
  * (invariant G27). An object loses its mark only after the ledger has its report.
  */
 import { indexClass } from "../../client/class/bucket-index/index-class.ts";
-import { ledgerClass, MAX_REPORTS } from "../../client/class/bucket-index/usage-ledger.ts";
+import {
+  historyUsageOf,
+  ledgerClass,
+  MAX_REPORTS,
+} from "../../client/class/bucket-index/usage-ledger.ts";
 import { compareBytes } from "../../cluster/base/bytes.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
 import type { JobAlerts } from "../../cluster/jobs/job-alerts.ts";
 import { ServiceError } from "../service-error.ts";
+import { parseDeletedObjectName } from "../store/bucket-history.ts";
 import {
   annotateBucket,
   bucketObjectName,
@@ -73,8 +78,10 @@ export class UsageReporter {
     const { buckets, shards } = await this.#read(objects, alerts);
     const serving = shards.filter(({ header }) => isInService(header));
     const selected = selectDisjoint(serving);
+    const histories = selected.map(({ header }) => historyUsageOf(header));
     const { appliedCount } = await callIndex(client, ledger, ledgerClass.report, {
       revision,
+      histories: histories.some(({ historyBytes }) => historyBytes) ? histories : undefined,
       owners: buckets.map((bucket) => ({
         bucket: bucket.id,
         owner: bucket.owner,
@@ -93,9 +100,10 @@ export class UsageReporter {
     const done = shards.filter((shard) => !remaining.includes(shard));
     const slots = new Semaphore(CONCURRENCY);
     await forEachConcurrently(done, slots, ({ object, header }) =>
-      callIndex(client, { pool, object }, indexClass.confirmUsage, header).catch(
-        ignoreMissingShard,
-      ),
+      callIndex(client, { pool, object }, indexClass.confirmUsage, {
+        ...header,
+        ...historyUsageOf(header),
+      }).catch(ignoreMissingShard),
     );
     await forEachConcurrently(buckets, slots, (bucket) =>
       annotateBucket(this.#index, bucket, markStep("usage", false)),
@@ -105,13 +113,13 @@ export class UsageReporter {
 
   /** A bucket is read together with its first shard. Its settings, which can be large, are omitted. */
   async #read(objects: readonly string[], alerts: JobAlerts) {
-    const buckets: StoredBucket[] = [];
+    const buckets: (StoredBucket & { readonly object: string })[] = [];
     const shards = new Map<string, Shard>();
     await forEachConcurrently(objects, new Semaphore(CONCURRENCY), (listed) =>
       alerts.isolate("USAGE_UPDATE_FAILED", listed, async () => {
-        const name = parseBucketObjectName(listed);
-        const bucket = name && (await readBucket(this.#index, name));
-        if (bucket !== undefined) buckets.push({ ...bucket, settings: new Map() });
+        const name = parseBucketObjectName(listed) ?? parseDeletedObjectName(listed);
+        const bucket = name && (await readBucket(this.#index, name, listed));
+        if (bucket !== undefined) buckets.push({ ...bucket, object: listed, settings: new Map() });
         else if (!parseIndexObject(listed)?.isShard) return;
         const object = bucket === undefined ? listed : firstShardName(bucket.id);
         const header = await readHeader(this.#index, object).catch(ignoreMissingShard);

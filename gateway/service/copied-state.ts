@@ -3,10 +3,12 @@ import { isDeepStrictEqual } from "node:util";
 import { indexClass } from "../../client/class/bucket-index/index-class.ts";
 import type { ObjectLock } from "../../client/class/bucket-index/index-values.ts";
 import { isValidVersionId } from "../../client/class/bucket-index/version-id.ts";
+import { equalBytes } from "../../cluster/base/bytes.ts";
 import { decode } from "../../cluster/wire/codec.ts";
 import { ServiceError } from "../service-error.ts";
 import type { Bucket, Buckets } from "../store/buckets.ts";
 import { isIndexError, toServiceError } from "../store/operation.ts";
+import type { DataOptions } from "./object-data.ts";
 import { checkCopiedLock } from "./object-lock.ts";
 import { type ObjectMetadata, objectMetadata } from "./object-metadata.ts";
 
@@ -32,7 +34,7 @@ export interface CopiedState {
 
 /** Returns false if the bucket lacks the version. Call it within `ObjectService.commit`. */
 export async function applyCopiedState(
-  buckets: Buckets,
+  { buckets, quotas, users }: DataOptions & { readonly buckets: Buckets },
   current: Bucket,
   key: string,
   { id, revision, etag, modifiedAtMs, tags, lock, headers, expiresAtMs, ...order }: CopiedState,
@@ -46,6 +48,8 @@ export async function applyCopiedState(
     if (modifiedAtMs !== undefined && modifiedAtMs !== version.modifiedAtMs) return false;
     const { sequence } = version;
     const state = { sequence, revision, tags, lock, clearsExpiry: expiresAtMs === undefined };
+    if (stored !== undefined && !equalBytes(tags, stored.details.tags))
+      await quotas.checkAllowance(users.byId(current.owner), current);
     if (stored !== undefined) await buckets.mutate(current, indexClass.updateCopy, key, state);
     const { sequence: to = 0, isDeleteMarker = false } = order;
     if (to > sequence && isDeleteMarker === version.isDeleteMarker && buckets.hasSafeguards)

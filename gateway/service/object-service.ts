@@ -460,12 +460,13 @@ export class ObjectService {
       const { buckets, quotas, users } = this.#options;
       const deletion = await prepare(bucket);
       const { selector, copy } = deletion;
-      if (copy !== undefined || (selector.type === "current" && bucket.versioning !== "off")) {
-        // A copied marker can be placed below the current version, any number of times.
-        const deletes = async () =>
-          copy === undefined && (await this.lookUp(bucket, key, selector))?.content !== undefined;
-        await quotas.checkIndexRoom(bucket, users.byId(bucket.owner), deletes);
-      }
+      const owner = users.byId(bucket.owner);
+      // A copied marker can be placed below the current version, any number of times.
+      const deletes = async () =>
+        copy === undefined && (await this.lookUp(bucket, key, selector))?.content !== undefined;
+      if (copy !== undefined || (selector.type === "current" && bucket.versioning !== "off"))
+        await quotas.checkIndexRoom(bucket, owner, deletes);
+      if (bucket.versioning !== "off") await quotas.checkChangeRoom(bucket, owner, deletes);
       const { version } = await buckets
         .mutate(bucket, indexClass.remove, key, deletion, guard)
         .catch((error: unknown) => {
@@ -489,24 +490,23 @@ export class ObjectService {
     { headers, expiresAtMs }: Pick<ObjectMetadata, "headers"> & Pick<VersionExtras, "expiresAtMs">,
   ): Promise<void> {
     if (hasObjectLock(current)) checkNotManifest(headers, undefined);
-    const updatedAtMs = Math.max(Math.floor(this.#options.clock.wallMs()), version.modifiedAtMs);
+    const { buckets, quotas, users, clock } = this.#options;
+    await quotas.checkAllowance(users.byId(current.owner), current);
+    const updatedAtMs = Math.max(Math.floor(clock.wallMs()), version.modifiedAtMs);
     const input = {
       sequence: version.sequence,
       expected: content.details,
       metadata: encode(objectMetadata, { ...content.metadata, headers, updatedAtMs }),
       extras: { ...version.extras, expiresAtMs, contentType: listedContentType(headers) },
     };
-    await this.#options.buckets
-      .mutate(current, indexClass.setMetadata, key, input)
-      .catch((error: unknown) => {
-        throw toServiceError(error, key);
-      });
+    await buckets.mutate(current, indexClass.setMetadata, key, input).catch((error: unknown) => {
+      throw toServiceError(error, key);
+    });
   }
 
   /** Updates a copied version. Returns false if the bucket lacks it. */
   updateCopy(guard: CommitGuard, key: string, state: CopiedState): Promise<boolean> {
-    const { buckets } = this.#options;
-    return this.commit(guard, (current) => applyCopiedState(buckets, current, key, state));
+    return this.commit(guard, (current) => applyCopiedState(this.#options, current, key, state));
   }
 
   /** A repeated copy may have newer tags or a newer lock than the first one. */

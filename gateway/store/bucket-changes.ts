@@ -1,11 +1,21 @@
-/** Describes changes of buckets for the security log (invariant S19). */
+/** Prepares changes of buckets, and describes them for the security log (invariant S19). */
 
 import { USER_AUTHOR_PREFIX } from "../../cluster/base/author.ts";
 import { EMPTY_BYTES, equalBytes } from "../../cluster/base/bytes.ts";
 import { formatDuration } from "../../cluster/base/format.ts";
+import { MAX_OMAP_VALUE_SIZE } from "../../cluster/message/osd-op.ts";
+import { ServiceError } from "../service-error.ts";
+import { bucketBusy, lockNeedsVersioning } from "./bucket-errors.ts";
 import { readHistory } from "./bucket-history.ts";
-import { BUCKET_SETTINGS, qualifiedName, type StoredBucket } from "./bucket-record.ts";
+import {
+  BUCKET_SETTINGS,
+  type BucketSetting,
+  qualifiedName,
+  type StoredBucket,
+  toSettingStep,
+} from "./bucket-record.ts";
 import { readSite } from "./bucket-replication.ts";
+import { markStep } from "./marks.ts";
 
 export function formatRequester(userId = "Anonymous", address = ""): string {
   return `${USER_AUTHOR_PREFIX}${userId}@${address}`;
@@ -28,4 +38,33 @@ export function describeChange(before: StoredBucket, after: StoredBucket): strin
   if (after.owner !== before.owner) changes.push(`owner ${after.owner}`);
   if (changes.length === 0) return undefined;
   return `changed bucket ${qualifiedName(after, ":")}: ${changes.join(", ")}`;
+}
+
+export function planSetting<B extends StoredBucket>(
+  bucket: B,
+  setting: BucketSetting,
+  value?: Uint8Array,
+) {
+  if (value !== undefined && value.byteLength > MAX_OMAP_VALUE_SIZE) {
+    const message = `The ${setting} configuration takes ${value.byteLength} bytes to store; the limit is ${MAX_OMAP_VALUE_SIZE}.`;
+    throw new ServiceError("SETTING_TOO_LARGE", message);
+  }
+  if (setting === "objectLock" && bucket.versioning !== "enabled") throw lockNeedsVersioning();
+  const isSame = equalBytes(bucket.settings.get(setting) ?? EMPTY_BYTES, value ?? EMPTY_BYTES);
+  const settings = new Map(bucket.settings);
+  if (value === undefined) settings.delete(setting);
+  else settings.set(setting, value);
+  const next = { ...nextGeneration(bucket, isSame), settings };
+  const steps = [toSettingStep(setting, value)];
+  if (setting === "lifecycle" || setting === "replication" || setting === "history")
+    steps.push(markStep(setting, value !== undefined));
+  if (setting === "lifecycle" || setting === "storageClass") steps.push(markStep("transitions"));
+  return { next, steps };
+}
+
+/** Rewriting the same value keeps the generation, so identical requests do not conflict. */
+export function nextGeneration<B extends StoredBucket>(bucket: B, isSame: boolean): B {
+  // Sending a new generation to the shards would reopen those that DeleteBucket has closed.
+  if (bucket.closing !== undefined) throw bucketBusy(bucket);
+  return isSame ? bucket : { ...bucket, generation: bucket.generation + 1 };
 }

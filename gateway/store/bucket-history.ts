@@ -10,6 +10,7 @@ import { indexClass } from "../../client/class/bucket-index/index-class.ts";
 import type { HistoryPolicy } from "../../client/class/bucket-index/index-values.ts";
 import { call } from "../../client/class/class-method.ts";
 import { utf8 } from "../../cluster/base/bytes.ts";
+import type { ObjectStep } from "../../cluster/message/osd-op.ts";
 import {
   decode,
   encode,
@@ -26,14 +27,15 @@ import {
   type BucketName,
   type BucketSetting,
   bucketRecord,
+  type NewBucket,
   qualifiedName,
   RECORD_ATTRIBUTE,
   readBucket,
   type StoredBucket,
   toSettingStep,
 } from "./bucket-record.ts";
-import { markStep } from "./marks.ts";
-import { callIndex, type IndexPool, operateIfMatches } from "./operation.ts";
+import { listMarked, markStep } from "./marks.ts";
+import { callIndex, type IndexPool, operateIfMatches, type PoolListing } from "./operation.ts";
 import { firstShardName } from "./shard-directory.ts";
 
 export const MAX_HOLDS = 16;
@@ -104,6 +106,31 @@ export function parseDeletedObjectName(object: string): BucketName | undefined {
   return name === undefined ? undefined : { tenant, name };
 }
 
+/** A client cannot get rid of a bucket's history period by deleting it and declining the default. */
+export async function withDefaultHistory(
+  { lister: client, pool }: IndexPool & { readonly lister?: PoolListing["client"] },
+  bucket: NewBucket,
+  periodMs: number,
+): Promise<NewBucket> {
+  if (bucket.settings.has("history")) return bucket;
+  const retaining = withHistory(bucket, { periodMs });
+  if (!bucket.declinesHistory || client === undefined) return retaining;
+  for await (const object of listMarked({ client, pool }, "history")) {
+    const deleted = parseDeletedObjectName(object);
+    if (deleted && qualifiedName(deleted) === qualifiedName(bucket)) return retaining;
+  }
+  return bucket;
+}
+
+/** Each closed shard names its bucket, so that a repair can replace a lost record (invariant H12). */
+export const closedBucket = versioned(1, record({ tenant: str, name: str, record: bucketRecord }));
+
+export function closingSteps(bucket: StoredBucket): ObjectStep[] {
+  if (!bucket.settings.has("history")) return [];
+  const value = encode(closedBucket, { record: bucket, ...bucket });
+  return [{ type: "setAttributes", attributes: new Map([[RECORD_ATTRIBUTE, value]]) }];
+}
+
 /** Replaces any record that an earlier, failed deletion has left. */
 export async function recordDeletion(index: IndexPool, bucket: StoredBucket): Promise<void> {
   const before = await readBucket(index, bucket, deletedObjectName(bucket));
@@ -136,6 +163,7 @@ export async function swapDeleted(
       attributes: new Map([[RECORD_ATTRIBUTE, encode(bucketRecord, after)]]),
     },
     markStep("history"),
+    markStep("usage"),
     ...settingSteps,
   ]);
   if (!isDone) throw conflict("The bucket");

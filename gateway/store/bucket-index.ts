@@ -20,11 +20,13 @@ import {
   NO_COUNTS,
   type ShardHeader,
   type ShardSettings,
+  type WebhookRef,
 } from "../../client/class/bucket-index/index-values.ts";
 import { type ClassMethod, call } from "../../client/class/class-method.ts";
 import { compareBytes, EMPTY_BYTES } from "../../cluster/base/bytes.ts";
 import { type Clock, sleep } from "../../cluster/base/clock.ts";
 import { Waiters } from "../../cluster/base/waiters.ts";
+import type { ObjectStep } from "../../cluster/message/osd-op.ts";
 import { ServiceError } from "../service-error.ts";
 import { historyPolicyOf } from "./bucket-history.ts";
 import type { StoredBucket } from "./bucket-record.ts";
@@ -98,6 +100,20 @@ export async function createFirstShard(
 function historySteps(bucket: string, settings: BucketSettings) {
   const policy = historyPolicyOf(settings);
   return policy === undefined ? [] : [call(indexClass.configureHistory, { bucket, ...policy })];
+}
+
+/** Locates a key's events. The bucket may have been deleted since they were recorded. */
+export interface IndexedKey {
+  readonly bucketId: string;
+  readonly index: BucketIndex;
+  readonly key: string;
+}
+
+export interface EventDelivery {
+  /** Throws BACKLOG_FULL if the webhook must not get another event. */
+  checkBacklog(webhook: WebhookRef): void;
+  /** Starts to deliver the recorded events of a key. */
+  deliver(webhook: WebhookRef, target: IndexedKey): void;
 }
 
 interface KeyInput {
@@ -296,11 +312,14 @@ export class BucketIndex {
   }
 
   /** Closes every shard for DeleteBucket. Calls `onProgress` regularly if there are many. */
-  close(generation: number, onProgress: () => Promise<void>): Promise<void> {
+  close(generation: number, onProgress: () => Promise<void>, more: readonly ObjectStep[] = []) {
     const { client, pool, bucket } = this.#options;
-    const input = { bucket, generation };
+    const steps = [call(indexClass.close, { bucket, generation }), ...more];
     return fanOut(this.#options, {
-      visit: ({ object }) => callIndex(client, { pool, object }, indexClass.close, input),
+      async visit({ object }) {
+        const address = { pool, object };
+        return decodeIndexResult(await client.operate(address, steps), address, indexClass.close);
+      },
       onProgress,
     });
   }

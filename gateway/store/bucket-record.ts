@@ -117,6 +117,15 @@ export interface StoredBucket extends BucketName, BucketRecord {
   readonly settings: ReadonlyMap<BucketSetting, Uint8Array>;
 }
 
+export interface NewBucket extends BucketName {
+  readonly author?: string | undefined;
+  readonly owner: string;
+  /** The owner's bucket limit. */
+  readonly bucketsMax: number;
+  readonly settings: ReadonlyMap<BucketSetting, Uint8Array>;
+  readonly declinesHistory?: boolean;
+}
+
 /** Returns undefined if the object does not exist. Only the catalog knows whether it should. */
 export async function readBucket(
   { client, pool }: IndexPool,

@@ -10,23 +10,19 @@
 import { createHash } from "node:crypto";
 import type { KeyMutation } from "../../client/class/bucket-index/index-class.ts";
 import { positionOfKey } from "../../client/class/bucket-index/index-keys.ts";
-import type { IndexVersioning, WebhookRef } from "../../client/class/bucket-index/index-values.ts";
-import { ledgerClass } from "../../client/class/bucket-index/usage-ledger.ts";
+import type { IndexVersioning } from "../../client/class/bucket-index/index-values.ts";
+import { type HistoryUsage, ledgerClass } from "../../client/class/bucket-index/usage-ledger.ts";
 import type { ClassMethod } from "../../client/class/class-method.ts";
 import { assert } from "../../cluster/base/assert.ts";
-import { EMPTY_BYTES, equalBytes, utf8Size } from "../../cluster/base/bytes.ts";
+import { utf8Size } from "../../cluster/base/bytes.ts";
 import { PromiseCache } from "../../cluster/base/cache.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
 import type { Feature } from "../../cluster/map/features.ts";
-import {
-  MAX_OBJECT_NAME_SIZE,
-  MAX_OMAP_VALUE_SIZE,
-  type ObjectStep,
-} from "../../cluster/message/osd-op.ts";
+import { MAX_OBJECT_NAME_SIZE, type ObjectStep } from "../../cluster/message/osd-op.ts";
 import { type Codec, decode, encode } from "../../cluster/wire/codec.ts";
 import { isServiceError, ServiceError } from "../service-error.ts";
 import { BucketCatalog, type ListedBucket } from "./bucket-catalog.ts";
-import { describeChange } from "./bucket-changes.ts";
+import { describeChange, nextGeneration, planSetting } from "./bucket-changes.ts";
 import { type Conversion, requestRescan, storedClass } from "./bucket-class.ts";
 import {
   bucketBusy,
@@ -37,8 +33,8 @@ import {
   versioningLocked,
 } from "./bucket-errors.ts";
 import { type GrantRecipient, granteeIdsOf } from "./bucket-grants.ts";
-import { recordDeletion } from "./bucket-history.ts";
-import { BucketIndex, createFirstShard } from "./bucket-index.ts";
+import { closingSteps, recordDeletion, withDefaultHistory } from "./bucket-history.ts";
+import { BucketIndex, createFirstShard, type EventDelivery } from "./bucket-index.ts";
 import {
   type BucketName,
   type BucketRecord,
@@ -47,6 +43,7 @@ import {
   bucketRecord,
   bucketSubject,
   createBucketSteps,
+  type NewBucket,
   type OwnedBucket,
   OwnedBuckets,
   parseBucketObjectName,
@@ -88,26 +85,13 @@ export interface BucketsOptions extends RootedPool, UploadListingOptions {
   /** Returns an ID that is unique across all gateways. */
   readonly newId: () => string;
   readonly features?: () => ReadonlySet<Feature> | undefined;
+  readonly readDefaultHistory?: () => Promise<number>;
   /** Delivers events at once. If it is omitted, events are still recorded, for the next sweep. */
   readonly delivery?: EventDelivery;
   /** Called after each mutation that may have queued a version for replication. */
   readonly onPending?: (bucket: Bucket, key?: string) => void;
   /** Records each creation, deletion and change of settings (invariant S19). Must not reject. */
   readonly audit?: (text: string, author: string | undefined) => Promise<void>;
-}
-
-/** Locates a key's events. The bucket may have been deleted since they were recorded. */
-export interface IndexedKey {
-  readonly bucketId: string;
-  readonly index: BucketIndex;
-  readonly key: string;
-}
-
-export interface EventDelivery {
-  /** Throws BACKLOG_FULL if the webhook must not get another event. */
-  checkBacklog(webhook: WebhookRef): void;
-  /** Starts to deliver the recorded events of a key. */
-  deliver(webhook: WebhookRef, target: IndexedKey): void;
 }
 
 export interface Bucket extends StoredBucket {
@@ -139,14 +123,7 @@ export const getNotificationRules = cachePerBucket(
   (bucket) => readSetting(bucket, "notification", storedNotification) ?? [],
 );
 
-export interface NewBucket extends BucketName, Pick<Bucket, "author"> {
-  readonly owner: string;
-  /** The owner's bucket limit. */
-  readonly bucketsMax: number;
-  readonly settings: ReadonlyMap<BucketSetting, Uint8Array>;
-}
-
-export interface Usage {
+export interface Usage extends HistoryUsage {
   readonly objects: number;
   readonly bytes: number;
   /** Set if the usage comes from the ledger, and so omits the most recent writes. */
@@ -261,9 +238,11 @@ export class Buckets {
   }
 
   /** `restored` has the values of the original, if the bucket is created from a backup. */
-  create(bucket: NewBucket, restored?: Pick<Bucket, "createdMs" | "versioning">): Promise<void> {
-    if (restored !== undefined) return this.#create(bucket, restored);
-    return this.#settingsLimit.admit(bucket, () => this.#create(bucket));
+  async create(bucket: NewBucket, restored?: Pick<Bucket, "createdMs" | "versioning">) {
+    if (restored !== undefined) return await this.#create(bucket, restored);
+    const periodMs = this.hasHistory ? await this.#options.readDefaultHistory?.() : 0;
+    const complete = periodMs ? await withDefaultHistory(this.#options, bucket, periodMs) : bucket;
+    await this.#settingsLimit.admit(complete, () => this.#create(complete));
   }
 
   /** Puts back the record of a deleted bucket, and reopens its shards like a rollback of the deletion. */
@@ -333,20 +312,7 @@ export class Buckets {
    * depends on the previous value can commit (invariant G1).
    */
   async set(bucket: Bucket, setting: BucketSetting, value: Uint8Array | undefined): Promise<void> {
-    if (value !== undefined && value.byteLength > MAX_OMAP_VALUE_SIZE) {
-      const message = `The ${setting} configuration takes ${value.byteLength} bytes to store; the limit is ${MAX_OMAP_VALUE_SIZE}.`;
-      throw new ServiceError("SETTING_TOO_LARGE", message);
-    }
-    if (setting === "objectLock" && bucket.versioning !== "enabled") throw lockNeedsVersioning();
-    const isSame = equalBytes(bucket.settings.get(setting) ?? EMPTY_BYTES, value ?? EMPTY_BYTES);
-    const settings = new Map(bucket.settings);
-    if (value === undefined) settings.delete(setting);
-    else settings.set(setting, value);
-    const next = { ...nextGeneration(bucket, isSame), settings };
-    const steps = [toSettingStep(setting, value)];
-    if (setting === "lifecycle" || setting === "replication" || setting === "history")
-      steps.push(markStep(setting, value !== undefined));
-    if (setting === "lifecycle" || setting === "storageClass") steps.push(markStep("transitions"));
+    const { next, steps } = planSetting(bucket, setting, value);
     await this.#settingsLimit.admit(next, () => this.#updateRecord(bucket, next, steps), bucket);
     // Update the shards even if the value is unchanged: an earlier attempt may have reached only
     // some of them.
@@ -439,7 +405,7 @@ export class Buckets {
     };
     await markClosing();
     try {
-      await index.close(generation, markClosing);
+      await index.close(generation, markClosing, closingSteps(closing));
     } catch (error) {
       if (!isIndexError(error, "NOT_EMPTY", "BUSY")) throw error;
       await this.#reopen(closing);
@@ -627,11 +593,4 @@ export class Buckets {
 
 function toIdSuffix(unique: string): string {
   return createHash("sha256").update(unique).digest("hex").slice(0, 16);
-}
-
-/** Rewriting the same value keeps the generation, so identical requests do not conflict. */
-function nextGeneration(bucket: Bucket, isSame: boolean): Bucket {
-  // Sending a new generation to the shards would reopen those that DeleteBucket has closed.
-  if (bucket.closing !== undefined) throw bucketBusy(bucket);
-  return isSame ? bucket : { ...bucket, generation: bucket.generation + 1 };
 }

@@ -16,12 +16,25 @@ const RECHECK_MS_PER_SHARD = 100;
 /** Smaller indexes are summed only as often as one with this many shards. */
 const MIN_SHARDS = 10;
 const MAX_METERS = 10_000;
+/** The typical size of a change that retains no data. */
+const CHANGE_BYTES = 128;
+
+type CountedShard = Pick<ShardHeader, "counts" | "retained">;
+
+function measureMetadata({ counts, retained }: CountedShard): number {
+  return counts.entryBytes - counts.bytes - (retained?.entryBytes ?? 0);
+}
+
+/** Omits the changes that retain data, which have two entries each. */
+export function measureChanges({ retained }: CountedShard): number {
+  return retained === undefined ? 0 : (retained.entries - 2 * retained.objects) * CHANGE_BYTES;
+}
 
 export interface IndexHolder {
   /** Unique among users and buckets. */
   readonly key: string;
   readonly quota: Quota;
-  listShards(): AsyncIterable<{ readonly header: Pick<ShardHeader, "counts"> }>;
+  listShards(): AsyncIterable<{ readonly header: CountedShard }>;
 }
 
 /** The result of a holder's last sum, and its writes since then. */
@@ -36,8 +49,10 @@ class Meter {
 export class IndexLimits {
   readonly #clock: Clock;
   readonly #meters = new Map<string, Meter>();
+  readonly #measureShard: typeof measureMetadata;
 
-  constructor(clock: Clock) {
+  constructor(clock: Clock, measureShard = measureMetadata) {
+    this.#measureShard = measureShard;
     this.#clock = clock;
   }
 
@@ -66,7 +81,7 @@ export class IndexLimits {
     let [excessBytes, shards] = [0, 0];
     try {
       for await (const { header } of holder.listShards()) {
-        excessBytes += header.counts.entryBytes - header.counts.bytes;
+        excessBytes += this.#measureShard(header);
         shards += 1;
       }
       meter.excessBytes = excessBytes;

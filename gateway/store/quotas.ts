@@ -14,7 +14,7 @@ import { ServiceError } from "../service-error.ts";
 import type { User } from "../users/user.ts";
 import { getBucketQuota, isUnlimited } from "./bucket-quota.ts";
 import type { Bucket, Buckets, Usage } from "./buckets.ts";
-import { type IndexHolder, IndexLimits } from "./index-limits.ts";
+import { type IndexHolder, IndexLimits, measureChanges } from "./index-limits.ts";
 import { IndexError, isIndexError } from "./operation.ts";
 import { LEDGER_DELAY_MS } from "./usage-ledger.ts";
 
@@ -23,9 +23,15 @@ const MAX_IDLE_ACCOUNTS = 10_000;
 const HISTORY_STEP_MS = 1_000;
 /** The part of a quota that a gateway admits while every read of the usage has timed out. */
 const UNKNOWN_USAGE_ALLOWANCE = 0.01;
+/** Every write adds a change, so a tiny quota needs a larger allowance. */
+const MIN_ALLOWANCE_BYTES = 64 << 10;
+
+type Owner = Pick<User, "id" | "quota">;
+/** A restore is exempt from the quota if it has made room, and from the allowance if it adds no data. */
+type Exemptions = Readonly<Record<"quota" | "allowance", boolean>>;
 
 /** Sets a write's reservation to `bytes` in total and checks the quota. Throws QUOTA_EXCEEDED. */
-export type ReserveQuota = (bytes: number) => Promise<void>;
+export type ReserveQuota = (bytes: number, exempt?: Exemptions) => Promise<void>;
 
 /** A user or a bucket that has a quota. */
 interface QuotaHolder extends IndexHolder {
@@ -59,11 +65,13 @@ export class Quotas {
   readonly #clock: Clock;
   readonly #accounts = new Map<string, Account>();
   readonly #indexLimits: IndexLimits;
+  readonly #changeLimits: IndexLimits;
 
   constructor(buckets: UsageSource, clock: Clock) {
     this.#buckets = buckets;
     this.#clock = clock;
     this.#indexLimits = new IndexLimits(clock);
+    this.#changeLimits = new IndexLimits(clock, measureChanges);
   }
 
   /**
@@ -71,7 +79,7 @@ export class Quotas {
    * `getOwner` is called for each check, so a changed quota also applies to writes in flight.
    */
   withReservation<T>(
-    getOwner: () => Pick<User, "id" | "quota"> | undefined,
+    getOwner: () => Owner | undefined,
     objects: number,
     write: (reserve: ReserveQuota) => Promise<T>,
   ): Promise<T> {
@@ -81,7 +89,7 @@ export class Quotas {
   /** Like `withReservation`, but also applies the quota that the bucket has when the write begins. */
   withBucketReservation<T>(
     bucket: Bucket,
-    getOwner: () => Pick<User, "id" | "quota"> | undefined,
+    getOwner: () => Owner | undefined,
     objects: number,
     write: (reserve: ReserveQuota) => Promise<T>,
   ): Promise<T> {
@@ -90,7 +98,7 @@ export class Quotas {
     const getHolder = () => holder;
     return this.#withReservation(getHolder, objects, (reserveInBucket) =>
       this.withReservation(getOwner, objects, (reserve) =>
-        write((bytes) => reserveInBucket(bytes).then(() => reserve(bytes))),
+        write((bytes, exempt) => reserveInBucket(bytes, exempt).then(() => reserve(bytes, exempt))),
       ),
     );
   }
@@ -98,7 +106,7 @@ export class Quotas {
   /** Throws QUOTA_EXCEEDED if the index is full, unless the change is exempt (invariant G43). */
   async checkIndexRoom(
     bucket: Bucket,
-    owner: Pick<User, "id" | "quota"> | undefined,
+    owner: Owner | undefined,
     isExempt?: () => Promise<boolean>,
   ) {
     for (const holder of [this.#bucketHolder(bucket), this.#userHolder(owner)]) {
@@ -107,7 +115,26 @@ export class Quotas {
     }
   }
 
-  #userHolder(owner: Pick<User, "id" | "quota"> | undefined): QuotaHolder | undefined {
+  /** Throws QUOTA_EXCEEDED if history has outgrown its allowance (invariant H11). */
+  async checkAllowance(owner: Owner | undefined, bucket?: Bucket): Promise<void> {
+    if (bucket?.settings.has("history") === false) return;
+    if (bucket !== undefined) await this.checkChangeRoom(bucket, owner);
+    for (const holder of [bucket && this.#bucketHolder(bucket), this.#userHolder(owner)]) {
+      if (holder === undefined) continue;
+      checkHistoryUsage(holder, await this.#getBaseline(holder, this.#getAccount(holder.key)));
+    }
+  }
+
+  /** Like `checkIndexRoom`, for the changes that delete markers add even beyond the allowance. */
+  async checkChangeRoom(bucket: Bucket, owner?: Owner, isExempt?: () => Promise<boolean>) {
+    if (!bucket.settings.has("history")) return;
+    for (const holder of [this.#bucketHolder(bucket), this.#userHolder(owner)]) {
+      if (holder === undefined || (await this.#changeLimits.admit(holder))) continue;
+      if (!(await isExempt?.())) throw historyFull(holder);
+    }
+  }
+
+  #userHolder(owner: Owner | undefined): QuotaHolder | undefined {
     if (owner === undefined || isUnlimited(owner.quota)) return undefined;
     const { id, quota } = owner;
     return {
@@ -140,7 +167,7 @@ export class Quotas {
     let reservation = NO_USAGE;
     let isRejected = false;
     try {
-      return await write(async (bytes) => {
+      return await write(async (bytes, exempt) => {
         const holder = getHolder();
         if (holder === undefined) return;
         const { bytesMax = Infinity, objectsMax = Infinity } = holder.quota;
@@ -148,6 +175,7 @@ export class Quotas {
           throw indexFull(holder);
         account ??= this.#acquireAccount(holder.key);
         const baseline = await this.#getBaseline(holder, account);
+        if (!exempt?.allowance) checkHistoryUsage(holder, baseline);
         const reserved = add(subtract(account.reserved, reservation), { objects, bytes });
         const total = add(add(baseline ?? NO_USAGE, account.finished), reserved);
         const exceeds = (fraction: number) =>
@@ -155,7 +183,7 @@ export class Quotas {
           (objects > 0 && total.objects > fraction * objectsMax);
         if (baseline === undefined && exceeds(UNKNOWN_USAGE_ALLOWANCE))
           throw new ClusterError("TIMEOUT", `timed out reading the usage of ${holder.key}`);
-        if (exceeds(1)) {
+        if (!exempt?.quota && exceeds(1)) {
           throw new ServiceError("QUOTA_EXCEEDED", `${holder.title} has exceeded the quota.`);
         }
         account.reserved = reserved;
@@ -176,6 +204,12 @@ export class Quotas {
   }
 
   #acquireAccount(key: string): Account {
+    const account = this.#getAccount(key);
+    account.writers += 1;
+    return account;
+  }
+
+  #getAccount(key: string): Account {
     let account = this.#accounts.get(key);
     if (account === undefined) {
       if (this.#accounts.size >= MAX_IDLE_ACCOUNTS) {
@@ -185,7 +219,6 @@ export class Quotas {
       account = { writers: 0, reserved: NO_USAGE, finished: NO_USAGE, history: [] };
       this.#accounts.set(key, account);
     }
-    account.writers += 1;
     return account;
   }
 
@@ -202,7 +235,8 @@ export class Quotas {
     const usage = holder.readUsage().then(
       (stored) => {
         account.hasTimedOut = false;
-        account.lastBaseline = subtract(stored, stored.isDelayed ? reported : finished);
+        const live = subtract(stored, stored.isDelayed ? reported : finished);
+        account.lastBaseline = { ...stored, ...live };
         return account.lastBaseline;
       },
       (error: unknown) => {
@@ -218,6 +252,20 @@ export class Quotas {
     });
     return account.hasTimedOut ? account.lastBaseline : usage;
   }
+}
+
+function checkHistoryUsage(holder: QuotaHolder, usage: Usage | undefined): void {
+  const { bytesMax = Infinity, objectsMax = Infinity } = holder.quota;
+  const { historyBytes = 0, historyObjects = 0 } = usage ?? {};
+  if (historyBytes > Math.max(bytesMax, MIN_ALLOWANCE_BYTES) || historyObjects > objectsMax)
+    throw historyFull(holder);
+}
+
+export class AllowanceError extends ServiceError {}
+
+function historyFull({ title }: QuotaHolder): ServiceError {
+  const message = `${title} has more history than the quota allows. Wait until it expires, or ask the operator to raise the quota or run kelp history purge.`;
+  return new AllowanceError("QUOTA_EXCEEDED", message);
 }
 
 function indexFull({ title }: QuotaHolder): ServiceError {

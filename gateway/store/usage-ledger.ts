@@ -8,6 +8,9 @@
 
 import type { ShardHeader } from "../../client/class/bucket-index/index-values.ts";
 import {
+  addHistory,
+  type HistoryUsage,
+  historyUsageOf,
   ledgerClass,
   type UsageScope,
   type UsageTotal,
@@ -61,10 +64,11 @@ export class UsageReader {
     shards: AsyncIterable<{ readonly header: ShardHeader }>,
   ): Promise<UsageTotal & { readonly isDelayed: boolean }> {
     const maxShards = MAX_EXACT_SHARDS[scope.type];
-    const first = await this.#tryReadTotal(scope);
+    const first = await this.tryReadTotal(scope);
     if (first?.total !== undefined && first.total.shards > maxShards)
       return { isDelayed: true, ...first.total };
     const sum = { isDelayed: false, objects: 0, bytes: 0, shards: 0, buckets: 0 };
+    let history: HistoryUsage = {};
     for await (const { header } of shards) {
       if (first === undefined && sum.shards === maxShards) {
         const { total } = await readTotal(this.#index, scope);
@@ -74,12 +78,16 @@ export class UsageReader {
       sum.bytes += header.counts.bytes;
       sum.shards += 1;
       sum.buckets += Number(header.from.byteLength === 0);
+      history = addHistory(history, historyUsageOf(header));
     }
-    return sum;
+    // Only the ledger has the deleted buckets.
+    const recorded = scope.type === "bucket" ? undefined : first?.total;
+    const isLarger = (recorded?.historyBytes ?? 0) > (history.historyBytes ?? 0);
+    return { ...(isLarger ? recorded : history), ...sum };
   }
 
   /** Returns undefined if the ledger does not respond promptly, or has recently failed to. */
-  async #tryReadTotal(scope: UsageScope) {
+  async tryReadTotal(scope: UsageScope) {
     if (this.#clock.nowMs() < this.#bypassedUntilMs) return undefined;
     const result = await readTotal(this.#index, scope, FIRST_TIMEOUT_MS).catch(ignoreTimeout);
     if (result === undefined) this.#bypassedUntilMs = this.#clock.nowMs() + BACKOFF_MS;
@@ -97,7 +105,8 @@ async function readTotal(
   const options = timeoutMs === undefined ? undefined : { timeoutMs };
   const result = await client.operate({ pool, object: LEDGER_OBJECT }, steps, options);
   if (result.type === "failed" || !hasCompleteAudit(result.results[0])) return {};
-  return decodeOutput(ledgerClass.total, result.results[1]);
+  const { total, ...history } = decodeOutput(ledgerClass.total, result.results[1]);
+  return { total: total && { ...total, ...history } };
 }
 
 /** Whether an audit has visited every shard, so that those of earlier builds have their marks. */

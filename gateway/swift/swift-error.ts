@@ -3,6 +3,7 @@
 import { RequestError } from "../../cluster/base/error.ts";
 import { toS3Error, unexpectedError } from "../s3/error-mapping.ts";
 import { toServiceError } from "../store/operation.ts";
+import { AllowanceError } from "../store/quotas.ts";
 
 interface SwiftErrorOptions extends ErrorOptions {
   readonly headers?: Readonly<Record<string, string>>;
@@ -52,6 +53,7 @@ const TRANSLATIONS: Readonly<Record<string, readonly [status: number, message?: 
 /** Converts any error, including those of the code that Swift shares with S3. */
 export function toSwiftError(cause: unknown): SwiftError {
   if (cause instanceof SwiftError) return cause;
+  if (cause instanceof AllowanceError) return new SwiftError(413, cause.message, { cause });
   const error = toS3Error(toServiceError(cause, "")) ?? unexpectedError(cause);
   const [status, message = error.message] = TRANSLATIONS[error.code] ?? [error.status];
   return new SwiftError(status, message, { cause, headers: error.headers });

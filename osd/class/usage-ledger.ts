@@ -10,6 +10,8 @@
  * merges and repairs need no special handling.
  */
 import {
+  addHistory,
+  historyUsageFields,
   ledgerClass,
   type RangeReport,
   type UsageScope,
@@ -17,8 +19,8 @@ import {
   usageTotal,
 } from "../../client/class/bucket-index/usage-ledger.ts";
 import { concatBytes, prefixEnd, utf8 } from "../../cluster/base/bytes.ts";
-import { decode, encode, optional, record, str, u53 } from "../../cluster/wire/codec.ts";
-import { versioned } from "../../cluster/wire/versioned.ts";
+import { decode, encode, optional, str, u53 } from "../../cluster/wire/codec.ts";
+import { extendedRecord } from "../../cluster/wire/versioned.ts";
 import { implement, type MethodContext } from "./object-class.ts";
 
 const REVISION_XATTR = "revision";
@@ -26,14 +28,14 @@ const REVISION_XATTR = "revision";
 const MAX_REPLACED = 500;
 const ZERO: UsageTotal = { objects: 0, bytes: 0, shards: 0, buckets: 0 };
 
-const ledgerEntry = versioned(
-  1,
-  record({ total: usageTotal, owner: optional(str), object: optional(str) }),
+const ledgerEntry = extendedRecord(
+  { total: usageTotal, owner: optional(str), object: optional(str) },
+  historyUsageFields,
 );
 
 export const ledgerMethods = implement(ledgerClass, {
   async total(context, { scope }) {
-    return { total: (await readEntry(context, scope))?.total };
+    return (await readEntry(context, scope)) ?? {};
   },
 
   async findBucket(context, { bucket }) {
@@ -42,7 +44,7 @@ export const ledgerMethods = implement(ledgerClass, {
 
   revision: (context) => ({ revision: readRevision(context) }),
 
-  async report(context, { revision, owners, reports }) {
+  async report(context, { revision, owners, reports, histories }) {
     // A slow gateway must not replace a newer report with what it read earlier.
     if (revision !== readRevision(context)) return {};
     advanceRevision(context);
@@ -50,7 +52,7 @@ export const ledgerMethods = implement(ledgerClass, {
       await recordOwner(context, bucket, owner, object);
     let budget = MAX_REPLACED;
     for (const [index, report] of reports.entries()) {
-      budget -= await replaceRange(context, report, budget);
+      budget -= await replaceRange(context, { ...report, ...histories?.[index] }, budget);
       if (budget <= 0) return { appliedCount: index };
     }
     return { appliedCount: reports.length };
@@ -64,7 +66,7 @@ export const ledgerMethods = implement(ledgerClass, {
     await addToOwner(context, owner, add(ZERO, total, -1));
     context.setOmapValue(scopeKey(scope), undefined);
     const from = rangePrefix(bucket);
-    if (total.shards > 0) context.removeRange({ from, until: prefixEnd(from) });
+    if (hasRanges(total)) context.removeRange({ from, until: prefixEnd(from) });
     return {};
   },
 });
@@ -79,27 +81,28 @@ async function recordOwner(
   const { total = ZERO, owner: recorded } = (await readEntry(context, scope)) ?? {};
   if (recorded === owner) return;
   await addToOwner(context, recorded, add(ZERO, total, -1));
-  context.setOmapValue(scopeKey(scope), encode(ledgerEntry, { total, owner, object }));
+  context.setOmapValue(scopeKey(scope), encode(ledgerEntry, { total, owner, object, ...total }));
   await addToOwner(context, owner, total);
 }
 
 /** Returns the number of entries replaced, or `limit` if the range has more. */
 async function replaceRange(
   context: MethodContext,
-  { bucket, from, to, usage }: RangeReport,
+  { bucket, from, to, usage, ...history }: RangeReport,
   limit: number,
 ): Promise<number> {
   const prefix = rangePrefix(bucket);
   const start = concatBytes(prefix, from);
   const until = to === undefined ? prefixEnd(prefix) : concatBytes(prefix, to);
   const { entries, isComplete } = await context.getRange({ from: start, until, limit });
-  const total = usage && { shards: 1, buckets: Number(from.byteLength === 0), ...usage };
-  let change = total ?? ZERO;
+  const live = usage && { shards: 1, buckets: Number(from.byteLength === 0), ...usage };
+  const total = { ...(live ?? ZERO), ...history };
+  let change: UsageTotal = total;
   for (const { key, value } of entries) {
-    change = add(change, decode(ledgerEntry, value).total, -1);
+    change = add(change, decodeEntry(value).total, -1);
     context.setOmapValue(key, undefined);
   }
-  if (total !== undefined) context.setOmapValue(start, encode(ledgerEntry, { total }));
+  if (hasRanges(total)) context.setOmapValue(start, encode(ledgerEntry, { total, ...total }));
   const owner = await addToScope(context, { type: "bucket", name: bucket }, change);
   await addToOwner(context, owner, change);
   return isComplete ? entries.length : limit;
@@ -115,10 +118,10 @@ async function addToOwner(context: MethodContext, owner: string | undefined, cha
 async function addToScope(context: MethodContext, scope: UsageScope, change: UsageTotal) {
   const { total: old = ZERO, owner, object } = (await readEntry(context, scope)) ?? {};
   const total = add(old, change, 1);
-  const isUnused = total.shards === 0 && owner === undefined;
+  const isUnused = !hasRanges(total) && owner === undefined;
   context.setOmapValue(
     scopeKey(scope),
-    isUnused ? undefined : encode(ledgerEntry, { total, owner, object }),
+    isUnused ? undefined : encode(ledgerEntry, { total, owner, object, ...total }),
   );
   return owner;
 }
@@ -129,12 +132,23 @@ function add(left: UsageTotal, right: UsageTotal, sign: 1 | -1): UsageTotal {
     bytes: left.bytes + sign * right.bytes,
     shards: left.shards + sign * right.shards,
     buckets: left.buckets + sign * right.buckets,
+    ...addHistory(left, right, sign),
   };
 }
 
 async function readEntry(context: MethodContext, scope: UsageScope) {
   const value = await context.getOmapValue(scopeKey(scope));
-  return value && decode(ledgerEntry, value);
+  return value && decodeEntry(value);
+}
+
+function decodeEntry(value: Uint8Array) {
+  const entry = decode(ledgerEntry, value);
+  return { ...entry, total: { ...entry.total, ...addHistory(entry, {}) } };
+}
+
+/** The ranges of a deleted bucket count only as history. */
+function hasRanges({ shards, historyBytes = 0 }: UsageTotal): boolean {
+  return shards > 0 || historyBytes > 0;
 }
 
 function scopeKey({ type, name }: UsageScope): Uint8Array {

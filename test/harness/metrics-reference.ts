@@ -9,6 +9,7 @@ import { NFS_REQUEST_METRICS, NFS_SERVER_METRICS } from "../../fs/daemon/nfs-met
 import {
   CERTIFICATE_EXPIRY,
   GATEWAY_METRICS,
+  HISTORY_BYTES,
   NOTIFICATIONS,
   REPLICATION_METRICS,
 } from "../../gateway/daemon/gateway-metrics.ts";
@@ -42,7 +43,7 @@ ${renderTable(Object.values(OSD_METRICS))}
 
 ## Gateways
 
-${renderTable([...Object.values(GATEWAY_METRICS), NOTIFICATIONS, ...Object.values(REPLICATION_METRICS), CERTIFICATE_EXPIRY, DROPPED_LINES])}
+${renderTable([...Object.values(GATEWAY_METRICS), NOTIFICATIONS, ...Object.values(REPLICATION_METRICS), HISTORY_BYTES, CERTIFICATE_EXPIRY, DROPPED_LINES])}
 
 ## Block servers
 

@@ -24,6 +24,7 @@ import {
   storedGrants,
   userGranteeId,
 } from "../../../gateway/store/bucket-grants.ts";
+import { readHistory, storedHistory } from "../../../gateway/store/bucket-history.ts";
 import { storedSwiftSettings } from "../../../gateway/store/bucket-quota.ts";
 import type { BucketSetting } from "../../../gateway/store/bucket-record.ts";
 import { readReplication, readSite } from "../../../gateway/store/bucket-replication.ts";
@@ -204,6 +205,10 @@ export class BucketPlanner {
         `replication to ${replication.remote.name}/${replication.bucket} is not restored`,
       );
     for (const name of ["replication", "site", "import"] as const) draft.settings.delete(name);
+    draft.edit("history", storedHistory, ({ periodMs }) => ({
+      periodMs: Math.max(periodMs, readHistory(target).periodMs),
+      holds: new Map(),
+    }));
     draft.edit("grants", storedGrants, (grants) => identities.mapGrants(grants));
     draft.edit("acl", storedAcl, ({ grants }) => ({
       owner,
@@ -275,7 +280,7 @@ export class BucketPlanner {
   #mergeInto(draft: Draft, replica: SavedBucket, owner: string): void {
     const { settings, notes } = draft;
     const hasRetention = readSetting(replica, "objectLock", lockConfiguration)?.defaultRetention;
-    const merged = ["acl", "grants", !hasRetention && "objectLock"];
+    const merged = ["acl", "grants", "history", !hasRetention && "objectLock"];
     const kept = listDifferences(draft, replica).filter(
       (name) => replica.settings.has(name) && !merged.includes(name),
     );

@@ -37,7 +37,7 @@ import { isServiceError } from "../../../gateway/service-error.ts";
 import { BucketCatalog } from "../../../gateway/store/bucket-catalog.ts";
 import { storedClass } from "../../../gateway/store/bucket-class.ts";
 import { storedGrants } from "../../../gateway/store/bucket-grants.ts";
-import { storedHistory } from "../../../gateway/store/bucket-history.ts";
+import { readHistory, storedHistory } from "../../../gateway/store/bucket-history.ts";
 import { storedQuota, storedSwiftSettings } from "../../../gateway/store/bucket-quota.ts";
 import type { BucketSetting } from "../../../gateway/store/bucket-record.ts";
 import {
@@ -244,6 +244,9 @@ function saveBucket(bucket: Bucket, room: { bytes: number; mayOmit: boolean }): 
   checkSettings(bucket);
   const { tenant, name } = bucket;
   const settings = new Map(bucket.settings);
+  const { periodMs } = readHistory(bucket);
+  if (periodMs > 0) settings.set("history", encode(storedHistory, { periodMs, holds: new Map() }));
+  else settings.delete("history");
   // The tokens authorize a change of roles. Their hashes are enough to recognize a replica.
   const site = readSite(bucket);
   const tokens = site?.tokens.map((token) => hash("sha256", token)) ?? [];

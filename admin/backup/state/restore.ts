@@ -15,6 +15,7 @@ import { sealClientSecret, updateProviders } from "../../../gateway/oidc/provide
 import { MAX_REMOTES, remoteRecord } from "../../../gateway/remotes/remote.ts";
 import { BUILT_IN_CLASSES } from "../../../gateway/service/storage-classes.ts";
 import { ServiceError } from "../../../gateway/service-error.ts";
+import { readHistory, withHistory } from "../../../gateway/store/bucket-history.ts";
 import { storedSwiftSettings } from "../../../gateway/store/bucket-quota.ts";
 import type { SealedRecords } from "../../../gateway/store/sealed-records.ts";
 import {
@@ -320,6 +321,9 @@ async function planBuckets({ context, backup, local, identities }: Merge): Promi
     const { createdMs, versioning } = saved.record;
     const apply = async () => {
       const { replica, ...fields } = assertDefined(change, "the change of a restored bucket");
+      const hasHistory = fields.settings.has("history");
+      if (hasHistory && !buckets.hasHistory)
+        throw new OperationError("REJECTED", "it needs the feature history; see kelp versions");
       if (replica === undefined)
         return await buckets.create(
           { ...saved, ...fields, bucketsMax: Infinity },
@@ -328,7 +332,8 @@ async function planBuckets({ context, backup, local, identities }: Merge): Promi
       const current = await buckets.get(replica);
       // The record that the plan was made for, so that the transfer fails if it has changed since.
       const { id, generation } = replica.record;
-      await buckets.transfer({ ...current, id, generation }, { ...fields, createdMs });
+      const held = hasHistory ? withHistory(fields, { holds: readHistory(current).holds }) : fields;
+      await buckets.transfer({ ...current, id, generation }, { ...held, createdMs });
     };
     return { kind: "bucket", name: formatBucketName(saved), ...result, apply };
   });

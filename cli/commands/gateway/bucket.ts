@@ -207,6 +207,7 @@ function accessCell({ isPublic, settings }: BucketRow): Cell {
 
 function formatBucket(bucket: BucketView, options: TableOptions): string[] {
   const { usage } = bucket;
+  const retained = usage?.historyBytes ? `, and ${formatBytes(usage.historyBytes)} of history` : "";
   const {
     quota = {},
     grants = [],
@@ -223,7 +224,7 @@ function formatBucket(bucket: BucketView, options: TableOptions): string[] {
       [
         "usage",
         usage
-          ? `${formatBytes(usage.bytes)} in ${formatQuantity(usage.objects, "object")}`
+          ? `${formatBytes(usage.bytes)} in ${formatQuantity(usage.objects, "object")}${retained}`
           : "unknown; see kelp health",
       ],
       ["quota", formatS3Quota({ quota })],

@@ -3,6 +3,7 @@ import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { type Command, InvalidArgumentError, Option } from "@commander-js/extra-typings";
 import { createJoinToken } from "../../../admin/operations/credentials.ts";
+import { readDefaultHistory } from "../../../admin/operations/default-period.ts";
 import { runOperation } from "../../../admin/operations/operation.ts";
 import { listReminders } from "../../../admin/operations/reminders.ts";
 import { listPools } from "../../../admin/view/pools.ts";
@@ -237,11 +238,13 @@ async function printSummary(
       lifetimeMs: DEFAULT_TOKEN_LIFETIME_MS,
     });
     const reminders = await runOperation(context, listReminders, {});
-    return { ...(await createConnectionInfo(session, directory, layout, key)), token, reminders };
+    const info = await createConnectionInfo(session, directory, layout, key);
+    return { ...info, token, reminders, historyMs: await readDefaultHistory(context) };
   });
   if (flags.json === true) return await printJson(summary);
   const { paint } = terminalOptions();
-  const { s3, nbd, nfs, caFile, dashboard, token } = summary;
+  const { s3, nbd, nfs, caFile, dashboard, token, historyMs } = summary;
+  const history = `${formatDuration(historyMs)}; deleted data stays restorable, and uses space`;
   const lines = [
     `${paint("good", "Ready")} after ${formatDuration(performance.now())}.`,
     `  S3          ${paint("strong", s3.endpoint)}`,
@@ -251,6 +254,7 @@ async function printSummary(
     ...(nfs ? [`  NFS         ${nfs}`] : []),
     `  CA          ${caFile}`,
     `  cluster key ${keyPath(directory)}`,
+    `  history     ${historyMs > 0 ? history : "off"}`,
     "",
     "Open the dashboard. The link works once; kelp dashboard prints another.",
     `  ${dashboard}`,

@@ -21,6 +21,7 @@ export interface SpaceReport {
   readonly totalBytes: number;
   readonly usedBytes: number;
   readonly storedBytes: number;
+  readonly historyBytes?: number | undefined;
   readonly rawUsedBytes: number;
   /** Undefined if a bucket index could not be read. */
   readonly pendingGcBytes: number | undefined;
@@ -62,7 +63,8 @@ async function showSpace(flags: ControllerFlags): Promise<void> {
 }
 
 export function formatSpaceReport(report: SpaceReport, options: TableOptions = {}): string[] {
-  const { totalBytes, usedBytes, pendingGcBytes, pendingCompactionBytes, pools } = report;
+  const { totalBytes, usedBytes, historyBytes, pendingGcBytes, pendingCompactionBytes, pools } =
+    report;
   const used = formatPercent(totalBytes === 0 ? 0 : usedBytes / totalBytes);
   const available = formatBytes(Math.max(0, totalBytes - usedBytes));
   const pendingGc =
@@ -76,6 +78,9 @@ export function formatSpaceReport(report: SpaceReport, options: TableOptions = {
       `${used} of OSD file systems used, ${available} available`,
     ],
     ["stored", formatBytes(report.storedBytes), "live data, without redundancy"],
+    ...(historyBytes
+      ? [["history", formatBytes(historyBytes), "of buckets; see kelp history"]]
+      : []),
     ["raw used", formatBytes(report.rawUsedBytes), "with redundancy, journals and deleted data"],
     ["pending reclamation"],
     ["  garbage collection", ...pendingGc],

@@ -58,6 +58,8 @@ const endFields = { end: optional(position) } as const;
 export const historySignatures = {
   /** The highest generation wins. */
   configureHistory: cleanup({ bucket: id, ...historyPolicyFields }, { to: optional(position) }),
+  /** Declares that the shard which owns `from` may lack any change until now. */
+  restartHistory: cleanup(rangeFields, endFields),
   /** Lists changes by key, oldest first. The shard has all that are later than `sinceMs`. */
   listChanges: query(
     { ...rangeFields, limit: u32 },

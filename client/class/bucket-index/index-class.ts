@@ -55,7 +55,7 @@ import {
   versionSummary,
   webhookRef,
 } from "./index-values.ts";
-import { usage } from "./usage-ledger.ts";
+import { historyUsageFields, usage } from "./usage-ledger.ts";
 import { MAX_VERSION_ID_LENGTH } from "./version-id.ts";
 
 const splitFields = { bucket: id, token: id } as const;
@@ -135,7 +135,10 @@ const maintenanceMethods = {
   /** Sets or clears a mark according to the shard's contents (invariant G25). */
   refreshMark: cleanup({ bucket: id, mark: oneOf(...SHARD_MARKS) }, {}),
   /** Tells the shard that the usage ledger reflects a header with these fields. */
-  confirmUsage: cleanup({ state: str, to: optional(position), counts: usage }, {}),
+  confirmUsage: cleanup(
+    extendedRecord({ state: str, to: optional(position), counts: usage }, historyUsageFields),
+    {},
+  ),
 
   // Merging an empty shard: see osd/class/bucket-index/sealing.ts.
   /** Permanently takes an empty shard out of service, and returns its final header. */

@@ -147,7 +147,7 @@ function UsageCard(props: UserProps) {
       actions={<ChangeButton onClick={opener(QuotaDialog, props)}>Edit quota</ChangeButton>}
     >
       <Loaded query={query}>
-        {({ bytes, objects }) => (
+        {({ bytes, objects, historyBytes }) => (
           <>
             <UsageMeter label="Size" used={bytes} limit={quota.bytesMax} format={formatBytes} />
             <UsageMeter
@@ -156,6 +156,7 @@ function UsageCard(props: UserProps) {
               limit={quota.objectsMax}
               format={formatCount}
             />
+            {historyBytes && <p class="muted">History: {formatBytes(historyBytes)}</p>}
           </>
         )}
       </Loaded>

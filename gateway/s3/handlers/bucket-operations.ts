@@ -1,5 +1,6 @@
 /** Handlers for listing, creating and deleting buckets, and for their location and versioning. */
 
+import { HISTORY_HEADER } from "../../../client/s3/create-bucket.ts";
 import { S3Error } from "../../../client/s3/protocol/s3-error.ts";
 import { equalBytes } from "../../../cluster/base/bytes.ts";
 import { encode } from "../../../cluster/wire/codec.ts";
@@ -62,6 +63,7 @@ export async function createBucket(call: ApiCall): Promise<S3Response> {
   if (tenant !== requester.tenant) throw new S3Error("AccessDenied");
   call.authorizeIdentity("s3:CreateBucket", { tenant, name });
   const { location, tags } = readBucketConfiguration(await call.readDocument());
+  await gateway.quotas.checkAllowance(requester);
   call.checkAccessKey();
   checkLocation(location, [gateway.region, "default", ""]);
   const ownership = readOwnershipHeader(headers["x-amz-object-ownership"]);
@@ -87,10 +89,11 @@ export async function createBucket(call: ApiCall): Promise<S3Response> {
     authorize("s3:PutBucketVersioning");
     settings.set("objectLock", encode(lockConfiguration, {}));
   }
-  const { bucketsMax } = requester;
+  const bucket = { tenant, name, owner, settings, bucketsMax: requester.bucketsMax };
+  const declinesHistory = headers[HISTORY_HEADER] === "off";
   try {
     const author = formatRequester(owner, call.describeRequest().sourceAddress);
-    await gateway.buckets.create({ tenant, name, owner, settings, bucketsMax, author });
+    await gateway.buckets.create({ ...bucket, author, declinesHistory });
   } catch (error) {
     if (!isServiceError(error, "BUCKET_ALREADY_OWNED")) throw error;
     // As in us-east-1, re-creating your own bucket succeeds, provided that the ACL is the same.

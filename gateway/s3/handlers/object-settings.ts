@@ -72,6 +72,7 @@ async function updateVersion(
     const { acl = details.acl, tags = details.tags } = input;
     if (acl.length + tags.length > details.acl.length + details.tags.length)
       await gateway.quotas.checkIndexRoom(bucket, gateway.users.byId(bucket.owner));
+    if (input.tags) await gateway.quotas.checkAllowance(gateway.users.byId(bucket.owner), bucket);
     await gateway.buckets.mutate(bucket, indexClass.amend, key, input, call);
     return versionHeader(bucket, version);
   });

@@ -61,6 +61,13 @@ export const historyMethods = {
     return { to: shard.header.to };
   },
 
+  async restartHistory(context, range) {
+    const { shard, findEnd } = await readRange(context, range, 1);
+    advanceStart(shard, shard.wallMs);
+    shard.save();
+    return { end: findEnd() };
+  },
+
   async listChanges(context, { limit, ...range }) {
     const { shard, page, findEnd } = await readRange(context, range, limit);
     const sinceMs = isRetaining(shard.header.history) ? startOfHistory(shard) : undefined;

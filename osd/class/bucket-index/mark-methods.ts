@@ -42,9 +42,9 @@ export const markMethods = {
     return {};
   },
 
-  confirmUsage(context, { state, to = EMPTY_BYTES, counts }) {
+  confirmUsage(context, { state, to = EMPTY_BYTES, counts, ...history }) {
     const header = readHeader(context);
-    context.setAttribute(REPORTED_XATTR, encode(reportedUsage, counts));
+    context.setAttribute(REPORTED_XATTR, encode(reportedUsage, { ...counts, ...history }));
     const hasSameRange = header.state === state && equalBytes(header.to ?? EMPTY_BYTES, to);
     setMark(context, "usage", hasSameRange ? undefined : 0);
     setMark(context, "drift", undefined);

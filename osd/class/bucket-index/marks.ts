@@ -8,20 +8,23 @@ import {
   needsMerge,
   type ShardHeader,
 } from "../../../client/class/bucket-index/index-values.ts";
-import { NO_USAGE, usage } from "../../../client/class/bucket-index/usage-ledger.ts";
+import {
+  historyUsageFields,
+  historyUsageOf,
+} from "../../../client/class/bucket-index/usage-ledger.ts";
 import {
   decodeMark,
   encodeMark,
   MARK_XATTRS,
   type Mark,
 } from "../../../cluster/message/object-mark.ts";
-import { decode } from "../../../cluster/wire/codec.ts";
-import { versioned } from "../../../cluster/wire/versioned.ts";
+import { decode, u53 } from "../../../cluster/wire/codec.ts";
+import { extendedRecord } from "../../../cluster/wire/versioned.ts";
 import type { MethodContext } from "../object-class.ts";
 
 /** The shard's usage as the ledger has it. */
 export const REPORTED_XATTR = "reported";
-export const reportedUsage = versioned(1, usage);
+export const reportedUsage = extendedRecord({ objects: u53, bytes: u53 }, historyUsageFields);
 /**
  * A smaller relative change of a shard's usage is reported at a low rate. Otherwise, random keys in a
  * large bucket would cause one report for each write.
@@ -89,13 +92,21 @@ export function markHeader(context: MethodContext, before: ShardHeader, header: 
   else markUnreportedUsage(context, header);
 }
 
-export function markUnreportedUsage(context: MethodContext, { counts }: ShardHeader): void {
+export function markUnreportedUsage(context: MethodContext, header: ShardHeader): void {
   const stored = context.attributes.get(REPORTED_XATTR);
-  const { objects, bytes } = stored === undefined ? NO_USAGE : decode(reportedUsage, stored);
-  if (counts.objects === objects && counts.bytes === bytes) return;
-  const isClose =
-    Math.abs(counts.objects - objects) <= MAX_DRIFT * objects &&
-    Math.abs(counts.bytes - bytes) <= MAX_DRIFT * bytes;
-  const mark = isClose ? "drift" : "usage";
+  const reported = stored && decode(reportedUsage, stored);
+  const { historyObjects, historyBytes } = historyUsageOf(header);
+  const drift = Math.max(
+    driftOf(header.counts.objects, reported?.objects),
+    driftOf(header.counts.bytes, reported?.bytes),
+    driftOf(historyObjects, reported?.historyObjects),
+    driftOf(historyBytes, reported?.historyBytes),
+  );
+  if (drift === 0) return;
+  const mark = drift <= MAX_DRIFT ? "drift" : "usage";
   if (!hasMark(context, mark)) setMark(context, mark, 0);
+}
+
+function driftOf(actual = 0, reported = 0): number {
+  return actual === reported ? 0 : Math.abs(actual - reported) / reported;
 }

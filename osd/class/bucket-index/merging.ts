@@ -6,6 +6,10 @@
  * of its versions to the linked one, and retires it. No stripe is queued for deletion.
  */
 
+import {
+  changeCodec,
+  retainedVersionOf,
+} from "../../../client/class/bucket-index/history-class.ts";
 import type { indexClass } from "../../../client/class/bucket-index/index-class.ts";
 import {
   noncurrentSuffix,
@@ -13,15 +17,17 @@ import {
   positionOfKey,
   suffixOfEntry,
 } from "../../../client/class/bucket-index/index-keys.ts";
-import type {
-  IndexedVersion,
-  ObjectLock,
-  Segment,
-  StoredDetails,
+import {
+  detailsCodec,
+  type IndexedVersion,
+  type ObjectLock,
+  type Segment,
+  type StoredDetails,
 } from "../../../client/class/bucket-index/index-values.ts";
-import { decodeUtf8, equalBytes } from "../../../cluster/base/bytes.ts";
+import { decodeUtf8, equalBytes, readU53BE } from "../../../cluster/base/bytes.ts";
 import { decode } from "../../../cluster/wire/codec.ts";
 import type { MethodsOf } from "../object-class.ts";
+import { removeChange } from "./changes.ts";
 import { deferredCodec, entryCodec, KeyVersions, noncurrentCodec } from "./key-versions.ts";
 import { KeyOmap, openForKey, readHeader, readPage, Shard } from "./shard.ts";
 import { forgetUpload } from "./uploads.ts";
@@ -154,4 +160,27 @@ async function protectStripes(omap: KeyOmap, segments: readonly Segment[]): Prom
     if (stripes.some(({ id }) => ids.has(id))) omap.shard.removeOmapKey(key, value.byteLength);
   }
   await forgetUpload(omap, ids);
+  if (omap.shard.header.history !== undefined) await keepOneOwner(omap, ids);
+}
+
+/** Either shard may have passed the stripes to a change, or to a restored version (invariant H3). */
+async function keepOneOwner(omap: KeyOmap, ids: ReadonlySet<string>): Promise<void> {
+  const versions = await KeyVersions.read(omap);
+  const owners = new Map<number | undefined, IndexedVersion | undefined>();
+  for await (const { key, value } of omap.list("d")) {
+    const { data } = decode(detailsCodec, value);
+    if (data.type === "inline" || !data.segments.some(({ stripes }) => ids.has(stripes))) continue;
+    const sequence = readU53BE(suffixOfEntry(key), 0);
+    owners.set(sequence, await versions.find({ type: "sequence", sequence }));
+  }
+  if (owners.size < 2) return;
+  for await (const entry of omap.list("h")) {
+    const change = decode(changeCodec, entry.value);
+    if (owners.has(retainedVersionOf(change)?.sequence)) removeChange(omap, entry, change);
+  }
+  const [older, newer] = [...owners.values()].filter((version) => version !== undefined);
+  if (older === undefined || newer === undefined) return;
+  const lock = mergeLocks(older.extras?.lock, newer.extras?.lock);
+  if (lock !== undefined) versions.amend(newer, { extras: { ...newer.extras, lock } });
+  await versions.unlink(older);
 }

@@ -134,6 +134,7 @@ function covers({ subject, location }: Finding, { kind, owner, name }: Item): bo
   switch (location.type) {
     case "all":
       return true;
+    case "history":
     case "key":
       return location.key === name;
     case "key-range":

@@ -36,6 +36,16 @@ test("the admin API cannot allow pool deletion", async () => {
   expect(await cluster.out("config", "get", "controller", name)).toBe("false\n");
 });
 
+test("the admin API cannot lower the default history", async () => {
+  const name = "default-history";
+  await cluster.out("config", "set", "global", name, "7d");
+  await expect(callApi(setSetting, { who: "gateway", name, text: "off" })).rejects.toMatchObject(
+    DENIED,
+  );
+  await expect(callApi(removeSetting, { who: "global", name })).rejects.toMatchObject(DENIED);
+  expect(await cluster.out("config", "get", "gateway", name)).toBe("7d\n");
+});
+
 test("the admin API can protect a pool, but cannot unprotect it or give up data", async () => {
   const pool = { name: "data", confirm: true };
   await send({ type: "poolCreate", ...pool, application: "gateway" });

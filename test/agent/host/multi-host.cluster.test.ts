@@ -116,6 +116,7 @@ async function formCluster(guide: Guide): Promise<S3Load> {
   expect(await guide.follow("Use the cluster")).toMatch(/3 of 3 in quorum.*s3, nbd, nfs/s);
   expect(await guide.host(1).run("kelp pool info gateway.data size")).toMatch(/\b3\b/);
   await guide.expectRefusal(1, "kelp host rm host3", /too few hosts/);
+  expect(banner).toMatch(/history +7d/);
   const load = new S3Load({
     endpoints: [1, 2, 3, 4].map((number) => `https://${guide.net.host(number).address}:9000`),
     bucket: "photos",

@@ -22,6 +22,7 @@ import { FEATURE_MUTANTS } from "./catalog/features.ts";
 import { FILE_DATA_MUTANTS } from "./catalog/file-data.ts";
 import { FILE_SYSTEM_MUTANTS } from "./catalog/file-systems.ts";
 import { FS_SNAPSHOT_MUTANTS } from "./catalog/fs-snapshots.ts";
+import { HISTORY_SPACE_MUTANTS } from "./catalog/history-space.ts";
 import { IDENTITY_MUTANTS } from "./catalog/identity.ts";
 import { INPUT_MUTANTS } from "./catalog/input.ts";
 import { ISCSI_MUTANTS } from "./catalog/iscsi.ts";
@@ -80,6 +81,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...TRANSITION_MUTANTS,
   ...STRIPE_MUTANTS,
   ...S3_DAMAGE_MUTANTS,
+  ...HISTORY_SPACE_MUTANTS,
   ...OBJECT_LOCK_MUTANTS,
   ...ADMISSION_MUTANTS,
   ...CONTROLLER_MUTANTS,

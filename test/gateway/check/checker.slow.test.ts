@@ -1,14 +1,13 @@
-import { createHash, randomBytes } from "node:crypto";
+import { createHash } from "node:crypto";
 import { describe, expect, test, vi } from "vitest";
 import { LAST_POSITION, positionOfKey } from "../../../client/class/bucket-index/index-keys.ts";
 import { sequenceHintOf } from "../../../client/class/bucket-index/version-id.ts";
-import type { CheckContext, Finding, ObjectBackup } from "../../../client/damage.ts";
+import type { CheckContext, Finding } from "../../../client/damage.ts";
 import { RESTORING } from "../../../client/required-object.ts";
 import { ClusterError } from "../../../cluster/base/error.ts";
 import { poolId } from "../../../cluster/base/ids.ts";
 import { JobAlerts } from "../../../cluster/jobs/job-alerts.ts";
 import { encode } from "../../../cluster/wire/codec.ts";
-import { S3Checker } from "../../../gateway/check/checker.ts";
 import { continueAudit } from "../../../gateway/jobs/index-audit.ts";
 import { UsageReporter } from "../../../gateway/jobs/usage-reporter.ts";
 import { acceptHandshake, startTerm } from "../../../gateway/service/sites.ts";
@@ -17,101 +16,23 @@ import { storedGrants, userGranteeId } from "../../../gateway/store/bucket-grant
 import { createBucketSteps, RECORD_ATTRIBUTE } from "../../../gateway/store/bucket-record.ts";
 import { storedSite } from "../../../gateway/store/bucket-replication.ts";
 import { collectUnpinned } from "../../../gateway/store/collector.ts";
-import { listOmapEntries, removeObject } from "../../../gateway/store/operation.ts";
+import { removeObject } from "../../../gateway/store/operation.ts";
 import { RESERVATIONS_OBJECT } from "../../../gateway/store/reservations.ts";
 import { ROOT_OBJECTS } from "../../../gateway/store/roots.ts";
-import { ShardDirectory } from "../../../gateway/store/shard-directory.ts";
 import { recoverSplit } from "../../../gateway/store/splitter.ts";
 import { writeStripe } from "../../../gateway/store/stripes.ts";
 import { createCheckContext } from "../../harness/check-context.ts";
 import { WEBHOOK } from "../../sim/gateway/notifications.ts";
-import { KEYRING } from "../http/assembled-gateway.ts";
-import {
-  DAY_MS,
-  ENABLE_VERSIONING,
-  startFixture,
-  startShardedBucket,
-} from "../s3/handlers/gateway-fixture.ts";
+import { DAY_MS, ENABLE_VERSIONING, startFixture } from "../s3/handlers/gateway-fixture.ts";
 import { createMemoryMarker, DATA_POOL, FakeClient, INDEX_POOL } from "../store/fake-cluster.ts";
-import { ascendingKeys, mergeShardOf } from "../store/shard-fixture.ts";
+import { ascendingKeys } from "../store/shard-fixture.ts";
+import { CACHE_MS, NAME, start } from "./check-fixture.ts";
 
-const NAME = { tenant: "", name: "bucket" };
 const LARGE = Buffer.alloc(270_000, "large");
 const SSE = { "x-amz-server-side-encryption": "AES256" };
 const PUBLIC = { "x-amz-acl": "public-read" };
 const FAILED = "500 InternalError";
 const DAMAGED = { code: "DATA_DAMAGED" };
-const CACHE_MS = 1_000;
-
-function summarize({ state, subject, location }: Finding): string {
-  const { type, ...fields } = location;
-  const where = type === "all" ? "" : ` ${Object.values(fields).join(type === "key" ? "@" : "..")}`;
-  return `${state} ${subject.name}${where}`;
-}
-
-/** Starts a bucket whose index is split at `boundaries`. */
-async function start(...boundaries: string[]) {
-  const fixture = await startShardedBucket(...boundaries);
-  const { cluster, clock } = fixture;
-  const { id } = await fixture.gateway.buckets.get(NAME);
-  const client = new FakeClient(cluster);
-  const backups = new Map<string, ObjectBackup>();
-  const run = async (
-    action: "check" | "repair",
-    via: FakeClient,
-    overrides?: Partial<CheckContext>,
-  ) => {
-    const pools = { index: INDEX_POOL, data: DATA_POOL };
-    const { marker } = cluster;
-    const checker = new S3Checker({
-      client: via,
-      pools,
-      marker,
-      clock,
-      keyring: KEYRING,
-      randomBytes,
-    });
-    const context = createCheckContext(via, {
-      readBackup: async ({ object }) => backups.get(object),
-      ...overrides,
-    });
-    for await (const subject of checker.listSubjects(context)) {
-      const count = context.findings.length;
-      await checker.check(subject, context);
-      if (action === "repair" && context.findings.length > count)
-        await checker.repair(subject, context);
-      else if (action === "repair") await checker.rebuildHints(subject, context);
-    }
-    return context.findings.map(summarize);
-  };
-  return {
-    fixture,
-    client,
-    alice: fixture.caller(),
-    directory: new ShardDirectory({ client, clock, pool: INDEX_POOL, bucket: id }),
-    merge: (key: string) => mergeShardOf({ client, clock, pool: INDEX_POOL, bucket: id }, key),
-    shard: (index: number) => `index.${id}.${index}`,
-    check: (via = client, overrides?: Partial<CheckContext>) => run("check", via, overrides),
-    repair: (via = client, overrides?: Partial<CheckContext>) => run("repair", via, overrides),
-    async lose(...objects: string[]) {
-      for (const object of objects) await removeObject(client, { pool: INDEX_POOL, object });
-      clock.advance(CACHE_MS);
-    },
-    async backUp() {
-      for (const object of ROOT_OBJECTS) {
-        const entries = [];
-        for await (const entry of listOmapEntries(client, { pool: INDEX_POOL, object }))
-          entries.push(entry);
-        backups.set(object, { entries });
-      }
-      return backups;
-    },
-    stripe: (index: number) => ({
-      pool: DATA_POOL,
-      object: cluster.namesIn(DATA_POOL)[index] ?? "",
-    }),
-  };
-}
 
 describe("key store", () => {
   test("a lost key store fails requests until it is restored", async () => {

@@ -69,6 +69,7 @@ export interface AssemblyOptions<Client extends CollectorOptions["client"] & Dat
   /** By default, damage is logged as an error. */
   readonly reportDamage?: ReportDamage;
   readonly keystone?: SwiftOptions["keystone"];
+  readonly readDefaultHistory?: () => Promise<number>;
   readonly reservedIds?: number;
   readonly features?: ReadonlySet<Feature>;
 }
@@ -95,6 +96,7 @@ export function assembleGateway<Client extends CollectorOptions["client"] & Data
   keystone,
   reservedIds = RESERVED_IDS,
   features,
+  readDefaultHistory = async () => 0,
   marker = createMemoryMarker(),
   reportDamage = (subject, error) => log.error(`${subject.name} is damaged`, { error }),
 }: AssemblyOptions<Client>): AssembledGateway<Client> {
@@ -119,6 +121,7 @@ export function assembleGateway<Client extends CollectorOptions["client"] & Data
     clock,
     newId,
     features: () => features ?? (client instanceof FakeClient ? client.features : ALL_FEATURES),
+    readDefaultHistory,
     delivery: notifier,
     onPending,
   });

@@ -234,6 +234,7 @@ the reason why the daemon's own container does not need the cluster key.
     - init
     - --if-not-exists
     - --wait=10m
+    - --set=global/default-history=7d
     {{- if ne $.Values.failureDomain "host" }}
     - --set=controller/pool-default-rule=replicated_{{ $.Values.failureDomain }}
     {{- end }}

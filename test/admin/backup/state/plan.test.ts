@@ -10,6 +10,7 @@ import { encode } from "../../../../cluster/wire/codec.ts";
 import { grantTo, privateAcl } from "../../../../gateway/s3/access/acl.ts";
 import { storedAcl } from "../../../../gateway/s3/handlers/stored-settings.ts";
 import { readGrants, storedGrants } from "../../../../gateway/store/bucket-grants.ts";
+import { readHistory, withHistory } from "../../../../gateway/store/bucket-history.ts";
 import { storedSwiftSettings } from "../../../../gateway/store/bucket-quota.ts";
 import type { BucketSetting } from "../../../../gateway/store/bucket-record.ts";
 import { type Site, storedSite } from "../../../../gateway/store/bucket-replication.ts";
@@ -149,6 +150,16 @@ describe("buckets", () => {
       stateOf([]),
     ).plan(original);
   }
+
+  test.each([
+    [1, 5],
+    [9, 9],
+  ])("a replica keeps the longer history period: %i gives %i", (periodMs, expected) => {
+    const holds = new Map([["restore", { fromMs: 0, untilMs: 1 }]]);
+    const original = withHistory(bucket("original", "ann", site("source")), { periodMs, holds });
+    const { change } = plan(original, withHistory(replica, { periodMs: 5 }));
+    expect(change && readHistory(change)).toEqual({ periodMs: expected, holds: new Map() });
+  });
 
   test("no grant or ACL reaches a stranger", () => {
     const acl = encode(storedAcl, {

@@ -57,6 +57,7 @@ export class GatewayFixture<Time extends Clock = FakeClock> {
   readonly classPools = new Map<string, PoolId>();
   /** Receives the bucket notifications of all gateways. */
   post: NotifierOptions["sender"]["post"] = () => Promise.reject(new Error("no receiver"));
+  defaultHistoryMs = 0;
   readonly #users = createUserIndex(USERS);
   #gatewayCount = 0;
 
@@ -78,6 +79,7 @@ export class GatewayFixture<Time extends Clock = FakeClock> {
       post: (webhook, message) => this.post(webhook, message),
       classPools: this.classPools,
       keystone,
+      readDefaultHistory: async () => this.defaultHistoryMs,
       marker: this.cluster.marker,
       reportDamage: ({ kind, name }) => this.damaged.add(`${kind} ${name}`),
     });

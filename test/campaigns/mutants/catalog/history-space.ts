@@ -1,0 +1,106 @@
+import type { Mutant } from "../mutant.ts";
+
+const SPACE = "test/gateway/history/space.slow.test.ts";
+const CHECK = "test/gateway/check/history.slow.test.ts";
+
+export const HISTORY_SPACE_MUTANTS: readonly Mutant[] = [
+  {
+    name: "history-space/declined-after-deletion",
+    invariant: "A client cannot turn history off by creating a bucket again (H2).",
+    file: "gateway/store/bucket-history.ts",
+    find: "qualifiedName(bucket)) return retaining;",
+    replace: "qualifiedName(bucket)) break;",
+    killedBy: { test: SPACE, title: "a client can decline" },
+  },
+  {
+    name: "history-space/default-unguarded",
+    invariant: "The admin API cannot lower the default period (A5).",
+    file: "cluster/coordination/config-scopes.ts",
+    find: ', "default-history"]',
+    replace: "]",
+    killedBy: {
+      test: "test/admin/operations/safeguards.test.ts",
+      title: "cannot lower the default history",
+    },
+  },
+  {
+    name: "history-space/no-allowance",
+    invariant: "Writes fail beyond the allowance (H11).",
+    file: "gateway/store/quotas.ts",
+    find: "if (!exempt?.allowance) checkHistoryUsage(holder, baseline);",
+    replace: "",
+    killedBy: { test: SPACE, title: "beyond the allowance" },
+  },
+  {
+    name: "history-space/deleted-bucket-free",
+    invariant: "A deleted bucket counts for its owner (H11).",
+    file: "gateway/store/bucket-history.ts",
+    find: 'markStep("usage"),',
+    replace: "",
+    killedBy: { test: SPACE, title: "creating and deleting buckets" },
+  },
+  {
+    name: "history-space/markers-unbounded",
+    invariant: "Cycles of delete markers are bounded (H11).",
+    file: "gateway/service/object-service.ts",
+    find: 'if (bucket.versioning !== "off") await quotas.checkChangeRoom(bucket, owner, deletes);',
+    replace: "",
+    killedBy: { test: SPACE, title: "cycles of delete markers" },
+  },
+  {
+    name: "history-space/sweep-ignores-deleted",
+    invariant: "The reservation sweep keeps the data of a deleted bucket (H12).",
+    file: "gateway/jobs/reservation-sweep.ts",
+    find: "deletedObjectName(bucket) })) throw error;",
+    replace: "deletedObjectName(bucket) })) void error;",
+    killedBy: { test: CHECK, title: "a lost shard does not cost" },
+  },
+  {
+    name: "history-space/gap-blocks-restore",
+    invariant: "A refilled gap does not block a restore (H12).",
+    file: "gateway/check/shards.ts",
+    find: "{ ...policy, sinceMs }",
+    replace: "{ ...policy, sinceMs: sinceMs + 60_000 }",
+    killedBy: { test: CHECK, title: "a lost shard does not cost" },
+  },
+  {
+    name: "history-space/merge-shares-stripes",
+    invariant: "A merged version is the only owner of its data (H3).",
+    file: "osd/class/bucket-index/merging.ts",
+    find: "owners.size < 2",
+    replace: "owners.size < 3",
+    killedBy: { test: CHECK, title: "a merge leaves one owner" },
+  },
+  {
+    name: "history-space/merge-hides-loss",
+    invariant: "A merge restarts the history of its keys (H12).",
+    file: "osd/class/bucket-index/history.ts",
+    find: "advanceStart(shard, shard.wallMs);",
+    replace: "",
+    killedBy: { test: CHECK, title: "a merge leaves one owner" },
+  },
+  {
+    name: "history-space/repair-shortens",
+    invariant: "A repair never shortens the period (H12).",
+    file: "gateway/check/buckets.ts",
+    find: "Math.max(periodMs,",
+    replace: "Math.min(periodMs,",
+    killedBy: { test: CHECK, title: "an outdated copy" },
+  },
+  {
+    name: "history-space/catalog-revives",
+    invariant: "A rebuilt catalog omits deleted buckets (H12).",
+    file: "gateway/check/roots.ts",
+    find: "exists(scan, deletedObjectName(bucket))",
+    replace: "exists(scan, deletedObjectName(bucket).slice(1))",
+    killedBy: { test: CHECK, title: "a rebuilt catalog" },
+  },
+  {
+    name: "history-space/backup-shortens",
+    invariant: "A restored state never shortens the period (H12).",
+    file: "admin/backup/state/bucket-plan.ts",
+    find: "Math.max(periodMs,",
+    replace: "Math.min(periodMs,",
+    killedBy: { test: "test/admin/backup/state/plan.test.ts", title: "keeps the longer history" },
+  },
+];
