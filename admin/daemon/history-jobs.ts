@@ -1,6 +1,9 @@
 /** Starts the snapshot schedules in the active controller. Their libraries load on first use. */
+
+import { volumeRecord } from "../../block/volume/record.ts";
 import type { ConnectionOptions } from "../../client/service-connection.ts";
 import type { ServiceRole } from "../../cluster/coordination/paths.ts";
+import { tryDecode } from "../../cluster/wire/codec.ts";
 import type { LeaderJobContext } from "../../controller/daemon/controller-process.ts";
 import { type HistoryAdapter, type HistoryKind, HistoryScheduler } from "../history/scheduler.ts";
 import type { CatalogCopier } from "../recovery/catalog-copier.ts";
@@ -11,7 +14,22 @@ interface Kind extends Omit<HistoryKind, "open"> {
   open(options: ConnectionOptions, context: LeaderJobContext): Promise<HistoryAdapter>;
 }
 
-const KINDS: Partial<Record<ServiceRole, Kind>> = {};
+const KINDS: Partial<Record<ServiceRole, Kind>> = {
+  nbd: {
+    noun: "volume",
+    parse(value) {
+      const { name = "", id = "", historyMs } = tryDecode(volumeRecord, value) ?? {};
+      return historyMs ? { name, id, periodMs: historyMs } : undefined;
+    },
+    async open(options) {
+      const { BlockConnection } = await import("../../block/connect/connect.ts");
+      const { maintainVolume } = await import("../history/volume-schedule.ts");
+      const connection = new BlockConnection(options);
+      const { volumes, fencing } = connection;
+      return { connection, maintain: (...run) => maintainVolume(volumes, fencing.clock, ...run) };
+    },
+  },
+};
 
 export function startHistory(
   context: LeaderJobContext,

@@ -16,9 +16,12 @@ import {
   checkSize,
   DEFAULT_OBJECT_SIZE,
   formatSpec,
+  isHistoryPoint,
+  isRemoved,
   listVisibleSnapshots,
   parseSpec,
   type VolumeRecord,
+  visibleNameOf,
 } from "../../block/volume/record.ts";
 import { formatBytes, formatQuantity } from "../../cluster/base/format.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
@@ -32,6 +35,7 @@ import {
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { count, json, optionalFlag, text } from "../view/json-schema.ts";
 import { type OperationContext, openService, perSession } from "./context.ts";
+import { readDefaultHistory } from "./default-period.ts";
 import { defineOperation, runOperation } from "./operation.ts";
 import { guardPool, provisionerOf } from "./provisioners.ts";
 
@@ -81,12 +85,13 @@ export async function guardClones(context: OperationContext, poolName: string): 
   if (settings?.application !== BLOCK_SERVICE.application || poolName === BLOCK_SERVICE.poolName)
     return;
   const { catalog } = (await openVolumes(context)).volumes;
-  for await (const volume of catalog.listVisible()) {
-    if (volume.pool === pool || volume.isRemoving) continue;
+  for await (const volume of catalog.list()) {
+    const isLive = !isRemoved(volume) || volume.snapshots.some(isHistoryPoint);
+    if (volume.pool === pool || !isLive) continue;
     if ((await catalog.readChain(volume)).some((ancestor) => ancestor.pool === pool))
       throw refusalError(
-        `volume ${volume.name} is a clone that still reads from pool ${poolName}`,
-        `Run kelp volume flatten ${volume.name}, or remove the volume.`,
+        `volume ${visibleNameOf(volume)} is a clone that still reads from pool ${poolName}`,
+        `Run kelp volume flatten ${visibleNameOf(volume)}, or remove the volume and purge its history.`,
       );
   }
 }
@@ -111,7 +116,8 @@ export const createVolume = defineOperation({
     checkName("volume", name);
     checkSize(size, objectSize);
     const pool = await preparePool(context, input.pool);
-    return await (await openVolumes(context)).volumes.create(name, { size, objectSize, pool });
+    const options = { size, objectSize, pool, historyMs: await chooseHistory(context) };
+    return await (await openVolumes(context)).volumes.create(name, options);
   },
   audit: ({ name, size }) => `created volume ${name} of ${size} bytes`,
 });
@@ -151,7 +157,8 @@ export const removeVolume = defineOperation({
     const check = (current: VolumeRecord) => {
       const { length } = listVisibleSnapshots(current);
       const also = length > 0 ? ` and ${formatQuantity(length, "snapshot")}` : "";
-      confirm?.(`removing volume ${volume} deletes its data${also}`);
+      const kept = current.historyMs ? ", apart from its history" : "";
+      confirm?.(`removing volume ${volume} deletes its data${also}${kept}`);
     };
     return await (await openVolumes(context)).volumes.remove(volume, check, signal);
   },
@@ -209,6 +216,7 @@ export const cloneVolume = defineOperation({
     return await volumes.clone(source, snapshot, name, {
       size,
       pool,
+      historyMs: await chooseHistory(context),
       signal: context.caller.signal,
     });
   },
@@ -311,7 +319,8 @@ export const importVolume = defineOperation({
   input: { name, isRaw: optionalFlag, ...layout },
   output: "internal",
   async run(context, { name, pool, ...format }, image: Input, transfer: TransferOptions) {
-    const options = { ...transfer, ...format, preparePool: () => preparePool(context, pool) };
+    const settings = { ...format, historyMs: await chooseHistory(context) };
+    const options = { ...transfer, ...settings, preparePool: () => preparePool(context, pool) };
     await context.audit(`started importing volume ${name}`);
     return await importImage((await openVolumes(context)).volumes, name, image, options);
   },
@@ -345,6 +354,10 @@ async function findOrCreate(
     if (created === undefined) throw error;
     return created;
   }
+}
+
+async function chooseHistory(context: OperationContext): Promise<number | undefined> {
+  return provisionerOf(context) ? undefined : (await readDefaultHistory(context)) || undefined;
 }
 
 async function preparePool(context: OperationContext, pool: string | undefined) {

@@ -19,6 +19,7 @@ const entry = json.object({
     json.string({ description: "The source it was cloned from. Never changes." }),
   ),
   snapshotCount: count,
+  historyMs: json.optional(json.integer({ description: "The history period, unless it is off." })),
   /** "importing" also covers an interrupted import. Attached snapshots do not count. */
   state: json.enum(["available", "attached", "importing", "removing"]),
   attachedBy: json.array(text, { description: "The processes that use it or its snapshots." }),
@@ -73,6 +74,7 @@ export const volumeUsage = json.object(
   {
     totalBytes: count,
     retainedBytes: json.integer({ description: "The part of the total that only clones need." }),
+    historyBytes: json.integer({ description: "The part of the total that only history needs." }),
     removedAncestors: json.array(json.object({ name: text, totalBytes: count }), {
       description: "Removed volumes whose data is kept for this clone, and possibly for others.",
     }),

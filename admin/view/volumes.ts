@@ -32,6 +32,7 @@ export function summarizeVolume(volume: VolumeRecord, map: OsdMap): VolumeSummar
     parent: parent && formatParent(parent),
     origin,
     snapshotCount: listVisibleSnapshots(volume).length,
+    historyMs: volume.historyMs,
     state: stateOf(volume),
     pendingWork: progressOf(volume),
   };
@@ -87,6 +88,7 @@ function formatParent(parent: Parent): string {
 async function isParentRemoved(catalog: Pick<Catalog, "find">, parent: Parent): Promise<boolean> {
   const volume = await catalog.find(parent);
   if (volume === undefined || isRemoved(volume)) return true;
+  if (isHidden({ name: parent.snapshot })) return false;
   return !volume.snapshots.some(
     ({ name, layer }) => layer === parent.layer && name === parent.snapshot,
   );

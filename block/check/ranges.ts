@@ -12,6 +12,7 @@ import {
 } from "../../client/damage.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
+import { formatTime } from "../../cluster/base/format.ts";
 import { isOperationError } from "../../cluster/base/operation-error.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
 import type { Catalog } from "../volume/catalog.ts";
@@ -24,7 +25,12 @@ import {
   ObjectMap,
   PAGE_OBJECTS,
 } from "../volume/object-map.ts";
-import { isRemoved, listVisibleSnapshots, type VolumeRecord } from "../volume/record.ts";
+import {
+  isHistoryPoint,
+  isRemoved,
+  listVisibleSnapshots,
+  type VolumeRecord,
+} from "../volume/record.ts";
 import { type Lineage, ResolvedPage, readLineage } from "../volume/resolver.ts";
 
 /**
@@ -201,14 +207,16 @@ export class RangeCheck {
     return this.#context.isSelected?.(pool, object) ?? false;
   }
 
-  /** Omits hidden views. Their clones report the damage that they can see. */
+  /** Omits the views that only clones need. Those report the damage that they can see. */
   #listViews() {
     const { layer, size } = this.#volume;
     const frozen = listVisibleSnapshots(this.#volume).map((each) => ({
       snapshot: each.name,
       ...each,
     }));
-    return isRemoved(this.#volume) ? [] : [{ snapshot: undefined, layer, size }, ...frozen];
+    for (const each of this.#volume.snapshots.filter(isHistoryPoint))
+      frozen.push({ snapshot: `history of ${formatTime(each.createdMs)} UTC`, ...each });
+    return isRemoved(this.#volume) ? frozen : [{ snapshot: undefined, layer, size }, ...frozen];
   }
 
   #addPage(number: number, problem: Problem): void {

@@ -28,6 +28,7 @@ export interface ImageOptions extends TransferOptions, Pick<CreateOptions, "obje
   readonly preparePool?: () => Promise<CreateOptions["pool"]>;
   /** Imports the bytes even if they look like another image format. */
   readonly isRaw?: boolean | undefined;
+  readonly historyMs?: number | undefined;
 }
 
 /** Resumes the import if the volume has an unfinished one from the same file. */
@@ -46,6 +47,7 @@ export async function importImage(
     volumes.create(name, {
       size: roundUpToSector(input.size ?? head.byteLength),
       objectSize: options.objectSize,
+      historyMs: options.historyMs,
       pool: await options.preparePool?.(),
       transfer: { source, offset: 0 },
     });

@@ -9,6 +9,7 @@ import type { Target } from "../../client/record-catalog.ts";
 import { OperationError, usageError } from "../../cluster/base/operation-error.ts";
 import { type Catalog, claimName, type VolumeTransaction } from "./catalog.ts";
 import type { BlockEnvironment } from "./environment.ts";
+import { requirePoint } from "./history.ts";
 import { findVisible, type View, viewOf } from "./layers.ts";
 import { VolumeLock } from "./lock.ts";
 import { batchPages, ObjectMap, saveRecordCopy } from "./object-map.ts";
@@ -43,6 +44,9 @@ export interface CloneOptions {
   readonly size?: number | undefined;
   readonly pool?: VolumeRecord["pool"] | undefined;
   readonly signal?: AbortSignal | undefined;
+  readonly historyMs?: number | undefined;
+  /** The source is a history point, whose volume may have been removed. */
+  readonly isRestore?: boolean;
 }
 
 export interface CloneRequest extends CloneOptions {
@@ -57,8 +61,10 @@ interface Base {
 }
 
 /** Throws unless `volume`, the record of the source, can be cloned. Returns the clone's size. */
-export function checkClone(volume: VolumeRecord, { source, name, size }: CloneRequest): number {
+export function checkClone(volume: VolumeRecord, request: CloneRequest): number {
+  const { source, name, size } = request;
   checkName("volume", name);
+  if (request.isRestore) return requirePoint(volume, source.snapshot).size;
   checkComplete(volume);
   const minSize = sizeOf(volume, source.snapshot);
   if (size === undefined) return minSize;
@@ -91,7 +97,7 @@ export class Cloner {
     const { clone, base } = await (snapshot === undefined
       ? this.#cloneVolume(source, request)
       : this.#commit(source, request, (volume) =>
-          baseAt(volume, requireSnapshot(volume, snapshot)),
+          baseAt(volume, (request.isRestore ? requirePoint : requireSnapshot)(volume, snapshot)),
         ));
     if (isFlattening(base)) this.#context.queueWork?.(base);
     if (isFlattening(base) || (base.id === source.id && base.layer > source.layer))
@@ -125,7 +131,7 @@ export class Cloner {
     chooseBase: (source: VolumeRecord, transaction: VolumeTransaction) => Base | Promise<Base>,
   ) {
     const { clock, newId } = this.#environment;
-    const { name, pool = source.pool, signal } = request;
+    const { name, pool = source.pool, signal, historyMs } = request;
     return this.#catalog.transact(async (transaction) => {
       const latest = await transaction.require(source);
       const size = checkClone(latest, request);
@@ -133,11 +139,11 @@ export class Cloner {
       await claimName(transaction, name);
       const clone = {
         ...createRecord(
-          { name, id: newId(), pool, objectSize: source.objectSize, size },
+          { name, id: newId(), pool, objectSize: source.objectSize, size, historyMs },
           clock.wallMs(),
         ),
         parent,
-        origin: formatSpec(request.source),
+        origin: request.isRestore ? undefined : formatSpec(request.source),
       };
       const older = volume.snapshots.filter((each) => isHidden(each) && each.layer < parent.layer);
       const base = countClones(volume, parent.layer, 1);

@@ -146,6 +146,13 @@ export const volumeRecord = extendedRecord(
     /** The last path that became active. Use `findActivePath`, because it may have ended. */
     activePath: optional(activePath),
   },
+  {
+    /** The history period, unless history is off. */
+    historyMs: optional(u53),
+    removedAtMs: optional(u53),
+    /** Equals `layer` until the first write after a history point or a restore. */
+    emptyLayer: optional(u32),
+  },
 );
 export type VolumeRecord = TypeOf<typeof volumeRecord>;
 export type VolumeRef = Pick<VolumeRecord, "name" | "id">;
@@ -193,8 +200,8 @@ export function isBackupSnapshot(name: string): boolean {
 }
 
 /**
- * Whether a volume or snapshot exists only for its clones (see removal.ts). Its name then starts
- * with a dot, which `checkName` refuses.
+ * Whether a volume or snapshot exists only for clones (see removal.ts) or history. Its name then
+ * starts with a dot, which `checkName` refuses.
  */
 export function isHidden({ name }: { readonly name: string }): boolean {
   return name.startsWith(".");
@@ -218,8 +225,12 @@ export function isRemoved(volume: VolumeRecord): boolean {
   return volume.isRemoving || isHidden(volume);
 }
 
+export function isHistoryPoint({ name }: Snapshot): boolean {
+  return /^\.(?:scheduled|saved)\./.test(name);
+}
+
 export function isUnusedSnapshot(snapshot: Snapshot): boolean {
-  return isHidden(snapshot) && snapshot.cloneCount === 0;
+  return !isHistoryPoint(snapshot) && isHidden(snapshot) && snapshot.cloneCount === 0;
 }
 
 export function listVisibleSnapshots({ snapshots }: VolumeRecord): Snapshot[] {
@@ -247,7 +258,10 @@ export function sizeOf(volume: VolumeRecord, snapshot: string | undefined): numb
 
 /** Returns the record of an empty volume. */
 export function createRecord(
-  fields: Pick<VolumeRecord, "name" | "id" | "pool" | "objectSize" | "size" | "transfer">,
+  fields: Pick<
+    VolumeRecord,
+    "name" | "id" | "pool" | "objectSize" | "size" | "transfer" | "historyMs"
+  >,
   wallMs: number,
 ): VolumeRecord {
   return {

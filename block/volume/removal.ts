@@ -11,6 +11,7 @@ import {
   hiddenNameOf,
   hiddenSnapshotName,
   isHidden,
+  isHistoryPoint,
   isUnusedSnapshot,
   type Snapshot,
   type VolumeRecord,
@@ -29,9 +30,15 @@ export function markSnapshotRemoved(
   removed: Snapshot,
   lock: VolumeLock | undefined,
 ): VolumeRecord {
-  const snapshots = volume.snapshots.map((each) => (each === removed ? hideSnapshot(each) : each));
-  const changed = { ...volume, snapshots };
+  const changed = hideSnapshots(volume, [removed]);
   return areCountsSuspect(lock) ? changed : dropUnusedSnapshots(changed);
+}
+
+/** Needs no lock, because the views stay until `dropUnusedSnapshots`. */
+export function hideSnapshots(volume: VolumeRecord, removed: readonly Snapshot[]): VolumeRecord {
+  const layers = new Set(removed.map(({ layer }) => layer));
+  const hide = (each: Snapshot) => (layers.has(each.layer) ? hideSnapshot(each) : each);
+  return layers.size === 0 ? volume : { ...volume, snapshots: volume.snapshots.map(hide) };
 }
 
 export function markVolumeRemoved(
@@ -39,11 +46,11 @@ export function markVolumeRemoved(
   lock: VolumeLock | undefined,
 ): VolumeRecord {
   const needed = volume.snapshots.filter(
-    ({ cloneCount }) => areCountsSuspect(lock) || cloneCount > 0,
+    (each) => isHistoryPoint(each) || areCountsSuspect(lock) || each.cloneCount > 0,
   );
   const removed = {
     ...volume,
-    snapshots: needed.map(hideSnapshot),
+    snapshots: needed.map((each) => (isHidden(each) ? each : hideSnapshot(each))),
     collectFrom: 0,
     transfer: undefined,
     grants: new Map(),

@@ -18,6 +18,7 @@ import { Attachment, type AttachOptions } from "./attachment.ts";
 import { Catalog, claimName } from "./catalog.ts";
 import { type CloneOptions, Cloner, startFlatten } from "./clone.ts";
 import { type BlockEnvironment, MissingObjectError, reportIfMissing } from "./environment.ts";
+import { addPoint } from "./history.ts";
 import { addInitiator, type GrantRequest, removeInitiator } from "./initiators.ts";
 import { AttachedError, checkDetached, checkUnused, expireAttachments } from "./liveness.ts";
 import { VolumeLock } from "./lock.ts";
@@ -44,6 +45,7 @@ import {
   MAX_BRANCHES,
   MAX_GRANTS,
   requireSnapshot,
+  type Snapshot,
   type VolumeRecord,
   type VolumeRef,
   type VolumeSpec,
@@ -62,6 +64,7 @@ export interface CreateOptions {
   readonly pool?: PoolId | undefined;
   readonly objectSize?: number | undefined;
   readonly transfer?: VolumeRecord["transfer"];
+  readonly historyMs?: number | undefined;
 }
 
 /** Runs after all other checks of a destructive operation have passed, and may throw to refuse it. */
@@ -123,14 +126,14 @@ export class Volumes {
   }
 
   async create(name: string, options: CreateOptions): Promise<VolumeRecord> {
-    const { size, objectSize = DEFAULT_OBJECT_SIZE, transfer } = options;
+    const { size, objectSize = DEFAULT_OBJECT_SIZE, transfer, historyMs } = options;
     const { clock, newId } = this.#environment;
     const pool = options.pool ?? this.catalog.requirePool();
     checkName("volume", name);
     checkSize(size, objectSize);
     return await this.catalog.transact(async (transaction) => {
       await claimName(transaction, name);
-      const fields = { name, id: newId(), pool, objectSize, size, transfer };
+      const fields = { name, id: newId(), pool, objectSize, size, transfer, historyMs };
       return transaction.put(createRecord(fields, clock.wallMs()));
     });
   }
@@ -182,16 +185,9 @@ export class Volumes {
     return this.changeLocked({ name, signal }, (volume) => {
       // A rollback is also how the user undoes an interrupted import.
       checkNotRemoving(volume);
-      const { layer: base, size } = requireSnapshot(volume, snapshot);
-      checkUnused(volume);
-      if (volume.branches.length >= MAX_BRANCHES)
-        throw usageError(
-          `volume ${name} depends on ${MAX_BRANCHES} rollbacks; remove some of its snapshots`,
-        );
+      const changed = rollBack(volume, requireSnapshot(volume, snapshot));
       confirm?.(volume);
-      const layer = volume.layer + 1;
-      const branches = [...volume.branches, { layer, base }];
-      return { ...volume, size, layer, branches, collectFrom: 0, transfer: undefined };
+      return changed;
     });
   }
 
@@ -231,17 +227,22 @@ export class Volumes {
     });
   }
 
-  /** Starts removing a volume with its snapshots. Its name is free at once, and its clones stay. */
+  /** Starts removing a volume with its snapshots. Its name is free; its clones and history stay. */
   async remove(name: string, confirm?: Confirm, signal?: AbortSignal): Promise<VolumeRecord> {
+    let removedAtMs: number | undefined;
     const change: Change = (volume, lock) => {
       if (isRemoved(volume)) return volume;
       checkDetached(volume, { matches: () => true });
       confirm?.(volume);
-      return markVolumeRemoved(volume, lock);
+      return markVolumeRemoved(
+        addPoint({ ...volume, removedAtMs }, "saved", removedAtMs ?? 0),
+        lock,
+      );
     };
-    return await this.changeLocked({ name, signal }, change, (lock, volume) =>
-      this.#requirePages(lock, volume),
-    );
+    return await this.changeLocked({ name, signal }, change, async (lock, volume) => {
+      await this.#requirePages(lock, volume);
+      if (volume.historyMs) removedAtMs = (await this.catalog.readTime()).wallMs;
+    });
   }
 
   /** Throws if a page of the map is damaged. An unavailable page only delays a removal. */
@@ -314,7 +315,7 @@ export class Volumes {
       // A concurrent removal deletes the pages.
       const latest = await this.catalog.find(volume);
       if (latest === undefined || latest.pages?.byteLength === 0)
-        return { totalBytes: 0, retainedBytes: 0, views: [] };
+        return { totalBytes: 0, retainedBytes: 0, historyBytes: 0, views: [] };
       reportIfMissing(this.#environment, volume.name, error);
       throw error;
     }
@@ -373,6 +374,18 @@ export class Volumes {
     return changed;
   }
 
+  /** Like `changeLocked`, with the OSDs' time at a moment when no write is in flight. */
+  changeDated(
+    target: Parameters<Volumes["changeLocked"]>[0],
+    change: (volume: VolumeRecord, atMs: number) => VolumeRecord,
+  ): Promise<VolumeRecord> {
+    let atMs = 0;
+    const readTime = async () => {
+      atMs = (await this.catalog.readTime()).wallMs;
+    };
+    return this.changeLocked(target, (volume) => change(volume, atMs), readTime);
+  }
+
   /** If attachments prevent `attempt`, removes those of crashed processes and tries once more. */
   async #retryAfterProbe<T>(
     attempt: () => Promise<T>,
@@ -387,4 +400,15 @@ export class Volumes {
       return await attempt();
     }
   }
+}
+
+export function rollBack(volume: VolumeRecord, { layer: base, size }: Snapshot): VolumeRecord {
+  checkUnused(volume);
+  if (volume.branches.length >= MAX_BRANCHES)
+    throw usageError(
+      `volume ${volume.name} depends on ${MAX_BRANCHES} rollbacks; remove some of its snapshots`,
+    );
+  const layer = volume.layer + 1;
+  const branches = [...volume.branches, { layer, base }];
+  return { ...volume, size, layer, branches, collectFrom: 0, transfer: undefined };
 }

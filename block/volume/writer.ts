@@ -62,6 +62,7 @@ export class VolumeWriter {
   readonly #lock: VolumeLock;
   readonly #client: ObjectClient;
   readonly #copySlots: Semaphore;
+  #hasWritten = false;
 
   /** `size` is given by a resize, which writes before it commits the new size. */
   constructor(
@@ -201,6 +202,10 @@ export class VolumeWriter {
   /** Adds a version to the existing ones, and deletes those that no view sees afterwards. */
   async #commit(added: ObjectId & Version, existing: readonly Version[]): Promise<void> {
     const { index, layer, hasData } = added;
+    if (layer === this.volume.emptyLayer && !this.#hasWritten) {
+      await this.#lock.update((old) => (old.emptyLayer ? { ...old, emptyLayer: undefined } : old));
+      this.#hasWritten = true;
+    }
     const others = existing.filter((version) => version.layer !== layer);
     const versions = [...others, added].sort((left, right) => left.layer - right.layer);
     const garbage = findGarbage(this.views, index, versions).filter((each) => each !== added);

@@ -82,6 +82,10 @@ components:
               type: integer
               minimum: 0
               maximum: 9007199254740991
+            historyBytes:
+              type: integer
+              minimum: 0
+              maximum: 9007199254740991
         settings:
           type: object
           required:
@@ -1054,6 +1058,9 @@ components:
           type: integer
           minimum: 0
           maximum: 9007199254740991
+        historyMs:
+          type: integer
+          description: The history period, unless it is off.
         state:
           enum:
             - available
@@ -4084,6 +4091,9 @@ paths:
                     type: integer
                     minimum: 0
                     maximum: 9007199254740991
+                  historyMs:
+                    type: integer
+                    description: The history period, unless it is off.
                   state:
                     enum:
                       - available
@@ -4348,6 +4358,7 @@ paths:
                 required:
                   - totalBytes
                   - retainedBytes
+                  - historyBytes
                   - removedAncestors
                   - views
                 description: In whole objects, before replication, and without the data of the
@@ -4360,6 +4371,9 @@ paths:
                   retainedBytes:
                     type: integer
                     description: The part of the total that only clones need.
+                  historyBytes:
+                    type: integer
+                    description: The part of the total that only history needs.
                   removedAncestors:
                     type: array
                     items:
@@ -6111,6 +6125,10 @@ paths:
                     type: integer
                     minimum: 0
                     maximum: 9007199254740991
+                  historyBytes:
+                    type: integer
+                    minimum: 0
+                    maximum: 9007199254740991
                   buckets:
                     type: integer
                     minimum: 0
@@ -6358,6 +6376,10 @@ paths:
                     minimum: 0
                     maximum: 9007199254740991
                   bytes:
+                    type: integer
+                    minimum: 0
+                    maximum: 9007199254740991
+                  historyBytes:
                     type: integer
                     minimum: 0
                     maximum: 9007199254740991

@@ -111,6 +111,7 @@ const SCENARIOS = {
   "gateway-access": { first: 1, sample: 4, full: 100, seedSeconds: 5 },
   sites: { first: 101, sample: 5, full: 500, seedSeconds: 5 },
   "sites-plain": { first: 101, sample: 2, full: 200, seedSeconds: 8 },
+  "volume-history": { first: 101, sample: 2, full: 100, seedSeconds: 3 },
   "volumes-memory": { first: 101, sample: 4, full: 100, seedSeconds: 6 },
   "fs-snapshots": { first: 1, sample: 4, full: 500, seedSeconds: 3 },
   "fs-memory": { first: 101, sample: 4, full: 100, seedSeconds: 6 },

@@ -30,7 +30,7 @@ import { monitors } from "./monitor/monitors.ts";
 import { ensemble } from "./paxos/ensemble.ts";
 import { plainSites, sites } from "./sites/sites.ts";
 import { transport } from "./transport/transport.ts";
-import { volumes, volumesInMemory } from "./volumes/volumes.ts";
+import { volumeHistory, volumes, volumesInMemory } from "./volumes/volumes.ts";
 
 const COUNTER = replicatedCounter();
 const SCENARIOS: readonly Scenario[] = [
@@ -55,6 +55,7 @@ const SCENARIOS: readonly Scenario[] = [
   plainSites(),
   volumes(),
   volumesInMemory(),
+  volumeHistory(),
   fileSystems(),
   fileSystemsInMemory(),
   fileSystemSnapshots(),

@@ -15,7 +15,12 @@ import {
   visibleNameOf,
 } from "../../../block/volume/record.ts";
 import type { Usage } from "../../../block/volume/usage.ts";
-import { formatBytes, formatCount, formatTime } from "../../../cluster/base/format.ts";
+import {
+  formatBytes,
+  formatCount,
+  formatDuration,
+  formatTime,
+} from "../../../cluster/base/format.ts";
 import { type CommandContext, withContext } from "../../connect/controller.ts";
 import { print } from "../../output/output.ts";
 import {
@@ -127,6 +132,7 @@ function formatDetails(volume: VolumeDetails, options: TableOptions): string[] {
       ["Size", `${formatBytes(size)} (${formatCount(size)} bytes)`],
       ["Pool", volume.pool],
       ["Provisioner", volume.owner ?? "-"],
+      ["History", volume.historyMs ? formatDuration(volume.historyMs) : "off"],
       ["Object size", formatBytes(volume.objectSize)],
       ["Created", `${formatTime(volume.createdMs)} UTC`],
       ...listField("Parent", [
@@ -157,14 +163,16 @@ function formatUsage(usages: readonly VolumeUsage[], options: TableOptions): str
     { title: "NAME" },
     ...["SIZE", "USED", "EXCLUSIVE"].map((title) => ({ title, ...RIGHT })),
   ];
-  const rows = usages.flatMap(({ name, size, views, isRemoved, totalBytes, retainedBytes }) => {
+  const rows = usages.flatMap(({ name, size, views, isRemoved, historyBytes, ...usage }) => {
     const visible = views.map(({ snapshot, referencedBytes, exclusiveBytes }) => [
       formatSpec({ name, snapshot }),
       snapshot === undefined ? formatBytes(size) : "",
       formatBytes(referencedBytes),
       formatBytes(exclusiveBytes),
     ]);
-    const [note, bytes] = isRemoved ? ["removed", totalBytes] : ["for clones", retainedBytes];
+    if (historyBytes > 0) visible.push([`${name} (history)`, "", formatBytes(historyBytes)]);
+    const note = isRemoved ? "removed" : "for clones";
+    const bytes = isRemoved ? usage.totalBytes - historyBytes : usage.retainedBytes;
     return bytes === 0 ? visible : [...visible, [`${name} (${note})`, "", formatBytes(bytes)]];
   });
   const sum = (key: "size" | "totalBytes") =>

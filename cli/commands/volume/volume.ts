@@ -80,8 +80,11 @@ function registerVolumes(volume: Command): void {
           : runOperation(context, removeSnapshot, { volume, snapshot });
       const kind = snapshot === undefined ? "volume" : "snapshot";
       const hint = `The ${kind} is removed. A block server will free its space.`;
-      await changeVolume(flags, remove, { hint });
-      await printLine(flags, { ...spec, removed: true }, `Removed ${kind} ${formatSpec(spec)}.`);
+      const { historyMs } = await changeVolume(flags, remove, { hint });
+      const note =
+        historyMs && !snapshot ? ` To restore it, see kelp history volume:${volume}.` : "";
+      const text = `Removed ${kind} ${formatSpec(spec)}.${note}`;
+      await printLine(flags, { ...spec, removed: true }, text);
     });
 }
 

@@ -235,8 +235,9 @@ export function RemoveDialog({ volume, onClose }: VolumeDialogProps) {
     >
       <Notice tone="warning">
         All data in this volume
-        {snapshotCount > 0 && " and its snapshots"} will be lost. This cannot be undone. Clones are
-        not affected.
+        {snapshotCount > 0 && " and its snapshots"} will be lost
+        {volume.historyMs ? ", apart from its history" : ". This cannot be undone"}. Clones are not
+        affected.
       </Notice>
       {field}
     </FormDialog>

@@ -121,7 +121,7 @@ function UsageCard({ volume, usage }: VolumeProps & { usage: Query<VolumeUsage> 
   return (
     <Card title="Usage" actions={again}>
       <Loaded query={usage}>
-        {({ totalBytes, retainedBytes, removedAncestors, views }) => (
+        {({ totalBytes, retainedBytes, historyBytes, removedAncestors, views }) => (
           <>
             <UsageMeter
               label="Written"
@@ -133,6 +133,7 @@ function UsageCard({ volume, usage }: VolumeProps & { usage: Query<VolumeUsage> 
               Including snapshots: <strong>{formatBytes(totalBytes)}</strong>
               {retainedBytes > 0 && `, of which ${formatBytes(retainedBytes)} is kept for clones`}
             </span>
+            {historyBytes > 0 && <span>History: {formatBytes(historyBytes)}</span>}
             {removedAncestors.map(({ name, totalBytes }, index) => (
               <span key={index} class="volumes-name">
                 Kept from removed volume {name}: <strong>{formatBytes(totalBytes)}</strong>

@@ -23,6 +23,7 @@ import { FILE_DATA_MUTANTS } from "./catalog/file-data.ts";
 import { FILE_SYSTEM_MUTANTS } from "./catalog/file-systems.ts";
 import { FS_SNAPSHOT_MUTANTS } from "./catalog/fs-snapshots.ts";
 import { HISTORY_SPACE_MUTANTS } from "./catalog/history-space.ts";
+import { VOLUME_HISTORY_MUTANTS } from "./catalog/history-volume.ts";
 import { IDENTITY_MUTANTS } from "./catalog/identity.ts";
 import { INPUT_MUTANTS } from "./catalog/input.ts";
 import { ISCSI_MUTANTS } from "./catalog/iscsi.ts";
@@ -114,6 +115,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...TRANSFER_MUTANTS,
   ...BACKUP_MUTANTS,
   ...VOLUME_MUTANTS,
+  ...VOLUME_HISTORY_MUTANTS,
   ...PATH_MUTANTS,
   ...FILE_DATA_MUTANTS,
   ...FILE_SYSTEM_MUTANTS,

@@ -1,4 +1,6 @@
 /** A process that uses volumes. It records each request in the model, and checks each result. */
+
+import { VolumeHistory } from "../../../admin/history/volumes.ts";
 import type { Attachment } from "../../../block/volume/attachment.ts";
 import type { VolumePaths } from "../../../block/volume/paths.ts";
 import {
@@ -7,6 +9,7 @@ import {
   isHidden,
   SECTOR_SIZE,
   type VolumeRecord,
+  visibleNameOf,
 } from "../../../block/volume/record.ts";
 import type { ByteRange } from "../../../client/striping.ts";
 import { isClusterError } from "../../../cluster/base/error.ts";
@@ -41,8 +44,9 @@ export interface World {
   readonly reportViolation: (reason: string) => void;
 }
 
-export function createWorld({ reportViolation }: Simulation, backend: Backend): World {
-  return { backend, model: new Model(), disks: new Set(), running: new Map(), reportViolation };
+export function createWorld({ reportViolation, scheduler }: Simulation, backend: Backend): World {
+  const model = new Model(() => scheduler.nowMs);
+  return { backend, model, disks: new Set(), running: new Map(), reportViolation };
 }
 
 /** Whether faults, or a race with another process, explain the error. */
@@ -176,6 +180,22 @@ export class Actor {
     return this.track("rollback", `${name}@${snapshot}`, (change) => {
       for (const sector of HOT_SECTORS) model.volume(id).assign(sector, source, change);
       return this.volumes.rollback(name, snapshot);
+    });
+  }
+
+  /** Afterwards, the volume `name` must have the data of `source`. */
+  restore(volume: VolumeRecord, atMs: number, name: string, source: SnapshotModel) {
+    const from = { name: visibleNameOf(volume), path: "", atMs };
+    const input = { ...from, to: { name, path: "" }, deletesNewer: false, isDryRun: false };
+    const isInPlace = name === volume.name;
+    const what = isInPlace ? "rewind" : isHidden(volume) ? "revival" : "restored copy";
+    return this.track(what, `${volume.name} ${atMs} ${name}`, async (change) => {
+      for (const sector of isInPlace ? HOT_SECTORS : [])
+        this.world.model.volume(volume.id).assign(sector, source, change);
+      this.#cloning.origin = source;
+      await new VolumeHistory(this.volumes).restore(input).finally(() => {
+        this.#cloning.origin = undefined;
+      });
     });
   }
 

@@ -2,7 +2,12 @@
 
 import { listWhiteouts, ObjectMap } from "../../../block/volume/object-map.ts";
 import { VolumeReader } from "../../../block/volume/reader.ts";
-import { isHidden, listVisibleSnapshots, type VolumeRecord } from "../../../block/volume/record.ts";
+import {
+  isHidden,
+  isHistoryPoint,
+  listVisibleSnapshots,
+  type VolumeRecord,
+} from "../../../block/volume/record.ts";
 import { PageCache } from "../../../block/volume/resolver.ts";
 import { CATALOG_OBJECT } from "../../../client/record-catalog.ts";
 import type { Actor } from "./actor.ts";
@@ -37,7 +42,7 @@ export async function readAllViews(actor: Actor): Promise<Set<string>> {
 }
 
 /** Checks all data, checks that nothing has leaked, and removes every volume. */
-export async function audit(actor: Actor): Promise<void> {
+export async function audit(actor: Actor, expire?: (actor: Actor) => Promise<void>): Promise<void> {
   const { reportViolation } = actor.world;
   await recoverVolumes(actor);
   for (const volume of await actor.listVolumes())
@@ -59,16 +64,18 @@ export async function audit(actor: Actor): Promise<void> {
   }
   for (const name of used) reportViolation(`object ${name} is missing`);
   for (const { name } of await actor.listVolumes()) await actor.finish(await actor.remove(name));
+  await expire?.(actor);
   for (const { name } of await actor.listRecords()) reportViolation(`record ${name} has leaked`);
   for (const name of await listObjects(actor)) reportViolation(`object ${name} has no volume`);
 }
 
 function checkCloneCounts({ world }: Actor, volume: VolumeRecord, all: VolumeRecord[]): void {
-  for (const { name, layer, cloneCount } of volume.snapshots) {
+  for (const snapshot of volume.snapshots) {
+    const { name, layer, cloneCount } = snapshot;
     const { length } = all.filter(
       ({ parent }) => parent?.id === volume.id && parent.layer === layer,
     );
-    if (length !== cloneCount || (length === 0 && isHidden({ name })))
+    if (length !== cloneCount || (length === 0 && isHidden(snapshot) && !isHistoryPoint(snapshot)))
       world.reportViolation(
         `${volume.name}@${name} has ${length} clones, and counts ${cloneCount}`,
       );

@@ -57,6 +57,8 @@ export interface Request {
 export class MemoryBackend implements Backend {
   /** Decides what happens to each request. */
   route = (request: Request): void => request.deliver();
+  /** Added to the time of the OSDs. */
+  wallOffsetMs = 0;
   readonly #simulation: Simulation;
   readonly #cluster: FakeCluster;
   readonly #store: FakeClient;
@@ -70,7 +72,9 @@ export class MemoryBackend implements Backend {
 
   constructor(simulation: Simulation) {
     this.#simulation = simulation;
-    this.#cluster = new FakeCluster({ wallMs: () => simulation.scheduler.nowMs });
+    this.#cluster = new FakeCluster({
+      wallMs: () => simulation.scheduler.nowMs + this.wallOffsetMs,
+    });
     this.#store = new FakeClient(this.#cluster);
     void createCatalog(this.#store, DATA_POOL);
   }

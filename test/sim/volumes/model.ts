@@ -145,11 +145,23 @@ export class Model {
   readonly #volumes = new Map<string, VolumeModel>();
   readonly #commands = new Map<string, Interval>();
   readonly #snapshots = new Map<string, SnapshotModel>();
-  #time = 0;
+  readonly #nowMs: () => number;
+  /** The simulated time of each tick. */
+  readonly #ticksMs: number[] = [];
+
+  constructor(nowMs = () => 0) {
+    this.#nowMs = nowMs;
+  }
+
+  /** Returns the logical times within a past millisecond. */
+  intervalAt(atMs: number): Interval {
+    const timeAt = (ms: number) => this.#ticksMs.findLastIndex((each) => each < ms) + 1.5;
+    return { start: timeAt(atMs), end: timeAt(atMs + 1) };
+  }
 
   /** Returns the current time, which is also a unique positive number. */
   tick(): number {
-    return ++this.#time;
+    return this.#ticksMs.push(this.#nowMs());
   }
 
   begin(): Change {

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { IS_LONG_RUN, RANDOM_SEED, runSeeds, seedsUpTo, sumCounter } from "../engine/seeds.ts";
-import { volumes, volumesInMemory } from "./volumes.ts";
+import { volumeHistory, volumes, volumesInMemory } from "./volumes.ts";
 
 const SCALE = IS_LONG_RUN ? 20 : 1;
 const COMMANDS = ["snapshot removal", "rollback", "clone", "flatten", "resize", "volume removal"];
@@ -28,6 +28,12 @@ describe("volume simulations", () => {
       "DETACHED",
       "FULL",
     ])
+      expect(sumCounter(summaries, outcome), outcome).toBeGreaterThan(SCALE);
+  });
+
+  test("the volume-history scenario passes its first seeds", async () => {
+    const summaries = await runSeeds(volumeHistory, seedsUpTo(8 * SCALE));
+    for (const outcome of ["rewind", "revival", "restored copy", "expiry"])
       expect(sumCounter(summaries, outcome), outcome).toBeGreaterThan(SCALE);
   });
 

@@ -18,6 +18,7 @@ import { FAULTS_EXCEPT_CORRUPTION } from "../engine/swarm.ts";
 import { Actor, createWorld, type World } from "./actor.ts";
 import { audit } from "./audit.ts";
 import { type Backend, FullCluster } from "./backend.ts";
+import { maintain, PERIODS_MS, runHistorian } from "./history.ts";
 import { MemoryBackend } from "./memory-backend.ts";
 import { runOperator, runServer } from "./workload.ts";
 
@@ -52,6 +53,27 @@ export function volumesInMemory(): Scenario {
   };
 }
 
+export function volumeHistory(): Scenario {
+  return {
+    ...volumesInMemory(),
+    name: "volume-history",
+    description: "volumes-memory with scheduled snapshots, restores and expiry",
+    faultPhaseMs: { min: 60_000, max: 100_000 },
+    build(simulation) {
+      const backend = new MemoryBackend(simulation);
+      return new VolumeWorkload(
+        simulation,
+        () => backend,
+        4_500,
+        async (actor) => {
+          backend.wallOffsetMs = 2 * Math.max(...PERIODS_MS);
+          for (const volume of await actor.listRecords()) await maintain(actor, volume);
+        },
+      );
+    },
+  };
+}
+
 class VolumeWorkload implements Workload {
   readonly #simulation: Simulation;
   readonly #world: World;
@@ -65,6 +87,7 @@ class VolumeWorkload implements Workload {
     simulation: Simulation,
     createBackend: (streams: SimStreamNetwork) => Backend,
     maxThinkMs: number,
+    expireHistory?: (actor: Actor) => Promise<void>,
   ) {
     this.#maxThinkMs = maxThinkMs;
     this.#simulation = simulation;
@@ -75,13 +98,14 @@ class VolumeWorkload implements Workload {
     this.#clients = [
       ...this.#startClients("server", simulation.choose("servers", 2, 4), names, runServer),
       ...this.#startClients("operator", simulation.choose("operators", 1, 3), names, runOperator),
+      ...(expireHistory ? this.#startClients("historian", 1, names, runHistorian) : []),
     ];
     this.#world.backend.startFaults(this.#clients);
     if (simulation.hasFault("crash") || simulation.hasFault("pause"))
       simulation.repeatFault(CLIENT_FAULT_MS_MEAN, this.#injectClientFault);
     const boot = async (env: SimEnv<never>): Promise<void> => {
       while (this.#group.whyBusy() !== undefined) await sleep(env, AUDIT_POLL_MS);
-      await audit(await Actor.start(env, this.#world));
+      await audit(await Actor.start(env, this.#world), expireHistory);
       this.#isDone = true;
     };
     simulation.process({ name: peerName("client.audit"), streams, boot });

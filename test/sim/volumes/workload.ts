@@ -39,7 +39,11 @@ export interface WorkloadOptions {
 }
 
 /** Repeats `action` until the faults end, and ignores the errors that they explain. */
-async function repeat(actor: Actor, options: WorkloadOptions, action: () => Promise<unknown>) {
+export async function repeat(
+  actor: Actor,
+  options: WorkloadOptions,
+  action: () => Promise<unknown>,
+) {
   while (!options.isOver()) {
     await action().catch(ignoreExpected);
     await sleepRandom(actor.env, options.thinkMsMean);

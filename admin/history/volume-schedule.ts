@@ -1,0 +1,39 @@
+/** Carries out the history schedule of one volume. */
+import { addPoint, isUnchangedSince, timelineOf } from "../../block/volume/history.ts";
+import { isRemoved, type VolumeRef } from "../../block/volume/record.ts";
+import { hideSnapshots } from "../../block/volume/removal.ts";
+import type { Volumes } from "../../block/volume/volumes.ts";
+import type { Clock } from "../../cluster/base/clock.ts";
+import type { RunInput } from "./scheduler.ts";
+import { planHistory } from "./timeline.ts";
+
+/** Longer garbage collection is left to the block servers and to later runs. */
+const MAX_COLLECTION_MS = 30_000;
+
+export async function maintainVolume(
+  volumes: Volumes,
+  clock: Clock,
+  ref: VolumeRef,
+  run: RunInput,
+) {
+  const { signal } = run;
+  if ((await volumes.catalog.find(ref)) === undefined) return;
+  const input = { ...run, time: await volumes.catalog.readTime() };
+  const thinned = await volumes.catalog.update(ref, (volume) => {
+    signal.throwIfAborted();
+    return hideSnapshots(volume, planHistory(timelineOf(volume), input).dropped);
+  });
+  if (planHistory(timelineOf(thinned), input).isDue)
+    await volumes.changeDated({ ...ref, signal }, (volume, atMs) => {
+      const isRetained = isUnchangedSince(volume, timelineOf(volume).points.at(-1));
+      return isRetained || isRemoved(volume) ? volume : addPoint(volume, "scheduled", atMs);
+    });
+  const [stop, deadlineMs] = [new AbortController(), clock.nowMs() + MAX_COLLECTION_MS];
+  const onProgress = () => {
+    if (signal.aborted || clock.nowMs() > deadlineMs) stop.abort();
+  };
+  const options = { signal: stop.signal, skipsFlatten: true, onProgress };
+  await volumes.finishPendingWork(ref, options).catch((error: unknown) => {
+    if (error !== stop.signal.reason) throw error;
+  });
+}

@@ -1,0 +1,131 @@
+/** The history of volumes. A restore is one catalog transaction, and copies no data. */
+import {
+  addPoint,
+  isUnchangedSince,
+  requirePoint,
+  timelineOf,
+} from "../../block/volume/history.ts";
+import {
+  checkName,
+  checkNotRemoving,
+  isRemoved,
+  type Snapshot,
+  type VolumeRecord,
+  visibleNameOf,
+} from "../../block/volume/record.ts";
+import { hideSnapshots } from "../../block/volume/removal.ts";
+import { rollBack, type Volumes } from "../../block/volume/volumes.ts";
+import { errorWithHint, refusalError, usageError } from "../../cluster/base/operation-error.ts";
+import type { OperationContext } from "../operations/context.ts";
+import { openVolumes } from "../operations/volumes.ts";
+import type { HistoryProvider, HistoryTarget, RestoreInput, RestoreReport } from "./provider.ts";
+import { choosePoint } from "./timeline.ts";
+
+/** Leaves room in the record for the snapshots of users and clones. */
+const MAX_POINTS = 256;
+const CLONE_NOTE = "The volume is a clone, without the original's grants and snapshots.";
+
+export async function openVolumeHistory(context: OperationContext): Promise<HistoryProvider> {
+  return new VolumeHistory((await openVolumes(context)).volumes, context.caller.signal);
+}
+
+export class VolumeHistory implements HistoryProvider {
+  readonly #volumes: Volumes;
+  readonly #signal: AbortSignal | undefined;
+
+  constructor(volumes: Volumes, signal?: AbortSignal) {
+    this.#volumes = volumes;
+    this.#signal = signal;
+  }
+
+  async *listSubjects(name?: string) {
+    for (const { volume, points, ...setting } of await this.#list(name)) {
+      // One damaged volume must not hide the others.
+      const bytes = (await this.#volumes.measure(volume).catch(() => undefined))?.historyBytes;
+      yield { ...setting, name: visibleNameOf(volume), sinceMs: points[0]?.atMs, bytes };
+    }
+  }
+
+  async *listEntries(target: HistoryTarget) {
+    const points = (await this.#require(target)).flatMap((each) => each.points);
+    for (const [index, { atMs, size }] of points.sort((a, b) => a.atMs - b.atMs).entries())
+      yield { path: "", fromMs: atMs, untilMs: points[index + 1]?.atMs, size };
+  }
+
+  async setPeriod(name: string, periodMs: number, confirm: () => void): Promise<void> {
+    const signal = this.#signal;
+    const changed = await this.#volumes.changeDated({ name, signal }, (volume, atMs) => {
+      checkNotRemoving(volume);
+      const old = timelineOf(volume);
+      if (periodMs < old.periodMs) confirm();
+      const next = { ...volume, historyMs: periodMs || undefined };
+      if (periodMs === 0) return hideSnapshots(next, old.points);
+      return old.periodMs === 0 ? addPoint(next, "scheduled", atMs) : next;
+    });
+    await this.#volumes.finishPendingWork(changed, { signal, skipsFlatten: true });
+  }
+
+  async restore(input: RestoreInput): Promise<RestoreReport> {
+    const { atMs, isDryRun, to = input } = input;
+    const { timeline, point } = choosePoint(
+      `volume ${input.name}`,
+      await this.#require(input),
+      atMs,
+    );
+    const [{ volume }, name, signal] = [timeline, nameOf(to), this.#signal];
+    const items = [{ path: "", outcome: "restored", bytes: point.size } as const];
+    const counts = { restored: 1, unchanged: 0, deleted: 0, failed: 0, bytes: point.size };
+    const report = { ...counts, usedMs: point.atMs, items, notes: [] };
+    if (name !== volume.name) {
+      if ((await this.#volumes.catalog.find({ name }))?.isRemoving === false)
+        throw errorWithHint("EXISTS", `another volume is named ${name}`, "Restore to a new name.");
+      const options = { signal, isRestore: true, historyMs: volume.historyMs };
+      if (!isDryRun) await this.#volumes.clone(volume, point.name, name, options);
+      return { ...report, notes: [CLONE_NOTE] };
+    }
+    if (isUnchangedSince(volume, point) && volume.transfer === undefined)
+      return { ...report, restored: 0, unchanged: 1, bytes: 0, items: [] };
+    let undoMs: number | undefined;
+    await this.#volumes.changeDated({ ...volume, signal }, (current, nowMs) => {
+      const restored = returnToPoint(current, point, nowMs);
+      undoMs = isDryRun || current.transfer ? undefined : nowMs;
+      return isDryRun ? current : restored;
+    });
+    return { ...report, undoMs };
+  }
+
+  async purge(target: HistoryTarget, untilMs: number): Promise<void> {
+    for (const { volume, points } of await this.#require(target)) {
+      const purged = points.filter(({ atMs }) => atMs <= untilMs);
+      await this.#volumes.catalog.update(volume, (current) => hideSnapshots(current, purged));
+      await this.#volumes.finishPendingWork(volume, { signal: this.#signal, skipsFlatten: true });
+    }
+  }
+
+  async #require(target: HistoryTarget) {
+    const timelines = await this.#list(nameOf(target));
+    if (timelines.length === 0) await this.#volumes.catalog.require({ name: target.name });
+    return timelines;
+  }
+
+  async #list(name: string | undefined) {
+    const all: ReturnType<typeof timelineOf>[] = [];
+    for await (const volume of this.#volumes.catalog.list())
+      if (volume.historyMs && (!name || name === visibleNameOf(volume)))
+        all.push(timelineOf(volume));
+    return all.filter(({ volume, points }) => points.length > 0 || !isRemoved(volume));
+  }
+}
+
+function returnToPoint(volume: VolumeRecord, { name }: Snapshot, nowMs: number): VolumeRecord {
+  checkNotRemoving(volume);
+  if (timelineOf(volume).points.length >= MAX_POINTS)
+    throw refusalError(`the history of volume ${volume.name} is full`, "Restore to a new name.");
+  const restored = rollBack(addPoint(volume, "saved", nowMs), requirePoint(volume, name));
+  return { ...restored, emptyLayer: restored.layer };
+}
+
+function nameOf({ name, path }: HistoryTarget): string {
+  if (path !== "") throw usageError(`volume ${name} has no paths; omit /${path}`);
+  return checkName("volume", name);
+}

@@ -1,0 +1,30 @@
+/** A volume's history consists of hidden snapshots, called points (invariant H8). */
+import { OperationError } from "../../cluster/base/operation-error.ts";
+import { isHistoryPoint, type Snapshot, type VolumeRecord } from "./record.ts";
+import { freezeLayer } from "./snapshots.ts";
+
+/** The caller must hold the lock. An unfinished import is not retained (invariant B7). */
+export function addPoint(volume: VolumeRecord, kind: "scheduled" | "saved", atMs: number) {
+  if (volume.historyMs === undefined || volume.transfer !== undefined) return volume;
+  return { ...freezeLayer(volume, `.${kind}.${volume.layer}`, atMs), emptyLayer: volume.layer + 1 };
+}
+
+export function requirePoint({ snapshots }: VolumeRecord, name: string | undefined): Snapshot {
+  const point = snapshots.find((each) => each.name === name);
+  if (point !== undefined) return point;
+  throw new OperationError("NOT_FOUND", "the snapshot has just left the history; try again");
+}
+
+/** Whether the record proves that the volume still has the point's data. */
+export function isUnchangedSince(volume: VolumeRecord, point: Snapshot | undefined): boolean {
+  const { layer, emptyLayer, branches, size } = volume;
+  const base = branches.find((each) => each.layer === layer)?.base ?? layer - 1;
+  return emptyLayer === layer && point?.layer === base && point.size === size;
+}
+
+export function timelineOf(volume: VolumeRecord) {
+  const points = volume.snapshots.filter(isHistoryPoint).map((each) => {
+    return { ...each, atMs: each.createdMs, isScheduled: each.name.startsWith(".scheduled.") };
+  });
+  return { volume, periodMs: volume.historyMs ?? 0, removedAtMs: volume.removedAtMs, points };
+}

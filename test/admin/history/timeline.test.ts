@@ -1,0 +1,66 @@
+import { expect, test } from "vitest";
+import {
+  computeInterval,
+  type HistoryPoint,
+  MAX_SCHEDULED_POINTS,
+  planHistory,
+} from "../../../admin/history/timeline.ts";
+import { DAY_MS } from "../../../cluster/base/units.ts";
+import { advanceClock, NEW_CLOCK } from "../../../cluster/coordination/history-clock.ts";
+
+const periodMs = 7 * DAY_MS;
+const INTERVAL_MS = computeInterval(periodMs);
+const onDays = (...days: number[]) =>
+  days.map((day) => ({ atMs: day * DAY_MS, isScheduled: true }));
+
+function at(wallMs: number, runningMs = wallMs) {
+  const historyClock = advanceClock(advanceClock(NEW_CLOCK, 0, 0), runningMs, wallMs);
+  return { historyClock, time: { wallMs, earliestMs: wallMs }, skipsSnapshots: false };
+}
+
+function runSchedule(endMs: number, inputAt: (wallMs: number) => ReturnType<typeof at>) {
+  let points: HistoryPoint[] = [];
+  for (let atMs = 0; atMs <= endMs; atMs += INTERVAL_MS) {
+    const { dropped, isDue } = planHistory({ periodMs, points }, inputAt(atMs));
+    points = points.filter((each) => !dropped.includes(each));
+    if (isDue) points.push({ atMs, isScheduled: atMs !== 4 * DAY_MS });
+  }
+  return points;
+}
+
+test("a snapshot expires only once its successor is older than the period", () => {
+  const timeline = { periodMs, points: onDays(1, 20) };
+  expect(planHistory(timeline, at(26 * DAY_MS)).dropped).toEqual([]);
+  expect(planHistory(timeline, at(99 * DAY_MS)).dropped).toEqual(onDays(1));
+});
+
+test("a step of the clock expires nothing", () => {
+  const timeline = { periodMs, points: onDays(10, 11), removedAtMs: 11 * DAY_MS };
+  expect(planHistory(timeline, at(99 * DAY_MS, 12 * DAY_MS)).dropped).toEqual([]);
+  expect(planHistory(timeline, { ...at(99 * DAY_MS), time: at(0).time }).dropped).toEqual([]);
+  expect(planHistory(timeline, at(19 * DAY_MS)).dropped).toHaveLength(2);
+});
+
+test("a nearly full cluster skips snapshots, but not expiry", () => {
+  const input = { ...at(99 * DAY_MS), skipsSnapshots: true };
+  const plan = planHistory({ periodMs, points: onDays(1, 2) }, input);
+  expect(plan).toEqual({ isDue: false, dropped: onDays(1) });
+});
+
+test("thinning keeps gaps proportional to age, and keeps the snapshots of restores", () => {
+  const endMs = 10 * DAY_MS;
+  const times = runSchedule(endMs, at).map(({ atMs }) => atMs);
+  expect(times.length).toBeLessThan(60);
+  expect(times[0]).toBeLessThanOrEqual(endMs - periodMs);
+  expect(times).toContain(4 * DAY_MS);
+  for (const [index, atMs] of times.entries())
+    expect((times[index + 1] ?? endMs) - atMs).toBeLessThanOrEqual(
+      Math.max(INTERVAL_MS, (endMs - atMs) / 5),
+    );
+});
+
+test("the number of snapshots is bounded while the history clock stands still", () => {
+  const points = runSchedule(3 * DAY_MS, (wallMs) => at(wallMs, 0));
+  expect(points).toHaveLength(MAX_SCHEDULED_POINTS);
+  expect(points[0]?.atMs).toBe(0);
+});
