@@ -5,6 +5,7 @@ import type { ConnectionOptions } from "../../client/service-connection.ts";
 import type { ServiceRole } from "../../cluster/coordination/paths.ts";
 import { tryDecode } from "../../cluster/wire/codec.ts";
 import type { LeaderJobContext } from "../../controller/daemon/controller-process.ts";
+import { fileSystemRecord } from "../../fs/catalog/record.ts";
 import { type HistoryAdapter, type HistoryKind, HistoryScheduler } from "../history/scheduler.ts";
 import type { CatalogCopier } from "../recovery/catalog-copier.ts";
 
@@ -28,6 +29,14 @@ const KINDS: Partial<Record<ServiceRole, Kind>> = {
       const { volumes, fencing } = connection;
       return { connection, maintain: (...run) => maintainVolume(volumes, fencing.clock, ...run) };
     },
+  },
+  nfs: {
+    noun: "file system",
+    parse(value) {
+      const { name = "", id = "", historyMs } = tryDecode(fileSystemRecord, value) ?? {};
+      return historyMs === undefined ? undefined : { name, id, periodMs: historyMs };
+    },
+    open: async (options) => (await import("../history/file-timeline.ts")).openFileAdapter(options),
   },
 };
 

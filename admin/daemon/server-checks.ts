@@ -98,8 +98,8 @@ export class ServerChecks {
     if (findPool(FS_SERVICE, this.#context.map()) === undefined) return;
     const groups = [...this.#servers.nfs.daemons.values()].map(({ group }) => group);
     const served = new Set(groups.flatMap((group) => (group?.isActive ? group.name : [])));
-    for (const { name, isRemoving, settings } of this.#fileSystems) {
-      if (!isRemoving && !served.has(settings.group))
+    for (const { name, isRemoving, removedAtMs, settings } of this.#fileSystems) {
+      if (!isRemoving && !removedAtMs && !served.has(settings.group))
         yield ["FS_OFFLINE", `${name} has no active server in group ${settings.group}`, nfsHost];
     }
   }

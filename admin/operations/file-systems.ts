@@ -11,6 +11,7 @@ import { fileSystemChanges, fileSystemEntry, fileSystemList } from "../view/file
 import { describeFileSystem } from "../view/file-systems.ts";
 import { count, json, noExtraProperties, optionalText, text } from "../view/json-schema.ts";
 import { type OperationContext, openService, perSession } from "./context.ts";
+import { readDefaultHistory } from "./default-period.ts";
 import { defineOperation } from "./operation.ts";
 import { guardPool, provisionerOf } from "./provisioners.ts";
 
@@ -34,6 +35,9 @@ export async function openFileSystems(context: OperationContext) {
   return { client, environment, fileSystems: owner === undefined ? all : all.restrictTo(owner) };
 }
 
+export const readInitialHistory = async (context: OperationContext) =>
+  provisionerOf(context) === undefined ? await readDefaultHistory(context) : 0;
+
 export const listFileSystems = defineOperation({
   name: "fs.list",
   summary: "List file systems",
@@ -44,7 +48,8 @@ export const listFileSystems = defineOperation({
     const { fileSystems } = await openFileSystems(context);
     const describe = await createDescriber(context);
     const { records, next } = await fileSystems.catalog.listPage(prefix, after, PAGE_SIZE);
-    return { fileSystems: await Promise.all(records.map(describe)), next };
+    const entries = await Promise.all(records.filter((each) => !each.removedAtMs).map(describe));
+    return { fileSystems: entries, next: next?.startsWith("~") ? undefined : next };
   },
   audit: "read-only",
 });
@@ -67,7 +72,8 @@ export const createFileSystem = defineOperation({
   output: fileSystemEntry,
   async run(context, { name, pool: dataPool, root = {}, ...settings }) {
     await guardPool(context, FS_SERVICE, dataPool);
-    const options = { settings, root, dataPool, author: context.caller.author };
+    const historyMs = await readInitialHistory(context);
+    const options = { settings, root, dataPool, historyMs, author: context.caller.author };
     return await describeResult(context, (fileSystems) => fileSystems.create(name, options));
   },
   audit: ({ name }) => `created file system ${name}`,
@@ -129,7 +135,10 @@ export const removeFileSystem = defineOperation({
     const { fileSystems } = await openFileSystems(context);
     await fileSystems.checkNotCopied(await fileSystems.require(name));
     const loss = `removing file system ${name} deletes all its files and snapshots, even if it is mounted`;
-    return await fileSystems.startRemoval(name, () => context.caller.confirm?.(loss));
+    const outage = `removing file system ${name} breaks its mounts, and its files expire with its history`;
+    return await fileSystems.startRemoval(name, ({ isRemoving }) =>
+      context.caller.confirm?.(isRemoving ? loss : outage),
+    );
   },
   audit: ({ name }) => `removed file system ${name}`,
 });

@@ -12,11 +12,16 @@ import { listChangedPaths, type PathChange } from "../../fs/snapshots/diff.ts";
 import { escapePath, readFile, resolvePath, unescapePath } from "../../fs/snapshots/files.ts";
 import { FileError } from "../../fs/store/errors.ts";
 import { PageCache } from "../../fs/store/page-cache.ts";
-import type { Snapshot } from "../../fs/store/schema.ts";
+import { isHistorySnapshot, type Snapshot } from "../../fs/store/schema.ts";
 import * as views from "../view/file-system-schemas.ts";
 import { json, optionalText } from "../view/json-schema.ts";
 import { type OperationContext, perSession } from "./context.ts";
-import { describeResult, getFileSystem, openFileSystems } from "./file-systems.ts";
+import {
+  describeResult,
+  getFileSystem,
+  openFileSystems,
+  readInitialHistory,
+} from "./file-systems.ts";
 import { defineOperation } from "./operation.ts";
 import { guardPool } from "./provisioners.ts";
 
@@ -85,7 +90,8 @@ export const cloneFileSystem = defineOperation({
     const { record, client, ...snapshots } = await openSnapshots(context, name);
     const source = { record, snapshot: snapshots.require(snapshot) };
     const dataPool = pool ?? client.map?.poolSettings.get(record.dataPool)?.name;
-    const options = { source, settings, dataPool, author: context.caller.author };
+    const historyMs = await readInitialHistory(context);
+    const options = { source, settings, dataPool, historyMs, author: context.caller.author };
     return await describeResult(context, (fileSystems) => fileSystems.create(clone, options));
   },
   audit: ({ name, snapshot, clone }) => `cloned ${name}@${snapshot} to file system ${clone}`,
@@ -163,7 +169,7 @@ async function openSnapshots(context: OperationContext, name: string) {
     ...connection,
     record,
     source,
-    all,
+    all: all.filter((each) => !isHistorySnapshot(each)),
     require(snapshot: string): Snapshot {
       checkName("snapshot", snapshot);
       const found = all.find((each) => each.name === snapshot);
@@ -182,7 +188,7 @@ async function openSnapshots(context: OperationContext, name: string) {
   };
 }
 
-const openCaches = perSession(async () => ({
+export const openCaches = perSession(async () => ({
   cache: new PageCache(),
   readAhead: new ReadAheadBudget(),
 }));
@@ -210,7 +216,7 @@ async function readSnapshots<T>(
   }
 }
 
-function rethrowFileError(error: unknown): never {
+export function rethrowFileError(error: unknown): never {
   if (!(error instanceof FileError)) throw error;
   if (error.code === "IO") throw new OperationError("IO", `${error.message}; run kelp check`);
   if (error.code === "STALE") throw new OperationError("NOT_FOUND", error.message);

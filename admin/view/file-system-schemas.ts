@@ -38,6 +38,7 @@ const entry = json.object({
   isCloning: json.optional(json.boolean({ description: "Set until a clone has all its files." })),
   pool: json.string({ description: "The name of the data pool, or its ID if it was deleted." }),
   createdMs: timeMs,
+  historyMs: json.optional(json.integer({ description: "The history period, if it has one." })),
   ...settings.properties,
   grants: json.array(json.object({ host: text, addresses: json.array(text) }), {
     description: "The hosts that have access in addition to `clients`.",

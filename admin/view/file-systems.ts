@@ -3,7 +3,12 @@
 import { isIPv6 } from "node:net";
 import { type Endpoint, floatingIpOf } from "../../cluster/coordination/endpoint.ts";
 import type { RegisteredDaemon } from "../../cluster/coordination/registration.ts";
-import { DEFAULT_SETTINGS, type FileSystemRecord, REPAIR_SERVER } from "../../fs/catalog/record.ts";
+import {
+  DEFAULT_SETTINGS,
+  type FileSystemRecord,
+  formerNameOf,
+  REPAIR_SERVER,
+} from "../../fs/catalog/record.ts";
 import type { TenureRecord } from "../../fs/catalog/server-group.ts";
 import type { FileSystemConnection } from "../../fs/connect/connect.ts";
 import type { FileSystemEntry, NfsServerEntry } from "./file-system-schemas.ts";
@@ -26,7 +31,7 @@ export async function describeFileSystem(
   record: FileSystemRecord,
   { endpoint, tenure }: { endpoint: Endpoint | undefined; tenure: TenureRecord | undefined },
 ): Promise<FileSystemEntry> {
-  const { name, id, createdMs, dataPool, settings, owner, isRemoving } = record;
+  const { id, createdMs, dataPool, settings, owner, isRemoving } = record;
   const pool = (await client.ready()).poolSettings.get(dataPool)?.name ?? `${dataPool}`;
   const servers = listNfsServers(daemons).filter(({ group }) => group === settings.group);
   const ownerGroup = daemons.get(tenure?.server ?? "")?.group;
@@ -38,7 +43,7 @@ export async function describeFileSystem(
   if (groups.some((group) => group?.failedIds.includes(id))) state = "failed";
   if (state === "active" && owner?.server === REPAIR_SERVER) state = "starting";
   if (state === "active" && record.isCloning) state = "cloning";
-  if (isRemoving) state = "removing";
+  if (isRemoving || record.removedAtMs) state = "removing";
   // One damaged file system must not make a listing fail.
   const counters = await fileSystems.measure(record).catch(() => undefined);
   const usage = counters && {
@@ -49,8 +54,9 @@ export async function describeFileSystem(
   const { requiresPrivilegedPort = false, trustsLoopback = false } = settings;
   const options = { ...settings, requiresPrivilegedPort, trustsLoopback };
   return {
-    name,
+    name: formerNameOf(record),
     id,
+    historyMs: record.historyMs || undefined,
     owner: record.provisioner,
     origin: record.origin?.name,
     isCloning: record.isCloning,

@@ -361,6 +361,9 @@ components:
         createdMs:
           type: integer
           description: Milliseconds since 1970-01-01 UTC.
+        historyMs:
+          type: integer
+          description: The history period, if it has one.
         group:
           type: string
           description: The group of NFS servers that exports the file system.

@@ -23,6 +23,7 @@ import {
   DEFAULT_ROOT,
   DEFAULT_SETTINGS,
   type FileSystemRecord,
+  formerNameOf,
   LEASE_WAIT_MS,
   MAX_GRANTS,
   type RootAttributes,
@@ -38,6 +39,7 @@ export type Changes<T> = { readonly [Key in keyof T]?: T[Key] | undefined };
 export interface CreateOptions {
   readonly settings?: Changes<Settings> | undefined;
   readonly root?: Changes<RootAttributes> | undefined;
+  readonly historyMs?: number | undefined;
   /** Makes a clone, whose files the active server then copies. */
   readonly source?: { readonly record: FileSystemRecord; readonly snapshot: Snapshot };
   /** The name of an existing pool. Defaults to the catalog's pool. */
@@ -101,6 +103,7 @@ export class FileSystems {
         settings,
         fenceEpoch,
         isRemoving: false,
+        historyMs: options.historyMs || undefined,
         ...(options.source && toCloneFields(options.source.record, options.source.snapshot)),
       });
     };
@@ -108,8 +111,8 @@ export class FileSystems {
   }
 
   /** Returns the file systems in name order, including those that are being removed. */
-  list(): Promise<FileSystemRecord[]> {
-    return this.catalog.readAll();
+  async list(): Promise<FileSystemRecord[]> {
+    return (await this.catalog.readAll()).filter(({ removedAtMs }) => removedAtMs === undefined);
   }
 
   async require(name: string): Promise<FileSystemRecord> {
@@ -188,16 +191,46 @@ export class FileSystems {
     });
   }
 
-  /** Marks a file system for removal. Call `finishRemoval` next. `confirm` may throw to refuse. */
+  /** Call `finishRemoval` next. `confirm` gets the new record, and may throw to refuse. */
   async startRemoval(
     name: string,
     confirm?: (record: FileSystemRecord) => void,
   ): Promise<FileSystemRecord> {
-    return await this.catalog.update({ name: checkName("file system", name) }, (record) => {
+    const { newId, isPoolDeleted } = this.#environment;
+    return await this.catalog.transact(async (transaction) => {
+      let record = await transaction.require({ name: checkName("file system", name) });
       if (record.isRemoving) return record;
+      const hasFiles = record.isInitialized && !record.isCloning && !isPoolDeleted(record.dataPool);
+      if (record.historyMs && hasFiles) {
+        const removedAtMs = (await this.catalog.readTime()).wallMs;
+        transaction.delete(name);
+        record = { ...record, name: `~${name}~${newId()}`, removedAtMs };
+      } else record = { ...record, isRemoving: true };
       confirm?.(record);
-      return { ...record, isRemoving: true };
+      return transaction.put(record);
     });
+  }
+
+  /** Gives a removed file system its name again, but no client, handle or lock (invariant H10). */
+  revive(removed: FileSystemRecord): Promise<FileSystemRecord> {
+    return this.catalog.transact(async (transaction) => {
+      const { grants, provisioner, removedAtMs, ...record } = await transaction.require(removed);
+      const name = formerNameOf(record);
+      if (record.isRemoving || (await transaction.read(name)))
+        throw new OperationError("BUSY", `file system ${name} has expired, or its name is taken`);
+      const secret = this.#environment.randomBytes(SECRET_SIZE);
+      const { settings, moveCount = 0 } = record;
+      const access = { secret, settings: { ...settings, clients: [] }, moveCount: moveCount + 1 };
+      transaction.delete(record.name);
+      return transaction.put({ ...record, ...access, name });
+    });
+  }
+
+  /** Deletes a removed file system with its history. Fails if it has been revived. */
+  async erase(removed: FileSystemRecord, signal?: AbortSignal): Promise<void> {
+    signal?.throwIfAborted();
+    const record = await this.catalog.update(removed, (each) => ({ ...each, isRemoving: true }));
+    await this.finishRemoval(record, { signal });
   }
 
   /** Deletes the objects and then the record. It can be repeated, and can run concurrently. */

@@ -159,14 +159,18 @@ const version6 = extended(
 );
 
 /** The source of a clone. `name` is NAME@SNAPSHOT, and `id` is that of the file system. */
-const cloneOrigin = record({ name: str, id: str, dataPool: poolIdCodec, snapshotId: u53 });
+export const cloneOrigin = record({ name: str, id: str, dataPool: poolIdCodec, snapshotId: u53 });
 export type Origin = TypeOf<typeof cloneOrigin>;
 
-/** A record is also the file system's `Layout`. */
+const cloneFields = { origin: optional(cloneOrigin), isCloning: optional(bool) };
+const version7Fields = { ...version6Fields, ...cloneFields };
+const version7 = extended(version6, record(version7Fields), ({ origin }) => origin !== undefined);
+
+/** A record is also the file system's `Layout`. `historyMs` is 0 while history is being dropped. */
 export const fileSystemRecord = extended(
-  version6,
-  record({ ...version6Fields, origin: optional(cloneOrigin), isCloning: optional(bool) }),
-  ({ origin }) => origin !== undefined,
+  version7,
+  record({ ...version7Fields, historyMs: optional(u53), removedAtMs: optional(u53) }),
+  ({ historyMs }) => historyMs !== undefined,
 );
 export type FileSystemRecord = TypeOf<typeof fileSystemRecord>;
 
@@ -196,6 +200,9 @@ export class Catalog extends RecordCatalog<FileSystemRecord> {
     return result;
   }
 }
+
+/** A removed file system is kept as `~NAME~RANDOM`, which sorts last and is not a valid name. */
+export const formerNameOf = ({ name }: FileSystemRecord) => name.split("~")[1] ?? name;
 
 export function changeMarker(digest: Uint8Array): string {
   return `#${toHex(digest)}\n`;

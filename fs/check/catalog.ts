@@ -94,7 +94,13 @@ export async function findRevertedRecords(
 
 /** A record that the catalog still has keeps its holder, which may be serving it. */
 export async function mergeRecord(catalog: Catalog, record: FileSystemRecord): Promise<void> {
+  const { records } = await catalog.survey();
+  // A removal or revival renames a record. The expiry of a duplicate would delete the files of both.
+  const renamed = records.find(({ id, name }) => id === record.id && name !== record.name);
   await catalog.transact(async (transaction) => {
+    const outdated = renamed && (await transaction.find(renamed));
+    if (outdated && outdated.revision >= record.revision) return;
+    if (outdated) transaction.delete(outdated.name);
     const { id, revision, settings, generation, moveCount, isInitialized } = record;
     const current = await transaction.read(record.name);
     if (current?.id !== id) await transaction.reserve(Number.POSITIVE_INFINITY);
@@ -109,6 +115,7 @@ export async function mergeRecord(catalog: Catalog, record: FileSystemRecord): P
         revision,
         settings,
         isCloning: record.isCloning,
+        historyMs: record.historyMs,
         grants: record.grants,
         provisioner: record.provisioner,
         generation,

@@ -4,7 +4,7 @@ import { forEachConcurrently, waitForAll } from "../../cluster/base/concurrency.
 import { Semaphore } from "../../cluster/base/waiters.ts";
 import { DamageError, FileError } from "../store/errors.ts";
 import type { MetadataStore } from "../store/metadata-store.ts";
-import { type Inode, type InodeId, OBJECT_SIZE, type Xattr } from "../store/schema.ts";
+import { extentTable, type Inode, type InodeId, OBJECT_SIZE, type Xattr } from "../store/schema.ts";
 import type { MetadataTransaction } from "../store/transaction.ts";
 import type { DataObjects } from "./data-objects.ts";
 import { findSlot, listEntries, type Slot } from "./directories.ts";
@@ -63,6 +63,10 @@ export abstract class FileReader {
 
   read(caller: Caller, ino: number, range: ByteRange): Promise<ReadResult> {
     return this.track(() => this.#read(caller, ino, range));
+  }
+
+  findExtent(ino: number, offset: number) {
+    return this.query((each) => each.get(extentTable(ino), Math.floor(offset / OBJECT_SIZE)));
   }
 
   /** Finds the next data or hole. Returns undefined where lseek(2) fails with ENXIO. */

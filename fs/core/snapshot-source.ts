@@ -125,12 +125,6 @@ export class DirectSource implements SnapshotSource {
     return page;
   }
 
-  /** Returns the shards that can have items of the listed snapshots, in ascending order. */
-  async listShards(): Promise<number[]> {
-    const journaled = Array.from(this.#journaled.keys(), shardOf);
-    return [...new Set([...journaled, ...(await this.#readShardList())])].sort((a, b) => a - b);
-  }
-
   async #readShardList(): Promise<Set<number>> {
     const head = await readHead(this.client, this.#layout);
     return await readShardList(this.client, this.#layout, head);

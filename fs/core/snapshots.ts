@@ -1,6 +1,8 @@
 /** Creates and deletes the snapshots of an open file system. */
 import { createChecks } from "../../client/service.ts";
+import type { PoolId } from "../../cluster/base/ids.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
+import { SerialQueue } from "../../cluster/base/waiters.ts";
 import type { ScheduledJob } from "../../cluster/jobs/job-runner.ts";
 import { DamageError, FileError } from "../store/errors.ts";
 import { measureRecord } from "../store/journal.ts";
@@ -17,7 +19,7 @@ import {
 import type { ObjectAllocator } from "./object-allocator.ts";
 import type { OverwriteGate } from "./overwrite-gate.ts";
 import { listChangedShards } from "./snapshot-changes.ts";
-import { createServerSource, type SnapshotSource } from "./snapshot-source.ts";
+import { createServerSource, DirectSource, type SnapshotSource } from "./snapshot-source.ts";
 import { SnapshotView } from "./snapshot-view.ts";
 import type { FileSystemOptions } from "./types.ts";
 
@@ -34,6 +36,7 @@ export interface SnapshotOptions extends FileSystemOptions {
 }
 
 export class Snapshots {
+  readonly restores = new SerialQueue();
   readonly #options: SnapshotOptions;
   readonly #store: MetadataStore;
   readonly #source: SnapshotSource;
@@ -78,10 +81,19 @@ export class Snapshots {
     });
   }
 
+  /** Opens a snapshot of any file system. The caller must close the view. */
+  async openOrigin(origin: { id: string; dataPool: PoolId; snapshotId: number }) {
+    const layout = { ...this.#options.layout, ...origin, isInitialized: true };
+    const source = new DirectSource(this.#store.client, layout);
+    const snapshot = (await source.listSnapshots()).find(({ id }) => id === origin.snapshotId);
+    if (snapshot === undefined) throw new FileError("STALE", "the snapshot has been deleted");
+    return new SnapshotView(source, snapshot, { ...this.#options, layout });
+  }
+
   /** The snapshot contains exactly the changes that were committed before it (invariant F18). */
   async create(name: string): Promise<Snapshot> {
     const { overwrites, clock } = this.#options;
-    checkName("snapshot", name);
+    checkName("snapshot", name.replace(/^_/, ""));
     await this.#store.transact((transaction) => this.#checkCreation(transaction, name));
     return await overwrites.suspend(() =>
       this.#store.transact((transaction) => {

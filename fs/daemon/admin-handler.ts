@@ -3,10 +3,9 @@ import { decodeUtf8Lossy } from "../../cluster/base/bytes.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
 import { isOperationError } from "../../cluster/base/operation-error.ts";
 import { Latch } from "../../cluster/base/waiters.ts";
-import { FIRST_COOKIE } from "../core/directories.ts";
 import type { FileSystem } from "../core/file-system.ts";
-import { SUPERUSER } from "../core/types.ts";
-import type { ExportTable } from "../nfs/exports.ts";
+import type { Export, ExportTable } from "../nfs/exports.ts";
+import { listDirectory } from "../snapshots/files.ts";
 import { MAX_CLIENTS } from "../state/client-records.ts";
 import type { StateTable } from "../state/state-table.ts";
 import type { ClientSummary, FileId } from "../state/types.ts";
@@ -14,19 +13,20 @@ import { FileError } from "../store/errors.ts";
 import { type ByteString, ROOT_INO } from "../store/schema.ts";
 import {
   type AdminRequest,
+  type AdminResponse,
   type AdminResult,
   type ListedClient,
   MAX_LISTED_CLIENTS,
   MAX_LISTED_LOCKS,
   MAX_LISTED_PATH_SIZE,
-  type Refusal,
+  REFUSAL_CODES,
   type SnapshotRequest,
 } from "./admin-requests.ts";
+import type { RestoreTasks } from "./restore-tasks.ts";
 
 /** The search for the paths of locked files ends at either limit. */
 const MAX_SEARCH_MS = 2_000;
 const MAX_SEARCHED_ENTRIES = 50_000;
-const PAGE_SIZE = 256;
 
 export interface AdminTarget {
   readonly clock: Clock;
@@ -61,21 +61,26 @@ export async function handleAdminRequest(
 }
 
 export async function handleSnapshotRequest(
-  exports: AdminTarget["exports"],
+  served: Pick<Export, "fileSystem"> | undefined,
+  restores: RestoreTasks,
   request: SnapshotRequest,
-): Promise<AdminResult | Refusal> {
+): Promise<AdminResult | AdminResponse> {
   try {
-    const files = await (await exports.findById(request.fileSystem))?.fileSystem("modify");
+    const files = await served?.fileSystem("modify");
     if (files === undefined)
       return { type: "refused", code: "REJECTED", message: "the file system was moved or removed" };
-    if (request.type === "deleteSnapshot") await files.snapshots.delete(request.id);
-    else await files.snapshots.create(request.name);
+    if (request.type === "restoreSnapshot")
+      return { type: "restoring", ...(await restores.poll(files, request)) };
+    if (request.type === "ensureSnapshot") await files.snapshots.create(request.name);
+    else if (restores.isReading(request.fileSystem, request.id))
+      return { type: "refused", code: "BUSY", message: "a restore is running; retry later" };
+    else await files.snapshots.delete(request.id);
   } catch (error) {
     if (!(isOperationError(error) || error instanceof FileError)) throw error;
-    const { code, message } = error;
-    if (code === "REJECTED" || code === "FULL" || code === "IO")
-      return { type: "refused", code, message };
-    if (code !== "EXISTS") throw error;
+    if (error.code === "NOSPC" || error.code === "DQUOT")
+      return { type: "refused", code: "FULL", message: "the cluster or the file system is full" };
+    const code = REFUSAL_CODES.find((each) => each === error.code) ?? "REJECTED";
+    if (error.code !== "EXISTS") return { type: "refused", code, message: error.message };
   }
   return { clients: [], total: 0 };
 }
@@ -120,17 +125,12 @@ async function findPaths(
 async function* walkTree(fileSystem: FileSystem) {
   const directories = [{ ino: ROOT_INO, path: "", hasSubdirectories: true }];
   for (const directory of directories) {
-    for (let cookie = FIRST_COOKIE - 1, isEnd = false; !isEnd; ) {
-      const options = { cookie, limit: PAGE_SIZE, withInodes: directory.hasSubdirectories };
-      const page = await fileSystem.list(SUPERUSER, directory.ino, options);
-      for (const { name, ino, inode } of page.entries) {
-        const path = abbreviate(`${directory.path}/${name}`);
-        yield { ino, path };
-        if (inode?.type === "directory" && inode.size > 0)
-          directories.push({ ino, path, hasSubdirectories: inode.nlink > 2 });
-      }
-      cookie = page.entries.at(-1)?.cookie ?? cookie;
-      isEnd = page.isEnd;
+    const entries = listDirectory(fileSystem, directory.ino, directory.hasSubdirectories);
+    for await (const { name, ino, inode } of entries) {
+      const path = abbreviate(`${directory.path}/${name}`);
+      yield { ino, path };
+      if (inode?.type === "directory" && inode.size > 0)
+        directories.push({ ino, path, hasSubdirectories: inode.nlink > 2 });
     }
   }
 }

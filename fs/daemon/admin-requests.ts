@@ -39,11 +39,14 @@ import { ensurePath } from "../../cluster/zookeeper/recipe/ensure-path.ts";
 import { deleteIfExists } from "../../cluster/zookeeper/recipe/protected-node.ts";
 import { ignoreError, withRetries } from "../../cluster/zookeeper/recipe/retry.ts";
 import { MemberList } from "../../cluster/zookeeper/recipe/service-registry.ts";
+import { cloneOrigin } from "../catalog/record.ts";
 import { CLIENT_STATUSES, MAX_LISTED_FILE_SYSTEMS } from "../state/types.ts";
+import { byteString } from "../store/schema.ts";
 
 /** These limits keep a response well below the 1 MiB of a znode. */
 export const MAX_LISTED_CLIENTS = 500;
 export const MAX_LISTED_LOCKS = 500;
+export const MAX_LISTED_ITEMS = 20;
 export const MAX_LISTED_PATH_SIZE = 256;
 
 /** A snapshot request outlasts a failover, but not the admin API's timeout. */
@@ -73,6 +76,26 @@ const listedClient = record({
 });
 export type ListedClient = TypeOf<typeof listedClient>;
 
+const restoreRequest = record({
+  id: str,
+  fileSystem: str,
+  origin: cloneOrigin,
+  path: byteString,
+  toPath: optional(byteString),
+  deletesNewer: bool,
+  isDryRun: bool,
+});
+export type RestoreRequest = TypeOf<typeof restoreRequest>;
+
+const outcome = oneOf("restored", "deleted", "failed");
+const restoredItem = record({ path: str, outcome, bytes: u53, problem: optional(str) });
+const restoreProgress = record({
+  isDone: bool,
+  counts: record({ restored: u53, unchanged: u53, deleted: u53, failed: u53, bytes: u53 }),
+  items: list(restoredItem, { max: 3 * MAX_LISTED_ITEMS }),
+});
+export type RestoreProgress = TypeOf<typeof restoreProgress>;
+
 /** File systems are identified by ID. */
 const adminRequest = versioned(
   1,
@@ -81,11 +104,14 @@ const adminRequest = versioned(
     evict: { id: 2, body: record({ id: str }) },
     ensureSnapshot: { id: 5, body: record({ fileSystem: str, name: str }) },
     deleteSnapshot: { id: 6, body: record({ fileSystem: str, id: u53 }) },
+    restoreSnapshot: { id: 8, body: restoreRequest },
   }),
 );
 export type AdminRequest = TypeOf<typeof adminRequest>;
-/** These requests are idempotent, and need the feature "fs-snapshots". */
+/** These requests are idempotent, and need the feature "fs-snapshots". A restore needs "history". */
 export type SnapshotRequest = Extract<AdminRequest, { type: `${string}Snapshot` }>;
+
+export const REFUSAL_CODES = ["REJECTED", "FULL", "IO", "NOT_FOUND", "BUSY"] as const;
 
 /** The variant IDs differ from those of requests, because both use the same znode. */
 const adminResponse = versioned(
@@ -97,16 +123,18 @@ const adminResponse = versioned(
     },
     failed: { id: 4, body: record({ message: str }) },
     /** A retry of this snapshot request would not help. */
-    refused: { id: 7, body: record({ code: oneOf("REJECTED", "FULL", "IO"), message: str }) },
+    refused: { id: 7, body: record({ code: oneOf(...REFUSAL_CODES), message: str }) },
+    restoring: { id: 9, body: restoreProgress },
   }),
 );
 
-export type Refusal = Extract<TypeOf<typeof adminResponse>, { type: "refused" }>;
+export type AdminResponse = TypeOf<typeof adminResponse>;
 
 /** The clients that were listed or evicted. `total` includes those beyond the limit. */
 export interface AdminResult {
   readonly clients: readonly ListedClient[];
   readonly total: number;
+  readonly progress?: RestoreProgress;
 }
 
 interface RequestOptions {
@@ -147,7 +175,7 @@ export async function sendAdminRequest(
 export async function sendSnapshotRequest(
   request: SnapshotRequest,
   { client, group, newId }: { client: ZooKeeperClient; group: string; newId: () => string },
-): Promise<string | undefined> {
+): Promise<RestoreProgress | string | undefined> {
   const { clock } = client;
   const deadlineMs = clock.nowMs() + SNAPSHOT_TIMEOUT_MS;
   let problem: string | undefined;
@@ -157,9 +185,11 @@ export async function sendSnapshotRequest(
     if (members.length === 0 && problem === undefined) break;
     const servers = members.flatMap(([name, each]) => (each.group?.isActive ? name : []));
     if (servers.length === 0) continue;
+    // A successor must not start a restore that its predecessor reports as done.
+    if (servers.length > 1 && request.type === "restoreSnapshot") continue;
     try {
       const options = { servers, id: newId(), timeoutMs: ATTEMPT_TIMEOUT_MS };
-      return void (await sendAdminRequest(client, request, options));
+      return (await sendAdminRequest(client, request, options)).progress;
     } catch (error) {
       if (isOperationError(error) && !["TIMEOUT", "FAILED"].includes(error.code)) throw error;
       problem = messageOf(error);
@@ -193,6 +223,7 @@ async function exchange(client: ZooKeeperClient, path: string, data: Uint8Array,
 function decodeResult(data: Uint8Array): AdminResult {
   const response = tryDecode(adminResponse, data);
   if (response?.type === "done") return response;
+  if (response?.type === "restoring") return { clients: [], total: 0, progress: response };
   if (response?.type === "refused") throw new OperationError(response.code, response.message);
   throw new OperationError("FAILED", response?.message ?? "cannot decode the response");
 }
@@ -201,7 +232,7 @@ export interface ResponderOptions {
   readonly client: ZooKeeperClient;
   readonly server: string;
   readonly log: Log;
-  readonly handle: (request: AdminRequest) => Promise<AdminResult | Refusal>;
+  readonly handle: (request: AdminRequest) => Promise<AdminResult | AdminResponse>;
   readonly fail: (error: unknown) => void;
 }
 

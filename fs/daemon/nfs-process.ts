@@ -35,6 +35,7 @@ import { serveAdminRequests } from "./admin-requests.ts";
 import { watchNfsConfig } from "./nfs-config.ts";
 import { addNfsMetrics, type ServerState } from "./nfs-metrics.ts";
 import { NfsServer, registerWithRpcbind } from "./nfs-server.ts";
+import { RestoreTasks } from "./restore-tasks.ts";
 
 /** Linux clients reconnect 3, 9 and 21 s after a crash, so a standby must listen within 9 s. */
 export const NFS_SESSION_TIMEOUT_MS = 5_000;
@@ -171,6 +172,7 @@ function startAdminResponder(
   server: string,
   member: GroupMember,
 ): void {
+  const restores = new RestoreTasks(clock);
   const responder = serveAdminRequests({
     client,
     server,
@@ -180,9 +182,10 @@ function startAdminResponder(
       const { exports } = member;
       if (exports === undefined)
         throw new ClusterError("UNAVAILABLE", "the server is no longer active");
-      if (request.type === "ensureSnapshot" || request.type === "deleteSnapshot")
-        return await handleSnapshotRequest(exports, request);
-      return await handleAdminRequest({ clock, exports, table: await exports.state() }, request);
+      if (request.type === "list" || request.type === "evict")
+        return await handleAdminRequest({ clock, exports, table: await exports.state() }, request);
+      const served = await exports.findManaged(request.fileSystem);
+      return await handleSnapshotRequest(served, restores, request);
     },
   });
   shutdown.register({ name: "admin requests", phase: "drain", close: () => responder.stop() });

@@ -14,7 +14,7 @@ import { buildInode } from "../core/inodes.ts";
 import { checkPermission, EXECUTE, permissionsOf, READ } from "../core/permissions.ts";
 import type { SnapshotView } from "../core/snapshot-view.ts";
 import type { Caller, ListedEntry, ListOptions, Location, SeekTarget } from "../core/types.ts";
-import { FileError, type FileErrorCode } from "../store/errors.ts";
+import { FileError, ignoring } from "../store/errors.ts";
 import { type Inode, ROOT_INO, type Snapshot } from "../store/schema.ts";
 import {
   type FileIdentity,
@@ -284,13 +284,5 @@ function nameByTime(snapshots: readonly Snapshot[]): Snapshot[] {
     taken.add(second);
     const time = new Date(second * 1_000).toISOString();
     return { ...snapshot, name: time.replace(".000", "").replaceAll(":", ".") };
-  });
-}
-
-/** Turns these errors into undefined. A client would attribute an entry's error to its directory. */
-function ignoring<T>(codes: readonly FileErrorCode[], result: Promise<T>): Promise<T | undefined> {
-  return result.catch((error: unknown) => {
-    if (error instanceof FileError && codes.includes(error.code)) return undefined;
-    throw error;
   });
 }

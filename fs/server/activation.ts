@@ -5,10 +5,10 @@ import { ClusterError, PgUnavailableError } from "../../cluster/base/error.ts";
 import { Latch, type Semaphore, Waiters } from "../../cluster/base/waiters.ts";
 import { endHold, fenceLastOpener, hasLostHolder } from "../catalog/holds.ts";
 import { type FileSystemRecord, isExportedBy, laterEpoch } from "../catalog/record.ts";
-import { writeRecordCopy } from "../catalog/record-copy.ts";
+import { readRecordCopy, writeRecordCopy } from "../catalog/record-copy.ts";
 import { FileSystem } from "../core/file-system.ts";
 import type { FileSystemOptions } from "../core/types.ts";
-import { copySnapshot } from "../snapshots/clone.ts";
+import { fillClone } from "../snapshots/restore.ts";
 import { readHead } from "../store/journal.ts";
 import { isRefusal, type StoreClient } from "../store/objects.ts";
 import { journalAddress } from "../store/schema.ts";
@@ -51,6 +51,8 @@ export class Activation {
   #unsettledCount = 0;
   /** Identifies the copy of the record that the journal has. */
   #copied = "";
+  /** Unlike the record's field, this does not revert with the catalog (invariant F22). */
+  #isCloning: boolean | undefined;
 
   constructor(context: ActivationContext, options: ActivationOptions) {
     const { tenure, record } = options;
@@ -78,7 +80,7 @@ export class Activation {
     if (this.#phase !== "acquiring" && !tenure.holds(record()))
       this.abort(new ClusterError("FENCED", "the group no longer holds the file system"));
     // Opening the file system again corrects a reverted record (invariant F22).
-    if (this.#fileSystem && record().isCloning) this.close();
+    if (this.fileSystem && record().isCloning) this.close();
     this.#changed.wakeAll();
   }
 
@@ -179,7 +181,7 @@ export class Activation {
       budget,
       readAhead,
       root,
-      quota: () => record().settings,
+      quota: () => (this.#isCloning ? { maxBytes: 0, maxFiles: 0 } : record().settings),
       inodeGeneration: environment.inodeGeneration,
       hasSnapshotFeature: environment.hasSnapshotFeature,
       isFull: () => isPoolFull(metadataPool),
@@ -190,17 +192,19 @@ export class Activation {
       onFailure: this.abort,
       onDamage,
     };
-    if (origin && isCloning) {
-      await cloneSlots.run(() => copySnapshot(options, origin, () => this.#markInitialized()));
-      await this.#updateRecord({ isInitialized: true, isCloning: undefined });
-      return await this.#open();
-    }
-    this.#fileSystem = await FileSystem.open(options);
+    const copy = isCloning && (await readRecordCopy(this.#client, record()));
+    this.#isCloning = copy ? copy.isCloning : isCloning;
+    const files = await FileSystem.open(options);
+    this.#fileSystem = files;
     if (this.#ended.isReleased) this.#fileSystem.abort(undefined);
     // The replay may have waited for a PG that has been declared lost since.
     if (this.#isJournalSuspect) throw new ClusterError("INTERRUPTED", SUSPECT_JOURNAL);
     await this.#markInitialized();
-    return this.#fileSystem;
+    if (origin && this.#isCloning) await cloneSlots.run(() => fillClone(files, origin));
+    this.#isCloning = undefined;
+    if (isCloning) await this.#updateRecord({ isCloning: undefined });
+    await this.#updateCopy();
+    return files;
   }
 
   async #markInitialized(): Promise<void> {
@@ -223,7 +227,7 @@ export class Activation {
     if (version === this.#copied) return false;
     this.#copied = version;
     const owner = { client, server, label: environment.label };
-    await writeRecordCopy(this.#client, { ...record, owner });
+    await writeRecordCopy(this.#client, { ...record, owner, isCloning: this.#isCloning });
     return true;
   }
 

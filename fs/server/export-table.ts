@@ -147,6 +147,12 @@ export class CatalogExports implements ExportTable {
     });
   }
 
+  /** Also finds a removed file system that is kept for its history. */
+  async findManaged(id: string): Promise<ServedExport | undefined> {
+    await this.#refresh();
+    return this.#byId.get(id)?.isManaged ? this.#byId.get(id) : undefined;
+  }
+
   /** Finishes the running calls, releases the tenure, and closes. New calls wait meanwhile. */
   async release(): Promise<void> {
     this.#isReleasing = true;
@@ -290,7 +296,10 @@ export class CatalogExports implements ExportTable {
     this.#backoff.onAttempt(clock.nowMs());
     return new Tenure({
       ...this.#context,
-      hasHolds: () => this.list().some(({ record }) => record.holder?.group === group),
+      hasHolds: () =>
+        [...this.#byId.values()].some(
+          ({ record, isManaged }) => isManaged && record.holder?.group === group,
+        ),
       findMoveCount: (id) => {
         const served = ifExported(this.#byId.get(id));
         return served && (served.record.moveCount ?? 0);
@@ -328,7 +337,7 @@ export class CatalogExports implements ExportTable {
     if (this.currentState === undefined || nowMs < this.#nextVisitAtMs) return;
     for (const served of this.#unvisited) {
       this.#unvisited.delete(served);
-      if (!served.isExported || !served.record.isInitialized) continue;
+      if (!served.isManaged || !served.record.isInitialized) continue;
       served.openFileSystem?.releaseOrphans();
       served.openInBackground();
       this.#nextVisitAtMs = nowMs + VISIT_INTERVAL_MS;

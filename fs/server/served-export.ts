@@ -76,6 +76,11 @@ export class ServedExport implements Export {
   }
 
   get isExported(): boolean {
+    return this.isManaged && this.#record.removedAtMs === undefined;
+  }
+
+  /** Whether this server accepts admin requests for the file system. */
+  get isManaged(): boolean {
     return isExportedBy(this.#context.group, this.#record) && !this.#record.isCloning;
   }
 

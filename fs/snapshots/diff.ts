@@ -2,7 +2,6 @@
  * Lists the paths that differ between two snapshots. The change tables identify inodes, whose paths
  * follow from their `lastEntry` hints. Inodes without a valid hint share one walk of the tree.
  */
-import { OperationError } from "../../cluster/base/operation-error.ts";
 import { findInode } from "../core/inodes.ts";
 import { listChangedItems } from "../core/snapshot-changes.ts";
 import { scanTable } from "../core/snapshot-source.ts";
@@ -17,13 +16,11 @@ import {
   ownerOf,
   ROOT_INO,
 } from "../store/schema.ts";
-import { escapePath } from "./files.ts";
+import { checkPathSize, escapePath } from "./files.ts";
 
 /** The changes that wait for a walk of the tree take at most about this much memory. */
 const MAX_DEFERRED_BYTES = 64 << 20;
 const CHANGE_BYTES = 256;
-/** The longest path in a diff. The limit also ends a cycle in damaged metadata. */
-const MAX_PATH_SIZE = 64 << 10;
 
 export interface PathChange<Path = string> {
   readonly change: "added" | "removed" | "modified" | "renamed";
@@ -155,27 +152,23 @@ async function* walkTree(view: SnapshotView, top: number, topPath: ByteString, m
   }
 }
 
-async function* listChildren(view: SnapshotView, { ino, size }: Inode) {
+export async function* listChildren(view: SnapshotView, { ino, size, hasLostEntries }: Inode) {
   let count = 0;
   for await (const [, entry] of scanTable(view.tables, entryTable(ino))) {
     count += 1;
     yield entry;
   }
-  if (count < size) throw new DamageError(`entries of directory ${ino} are missing`);
+  if (count < size || hasLostEntries)
+    throw new DamageError(`entries of directory ${ino} are missing`);
 }
 
 const hasOneName = (inode?: Inode) => inode?.type === "directory" || inode?.nlink === 1;
 
-const readInode = ({ tables }: SnapshotView, ino: number) =>
+export const readInode = ({ tables }: SnapshotView, ino: number) =>
   tables.transact((transaction) => findInode(transaction, ino));
 
-async function requireInode(view: SnapshotView, ino: number): Promise<Inode> {
+export async function requireInode(view: SnapshotView, ino: number): Promise<Inode> {
   const inode = await readInode(view, ino);
   if (inode === undefined) throw new DamageError(`inode ${ino} is missing`);
   return inode;
-}
-
-function checkPathSize(path: ByteString): ByteString {
-  if (path.length <= MAX_PATH_SIZE) return path;
-  throw new OperationError("REJECTED", `the snapshot has a path of over ${MAX_PATH_SIZE} bytes`);
 }

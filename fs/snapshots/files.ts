@@ -1,8 +1,13 @@
 /** Finds and reads the files of a snapshot by path. Symbolic links are never followed. */
 import { OperationError } from "../../cluster/base/operation-error.ts";
+import { FIRST_COOKIE } from "../core/directories.ts";
 import type { FileReader } from "../core/file-reader.ts";
 import { SUPERUSER } from "../core/types.ts";
 import { type ByteString, type Inode, OBJECT_SIZE, ROOT_INO } from "../store/schema.ts";
+
+const PAGE_SIZE = 256;
+/** The longest path in a diff or a copy. The limit also ends a cycle in damaged metadata. */
+const MAX_PATH_SIZE = 64 << 10;
 
 const toByteString = (text: string): ByteString => Buffer.from(text).toString("latin1");
 
@@ -25,12 +30,30 @@ export function unescapePath(text: string): ByteString {
   );
 }
 
-export async function resolvePath(files: FileReader, path: ByteString, type: Inode["type"]) {
-  let inode: Inode | undefined = await files.getAttributes(ROOT_INO);
-  for (const name of path.match(/[^/]+/g) ?? []) {
-    if (inode?.type !== "directory") inode = undefined;
-    else inode = (await files.lookup(SUPERUSER, { directory: inode.ino, name })).inode;
+export const splitPath = (path: ByteString): ByteString[] => path.match(/[^/]+/g) ?? [];
+
+/** Returns the inodes from the root to the end of the path, or to its first missing name. */
+export async function walkPath(files: FileReader, path: ByteString) {
+  const inodes: (Inode | undefined)[] = [await files.getAttributes(ROOT_INO)];
+  for (const name of splitPath(path)) {
+    const parent = inodes.at(-1);
+    if (parent?.type !== "directory") return [...inodes, undefined];
+    inodes.push((await files.lookup(SUPERUSER, { directory: parent.ino, name })).inode);
   }
+  return inodes;
+}
+
+export async function* listDirectory(files: FileReader, ino: number, withInodes = false) {
+  for (let cookie = FIRST_COOKIE - 1, isEnd = false; !isEnd; ) {
+    const page = await files.list(SUPERUSER, ino, { cookie, limit: PAGE_SIZE, withInodes });
+    yield* page.entries;
+    cookie = page.entries.at(-1)?.cookie ?? cookie;
+    isEnd = page.isEnd;
+  }
+}
+
+export async function resolvePath(files: FileReader, path: ByteString, type: Inode["type"]) {
+  const inode = (await walkPath(files, path)).at(-1);
   if (inode?.type === type) return inode;
   const shown = escapePath(path) || "/";
   if (inode === undefined) throw new OperationError("NOT_FOUND", `${shown} is not in the snapshot`);
@@ -40,4 +63,9 @@ export async function resolvePath(files: FileReader, path: ByteString, type: Ino
 export async function* readFile(files: FileReader, { ino, size }: Inode) {
   for (let offset = 0; offset < size; offset += OBJECT_SIZE)
     yield* (await files.read(SUPERUSER, ino, { offset, length: OBJECT_SIZE })).parts;
+}
+
+export function checkPathSize(path: ByteString): ByteString {
+  if (path.length <= MAX_PATH_SIZE) return path;
+  throw new OperationError("REJECTED", `the snapshot has a path of over ${MAX_PATH_SIZE} bytes`);
 }

@@ -43,3 +43,14 @@ export class DamageError extends FileError {
     super("IO", message);
   }
 }
+
+/** Turns these errors into undefined. */
+export function ignoring<T>(
+  codes: readonly FileErrorCode[],
+  result: Promise<T>,
+): Promise<T | undefined> {
+  return result.catch((error: unknown) => {
+    if (error instanceof FileError && codes.includes(error.code)) return undefined;
+    throw error;
+  });
+}

@@ -195,6 +195,8 @@ const snapshot = record({
   isIncomplete: optional(bool),
 });
 export type Snapshot = TypeOf<typeof snapshot>;
+/** No name that a user chooses starts with an underscore (invariant H10). */
+export const isHistorySnapshot = ({ name }: Pick<Snapshot, "name">) => name.startsWith("_");
 
 const snapshotList = versioned(
   1,

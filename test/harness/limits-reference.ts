@@ -140,6 +140,7 @@ A request that exceeds a limit fails, unless noted. Connections and memory are
 | File size | ${bytes("fs/core/types.ts", "MAX_FILE_SIZE")} |
 | File name and symbolic link | ${bytes("fs/core/types.ts", "MAX_NAME_SIZE")} and ${bytes("fs/core/types.ts", "MAX_TARGET_SIZE")} |
 | Hard links per file | ${count("fs/core/types.ts", "MAX_LINKS")} |
+| Files in a clone or restore with hard links still to copy | ${count("fs/snapshots/tree-copier.ts", "MAX_PENDING_LINKS")} |
 | Entries per directory | ${count("fs/core/types.ts", "MAX_DIRECTORY_ENTRIES")} |
 | Extended attributes per file | ${count("fs/core/types.ts", "MAX_XATTRS")}, with ${bytes("fs/core/types.ts", "MAX_XATTR_SIZE")} per value and ${bytes("fs/core/types.ts", "MAX_XATTR_BYTES")} in total |
 | Read or write | ${bytes("fs/nfs/procedures.ts", "MAX_TRANSFER_SIZE")} |

@@ -341,7 +341,7 @@ async function planBuckets({ context, backup, local, identities }: Merge): Promi
 }
 
 function* planFileSystems({ context, backup, local }: Merge): Generator<Step> {
-  for (const { name, settings, root } of backup.fileSystems) {
+  for (const { name, settings, root, historyMs } of backup.fileSystems) {
     const notes = [`created without files, for the clients ${settings.clients.join(", ")}`];
     const result = compare(
       settingsRecord,
@@ -349,7 +349,7 @@ function* planFileSystems({ context, backup, local }: Merge): Generator<Step> {
       findNamed(local.fileSystems, name)?.settings,
       notes,
     );
-    const options = { settings, root, author: context.caller.author };
+    const options = { settings, root, historyMs, author: context.caller.author };
     const apply = async () => (await openFileSystems(context)).fileSystems.create(name, options);
     yield { kind: "file system", name, ...result, apply };
   }

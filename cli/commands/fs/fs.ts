@@ -21,6 +21,7 @@ import { listAllowedClients } from "../../../admin/view/nfs-clients.ts";
 import {
   formatBytes,
   formatCount,
+  formatDuration,
   formatQuantity,
   formatTime,
   shellQuote,
@@ -140,7 +141,7 @@ async function set(name: string, flags: SettingFlags): Promise<void> {
 }
 
 async function remove(name: string, flags: MapFlags & ConfirmFlags): Promise<void> {
-  await withInterrupt(flags, async (context, signal) => {
+  const removedAtMs = await withInterrupt(flags, async (context, signal) => {
     const record = await runOperation(context, removeFileSystem, { name });
     const { fileSystems } = await openFileSystems(context);
     const { progress } = context.caller;
@@ -154,8 +155,11 @@ async function remove(name: string, flags: MapFlags & ConfirmFlags): Promise<voi
       const hint = "To continue, run the same command again.";
       throw signal.aborted ? errorWithHint("INTERRUPTED", "interrupted", hint) : error;
     }
+    return record.removedAtMs;
   });
-  await printLine(flags, { name, removed: true }, `Removed file system ${name}.`);
+  const time = removedAtMs && new Date(removedAtMs).toISOString();
+  const undo = time ? ` To bring it back, run kelp restore fs:${name} --at ${time}` : "";
+  await printLine(flags, { name, removed: true }, `Removed file system ${name}.${undo}`);
 }
 
 async function removeSnapshot(text: string, flags: MapFlags & ConfirmFlags): Promise<void> {
@@ -267,6 +271,7 @@ function formatDetails(entry: FileSystemEntry, options: TableOptions): string[] 
       ["Used", formatUsage(entry.usage?.bytes, entry.maxBytes, formatBytes)],
       ["Files", formatUsage(entry.usage?.files, entry.maxFiles, formatCount)],
       ["Snapshots", formatSnapshotUsage(entry)],
+      ["History", entry.historyMs ? formatDuration(entry.historyMs) : "off"],
       ["Pool", entry.pool],
       ["Provisioner", entry.owner ?? "-"],
       ["Created", `${formatTime(entry.createdMs)} UTC`],

@@ -138,7 +138,7 @@ export function MountDialog({ entry, onClose }: FileSystemDialogProps) {
   );
 }
 
-export function RemoveDialog({ entry: { name }, onClose }: FileSystemDialogProps) {
+export function RemoveDialog({ entry: { name, historyMs }, onClose }: FileSystemDialogProps) {
   const { field, isConfirmed } = useConfirmation(name);
   return (
     <FormDialog
@@ -150,7 +150,9 @@ export function RemoveDialog({ entry: { name }, onClose }: FileSystemDialogProps
       onClose={onClose}
     >
       <Notice tone="warning">
-        This deletes all its files and snapshots, even if it is mounted, and cannot be undone.
+        {historyMs
+          ? "This breaks its mounts. You can restore it until its history expires."
+          : "This deletes all its files and snapshots, even if it is mounted, and cannot be undone."}
       </Notice>
       {field}
     </FormDialog>

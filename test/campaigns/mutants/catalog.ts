@@ -22,6 +22,7 @@ import { FEATURE_MUTANTS } from "./catalog/features.ts";
 import { FILE_DATA_MUTANTS } from "./catalog/file-data.ts";
 import { FILE_SYSTEM_MUTANTS } from "./catalog/file-systems.ts";
 import { FS_SNAPSHOT_MUTANTS } from "./catalog/fs-snapshots.ts";
+import { FILE_HISTORY_MUTANTS } from "./catalog/history-files.ts";
 import { HISTORY_SPACE_MUTANTS } from "./catalog/history-space.ts";
 import { VOLUME_HISTORY_MUTANTS } from "./catalog/history-volume.ts";
 import { IDENTITY_MUTANTS } from "./catalog/identity.ts";
@@ -120,5 +121,6 @@ export const MUTANTS: readonly Mutant[] = [
   ...FILE_DATA_MUTANTS,
   ...FILE_SYSTEM_MUTANTS,
   ...FS_SNAPSHOT_MUTANTS,
+  ...FILE_HISTORY_MUTANTS,
   ...ZOOKEEPER_MUTANTS,
 ];

@@ -15,6 +15,7 @@ import {
   sendSnapshotRequest,
   serveAdminRequests,
 } from "../../../fs/daemon/admin-requests.ts";
+import { RestoreTasks } from "../../../fs/daemon/restore-tasks.ts";
 import type { Export } from "../../../fs/nfs/exports.ts";
 import { ROOT_INO } from "../../../fs/store/schema.ts";
 import { MapFixture } from "../../cluster/coordination/map-fixture.ts";
@@ -59,10 +60,14 @@ test("a snapshot request survives a lost response, and tells a refusal from an u
   const client = fixture.connect();
   const storage = new MemoryStorage();
   const files = await storage.open();
-  const exports = { findById: () => ({ fileSystem: () => files }) as unknown as Export };
+  const restores = new RestoreTasks(storage.clock);
   let lostCount = 1;
   const handle = async (request: AdminRequest) => {
-    const result = await handleSnapshotRequest(exports, request as SnapshotRequest);
+    const result = await handleSnapshotRequest(
+      { fileSystem: () => files },
+      restores,
+      request as SnapshotRequest,
+    );
     return lostCount-- > 0 ? new Promise<never>(() => {}) : result;
   };
   const options = { client, group: "default", newId: randomUUID };

@@ -6,13 +6,14 @@ import { SharedListing } from "../../../fs/check/shared-listing.ts";
 import type { FileReader } from "../../../fs/core/file-reader.ts";
 import { DirectSource } from "../../../fs/core/snapshot-source.ts";
 import type { NewFile } from "../../../fs/core/types.ts";
+import { resolvePath } from "../../../fs/snapshots/files.ts";
 import { OBJECT_SIZE, ROOT_INO } from "../../../fs/store/schema.ts";
 import { DATA_POOL, FakeClient } from "../../gateway/store/fake-cluster.ts";
 import { createCheckContext } from "../../harness/check-context.ts";
 import { expectRejection } from "../../harness/expect-rejection.ts";
 import { ROOT } from "../core/fixture.ts";
-import { readTree } from "../core/snapshot-fixture.ts";
 import { type Server, startServing } from "../server/fixture.ts";
+import { describeTree } from "./restore-fixture.ts";
 
 const at = (name: string, directory = ROOT_INO) => ({ directory, name });
 
@@ -34,12 +35,8 @@ async function start() {
     return await home.snapshots.create("monday");
   };
   const snapshot = await fixture.until(fill());
-  const describe = async (files: FileReader) =>
-    JSON.stringify(await fixture.until(readTree(files)), (key, value) => {
-      if (key === "stamp") return undefined;
-      return typeof value === "bigint" ? `${value}` : value;
-    });
-  const expected = JSON.parse(await describe(home));
+  const describe = (files: FileReader) => fixture.until(describeTree(files));
+  const expected = await describe(home);
   await fixture.until(home.remove(ROOT, at("symlink")));
   const client = new FakeClient(cluster.objects);
   const clone = await fileSystems.create("copy", { source: { record, snapshot } });
@@ -62,7 +59,7 @@ async function start() {
     },
     async readClone(server: Server) {
       await fixture.untilTrue(() => server.member.exports?.list().length === 2);
-      const tree = JSON.parse(await describe(await fixture.open(server, "copy")));
+      const tree = await describe(await fixture.open(server, "copy"));
       const context = createCheckContext(client);
       await checkFileSystem(await fileSystems.require("copy"), context, new SharedListing());
       expect(context.findings).toEqual([]);
@@ -93,10 +90,11 @@ test.each([1, 30, 70])("a successor continues a copy that stopped at object %i",
 });
 
 test("a reverted record does not undo changes to a finished clone", async () => {
-  const { fixture, fileSystems, first, clone, ino, readClone } = await start();
+  const { fixture, fileSystems, first, clone, readClone } = await start();
   await readClone(first);
   const copy = await fixture.open(first, "copy");
   await fixture.until(copy.create(ROOT, at("new"), { type: "file", attributes: {} }));
+  const { ino } = await fixture.until(resolvePath(copy, "file", "file"));
   await fixture.until(copy.write(ROOT, ino, OBJECT_SIZE, Uint8Array.of(9)));
   const changed = await readClone(first);
   await fileSystems.catalog.update(clone, (record) => ({ ...record, isCloning: true }));
@@ -137,7 +135,7 @@ test("a copy without file data waits while the cluster is full", async () => {
   const clone = await fileSystems.create("copy", { source: { record, snapshot } });
   cluster.objects.isFull = true;
   await fixture.untilTrue(() => first.member.exports?.listFailedIds().length === 1);
-  expect((await fileSystems.measure(clone)).inodeCount).toBe(0);
+  expect((await fileSystems.measure(clone)).inodeCount).toBe(1);
   cluster.objects.isFull = false;
   await fixture.untilTrue(() => first.member.exports?.list().length === 2);
 });

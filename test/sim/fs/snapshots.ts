@@ -18,7 +18,7 @@ import { PageCache } from "../../../fs/store/page-cache.ts";
 import { ROOT_INO, type Snapshot } from "../../../fs/store/schema.ts";
 import { randomExponential } from "../../harness/exponential.ts";
 import type { Scenario } from "../engine/simulation.ts";
-import { audit } from "./audit.ts";
+import { audit, expectConsistent } from "./audit.ts";
 import { MemoryFileCluster } from "./backend.ts";
 import {
   BURST_PERIOD_MS,
@@ -28,6 +28,7 @@ import {
   startWorkload,
 } from "./file-systems.ts";
 import { Mount, type SnapshotContents } from "./mount.ts";
+import { checkRestore, damageFiles } from "./restores.ts";
 import { ROOT } from "./transport.ts";
 import { describeAttributes, describeEntries } from "./tree-model.ts";
 import { ContendedWorkload, ZONE_SIZE, ZONES } from "./workload.ts";
@@ -52,24 +53,27 @@ export function fileSystemSnapshots(): Scenario {
 async function run(world: World): Promise<void> {
   startServers(world);
   const mount = new Mount(world, await world.createFileSystem("contended"));
+  const copy = new Mount(world, await world.createFileSystem("copy"));
   const workload = new ContendedWorkload(mount);
   const length = world.simulation.choose("clients", 2, 3);
   await Promise.all([
     runChecks(mount),
     ...Array.from({ length }, () => workload.runClient(BURST_PERIOD_MS)),
     ...Array.from({ length: OPERATOR_COUNT }, () => runOperator(mount)),
+    runOperator(mount, copy),
   ]);
   await Promise.all(world.servers.map((server) => server.restart()));
   // A delayed copy of a request can have created a deleted snapshot again.
   for (const { id } of await call(mount, (fs) => fs.snapshots.list()))
     await call(mount, (fs) => fs.snapshots.delete(id));
+  await world.runCommand((environment) => expectConsistent(copy, environment));
   await audit(mount);
   const usage = await world.runCommand(({ client }) => readUsage(client, mount.record));
   if (usage.snapshotRevision !== undefined)
     world.simulation.reportViolation("the deletion of a snapshot has not finished");
 }
 
-async function runOperator(mount: Mount): Promise<void> {
+async function runOperator(mount: Mount, copy?: Mount): Promise<void> {
   const { world } = mount;
   const { prng, scheduler, isHealed, reportViolation } = world.simulation;
   while (!isHealed()) {
@@ -84,6 +88,7 @@ async function runOperator(mount: Mount): Promise<void> {
     if (randomChance(prng, 0.5)) await world.sleep(randomInt(prng, 2 * BURST_PERIOD_MS));
     const contents = await readSnapshot(mount, snapshot);
     verify(contents);
+    if (copy !== undefined) await runRestores(mount, snapshot, copy);
     const meanMs = randomPick(prng, LIFETIMES_MS_MEAN);
     await world.sleep(Math.min(randomExponential(prng, meanMs), 2 * meanMs));
     if (!isDeepStrictEqual(await readSnapshot(mount, snapshot), contents))
@@ -91,6 +96,15 @@ async function runOperator(mount: Mount): Promise<void> {
     await call(mount, (fs) => fs.snapshots.delete(snapshot.id));
     world.count("snapshots");
   }
+}
+
+async function runRestores(mount: Mount, snapshot: Snapshot, copy: Mount): Promise<void> {
+  await checkRestore(mount, snapshot, copy);
+  const name = copy.world.newId();
+  const own = await call(copy, (fs) => takeSnapshot(fs, name));
+  if (own === undefined) return;
+  await damageFiles(copy);
+  await checkRestore(copy, own, copy);
 }
 
 /** Retries after an injected read error. The transport reports every other I/O error. */

@@ -1,0 +1,174 @@
+/** The history operations for file systems. */
+import { randomUUID } from "node:crypto";
+import { formatBytes } from "../../cluster/base/format.ts";
+import { OperationError, refusalError, usageError } from "../../cluster/base/operation-error.ts";
+import { checkName } from "../../fs/catalog/environment.ts";
+import type { FileSystems } from "../../fs/catalog/file-systems.ts";
+import { checkComplete, type FileSystemRecord, formerNameOf } from "../../fs/catalog/record.ts";
+import { SnapshotView } from "../../fs/core/snapshot-view.ts";
+import { INDEX_NAMES } from "../../fs/nfs/file-identity.ts";
+import { splitPath, unescapePath, walkPath } from "../../fs/snapshots/files.ts";
+import { isHistorySnapshot, type Snapshot } from "../../fs/store/schema.ts";
+import type { OperationContext } from "../operations/context.ts";
+import { openFileSystems } from "../operations/file-systems.ts";
+import { openCaches, rethrowFileError } from "../operations/fs-snapshots.ts";
+import { dateSnapshot, type FileTimeline, nameSnapshot, openTimeline } from "./file-timeline.ts";
+import type { HistoryEntry, HistoryProvider, HistoryTarget, RestoreInput } from "./provider.ts";
+import { choosePoint } from "./timeline.ts";
+
+export async function openFileHistory(context: OperationContext): Promise<HistoryProvider> {
+  return new FileHistory(context, (await openFileSystems(context)).fileSystems);
+}
+
+class FileHistory implements HistoryProvider {
+  readonly #context: OperationContext;
+  readonly #fileSystems: FileSystems;
+
+  constructor(context: OperationContext, fileSystems: FileSystems) {
+    this.#context = context;
+    this.#fileSystems = fileSystems;
+  }
+
+  async *listSubjects(name?: string) {
+    for (const record of await this.#fileSystems.catalog.readAll()) {
+      const { historyMs: periodMs, removedAtMs } = record;
+      if (!periodMs || record.isRemoving || (name && name !== formerNameOf(record))) continue;
+      // One damaged file system must not make a listing fail.
+      const reads = Promise.all([this.#open(record), this.#fileSystems.measure(record)]);
+      const [timeline, usage] = await reads.catch(() => []);
+      const total = usage && (usage.snapshotBytes ?? 0) + (removedAtMs ? usage.usedBytes : 0);
+      // The counter does not tell history from named snapshots, which a purge keeps.
+      const bytes = removedAtMs || timeline?.all.every(isHistorySnapshot) ? total : undefined;
+      const sinceMs = timeline?.points[0]?.atMs;
+      yield { name: formerNameOf(record), periodMs, removedAtMs, sinceMs, bytes };
+    }
+  }
+
+  async *listEntries({ name, path }: HistoryTarget) {
+    const points = (await this.#openAll(name))
+      .flatMap((timeline) => timeline.points.map((point) => ({ timeline, ...point })))
+      .sort((left, right) => left.atMs - right.atMs);
+    let last: { entry: HistoryEntry; state: string | undefined } | undefined;
+    for (const { timeline, atMs, snapshot: taken } of points) {
+      const snapshot = taken ?? (await timeline.take(nameSnapshot("last", atMs)));
+      const inode = await this.#findInode(timeline, snapshot, path);
+      // A directory's inode does not show the changes below it, so each snapshot counts.
+      const isDirectory = inode?.type === "directory";
+      const state = inode && `${inode.ino} ${isDirectory ? atMs : inode.ctimeNs}`;
+      if (state === last?.state) continue;
+      if (last) yield { ...last.entry, untilMs: atMs };
+      const treeSize = path === "" ? snapshot.usedBytes : 0;
+      last = { state, entry: { path, fromMs: atMs, size: isDirectory ? treeSize : inode?.size } };
+    }
+    if (last) yield last.entry;
+  }
+
+  async setPeriod(name: string, historyMs: number, confirm: () => void) {
+    await this.#fileSystems.catalog.update(await this.#fileSystems.require(name), (record) => {
+      if (historyMs < (record.historyMs ?? 0)) confirm();
+      return historyMs === (record.historyMs ?? 0) ? record : { ...record, historyMs };
+    });
+  }
+
+  async restore(input: RestoreInput) {
+    const { name, atMs, to = input, isDryRun } = input;
+    const [path, toPath] = [parsePath(input.path), parsePath(to.path)];
+    const { timeline, point } = choosePoint(`file system ${name}`, await this.#openAll(name), atMs);
+    const snapshot = point.snapshot ?? (await timeline.take(nameSnapshot("last", point.atMs)));
+    if (
+      !(await this.#findInode(timeline, snapshot, input.path)) &&
+      (input.to || !input.deletesNewer)
+    )
+      throw new OperationError("NOT_FOUND", `${input.path} did not exist at that time`);
+    const notes: string[] = [];
+    const record = await this.#prepareDestination(timeline, input, notes);
+    const destination = record ? await this.#open(record) : timeline;
+    const undoName = nameSnapshot("undo", (await this.#fileSystems.catalog.readTime()).wallMs);
+    const undoMs = isDryRun ? undefined : dateSnapshot(await destination.take(undoName));
+    const request = {
+      ...input,
+      type: "restoreSnapshot",
+      id: randomUUID(),
+      fileSystem: destination.record.id,
+      origin: { ...timeline.record, snapshotId: snapshot.id, name: `${name}@${snapshot.name}` },
+      path,
+      toPath: record && toPath,
+    } as const;
+    const { signal, progress } = this.#context.caller;
+    for (;;) {
+      signal?.throwIfAborted();
+      const { isDone, counts, items = [] } = (await destination.send(request)) ?? {};
+      if (counts === undefined) continue;
+      if (isDone) return { ...counts, items, notes, usedMs: point.atMs, undoMs };
+      const fraction = (counts.restored + counts.unchanged) / snapshot.inodeCount;
+      progress?.showFraction("Restoring", Math.min(1, fraction), formatBytes(counts.bytes));
+    }
+  }
+
+  async purge({ name, path }: HistoryTarget, untilMs: number) {
+    if (path !== "") throw usageError("cannot purge one path of a file system; omit the path");
+    for (const record of await this.#findRecords(name)) {
+      if (record.removedAtMs && record.removedAtMs <= untilMs)
+        await this.#fileSystems.erase(record, this.#context.caller.signal);
+      else if (!record.isRemoving) {
+        const { points, drop } = await this.#open(record);
+        for (const point of points) if (point.atMs <= untilMs) await drop(point);
+      }
+    }
+  }
+
+  #open(record: FileSystemRecord) {
+    const { client } = this.#context.session;
+    return openTimeline(client, this.#fileSystems, record).catch(rethrowFileError);
+  }
+
+  async #findRecords(name: string) {
+    const records = (await this.#fileSystems.catalog.readAll()).filter(
+      (each) => formerNameOf(each) === name,
+    );
+    return records.length > 0 ? records : [await this.#fileSystems.require(name)];
+  }
+
+  async #openAll(name: string) {
+    const records = (await this.#findRecords(name)).filter((each) => !each.isRemoving);
+    return await Promise.all(records.map((each) => this.#open(each)));
+  }
+
+  async #findInode({ source, record }: FileTimeline, snapshot: Snapshot, path: string) {
+    const { clock } = this.#context.session.client;
+    const options = { layout: record, clock, ...(await openCaches(this.#context)) };
+    const view = new SnapshotView(source, snapshot, options);
+    const lookup = walkPath(view, parsePath(path)).finally(() => view.close());
+    return (await lookup.catch(rethrowFileError)).at(-1);
+  }
+
+  /** Returns undefined if a dry run would have to create the destination. */
+  async #prepareDestination(source: FileTimeline, input: RestoreInput, notes: string[]) {
+    const { record, removedAtMs, periodMs: historyMs } = source;
+    const { name } = input.to ?? input;
+    const existing = await this.#fileSystems.catalog.read(checkName("file system", name));
+    if (existing !== undefined) {
+      checkComplete(existing);
+      if (!input.to && existing.id !== record.id)
+        throw refusalError(`another file system now has the name ${name}`, "Restore with --to.");
+      if (existing.historyMs) return existing;
+      const hint = `Run kelp fs set ${name} --history 7d.`;
+      throw refusalError(`a restore to ${name} could not be undone without history`, hint);
+    }
+    notes.push(`${name} starts without clients. Run kelp fs set ${name} --clients LIST.`);
+    if (removedAtMs && name === input.name) {
+      notes.push(`${name} returns with the files that it had when it was removed.`);
+      return input.isDryRun ? record : await this.#fileSystems.revive(record);
+    }
+    const dataPool = (await this.#context.map()).poolSettings.get(record.dataPool)?.name;
+    const options = { settings: { ...record.settings, clients: [] }, dataPool, historyMs };
+    return input.isDryRun ? undefined : await this.#fileSystems.create(name, options);
+  }
+}
+
+function parsePath(text: string): string {
+  const names = splitPath(unescapePath(text));
+  const invalid = names.find((name) => [".", "..", ...INDEX_NAMES].includes(name));
+  if (invalid !== undefined) throw usageError(`the path must not contain "${invalid}"`);
+  return names.map((name) => `/${name}`).join("");
+}
