@@ -63,7 +63,7 @@ export class S3Store implements ObjectStore {
 
   async ensureBucket(options?: { hasObjectLock: boolean }): Promise<void> {
     if (await ignoreStatus(this.#listOne(), 404)) return;
-    await createBucket(this.client, this.#bucket, options);
+    await createBucket(this.client, this.#bucket, { declinesHistory: true, ...options });
   }
 
   /** False also if the key may not list versions. */
