@@ -82,6 +82,10 @@ components:
               type: integer
               minimum: 0
               maximum: 9007199254740991
+            historyBytes:
+              type: integer
+              minimum: 0
+              maximum: 9007199254740991
         settings:
           type: object
           required:
@@ -357,6 +361,9 @@ components:
         createdMs:
           type: integer
           description: Milliseconds since 1970-01-01 UTC.
+        historyMs:
+          type: integer
+          description: The history period, if it has one.
         group:
           type: string
           description: The group of NFS servers that exports the file system.
@@ -1054,6 +1061,9 @@ components:
           type: integer
           minimum: 0
           maximum: 9007199254740991
+        historyMs:
+          type: integer
+          description: The history period, unless it is off.
         state:
           enum:
             - available
@@ -4084,6 +4094,9 @@ paths:
                     type: integer
                     minimum: 0
                     maximum: 9007199254740991
+                  historyMs:
+                    type: integer
+                    description: The history period, unless it is off.
                   state:
                     enum:
                       - available
@@ -4348,6 +4361,7 @@ paths:
                 required:
                   - totalBytes
                   - retainedBytes
+                  - historyBytes
                   - removedAncestors
                   - views
                 description: In whole objects, before replication, and without the data of the
@@ -4360,6 +4374,9 @@ paths:
                   retainedBytes:
                     type: integer
                     description: The part of the total that only clones need.
+                  historyBytes:
+                    type: integer
+                    description: The part of the total that only history needs.
                   removedAncestors:
                     type: array
                     items:
@@ -6111,6 +6128,10 @@ paths:
                     type: integer
                     minimum: 0
                     maximum: 9007199254740991
+                  historyBytes:
+                    type: integer
+                    minimum: 0
+                    maximum: 9007199254740991
                   buckets:
                     type: integer
                     minimum: 0
@@ -6358,6 +6379,10 @@ paths:
                     minimum: 0
                     maximum: 9007199254740991
                   bytes:
+                    type: integer
+                    minimum: 0
+                    maximum: 9007199254740991
+                  historyBytes:
                     type: integer
                     minimum: 0
                     maximum: 9007199254740991

@@ -15,6 +15,7 @@ import { sealClientSecret, updateProviders } from "../../../gateway/oidc/provide
 import { MAX_REMOTES, remoteRecord } from "../../../gateway/remotes/remote.ts";
 import { BUILT_IN_CLASSES } from "../../../gateway/service/storage-classes.ts";
 import { ServiceError } from "../../../gateway/service-error.ts";
+import { readHistory, withHistory } from "../../../gateway/store/bucket-history.ts";
 import { storedSwiftSettings } from "../../../gateway/store/bucket-quota.ts";
 import type { SealedRecords } from "../../../gateway/store/sealed-records.ts";
 import {
@@ -33,7 +34,7 @@ import { readClasses } from "../../operations/config.ts";
 import type { OperationContext } from "../../operations/context.ts";
 import { openFileSystems } from "../../operations/file-systems.ts";
 import { openIndex, openMasterKeys, openWebhooks } from "../../operations/gateway.ts";
-import { openRemotes } from "../../operations/remotes.ts";
+import { hideRemoteKey, openRemotes } from "../../operations/remotes.ts";
 import { openUsers } from "../../operations/users.ts";
 import { formatBucketName } from "../../view/buckets.ts";
 import {
@@ -108,6 +109,10 @@ export async function restoreState(
       items.push({ ...item, outcome: "conflict", notes: [messageOf(error)] });
     }
   }
+  // The operator has added the backups' remote by hand, perhaps under another name.
+  for (const { name, accessKey } of isDryRun ? [] : local.remotes)
+    if (backup.remotes.some((saved) => saved.isKeyHidden && saved.accessKey === accessKey))
+      await hideRemoteKey(context, name);
   return { isDryRun, items, omissions: backup.omissions };
 }
 
@@ -322,6 +327,9 @@ async function planBuckets({ context, backup, local, identities }: Merge): Promi
     const { createdMs, versioning } = saved.record;
     const apply = async () => {
       const { replica, ...fields } = assertDefined(change, "the change of a restored bucket");
+      const hasHistory = fields.settings.has("history");
+      if (hasHistory && !buckets.hasHistory)
+        throw new OperationError("REJECTED", "it needs the feature history; see kelp versions");
       if (replica === undefined)
         return await buckets.create(
           { ...saved, ...fields, bucketsMax: Infinity },
@@ -330,7 +338,8 @@ async function planBuckets({ context, backup, local, identities }: Merge): Promi
       const current = await buckets.get(replica);
       // The record that the plan was made for, so that the transfer fails if it has changed since.
       const { id, generation } = replica.record;
-      await buckets.transfer({ ...current, id, generation }, { ...fields, createdMs });
+      const held = hasHistory ? withHistory(fields, { holds: readHistory(current).holds }) : fields;
+      await buckets.transfer({ ...current, id, generation }, { ...held, createdMs });
     };
     return { kind: "bucket", name: formatBucketName(saved), ...result, apply };
   });
@@ -338,7 +347,7 @@ async function planBuckets({ context, backup, local, identities }: Merge): Promi
 }
 
 function* planFileSystems({ context, backup, local }: Merge): Generator<Step> {
-  for (const { name, settings, root } of backup.fileSystems) {
+  for (const { name, settings, root, historyMs } of backup.fileSystems) {
     const notes = [`created without files, for the clients ${settings.clients.join(", ")}`];
     const result = compare(
       settingsRecord,
@@ -346,7 +355,7 @@ function* planFileSystems({ context, backup, local }: Merge): Generator<Step> {
       findNamed(local.fileSystems, name)?.settings,
       notes,
     );
-    const options = { settings, root, author: context.caller.author };
+    const options = { settings, root, historyMs, author: context.caller.author };
     const apply = async () => (await openFileSystems(context)).fileSystems.create(name, options);
     yield { kind: "file system", name, ...result, apply };
   }

@@ -23,6 +23,9 @@ import { FEATURE_MUTANTS } from "./catalog/features.ts";
 import { FILE_DATA_MUTANTS } from "./catalog/file-data.ts";
 import { FILE_SYSTEM_MUTANTS } from "./catalog/file-systems.ts";
 import { FS_SNAPSHOT_MUTANTS } from "./catalog/fs-snapshots.ts";
+import { FILE_HISTORY_MUTANTS } from "./catalog/history-files.ts";
+import { HISTORY_SPACE_MUTANTS } from "./catalog/history-space.ts";
+import { VOLUME_HISTORY_MUTANTS } from "./catalog/history-volume.ts";
 import { IDENTITY_MUTANTS } from "./catalog/identity.ts";
 import { INPUT_MUTANTS } from "./catalog/input.ts";
 import { ISCSI_MUTANTS } from "./catalog/iscsi.ts";
@@ -81,6 +84,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...TRANSITION_MUTANTS,
   ...STRIPE_MUTANTS,
   ...S3_DAMAGE_MUTANTS,
+  ...HISTORY_SPACE_MUTANTS,
   ...OBJECT_LOCK_MUTANTS,
   ...ADMISSION_MUTANTS,
   ...CONTROLLER_MUTANTS,
@@ -114,9 +118,11 @@ export const MUTANTS: readonly Mutant[] = [
   ...BACKUP_MUTANTS,
   ...BACKUP_VAULT_MUTANTS,
   ...VOLUME_MUTANTS,
+  ...VOLUME_HISTORY_MUTANTS,
   ...PATH_MUTANTS,
   ...FILE_DATA_MUTANTS,
   ...FILE_SYSTEM_MUTANTS,
   ...FS_SNAPSHOT_MUTANTS,
+  ...FILE_HISTORY_MUTANTS,
   ...ZOOKEEPER_MUTANTS,
 ];
