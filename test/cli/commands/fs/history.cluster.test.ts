@@ -57,7 +57,7 @@ test("a restore outlasts a crash of the server, and can be undone", async () => 
   await expect.poll(() => list(".snapshot"), POLL).toHaveLength(2);
   expect((await kelp("history fs:home/file --json")).out.match(/fromMs/g)).toHaveLength(2);
   expect(await kelp("restore fs:home --at 2020-01-01T00:00:00Z")).toMatchObject({ exitCode: 3 });
-  process.kill(await cluster.pidOf("nfs"), "SIGKILL");
+  process.kill(await cluster.pidOf("nfs.1"), "SIGKILL");
   const { undoMs } = await json(`restore fs:home/file --at ${time}`);
   expect(await read()).toBe("old");
   await json(`restore fs:home/file --at ${new Date(undoMs).toISOString()} --delete`);
