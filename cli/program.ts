@@ -13,6 +13,7 @@ import { wrapHanging } from "./output/text.ts";
 type CommandLoader = () => Promise<(program: Command) => void>;
 
 const loadStatus = async () => (await import("./commands/status/status.ts")).registerStatus;
+const loadHistory = async () => (await import("./commands/history/history.ts")).registerHistory;
 
 /** The top-level commands by help heading, in the order that `kelp --help --all` lists them. */
 const COMMANDS: Readonly<Record<string, Readonly<Record<string, CommandLoader>>>> = {
@@ -38,6 +39,8 @@ const COMMANDS: Readonly<Record<string, Readonly<Record<string, CommandLoader>>>
     s3: async () => (await import("./commands/s3/s3.ts")).registerS3,
     volume: async () => (await import("./commands/volume/volume.ts")).registerVolume,
     fs: async () => (await import("./commands/fs/fs.ts")).registerFs,
+    history: loadHistory,
+    restore: loadHistory,
     user: async () => (await import("./commands/gateway/user.ts")).registerUser,
     env: async () => (await import("./commands/s3/env.ts")).registerEnv,
   },
@@ -104,8 +107,8 @@ Observe   status      show health, capacity and activity
           dashboard   print a sign-in link for the web dashboard
 Store     bucket      create, configure and share buckets
           s3          list, copy, share and delete objects
-          volume      manage block volumes, snapshots and clones
-          fs          manage shared file systems, which mount over NFS
+          volume, fs  manage block volumes, and file systems that mount over NFS
+          restore     get deleted or overwritten data back; see kelp history
           user        manage users, keys and quotas
 Maintain  disk        list, add, replace and remove disks
           host        list, add, drain and remove hosts

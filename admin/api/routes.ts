@@ -4,6 +4,7 @@ import { CLUSTER_ROUTES } from "./cluster-routes.ts";
 import type { AdminContext } from "./context.ts";
 import { COORDINATOR_ROUTES } from "./coordinator-routes.ts";
 import { createSnapshotRoutes } from "./fs-snapshot-routes.ts";
+import { createHistoryRoutes } from "./history-routes.ts";
 import { createEventsRoute } from "./live-feed.ts";
 import {
   createDoctorRoute,
@@ -24,6 +25,7 @@ export function createRoutes(context: AdminContext) {
     ...createVolumeRoutes(context),
     ...createFileSystemRoutes(context),
     ...createSnapshotRoutes(context),
+    ...createHistoryRoutes(context),
     "GET /diagnosis": createDoctorRoute(context),
     ...createBucketRoutes(),
     ...S3_ROUTES,

@@ -82,13 +82,13 @@ function limitChanges(access: Access) {
 }
 
 /** Bounds the operations in progress, which outlive their HTTP requests while OSDs are unavailable. */
-export function limitOperations() {
+export function limitOperations(max = MAX_OPERATIONS) {
   /** The caller of each running operation. */
   const userIds: string[] = [];
   return <T>(run: () => Promise<T>, userId: string): Promise<T> => {
     const ownCount = userIds.filter((each) => each === userId).length;
     // One user can take half of the slots that other users do not hold.
-    if (ownCount >= MAX_OPERATIONS - userIds.length) {
+    if (ownCount >= max - userIds.length) {
       const message = `${userIds.length} similar requests are in progress. Try again later.`;
       throw new OperationError("OVERLOADED", message);
     }

@@ -1,4 +1,5 @@
 /** What the history operations need from buckets, volumes and file systems. */
+import type { PastPage } from "../view/history.ts";
 
 export interface HistoryTarget {
   readonly name: string;
@@ -24,10 +25,15 @@ export interface HistoryEntry {
   readonly untilMs?: number | undefined;
   /** Undefined if the path did not exist. */
   readonly size?: number | undefined;
+  readonly versionId?: string | undefined;
+  /** No time yields this removed version of an object. It can be restored by its ID. */
+  readonly isNoncurrent?: boolean;
 }
 
 export interface RestoreInput extends HistoryTarget {
   readonly atMs: number;
+  /** Selects a version of an object instead of `atMs`. */
+  readonly versionId?: string | undefined;
   readonly to?: HistoryTarget | undefined;
   readonly deletesNewer: boolean;
   readonly isDryRun: boolean;
@@ -45,6 +51,8 @@ export interface RestoreReport extends Record<RestoredItem["outcome"] | "bytes",
   readonly usedMs: number;
   /** A restore to this time undoes this one. Undefined if nothing was replaced. */
   readonly undoMs?: number | undefined;
+  /** Where the data went, if the provider has completed the path of `to`. */
+  readonly destination?: HistoryTarget;
   /** The first MAX_REPORTED_ITEMS of each outcome, other than "unchanged". */
   readonly items: readonly RestoredItem[];
   /** Further things that the user must know, such as settings that did not come back. */
@@ -58,6 +66,7 @@ export interface HistoryProvider {
   listSubjects(name?: string): AsyncIterable<HistorySubject>;
   /** Yields the states by path, oldest first. */
   listEntries(target: HistoryTarget): AsyncIterable<HistoryEntry>;
+  browse?(folder: HistoryTarget, atMs: number, after?: string): Promise<PastPage>;
   /** Calls `confirm` before it shortens the period. */
   setPeriod(name: string, periodMs: number, confirm: () => void): Promise<void>;
   /** Repeating a restore resumes it. Throws with the reason BEFORE_HISTORY if `atMs` is too early. */

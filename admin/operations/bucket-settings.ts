@@ -36,6 +36,7 @@ import {
   selectGrants,
   storedGrants,
 } from "../../gateway/store/bucket-grants.ts";
+import { readHistory } from "../../gateway/store/bucket-history.ts";
 import { getBucketQuota, storedQuota } from "../../gateway/store/bucket-quota.ts";
 import { type BucketSetting, bucketObjectName } from "../../gateway/store/bucket-record.ts";
 import { type Bucket, type Buckets, readSetting } from "../../gateway/store/buckets.ts";
@@ -185,7 +186,7 @@ export function ignoreUnavailable(error: unknown): undefined {
   return undefined;
 }
 
-function ignoreNotFound(error: unknown): undefined {
+export function ignoreNotFound(error: unknown): undefined {
   if (!isOperationError(error, "NOT_FOUND")) throw error;
   return undefined;
 }
@@ -206,6 +207,7 @@ async function describeSettings(
     cors: getCorsRules(bucket),
     tags,
     storageClass: getClassSetting(bucket).name,
+    historyMs: readHistory(bucket).periodMs || undefined,
     conversion: await describeConversion(context, bucket),
   };
 }

@@ -22,18 +22,18 @@ export const openObjects = perSession(async (session) => {
   const shared = { ...index, log, newId };
   const reservations = new Reservations(shared);
   session.onClose(async () => reservations.stop());
-  const objects = new ObjectService({
+  const storage = {
     ...shared,
     buckets,
     keys,
     reservations,
     stripes: { client: withRequestTimeout(client), pool: pools.data },
     quotas: new Quotas(buckets, index.clock),
-    users: { byId: (id) => usersById.get(id) },
+    users: { byId: (id: string) => usersById.get(id) },
     readers: new ReadTracker({ ...shared, name: `command.${randomUUID()}` }),
     // The command shows the error to the operator.
     reportDamage: () => {},
-    findClassPool: (name) => findClassPool({ config, map: client.map, pools }, name),
-  });
-  return { objects, buckets, keys };
+    findClassPool: (name: string) => findClassPool({ config, map: client.map, pools }, name),
+  };
+  return { objects: new ObjectService(storage), storage, buckets, keys };
 });

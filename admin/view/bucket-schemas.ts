@@ -71,6 +71,7 @@ const settingsView = json.object(
     cors: json.array(corsRuleView),
     tags: tagsView,
     storageClass: json.string({ description: "The class of new objects that request none." }),
+    historyMs: json.optional(count),
     conversion: json.optional(conversionView),
   },
   { description: "Omitted for a caller who only has a grant." },

@@ -89,3 +89,20 @@ export function parseErasure(text: string): ErasureProfile {
   if (profile === undefined) throw new InvalidArgumentError(`Expected ${PROFILE_SYNTAX}.`);
   return profile;
 }
+
+/** Accepts "now", "yesterday", "2h ago", "3 days ago" and ISO 8601, by default in UTC. */
+export function parseTime(text: string): number {
+  const relative = text.replace(/^now$/, "0s ago").replace(/^yesterday$/, "1d ago");
+  const [, amount, unit = ""] =
+    /^([\d.]+) ?([smhd]|(?:second|minute|hour|day)s?) ago$/.exec(relative) ?? [];
+  const ageMs = units.parseDuration(`${amount}${unit[0]}`);
+  if (ageMs !== undefined) return Math.max(0, Date.now() - ageMs);
+  const [, day = "", time = "00:00", zone = "Z"] =
+    /^(\d{4}-\d\d-\d\d)(?:[T ]([\d:.]+)(Z|[+-][\d:]+)?)?$/.exec(text) ?? [];
+  const wallMs = Date.parse(`${day}T${time}${zone}`);
+  // Date.parse turns February 30 into a day in March.
+  if (wallMs >= 0 && new Date(day).toISOString().startsWith(day)) return wallMs;
+  throw new InvalidArgumentError(
+    'Expected "2h ago", yesterday, or a time such as 2026-11-25T15:49Z.',
+  );
+}

@@ -21,7 +21,7 @@ interface Verifier {
 export async function headObject(
   client: S3Client,
   object: S3Url,
-  query: Record<string, string> = {},
+  query = object.query ?? {},
   headers: Headers = {},
 ): Promise<Headers> {
   try {
@@ -160,7 +160,7 @@ async function readPartSizes(client: S3Client, object: S3Url, etag: string): Pro
       "x-amz-part-number-marker": String(marker),
     };
     const request = client.sendForXml(
-      { method: "GET", ...object, query: { attributes: "" }, headers },
+      { method: "GET", ...object, query: { attributes: "", ...object.query }, headers },
       "GetObjectAttributesResponse",
       (root) => {
         const isSameObject = textOf(root, "ETag").replaceAll('"', "") === etag;

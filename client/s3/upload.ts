@@ -86,7 +86,8 @@ export async function copyObject(
   target: S3Url,
 ): Promise<void> {
   const { client, slots, onProgress } = context;
-  const copySource = { "x-amz-copy-source": encodeUri(`${source.bucket}/${source.key}`) };
+  const query = source.query ? `?${new URLSearchParams(source.query)}` : "";
+  const copySource = { "x-amz-copy-source": encodeUri(`${source.bucket}/${source.key}`) + query };
   if (source.size <= COPY_PART_BYTES) {
     await forEachConcurrently([{ ...copySource, ...context.targetHeaders }], slots, (headers) =>
       client.send({ method: "PUT", ...target, headers }),
@@ -124,7 +125,7 @@ async function readCopySource(client: S3Client, source: S3Url) {
   const tags =
     tagCount &&
     (await client.sendForXml(
-      { method: "GET", ...source, query: { tagging: "" } },
+      { method: "GET", ...source, query: { tagging: "", ...source.query } },
       "Tagging",
       (root) =>
         childrenNamed(requiredChild(root, "TagSet"), "Tag")

@@ -169,6 +169,7 @@ export async function* listCurrent({ id, index }: Bucket, range: KeyRange) {
       item.type === "version" && isInRange(positionOfKey(item.key)) ? [item] : [],
     );
     yield { items, from: start, until: from && isInRange(from) ? from : range.until };
+    query.limit = Math.min(2 * query.limit, MAX_PAGE_ITEMS);
   }
 }
 

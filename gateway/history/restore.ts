@@ -55,6 +55,8 @@ export interface RestoreRequest {
   readonly source: Bucket;
   readonly path: string;
   readonly atMs: number;
+  /** Restores only this version, which need not have been current. */
+  readonly version?: PastVersion;
   /** A live bucket. In a dry run, it can also be deleted, or undefined if it does not exist yet. */
   readonly target: Bucket | undefined;
   /** Replaces `path` at the start of each key. */
@@ -73,7 +75,7 @@ export interface KeyResult {
   readonly problem?: string;
 }
 
-type PastVersion = Pick<PastKey, "key" | "from"> & { readonly version: IndexedVersion };
+export type PastVersion = Pick<PastKey, "key" | "from"> & { readonly version: IndexedVersion };
 
 export class BucketRestore {
   readonly #gateway: ObjectServiceOptions & HistoryStore;
@@ -91,7 +93,7 @@ export class BucketRestore {
     if (target === undefined) return;
     checkWritable(target);
     if (readHistory(target).periodMs > 0 || target.versioning === "enabled") return;
-    const message = `bucket ${target.name} keeps no history, so a restore into it could not be undone`;
+    const message = `bucket ${target.name} keeps no history, so a restore into it could not be undone; turn it on with kelp bucket set --history, or restore to a new bucket`;
     throw new OperationError("REJECTED", message);
   }
 
@@ -134,6 +136,7 @@ export class BucketRestore {
 
   async *#listVersions(): AsyncGenerator<PastVersion> {
     const { source, path, atMs } = this.#request;
+    if (this.#request.version !== undefined) return yield this.#request.version;
     const list = this.#isInPlace ? listChangedKeys : listPast;
     for await (const { key, version, from } of list(source, rangeOfPath(path), atMs))
       if (version !== undefined) yield { key, version, from };

@@ -49,6 +49,7 @@ import {
   tabulate,
   textColumn,
 } from "../../output/table.ts";
+import { addHistoryOption, applyHistoryOption } from "../history/history.ts";
 import { registerClients } from "./clients.ts";
 import { listFiles, listSnapshots, parseSnapshot, registerSnapshots } from "./snapshots.ts";
 
@@ -74,7 +75,9 @@ type SettingFlags = FlagsOf<typeof declareSet>;
 
 function declareSet(fs: Command) {
   return addSettingOptions(
-    subcommand(fs, "set", "change a file system's access, quota or server group"),
+    addHistoryOption(
+      subcommand(fs, "set", "change a file system's access, quota, history or group"),
+    ),
   )
     .argument("<fs>", "file system name")
     .option("--no-read-only", "allow changes again");
@@ -135,7 +138,8 @@ function toChanges(flags: SettingFlags) {
 
 async function set(name: string, flags: SettingFlags): Promise<void> {
   const changes = toChanges(flags);
-  if (Object.values(changes).every((value) => value === undefined))
+  const isHistorySet = await applyHistoryOption(`fs:${name}`, flags);
+  if (!isHistorySet && Object.values(changes).every((value) => value === undefined))
     throw usageError("nothing to change; pass an option such as --clients or --quota");
   await print(flags, await perform(flags, updateFileSystem, { name, ...changes }), formatDetails);
 }

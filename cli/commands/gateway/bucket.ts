@@ -12,6 +12,7 @@ import type { OperationContext } from "../../../admin/operations/context.ts";
 import { runOperation } from "../../../admin/operations/operation.ts";
 import type { BucketEntry, BucketView, GrantView } from "../../../admin/view/bucket-schemas.ts";
 import { createCorsRule, formatBucketName, formatConversion } from "../../../admin/view/buckets.ts";
+import { formatPeriod } from "../../../admin/view/history.ts";
 import {
   formatBytes,
   formatCount,
@@ -34,6 +35,7 @@ import {
   tabulate,
   textColumn,
 } from "../../output/table.ts";
+import { addHistoryOption, applyHistoryOption } from "../history/history.ts";
 import { registerBucketRules } from "../s3/bucket-rules.ts";
 import { registerBucketSettings } from "../s3/bucket-settings.ts";
 import { registerBucketCreate, registerBucketRemove } from "../s3/create-delete.ts";
@@ -98,7 +100,9 @@ function addBucketCommand(group: Command, name: string, summary: string) {
 }
 
 function registerSet(group: Command): void {
-  addBucketCommand(group, "set", "change a bucket's versioning, quota, class, CORS or tags")
+  addHistoryOption(
+    addBucketCommand(group, "set", "change a bucket's history, quota and other settings"),
+  )
     .option("--versioning", "keep overwritten and deleted objects")
     .option("--no-versioning", "suspend versioning")
     .option("--quota <size>", "maximum size, e.g. 10GiB; 0 for no limit", parseSize)
@@ -121,7 +125,13 @@ function registerSet(group: Command): void {
       const quota = (bytesMax ?? objectsMax) === undefined ? undefined : { bytesMax, objectsMax };
       const cors = origins && (origins.length === 0 ? [] : [createCorsRule(origins)]);
       const input = { bucket, isVersioned, quota, cors, tags, storageClass: flags.class };
-      await print(flags, await perform(flags, updateBucket, input), formatBucket);
+      const isHistorySet = await applyHistoryOption(`s3://${bucket}`, flags);
+      const isDone =
+        isHistorySet && (isVersioned ?? quota ?? cors ?? tags ?? flags.class) === undefined;
+      const view = isDone
+        ? perform(flags, getBucket, { bucket })
+        : perform(flags, updateBucket, input);
+      await print(flags, await view, formatBucket);
     });
 }
 
@@ -229,6 +239,7 @@ function formatBucket(bucket: BucketView, options: TableOptions): string[] {
       ],
       ["quota", formatS3Quota({ quota })],
       ["versioning", bucket.versioning],
+      ["history", formatPeriod(bucket.settings?.historyMs)],
       ["class", storageClass],
       ...(conversion ? listField("conversion", [sanitize(formatConversion(conversion))]) : []),
       ["public", bucket.isPublic ? { text: "yes", style: "warning" } : "no"],

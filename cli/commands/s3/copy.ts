@@ -23,7 +23,14 @@ import { integerParser, parseSize } from "../../args/parsers.ts";
 import type { FlagsOf } from "../../args/subcommand.ts";
 import { printJson, writeOutAsync } from "../../output/output.ts";
 import { Progress } from "../../output/progress.ts";
-import { JSON_OPTION, s3Subcommand, warn, withS3 } from "./connect.ts";
+import {
+  JSON_OPTION,
+  s3Subcommand,
+  VERSION_OPTION,
+  type VersionFlags,
+  warn,
+  withS3,
+} from "./connect.ts";
 import {
   type CopyRequest,
   type CopyStep,
@@ -70,8 +77,18 @@ export function registerCopy(s3: Command): void {
       ...urls,
       parseObjectUrl(text),
     ])
+    .option(...VERSION_OPTION)
     .addHelpText("after", "\nOn a terminal, control characters are replaced with question marks.")
-    .action((urls, flags) => withS3(flags, (client) => printObjects(client, urls)));
+    .action((urls, flags) =>
+      withS3(flags, (client) => printObjects(client, withVersion(urls, flags))),
+    );
+}
+
+function withVersion<P extends Place>(sources: readonly P[], { versionId }: VersionFlags) {
+  const [url, other]: readonly Place[] = sources;
+  if (versionId === undefined) return sources;
+  if (typeof url === "object" && other === undefined) return [{ ...url, query: { versionId } }];
+  throw usageError("--version-id needs exactly one source, which must be an object");
 }
 
 type CopyFlags = FlagsOf<typeof declareCp>;
@@ -81,6 +98,7 @@ function declareCp(s3: Command) {
     .usage("[options] <source...> <target>")
     .argument("<paths...>", "one or more sources, then the target", parsePlaces)
     .option("-r, --recursive", "copy the contents of a directory or bucket")
+    .addOption(new Option(...VERSION_OPTION).conflicts("recursive"))
     .option("--content-type <type>", "type of uploads (default: by extension)", parseContentType)
     .option("--storage-class <name>", "storage class of the new objects", parseName)
     .option("--sse", "encrypt the new objects with SSE-S3")
@@ -135,7 +153,7 @@ function toTargetHeaders({ storageClass, sse, sseKmsKey }: CopyFlags): Headers {
 
 function toCopyRequest(places: readonly Place[], flags: CopyFlags): CopyRequest {
   const { recursive, contentType, json } = flags;
-  const [sources, target = ""] = [places.slice(0, -1), places.at(-1)];
+  const [sources, target = ""] = [withVersion(places.slice(0, -1), flags), places.at(-1)];
   const isDirectory = (url: S3Url) => asDirectory(url).key === url.key;
   const reject = (problem: string): never => {
     throw usageError(problem);

@@ -20,13 +20,14 @@ import {
   type S3Flags,
   s3Subcommand,
   versionQuery,
+  warn,
   withS3,
 } from "./connect.ts";
 import { asDirectory, parseBucketUrl, parseS3Url } from "./s3-url.ts";
 import { bucketLock } from "./subresources.ts";
 
 export function registerBucketRemove(group: Command): void {
-  addConfirmOption(s3Subcommand(group, "rm", "delete a bucket"))
+  addConfirmOption(s3Subcommand(group, "rm", "delete a bucket, but not its history"))
     .argument("<bucket>", "bucket name", parseBucketUrl)
     .option("--force", "delete the bucket even if it is not empty")
     .option(...BYPASS_OPTION)
@@ -50,6 +51,8 @@ export function registerBucketRemove(group: Command): void {
           { bucket: url.bucket, deleted },
           `deleted ${formatS3Url(url)}${contents}`,
         );
+        if (process.stderr.isTTY)
+          warn("if the bucket kept history, kelp restore can bring it back");
       }),
     );
 }

@@ -6,11 +6,13 @@ import {
   listBuckets,
   listEntries,
   listObjects,
+  listVersions,
+  type VersionEntry,
 } from "../../../client/s3/listing.ts";
 import { formatS3Url, type S3Url } from "../../../client/s3/protocol/uri.ts";
 import type { S3Client } from "../../../client/s3/s3-client.ts";
 import { formatBytes, formatCount, formatTime } from "../../../cluster/base/format.ts";
-import { OperationError } from "../../../cluster/base/operation-error.ts";
+import { OperationError, usageError } from "../../../cluster/base/operation-error.ts";
 import {
   formatJsonArray,
   pageOut,
@@ -30,6 +32,7 @@ const ENTRY_COLUMNS = [
   SIZE_COLUMN,
   { title: "KEY" },
 ];
+const VERSION_COLUMNS = ENTRY_COLUMNS.toSpliced(2, 0, { title: "VERSION", minWidth: 32 });
 const USAGE_COLUMNS = [SIZE_COLUMN, { title: "OBJECTS", ...RIGHT }, { title: "LOCATION" }];
 
 export function registerListings(s3: Command): void {
@@ -45,10 +48,12 @@ function registerLs(s3: Command): void {
   s3Subcommand(s3, "ls", "list buckets, or the objects with a prefix")
     .argument("[url]", "s3://BUCKET or s3://BUCKET/PREFIX (default: list buckets)", parseS3Url)
     .option("-r, --recursive", "list all keys instead of grouping them by directory")
+    .option("--versions", "list the versions and delete markers of all keys, newest first")
     .option(...JSON_OPTION)
     .action((url, flags) =>
       withS3(flags, async (client) => {
         if (url === undefined) {
+          if (flags.versions) throw usageError("--versions needs a bucket");
           await printPages(flags, listBuckets(client), BUCKET_COLUMNS, ({ name, created }) => [
             formatTime(Date.parse(created)),
             name,
@@ -56,7 +61,10 @@ function registerLs(s3: Command): void {
           return;
         }
         const pages = listEntries(client, url, flags.recursive ? undefined : "/");
-        const count = await printPages(flags, pages, ENTRY_COLUMNS, formatEntry);
+        const versions = listVersions(client, url.bucket, undefined, { prefix: url.key });
+        const count = flags.versions
+          ? await printPages(flags, versions, VERSION_COLUMNS, formatVersion)
+          : await printPages(flags, pages, ENTRY_COLUMNS, formatEntry);
         if (count === 0 && url.key !== "" && !flags.json) {
           throw new OperationError("FAILED", `no keys start with ${formatS3Url(url)}`);
         }
@@ -69,9 +77,14 @@ function formatEntry(entry: ListedEntry): Cell[] {
   return [formatTime(Date.parse(entry.modified)), formatBytes(entry.size), entry.key];
 }
 
+function formatVersion({ modified, isDeleteMarker, size, versionId, key }: VersionEntry): Cell[] {
+  const content = isDeleteMarker ? "deleted" : formatBytes(size);
+  return [formatTime(Date.parse(modified)), content, versionId, key];
+}
+
 /** Prints each page as it arrives, and returns the number of items. */
-async function printPages<T>(
-  { json }: S3Flags,
+export async function printPages<T>(
+  { json }: Pick<S3Flags, "json">,
   pages: AsyncIterable<readonly T[]>,
   columns: readonly Column[],
   toRow: (item: T) => readonly Cell[],

@@ -8,7 +8,7 @@ import { shellQuote } from "../../../cluster/base/format.ts";
 import { MAX_EXPIRES_SECONDS } from "../../../gateway/s3/auth/signature-v4.ts";
 import { parseDuration } from "../../args/parsers.ts";
 import { print, printJson, writeOut } from "../../output/output.ts";
-import { JSON_OPTION, s3Subcommand, withS3 } from "./connect.ts";
+import { JSON_OPTION, s3Subcommand, VERSION_OPTION, versionQuery, withS3 } from "./connect.ts";
 import { parseBucketUrl, parseObjectUrl } from "./s3-url.ts";
 
 export function registerShare(s3: Command): void {
@@ -20,9 +20,11 @@ export function registerShare(s3: Command): void {
         .default(parseExpiry("1h"), "1h"),
     )
     .option("--upload", "create a link for uploading with PUT instead")
+    .addOption(new Option(...VERSION_OPTION).conflicts("upload"))
     .option(...JSON_OPTION)
-    .action((object, flags) =>
+    .action((source, flags) =>
       withS3(flags, async (client, { origin }) => {
+        const object = { ...source, query: versionQuery(flags) };
         const method = flags.upload ? "PUT" : "GET";
         // Signing is local, so check that the link can work.
         await client.send({ method: "HEAD", ...object, ...(flags.upload && { key: "" }) });

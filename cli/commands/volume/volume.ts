@@ -11,12 +11,15 @@ import {
   resizeVolume,
   rollBackVolume,
 } from "../../../admin/operations/volumes.ts";
+import { formatPeriod } from "../../../admin/view/history.ts";
 import { formatSpec, parseSpec, requireSnapshot } from "../../../block/volume/record.ts";
 import { formatBytes } from "../../../cluster/base/format.ts";
+import { usageError } from "../../../cluster/base/operation-error.ts";
 import { parseSize } from "../../args/parsers.ts";
 import { addConfirmOption, subcommand } from "../../args/subcommand.ts";
 import { type CommandContext, withInterrupt } from "../../connect/controller.ts";
 import { printLine } from "../../output/output.ts";
+import { addHistoryOption, applyHistoryOption } from "../history/history.ts";
 import { registerGrants } from "./grants.ts";
 import { registerLibvirtXml } from "./libvirt-xml.ts";
 import { registerMap } from "./map.ts";
@@ -59,6 +62,14 @@ function registerVolumes(volume: Command): void {
         runOperation(context, createVolume, { name, size, pool, objectSize }),
       );
       await printLine(flags, summary, `Created volume ${name} (${formatBytes(size)}).`);
+    });
+  addHistoryOption(volumeCommand(volume, "set", "change how long a volume keeps history"))
+    .argument("<volume>", "volume name", parseVolumeName)
+    .action(async (name, flags) => {
+      if (!(await applyHistoryOption(`volume:${name}`, flags)))
+        throw usageError("nothing to change; pass --history");
+      const line = `Set the history of volume ${name} to ${formatPeriod(flags.history)}.`;
+      await printLine(flags, { name, historyMs: flags.history }, line);
     });
   addConfirmOption(volumeCommand(volume, "resize", "grow or shrink a volume"))
     .argument("<volume>", "volume name", parseVolumeName)

@@ -36,6 +36,8 @@ export interface S3Url {
   readonly bucket: string;
   /** A key or a prefix. Empty for the bucket itself. */
   readonly key: string;
+  /** Selects a version of the object. */
+  readonly query?: Readonly<Record<string, string>>;
 }
 
 /** The result is safe to print on a terminal. */

@@ -14,6 +14,7 @@ import { Badge, Card, type Column, Empty, Loaded, Page, Table, Time } from "../.
 import { FormDialog, openDialog } from "../../ui/overlays.tsx";
 import { Pager, usePaging } from "../../ui/pager.tsx";
 import { confirmDeleteBucket } from "./delete-dialogs.tsx";
+import { HistoryButton } from "./history.tsx";
 import { KeyName, linkToBucket } from "./names.tsx";
 import { fullNameOf, readBucket } from "./queries.tsx";
 import { actingUser, type Bucket, changeBucket, hasCode, type Owner } from "./s3.ts";
@@ -71,6 +72,7 @@ export function BucketList(props: BucketListProps) {
           </select>
         </label>
       )}
+      <HistoryButton kind="bucket" />
       <ChangeButton kind="primary" icon={Plus} onClick={create}>
         Create bucket
       </ChangeButton>

@@ -12,10 +12,11 @@ import { Button, Field, useInput } from "../../ui/controls.tsx";
 import { Empty, Loaded, Page, Tabs } from "../../ui/layout.tsx";
 import { FormDialog, openDialog } from "../../ui/overlays.tsx";
 import { BucketList } from "./bucket-list.tsx";
+import { HistoryButton } from "./history.tsx";
 import { Breadcrumbs, folderOf, linkToBucket } from "./names.tsx";
 import { ObjectBrowser, useFolderView } from "./object-browser.tsx";
 import { ObjectPage } from "./object-page.tsx";
-import { readBucket } from "./queries.tsx";
+import { fullNameOf, readBucket } from "./queries.tsx";
 import { QuotaAndTags } from "./quota-and-tags.tsx";
 import { ReplicationCard } from "./replication.tsx";
 import { type Bucket, hasCode, send } from "./s3.ts";
@@ -148,8 +149,10 @@ function BucketTabs({ bucket, info }: { bucket: Bucket; info: BucketView }) {
 
 function FolderActions(props: { bucket: Bucket; prefix: string }) {
   const createFolder = () => openDialog((close) => <FolderDialog {...props} onClose={close} />);
+  const name = fullNameOf(props.bucket).replace(/^:/, "");
   return (
     <>
+      {!props.bucket.granted && <HistoryButton kind="bucket" name={name} path={props.prefix} />}
       <Button icon={FolderPlus} onClick={createFolder}>
         New folder
       </Button>

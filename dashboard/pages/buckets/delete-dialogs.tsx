@@ -110,7 +110,7 @@ function DeleteDialog(props: DeleteProps & { onClose: () => void }) {
       <p>
         {canKeepVersions && !withVersions
           ? "Versions that were written while versioning was enabled are kept, and you can restore them."
-          : "This cannot be undone."}
+          : "This cannot be undone, unless the bucket keeps history."}
       </p>
       {progress}
     </FormDialog>
@@ -146,7 +146,7 @@ function DeleteBucketDialog({ bucket, onClose }: { bucket: Bucket; onClose: () =
       <p>Only an empty bucket can be deleted. Afterwards, another user can take its name.</p>
       <Checkbox
         label="Delete all its objects and versions first"
-        hint="This cannot be undone."
+        hint="This cannot be undone, unless the bucket keeps history."
         checked={withContents}
         onChange={setWithContents}
       />

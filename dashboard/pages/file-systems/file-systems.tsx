@@ -12,6 +12,7 @@ import { Badge, Card, Empty, Facts, Loaded, Notice, Page } from "../../ui/layout
 import { openDialog } from "../../ui/overlays.tsx";
 import { Pager, usePaging } from "../../ui/pager.tsx";
 import { UsageMeter } from "../../ui/quota.tsx";
+import { HistoryButton } from "../buckets/history.tsx";
 import { ClientsPage, linkToClients } from "./clients.tsx";
 import {
   CreateDialog,
@@ -70,6 +71,7 @@ function ListPage() {
           <a class="button" href={linkToClients()}>
             All clients
           </a>
+          <HistoryButton kind="fs" />
           <ChangeButton kind="primary" icon={Plus} onClick={create}>
             Create file system
           </ChangeButton>
@@ -115,6 +117,7 @@ function FileSystemCard({ entry }: { entry: FileSystemEntry }) {
           Snapshots
         </a>
       )}
+      {isUsable && <HistoryButton kind="fs" name={name} />}
       {isUsable && <Button onClick={opener(MountDialog)}>Mount</Button>}
       <Menu label={`Actions for ${name}`} items={items} />
     </>

@@ -21,6 +21,7 @@ import {
 } from "../../ui/layout.tsx";
 import { openDialog } from "../../ui/overlays.tsx";
 import { UsageMeter } from "../../ui/quota.tsx";
+import { HistoryButton } from "../buckets/history.tsx";
 import {
   CloneDialog,
   RemoveSnapshotDialog,
@@ -47,7 +48,14 @@ export function VolumeDetailPage({ name }: { name: string }) {
     <Page
       title={name}
       description={<a href={linkTo("volumes")}>All volumes</a>}
-      actions={volume && <VolumeMenu volume={volume} />}
+      actions={
+        volume && (
+          <>
+            <HistoryButton kind="volume" name={name} />
+            <VolumeMenu volume={volume} />
+          </>
+        )
+      }
     >
       <Loaded query={{ ...query, data: volume }}>{(loaded) => <Cards volume={loaded} />}</Loaded>
     </Page>

@@ -9,6 +9,7 @@ import { ChangeButton, Copyable, useInput } from "../../ui/controls.tsx";
 import { Card, type Column, Empty, Loaded, Page, Table } from "../../ui/layout.tsx";
 import { openDialog } from "../../ui/overlays.tsx";
 import { Pager, usePaging } from "../../ui/pager.tsx";
+import { HistoryButton } from "../buckets/history.tsx";
 import { VolumeDetailPage } from "./volume.tsx";
 import { CreateDialog } from "./volume-dialogs.tsx";
 import { VolumeLink, VolumeMenu, VolumeState } from "./volume-parts.tsx";
@@ -38,6 +39,7 @@ function VolumeListPage() {
         maxLength={MAX_NAME_LENGTH}
         {...search}
       />
+      <HistoryButton kind="volume" />
       <ChangeButton kind="primary" icon={Plus} onClick={create}>
         Create volume
       </ChangeButton>

@@ -1,0 +1,79 @@
+/** The routes for history. A restore runs in the process that received it, and outlasts its request. */
+import { randomUUID } from "node:crypto";
+import { setTimeout as delay } from "node:timers/promises";
+import { OperationError } from "../../cluster/base/operation-error.ts";
+import { OperationContext } from "../operations/context.ts";
+import { browseHistory, listHistory, restore, setHistory } from "../operations/history/history.ts";
+import { runOperation } from "../operations/operation.ts";
+import { type RestoreView, restoreView } from "../view/history.ts";
+import { json, text } from "../view/json-schema.ts";
+import type { Caller } from "./access.ts";
+import type { AdminContext } from "./context.ts";
+import { defineRoute, describeOperation, limitOperations, serve, serveEmpty } from "./routing.ts";
+
+const MAX_RESTORES = 8;
+const MAX_FINISHED_RESTORES = 256;
+const WAIT_MS = 1_000;
+
+const output = json.object({
+  id: text,
+  fraction: json.number(),
+  report: json.optional(restoreView),
+});
+
+interface RestoreJob {
+  /** The user's ID, creation time and role. An admin's S3 key must not see the admin's restores. */
+  readonly starter: string;
+  readonly fraction: number;
+  readonly done: Promise<RestoreView>;
+}
+
+const identify = ({ user, role }: Caller) => `${user.id} ${user.createdMs} ${role}`;
+
+export function createHistoryRoutes({ volumes }: AdminContext) {
+  const [respond, limitRestore] = [limitOperations(), limitOperations(MAX_RESTORES)];
+  const jobs = new Map<string, RestoreJob>();
+  const finished: string[] = [];
+  const poll = async (id: string, starter: string) => {
+    const job = jobs.get(id);
+    if (job?.starter !== starter)
+      throw new OperationError("NOT_FOUND", "This restore is unknown here. Repeat it to resume.");
+    const report = await Promise.race([job.done, delay(WAIT_MS, undefined)]);
+    return { id, fraction: report ? 1 : job.fraction, report };
+  };
+  return {
+    "GET /history": serve(listHistory, { respond }),
+    "PUT /history": serveEmpty(setHistory, {
+      respond: (run, userId) => respond(() => volumes.admit(run), userId),
+    }),
+    "GET /history/entries": serve(browseHistory, { respond }),
+    "POST /restores": defineRoute({
+      ...describeOperation(restore),
+      output,
+      status: 202,
+      handle(input, { request, access, contextOf }) {
+        const { session, caller } = contextOf(request);
+        const [id, job] = [
+          randomUUID(),
+          { starter: identify(access.callerOf(request)), fraction: 0 },
+        ];
+        const showFraction = (_: string, fraction: number) => Object.assign(job, { fraction });
+        const progress = { showFraction, printLine: () => {} };
+        const context = new OperationContext(session, { ...caller, progress });
+        const run = () => volumes.admit(() => runOperation(context, restore, input));
+        const done = limitRestore(run, job.starter).finally(() => {
+          if (finished.push(id) > MAX_FINISHED_RESTORES) jobs.delete(finished.shift() ?? id);
+        });
+        jobs.set(id, Object.assign(job, { done }));
+        return poll(id, job.starter);
+      },
+    }),
+    "GET /restores/:id": defineRoute({
+      summary: "Wait a second for your restore, and get its progress, report or error",
+      config: { audience: "user", allowsReadOnly: false },
+      input: { id: text },
+      output,
+      handle: ({ id }, { access, request }) => poll(id, identify(access.callerOf(request))),
+    }),
+  };
+}

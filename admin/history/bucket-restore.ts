@@ -1,0 +1,125 @@
+/** Chooses, creates or revives the destination of a bucket's restore, and runs the restore. */
+import { posix } from "node:path";
+import { S3Error } from "../../client/s3/protocol/s3-error.ts";
+import { sleep } from "../../cluster/base/clock.ts";
+import { formatBytes } from "../../cluster/base/format.ts";
+import { errorWithHint, usageError } from "../../cluster/base/operation-error.ts";
+import { encode } from "../../cluster/wire/codec.ts";
+import { isPrefix, listChanges, rangeOfPath } from "../../gateway/history/past.ts";
+import { BucketRestore, type KeyResult } from "../../gateway/history/restore.ts";
+import { isDeleted, reviveBucket } from "../../gateway/history/retention.ts";
+import { privateAcl } from "../../gateway/s3/access/acl.ts";
+import { storedAcl } from "../../gateway/s3/handlers/stored-settings.ts";
+import { isBucketName } from "../../gateway/s3/protocol/names.ts";
+import { conflict } from "../../gateway/store/bucket-errors.ts";
+import { readHistory, readIndexTime, withHistory } from "../../gateway/store/bucket-history.ts";
+import type { Bucket, NewBucket } from "../../gateway/store/buckets.ts";
+import { ignoreNotFound } from "../operations/bucket-settings.ts";
+import type { OperationContext } from "../operations/context.ts";
+import { openObjects } from "../operations/objects.ts";
+import { openUsers } from "../operations/users.ts";
+import { parseBucketName } from "../view/buckets.ts";
+import { formatInstant, PATH_HINT } from "../view/history.ts";
+import { MAX_REPORTED_ITEMS, type RestoredItem, type RestoreInput } from "./provider.ts";
+import { hasAny, type VisibleBuckets } from "./visible-buckets.ts";
+
+/** The first write waits this long, so that an OSD whose clock lags dates it after the undo time. */
+const UNDO_GAP_MS = 500;
+const REVIVAL_NOTE =
+  "The bucket comes back private, and without lifecycle, website, notification or replication rules.";
+
+export async function restoreBucket(
+  context: OperationContext,
+  visible: VisibleBuckets,
+  input: RestoreInput,
+) {
+  const { author, signal, progress } = context.caller;
+  const past = await findSource(visible, input);
+  const destination = { name: input.to?.name ?? input.name, path: findDestinationPath(input) };
+  let target = await findDestination(visible, past.source, input);
+  const notes = target && isDeleted(target) ? [REVIVAL_NOTE] : [];
+  // The admin API's session is long-lived, so its own copy of the users is stale.
+  const owner = await openUsers(context)
+    .get((target ?? past.source).owner)
+    .catch(ignoreNotFound);
+  const gateway = { ...(await openObjects(context)).storage, users: { byId: () => owner } };
+  const counts = { restored: 0, unchanged: 0, deleted: 0, failed: 0, bytes: 0 };
+  const items: RestoredItem[] = [];
+  const onKey = ({ key: path, ...item }: KeyResult): void => {
+    counts[item.outcome] += 1;
+    if (item.outcome === "restored") counts.bytes += item.bytes;
+    if (item.outcome !== "unchanged" && counts[item.outcome] <= MAX_REPORTED_ITEMS)
+      items.push({ path, ...item });
+    const done = counts.restored + counts.unchanged + counts.failed;
+    const title = input.isDryRun ? "Comparing" : "Restoring";
+    progress?.showFraction(title, done / Math.max(total, done, 1), formatBytes(counts.bytes));
+  };
+  const request = { ...input, ...past, targetPath: destination.path, signal, onKey };
+  const total = await new BucketRestore(gateway, { ...request, target }).survey().catch((error) => {
+    throw error instanceof S3Error ? usageError(`invalid destination: ${error.message}`) : error;
+  });
+  let undoMs: number | undefined;
+  if (!input.isDryRun) {
+    const { bucketsMax = Infinity } = owner ?? {};
+    const fields = { ...parseBucketName(destination.name), author, bucketsMax };
+    target ??= await createLike(visible, past.source, fields);
+    if (isDeleted(target)) target = await reviveBucket(gateway, { ...target, author }, bucketsMax);
+    if (readHistory(target).periodMs > 0) undoMs = (await readIndexTime(gateway, target)).wallMs;
+    await sleep(gateway.clock, UNDO_GAP_MS);
+  }
+  await new BucketRestore(gateway, { ...request, target }).run().catch((error: unknown) => {
+    if (undoMs)
+      progress?.printLine(`To undo the finished part, restore to ${formatInstant(undoMs)}.`);
+    throw error;
+  });
+  if (counts.restored + counts.deleted === 0) undoMs = undefined;
+  return { ...counts, usedMs: past.atMs, undoMs, destination, items, notes };
+}
+
+async function findSource(visible: VisibleBuckets, input: RestoreInput) {
+  const { versionId, path, atMs, deletesNewer, to } = input;
+  if (versionId !== undefined) return await visible.findVersion(input, versionId);
+  const past = await visible.findAt(input, atMs);
+  if (!past.isEmpty) return past;
+  // Undoing a restore can empty a path, but a mistyped source must not empty the destination.
+  if (deletesNewer && !to && (await hasAny(listChanges(past.source, rangeOfPath(path)))))
+    return past;
+  const problem = `s3://${input.name}/${path} matches no object at ${formatInstant(atMs)}`;
+  throw errorWithHint("NOT_FOUND", problem, PATH_HINT);
+}
+
+function findDestinationPath({ path, to }: RestoreInput): string {
+  if (!to?.path) return path;
+  if (isPrefix(path) === isPrefix(to.path)) return to.path;
+  return to.path + (isPrefix(path) ? "/" : posix.basename(path));
+}
+
+/** Returns the deleted source if it must be revived, and undefined if a bucket must be created. */
+async function findDestination(visible: VisibleBuckets, source: Bucket, input: RestoreInput) {
+  const { name } = input.to ?? input;
+  const wanted = parseBucketName(name);
+  const live = await visible.findHolder(wanted);
+  if (live !== undefined) {
+    if (input.to ? visible.has(live) : live.owner === source.owner) return live;
+    const problem = `bucket ${name} now belongs to another user`;
+    throw errorWithHint("EXISTS", problem, "Choose another destination with --to.");
+  }
+  if (wanted.tenant !== source.tenant) throw usageError(`cannot create ${name} in another tenant`);
+  if (wanted.name === source.name) return source;
+  if (!isBucketName(wanted.name)) throw usageError(`invalid bucket name ${JSON.stringify(name)}`);
+  return undefined;
+}
+
+async function createLike(
+  visible: VisibleBuckets,
+  source: Bucket,
+  fields: Omit<NewBucket, "owner" | "settings">,
+) {
+  const { owner } = source;
+  const { periodMs } = readHistory(source);
+  const settings = new Map([["acl", encode(storedAcl, privateAcl(owner))] as const]);
+  await visible.store.buckets.create(withHistory({ ...fields, owner, settings }, { periodMs }));
+  const created = await visible.findHolder(fields);
+  if (created?.owner !== owner) throw conflict("The bucket");
+  return created;
+}

@@ -1,0 +1,143 @@
+/** The history of buckets. */
+import {
+  positionAfterKey,
+  positionAfterPrefix,
+} from "../../client/class/bucket-index/index-keys.ts";
+import { type IndexedVersion, MAX_TIME_MS } from "../../client/class/bucket-index/index-values.ts";
+import { formatVersionId } from "../../client/class/bucket-index/version-id.ts";
+import { MAX_CLOCK_SKEW_MS } from "../../cluster/base/clock.ts";
+import { errorWithHint } from "../../cluster/base/operation-error.ts";
+import * as past from "../../gateway/history/past.ts";
+import { changeHistory, type HistoryStore, purgeHistory } from "../../gateway/history/retention.ts";
+import { checkKeySize } from "../../gateway/s3/protocol/names.ts";
+import { historyPolicyOf, readHistory, readIndexTime } from "../../gateway/store/bucket-history.ts";
+import type { Bucket } from "../../gateway/store/buckets.ts";
+import type { OperationContext } from "../operations/context.ts";
+import { openIndex } from "../operations/gateway.ts";
+import { openUsers } from "../operations/users.ts";
+import { formatBucketName, parseBucketName } from "../view/buckets.ts";
+import { PATH_HINT, type PastEntry } from "../view/history.ts";
+import { restoreBucket } from "./bucket-restore.ts";
+import type { HistoryEntry, HistoryProvider } from "./provider.ts";
+import { hasAny, VisibleBuckets } from "./visible-buckets.ts";
+
+const PAGE_ENTRIES = 100;
+/** A listing discards the rest of a page when it reaches a folder. */
+const SEEK_PAGE_SIZE = 16;
+
+export async function openBucketHistory(context: OperationContext): Promise<HistoryProvider> {
+  const { role, userId = "", author, signal } = context.caller;
+  const { client, index, buckets } = await openIndex(context);
+  await client.ready();
+  const store = { ...index, buckets };
+  const user = role === "apiUser" ? await openUsers(context).get(userId) : undefined;
+  const visible = new VisibleBuckets(store, user);
+  const erase = async (bucket: Bucket, path: string, untilMs: number) => {
+    for await (const _ of purgeHistory(bucket, path, untilMs)) signal?.throwIfAborted();
+  };
+  return {
+    async *listSubjects(name) {
+      for await (const bucket of visible.list(name))
+        if (readHistory(bucket).periodMs > 0) yield await describe(store, bucket);
+    },
+    async *listEntries(target) {
+      for (const bucket of await visible.require(target))
+        yield* listStates(bucket, target.path, (await describe(store, bucket)).sinceMs);
+    },
+    async browse(target, atMs, after) {
+      const { source } = await visible.findAt(target, atMs);
+      return await listFolder(source, target.path, atMs, after);
+    },
+    async setPeriod(name, periodMs, confirm) {
+      const bucket = { author, ...(await buckets.getUncached(parseBucketName(name))) };
+      let isShorter = false;
+      const changed = await changeHistory(store, bucket, (current) => {
+        isShorter = periodMs < current.periodMs;
+        if (isShorter) confirm();
+        return { periodMs };
+      });
+      if (!isShorter) return;
+      const { heldFromMs = MAX_TIME_MS } = historyPolicyOf(changed) ?? {};
+      const { wallMs } = await readIndexTime(store, bucket);
+      await erase(bucket, "", Math.min(heldFromMs, Math.max(0, wallMs - periodMs)));
+    },
+    restore: (input) => restoreBucket(context, visible, input),
+    async purge({ name, path }, untilMs) {
+      let isFound = path === "";
+      for (const bucket of await visible.require({ name, path })) {
+        isFound ||= await hasAny(past.listChanges(bucket, past.rangeOfPath(path)));
+        await erase(bucket, path, untilMs);
+        // A bucket that has been revived meanwhile keeps its period.
+        if (path === "" && (readHistory(bucket).deletedAtMs ?? Infinity) <= untilMs)
+          await changeHistory(store, bucket, (now) => (now.deletedAtMs ? { periodMs: 0 } : {}));
+      }
+      if (!isFound) throw errorWithHint("NOT_FOUND", `${path} has no history`, PATH_HINT);
+    },
+  };
+}
+
+async function describe(store: HistoryStore, bucket: Bucket) {
+  const { periodMs, deletedAtMs: removedAtMs } = readHistory(bucket);
+  const { wallMs } = await readIndexTime(store, bucket);
+  const subject = { name: formatBucketName(bucket), periodMs, removedAtMs, sinceMs: 0, bytes: 0 };
+  for await (const { header } of bucket.index.shards()) {
+    const { sinceMs = wallMs } = header.history ?? {};
+    // Shards ignore a start that a wrong clock has put in the future.
+    if (sinceMs <= wallMs + MAX_CLOCK_SKEW_MS) subject.sinceMs = Math.max(subject.sinceMs, sinceMs);
+    subject.bytes += header.retained?.bytes ?? 0;
+  }
+  return subject;
+}
+
+/** Yields the states of the keys that have changed. */
+async function* listStates(bucket: Bucket, prefix: string, sinceMs: number) {
+  let last: HistoryEntry | undefined;
+  for await (const { key: path, change } of past.listChanges(bucket, past.rangeOfPath(prefix))) {
+    if (last !== undefined && last.path !== path) {
+      yield await withCurrentVersion(bucket, last);
+      last = undefined;
+    }
+    const { version, atMs: untilMs, wasCurrent, isRemoved } = change;
+    const createdMs = Math.min(version?.modifiedAtMs ?? 0, untilMs - 1);
+    const fromMs = last?.fromMs ?? Math.max(sinceMs, createdMs);
+    const entry = { path, fromMs, untilMs, ...describeVersion(version) };
+    if (wasCurrent && fromMs < untilMs && (last || version)) yield entry;
+    else if (isRemoved && entry.versionId) yield { ...entry, isNoncurrent: true };
+    if (wasCurrent) last = { path, fromMs: Math.max(sinceMs, untilMs) };
+  }
+  if (last !== undefined) yield await withCurrentVersion(bucket, last);
+}
+
+async function withCurrentVersion(bucket: Bucket, entry: HistoryEntry): Promise<HistoryEntry> {
+  const { value: page } = await past.listCurrent(bucket, past.rangeOfKey(entry.path)).next();
+  return { ...entry, ...describeVersion(page?.items[0]?.version) };
+}
+
+function describeVersion(version: IndexedVersion | undefined) {
+  if (version === undefined || version.isDeleteMarker) return {};
+  return { size: version.summary.size, versionId: formatVersionId(version) };
+}
+
+async function listFolder(bucket: Bucket, folder: string, atMs: number, after = "") {
+  checkKeySize(after);
+  const seekPast = (key: string) =>
+    key.includes("/", folder.length) ? positionAfterPrefix(key) : positionAfterKey(key);
+  const range = { ...past.rangeOfPath(folder), pageSize: SEEK_PAGE_SIZE };
+  const entries: PastEntry[] = [];
+  for (let from = after ? seekPast(after) : range.from; from !== undefined; ) {
+    const keys = past.listPast(bucket, { ...range, from }, atMs);
+    from = undefined;
+    for await (const { key, version, isDeleted, isChanged } of keys) {
+      if (entries.length === PAGE_ENTRIES) return { entries, next: entries.at(-1)?.key };
+      const subfolder = key.slice(0, key.indexOf("/", folder.length) + 1);
+      if (subfolder !== "") {
+        entries.push({ key: subfolder });
+        from = seekPast(subfolder);
+        break;
+      }
+      const change = isDeleted ? "deleted" : "changed";
+      entries.push({ key, size: version?.summary.size, ...(isChanged && { change }) });
+    }
+  }
+  return { entries };
+}

@@ -1,0 +1,116 @@
+/** Finds the live and deleted buckets whose history a caller may use (invariant H13). */
+import { formatVersionId } from "../../client/class/bucket-index/version-id.ts";
+import { utf8Size } from "../../cluster/base/bytes.ts";
+import {
+  isOperationError,
+  OperationError,
+  usageError,
+} from "../../cluster/base/operation-error.ts";
+import { listChanges, listPast, rangeOfKey, rangeOfPath } from "../../gateway/history/past.ts";
+import type { PastVersion } from "../../gateway/history/restore.ts";
+import { type HistoryStore, listDeleted } from "../../gateway/history/retention.ts";
+import { MAX_KEY_BYTES } from "../../gateway/s3/protocol/names.ts";
+import { isServiceError } from "../../gateway/service-error.ts";
+import { readHistory, readIndexTime } from "../../gateway/store/bucket-history.ts";
+import type { BucketName } from "../../gateway/store/bucket-record.ts";
+import type { Bucket } from "../../gateway/store/buckets.ts";
+import type { User } from "../../gateway/users/user.ts";
+import { parseBucketName } from "../view/buckets.ts";
+import { formatInstant } from "../view/history.ts";
+import type { HistoryTarget } from "./provider.ts";
+
+export interface PastState {
+  readonly source: Bucket;
+  readonly atMs: number;
+  readonly isEmpty?: boolean;
+  readonly version?: PastVersion;
+}
+
+export class VisibleBuckets {
+  readonly store: HistoryStore;
+  /** Undefined for an administrator. */
+  readonly #user: User | undefined;
+
+  constructor(store: HistoryStore, user: User | undefined) {
+    this.store = store;
+    this.#user = user;
+  }
+
+  /** Anything before the user's creation belongs to an earlier user with the same ID. */
+  has(bucket: Bucket, atMs = readHistory(bucket).deletedAtMs ?? Infinity): boolean {
+    const user = this.#user;
+    return user === undefined || (bucket.owner === user.id && atMs >= user.createdMs);
+  }
+
+  /** Returns the bucket that has the name now, even if it is not visible. */
+  findHolder(name: BucketName): Promise<Bucket | undefined> {
+    return this.store.buckets.getUncached(name).catch((error: unknown) => {
+      if (!isServiceError(error, "BUCKET_NOT_FOUND")) throw error;
+      return undefined;
+    });
+  }
+
+  async *list(name?: string): AsyncGenerator<Bucket> {
+    const { buckets } = this.store;
+    const only = name === undefined ? undefined : parseBucketName(name);
+    const all = this.#user ? buckets.listOwnedBy(this.#user.id) : buckets.listAll();
+    for await (const each of only ? [only] : all) {
+      const bucket = await this.findHolder(each);
+      if (bucket !== undefined && this.has(bucket)) yield bucket;
+    }
+    for await (const bucket of listDeleted(this.store, only)) if (this.has(bucket)) yield bucket;
+  }
+
+  /** Returns the buckets that have had the name, oldest first. Throws if there is none. */
+  async require({ name, path }: HistoryTarget): Promise<Bucket[]> {
+    if (utf8Size(path) > MAX_KEY_BYTES) throw usageError(`the key exceeds ${MAX_KEY_BYTES} bytes`);
+    const found: Bucket[] = [];
+    for await (const bucket of this.list(name)) found.push(bucket);
+    if (found.length > 0) return found.sort((left, right) => left.createdMs - right.createdMs);
+    throw new OperationError("NOT_FOUND", `found no bucket ${name}, live or deleted`);
+  }
+
+  /** Revivals make lifetimes overlap, but only one bucket of a name has objects at any time. */
+  async findAt(target: HistoryTarget, atMs: number): Promise<PastState> {
+    const time = formatInstant(atMs);
+    let failure = new OperationError("NOT_FOUND", `found no bucket ${target.name} at ${time}`);
+    let empty: PastState | undefined;
+    for (const source of (await this.require(target)).reverse()) {
+      const { wallMs } = await readIndexTime(this.store, source);
+      if (atMs > wallMs)
+        throw usageError(
+          `${time} is in the future; the cluster's time is ${formatInstant(wallMs)}`,
+        );
+      if (!this.has(source, atMs)) continue;
+      try {
+        if (await hasAny(listPast(source, rangeOfPath(target.path), atMs))) return { source, atMs };
+        const { deletedAtMs = Infinity } = readHistory(source);
+        if (atMs < deletedAtMs) empty ??= { source, atMs, isEmpty: true };
+      } catch (error) {
+        if (!isOperationError(error) || error.reason !== "BEFORE_HISTORY") throw error;
+        failure = error;
+      }
+    }
+    if (empty === undefined) throw failure;
+    return empty;
+  }
+
+  /** Several versions can have had the ID "null". This finds the last that was replaced. */
+  async findVersion(target: HistoryTarget, id: string): Promise<PastState> {
+    let found: PastState | undefined;
+    for (const source of await this.require(target)) {
+      for await (const { key, sequence, change } of listChanges(source, rangeOfKey(target.path))) {
+        const { version, atMs } = change;
+        if (!version || version.isDeleteMarker || formatVersionId(version) !== id) continue;
+        if (this.has(source, atMs))
+          found = { source, atMs: atMs - 1, version: { key, version, from: sequence } };
+      }
+    }
+    if (found !== undefined) return found;
+    throw new OperationError("NOT_FOUND", `the history of this key has no version ${id}`);
+  }
+}
+
+export async function hasAny(items: AsyncIterator<unknown>): Promise<boolean> {
+  return !(await items.next()).done;
+}

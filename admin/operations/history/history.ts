@@ -1,0 +1,139 @@
+/** Operations on the history of buckets, volumes and file systems (invariant H13). */
+import { MAX_TIME_MS } from "../../../client/class/bucket-index/index-values.ts";
+import { errorWithHint, usageError } from "../../../cluster/base/operation-error.ts";
+import { checkHistoryPeriod } from "../../../cluster/coordination/history-clock.ts";
+import type { HistoryEntry } from "../../history/provider.ts";
+import { listAllSubjects, openProvider } from "../../history/providers.ts";
+import * as views from "../../view/history.ts";
+import { count, json, optionalFlag, optionalText, timeMs } from "../../view/json-schema.ts";
+import type { OperationContext } from "../context.ts";
+import { defineOperation } from "../operation.ts";
+
+const allow = ["apiAdmin", "apiUser"] as const;
+const target = json.string({ maxLength: 16_384, description: views.TARGET_SYNTAX });
+const time = json.integer({ ...timeMs, minimum: 0, maximum: MAX_TIME_MS });
+
+export const listHistory = defineOperation({
+  name: "history.list",
+  summary: "List what keeps history, including removed buckets, volumes and file systems",
+  allow,
+  input: { kind: json.optional(json.enum(views.HISTORY_KINDS)), name: optionalText },
+  output: json.array(views.subjectView),
+  run: (context, { kind, name }) => listAllSubjects(context, kind, name),
+  audit: "read-only",
+});
+
+export const listHistoryEntries = defineOperation({
+  name: "history.entry.list",
+  summary: "List the earlier states of a path",
+  allow: [],
+  input: { target },
+  output: "internal",
+  async run(context, { target }, consume: (all: AsyncIterable<HistoryEntry>) => Promise<void>) {
+    const { provider, ...source } = await openTarget(context, target);
+    await consume(provider.listEntries(source));
+  },
+  audit: "read-only",
+});
+
+export const browseHistory = defineOperation({
+  name: "history.browse",
+  summary: "List a folder of a bucket or a file system as it was at an earlier time",
+  allow,
+  input: { target, atMs: json.matching(/^[0-9]{1,15}$/), after: optionalText },
+  output: views.pastPageView,
+  async run(context, { target, atMs, after }) {
+    const { provider, ...source } = await openTarget(context, target);
+    if (provider.browse === undefined) throw usageError(`${target} has no folders`);
+    return await provider.browse(source, Number(atMs), after);
+  },
+  // Names are user data, so this is not declared read-only (invariant A4).
+  audit: () => undefined,
+});
+
+export const setHistory = defineOperation({
+  name: "history.set",
+  summary: "Turn history on, or extend it",
+  allow: ["apiAdmin"],
+  input: { target, periodMs: count },
+  output: "internal",
+  async run(context, { target, periodMs }) {
+    checkHistoryPeriod(periodMs);
+    const { provider, name, path } = await openTarget(context, target);
+    if (path !== "") throw usageError(`cannot set a period for a path; use the name ${name}`);
+    const hint = "Use the kelp command with the cluster key or an admin credential.";
+    const refusal = errorWithHint("DENIED", "the admin API cannot shorten history", hint);
+    try {
+      await provider.setPeriod(name, periodMs, () => {
+        throw refusal;
+      });
+    } catch (error) {
+      if (error !== refusal || context.caller.role === "apiAdmin") throw error;
+      const age = periodMs === 0 ? "" : ` that is older than ${views.formatPeriod(periodMs)}`;
+      context.caller.confirm?.(`this permanently erases the history of ${target}${age}`);
+      await context.audit(`started to erase the history of ${target}${age}`);
+      await provider.setPeriod(name, periodMs, () => {});
+    }
+  },
+  audit: ({ target, periodMs }) => `set history of ${target} to ${views.formatPeriod(periodMs)}`,
+});
+
+export const purgeHistory = defineOperation({
+  name: "history.purge",
+  summary: "Erase history",
+  allow: [],
+  input: { target, beforeMs: json.optional(time) },
+  output: "internal",
+  async run(context, { target, beforeMs }) {
+    const { provider, ...source } = await openTarget(context, target);
+    const age = beforeMs === undefined ? "" : ` before ${views.formatInstant(beforeMs)}`;
+    context.caller.confirm?.(`this permanently erases the history of ${target}${age}`);
+    await context.audit(`started to purge the history of ${redact(target)}${age}`);
+    await provider.purge(source, beforeMs ?? MAX_TIME_MS);
+  },
+  audit: ({ target }) => `purged the history of ${redact(target)}`,
+});
+
+export const restore = defineOperation({
+  name: "history.restore",
+  summary: "Start or preview a restore",
+  allow,
+  input: {
+    target,
+    ...json.partial({ atMs: time, versionId: json.string({ maxLength: 128 }), to: target }),
+    deletesNewer: optionalFlag,
+    isDryRun: optionalFlag,
+  },
+  output: views.restoreView,
+  async run(context, { target, versionId, deletesNewer = false, isDryRun = false, ...input }) {
+    if ((input.atMs === undefined) === (versionId === undefined))
+      throw usageError('specify either a time, as in --at "2h ago", or a version ID');
+    const { provider, kind, ...source } = await openTarget(context, target);
+    if (versionId !== undefined && (kind !== "bucket" || deletesNewer))
+      throw usageError("a version ID needs an object, and cannot be combined with --delete");
+    const to = input.to === undefined ? undefined : views.parseTarget(input.to);
+    if (to && to.kind !== kind) throw usageError(`cannot restore ${target} to a ${to.kind}`);
+    if (!isDryRun) await context.audit(`requested a restore of ${redact(target)}`);
+    const options = { atMs: input.atMs ?? 0, versionId, to, deletesNewer, isDryRun };
+    const report = await provider.restore({ ...source, ...options });
+    const destination = views.formatTarget({ kind, ...(report.destination ?? to ?? source) });
+    return { ...report, destination };
+  },
+  audit({ target, isDryRun }, { destination, usedMs }) {
+    const source = `${redact(target)} as of ${views.formatInstant(usedMs)}`;
+    return isDryRun ? undefined : `restored ${redact(destination)} from ${source}`;
+  },
+});
+
+async function openTarget(context: OperationContext, text: string) {
+  const target = views.parseTarget(text);
+  if (!(await context.map()).features.has("history"))
+    throw errorWithHint("REJECTED", "history needs a finished upgrade", "See kelp versions.");
+  return { provider: await openProvider(context, target.kind), ...target };
+}
+
+/** Omits the path, because the role read-only sees the security log. */
+function redact(text: string): string {
+  const target = views.parseTarget(text);
+  return views.formatTarget({ ...target, path: target.path && "..." });
+}

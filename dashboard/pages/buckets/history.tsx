@@ -1,0 +1,158 @@
+/** The dialog that browses and restores the history of a bucket, a volume or a file system. */
+import { useState } from "preact/hooks";
+import * as views from "../../../admin/view/history.ts";
+import { formatBytes } from "../../../cluster/base/format.ts";
+import { DAY_MS, HOUR_MS, MINUTE_MS } from "../../../cluster/base/units.ts";
+import { request, session } from "../../client/api.ts";
+import { refreshListings } from "../../client/use-listing.ts";
+import { useApi } from "../../client/use-query.ts";
+import { Button, ChangeButton, Checkbox, Field, useInput } from "../../ui/controls.tsx";
+import { Badge, type Column, Loaded, Meter, Notice, Table, Time } from "../../ui/layout.tsx";
+import { Dialog, openDialog, useSubmit } from "../../ui/overlays.tsx";
+import { Pager, usePaging } from "../../ui/pager.tsx";
+import { folderOf, KeyName, printable } from "./names.tsx";
+
+/** Without a name, the dialog offers everything of the kind that has been removed. */
+type Scope = Readonly<{ kind: views.HistoryKind; name?: string; path?: string }>;
+
+export function HistoryButton(scope: Scope) {
+  const open = () => openDialog((close) => <HistoryDialog {...scope} onClose={close} />);
+  return <ChangeButton onClick={open}>{scope.name ? "History" : "Recently deleted"}</ChangeButton>;
+}
+
+function HistoryDialog({ kind, name, path = "", onClose }: Scope & { onClose: () => void }) {
+  const query = useApi("GET /history", { kind, name });
+  const [choice, days] = [useInput("0"), useInput("30")];
+  const subjects = query.data?.filter((each) => (name ? !each.removedAtMs : each.removedAtMs));
+  const subject = subjects?.[Number(choice.value)];
+  const extension = useSubmit(() => {
+    const target = views.formatTarget({ kind, name: name ?? "" });
+    const periodMs = Number(days.value) * DAY_MS;
+    return request("PUT /history", { target, periodMs }).then(query.reload);
+  });
+  const options = subjects?.map(({ target, removedAtMs = 0 }, index) => (
+    <option key={index} value={index}>
+      {printable(target)}, deleted {new Date(removedAtMs).toLocaleString()}
+    </option>
+  ));
+  const none = <p>{name ? "History is off." : "Nothing that kept history has been deleted."}</p>;
+  return (
+    <Dialog title={name ? `History of ${name}` : "Recently deleted"} isWide onClose={onClose}>
+      {!name && subject && (
+        <select aria-label="Deleted item" {...choice}>
+          {options}
+        </select>
+      )}
+      <Loaded query={query}>
+        {() => (subject ? <RestoreForm key={choice.value} subject={subject} start={path} /> : none)}
+      </Loaded>
+      {name && session.value?.user?.role === "admin" && (
+        <form class="row" onSubmit={extension.onSubmit}>
+          <Button type="submit">{subject ? "Extend history to" : "Turn on history for"}</Button>
+          <input type="number" aria-label="Days" required min={1} max={3650} {...days} /> days
+        </form>
+      )}
+      {extension.errorNotice}
+    </Dialog>
+  );
+}
+
+/** Rounds up, because the state at a time includes the change at that time. */
+function toLocalInput(wallMs: number): string {
+  const offsetMs = new Date(wallMs).getTimezoneOffset() * MINUTE_MS;
+  return views.formatInstant(wallMs - offsetMs + 999).slice(0, 19);
+}
+
+function RestoreForm({ subject, start }: { subject: views.SubjectView; start: string }) {
+  const { sinceMs = Date.now(), removedAtMs, periodMs } = subject;
+  const { kind, name } = views.parseTarget(subject.target);
+  // Unlike a volume or a file system, a bucket is empty when it is deleted.
+  const ageMs = removedAtMs && kind !== "bucket" ? 0 : HOUR_MS;
+  const time = useInput(toLocalInput(Math.max(sinceMs, (removedAtMs ?? Date.now()) - ageMs)));
+  const to = useInput();
+  const [path, setPath] = useState(start);
+  const [deletesNewer, setDeletesNewer] = useState(false);
+  const [fraction, setFraction] = useState(0);
+  const [last, setLast] = useState<{ of: string; isDryRun: boolean; report: views.RestoreView }>();
+  const [target, atMs] = [views.formatTarget({ kind, name, path }), Date.parse(time.value)];
+  const input = { target, atMs, to: to.value || undefined, deletesNewer };
+  const result = last?.of === JSON.stringify(input) ? last : undefined;
+  const isDryRun = !result?.isDryRun;
+  const { onSubmit, isBusy, errorNotice } = useSubmit(async () => {
+    setFraction(0);
+    let job = await request("POST /restores", { ...input, isDryRun });
+    for (; !job.report; job = await request("GET /restores/:id", { id: job.id }))
+      setFraction(job.fraction);
+    setLast({ of: JSON.stringify(input), isDryRun, report: job.report });
+    refreshListings();
+  });
+  const folder = { target: `${subject.target}/${folderOf(path)}`, atMs: `${atMs}` };
+  const since = new Date(sinceMs).toLocaleString();
+  return (
+    <form class="stack" onSubmit={onSubmit}>
+      <Field label="Time" hint={`History keeps ${views.formatPeriod(periodMs)}, from ${since}.`}>
+        <input type="datetime-local" required step={1} {...time} />
+      </Field>
+      {kind !== "volume" && atMs > 0 && <PastFolder {...folder} last={last} onSelect={setPath} />}
+      <div class="row">
+        Restore <KeyName text={target} />
+        {path && <Button onClick={() => setPath(folderOf(path.slice(0, -1)))}>Go up</Button>}
+      </div>
+      <Field label="Destination" hint={`Empty restores in place. Example: ${subject.target}-old`}>
+        <input autocapitalize="none" spellcheck={false} {...to} />
+      </Field>
+      {kind !== "volume" && (
+        <Checkbox label="Delete newer items" checked={deletesNewer} onChange={setDeletesNewer} />
+      )}
+      {isBusy ? <Meter label="Progress" fraction={fraction} /> : result && <Report {...result} />}
+      {errorNotice}
+      <Button type="submit" kind="primary" isBusy={isBusy}>
+        {isDryRun ? "Preview" : "Restore"}
+      </Button>
+    </form>
+  );
+}
+
+type FolderProps = { target: string; atMs: string; last: unknown; onSelect(path: string): void };
+
+function PastFolder({ last, onSelect, ...folder }: FolderProps) {
+  const paging = usePaging<string>(folder.target + folder.atMs);
+  const query = useApi("GET /history/entries", { ...folder, after: paging.cursor }, last);
+  const renderName = ({ key }: views.PastEntry) => (
+    <Button kind="quiet" onClick={() => onSelect(key)}>
+      <KeyName text={key.slice(folderOf(key.slice(0, -1)).length)} />
+    </Button>
+  );
+  const columns: Column<views.PastEntry>[] = [
+    { title: "Name", cell: renderName },
+    { title: "Size", kind: "number", cell: ({ size }) => size !== undefined && formatBytes(size) },
+    {
+      title: "Since then",
+      kind: "actions",
+      cell: ({ change }) => change && <Badge>{change}</Badge>,
+    },
+  ];
+  return (
+    <div class="history-folder">
+      <Loaded query={query}>
+        {({ entries }) => (
+          <Table label="Past" columns={columns} rows={entries} keyOf={(e) => e.key} />
+        )}
+      </Loaded>
+      <Pager paging={paging} next={query.data?.next} />
+    </div>
+  );
+}
+
+function Report({ isDryRun, report }: { isDryRun: boolean; report: views.RestoreView }) {
+  const { items, notes, usedMs, undoMs, failed } = report;
+  const undo = undoMs ? [`To undo, restore to ${new Date(undoMs).toLocaleString()}.`] : [];
+  return (
+    <Notice tone={failed > 0 ? "bad" : "neutral"}>
+      {isDryRun ? "Preview" : "Done"}, as of <Time ms={usedMs} />: {views.formatOutcomes(report)}.
+      {[...items.map(views.formatItem), ...notes, ...undo].map((line) => (
+        <p key={line}>{printable(line)}</p>
+      ))}
+    </Notice>
+  );
+}
