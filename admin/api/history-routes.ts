@@ -51,7 +51,7 @@ export function createHistoryRoutes({ volumes }: AdminContext) {
       ...describeOperation(restore),
       output,
       status: 202,
-      handle(input, { request, access, contextOf }) {
+      async handle(input, { request, access, contextOf }) {
         const { session, caller } = contextOf(request);
         const [id, job] = [
           randomUUID(),
@@ -65,7 +65,7 @@ export function createHistoryRoutes({ volumes }: AdminContext) {
           if (finished.push(id) > MAX_FINISHED_RESTORES) jobs.delete(finished.shift() ?? id);
         });
         jobs.set(id, Object.assign(job, { done }));
-        return poll(id, job.starter);
+        return await poll(id, job.starter);
       },
     }),
     "GET /restores/:id": defineRoute({

@@ -49,7 +49,7 @@ export async function openBucketHistory(context: OperationContext): Promise<Hist
       return await listFolder(source, target.path, atMs, after);
     },
     async setPeriod(name, periodMs, confirm) {
-      const bucket = { author, ...(await buckets.getUncached(parseBucketName(name))) };
+      const bucket = { author, ...(await buckets.get(parseBucketName(name))) };
       let isShorter = false;
       const changed = await changeHistory(store, bucket, (current) => {
         isShorter = periodMs < current.periodMs;

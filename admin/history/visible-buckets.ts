@@ -8,7 +8,7 @@ import {
 } from "../../cluster/base/operation-error.ts";
 import { listChanges, listPast, rangeOfKey, rangeOfPath } from "../../gateway/history/past.ts";
 import type { PastVersion } from "../../gateway/history/restore.ts";
-import { type HistoryStore, listDeleted } from "../../gateway/history/retention.ts";
+import { findLive, type HistoryStore, listDeleted } from "../../gateway/history/retention.ts";
 import { MAX_KEY_BYTES } from "../../gateway/s3/protocol/names.ts";
 import { isServiceError } from "../../gateway/service-error.ts";
 import { readHistory, readIndexTime } from "../../gateway/store/bucket-history.ts";
@@ -44,7 +44,9 @@ export class VisibleBuckets {
 
   /** Returns the bucket that has the name now, even if it is not visible. */
   findHolder(name: BucketName): Promise<Bucket | undefined> {
-    return this.store.buckets.getUncached(name).catch((error: unknown) => {
+    const get = () => this.store.buckets.get(name);
+    const uncached = get().then(async (cached) => (await findLive(this.store, cached)) ?? get());
+    return uncached.catch((error: unknown) => {
       if (!isServiceError(error, "BUCKET_NOT_FOUND")) throw error;
       return undefined;
     });

@@ -163,11 +163,6 @@ export class Buckets {
     return await this.#cache.get(bucketObjectName(name), () => this.#load(name));
   }
 
-  getUncached(name: BucketName): Promise<Bucket> {
-    this.#invalidate(name);
-    return this.get(name);
-  }
-
   /** Searches the catalog only if the usage ledger does not have the bucket yet. */
   async findById(id: string): Promise<Bucket | undefined> {
     const { client, pool } = this.#options;

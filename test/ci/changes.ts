@@ -12,6 +12,7 @@ export type History = readonly (readonly string[])[];
 export const PATH_RULES: Readonly<Record<string, readonly string[]>> = {
   "admin/": ["test/admin/", "dashboard/administration", "csi/controller"],
   "admin/backup/": ["off-site"],
+  "admin/history/": ["/history"],
   "admin/recovery/": ["/recover.", "/rejoin."],
   "agent/": ["test/agent/", "commands/cluster/", "commands/host/", "/story/", "/upgrade/"],
   "bench/": ["test/bench/", "commands/bench/", "dashboard/placement"],

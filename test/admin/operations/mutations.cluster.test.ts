@@ -101,6 +101,9 @@ const CASES: Record<string, string | [command: string, options: Options]> = {
   "health.unmute": "health unmute OSD_DOWN",
   "pg.command": "pg repair 1.0",
   "volume.create": "volume create one --size 1M --object-size 64K",
+  "history.set": "volume set one --history 1d",
+  "history.restore": "restore volume:two --at now",
+  "history.purge": "history purge volume:one --yes",
   "volume.resize": "volume resize one --size 2M",
   "volume.snapshot.create": "volume snapshot one@a",
   "volume.clone": "volume clone one@a one-copy",
@@ -232,7 +235,7 @@ beforeAll(async () => {
 test("covers every mutation, and every route that changes the cluster", () => {
   const mutations = ALL_OPERATIONS.filter(({ audit }) => audit !== "read-only");
   // These only read, but are not declared read-only because they reveal user data.
-  const readers = ["fs.file.browse", "fs.file.read"];
+  const readers = ["fs.file.browse", "fs.file.read", "history.browse"];
   expect([...Object.keys(CASES), ...readers].toSorted()).toEqual(
     mutations.map(({ name }) => name).toSorted(),
   );

@@ -162,6 +162,8 @@ function adminRequests(name: string, { accessKey, secretKey }: Credentials): Rec
       prefix: "a*/",
     }),
     AdminRevoke: json(`POST /v1/buckets/${name}/revocations`, { type: "group", name }),
+    AdminSetHistory: json("PUT /v1/history", { target: `s3://${name}`, periodMs: 60_000 }),
+    AdminListHistory: createDraft(`GET /v1/history?kind=bucket&name=${name}`),
     AdminSumUsage: createDraft("GET /v1/s3/usage"),
     AdminListGateways: createDraft("GET /v1/s3/gateways"),
     AdminGetAccount: createDraft("GET /v1/account"),
@@ -214,6 +216,8 @@ function adminRequests(name: string, { accessKey, secretKey }: Credentials): Rec
 
 /** These can fail even when intact: they are rate-limited, or need an agent, an object or a token. */
 function optionalRequests(name: string): Record<string, Draft> {
+  // Later rounds of the session find history at this time.
+  const atMs = Date.now() + 10_000;
   return {
     AdminSignIn: json("POST /v1/session", { token: "none", accessKey: "a", secretKey: "b" }),
     AdminStartOidc: createDraft("POST /v1/session/oidc/fuzz"),
@@ -279,6 +283,11 @@ function optionalRequests(name: string): Record<string, Draft> {
       clone: `${name}-clone`,
     }),
     AdminRemoveFsSnapshot: createDraft(`DELETE /v1/file-systems/${name}/snapshots/a`),
+    AdminBrowseHistory: createDraft(`GET /v1/history/entries?target=s3://${name}/&atMs=${atMs}&after=a/`),
+    AdminRestore: json("POST /v1/restores", { target: `s3://${name}/a`, atMs, to: `s3://${name}/old/`, deletesNewer: true }),
+    AdminRestoreVersion: json("POST /v1/restores", { target: `s3://${name}/a`, versionId: "null" }),
+    AdminRestoreVolume: json("POST /v1/restores", { target: `volume:${name}`, atMs, isDryRun: true }),
+    AdminGetRestore: createDraft("GET /v1/restores/none"),
     AdminEvictNfsClient: createDraft("DELETE /v1/nfs-clients/0123456789abcdef"),
     AdminDrainHost: createDraft(`PUT /v1/hosts/${name}/drain`),
     AdminCancelDrain: createDraft(`DELETE /v1/hosts/${name}/drain`),

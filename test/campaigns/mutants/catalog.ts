@@ -1,4 +1,5 @@
 import { ACCESS_MUTANTS } from "./catalog/access.ts";
+import { HISTORY_ACCESS_MUTANTS } from "./catalog/history-access.ts";
 import { ADDRESS_MUTANTS } from "./catalog/address.ts";
 import { ADMIN_MUTANTS } from "./catalog/admin.ts";
 import { ADMISSION_MUTANTS } from "./catalog/admission.ts";
@@ -65,6 +66,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...ACCESS_MUTANTS,
   ...ADDRESS_MUTANTS,
   ...ADMIN_MUTANTS,
+  ...HISTORY_ACCESS_MUTANTS,
   ...IDENTITY_MUTANTS,
   ...AUTH_MUTANTS,
   ...JOIN_MUTANTS,

@@ -1,0 +1,83 @@
+import { setTimeout as delay } from "node:timers/promises";
+import type { Page } from "playwright-core";
+import { expect, onTestFinished, test } from "vitest";
+import { createUser, signingClient } from "../admin/api-client.ts";
+import { NfsClient } from "../fs/nfs/nfs-client.ts";
+import { useLocalCluster } from "../harness/cluster/local-cluster.ts";
+import { describeInBrowser, expectPresentable, useBrowser } from "./browser.ts";
+
+const POLL = { timeout: 120_000, interval: 1_000 };
+
+const click = (page: Page, name: string) => page.getByRole("button", { name, exact: true }).click();
+
+/** Waits for the next whole second, and returns it as the value of a time field. */
+async function mark(): Promise<string> {
+  const date = await delay(1_100).then(() => new Date());
+  // The browser normalizes zero seconds away.
+  return date.toLocaleString("sv").replace(" ", "T").replace(/:00$/, "");
+}
+
+async function restore(page: Page, screenshot?: string): Promise<void> {
+  await click(page, "Preview");
+  await page.getByText(/^Preview, .* 1 restored/).waitFor();
+  if (screenshot) await expectPresentable(page, screenshot);
+  await click(page, "Restore");
+  await page.getByText(/^Done, /).waitFor();
+  await click(page, "Close");
+}
+
+describeInBrowser("history", () => {
+  const cluster = useLocalCluster("--monitors", "1", "--osds", "1", "--no-nbd");
+  const open = useBrowser(cluster);
+  const kelp = (line: string) => cluster.kelp(...line.split(" "));
+
+  test("a user restores a deleted bucket's folder, and then one object", async () => {
+    await createUser(cluster, "ann");
+    const ann = signingClient(cluster.info.s3.endpoint, "ann");
+    const paths = ["/photos/2026/cat.jpg", "/photos/notes.txt"];
+    await ann.put("/photos");
+    await kelp("bucket set photos --history 7d");
+    for (const path of paths) await ann.put(path, path);
+    const time = await mark();
+    for (const path of [...paths, "/photos"]) await ann.delete(path);
+
+    const page = await open("#/buckets", { user: "ann", expectedErrors: /history\/entries/ });
+    await click(page, "Recently deleted");
+    await page.getByLabel("Time").fill(time);
+    await click(page, "2026/");
+    await page.getByRole("row", { name: /cat.jpg.*deleted/ }).waitFor();
+    await restore(page, "restore-bucket");
+    await page.getByRole("link", { name: "photos" }).click();
+    await click(page, "History");
+    await page.getByLabel("Time").fill(time);
+    await click(page, "notes.txt");
+    await restore(page);
+    await page.getByRole("link", { name: "notes.txt" }).waitFor();
+    for (const path of paths) expect((await ann.get(path)).text).toBe(path);
+  });
+
+  test("an admin turns history on, and restores a file and a removed volume", async () => {
+    await kelp("fs create shared");
+    const client = await NfsClient.mount(cluster.info.nfs ?? "", "/shared");
+    onTestFinished(() => client.close());
+    await client.create(client.root, "report.txt");
+    const page = await open("#/file-systems", { expectedErrors: /history\/entries/ });
+    await click(page, "History");
+    await click(page, "Turn on history for");
+    await expect.poll(() => kelp("history fs:shared --json"), POLL).toContain("fromMs");
+    const time = await mark();
+    await client.remove(client.root, "report.txt");
+    await page.getByLabel("Time").fill(time);
+    await click(page, "report.txt");
+    await restore(page, "restore-file");
+    await client.lookup(client.root, "report.txt");
+
+    for (const line of ["create web --size 1M", "set web --history 1d", "rm web --yes"])
+      await kelp(`volume ${line}`);
+    await page.getByRole("link", { name: "Volumes" }).click();
+    await page.getByRole("heading", { name: "Volumes" }).waitFor();
+    await click(page, "Recently deleted");
+    await restore(page);
+    await page.getByRole("link", { name: "web" }).waitFor();
+  });
+});
