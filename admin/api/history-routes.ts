@@ -15,6 +15,7 @@ const MAX_RESTORES = 8;
 const MAX_FINISHED_RESTORES = 256;
 const WAIT_MS = 1_000;
 
+const config = { audience: "user", allowsReadOnly: false } as const;
 const output = json.object({
   id: text,
   fraction: json.number(),
@@ -46,7 +47,7 @@ export function createHistoryRoutes({ volumes }: AdminContext) {
     "PUT /history": serveEmpty(setHistory, {
       respond: (run, userId) => respond(() => volumes.admit(run), userId),
     }),
-    "GET /history/entries": serve(browseHistory, { respond }),
+    "GET /history/entries": defineRoute({ ...serve(browseHistory, { respond }), config }),
     "POST /restores": defineRoute({
       ...describeOperation(restore),
       output,
@@ -70,7 +71,7 @@ export function createHistoryRoutes({ volumes }: AdminContext) {
     }),
     "GET /restores/:id": defineRoute({
       summary: "Wait a second for your restore, and get its progress, report or error",
-      config: { audience: "user", allowsReadOnly: false },
+      config,
       input: { id: text },
       output,
       handle: ({ id }, { access, request }) => poll(id, identify(access.callerOf(request))),

@@ -13,7 +13,8 @@ import { storedAcl } from "../../gateway/s3/handlers/stored-settings.ts";
 import { isBucketName } from "../../gateway/s3/protocol/names.ts";
 import { conflict } from "../../gateway/store/bucket-errors.ts";
 import { readHistory, readIndexTime, withHistory } from "../../gateway/store/bucket-history.ts";
-import type { Bucket, NewBucket } from "../../gateway/store/buckets.ts";
+import type { NewBucket } from "../../gateway/store/bucket-record.ts";
+import type { Bucket } from "../../gateway/store/buckets.ts";
 import { ignoreNotFound } from "../operations/bucket-settings.ts";
 import type { OperationContext } from "../operations/context.ts";
 import { openObjects } from "../operations/objects.ts";
@@ -89,7 +90,7 @@ async function findSource(visible: VisibleBuckets, input: RestoreInput) {
 }
 
 function findDestinationPath({ path, to }: RestoreInput): string {
-  if (!to?.path) return path;
+  if (to === undefined) return path;
   if (isPrefix(path) === isPrefix(to.path)) return to.path;
   return to.path + (isPrefix(path) ? "/" : posix.basename(path));
 }

@@ -4,6 +4,7 @@ import {
   positionAfterPrefix,
 } from "../../client/class/bucket-index/index-keys.ts";
 import { type IndexedVersion, MAX_TIME_MS } from "../../client/class/bucket-index/index-values.ts";
+import { historyUsageOf } from "../../client/class/bucket-index/usage-ledger.ts";
 import { formatVersionId } from "../../client/class/bucket-index/version-id.ts";
 import { MAX_CLOCK_SKEW_MS } from "../../cluster/base/clock.ts";
 import { errorWithHint } from "../../cluster/base/operation-error.ts";
@@ -84,7 +85,7 @@ async function describe(store: HistoryStore, bucket: Bucket) {
     const { sinceMs = wallMs } = header.history ?? {};
     // Shards ignore a start that a wrong clock has put in the future.
     if (sinceMs <= wallMs + MAX_CLOCK_SKEW_MS) subject.sinceMs = Math.max(subject.sinceMs, sinceMs);
-    subject.bytes += header.retained?.bytes ?? 0;
+    subject.bytes += historyUsageOf(header).historyBytes ?? 0;
   }
   return subject;
 }

@@ -1,7 +1,7 @@
 /** The history operations for file systems. */
 import { randomUUID } from "node:crypto";
 import { formatBytes } from "../../cluster/base/format.ts";
-import { OperationError, refusalError, usageError } from "../../cluster/base/operation-error.ts";
+import { errorWithHint, refusalError, usageError } from "../../cluster/base/operation-error.ts";
 import { checkName } from "../../fs/catalog/environment.ts";
 import type { FileSystems } from "../../fs/catalog/file-systems.ts";
 import { checkComplete, type FileSystemRecord, formerNameOf } from "../../fs/catalog/record.ts";
@@ -11,7 +11,7 @@ import { splitPath, unescapePath, walkPath } from "../../fs/snapshots/files.ts";
 import { isHistorySnapshot, type Snapshot } from "../../fs/store/schema.ts";
 import type { OperationContext } from "../operations/context.ts";
 import { openFileSystems } from "../operations/file-systems.ts";
-import { openCaches, rethrowFileError } from "../operations/fs-snapshots.ts";
+import { listDirectory, openCaches, rethrowFileError } from "../operations/fs-snapshots.ts";
 import { dateSnapshot, type FileTimeline, nameSnapshot, openTimeline } from "./file-timeline.ts";
 import type { HistoryEntry, HistoryProvider, HistoryTarget, RestoreInput } from "./provider.ts";
 import { choosePoint } from "./timeline.ts";
@@ -63,6 +63,16 @@ class FileHistory implements HistoryProvider {
     if (last) yield last.entry;
   }
 
+  async browse({ name, path }: HistoryTarget, atMs: number, after?: string) {
+    const { timeline, snapshot } = await this.#choose(name, atMs);
+    const page = await this.#read(timeline, snapshot, (view) => listDirectory(view, path, after));
+    const entries = page.files.map(({ name, type, bytes: size }) => ({
+      key: path + name + (type === "directory" ? "/" : ""),
+      size,
+    }));
+    return { entries, next: page.next };
+  }
+
   async setPeriod(name: string, historyMs: number, confirm: () => void) {
     await this.#fileSystems.catalog.update(await this.#fileSystems.require(name), (record) => {
       if (historyMs < (record.historyMs ?? 0)) confirm();
@@ -73,13 +83,12 @@ class FileHistory implements HistoryProvider {
   async restore(input: RestoreInput) {
     const { name, atMs, to = input, isDryRun } = input;
     const [path, toPath] = [parsePath(input.path), parsePath(to.path)];
-    const { timeline, point } = choosePoint(`file system ${name}`, await this.#openAll(name), atMs);
-    const snapshot = point.snapshot ?? (await timeline.take(nameSnapshot("last", point.atMs)));
+    const { timeline, point, snapshot } = await this.#choose(name, atMs);
     if (
       !(await this.#findInode(timeline, snapshot, input.path)) &&
       (input.to || !input.deletesNewer)
     )
-      throw new OperationError("NOT_FOUND", `${input.path} did not exist at that time`);
+      throw errorWithHint("NOT_FOUND", `${input.path} did not exist then`, "See kelp history.");
     const notes: string[] = [];
     const record = await this.#prepareDestination(timeline, input, notes);
     const destination = record ? await this.#open(record) : timeline;
@@ -134,12 +143,22 @@ class FileHistory implements HistoryProvider {
     return await Promise.all(records.map((each) => this.#open(each)));
   }
 
-  async #findInode({ source, record }: FileTimeline, snapshot: Snapshot, path: string) {
+  async #choose(name: string, atMs: number) {
+    const { timeline, point } = choosePoint(`file system ${name}`, await this.#openAll(name), atMs);
+    const snapshot = point.snapshot ?? (await timeline.take(nameSnapshot("last", point.atMs)));
+    return { timeline, point, snapshot };
+  }
+
+  async #findInode(timeline: FileTimeline, snapshot: Snapshot, path: string) {
+    return (await this.#read(timeline, snapshot, (view) => walkPath(view, parsePath(path)))).at(-1);
+  }
+
+  async #read<T>(from: FileTimeline, snapshot: Snapshot, read: (view: SnapshotView) => Promise<T>) {
     const { clock } = this.#context.session.client;
-    const options = { layout: record, clock, ...(await openCaches(this.#context)) };
-    const view = new SnapshotView(source, snapshot, options);
-    const lookup = walkPath(view, parsePath(path)).finally(() => view.close());
-    return (await lookup.catch(rethrowFileError)).at(-1);
+    const options = { layout: from.record, clock, ...(await openCaches(this.#context)) };
+    const view = new SnapshotView(from.source, snapshot, options);
+    const result = read(view).finally(() => view.close());
+    return await result.catch(rethrowFileError);
   }
 
   /** Returns undefined if a dry run would have to create the destination. */

@@ -75,7 +75,8 @@ export class VisibleBuckets {
   /** Revivals make lifetimes overlap, but only one bucket of a name has objects at any time. */
   async findAt(target: HistoryTarget, atMs: number): Promise<PastState> {
     const time = formatInstant(atMs);
-    let failure = new OperationError("NOT_FOUND", `found no bucket ${target.name} at ${time}`);
+    const problem = `found no bucket ${target.name} at ${time}; see kelp history for other times`;
+    let failure = new OperationError("NOT_FOUND", problem);
     let empty: PastState | undefined;
     for (const source of (await this.require(target)).reverse()) {
       const { wallMs } = await readIndexTime(this.store, source);

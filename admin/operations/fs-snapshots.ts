@@ -103,23 +103,25 @@ export const browseSnapshot = defineOperation({
   allow: ["apiAdmin"],
   input: { ...spec, path, after: json.optional(json.matching(/^[0-9]{1,16}$/)) },
   output: views.directoryPage,
-  run: (context, { name, snapshot, path, after = 0 }) =>
-    readSnapshots(context, name, async (open) => {
-      const view = open(snapshot);
-      const { ino } = await resolvePath(view, unescapePath(path), "directory");
-      const cookie = Math.max(Number(after), FIRST_COOKIE - 1);
-      const page = await view.list(SUPERUSER, ino, { cookie, limit: PAGE_SIZE, withInodes: true });
-      const files = page.entries.map(({ name, inode }) => ({
-        name: escapePath(name),
-        type: inode?.type ?? "damaged",
-        bytes: inode?.type === "file" ? inode.size : undefined,
-        modifiedMs: inode && Number(inode.mtimeNs / 1_000_000n),
-      }));
-      return { files, next: page.isEnd ? undefined : `${page.entries.at(-1)?.cookie}` };
-    }),
+  run: (context, { name, snapshot, path, after }) =>
+    readSnapshots(context, name, (open) => listDirectory(open(snapshot), path, after)),
   // File names are user data, so this is not declared read-only (invariant A4).
   audit: () => undefined,
 });
+
+export async function listDirectory(view: SnapshotView, path: string, after = "") {
+  if (!/^\d{0,16}$/.test(after)) throw usageError(`invalid position ${JSON.stringify(after)}`);
+  const { ino } = await resolvePath(view, unescapePath(path), "directory");
+  const cookie = Math.max(Number(after), FIRST_COOKIE - 1);
+  const page = await view.list(SUPERUSER, ino, { cookie, limit: PAGE_SIZE, withInodes: true });
+  const files = page.entries.map(({ name, inode }) => ({
+    name: escapePath(name),
+    type: inode?.type ?? "damaged",
+    bytes: inode?.type === "file" ? inode.size : undefined,
+    modifiedMs: inode && Number(inode.mtimeNs / 1_000_000n),
+  }));
+  return { files, next: page.isEnd ? undefined : `${page.entries.at(-1)?.cookie}` };
+}
 
 type FileConsumer = (data: AsyncIterable<Uint8Array>, size: number) => Promise<void>;
 

@@ -197,6 +197,10 @@ components:
             storageClass:
               type: string
               description: The class of new objects that request none.
+            historyMs:
+              type: integer
+              minimum: 0
+              maximum: 9007199254740991
             conversion:
               type: object
               required:
@@ -5558,6 +5562,377 @@ paths:
               schema:
                 type: string
                 contentMediaType: application/octet-stream
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/history:
+    get:
+      summary: List what keeps history, including removed buckets, volumes and file
+        systems
+      parameters:
+        - schema:
+            enum:
+              - bucket
+              - volume
+              - fs
+          in: query
+          name: kind
+          required: false
+        - schema:
+            type: string
+          in: query
+          name: name
+          required: false
+      x-operation: history.list
+      x-audience: user
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: array
+                items:
+                  type: object
+                  required:
+                    - target
+                    - periodMs
+                  properties:
+                    target:
+                      type: string
+                    periodMs:
+                      type: integer
+                      minimum: 0
+                      maximum: 9007199254740991
+                    sinceMs:
+                      type: integer
+                      description: Milliseconds since 1970-01-01 UTC.
+                    removedAtMs:
+                      type: integer
+                      description: Milliseconds since 1970-01-01 UTC.
+                    bytes:
+                      type: integer
+                      minimum: 0
+                      maximum: 9007199254740991
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+    put:
+      summary: Turn history on, or extend it
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required:
+                - target
+                - periodMs
+              additionalProperties: false
+              properties:
+                target:
+                  type: string
+                  maxLength: 16384
+                  description: s3://BUCKET[/KEY], volume:NAME or fs:NAME[/PATH]
+                periodMs:
+                  type: integer
+                  minimum: 0
+                  maximum: 9007199254740991
+      x-operation: history.set
+      x-audience: admin
+      responses:
+        "204":
+          description: Done.
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/history/entries:
+    get:
+      summary: List a folder of a bucket or a file system as it was at an earlier time
+      parameters:
+        - schema:
+            type: string
+            maxLength: 16384
+          in: query
+          name: target
+          required: true
+          description: s3://BUCKET[/KEY], volume:NAME or fs:NAME[/PATH]
+        - schema:
+            type: string
+            pattern: ^[0-9]{1,15}$
+          in: query
+          name: atMs
+          required: true
+        - schema:
+            type: string
+          in: query
+          name: after
+          required: false
+      x-operation: history.browse
+      x-audience: user
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: object
+                required:
+                  - entries
+                properties:
+                  entries:
+                    type: array
+                    items:
+                      type: object
+                      required:
+                        - key
+                      properties:
+                        key:
+                          type: string
+                        size:
+                          type: integer
+                          description: Omitted for a folder.
+                        change:
+                          enum:
+                            - changed
+                            - deleted
+                          description: Since that time.
+                  next:
+                    type: string
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/restores:
+    post:
+      summary: Start or preview a restore
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required:
+                - target
+              additionalProperties: false
+              properties:
+                target:
+                  type: string
+                  maxLength: 16384
+                  description: s3://BUCKET[/KEY], volume:NAME or fs:NAME[/PATH]
+                atMs:
+                  type: integer
+                  description: Milliseconds since 1970-01-01 UTC.
+                  minimum: 0
+                  maximum: 253402300799999
+                versionId:
+                  type: string
+                  maxLength: 128
+                to:
+                  type: string
+                  maxLength: 16384
+                  description: s3://BUCKET[/KEY], volume:NAME or fs:NAME[/PATH]
+                deletesNewer:
+                  type: boolean
+                isDryRun:
+                  type: boolean
+      x-operation: history.restore
+      x-audience: user
+      responses:
+        "202":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: object
+                required:
+                  - id
+                  - fraction
+                properties:
+                  id:
+                    type: string
+                  fraction:
+                    type: number
+                  report:
+                    type: object
+                    required:
+                      - restored
+                      - deleted
+                      - unchanged
+                      - failed
+                      - bytes
+                      - destination
+                      - usedMs
+                      - items
+                      - notes
+                    properties:
+                      restored:
+                        type: integer
+                        minimum: 0
+                        maximum: 9007199254740991
+                      deleted:
+                        type: integer
+                        minimum: 0
+                        maximum: 9007199254740991
+                      unchanged:
+                        type: integer
+                        minimum: 0
+                        maximum: 9007199254740991
+                      failed:
+                        type: integer
+                        minimum: 0
+                        maximum: 9007199254740991
+                      bytes:
+                        type: integer
+                        minimum: 0
+                        maximum: 9007199254740991
+                      destination:
+                        type: string
+                      usedMs:
+                        type: integer
+                        description: Milliseconds since 1970-01-01 UTC.
+                      undoMs:
+                        type: integer
+                        description: Milliseconds since 1970-01-01 UTC.
+                      items:
+                        type: array
+                        items:
+                          type: object
+                          required:
+                            - path
+                            - outcome
+                            - bytes
+                          properties:
+                            path:
+                              type: string
+                            outcome:
+                              enum:
+                                - restored
+                                - deleted
+                                - unchanged
+                                - failed
+                            problem:
+                              type: string
+                            bytes:
+                              type: integer
+                              minimum: 0
+                              maximum: 9007199254740991
+                        description: A sample.
+                      notes:
+                        type: array
+                        items:
+                          type: string
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/restores/{id}:
+    get:
+      summary: Wait a second for your restore, and get its progress, report or error
+      parameters:
+        - schema:
+            type: string
+          in: path
+          name: id
+          required: true
+      x-audience: user
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: object
+                required:
+                  - id
+                  - fraction
+                properties:
+                  id:
+                    type: string
+                  fraction:
+                    type: number
+                  report:
+                    type: object
+                    required:
+                      - restored
+                      - deleted
+                      - unchanged
+                      - failed
+                      - bytes
+                      - destination
+                      - usedMs
+                      - items
+                      - notes
+                    properties:
+                      restored:
+                        type: integer
+                        minimum: 0
+                        maximum: 9007199254740991
+                      deleted:
+                        type: integer
+                        minimum: 0
+                        maximum: 9007199254740991
+                      unchanged:
+                        type: integer
+                        minimum: 0
+                        maximum: 9007199254740991
+                      failed:
+                        type: integer
+                        minimum: 0
+                        maximum: 9007199254740991
+                      bytes:
+                        type: integer
+                        minimum: 0
+                        maximum: 9007199254740991
+                      destination:
+                        type: string
+                      usedMs:
+                        type: integer
+                        description: Milliseconds since 1970-01-01 UTC.
+                      undoMs:
+                        type: integer
+                        description: Milliseconds since 1970-01-01 UTC.
+                      items:
+                        type: array
+                        items:
+                          type: object
+                          required:
+                            - path
+                            - outcome
+                            - bytes
+                          properties:
+                            path:
+                              type: string
+                            outcome:
+                              enum:
+                                - restored
+                                - deleted
+                                - unchanged
+                                - failed
+                            problem:
+                              type: string
+                            bytes:
+                              type: integer
+                              minimum: 0
+                              maximum: 9007199254740991
+                        description: A sample.
+                      notes:
+                        type: array
+                        items:
+                          type: string
         default:
           description: Default Response
           content:

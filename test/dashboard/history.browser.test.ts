@@ -41,7 +41,7 @@ describeInBrowser("history", () => {
     const time = await mark();
     for (const path of [...paths, "/photos"]) await ann.delete(path);
 
-    const page = await open("#/buckets", { user: "ann", expectedErrors: /history\/entries/ });
+    const page = await open("#/buckets", { user: "ann" });
     await click(page, "Recently deleted");
     await page.getByLabel("Time").fill(time);
     await click(page, "2026/");

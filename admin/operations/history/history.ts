@@ -113,6 +113,7 @@ export const restore = defineOperation({
       throw usageError("a version ID needs an object, and cannot be combined with --delete");
     const to = input.to === undefined ? undefined : views.parseTarget(input.to);
     if (to && to.kind !== kind) throw usageError(`cannot restore ${target} to a ${to.kind}`);
+    if (to) to.path ||= source.path;
     if (!isDryRun) await context.audit(`requested a restore of ${redact(target)}`);
     const options = { atMs: input.atMs ?? 0, versionId, to, deletesNewer, isDryRun };
     const report = await provider.restore({ ...source, ...options });

@@ -127,7 +127,7 @@ async function restore(target: string, flags: RestoreFlags): Promise<void> {
     ...items.map(views.formatItem),
     ...(items.length < report.restored + report.deleted + failed ? ["..."] : []),
     `Used the state of ${formatInstant(usedMs)} (${formatAge(usedMs)}).`,
-    `${isDryRun ? "Dry run, so nothing has changed" : destination}: ${views.formatOutcomes(report)}`,
+    `${isDryRun ? "Dry run only" : destination}: ${views.formatOutcomes(report)}`,
     ...report.notes,
   ].map((line) => `${wrapHanging(sanitize(line), process.stdout.columns || 80)}\n`);
   if (undoMs !== undefined)

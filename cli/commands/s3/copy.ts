@@ -84,7 +84,10 @@ export function registerCopy(s3: Command): void {
     );
 }
 
-function withVersion<P extends Place>(sources: readonly P[], { versionId }: VersionFlags): readonly (P | S3Url)[] {
+function withVersion<P extends Place>(
+  sources: readonly P[],
+  { versionId }: VersionFlags,
+): readonly (P | S3Url)[] {
   const [url, other]: readonly Place[] = sources;
   if (versionId === undefined) return sources;
   if (typeof url === "object" && other === undefined) return [{ ...url, query: { versionId } }];

@@ -46,7 +46,7 @@ function HistoryDialog({ kind, name, path = "", onClose }: Scope & { onClose: ()
       <Loaded query={query}>
         {() => (subject ? <RestoreForm key={choice.value} subject={subject} start={path} /> : none)}
       </Loaded>
-      {name && session.value?.user?.role === "admin" && (
+      {name && subjects && session.value?.user?.role === "admin" && (
         <form class="row" onSubmit={extension.onSubmit}>
           <Button type="submit">{subject ? "Extend history to" : "Turn on history for"}</Button>
           <input type="number" aria-label="Days" required min={1} max={3650} {...days} /> days
@@ -57,10 +57,12 @@ function HistoryDialog({ kind, name, path = "", onClose }: Scope & { onClose: ()
   );
 }
 
-/** Rounds up, because the state at a time includes the change at that time. */
-function toLocalInput(wallMs: number): string {
+function formatLocal(wallMs: number): string {
   const offsetMs = new Date(wallMs).getTimezoneOffset() * MINUTE_MS;
-  return views.formatInstant(wallMs - offsetMs + 999).slice(0, 19);
+  return views
+    .formatInstant(wallMs - offsetMs)
+    .slice(0, -1)
+    .replace("T", " ");
 }
 
 function RestoreForm({ subject, start }: { subject: views.SubjectView; start: string }) {
@@ -68,7 +70,7 @@ function RestoreForm({ subject, start }: { subject: views.SubjectView; start: st
   const { kind, name } = views.parseTarget(subject.target);
   // Unlike a volume or a file system, a bucket is empty when it is deleted.
   const ageMs = removedAtMs && kind !== "bucket" ? 0 : HOUR_MS;
-  const time = useInput(toLocalInput(Math.max(sinceMs, (removedAtMs ?? Date.now()) - ageMs)));
+  const time = useInput(formatLocal(Math.max(sinceMs, (removedAtMs ?? Date.now()) - ageMs)));
   const to = useInput();
   const [path, setPath] = useState(start);
   const [deletesNewer, setDeletesNewer] = useState(false);
@@ -87,18 +89,18 @@ function RestoreForm({ subject, start }: { subject: views.SubjectView; start: st
     refreshListings();
   });
   const folder = { target: `${subject.target}/${folderOf(path)}`, atMs: `${atMs}` };
-  const since = new Date(sinceMs).toLocaleString();
+  const since = subject.sinceMs ? formatLocal(sinceMs) : "its first snapshot";
   return (
     <form class="stack" onSubmit={onSubmit}>
       <Field label="Time" hint={`History keeps ${views.formatPeriod(periodMs)}, from ${since}.`}>
-        <input type="datetime-local" required step={1} {...time} />
+        <input type="datetime-local" required step={0.001} {...time} />
       </Field>
       {kind !== "volume" && atMs > 0 && <PastFolder {...folder} last={last} onSelect={setPath} />}
       <div class="row">
         Restore <KeyName text={target} />
         {path && <Button onClick={() => setPath(folderOf(path.slice(0, -1)))}>Go up</Button>}
       </div>
-      <Field label="Destination" hint={`Empty restores in place. Example: ${subject.target}-old`}>
+      <Field label="Destination" hint={`Optional, for example ${subject.target}-old`}>
         <input autocapitalize="none" spellcheck={false} {...to} />
       </Field>
       {kind !== "volume" && (
@@ -146,7 +148,7 @@ function PastFolder({ last, onSelect, ...folder }: FolderProps) {
 
 function Report({ isDryRun, report }: { isDryRun: boolean; report: views.RestoreView }) {
   const { items, notes, usedMs, undoMs, failed } = report;
-  const undo = undoMs ? [`To undo, restore to ${new Date(undoMs).toLocaleString()}.`] : [];
+  const undo = undoMs ? [`To undo, restore to ${formatLocal(undoMs)}.`] : [];
   return (
     <Notice tone={failed > 0 ? "bad" : "neutral"}>
       {isDryRun ? "Preview" : "Done"}, as of <Time ms={usedMs} />: {views.formatOutcomes(report)}.

@@ -106,7 +106,9 @@ describe("kelp restore", () => {
     const spy = vi.spyOn(restore, "run");
     onTestFinished(() => spy.mockRestore());
     spy.mockRejectedValueOnce(new OperationError("INTERRUPTED", "interrupted"));
-    await runPrinted((await run(`restore s3://resumed/dir/ --at ${iso(atMs)} --to s3://made/x`)).err);
+    await runPrinted(
+      (await run(`restore s3://resumed/dir/ --at ${iso(atMs)} --to s3://made/x`)).err,
+    );
     await expectText("/made/x/a", "old");
     const settings = { historyMs: 7 * 86_400_000 };
     expect(await json("bucket info made")).toMatchObject({ owner: "ann", settings });
@@ -229,7 +231,11 @@ describe("authorization", () => {
     await kelp(`user provisioner csi --access-key csi --secret-key ${key.secretKey}`);
     const provisioner = apiClient(cluster.info.dashboard, "", key);
     await expect.poll(async () => (await provisioner.get("/v1/session")).status, POLL).toBe(200);
-    for (const client of [apiClient(cluster.info.dashboard, "", scopedKey), api("viewer"), provisioner])
+    for (const client of [
+      apiClient(cluster.info.dashboard, "", scopedKey),
+      api("viewer"),
+      provisioner,
+    ])
       await expectRefusal(client, target, atMs, "AccessDenied");
     for (const other of ["volume:web", "fs:shared"])
       await expectRefusal(api("ann"), other, atMs, "AccessDenied");
@@ -275,7 +281,11 @@ describe("authorization", () => {
       (await api(user).put("/v1/history", JSON.stringify({ target, periodMs }))).status;
     const statuses = [await put("ann", 1e9), await put("root", 1e9), await put("root", 0)];
     expect(statuses).toEqual([403, 204, 403]);
-    for (const line of ["bucket set erased --history 1d", `history purge ${target}`, `history purge ${target}/typo --yes`])
+    for (const line of [
+      "bucket set erased --history 1d",
+      `history purge ${target}`,
+      `history purge ${target}/typo --yes`,
+    ])
       expect((await run(line)).exitCode, line).toBe(EXIT_CODE.rejected);
     await kelp(`history purge ${target} --before yesterday --yes`);
     expect(await json(`history ${target}`)).toHaveLength(2);
@@ -283,7 +293,9 @@ describe("authorization", () => {
     await withContext({ dir: cluster.info.dir, yes: true }, async ({ session, caller }) => {
       const [signal, onAudit] = [AbortSignal.abort("stop"), (text: string) => records.push(text)];
       const context = new OperationContext(session, { ...caller, signal, onAudit });
-      await expect(runOperation(context, purgeHistory, { target: `${target}/secret` })).rejects.toBe("stop");
+      await expect(
+        runOperation(context, purgeHistory, { target: `${target}/secret` }),
+      ).rejects.toBe("stop");
       expect(await json(`history ${target}`)).toMatchObject([{ path: "other" }]);
       await expect(runOperation(context, setHistory, { target, periodMs: 0 })).rejects.toBe("stop");
     });

@@ -1,5 +1,4 @@
 import { ACCESS_MUTANTS } from "./catalog/access.ts";
-import { HISTORY_ACCESS_MUTANTS } from "./catalog/history-access.ts";
 import { ADDRESS_MUTANTS } from "./catalog/address.ts";
 import { ADMIN_MUTANTS } from "./catalog/admin.ts";
 import { ADMISSION_MUTANTS } from "./catalog/admission.ts";
@@ -23,6 +22,7 @@ import { FEATURE_MUTANTS } from "./catalog/features.ts";
 import { FILE_DATA_MUTANTS } from "./catalog/file-data.ts";
 import { FILE_SYSTEM_MUTANTS } from "./catalog/file-systems.ts";
 import { FS_SNAPSHOT_MUTANTS } from "./catalog/fs-snapshots.ts";
+import { HISTORY_ACCESS_MUTANTS } from "./catalog/history-access.ts";
 import { FILE_HISTORY_MUTANTS } from "./catalog/history-files.ts";
 import { HISTORY_SPACE_MUTANTS } from "./catalog/history-space.ts";
 import { VOLUME_HISTORY_MUTANTS } from "./catalog/history-volume.ts";

@@ -15,7 +15,17 @@ test.each([
   expect(parseTime(text)).toBe(Date.parse(expected));
 });
 
-test.each(["", "2h", "1", "2 months ago", "5ms ago", "2026-02-30", "2026-13-01", "2026-03-01T25:00"])(
-  "rejects %j",
-  (text) => expect(() => parseTime(text)).toThrow(expect.objectContaining({ code: "commander.invalidArgument" })),
+test.each([
+  "",
+  "2h",
+  "1",
+  "2 months ago",
+  "5ms ago",
+  "2026-02-30",
+  "2026-13-01",
+  "2026-03-01T25:00",
+])("rejects %j", (text) =>
+  expect(() => parseTime(text)).toThrow(
+    expect.objectContaining({ code: "commander.invalidArgument" }),
+  ),
 );

@@ -18,7 +18,10 @@ const SERVER = 254;
 const MIB = 1 << 20;
 const DATA_MIB = 24;
 const BUCKET = { Bucket: "photos" };
-const SSE_C = { SSECustomerAlgorithm: "AES256", SSECustomerKey: randomBytes(32).toString("base64") };
+const SSE_C = {
+  SSECustomerAlgorithm: "AES256",
+  SSECustomerKey: randomBytes(32).toString("base64"),
+};
 const SSE_S3 = { ServerSideEncryption: "AES256" } as const;
 const OBJECTS = [
   { Key: "inline", size: 100 },
@@ -60,7 +63,10 @@ async function fillBucket({ info, kelp }: LocalCluster) {
     await s3.completeMultipartUpload({ ...upload, MultipartUpload: { Parts } });
   }
   const readObject = async (object: { Key: string }) => {
-    const { Body, ETag, Metadata, ServerSideEncryption } = await s3.getObject({ ...BUCKET, ...object });
+    const { Body, ETag, Metadata, ServerSideEncryption } = await s3.getObject({
+      ...BUCKET,
+      ...object,
+    });
     const digest = hash("md5", (await Body?.transformToByteArray()) ?? "");
     return { digest, ETag, Metadata, ServerSideEncryption };
   };
@@ -100,18 +106,35 @@ async function fillVolume({ info, kelp }: LocalCluster) {
 }
 
 describeWithLinux("history", () => {
-  const cluster = useLocalCluster("--monitors", "1", "--erasure", "2+2", "--osds", "4", "--hosts", "4", "--no-nfs");
+  const cluster = useLocalCluster(
+    "--monitors",
+    "1",
+    "--erasure",
+    "2+2",
+    "--osds",
+    "4",
+    "--hosts",
+    "4",
+    "--no-nfs",
+  );
   const kelp = (line: string) => cluster.kelp(...line.split(" "));
   // du fails if compaction removes a file meanwhile, but still prints the total.
   const measureMib = async () =>
     Number.parseInt(await run("sh", "-c", 'du -sm "$0" || true', cluster.directory), 10);
 
-  test("brings everything back, and frees the space when it expires", { timeout: 900_000 }, async () => {
+  test("brings everything back, and frees the space when it expires", {
+    timeout: 900_000,
+  }, async () => {
     await kelp("config set gateway gc-grace-period 30s");
-    const sites = [await fillFileSystem(cluster), await fillVolume(cluster), await fillBucket(cluster)];
+    const sites = [
+      await fillFileSystem(cluster),
+      await fillVolume(cluster),
+      await fillBucket(cluster),
+    ];
     const readAll = () => Promise.all(sites.map((site) => site.read()));
     const before = await readAll();
-    for (const command of ["volume set web", "fs set shared"]) await kelp(`${command} --history 1h`);
+    for (const command of ["volume set web", "fs set shared"])
+      await kelp(`${command} --history 1h`);
     await expect.poll(() => kelp("history fs:shared --json"), POLL).toContain("fromMs");
     const time = new Date().toISOString();
 
@@ -120,21 +143,21 @@ describeWithLinux("history", () => {
       await expect(site.read()).rejects.toThrow();
     }
     await kelp("gateway gc --now");
-    await expect.poll(async () => JSON.parse(await kelp("volume info web --json")).state, POLL).toBe("available");
+    await expect
+      .poll(async () => JSON.parse(await kelp("volume info web --json")).state, POLL)
+      .toBe("available");
     for (const target of ["s3://photos", "fs:shared", "volume:web"])
       await kelp(`restore ${target} --at ${time}`);
     expect(await readAll()).toEqual(before);
     await kelp("check");
 
-    const fullMib = await measureMib();
+    expect(await measureMib()).toBeGreaterThan(7 * DATA_MIB);
     for (const command of ["bucket set photos", "volume set web", "fs set shared"])
       await kelp(`${command} --history 30s --yes`);
     for (const site of sites) await site.destroy();
     const readRetained = async () => JSON.parse(await kelp("history --json"));
     await expect.poll(readRetained, POLL).toMatchObject([{ bytes: 0 }, { bytes: 0 }]);
-    // The volume and the file have three replicas, and the objects' fragments take twice their size.
-    console.log(fullMib, await measureMib(), await kelp("df"));
-    await expect.poll(measureMib, POLL).toBeLessThan(fullMib - 7 * DATA_MIB);
-    console.log(await measureMib());
+    // With their redundancy, the objects, the file and the volume each take at least this much.
+    await expect.poll(measureMib, POLL).toBeLessThan(2 * DATA_MIB);
   });
 });

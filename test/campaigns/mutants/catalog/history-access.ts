@@ -4,18 +4,60 @@ const test = "test/admin/history/operations.cluster.test.ts";
 const OPERATIONS = "admin/operations/history/history.ts";
 
 export const HISTORY_ACCESS_MUTANTS: readonly Mutant[] = [
-{
-name: "history-access/any-user-reads", invariant: "H13: only a bucket's owner reads its history.", file: "admin/history/visible-buckets.ts", find: "bucket.owner === user.id && ", replace: "", killedBy: { test, title: "only the owner and admins" }},
-{
-name: "history-access/reused-id-inherits", invariant: "H13: a later user with the same ID reads no earlier history.", file: "admin/history/visible-buckets.ts", find: " && atMs >= user.createdMs", replace: " && atMs >= 0", killedBy: { test, title: "inherits no history" }},
-{
-name: "history-access/users-restore-volumes", invariant: "H13: only admins use the history of volumes and file systems.", file: "admin/history/providers.ts", find: "role === \"apiUser\"", replace: "role === \"apiProvisioner\"", killedBy: { test, title: "only the owner and admins" }},
-{
-name: "history-access/restores-into-any-bucket", invariant: "H13: a user restores only into its own buckets.", file: "admin/history/bucket-restore.ts", find: "visible.has(live)", replace: "live.id", killedBy: { test, title: "neither sees nor receives" }},
-{
-name: "history-access/restores-to-next-owner", invariant: "H13: the next owner of a name receives no history.", file: "admin/history/bucket-restore.ts", find: "live.owner === source.owner", replace: "visible.has(live)", killedBy: { test, title: "neither sees nor receives" }},
-{
-name: "history-access/api-shortens", invariant: "H13: the admin API cannot shorten history.", file: OPERATIONS, find: " || context.caller.role === \"apiAdmin\"", replace: "", killedBy: { test, title: "erasing needs the operator" }},
-{
-name: "history-access/purge-not-audited-first", invariant: "H13: an interrupted purge is audited.", file: OPERATIONS, find: "await context.audit(`started to purge", replace: "String(`started to purge", killedBy: { test, title: "erasing needs the operator" }},
+  {
+    name: "history-access/any-user-reads",
+    invariant: "H13: only a bucket's owner reads its history.",
+    file: "admin/history/visible-buckets.ts",
+    find: "bucket.owner === user.id && ",
+    replace: "",
+    killedBy: { test, title: "only the owner and admins" },
+  },
+  {
+    name: "history-access/reused-id-inherits",
+    invariant: "H13: a later user with the same ID reads no earlier history.",
+    file: "admin/history/visible-buckets.ts",
+    find: " && atMs >= user.createdMs",
+    replace: " && atMs >= 0",
+    killedBy: { test, title: "inherits no history" },
+  },
+  {
+    name: "history-access/users-restore-volumes",
+    invariant: "H13: only admins use the history of volumes and file systems.",
+    file: "admin/history/providers.ts",
+    find: 'role === "apiUser"',
+    replace: 'role === "apiProvisioner"',
+    killedBy: { test, title: "only the owner and admins" },
+  },
+  {
+    name: "history-access/restores-into-any-bucket",
+    invariant: "H13: a user restores only into its own buckets.",
+    file: "admin/history/bucket-restore.ts",
+    find: "visible.has(live)",
+    replace: "live.id",
+    killedBy: { test, title: "neither sees nor receives" },
+  },
+  {
+    name: "history-access/restores-to-next-owner",
+    invariant: "H13: the next owner of a name receives no history.",
+    file: "admin/history/bucket-restore.ts",
+    find: "live.owner === source.owner",
+    replace: "visible.has(live)",
+    killedBy: { test, title: "neither sees nor receives" },
+  },
+  {
+    name: "history-access/api-shortens",
+    invariant: "H13: the admin API cannot shorten history.",
+    file: OPERATIONS,
+    find: ' || context.caller.role === "apiAdmin"',
+    replace: "",
+    killedBy: { test, title: "erasing needs the operator" },
+  },
+  {
+    name: "history-access/purge-not-audited-first",
+    invariant: "H13: an interrupted purge is audited.",
+    file: OPERATIONS,
+    find: "await context.audit(`started to purge",
+    replace: "String(`started to purge",
+    killedBy: { test, title: "erasing needs the operator" },
+  },
 ];
