@@ -1,6 +1,7 @@
 import { agingBench } from "./aging/aging.ts";
 import { agingShardsBench } from "./aging/shards.ts";
 import { agingStoreBench } from "./aging/store.ts";
+import { backupBench } from "./backup/backup.ts";
 import { bucketsBench } from "./cluster/buckets.ts";
 import { budgetBench } from "./cluster/budget.ts";
 import { busyHostsBench } from "./cluster/busy-hosts.ts";
@@ -71,6 +72,7 @@ export const BENCHES: readonly Bench[] = [
   tlsBench,
   encryptionBench,
   replicationBench,
+  backupBench,
   erasureBench,
   budgetBench,
   growthBench,

@@ -70,6 +70,7 @@ const PRODUCT_ENTRY_POINTS = [
 
 /** Files that are started by npm scripts, by vitest or as child processes of tests. */
 const OTHER_ENTRY_POINTS = [
+  "bench/backup/generated.ts",
   "bench/budget/preload.ts",
   "bench/fairness/attacker.ts",
   "bench/floor/main.ts",

@@ -2,11 +2,15 @@
 import { posix } from "node:path";
 import { S3Error } from "../../client/s3/protocol/s3-error.ts";
 import { sleep } from "../../cluster/base/clock.ts";
-import { formatBytes } from "../../cluster/base/format.ts";
+import { formatBytes, sanitize } from "../../cluster/base/format.ts";
 import { errorWithHint, usageError } from "../../cluster/base/operation-error.ts";
 import { encode } from "../../cluster/wire/codec.ts";
 import { isPrefix, listChanges, rangeOfPath } from "../../gateway/history/past.ts";
-import { BucketRestore, type KeyResult } from "../../gateway/history/restore.ts";
+import {
+  BucketRestore,
+  type KeyResult,
+  type RestoreRequest,
+} from "../../gateway/history/restore.ts";
 import { isDeleted, reviveBucket } from "../../gateway/history/retention.ts";
 import { privateAcl } from "../../gateway/s3/access/acl.ts";
 import { storedAcl } from "../../gateway/s3/handlers/stored-settings.ts";
@@ -33,9 +37,10 @@ export async function restoreBucket(
   context: OperationContext,
   visible: VisibleBuckets,
   input: RestoreInput,
+  backup?: Pick<RestoreRequest, "source" | "atMs" | "listExternal">,
 ) {
   const { author, signal, progress } = context.caller;
-  const past = await findSource(visible, input);
+  const past = backup ?? (await findSource(visible, input));
   const destination = { name: input.to?.name ?? input.name, path: findDestinationPath(input) };
   let target = await findDestination(visible, past.source, input);
   const notes = target && isDeleted(target) ? [REVIVAL_NOTE] : [];
@@ -44,17 +49,11 @@ export async function restoreBucket(
     .get((target ?? past.source).owner)
     .catch(ignoreNotFound);
   const gateway = { ...(await openObjects(context)).storage, users: { byId: () => owner } };
-  const counts = { restored: 0, unchanged: 0, deleted: 0, failed: 0, bytes: 0 };
-  const items: RestoredItem[] = [];
-  const onKey = ({ key: path, ...item }: KeyResult): void => {
-    counts[item.outcome] += 1;
-    if (item.outcome === "restored") counts.bytes += item.bytes;
-    if (item.outcome !== "unchanged" && counts[item.outcome] <= MAX_REPORTED_ITEMS)
-      items.push({ path, ...item });
-    const done = counts.restored + counts.unchanged + counts.failed;
-    const title = input.isDryRun ? "Comparing" : "Restoring";
-    progress?.showFraction(title, done / Math.max(total, done, 1), formatBytes(counts.bytes));
-  };
+  const { counts, items, onKey } = createTally(
+    context,
+    input.isDryRun,
+    (keys): number => keys / total,
+  );
   const request = { ...input, ...past, targetPath: destination.path, signal, onKey };
   const total = await new BucketRestore(gateway, { ...request, target }).survey().catch((error) => {
     throw error instanceof S3Error ? usageError(`invalid destination: ${error.message}`) : error;
@@ -75,6 +74,26 @@ export async function restoreBucket(
   });
   if (counts.restored + counts.deleted === 0) undoMs = undefined;
   return { ...counts, usedMs: past.atMs, undoMs, destination, items, notes };
+}
+
+export function createTally(
+  { caller: { progress } }: OperationContext,
+  isDryRun: boolean,
+  toFraction: (keys: number, bytes: number) => number,
+) {
+  const counts = { restored: 0, unchanged: 0, deleted: 0, failed: 0, bytes: 0 };
+  const items: RestoredItem[] = [];
+  const onKey = ({ key: path, ...item }: KeyResult): void => {
+    counts[item.outcome] += 1;
+    if (item.outcome === "restored") counts.bytes += item.bytes;
+    if (item.outcome !== "unchanged" && counts[item.outcome] <= MAX_REPORTED_ITEMS)
+      items.push({ path, ...item });
+    else if (item.problem) progress?.printLine(sanitize(`failed: ${path}: ${item.problem}`));
+    const done = toFraction(counts.restored + counts.unchanged + counts.failed, counts.bytes);
+    const title = isDryRun ? "Comparing" : "Restoring";
+    progress?.showFraction(title, Math.min(done || 0, 1), formatBytes(counts.bytes));
+  };
+  return { counts, items, onKey };
 }
 
 async function findSource(visible: VisibleBuckets, input: RestoreInput) {
@@ -106,7 +125,7 @@ async function findDestination(visible: VisibleBuckets, source: Bucket, input: R
     throw errorWithHint("EXISTS", problem, "Choose another destination with --to.");
   }
   if (wanted.tenant !== source.tenant) throw usageError(`cannot create ${name} in another tenant`);
-  if (wanted.name === source.name) return source;
+  if (wanted.name === source.name) return isDeleted(source) ? source : undefined;
   if (!isBucketName(wanted.name)) throw usageError(`invalid bucket name ${JSON.stringify(name)}`);
   return undefined;
 }

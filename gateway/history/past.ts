@@ -144,33 +144,35 @@ export async function* listPast(
 }
 
 /** Yields the current versions other than delete markers, in pages that together cover the range. */
-export async function* listCurrent({ id, index }: Bucket, range: KeyRange) {
+export async function* listCurrent(bucket: Bucket, range: KeyRange) {
   const isInRange = (at: IndexPosition) =>
     range.until === undefined || compareBytes(at, range.until) < 0;
-  const query = {
-    bucket: id,
-    prefix: "",
-    delimiter: "",
-    limit: range.pageSize ?? MAX_PAGE_ITEMS,
-    hasAllVersions: false,
-  };
+  let limit = range.pageSize ?? MAX_PAGE_ITEMS;
   for (let from: IndexPosition | undefined = range.from; from && isInRange(from); ) {
     const start: IndexPosition = from;
-    const page = await index
-      .listPage(indexClass.listWithExtras, { from: start, ...query })
-      .catch(async (error: unknown) => {
-        if (!isIndexError(error, "CLOSING")) throw error;
-        // A closed shard has no versions.
-        return { items: [], end: undefined, to: (await index.locate(start)).header.to };
-      });
+    const page = await readPage(bucket, start, limit);
     const lastKey = page.end && keyContaining(page.end);
     from = lastKey === undefined ? (page.end ?? page.to) : positionAfterKey(lastKey);
     const items = page.items.flatMap((item) =>
       item.type === "version" && isInRange(positionOfKey(item.key)) ? [item] : [],
     );
     yield { items, from: start, until: from && isInRange(from) ? from : range.until };
-    query.limit = Math.min(2 * query.limit, MAX_PAGE_ITEMS);
+    limit = Math.min(2 * limit, MAX_PAGE_ITEMS);
   }
+}
+
+export function readPage(
+  { id, index }: Bucket,
+  from: IndexPosition,
+  limit: number,
+  hasAllVersions = false,
+) {
+  const query = { bucket: id, from, prefix: "", delimiter: "", limit, hasAllVersions };
+  return index.listPage(indexClass.listWithExtras, query).catch(async (error: unknown) => {
+    if (!isIndexError(error, "CLOSING")) throw error;
+    // A closed shard has no versions.
+    return { items: [], end: undefined, to: (await index.locate(from)).header.to };
+  });
 }
 
 /** Returns the details that the version had then, and where its data is now. */
@@ -199,7 +201,9 @@ export async function readPast(
     }
     ref = next !== undefined && next.from > ref.from ? next : undefined;
   }
-  throw new OperationError("NOT_FOUND", "the version is no longer in the history");
+  throw new OperationError("NOT_FOUND", "the version is no longer in the history", {
+    reason: "NOT_IN_HISTORY",
+  });
 }
 
 function toVisible(version: IndexedVersion | undefined, atMs: number): IndexedVersion | undefined {

@@ -30,6 +30,7 @@ import type { Bucket } from "../store/buckets.ts";
 import { isIndexError, toServiceError } from "../store/operation.ts";
 import { readSmallRange } from "../store/stripes.ts";
 import {
+  type KeyRange,
   listChangedKeys,
   listCurrent,
   listPast,
@@ -39,11 +40,12 @@ import {
   readPast,
 } from "./past.ts";
 import { type HistoryStore, HOLD_MS, holdHistory, releaseHistory } from "./retention.ts";
-import { type StoredVersion, VersionWriter } from "./version-writer.ts";
+import { type ReadSegment, type StoredVersion, VersionWriter } from "./version-writer.ts";
 
 const CONCURRENCY = 8;
 /** These errors concern one key. Any other ends the restore. */
 const KEY_ERRORS: readonly ServiceErrorCode[] = [
+  "COPY_REJECTED",
   "DATA_DAMAGED",
   "DECRYPTION_FAILED",
   "MANIFEST_NOT_LOCKABLE",
@@ -57,6 +59,8 @@ export interface RestoreRequest {
   readonly atMs: number;
   /** Restores only this version, which need not have been current. */
   readonly version?: PastVersion;
+  /** Replaces the history of `source`, for a restore from a backup. */
+  readonly listExternal?: (range: KeyRange) => AsyncGenerator<ExternalVersion>;
   /** A live bucket. In a dry run, it can also be deleted, or undefined if it does not exist yet. */
   readonly target: Bucket | undefined;
   /** Replaces `path` at the start of each key. */
@@ -77,6 +81,20 @@ export interface KeyResult {
 
 export type PastVersion = Pick<PastKey, "key" | "from"> & { readonly version: IndexedVersion };
 
+export interface ExternalVersion {
+  readonly key: string;
+  readonly size: number;
+  open(): Promise<Content>;
+}
+
+type Content = StoredVersion & { holder?: number | undefined; readSegment?: ReadSegment };
+
+export function isKeyError(error: unknown): error is Error {
+  if (error instanceof ServiceError) return KEY_ERRORS.includes(error.code);
+  if (!isOperationError(error)) return false;
+  return error.reason === "DamagedBackup" || error.reason === "NOT_IN_HISTORY";
+}
+
 export class BucketRestore {
   readonly #gateway: ObjectServiceOptions & HistoryStore;
   readonly #request: RestoreRequest;
@@ -89,7 +107,7 @@ export class BucketRestore {
     const { source, path, target, targetPath } = request;
     this.#gateway = gateway;
     this.#request = request;
-    this.#isInPlace = source.id === target?.id && path === targetPath;
+    this.#isInPlace = source.id === target?.id && path === targetPath && !request.listExternal;
     if (target === undefined) return;
     checkWritable(target);
     if (readHistory(target).periodMs > 0 || target.versioning === "enabled") return;
@@ -122,20 +140,23 @@ export class BucketRestore {
   }
 
   /** Also accepts the version of any listed change, with the change's sequence number as `from`. */
-  restoreVersion(past: PastVersion): Promise<void> {
+  restoreVersion(past: PastVersion | ExternalVersion): Promise<void> {
     const { readers } = this.#gateway;
     const key = this.#toTargetKey(past.key);
+    if ("open" in past)
+      return this.#report(key, past.size, async () => this.#write(key, past, await past.open()));
     return this.#report(key, past.version.summary.size, () =>
       readers.withRead(async (read) => {
         const content = await readPast(this.#request.source, past);
         readers.pin(read, content.data);
-        return await this.#write(key, past, content);
+        return await this.#write(key, past, { ...content, extras: past.version.extras });
       }),
     );
   }
 
-  async *#listVersions(): AsyncGenerator<PastVersion> {
-    const { source, path, atMs } = this.#request;
+  async *#listVersions(): AsyncGenerator<PastVersion | ExternalVersion> {
+    const { source, path, atMs, listExternal } = this.#request;
+    if (listExternal !== undefined) return yield* listExternal(rangeOfPath(path));
     if (this.#request.version !== undefined) return yield this.#request.version;
     const list = this.#isInPlace ? listChangedKeys : listPast;
     for await (const { key, version, from } of list(source, rangeOfPath(path), atMs))
@@ -157,7 +178,8 @@ export class BucketRestore {
     for await (const { items } of target ? listCurrent(target, rangeOfPath(targetPath)) : []) {
       for (const { key } of items) {
         const original = rangeOfKey(path + key.slice(targetPath.length));
-        if ((await listPast(source, original, atMs).next()).done) yield key;
+        const found = this.#request.listExternal?.(original) ?? listPast(source, original, atMs);
+        if ((await found.next()).done) yield key;
       }
     }
   }
@@ -175,12 +197,12 @@ export class BucketRestore {
 
   /** Throws if the restore was cancelled, and holds the history if it is about to expire. */
   async #proceed(): Promise<void> {
-    const { source, atMs, isDryRun, signal } = this.#request;
+    const { source, atMs, isDryRun, signal, listExternal } = this.#request;
     const { clock } = this.#gateway;
     signal?.throwIfAborted();
     const remainingMs = atMs + readHistory(source).periodMs - clock.wallMs();
     const isHeld = clock.nowMs() - (this.#heldAtMs ?? -Infinity) < HOLD_MS / 2;
-    if (isDryRun || isHeld || remainingMs > HOLD_MS) return;
+    if (listExternal || isDryRun || isHeld || remainingMs > HOLD_MS) return;
     this.#heldAtMs = clock.nowMs();
     await holdHistory(this.#gateway, source, `restore ${atMs}`, atMs);
   }
@@ -190,8 +212,7 @@ export class BucketRestore {
       this.#request.onKey({ key, bytes, outcome: await retryOnConflict(attempt) });
     } catch (cause) {
       const error = toServiceError(cause, key);
-      const isOfKey = error instanceof ServiceError && KEY_ERRORS.includes(error.code);
-      if (!isOfKey && !isOperationError(error, "NOT_FOUND")) throw error;
+      if (!isKeyError(error)) throw error;
       this.#request.onKey({ key, bytes, outcome: "failed", problem: error.message });
     }
   }
@@ -233,7 +254,7 @@ export class BucketRestore {
     }
   }
 
-  async #write(key: string, past: PastVersion, content: Awaited<ReturnType<typeof readPast>>) {
+  async #write(key: string, past: Pick<PastKey, "key">, content: Content) {
     const { keys, clock, quotas, users, stripes } = this.#gateway;
     const { source, target, isDryRun } = this.#request;
     if (target === undefined) return "restored";
@@ -242,7 +263,7 @@ export class BucketRestore {
       updatedAtMs: _,
       ...fields
     } = decode(objectMetadata, content.details.metadata);
-    const { expiresAtMs = 0, contentType, largeObject } = past.version.extras ?? {};
+    const { expiresAtMs = 0, contentType, largeObject } = content.extras ?? {};
     const extras = {
       contentType,
       largeObject,
@@ -276,6 +297,7 @@ export class BucketRestore {
           return await writer.revive(content.holder);
         return await writer.copy(async (segment, range) => {
           await this.#proceed();
+          if (content.readSegment) return await content.readSegment(segment, range);
           return await readSmallRange(stripes, [segment], range, envelope && CIPHERTEXT);
         });
       },
@@ -299,7 +321,7 @@ function hasSameContent(current: StoredVersion, restored: StoredVersion): boolea
 }
 
 /** Copies keep the original IDs of their segments (invariant G31). */
-function identifyData(data: ObjectData): Uint8Array {
+export function identifyData(data: ObjectData): Uint8Array {
   if (data.type === "inline") return data.bytes;
   return utf8(data.segments.map(({ stripes }) => originalStripesId(stripes)).join());
 }

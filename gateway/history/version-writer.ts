@@ -1,6 +1,10 @@
 /** Adds a version from stored data and metadata, without decrypting it (invariant H6). */
 import { hash } from "node:crypto";
-import { indexClass, type KeyMutation } from "../../client/class/bucket-index/index-class.ts";
+import {
+  type CopiedVersion,
+  indexClass,
+  type KeyMutation,
+} from "../../client/class/bucket-index/index-class.ts";
 import {
   originalStripesId,
   type Segment,
@@ -19,16 +23,23 @@ import { partMetadata, uploadMetadata } from "../service/object-metadata.ts";
 import type { ObjectServiceOptions } from "../service/object-service.ts";
 import { SegmentCopier } from "../service/segment-copier.ts";
 import { retryOnConflict } from "../service-error.ts";
-import type { Bucket } from "../store/buckets.ts";
+import { type Bucket, cachePerBucket } from "../store/buckets.ts";
 import { poolOfStripes } from "../store/stripes.ts";
 
 export interface StoredVersion extends StoredDetails {
   readonly summary: VersionSummary;
   readonly extras: VersionExtras | undefined;
+  /** A copy keeps its ID, owner, ACL and lock, and causes no notification. */
+  readonly copy?: CopiedVersion;
 }
 
 /** Returns the stored bytes for a range of a segment's plaintext. */
 export type ReadSegment = (segment: Segment, range: ByteRange) => Promise<Uint8Array>;
+
+export const withoutNotifications = cachePerBucket((bucket): Bucket => {
+  const settings = new Map([...bucket.settings].filter(([name]) => name !== "notification"));
+  return { ...bucket, settings };
+});
 
 /** The new version belongs to the bucket's owner, is private, and gets the default retention. */
 export class VersionWriter {
@@ -105,7 +116,8 @@ export class VersionWriter {
   }
 
   #describe(current: Bucket) {
-    const { summary, details, extras } = this.#version;
+    const { summary, details, extras, copy } = this.#version;
+    if (copy !== undefined) return { summary, details, extras, copy };
     const { owner } = current;
     const lock = withDefaultRetention(extras?.lock, current, this.#gateway.clock.wallMs());
     return {
@@ -123,7 +135,8 @@ export class VersionWriter {
     const { buckets } = this.#gateway;
     return retryOnConflict(async () => {
       const current = await buckets.refresh(this.#bucket);
-      return await buckets.mutate(current, method, this.#key, prepare(current));
+      const bucket = this.#version.copy ? withoutNotifications(current) : current;
+      return await buckets.mutate(bucket, method, this.#key, prepare(current));
     });
   }
 }

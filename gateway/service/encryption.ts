@@ -15,9 +15,9 @@ import { unwrapKey, wrapKey } from "../../cluster/auth/secrets.ts";
 import { concatBytes, equalBytes, toHex } from "../../cluster/base/bytes.ts";
 import { bool, optional, record, str, type TypeOf } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
-import { ServiceError } from "../service-error.ts";
+import { isServiceError, ServiceError } from "../service-error.ts";
 import { type Bucket, readSetting } from "../store/buckets.ts";
-import { DEFAULT_KEY, deriveKey, type KeyStore } from "../store/key-store.ts";
+import { DEFAULT_KEY, deriveKey, KEY_SIZE, type KeyStore } from "../store/key-store.ts";
 import { DataKey, decryptionFailed } from "./data-key.ts";
 import type { Envelope } from "./object-metadata.ts";
 
@@ -126,7 +126,8 @@ export function openWithCustomerKey(
     throw invalid("The object is encrypted with a customer key. Send the key with the request.");
   }
   const { binding, wrappedKey } = envelope;
-  const material = unwrapKey(wrappingKey(keys.strengthen(customerKey), binding), wrappedKey);
+  const master = keys.strengthen(customerKey, envelope.keyVersion);
+  const material = unwrapKey(wrappingKey(master, binding), wrappedKey);
   if (material === undefined) throw invalid("The customer key does not match the object's key.");
   return new DataKey(material);
 }
@@ -160,6 +161,19 @@ export function rebind(
   if (equalBytes(original, name)) return { ...envelope, binding: original };
   const tag = keys.signBinding(concatBytes(original, name, envelope.wrappedKey));
   return { ...envelope, binding: concatBytes(original, tag.subarray(0, BINDING_SIZE)) };
+}
+
+/** Adapts an envelope from a backup, where the SSE-C salt is not sealed. Throws if its key is missing. */
+export async function importEnvelope(keys: KeyStore, saved: Envelope): Promise<Envelope> {
+  if (saved.mode === "SSE-C") {
+    const salt = Buffer.from(saved.keyVersion, "hex");
+    if (salt.byteLength !== KEY_SIZE) throw decryptionFailed("The salt");
+    return { ...saved, keyVersion: keys.sealSalt(salt) };
+  }
+  await openDataKey(keys, saved, undefined).catch((error: unknown) => {
+    if (!isServiceError(error, "MASTER_KEY_DISABLED")) throw error;
+  });
+  return saved;
 }
 
 /** Throws unless the envelope was created or rebound for this object. */

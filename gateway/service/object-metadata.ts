@@ -36,7 +36,7 @@ const checksumFields = {
 /** The wrapped data key of an encrypted object or multipart upload (encryption.ts). */
 const envelope = record({
   mode: oneOf("SSE-S3", "SSE-KMS", "SSE-C"),
-  /** The master key and the ID of its version. Both are empty for SSE-C. */
+  /** The master key and the ID of its version. SSE-C has only a sealed salt as its version. */
   keyName: str,
   keyVersion: str,
   /** A digest of the bucket ID and the object key. */

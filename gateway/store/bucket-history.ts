@@ -41,7 +41,7 @@ import { firstShardName } from "./shard-directory.ts";
 export const MAX_HOLDS = 16;
 
 /** None of these grants access, deletes objects or sends them elsewhere. */
-const KEPT_SETTINGS: readonly BucketSetting[] = [
+export const KEPT_SETTINGS: readonly BucketSetting[] = [
   "cors",
   "encryption",
   "history",

@@ -169,8 +169,21 @@ export class KeyStore {
   }
 
   /** Mixes a secret salt into an SSE-C key, so that a weak key cannot be guessed from a disk. */
-  strengthen(customerKey: Uint8Array): Uint8Array {
-    return deriveKey(this.#customerSalt, "customer key", toHex(customerKey));
+  strengthen(customerKey: Uint8Array, sealedSalt = ""): Uint8Array {
+    return deriveKey(this.openSalt(sealedSalt), "customer key", toHex(customerKey));
+  }
+
+  /** An object from another cluster's backup carries that cluster's salt. Ours is sealed as "". */
+  sealSalt(salt: Uint8Array): string {
+    if (equalBytes(salt, this.#customerSalt)) return "";
+    return toHex(wrapKey(deriveKey(this.#customerSalt, "salt", ""), salt));
+  }
+
+  openSalt(sealed: string): Uint8Array {
+    if (sealed === "") return this.#customerSalt;
+    const salt = unwrapKey(deriveKey(this.#customerSalt, "salt", ""), Buffer.from(sealed, "hex"));
+    if (salt !== undefined) return salt;
+    throw new ServiceError("DECRYPTION_FAILED", "The salt of the customer key is corrupt.");
   }
 
   signBinding(binding: Uint8Array): Uint8Array {

@@ -27,7 +27,7 @@ import { alertDestinations } from "../../alerts/destination.ts";
 const MAX_STATE_RECORDS = 1_000_000;
 const many = <T>(codec: Codec<T>) => list(codec, { max: MAX_STATE_RECORDS });
 
-const savedBucket = record({
+export const savedBucket = record({
   tenant: str,
   name: str,
   record: bucketRecord,

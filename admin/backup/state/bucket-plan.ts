@@ -9,7 +9,7 @@ import { S3Error } from "../../../client/s3/protocol/s3-error.ts";
 import { decodeUtf8, EMPTY_BYTES, equalBytes } from "../../../cluster/base/bytes.ts";
 import { type Codec, encode } from "../../../cluster/wire/codec.ts";
 import { findForeignGrant } from "../../../gateway/remotes/remote.ts";
-import { grantTo, privateAcl } from "../../../gateway/s3/access/acl.ts";
+import { type Acl, grantTo, privateAcl } from "../../../gateway/s3/access/acl.ts";
 import { policyOf } from "../../../gateway/s3/access/identity-policy.ts";
 import { parseBucketPolicy } from "../../../gateway/s3/access/policy.ts";
 import { storedAcl } from "../../../gateway/s3/handlers/stored-settings.ts";
@@ -210,14 +210,7 @@ export class BucketPlanner {
       holds: new Map(),
     }));
     draft.edit("grants", storedGrants, (grants) => identities.mapGrants(grants));
-    draft.edit("acl", storedAcl, ({ grants }) => ({
-      owner,
-      grants: grants.flatMap((grant) => {
-        if (grant.grantee.type === "group") return grant;
-        const id = identities.mapId(grant.grantee.id);
-        return id === undefined ? [] : grantTo(id, grant.permission);
-      }),
-    }));
+    draft.edit("acl", storedAcl, (acl) => mapAcl(acl, owner, (id) => identities.mapId(id)));
     draft.edit(
       "notification",
       storedNotification,
@@ -309,6 +302,15 @@ export class BucketPlanner {
     if (readSite(replica)?.role === "replica")
       notes.push(`it is read-only until kelp bucket failover ${name}`);
   }
+}
+
+export function mapAcl(acl: Acl, owner: string, mapId: Identities["mapId"]): Acl {
+  const grants = acl.grants.flatMap((grant) => {
+    if (grant.grantee.type === "group") return grant;
+    const id = mapId(grant.grantee.id);
+    return id === undefined ? [] : grantTo(id, grant.permission);
+  });
+  return { owner, grants };
 }
 
 /** Otherwise, a rule that was set with a stolen key on the lost cluster would erase the replica. */

@@ -112,7 +112,8 @@ async function addCopy(
     extras,
     id,
     revision,
-    isImported: copy.sequence === undefined || undefined,
+    // A version from a backup has a revision, and no import may replace it.
+    isImported: (copy.sequence ?? revision) === undefined || undefined,
     receivedAtMs: copy.sequence === undefined ? undefined : shard.timestampOf(write),
   };
   await releaseSequence(omap, fields.sequence);

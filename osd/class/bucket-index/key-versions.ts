@@ -299,6 +299,8 @@ export class KeyVersions {
   async move(version: IndexedVersion, to: Pick<IndexedVersion, "sequence" | "receivedAtMs">) {
     const stored = await this.details(version);
     await this.unlink(version);
+    // A backup needs the version's previous place (invariant B24).
+    recordChange(this.#omap, { version, wasCurrent: false, isRemoved: false });
     const id = version.isNull ? undefined : formatVersionId(version);
     const moved = { ...version, ...to, id, delivery: this.toQueued(version.delivery) };
     this.insert(moved, stored);

@@ -4,6 +4,7 @@ import { ADMIN_MUTANTS } from "./catalog/admin.ts";
 import { ADMISSION_MUTANTS } from "./catalog/admission.ts";
 import { ALERT_MUTANTS } from "./catalog/alerts.ts";
 import { AUTH_MUTANTS } from "./catalog/auth.ts";
+import { BACKUP_OBJECT_MUTANTS } from "./catalog/backup-objects.ts";
 import { BACKUP_VAULT_MUTANTS } from "./catalog/backup-vault.ts";
 import { BACKUP_MUTANTS } from "./catalog/backups.ts";
 import { BUCKET_INDEX_MUTANTS } from "./catalog/bucket-index.ts";
@@ -67,6 +68,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...ACCESS_MUTANTS,
   ...ADDRESS_MUTANTS,
   ...ADMIN_MUTANTS,
+  ...BACKUP_OBJECT_MUTANTS,
   ...HISTORY_ACCESS_MUTANTS,
   ...IDENTITY_MUTANTS,
   ...AUTH_MUTANTS,

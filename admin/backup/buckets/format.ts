@@ -1,0 +1,63 @@
+/**
+ * The items in the tree of a bucket's backup. Their keys are index positions, newest version first.
+ *
+ *   key, sequence                 a version or delete marker, with its data if it is small
+ *   key, sequence, part, number   a piece of a larger version's stored data
+ */
+import { noncurrentSuffix, positionOfKey } from "../../../client/class/bucket-index/index-keys.ts";
+import {
+  indexedVersion,
+  MAX_PARTS,
+  type Segment,
+  storedDetails,
+} from "../../../client/class/bucket-index/index-values.ts";
+import { splitRange } from "../../../client/striping.ts";
+import { bool, bytes, list, optional, record, u53 } from "../../../cluster/wire/codec.ts";
+import { versioned } from "../../../cluster/wire/versioned.ts";
+import type { ByteString } from "../../../fs/store/schema.ts";
+import { savedBucket } from "../state/archive.ts";
+
+export const MAX_EMBEDDED_BYTES = 1 << 20;
+/** In plaintext bytes. A piece holds whole encryption blocks. */
+export const PIECE_BYTES = 2 << 20;
+const SEQUENCE_SIZE = 8;
+
+export const bucketHeader = versioned(1, record({ saved: savedBucket, hasPolicy: bool }));
+/** `digest` covers the index entry. Delete markers and expired versions are not visible. */
+export const versionValue = record({ digest: bytes, size: u53, isVisible: bool });
+/** `embedded` has the stored bytes of each segment of a small version. */
+export const savedVersion = versioned(
+  1,
+  record({
+    version: indexedVersion,
+    stored: optional(storedDetails),
+    embedded: list(bytes, { max: MAX_PARTS }),
+  }),
+);
+
+export function toByteString(position: Uint8Array): ByteString {
+  return Buffer.from(position).toString("latin1");
+}
+
+export function versionKey(key: string, sequence: number): ByteString {
+  return Buffer.concat([positionOfKey(key), noncurrentSuffix(sequence)]).toString("latin1");
+}
+
+export function pieceKey(version: ByteString, { part }: Segment, index: number): ByteString {
+  return version + (part * 2 ** 24 + index).toString(16).padStart(10, "0");
+}
+
+export function listPieces(version: ByteString, segment: Segment) {
+  const ranges = splitRange({ offset: 0, length: segment.size }, PIECE_BYTES);
+  return Array.from(ranges, ({ index, length }) => ({
+    key: pieceKey(version, segment, index),
+    range: { offset: index * PIECE_BYTES, length },
+  }));
+}
+
+/** Accepts any string, because a gap can start anywhere. */
+export function parseItemKey(item: ByteString) {
+  const [escaped = ""] = item.split("\0\0", 1);
+  const key = Buffer.from(escaped.replaceAll("\0\xff", "\0"), "latin1").toString();
+  return { key, version: item.slice(0, escaped.length + 2 + SEQUENCE_SIZE) };
+}

@@ -1,0 +1,74 @@
+/** Lists all versions of a bucket as of an earlier time, by undoing the later changes (invariant B24). */
+import {
+  type IndexPosition,
+  keyContaining,
+  positionAfterKey,
+  positionOfKey,
+} from "../../../client/class/bucket-index/index-keys.ts";
+import {
+  type IndexedVersion,
+  MAX_PAGE_ITEMS,
+} from "../../../client/class/bucket-index/index-values.ts";
+import { formatVersionId } from "../../../client/class/bucket-index/version-id.ts";
+import { MAX_CLOCK_SKEW_MS } from "../../../cluster/base/clock.ts";
+import type { ByteString } from "../../../fs/store/schema.ts";
+import { type KeyRange, listChanges, readPage } from "../../../gateway/history/past.ts";
+import type { PastVersion } from "../../../gateway/history/restore.ts";
+import type { Bucket } from "../../../gateway/store/buckets.ts";
+import { toByteString, versionKey } from "./format.ts";
+
+/** Each batch of a key's versions reads all changes of that key, so it can span many pages. */
+const MAX_BATCH_VERSIONS = 20_000;
+
+type Entry = Omit<PastVersion, "from">;
+
+/** Yields batches of versions with their item keys, in order. */
+export async function* listVersionsAt(bucket: Bucket, atMs: number, firstKey: string) {
+  let [from, live] = [positionOfKey(firstKey), [] as Entry[]];
+  for (let next: IndexPosition | undefined = from; next !== undefined; ) {
+    const page = await readPage(bucket, next, MAX_PAGE_ITEMS, true);
+    const versions = page.items.flatMap((item) => (item.type === "version" ? [item] : []));
+    live.push(...versions);
+    next = page.end ?? page.to;
+    const isOneKey = page.end !== undefined && versions[0]?.key === versions.at(-1)?.key;
+    if (isOneKey && live.length < MAX_BATCH_VERSIONS) continue;
+    yield await undoChanges(bucket, atMs, { from, until: next }, live);
+    [from, live] = [next ?? from, []];
+  }
+}
+
+/** The changes are read after the `live` versions, and so include any concurrent write. */
+async function undoChanges(bucket: Bucket, atMs: number, range: KeyRange, live: readonly Entry[]) {
+  const [firstKey, lastKey] = [range.from, range.until].map((at) => at && keyContaining(at));
+  const wholeKeys = {
+    from: firstKey === undefined ? range.from : positionOfKey(firstKey),
+    until: lastKey === undefined ? range.until : positionAfterKey(lastKey),
+  };
+  /** For each key: where its later changes start, and the sequence number that was current before. */
+  const [starts, tops] = [new Map<string, number>(), new Map<string, number>()];
+  const found = new Map<ByteString, PastVersion>();
+  const seen = new Set<string>();
+  const add = (key: string, version: IndexedVersion): void => {
+    const id = `${formatVersionId(version)} ${key}`;
+    if (seen.has(id) || version.sequence > (tops.get(key) ?? Infinity)) return;
+    seen.add(id);
+    found.set(versionKey(key, version.sequence), { key, version, from: starts.get(key) ?? 0 });
+  };
+  // A shard whose clock is ahead dates the start of the hold after `atMs`.
+  const changes = listChanges(bucket, wholeKeys, atMs + MAX_CLOCK_SKEW_MS);
+  for await (const { key, sequence, change, isPostdated } of changes) {
+    if (!tops.has(key) && (change.atMs <= atMs || isPostdated)) starts.set(key, sequence + 1);
+    else {
+      if (change.wasCurrent && !tops.has(key)) tops.set(key, change.version?.sequence ?? 0);
+      if (change.version !== undefined) add(key, change.version);
+    }
+  }
+  for (const { key, version } of live) add(key, version);
+  const [from, until] = [
+    toByteString(range.from),
+    range.until ? toByteString(range.until) : "\xff",
+  ];
+  return [...found]
+    .filter(([item]) => item >= from && item < until)
+    .sort(([left], [right]) => (left < right ? -1 : 1));
+}

@@ -1,0 +1,106 @@
+/** The backups of buckets. */
+import { errorWithHint, isOperationError } from "../../../cluster/base/operation-error.ts";
+import { DAY_MS } from "../../../cluster/base/units.ts";
+import { encode, tryDecode } from "../../../cluster/wire/codec.ts";
+import { type KeyRange, rangeOfPath } from "../../../gateway/history/past.ts";
+import { privateAcl } from "../../../gateway/s3/access/acl.ts";
+import { storedAcl } from "../../../gateway/s3/handlers/stored-settings.ts";
+import { KEPT_SETTINGS, readHistory, withHistory } from "../../../gateway/store/bucket-history.ts";
+import type { Bucket } from "../../../gateway/store/buckets.ts";
+import { createTally, restoreBucket } from "../../history/bucket-restore.ts";
+import { hasAny, VisibleBuckets } from "../../history/visible-buckets.ts";
+import { ignoreNotFound } from "../../operations/bucket-settings.ts";
+import type { OperationContext } from "../../operations/context.ts";
+import { openObjects } from "../../operations/objects.ts";
+import { openUsers } from "../../operations/users.ts";
+import { parseBucketName } from "../../view/buckets.ts";
+import { PATH_HINT } from "../../view/history.ts";
+import { checkSettings } from "../state/export.ts";
+import type { BackupProvider } from "../subjects/provider.ts";
+import { damagedBackup, TreeReader } from "../tree.ts";
+import { bucketHeader } from "./format.ts";
+import { listServed } from "./reader.ts";
+import { rebuildBucket } from "./rebuild.ts";
+import { listBuckets } from "./subjects.ts";
+
+/** The other settings that a deleted bucket keeps refer to the original cluster. */
+const SETTINGS = KEPT_SETTINGS.filter((name) => !["site", "storageClass"].includes(name));
+const TO_HINT = "Restore into another bucket with kelp restore --to.";
+
+export async function openBucketBackups(context: OperationContext): Promise<BackupProvider> {
+  return {
+    async *listSubjects() {
+      const opened = await openObjects(context).catch((error: unknown) => {
+        if (!isOperationError(error, "NO_GATEWAY")) throw error;
+      });
+      if (opened) yield* listBuckets(opened.storage);
+    },
+
+    async restore(series, manifest, input) {
+      const { name, path, to, rebuild, isDryRun } = input;
+      const { createdMs: atMs, size } = manifest.backup;
+      const { storage, buckets } = await openObjects(context);
+      const reader = new TreeReader(series, manifest);
+      const header = tryDecode(bucketHeader, reader.tree.header);
+      if (header === undefined) throw damagedBackup(`the header of the backup of ${name}`);
+      const { record } = header.saved;
+      const visible = new VisibleBuckets(storage, undefined);
+      const live = await visible.findHolder(parseBucketName(name));
+      // A restored bucket has a new ID, but keeps its creation time.
+      const same = live?.createdMs === record.createdMs ? live : undefined;
+      if (rebuild && live !== same)
+        throw errorWithHint("EXISTS", `another bucket is named ${name}`, TO_HINT);
+      const owner =
+        same?.owner ??
+        (rebuild
+          ? rebuild.mapUserId(record.owner)
+          : await findOwner(context, record.owner, atMs)) ??
+        "";
+      if (owner === "" && !(to && (await visible.findHolder(parseBucketName(to.name)))))
+        throw errorWithHint("NOT_FOUND", `the owner of bucket ${name} no longer exists`, TO_HINT);
+      const settings = new Map(
+        [...header.saved.settings].filter(([key]) => SETTINGS.includes(key)),
+      );
+      settings.set("acl", encode(storedAcl, privateAcl(owner)));
+      const index = buckets.getIndex(storage.newId());
+      let bucket: Bucket = same ?? { ...record, ...parseBucketName(name), owner, settings, index };
+      checkSettings(bucket);
+      const listExternal = (range: KeyRange) => listServed(storage, bucket, reader, range);
+      if (!rebuild && !(await hasAny(listExternal(rangeOfPath(path)))))
+        throw errorWithHint("NOT_FOUND", `the backup has no s3://${name}/${path}`, PATH_HINT);
+      // A new destination gets this period, and must keep what a restore replaces (invariant H6).
+      const periodMs = readHistory(bucket).periodMs || (rebuild ? 0 : DAY_MS);
+      bucket = withHistory(bucket, { periodMs, holds: new Map(), deletedAtMs: undefined });
+      if (live === undefined && (to ?? input).name === name && !isDryRun) {
+        await buckets.create(
+          { ...bucket, author: context.caller.author, bucketsMax: Infinity },
+          record,
+        );
+        bucket = await buckets.get(bucket);
+      }
+      if (!rebuild)
+        return await restoreBucket(context, visible, input, { source: bucket, atMs, listExternal });
+      const { counts, items, onKey } = createTally(context, isDryRun, (_, bytes) => bytes / size);
+      const keepsAcls = !header.hasPolicy || bucket.settings.has("policy");
+      const { signal } = context.caller;
+      await rebuildBucket(storage, reader, {
+        ...rebuild,
+        bucket,
+        keepsAcls,
+        isDryRun,
+        signal,
+        onKey,
+      });
+      const notes = keepsAcls
+        ? []
+        : ["Its objects are private, because its policy was not restored."];
+      return { ...counts, usedMs: atMs, items, notes };
+    },
+  };
+}
+
+/** A user that is newer than the backup only has the same ID. */
+async function findOwner(context: OperationContext, id: string, atMs: number) {
+  const user = await openUsers(context).get(id).catch(ignoreNotFound);
+  return user !== undefined && user.createdMs <= atMs ? id : undefined;
+}

@@ -1,0 +1,103 @@
+/** Adds every version of a backup to a bucket, as a copy with its ID, time and lock (invariant B24). */
+import { indexClass } from "../../../client/class/bucket-index/index-class.ts";
+import type { IndexedVersion } from "../../../client/class/bucket-index/index-values.ts";
+import { formatVersionId } from "../../../client/class/bucket-index/version-id.ts";
+import { forEachConcurrently } from "../../../cluster/base/concurrency.ts";
+import { Semaphore } from "../../../cluster/base/waiters.ts";
+import { decode, encode } from "../../../cluster/wire/codec.ts";
+import { isKeyError, type RestoreRequest } from "../../../gateway/history/restore.ts";
+import { VersionWriter, withoutNotifications } from "../../../gateway/history/version-writer.ts";
+import { BUCKET_OWNER_ACL, storedAcl } from "../../../gateway/s3/handlers/stored-settings.ts";
+import { checkCopiedLock } from "../../../gateway/service/object-lock.ts";
+import type { ObjectServiceOptions as Gateway } from "../../../gateway/service/object-service.ts";
+import { retryOnConflict } from "../../../gateway/service-error.ts";
+import type { Bucket } from "../../../gateway/store/buckets.ts";
+import { isIndexError, toServiceError } from "../../../gateway/store/operation.ts";
+import { mapAcl } from "../state/bucket-plan.ts";
+import type { TreeReader } from "../tree.ts";
+import { MAX_EMBEDDED_BYTES } from "./format.ts";
+import { listKeys, openVersion } from "./reader.ts";
+
+const MAX_KEYS_IN_FLIGHT = 64;
+const MAX_LARGE_COPIES = 2;
+
+export interface Rebuild extends Pick<RestoreRequest, "isDryRun" | "signal" | "onKey"> {
+  readonly bucket: Bucket;
+  /** False if the bucket has lost a policy, which may have restricted the ACLs (invariant A7). */
+  readonly keepsAcls: boolean;
+  mapUserId(id: string): string | undefined;
+}
+
+export async function rebuildBucket(gateway: Gateway, reader: TreeReader, request: Rebuild) {
+  const { bucket, keepsAcls, mapUserId, isDryRun, signal, onKey } = request;
+  const largeCopies = new Semaphore(MAX_LARGE_COPIES);
+
+  /** Returns false if the bucket has the version. */
+  async function add(
+    key: string,
+    saved: Awaited<ReturnType<typeof openVersion>>,
+    orderTimeMs: number,
+  ) {
+    const { version, stored, readSegment } = saved;
+    // The commit detects an existing version too, which saves inline objects a request.
+    const mustLookUp = isDryRun || stored?.data.type !== "inline";
+    if (mustLookUp && (await hasVersion(bucket, key, version))) return false;
+    if (isDryRun) return true;
+    const { modifiedAtMs } = version;
+    const copy = { id: formatVersionId(version), modifiedAtMs, orderTimeMs, revision: 0 };
+    const owner = mapUserId(version.summary.owner) ?? bucket.owner;
+    if (stored === undefined) {
+      const marker = { selector: { type: "current" }, owner, copy } as const;
+      await retryOnConflict(async () => {
+        const current = withoutNotifications(await gateway.buckets.refresh(bucket));
+        await gateway.buckets.mutate(current, indexClass.remove, key, marker);
+      });
+      return true;
+    }
+    checkCopiedLock(bucket, stored.extras?.lock);
+    const old = decode(storedAcl, stored.details.acl);
+    const acl =
+      keepsAcls && mapUserId(old.owner)
+        ? encode(storedAcl, mapAcl(old, owner, mapUserId))
+        : BUCKET_OWNER_ACL;
+    const mapped = { summary: { ...stored.summary, owner }, details: { ...stored.details, acl } };
+    const write = () =>
+      new VersionWriter(gateway, bucket, key, { ...stored, ...mapped, copy }).copy((...range) => {
+        signal?.throwIfAborted();
+        return readSegment(...range);
+      });
+    const isLarge = version.summary.size > MAX_EMBEDDED_BYTES;
+    const { splitNeed, isExisting } = await (isLarge ? largeCopies.run(write) : write());
+    // The next write repeats a split that fails.
+    if (splitNeed !== "none") await bucket.index.split(key).catch(() => {});
+    return !isExisting;
+  }
+
+  await forEachConcurrently(listKeys(reader), new Semaphore(MAX_KEYS_IN_FLIGHT), async (group) => {
+    const { key, items } = group;
+    // The index orders copies by time, but a key's timestamps need not ascend.
+    let orderTimeMs = 0;
+    for (const item of items.reverse()) {
+      signal?.throwIfAborted();
+      try {
+        const saved = await openVersion(gateway, bucket, reader, item);
+        orderTimeMs = Math.max(orderTimeMs, saved.version.modifiedAtMs);
+        const outcome = (await add(key, saved, orderTimeMs)) ? "restored" : "unchanged";
+        onKey({ key, outcome, bytes: saved.version.summary.size });
+      } catch (cause) {
+        const error = toServiceError(cause, key);
+        if (!isKeyError(error)) throw error;
+        onKey({ key, outcome: "failed", bytes: 0, problem: error.message });
+      }
+    }
+  });
+}
+
+async function hasVersion(bucket: Bucket, key: string, version: IndexedVersion): Promise<boolean> {
+  const selector = { type: version.isNull ? "null" : "id", id: formatVersionId(version) } as const;
+  const found = await bucket.index.callByKey(indexClass.get, key, { selector }).catch((error) => {
+    // In a dry run, the bucket may not exist.
+    if (!isIndexError(error, "NO_VERSION", "GONE")) throw error;
+  });
+  return found?.version.modifiedAtMs === version.modifiedAtMs;
+}

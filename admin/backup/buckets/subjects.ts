@@ -1,0 +1,73 @@
+/** Lists the buckets to back up, and holds their history during a run. */
+import { readAhead } from "../../../block/transfer/changes.ts";
+import { indexClass } from "../../../client/class/bucket-index/index-class.ts";
+import { assertDefined } from "../../../cluster/base/assert.ts";
+import { EMPTY_BYTES } from "../../../cluster/base/bytes.ts";
+import { MAX_CLOCK_SKEW_MS } from "../../../cluster/base/clock.ts";
+import {
+  type HistoryStore,
+  holdHistory,
+  releaseHistory,
+} from "../../../gateway/history/retention.ts";
+import type { ObjectServiceOptions } from "../../../gateway/service/object-service.ts";
+import { readHistory, readIndexTime } from "../../../gateway/store/bucket-history.ts";
+import { collectPages } from "../../../gateway/store/bucket-index.ts";
+import { readSite } from "../../../gateway/store/bucket-replication.ts";
+import type { Bucket } from "../../../gateway/store/buckets.ts";
+import { formatBucketName } from "../../view/buckets.ts";
+import type { BackupSubject } from "../subjects/provider.ts";
+import { BucketSource } from "./source.ts";
+
+const HOLDER = "backup";
+/** The search for repositories in a bucket gives up after this many folders. */
+const MAX_FOLDERS = 16;
+
+export function listBuckets(gateway: ObjectServiceOptions & HistoryStore) {
+  const { buckets } = gateway;
+  return readAhead(buckets.listAll(), async (listed): Promise<BackupSubject> => {
+    let bucket: Bucket = { index: buckets.getIndex(listed.id, listed), ...listed };
+    let mayBeHeld = readHistory(bucket).holds.has(HOLDER);
+    let atMs: number | undefined;
+    const readTime = async () => atMs ?? (await readIndexTime(gateway, bucket)).wallMs;
+    return {
+      name: formatBucketName(bucket),
+      id: bucket.id,
+      createdMs: bucket.createdMs,
+      // The backup of a bucket that cannot be listed reports the error.
+      exclusion: await findExclusion(bucket).catch(() => undefined),
+      measure: async () => (await buckets.usage(bucket)).bytes,
+      async hold() {
+        mayBeHeld = true;
+        bucket = await holdHistory(gateway, bucket, HOLDER, (await readTime()) - MAX_CLOCK_SKEW_MS);
+        // If history is off, every shard records changes only from now on.
+        atMs = await readTime();
+      },
+      async release() {
+        if (mayBeHeld) await releaseHistory(gateway, bucket, HOLDER);
+        [mayBeHeld, atMs] = [false, undefined];
+      },
+      withSource: (_, body) =>
+        body(new BucketSource(gateway, bucket, assertDefined(atMs, "a hold"))),
+    };
+  });
+}
+
+/** No tag or marker object counts, because a stolen key could add it (invariant B24). */
+async function findExclusion(bucket: Bucket): Promise<string | undefined> {
+  const site = readSite(bucket);
+  if (site?.role === "replica" && site.lineage !== bucket.id) return "it is a replica";
+  const folders = [""];
+  for (const prefix of folders) {
+    const { items, isComplete } = await collectPages(bucket, {
+      ...{ from: EMPTY_BYTES, prefix, delimiter: "/", limit: MAX_FOLDERS },
+      fetchPage: (page) => bucket.index.listPage(indexClass.listVersions, page),
+    });
+    if (!isComplete || items.length === 0 || folders.length > MAX_FOLDERS) return undefined;
+    for (const item of items) {
+      if (item.type !== "commonPrefix") return undefined;
+      if (!/^kelp-(?:[0-9a-f]{16}|probe)\/$/.test(item.prefix.slice(prefix.length)))
+        folders.push(item.prefix);
+    }
+  }
+  return "it holds only the backups of other clusters";
+}
