@@ -40,7 +40,7 @@ const keyChange = record({
   revivedAs: optional(pastRef),
 });
 export type KeyChange = TypeOf<typeof keyChange>;
-export const changeCodec = versioned(1, keyChange);
+export const storedChange = versioned(1, keyChange);
 
 /** Returns the removed version whose data the change owns, if any. */
 export function retainedVersionOf({ version, isRemoved, revivedAs }: KeyChange) {

@@ -1,8 +1,8 @@
 /** Stores and counts the changes that make up a bucket's history (invariant H2). */
 import {
-  changeCodec,
   type KeyChange,
   retainedVersionOf,
+  storedChange,
 } from "../../../client/class/bucket-index/history-class.ts";
 import { sequenceSuffix } from "../../../client/class/bucket-index/index-keys.ts";
 import { isRetaining } from "../../../client/class/bucket-index/index-values.ts";
@@ -19,7 +19,7 @@ export function recordChange(omap: KeyOmap, change: Omit<KeyChange, "atMs">): vo
 }
 
 export function addChange(shard: Shard, key: Uint8Array, change: KeyChange): void {
-  const value = encode(changeCodec, change);
+  const value = encode(storedChange, change);
   shard.setOmapValue(key, value, 0);
   countChange(shard, { key, value }, change, 1);
 }

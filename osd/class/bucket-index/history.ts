@@ -7,8 +7,8 @@
  * following the version's ID through the log, so a key's changes expire oldest first.
  */
 import {
-  changeCodec,
   retainedVersionOf,
+  storedChange,
 } from "../../../client/class/bucket-index/history-class.ts";
 import type { indexClass } from "../../../client/class/bucket-index/index-class.ts";
 import {
@@ -108,7 +108,7 @@ export const historyMethods = {
     const versions = await KeyVersions.read(omap);
     const key = omap.omapKey("h", sequenceSuffix(holder));
     const value = (await context.getOmapValue(key)) ?? failWith(context, "CONFLICT");
-    const change = decode(changeCodec, value);
+    const change = decode(storedChange, value);
     const removed = retainedVersionOf(change) ?? failWith(context, "CONFLICT");
     const old = (await versions.details(removed)) ?? failWith(context, "NO_VERSION");
     const result = await commitVersion(
@@ -157,7 +157,7 @@ async function readChanges(shard: Shard, range: Parameters<typeof readPage>[2]) 
     entry,
     key: objectKeyOf(entry.key),
     sequence: readU53BE(suffixOfEntry(entry.key), 0),
-    change: decode(changeCodec, entry.value),
+    change: decode(storedChange, entry.value),
   }));
   return { items, cursor };
 }

@@ -7,8 +7,8 @@
  */
 
 import {
-  changeCodec,
   retainedVersionOf,
+  storedChange,
 } from "../../../client/class/bucket-index/history-class.ts";
 import type { indexClass } from "../../../client/class/bucket-index/index-class.ts";
 import {
@@ -175,7 +175,7 @@ async function keepOneOwner(omap: KeyOmap, ids: ReadonlySet<string>): Promise<vo
   }
   if (owners.size < 2) return;
   for await (const entry of omap.list("h")) {
-    const change = decode(changeCodec, entry.value);
+    const change = decode(storedChange, entry.value);
     if (owners.has(retainedVersionOf(change)?.sequence)) removeChange(omap, entry, change);
   }
   const [older, newer] = [...owners.values()].filter((version) => version !== undefined);

@@ -12,7 +12,7 @@
  * A split can be aborted before `closeSplit`. After that it can only be completed.
  */
 
-import { changeCodec } from "../../../client/class/bucket-index/history-class.ts";
+import { storedChange } from "../../../client/class/bucket-index/history-class.ts";
 import type { indexClass } from "../../../client/class/bucket-index/index-class.ts";
 import {
   afterEntry,
@@ -304,7 +304,7 @@ function countEntry(
 ): void {
   const kind = String.fromCharCode(key[0] ?? 0) as EntryKind;
   if (value === undefined) return;
-  if (kind === "h") countChange(shard, { key, value }, decode(changeCodec, value), by);
+  if (kind === "h") countChange(shard, { key, value }, decode(storedChange, value), by);
   if (kind === "m") countUpload(shard, value, by);
   if (kind === "r") countPending(shard, decode(pendingCodec, value), by);
   if (kind === "p") countPart(shard, decode(partCodec, value), by);
