@@ -19,6 +19,7 @@ import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { updateNode } from "../../cluster/zookeeper/recipe/update-node.ts";
 import type { LeaderState } from "../../controller/core/controller-state.ts";
 import { summarizePgs } from "../../controller/stats/pg-stats.ts";
+import { areSnapshotsSkipped } from "../history/timeline.ts";
 import type { OperationContext } from "../operations/context.ts";
 import { formatBucketName } from "../view/buckets.ts";
 import { codesOf } from "../view/incidents.ts";
@@ -74,7 +75,7 @@ export async function checkForecast(
   if (days) alerts.raise("CAPACITY_FORECAST", `At this rate, it will be full in about ${days}.`);
 }
 
-/** Volumes and file systems count as totals, because measuring a volume reads its whole object map. */
+/** Runs only during a capacity incident, because it measures everything that has history. */
 export async function describeUsage(context: OperationContext, leader: LeaderState | undefined) {
   if (!leader?.health.checks.some(({ code }) => codesOf("capacity").includes(code))) return [];
   const map = leader.pipeline.published;
@@ -85,9 +86,25 @@ export async function describeUsage(context: OperationContext, leader: LeaderSta
     sizes.set(label, (sizes.get(label) ?? 0) + sums.bytes);
   }
   const limit = `Writes stop when any disk is ${Math.round(100 * map.ratios.full)}% full, whatever fills it.`;
-  const total = `${limit} Stored: ${formatLargest(sizes)}.`;
-  if (!sizes.get("buckets")) return [total];
-  return [total, await describeBuckets(context).catch(() => "The buckets cannot be measured.")];
+  const lines = [`${limit} Stored: ${formatLargest(sizes)}.`];
+  if (sizes.get("buckets"))
+    lines.push(await describeBuckets(context).catch(() => "The buckets cannot be measured."));
+  if (!map.features.has("history")) return lines;
+  const history = describeHistory(context, areSnapshotsSkipped(map));
+  return lines.concat(await history.catch(() => "History cannot be measured; see kelp history."));
+}
+
+async function describeHistory(context: OperationContext, skipsSnapshots: boolean) {
+  const subjects = await (await import("../history/providers.ts")).listAllSubjects(context);
+  const sizes = new Map<string, number>();
+  for (const { target, bytes } of subjects)
+    if (bytes) sizes.set(target, (sizes.get(target) ?? 0) + bytes);
+  const total = formatBytes([...sizes.values()].reduce((sum, bytes) => sum + bytes, 0));
+  const purge = `History uses ${total}. kelp history purge TARGET would free ${formatLargest(sizes)}.`;
+  const lines = sizes.size > 0 ? [purge] : [];
+  if (skipsSnapshots && subjects.some(({ target }) => !target.startsWith("s3:")))
+    lines.push("Scheduled snapshots are skipped, so volumes and file systems get no new history.");
+  return lines;
 }
 
 async function describeBuckets(context: OperationContext): Promise<string> {

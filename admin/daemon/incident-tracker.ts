@@ -50,6 +50,7 @@ export class IncidentTracker {
     });
     jobs.start({
       name: "usage survey",
+      isLongRunning: true,
       deletesData: false,
       intervalMs: () => (this.#usage.length > 0 ? USAGE_INTERVAL_MS : 5_000),
       run: async () => {

@@ -1,7 +1,9 @@
 /** Disk space reclamation in clusters of real processes. */
 
+import { execFile } from "node:child_process";
 import { symlink } from "node:fs/promises";
 import { join } from "node:path";
+import { promisify } from "node:util";
 import { expect, onTestFinished, test } from "vitest";
 import { addGateway } from "../../bench/load/s3-cluster.ts";
 import { expectStatus, S3Connection } from "../../bench/s3-load/connection.ts";
@@ -9,6 +11,7 @@ import { osdId } from "../../cluster/base/ids.ts";
 import { ENABLE_VERSIONING } from "../gateway/s3/handlers/gateway-fixture.ts";
 import { TestCluster } from "../harness/cluster/test-cluster.ts";
 import { directoryBytes } from "../harness/directory-bytes.ts";
+import { KELP_SCRIPT } from "../harness/kelp-script.ts";
 import { canMountTmpfs, SmallDisk } from "../monitor/process/small-disk.ts";
 
 const { KELP_LONG } = process.env;
@@ -44,7 +47,7 @@ test("an idle OSD shrinks after its PGs migrate and after its pool is deleted", 
   await expect.poll(() => bytesOn(1), POLL).toBeLessThan(MIB);
 });
 
-async function startOnSmallDisks() {
+async function startOnSmallDisks(defaultHistory = "off") {
   const disks = [0, 1].map(() => SmallDisk.mount(DISK_BYTES));
   onTestFinished(() => {
     for (const disk of disks) disk.unmount();
@@ -55,8 +58,10 @@ async function startOnSmallDisks() {
     await symlink(directory, join(cluster.directory, `osd.${id}`));
     await cluster.addOsd();
   }
+  await cluster.kelp("config", "set", "global", "default-history", defaultHistory);
   const gateway = await addGateway(cluster, 4);
-  return { cluster, kelp: gateway.kelp, s3: await S3Connection.open(gateway.endpoint) };
+  const { kelp, endpoint } = gateway;
+  return { cluster, kelp, endpoint, s3: await S3Connection.open(endpoint) };
 }
 
 test.runIf(canMountTmpfs())("a full cluster is writable again after S3 deletes", SLOW, async () => {
@@ -102,4 +107,45 @@ test.runIf(canMountTmpfs())("a full cluster is writable again after S3 deletes",
   }
   expect([...cluster.osds.values()].map(({ isRunning }) => isRunning)).toEqual([true, true]);
   s3.close();
+});
+
+test.runIf(canMountTmpfs())("a full cluster restores and purges history", SLOW, async () => {
+  const { cluster, kelp, endpoint, s3 } = await startOnSmallDisks("7d");
+  onTestFinished(() => s3.close());
+  await kelp("volume", "create", "web", "--size", "4MiB");
+  const object = BODY.subarray(0, MIB);
+  for (const bucket of ["/kept", "/gone"]) expectStatus(await s3.send("PUT", bucket), 200);
+  expectStatus(await s3.send("PUT", "/kept/key", object), 200);
+  const overwrite = async () => (await s3.send("PUT", "/gone/key", object)).status;
+  await expect.poll(overwrite, { ...POLL, interval: 1 }).not.toBe(200);
+  const before = new Date().toISOString();
+  await cluster.runCommand({ type: "ratiosSet", nearfull: 0.8, backfillfull: 0.85, full: 0.88 });
+  await cluster.until("all OSDs are full", ({ osds }) =>
+    [...osds.values()].every(({ fullness }) => fullness === "full"),
+  );
+
+  for (const path of ["/kept/key", "/gone/key", "/gone"])
+    expectStatus(await s3.send("DELETE", path), 204);
+  const { port, accessKey, secretKey } = endpoint;
+  const server = `--endpoint=http://127.0.0.1:${port} --access-key=${accessKey} --secret-key=${secretKey}`;
+  const lifecycle = `bucket lifecycle kept --days 30 --yes ${server}`.split(" ");
+  await promisify(execFile)(process.execPath, [KELP_SCRIPT, ...lifecycle]);
+  await kelp("gateway", "gc", "--now");
+  await kelp("restore", "s3://kept", "--at", before);
+  expect(await s3.send("GET", "/kept/key")).toMatchObject({ status: 200, length: MIB });
+  const write = async () => (await s3.send("PUT", "/kept/new", object)).status;
+  expect(await write()).not.toBe(200);
+  const readStatus = () => kelp("status", "--json").catch(({ stdout }) => stdout);
+  await expect
+    .poll(readStatus, POLL)
+    .toMatch(/kelp history purge.*MiB in s3:..gone.*snapshots are skipped/s);
+  const readHistoryBytes = async () => JSON.parse(await kelp("df", "--json")).historyBytes;
+  await expect.poll(readHistoryBytes, POLL).toBeGreaterThan(DISK_BYTES / 2);
+
+  const readDiskBytes = () => directoryBytes(join(cluster.directory, "osd.0/"));
+  expect(readDiskBytes()).toBeGreaterThan(DISK_BYTES / 2);
+  await kelp("history", "purge", "s3://gone", "--yes");
+  await kelp("gateway", "gc", "--now");
+  await expect.poll(readDiskBytes, POLL).toBeLessThan(DISK_BYTES / 4);
+  await expect.poll(write, POLL).toBe(200);
 });

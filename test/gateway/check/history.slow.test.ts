@@ -7,6 +7,7 @@ import { deletedObjectName, readHistory } from "../../../gateway/store/bucket-hi
 import { RECORD_ATTRIBUTE } from "../../../gateway/store/bucket-record.ts";
 import { collectUnpinned } from "../../../gateway/store/collector.ts";
 import { removeObject } from "../../../gateway/store/operation.ts";
+import { RESERVATIONS_OBJECT } from "../../../gateway/store/reservations.ts";
 import { PERIOD_MS, startHistory } from "../history/history-fixture.ts";
 import { DAY_MS, ENABLE_VERSIONING } from "../s3/handlers/gateway-fixture.ts";
 import { DATA_POOL, INDEX_POOL } from "../store/fake-cluster.ts";
@@ -19,6 +20,9 @@ async function startRetained(...boundaries: string[]) {
   const site = await start(...boundaries);
   const history = await startHistory(site.fixture);
   const { alice, store } = history;
+  // This opens a reservation, from which the write takes its stripe ID.
+  store.reservations.take("", undefined);
+  await new Promise(setImmediate);
   await alice.put("/bucket/z", LARGE);
   const before = history.mark();
   await alice.delete("/bucket/z");
@@ -67,9 +71,12 @@ test.each(["lost", "corrupt"])(
 test("a lost shard does not cost the other keys their history", async () => {
   const { fixture, alice, bucket, shard, lose, repair, expectRestorable } =
     await startRetained("m");
+  const keepReservation = fixture.cluster.saveObject(INDEX_POOL, RESERVATIONS_OBJECT);
   await alice.delete("/bucket");
   await lose(shard(0), `directory.${bucket.id}`);
   fixture.clock.advance(DAY_MS);
+  await new Promise(setImmediate);
+  keepReservation();
   await fixture.collect(fixture.startGateway(), new JobAlerts());
   expect(await repair()).toEqual(["damaged bucket ..m"]);
   await expectRestorable();
