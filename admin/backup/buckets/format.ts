@@ -12,7 +12,7 @@ import {
   storedDetails,
 } from "../../../client/class/bucket-index/index-values.ts";
 import { splitRange } from "../../../client/striping.ts";
-import { bool, bytes, list, optional, record, u53 } from "../../../cluster/wire/codec.ts";
+import { bool, bytes, list, optional, record, str, u53 } from "../../../cluster/wire/codec.ts";
 import { versioned } from "../../../cluster/wire/versioned.ts";
 import type { ByteString } from "../../../fs/store/schema.ts";
 import { savedBucket } from "../state/archive.ts";
@@ -22,9 +22,9 @@ export const MAX_EMBEDDED_BYTES = 1 << 20;
 export const PIECE_BYTES = 2 << 20;
 const SEQUENCE_SIZE = 8;
 
-export const bucketHeader = versioned(1, record({ saved: savedBucket, hasPolicy: bool }));
+export const savedBucketHeader = versioned(1, record({ saved: savedBucket, hasPolicy: bool }));
 /** `digest` covers the index entry. Delete markers and expired versions are not visible. */
-export const versionValue = record({ digest: bytes, size: u53, isVisible: bool });
+export const versionValue = record({ digest: str, size: u53, isVisible: bool });
 /** `embedded` has the stored bytes of each segment of a small version. */
 export const savedVersion = versioned(
   1,

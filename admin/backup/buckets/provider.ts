@@ -18,7 +18,7 @@ import { PATH_HINT } from "../../view/history.ts";
 import { checkSettings } from "../state/export.ts";
 import type { BackupProvider } from "../subjects/provider.ts";
 import { damagedBackup, TreeReader } from "../tree.ts";
-import { bucketHeader } from "./format.ts";
+import { savedBucketHeader } from "./format.ts";
 import { listServed } from "./reader.ts";
 import { rebuildBucket } from "./rebuild.ts";
 import { listBuckets } from "./subjects.ts";
@@ -41,7 +41,7 @@ export async function openBucketBackups(context: OperationContext): Promise<Back
       const { createdMs: atMs, size } = manifest.backup;
       const { storage, buckets } = await openObjects(context);
       const reader = new TreeReader(series, manifest);
-      const header = tryDecode(bucketHeader, reader.tree.header);
+      const header = tryDecode(savedBucketHeader, reader.tree.header);
       if (header === undefined) throw damagedBackup(`the header of the backup of ${name}`);
       const { record } = header.saved;
       const visible = new VisibleBuckets(storage, undefined);

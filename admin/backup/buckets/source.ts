@@ -24,7 +24,7 @@ import * as format from "./format.ts";
 import { listVersionsAt } from "./listing.ts";
 import { openVersion } from "./reader.ts";
 
-const DIGEST_SIZE = 10;
+const DIGEST_SIZE = 14;
 
 export class BucketSource implements OpenTree {
   readonly scope: string;
@@ -36,7 +36,7 @@ export class BucketSource implements OpenTree {
   constructor(gateway: ObjectServiceOptions, bucket: Bucket, atMs: number) {
     const kept = [...bucket.settings].filter(([name]) => KEPT_SETTINGS.includes(name));
     const saved = { ...bucket, record: bucket, settings: new Map(kept) };
-    this.header = encode(format.bucketHeader, { saved, hasPolicy: bucket.settings.has("policy") });
+    this.header = encode(format.savedBucketHeader, { saved, hasPolicy: bucket.settings.has("policy") });
     this.scope = bucket.id;
     this.createdMs = atMs;
     this.#gateway = gateway;
@@ -91,12 +91,12 @@ export class BucketSource implements OpenTree {
     const { version } = past;
     const { size } = version.summary;
     const isLarge = size > format.MAX_EMBEDDED_BYTES;
-    const entry = encode(values.indexedVersion, { ...version, delivery: undefined });
-    const digest = hash("sha256", entry, "buffer").subarray(0, DIGEST_SIZE);
+    const entry = version.delivery ? { ...version, delivery: undefined } : version;
+    const digest = hash("sha256", encode(values.indexedVersion, entry), "base64");
     const isVisible = !version.isDeleteMarker && !values.isExpired(version, this.createdMs);
     return {
       key,
-      value: encode(format.versionValue, { digest, size, isVisible }),
+      value: encode(format.versionValue, { digest: digest.slice(0, DIGEST_SIZE), size, isVisible }),
       size: version.detailsSize + (isLarge ? 0 : size),
       read: () => this.#save(past, isLarge).catch(ignoreDamage),
       listChildren: isLarge ? () => this.#listPieces(key, past) : undefined,
