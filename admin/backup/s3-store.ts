@@ -91,7 +91,8 @@ export class S3Store implements ObjectStore {
   }
 
   async putVersion(key: string, data: Uint8Array, headers: Headers = {}) {
-    const result = (await this.send({ method: "PUT", key, headers }, data)).headers;
+    const request = { method: "PUT", key, headers, isPayloadUnsigned: true } as const;
+const result = (await this.send(request, data)).headers;
     return {
       etag: shortenEtag(result.etag ?? ""),
       versionId: result["x-amz-version-id"]?.toString(),

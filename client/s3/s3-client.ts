@@ -63,6 +63,8 @@ export interface S3Request extends Partial<S3Url> {
   readonly query?: Readonly<Record<string, string>>;
   readonly headers?: Headers;
   readonly body?: readonly Uint8Array[] | StreamedBody;
+  /** Saves both sides a SHA-256 of a body that is authenticated in another way. */
+  readonly isPayloadUnsigned?: boolean;
   /** Lets the request run for a short time after `interrupt`. */
   readonly isNeededForCleanup?: boolean;
 }
@@ -245,7 +247,7 @@ export class S3Client {
       query,
       region,
       headers: { ...request.headers, ...(sessionToken && { [TOKEN_HEADER]: sessionToken }) },
-      payload: isStreamed ? UNSIGNED_PAYLOAD : sha256Of(body),
+      payload: isStreamed || request.isPayloadUnsigned ? UNSIGNED_PAYLOAD : sha256Of(body),
       nowMs: clock.wallMs(),
     };
     const { path, headers } = signRequest(unsigned, this.#endpoint);

@@ -47,6 +47,7 @@ test("a restore creates a missing bucket, but a rebuild fills no namesake", asyn
     }
     await s3.createBucket({ Bucket });
     expect([await restore({ rebuild }), await read(Bucket)]).toEqual(["EXISTS", "NoSuchKey"]);
+    await s3.putBucketVersioning({ Bucket, VersioningConfiguration: { Status: "Enabled" } });
     expect([await restore({}), await read(Bucket)]).toEqual([1, "meow"]);
   });
 });
