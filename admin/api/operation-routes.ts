@@ -1,17 +1,18 @@
 /** The routes that run operations. Those for map commands and OSDs are in cluster-routes.ts. */
 
 import type { VolumeRecord } from "../../block/volume/record.ts";
+import { enableBackups } from "../operations/backup/enable.ts";
 import { readRegistrations } from "../../cluster/coordination/registration.ts";
 import type { FileSystemRecord } from "../../fs/catalog/record.ts";
 import { diagnose } from "../doctor/diagnose.ts";
 import { createOwnKey, getAccount, removeOwnKey } from "../operations/account.ts";
 import * as alerts from "../operations/alerts.ts";
-import { disableBackups, enableBackups, getBackupStatus } from "../operations/backups.ts";
+import { disableBackups, getBackupStatus } from "../operations/backups.ts";
 import { getCapacity } from "../operations/capacity.ts";
 import { muteHealthCheck, unmuteHealthCheck } from "../operations/cluster.ts";
 import { removeSetting, setSetting } from "../operations/config.ts";
 import { listDisks } from "../operations/disks.ts";
-import { surveyCluster } from "../operations/doctor.ts";
+import { surveyCluster } from "../operations/doctor/doctor.ts";
 import { getEndpoint, removeEndpoint, setEndpoint } from "../operations/endpoint.ts";
 import * as fs from "../operations/file-systems.ts";
 import * as gateway from "../operations/gateway.ts";
@@ -20,7 +21,7 @@ import { grantInitiator, revokeInitiator } from "../operations/initiators.ts";
 import { evictNfsClient, listNfsClients } from "../operations/nfs-clients.ts";
 import * as oidc from "../operations/oidc.ts";
 import type { Operation } from "../operations/operation.ts";
-import { getProtection } from "../operations/protection.ts";
+import { getProtection } from "../operations/backup/status.ts";
 import { listReminders } from "../operations/reminders.ts";
 import { createRemote, listRemotes, removeRemote, updateRemote } from "../operations/remotes.ts";
 import * as users from "../operations/users.ts";

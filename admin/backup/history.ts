@@ -21,7 +21,7 @@ interface Selection {
   readonly id?: number | undefined;
   /** The backup of an unfinished restore. */
   readonly resumedId?: number | undefined;
-  readonly volume?: string | undefined;
+  readonly isNamed?: boolean;
 }
 
 /** Reads the named series. With the server's listing, it also reads every other known series. */
@@ -52,32 +52,37 @@ export async function readHistories(
   return { histories, hasInventory: inventory !== undefined };
 }
 
+export function findFinished(backups: readonly KeptBackup[], maxId = Infinity): KeptBackup | undefined {
+  return backups.findLast(({ id, kind }) => id <= maxId && kind !== "partial");
+}
+
 /** Describes how a series is behind the inventory, if it is (invariant B11). */
 export function findLoss({ backups, expectedMs }: History): string | undefined {
-  // A series that ends with "absent" holds the backups of an earlier volume with the same name.
-  if (expectedMs === 0 && (backups.at(-1)?.kind ?? "absent") === "absent")
-    return "no backup was completed";
-  if (!expectedMs || backups.some(({ createdMs }) => createdMs >= expectedMs)) return undefined;
+  // A series that ends with "absent" holds the backups of an earlier subject with the same name.
+  const isStarted = expectedMs === 0 || backups.at(-1)?.kind === "partial";
+  if (isStarted && findFinished(backups)?.kind !== "complete") return "no backup was completed";
+  const finished = backups.filter(({ kind }) => kind !== "partial");
+  if (!expectedMs || finished.some(({ createdMs }) => createdMs >= expectedMs)) return undefined;
   return `the remote has lost the backup of ${formatTime(expectedMs)}`;
 }
 
-/** Returns undefined for a volume that did not exist at the time, unless the caller has named it. */
+/** Returns undefined for a subject that did not exist at the time, unless the caller has named it. */
 export async function selectBackup(
   { series, name, backups, damaged }: History,
-  { resumedId, id = resumedId ?? Number.POSITIVE_INFINITY, volume }: Selection,
+  { resumedId, id = resumedId ?? Number.POSITIVE_INFINITY, isNamed }: Selection,
 ): Promise<Manifest | undefined> {
   const damageError = (damagedId: number) =>
     new OperationError("IO", `backup ${damagedId} is missing or damaged; try an earlier --id`);
   for (const each of damaged) if (each <= id) throw damageError(each);
   const candidates = backups.filter((each) => each.id <= id);
-  const last = candidates.at(-1);
+  const last = findFinished(candidates);
   if (id === resumedId && last?.id !== id) {
     const problem = `backup ${id} has expired since its restore began; remove the volume and restore again`;
     throw new OperationError("NOT_FOUND", problem);
   }
-  if (name !== STATE && volume === undefined && last?.kind !== "complete") return undefined;
+  if (name !== STATE && !isNamed && last?.kind !== "complete") return undefined;
   const isChosen = (each: KeptBackup) =>
-    each.kind === "complete" || (each.kind === "partial" && each.id === id);
+    each.kind === "complete" || (name === STATE && each.id === id);
   const backup = candidates.findLast(isChosen);
   if (backup === undefined)
     throw new OperationError(

@@ -54,6 +54,14 @@ export const backupPlan = extendedRecord(
     /** The retention of backups that do not record theirs. Needs the feature "safeguards". */
     legacyKeepMs: optional(u53),
   },
+  {
+    /** Without this, only the state and volumes are backed up. Needs the feature "full-backup". */
+    coversAll: optional(bool),
+    /** The series that are backed up although they are excluded by default. */
+    included: optional(list(str, { max: MAX_EXCLUDED })),
+    /** False only if the operator has declined object lock. */
+    isLocked: optional(bool),
+  },
 );
 export type Plan = TypeOf<typeof backupPlan>;
 
@@ -69,26 +77,38 @@ export async function needsBackup(catalog: Catalog, volume: VolumeRecord): Promi
   return !source || isRemoved(source);
 }
 
-export const backupProgress = versioned(
-  1,
-  record({
+export const backupProgress = extendedRecord(
+  {
     /** The last backup ID that was issued. */
     lastId: u53,
-    /** The current step of the run. Valid only while the lock is held. */
+    /** The current step of the run. If the lock is free, that run was abandoned. */
     activity: optional(str),
     /** The `changedMs` of the plan that the last finished run followed. */
     planMs: optional(u53),
-    /** The state and all volumes have a backup from this time or later. */
+    /** Every subject that has had its first backup has a proven one from this time or later. */
     protectedMs: optional(u53),
     problems: list(str, { max: MAX_HEALTH_DETAILS }),
-  }),
+  },
+  {
+    /** What an intruder could do to the backups. Needs the feature "full-backup". */
+    risks: optional(list(str, { max: MAX_HEALTH_DETAILS })),
+  },
 );
 export type Progress = TypeOf<typeof backupProgress>;
 
-/** The outcome for the state or one volume. Its znode is named after the volume's ID. */
-export const backupResult = versioned(
-  1,
-  record({ repositoryId: str, newestMs: optional(u53), error: optional(str) }),
+/** The outcome for the state or one subject. Its znode is named after the subject's ID. */
+export const backupResult = extendedRecord(
+  { repositoryId: str, newestMs: optional(u53), error: optional(str) },
+  {
+    /** When a sample was last restored. These fields need the feature "full-backup". */
+    provenMs: optional(u53),
+    /** A sample was wrong, so the next backup verifies all data. */
+    isSuspect: optional(bool),
+    /** When a retry stored a backup and still failed. Further retries would fill the series. */
+    retriedMs: optional(u53),
+    /** Identifies the master keys in the state's backup. */
+    keyDigest: optional(str),
+  },
 );
 export type Result = TypeOf<typeof backupResult>;
 

@@ -78,6 +78,9 @@ export const backupManifest = extendedRecord(
   {
     /** The root node's position, and the fields of the TreeSource. Needs the feature "full-backup". */
     tree: optional(record({ root: u32, height: u8, missingCount: u53, scope: str, header: bytes })),
+    /** A volume's provisioner. */
+    owner: optional(str),
+    historyMs: optional(u53),
   },
 );
 export type Manifest = TypeOf<typeof backupManifest>;

@@ -1,11 +1,12 @@
 /**
- * Detects that the volumes have returned to an earlier state, such as a VM image (invariant A10).
+ * Detects that the cluster has returned to an earlier state, such as a VM image (invariant A10).
  *
  * The names of data objects identify their contents only within one timeline. Each backup stores a
- * random marker in the volume catalog and then on the remote. A catalog that does not know the
+ * random marker in an object on the OSDs and then on the remote. An object that does not know the
  * remote's marker has missed a backup, and starts a new timeline.
  */
 import { randomBytes } from "node:crypto";
+import { omapEntriesOf } from "../../gateway/store/operation.ts";
 import type { Catalog } from "../../block/volume/catalog.ts";
 import { checkResult } from "../../block/volume/environment.ts";
 import { ALLOW_WHEN_FULL } from "../../client/class/space.ts";
@@ -18,17 +19,18 @@ const KEY = concatBytes(RECORDS_END, utf8("backup timeline"));
 const ID_SIZE = 8;
 
 /** Returns the timeline's ID. Call this after taking a snapshot, and before indexing its objects. */
-export async function advanceTimeline(catalog: Catalog, repository: Repository): Promise<string> {
-  const path = `${repository.directory}timeline`;
+export async function advanceTimeline(object: Pick<Catalog, "operate">, repository: Repository, name = "timeline"): Promise<string> {
+  const path = repository.directory + name;
   const remote = await repository.read(path);
   let previous: Uint8Array | undefined;
-  for await (const { value } of catalog.scan({ from: KEY, until: concatBytes(KEY, RECORDS_END) }))
+  const stored = await object.operate([{ type: "getOmapValues", keys: [KEY] }]);
+  for (const { value } of stored.type === "done" ? omapEntriesOf(stored.results.at(-1)) : [])
     if (remote !== undefined && Buffer.from(value).includes(Buffer.from(remote))) previous = remote;
   const id = previous?.subarray(0, ID_SIZE) ?? randomBytes(ID_SIZE);
   const marker = concatBytes(id, randomBytes(ID_SIZE));
-  // The catalog also keeps the previous marker, in case the upload fails.
+  // The object also keeps the previous marker, in case the upload fails.
   const entries = [{ key: KEY, value: concatBytes(marker, previous ?? EMPTY_BYTES) }];
-  checkResult(await catalog.operate([{ type: "setOmapValues", entries }, ALLOW_WHEN_FULL]));
+  checkResult(await object.operate([{ type: "setOmapValues", entries }, ALLOW_WHEN_FULL]));
   await repository.write(path, marker);
   return toHex(id);
 }

@@ -6,10 +6,14 @@
  * A cluster that is restored from an image reuses names, so the index also records the timeline.
  */
 import { createHash, type Hash } from "node:crypto";
+import { addSnapshot } from "../../block/volume/snapshots.ts";
+import { addPoint } from "../../block/volume/history.ts";
+import { checkUnused } from "../../block/volume/liveness.ts";
+import { checkHistoryPeriod } from "../../cluster/coordination/history-clock.ts";
 import { ImportRun, identifySource } from "../../block/transfer/import-run.ts";
 import type { TransferOptions } from "../../block/transfer/transfer.ts";
 import { RESTORED_LAYER_GAP } from "../../block/volume/layers.ts";
-import { isBackupSnapshot, requireSnapshot, type VolumeRecord } from "../../block/volume/record.ts";
+import { isBackupSnapshot, requireSnapshot, checkComplete, checkSize, type Snapshot, type VolumeRecord } from "../../block/volume/record.ts";
 import type { Volumes } from "../../block/volume/volumes.ts";
 import { findNonZero } from "../../block/volume/writer.ts";
 import { splitRange } from "../../client/striping.ts";
@@ -105,6 +109,11 @@ function openSource(
 export interface RestoreOptions extends TransferOptions {
   readonly name: string;
   readonly pool?: PoolId | undefined;
+  readonly owner?: string | undefined;
+  readonly historyMs?: number | undefined;
+  readonly restoresGrants?: boolean | undefined;
+  /** Overwrites the existing volume, after taking a snapshot of it. */
+  readonly replaces?: boolean;
   /** If given, damaged ranges are reported and left as zeros. */
   readonly onDamage?: ((problem: string) => void) | undefined;
 }
@@ -115,14 +124,15 @@ export function findResumableId(series: Series, volume: VolumeRecord | undefined
   return id === undefined ? undefined : Number(id);
 }
 
-/** Creates a volume from a backup. Like any import, it is unusable until complete, and resumes. */
+/** Like any import, this resumes. Returns the snapshot that it has taken of a replaced volume. */
 export async function restoreVolume(
   volumes: Volumes,
   series: Series,
   manifest: Manifest,
   options: RestoreOptions,
-): Promise<void> {
-  const { name, pool, onDamage } = options;
+): Promise<Snapshot | undefined> {
+  const { name, pool, owner, historyMs, signal, onDamage } = options;
+  checkHistoryPeriod(historyMs ?? 0);
   const { id, size } = manifest.backup;
   const input = { size, fingerprint: async () => series.directory + id };
   const context = { ...options, volumes, input, format: "backup" } as const;
@@ -130,13 +140,26 @@ export async function restoreVolume(
   const layout = {
     size,
     pool,
+    historyMs,
     objectSize: manifest.volume?.objectSize,
     transfer: { source, offset: 0 },
   };
+  const mark = (volume: VolumeRecord, atMs: number) => {
+    checkComplete(volume);
+    checkUnused(volume);
+    checkSize(size, volume.objectSize);
+    const saved = volume.historyMs ? addPoint(volume, "saved", atMs) : addSnapshot(volume, `before-restore-${volume.layer}`, atMs);
+    return { ...saved, transfer: layout.transfer };
+  };
+  const replaced = options.replaces ? await volumes.changeDated({ name, signal }, mark) : undefined;
+  const creator = owner === undefined ? volumes : volumes.restrictTo(owner);
   const run =
     (await ImportRun.resume(context, name, source)) ??
-    new ImportRun(context, await volumes.create(name, layout));
+    new ImportRun(context, await creator.create(name, layout));
+  await run.resize(size);
+  const hasOldData = run.position === 0 && (await volumes.catalog.read(name))?.snapshots.length;
   async function* readSteps() {
+    if (hasOldData) yield { extents: [{ offset: 0, length: size }], position: 0 };
     for await (const { offset: start, data } of series.readChunks(
       manifest,
       run.position,
@@ -149,8 +172,8 @@ export async function restoreVolume(
     }
   }
   await run.store(readSteps());
-  // A copy under another name does not get grants that may have been revoked on the original.
-  const grants = name === manifest.name ? manifest.volume?.grants : undefined;
+  const grants = options.restoresGrants ? manifest.volume?.grants : undefined;
   for (const [client, access] of grants ?? []) await volumes.setGrant(name, client, access);
   await run.complete();
+  return replaced?.snapshots.at(-1);
 }

@@ -41,7 +41,7 @@ export interface SourceChunk {
 
 export interface Source
   extends Omit<BackupSummary, "id">,
-    Pick<Manifest, "name" | "volume" | "pool"> {
+    Pick<Manifest, "name" | "volume" | "pool" | "owner" | "historyMs"> {
   /** In ascending order. The gaps are zeros. */
   listChunks(page: number): Promise<SourceChunk[]>;
 }
@@ -75,6 +75,8 @@ export interface WriteOptions {
   readonly verify?: "source" | "all" | undefined;
   /** This many consecutive backups download each reused chunk once. With 0, none is downloaded. */
   readonly scrubCycle?: number;
+  /** Qualifies a tree's scope. It may upload, so the writer first makes room on a full remote. */
+  getTimeline?(): Promise<string>;
   /** Throws if another writer may have started. */
   checkLock(): Promise<void>;
   onProgress?(fraction: number): void;
@@ -98,7 +100,7 @@ export class BackupWriter {
 
   async write(source: Source): Promise<Manifest> {
     const { id, retention, onPage } = this.#options;
-    const { name, volume, pool, size, kind, createdMs } = source;
+    const { name, volume, pool, owner, historyMs, size, kind, createdMs } = source;
     const backup = { id, createdMs, size, kind };
     const earlier = selectKept(await this.#trimHistory(createdMs), backup, retention);
     const pages = new Map<number, string>();
@@ -108,14 +110,15 @@ export class BackupWriter {
       pages.set(page, await this.#writePage(page, chunks, size));
       if ((page + 1) * PAGE_SIZE < size) await onPage?.(((page + 1) * PAGE_SIZE) / size);
     }
-    return await this.#commit({ name, backup, earlier, volume, pool, pages });
+    return await this.#commit({ name, backup, earlier, volume, pool, owner, historyMs, pages });
   }
 
   /** Stores one slice of a tree. If it returns `resumeKey`, the backup is partial. */
   async writeTree(source: TreeSource & Pick<Source, "name" | "createdMs">, slice: Slice) {
     const { id, base, retention, verify } = this.#options;
-    const { name, createdMs, scope, header } = source;
+    const { name, createdMs, header } = source;
     const history = await this.#trimHistory(createdMs);
+    const scope = source.scope + ((await this.#options.getTimeline?.()) ?? "");
     const heap = new ChunkHeap(this.#series, id);
     for (const [page, index] of base?.pages ?? []) await this.#surveyHeap(heap, page, index);
     const trustsValues = slice.from !== undefined || (!verify && base?.tree?.scope === scope);
@@ -125,7 +128,11 @@ export class BackupWriter {
       slice,
       trustsValues,
     );
-    const { pages, size, resumeKey, ...root } = await writer.write(source);
+    const isIntact = base?.tree?.missingCount === 0 && this.counts.repairedObjects === 0;
+    const { pages, size, resumeKey, ...root } =
+      trustsValues && isIntact && (await source.isUnchangedSince?.(base.tree.header))
+        ? { ...base.tree, pages: base.pages, size: base.backup.size, resumeKey: undefined }
+        : await writer.write(source);
     this.counts.newBytes += heap.addedBytes;
     const backup = {
       id,
@@ -140,7 +147,7 @@ export class BackupWriter {
         backup,
         earlier,
         pages,
-        tree: { scope, header, ...root },
+        tree: { ...root, scope, header },
       }),
       resumeKey,
     };

@@ -5,9 +5,10 @@
  * The schedule follows from the znodes, and so survives a controller failover.
  */
 import { type ChildProcess, fork } from "node:child_process";
+import { currentLeader } from "../../cluster/zookeeper/recipe/leader-election.ts";
 import type { TlsSettings } from "../../cluster/auth/keyring.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
-import { BACKUP_PLAN_PATH } from "../../cluster/coordination/paths.ts";
+import { BACKUP_LOCK_PATH, BACKUP_PLAN_PATH } from "../../cluster/coordination/paths.ts";
 import type { JobAlerts } from "../../cluster/jobs/job-alerts.ts";
 import type { ScheduledJob } from "../../cluster/jobs/job-runner.ts";
 import { locateEntryPoint } from "../../cluster/runtime/installation.ts";
@@ -32,6 +33,7 @@ export class BackupScheduler {
   readonly #context: LeaderJobContext;
   readonly #job: ScheduledJob;
   readonly #wake = (): void => this.#job.wake();
+  #isIdle = true;
   #last:
     | { readonly child: ChildProcess; readonly planMs: number; readonly startMs: number }
     | undefined;
@@ -41,7 +43,7 @@ export class BackupScheduler {
     this.#job = context.jobs.start({
       name: "backup schedule",
       deletesData: false,
-      intervalMs: () => (this.protectedMs === undefined ? Infinity : CHECK_INTERVAL_MS),
+      intervalMs: () => (this.#isIdle ? Infinity : CHECK_INTERVAL_MS),
       run: (signal, alerts) =>
         this.#update(signal, alerts).catch((error: unknown) => {
           if (!isClusterError(error, "CONFIG_INVALID")) throw error;
@@ -60,21 +62,26 @@ export class BackupScheduler {
     const { clock } = client;
     const stat = await client.exists(BACKUP_PLAN_PATH, { watch: this.#wake });
     const plan = stat && (await readPlan(client));
-    if (!plan?.isEnabled) return this.cancelBackup();
+    if (!plan) return this.cancelBackup();
     const progress = await readProgress(client);
+    const isAbandoned = progress.activity && !(await currentLeader(client, BACKUP_LOCK_PATH));
     if (signal.aborted) return;
-    this.protectedMs = progress.protectedMs ?? 0;
-    for (const problem of listProblems(plan, progress, clock.wallMs()))
+    const { isEnabled } = plan;
+    this.protectedMs = isEnabled ? (progress.protectedMs ?? 0) : undefined;
+    for (const problem of isEnabled ? listProblems(plan, progress, clock.wallMs()) : [])
       alerts.raise("BACKUP_STALE", problem);
-    if (!plan.isKeySaved) alerts.raise("BACKUP_KEY_UNSAVED", plan.target);
+    if (isEnabled && !plan.isKeySaved) alerts.raise("BACKUP_KEY_UNSAVED", plan.target);
+    // The run of a disabled plan only releases snapshots and holds.
+    const isDue =
+      isAbandoned ||
+      progress.planMs !== plan.changedMs ||
+      progress.problems.length > 0 ||
+      (isEnabled && ageOf(progress.protectedMs, clock.wallMs()) >= plan.intervalMs);
+    this.#isIdle = !isEnabled && !isDue;
 
     const last = this.#last;
     if (last?.planMs !== plan.changedMs) last?.child.kill();
     else if (clock.nowMs() - last.startMs < Math.min(RETRY_MS, plan.intervalMs)) return;
-    const isDue =
-      progress.planMs !== plan.changedMs ||
-      progress.problems.length > 0 ||
-      ageOf(progress.protectedMs, clock.wallMs()) >= plan.intervalMs;
     if (isDue && !last?.child.connected)
       this.#last = { child: this.#startRunner(), planMs: plan.changedMs, startMs: clock.nowMs() };
   }

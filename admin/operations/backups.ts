@@ -1,5 +1,6 @@
-/** The schedule, key and status of off-site backups. */
+/** The key, store and status of off-site backups. */
 import { randomBytes, randomUUID } from "node:crypto";
+import { AsOfStore } from "../backup/as-of.ts";
 import { checkName } from "../../block/volume/record.ts";
 import { EMPTY_BYTES, equalBytes, trimTrailing } from "../../cluster/base/bytes.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
@@ -24,7 +25,7 @@ import {
   updatePlan,
   updateProgress,
 } from "../backup/plan.ts";
-import { BACKUP_KEY_SIZE, formatBackupKey, parseBackupKey } from "../backup/repository.ts";
+import { BACKUP_KEY_SIZE, formatBackupKey, parseBackupKey, Repository } from "../backup/repository.ts";
 import { S3Store } from "../backup/s3-store.ts";
 import { MAX_BACKUPS, STATE } from "../backup/series.ts";
 import { backupScheduleView, backupStatusView } from "../view/backup-schemas.ts";
@@ -34,80 +35,6 @@ import { defineOperation } from "./operation.ts";
 import { requireRemote } from "./remotes.ts";
 import { guardBackupRetention } from "./safeguards.ts";
 import { openVolumes } from "./volumes.ts";
-
-const DEFAULTS = {
-  isEnabled: false,
-  target: "",
-  intervalMs: DAY_MS,
-  keepMs: 30 * DAY_MS,
-  excluded: [],
-};
-const MIN_INTERVAL_MS = 1_000;
-
-export const enableBackups = defineOperation({
-  name: "backup.enable",
-  summary: "Schedule off-site backups, or change the given settings",
-  allow: ["apiAdmin"],
-  input: json.partial({
-    target: json.string({ maxLength: 512, description: "REMOTE/BUCKET[/PREFIX]" }),
-    intervalMs: count,
-    keepMs: count,
-    verifyMs: count,
-    isNewKey: json.boolean({ description: "Only in the CLI, which can reveal the new key." }),
-    excluded: json.array(text, { maxItems: MAX_EXCLUDED, description: "Names of volumes." }),
-  }),
-  output: backupScheduleView,
-  async run(context, { isNewKey, ...input }) {
-    const { client, keyring } = context.session;
-    const old = (await readPlan(client)) ?? DEFAULTS;
-    const { intervalMs = old.intervalMs, keepMs = old.keepMs, excluded = old.excluded } = input;
-    const target = checkTarget(input.target ?? old.target);
-    for (const name of excluded) checkName("volume", name);
-    if (intervalMs < MIN_INTERVAL_MS) throw usageError("the interval must be at least 1s");
-    if (keepMs < intervalMs || keepMs / intervalMs >= MAX_BACKUPS) {
-      const problem = `cannot keep a backup of every ${formatDuration(intervalMs)} for ${formatDuration(keepMs)}`;
-      throw usageError(`${problem}: keep them for 1 to ${MAX_BACKUPS - 1} intervals`);
-    }
-    if (isNewKey) {
-      const { confirm } = context.caller;
-      if (confirm === undefined) throw usageError("only kelp backup enable can replace the key");
-      confirm(
-        "a new key uploads everything again, and only your copy of the old key opens the earlier backups",
-      );
-    }
-    await checkUnshared(context, target);
-    // A full remote would fail the probe, and so prevent the shorter retention that frees it.
-    if (!old.isEnabled || target !== old.target)
-      await withStore(context, target, async (store) => {
-        const probe = `kelp-probe-${randomUUID()}`;
-        await store.ensureBucket();
-        await store.put(probe, EMPTY_BYTES);
-        await store.get(probe).finally(() => store.remove([probe]));
-      });
-    const settings = { isEnabled: true, target, intervalMs, keepMs, excluded };
-    const sealedKey = sealBackupKey(keyring, randomBytes(BACKUP_KEY_SIZE));
-    const recordsRetention = (await context.map()).features.has("safeguards");
-    await updatePlan(client, (plan) => {
-      const isShorter = keepMs < (plan?.keepMs ?? 0);
-      if (isShorter && !recordsRetention) guardBackupRetention(context);
-      const kept = isNewKey ? undefined : plan;
-      return {
-        ...(kept ?? { sealedKey, isKeySaved: false }),
-        ...settings,
-        verifyMs: input.verifyMs ?? plan?.verifyMs,
-        legacyKeepMs:
-          kept?.legacyKeepMs ?? (isShorter && recordsRetention ? kept?.keepMs : undefined),
-        repositoryId: kept?.target === target ? kept.repositoryId : randomUUID(),
-        changedMs: Math.floor(client.clock.wallMs()),
-      };
-    });
-    if (isNewKey || target !== old.target)
-      await updateProgress(client, () => ({ protectedMs: undefined, problems: [] }));
-    return toScheduleView(await requirePlan(context));
-  },
-  audit: ({ isNewKey }, { target, intervalMs, keepMs }) =>
-    `scheduled backups to ${target} every ${formatDuration(intervalMs)}, kept for ${formatDuration(keepMs)}${isNewKey ? ", with a new key" : ""}`,
-});
 
 export const disableBackups = defineOperation({
   name: "backup.disable",
@@ -171,6 +98,7 @@ export const getBackupStatus = defineOperation({
     const results = await readResults(client, plan);
     const outcomeOf = (id: string) => ({
       newestMs: results.get(id)?.newestMs,
+      provenMs: results.get(id)?.provenMs,
       error: results.get(id)?.error,
     });
     const volumes = [];
@@ -185,6 +113,7 @@ export const getBackupStatus = defineOperation({
       schedule: plan?.isEnabled ? toScheduleView(plan) : undefined,
       running: (await currentLeader(client, BACKUP_LOCK_PATH)) && progress.activity,
       problems: plan?.isEnabled ? listProblems(plan, progress, client.clock.wallMs()) : [],
+      risks: plan?.isEnabled ? progress.risks : undefined,
       state: outcomeOf(STATE),
       volumes,
     };
@@ -192,13 +121,10 @@ export const getBackupStatus = defineOperation({
   audit: "read-only",
 });
 
-function toScheduleView(plan: Plan) {
+export function toScheduleView(plan: Plan) {
   const { target, intervalMs, keepMs, verifyMs = DEFAULT_VERIFY_MS, excluded, isKeySaved } = plan;
-  return { target, intervalMs, keepMs, verifyMs, excluded, isKeySaved };
-}
-
-export function describeSeries(name: string): string {
-  return name === STATE ? "cluster state" : `volume ${name}`;
+  const { included, coversAll, isLocked } = plan;
+  return { target, intervalMs, keepMs, verifyMs, excluded, included, coversAll, isLocked, isKeySaved };
 }
 
 export function notEnabledError(): Error {
@@ -209,7 +135,7 @@ export function notEnabledError(): Error {
   );
 }
 
-async function requirePlan({ session }: OperationContext): Promise<Plan> {
+export async function requirePlan({ session }: OperationContext): Promise<Plan> {
   const plan = await readPlan(session.client);
   if (plan === undefined) throw notEnabledError();
   return plan;
@@ -232,6 +158,24 @@ export async function checkUnshared(context: OperationContext, target: string): 
   throw refusalError(
     problem,
     "Use another bucket for backups, or change the grant with kelp remote set.",
+  );
+}
+
+/** `from` and `key` default to this cluster's. With `atMs`, later changes on the remote are ignored. */
+export async function withRepository<T>(
+  context: OperationContext,
+  input: { from?: string | undefined; key?: string | undefined; atMs?: number | undefined },
+  body: (repository: Repository, store: S3Store) => Promise<T>,
+): Promise<T> {
+  const { client, keyring } = context.session;
+  const plan = input.from && input.key ? undefined : await readPlan(client);
+  const { from = plan?.target, atMs } = input;
+  const key =
+    input.key === undefined ? plan && openBackupKey(keyring, plan) : parseBackupKey(input.key);
+  if (from === undefined || key === undefined)
+    throw usageError("this cluster has no backups; add --from REMOTE/BUCKET and --backup-key FILE");
+  return await withStore(context, checkTarget(from), (store) =>
+    body(new Repository(atMs === undefined ? store : new AsOfStore(store, atMs), key), store),
   );
 }
 

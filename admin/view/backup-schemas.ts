@@ -1,8 +1,8 @@
 /** The views of off-site backups. */
 import { count, json, optionalText, text, timeMs, type View } from "./json-schema.ts";
 
-/** The time of the newest complete backup, and the error of the last attempt. */
-const outcome = { newestMs: json.optional(timeMs), error: optionalText };
+/** The times of the newest complete backup and of the last restore test, and the error of the last attempt. */
+const outcome = { newestMs: json.optional(timeMs), provenMs: json.optional(timeMs), error: optionalText };
 
 export const backupScheduleView = json.object({
   target: json.string({ description: "REMOTE/BUCKET[/PREFIX]" }),
@@ -11,12 +11,19 @@ export const backupScheduleView = json.object({
   verifyMs: count,
   excluded: json.array(text),
   isKeySaved: json.boolean(),
+  ...json.partial({
+    included: json.array(text),
+    coversAll: json.boolean({ description: "Whether buckets and file systems are backed up." }),
+    isLocked: json.boolean(),
+    bytes: json.integer({ description: "The size of the covered data. Only in response to PUT." }),
+  }),
 });
 
 export const backupStatusView = json.object({
   schedule: json.optional(backupScheduleView),
   running: json.optional(json.string({ description: "What is being backed up now." })),
   problems: json.array(text),
+  risks: json.optional(json.array(text, { description: "What an intruder could do." })),
   state: json.object(outcome),
   volumes: json.array(
     json.object({ name: text, size: count, isExcluded: json.boolean(), ...outcome }),

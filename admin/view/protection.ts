@@ -8,7 +8,9 @@ export const PROTECTION_STATES = [
   "unknown",
   "unprotected",
   "partial",
-  "manual",
+  "pending",
+  "excluded",
+  "replicated",
   "protected",
   "replica",
 ] as const;
@@ -17,6 +19,7 @@ const item = json.object({
   name: text,
   state: json.enum(PROTECTION_STATES),
   ageMs: json.optional(json.integer({ description: "The copy has every change older than this." })),
+  proofAgeMs: json.optional(json.integer({ description: "Since a restore test last passed." })),
   detail: text,
 });
 export type ProtectionItem = View<typeof item>;
@@ -26,13 +29,28 @@ export const protectionView = json.object({
   schedule: json.optional(backupScheduleView),
   running: optionalText,
   problems: json.array(text),
+  risks: json.optional(json.array(text)),
   groups: json.array(
     json.object({
       kind: json.enum(["cluster", "bucket", "volume", "file system"]),
       total: count,
-      atRisk: json.integer({ description: "The items that are neither protected nor replicas." }),
+      atRisk: json.integer({ description: "The items that lack a current copy, unless they are excluded." }),
       items: json.array(item, { description: "The most urgent items." }),
     }),
   ),
 });
 export type ProtectionView = View<typeof protectionView>;
+
+/** Says what the schedule leaves out, and whether the backups would survive an intruder. */
+export function listScheduleNotes({ schedule, risks }: Pick<ProtectionView, "schedule" | "risks">): string[] {
+  if (schedule === undefined) return [];
+  const { coversAll, excluded, included, isLocked } = schedule;
+  return [
+    !coversAll && "To add buckets and file systems, repeat kelp backup enable after the upgrade.",
+    excluded.length && `Excluded: ${excluded.join(", ")}.`,
+    included?.length && `Also included: ${included.join(", ")}.`,
+    `New backups are ${isLocked ? "" : "not "}under object lock.`,
+    risks?.length === 0 && "This cluster's key for the remote cannot delete them.",
+    ...(risks ?? []).map((risk) => `Warning: ${risk}.`),
+  ].flatMap((note) => note || []);
+}

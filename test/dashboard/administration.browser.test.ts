@@ -531,7 +531,7 @@ describeInBrowser("the administration pages", () => {
     const page = await open("#/backup", { expectedErrors: /status of 404/ });
     const state = (name: string, text: string) => row(page, name).getByText(text, { exact: true });
     await state("Bucket ledger", "unprotected").waitFor();
-    await state("File system home", "manual").waitFor();
+    await state("File system home", "unprotected").waitFor();
     await button(page, "Add remote").click();
     // The cluster is its own remote.
     const fields = {
@@ -563,6 +563,7 @@ describeInBrowser("the administration pages", () => {
     await submit(page, "Save");
     expect((await json("backup", "status")).schedule).toMatchObject({
       target: "vault/backups",
+      isLocked: true,
       intervalMs: 6 * 3_600_000,
     });
 

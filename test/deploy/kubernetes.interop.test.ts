@@ -202,7 +202,7 @@ async function checkOffSite(
   const protect = async (shell: Shell, remote: string, address: string, bucket: string) => {
     await shell(`kelp remote create ${remote} http://${address} ${keys}`);
     await shell(`kelp bucket replicate photos ${remote}/${bucket}`);
-    await shell(`kelp backup enable ${remote}/backups`);
+    await shell(`kelp backup enable ${remote}/backups --yes`);
     await shell("kelp backup key | kelp backup key --check -");
     await waitUntil(`${remote} has the copies`, async () => {
       const { groups }: ProtectionView = JSON.parse(await shell("kelp backup status --json"));

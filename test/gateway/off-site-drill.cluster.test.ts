@@ -227,7 +227,7 @@ test("survives the loss of a cluster, and fails back", { timeout: 400_000 }, asy
   const disk = randomBytes(3 << 20);
   await writeFile(join(directory, "disk"), disk);
   await kelp(home, "volume import ~/disk disk");
-  await kelp(home, "backup enable away/backups");
+  await kelp(home, "backup enable away/backups --no-lock");
   await expect(kelp(home, "remote set away --allow alice=back*")).rejects.toThrow("away/backups");
   await writeFile(join(directory, "key"), await home.kelp("backup", "key"));
 

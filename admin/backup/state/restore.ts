@@ -5,6 +5,7 @@
  * interruption, the next restore finds the records that are still missing.
  */
 import { randomBytes, randomUUID } from "node:crypto";
+import { readSite } from "../../../gateway/store/bucket-replication.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { equalBytes, toHex } from "../../../cluster/base/bytes.ts";
 import { messageOf } from "../../../cluster/base/error.ts";
@@ -41,7 +42,7 @@ import {
   type ClusterState,
   clusterState,
   type RestoredItem,
-  type RestoreReport,
+  type SavedBucket,
   savedProvider,
 } from "./archive.ts";
 import { BucketPlanner } from "./bucket-plan.ts";
@@ -60,11 +61,12 @@ interface Merge {
   readonly identities: Identities;
 }
 
+/** The file systems in `deferred` are left to the restore of their files. */
 export async function restoreState(
   context: OperationContext,
   data: Uint8Array,
-  { isDryRun }: { readonly isDryRun: boolean },
-): Promise<RestoreReport> {
+  { isDryRun, deferred }: { readonly isDryRun: boolean; readonly deferred?: readonly string[] },
+) {
   const backup = decode(clusterState, data);
   const store = openUsers(context);
   // An unreadable user could be a member of any group.
@@ -91,7 +93,7 @@ export async function restoreState(
     ...planProviders(merge),
     ...(await planServers(merge)),
     ...(await planBuckets(merge)),
-    ...planFileSystems(merge),
+    ...[...planFileSystems(merge)].filter(({ name }) => !deferred?.includes(name)),
     ...planAlerts(merge),
     ...planConfig(merge),
   ];
@@ -109,7 +111,13 @@ export async function restoreState(
       items.push({ ...item, outcome: "conflict", notes: [messageOf(error)] });
     }
   }
-  return { isDryRun, items, omissions: backup.omissions };
+  const lineageOf = (bucket: SavedBucket) => readSite(bucket)?.lineage ?? bucket.record.id;
+  const lineages = new Set(local.buckets.map(lineageOf));
+  // These buckets or their replicas have newer objects than the backup.
+  const survivors = backup.buckets.filter((each) => lineages.has(lineageOf(each))).map((each) => formatBucketName(each));
+  const mapUserId = (id: string) =>
+    isDryRun && identities.people.has(id) ? identities.people.get(id)?.existing?.id : identities.mapId(id);
+  return { isDryRun, items, omissions: backup.omissions, survivors, mapUserId };
 }
 
 const conflict = (note: string) => ({ outcome: "conflict", notes: [note] }) as const;

@@ -1,5 +1,6 @@
 /** What backups need from buckets, volumes and file systems. */
 import type { ByteString } from "../../../fs/store/schema.ts";
+import type { RestoreOptions } from "../volumes.ts";
 import type { RestoreInput, RestoreReport } from "../../history/provider.ts";
 import type { Manifest, Series } from "../series.ts";
 import type { TreeItem, TreeReader } from "../tree.ts";
@@ -21,6 +22,8 @@ export interface BackupSubject {
   readonly createdMs: number;
   /** Why the subject is left out, unless the plan includes it. */
   readonly exclusion?: string | undefined;
+  /** The subject is still being created, and has nothing to protect yet. */
+  readonly isUnfinished?: boolean;
   /** Returns the approximate size of the data. */
   measure(): Promise<number>;
   /** The first call fixes the instant that `withSource` shows. Later calls renew the hold. */
@@ -46,7 +49,9 @@ export interface Sample {
   readonly maxBytes: number;
 }
 
-export interface BackupRestoreInput extends RestoreInput {
+export interface BackupRestoreInput extends RestoreInput, Pick<RestoreOptions, "onDamage"> {
+  /** The pool for a new volume's data. */
+  readonly pool?: string | undefined;
   /** Set when a cluster is rebuilt: all that is missing comes back as it was, and nothing is replaced. */
   readonly rebuild?: {
     /** Translates a user's ID in the backup. Returns undefined if that user does not exist here. */

@@ -1,30 +1,37 @@
 /** Lists and restores off-site backups. Neither writes to the remote. */
 import { checkName } from "../../../block/volume/record.ts";
+import { messageOf } from "../../../cluster/base/error.ts";
+import { type S3Store } from "../../backup/s3-store.ts";
+import { type BackupRestoreInput } from "../../backup/subjects/provider.ts";
+import { formatInstant, type HistoryKind } from "../../view/history.ts";
+import { AsOfStore, findTampering } from "../../backup/as-of.ts";
+import { describeSeries, formatSeriesName, PROVIDERS, parseSeriesName } from "./subjects.ts";
 import {
   errorWithHint,
   isOperationError,
   OperationError,
   usageError,
 } from "../../../cluster/base/operation-error.ts";
-import { findLoss, type History, readHistories, selectBackup } from "../../backup/history.ts";
+import { findFinished, findLoss, type History, readHistories, selectBackup } from "../../backup/history.ts";
 import { openBackupKey, readPlan } from "../../backup/plan.ts";
 import { parseBackupKey, Repository } from "../../backup/repository.ts";
-import { type KeptBackup, type Manifest, Series, STATE } from "../../backup/series.ts";
+import { type KeptBackup, type Manifest, PAGE_SIZE, Series, STATE } from "../../backup/series.ts";
 import type { RestoreReport } from "../../backup/state/archive.ts";
 import { restoreState } from "../../backup/state/restore.ts";
 import { findResumableId, restoreVolume } from "../../backup/volumes.ts";
 import { count, json, optionalFlag, optionalText, type Shape } from "../../view/json-schema.ts";
-import { checkTarget, describeSeries, withStore } from "../backups.ts";
+import { withRepository } from "../backups.ts";
 import { isExpected, type OperationContext } from "../context.ts";
 import { defineOperation } from "../operation.ts";
 import { openVolumes } from "../volumes.ts";
 
-/** `from` and `key` default to this cluster's. Without `state` and `volume`, everything is selected. */
+/** `from` and `key` default to this cluster's. Without `state` and `name`, everything is selected. */
 const selection = {
   from: optionalText,
   key: optionalText,
   state: optionalFlag,
-  volume: optionalText,
+  name: optionalText,
+  atMs: json.optional(count),
 };
 const restoreInput = {
   ...selection,
@@ -34,6 +41,9 @@ const restoreInput = {
   allowDamage: optionalFlag,
 };
 type RestoreInput = Shape<typeof restoreInput>;
+type NamedBackup = KeptBackup & { readonly name: string };
+
+const DAMAGE_HINT = "; try an earlier --id, or for a volume --allow-damage";
 
 export const listBackups = defineOperation({
   name: "backup.list",
@@ -42,7 +52,7 @@ export const listBackups = defineOperation({
   input: selection,
   output: "internal",
   run: (context, input) =>
-    withHistories(context, input, async (histories) => ({
+    withHistories(context, input, async ({ histories }) => ({
       backups: histories.flatMap(({ name, backups }) =>
         backups.flatMap((backup) => (backup.kind === "absent" ? [] : { name, ...backup })),
       ),
@@ -56,7 +66,7 @@ export const listBackups = defineOperation({
 
 export const restoreBackup = defineOperation({
   name: "backup.restore",
-  summary: "Merge the cluster state and create volumes from backups",
+  summary: "Merge the cluster state and the data from backups",
   allow: [],
   input: restoreInput,
   output: "internal",
@@ -65,52 +75,95 @@ export const restoreBackup = defineOperation({
   audit: (_, { restored }) => `finished restoring ${restored.length} off-site backups`,
 });
 
-async function restore(context: OperationContext, input: RestoreInput, isDryRun: boolean) {
-  if (input.as !== undefined && input.volume === undefined) throw usageError("--as needs --volume");
-  if (input.as !== undefined) checkName("volume", input.as);
-  const restored: (KeptBackup & { name: string })[] = [];
-  const [existing, problems]: [string[], string[]] = [[], []];
-  let state: RestoreReport | undefined;
+/** Serves `kelp restore` beyond the local history. Returns undefined if no backup is that old. */
+export async function restorePath(context: OperationContext, kind: HistoryKind, input: BackupRestoreInput) {
+  if ((await readPlan(context.session.client)) === undefined) return undefined;
+  return await withRepository(context, { atMs: input.atMs }, async (repository) => {
+    const [history] = (await readHistories(repository, [formatSeriesName(kind, input.name)])).histories;
+    if (!history?.damaged.length && !history?.backups.length) return undefined;
+    const manifest = (await selectBackup(history, { isNamed: true })) as Manifest;
+    const report = await (await PROVIDERS[kind](context)).restore(history.series, manifest, input);
+    const { id, doubt } = describeBackup(history, manifest);
+    const source = `The source is off-site backup ${id}${doubt ? `, which is ${doubt}` : ""}.`;
+    return { ...report, notes: [source, ...describeLoss(history), ...report.notes] };
+  });
+}
 
-  const restoreOne = async (history: History): Promise<void> => {
-    const { series } = history;
-    const name = history.name === STATE ? STATE : (input.as ?? history.name);
-    const current =
-      name === STATE ? undefined : await (await openVolumes(context)).volumes.catalog.read(name);
-    const resumedId = findResumableId(series, current);
-    const manifest = await selectBackup(history, { ...input, resumedId });
-    if (manifest === undefined) return;
-    if (name === STATE) {
-      const data = new Uint8Array(manifest.backup.size);
-      for await (const chunk of series.readChunks(manifest)) data.set(chunk.data, chunk.offset);
-      state = await restoreState(context, data, { isDryRun });
-    } else {
-      if (current !== undefined && current.transfer === undefined) {
-        if (input.volume === undefined) return void existing.push(name);
-        throw new OperationError("EXISTS", `${name} already exists; choose a new name with --as`);
-      }
-      if (!isDryRun) await createVolume(context, series, manifest, { ...input, name });
-    }
-    const { id } = manifest.backup;
-    const doubt = history.backups.find((each) => each.id === id)?.doubt;
-    restored.push({ name, ...manifest.backup, doubt });
-    if (doubt === "suspect")
-      problems.push(`volume ${name}: backup ${id} is suspect; check the data before you use it`);
+async function restore(context: OperationContext, input: RestoreInput, isDryRun: boolean) {
+  const isNamed = input.name !== undefined;
+  if (input.as !== undefined && (!input.name || parseSeriesName(input.name).kind !== "volume"))
+    throw usageError("--as needs the name of a volume");
+  const to = input.as === undefined ? undefined : { name: checkName("volume", input.as), path: "" };
+  const [restored, deleted]: [NamedBackup[], NamedBackup[]] = [[], []];
+  const [existing, problems, notes]: [string[], string[], string[]] = [[], [], []];
+  // The restore of a single subject reads the state only to identify its users.
+  const mergesState = input.state || !isNamed;
+  let merge: Awaited<ReturnType<typeof restoreState>> | undefined;
+
+  const mergeState = async (history: History, all: readonly History[]) => {
+    const manifest = (await selectBackup(history, input)) as Manifest;
+    if (manifest.backup.size > PAGE_SIZE) throw new OperationError("IO", "the backup is too large");
+    const data = new Uint8Array(manifest.backup.size);
+    for await (const chunk of history.series.readChunks(manifest)) data.set(chunk.data, chunk.offset);
+    const deferred = all.flatMap(({ name, backups }) =>
+      name.startsWith("fs:") && findFinished(backups, input.id)?.kind === "complete" ? parseSeriesName(name).name : []);
+    merge = await restoreState(context, data, { isDryRun: isDryRun || !mergesState, deferred });
+    if (mergesState) restored.push(describeBackup(history, manifest));
   };
 
-  await withHistories(context, input, async (histories, hasInventory) => {
-    if (!hasInventory && !input.state && input.volume === undefined)
-      problems.push("the list of volumes is missing or damaged; check that none is left out");
+  const restoreOne = async (history: History, fail: (problem: string) => void) => {
+    const { series } = history;
+    const { catalog } = (await openVolumes(context)).volumes;
+    const volume = history.name.includes(":") ? undefined : await catalog.read(input.as ?? history.name);
+    const resumedId = findResumableId(series, volume);
+    const manifest = await selectBackup(history, { id: input.id, resumedId, isNamed });
+    if (manifest === undefined) {
+      const last = history.backups.findLast(({ kind, id }) => kind === "complete" && id <= (input.id ?? id));
+      return void (last && deleted.push({ name: history.name, ...last }));
+    }
+    const { kind, name } = parseSeriesName(history.name);
+    if (kind === "bucket" && !merge) return fail("its owner and keys need the cluster state");
+    const exists = kind === "bucket" ? merge?.survivors.includes(name) : volume && !volume.transfer;
+    if (exists && !isNamed) return void existing.push(history.name);
+    const backup = { ...describeBackup(history, manifest), name: input.as ?? history.name };
+    if (backup.doubt === "suspect") fail(`backup ${backup.id} is suspect; check the data before you use it`);
+    if (isDryRun && kind !== "volume") return void restored.push(backup);
+    const report = await (await PROVIDERS[kind](context)).restore(series, manifest, {
+      ...{ name, path: "", to, atMs: backup.createdMs, deletesNewer: false, isDryRun },
+      pool: input.pool,
+      onDamage: input.allowDamage ? fail : undefined,
+      rebuild: { mapUserId: (id) => merge?.mapUserId(id) },
+    });
+    restored.push(backup);
+    notes.push(...report.notes.map((note) => `${history.name}: ${note}`));
+    const failed = report.items.filter(({ outcome }) => outcome === "failed");
+    for (const { path, problem } of failed) fail(`${path}: ${problem}`);
+    if (report.failed > failed.length) fail(`${report.failed - failed.length} more are missing`);
+  };
+
+  const selected = { ...input, state: input.state || (isNamed && !to) };
+  await withHistories(context, selected, async ({ histories, lacksInventory, advice }) => {
+    if (lacksInventory) problems.push("the inventory is missing or damaged; check that nothing is left out");
     if (!isDryRun) await context.audit("started restoring off-site backups");
     for (const history of histories) {
-      problems.push(...describeLoss(history));
-      await restoreOne(history).catch((error: unknown) => {
-        if (context.caller.signal?.aborted || !isExpected(error)) throw error;
-        problems.push(`${describeSeries(history.name)}: ${error.message}`);
+      const isState = history.name === STATE;
+      const list = isState && !mergesState ? notes : problems;
+      const fail = (problem: string) => void list.push(`${describeSeries(history.name)}: ${problem}`);
+      list.push(...describeLoss(history));
+      await (isState ? mergeState(history, histories) : restoreOne(history, fail)).catch((error: unknown) => {
+        context.caller.signal?.throwIfAborted();
+        const isDamage = isOperationError(error) && error.reason === "DamagedBackup";
+        fail(messageOf(error) + (isDamage ? DAMAGE_HINT : ""));
       });
     }
+    if (problems.length > 0 && advice) notes.push(advice);
   });
-  return { state, restored, existing, problems };
+  const state = mergesState && merge ? { isDryRun, items: merge.items, omissions: merge.omissions } : undefined;
+  return { state, restored, existing, deleted, notes, problems };
+}
+
+function describeBackup({ name, backups }: History, { backup }: Manifest): NamedBackup {
+  return { name, ...backup, doubt: backups.find(({ id }) => id === backup.id)?.doubt };
 }
 
 function describeLoss(history: History): string[] {
@@ -118,59 +171,28 @@ function describeLoss(history: History): string[] {
   return loss === undefined ? [] : [`${describeSeries(history.name)}: ${loss}`];
 }
 
-async function createVolume(
-  context: OperationContext,
-  series: Series,
-  manifest: Manifest,
-  { name, pool, allowDamage }: RestoreInput & { name: string },
-): Promise<void> {
-  const { author, progress, signal } = context.caller;
-  const { client, log } = context.session;
-  const connection = await openVolumes(context);
-  const pools = [...(await context.map()).poolSettings.values()];
-  const original = pools.find((each) => each.name === manifest.pool)?.name;
-  await restoreVolume(connection.volumes, series, manifest, {
-    name,
-    signal,
-    clock: client.clock,
-    pool: await connection.ensurePools(author, pool ?? original),
-    onProgress: (done) => progress?.showFraction(`Restoring ${name}`, done / manifest.backup.size),
-    onDamage: allowDamage ? (problem) => log.warn(`volume ${name}: ${problem}`) : undefined,
-  }).catch((error: unknown) => {
-    if (!isOperationError(error) || error.reason !== "DamagedBackup") throw error;
-    const hint =
-      "Add --allow-damage to fill them with zeros, or remove the volume and try an earlier --id.";
-    throw errorWithHint("IO", error.message, hint);
-  });
-}
-
-async function withHistories<T>(
+function withHistories<T>(
   context: OperationContext,
   input: Shape<typeof selection>,
-  body: (histories: readonly History[], hasInventory: boolean) => Promise<T>,
+  body: (found: { histories: History[]; lacksInventory: boolean; advice: string }) => Promise<T>,
 ): Promise<T> {
-  const { client, keyring } = context.session;
-  const plan = input.from && input.key ? undefined : await readPlan(client);
-  const from = input.from ?? plan?.target;
-  const key =
-    input.key === undefined ? plan && openBackupKey(keyring, plan) : parseBackupKey(input.key);
-  if (from === undefined || key === undefined)
-    throw usageError("this cluster has no backups; add --from REMOTE/BUCKET and --backup-key FILE");
-  const names = input.volume === undefined ? [] : [checkName("volume", input.volume)];
+  const names = input.name === undefined ? [] : [parseSeriesName(input.name).series];
   if (input.state || names.length === 0) names.unshift(STATE);
-  return await withStore(context, checkTarget(from), async (store) => {
-    const repository = new Repository(store, key);
+  return withRepository(context, input, async (repository, store) => {
+    const isLatest = input.atMs === undefined;
+    const signs = isLatest ? await findTampering(store, repository) : undefined;
+    const time = signs?.suggestedMs && formatInstant(signs.suggestedMs);
+    const advice = time ? `After a break-in, add --at ${time} or an earlier time.` : "";
+    if (signs?.isTampered) throw errorWithHint("IO", "backups were overwritten or deleted on the remote", advice);
     const all = await Series.list(repository);
     if (all.length === 0) {
       const hint = "Check the bucket and prefix. Another cluster's backups need its --backup-key.";
-      throw errorWithHint("NOT_FOUND", `${from} has no backups for this key`, hint);
+      throw errorWithHint("NOT_FOUND", "the remote has no backups for this key", advice || hint);
     }
-    const isAll = !input.state && !input.volume;
-    const { histories, hasInventory } = await readHistories(
-      repository,
-      names,
-      isAll ? all : undefined,
-    );
-    return await body(histories, hasInventory);
+    const isAll = !input.state && !input.name;
+    const { histories, hasInventory } = await readHistories(repository, names, isAll ? all : undefined);
+    // Without versioning, only the last run's inventory exists.
+    const lacksInventory = isAll && !hasInventory && (isLatest || (await store.isVersioned()));
+    return await body({ histories, lacksInventory, advice });
   });
 }

@@ -1,16 +1,29 @@
 /** One run of the off-site backups, by the scheduler or by `kelp backup run`. */
 import { randomUUID } from "node:crypto";
+import { prepareLocks } from "../../backup/probe.ts";
+import { type S3Store } from "../../backup/s3-store.ts";
+import { clusterState } from "../../backup/state/archive.ts";
+import { openIndex, openMasterKeys } from "../gateway.ts";
+import { advanceTimeline } from "../../backup/timeline.ts";
+import { TreeReader } from "../../backup/tree.ts";
+import { nameFlaws, proveBackup } from "../../backup/subjects/proof.ts";
+import { type BackupSubject, type OpenTree } from "../../backup/subjects/provider.ts";
+import { describeSeries, type ListedSubject, listKinds, listSubjects, NOUNS } from "./subjects.ts";
+import { assessRemote } from "./enable.ts";
+import { LockingStore, removeSuperseded } from "../../backup/locks.ts";
+import { pause, Semaphore } from "../../../cluster/base/waiters.ts";
+import { coalesce, forEachConcurrently } from "../../../cluster/base/concurrency.ts";
 import type { Catalog } from "../../../block/volume/catalog.ts";
 import type { VolumeRecord } from "../../../block/volume/record.ts";
 import { EMPTY_BYTES } from "../../../cluster/base/bytes.ts";
 import { sleep } from "../../../cluster/base/clock.ts";
 import { messageOf } from "../../../cluster/base/error.ts";
-import { formatPercent, formatQuantity, truncate } from "../../../cluster/base/format.ts";
-import { flattenMessage, OperationError } from "../../../cluster/base/operation-error.ts";
+import { formatPercent, formatQuantity, sanitize, truncate } from "../../../cluster/base/format.ts";
+import { flattenMessage, isOperationError, OperationError } from "../../../cluster/base/operation-error.ts";
 import { BACKUP_LOCK_PATH, BACKUP_RESULTS_PATH } from "../../../cluster/coordination/paths.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { MAX_HEALTH_DETAILS } from "../../../cluster/message/query.ts";
-import { encode } from "../../../cluster/wire/codec.ts";
+import { decode, encode, tryDecode } from "../../../cluster/wire/codec.ts";
 import { childPath } from "../../../cluster/zookeeper/protocol/path.ts";
 import { currentLeader } from "../../../cluster/zookeeper/recipe/leader-election.ts";
 import { deleteIfExists, tryWithLock } from "../../../cluster/zookeeper/recipe/protected-node.ts";
@@ -22,6 +35,7 @@ import {
   needsBackup,
   openBackupKey,
   type Plan,
+  type Progress,
   type Result,
   readPlan,
   readResults,
@@ -31,9 +45,9 @@ import { backupInventory, Repository } from "../../backup/repository.ts";
 import { listKept, type Manifest, Series, STATE } from "../../backup/series.ts";
 import { exportState } from "../../backup/state/export.ts";
 import { removeBackupSnapshots, withVolumeSource } from "../../backup/volumes.ts";
-import { BackupWriter, sourceFromBytes } from "../../backup/writer.ts";
+import { BackupWriter, type Source, sourceFromBytes, type WriteOptions } from "../../backup/writer.ts";
 import { optionalFlag, type Shape } from "../../view/json-schema.ts";
-import { checkUnshared, describeSeries, notEnabledError, withStore } from "../backups.ts";
+import { checkUnshared, notEnabledError, withStore } from "../backups.ts";
 import type { OperationContext } from "../context.ts";
 import { defineOperation } from "../operation.ts";
 import { guardBackupRetention } from "../safeguards.ts";
@@ -45,12 +59,19 @@ const DUE_FRACTION = 0.9;
 /** Maximum long backups that are paused at once to let the others keep their schedule. */
 const MAX_PAUSED = 3;
 const MAX_PROBLEM_LENGTH = 500;
+const SLICE_MS = 15 * 60_000;
+const HOLD_RENEWAL_MS = 20 * 60_000;
+/** Smaller trees mostly wait for round trips, so several are backed up at once. */
+const SMALL_BYTES = 16 << 20;
+const CONCURRENCY = 8;
+/** The marker of buckets and file systems, in the index pool and on the remote. */
+const TREE_TIMELINE = "timeline-trees";
 
 const input = { onlyIfDue: optionalFlag, verify: optionalFlag, shortensRetention: optionalFlag };
 
 export const runBackups = defineOperation({
   name: "backup.run",
-  summary: "Back up the cluster state and the volumes",
+  summary: "Back up everything that the schedule covers",
   allow: [],
   input,
   output: "internal",
@@ -61,7 +82,7 @@ export const runBackups = defineOperation({
     for (let attempt = 0; ; attempt++) {
       const report = await tryWithLock(client, lock, async () => {
         const plan = await readPlan(client);
-        if (!plan?.isEnabled) throw notEnabledError();
+        if (!plan || !(plan.isEnabled || options.onlyIfDue)) throw notEnabledError();
         if (options.shortensRetention) await context.audit("shortened the retention of backups");
         return await new BackupRun(context, plan, { ...options, lockId: lock.id }).run();
       });
@@ -98,13 +119,15 @@ export async function listRetiredSeries(
   return (await Series.list(repository)).filter(({ directory }) => !present.has(directory));
 }
 
-/** A volume that is being imported for the first time has nothing to protect yet. */
-function isFirstImport({ transfer, snapshots }: VolumeRecord): boolean {
-  return transfer !== undefined && snapshots.length === 0;
-}
-
 type RunOptions = Shape<typeof input> & { readonly lockId: string };
-type Subject = Pick<VolumeRecord, "name" | "id">;
+type Task = ListedSubject & { readonly bytes: number };
+type Job = Omit<Task, "subject"> & { readonly subject: Pick<BackupSubject, "withSource" | "hold"> };
+
+const isSmall = ({ name, bytes }: Job) => name.includes(":") && bytes < SMALL_BYTES;
+
+function forEach<T>(items: Iterable<T>, task: (item: T) => Promise<void>): Promise<void> {
+  return forEachConcurrently(items, new Semaphore(CONCURRENCY), task);
+}
 
 class BackupRun {
   readonly #context: OperationContext;
@@ -114,10 +137,15 @@ class BackupRun {
     string,
     { name: string; id: number; size: number } & BackupWriter["counts"]
   >();
-  /** The last failure of each step, by its title. */
+  /** The last failure of each step other than a backup, by its title. */
   readonly #problems = new Map<string, string>();
   /** The series whose backups are paused while another pass runs. */
   readonly #paused = new Set<string>();
+  /** The subjects that are held until their backups end, by ID. */
+  readonly #tasks = new Map<string, Task>();
+  readonly #names = new Map<string, string>();
+  #locks: LockingStore | undefined;
+  #getTimeline!: (subject: Job["subject"]) => Promise<string>;
   #results = new Map<string, Result | undefined>();
   #passEndMs = 0;
   #id = 0;
@@ -129,199 +157,337 @@ class BackupRun {
   }
 
   async run() {
-    const { client, keyring } = this.#context.session;
-    const { target, changedMs: planMs } = this.#plan;
-    let oldestMs: number | undefined;
-    await this.#attempt(target, () =>
-      withStore(this.#context, target, async (store) => {
-        await store.ensureBucket();
-        const repository = new Repository(store, openBackupKey(keyring, this.#plan));
-        this.#results = await readResults(client, this.#plan);
-        this.#passEndMs = client.clock.nowMs();
-        await this.#pass(repository);
-        oldestMs = await this.#retireAbsent(repository);
-        await checkUnshared(this.#context, target);
-      }),
-    );
-    const problems = [...this.#problems].map(([title, error]) => `${title}: ${error}`);
-    await this.#checkLock();
-    await updateProgress(client, () => ({
-      planMs,
-      activity: undefined,
-      problems: problems.slice(0, MAX_HEALTH_DETAILS),
-      ...(problems.length === 0 && { protectedMs: oldestMs }),
-    }));
+    const { client } = this.#context.session;
+    const { target, isEnabled, changedMs: planMs } = this.#plan;
+    await updateProgress(client, () => ({ activity: "starting" }));
+    await forEach((await this.#list()).all, (each) => this.#release(each));
+    const ended = new AbortController();
+    const renewal = this.#renewHolds(ended.signal);
+    try {
+      if (isEnabled)
+        await this.#attempt(target, () => withStore(this.#context, target, (store) => this.#runOn(store)));
+    } finally {
+      ended.abort();
+      await renewal;
+    }
+    await forEach(this.#tasks.values(), (task) => this.#release(task));
+    const problems = await this.#publish({ planMs, activity: undefined });
     return { backups: [...this.#backups.values()], problems };
   }
 
-  /** Backs up the state and each volume, if due. A failure of one does not stop the others. */
-  async #pass(repository: Repository): Promise<void> {
-    const { signal } = this.#context.caller;
-    await this.#issueId(0);
-    await this.#backUp(repository, { name: STATE, id: STATE }, async (writer) => {
-      const createdMs = this.#wallMs();
-      const { data, omissions } = await exportState(this.#context);
-      const kind = omissions.length === 0 ? "complete" : "partial";
-      const manifest = await writer.write(sourceFromBytes({ name: STATE, kind, createdMs }, data));
-      if (kind === "complete") return manifest;
-      throw new OperationError("IO", `the backup is partial: ${omissions.join("; ")}`);
-    });
-    const { volumes } = await openVolumes(this.#context);
-    for await (const volume of volumes.catalog.listVisible()) {
-      const { name } = volume;
-      if (this.#paused.has(name)) continue;
-      await this.#attempt(`snapshots of ${name}`, () =>
-        removeBackupSnapshots(volumes, volume, signal),
-      );
-      if (!(await this.#covers(volumes.catalog, volume)) || isFirstImport(volume)) continue;
-      const pool = (await this.#context.map()).poolSettings.get(volume.pool)?.name;
-      await this.#backUp(repository, volume, (writer, id) =>
-        withVolumeSource(volumes, repository, { name, id, signal }, (source) =>
-          writer.write({ ...source, pool }),
-        ),
-      );
-      if (!this.#problems.has(describeSeries(name))) continue;
-      const current = await volumes.catalog.read(name);
-      if (current?.id !== volume.id || current.isRemoving)
-        this.#problems.delete(describeSeries(name));
-    }
-    const timeOf = (id: string) => this.#results.get(id)?.newestMs ?? 0;
-    const inventory = new Map([[STATE, timeOf(STATE)]]);
-    for await (const volume of volumes.catalog.listVisible())
-      if ((await this.#covers(volumes.catalog, volume)) && !isFirstImport(volume))
-        inventory.set(volume.name, timeOf(volume.id));
-    await this.#checkLock();
-    await repository.write(repository.inventoryPath, encode(backupInventory, inventory));
+  async #runOn(store: S3Store): Promise<void> {
+    const { client, keyring } = this.#context.session;
+    const { target, isLocked, keepMs } = this.#plan;
+    await store.ensureBucket({ hasObjectLock: isLocked ?? false });
+    this.#locks = isLocked ? new LockingStore(store, keepMs) : undefined;
+    const repository = new Repository(this.#locks ?? store, openBackupKey(keyring, this.#plan));
+    this.#results = await readResults(client, this.#plan);
+    this.#passEndMs = client.clock.nowMs();
+    await this.#pass(repository);
+    await removeSuperseded(store, repository, keepMs);
+    await assessRemote(this.#context, store, this.#plan);
+    await checkUnshared(this.#context, target);
   }
 
-  async #backUp(
-    repository: Repository,
-    subject: Subject,
-    write: (writer: BackupWriter, id: number) => Promise<Manifest>,
-  ): Promise<void> {
-    const { name } = subject;
-    const series = Series.named(repository, name);
-    const last = this.#results.get(subject.id);
-    let { newestMs, error } = last ?? {};
-    const isForced = !this.#options.onlyIfDue && !this.#backups.has(name);
-    if (!isForced && error === undefined && !this.#isDue(newestMs)) return;
-    error = await this.#attempt(describeSeries(name), async () => {
-      const writer = await this.#openWriter(series, name, last);
-      const manifest = await write(writer, this.#id);
-      const { id, size, createdMs } = manifest.backup;
-      newestMs = createdMs;
-      this.#backups.set(name, { name, id, size, ...writer.counts });
-      await writer.prune(manifest);
+  /** Backs up the state and each subject, if due. A failure of one does not stop the others. */
+  async #pass(repository: Repository): Promise<void> {
+    await this.#issueId(0);
+    const tasks = await this.#holdDue(repository);
+    const advance = coalesce(async () => {
+      const { client, pool } = (await openIndex(this.#context)).index;
+      const operate: Catalog["operate"] = (steps) => client.operate({ pool, object: TREE_TIMELINE }, steps);
+      return await advanceTimeline({ operate }, repository, TREE_TIMELINE);
     });
-    const result = { repositoryId: this.#plan.repositoryId, newestMs, error };
-    this.#results.set(subject.id, result);
-    const path = childPath(BACKUP_RESULTS_PATH, subject.id);
-    await updateNode(this.#context.session.client, path, () => encode(backupResult, result));
-    // If the remote is down, this ends the run before every other volume waits for its timeouts.
+    // One marker follows all holds, but each snapshot needs its own.
+    let timeline: string | undefined;
+    this.#getTimeline = async ({ hold }) => {
+      timeline = (hold && timeline) ?? (await advance());
+      return timeline;
+    };
+    const backUp = async (task: Task) => {
+      if (this.#tasks.get(task.id) !== task) return;
+      await this.#backUp(repository, task);
+      await this.#release(task);
+    };
+    const isNew = ({ subject }: Task) => subject.createdMs > this.#timeOf(STATE);
+    await this.#backUpState(repository, this.#needsBackup(STATE, STATE) || tasks.some(isNew));
+    await forEach(tasks.filter(isSmall), backUp);
+    for (const task of tasks) await backUp(task);
+    await this.#backUpState(repository, false);
+    await this.#takeInventory(repository);
+  }
+
+  /** Returns the subjects to back up: first backups last, and otherwise the smallest first. */
+  async #holdDue(repository: Repository): Promise<Task[]> {
+    const stateMs = this.#timeOf(STATE);
+    // A new subject needs a new backup of the state, which a mere retry does not make.
+    const isRetry = !this.#needsBackup(STATE, STATE) && this.#plan.changedMs <= stateMs;
+    const tasks: Task[] = [];
+    await forEach((await this.#list(repository)).all, async (listed) => {
+      const { id, name, exclusion, subject } = listed;
+      const queued = this.#tasks.get(id);
+      if (exclusion || subject.isUnfinished || (isRetry && subject.createdMs > stateMs)) return;
+      if (this.#paused.has(name) || (queued && !this.#timeOf(id)) || !this.#needsBackup(id, name)) return;
+      if (queued) await this.#release(queued);
+      const error = await this.#catch(async () => {
+        const task = { ...listed, bytes: await subject.measure() };
+        await subject.hold?.();
+        this.#tasks.set(id, task);
+        tasks.push(task);
+      });
+      if (error !== undefined) await this.#record(id, { error, retriedMs: undefined });
+    });
+    const rank = ({ id }: Task) => Number(this.#timeOf(id) === 0);
+    return tasks.sort((left, right) => rank(left) - rank(right) || left.bytes - right.bytes);
+  }
+
+  /** The state is also due if the master keys have changed, because objects stay encrypted. */
+  async #backUpState(repository: Repository, isDue: boolean): Promise<void> {
+    // The export reports an unreadable key store.
+    const keys = await (await openMasterKeys(this.#context)).list().catch(() => []);
+    const keyDigest = this.#plan.coversAll && repository.digest(JSON.stringify(keys)) || undefined;
+    const last = this.#results.get(STATE);
+    if (!isDue && (last?.error || keyDigest === last?.keyDigest)) return;
+    const withSource: BackupSubject["withSource"] = async (_, body) => {
+      const createdMs = this.#wallMs();
+      const { data } = await exportState(this.#context);
+      const { omissions } = decode(clusterState, data);
+      const kind = omissions.length === 0 ? "complete" : "partial";
+      const result = await body(sourceFromBytes({ name: STATE, kind, createdMs }, data));
+      if (kind === "complete") return result;
+      throw new OperationError("IO", `the backup is partial: ${omissions.join("; ")}`);
+    };
+    await this.#backUp(repository, { name: STATE, id: STATE, bytes: 0, subject: { withSource } }, keyDigest);
+  }
+
+  async #backUp(repository: Repository, task: Job, keyDigest?: string): Promise<void> {
+    const series = Series.named(repository, task.name);
+    const isRetry = this.#results.get(task.id)?.error !== undefined;
+    // The role read-only sees the error, so only the log gets the names of objects and files.
+    const fail = (problem: string, detail: string) => {
+      this.#context.session.log.warn(sanitize(`${describeSeries(task.name)}: ${problem}: ${detail}`));
+      throw new OperationError("IO", problem);
+    };
+    let result: Partial<Result> = { retriedMs: undefined };
+    const error = await this.#catch(() =>
+      task.subject.withSource(this.#id, async (source) => {
+        const { writer, manifest } = await this.#write(series, task, source);
+        const { id, kind, createdMs } = manifest.backup;
+        if (kind === "partial") return;
+        if (isRetry) result = { retriedMs: createdMs };
+        await this.#locks?.lockBackup(series, manifest);
+        result = { ...result, newestMs: createdMs, keyDigest };
+        await proveBackup(series, id, source).catch((error: unknown) => {
+          if (!isOperationError(error, "IO")) throw error;
+          result = { ...result, isSuspect: true };
+          fail("the restore test failed", error.message);
+        });
+        result = { ...result, provenMs: this.#wallMs(), isSuspect: false };
+        await writer.prune(manifest);
+        if ("prove" in source && manifest.tree?.missingCount)
+          fail("damaged data was left out; run kelp check", await nameFlaws(new TreeReader(series, manifest), source));
+      }),
+    );
+    await this.#record(task.id, { ...result, error });
+    // If the remote is down, this ends the run before every other subject waits for its timeouts.
     if (error !== undefined) await repository.store.list(repository.inventoryPath);
   }
 
-  /**
-   * Adds an empty backup to the series of each removed or excluded volume, so that its backups
-   * expire like all others. Returns the time since which all other series have a backup.
-   */
-  async #retireAbsent(repository: Repository): Promise<number> {
-    const names = new Map([[STATE, STATE]]);
-    const { catalog } = (await openVolumes(this.#context)).volumes;
-    for await (const volume of catalog.listVisible())
-      if (await this.#covers(catalog, volume)) names.set(volume.id, volume.name);
-    const map = await this.#context.map();
-    for (const series of await listRetiredSeries(repository, [...names.values()], map)) {
-      const { newest, damaged } = await series.readNewest();
-      if (
-        newest === undefined
-          ? damaged.length > 0 || (await series.isEmpty())
-          : newest.backup.kind === "absent" && !this.#isDue(newest.backup.createdMs)
-      )
-        continue;
-      // A series without a manifest holds the remains of an interrupted first backup.
-      const name = newest?.name ?? "";
-      const writer = await this.#openWriter(series, name);
-      await writer.prune(
-        await writer.write(
-          sourceFromBytes({ name, kind: "absent", createdMs: this.#wallMs() }, EMPTY_BYTES),
-        ),
-      );
+  /** Writes an image, or all slices of a tree. */
+  async #write(series: Series, task: Job, source: Source | OpenTree) {
+    const { session: { client }, caller } = this.#context;
+    const { name, bytes, subject } = task;
+    const title = describeSeries(name);
+    let fraction = 0;
+    const onProgress = (done: number) => {
+      caller.signal?.throwIfAborted();
+      fraction = Math.min(1, done);
+      caller.progress?.showFraction(`Backing up ${title}`, fraction);
+    };
+    const onPage = async () => {
+      await this.#checkLock();
+      if (!isSmall(task)) await this.#interleave(series.repository, name);
+      await updateProgress(client, () => ({ activity: `${title}, ${formatPercent(fraction)}` }));
+    };
+    if (!isSmall(task)) await updateProgress(client, () => ({ activity: title }));
+    const hooks = { onProgress, onPage, getTimeline: () => this.#getTimeline(subject) };
+    let writer = await this.#openWriter(series, hooks, task);
+    for (let from: string | undefined; ; ) {
+      const endMs = client.clock.nowMs() + Math.min(SLICE_MS, this.#plan.intervalMs);
+      const isOver = (doneBytes: number) => {
+        onProgress(doneBytes / (bytes || 1));
+        return client.clock.nowMs() >= endMs;
+      };
+      const { manifest, resumeKey } =
+        "listChunks" in source
+          ? { manifest: await writer.write(source), resumeKey: undefined }
+          : await writer.writeTree(Object.assign(source, { name }), { from, isOver });
+      const [{ id, size, kind }, { counts }] = [manifest.backup, writer];
+      if (kind === "complete") this.#backups.set(name, { name, id, size, ...counts });
+      if (resumeKey === undefined) return { writer, manifest };
+      from = resumeKey;
+      await writer.prune(manifest);
+      await onPage();
+      // The first slice has done the scrub, and has marked what must be read again.
+      writer = await this.#openWriter(series, { ...hooks, base: manifest, scrubCycle: 0, verify: undefined });
+      Object.assign(writer.counts, counts);
     }
-    let oldestMs = this.#wallMs();
-    for (const [id, result] of this.#results) {
-      if (names.has(id)) oldestMs = Math.min(oldestMs, result?.newestMs ?? oldestMs);
-      else await deleteIfExists(this.#context.session.client, childPath(BACKUP_RESULTS_PATH, id));
-    }
-    return oldestMs;
   }
 
-  async #openWriter(series: Series, name: string, last?: Result): Promise<BackupWriter> {
-    const { client } = this.#context.session;
+  /** Records what a restore must find, and forgets the subjects that were removed or excluded. */
+  async #takeInventory(repository: Repository): Promise<void> {
+    const { all, isComplete } = await this.#list();
+    const covered = all.filter(({ exclusion }) => !exclusion);
+    const old = isComplete ? undefined : await repository.read(repository.inventoryPath);
+    const inventory = new Map(old && tryDecode(backupInventory, old)).set(STATE, this.#timeOf(STATE));
+    for (const { name, id, subject } of covered)
+      if (!subject.isUnfinished) inventory.set(name, this.#timeOf(id));
+    await this.#checkLock();
+    await repository.write(repository.inventoryPath, encode(backupInventory, inventory));
+    if (!isComplete) return;
+    const names = new Map(covered.map(({ id, name }) => [id, name])).set(STATE, STATE);
+    for (const id of this.#results.keys()) {
+      if (names.has(id)) continue;
+      this.#results.delete(id);
+      await deleteIfExists(this.#context.session.client, childPath(BACKUP_RESULTS_PATH, id));
+    }
+    const present = [...names.values(), ...this.#paused];
+    for (const series of await listRetiredSeries(repository, present, await this.#context.map()))
+      await this.#retire(series);
+  }
+
+  /** Adds an empty backup, so that the earlier ones expire like all others. */
+  async #retire(series: Series): Promise<void> {
+    const { newest, damaged } = await series.readNewest();
+    if (newest === undefined && (damaged.length > 0 || (await series.isEmpty()))) return;
+    if (newest?.backup.kind === "absent" && !this.#isDue(newest.backup.createdMs)) return;
+    // A series without a manifest holds the remains of an interrupted first backup.
+    const details = { name: newest?.name ?? "", kind: "absent", createdMs: this.#wallMs() } as const;
+    const writer = await this.#openWriter(series, {});
+    const manifest = await writer.write(sourceFromBytes(details, EMPTY_BYTES));
+    await this.#locks?.lockBackup(series, manifest);
+    await writer.prune(manifest);
+  }
+
+  async #openWriter(series: Series, options: Partial<WriteOptions>, task?: Job) {
     const { intervalMs, verifyMs = DEFAULT_VERIFY_MS } = this.#plan;
-    const [title, expectedMs] = [describeSeries(name), last?.newestMs];
-    const { newest: base } = await series.readNewest();
-    // The counter is behind after a restore of the monitors from an older snapshot or image.
+    const { newestMs, error, retriedMs, isSuspect } = (task && this.#results.get(task.id)) ?? {};
+    const base = options.base ?? (await series.readNewest()).newest;
+    // The counter is behind after a slice, or a restore of the monitors from a snapshot or image.
     if (base !== undefined && base.backup.id >= this.#id) await this.#issueId(base.backup.id);
-    const { lostPgs, features } = await this.#context.map();
-    await updateProgress(client, () => ({ activity: title }));
+    // This client has used the OSDs of a held subject, so its map has any loss (invariant C24).
+    const cached = task?.subject.hold && (await openIndex(this.#context)).client.map;
+    const { lostPgs, features } = cached ?? (await this.#context.map());
     // After the loss of a PG, an object's name may no longer identify its data.
     const hasLoss = lostPgs.size > 0;
     const writer = new BackupWriter(series, {
       id: this.#id,
       base,
-      isBaseConfirmed: base?.backup.createdMs === expectedMs,
+      isBaseConfirmed: base?.backup.createdMs === newestMs && !isSuspect,
       retention: this.#plan,
       shortensRetention: this.#options.shortensRetention,
       isLegacyFormat: !features.has("safeguards"),
       // Retries are frequent, and would all download the same share.
-      scrubCycle: last?.error === undefined ? Math.ceil(verifyMs / intervalMs) : 0,
-      verify: this.#options.verify ? "all" : hasLoss ? "source" : undefined,
+      scrubCycle: error === undefined || retriedMs ? Math.ceil(verifyMs / intervalMs) : 0,
+      verify: this.#options.verify || isSuspect ? "all" : hasLoss ? "source" : undefined,
       checkLock: () => this.#checkLock(),
-      onProgress: (fraction) =>
-        this.#context.caller.progress?.showFraction(`Backing up ${title}`, fraction),
-      onPage: async (fraction) => {
-        await this.#checkLock();
-        await this.#interleave(series.repository, name);
-        await updateProgress(client, () => ({ activity: `${title}, ${formatPercent(fraction)}` }));
-      },
+      ...options,
     });
-    if (expectedMs !== undefined && !listKept(base).some((each) => each.createdMs === expectedMs)) {
+    if (task && newestMs && !listKept(base).some((each) => each.createdMs === newestMs)) {
       writer.counts.repairedObjects++;
-      await this.#context.audit(`found the last off-site backup of ${title} missing or damaged`);
+      await this.#context.audit(`found the last off-site backup of ${describeSeries(task.name)} missing or damaged`);
     }
     return writer;
   }
 
-  /** The first backup of a large volume can take weeks, so it pauses for those that become due. */
+  async #list(repository?: Repository) {
+    let [all, isComplete]: [ListedSubject[], boolean] = [[], true];
+    for (const kind of listKinds(this.#plan)) {
+      const error = await this.#attempt(`the list of ${NOUNS[kind]}s`, async () => {
+        all = all.concat(await listSubjects(this.#context, kind, this.#plan, repository));
+      });
+      isComplete &&= error === undefined;
+    }
+    for (const { id, name } of all) this.#names.set(id, name);
+    return { all, isComplete };
+  }
+
+  async #release({ id, name, subject }: ListedSubject): Promise<void> {
+    this.#tasks.delete(id);
+    await this.#attempt(`cleanup of ${describeSeries(name)}`, () => subject.release());
+  }
+
+  /** A hold outlasts several failed renewals. If it does lapse, reading the source fails. */
+  async #renewHolds(signal: AbortSignal): Promise<void> {
+    while (!signal.aborted) {
+      for (const { subject } of this.#tasks.values()) await subject.hold?.().catch(() => {});
+      await pause(this.#context.session.client.clock, HOLD_RENEWAL_MS, signal);
+    }
+  }
+
+  async #record(id: string, change: Partial<Result>): Promise<void> {
+    const result = { ...this.#results.get(id), ...change, repositoryId: this.#plan.repositoryId };
+    this.#results.set(id, result);
+    const { repositoryId, newestMs, error } = result;
+    const isExtended = this.#plan.coversAll || (await this.#context.map()).features.has("full-backup");
+    const data = encode(backupResult, isExtended ? result : { repositoryId, newestMs, error });
+    await updateNode(this.#context.session.client, childPath(BACKUP_RESULTS_PATH, id), () => data);
+  }
+
+  /** Stores and returns the problems. */
+  async #publish(change?: Partial<Progress>): Promise<string[]> {
+    const problems = [...this.#problems].map(([title, error]) => `${title}: ${error}`);
+    let protectedMs = this.#wallMs();
+    for (const [id, { newestMs = protectedMs, error } = {}] of this.#results) {
+      protectedMs = Math.min(protectedMs, newestMs);
+      const name = this.#names.get(id) ?? id;
+      if (error && !this.#paused.has(name)) problems.push(`${describeSeries(name)}: ${error}`);
+    }
+    await this.#checkLock();
+    await updateProgress(this.#context.session.client, () => ({
+      ...change,
+      problems: problems.slice(0, MAX_HEALTH_DETAILS),
+      ...(problems.length === 0 && this.#plan.isEnabled && { protectedMs }),
+    }));
+    return problems;
+  }
+
+  /** The first backup of a large subject can take weeks, so it pauses for those that become due. */
   async #interleave(repository: Repository, name: string): Promise<void> {
     const { clock } = this.#context.session.client;
     const isDue = clock.nowMs() - this.#passEndMs >= this.#plan.intervalMs;
     if (!isDue || this.#paused.size === MAX_PAUSED) return;
     this.#paused.add(name);
     this.#passEndMs = clock.nowMs();
-    await this.#pass(repository).finally(() => this.#paused.delete(name));
+    await this.#pass(repository).then(() => this.#publish()).finally(() => this.#paused.delete(name));
     this.#passEndMs = clock.nowMs();
   }
 
-  /** Records and returns the error of a step. Throws only if the whole run must end. */
   async #attempt(title: string, step: () => Promise<void>): Promise<string | undefined> {
+    const error = await this.#catch(step);
+    if (error === undefined) this.#problems.delete(title);
+    else this.#problems.set(title, error);
+    return error;
+  }
+
+  /** Returns the error of a step. Throws only if the whole run must end. */
+  async #catch(step: () => Promise<void>): Promise<string | undefined> {
     try {
-      await step();
-      this.#problems.delete(title);
+      return void (await step());
     } catch (error) {
       await this.#checkLock();
-      this.#problems.set(title, truncate(flattenMessage(messageOf(error)), MAX_PROBLEM_LENGTH));
+      return truncate(flattenMessage(messageOf(error)), MAX_PROBLEM_LENGTH);
     }
-    return this.#problems.get(title);
   }
 
   async #issueId(after: number): Promise<void> {
+    let id = 0;
     await updateProgress(this.#context.session.client, ({ lastId }) => {
-      this.#id = Math.max(lastId, after) + 1;
-      return { lastId: this.#id };
+      id = Math.max(lastId, after) + 1;
+      return { lastId: id };
     });
     await this.#checkLock();
+    this.#id = Math.max(this.#id, id);
   }
 
   async #checkLock(): Promise<void> {
@@ -335,8 +501,14 @@ class BackupRun {
     throw new OperationError("BUSY", "the backup lost its lock; run it again");
   }
 
-  async #covers(catalog: Catalog, volume: VolumeRecord): Promise<boolean> {
-    return !this.#plan.excluded.includes(volume.name) && (await needsBackup(catalog, volume));
+  #needsBackup(id: string, name: string): boolean {
+    const { newestMs, retriedMs, error } = this.#results.get(id) ?? {};
+    const isForced = !this.#options.onlyIfDue && !this.#backups.has(name);
+    return isForced || this.#isDue(error === undefined ? newestMs : retriedMs);
+  }
+
+  #timeOf(id: string): number {
+    return this.#results.get(id)?.newestMs ?? 0;
   }
 
   #isDue(newestMs: number | undefined): boolean {

@@ -1,19 +1,21 @@
-/** `kelp backup`: encrypted off-site backups of the volumes and the cluster state. */
+/** `kelp backup`: encrypted off-site backups of the whole cluster. */
 import type { Command } from "@commander-js/extra-typings";
+import { listScheduleNotes } from "../../../admin/view/protection.ts";
+import { describeSeries } from "../../../admin/operations/backup/subjects.ts";
+import { enableBackups } from "../../../admin/operations/backup/enable.ts";
 import { type KeptBackup, STATE } from "../../../admin/backup/series.ts";
 import { listBackups, restoreBackup } from "../../../admin/operations/backup/restore.ts";
 import { runBackups } from "../../../admin/operations/backup/run.ts";
 import {
   checkBackupKey,
   disableBackups,
-  enableBackups,
   exportBackupKey,
 } from "../../../admin/operations/backups.ts";
 import { previewOperation, runOperation } from "../../../admin/operations/operation.ts";
-import { formatBytes, formatDuration, formatTime } from "../../../cluster/base/format.ts";
+import { formatBytes, formatDuration, formatTime, sanitize } from "../../../cluster/base/format.ts";
 import { OperationError } from "../../../cluster/base/operation-error.ts";
 import { readInput, readSecret } from "../../args/map-file.ts";
-import { parseCount, parseDuration } from "../../args/parsers.ts";
+import { parseCount, parseDuration, parseTime } from "../../args/parsers.ts";
 import { addConfirmOption, type FlagsOf, optionGroup, subcommand } from "../../args/subcommand.ts";
 import { perform, withInterrupt } from "../../connect/controller.ts";
 import { addQueryOptions } from "../../connect/coordinator.ts";
@@ -46,11 +48,12 @@ const DOUBTS = {
 const addSourceOptions = optionGroup((command) =>
   addQueryOptions(command)
     .option("--from <remote/bucket>", "location of the backups (default: this cluster's)")
-    .option("--backup-key <file>", "key of another cluster's backups, or - for standard input"),
+    .option("--backup-key <file>", "key of another cluster's backups, or - for standard input")
+    .option("--at <time>", "ignore what the remote has received since this time", parseTime),
 );
 
 export function registerBackup(program: Command): void {
-  const backup = subcommand(program, "backup", "back up volumes and cluster state to a remote");
+  const backup = subcommand(program, "backup", "back up the cluster to a remote");
   registerStatus(backup);
   declareEnable(backup).action(runEnable);
   addQueryOptions(
@@ -87,9 +90,9 @@ export function registerBackup(program: Command): void {
       failOnProblems(report);
     });
   addSourceOptions(subcommand(backup, "ls", "list the backups on the remote"))
-    .argument("[volume]", "list only this volume's")
-    .action(async (volume, flags) => {
-      const report = await perform(flags, listBackups, { ...readSource(flags), volume });
+    .argument("[name]", "list only those of s3://BUCKET, volume:NAME or fs:NAME")
+    .action(async (name, flags) => {
+      const report = await perform(flags, listBackups, { ...readSource(flags), name });
       await print(flags, report, ({ backups }, options) => formatBackups(backups, options));
       failOnProblems(report);
     });
@@ -103,8 +106,12 @@ function declareEnable(backup: Command) {
     .option("--every <duration>", "time between backups (default: 1d)", parseDuration)
     .option("--keep <duration>", "how long to keep each backup (default: 30d)", parseDuration)
     .option("--verify-every <duration>", "time to reread all data (default: 90d)", parseDuration)
-    .option("--exclude <volume...>", "back up all volumes but these")
-    .option("--no-exclude", "back up all volumes")
+    .option("--exclude <name...>", "leave out s3://BUCKET, volume:NAME or fs:NAME")
+    .option("--no-exclude", "clear that list")
+    .option("--include <name...>", "also back up these replicas or backup repositories")
+    .option("--no-include", "clear that list")
+    .option("--lock", "make backups undeletable, if the remote can (default)")
+    .option("--no-lock", "do not lock new backups")
     .option("--new-key", "replace the key, and start a new set of backups")
     .addHelpText("after", "\nSettings that you omit keep their values.");
 }
@@ -117,20 +124,24 @@ async function runEnable(target: string | undefined, flags: FlagsOf<typeof decla
     keepMs: flags.keep,
     verifyMs: flags.verifyEvery,
     excluded,
+    included: flags.include === false ? [] : flags.include,
+    isLocked: flags.lock,
     isNewKey: flags.newKey,
   };
   await print(flags, await perform(flags, enableBackups, input), (schedule) => [
-    `Backing up to ${schedule.target} every ${formatDuration(schedule.intervalMs)}.\n`,
+    `Backing up ${schedule.bytes ? `about ${formatBytes(schedule.bytes)} ` : ""}to ${schedule.target} every ${formatDuration(schedule.intervalMs)}.\n`,
     `New backups are kept for ${formatDuration(schedule.keepMs)}. To follow them, run kelp backup status.\n`,
     schedule.verifyMs > 0
       ? `They are downloaded and verified in the course of ${formatDuration(schedule.verifyMs)}.\n`
       : "",
+    ...listScheduleNotes({ schedule }).map((note) => `${sanitize(note)}\n`),
     schedule.isKeySaved ? "" : SAVE_KEY,
   ]);
 }
 
 function declareRestore(backup: Command) {
-  return addSourceOptions(subcommand(backup, "restore", "restore the cluster state and volumes"))
+  return addSourceOptions(subcommand(backup, "restore", "rebuild a cluster from its backups"))
+    .argument("[name]", "restore only s3://BUCKET, volume:NAME or fs:NAME")
     .option("--state", "restore only the cluster state")
     .option("--volume <name>", "restore only this volume")
     .option("--as <name>", "name of the restored volume")
@@ -138,23 +149,25 @@ function declareRestore(backup: Command) {
     .option("--id <id>", "ignore the backups after this one; see kelp backup ls", parseCount)
     .option("--allow-damage", "list the damaged parts of a volume, and fill them with zeros")
     .option("--dry-run", "show what would be restored, without changing anything")
-    .addHelpText("after", "\nA restore never overwrites a volume. Repeat it to resume.");
+    .addHelpText("after", "\nA restore only adds what is missing. Repeat it to resume.");
 }
 
-async function runRestore(flags: FlagsOf<typeof declareRestore>): Promise<void> {
+async function runRestore(name: string | undefined, flags: FlagsOf<typeof declareRestore>): Promise<void> {
   const { state, volume, as, pool, id, allowDamage, dryRun } = flags;
-  const input = { ...readSource(flags), state, volume, as, pool, id, allowDamage };
+  const input = { ...readSource(flags), state, name: name ?? volume, as, pool, id, allowDamage };
   const report = await withInterrupt(flags, (context) =>
     dryRun
       ? previewOperation(context, restoreBackup, input)
       : runOperation(context, restoreBackup, input),
   );
-  await print(flags, report, ({ restored, existing }, options) => [
+  await print(flags, report, ({ restored, existing, deleted, notes }, options) => [
     ...(report.state ? formatRestoreReport(report.state) : []),
-    ...existing.map((name) => `Skipped volume ${name}, which already exists.\n`),
+    ...existing.map((name) => `Skipped ${sanitize(describeSeries(name))}, which already exists.\n`),
     ...(restored.length === 0
       ? []
       : [dryRun ? "Would restore:\n" : "Restored:\n", ...formatBackups(restored, options)]),
+    ...(deleted.length === 0 ? [] : ["Deleted or excluded since their last backup; add a name to restore it:\n", ...formatBackups(deleted, options)]),
+    ...notes.map((note) => `${sanitize(note)}\n`),
   ]);
   failOnProblems(report);
 }
@@ -165,8 +178,8 @@ function formatBackups(backups: readonly (KeptBackup & { name: string })[], opti
   return [...tabulate(backups, options, [...COLUMNS, TAKEN]), ...legend];
 }
 
-function readSource({ from, backupKey }: FlagsOf<typeof addSourceOptions>) {
-  return { from, key: backupKey === undefined ? undefined : readKey(backupKey) };
+function readSource({ from, at, backupKey }: FlagsOf<typeof addSourceOptions>) {
+  return { from, atMs: at, key: backupKey === undefined ? undefined : readKey(backupKey) };
 }
 
 function readKey(file: string): string {
@@ -174,5 +187,5 @@ function readKey(file: string): string {
 }
 
 function failOnProblems({ problems }: { readonly problems: readonly string[] }): void {
-  if (problems.length > 0) throw new OperationError("FAILED", problems.join("\n  "));
+  if (problems.length > 0) throw new OperationError("FAILED", problems.map((each) => sanitize(each)).join("\n  "));
 }

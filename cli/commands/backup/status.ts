@@ -1,7 +1,7 @@
 /** `kelp backup status`: what has an off-site copy, and how old that is. */
 import type { Command } from "@commander-js/extra-typings";
-import { getProtection } from "../../../admin/operations/protection.ts";
-import type { ProtectionView } from "../../../admin/view/protection.ts";
+import { getProtection } from "../../../admin/operations/backup/status.ts";
+import { listScheduleNotes, type ProtectionView } from "../../../admin/view/protection.ts";
 import { formatDuration, formatQuantity, sanitize } from "../../../cluster/base/format.ts";
 import { OperationError } from "../../../cluster/base/operation-error.ts";
 import { subcommand } from "../../args/subcommand.ts";
@@ -22,7 +22,7 @@ export function registerStatus(backup: Command): void {
 }
 
 function formatStatus(
-  { schedule, running, problems, groups }: ProtectionView,
+  { schedule, running, problems, risks, groups }: ProtectionView,
   options: TableOptions,
 ) {
   const rows = groups.flatMap(({ kind, items }) => items.map((item) => ({ kind, ...item })));
@@ -30,9 +30,10 @@ function formatStatus(
     textColumn("NAME", ({ kind, name }) => `${kind} ${name}`),
     textColumn("STATE", ({ state }) => ({
       text: state,
-      style: state === "protected" || state === "replica" ? "good" : "warning",
+      style: state === "protected" || state.startsWith("replica") ? "good" : "warning",
     })),
     textColumn("AGE", ({ ageMs }) => (ageMs === undefined ? "-" : formatDuration(ageMs))),
+    textColumn("TESTED", ({ proofAgeMs: ms }) => (ms === undefined ? "-" : `${formatDuration(ms)} ago`)),
     textColumn("DETAIL", ({ detail }) => detail),
   ]);
   const notes = [
@@ -44,7 +45,8 @@ function formatStatus(
       ),
     schedule
       ? `Backups go to ${schedule.target} every ${formatDuration(schedule.intervalMs)}, and are kept for ${formatDuration(schedule.keepMs)}.`
-      : "To back up the state and the volumes, run kelp backup enable REMOTE/BUCKET.",
+      : "To back up everything, run kelp backup enable REMOTE/BUCKET.",
+    ...listScheduleNotes({ schedule, risks }),
     ...(running ? [`Running: ${running}`] : []),
     ...problems.map((problem) => `Problem: ${problem}`),
   ];

@@ -5,7 +5,7 @@ import { diagnose } from "../../../admin/doctor/diagnose.ts";
 import { attempt } from "../../../admin/doctor/probes.ts";
 import { LOCAL_HOST, type Survey, surveyHosts } from "../../../admin/doctor/survey.ts";
 import { isExpected } from "../../../admin/operations/context.ts";
-import { readBundleState, surveyCluster } from "../../../admin/operations/doctor.ts";
+import { readBundleState, surveyCluster } from "../../../admin/operations/doctor/doctor.ts";
 import { runOperation } from "../../../admin/operations/operation.ts";
 import type { Diagnosis } from "../../../admin/view/diagnosis.ts";
 import { readCredentials, readHostFiles } from "../../../agent/doctor/host-inspector.ts";

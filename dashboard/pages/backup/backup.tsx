@@ -1,11 +1,12 @@
 /** The Backup page: protection status, backup schedule and remotes. */
-import type { ProtectionItem, ProtectionView } from "../../../admin/view/protection.ts";
+import { listScheduleNotes, type ProtectionItem, type ProtectionView } from "../../../admin/view/protection.ts";
+import { useState } from "preact/hooks";
 import { formatDuration, formatQuantity } from "../../../cluster/base/format.ts";
 import { DURATION_UNITS } from "../../../cluster/base/units.ts";
 import { capitalize } from "../../client/api.ts";
 import { linkTo } from "../../client/route.ts";
 import { useApiListing, usePolledListings } from "../../client/use-listing.ts";
-import { ChangeButton, Field, useInput } from "../../ui/controls.tsx";
+import { ChangeButton, Checkbox, Field, useInput } from "../../ui/controls.tsx";
 import { ConfirmButton, change, useTargetFields } from "../../ui/forms.tsx";
 import { Badge, Card, type Column, Loaded, Notice, Page, Table } from "../../ui/layout.tsx";
 import { FormDialog, openDialog } from "../../ui/overlays.tsx";
@@ -19,7 +20,9 @@ const TONES = {
   unknown: "warning",
   unprotected: "warning",
   partial: "warning",
-  manual: "neutral",
+  pending: "neutral",
+  excluded: "neutral",
+  replicated: "good",
   protected: "good",
   replica: "neutral",
 } as const;
@@ -38,6 +41,7 @@ const COLUMNS: readonly Column<ProtectionItem & { kind: string }>[] = [
   },
   { title: "State", cell: ({ state }) => <Badge tone={TONES[state]}>{state}</Badge> },
   { title: "Age of copy", cell: ({ ageMs }) => ageMs !== undefined && formatDuration(ageMs) },
+  { title: "Restore tested", cell: ({ proofAgeMs: ms }) => ms !== undefined && `${formatDuration(ms)} ago` },
   { title: "Detail", kind: "secondary", cell: ({ detail }) => printable(detail) },
 ];
 
@@ -74,13 +78,13 @@ function CopiesCard({ groups }: ProtectionView) {
   );
 }
 
-function ScheduleCard({ error, schedule, running, problems }: ProtectionView) {
+function ScheduleCard({ error, schedule, running, problems, risks }: ProtectionView) {
   if (error !== undefined)
     return <Notice tone="bad">Cannot read the backup schedule: {printable(error)}</Notice>;
   const edit = () => openDialog((close) => <ScheduleDialog schedule={schedule} onClose={close} />);
   const description = schedule
     ? `To ${schedule.target} every ${formatDuration(schedule.intervalMs)}, kept for ${formatDuration(schedule.keepMs)}.`
-    : "Encrypted copies of the volumes, users, keys and bucket settings.";
+    : "Encrypted copies of all buckets, volumes, file systems, users and keys.";
   const actions = (
     <>
       <ChangeButton onClick={edit}>
@@ -104,6 +108,7 @@ function ScheduleCard({ error, schedule, running, problems }: ProtectionView) {
           output elsewhere, and confirm that with <code>kelp backup key --check FILE</code>.
         </Notice>
       )}
+      {schedule && <p>{printable(listScheduleNotes({ schedule, risks }).join(" "))}</p>}
       {running && <Notice tone="moving">Running: {running}</Notice>}
       {problems.length > 0 && (
         <Notice tone="bad">{printable(capitalize(problems.join("; ")))}</Notice>
@@ -119,12 +124,14 @@ function ScheduleDialog(props: Pick<ProtectionView, "schedule"> & { onClose: () 
   const hours = useInput(`${(schedule?.intervalMs ?? dayMs) / hourMs}`);
   const days = useInput(`${schedule ? schedule.keepMs / dayMs : 30}`);
   const excluded = useInput(schedule?.excluded.join(", "));
+  const [isLocked, setLocked] = useState(schedule ? schedule.isLocked : true);
   const submit = () =>
     change("Scheduled the backups.", "PUT /backups", {
       target,
       intervalMs: Math.round(Number(hours.value) * hourMs),
       keepMs: Math.round(Number(days.value) * dayMs),
-      excluded: excluded.value.match(/[^\s,]+/g) ?? [],
+      excluded: excluded.value.split(",").flatMap((name) => name.trim() || []),
+      isLocked,
     });
   return (
     <FormDialog title="Backup schedule" submitLabel="Save" onSubmit={submit} onClose={onClose}>
@@ -135,9 +142,10 @@ function ScheduleDialog(props: Pick<ProtectionView, "schedule"> & { onClose: () 
       <Field label="Days to keep each backup">
         <input required type="number" min="0" step="any" {...days} />
       </Field>
-      <Field label="Excluded volumes" hint="Optional. Separate names with commas.">
+      <Field label="Excluded" hint="Optional. For example: s3://cache, volume:swap, fs:scratch">
         <input {...excluded} />
       </Field>
+      <Checkbox checked={isLocked ?? false} onChange={setLocked} label={`Use object lock if the remote has it. Backups are then undeletable for ${days.value} to ${2 * Number(days.value)} days.`} />
     </FormDialog>
   );
 }

@@ -45,7 +45,7 @@ test.runIf(spawnSync("unshare", ["--mount", "--uts", "true"]).status === 0)(
     for (const host of [second, third]) await host.start(`join ${token}`);
     const addRemote = `kelp remote create vault https://${first.address}:9000 ${KEYS} --ca-file ca`;
     await first.run(`kelp user create vault ${KEYS}; kelp auth ca > ca; ${addRemote}
-      kelp backup enable vault/backups; kelp backup key > key; kelp backup key --check key`);
+      kelp backup enable vault/backups --no-lock; kelp backup key > key; kelp backup key --check key`);
     await expect.poll(() => kelp("health --json"), POLL).toContain("HEALTH_OK");
     writeFileSync(join(root, "mail.pem"), smtp.ca);
     await first.run(`kelp alert create hook ${hook.url}

@@ -79,7 +79,7 @@ test("starts by itself, and warns until the key is saved", async () => {
   writeFileSync(join(directory, "image"), image);
   for (const name of ["disk", "scratch"]) await json(home, `volume import ~/image ${name}`);
   await json(home, "volume grant disk guest");
-  await json(home, "backup enable vault/backups/home --exclude scratch");
+  await json(home, "backup enable vault/backups/home --no-lock --exclude scratch");
   await waitForBackup("disk");
   writeFileSync(keyFile, randomBytes(32).toString("hex"));
   expect((await run(home, "backup key --check ~/key")).exitCode).not.toBe(0);
@@ -198,7 +198,7 @@ test("restores on another cluster, whose own backups do not interfere", async ()
   await json(home, "backup run");
   await json(home, "backup disable");
   await createRemote(away);
-  await json(away, "backup enable vault/backups/home");
+  await json(away, "backup enable vault/backups/home --no-lock");
   await json(away, "backup run");
   const restore = "backup restore --from vault/backups/home --backup-key ~/key";
   await json(away, `${restore} --dry-run`);
@@ -223,7 +223,7 @@ test("reports backups that the remote has dropped", async () => {
   for (const [path, subject] of [
     [series.pathOf("manifest", id), "disk"],
     [`${series.directory} --recursive --yes`, "disk"],
-    [repository.inventoryPath, "volumes"],
+    [repository.inventoryPath, "inventory"],
   ] as const) {
     await away.kelp(...`s3 rm s3://backups/home/${path}`.split(" "));
     const { out } = await run(home, "backup restore --dry-run");

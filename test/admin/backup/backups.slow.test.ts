@@ -1,4 +1,5 @@
 import { randomBytes } from "node:crypto";
+import { proveBackup } from "../../../admin/backup/subjects/proof.ts";
 import { describe, expect, test, vi } from "vitest";
 import { findLoss, readHistories, selectBackup } from "../../../admin/backup/history.ts";
 import { backupInventory, Repository } from "../../../admin/backup/repository.ts";
@@ -227,6 +228,16 @@ describe("a restore of all volumes", () => {
     const backups = new Backups();
     const { manifest } = await backups.add("a");
     expect(await selectBackup(await readHistory(backups, Buffer.of(9)), {})).toEqual(manifest);
+  });
+
+  test("is not misled by a trailing partial backup", async () => {
+    const backups = new Backups();
+    await backups.add("a", { kind: "partial" });
+    expect(findLoss(await readHistory(backups, Buffer.of(9)))).toBeDefined();
+    const { manifest } = await backups.add("b");
+    await backups.add("c", { kind: "partial" });
+    for (const id of [undefined, 3])
+      expect(await selectBackup(await readHistory(backups, withoutBackup), { id })).toEqual(manifest);
   });
 
   test("reports an unfinished volume whose backup has expired", async () => {
@@ -531,6 +542,19 @@ describe("a volume", () => {
       await backUp(() => volumes.snapshot("a", "last"));
       await backUp();
       await expect(volumes.snapshot("a", "excess")).rejects.toMatchObject({ code: "INVALID" });
+    });
+  });
+
+  test("B21: fails its restore test if the backup has other data", () => {
+    const { fixture, backups, backUp, withSource } = setUp();
+    const prove = () => withSource((source) => proveBackup(backups.series, 1, source));
+    return fixture.run(async () => {
+      await fixture.create("a", 3 * CHUNK_SIZE);
+      await fixture.write("a", CHUNK_SIZE, randomBytes(512));
+      await backUp();
+      await prove();
+      await fixture.write("a", 0, randomBytes(512));
+      await expect(prove()).rejects.toMatchObject({ code: "IO" });
     });
   });
 

@@ -86,7 +86,7 @@ const CASES: Record<string, string | [command: string, options: Options]> = {
   "alert.test": "alert test one",
   "alert.remove": "alert rm one",
   "gateway.gc": "gateway gc",
-  "backup.enable": "backup enable self/backups --every 12h --exclude one",
+  "backup.enable": "backup enable self/backups --every 12h --exclude one --no-lock",
   "backup.key.export": "backup key",
   "backup.key.check": ["backup key --check ~/secret", { stub: {} }],
   "backup.run": "backup run",

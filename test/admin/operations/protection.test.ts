@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import type { OperationContext } from "../../../admin/operations/context.ts";
-import { rateBackup, rateBucket, readProtection } from "../../../admin/operations/protection.ts";
+import { rateBackup, rateBucket, readProtection } from "../../../admin/operations/backup/status.ts";
 import { EMPTY_BYTES } from "../../../cluster/base/bytes.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { encode } from "../../../cluster/wire/codec.ts";
@@ -30,12 +30,15 @@ test.each([
 });
 
 test.each([
-  ["protected", { newestMs: NOW_MS - 150 }, true],
+  ["protected", { newestMs: NOW_MS - 150, provenMs: NOW_MS }, true],
   ["behind", { newestMs: NOW_MS - 201 }, true],
   ["behind", { newestMs: NOW_MS, error: "incomplete" }, true],
   ["behind", { newestMs: NOW_MS + 201 }, true],
-  ["unprotected", {}, true],
-  ["unprotected", { newestMs: NOW_MS, isExcluded: true }, true],
+  ["pending", {}, true],
+["pending", { newestMs: NOW_MS }, true],
+["behind", { newestMs: NOW_MS, provenMs: NOW_MS - 201 }, true],
+["unprotected", { error: "refused" }, true],
+  ["excluded", { newestMs: NOW_MS, exclusion: "it is a replica" }, true],
   ["unprotected", { newestMs: NOW_MS }, false],
 ])("a backup is %s for %j if saving the key is %s", (state, outcome, isKeySaved) => {
   const schedule = {

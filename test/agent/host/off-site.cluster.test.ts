@@ -1,4 +1,4 @@
-/** Runs the commands of docs/how-to/off-site.md on joined hosts, with network namespaces as hosts. */
+/** Runs the commands of the backup and replication guides on joined hosts, with network namespaces as hosts. */
 import { readFileSync } from "node:fs";
 import { beforeEach, expect, test } from "vitest";
 import { assertDefined } from "../../../cluster/base/assert.ts";
@@ -9,7 +9,7 @@ import { useTemporaryDirectory } from "../../harness/temporary-directory.ts";
 import { Machine } from "./machine.ts";
 
 const { KELP_LONG } = process.env;
-const SECTIONS = readFileSync("docs/how-to/off-site.md", "utf8").split(/^#+ /m);
+const SECTIONS = ["backups", "replication"].flatMap((name) => readFileSync(`docs/how-to/${name}.md`, "utf8").split(/^#+ /m));
 const POLL = { timeout: 180_000, interval: 2_000 };
 const KEYS = "--access-key KEY --secret-key password";
 const root = useTemporaryDirectory(beforeEach);
@@ -51,7 +51,8 @@ test.runIf(KELP_LONG && !checkNamespaceSupport())(
     await second.run(
       "head -c 2M /dev/urandom > data; kelp s3 mb s3://photos; kelp volume create first --size 1M",
     );
-    await second.follow("Set up the copies");
+    await second.follow("Set up backups");
+    await second.run("kelp bucket replicate photos vault/photos");
     await third.run("kelp backup enable --every 20s --keep 1h");
 
     // One of the hosts sends the versions, and one schedules the backups.
@@ -71,12 +72,14 @@ test.runIf(KELP_LONG && !checkNamespaceSupport())(
     for (const { machine } of [first, second, third]) machine.kill();
 
     await rebuilt.start();
-    await rebuilt.follow("1. Restore");
-    await rebuilt.run("kelp auth ca > home.pem; kelp volume export three - | cmp - data");
+    await rebuilt.follow("Recover from a lost site");
+    await rebuilt.run("kelp auth ca > home.pem");
     await rebuilt.run(`kelp user create second-site ${KEYS}`);
-    await vault.follow("2. Bring back");
-    await rebuilt.follow("2. Bring back", 1);
-    await vault.follow("2. Bring back", 2);
+    await vault.follow("Recover from a lost site", 1);
+    await rebuilt.follow("Recover from a lost site", 2);
+    await vault.follow("Recover from a lost site", 3);
+    await rebuilt.run("kelp backup restore --from vault/backups --backup-key backup.key");
+    await rebuilt.run("kelp volume export three - | cmp - data");
     await rebuilt.run("kelp bucket replicate photos vault/photos");
     const [accessKey, secretKey] = Array.from(banner.matchAll(/ key {2}(\w+)/g), ([, key]) => key);
     await rebuilt.run(

@@ -1,4 +1,5 @@
 import { ACCESS_MUTANTS } from "./catalog/access.ts";
+import { BACKUP_RUN_MUTANTS } from "./catalog/backup-run.ts";
 import { ADDRESS_MUTANTS } from "./catalog/address.ts";
 import { ADMIN_MUTANTS } from "./catalog/admin.ts";
 import { ADMISSION_MUTANTS } from "./catalog/admission.ts";
@@ -112,6 +113,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...REPLICATOR_MUTANTS,
   ...SWIFT_MUTANTS,
   ...TRANSFER_MUTANTS,
+  ...BACKUP_RUN_MUTANTS,
   ...BACKUP_MUTANTS,
   ...VOLUME_MUTANTS,
   ...PATH_MUTANTS,

@@ -29,7 +29,7 @@ export async function createLaterData(cluster: SampleCluster): Promise<void> {
   kelp(
     `remote create self ${cluster.info.s3.endpoint} --access-key ${USER.accessKey} --secret-key ${USER.secretKey}`,
   );
-  for (const command of ["enable self/backups", "run", "disable"]) kelp(`backup ${command}`);
+  for (const command of ["enable self/backups --no-lock", "run", "disable"]) kelp(`backup ${command}`);
 }
 
 /** Checks a locked, erasure-coded object, an iSCSI grant for the clone of a hidden volume, and a backup. */
@@ -49,7 +49,7 @@ export async function verifyLaterData(cluster: SampleCluster): Promise<void> {
   await client.logout();
 
   kelp("remote", "set", "self", "--url", cluster.info.s3.endpoint, "--secret-key", USER.secretKey);
-  kelp("backup", "restore", "--state", "--dry-run");
+  kelp("backup", "restore", "--dry-run");
   kelp("backup", "restore", "--volume", "orphan", "--as", "restored");
   const nbd = await openVolume(cluster, "restored");
   const block = blockOf(VOLUME_SEED);

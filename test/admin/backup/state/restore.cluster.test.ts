@@ -8,7 +8,7 @@ import { restoreState } from "../../../../admin/backup/state/restore.ts";
 import { grantAccess, revokeAccess } from "../../../../admin/operations/bucket-settings.ts";
 import { createFileSystem } from "../../../../admin/operations/file-systems.ts";
 import { openIndex, putWebhook } from "../../../../admin/operations/gateway.ts";
-import { getProtection } from "../../../../admin/operations/protection.ts";
+import { getProtection } from "../../../../admin/operations/backup/status.ts";
 import { createRemote } from "../../../../admin/operations/remotes.ts";
 import { failOver, startReplication } from "../../../../admin/operations/replication.ts";
 import { createUser, openUsers } from "../../../../admin/operations/users.ts";
@@ -145,7 +145,7 @@ test("the overview tells replicated buckets from others", () =>
     const readBuckets = async () => (await getProtection.run(context, {})).groups[1];
     const items = [
       { name: "scratch", state: "unprotected" },
-      { name: Bucket, state: "protected" },
+      { name: Bucket, state: "replicated" },
     ];
     await expect.poll(readBuckets, POLL).toMatchObject({ total: 2, atRisk: 1, items });
     expect(await read(keyOf("sender"))).toBe("meow");

@@ -1,19 +1,19 @@
 /** The parts of `kelp doctor` that need the coordinator. */
-import { OperationError } from "../../cluster/base/operation-error.ts";
-import { readAgents } from "../../cluster/coordination/agent-requests.ts";
-import { listCentralConfig } from "../../cluster/coordination/central-config.ts";
-import { readClusterLog } from "../../cluster/coordination/cluster-log.ts";
-import { readEndpoint } from "../../cluster/coordination/endpoint.ts";
-import { MAX_PG_PAGE_SIZE } from "../../cluster/message/query.ts";
-import { controllerConfig } from "../../controller/daemon/controller-config.ts";
-import { attempt, probeEndpoint, STEP_TIMEOUT_MS } from "../doctor/probes.ts";
-import { LOCAL_HOST, type NamedAgent, type Survey, surveyHosts } from "../doctor/survey.ts";
-import { listPools } from "../view/pools.ts";
-import { resolveSettings } from "../view/settings.ts";
-import type { OperationContext } from "./context.ts";
-import { defineOperation } from "./operation.ts";
-import { readProtection } from "./protection.ts";
-import { listReminders } from "./reminders.ts";
+import { OperationError } from "../../../cluster/base/operation-error.ts";
+import { readAgents } from "../../../cluster/coordination/agent-requests.ts";
+import { listCentralConfig } from "../../../cluster/coordination/central-config.ts";
+import { readClusterLog } from "../../../cluster/coordination/cluster-log.ts";
+import { readEndpoint } from "../../../cluster/coordination/endpoint.ts";
+import { MAX_PG_PAGE_SIZE } from "../../../cluster/message/query.ts";
+import { controllerConfig } from "../../../controller/daemon/controller-config.ts";
+import { attempt, probeEndpoint, STEP_TIMEOUT_MS } from "../../doctor/probes.ts";
+import { LOCAL_HOST, type NamedAgent, type Survey, surveyHosts } from "../../doctor/survey.ts";
+import { listPools } from "../../view/pools.ts";
+import { resolveSettings } from "../../view/settings.ts";
+import type { OperationContext } from "../context.ts";
+import { defineOperation } from "../operation.ts";
+import { readProtection } from "../backup/status.ts";
+import { listReminders } from "../reminders.ts";
 
 const MAX_BUNDLED_EVENTS = 2_000;
 

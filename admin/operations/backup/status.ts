@@ -1,33 +1,34 @@
 /** Reports what would survive the loss of the cluster. Reads no index shard and contacts no remote. */
-import { formatQuantity } from "../../cluster/base/format.ts";
-import type { StoredBucket } from "../../gateway/store/bucket-record.ts";
+import { formatQuantity } from "../../../cluster/base/format.ts";
+import { listSubjects } from "./subjects.ts";
+import type { StoredBucket } from "../../../gateway/store/bucket-record.ts";
 import {
   readReplication,
   readSite,
   selectsAllObjects,
-} from "../../gateway/store/bucket-replication.ts";
-import { readRecordedPools } from "../../gateway/store/pools.ts";
+} from "../../../gateway/store/bucket-replication.ts";
+import { readRecordedPools } from "../../../gateway/store/pools.ts";
 import {
   MAX_LAG_MS,
   ReplicationBoard,
   type ReplicationReport,
   STALE_STATUS_MS,
-} from "../../gateway/store/replication-status.ts";
-import { ageOf } from "../backup/plan.ts";
-import { attempt } from "../doctor/probes.ts";
-import type { BackupStatusView } from "../view/backup-schemas.ts";
-import { formatBucketName } from "../view/buckets.ts";
+} from "../../../gateway/store/replication-status.ts";
+import { ageOf, type Result, readPlan, readResults } from "../../backup/plan.ts";
+import { attempt } from "../../doctor/probes.ts";
+import type { BackupStatusView } from "../../view/backup-schemas.ts";
+import { formatBucketName } from "../../view/buckets.ts";
 import {
   PROTECTION_STATES,
   type ProtectionItem,
   type ProtectionView,
   protectionView,
-} from "../view/protection.ts";
-import { getBackupStatus } from "./backups.ts";
-import type { OperationContext, Session } from "./context.ts";
-import { openFileSystems } from "./file-systems.ts";
-import { openIndex } from "./gateway.ts";
-import { defineOperation } from "./operation.ts";
+} from "../../view/protection.ts";
+import { getBackupStatus, toScheduleView } from "../backups.ts";
+import type { OperationContext, Session } from "../context.ts";
+import { openFileSystems } from "../file-systems.ts";
+import { openIndex } from "../gateway.ts";
+import { defineOperation } from "../operation.ts";
 
 const MAX_ITEMS_PER_KIND = 100;
 const TIMEOUT_MS = 20_000;
@@ -47,7 +48,7 @@ function shareInFlight<T>(read: (context: OperationContext) => Promise<T>): type
 
 const readBackups = shareInFlight((context) => getBackupStatus.run(context, {}));
 const readBuckets = shareInFlight(listBuckets);
-const readFileSystems = shareInFlight(listFileSystems);
+const readFileSystems = shareInFlight((context) => rateSubjects(context, "fs"));
 
 export const getProtection = defineOperation({
   name: "protection.get",
@@ -69,11 +70,11 @@ export async function readProtection(
     attempt(readBuckets(context), timeoutMs),
     attempt(readFileSystems(context), timeoutMs),
   ]);
-  const { schedule, running, problems = [] } = status ?? {};
+  const { schedule, running, risks, problems = [] } = status ?? {};
   const state = status && [{ name: "state", ...rateBackup(status.state, schedule, nowMs) }];
   const volumes = status?.volumes.map((volume) => ({
     name: volume.name,
-    ...rateBackup(volume, schedule, nowMs),
+    ...rateBackup({ ...volume, exclusion: volume.isExcluded ? "by the schedule" : undefined }, schedule, nowMs),
   }));
   const groups = [
     summarize("cluster", state, error),
@@ -81,32 +82,44 @@ export async function readProtection(
     summarize("volume", volumes, error),
     summarize("file system", fileSystems.value, fileSystems.error),
   ];
-  return { error, schedule, running, problems, groups };
+  return { error, schedule, running, problems, risks, groups };
 }
 
 /** A listing that fails becomes one unknown item, so that it does not look like an empty one. */
 function summarize<const Kind>(kind: Kind, listing: ProtectionItem[] | undefined, error = "") {
   const all = listing ?? [{ name: "*", state: "unknown", detail: error }];
   const rank = ({ state }: ProtectionItem) => PROTECTION_STATES.indexOf(state);
-  const atRisk = all.filter(({ state }) => state !== "protected" && state !== "replica").length;
+  const atRisk = all.filter((item) => rank(item) < PROTECTION_STATES.indexOf("excluded")).length;
   const items = all.sort((left, right) => rank(left) - rank(right)).slice(0, MAX_ITEMS_PER_KIND);
   return { kind, total: all.length, atRisk, items };
 }
 
 export function rateBackup(
-  { newestMs, error, isExcluded }: Partial<BackupStatusView["volumes"][number]>,
+  { newestMs, provenMs, error, exclusion }: Partial<Result> & { exclusion?: string | undefined },
   schedule: BackupStatusView["schedule"],
   nowMs: number,
 ): Rating {
-  const ageMs = newestMs === undefined ? undefined : ageOf(newestMs, nowMs);
-  if (!schedule) return { state: "unprotected", ageMs, detail: "backups are off" };
-  if (isExcluded) return { state: "unprotected", ageMs, detail: "excluded" };
-  if (ageMs === undefined) return { state: "unprotected", detail: error ?? "no backup yet" };
-  if (error !== undefined || ageMs > 2 * schedule.intervalMs)
-    return { state: "behind", ageMs, detail: error ?? "overdue" };
-  if (!schedule.isKeySaved)
-    return { state: "unprotected", ageMs, detail: "the backup key is not saved" };
-  return { state: "protected", ageMs, detail: schedule.target };
+  const [ageMs, proofAgeMs] = [newestMs, provenMs].map((timeMs) => timeMs && ageOf(timeMs, nowMs));
+  const rate = (state: Rating["state"], detail: string) => ({ state, ageMs, proofAgeMs, detail });
+  if (!schedule) return rate("unprotected", "backups are off");
+  if (exclusion) return rate("excluded", exclusion);
+  if (ageMs === undefined) return rate(error ? "unprotected" : "pending", error ?? "no backup yet");
+  if (error !== undefined || Math.max(ageMs, proofAgeMs ?? 0) > 2 * schedule.intervalMs)
+    return rate("behind", error ?? "overdue");
+  if (!schedule.isKeySaved) return rate("unprotected", "the backup key is not saved");
+  if (proofAgeMs === undefined) return rate("pending", "no restore test yet");
+  return rate("protected", schedule.target);
+}
+
+async function rateSubjects(context: OperationContext, kind: "bucket" | "fs") {
+  const { client } = context.session;
+  const plan = await readPlan(client);
+  const results = await readResults(client, plan);
+  const schedule = plan?.isEnabled && plan.coversAll ? toScheduleView(plan) : undefined;
+  return (await listSubjects(context, kind, plan)).map(({ id, exclusion, subject }) => ({
+    name: subject.name,
+    ...rateBackup({ ...results.get(id), exclusion }, schedule, Math.floor(client.clock.wallMs())),
+  }));
 }
 
 async function listBuckets(context: OperationContext): Promise<ProtectionItem[]> {
@@ -114,10 +127,16 @@ async function listBuckets(context: OperationContext): Promise<ProtectionItem[]>
   const { buckets, index } = await openIndex(context);
   const reports = await new ReplicationBoard(index).readAll();
   const nowMs = Math.floor(index.clock.wallMs());
+  const backups = new Map((await rateSubjects(context, "bucket")).map((each) => [each.name, each]));
   const items: ProtectionItem[] = [];
   for await (const bucket of buckets.listAll()) {
-    const report = reports.get(bucket.id);
-    items.push({ name: formatBucketName(bucket), ...rateBucket(bucket, report, nowMs) });
+    const name = formatBucketName(bucket);
+    const [backup, replica] = [backups.get(name), rateBucket(bucket, reports.get(bucket.id), nowMs)];
+    const isBackedUp = backup?.state === "protected" || backup?.state === "behind";
+    const showsBackup = replica.state === "unprotected" || (isBackedUp && replica.state !== "behind");
+    // No restore has been tested from a replica.
+    const state = replica.state === "protected" ? "replicated" : replica.state;
+    items.push(backup && showsBackup ? backup : { name, ...replica, state });
   }
   return items;
 }
@@ -144,9 +163,4 @@ export function rateBucket(
   const isWhole = selectsAllObjects(replication);
   const detail = `${replication.remote.name}/${replication.bucket}${versions ? `, ${pending}` : ""}`;
   return { state: isWhole ? "protected" : "partial", ageMs, detail };
-}
-
-async function listFileSystems(context: OperationContext): Promise<ProtectionItem[]> {
-  const records = await (await openFileSystems(context)).fileSystems.list();
-  return records.map(({ name }) => ({ name, state: "manual", detail: "not copied; use restic" }));
 }

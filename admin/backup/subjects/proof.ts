@@ -1,0 +1,46 @@
+/** Restores a sample of a new backup, and compares it with the source (invariant B21). */
+import { equalBytes } from "../../../cluster/base/bytes.ts";
+import { OperationError } from "../../../cluster/base/operation-error.ts";
+import { CHUNK_SIZE, type Manifest, type Series } from "../series.ts";
+import { damagedBackup, TreeReader } from "../tree.ts";
+import type { Source } from "../writer.ts";
+import type { OpenTree } from "./provider.ts";
+
+const SAMPLE = { maxItems: 32, maxBytes: 8 * CHUNK_SIZE };
+/** The fractional parts of its multiples are spread evenly. */
+const GOLDEN_RATIO = (1 + Math.sqrt(5)) / 2;
+const MAX_NAMED_ITEMS = 20;
+
+export async function proveBackup(series: Series, id: number, source: Source | OpenTree) {
+  const { newest } = await series.readNewest();
+  if (newest?.backup.id !== id) throw damagedBackup(`the manifest of backup ${id}`);
+  const fraction = (id * GOLDEN_RATIO) % 1;
+  if ("listChunks" in source) return await proveImage(series, newest, source, fraction);
+  const reader = new TreeReader(series, newest);
+  await source.prove(reader, { from: await reader.findKeyAt(fraction), ...SAMPLE });
+}
+
+async function proveImage(series: Series, manifest: Manifest, source: Source, fraction: number) {
+  const at = fraction * manifest.pages.size;
+  const chunks = await source.listChunks([...manifest.pages.keys()][Math.floor(at)] ?? 0);
+  const count = SAMPLE.maxBytes / CHUNK_SIZE;
+  const start = count * Math.floor(((at % 1) * chunks.length) / count);
+  const sample = chunks.slice(start, start + count);
+  const restored = new Map<number, Uint8Array>();
+  for await (const chunk of series.readChunks(manifest, (sample[0]?.position ?? 0) * CHUNK_SIZE))
+    if (restored.set(chunk.offset / CHUNK_SIZE, chunk.data).size === count) break;
+  for (const { position, read } of sample) {
+    const data = await read();
+    if (!equalBytes(data, restored.get(position) ?? new Uint8Array(data.byteLength)))
+      throw new OperationError("IO", `the restored data differs at byte ${position * CHUNK_SIZE}`);
+  }
+}
+
+/** Names the first items that were damaged in the cluster. */
+export async function nameFlaws(reader: TreeReader, source: OpenTree): Promise<string> {
+  const names = new Set<string>();
+  for await (const items of reader.scan())
+    for (const item of items)
+      if (item.flaw && names.size < MAX_NAMED_ITEMS) names.add(await source.describeItem(item, reader));
+  return [...names].join(", ");
+}

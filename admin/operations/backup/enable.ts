@@ -1,0 +1,160 @@
+/** Sets the schedule, scope and locks of off-site backups. */
+import { randomBytes, randomUUID } from "node:crypto";
+import { checkName } from "../../../block/volume/record.ts";
+import { EMPTY_BYTES, equalBytes, trimTrailing } from "../../../cluster/base/bytes.ts";
+import { isClusterError } from "../../../cluster/base/error.ts";
+import { formatBytes, formatDuration } from "../../../cluster/base/format.ts";
+import { errorWithHint, refusalError, usageError } from "../../../cluster/base/operation-error.ts";
+import { DAY_MS } from "../../../cluster/base/units.ts";
+import { BACKUP_LOCK_PATH, BACKUP_PLAN_PATH } from "../../../cluster/coordination/paths.ts";
+import { currentLeader } from "../../../cluster/zookeeper/recipe/leader-election.ts";
+import { deleteIfExists } from "../../../cluster/zookeeper/recipe/protected-node.ts";
+import { coversBucket, parseRemotePath } from "../../../gateway/remotes/remote.ts";
+import {
+  DEFAULT_VERIFY_MS,
+  listProblems,
+  MAX_EXCLUDED,
+  needsBackup,
+  openBackupKey,
+  type Plan,
+  readPlan,
+  readProgress,
+  readResults,
+  sealBackupKey,
+  updatePlan,
+  updateProgress,
+} from "../../backup/plan.ts";
+import { BACKUP_KEY_SIZE, formatBackupKey, parseBackupKey } from "../../backup/repository.ts";
+import { S3Store } from "../../backup/s3-store.ts";
+import { MAX_BACKUPS, STATE } from "../../backup/series.ts";
+import { backupScheduleView, backupStatusView } from "../../view/backup-schemas.ts";
+import { count, json, text } from "../../view/json-schema.ts";
+import type { OperationContext } from "../context.ts";
+import { defineOperation } from "../operation.ts";
+import { hideRemoteKey } from "../remotes.ts";
+import { guardBackupLocks, guardBackupRetention } from "../safeguards.ts";
+import { openVolumes } from "../volumes.ts";
+import { checkTarget, checkUnshared, requirePlan, toScheduleView, withStore } from "../backups.ts";
+import { prepareLocks, probeRemote } from "../../backup/probe.ts";
+import { attempt } from "../../doctor/probes.ts";
+import { forEachConcurrently } from "../../../cluster/base/concurrency.ts";
+import { Semaphore } from "../../../cluster/base/waiters.ts";
+import { listKinds, listSubjects, parseSeriesName } from "./subjects.ts";
+
+const DEFAULTS = {
+  included: [],
+  isLocked: undefined,
+  isEnabled: false,
+  target: "",
+  intervalMs: DAY_MS,
+  keepMs: 30 * DAY_MS,
+  excluded: [],
+};
+const MIN_INTERVAL_MS = 1_000;
+const MEASURE_TIMEOUT_MS = 20_000;
+const names = json.array(text, { maxItems: MAX_EXCLUDED, description: "s3://BUCKET, volume:NAME or fs:NAME" });
+
+export const enableBackups = defineOperation({
+  name: "backup.enable",
+  summary: "Schedule off-site backups, or change the given settings",
+  allow: ["apiAdmin"],
+  input: json.partial({
+    target: json.string({ maxLength: 512, description: "REMOTE/BUCKET[/PREFIX]" }),
+    intervalMs: count,
+    keepMs: count,
+    verifyMs: count,
+    isNewKey: json.boolean({ description: "Only in the CLI, which can reveal the new key." }),
+    excluded: names,
+    included: names,
+    isLocked: json.boolean({ description: "Use object lock, if the remote has it." }),
+  }),
+  output: backupScheduleView,
+  async run(context, { isNewKey, ...input }) {
+    const { client, keyring } = context.session;
+    const old = (await readPlan(client)) ?? DEFAULTS;
+    const { intervalMs = old.intervalMs, keepMs = old.keepMs } = input;
+    const target = checkTarget(input.target ?? old.target);
+    const { confirm } = context.caller;
+    const { features } = await context.map();
+    const coversAll = features.has("full-backup") || undefined;
+    const toSeries = (name: string) => parseSeriesName(name).series;
+    const excluded = (input.excluded ?? old.excluded).map(toSeries);
+    const included = coversAll && (input.included ?? old.included)?.map(toSeries);
+    const scope = { coversAll, excluded, included };
+    if (intervalMs < MIN_INTERVAL_MS) throw usageError("the interval must be at least 1s");
+    if (keepMs < intervalMs || keepMs / intervalMs >= MAX_BACKUPS) {
+      const problem = `cannot keep a backup of every ${formatDuration(intervalMs)} for ${formatDuration(keepMs)}`;
+      throw usageError(`${problem}: keep them for 1 to ${MAX_BACKUPS - 1} intervals`);
+    }
+    if (isNewKey) {
+      if (confirm === undefined) throw usageError("only kelp backup enable can replace the key");
+      confirm(
+        "a new key uploads everything again, and only your copy of the old key opens the earlier backups",
+      );
+    }
+    await checkUnshared(context, target);
+    const { value: bytes } = await attempt(measureScope(context, scope), MEASURE_TIMEOUT_MS);
+    // The admin API cannot ask, so it locks only on request.
+    let isLocked = coversAll && (input.isLocked ?? old.isLocked ?? (confirm && true));
+    guardBackupLocks(context, old, { isLocked, keepMs, target });
+    const amount = bytes === undefined ? "" : ` (now ${formatBytes(bytes)})`;
+    const warning = `object lock makes each backup${amount} undeletable for ${formatDuration(keepMs)} to ${formatDuration(2 * keepMs)}, even for you; --no-lock avoids that, but lets an intruder delete them`;
+    // A full remote would fail the probes, and so prevent the shorter retention that frees it.
+    const isNew = !old.isEnabled || target !== old.target;
+    await withStore(context, target, async (store) => {
+      if (isLocked && (isNew || !old.isLocked || keepMs > old.keepMs))
+        isLocked = (await prepareLocks(store, () => confirm?.(warning))) || undefined;
+      if (isLocked || !isNew) return;
+      await store.ensureBucket();
+      await probeRemote(store, false);
+    });
+    const settings = { isEnabled: true, target, intervalMs, keepMs, isLocked, ...scope };
+    const sealedKey = sealBackupKey(keyring, randomBytes(BACKUP_KEY_SIZE));
+    const recordsRetention = features.has("safeguards");
+    await updatePlan(client, (plan) => {
+      guardBackupLocks(context, plan, settings);
+      const isShorter = keepMs < (plan?.keepMs ?? 0);
+      if (isShorter && !recordsRetention) guardBackupRetention(context);
+      const kept = isNewKey ? undefined : plan;
+      return {
+        ...(kept ?? { sealedKey, isKeySaved: false }),
+        ...settings,
+        verifyMs: input.verifyMs ?? plan?.verifyMs,
+        legacyKeepMs:
+          kept?.legacyKeepMs ?? (isShorter && recordsRetention ? kept?.keepMs : undefined),
+        repositoryId: kept?.target === target ? kept.repositoryId : randomUUID(),
+        changedMs: Math.floor(client.clock.wallMs()),
+      };
+    });
+    if (isNewKey || target !== old.target)
+      await updateProgress(client, () => ({ protectedMs: undefined, problems: [], risks: undefined }));
+    return { ...toScheduleView(await requirePlan(context)), bytes };
+  },
+  audit: ({ isNewKey }, { target, intervalMs, keepMs, isLocked }) =>
+    `scheduled backups to ${target} every ${formatDuration(intervalMs)}, ${isLocked ? "locked" : "kept"} for ${formatDuration(keepMs)}${isNewKey ? ", with a new key" : ""}`,
+});
+
+async function measureScope(context: OperationContext, scope: Pick<Plan, "coversAll" | "excluded" | "included">) {
+  let total = 0;
+  for (const kind of listKinds(scope))
+    await forEachConcurrently(await listSubjects(context, kind, scope), new Semaphore(16), async ({ exclusion, subject }) => {
+      const bytes = exclusion ? 0 : await subject.measure();
+      total += bytes;
+    });
+  return total;
+}
+
+/** Tests what an intruder could do to the backups, and records that for the status. */
+export async function assessRemote(context: OperationContext, store: S3Store, plan: Plan) {
+  if (!(await context.map()).features.has("full-backup")) return;
+  const exposure = await hideRemoteKey(context, parseRemotePath(plan.target).remote);
+  const { deletion, canBackdate } = await probeRemote(store, plan.isLocked ?? false);
+  const risks = [
+    deletion === "allowed" && "this cluster's key for the remote can destroy the backups",
+    canBackdate && "the remote lets clients backdate objects, so --at cannot rule out forged backups",
+    exposure,
+  ].flatMap((risk) => risk || []);
+  await updateProgress(context.session.client, () => ({ risks }));
+  if (plan.isLocked && deletion !== "locked")
+    throw refusalError("the remote no longer enforces object lock", "Check its bucket.");
+}

@@ -1,0 +1,30 @@
+import type { Mutant } from "../mutant.ts";
+
+const test = "test/admin/backup/backups.slow.test.ts";
+
+export const BACKUP_RUN_MUTANTS: readonly Mutant[] = [
+  {
+    name: "backup/omitted-chunk-passes",
+    invariant: "B21: The restore test compares the sample with the source.",
+    file: "admin/backup/subjects/proof.ts",
+    find: "?? new Uint8Array(data.byteLength)",
+    replace: "?? data",
+    killedBy: { test, title: "fails its restore test" },
+  },
+  {
+    name: "backup/protected-without-proof",
+    invariant: "B21: A subject is protected only after a restore test.",
+    file: "admin/operations/backup/status.ts",
+    find: "proofAgeMs === undefined",
+    replace: "proofAgeMs === -1",
+    killedBy: { test: "test/admin/operations/protection.test.ts", title: "a backup is" },
+  },
+  {
+    name: "backup/partial-hides-complete",
+    invariant: "B11: A partial backup hides no complete one.",
+    file: "admin/backup/history.ts",
+    find: "findFinished(candidates)",
+    replace: "candidates.at(-1)",
+    killedBy: { test, title: "trailing partial backup" },
+  },
+];
