@@ -1,0 +1,143 @@
+/** The tests run in order, on a cluster that is its own remote. A scripted file system injects the faults. */
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { setTimeout as delay } from "node:timers/promises";
+import { beforeAll, expect, onTestFinished, test, vi } from "vitest";
+import { readPlan, readProgress, updatePlan } from "../../../admin/backup/plan.ts";
+import type { BackupSubject, OpenTree } from "../../../admin/backup/subjects/provider.ts";
+import { damagedBackup } from "../../../admin/backup/tree.ts";
+import { runBackups } from "../../../admin/operations/backup/run.ts";
+import { listSubjects, PROVIDERS } from "../../../admin/operations/backup/subjects.ts";
+import { openIndex } from "../../../admin/operations/gateway.ts";
+import { type CommandContext, withContext } from "../../../cli/connect/controller.ts";
+import { utf8 } from "../../../cluster/base/bytes.ts";
+import { readHistory } from "../../../gateway/store/bucket-history.ts";
+import { useSite } from "./site.ts";
+
+const POLL = { timeout: 60_000, interval: 500 };
+const { cluster, run, json, addRemote, connect, readStates } = useSite();
+const on = <T>(body: (context: CommandContext) => Promise<T>) => withContext({ dir: cluster.directory }, body);
+const retry = () => on((context) => runBackups.run(context, { onlyIfDue: true }));
+const countBackups = async (name: string) =>
+  (await json("backup ls")).backups.filter((each: { name: string }) => each.name === name).length;
+
+/** The scheduler then starts no run for ten minutes. */
+async function changePlan(command: string): Promise<void> {
+  await json(`backup ${command}`);
+  await on(async ({ session: { client } }) => {
+    const planMs = (await readPlan(client))?.changedMs;
+    await expect.poll(() => readProgress(client), POLL).toMatchObject({ planMs, problems: [] });
+  });
+}
+
+function scriptFileSystem(name: string, itemCount = 1) {
+  const read = vi.fn(async (): Promise<Uint8Array | undefined> => utf8("data"));
+  const items = Array.from({ length: itemCount }, (_, at) => ({ key: `file-${at}`, value: utf8("1"), size: 1 << 30, read }));
+  const source = {
+    scope: name,
+    header: utf8(name),
+    listItems: vi.fn(() => [items]),
+    isUnchangedSince: () => true,
+    describeItem: ({ key }) => key,
+    prove: vi.fn(async () => {}),
+  } satisfies Partial<OpenTree>;
+  const subject: BackupSubject = {
+    name,
+    id: name,
+    createdMs: 0,
+    measure: async () => 1 << 30,
+    release: async () => {},
+    withSource: (_, body) => body({ ...source, createdMs: Date.now() }),
+  };
+  const open = vi.spyOn(PROVIDERS, "fs").mockResolvedValue({
+    async *listSubjects() {
+      yield subject;
+    },
+    restore: vi.fn(),
+  });
+  onTestFinished(() => open.mockRestore());
+  return { ...source, read, open };
+}
+
+beforeAll(async () => {
+  await addRemote(cluster.info.s3);
+  const s3 = connect();
+  for (const Bucket of ["photos", "cache"]) await s3.createBucket({ Bucket });
+  await s3.putObject({ Bucket: "photos", Key: "cat", Body: "meow" });
+  s3.destroy();
+  await changePlan("enable vault/backups --no-lock --exclude s3://cache s3://backups");
+  const keyFile = join(cluster.directory, "backup.key");
+  writeFileSync(keyFile, (await json("backup key")).key);
+  await json(`backup key --check ${keyFile}`);
+}, 120_000);
+
+test("an earlier build's schedule keeps its scope until it is enabled again", async () => {
+  await on(({ session }) => updatePlan(session.client, (plan) => plan && { ...plan, coversAll: undefined }));
+  expect((await json("backup run")).backups).toMatchObject([{ name: "@state" }]);
+  expect(await readStates()).toMatchObject({ photos: "unprotected" });
+  await changePlan("enable");
+  expect(await readStates()).toMatchObject({ photos: "protected", cache: "excluded" });
+  expect((await json("backup status")).risks).toHaveLength(1);
+});
+
+test("B21: a failed restore test ends the protection, and its retry reads everything", async () => {
+  const { prove, read, listItems } = scriptFileSystem("wrong");
+  await retry();
+  prove.mockRejectedValueOnce(damagedBackup("file-0"));
+  expect((await run("backup run")).exitCode).not.toBe(0);
+  expect(listItems).toHaveBeenCalledTimes(1);
+  expect(await readStates()).toMatchObject({ wrong: "behind", photos: "protected" });
+  expect((await retry()).problems).toEqual([]);
+  expect(read).toHaveBeenCalledTimes(2);
+  expect(await readStates()).toMatchObject({ wrong: "protected" });
+});
+
+test("damaged items are named, and their retries do not fill the series", async () => {
+  scriptFileSystem("damaged").read.mockResolvedValue(undefined);
+  expect((await run("backup run")).err).toContain("file-0");
+  for (const _ of [1, 2]) expect((await retry()).problems).toHaveLength(1);
+  expect(await countBackups("fs:damaged")).toBe(2);
+  expect(await readStates()).toMatchObject({ damaged: "behind" });
+});
+
+test("an unavailable catalog stops no other backup, and retires nothing", async () => {
+  const { open } = scriptFileSystem("hidden");
+  await retry();
+  open.mockRejectedValue(new Error("unavailable"));
+  const { backups, problems } = JSON.parse((await run("backup run")).out);
+  expect([backups.length, problems.length]).toEqual([2, 1]);
+  expect((await json("backup restore --dry-run")).restored).toMatchObject([{ name: "@state" }, { name: "fs:hidden" }]);
+});
+
+test("B21: a master key that is created during a run is saved by it", async () => {
+  scriptFileSystem("keys").prove.mockImplementation(() => json("kms create recent"));
+  await json("backup run");
+  expect((await run("backup restore --state --dry-run")).out).toContain('"recent"');
+});
+
+test("disabling releases what an abandoned run has left", async () => {
+  const countHolds = () =>
+    on(async (context) => readHistory(await (await openIndex(context)).buckets.get({ tenant: "", name: "photos" })).holds.size);
+  await json("volume create disk --size 1M");
+  await json("volume snapshot disk@kelp-backup-7.tmp");
+  await on(async (context) => {
+    for (const { subject } of await listSubjects(context, "bucket", undefined)) await subject.hold?.();
+  });
+  expect(await countHolds()).toBe(1);
+  await changePlan("disable");
+  expect([await countHolds(), (await json("volume info disk")).snapshots]).toEqual([0, []]);
+  await json("check");
+});
+
+test("a long backup is stored in slices, between which the others keep their schedule", async () => {
+  const { read, listItems } = scriptFileSystem("slow", 3);
+  const counts: number[] = [];
+  read.mockImplementation(async () => {
+    counts.push(await countBackups("s3://photos"));
+    return await delay(2_000, utf8("data"));
+  });
+  await json("backup enable --every 2s --keep 10m");
+  expect((await json("backup run")).backups).toContainEqual(expect.objectContaining({ name: "fs:slow", size: 12 }));
+  expect(listItems).toHaveBeenCalledTimes(3);
+  expect(counts.map((count) => count - (counts[0] ?? 0))).toEqual([0, 1, 2]);
+}, 180_000);
