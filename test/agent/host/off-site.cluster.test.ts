@@ -23,12 +23,12 @@ function createHost(network: NetHosts, number: number) {
   const run = (script: string) => machine.run(`cd ${root}\n${script}`);
   const start = (command = `bootstrap --address ${net.address}`) =>
     run(`kelp ${command} --disk /mnt/disk1 --no-nbd --no-nfs`);
-  const follow = (heading: string, block = 0) => {
+  const follow = (heading: string, block = 0, keys = KEYS) => {
     const section = SECTIONS.find((text) => text.startsWith(heading));
     const script = assertDefined(section?.split(/```\w*/)[2 * block + 1], heading)
       .replace("vault.example.com", `${network.host(4).address}:9000 --ca-file vault.pem`)
       .replace("home.example.com", `${network.host(5).address}:9000 --ca-file home.pem`)
-      .replace("--secret-key -", "--secret-key password");
+      .replace("--access-key KEY --secret-key -", keys);
     return run(script);
   };
   const waitFor = (command: string, text: RegExp | string) =>
@@ -74,14 +74,12 @@ test.runIf(KELP_LONG && !checkNamespaceSupport())(
     await rebuilt.start();
     await rebuilt.follow("Recover from a lost site");
     await rebuilt.run("kelp auth ca > home.pem");
-    await rebuilt.run(`kelp user create second-site ${KEYS}`);
+    const [accessKey, secretKey] = Array.from(banner.matchAll(/ key {2}(\w+)/g), ([, key]) => key);
     await vault.follow("Recover from a lost site", 1);
-    await rebuilt.follow("Recover from a lost site", 2);
-    await vault.follow("Recover from a lost site", 3);
+    await vault.follow("Recover from a lost site", 2, `--access-key ${accessKey} --secret-key ${secretKey}`);
     await rebuilt.run("kelp backup restore --from vault/backups --backup-key backup.key");
     await rebuilt.run("kelp volume export three - | cmp - data");
     await rebuilt.run("kelp bucket replicate photos vault/photos");
-    const [accessKey, secretKey] = Array.from(banner.matchAll(/ key {2}(\w+)/g), ([, key]) => key);
     await rebuilt.run(
       `kelp s3 cp data s3://photos/four --access-key ${accessKey} --secret-key ${secretKey}`,
     );
