@@ -20,7 +20,7 @@ export async function openFileHistory(context: OperationContext): Promise<Histor
   return new FileHistory(context, (await openFileSystems(context)).fileSystems);
 }
 
-class FileHistory implements HistoryProvider {
+export class FileHistory implements HistoryProvider {
   readonly #context: OperationContext;
   readonly #fileSystems: FileSystems;
 
@@ -81,9 +81,14 @@ class FileHistory implements HistoryProvider {
   }
 
   async restore(input: RestoreInput) {
-    const { name, atMs, to = input, isDryRun } = input;
+    const { timeline, point, snapshot } = await this.#choose(input.name, input.atMs);
+    return await this.copy(timeline, snapshot, point.atMs, input);
+  }
+
+  /** Lets the destination's server copy from a snapshot that shows the time `usedMs`. */
+  async copy(timeline: FileTimeline, snapshot: Snapshot, usedMs: number, input: RestoreInput) {
+    const { name, to = input, isDryRun } = input;
     const [path, toPath] = [parsePath(input.path), parsePath(to.path)];
-    const { timeline, point, snapshot } = await this.#choose(name, atMs);
     if (
       !(await this.#findInode(timeline, snapshot, input.path)) &&
       (input.to || !input.deletesNewer)
@@ -108,7 +113,7 @@ class FileHistory implements HistoryProvider {
       signal?.throwIfAborted();
       const { isDone, counts, items = [] } = (await destination.send(request)) ?? {};
       if (counts === undefined) continue;
-      if (isDone) return { ...counts, items, notes, usedMs: point.atMs, undoMs };
+      if (isDone) return { ...counts, items, notes, usedMs, undoMs };
       const fraction = (counts.restored + counts.unchanged) / snapshot.inodeCount;
       progress?.showFraction("Restoring", Math.min(1, fraction), formatBytes(counts.bytes));
     }
@@ -170,9 +175,7 @@ class FileHistory implements HistoryProvider {
       checkComplete(existing);
       if (!input.to && existing.id !== record.id)
         throw refusalError(`another file system now has the name ${name}`, "Restore with --to.");
-      if (existing.historyMs) return existing;
-      const hint = `Run kelp fs set ${name} --history 7d.`;
-      throw refusalError(`a restore to ${name} could not be undone without history`, hint);
+      return checkUndoable(existing);
     }
     notes.push(`${name} starts without clients. Run kelp fs set ${name} --clients LIST.`);
     if (removedAtMs && name === input.name) {
@@ -185,7 +188,13 @@ class FileHistory implements HistoryProvider {
   }
 }
 
-function parsePath(text: string): string {
+export function checkUndoable(record: FileSystemRecord): FileSystemRecord {
+  if (record.historyMs) return record;
+  const hint = `Run kelp fs set ${record.name} --history 7d.`;
+  throw refusalError(`a restore to ${record.name} could not be undone without history`, hint);
+}
+
+export function parsePath(text: string): string {
   const names = splitPath(unescapePath(text));
   const invalid = names.find((name) => [".", "..", ...INDEX_NAMES].includes(name));
   if (invalid !== undefined) throw usageError(`the path must not contain "${invalid}"`);

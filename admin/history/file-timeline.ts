@@ -8,7 +8,7 @@ import type { FileSystemRecord } from "../../fs/catalog/record.ts";
 import { FileSystemConnection } from "../../fs/connect/connect.ts";
 import { listChangedShards } from "../../fs/core/snapshot-changes.ts";
 import { type SnapshotRequest, sendSnapshotRequest } from "../../fs/daemon/admin-requests.ts";
-import { isHistorySnapshot, type Snapshot } from "../../fs/store/schema.ts";
+import { isBackupSnapshot, isHistorySnapshot, type Snapshot } from "../../fs/store/schema.ts";
 import type { HistoryAdapter } from "./scheduler.ts";
 import { planHistory } from "./timeline.ts";
 
@@ -34,7 +34,7 @@ export async function openTimeline(
   const { id: fileSystem, historyMs: periodMs = 0, removedAtMs, settings } = record;
   const source = await fileSystems.openSnapshots(record);
   const all = await source.listSnapshots();
-  const snapshots = all.filter(isHistorySnapshot);
+  const snapshots = all.filter((each) => isHistorySnapshot(each) && !isBackupSnapshot(each));
   const exempt = snapshots.filter(({ name }) => !name.startsWith("_auto")).slice(-MAX_UNDO_POINTS);
   const points = snapshots.map((each) => ({
     atMs: dateSnapshot(each),

@@ -221,6 +221,7 @@ async function readSnapshots<T>(
 export function rethrowFileError(error: unknown): never {
   if (!(error instanceof FileError)) throw error;
   if (error.code === "IO") throw new OperationError("IO", `${error.message}; run kelp check`);
+  if (error.code === "NOSPC") throw new OperationError("FULL", error.message);
   if (error.code === "STALE") throw new OperationError("NOT_FOUND", error.message);
   throw usageError("a name in the path is too long or has a null byte", error);
 }

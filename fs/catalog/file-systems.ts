@@ -36,7 +36,7 @@ const MAX_CONCURRENT_DELETES = 32;
 /** A field that is missing or undefined keeps its value. */
 export type Changes<T> = { readonly [Key in keyof T]?: T[Key] | undefined };
 
-export interface CreateOptions {
+export interface CreateOptions extends Pick<FileSystemRecord, "origin" | "provisioner"> {
   readonly settings?: Changes<Settings> | undefined;
   readonly root?: Changes<RootAttributes> | undefined;
   readonly historyMs?: number | undefined;
@@ -104,6 +104,8 @@ export class FileSystems {
         fenceEpoch,
         isRemoving: false,
         historyMs: options.historyMs || undefined,
+        provisioner: options.provisioner,
+        ...(options.origin && { origin: options.origin, isCloning: true }),
         ...(options.source && toCloneFields(options.source.record, options.source.snapshot)),
       });
     };

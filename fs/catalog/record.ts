@@ -161,6 +161,8 @@ const version6 = extended(
 /** The source of a clone. `name` is NAME@SNAPSHOT, and `id` is that of the file system. */
 export const cloneOrigin = record({ name: str, id: str, dataPool: poolIdCodec, snapshotId: u53 });
 export type Origin = TypeOf<typeof cloneOrigin>;
+/** Starts the origin's ID if the files come from a backup. No server can fill such a clone. */
+export const BACKUP_ORIGIN_PREFIX = "backup:";
 
 const cloneFields = { origin: optional(cloneOrigin), isCloning: optional(bool) };
 const version7Fields = { ...version6Fields, ...cloneFields };
@@ -231,8 +233,12 @@ export function hasSameSettings(left: FileSystemRecord, right: FileSystemRecord)
   );
 }
 
+function isRestoring({ isCloning, origin }: FileSystemRecord) {
+  return isCloning && origin?.id.startsWith(BACKUP_ORIGIN_PREFIX);
+}
+
 export function isExportedBy(group: string, entry: FileSystemRecord): boolean {
-  return !entry.isRemoving && entry.settings.group === group;
+  return !entry.isRemoving && entry.settings.group === group && !isRestoring(entry);
 }
 
 export function laterEpoch(left: Epoch, right: Epoch): Epoch {
@@ -283,7 +289,10 @@ export function checkNotRemoving({ name, isRemoving }: FileSystemRecord): void {
 export function checkComplete(entry: FileSystemRecord): void {
   checkNotRemoving(entry);
   if (!entry.isCloning) return;
-  throw new OperationError("BUSY", `file system ${entry.name} is still being cloned; retry later`);
+  const state = isRestoring(entry)
+    ? `restored from ${entry.origin?.name}; repeat that restore, or remove it`
+    : "cloned; retry later";
+  throw new OperationError("BUSY", `file system ${entry.name} is still being ${state}`);
 }
 
 function checkInteger(what: string, value: number, max: number, radix = 10): void {

@@ -21,8 +21,9 @@ import {
 } from "../catalog/record.ts";
 import { commitRepair } from "../store/journal.ts";
 import { MetadataStore } from "../store/metadata-store.ts";
+import type { StoreClient } from "../store/objects.ts";
 import { PageCache, PageIndex } from "../store/page-cache.ts";
-import type { Counters, Snapshot } from "../store/schema.ts";
+import type { Counters, Layout, Snapshot } from "../store/schema.ts";
 import { StoreBudget } from "../store/store-budget.ts";
 import { MetadataTransaction } from "../store/transaction.ts";
 import { preserveVersions, writeSnapshots } from "../store/versions.ts";
@@ -34,6 +35,7 @@ import type { Metadata } from "./metadata.ts";
 const GENERATION_SIZE = 2 ** 40;
 /** Larger inode numbers would not fit in a table ID. */
 const MAX_GENERATION = 500;
+export const MAX_INO = (MAX_GENERATION + 1) * GENERATION_SIZE;
 
 export async function repairFileSystem(
   environment: FileSystemEnvironment,
@@ -78,7 +80,8 @@ class Repair {
       if (inspection === undefined) return;
       canRelease = false;
       await this.#commit(record, inspection);
-      await this.#checkpoint(record);
+      // A checkpoint spares the next server the replay of a transaction that can be very large.
+      await (await openStore(this.#environment, this.#session.client, record)).close();
       canRelease = true;
     } finally {
       renewals.stop();
@@ -185,21 +188,23 @@ class Repair {
     await this.#update(record, { generation });
     return generation * GENERATION_SIZE;
   }
+}
 
-  /** Spares the next server the replay of a transaction that can be very large. */
-  async #checkpoint(layout: FileSystemRecord): Promise<void> {
-    const { clock, log } = this.#environment;
-    const store = await MetadataStore.open({
-      client: this.#session.client,
-      layout,
-      clock,
-      log,
-      cache: new PageCache(),
-      budget: new StoreBudget(),
-      waitForLease: () => undefined,
-      onFailure: (error) => log.warn("cannot checkpoint the repair", { error }),
-      onDamage: (message) => log.warn(message),
-    });
-    await store.close();
-  }
+/** Opens the tables outside a server. `client` must be the owner in the file system's record. */
+export function openStore(
+  { clock, log }: FileSystemEnvironment,
+  client: StoreClient,
+  layout: Layout,
+) {
+  return MetadataStore.open({
+    client,
+    layout,
+    clock,
+    log,
+    cache: new PageCache(16 << 20),
+    budget: new StoreBudget(),
+    waitForLease: () => undefined,
+    onFailure: (error) => log.warn("cannot write the file system's metadata", { error }),
+    onDamage: (message) => log.warn(message),
+  });
 }

@@ -125,6 +125,12 @@ export class DirectSource implements SnapshotSource {
     return page;
   }
 
+  /** Returns the shards that can have items of the listed snapshots, in ascending order. */
+  async listShards(): Promise<number[]> {
+    const journaled = [...this.#journaled.keys()].map(shardOf);
+    return [...new Set([...journaled, ...(await this.#readShardList())])].sort((a, b) => a - b);
+  }
+
   async #readShardList(): Promise<Set<number>> {
     const head = await readHead(this.client, this.#layout);
     return await readShardList(this.client, this.#layout, head);

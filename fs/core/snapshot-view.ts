@@ -11,6 +11,7 @@ import {
 } from "../store/page-cache.ts";
 import { PageLoader } from "../store/page-loader.ts";
 import {
+  type Extent,
   inodeTable,
   inoOf,
   ROOT_INO,
@@ -56,6 +57,11 @@ export class SnapshotView extends FileReader {
     const { id, name } = this.snapshot;
     if (!(await this.source.listSnapshots()).some((snapshot) => snapshot.id === id))
       throw new FileError("STALE", `snapshot ${name} has been deleted`);
+  }
+
+  /** The result is valid only if `confirm` succeeds afterwards. */
+  async readExtent(ino: number, extent: Extent): Promise<Uint8Array> {
+    return (await this.objects.read(ino, extent, { offset: 0, ...extent }))[0] as Uint8Array;
   }
 
   /** Releases the cached metadata and data. */
@@ -124,7 +130,15 @@ class SnapshotTables {
     while (page.until < until && page.keys.length === 0) {
       // In this order, an item that is replaced meanwhile is found twice instead of never.
       const current = await this.#source.readPage(table, page.until, until);
-      const old = await this.#source.readPage(versionTable(table), page.until, current.until);
+      // If the snapshot contains a current item for every key, it contains no old version.
+      const isComplete =
+        current.keys.length === current.until - page.until &&
+        current.keys.every((key, at) =>
+          contains(this.#snapshot, inoOf(table, key), current.items[at] as object),
+        );
+      const old = isComplete
+        ? emptyPage(page.until, current.until)
+        : await this.#source.readPage(versionTable(table), page.until, current.until);
       page.until = old.until;
       for (const [position, key] of current.keys.entries())
         add(key, current.items[position] as object);

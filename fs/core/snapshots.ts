@@ -7,7 +7,14 @@ import type { ScheduledJob } from "../../cluster/jobs/job-runner.ts";
 import { DamageError, FileError } from "../store/errors.ts";
 import { measureRecord } from "../store/journal.ts";
 import type { MetadataStore } from "../store/metadata-store.ts";
-import { CHANGED_SHARD_TABLE, changeTable, MAX_SNAPSHOTS, type Snapshot } from "../store/schema.ts";
+import {
+  CHANGED_SHARD_TABLE,
+  changeTable,
+  isBackupSnapshot,
+  MAX_BACKUP_SNAPSHOTS,
+  MAX_SNAPSHOTS,
+  type Snapshot,
+} from "../store/schema.ts";
 import type { MetadataTransaction } from "../store/transaction.ts";
 import {
   isLive,
@@ -65,9 +72,9 @@ export class Snapshots {
     return this.#deletion.isIdle;
   }
 
-  /** Returns the snapshots, oldest first. */
-  list(): Promise<readonly Snapshot[]> {
-    return this.#source.listSnapshots();
+  /** Returns the snapshots that clients can see, oldest first. */
+  async list(): Promise<readonly Snapshot[]> {
+    return (await this.#source.listSnapshots()).filter((each) => !isBackupSnapshot(each));
   }
 
   /** Fails with STALE if the snapshot does not exist. */
@@ -129,15 +136,18 @@ export class Snapshots {
 
   #checkCreation(transaction: MetadataTransaction, name: string): void {
     const { hasSnapshotFeature, isFull, name: fileSystem } = this.#options;
-    const snapshots = readSnapshots(transaction);
+    const isBackup = isBackupSnapshot({ name });
+    const snapshots = readSnapshots(transaction).filter(
+      (each) => isBackupSnapshot(each) === isBackup,
+    );
     if (!hasSnapshotFeature())
       throw new OperationError("REJECTED", 'the cluster lacks the feature "fs-snapshots"');
     if (snapshots.some((each) => each.name === name && isLive(each)))
       throw new OperationError("EXISTS", `snapshot ${fileSystem}@${name} already exists`);
     if (isFull()) throw new OperationError("FULL", "cannot take a snapshot: the cluster is full");
-    if (snapshots.length < MAX_SNAPSHOTS) return;
+    if (snapshots.length < (isBackup ? MAX_BACKUP_SNAPSHOTS : MAX_SNAPSHOTS)) return;
     const advice = snapshots.every(isLive) ? "remove one" : "retry when a deletion has finished";
-    const problem = `file system ${fileSystem} has ${MAX_SNAPSHOTS} snapshots`;
+    const problem = `file system ${fileSystem} has ${snapshots.length} snapshots`;
     throw new OperationError("REJECTED", `${problem}; ${advice}`);
   }
 

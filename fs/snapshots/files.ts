@@ -3,7 +3,17 @@ import { OperationError } from "../../cluster/base/operation-error.ts";
 import { FIRST_COOKIE } from "../core/directories.ts";
 import type { FileReader } from "../core/file-reader.ts";
 import { SUPERUSER } from "../core/types.ts";
-import { type ByteString, type Inode, OBJECT_SIZE, ROOT_INO } from "../store/schema.ts";
+import { ignoring } from "../store/errors.ts";
+import type { MetadataStore } from "../store/metadata-store.ts";
+import {
+  type ByteString,
+  entryTable,
+  type Inode,
+  inodeTable,
+  OBJECT_SIZE,
+  ROOT_INO,
+} from "../store/schema.ts";
+import type { MetadataTransaction } from "../store/transaction.ts";
 
 const PAGE_SIZE = 256;
 /** The longest path in a diff or a copy. The limit also ends a cycle in damaged metadata. */
@@ -63,6 +73,24 @@ export async function resolvePath(files: FileReader, path: ByteString, type: Ino
 export async function* readFile(files: FileReader, { ino, size }: Inode) {
   for (let offset = 0; offset < size; offset += OBJECT_SIZE)
     yield* (await files.read(SUPERUSER, ino, { offset, length: OBJECT_SIZE })).parts;
+}
+
+/** Returns a path for a message. It starts at an inode number if a hint is outdated or lost. */
+export async function describeInode(
+  tables: Pick<MetadataStore, "transact">,
+  ino: number,
+  hint?: Inode["lastEntry"],
+): Promise<string> {
+  let [top, path] = [ino, ""];
+  const ascend = (transaction: MetadataTransaction) => {
+    const at = (top === ino && hint) || transaction.get(inodeTable(top), top)?.lastEntry;
+    const entry = at && transaction.get(entryTable(at.directory), at.key);
+    if (!at || entry?.ino !== top) return false;
+    [top, path] = [at.directory, `/${entry.name}${path}`];
+    return path.length < MAX_PATH_SIZE;
+  };
+  while (await ignoring(["IO"], tables.transact(ascend)));
+  return escapePath(top === ROOT_INO ? path.slice(1) || "/" : `(inode ${top})${path}`);
 }
 
 export function checkPathSize(path: ByteString): ByteString {

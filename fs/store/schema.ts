@@ -35,6 +35,9 @@ export const INODES_PER_SHARD = 4_096;
 export const INODES_PER_TABLE = 64;
 /** Includes the snapshots that are being deleted. This bounds the old versions of an item. */
 export const MAX_SNAPSHOTS = 256;
+/** The temporary snapshots of backups have a separate limit. */
+export const MAX_BACKUP_SNAPSHOTS = 4;
+const MAX_VERSIONS = MAX_SNAPSHOTS + MAX_BACKUP_SNAPSHOTS;
 /** Exceeds every key of a table. */
 export const END_KEY = Number.MAX_SAFE_INTEGER;
 
@@ -142,7 +145,7 @@ export interface Versions<Item extends object = StampedItem> {
 
 const versionsOf = <Item extends object>(item: Codec<Item>) =>
   record({
-    versions: list(record({ item, end: u53 }), { max: MAX_SNAPSHOTS }),
+    versions: list(record({ item, end: u53 }), { max: MAX_VERSIONS }),
   }) as unknown as Codec<Versions<Item>>;
 
 const entryVersions = versioned(1, versionsOf(directoryEntry));
@@ -197,10 +200,13 @@ const snapshot = record({
 export type Snapshot = TypeOf<typeof snapshot>;
 /** No name that a user chooses starts with an underscore (invariant H10). */
 export const isHistorySnapshot = ({ name }: Pick<Snapshot, "name">) => name.startsWith("_");
+export const BACKUP_SNAPSHOT_PREFIX = "_backup-";
+export const isBackupSnapshot = ({ name }: Pick<Snapshot, "name">) =>
+  name.startsWith(BACKUP_SNAPSHOT_PREFIX);
 
 const snapshotList = versioned(
   1,
-  record({ revision: u53, snapshots: list(snapshot, { max: MAX_SNAPSHOTS }) }),
+  record({ revision: u53, snapshots: list(snapshot, { max: MAX_VERSIONS }) }),
 );
 export type SnapshotList = TypeOf<typeof snapshotList>;
 

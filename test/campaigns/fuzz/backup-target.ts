@@ -31,6 +31,7 @@ import {
 } from "../../admin/backup/locked-remote.ts";
 import { MemoryStore } from "../../admin/backup/memory-store.ts";
 import { TransferFixture } from "../../block/transfer/fixture.ts";
+import { fuzzFileTree } from "./file-tree-trial.ts";
 import { mutateBinary } from "./mutate.ts";
 import { HostileRemote } from "./remote-target.ts";
 import { encodeInput, succeeds, type Trial, trialTarget } from "./trial.ts";
@@ -202,6 +203,8 @@ export const backupTarget = trialTarget({
   BackupTreeIndex: (trial) => fuzzTree(trial, "index", backupIndex),
   BackupTreeManifest: (trial) => fuzzTree(trial, "manifest", backupManifest),
   BackupCiphertext: fuzzCiphertext,
+  BackupFileInode: (trial) => fuzzFileTree(trial, "inode"),
+  BackupFileEntries: (trial) => fuzzFileTree(trial, "entries"),
   BackupInventory: fuzzInventory,
   BackupManifest: (trial) => fuzzRecord(trial, "manifest", backupManifest),
   BackupIndex: (trial) => fuzzRecord(trial, "index", backupIndex),

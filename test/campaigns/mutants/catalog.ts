@@ -4,6 +4,7 @@ import { ADMIN_MUTANTS } from "./catalog/admin.ts";
 import { ADMISSION_MUTANTS } from "./catalog/admission.ts";
 import { ALERT_MUTANTS } from "./catalog/alerts.ts";
 import { AUTH_MUTANTS } from "./catalog/auth.ts";
+import { BACKUP_TREES_MUTANTS } from "./catalog/backup-trees.ts";
 import { BACKUP_VAULT_MUTANTS } from "./catalog/backup-vault.ts";
 import { BACKUP_MUTANTS } from "./catalog/backups.ts";
 import { BUCKET_INDEX_MUTANTS } from "./catalog/bucket-index.ts";
@@ -118,6 +119,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...SWIFT_MUTANTS,
   ...TRANSFER_MUTANTS,
   ...BACKUP_MUTANTS,
+  ...BACKUP_TREES_MUTANTS,
   ...BACKUP_VAULT_MUTANTS,
   ...VOLUME_MUTANTS,
   ...VOLUME_HISTORY_MUTANTS,

@@ -1,0 +1,65 @@
+/** Takes an incomplete file system as a repair does (invariant F2), and fills it from a backup. */
+import { OperationError } from "../../../cluster/base/operation-error.ts";
+import type { FileSystemEnvironment } from "../../../fs/catalog/environment.ts";
+import { Catalog, type FileSystemRecord } from "../../../fs/catalog/record.ts";
+import { readRecordCopy, writeRecordCopy } from "../../../fs/catalog/record-copy.ts";
+import { openStore } from "../../../fs/check/repair.ts";
+import type { StoreClient } from "../../../fs/store/objects.ts";
+import { nextStamp, writeSnapshots } from "../../../fs/store/versions.ts";
+import { type LoadOptions, TreeLoader } from "./loader.ts";
+
+/** Servers export the result. A staged path gets a snapshot instead, and is never exported. */
+export async function fillFileSystem(
+  environment: FileSystemEnvironment,
+  seen: FileSystemRecord,
+  options: LoadOptions,
+) {
+  const { clock, label, blocklist } = environment;
+  const fenceEpoch = seen.owner ? await blocklist(seen.owner.client) : seen.fenceEpoch;
+  const session = environment.openLockClient();
+  const owner = { client: session.name, server: "(restore)", label };
+  const update = (holder: string | undefined, changes: Partial<FileSystemRecord>) =>
+    new Catalog(environment).update(seen, (record) => {
+      if (record.isCloning && !record.isRemoving && record.owner?.client === holder)
+        return { ...record, ...changes };
+      throw new OperationError("BUSY", `another process has taken over file system ${seen.name}`);
+    });
+  // No call is waiting, so the restore can wait for a PG.
+  const client: StoreClient = {
+    operate: (address, steps, rest) =>
+      session.client.operate(address, steps, { ...rest, failFast: false }),
+  };
+  const load = async (layout: FileSystemRecord) => {
+    const store = await openStore(environment, client, layout);
+    try {
+      await store.transact((transaction) => {
+        transaction.counters.nextIno = options.nextIno;
+        writeSnapshots(transaction, []);
+      });
+      await writeRecordCopy(client, await update(owner.client, { isInitialized: true }));
+      const createdMs = Math.floor(clock.wallMs());
+      const nowNs = BigInt(createdMs) * 1_000_000n;
+      const losses = await new TreeLoader(store, { layout, nowNs, ...options }).load();
+      const snapshot = { name: "staged", createdMs, isDeleting: false, ...store.counters };
+      if (options.stagedPath)
+        await store.transact((each) =>
+          writeSnapshots(each, [{ id: nextStamp(each), ...snapshot }]),
+        );
+      await store.close();
+      return { restored: snapshot.inodeCount, bytes: snapshot.usedBytes, ...losses };
+    } finally {
+      store.stop(undefined);
+    }
+  };
+  try {
+    const record = await update(seen.owner?.client, { owner, fenceEpoch });
+    await session.client.waitForEpoch(fenceEpoch);
+    // If the catalog has reverted, clients may have used the files since (invariant F22).
+    const copy = await readRecordCopy(client, record);
+    const result = copy && !copy.isCloning ? undefined : await load(record);
+    await update(owner.client, { owner: undefined, isCloning: options.stagedPath && true });
+    return result;
+  } finally {
+    await session.client.close();
+  }
+}

@@ -1,0 +1,145 @@
+/**
+ * The items of a file system's backup, and their reader (invariant B25).
+ *
+ * Each inode is one item, keyed by its number, whose blob includes the contents if they are small.
+ * Otherwise each extent, or each page of directory entries, is a child.
+ */
+import { isOperationError } from "../../../cluster/base/operation-error.ts";
+import {
+  bytes,
+  type Codec,
+  list,
+  record,
+  str,
+  type TypeOf,
+  tryDecode,
+  u53,
+} from "../../../cluster/wire/codec.ts";
+import { versioned } from "../../../cluster/wire/versioned.ts";
+import { fileSystemRecord } from "../../../fs/catalog/record.ts";
+import { hashName, KEYS_PER_HASH } from "../../../fs/core/directories.ts";
+import * as limits from "../../../fs/core/types.ts";
+import { byteString, inodeCodec, measureXattr, OBJECT_SIZE } from "../../../fs/store/schema.ts";
+import { damagedBackup, type TreeItem, type TreeReader } from "../tree.ts";
+
+export const MAX_PAGE_ENTRIES = 1_024;
+
+/** The record has no handle secret. */
+export const fileTreeHeader = versioned(
+  1,
+  record({ record: fileSystemRecord, pool: str, nextIno: u53, inodeCount: u53 }),
+);
+
+/** Entries are in the order of their hashes. */
+export const entryPage = list(record({ name: byteString, ino: u53 }), { max: MAX_PAGE_ENTRIES });
+const xattrs = list(record({ name: byteString, value: byteString }), { max: limits.MAX_XATTRS });
+export const savedInode = versioned(1, record({ inode: inodeCodec, xattrs, contents: bytes }));
+export type SavedInode = TypeOf<typeof savedInode>;
+
+/** Keys sort by number, because they start with the number of digits. */
+export function formatKey(number: number): string {
+  const digits = number.toString(36);
+  return digits.length.toString(36) + digits;
+}
+
+export function parseKey(key: string) {
+  const [ino = 0, index] = key.split("/").map((part) => Number.parseInt(part.slice(1), 36));
+  return { ino, index };
+}
+
+export const isDirectoryItem = ({ value }: TreeItem) => value[0] === 1;
+
+export function checkSaved(isValid: unknown, ino: number): asserts isValid {
+  if (!isValid) throw damagedBackup(`inode ${ino} of the backup`);
+}
+
+const isText = (text = "", maxSize = limits.MAX_NAME_SIZE) =>
+  text !== "" && text.length <= maxSize && !text.includes("\0");
+
+/** Lost items come back as undefined. Items that no file system could have are errors. */
+export class FileTreeReader {
+  readonly items: TreeReader;
+
+  constructor(items: TreeReader) {
+    this.items = items;
+  }
+
+  async readInode(item: TreeItem): Promise<SavedInode | undefined> {
+    const { ino } = parseKey(item.key);
+    const blob = await this.#readBlob(item);
+    if (blob === undefined) return undefined;
+    const saved = decodeSaved(savedInode, blob, ino);
+    const { inode, xattrs } = saved;
+    const { type, size, target, xattrBytes = 0 } = inode;
+    const maxSize = type === "file" ? limits.MAX_FILE_SIZE : limits.MAX_DIRECTORY_ENTRIES;
+    checkSaved(inode.ino === ino && inode.mode <= 0o7777 && size <= maxSize, ino);
+    checkSaved((type === "directory") === isDirectoryItem(item), ino);
+    checkSaved(type === "symlink" ? isText(target, limits.MAX_TARGET_SIZE) : !target, ino);
+    const valid = xattrs.filter((x) => isText(x.name) && x.value.length <= limits.MAX_XATTR_SIZE);
+    checkSaved(new Set(valid.map(({ name }) => name)).size === xattrs.length, ino);
+    const total = xattrs.reduce((sum, each) => sum + measureXattr(each), 0);
+    checkSaved(total === xattrBytes && total <= limits.MAX_XATTR_BYTES, ino);
+    return saved;
+  }
+
+  /** Yields undefined if the extents do not add up. */
+  async *listExtents(saved: SavedInode) {
+    const { ino, type, size, usedBytes, isTrimming } = saved.inode;
+    if (type !== "file") return;
+    let total = 0;
+    for await (const part of this.#listParts(saved)) {
+      const { index = 0, length = 0 } = part ?? {};
+      checkSaved(length <= Math.min(OBJECT_SIZE, size - index * OBJECT_SIZE), ino);
+      total += length;
+      yield part;
+    }
+    if (total !== usedBytes && !isTrimming) yield undefined;
+  }
+
+  /** Yields the pages that survive, with the key of each entry. */
+  async *listEntries(saved: SavedInode) {
+    const { ino, size } = saved.inode;
+    let [hash, count, colliding] = [-1, 0, [] as string[]];
+    for await (const part of this.#listParts(saved)) {
+      const blob = await part?.read();
+      if (blob === undefined) continue;
+      yield decodeSaved(entryPage, blob, ino).map((entry) => {
+        const [{ name }, next] = [entry, hashName(entry.name)];
+        checkSaved(isText(name) && !/^\.\.?$|\//.test(name) && ++count <= size, ino);
+        if (next > hash) [hash, colliding] = [next, []];
+        checkSaved(next === hash && !colliding.includes(name), ino);
+        checkSaved(colliding.push(name) <= KEYS_PER_HASH, ino);
+        return { key: hash + colliding.length - 1, entry };
+      });
+    }
+  }
+
+  async *#listParts({ inode: { ino, size }, contents }: SavedInode) {
+    if (size === 0) return;
+    if (contents.length > 0)
+      return yield { index: 0, length: contents.length, read: async () => contents };
+    const from = `${formatKey(ino)}/`;
+    for await (const items of this.items.scan({ from, until: formatKey(ino + 1) }))
+      for (const item of items) {
+        const { index = -1 } = parseKey(item.key);
+        const length = item.flaw ? 0 : item.blob?.length;
+        checkSaved(!length || (index >= 0 && item.key === from + formatKey(index)), ino);
+        yield length ? { index, length, read: () => this.#readBlob(item) } : undefined;
+      }
+  }
+
+  async #readBlob(item: TreeItem): Promise<Uint8Array | undefined> {
+    try {
+      return item.flaw ? undefined : await this.items.readBlob(item);
+    } catch (error) {
+      if (isOperationError(error) && error.reason === "DamagedBackup") return undefined;
+      throw error;
+    }
+  }
+}
+
+function decodeSaved<T>(codec: Codec<T>, blob: Uint8Array, ino: number): T {
+  const value = tryDecode(codec, blob);
+  checkSaved(value, ino);
+  return value;
+}

@@ -1,0 +1,216 @@
+/**
+ * Writes a backup into the tables of a file system that no server has open (invariant B25).
+ *
+ * The walk visits inodes in ascending order, which is that of the packs. An entry that points to a
+ * lower number waits for the next sweep. Losses stay visible as the damage that `kelp check` knows.
+ */
+import { forEachConcurrently } from "../../../cluster/base/concurrency.ts";
+import { Heap } from "../../../cluster/base/heap.ts";
+import { Semaphore } from "../../../cluster/base/waiters.ts";
+import { buildInode } from "../../../fs/core/inodes.ts";
+import { describeInode } from "../../../fs/snapshots/files.ts";
+import type { MetadataStore } from "../../../fs/store/metadata-store.ts";
+import { checkResult } from "../../../fs/store/objects.ts";
+import * as schema from "../../../fs/store/schema.ts";
+import { nextStamp } from "../../../fs/store/versions.ts";
+import { MAX_REPORTED_ITEMS, type RestoredItem } from "../../history/provider.ts";
+import type { TreeItem } from "../tree.ts";
+import * as format from "./format.ts";
+
+const { ROOT_INO, inodeTable } = schema;
+const MAX_CONCURRENT_INODES = 256;
+const MAX_CONCURRENT_EXTENTS = 16;
+/** Maximum entries whose inodes have yet to be visited. */
+const MAX_PENDING_ENTRIES = 1 << 24;
+
+/** An inode, and the entry that leads to it. The root and orphans have the directory 0. */
+type Visit = Readonly<{ sweep: number; ino: number; directory: number; key: number }>;
+
+export interface LoadOptions {
+  readonly reader: format.FileTreeReader;
+  readonly nextIno: number;
+  /** Loads only this path and its ancestors, as the source of a copy. */
+  readonly stagedPath?: readonly schema.ByteString[] | undefined;
+  /** May throw to stop the restore. */
+  onProgress(counters: schema.Counters): void;
+}
+
+export class TreeLoader {
+  readonly #store: MetadataStore;
+  readonly #options: LoadOptions & { layout: schema.Layout; nowNs: bigint };
+  readonly #isResuming: boolean;
+  readonly #pending = new Heap<Visit>((a, b) => (a.sweep - b.sweep || a.ino - b.ino) < 0);
+  /** A bitmap of inode numbers. */
+  readonly #visited = new Map<number, number>();
+  /** The further names of each file, and the subdirectories of each directory. */
+  readonly #addedLinks = new Map<number, number>();
+  readonly #extentSlots = new Semaphore(MAX_CONCURRENT_EXTENTS);
+  readonly #losses: Visit[] = [];
+  #lossCount = 0;
+
+  constructor(
+    store: MetadataStore,
+    options: LoadOptions & { layout: schema.Layout; nowNs: bigint },
+  ) {
+    this.#store = store;
+    this.#options = options;
+    this.#isResuming = store.counters.inodeCount + store.counters.usedBytes > 0;
+  }
+
+  async load() {
+    const [store, { stagedPath }] = [this.#store, this.#options];
+    const slots = new Semaphore(MAX_CONCURRENT_INODES);
+    await forEachConcurrently(this.#walk(), slots, (task) => task());
+    await forEachConcurrently(stagedPath ? [] : this.#addedLinks, slots, ([ino, count]) =>
+      store.transact((transaction) => {
+        const inode = transaction.get(inodeTable(ino), ino);
+        const nlink = count + (inode?.type === "directory" ? 2 : 1);
+        if (inode) transaction.put(inodeTable(ino), ino, { ...inode, nlink });
+      }),
+    );
+    const items: RestoredItem[] = [];
+    for (const visit of this.#losses) {
+      const path = await describeInode(store, visit.ino, visit);
+      items.push({ path, outcome: "failed", bytes: 0, problem: "it is damaged in the backup" });
+    }
+    return { failed: this.#lossCount, items };
+  }
+
+  /** Reads the directories, and yields the tasks that can run concurrently. */
+  async *#walk(): AsyncGenerator<() => Promise<unknown>> {
+    const { reader, stagedPath } = this.#options;
+    const names = [...(stagedPath ?? [])];
+    this.#pending.push({ sweep: 0, ino: ROOT_INO, directory: 0, key: 0 });
+    while (this.#pending.size > 0) {
+      const visit = this.#pending.pop() as Visit;
+      const item = await reader.items.get(format.formatKey(visit.ino));
+      const isFirst = this.#markVisited(visit.ino);
+      if (item === undefined || item.flaw) this.#addLoss(visit);
+      else if (format.isDirectoryItem(item)) {
+        format.checkSaved(isFirst, visit.ino);
+        this.#addLink(visit.directory);
+        yield* this.#loadDirectory(visit, item, names.shift());
+      } else if (isFirst) yield () => this.#loadFile(visit, item);
+      else this.#addLink(visit.ino);
+    }
+    // The files below a lost directory become orphans, which a repair moves to lost+found.
+    for await (const leaf of this.#lossCount > 0 && !stagedPath ? reader.items.scan() : [])
+      for (const item of leaf) {
+        const { ino, index } = format.parseKey(item.key);
+        if (item.flaw || index !== undefined || !this.#markVisited(ino)) continue;
+        const visit = { sweep: 0, ino, directory: 0, key: 0 };
+        if (format.isDirectoryItem(item)) yield* this.#loadDirectory(visit, item);
+        else yield () => this.#loadFile(visit, item);
+      }
+  }
+
+  async *#loadDirectory(visit: Visit, item: TreeItem, onlyName?: string) {
+    const [{ reader, stagedPath, nextIno }, { ino: directory }] = [this.#options, visit];
+    const saved = await reader.readInode(item);
+    if (saved === undefined) return this.#addLoss(visit);
+    const isReachable = visit.directory > 0 || directory === ROOT_INO;
+    let missingCount = saved.inode.size;
+    for await (const page of reader.listEntries(saved)) {
+      const wanted = page.filter(({ entry }) => entry.name === (onlyName ?? entry.name));
+      missingCount -= page.length;
+      for (const { key, entry } of wanted) {
+        const { ino } = entry;
+        const sweep = visit.sweep + Number(ino < directory);
+        format.checkSaved(ino < nextIno && this.#pending.size < MAX_PENDING_ENTRIES, directory);
+        if (isReachable) this.#pending.push({ sweep, ino, directory, key });
+      }
+      yield () =>
+        this.#store.transact((transaction) => {
+          for (const { key, entry } of wanted)
+            transaction.put(schema.entryTable(directory), key, entry);
+        });
+    }
+    if (missingCount > 0) this.#addLoss(visit);
+    // Without the mark, a copy would take the lost names for files that it has to delete.
+    const hasLostEntries = (stagedPath && missingCount > 0) || undefined;
+    const size = onlyName === undefined ? saved.inode.size : this.#pending.size;
+    const parent = visit.directory || ROOT_INO;
+    yield () => this.#putInode(visit, saved, { size, parent, hasLostEntries });
+  }
+
+  async #loadFile(visit: Visit, item: TreeItem): Promise<void> {
+    const [{ reader }, { ino }] = [this.#options, visit];
+    format.checkSaved(ino !== ROOT_INO, ino);
+    const stored = await this.#findStored(inodeTable(ino), ino);
+    if (stored && !stored.hasLostExtents) return;
+    const saved = await reader.readInode(item);
+    if (saved === undefined) return this.#addLoss(visit);
+    const slots = saved.contents.length > 0 ? new Semaphore(1) : this.#extentSlots;
+    let [usedBytes, hasLostExtents]: [number, true?] = [0];
+    await forEachConcurrently(reader.listExtents(saved), slots, async (part) => {
+      if (part && (await this.#loadExtent(ino, part.index, part.read))) usedBytes += part.length;
+      else hasLostExtents = true;
+    });
+    if (hasLostExtents) this.#addLoss(visit);
+    await this.#putInode(visit, saved, { size: saved.inode.size, usedBytes, hasLostExtents });
+  }
+
+  /** Reserves the object first, so that the next server deletes it after a crash (invariant F4). */
+  async #loadExtent(ino: number, index: number, read: () => Promise<Uint8Array | undefined>) {
+    const [store, { layout, onProgress }] = [this.#store, this.#options];
+    onProgress(store.counters);
+    if (await this.#findStored(schema.extentTable(ino), index)) return true;
+    const data = await read();
+    if (data === undefined) return false;
+    const object = await store.transact((transaction) => {
+      const number = nextStamp(transaction);
+      transaction.put(schema.RESERVED_TABLE, number, schema.MARKER);
+      return number;
+    });
+    const step = { type: "write", offset: 0, length: data.length } as const;
+    checkResult(await store.client.operate(schema.dataAddress(layout, object), [step], { data }));
+    await store.transact((transaction) => {
+      transaction.delete(schema.RESERVED_TABLE, object);
+      transaction.put(schema.extentTable(ino), index, { object, length: data.length });
+      transaction.counters.usedBytes += data.length;
+    });
+    return true;
+  }
+
+  async #putInode(visit: Visit, saved: format.SavedInode, fields: Partial<schema.Inode>) {
+    const { nowNs: ctimeNs, stagedPath, onProgress } = this.#options;
+    const { ino, atimeNs, mtimeNs, xattrBytes, nlink } = saved.inode;
+    const inode = buildInode(ino, saved.inode, ctimeNs);
+    const lastEntry = visit.directory > 0 ? visit : undefined;
+    Object.assign(inode, { atimeNs, mtimeNs, ctimeNs, xattrBytes, lastEntry }, fields);
+    // A copy has to know about the links outside the path.
+    if (stagedPath) Object.assign(inode, { nlink });
+    if (ino === ROOT_INO) Object.assign(inode, { generation: undefined });
+    onProgress(this.#store.counters);
+    const stored = await this.#findStored(inodeTable(ino), ino);
+    await this.#store.transact((transaction) => {
+      transaction.put(inodeTable(ino), ino, inode);
+      if (stored) return;
+      for (const xattr of saved.xattrs)
+        transaction.put(schema.xattrTable(ino), nextStamp(transaction), xattr);
+      transaction.counters.inodeCount += 1;
+      transaction.counters.usedBytes += xattrBytes ?? 0;
+    });
+  }
+
+  #findStored<Item extends object>(table: schema.Table<Item>, key: number) {
+    return this.#isResuming && this.#store.transact((each) => each.get(table, key));
+  }
+
+  /** Returns false if the inode has been visited before. */
+  #markVisited(ino: number): boolean {
+    format.checkSaved(ino >= ROOT_INO && ino < this.#options.nextIno, ino);
+    const [word, bit] = [Math.floor(ino / 32), 1 << (ino % 32)];
+    const bits = this.#visited.get(word) ?? 0;
+    this.#visited.set(word, bits | bit);
+    return (bits & bit) === 0;
+  }
+
+  #addLink(ino: number): void {
+    this.#addedLinks.set(ino, (this.#addedLinks.get(ino) ?? 0) + 1);
+  }
+
+  #addLoss(visit: Visit): void {
+    if (this.#lossCount++ < MAX_REPORTED_ITEMS) this.#losses.push(visit);
+  }
+}

@@ -1,0 +1,75 @@
+/** Backs up file systems from temporary snapshots. */
+import { randomUUID } from "node:crypto";
+import { EMPTY_BYTES } from "../../../cluster/base/bytes.ts";
+import { encode } from "../../../cluster/wire/codec.ts";
+import type { FileSystems } from "../../../fs/catalog/file-systems.ts";
+import type { FileSystemRecord } from "../../../fs/catalog/record.ts";
+import { SnapshotView } from "../../../fs/core/snapshot-view.ts";
+import { describeInode } from "../../../fs/snapshots/files.ts";
+import { BACKUP_SNAPSHOT_PREFIX, isBackupSnapshot } from "../../../fs/store/schema.ts";
+import { openTimeline } from "../../history/file-timeline.ts";
+import type { OperationContext } from "../../operations/context.ts";
+import { openFileSystems } from "../../operations/file-systems.ts";
+import { openCaches, rethrowFileError } from "../../operations/fs-snapshots.ts";
+import type { BackupProvider, BackupSubject } from "../subjects/provider.ts";
+import { fileTreeHeader, parseKey } from "./format.ts";
+import { restoreFiles } from "./restore.ts";
+import { SnapshotItems } from "./source.ts";
+
+export async function openFileBackups(context: OperationContext): Promise<BackupProvider> {
+  const { fileSystems } = await openFileSystems(context);
+  return {
+    async *listSubjects() {
+      for (const record of await fileSystems.list())
+        if (!record.isRemoving) yield toSubject(context, fileSystems, record);
+    },
+    restore: (...parameters) => restoreFiles(context, ...parameters).catch(rethrowFileError),
+  };
+}
+
+function toSubject(
+  context: OperationContext,
+  fileSystems: FileSystems,
+  listed: FileSystemRecord,
+): BackupSubject {
+  const { name, id, createdMs, isInitialized, isCloning } = listed;
+  const { client } = context.session;
+  const open = (record: FileSystemRecord) =>
+    openTimeline(client, fileSystems, record).catch(rethrowFileError);
+  return {
+    name,
+    id,
+    createdMs,
+    exclusion: isInitialized && !isCloning ? undefined : "until it has files",
+    measure: async () => (await fileSystems.measure(listed).catch(() => undefined))?.usedBytes ?? 0,
+    async release() {
+      const record = await fileSystems.catalog.find(listed);
+      if (!record?.isInitialized || record.isRemoving) return;
+      const { all, send } = await open(record);
+      for (const snapshot of all.filter(isBackupSnapshot))
+        await send({ type: "deleteSnapshot", fileSystem: id, id: snapshot.id });
+    },
+    async withSource(_, body) {
+      const { record, source, take } = await open(await fileSystems.catalog.require(listed));
+      const snapshot = await take(BACKUP_SNAPSHOT_PREFIX + randomUUID());
+      const shards = await source.listShards();
+      const pool = (await context.map()).poolSettings.get(record.dataPool)?.name ?? "";
+      const options = { layout: record, clock: client.clock, ...(await openCaches(context)) };
+      const view = new SnapshotView(source, snapshot, options);
+      const items = new SnapshotItems(view);
+      const result = body({
+        scope: `${id} ${record.generation ?? 0}`,
+        header: encode(fileTreeHeader, {
+          record: { ...record, secret: EMPTY_BYTES },
+          pool,
+          ...snapshot,
+        }),
+        createdMs: snapshot.createdMs,
+        listItems: () => items.list(shards),
+        describeItem: ({ key }) => describeInode(view.tables, parseKey(key).ino),
+        prove: (reader, sample) => items.prove(reader, sample),
+      });
+      return await result.finally(() => view.close()).catch(rethrowFileError);
+    },
+  };
+}

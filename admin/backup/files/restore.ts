@@ -1,0 +1,140 @@
+/**
+ * Restores files from a backup. NFS servers never get its key: this process fills a new file system,
+ * which is either the result or the source of the server's copy (invariant H9).
+ */
+import { formatBytes } from "../../../cluster/base/format.ts";
+import { errorWithHint } from "../../../cluster/base/operation-error.ts";
+import { tryDecode } from "../../../cluster/wire/codec.ts";
+import type { CreateOptions } from "../../../fs/catalog/file-systems.ts";
+import {
+  BACKUP_ORIGIN_PREFIX,
+  checkComplete,
+  type FileSystemRecord,
+} from "../../../fs/catalog/record.ts";
+import { MAX_INO } from "../../../fs/check/repair.ts";
+import { splitPath } from "../../../fs/snapshots/files.ts";
+import type { Snapshot } from "../../../fs/store/schema.ts";
+import { checkUndoable, FileHistory, parsePath } from "../../history/file-systems.ts";
+import { openTimeline } from "../../history/file-timeline.ts";
+import type { RestoreReport } from "../../history/provider.ts";
+import type { OperationContext } from "../../operations/context.ts";
+import { openFileSystems } from "../../operations/file-systems.ts";
+import type { Manifest, Series } from "../series.ts";
+import type { BackupRestoreInput } from "../subjects/provider.ts";
+import { damagedBackup, TreeReader } from "../tree.ts";
+import { fillFileSystem } from "./fill.ts";
+import { FileTreeReader, fileTreeHeader } from "./format.ts";
+import type { LoadOptions } from "./loader.ts";
+
+const NOTHING = { restored: 0, unchanged: 0, deleted: 0, failed: 0, bytes: 0, items: [] };
+type Restore = Awaited<ReturnType<typeof openRestore>>;
+
+export async function restoreFiles(
+  context: OperationContext,
+  series: Series,
+  manifest: Manifest,
+  input: BackupRestoreInput,
+): Promise<RestoreReport> {
+  const restore = await openRestore(context, series, manifest);
+  const { fileSystems, saved, origin, usedMs } = restore;
+  const { to = input, rebuild } = input;
+  const existing = await fileSystems.catalog.read(to.name);
+  const isRelated = existing?.id === saved.id || existing?.origin?.id === origin.id;
+  const isUnfinished = isRelated && existing?.isCloning && existing.origin?.name === origin.name;
+  const isVacant = !existing || isUnfinished || (rebuild && isUnused(existing));
+  if (isVacant && parsePath(input.path) + parsePath(to.path) === "")
+    return await restoreWhole(restore, input, isUnfinished ? existing : undefined);
+  if (existing) checkComplete(existing);
+  if (existing && !isRelated && !input.to) {
+    const hint = "Remove it, or run kelp restore with --to.";
+    throw errorWithHint("EXISTS", `another file system has the name ${to.name}`, hint);
+  }
+  if (rebuild) return { ...NOTHING, usedMs, notes: ["it exists, and was left as it is"] };
+  if (existing) checkUndoable(existing);
+  const path = parsePath(input.path);
+  const name = `restore-${series.repository.digest(`${origin.id} ${origin.name} ${to.name}${path}`).slice(0, 16)}`;
+  const settings = { ...saved.settings, group: (existing ?? saved).settings.group, clients: [] };
+  // The staging file system of a killed restore is resumed.
+  const isOwn = (each: FileSystemRecord) =>
+    each.name.startsWith(name) && each.origin?.id === origin.id && !each.isRemoving;
+  const staging =
+    (await fileSystems.list()).find(isOwn) ??
+    (await restore.create(`${name}-${restore.newId()}`, { settings }));
+  try {
+    await restore.fill(staging, splitPath(path));
+    const timeline = await openTimeline(context.session.client, fileSystems, staging);
+    const source = { ...timeline, periodMs: saved.historyMs ?? 0 };
+    const history = new FileHistory(context, fileSystems);
+    return await history.copy(source, timeline.all[0] as Snapshot, usedMs, { ...input, to });
+  } finally {
+    // The server finishes the removal, which lists the pools.
+    await fileSystems.startRemoval(staging.name);
+  }
+}
+
+/** A restore of the cluster state creates such a file system. */
+function isUnused({ isInitialized, holder, origin, provisioner }: FileSystemRecord): boolean {
+  return !(isInitialized || holder || origin || provisioner);
+}
+
+async function restoreWhole(
+  restore: Restore,
+  input: BackupRestoreInput,
+  unfinished: FileSystemRecord | undefined,
+) {
+  const [{ fileSystems, saved, usedMs, totals }, { rebuild }, { name }] = [
+    restore,
+    input,
+    input.to ?? input,
+  ];
+  const notes = rebuild
+    ? []
+    : [`${name} starts without clients. Run kelp fs set ${name} --clients LIST.`];
+  if (input.isDryRun) return { ...NOTHING, ...totals, usedMs, notes };
+  const settings = rebuild ? saved.settings : { ...saved.settings, clients: [] };
+  const provisioner = saved.provisioner && rebuild?.mapUserId(saved.provisioner);
+  if (saved.provisioner && !provisioner) notes.push(`${name} no longer belongs to a provisioner.`);
+  if (rebuild && (await fileSystems.catalog.read(name)))
+    await fileSystems.catalog.transact(async (transaction) => {
+      if (isUnused(await transaction.require({ name }))) transaction.delete(name);
+    });
+  const options = { settings, provisioner, historyMs: saved.historyMs };
+  const result = await restore.fill(unfinished ?? (await restore.create(name, options)));
+  if (result?.failed)
+    notes.push("Run kelp check --repair to recover the files that lost their names.");
+  return { ...NOTHING, ...result, usedMs, notes };
+}
+
+async function openRestore(context: OperationContext, series: Series, manifest: Manifest) {
+  const { fileSystems, environment } = await openFileSystems(context);
+  const { id, createdMs: usedMs, size } = manifest.backup;
+  const reader = new FileTreeReader(new TreeReader(series, manifest));
+  const header = tryDecode(fileTreeHeader, reader.items.tree.header);
+  if (!header || header.nextIno > MAX_INO || !/^\w{1,40}$/.test(header.record.id))
+    throw damagedBackup(`the header of backup ${id}`);
+  const { record: saved, nextIno, pool } = header;
+  const origin = {
+    name: `backup ${id}`,
+    id: BACKUP_ORIGIN_PREFIX + saved.id,
+    dataPool: saved.dataPool,
+    snapshotId: id,
+  };
+  const pools = [...(await context.map()).poolSettings.values()];
+  const { author, signal, progress } = context.caller;
+  const common = {
+    origin,
+    author,
+    root: saved.root,
+    dataPool: pools.find(({ name }) => name === pool)?.name,
+  };
+  const onProgress: LoadOptions["onProgress"] = ({ usedBytes }) => {
+    signal?.throwIfAborted();
+    progress?.showFraction("Downloading", Math.min(1, usedBytes / size), formatBytes(usedBytes));
+  };
+  const create = (name: string, options: CreateOptions) =>
+    fileSystems.create(name, { ...common, ...options });
+  const fill = (record: FileSystemRecord, stagedPath?: string[]) =>
+    fillFileSystem(environment, record, { reader, nextIno, stagedPath, onProgress });
+  const totals = { restored: header.inodeCount, bytes: size };
+  return { fileSystems, saved, origin, usedMs, totals, create, fill, newId: environment.newId };
+}

@@ -1,0 +1,93 @@
+/** The tests run in order. The second cluster is both the remote and the place of the last restore. */
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { setTimeout as delay } from "node:timers/promises";
+import { beforeAll, expect, onTestFinished, test } from "vitest";
+import { runInProcess } from "../../../cli/kelp-command.ts";
+import { NfsClient } from "../../../fs/nfs/nfs-client.ts";
+import { useLocalCluster } from "../../../harness/cluster/local-cluster.ts";
+import { useTemporaryDirectory } from "../../../harness/temporary-directory.ts";
+
+const home = useLocalCluster("--monitors", "1", "--osds", "1", "--no-nbd");
+const away = useLocalCluster("--monitors", "1", "--osds", "1", "--no-nbd");
+const keyFile = join(useTemporaryDirectory(beforeAll), "key");
+const kelp = (line: string, on = home) => runInProcess([...line.split(" "), "--dir", on.info.dir]);
+let time = "";
+
+async function json(line: string, on = home) {
+  const outcome = await kelp(`${line} --json`, on);
+  expect(outcome.exitCode, JSON.stringify(outcome)).toBe(0);
+  return JSON.parse(outcome.out);
+}
+
+async function mount(name = "home", on = home) {
+  const client = await NfsClient.mount(on.info.nfs ?? "", `/${name}`, { reconnectMs: 50 });
+  onTestFinished(() => client.close());
+  const list = async () =>
+    (await client.list(client.root))
+      .map((each) => each.name)
+      .slice(2)
+      .sort();
+  const read = async () =>
+    Buffer.from(await client.read(await client.lookup(client.root, "file"), 0, 9)).toString();
+  return { client, list, read };
+}
+
+test("a backup leaves no snapshot", async () => {
+  const { endpoint, accessKey, secretKey } = away.info.s3;
+  for (const on of [home, away])
+    await json(
+      `remote create vault ${endpoint} --access-key ${accessKey} --secret-key=${secretKey}`,
+      on,
+    );
+  await json("fs create home");
+  await json("fs set home --history off --yes");
+  const { client } = await mount();
+  await client.write(await client.create(client.root, "file"), 0, Buffer.from("old"));
+  await json("backup enable vault/backups --no-lock --yes");
+  await expect.poll(async () => (await kelp("backup run")).exitCode, { timeout: 60_000 }).toBe(0);
+  await expect
+    .poll(async () => (await json("fs ls"))[0].usage, { timeout: 60_000 })
+    .toEqual({ bytes: 3, files: 2 });
+  // The remote dates objects in whole seconds.
+  await delay(1_100);
+  time = new Date().toISOString();
+});
+
+test("restores a path or everything into the live file system, despite a crash of its server", async () => {
+  const { client, list, read } = await mount();
+  await client.rename(client.root, "file", client.root, "moved");
+  expect((await kelp(`restore fs:home/file --at ${time}`)).exitCode).not.toBe(0);
+  await json("fs set home --history 7d");
+  expect(await json(`restore fs:home/file --at ${time} --dry-run`)).toMatchObject({ restored: 1 });
+  expect((await kelp(`restore fs:home/moved --at ${time}`)).exitCode).not.toBe(0);
+  expect(await list()).toEqual(["moved"]);
+  process.kill(await home.pidOf("nfs.1"), "SIGKILL");
+  await json(`restore fs:home/file --at ${time}`);
+  expect(await read()).toBe("old");
+  const { undoMs } = await json(`restore fs:home --at ${time} --delete`);
+  expect(await list()).toEqual(["file"]);
+  await json(`restore fs:home --at ${new Date(undoMs).toISOString()}`);
+  expect(await list()).toEqual(["file", "moved"]);
+  await json(`restore fs:home --at ${time} --to fs:copy`);
+  const left = (await json("fs ls")).filter(({ state }: { state: string }) => state !== "removing");
+  expect(left).toMatchObject([{ name: "copy", clients: [] }, { name: "home" }]);
+});
+
+test("another cluster gets the files and settings, and a repetition keeps later changes", async () => {
+  await json("backup run");
+  writeFileSync(keyFile, await home.kelp("backup", "key"));
+  const restore = (name: string) =>
+    kelp(`backup restore fs:${name} --from vault/backups --backup-key ${keyFile}`, away);
+  for (const name of ["copy", "home"]) await json(`fs create ${name}`, away);
+  await (await mount("copy", away)).list();
+  expect((await restore("copy")).exitCode).not.toBe(0);
+  expect(await restore("home")).toMatchObject({ exitCode: 0 });
+  expect((await json("fs ls", away))[1]).toMatchObject({ historyMs: 7 * 86_400_000 });
+  const { client, list, read } = await mount("home", away);
+  expect(await read()).toBe("old");
+  await client.rename(client.root, "moved", client.root, "new");
+  expect(await restore("home")).toMatchObject({ exitCode: 0 });
+  expect(await list()).toEqual(["file", "new"]);
+  await json("check", away);
+});

@@ -1,0 +1,62 @@
+import type { Mutant } from "../mutant.ts";
+
+const FILES = "test/admin/backup/files/files.slow.test.ts";
+
+export const BACKUP_TREES_MUTANTS: readonly Mutant[] = [
+  {
+    name: "backup/change-ignored",
+    invariant: "B25: A changed inode is read again.",
+    file: "admin/backup/files/source.ts",
+    find: "change: changeOf(inode)",
+    replace: "change: inode.mtimeNs",
+    killedBy: { test: FILES, title: "rereads only changed inodes" },
+  },
+  {
+    name: "backup/lost-inode-omitted",
+    invariant: "B25: A lost inode is a flawed item.",
+    file: "admin/backup/files/source.ts",
+    find: "count < inodeCount",
+    replace: "count < 0",
+    killedBy: { test: FILES, title: "flags lost" },
+  },
+  {
+    name: "backup/lost-extent-omitted",
+    invariant: "B25: A lost extent is a flawed item.",
+    file: "admin/backup/files/source.ts",
+    find: "total < usedBytes || ",
+    replace: "",
+    killedBy: { test: FILES, title: "flags lost" },
+  },
+  {
+    name: "backup/lost-extent-is-hole",
+    invariant: "B25: A lost extent does not read as zeros.",
+    file: "admin/backup/files/loader.ts",
+    find: "usedBytes, hasLostExtents });",
+    replace: "usedBytes });",
+    killedBy: { test: FILES, title: "flags lost" },
+  },
+  {
+    name: "backup/lost-names-deleted",
+    invariant: "B25: A restore does not delete the files whose entries are lost.",
+    file: "admin/backup/files/loader.ts",
+    find: "parent, hasLostEntries }",
+    replace: "parent }",
+    killedBy: { test: FILES, title: "deletes nothing" },
+  },
+  {
+    name: "backup/restore-not-fenced",
+    invariant: "B25: A restore fences its predecessor.",
+    file: "admin/backup/files/fill.ts",
+    find: "seen.owner ? await blocklist(seen.owner.client) : ",
+    replace: "",
+    killedBy: { test: FILES, title: "fences" },
+  },
+  {
+    name: "backup/incomplete-files-opened",
+    invariant: "B25: No server opens a file system during its restore.",
+    file: "fs/catalog/record.ts",
+    find: " && !isRestoring(entry)",
+    replace: "",
+    killedBy: { test: FILES, title: "resumes after a crash" },
+  },
+];
