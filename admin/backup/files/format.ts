@@ -116,8 +116,10 @@ export class FileTreeReader {
 
   async *#listParts({ inode: { ino, size }, contents }: SavedInode) {
     if (size === 0) return;
-    if (contents.length > 0)
-      return yield { index: 0, length: contents.length, read: async () => contents };
+    if (contents.length > 0) {
+      yield { index: 0, length: contents.length, read: async () => contents };
+      return;
+    }
     const from = `${formatKey(ino)}/`;
     for await (const items of this.items.scan({ from, until: formatKey(ino + 1) }))
       for (const item of items) {
