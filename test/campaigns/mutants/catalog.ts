@@ -4,6 +4,7 @@ import { ADMIN_MUTANTS } from "./catalog/admin.ts";
 import { ADMISSION_MUTANTS } from "./catalog/admission.ts";
 import { ALERT_MUTANTS } from "./catalog/alerts.ts";
 import { AUTH_MUTANTS } from "./catalog/auth.ts";
+import { BACKUP_OBJECT_MUTANTS } from "./catalog/backup-objects.ts";
 import { BACKUP_TREES_MUTANTS } from "./catalog/backup-trees.ts";
 import { BACKUP_VAULT_MUTANTS } from "./catalog/backup-vault.ts";
 import { BACKUP_MUTANTS } from "./catalog/backups.ts";
@@ -68,6 +69,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...ACCESS_MUTANTS,
   ...ADDRESS_MUTANTS,
   ...ADMIN_MUTANTS,
+  ...BACKUP_OBJECT_MUTANTS,
   ...HISTORY_ACCESS_MUTANTS,
   ...IDENTITY_MUTANTS,
   ...AUTH_MUTANTS,
