@@ -82,6 +82,10 @@ components:
               type: integer
               minimum: 0
               maximum: 9007199254740991
+            historyBytes:
+              type: integer
+              minimum: 0
+              maximum: 9007199254740991
         settings:
           type: object
           required:
@@ -193,6 +197,10 @@ components:
             storageClass:
               type: string
               description: The class of new objects that request none.
+            historyMs:
+              type: integer
+              minimum: 0
+              maximum: 9007199254740991
             conversion:
               type: object
               required:
@@ -357,6 +365,9 @@ components:
         createdMs:
           type: integer
           description: Milliseconds since 1970-01-01 UTC.
+        historyMs:
+          type: integer
+          description: The history period, if it has one.
         group:
           type: string
           description: The group of NFS servers that exports the file system.
@@ -1054,6 +1065,9 @@ components:
           type: integer
           minimum: 0
           maximum: 9007199254740991
+        historyMs:
+          type: integer
+          description: The history period, unless it is off.
         state:
           enum:
             - available
@@ -4084,6 +4098,9 @@ paths:
                     type: integer
                     minimum: 0
                     maximum: 9007199254740991
+                  historyMs:
+                    type: integer
+                    description: The history period, unless it is off.
                   state:
                     enum:
                       - available
@@ -4348,6 +4365,7 @@ paths:
                 required:
                   - totalBytes
                   - retainedBytes
+                  - historyBytes
                   - removedAncestors
                   - views
                 description: In whole objects, before replication, and without the data of the
@@ -4360,6 +4378,9 @@ paths:
                   retainedBytes:
                     type: integer
                     description: The part of the total that only clones need.
+                  historyBytes:
+                    type: integer
+                    description: The part of the total that only history needs.
                   removedAncestors:
                     type: array
                     items:
@@ -5547,6 +5568,377 @@ paths:
             application/json:
               schema:
                 $ref: "#/components/schemas/Failure"
+  /v1/history:
+    get:
+      summary: List what keeps history, including removed buckets, volumes and file
+        systems
+      parameters:
+        - schema:
+            enum:
+              - bucket
+              - volume
+              - fs
+          in: query
+          name: kind
+          required: false
+        - schema:
+            type: string
+          in: query
+          name: name
+          required: false
+      x-operation: history.list
+      x-audience: user
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: array
+                items:
+                  type: object
+                  required:
+                    - target
+                    - periodMs
+                  properties:
+                    target:
+                      type: string
+                    periodMs:
+                      type: integer
+                      minimum: 0
+                      maximum: 9007199254740991
+                    sinceMs:
+                      type: integer
+                      description: Milliseconds since 1970-01-01 UTC.
+                    removedAtMs:
+                      type: integer
+                      description: Milliseconds since 1970-01-01 UTC.
+                    bytes:
+                      type: integer
+                      minimum: 0
+                      maximum: 9007199254740991
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+    put:
+      summary: Turn history on, or extend it
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required:
+                - target
+                - periodMs
+              additionalProperties: false
+              properties:
+                target:
+                  type: string
+                  maxLength: 16384
+                  description: s3://BUCKET[/KEY], volume:NAME or fs:NAME[/PATH]
+                periodMs:
+                  type: integer
+                  minimum: 0
+                  maximum: 9007199254740991
+      x-operation: history.set
+      x-audience: admin
+      responses:
+        "204":
+          description: Done.
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/history/entries:
+    get:
+      summary: List a folder of a bucket or a file system as it was at an earlier time
+      parameters:
+        - schema:
+            type: string
+            maxLength: 16384
+          in: query
+          name: target
+          required: true
+          description: s3://BUCKET[/KEY], volume:NAME or fs:NAME[/PATH]
+        - schema:
+            type: string
+            pattern: ^[0-9]{1,15}$
+          in: query
+          name: atMs
+          required: true
+        - schema:
+            type: string
+          in: query
+          name: after
+          required: false
+      x-operation: history.browse
+      x-audience: user
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: object
+                required:
+                  - entries
+                properties:
+                  entries:
+                    type: array
+                    items:
+                      type: object
+                      required:
+                        - key
+                      properties:
+                        key:
+                          type: string
+                        size:
+                          type: integer
+                          description: Omitted for a folder.
+                        change:
+                          enum:
+                            - changed
+                            - deleted
+                          description: Since that time.
+                  next:
+                    type: string
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/restores:
+    post:
+      summary: Start or preview a restore
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required:
+                - target
+              additionalProperties: false
+              properties:
+                target:
+                  type: string
+                  maxLength: 16384
+                  description: s3://BUCKET[/KEY], volume:NAME or fs:NAME[/PATH]
+                atMs:
+                  type: integer
+                  description: Milliseconds since 1970-01-01 UTC.
+                  minimum: 0
+                  maximum: 253402300799999
+                versionId:
+                  type: string
+                  maxLength: 128
+                to:
+                  type: string
+                  maxLength: 16384
+                  description: s3://BUCKET[/KEY], volume:NAME or fs:NAME[/PATH]
+                deletesNewer:
+                  type: boolean
+                isDryRun:
+                  type: boolean
+      x-operation: history.restore
+      x-audience: user
+      responses:
+        "202":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: object
+                required:
+                  - id
+                  - fraction
+                properties:
+                  id:
+                    type: string
+                  fraction:
+                    type: number
+                  report:
+                    type: object
+                    required:
+                      - restored
+                      - deleted
+                      - unchanged
+                      - failed
+                      - bytes
+                      - destination
+                      - usedMs
+                      - items
+                      - notes
+                    properties:
+                      restored:
+                        type: integer
+                        minimum: 0
+                        maximum: 9007199254740991
+                      deleted:
+                        type: integer
+                        minimum: 0
+                        maximum: 9007199254740991
+                      unchanged:
+                        type: integer
+                        minimum: 0
+                        maximum: 9007199254740991
+                      failed:
+                        type: integer
+                        minimum: 0
+                        maximum: 9007199254740991
+                      bytes:
+                        type: integer
+                        minimum: 0
+                        maximum: 9007199254740991
+                      destination:
+                        type: string
+                      usedMs:
+                        type: integer
+                        description: Milliseconds since 1970-01-01 UTC.
+                      undoMs:
+                        type: integer
+                        description: Milliseconds since 1970-01-01 UTC.
+                      items:
+                        type: array
+                        items:
+                          type: object
+                          required:
+                            - path
+                            - outcome
+                            - bytes
+                          properties:
+                            path:
+                              type: string
+                            outcome:
+                              enum:
+                                - restored
+                                - deleted
+                                - unchanged
+                                - failed
+                            problem:
+                              type: string
+                            bytes:
+                              type: integer
+                              minimum: 0
+                              maximum: 9007199254740991
+                        description: A sample.
+                      notes:
+                        type: array
+                        items:
+                          type: string
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/restores/{id}:
+    get:
+      summary: Wait a second for your restore, and get its progress, report or error
+      parameters:
+        - schema:
+            type: string
+          in: path
+          name: id
+          required: true
+      x-audience: user
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: object
+                required:
+                  - id
+                  - fraction
+                properties:
+                  id:
+                    type: string
+                  fraction:
+                    type: number
+                  report:
+                    type: object
+                    required:
+                      - restored
+                      - deleted
+                      - unchanged
+                      - failed
+                      - bytes
+                      - destination
+                      - usedMs
+                      - items
+                      - notes
+                    properties:
+                      restored:
+                        type: integer
+                        minimum: 0
+                        maximum: 9007199254740991
+                      deleted:
+                        type: integer
+                        minimum: 0
+                        maximum: 9007199254740991
+                      unchanged:
+                        type: integer
+                        minimum: 0
+                        maximum: 9007199254740991
+                      failed:
+                        type: integer
+                        minimum: 0
+                        maximum: 9007199254740991
+                      bytes:
+                        type: integer
+                        minimum: 0
+                        maximum: 9007199254740991
+                      destination:
+                        type: string
+                      usedMs:
+                        type: integer
+                        description: Milliseconds since 1970-01-01 UTC.
+                      undoMs:
+                        type: integer
+                        description: Milliseconds since 1970-01-01 UTC.
+                      items:
+                        type: array
+                        items:
+                          type: object
+                          required:
+                            - path
+                            - outcome
+                            - bytes
+                          properties:
+                            path:
+                              type: string
+                            outcome:
+                              enum:
+                                - restored
+                                - deleted
+                                - unchanged
+                                - failed
+                            problem:
+                              type: string
+                            bytes:
+                              type: integer
+                              minimum: 0
+                              maximum: 9007199254740991
+                        description: A sample.
+                      notes:
+                        type: array
+                        items:
+                          type: string
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
   /v1/diagnosis:
     get:
       summary: Check clocks, ports, limits, disks, certificates and backups
@@ -6111,6 +6503,10 @@ paths:
                     type: integer
                     minimum: 0
                     maximum: 9007199254740991
+                  historyBytes:
+                    type: integer
+                    minimum: 0
+                    maximum: 9007199254740991
                   buckets:
                     type: integer
                     minimum: 0
@@ -6358,6 +6754,10 @@ paths:
                     minimum: 0
                     maximum: 9007199254740991
                   bytes:
+                    type: integer
+                    minimum: 0
+                    maximum: 9007199254740991
+                  historyBytes:
                     type: integer
                     minimum: 0
                     maximum: 9007199254740991

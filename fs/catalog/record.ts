@@ -159,14 +159,20 @@ const version6 = extended(
 );
 
 /** The source of a clone. `name` is NAME@SNAPSHOT, and `id` is that of the file system. */
-const cloneOrigin = record({ name: str, id: str, dataPool: poolIdCodec, snapshotId: u53 });
+export const cloneOrigin = record({ name: str, id: str, dataPool: poolIdCodec, snapshotId: u53 });
 export type Origin = TypeOf<typeof cloneOrigin>;
+/** Starts the origin's ID if the files come from a backup. No server can fill such a clone. */
+export const BACKUP_ORIGIN_PREFIX = "backup:";
 
-/** A record is also the file system's `Layout`. */
+const cloneFields = { origin: optional(cloneOrigin), isCloning: optional(bool) };
+const version7Fields = { ...version6Fields, ...cloneFields };
+const version7 = extended(version6, record(version7Fields), ({ origin }) => origin !== undefined);
+
+/** A record is also the file system's `Layout`. `historyMs` is 0 while history is being dropped. */
 export const fileSystemRecord = extended(
-  version6,
-  record({ ...version6Fields, origin: optional(cloneOrigin), isCloning: optional(bool) }),
-  ({ origin }) => origin !== undefined,
+  version7,
+  record({ ...version7Fields, historyMs: optional(u53), removedAtMs: optional(u53) }),
+  ({ historyMs }) => historyMs !== undefined,
 );
 export type FileSystemRecord = TypeOf<typeof fileSystemRecord>;
 
@@ -197,6 +203,9 @@ export class Catalog extends RecordCatalog<FileSystemRecord> {
   }
 }
 
+/** A removed file system is kept as `~NAME~RANDOM`, which sorts last and is not a valid name. */
+export const formerNameOf = ({ name }: FileSystemRecord) => name.split("~")[1] ?? name;
+
 export function changeMarker(digest: Uint8Array): string {
   return `#${toHex(digest)}\n`;
 }
@@ -224,8 +233,12 @@ export function hasSameSettings(left: FileSystemRecord, right: FileSystemRecord)
   );
 }
 
+function isRestoring({ isCloning, origin }: FileSystemRecord) {
+  return isCloning && origin?.id.startsWith(BACKUP_ORIGIN_PREFIX);
+}
+
 export function isExportedBy(group: string, entry: FileSystemRecord): boolean {
-  return !entry.isRemoving && entry.settings.group === group;
+  return !entry.isRemoving && entry.settings.group === group && !isRestoring(entry);
 }
 
 export function laterEpoch(left: Epoch, right: Epoch): Epoch {
@@ -276,7 +289,10 @@ export function checkNotRemoving({ name, isRemoving }: FileSystemRecord): void {
 export function checkComplete(entry: FileSystemRecord): void {
   checkNotRemoving(entry);
   if (!entry.isCloning) return;
-  throw new OperationError("BUSY", `file system ${entry.name} is still being cloned; retry later`);
+  const state = isRestoring(entry)
+    ? `restored from ${entry.origin?.name}; repeat that restore, or remove it`
+    : "cloned; retry later";
+  throw new OperationError("BUSY", `file system ${entry.name} is still being ${state}`);
 }
 
 function checkInteger(what: string, value: number, max: number, radix = 10): void {

@@ -127,7 +127,7 @@ export class DirectSource implements SnapshotSource {
 
   /** Returns the shards that can have items of the listed snapshots, in ascending order. */
   async listShards(): Promise<number[]> {
-    const journaled = Array.from(this.#journaled.keys(), shardOf);
+    const journaled = [...this.#journaled.keys()].map(shardOf);
     return [...new Set([...journaled, ...(await this.#readShardList())])].sort((a, b) => a - b);
   }
 

@@ -1,11 +1,20 @@
 /** Creates and deletes the snapshots of an open file system. */
 import { createChecks } from "../../client/service.ts";
+import type { PoolId } from "../../cluster/base/ids.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
+import { SerialQueue } from "../../cluster/base/waiters.ts";
 import type { ScheduledJob } from "../../cluster/jobs/job-runner.ts";
 import { DamageError, FileError } from "../store/errors.ts";
 import { measureRecord } from "../store/journal.ts";
 import type { MetadataStore } from "../store/metadata-store.ts";
-import { CHANGED_SHARD_TABLE, changeTable, MAX_SNAPSHOTS, type Snapshot } from "../store/schema.ts";
+import {
+  CHANGED_SHARD_TABLE,
+  changeTable,
+  isBackupSnapshot,
+  MAX_BACKUP_SNAPSHOTS,
+  MAX_SNAPSHOTS,
+  type Snapshot,
+} from "../store/schema.ts";
 import type { MetadataTransaction } from "../store/transaction.ts";
 import {
   isLive,
@@ -17,7 +26,7 @@ import {
 import type { ObjectAllocator } from "./object-allocator.ts";
 import type { OverwriteGate } from "./overwrite-gate.ts";
 import { listChangedShards } from "./snapshot-changes.ts";
-import { createServerSource, type SnapshotSource } from "./snapshot-source.ts";
+import { createServerSource, DirectSource, type SnapshotSource } from "./snapshot-source.ts";
 import { SnapshotView } from "./snapshot-view.ts";
 import type { FileSystemOptions } from "./types.ts";
 
@@ -34,6 +43,7 @@ export interface SnapshotOptions extends FileSystemOptions {
 }
 
 export class Snapshots {
+  readonly restores = new SerialQueue();
   readonly #options: SnapshotOptions;
   readonly #store: MetadataStore;
   readonly #source: SnapshotSource;
@@ -62,9 +72,9 @@ export class Snapshots {
     return this.#deletion.isIdle;
   }
 
-  /** Returns the snapshots, oldest first. */
-  list(): Promise<readonly Snapshot[]> {
-    return this.#source.listSnapshots();
+  /** Returns the snapshots that clients can see, oldest first. */
+  async list(): Promise<readonly Snapshot[]> {
+    return (await this.#source.listSnapshots()).filter((each) => !isBackupSnapshot(each));
   }
 
   /** Fails with STALE if the snapshot does not exist. */
@@ -78,10 +88,19 @@ export class Snapshots {
     });
   }
 
+  /** Opens a snapshot of any file system. The caller must close the view. */
+  async openOrigin(origin: { id: string; dataPool: PoolId; snapshotId: number }) {
+    const layout = { ...this.#options.layout, ...origin, isInitialized: true };
+    const source = new DirectSource(this.#store.client, layout);
+    const snapshot = (await source.listSnapshots()).find(({ id }) => id === origin.snapshotId);
+    if (snapshot === undefined) throw new FileError("STALE", "the snapshot has been deleted");
+    return new SnapshotView(source, snapshot, { ...this.#options, layout });
+  }
+
   /** The snapshot contains exactly the changes that were committed before it (invariant F18). */
   async create(name: string): Promise<Snapshot> {
     const { overwrites, clock } = this.#options;
-    checkName("snapshot", name);
+    checkName("snapshot", name.replace(/^_/, ""));
     await this.#store.transact((transaction) => this.#checkCreation(transaction, name));
     return await overwrites.suspend(() =>
       this.#store.transact((transaction) => {
@@ -117,15 +136,18 @@ export class Snapshots {
 
   #checkCreation(transaction: MetadataTransaction, name: string): void {
     const { hasSnapshotFeature, isFull, name: fileSystem } = this.#options;
-    const snapshots = readSnapshots(transaction);
+    const isBackup = isBackupSnapshot({ name });
+    const snapshots = readSnapshots(transaction).filter(
+      (each) => isBackupSnapshot(each) === isBackup,
+    );
     if (!hasSnapshotFeature())
       throw new OperationError("REJECTED", 'the cluster lacks the feature "fs-snapshots"');
     if (snapshots.some((each) => each.name === name && isLive(each)))
       throw new OperationError("EXISTS", `snapshot ${fileSystem}@${name} already exists`);
     if (isFull()) throw new OperationError("FULL", "cannot take a snapshot: the cluster is full");
-    if (snapshots.length < MAX_SNAPSHOTS) return;
+    if (snapshots.length < (isBackup ? MAX_BACKUP_SNAPSHOTS : MAX_SNAPSHOTS)) return;
     const advice = snapshots.every(isLive) ? "remove one" : "retry when a deletion has finished";
-    const problem = `file system ${fileSystem} has ${MAX_SNAPSHOTS} snapshots`;
+    const problem = `file system ${fileSystem} has ${snapshots.length} snapshots`;
     throw new OperationError("REJECTED", `${problem}; ${advice}`);
   }
 

@@ -100,6 +100,7 @@ A request that exceeds a limit fails, unless noted. Connections and memory are
 | Alert destinations | ${count("admin/alerts/destination.ts", "MAX_DESTINATIONS")} |
 | Remotes | ${count("gateway/remotes/remote.ts", "MAX_REMOTES")}, with ${count("gateway/remotes/remote.ts", "MAX_REMOTE_GRANTS")} grants each |
 | Import | ${count("admin/operations/import.ts", "MAX_IMPORTED_BUCKETS")} buckets at a time, and the newest ${count("gateway/replication/copy.ts", "MAX_VERSIONS_PER_KEY")} versions of a key |
+| Restores through the admin API per monitor | ${count("admin/api/history-routes.ts", "MAX_RESTORES")}, and half of that for one user |
 | Dashboard transfers per user and monitor | ${count("admin/api/s3-relay.ts", "MAX_RELAYS_PER_USER")} |
 | Connections per gateway process | ${count("gateway/http/admission.ts", "CONNECTIONS.capacity")} |
 | Request memory per gateway process | ${bytes("gateway/http/admission.ts", "DEFAULT_MEMORY_BYTES")}; then requests wait or get \`SlowDown\` |
@@ -140,6 +141,7 @@ A request that exceeds a limit fails, unless noted. Connections and memory are
 | File size | ${bytes("fs/core/types.ts", "MAX_FILE_SIZE")} |
 | File name and symbolic link | ${bytes("fs/core/types.ts", "MAX_NAME_SIZE")} and ${bytes("fs/core/types.ts", "MAX_TARGET_SIZE")} |
 | Hard links per file | ${count("fs/core/types.ts", "MAX_LINKS")} |
+| Files in a clone or restore with hard links still to copy | ${count("fs/snapshots/tree-copier.ts", "MAX_PENDING_LINKS")} |
 | Entries per directory | ${count("fs/core/types.ts", "MAX_DIRECTORY_ENTRIES")} |
 | Extended attributes per file | ${count("fs/core/types.ts", "MAX_XATTRS")}, with ${bytes("fs/core/types.ts", "MAX_XATTR_SIZE")} per value and ${bytes("fs/core/types.ts", "MAX_XATTR_BYTES")} in total |
 | Read or write | ${bytes("fs/nfs/procedures.ts", "MAX_TRANSFER_SIZE")} |

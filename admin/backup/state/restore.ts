@@ -35,7 +35,7 @@ import { readClasses } from "../../operations/config.ts";
 import type { OperationContext } from "../../operations/context.ts";
 import { openFileSystems } from "../../operations/file-systems.ts";
 import { openIndex, openMasterKeys, openWebhooks } from "../../operations/gateway.ts";
-import { openRemotes } from "../../operations/remotes.ts";
+import { hideRemoteKey, openRemotes } from "../../operations/remotes.ts";
 import { openUsers } from "../../operations/users.ts";
 import { formatBucketName } from "../../view/buckets.ts";
 import {
@@ -111,6 +111,10 @@ export async function restoreState(
       items.push({ ...item, outcome: "conflict", notes: [messageOf(error)] });
     }
   }
+  // The operator has added the backups' remote by hand, perhaps under another name.
+  for (const { name, accessKey } of isDryRun ? [] : local.remotes)
+    if (backup.remotes.some((saved) => saved.isKeyHidden && saved.accessKey === accessKey))
+      await hideRemoteKey(context, name);
   const lineageOf = (bucket: SavedBucket) => readSite(bucket)?.lineage ?? bucket.record.id;
   const lineages = new Set(local.buckets.map(lineageOf));
   // These buckets or their replicas have newer objects than the backup.
@@ -351,7 +355,7 @@ async function planBuckets({ context, backup, local, identities }: Merge): Promi
 }
 
 function* planFileSystems({ context, backup, local }: Merge): Generator<Step> {
-  for (const { name, settings, root } of backup.fileSystems) {
+  for (const { name, settings, root, historyMs } of backup.fileSystems) {
     const notes = [`created without files, for the clients ${settings.clients.join(", ")}`];
     const result = compare(
       settingsRecord,
@@ -359,7 +363,7 @@ function* planFileSystems({ context, backup, local }: Merge): Generator<Step> {
       findNamed(local.fileSystems, name)?.settings,
       notes,
     );
-    const options = { settings, root, author: context.caller.author };
+    const options = { settings, root, historyMs, author: context.caller.author };
     const apply = async () => (await openFileSystems(context)).fileSystems.create(name, options);
     yield { kind: "file system", name, ...result, apply };
   }

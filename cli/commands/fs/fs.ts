@@ -21,6 +21,7 @@ import { listAllowedClients } from "../../../admin/view/nfs-clients.ts";
 import {
   formatBytes,
   formatCount,
+  formatDuration,
   formatQuantity,
   formatTime,
   shellQuote,
@@ -48,6 +49,7 @@ import {
   tabulate,
   textColumn,
 } from "../../output/table.ts";
+import { addHistoryOption, applyHistoryOption } from "../history/history.ts";
 import { registerClients } from "./clients.ts";
 import { listFiles, listSnapshots, parseSnapshot, registerSnapshots } from "./snapshots.ts";
 
@@ -73,7 +75,9 @@ type SettingFlags = FlagsOf<typeof declareSet>;
 
 function declareSet(fs: Command) {
   return addSettingOptions(
-    subcommand(fs, "set", "change a file system's access, quota or server group"),
+    addHistoryOption(
+      subcommand(fs, "set", "change a file system's access, quota, history or group"),
+    ),
   )
     .argument("<fs>", "file system name")
     .option("--no-read-only", "allow changes again");
@@ -134,13 +138,14 @@ function toChanges(flags: SettingFlags) {
 
 async function set(name: string, flags: SettingFlags): Promise<void> {
   const changes = toChanges(flags);
-  if (Object.values(changes).every((value) => value === undefined))
+  const isHistorySet = await applyHistoryOption(`fs:${name}`, flags);
+  if (!isHistorySet && Object.values(changes).every((value) => value === undefined))
     throw usageError("nothing to change; pass an option such as --clients or --quota");
   await print(flags, await perform(flags, updateFileSystem, { name, ...changes }), formatDetails);
 }
 
 async function remove(name: string, flags: MapFlags & ConfirmFlags): Promise<void> {
-  await withInterrupt(flags, async (context, signal) => {
+  const removedAtMs = await withInterrupt(flags, async (context, signal) => {
     const record = await runOperation(context, removeFileSystem, { name });
     const { fileSystems } = await openFileSystems(context);
     const { progress } = context.caller;
@@ -154,8 +159,11 @@ async function remove(name: string, flags: MapFlags & ConfirmFlags): Promise<voi
       const hint = "To continue, run the same command again.";
       throw signal.aborted ? errorWithHint("INTERRUPTED", "interrupted", hint) : error;
     }
+    return record.removedAtMs;
   });
-  await printLine(flags, { name, removed: true }, `Removed file system ${name}.`);
+  const time = removedAtMs && new Date(removedAtMs).toISOString();
+  const undo = time ? ` To bring it back, run kelp restore fs:${name} --at ${time}` : "";
+  await printLine(flags, { name, removed: true }, `Removed file system ${name}.${undo}`);
 }
 
 async function removeSnapshot(text: string, flags: MapFlags & ConfirmFlags): Promise<void> {
@@ -267,6 +275,7 @@ function formatDetails(entry: FileSystemEntry, options: TableOptions): string[] 
       ["Used", formatUsage(entry.usage?.bytes, entry.maxBytes, formatBytes)],
       ["Files", formatUsage(entry.usage?.files, entry.maxFiles, formatCount)],
       ["Snapshots", formatSnapshotUsage(entry)],
+      ["History", entry.historyMs ? formatDuration(entry.historyMs) : "off"],
       ["Pool", entry.pool],
       ["Provisioner", entry.owner ?? "-"],
       ["Created", `${formatTime(entry.createdMs)} UTC`],

@@ -21,6 +21,7 @@ import {
 } from "../../ui/layout.tsx";
 import { openDialog } from "../../ui/overlays.tsx";
 import { UsageMeter } from "../../ui/quota.tsx";
+import { HistoryButton } from "../buckets/history.tsx";
 import {
   CloneDialog,
   RemoveSnapshotDialog,
@@ -47,7 +48,14 @@ export function VolumeDetailPage({ name }: { name: string }) {
     <Page
       title={name}
       description={<a href={linkTo("volumes")}>All volumes</a>}
-      actions={volume && <VolumeMenu volume={volume} />}
+      actions={
+        volume && (
+          <>
+            <HistoryButton kind="volume" name={name} />
+            <VolumeMenu volume={volume} />
+          </>
+        )
+      }
     >
       <Loaded query={{ ...query, data: volume }}>{(loaded) => <Cards volume={loaded} />}</Loaded>
     </Page>
@@ -121,7 +129,7 @@ function UsageCard({ volume, usage }: VolumeProps & { usage: Query<VolumeUsage> 
   return (
     <Card title="Usage" actions={again}>
       <Loaded query={usage}>
-        {({ totalBytes, retainedBytes, removedAncestors, views }) => (
+        {({ totalBytes, retainedBytes, historyBytes, removedAncestors, views }) => (
           <>
             <UsageMeter
               label="Written"
@@ -133,6 +141,7 @@ function UsageCard({ volume, usage }: VolumeProps & { usage: Query<VolumeUsage> 
               Including snapshots: <strong>{formatBytes(totalBytes)}</strong>
               {retainedBytes > 0 && `, of which ${formatBytes(retainedBytes)} is kept for clones`}
             </span>
+            {historyBytes > 0 && <span>History: {formatBytes(historyBytes)}</span>}
             {removedAncestors.map(({ name, totalBytes }, index) => (
               <span key={index} class="volumes-name">
                 Kept from removed volume {name}: <strong>{formatBytes(totalBytes)}</strong>

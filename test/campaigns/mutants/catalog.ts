@@ -5,6 +5,8 @@ import { ADMIN_MUTANTS } from "./catalog/admin.ts";
 import { ADMISSION_MUTANTS } from "./catalog/admission.ts";
 import { ALERT_MUTANTS } from "./catalog/alerts.ts";
 import { AUTH_MUTANTS } from "./catalog/auth.ts";
+import { BACKUP_OBJECT_MUTANTS } from "./catalog/backup-objects.ts";
+import { BACKUP_TREES_MUTANTS } from "./catalog/backup-trees.ts";
 import { BACKUP_VAULT_MUTANTS } from "./catalog/backup-vault.ts";
 import { BACKUP_MUTANTS } from "./catalog/backups.ts";
 import { BUCKET_INDEX_MUTANTS } from "./catalog/bucket-index.ts";
@@ -24,7 +26,10 @@ import { FEATURE_MUTANTS } from "./catalog/features.ts";
 import { FILE_DATA_MUTANTS } from "./catalog/file-data.ts";
 import { FILE_SYSTEM_MUTANTS } from "./catalog/file-systems.ts";
 import { FS_SNAPSHOT_MUTANTS } from "./catalog/fs-snapshots.ts";
+import { HISTORY_ACCESS_MUTANTS } from "./catalog/history-access.ts";
+import { FILE_HISTORY_MUTANTS } from "./catalog/history-files.ts";
 import { HISTORY_SPACE_MUTANTS } from "./catalog/history-space.ts";
+import { VOLUME_HISTORY_MUTANTS } from "./catalog/history-volume.ts";
 import { IDENTITY_MUTANTS } from "./catalog/identity.ts";
 import { INPUT_MUTANTS } from "./catalog/input.ts";
 import { ISCSI_MUTANTS } from "./catalog/iscsi.ts";
@@ -65,6 +70,8 @@ export const MUTANTS: readonly Mutant[] = [
   ...ACCESS_MUTANTS,
   ...ADDRESS_MUTANTS,
   ...ADMIN_MUTANTS,
+  ...BACKUP_OBJECT_MUTANTS,
+  ...HISTORY_ACCESS_MUTANTS,
   ...IDENTITY_MUTANTS,
   ...AUTH_MUTANTS,
   ...JOIN_MUTANTS,
@@ -116,11 +123,14 @@ export const MUTANTS: readonly Mutant[] = [
   ...TRANSFER_MUTANTS,
   ...BACKUP_RUN_MUTANTS,
   ...BACKUP_MUTANTS,
+  ...BACKUP_TREES_MUTANTS,
   ...BACKUP_VAULT_MUTANTS,
   ...VOLUME_MUTANTS,
+  ...VOLUME_HISTORY_MUTANTS,
   ...PATH_MUTANTS,
   ...FILE_DATA_MUTANTS,
   ...FILE_SYSTEM_MUTANTS,
   ...FS_SNAPSHOT_MUTANTS,
+  ...FILE_HISTORY_MUTANTS,
   ...ZOOKEEPER_MUTANTS,
 ];
