@@ -67,7 +67,10 @@ export function advanceClock(clock: HistoryClock, elapsedMs: number, wallMs: num
     oldest.wallMs,
     ...merged.map((step) => wallTimeAt(step, oldest.runningMs)),
   );
-  return { runningMs, steps: [{ ...oldest, wallMs: Math.max(0, lowestMs) }, ...steps] };
+  // A wall time cannot be negative, so the merged step then starts later.
+  const delayMs = Math.max(0, -lowestMs);
+  const first = { runningMs: oldest.runningMs + delayMs, wallMs: lowestMs + delayMs };
+  return { runningMs, steps: [first, ...steps] };
 }
 
 function wallTimeAt(step: TypeOf<typeof reading>, runningMs: number): number {
