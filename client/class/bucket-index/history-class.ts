@@ -1,7 +1,6 @@
 /** The part of the bucket index class that keeps history (see osd/class/bucket-index/history.ts). */
 import {
   bool,
-  bytes,
   list,
   optional,
   record,
@@ -85,8 +84,8 @@ export const historySignatures = {
   ),
   /** Removes a page of expired changes. `horizonMs` is the history clock's horizon for `periodMs`. */
   expireChanges: cleanup(
-    { bucket: id, periodMs: u53, horizonMs: u53, from: optional(bytes) },
-    { cursor: optional(bytes) },
+    { bucket: id, periodMs: u53, horizonMs: u53, from: optional(position) },
+    { cursor: optional(position) },
   ),
   /** Removes a page of changes, whatever the period and the holds. */
   purgeChanges: cleanup(

@@ -49,8 +49,10 @@ import {
 
 const FOLLOW_PAGE_CHANGES = 100;
 const REMOVAL_PAGE_CHANGES = 500;
-/** Limits the manifests that one removal reads, and writes again as deferred deletes. */
-const MAX_MANIFEST_BYTES = 1 << 20;
+/** Limits the keys that one removal changes, and the manifests that it writes as deferred deletes. */
+const MAX_REMOVAL_BYTES = 1 << 20;
+/** The change, its details and a deferred delete, and each again in the log of a split. */
+const KEYS_PER_REMOVAL = 6;
 
 type ChangePage = Awaited<ReturnType<typeof readChanges>>;
 
@@ -114,7 +116,7 @@ export const historyMethods = {
     const result = await commitVersion(
       omap,
       versions,
-      { summary, stored: { details, data: old.data } },
+      { summary: { ...summary, size: removed.summary.size }, stored: { details, data: old.data } },
       request,
     );
     const revivedAs = { id: formatVersionId(result.version), from: shard.header.sequence + 1 };
@@ -131,14 +133,15 @@ export const historyMethods = {
     const expiredMs =
       periodMs === 0 ? Infinity : Math.min(horizonMs, confirmedTimeMs(context) - periodMs) - 1;
     const untilMs = Math.min(expiredMs, history.heldFromMs ?? Infinity);
-    const page = await readChanges(shard, { from, limit: REMOVAL_PAGE_CHANGES });
+    const range = { from: from && omapKey("h", from), limit: REMOVAL_PAGE_CHANGES };
+    const page = await readChanges(shard, range);
     const { cursor, newestMs } = await removeChanges(shard, page, untilMs);
     advanceStart(shard, newestMs);
     const { retained } = shard.header;
     if (cursor === undefined && retained !== undefined && untilMs > retained.oldestMs)
       shard.header.retained = { ...retained, oldestMs: Math.min(untilMs, shard.wallMs) };
     shard.save();
-    return { cursor };
+    return { cursor: cursor && positionOfEntry(cursor) };
   },
 
   async purgeChanges(context, { untilMs, isWholeBucket, ...range }) {
@@ -183,22 +186,36 @@ async function readRange(
   };
 }
 
-/** Removes each key's changes up to its last one at or before `untilMs`, whatever their timestamps. */
-async function removeChanges(shard: Shard, { items, cursor }: ChangePage, untilMs: number) {
-  const expired = items.filter(({ change }) => change.atMs <= untilMs);
+/**
+ * Selects each key's changes before its first one that is later than `untilMs`. A change that is dated
+ * in the future does not count as later, and expires with its successor.
+ */
+function selectExpired({ wallMs }: Shard, { items, cursor }: ChangePage, untilMs: number) {
+  let keptKey: string | undefined;
+  const expired = items.filter(({ key, change: { atMs } }) => {
+    if (atMs > untilMs && atMs <= wallMs + MAX_CLOCK_SKEW_MS) keptKey = key;
+    return atMs <= untilMs && key !== keptKey;
+  });
+  if (keptKey === undefined || keptKey !== items.at(-1)?.key) return { expired, cursor };
+  return { expired, cursor: cursor && omapKey("h", positionAfterKey(keptKey)) };
+}
+
+async function removeChanges(shard: Shard, page: ChangePage, untilMs: number) {
+  const { expired, cursor } = selectExpired(shard, page, untilMs);
   const lastSequences = new Map(expired.map(({ key, sequence }) => [key, sequence]));
   const newestMs = Math.max(0, ...expired.map(({ change }) => change.atMs));
   const result = { cursor, newestMs, objects: 0, bytes: 0 };
-  let manifestBytes = 0;
-  for (const { entry, key, sequence, change } of items) {
+  let changedBytes = 0;
+  for (const { entry, key, sequence, change } of page.items) {
     if (sequence > (lastSequences.get(key) ?? -1)) continue;
-    if (manifestBytes > MAX_MANIFEST_BYTES) return { ...result, cursor: entry.key };
+    if (changedBytes > MAX_REMOVAL_BYTES) return { ...result, cursor: entry.key };
+    changedBytes += KEYS_PER_REMOVAL * entry.key.byteLength;
     const omap = new KeyOmap(shard, positionOfKey(key));
     const version = retainedVersionOf(change);
     if (version?.isStriped) {
       const stored = await omap.read(detailsCodec, "d", sequenceSuffix(version.sequence));
       if (stored?.data.type === "striped") deferSegments(omap, stored.data.segments);
-      manifestBytes += version.detailsSize;
+      changedBytes += version.detailsSize;
     }
     removeChange(omap, entry, change);
     result.objects += Number(version !== undefined);

@@ -1,10 +1,11 @@
-/** Fuzzes batched calls, and the bucket index methods that store copies and track pending versions. */
+/** Fuzzes batched calls, and the bucket index methods for copies, pending versions and history. */
 import { deepStrictEqual } from "node:assert";
 import { indexClass } from "../../../client/class/bucket-index/index-class.ts";
 import { type ClassMethod, call, decodeOutput } from "../../../client/class/class-method.ts";
 import { assert } from "../../../cluster/base/assert.ts";
 import { EMPTY_BYTES } from "../../../cluster/base/bytes.ts";
 import type { CallStep } from "../../../cluster/message/osd-op.ts";
+import { auditShard } from "../../osd/class/bucket-index/history-audit.ts";
 import {
   AUTHORIZED,
   BUCKET,
@@ -12,6 +13,7 @@ import {
   IndexFixture,
   inline,
   NO_DETAILS,
+  striped,
   summaryOf,
 } from "../../osd/class/bucket-index/index-fixture.ts";
 import { encodeInput, type RunTrial, trialTarget } from "./trial.ts";
@@ -78,6 +80,30 @@ function fuzzBatch<Input>(method: ClassMethod<Input, unknown>, valid: NoInfer<In
   };
 }
 
+const POLICY = { bucket: BUCKET, generation: 1, periodMs: 1_000 };
+const CHANGES = { bucket: BUCKET, from: EMPTY_BYTES, until: Buffer.from("z") };
+
+/** Whatever the input, each stripe keeps exactly one owner (invariant H3). */
+function fuzzHistory<Input>(method: ClassMethod<Input, unknown>, valid: NoInfer<Input>): RunTrial {
+  return async (trial) => {
+    const shard = await IndexFixture.start();
+    await shard.callOk(indexClass.configureHistory, POLICY);
+    for (const id of ["first", "second"]) {
+      await shard.recordIntent("a", id);
+      await shard.put("a", id, { data: striped(id, 1), size: 1 });
+    }
+    shard.wallMs += 2 * POLICY.periodMs;
+    const input = encodeInput(trial, method.input, valid);
+    const outcome = await shard.operate([{ ...call(method, valid), input }]);
+    if (Array.isArray(outcome)) decodeOutput(method, outcome[0]);
+    else assert(outcome.code !== "CLASS_FAILED", outcome.detail);
+    const { referenced, queued } = await auditShard(shard);
+    deepStrictEqual([...referenced, ...queued].sort(), ["first", "second"]);
+    assert(referenced.includes("second"), "the current version has lost its data");
+    return Array.isArray(outcome);
+  };
+}
+
 export const indexTarget = trialTarget({
   IndexBatchGet: fuzzBatch(indexClass.get, { ...KEY, selector: CURRENT }),
   // The index bounds only the size of a copy. A gateway measures that of any other version.
@@ -104,6 +130,24 @@ export const indexTarget = trialTarget({
     ...BACKFILL,
     generation: 3,
     replication: { ...replication, epoch: "f" },
+  }),
+  IndexConfigureHistory: fuzzHistory(indexClass.configureHistory, {
+    ...POLICY,
+    generation: 2,
+    heldFromMs: 2e6,
+  }),
+  IndexListChanges: fuzzHistory(indexClass.listChanges, { ...CHANGES, limit: 1 }),
+  IndexReadPast: fuzzHistory(indexClass.readPast, { ...KEY, ref: { id: "null", from: 1 } }),
+  IndexRevive: fuzzHistory(indexClass.revive, { ...PUT, holder: 3 }),
+  IndexExpireChanges: fuzzHistory(indexClass.expireChanges, {
+    ...POLICY,
+    horizonMs: 2e6,
+    from: Buffer.from("a"),
+  }),
+  IndexPurgeChanges: fuzzHistory(indexClass.purgeChanges, {
+    ...CHANGES,
+    untilMs: 2e6,
+    isWholeBucket: true,
   }),
   IndexSettle: fuzzMethod(indexClass.settlePending, {
     ...KEY,
