@@ -49,6 +49,9 @@ const KEY_ERRORS: readonly ServiceErrorCode[] = [
   "MANIFEST_NOT_LOCKABLE",
   "OBJECT_LOCKED",
   "UPLOAD_NOT_ENCRYPTED",
+  // An S3 client or a lifecycle rule has interfered with the upload of a multipart copy.
+  "PART_NOT_FOUND",
+  "UPLOAD_NOT_FOUND",
 ];
 
 export interface RestoreRequest {
@@ -111,6 +114,8 @@ export class BucketRestore {
   async run(): Promise<void> {
     const { source, atMs, deletesNewer } = this.#request;
     try {
+      // The listings must come after the hold, to prove that it was in time (invariant H4).
+      await this.#proceed();
       // Deleting first makes room in the quota.
       if (deletesNewer) await this.#forEach(this.#listNewer(), (key) => this.#delete(key));
       await this.#forEach(this.#listVersions(), (past) => this.restoreVersion(past));

@@ -8,7 +8,7 @@ import { encode, type TypeOf } from "../../cluster/wire/codec.ts";
 import { privateAcl } from "../s3/access/acl.ts";
 import { storedAcl } from "../s3/handlers/stored-settings.ts";
 import { isServiceError, retryOnConflict } from "../service-error.ts";
-import { bucketNotFound } from "../store/bucket-errors.ts";
+import { bucketNotFound, conflict } from "../store/bucket-errors.ts";
 import {
   deletedObjectName,
   type HistorySetting,
@@ -32,8 +32,6 @@ import { rangeOfPath } from "./past.ts";
 
 /** A hold lapses unless it is renewed within this time. */
 export const HOLD_MS = 2 * HOUR_MS;
-/** Puts a revived bucket above the generations that concurrent holds on its deleted record can reach. */
-const GENERATION_GAP = 100;
 
 export type HistoryStore = IndexPool & MarkListing & { readonly buckets: Buckets };
 
@@ -89,6 +87,7 @@ export function changeHistory(
       return next;
     }
     const deleted = await readRecord(store, bucket, deletedObjectName(bucket));
+    if (deleted === undefined && (await findLive(store, bucket))) throw conflict("The bucket");
     if (deleted === undefined || hasEnded(deleted)) throw bucketNotFound(bucket);
     const next = {
       ...withHistory(deleted, change(readHistory(deleted))),
@@ -96,6 +95,8 @@ export function changeHistory(
     };
     await swapDeleted(store, deleted, next);
     await next.index.configureHistory(next);
+    // A concurrent revival may have copied the record before this change.
+    if (await findLive(store, bucket)) throw conflict("The bucket");
     return next;
   });
 }
@@ -159,12 +160,7 @@ export async function reviveBucket(
   const held = await holdHistory(store, bucket, "revival", 0);
   if (isDeleted(held)) {
     const settings = new Map(held.settings).set("acl", encode(storedAcl, privateAcl(held.owner)));
-    const revived = {
-      ...held,
-      author: bucket.author,
-      settings,
-      generation: held.generation + GENERATION_GAP,
-    };
+    const revived = { ...held, author: bucket.author, settings };
     await store.buckets.revive(withHistory(revived, { deletedAtMs: undefined }), bucketsMax);
     await annotateBucket(store, { object: deletedObjectName(held), ...held }, { type: "remove" });
   }

@@ -137,9 +137,9 @@ export class BucketCatalog {
   async findLost(name: BucketName): Promise<StoredBucket | undefined> {
     const before = await this.readCopy(name);
     if (before === undefined || (await readBucket(this.#index, name))) return undefined;
-    // The bucket may have been deleted since the first read.
+    // The bucket may have been deleted, and even revived, since the first read.
     const after = await this.readCopy(name);
-    return after?.id === before.id ? after : undefined;
+    return after?.id === before.id && after.generation === before.generation ? after : undefined;
   }
 
   /** Returns the bucket's copy if that is newer, and otherwise the bucket. */

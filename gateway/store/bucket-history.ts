@@ -39,6 +39,8 @@ import { callIndex, type IndexPool, operateIfMatches, type PoolListing } from ".
 import { firstShardName } from "./shard-directory.ts";
 
 export const MAX_HOLDS = 16;
+/** Puts a reopened bucket above the generations that concurrent changes of its deleted record can reach. */
+const GENERATION_GAP = 100;
 
 /** None of these grants access, deletes objects or sends them elsewhere. */
 const KEPT_SETTINGS: readonly BucketSetting[] = [
@@ -137,6 +139,19 @@ export async function recordDeletion(index: IndexPool, bucket: StoredBucket): Pr
   if (before !== undefined && before.generation >= bucket.generation) throw conflict("The bucket");
   const { wallMs: deletedAtMs } = await readIndexTime(index, bucket);
   await swapDeleted(index, before, withHistory(bucket, { deletedAtMs }));
+}
+
+/** While a revival was in flight, the bucket may have got a hold, or been revived and deleted again. */
+export async function supersedeDeleted<B extends StoredBucket>(
+  index: IndexPool,
+  bucket: B,
+): Promise<B> {
+  if (!bucket.settings.has("history")) return bucket;
+  const deleted = await readBucket(index, bucket, deletedObjectName(bucket));
+  if (deleted === undefined) return bucket;
+  const generation = Math.max(bucket.generation, deleted.generation + GENERATION_GAP);
+  const setting = readHistory(deleted.generation > bucket.generation ? deleted : bucket);
+  return withHistory({ ...bucket, generation }, { ...setting, deletedAtMs: undefined });
 }
 
 /** Throws CONFLICT unless the stored record equals `before`. Works on a full cluster. */

@@ -33,7 +33,7 @@ import {
   versioningLocked,
 } from "./bucket-errors.ts";
 import { type GrantRecipient, granteeIdsOf } from "./bucket-grants.ts";
-import { closingSteps, recordDeletion, withDefaultHistory } from "./bucket-history.ts";
+import { closingSteps, recordDeletion, supersedeDeleted, withDefaultHistory } from "./bucket-history.ts";
 import { BucketIndex, createFirstShard, type EventDelivery } from "./bucket-index.ts";
 import {
   type BucketName,
@@ -494,10 +494,12 @@ export class Buckets {
   async #reopen(bucket: Bucket): Promise<Bucket> {
     const isReopening = bucket.closing?.startedAtMs === REOPENING;
     const generation = bucket.generation + (isReopening ? 0 : 1);
-    const opening = { ...bucket, generation, closing: { startedAtMs: REOPENING } };
+    const closing = { startedAtMs: REOPENING };
+    const opening = await supersedeDeleted(this.#options, { ...bucket, generation, closing });
+    const steps = [toSettingStep("history", opening.settings.get("history"))];
     const open = { ...opening, closing: undefined };
     try {
-      if (!isReopening) await this.#updateRecord(bucket, opening);
+      if (opening.generation > bucket.generation) await this.#updateRecord(bucket, opening, steps);
       await bucket.index.configure(open);
       await this.#updateRecord(opening, open);
     } catch (error) {

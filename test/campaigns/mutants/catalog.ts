@@ -26,6 +26,7 @@ import { HISTORY_ACCESS_MUTANTS } from "./catalog/history-access.ts";
 import { FILE_HISTORY_MUTANTS } from "./catalog/history-files.ts";
 import { HISTORY_SPACE_MUTANTS } from "./catalog/history-space.ts";
 import { VOLUME_HISTORY_MUTANTS } from "./catalog/history-volume.ts";
+import { BUCKET_HISTORY_MUTANTS } from "./catalog/history-buckets.ts";
 import { IDENTITY_MUTANTS } from "./catalog/identity.ts";
 import { INPUT_MUTANTS } from "./catalog/input.ts";
 import { ISCSI_MUTANTS } from "./catalog/iscsi.ts";
@@ -79,6 +80,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...NFS_MUTANTS,
   ...NFS_STATE_MUTANTS,
   ...BUCKET_INDEX_MUTANTS,
+  ...BUCKET_HISTORY_MUTANTS,
   ...COLLECTOR_MUTANTS,
   ...COPY_MUTANTS,
   ...RESERVATION_MUTANTS,

@@ -1,17 +1,11 @@
-import { hash } from "node:crypto";
 import { expect, test } from "vitest";
 import { listDeleted, reviveBucket } from "../../../gateway/history/retention.ts";
 import { DAY_MS } from "../s3/handlers/gateway-fixture.ts";
 import { DATA_POOL, INDEX_POOL } from "../store/fake-cluster.ts";
 import { PERIOD_MS, startHistory } from "./history-fixture.ts";
+import { SSE_C } from "./requests.ts";
 
 const LARGE = "x".repeat(100_000);
-const KEY = Buffer.alloc(32, 1);
-const SSE_C = {
-  "x-amz-server-side-encryption-customer-algorithm": "AES256",
-  "x-amz-server-side-encryption-customer-key": KEY.toString("base64"),
-  "x-amz-server-side-encryption-customer-key-md5": hash("md5", KEY, "base64"),
-};
 
 test("a restore in place copies no data, can be repeated, and can be undone", async () => {
   const { fixture, alice, mark, restore, expireAfter } = await startHistory();

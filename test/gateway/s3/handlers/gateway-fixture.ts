@@ -167,6 +167,7 @@ export async function runUntilDone<T>({ clock }: GatewayFixture, work: Promise<T
   const done = work.finally(() => {
     isDone = true;
   });
+  done.catch(() => {});
   while (!isDone) {
     await new Promise(setImmediate);
     clock.advance(10);
