@@ -26,6 +26,7 @@ import { fileLocks, fileLocksOnCluster } from "./fs/locks.ts";
 import { fileSystemSnapshots } from "./fs/snapshots.ts";
 import { gatewayAccess } from "./gateway/access.ts";
 import { gateway, gatewayInMemory, gatewayWithConversions } from "./gateway/gateway.ts";
+import { history, historyOnCluster } from "./gateway/history/history.ts";
 import { monitors } from "./monitor/monitors.ts";
 import { ensemble } from "./paxos/ensemble.ts";
 import { plainSites, sites } from "./sites/sites.ts";
@@ -51,6 +52,8 @@ const SCENARIOS: readonly Scenario[] = [
   gatewayInMemory(),
   gatewayWithConversions(),
   gatewayAccess(),
+  history(),
+  historyOnCluster(),
   sites(),
   plainSites(),
   volumes(),

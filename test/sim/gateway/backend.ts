@@ -48,6 +48,8 @@ export interface Backend {
   setClockOffset(offsetMs: number): void;
   /** Starts injecting faults that are specific to this backend. */
   startFaults(gateways: readonly PeerName[]): void;
+  /** The OSD processes, if the backend has any. */
+  readonly osds: readonly SimNode[];
 }
 
 export class FullCluster implements Backend {
@@ -65,6 +67,10 @@ export class FullCluster implements Backend {
     );
     const boot = (env: SimEnv<never>) => createPools(env, SINGLE_MONITOR, pools);
     simulation.process<never>({ name: peerName("client.operator"), streams, boot });
+  }
+
+  get osds(): readonly SimNode[] {
+    return [...this.#osds.values()];
   }
 
   /** Adds an erasure-coded pool, and an operator that splits its PGs and remaps all pools. */
@@ -114,14 +120,15 @@ export class FullCluster implements Backend {
 }
 
 export class MemoryCluster implements Backend {
+  readonly osds = [];
   readonly #simulation: Simulation;
   readonly #cluster: FakeCluster;
   #offsetMs = 0;
   #hasStartedFaults = false;
 
-  constructor(simulation: Simulation) {
+  constructor(simulation: Simulation, wallStartMs = 0) {
     this.#simulation = simulation;
-    const wallMs = (): number => simulation.scheduler.nowMs + this.#offsetMs;
+    const wallMs = (): number => wallStartMs + simulation.scheduler.nowMs + this.#offsetMs;
     this.#cluster = new FakeCluster({ wallMs });
   }
 
