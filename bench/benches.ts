@@ -12,6 +12,7 @@ import { expansionBench } from "./cluster/expansion.ts";
 import { filesBench } from "./cluster/files.ts";
 import { footprintBench } from "./cluster/footprint.ts";
 import { growthBench } from "./cluster/growth.ts";
+import { historyBench } from "./cluster/history.ts";
 import { iscsiBench } from "./cluster/iscsi.ts";
 import { isolationBench } from "./cluster/isolation.ts";
 import { manyFileSystemsBench } from "./cluster/many-file-systems.ts";
@@ -70,6 +71,7 @@ export const BENCHES: readonly Bench[] = [
   fairnessBench,
   tlsBench,
   encryptionBench,
+  historyBench,
   replicationBench,
   erasureBench,
   budgetBench,

@@ -1,10 +1,10 @@
 /**
- * BOTO=trixie npm run s3tests -- --suite DIR [--erasure] [TEST...]
+ * BOTO=trixie npm run s3tests -- --suite DIR [--erasure] [--history] [TEST...]
  *
  * Runs ceph/s3-tests (checked out in DIR) against a temporary cluster, and exits with 1 if a test
  * of passing.tsv fails. Without TEST arguments it runs all tests that not-run.tsv does not list, and
  * records the results in outcomes.tsv. With --erasure, two of the three storage classes, including
- * STANDARD, use 2+1 pools.
+ * STANDARD, use 2+1 pools. With --history, every bucket keeps seven days of history.
  */
 
 import { execFileSync, spawn } from "node:child_process";
@@ -28,7 +28,11 @@ import {
 } from "./outcomes.ts";
 
 const { values, positionals } = parseArgs({
-  options: { suite: { type: "string" }, erasure: { type: "boolean" } },
+  options: {
+    suite: { type: "string" },
+    erasure: { type: "boolean" },
+    history: { type: "boolean" },
+  },
   allowPositionals: true,
 });
 const { suite } = values;
@@ -83,6 +87,7 @@ async function startSuiteCluster() {
   const layout = values.erasure ? ["--erasure", "2+1"] : [];
   for (const name of [GATEWAY_POOL_NAMES.data, "frozen"])
     await cluster.kelp("pool", "create", name, "8", ...layout);
+  if (values.history) await cluster.kelp("config", "set", "global", "default-history", "7d");
   const { port } = await cluster.addGateway("--region", "default", "--lifecycle-day", "10s");
   for (const { name, ...user } of USERS) {
     const flags = Object.entries(user).flatMap(([flag, value]) => [`--${flag}`, value]);
