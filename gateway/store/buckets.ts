@@ -33,7 +33,12 @@ import {
   versioningLocked,
 } from "./bucket-errors.ts";
 import { type GrantRecipient, granteeIdsOf } from "./bucket-grants.ts";
-import { closingSteps, recordDeletion, supersedeDeleted, withDefaultHistory } from "./bucket-history.ts";
+import {
+  closingSteps,
+  recordDeletion,
+  supersedeDeleted,
+  withDefaultHistory,
+} from "./bucket-history.ts";
 import { BucketIndex, createFirstShard, type EventDelivery } from "./bucket-index.ts";
 import {
   type BucketName,

@@ -109,7 +109,7 @@ const SCENARIOS = {
   "erasure-memory": { first: 1, sample: 10, full: 1_000, seedSeconds: 2.5 },
   "gateway-memory": { first: 101, sample: 2, full: 100, seedSeconds: 12 },
   "gateway-access": { first: 1, sample: 4, full: 100, seedSeconds: 5 },
-  history: { first: 101, sample: 3, full: 500, seedSeconds: 2 },
+  history: { first: 101, sample: 6, full: 500, seedSeconds: 1 },
   sites: { first: 101, sample: 5, full: 500, seedSeconds: 5 },
   "sites-plain": { first: 101, sample: 2, full: 200, seedSeconds: 8 },
   "volume-history": { first: 101, sample: 2, full: 100, seedSeconds: 3 },

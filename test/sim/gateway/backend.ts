@@ -48,7 +48,7 @@ export interface Backend {
   setClockOffset(offsetMs: number): void;
   /** Starts injecting faults that are specific to this backend. */
   startFaults(gateways: readonly PeerName[]): void;
-  /** The OSD processes, if the backend has any. */
+  /** The OSD processes by ID, if the backend has any. */
   readonly osds: readonly SimNode[];
 }
 

@@ -1,4 +1,7 @@
 /** Runs tasks on simulated gateways for a driver that outlives them, and aims crashes at those tasks. */
+
+import { ClusterClient, type ObjectAddress } from "../../../../client/cluster-client.ts";
+import { locate } from "../../../../client/routing.ts";
 import { peerName } from "../../../../cluster/base/ids.ts";
 import { type Prng, randomChance, randomPick } from "../../../../cluster/base/prng.ts";
 import type { HistoryStore } from "../../../../gateway/history/retention.ts";
@@ -13,6 +16,8 @@ import { SimulatedWebhook } from "../notifications.ts";
 
 const GATEWAY_COUNT = 3;
 const DOWNTIME_MS_MEAN = 500;
+/** Long enough for the OSD to be marked down. */
+const OSD_DOWNTIME_MS = 2_000;
 const RETRY_MS = 100;
 const MAX_RETRY_MS = 8_000;
 /** For each kind of task, the chance of a crash and the mean number of OSD operations before it. */
@@ -35,7 +40,7 @@ interface Member {
   readonly node: SimNode;
   readonly onCrash: Set<() => void>;
   running?: (TaskContext & { readonly env: SimEnv<never> }) | undefined;
-  fault?: { operations: number; inject(): void } | undefined;
+  operationsUntilCrash: number;
 }
 
 export class GatewayPool {
@@ -56,6 +61,7 @@ export class GatewayPool {
       const member: Member = {
         node: simulation.process({ name, streams, boot }),
         onCrash: new Set(),
+        operationsUntilCrash: Infinity,
       };
       return member;
     });
@@ -118,22 +124,27 @@ export class GatewayPool {
   }
 
   #aimCrash(member: Member, kind: string): void {
-    const { prng, scheduler } = this.#simulation;
-    const { osds } = this.#backend;
+    const { prng } = this.#simulation;
     const [chance, operations] = CRASHES[kind] ?? [0, 0];
-    if (!this.#hasFaults || !randomChance(prng, chance)) return;
-    const victim =
-      osds.length > 0 && randomChance(prng, 0.5) ? randomPick(prng, osds) : member.node;
-    const inject = () => {
-      if (victim !== member.node) this.count("OSD crashes");
+    if (this.#hasFaults && randomChance(prng, chance))
+      member.operationsUntilCrash = randomExponential(prng, operations);
+  }
+
+  /** Crashes the sender or the receiver of an operation that is about to be sent. */
+  #crash(member: Member, primary: number): void {
+    const { prng, scheduler } = this.#simulation;
+    const osd = this.#backend.osds[primary];
+    const victim = osd !== undefined && randomChance(prng, 0.5) ? osd : member.node;
+    const downtimeMs = victim === osd ? OSD_DOWNTIME_MS : randomExponential(prng, DOWNTIME_MS_MEAN);
+    member.operationsUntilCrash = Infinity;
+    scheduler.after(randomExponential(prng, 1), () => {
       victim.crash("reset");
-      scheduler.after(randomExponential(prng, DOWNTIME_MS_MEAN), () => victim.start());
-    };
-    member.fault = { operations: randomExponential(prng, operations), inject };
+      scheduler.after(downtimeMs, () => victim.start());
+    });
   }
 
   async #boot(member: Member, env: SimEnv<never>): Promise<void> {
-    const { reportViolation, scheduler } = this.#simulation;
+    const { reportViolation } = this.#simulation;
     member.running = undefined;
     for (const interrupt of member.onCrash) interrupt();
     member.onCrash.clear();
@@ -145,16 +156,22 @@ export class GatewayPool {
     });
     const operate = gateway.client.operate.bind(gateway.client);
     gateway.client.operate = async (...args) => {
-      if (member.fault !== undefined && --member.fault.operations < 0) {
-        scheduler.after(randomExponential(env.prng, 1), member.fault.inject);
-        member.fault = undefined;
-      }
+      const [address, [step]] = args;
+      const primary = findPrimary(gateway.client, address);
+      if (--member.operationsUntilCrash < 0) this.#crash(member, primary);
       const result = await operate(...args);
-      const [, [step]] = args;
+      if (findPrimary(gateway.client, address) !== primary)
+        this.count("operations across a failover");
       if (result.type === "done" && step?.type === "call") this.count(`${step.method} calls`);
       if (result.type === "done" && step?.type === "tryCall") this.count("batches");
       return result;
     };
     member.running = { env, prng: env.prng, caller, store: { ...gateway, pool: pools.index } };
   }
+}
+
+/** Returns -1 if the object has no primary, as on the in-memory cluster. */
+function findPrimary(client: unknown, { pool, object }: ObjectAddress): number {
+  const map = client instanceof ClusterClient ? client.map : undefined;
+  return (map && locate(map, pool, object)?.acting.primary) ?? -1;
 }

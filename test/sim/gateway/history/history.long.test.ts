@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { countLines, IS_LONG_RUN, runSeeds, seedsUpTo, sumCounter } from "../../engine/seeds.ts";
+import { IS_LONG_RUN, runSeeds, seedsUpTo, sumCounter } from "../../engine/seeds.ts";
 import { history, historyOnCluster } from "./history.ts";
 import { WRITES } from "./tasks.ts";
 
@@ -28,9 +28,7 @@ test("the history scenario passes its first seeds, which reach every path", asyn
 });
 
 test("restores equal the model while OSDs fail over", async () => {
-  const { counts, sink } = countLines("marked down");
-  const summaries = await runSeeds(historyOnCluster, seedsUpTo(IS_LONG_RUN ? 40 : 2), sink);
-  expect(counts["marked down"]).toBeGreaterThan(0);
-  for (const name of ["OSD crashes", "restored keys"])
+  const summaries = await runSeeds(historyOnCluster, seedsUpTo(IS_LONG_RUN ? 40 : 2));
+  for (const name of ["operations across a failover", "restored keys"])
     expect(sumCounter(summaries, name), name).toBeGreaterThan(0);
 });
