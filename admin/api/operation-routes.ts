@@ -1,12 +1,13 @@
 /** The routes that run operations. Those for map commands and OSDs are in cluster-routes.ts. */
 
 import type { VolumeRecord } from "../../block/volume/record.ts";
-import { enableBackups } from "../operations/backup/enable.ts";
 import { readRegistrations } from "../../cluster/coordination/registration.ts";
 import type { FileSystemRecord } from "../../fs/catalog/record.ts";
 import { diagnose } from "../doctor/diagnose.ts";
 import { createOwnKey, getAccount, removeOwnKey } from "../operations/account.ts";
 import * as alerts from "../operations/alerts.ts";
+import { enableBackups } from "../operations/backup/enable.ts";
+import { getProtection } from "../operations/backup/status.ts";
 import { disableBackups, getBackupStatus } from "../operations/backups.ts";
 import { getCapacity } from "../operations/capacity.ts";
 import { muteHealthCheck, unmuteHealthCheck } from "../operations/cluster.ts";
@@ -21,7 +22,6 @@ import { grantInitiator, revokeInitiator } from "../operations/initiators.ts";
 import { evictNfsClient, listNfsClients } from "../operations/nfs-clients.ts";
 import * as oidc from "../operations/oidc.ts";
 import type { Operation } from "../operations/operation.ts";
-import { getProtection } from "../operations/backup/status.ts";
 import { listReminders } from "../operations/reminders.ts";
 import { createRemote, listRemotes, removeRemote, updateRemote } from "../operations/remotes.ts";
 import * as users from "../operations/users.ts";

@@ -52,7 +52,10 @@ export async function readHistories(
   return { histories, hasInventory: inventory !== undefined };
 }
 
-export function findFinished(backups: readonly KeptBackup[], maxId = Infinity): KeptBackup | undefined {
+export function findFinished(
+  backups: readonly KeptBackup[],
+  maxId = Infinity,
+): KeptBackup | undefined {
   return backups.findLast(({ id, kind }) => id <= maxId && kind !== "partial");
 }
 

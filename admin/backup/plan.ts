@@ -17,13 +17,12 @@ import {
   encode,
   list,
   optional,
-  record,
   str,
   type TypeOf,
   tryDecode,
   u53,
 } from "../../cluster/wire/codec.ts";
-import { extendedRecord, versioned } from "../../cluster/wire/versioned.ts";
+import { extendedRecord } from "../../cluster/wire/versioned.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { readNode, updateNode } from "../../cluster/zookeeper/recipe/update-node.ts";
 

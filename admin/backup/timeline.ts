@@ -6,12 +6,12 @@
  * remote's marker has missed a backup, and starts a new timeline.
  */
 import { randomBytes } from "node:crypto";
-import { omapEntriesOf } from "../../gateway/store/operation.ts";
 import type { Catalog } from "../../block/volume/catalog.ts";
 import { checkResult } from "../../block/volume/environment.ts";
 import { ALLOW_WHEN_FULL } from "../../client/class/space.ts";
 import { RECORDS_END } from "../../client/record-catalog.ts";
 import { concatBytes, EMPTY_BYTES, toHex, utf8 } from "../../cluster/base/bytes.ts";
+import { omapEntriesOf } from "../../gateway/store/operation.ts";
 import type { Repository } from "./repository.ts";
 
 const KEY = concatBytes(RECORDS_END, utf8("backup timeline"));
@@ -19,7 +19,11 @@ const KEY = concatBytes(RECORDS_END, utf8("backup timeline"));
 const ID_SIZE = 8;
 
 /** Returns the timeline's ID. Call this after taking a snapshot, and before indexing its objects. */
-export async function advanceTimeline(object: Pick<Catalog, "operate">, repository: Repository, name = "timeline"): Promise<string> {
+export async function advanceTimeline(
+  object: Pick<Catalog, "operate">,
+  repository: Repository,
+  name = "timeline",
+): Promise<string> {
   const path = repository.directory + name;
   const remote = await repository.read(path);
   let previous: Uint8Array | undefined;

@@ -6,19 +6,26 @@
  * A cluster that is restored from an image reuses names, so the index also records the timeline.
  */
 import { createHash, type Hash } from "node:crypto";
-import { addSnapshot } from "../../block/volume/snapshots.ts";
-import { addPoint } from "../../block/volume/history.ts";
-import { checkUnused } from "../../block/volume/liveness.ts";
-import { checkHistoryPeriod } from "../../cluster/coordination/history-clock.ts";
 import { ImportRun, identifySource } from "../../block/transfer/import-run.ts";
 import type { TransferOptions } from "../../block/transfer/transfer.ts";
+import { addPoint } from "../../block/volume/history.ts";
 import { RESTORED_LAYER_GAP } from "../../block/volume/layers.ts";
-import { isBackupSnapshot, requireSnapshot, checkComplete, checkSize, type Snapshot, type VolumeRecord } from "../../block/volume/record.ts";
+import { checkUnused } from "../../block/volume/liveness.ts";
+import {
+  checkComplete,
+  checkSize,
+  isBackupSnapshot,
+  requireSnapshot,
+  type Snapshot,
+  type VolumeRecord,
+} from "../../block/volume/record.ts";
+import { addSnapshot } from "../../block/volume/snapshots.ts";
 import type { Volumes } from "../../block/volume/volumes.ts";
 import { findNonZero } from "../../block/volume/writer.ts";
 import { splitRange } from "../../client/striping.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
 import { isOperationError } from "../../cluster/base/operation-error.ts";
+import { checkHistoryPeriod } from "../../cluster/coordination/history-clock.ts";
 import type { Repository } from "./repository.ts";
 import { CHUNK_SIZE, type Manifest, PAGE_SIZE, type Series } from "./series.ts";
 import { advanceTimeline } from "./timeline.ts";
@@ -148,7 +155,9 @@ export async function restoreVolume(
     checkComplete(volume);
     checkUnused(volume);
     checkSize(size, volume.objectSize);
-    const saved = volume.historyMs ? addPoint(volume, "saved", atMs) : addSnapshot(volume, `before-restore-${volume.layer}`, atMs);
+    const saved = volume.historyMs
+      ? addPoint(volume, "saved", atMs)
+      : addSnapshot(volume, `before-restore-${volume.layer}`, atMs);
     return { ...saved, transfer: layout.transfer };
   };
   const replaced = options.replaces ? await volumes.changeDated({ name, signal }, mark) : undefined;

@@ -5,13 +5,13 @@
  * The schedule follows from the znodes, and so survives a controller failover.
  */
 import { type ChildProcess, fork } from "node:child_process";
-import { currentLeader } from "../../cluster/zookeeper/recipe/leader-election.ts";
 import type { TlsSettings } from "../../cluster/auth/keyring.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
 import { BACKUP_LOCK_PATH, BACKUP_PLAN_PATH } from "../../cluster/coordination/paths.ts";
 import type { JobAlerts } from "../../cluster/jobs/job-alerts.ts";
 import type { ScheduledJob } from "../../cluster/jobs/job-runner.ts";
 import { locateEntryPoint } from "../../cluster/runtime/installation.ts";
+import { currentLeader } from "../../cluster/zookeeper/recipe/leader-election.ts";
 import type { LeaderJobContext } from "../../controller/daemon/controller-process.ts";
 import { ageOf, listProblems, readPlan, readProgress } from "../backup/plan.ts";
 

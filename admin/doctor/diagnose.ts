@@ -308,7 +308,12 @@ function* listUnprotected(cluster: Survey["cluster"]): Generator<Finding> {
   if (exposed.length > 0)
     yield note("NO_OFF_SITE_COPY", "cluster", text, "Run kelp backup status.");
   for (const risk of cluster.value?.protection.risks ?? [])
-    yield note("BACKUP_EXPOSED", "cluster", risk, "See docs/how-to/backups.md#survive-an-intruder.");
+    yield note(
+      "BACKUP_EXPOSED",
+      "cluster",
+      risk,
+      "See docs/how-to/backups.md#survive-an-intruder.",
+    );
 }
 
 function* checkBackups({ cluster }: Survey): Check {

@@ -1,39 +1,30 @@
-/** The key, store and status of off-site backups. */
-import { randomBytes, randomUUID } from "node:crypto";
-import { AsOfStore } from "../backup/as-of.ts";
-import { checkName } from "../../block/volume/record.ts";
-import { EMPTY_BYTES, equalBytes, trimTrailing } from "../../cluster/base/bytes.ts";
+import { equalBytes, trimTrailing } from "../../cluster/base/bytes.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
-import { formatDuration } from "../../cluster/base/format.ts";
 import { errorWithHint, refusalError, usageError } from "../../cluster/base/operation-error.ts";
-import { DAY_MS } from "../../cluster/base/units.ts";
 import { BACKUP_LOCK_PATH, BACKUP_PLAN_PATH } from "../../cluster/coordination/paths.ts";
 import { currentLeader } from "../../cluster/zookeeper/recipe/leader-election.ts";
 import { deleteIfExists } from "../../cluster/zookeeper/recipe/protected-node.ts";
 import { coversBucket, parseRemotePath } from "../../gateway/remotes/remote.ts";
+import { AsOfStore } from "../backup/as-of.ts";
 import {
   DEFAULT_VERIFY_MS,
   listProblems,
-  MAX_EXCLUDED,
   needsBackup,
   openBackupKey,
   type Plan,
   readPlan,
   readProgress,
   readResults,
-  sealBackupKey,
   updatePlan,
-  updateProgress,
 } from "../backup/plan.ts";
-import { BACKUP_KEY_SIZE, formatBackupKey, parseBackupKey, Repository } from "../backup/repository.ts";
+import { formatBackupKey, parseBackupKey, Repository } from "../backup/repository.ts";
 import { S3Store } from "../backup/s3-store.ts";
-import { MAX_BACKUPS, STATE } from "../backup/series.ts";
-import { backupScheduleView, backupStatusView } from "../view/backup-schemas.ts";
-import { count, json, text } from "../view/json-schema.ts";
+import { STATE } from "../backup/series.ts";
+import { backupStatusView } from "../view/backup-schemas.ts";
+import { text } from "../view/json-schema.ts";
 import type { OperationContext } from "./context.ts";
 import { defineOperation } from "./operation.ts";
 import { requireRemote } from "./remotes.ts";
-import { guardBackupRetention } from "./safeguards.ts";
 import { openVolumes } from "./volumes.ts";
 
 export const disableBackups = defineOperation({
@@ -124,7 +115,17 @@ export const getBackupStatus = defineOperation({
 export function toScheduleView(plan: Plan) {
   const { target, intervalMs, keepMs, verifyMs = DEFAULT_VERIFY_MS, excluded, isKeySaved } = plan;
   const { included, coversAll, isLocked } = plan;
-  return { target, intervalMs, keepMs, verifyMs, excluded, included, coversAll, isLocked, isKeySaved };
+  return {
+    target,
+    intervalMs,
+    keepMs,
+    verifyMs,
+    excluded,
+    included,
+    coversAll,
+    isLocked,
+    isKeySaved,
+  };
 }
 
 export function notEnabledError(): Error {

@@ -2,7 +2,11 @@
 import { count, json, optionalText, text, timeMs, type View } from "./json-schema.ts";
 
 /** The times of the newest complete backup and of the last restore test, and the error of the last attempt. */
-const outcome = { newestMs: json.optional(timeMs), provenMs: json.optional(timeMs), error: optionalText };
+const outcome = {
+  newestMs: json.optional(timeMs),
+  provenMs: json.optional(timeMs),
+  error: optionalText,
+};
 
 export const backupScheduleView = json.object({
   target: json.string({ description: "REMOTE/BUCKET[/PREFIX]" }),

@@ -34,7 +34,9 @@ export const protectionView = json.object({
     json.object({
       kind: json.enum(["cluster", "bucket", "volume", "file system"]),
       total: count,
-      atRisk: json.integer({ description: "The items that lack a current copy, unless they are excluded." }),
+      atRisk: json.integer({
+        description: "The items that lack a current copy, unless they are excluded.",
+      }),
       items: json.array(item, { description: "The most urgent items." }),
     }),
   ),
@@ -42,7 +44,10 @@ export const protectionView = json.object({
 export type ProtectionView = View<typeof protectionView>;
 
 /** Says what the schedule leaves out, and whether the backups would survive an intruder. */
-export function listScheduleNotes({ schedule, risks }: Pick<ProtectionView, "schedule" | "risks">): string[] {
+export function listScheduleNotes({
+  schedule,
+  risks,
+}: Pick<ProtectionView, "schedule" | "risks">): string[] {
   if (schedule === undefined) return [];
   const { coversAll, excluded, included, isLocked } = schedule;
   return [

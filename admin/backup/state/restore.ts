@@ -5,7 +5,6 @@
  * interruption, the next restore finds the records that are still missing.
  */
 import { randomBytes, randomUUID } from "node:crypto";
-import { readSite } from "../../../gateway/store/bucket-replication.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { equalBytes, toHex } from "../../../cluster/base/bytes.ts";
 import { messageOf } from "../../../cluster/base/error.ts";
@@ -18,6 +17,7 @@ import { BUILT_IN_CLASSES } from "../../../gateway/service/storage-classes.ts";
 import { ServiceError } from "../../../gateway/service-error.ts";
 import { readHistory, withHistory } from "../../../gateway/store/bucket-history.ts";
 import { storedSwiftSettings } from "../../../gateway/store/bucket-quota.ts";
+import { readSite } from "../../../gateway/store/bucket-replication.ts";
 import type { SealedRecords } from "../../../gateway/store/sealed-records.ts";
 import {
   type Claim,
@@ -118,9 +118,13 @@ export async function restoreState(
   const lineageOf = (bucket: SavedBucket) => readSite(bucket)?.lineage ?? bucket.record.id;
   const lineages = new Set(local.buckets.map(lineageOf));
   // These buckets or their replicas have newer objects than the backup.
-  const survivors = backup.buckets.filter((each) => lineages.has(lineageOf(each))).map((each) => formatBucketName(each));
+  const survivors = backup.buckets
+    .filter((each) => lineages.has(lineageOf(each)))
+    .map((each) => formatBucketName(each));
   const mapUserId = (id: string) =>
-    isDryRun && identities.people.has(id) ? identities.people.get(id)?.existing?.id : identities.mapId(id);
+    isDryRun && identities.people.has(id)
+      ? identities.people.get(id)?.existing?.id
+      : identities.mapId(id);
   return { isDryRun, items, omissions: backup.omissions, survivors, mapUserId };
 }
 

@@ -1,10 +1,10 @@
 /** What backups need from buckets, volumes and file systems. */
 import type { ByteString } from "../../../fs/store/schema.ts";
-import type { RestoreOptions } from "../volumes.ts";
 import type { RestoreInput, RestoreReport } from "../../history/provider.ts";
 import type { Manifest, Series } from "../series.ts";
 import type { TreeItem, TreeReader } from "../tree.ts";
 import type { TreeSource } from "../tree-writer.ts";
+import type { RestoreOptions } from "../volumes.ts";
 import type { Source } from "../writer.ts";
 
 /** Long methods report to the caller's `progress`, and stop at its `signal`. */

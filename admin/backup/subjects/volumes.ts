@@ -8,7 +8,10 @@ import type { Repository } from "../repository.ts";
 import { removeBackupSnapshots, restoreVolume, withVolumeSource } from "../volumes.ts";
 import type { BackupProvider } from "./provider.ts";
 
-export async function openVolumeBackups(context: OperationContext, repository?: Repository): Promise<BackupProvider> {
+export async function openVolumeBackups(
+  context: OperationContext,
+  repository?: Repository,
+): Promise<BackupProvider> {
   const { author, progress, signal } = context.caller;
   const { volumes, ensurePools } = await openVolumes(context);
   const { poolSettings, features } = await context.map();
@@ -22,10 +25,18 @@ export async function openVolumeBackups(context: OperationContext, repository?: 
         yield {
           ...volume,
           isUnfinished: volume.transfer !== undefined && volume.snapshots.length === 0,
-          measure: async () => volume.parent ? volume.size : ((await volumes.measure(volume)).views.at(-1)?.referencedBytes ?? 0),
+          measure: async () =>
+            volume.parent
+              ? volume.size
+              : ((await volumes.measure(volume)).views.at(-1)?.referencedBytes ?? 0),
           release: () => removeBackupSnapshots(volumes, volume, signal),
           withSource: (id, body) =>
-            withVolumeSource(volumes, assertDefined(repository, "the repository"), { name, id, signal }, (source) => body({ ...source, ...settings })),
+            withVolumeSource(
+              volumes,
+              assertDefined(repository, "the repository"),
+              { name, id, signal },
+              (source) => body({ ...source, ...settings }),
+            ),
         };
       }
     },

@@ -1,44 +1,31 @@
 /** Sets the schedule, scope and locks of off-site backups. */
 import { randomBytes, randomUUID } from "node:crypto";
-import { checkName } from "../../../block/volume/record.ts";
-import { EMPTY_BYTES, equalBytes, trimTrailing } from "../../../cluster/base/bytes.ts";
-import { isClusterError } from "../../../cluster/base/error.ts";
+import { forEachConcurrently } from "../../../cluster/base/concurrency.ts";
 import { formatBytes, formatDuration } from "../../../cluster/base/format.ts";
-import { errorWithHint, refusalError, usageError } from "../../../cluster/base/operation-error.ts";
+import { refusalError, usageError } from "../../../cluster/base/operation-error.ts";
 import { DAY_MS } from "../../../cluster/base/units.ts";
-import { BACKUP_LOCK_PATH, BACKUP_PLAN_PATH } from "../../../cluster/coordination/paths.ts";
-import { currentLeader } from "../../../cluster/zookeeper/recipe/leader-election.ts";
-import { deleteIfExists } from "../../../cluster/zookeeper/recipe/protected-node.ts";
-import { coversBucket, parseRemotePath } from "../../../gateway/remotes/remote.ts";
+import { Semaphore } from "../../../cluster/base/waiters.ts";
+import { parseRemotePath } from "../../../gateway/remotes/remote.ts";
 import {
-  DEFAULT_VERIFY_MS,
-  listProblems,
   MAX_EXCLUDED,
-  needsBackup,
-  openBackupKey,
   type Plan,
   readPlan,
-  readProgress,
-  readResults,
   sealBackupKey,
   updatePlan,
   updateProgress,
 } from "../../backup/plan.ts";
-import { BACKUP_KEY_SIZE, formatBackupKey, parseBackupKey } from "../../backup/repository.ts";
-import { S3Store } from "../../backup/s3-store.ts";
-import { MAX_BACKUPS, STATE } from "../../backup/series.ts";
-import { backupScheduleView, backupStatusView } from "../../view/backup-schemas.ts";
+import { prepareLocks, probeRemote } from "../../backup/probe.ts";
+import { BACKUP_KEY_SIZE } from "../../backup/repository.ts";
+import type { S3Store } from "../../backup/s3-store.ts";
+import { MAX_BACKUPS } from "../../backup/series.ts";
+import { attempt } from "../../doctor/probes.ts";
+import { backupScheduleView } from "../../view/backup-schemas.ts";
 import { count, json, text } from "../../view/json-schema.ts";
+import { checkTarget, checkUnshared, requirePlan, toScheduleView, withStore } from "../backups.ts";
 import type { OperationContext } from "../context.ts";
 import { defineOperation } from "../operation.ts";
 import { hideRemoteKey } from "../remotes.ts";
 import { guardBackupLocks, guardBackupRetention } from "../safeguards.ts";
-import { openVolumes } from "../volumes.ts";
-import { checkTarget, checkUnshared, requirePlan, toScheduleView, withStore } from "../backups.ts";
-import { prepareLocks, probeRemote } from "../../backup/probe.ts";
-import { attempt } from "../../doctor/probes.ts";
-import { forEachConcurrently } from "../../../cluster/base/concurrency.ts";
-import { Semaphore } from "../../../cluster/base/waiters.ts";
 import { listKinds, listSubjects, parseSeriesName } from "./subjects.ts";
 
 const DEFAULTS = {
@@ -52,7 +39,10 @@ const DEFAULTS = {
 };
 const MIN_INTERVAL_MS = 1_000;
 const MEASURE_TIMEOUT_MS = 20_000;
-const names = json.array(text, { maxItems: MAX_EXCLUDED, description: "s3://BUCKET, volume:NAME or fs:NAME" });
+const names = json.array(text, {
+  maxItems: MAX_EXCLUDED,
+  description: "s3://BUCKET, volume:NAME or fs:NAME",
+});
 
 export const enableBackups = defineOperation({
   name: "backup.enable",
@@ -127,20 +117,31 @@ export const enableBackups = defineOperation({
       };
     });
     if (isNewKey || target !== old.target)
-      await updateProgress(client, () => ({ protectedMs: undefined, problems: [], risks: undefined }));
+      await updateProgress(client, () => ({
+        protectedMs: undefined,
+        problems: [],
+        risks: undefined,
+      }));
     return { ...toScheduleView(await requirePlan(context)), bytes };
   },
   audit: ({ isNewKey }, { target, intervalMs, keepMs, isLocked }) =>
     `scheduled backups to ${target} every ${formatDuration(intervalMs)}, ${isLocked ? "locked" : "kept"} for ${formatDuration(keepMs)}${isNewKey ? ", with a new key" : ""}`,
 });
 
-async function measureScope(context: OperationContext, scope: Pick<Plan, "coversAll" | "excluded" | "included">) {
+async function measureScope(
+  context: OperationContext,
+  scope: Pick<Plan, "coversAll" | "excluded" | "included">,
+) {
   let total = 0;
   for (const kind of listKinds(scope))
-    await forEachConcurrently(await listSubjects(context, kind, scope), new Semaphore(16), async ({ exclusion, subject }) => {
-      const bytes = exclusion ? 0 : await subject.measure();
-      total += bytes;
-    });
+    await forEachConcurrently(
+      await listSubjects(context, kind, scope),
+      new Semaphore(16),
+      async ({ exclusion, subject }) => {
+        const bytes = exclusion ? 0 : await subject.measure();
+        total += bytes;
+      },
+    );
   return total;
 }
 
@@ -151,7 +152,8 @@ export async function assessRemote(context: OperationContext, store: S3Store, pl
   const { deletion, canBackdate } = await probeRemote(store, plan.isLocked ?? false);
   const risks = [
     deletion === "allowed" && "this cluster's key for the remote can destroy the backups",
-    canBackdate && "the remote lets clients backdate objects, so --at cannot rule out forged backups",
+    canBackdate &&
+      "the remote lets clients backdate objects, so --at cannot rule out forged backups",
     exposure,
   ].flatMap((risk) => risk || []);
   await updateProgress(context.session.client, () => ({ risks }));

@@ -1,29 +1,32 @@
-/** Lists and restores off-site backups. Neither writes to the remote. */
+/** Lists and restores off-site backups. */
 import { checkName } from "../../../block/volume/record.ts";
 import { messageOf } from "../../../cluster/base/error.ts";
-import { type S3Store } from "../../backup/s3-store.ts";
-import { type BackupRestoreInput } from "../../backup/subjects/provider.ts";
-import { formatInstant, type HistoryKind } from "../../view/history.ts";
-import { AsOfStore, findTampering } from "../../backup/as-of.ts";
-import { describeSeries, formatSeriesName, PROVIDERS, parseSeriesName } from "./subjects.ts";
 import {
   errorWithHint,
   isOperationError,
   OperationError,
   usageError,
 } from "../../../cluster/base/operation-error.ts";
-import { findFinished, findLoss, type History, readHistories, selectBackup } from "../../backup/history.ts";
-import { openBackupKey, readPlan } from "../../backup/plan.ts";
-import { parseBackupKey, Repository } from "../../backup/repository.ts";
+import { findTampering } from "../../backup/as-of.ts";
+import {
+  findFinished,
+  findLoss,
+  type History,
+  readHistories,
+  selectBackup,
+} from "../../backup/history.ts";
+import { readPlan } from "../../backup/plan.ts";
 import { type KeptBackup, type Manifest, PAGE_SIZE, Series, STATE } from "../../backup/series.ts";
-import type { RestoreReport } from "../../backup/state/archive.ts";
 import { restoreState } from "../../backup/state/restore.ts";
-import { findResumableId, restoreVolume } from "../../backup/volumes.ts";
+import type { BackupRestoreInput } from "../../backup/subjects/provider.ts";
+import { findResumableId } from "../../backup/volumes.ts";
+import { formatInstant, type HistoryKind } from "../../view/history.ts";
 import { count, json, optionalFlag, optionalText, type Shape } from "../../view/json-schema.ts";
 import { withRepository } from "../backups.ts";
-import { isExpected, type OperationContext } from "../context.ts";
+import type { OperationContext } from "../context.ts";
 import { defineOperation } from "../operation.ts";
 import { openVolumes } from "../volumes.ts";
+import { describeSeries, formatSeriesName, PROVIDERS, parseSeriesName } from "./subjects.ts";
 
 /** `from` and `key` default to this cluster's. Without `state` and `name`, everything is selected. */
 const selection = {
@@ -76,10 +79,15 @@ export const restoreBackup = defineOperation({
 });
 
 /** Serves `kelp restore` beyond the local history. Returns undefined if no backup is that old. */
-export async function restorePath(context: OperationContext, kind: HistoryKind, input: BackupRestoreInput) {
+export async function restorePath(
+  context: OperationContext,
+  kind: HistoryKind,
+  input: BackupRestoreInput,
+) {
   if ((await readPlan(context.session.client)) === undefined) return undefined;
   return await withRepository(context, { atMs: input.atMs }, async (repository) => {
-    const [history] = (await readHistories(repository, [formatSeriesName(kind, input.name)])).histories;
+    const [history] = (await readHistories(repository, [formatSeriesName(kind, input.name)]))
+      .histories;
     if (!history?.damaged.length && !history?.backups.length) return undefined;
     const manifest = (await selectBackup(history, { isNamed: true })) as Manifest;
     const report = await (await PROVIDERS[kind](context)).restore(history.series, manifest, input);
@@ -102,11 +110,12 @@ async function restore(context: OperationContext, input: RestoreInput, isDryRun:
 
   const mergeState = async (history: History, all: readonly History[]) => {
     const manifest = (await selectBackup(history, input)) as Manifest;
-    if (manifest.backup.size > PAGE_SIZE) throw new OperationError("IO", "the backup is too large");
-    const data = new Uint8Array(manifest.backup.size);
-    for await (const chunk of history.series.readChunks(manifest)) data.set(chunk.data, chunk.offset);
+    const data = await readArchive(history.series, manifest);
     const deferred = all.flatMap(({ name, backups }) =>
-      name.startsWith("fs:") && findFinished(backups, input.id)?.kind === "complete" ? parseSeriesName(name).name : []);
+      name.startsWith("fs:") && findFinished(backups, input.id)?.kind === "complete"
+        ? parseSeriesName(name).name
+        : [],
+    );
     merge = await restoreState(context, data, { isDryRun: isDryRun || !mergesState, deferred });
     if (mergesState) restored.push(describeBackup(history, manifest));
   };
@@ -114,11 +123,15 @@ async function restore(context: OperationContext, input: RestoreInput, isDryRun:
   const restoreOne = async (history: History, fail: (problem: string) => void) => {
     const { series } = history;
     const { catalog } = (await openVolumes(context)).volumes;
-    const volume = history.name.includes(":") ? undefined : await catalog.read(input.as ?? history.name);
+    const volume = history.name.includes(":")
+      ? undefined
+      : await catalog.read(input.as ?? history.name);
     const resumedId = findResumableId(series, volume);
     const manifest = await selectBackup(history, { id: input.id, resumedId, isNamed });
     if (manifest === undefined) {
-      const last = history.backups.findLast(({ kind, id }) => kind === "complete" && id <= (input.id ?? id));
+      const last = history.backups.findLast(
+        ({ kind, id }) => kind === "complete" && id <= (input.id ?? id),
+      );
       return void (last && deleted.push({ name: history.name, ...last }));
     }
     const { kind, name } = parseSeriesName(history.name);
@@ -126,7 +139,8 @@ async function restore(context: OperationContext, input: RestoreInput, isDryRun:
     const exists = kind === "bucket" ? merge?.survivors.includes(name) : volume && !volume.transfer;
     if (exists && !isNamed) return void existing.push(history.name);
     const backup = { ...describeBackup(history, manifest), name: input.as ?? history.name };
-    if (backup.doubt === "suspect") fail(`backup ${backup.id} is suspect; check the data before you use it`);
+    if (backup.doubt === "suspect")
+      fail(`backup ${backup.id} is suspect; check the data before you use it`);
     if (isDryRun && kind !== "volume") return void restored.push(backup);
     const report = await (await PROVIDERS[kind](context)).restore(series, manifest, {
       ...{ name, path: "", to, atMs: backup.createdMs, deletesNewer: false, isDryRun },
@@ -143,23 +157,36 @@ async function restore(context: OperationContext, input: RestoreInput, isDryRun:
 
   const selected = { ...input, state: input.state || (isNamed && !to) };
   await withHistories(context, selected, async ({ histories, lacksInventory, advice }) => {
-    if (lacksInventory) problems.push("the inventory is missing or damaged; check that nothing is left out");
+    if (lacksInventory)
+      problems.push("the inventory is missing or damaged; check that nothing is left out");
     if (!isDryRun) await context.audit("started restoring off-site backups");
     for (const history of histories) {
       const isState = history.name === STATE;
       const list = isState && !mergesState ? notes : problems;
-      const fail = (problem: string) => void list.push(`${describeSeries(history.name)}: ${problem}`);
+      const fail = (problem: string) =>
+        void list.push(`${describeSeries(history.name)}: ${problem}`);
       list.push(...describeLoss(history));
-      await (isState ? mergeState(history, histories) : restoreOne(history, fail)).catch((error: unknown) => {
-        context.caller.signal?.throwIfAborted();
-        const isDamage = isOperationError(error) && error.reason === "DamagedBackup";
-        fail(messageOf(error) + (isDamage ? DAMAGE_HINT : ""));
-      });
+      await (isState ? mergeState(history, histories) : restoreOne(history, fail)).catch(
+        (error: unknown) => {
+          context.caller.signal?.throwIfAborted();
+          const isDamage = isOperationError(error) && error.reason === "DamagedBackup";
+          fail(messageOf(error) + (isDamage ? DAMAGE_HINT : ""));
+        },
+      );
     }
     if (problems.length > 0 && advice) notes.push(advice);
   });
-  const state = mergesState && merge ? { isDryRun, items: merge.items, omissions: merge.omissions } : undefined;
+  const state =
+    mergesState && merge ? { isDryRun, items: merge.items, omissions: merge.omissions } : undefined;
   return { state, restored, existing, deleted, notes, problems };
+}
+
+async function readArchive(series: Series, manifest: Manifest): Promise<Uint8Array> {
+    if (manifest.backup.size > PAGE_SIZE) throw new OperationError("IO", "the backup is too large");
+    const data = new Uint8Array(manifest.backup.size);
+    for await (const chunk of series.readChunks(manifest))
+      data.set(chunk.data, chunk.offset);
+return data;
 }
 
 function describeBackup({ name, backups }: History, { backup }: Manifest): NamedBackup {
@@ -183,14 +210,19 @@ function withHistories<T>(
     const signs = isLatest ? await findTampering(store, repository) : undefined;
     const time = signs?.suggestedMs && formatInstant(signs.suggestedMs);
     const advice = time ? `After a break-in, add --at ${time} or an earlier time.` : "";
-    if (signs?.isTampered) throw errorWithHint("IO", "backups were overwritten or deleted on the remote", advice);
+    if (signs?.isTampered)
+      throw errorWithHint("IO", "backups were overwritten or deleted on the remote", advice);
     const all = await Series.list(repository);
     if (all.length === 0) {
       const hint = "Check the bucket and prefix. Another cluster's backups need its --backup-key.";
       throw errorWithHint("NOT_FOUND", "the remote has no backups for this key", advice || hint);
     }
     const isAll = !input.state && !input.name;
-    const { histories, hasInventory } = await readHistories(repository, names, isAll ? all : undefined);
+    const { histories, hasInventory } = await readHistories(
+      repository,
+      names,
+      isAll ? all : undefined,
+    );
     // Without versioning, only the last run's inventory exists.
     const lacksInventory = isAll && !hasInventory && (isLatest || (await store.isVersioned()));
     return await body({ histories, lacksInventory, advice });

@@ -1,25 +1,17 @@
 /** One run of the off-site backups, by the scheduler or by `kelp backup run`. */
 import { randomUUID } from "node:crypto";
-import { prepareLocks } from "../../backup/probe.ts";
-import { type S3Store } from "../../backup/s3-store.ts";
-import { clusterState } from "../../backup/state/archive.ts";
-import { openIndex, openMasterKeys } from "../gateway.ts";
-import { advanceTimeline } from "../../backup/timeline.ts";
-import { TreeReader } from "../../backup/tree.ts";
-import { nameFlaws, proveBackup } from "../../backup/subjects/proof.ts";
-import { type BackupSubject, type OpenTree } from "../../backup/subjects/provider.ts";
-import { describeSeries, type ListedSubject, listKinds, listSubjects, NOUNS } from "./subjects.ts";
-import { assessRemote } from "./enable.ts";
-import { LockingStore, removeSuperseded } from "../../backup/locks.ts";
-import { pause, Semaphore } from "../../../cluster/base/waiters.ts";
-import { coalesce, forEachConcurrently } from "../../../cluster/base/concurrency.ts";
 import type { Catalog } from "../../../block/volume/catalog.ts";
-import type { VolumeRecord } from "../../../block/volume/record.ts";
 import { EMPTY_BYTES } from "../../../cluster/base/bytes.ts";
 import { sleep } from "../../../cluster/base/clock.ts";
+import { coalesce, forEachConcurrently } from "../../../cluster/base/concurrency.ts";
 import { messageOf } from "../../../cluster/base/error.ts";
 import { formatPercent, formatQuantity, sanitize, truncate } from "../../../cluster/base/format.ts";
-import { flattenMessage, isOperationError, OperationError } from "../../../cluster/base/operation-error.ts";
+import {
+  flattenMessage,
+  isOperationError,
+  OperationError,
+} from "../../../cluster/base/operation-error.ts";
+import { pause, Semaphore } from "../../../cluster/base/waiters.ts";
 import { BACKUP_LOCK_PATH, BACKUP_RESULTS_PATH } from "../../../cluster/coordination/paths.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { MAX_HEALTH_DETAILS } from "../../../cluster/message/query.ts";
@@ -28,11 +20,11 @@ import { childPath } from "../../../cluster/zookeeper/protocol/path.ts";
 import { currentLeader } from "../../../cluster/zookeeper/recipe/leader-election.ts";
 import { deleteIfExists, tryWithLock } from "../../../cluster/zookeeper/recipe/protected-node.ts";
 import { updateNode } from "../../../cluster/zookeeper/recipe/update-node.ts";
+import { LockingStore, removeSuperseded } from "../../backup/locks.ts";
 import {
   ageOf,
   backupResult,
   DEFAULT_VERIFY_MS,
-  needsBackup,
   openBackupKey,
   type Plan,
   type Progress,
@@ -42,16 +34,28 @@ import {
   updateProgress,
 } from "../../backup/plan.ts";
 import { backupInventory, Repository } from "../../backup/repository.ts";
-import { listKept, type Manifest, Series, STATE } from "../../backup/series.ts";
+import type { S3Store } from "../../backup/s3-store.ts";
+import { listKept, Series, STATE } from "../../backup/series.ts";
+import { clusterState } from "../../backup/state/archive.ts";
 import { exportState } from "../../backup/state/export.ts";
-import { removeBackupSnapshots, withVolumeSource } from "../../backup/volumes.ts";
-import { BackupWriter, type Source, sourceFromBytes, type WriteOptions } from "../../backup/writer.ts";
+import { nameFlaws, proveBackup } from "../../backup/subjects/proof.ts";
+import type { BackupSubject, OpenTree } from "../../backup/subjects/provider.ts";
+import { advanceTimeline } from "../../backup/timeline.ts";
+import { TreeReader } from "../../backup/tree.ts";
+import {
+  BackupWriter,
+  type Source,
+  sourceFromBytes,
+  type WriteOptions,
+} from "../../backup/writer.ts";
 import { optionalFlag, type Shape } from "../../view/json-schema.ts";
 import { checkUnshared, notEnabledError, withStore } from "../backups.ts";
 import type { OperationContext } from "../context.ts";
+import { openIndex, openMasterKeys } from "../gateway.ts";
 import { defineOperation } from "../operation.ts";
 import { guardBackupRetention } from "../safeguards.ts";
-import { openVolumes } from "../volumes.ts";
+import { assessRemote } from "./enable.ts";
+import { describeSeries, type ListedSubject, listKinds, listSubjects, NOUNS } from "./subjects.ts";
 
 const LOCK_POLL_MS = 1_000;
 /** A backup is due slightly early, so that those of one run stay together in the next. */
@@ -165,7 +169,9 @@ class BackupRun {
     const renewal = this.#renewHolds(ended.signal);
     try {
       if (isEnabled)
-        await this.#attempt(target, () => withStore(this.#context, target, (store) => this.#runOn(store)));
+        await this.#attempt(target, () =>
+          withStore(this.#context, target, (store) => this.#runOn(store)),
+        );
     } finally {
       ended.abort();
       await renewal;
@@ -195,7 +201,8 @@ class BackupRun {
     const tasks = await this.#holdDue(repository);
     const advance = coalesce(async () => {
       const { client, pool } = (await openIndex(this.#context)).index;
-      const operate: Catalog["operate"] = (steps) => client.operate({ pool, object: TREE_TIMELINE }, steps);
+      const operate: Catalog["operate"] = (steps) =>
+        client.operate({ pool, object: TREE_TIMELINE }, steps);
       return await advanceTimeline({ operate }, repository, TREE_TIMELINE);
     });
     // One marker follows all holds, but each snapshot needs its own.
@@ -227,7 +234,8 @@ class BackupRun {
       const { id, name, exclusion, subject } = listed;
       const queued = this.#tasks.get(id);
       if (exclusion || subject.isUnfinished || (isRetry && subject.createdMs > stateMs)) return;
-      if (this.#paused.has(name) || (queued && !this.#timeOf(id)) || !this.#needsBackup(id, name)) return;
+      if (this.#paused.has(name) || (queued && !this.#timeOf(id)) || !this.#needsBackup(id, name))
+        return;
       if (queued) await this.#release(queued);
       const error = await this.#catch(async () => {
         const task = { ...listed, bytes: await subject.measure() };
@@ -245,7 +253,8 @@ class BackupRun {
   async #backUpState(repository: Repository, isDue: boolean): Promise<void> {
     // The export reports an unreadable key store.
     const keys = await (await openMasterKeys(this.#context)).list().catch(() => []);
-    const keyDigest = this.#plan.coversAll && repository.digest(JSON.stringify(keys)) || undefined;
+    const keyDigest =
+      (this.#plan.coversAll && repository.digest(JSON.stringify(keys))) || undefined;
     const last = this.#results.get(STATE);
     if (!isDue && (last?.error || keyDigest === last?.keyDigest)) return;
     const withSource: BackupSubject["withSource"] = async (_, body) => {
@@ -257,7 +266,11 @@ class BackupRun {
       if (kind === "complete") return result;
       throw new OperationError("IO", `the backup is partial: ${omissions.join("; ")}`);
     };
-    await this.#backUp(repository, { name: STATE, id: STATE, bytes: 0, subject: { withSource } }, keyDigest);
+    await this.#backUp(
+      repository,
+      { name: STATE, id: STATE, bytes: 0, subject: { withSource } },
+      keyDigest,
+    );
   }
 
   async #backUp(repository: Repository, task: Job, keyDigest?: string): Promise<void> {
@@ -265,7 +278,9 @@ class BackupRun {
     const isRetry = this.#results.get(task.id)?.error !== undefined;
     // The role read-only sees the error, so only the log gets the names of objects and files.
     const fail = (problem: string, detail: string) => {
-      this.#context.session.log.warn(sanitize(`${describeSeries(task.name)}: ${problem}: ${detail}`));
+      this.#context.session.log.warn(
+        sanitize(`${describeSeries(task.name)}: ${problem}: ${detail}`),
+      );
       throw new OperationError("IO", problem);
     };
     let result: Partial<Result> = { retriedMs: undefined };
@@ -285,7 +300,10 @@ class BackupRun {
         result = { ...result, provenMs: this.#wallMs(), isSuspect: false };
         await writer.prune(manifest);
         if ("prove" in source && manifest.tree?.missingCount)
-          fail("damaged data was left out; run kelp check", await nameFlaws(new TreeReader(series, manifest), source));
+          fail(
+            "damaged data was left out; run kelp check",
+            await nameFlaws(new TreeReader(series, manifest), source),
+          );
       }),
     );
     await this.#record(task.id, { ...result, error });
@@ -295,7 +313,10 @@ class BackupRun {
 
   /** Writes an image, or all slices of a tree. */
   async #write(series: Series, task: Job, source: Source | OpenTree) {
-    const { session: { client }, caller } = this.#context;
+    const {
+      session: { client },
+      caller,
+    } = this.#context;
     const { name, bytes, subject } = task;
     const title = describeSeries(name);
     let fraction = 0;
@@ -329,7 +350,12 @@ class BackupRun {
       await writer.prune(manifest);
       await onPage();
       // The first slice has done the scrub, and has marked what must be read again.
-      writer = await this.#openWriter(series, { ...hooks, base: manifest, scrubCycle: 0, verify: undefined });
+      writer = await this.#openWriter(series, {
+        ...hooks,
+        base: manifest,
+        scrubCycle: 0,
+        verify: undefined,
+      });
       Object.assign(writer.counts, counts);
     }
   }
@@ -339,7 +365,10 @@ class BackupRun {
     const { all, isComplete } = await this.#list();
     const covered = all.filter(({ exclusion }) => !exclusion);
     const old = isComplete ? undefined : await repository.read(repository.inventoryPath);
-    const inventory = new Map(old && tryDecode(backupInventory, old)).set(STATE, this.#timeOf(STATE));
+    const inventory = new Map(old && tryDecode(backupInventory, old)).set(
+      STATE,
+      this.#timeOf(STATE),
+    );
     for (const { name, id, subject } of covered)
       if (!subject.isUnfinished) inventory.set(name, this.#timeOf(id));
     await this.#checkLock();
@@ -362,7 +391,11 @@ class BackupRun {
     if (newest === undefined && (damaged.length > 0 || (await series.isEmpty()))) return;
     if (newest?.backup.kind === "absent" && !this.#isDue(newest.backup.createdMs)) return;
     // A series without a manifest holds the remains of an interrupted first backup.
-    const details = { name: newest?.name ?? "", kind: "absent", createdMs: this.#wallMs() } as const;
+    const details = {
+      name: newest?.name ?? "",
+      kind: "absent",
+      createdMs: this.#wallMs(),
+    } as const;
     const writer = await this.#openWriter(series, {});
     const manifest = await writer.write(sourceFromBytes(details, EMPTY_BYTES));
     await this.#locks?.lockBackup(series, manifest);
@@ -395,7 +428,9 @@ class BackupRun {
     });
     if (task && newestMs && !listKept(base).some((each) => each.createdMs === newestMs)) {
       writer.counts.repairedObjects++;
-      await this.#context.audit(`found the last off-site backup of ${describeSeries(task.name)} missing or damaged`);
+      await this.#context.audit(
+        `found the last off-site backup of ${describeSeries(task.name)} missing or damaged`,
+      );
     }
     return writer;
   }
@@ -429,7 +464,8 @@ class BackupRun {
     const result = { ...this.#results.get(id), ...change, repositoryId: this.#plan.repositoryId };
     this.#results.set(id, result);
     const { repositoryId, newestMs, error } = result;
-    const isExtended = this.#plan.coversAll || (await this.#context.map()).features.has("full-backup");
+    const isExtended =
+      this.#plan.coversAll || (await this.#context.map()).features.has("full-backup");
     const data = encode(backupResult, isExtended ? result : { repositoryId, newestMs, error });
     await updateNode(this.#context.session.client, childPath(BACKUP_RESULTS_PATH, id), () => data);
   }
@@ -459,7 +495,9 @@ class BackupRun {
     if (!isDue || this.#paused.size === MAX_PAUSED) return;
     this.#paused.add(name);
     this.#passEndMs = clock.nowMs();
-    await this.#pass(repository).then(() => this.#publish()).finally(() => this.#paused.delete(name));
+    await this.#pass(repository)
+      .then(() => this.#publish())
+      .finally(() => this.#paused.delete(name));
     this.#passEndMs = clock.nowMs();
   }
 

@@ -1,6 +1,5 @@
 /** Reports what would survive the loss of the cluster. Reads no index shard and contacts no remote. */
 import { formatQuantity } from "../../../cluster/base/format.ts";
-import { listSubjects } from "./subjects.ts";
 import type { StoredBucket } from "../../../gateway/store/bucket-record.ts";
 import {
   readReplication,
@@ -26,9 +25,9 @@ import {
 } from "../../view/protection.ts";
 import { getBackupStatus, toScheduleView } from "../backups.ts";
 import type { OperationContext, Session } from "../context.ts";
-import { openFileSystems } from "../file-systems.ts";
 import { openIndex } from "../gateway.ts";
 import { defineOperation } from "../operation.ts";
+import { listSubjects } from "./subjects.ts";
 
 const MAX_ITEMS_PER_KIND = 100;
 const TIMEOUT_MS = 20_000;
@@ -74,7 +73,11 @@ export async function readProtection(
   const state = status && [{ name: "state", ...rateBackup(status.state, schedule, nowMs) }];
   const volumes = status?.volumes.map((volume) => ({
     name: volume.name,
-    ...rateBackup({ ...volume, exclusion: volume.isExcluded ? "by the schedule" : undefined }, schedule, nowMs),
+    ...rateBackup(
+      { ...volume, exclusion: volume.isExcluded ? "by the schedule" : undefined },
+      schedule,
+      nowMs,
+    ),
   }));
   const groups = [
     summarize("cluster", state, error),
@@ -131,9 +134,13 @@ async function listBuckets(context: OperationContext): Promise<ProtectionItem[]>
   const items: ProtectionItem[] = [];
   for await (const bucket of buckets.listAll()) {
     const name = formatBucketName(bucket);
-    const [backup, replica] = [backups.get(name), rateBucket(bucket, reports.get(bucket.id), nowMs)];
+    const [backup, replica] = [
+      backups.get(name),
+      rateBucket(bucket, reports.get(bucket.id), nowMs),
+    ];
     const isBackedUp = backup?.state === "protected" || backup?.state === "behind";
-    const showsBackup = replica.state === "unprotected" || (isBackedUp && replica.state !== "behind");
+    const showsBackup =
+      replica.state === "unprotected" || (isBackedUp && replica.state !== "behind");
     // No restore has been tested from a replica.
     const state = replica.state === "protected" ? "replicated" : replica.state;
     items.push(backup && showsBackup ? backup : { name, ...replica, state });

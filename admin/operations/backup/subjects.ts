@@ -1,6 +1,8 @@
 /** Names the series of buckets, volumes and file systems, and applies the plan's scope to them. */
 import { checkName } from "../../../block/volume/record.ts";
 import { usageError } from "../../../cluster/base/operation-error.ts";
+import { openBucketBackups } from "../../backup/buckets/provider.ts";
+import { openFileBackups } from "../../backup/files/provider.ts";
 import type { Plan } from "../../backup/plan.ts";
 import type { Repository } from "../../backup/repository.ts";
 import { STATE } from "../../backup/series.ts";
@@ -9,7 +11,11 @@ import { openVolumeBackups } from "../../backup/subjects/volumes.ts";
 import { formatTarget, HISTORY_KINDS, type HistoryKind, parseTarget } from "../../view/history.ts";
 import type { OperationContext } from "../context.ts";
 
-export const PROVIDERS = { bucket: openBucketBackups, volume: openVolumeBackups, fs: openFileBackups };
+export const PROVIDERS = {
+  bucket: openBucketBackups,
+  volume: openVolumeBackups,
+  fs: openFileBackups,
+};
 export const NOUNS = { bucket: "bucket", volume: "volume", fs: "file system" } as const;
 
 export interface ListedSubject {
@@ -26,13 +32,23 @@ export function listKinds(plan: Pick<Plan, "coversAll">): readonly HistoryKind[]
 }
 
 /** Only a run needs to give `repository`. */
-export async function listSubjects(context: OperationContext, kind: HistoryKind, plan: Pick<Plan, "excluded" | "included"> | undefined, repository?: Repository) {
+export async function listSubjects(
+  context: OperationContext,
+  kind: HistoryKind,
+  plan: Pick<Plan, "excluded" | "included"> | undefined,
+  repository?: Repository,
+) {
   const all: ListedSubject[] = [];
   for await (const subject of (await PROVIDERS[kind](context, repository)).listSubjects()) {
     const name = formatSeriesName(kind, subject.name);
     const byDefault = plan?.included?.includes(name) ? undefined : subject.exclusion;
     const exclusion = plan?.excluded.includes(name) ? "by the schedule" : byDefault;
-    all.push({ name, id: kind === "volume" ? subject.id : `${kind}.${subject.id}`, exclusion, subject });
+    all.push({
+      name,
+      id: kind === "volume" ? subject.id : `${kind}.${subject.id}`,
+      exclusion,
+      subject,
+    });
   }
   return all;
 }

@@ -10,9 +10,9 @@ import { attempt, probeEndpoint, STEP_TIMEOUT_MS } from "../../doctor/probes.ts"
 import { LOCAL_HOST, type NamedAgent, type Survey, surveyHosts } from "../../doctor/survey.ts";
 import { listPools } from "../../view/pools.ts";
 import { resolveSettings } from "../../view/settings.ts";
+import { readProtection } from "../backup/status.ts";
 import type { OperationContext } from "../context.ts";
 import { defineOperation } from "../operation.ts";
-import { readProtection } from "../backup/status.ts";
 import { listReminders } from "../reminders.ts";
 
 const MAX_BUNDLED_EVENTS = 2_000;

@@ -1,17 +1,17 @@
 /** `kelp backup`: encrypted off-site backups of the whole cluster. */
 import type { Command } from "@commander-js/extra-typings";
-import { listScheduleNotes } from "../../../admin/view/protection.ts";
-import { describeSeries } from "../../../admin/operations/backup/subjects.ts";
-import { enableBackups } from "../../../admin/operations/backup/enable.ts";
 import { type KeptBackup, STATE } from "../../../admin/backup/series.ts";
+import { enableBackups } from "../../../admin/operations/backup/enable.ts";
 import { listBackups, restoreBackup } from "../../../admin/operations/backup/restore.ts";
 import { runBackups } from "../../../admin/operations/backup/run.ts";
+import { describeSeries } from "../../../admin/operations/backup/subjects.ts";
 import {
   checkBackupKey,
   disableBackups,
   exportBackupKey,
 } from "../../../admin/operations/backups.ts";
 import { previewOperation, runOperation } from "../../../admin/operations/operation.ts";
+import { listScheduleNotes } from "../../../admin/view/protection.ts";
 import { formatBytes, formatDuration, formatTime, sanitize } from "../../../cluster/base/format.ts";
 import { OperationError } from "../../../cluster/base/operation-error.ts";
 import { readInput, readSecret } from "../../args/map-file.ts";
@@ -152,7 +152,10 @@ function declareRestore(backup: Command) {
     .addHelpText("after", "\nA restore only adds what is missing. Repeat it to resume.");
 }
 
-async function runRestore(name: string | undefined, flags: FlagsOf<typeof declareRestore>): Promise<void> {
+async function runRestore(
+  name: string | undefined,
+  flags: FlagsOf<typeof declareRestore>,
+): Promise<void> {
   const { state, volume, as, pool, id, allowDamage, dryRun } = flags;
   const input = { ...readSource(flags), state, name: name ?? volume, as, pool, id, allowDamage };
   const report = await withInterrupt(flags, (context) =>
@@ -166,7 +169,12 @@ async function runRestore(name: string | undefined, flags: FlagsOf<typeof declar
     ...(restored.length === 0
       ? []
       : [dryRun ? "Would restore:\n" : "Restored:\n", ...formatBackups(restored, options)]),
-    ...(deleted.length === 0 ? [] : ["Deleted or excluded since their last backup; add a name to restore it:\n", ...formatBackups(deleted, options)]),
+    ...(deleted.length === 0
+      ? []
+      : [
+          "Deleted or excluded since their last backup; add a name to restore it:\n",
+          ...formatBackups(deleted, options),
+        ]),
     ...notes.map((note) => `${sanitize(note)}\n`),
   ]);
   failOnProblems(report);
@@ -187,5 +195,6 @@ function readKey(file: string): string {
 }
 
 function failOnProblems({ problems }: { readonly problems: readonly string[] }): void {
-  if (problems.length > 0) throw new OperationError("FAILED", problems.map((each) => sanitize(each)).join("\n  "));
+  if (problems.length > 0)
+    throw new OperationError("FAILED", problems.map((each) => sanitize(each)).join("\n  "));
 }

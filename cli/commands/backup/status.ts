@@ -33,7 +33,9 @@ function formatStatus(
       style: state === "protected" || state.startsWith("replica") ? "good" : "warning",
     })),
     textColumn("AGE", ({ ageMs }) => (ageMs === undefined ? "-" : formatDuration(ageMs))),
-    textColumn("TESTED", ({ proofAgeMs: ms }) => (ms === undefined ? "-" : `${formatDuration(ms)} ago`)),
+    textColumn("TESTED", ({ proofAgeMs: ms }) =>
+      ms === undefined ? "-" : `${formatDuration(ms)} ago`,
+    ),
     textColumn("DETAIL", ({ detail }) => detail),
   ]);
   const notes = [

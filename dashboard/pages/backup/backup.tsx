@@ -1,6 +1,11 @@
 /** The Backup page: protection status, backup schedule and remotes. */
-import { listScheduleNotes, type ProtectionItem, type ProtectionView } from "../../../admin/view/protection.ts";
+
 import { useState } from "preact/hooks";
+import {
+  listScheduleNotes,
+  type ProtectionItem,
+  type ProtectionView,
+} from "../../../admin/view/protection.ts";
 import { formatDuration, formatQuantity } from "../../../cluster/base/format.ts";
 import { DURATION_UNITS } from "../../../cluster/base/units.ts";
 import { capitalize } from "../../client/api.ts";
@@ -41,7 +46,10 @@ const COLUMNS: readonly Column<ProtectionItem & { kind: string }>[] = [
   },
   { title: "State", cell: ({ state }) => <Badge tone={TONES[state]}>{state}</Badge> },
   { title: "Age of copy", cell: ({ ageMs }) => ageMs !== undefined && formatDuration(ageMs) },
-  { title: "Restore tested", cell: ({ proofAgeMs: ms }) => ms !== undefined && `${formatDuration(ms)} ago` },
+  {
+    title: "Restore tested",
+    cell: ({ proofAgeMs: ms }) => ms !== undefined && `${formatDuration(ms)} ago`,
+  },
   { title: "Detail", kind: "secondary", cell: ({ detail }) => printable(detail) },
 ];
 
@@ -145,7 +153,11 @@ function ScheduleDialog(props: Pick<ProtectionView, "schedule"> & { onClose: () 
       <Field label="Excluded" hint="Optional. For example: s3://cache, volume:swap, fs:scratch">
         <input {...excluded} />
       </Field>
-      <Checkbox checked={isLocked ?? false} onChange={setLocked} label={`Use object lock if the remote has it. Backups are then undeletable for ${days.value} to ${2 * Number(days.value)} days.`} />
+      <Checkbox
+        checked={isLocked ?? false}
+        onChange={setLocked}
+        label={`Use object lock if the remote has it. Backups are then undeletable for ${days.value} to ${2 * Number(days.value)} days.`}
+      />
     </FormDialog>
   );
 }

@@ -1,5 +1,4 @@
 import { randomBytes } from "node:crypto";
-import { proveBackup } from "../../../admin/backup/subjects/proof.ts";
 import { describe, expect, test, vi } from "vitest";
 import { findLoss, readHistories, selectBackup } from "../../../admin/backup/history.ts";
 import { backupInventory, Repository } from "../../../admin/backup/repository.ts";
@@ -12,6 +11,7 @@ import {
   PAGE_SIZE,
   Series,
 } from "../../../admin/backup/series.ts";
+import { proveBackup } from "../../../admin/backup/subjects/proof.ts";
 import { findResumableId, restoreVolume, withVolumeSource } from "../../../admin/backup/volumes.ts";
 import { BackupWriter, type Source, type WriteOptions } from "../../../admin/backup/writer.ts";
 import { listRetiredSeries } from "../../../admin/operations/backup/run.ts";
@@ -237,7 +237,9 @@ describe("a restore of all volumes", () => {
     const { manifest } = await backups.add("b");
     await backups.add("c", { kind: "partial" });
     for (const id of [undefined, 3])
-      expect(await selectBackup(await readHistory(backups, withoutBackup), { id })).toEqual(manifest);
+      expect(await selectBackup(await readHistory(backups, withoutBackup), { id })).toEqual(
+        manifest,
+      );
   });
 
   test("reports an unfinished volume whose backup has expired", async () => {

@@ -26,7 +26,9 @@ const digest = (data: Uint8Array | undefined) => data && hash("sha256", data);
 async function connect(site: Site, name: string) {
   const { info } = site.cluster;
   const nbd = await (await NbdClient.connect(new URL(info.nbd ?? "").host)).open(name);
-  const nfs = await waitFor("the file system is served", () => NfsClient.mount(info.nfs ?? "", `/${name}`).catch(() => undefined));
+  const nfs = await waitFor("the file system is served", () =>
+    NfsClient.mount(info.nfs ?? "", `/${name}`).catch(() => undefined),
+  );
   const s3 = site.connect(ALICE);
   await waitFor("the key works", () => s3.listBuckets().catch(() => undefined));
   const close = () => {
@@ -43,7 +45,7 @@ async function fill(site: Site, name: string): Promise<void> {
   const Bucket = name;
   await s3.createBucket({ Bucket, ObjectLockEnabledForBucket: name === "early" });
   await s3.putObject({ Bucket, Key: "secret", Body: randomBytes(70_000), ...CUSTOMER_KEY });
-  await s3.putObject({ Bucket, Key: "data/ä", Body: "", Tagging: "a=b", Metadata: { c: "d" } });
+  await s3.putObject({ Bucket, Key: "data/ä", Body: "small", Tagging: "a=b", Metadata: { c: "d" } });
   const params = { Bucket, Key: "parts", Body: randomBytes(6 * MIB) };
   await new Upload({ client: s3, params }).done();
   await nfs.create(await nfs.mkdir(nfs.root, "folder"), "file", { mode: 0o640 });
@@ -71,10 +73,13 @@ async function observe(site: Site, name: string) {
     metadata.push(version, headers);
   }
   const file = await nfs.lookup(await nfs.lookup(nfs.root, "folder"), "file");
-  const { mode, uid, gid, size, mtime } = await nfs.getAttributes(file);
-  metadata.push({ mode, uid, gid, size, mtime });
+  const { mode, uid, gid, size, mtimeNs } = await nfs.getAttributes(file);
+  metadata.push({ mode, uid, gid, size, mtimeNs });
   for (const offset of OFFSETS)
-    data.push(digest((await nbd.read(offset, LENGTH)).data), digest(await nfs.read(file, offset, LENGTH)));
+    data.push(
+      digest((await nbd.read(offset, LENGTH)).data),
+      digest(await nfs.read(file, offset, LENGTH)),
+    );
   close();
   return { data, metadata };
 }
@@ -92,7 +97,8 @@ export function defineDrill(getRemote: () => Access, expected: { riskCount: numb
     await home.json("user create csi --role provisioner");
     await fill(home, "early");
     for (const kind of ["volume", "fs"]) await home.json(`user assign csi ${kind} early`);
-    for (const kind of ["bucket", "volume", "fs"]) await home.json(`${kind} set early --history 3d`);
+    for (const kind of ["bucket", "volume", "fs"])
+      await home.json(`${kind} set early --history 3d`);
     await home.json("volume create gone --size 1M");
     await home.addRemote(getRemote());
     expect((await home.run("backup enable vault/backups")).err).toContain("--no-lock");
@@ -114,10 +120,11 @@ export function defineDrill(getRemote: () => Access, expected: { riskCount: numb
     await delay(1_100);
   }, 240_000);
 
-  test("kelp restore uses the backup if there is no history", async () => {
+  test("kelp restore uses the backup beyond the history", async () => {
     await overwrite(home, "late", 2 * MIB);
+    await home.json("bucket set late --history 1d");
     for (const target of ["s3://late/data", "volume:late", "fs:late/folder/file"])
-      expect(await home.json(`restore ${target} --at ${time} --yes`)).toMatchObject({ restored: 1 });
+      expect(await home.json(`restore ${target} --at ${time}`)).toMatchObject({ restored: 1 });
     expect((await observe(home, "late")).data).toEqual(before[1]?.data);
     expect((await home.json("volume info late")).snapshots).toHaveLength(1);
   }, 240_000);
@@ -133,10 +140,15 @@ export function defineDrill(getRemote: () => Access, expected: { riskCount: numb
     const restore = `backup restore --from vault/backups --backup-key ${keyFile}`;
     expect((await rebuilt.run(restore)).err).toContain("--at");
     for (const _ of ["first", "repeated"])
-      expect((await rebuilt.json(`${restore} --at ${time}`)).deleted).toMatchObject([{ name: "gone" }]);
+      expect((await rebuilt.json(`${restore} --at ${time}`)).deleted).toMatchObject([
+        { name: "gone" },
+      ]);
     expect(await observeAll(rebuilt)).toEqual(before);
-    for (const kind of ["volume", "fs"]) expect((await rebuilt.run(`${kind} info early`)).out).toContain('"csi"');
-    expect(await rebuilt.json("history")).toMatchObject(Array(3).fill({ periodMs: 3 * 86_400_000 }));
+    for (const kind of ["volume", "fs"])
+      expect((await rebuilt.run(`${kind} info early`)).out).toContain('"csi"');
+    expect(await rebuilt.json("history")).toMatchObject(
+      Array(3).fill({ periodMs: 3 * 86_400_000 }),
+    );
     await rebuilt.json(`${restore} --at ${time} volume:gone`);
     await rebuilt.json("check");
   }, 240_000);

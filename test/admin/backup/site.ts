@@ -13,7 +13,14 @@ export function useSite(...options: string[]) {
   const cluster = useLocalCluster("--single", ...options);
   const run = (command: string) => {
     const { coordinator, keyFile } = resolveCluster({ dir: cluster.directory });
-    return runInProcess([...command.split(" "), "--json", "--coordinator", coordinator, "--key-file", keyFile]);
+    return runInProcess([
+      ...command.split(" "),
+      "--json",
+      "--coordinator",
+      coordinator,
+      "--key-file",
+      keyFile,
+    ]);
   };
   const json = async (command: string) => {
     const { out, err, exitCode } = await run(command);
@@ -33,7 +40,9 @@ export function useSite(...options: string[]) {
     },
     async readStates() {
       const { groups }: ProtectionView = await json("backup status");
-      return Object.fromEntries(groups.flatMap(({ items }) => items.map(({ name, state }) => [name, state])));
+      return Object.fromEntries(
+        groups.flatMap(({ items }) => items.map(({ name, state }) => [name, state])),
+      );
     },
   };
 }

@@ -9,7 +9,9 @@ import { useTemporaryDirectory } from "../../harness/temporary-directory.ts";
 import { Machine } from "./machine.ts";
 
 const { KELP_LONG } = process.env;
-const SECTIONS = ["backups", "replication"].flatMap((name) => readFileSync(`docs/how-to/${name}.md`, "utf8").split(/^#+ /m));
+const SECTIONS = ["backups", "replication"].flatMap((name) =>
+  readFileSync(`docs/how-to/${name}.md`, "utf8").split(/^#+ /m),
+);
 const POLL = { timeout: 180_000, interval: 2_000 };
 const KEYS = "--access-key KEY --secret-key password";
 const root = useTemporaryDirectory(beforeEach);
@@ -76,7 +78,11 @@ test.runIf(KELP_LONG && !checkNamespaceSupport())(
     await rebuilt.run("kelp auth ca > home.pem");
     const [accessKey, secretKey] = Array.from(banner.matchAll(/ key {2}(\w+)/g), ([, key]) => key);
     await vault.follow("Recover from a lost site", 1);
-    await vault.follow("Recover from a lost site", 2, `--access-key ${accessKey} --secret-key ${secretKey}`);
+    await vault.follow(
+      "Recover from a lost site",
+      2,
+      `--access-key ${accessKey} --secret-key ${secretKey}`,
+    );
     await rebuilt.run("kelp backup restore --from vault/backups --backup-key backup.key");
     await rebuilt.run("kelp volume export three - | cmp - data");
     await rebuilt.run("kelp bucket replicate photos vault/photos");

@@ -29,7 +29,8 @@ export async function createLaterData(cluster: SampleCluster): Promise<void> {
   kelp(
     `remote create self ${cluster.info.s3.endpoint} --access-key ${USER.accessKey} --secret-key ${USER.secretKey}`,
   );
-  for (const command of ["enable self/backups --no-lock", "run", "disable"]) kelp(`backup ${command}`);
+  for (const command of ["enable self/backups --no-lock", "run", "disable"])
+    kelp(`backup ${command}`);
 }
 
 /** Checks a locked, erasure-coded object, an iSCSI grant for the clone of a hidden volume, and a backup. */

@@ -16,7 +16,8 @@ interopTool({ command: MINIO, condaPackage: "minio-server" })("backups on MinIO"
     access.endpoint = `http://${address}`;
     const env = { HOME: home, MINIO_BROWSER: "off", MINIO_UPDATE: "off" };
     const server = new Daemon([MINIO, "server", "--address", address, join(home, "data")], { env });
-    const checkReady = async () => expect((await fetch(`${access.endpoint}/minio/health/cluster`)).ok).toBe(true);
+    const checkReady = async () =>
+      expect((await fetch(`${access.endpoint}/minio/health/cluster`)).ok).toBe(true);
     await vi.waitFor(checkReady, { timeout: 60_000, interval: 500 });
     return () => server.kill("SIGKILL");
   }, 90_000);
