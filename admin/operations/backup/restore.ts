@@ -182,11 +182,10 @@ async function restore(context: OperationContext, input: RestoreInput, isDryRun:
 }
 
 async function readArchive(series: Series, manifest: Manifest): Promise<Uint8Array> {
-    if (manifest.backup.size > PAGE_SIZE) throw new OperationError("IO", "the backup is too large");
-    const data = new Uint8Array(manifest.backup.size);
-    for await (const chunk of series.readChunks(manifest))
-      data.set(chunk.data, chunk.offset);
-return data;
+  if (manifest.backup.size > PAGE_SIZE) throw new OperationError("IO", "the backup is too large");
+  const data = new Uint8Array(manifest.backup.size);
+  for await (const chunk of series.readChunks(manifest)) data.set(chunk.data, chunk.offset);
+  return data;
 }
 
 function describeBackup({ name, backups }: History, { backup }: Manifest): NamedBackup {

@@ -218,7 +218,10 @@ class BackupRun {
     };
     const isNew = ({ subject }: Task) => subject.createdMs > this.#timeOf(STATE);
     await this.#backUpState(repository, this.#needsBackup(STATE, STATE) || tasks.some(isNew));
-    await forEach(tasks.filter(isSmall), backUp);
+    await forEach(tasks.filter(isSmall), (task) => {
+      this.#context.caller.progress?.showFraction("Backing up", tasks.indexOf(task) / tasks.length);
+      return backUp(task);
+    });
     for (const task of tasks) await backUp(task);
     await this.#backUpState(repository, false);
     await this.#takeInventory(repository);
@@ -323,7 +326,7 @@ class BackupRun {
     const onProgress = (done: number) => {
       caller.signal?.throwIfAborted();
       fraction = Math.min(1, done);
-      caller.progress?.showFraction(`Backing up ${title}`, fraction);
+      if (!isSmall(task)) caller.progress?.showFraction(`Backing up ${title}`, fraction);
     };
     const onPage = async () => {
       await this.#checkLock();

@@ -45,7 +45,13 @@ async function fill(site: Site, name: string): Promise<void> {
   const Bucket = name;
   await s3.createBucket({ Bucket, ObjectLockEnabledForBucket: name === "early" });
   await s3.putObject({ Bucket, Key: "secret", Body: randomBytes(70_000), ...CUSTOMER_KEY });
-  await s3.putObject({ Bucket, Key: "data/ä", Body: "small", Tagging: "a=b", Metadata: { c: "d" } });
+  await s3.putObject({
+    Bucket,
+    Key: "data/ä",
+    Body: "small",
+    Tagging: "a=b",
+    Metadata: { c: "d" },
+  });
   const params = { Bucket, Key: "parts", Body: randomBytes(6 * MIB) };
   await new Upload({ client: s3, params }).done();
   await nfs.create(await nfs.mkdir(nfs.root, "folder"), "file", { mode: 0o640 });

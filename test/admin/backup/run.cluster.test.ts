@@ -21,6 +21,7 @@ const { cluster, run, json, addRemote, connect, readStates } = useSite();
 const on = <T>(body: (context: CommandContext) => Promise<T>) =>
   withContext({ dir: cluster.directory }, body);
 const retry = () => on((context) => runBackups.run(context, { onlyIfDue: true }));
+const runAll = () => on((context) => runBackups.run(context, {}));
 const countBackups = async (name: string) =>
   (await json("backup ls")).backups.filter((each: { name: string }) => each.name === name).length;
 
@@ -29,7 +30,10 @@ async function changePlan(command: string): Promise<void> {
   await json(`backup ${command}`);
   await on(async ({ session: { client } }) => {
     const planMs = (await readPlan(client))?.changedMs;
-    await vi.waitFor(async () => expect(await readProgress(client)).toMatchObject({ planMs, problems: [] }), POLL);
+    await vi.waitFor(
+      async () => expect(await readProgress(client)).toMatchObject({ planMs, problems: [] }),
+      POLL,
+    );
   });
 }
 
@@ -143,7 +147,7 @@ test("an unavailable catalog stops no other backup, and retires nothing", async 
 
 test("B21: a master key that is created during a run is saved by it", async () => {
   scriptFileSystem("keys").prove.mockImplementation(() => json("kms create recent"));
-  await json("backup run");
+  await runAll();
   expect((await run("backup restore --state --dry-run")).out).toContain('"recent"');
 });
 
@@ -174,7 +178,7 @@ test("a long backup is stored in slices, between which the others keep their sch
     return await delay(2_000, utf8("data"));
   });
   await json("backup enable --every 2s --keep 10m");
-  expect((await json("backup run")).backups).toContainEqual(
+  expect((await runAll()).backups).toContainEqual(
     expect.objectContaining({ name: "fs:slow", size: 12 }),
   );
   expect(listItems).toHaveBeenCalledTimes(3);
