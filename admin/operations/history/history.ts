@@ -1,11 +1,18 @@
 /** Operations on the history of buckets, volumes and file systems (invariant H13). */
 import { MAX_TIME_MS } from "../../../client/class/bucket-index/index-values.ts";
-import { errorWithHint, usageError } from "../../../cluster/base/operation-error.ts";
+import {
+  errorWithHint,
+  isOperationError,
+  OperationError,
+  usageError,
+} from "../../../cluster/base/operation-error.ts";
 import { checkHistoryPeriod } from "../../../cluster/coordination/history-clock.ts";
 import type { HistoryEntry } from "../../history/provider.ts";
 import { listAllSubjects, openProvider } from "../../history/providers.ts";
+import { hasAny } from "../../history/visible-buckets.ts";
 import * as views from "../../view/history.ts";
 import { count, json, optionalFlag, optionalText, timeMs } from "../../view/json-schema.ts";
+import { restorePath } from "../backup/restore.ts";
 import type { OperationContext } from "../context.ts";
 import { defineOperation } from "../operation.ts";
 
@@ -103,6 +110,7 @@ export const restore = defineOperation({
     ...json.partial({ atMs: time, versionId: json.string({ maxLength: 128 }), to: target }),
     deletesNewer: optionalFlag,
     isDryRun: optionalFlag,
+    fromBackup: json.optional(json.boolean({ description: "Only in the CLI." })),
   },
   output: views.restoreView,
   async run(context, { target, versionId, deletesNewer = false, isDryRun = false, ...input }) {
@@ -116,7 +124,24 @@ export const restore = defineOperation({
     if (to) to.path ||= source.path;
     if (!isDryRun) await context.audit(`requested a restore of ${redact(target)}`);
     const options = { atMs: input.atMs ?? 0, versionId, to, deletesNewer, isDryRun };
-    const report = await provider.restore({ ...source, ...options });
+    const request = { ...source, ...options };
+    const useBackup = async (failure: unknown) => {
+      // Backups also have purged history, and the data of a name's earlier owners.
+      const isAllowed = !context.caller.role.startsWith("api") && versionId === undefined;
+      return (isAllowed && (await restorePath(context, kind, request))) || Promise.reject(failure);
+    };
+    const report = await (input.fromBackup
+      ? useBackup(
+          new OperationError("NOT_FOUND", `cannot restore ${target} from a backup of that time`),
+        )
+      : provider.restore(request).catch(async (error: unknown) => {
+          const isGone =
+            isOperationError(error, "NOT_FOUND") &&
+            !(await hasAny(provider.listSubjects(source.name)[Symbol.asyncIterator]()));
+          if (isGone || (isOperationError(error) && error.reason === "BEFORE_HISTORY"))
+            return await useBackup(error);
+          throw error;
+        }));
     const destination = views.formatTarget({ kind, ...(report.destination ?? to ?? source) });
     return { ...report, destination };
   },

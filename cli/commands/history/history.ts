@@ -106,6 +106,7 @@ function declareRestore(program: Command) {
     .option("--at <time>", TIME_HELP, parseTime)
     .option("--version-id <id>", "restore this version of an object instead")
     .option("--to <target>", "restore to another place, which is created if necessary")
+    .option("--from-backup", "use the off-site backup even if the history reaches that far")
     .option("--delete", "also delete the objects or files that did not exist then")
     .option("--dry-run", "show what would change, without changing anything");
 }
@@ -113,8 +114,8 @@ function declareRestore(program: Command) {
 type RestoreFlags = FlagsOf<typeof declareRestore>;
 
 async function restore(target: string, flags: RestoreFlags): Promise<void> {
-  const { at: atMs, versionId, to, dryRun: isDryRun, ...rest } = flags;
-  const input = { target, atMs, versionId, to, deletesNewer: flags.delete, isDryRun };
+  const { at: atMs, versionId, to, dryRun: isDryRun, fromBackup, ...rest } = flags;
+  const input = { target, atMs, versionId, to, deletesNewer: flags.delete, isDryRun, fromBackup };
   const report = await withInterrupt(flags, (context) =>
     runOperation(context, operations.restore, input),
   ).catch((error: unknown) => {
@@ -148,6 +149,7 @@ function formatCommand(target: string, flags: RestoreFlags): string {
     text ? [`--${name}`, text] : [],
   );
   const words = ["kelp", "restore", target, ...options, ...(flags.delete ? ["--delete"] : [])];
+  if (flags.fromBackup) words.push("--from-backup");
   return `  ${sanitize(words.map(shellQuote).join(" "))}\n`;
 }
 

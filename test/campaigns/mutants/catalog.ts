@@ -5,6 +5,8 @@ import { ADMISSION_MUTANTS } from "./catalog/admission.ts";
 import { ALERT_MUTANTS } from "./catalog/alerts.ts";
 import { AUTH_MUTANTS } from "./catalog/auth.ts";
 import { BACKUP_OBJECT_MUTANTS } from "./catalog/backup-objects.ts";
+import { BACKUP_RUN_MUTANTS } from "./catalog/backup-run.ts";
+import { BACKUP_TREES_MUTANTS } from "./catalog/backup-trees.ts";
 import { BACKUP_VAULT_MUTANTS } from "./catalog/backup-vault.ts";
 import { BACKUP_MUTANTS } from "./catalog/backups.ts";
 import { BUCKET_INDEX_MUTANTS } from "./catalog/bucket-index.ts";
@@ -25,6 +27,7 @@ import { FILE_DATA_MUTANTS } from "./catalog/file-data.ts";
 import { FILE_SYSTEM_MUTANTS } from "./catalog/file-systems.ts";
 import { FS_SNAPSHOT_MUTANTS } from "./catalog/fs-snapshots.ts";
 import { HISTORY_ACCESS_MUTANTS } from "./catalog/history-access.ts";
+import { BUCKET_HISTORY_MUTANTS } from "./catalog/history-buckets.ts";
 import { FILE_HISTORY_MUTANTS } from "./catalog/history-files.ts";
 import { HISTORY_SPACE_MUTANTS } from "./catalog/history-space.ts";
 import { VOLUME_HISTORY_MUTANTS } from "./catalog/history-volume.ts";
@@ -82,6 +85,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...NFS_MUTANTS,
   ...NFS_STATE_MUTANTS,
   ...BUCKET_INDEX_MUTANTS,
+  ...BUCKET_HISTORY_MUTANTS,
   ...COLLECTOR_MUTANTS,
   ...COPY_MUTANTS,
   ...RESERVATION_MUTANTS,
@@ -119,7 +123,9 @@ export const MUTANTS: readonly Mutant[] = [
   ...REPLICATOR_MUTANTS,
   ...SWIFT_MUTANTS,
   ...TRANSFER_MUTANTS,
+  ...BACKUP_RUN_MUTANTS,
   ...BACKUP_MUTANTS,
+  ...BACKUP_TREES_MUTANTS,
   ...BACKUP_VAULT_MUTANTS,
   ...VOLUME_MUTANTS,
   ...VOLUME_HISTORY_MUTANTS,
