@@ -18,6 +18,10 @@ export const BACKUP_KEY_SIZE = 32;
 const KEY_PREFIX = "kelp-backup-";
 const FORMAT = utf8("kelp backup 1");
 const DIGEST_SIZE = 16;
+/** With this much more room than its input, zlib handles incompressible data in one buffer. */
+const SLACK = 1_024;
+/** Bounds what a holder of the key can make a reader allocate. */
+const MAX_INFLATED_BYTES = 64 << 20;
 /** A prime, so that the sample does not align with the blocks of the data. */
 const SAMPLE_STRIDE = 251;
 
@@ -74,7 +78,7 @@ export class Repository {
   /** Returns the object's ETag. */
   async write(name: string, data: Uint8Array): Promise<string> {
     const level = isCompressible(data) ? constants.Z_BEST_SPEED : constants.Z_NO_COMPRESSION;
-    const packed = await promisify(deflateRaw)(data, { level, chunkSize: 1 << 17 });
+    const packed = await promisify(deflateRaw)(data, { level, chunkSize: data.byteLength + SLACK });
     const [key, nonce] = [this.#derive("object", name), randomBytes(NONCE_SIZE)];
     return await this.store.put(name, sealRecord({ key, nonce, additionalData: FORMAT }, packed));
   }
@@ -83,7 +87,12 @@ export class Repository {
   async read(name: string): Promise<Uint8Array | undefined> {
     const sealed = await this.#download(name);
     const packed = sealed && openRecord([this.#derive("object", name)], FORMAT, sealed);
-    return packed && (await promisify(inflateRaw)(packed, { chunkSize: 1 << 17 }));
+    if (packed === undefined) return undefined;
+    const chunkSize = Math.max(packed.byteLength + SLACK, 1 << 17);
+    return await promisify(inflateRaw)(packed, {
+      chunkSize,
+      maxOutputLength: MAX_INFLATED_BYTES,
+    }).catch(() => undefined);
   }
 
   async readRecord<T>(name: string, codec: Codec<T>): Promise<T | undefined> {

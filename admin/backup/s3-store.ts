@@ -92,7 +92,7 @@ export class S3Store implements ObjectStore {
 
   async putVersion(key: string, data: Uint8Array, headers: Headers = {}) {
     const request = { method: "PUT", key, headers, isPayloadUnsigned: true } as const;
-const result = (await this.send(request, data)).headers;
+    const result = (await this.send(request, data)).headers;
     return {
       etag: shortenEtag(result.etag ?? ""),
       versionId: result["x-amz-version-id"]?.toString(),

@@ -29,6 +29,7 @@ import { canMountNfs, type DataSet, openBucket, openFiles, type Site } from "./d
 const MIB = 1 << 20;
 const SMALL_BYTES = 4 << 10;
 const LARGE_MIB = 16;
+const LAYOUT = ["--monitors=1", "--osds=1", "--hosts=1", "--no-nbd"];
 const MAX_MEMORY_MIB = 400;
 /** The most time that Kelp may take, as a multiple of the peer's. */
 const TARGETS = { "first backup": 1, "1 % changed": 0.2, "full restore": 1 };
@@ -96,7 +97,7 @@ async function withRemote<T>(directory: string, body: (remote: S3Endpoint) => Pr
 function withSite<T>(setup: Setup, body: (site: Site) => Promise<T>): Promise<T> {
   return withLocalKelp(async (kelp) => {
     const info: ConnectionInfo = JSON.parse(
-      await kelp.run("up", "--single", "--detach", "--json", "--port=0", "--no-nbd"),
+      await kelp.run("up", ...LAYOUT, "--detach", "--json", "--port=0"),
     );
     const { port, accessKey, secretKey } = setup.remote;
     const keys = [`--access-key=${accessKey}`, `--secret-key=${secretKey}`];

@@ -36,7 +36,10 @@ export class BucketSource implements OpenTree {
   constructor(gateway: ObjectServiceOptions, bucket: Bucket, atMs: number) {
     const kept = [...bucket.settings].filter(([name]) => KEPT_SETTINGS.includes(name));
     const saved = { ...bucket, record: bucket, settings: new Map(kept) };
-    this.header = encode(format.savedBucketHeader, { saved, hasPolicy: bucket.settings.has("policy") });
+    this.header = encode(format.savedBucketHeader, {
+      saved,
+      hasPolicy: bucket.settings.has("policy"),
+    });
     this.scope = bucket.id;
     this.createdMs = atMs;
     this.#gateway = gateway;

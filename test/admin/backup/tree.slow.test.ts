@@ -139,3 +139,9 @@ test("repacking bounds the remote, and keeps every listed backup", async () => {
     2 * (newest?.backup.size ?? 0),
   );
 });
+
+test("a chunk that inflates beyond any real object counts as damaged", async () => {
+  const { repository } = startTree(0).series;
+  await repository.write("bomb", new Uint8Array(65 << 20));
+  expect((await repository.read("bomb"))?.byteLength).toBeUndefined();
+});

@@ -3,7 +3,11 @@ import { expect, test } from "vitest";
 import { openBucketBackups } from "../../../../admin/backup/buckets/provider.ts";
 import { Repository } from "../../../../admin/backup/repository.ts";
 import { Series } from "../../../../admin/backup/series.ts";
-import type { BackupRestoreInput, BackupSubject, OpenTree } from "../../../../admin/backup/subjects/provider.ts";
+import type {
+  BackupRestoreInput,
+  BackupSubject,
+  OpenTree,
+} from "../../../../admin/backup/subjects/provider.ts";
 import { BackupWriter } from "../../../../admin/backup/writer.ts";
 import { withContext } from "../../../../cli/connect/controller.ts";
 import { useLocalCluster } from "../../../harness/cluster/local-cluster.ts";
@@ -16,23 +20,39 @@ test("a restore creates a missing bucket, but a rebuild fills no namesake", asyn
   const { endpoint, accessKey: accessKeyId, secretKey: secretAccessKey } = cluster.info.s3;
   const credentials = { accessKeyId, secretAccessKey };
   const s3 = new S3({ endpoint, region: "us-east-1", forcePathStyle: true, credentials });
-  const read = (Bucket: string) => s3.getObject({ Bucket, Key }).then(({ Body }) => Body?.transformToString(), ({ name }) => name);
+  const read = (Bucket: string) =>
+    s3.getObject({ Bucket, Key }).then(
+      ({ Body }) => Body?.transformToString(),
+      ({ name }) => name,
+    );
   const remove = () => s3.deleteObject({ Bucket, Key }).then(() => s3.deleteBucket({ Bucket }));
   await s3.createBucket({ Bucket });
   await s3.putObject({ Bucket, Key, Body: "meow", ServerSideEncryption: "AES256" });
   const series = Series.named(new Repository(new MemoryStore(), new Uint8Array(32)), Bucket);
   await withContext({ dir: cluster.directory }, async (context) => {
     const provider = await openBucketBackups(context);
-    const subject: BackupSubject = (await provider.listSubjects()[Symbol.asyncIterator]().next()).value;
+    const subject: BackupSubject = (await provider.listSubjects()[Symbol.asyncIterator]().next())
+      .value;
     const retention = { intervalMs: 1, keepMs: 1 };
-    const writer = new BackupWriter(series, { id: 1, base: undefined, retention, checkLock: async () => {} });
+    const writer = new BackupWriter(series, {
+      id: 1,
+      base: undefined,
+      retention,
+      checkLock: async () => {},
+    });
     await subject.hold?.();
     const { manifest } = await subject.withSource(1, (source) =>
-      writer.writeTree(Object.assign(source as OpenTree, { name: Bucket }), { isOver: () => false }));
+      writer.writeTree(Object.assign(source as OpenTree, { name: Bucket }), {
+        isOver: () => false,
+      }),
+    );
     await subject.release();
     const defaults = { name: Bucket, path: "", atMs: 0, deletesNewer: false, isDryRun: false };
     const restore = (input: Partial<BackupRestoreInput>) =>
-      provider.restore(series, manifest, { ...defaults, ...input }).then(({ restored }) => restored, (error) => error.code ?? error);
+      provider.restore(series, manifest, { ...defaults, ...input }).then(
+        ({ restored }) => restored,
+        (error) => error.code ?? error,
+      );
     const rebuild = { mapUserId: String };
 
     await remove();
@@ -42,7 +62,11 @@ test("a restore creates a missing bucket, but a rebuild fills no namesake", asyn
     expect(await restore({ to: { name: "copy", path: "" } })).toBe(1);
     expect([await read(Bucket), await read("copy")]).toEqual(["NoSuchBucket", "meow"]);
     for (const input of [{ path: "pets/" }, { rebuild }]) {
-      expect([await restore(input), await restore(input), await read(Bucket)]).toEqual([1, 0, "meow"]);
+      expect([await restore(input), await restore(input), await read(Bucket)]).toEqual([
+        1,
+        0,
+        "meow",
+      ]);
       await remove();
     }
     await s3.createBucket({ Bucket });
