@@ -163,12 +163,16 @@ test("fences a paused restore", async () => {
     await resumed.released;
     return fixture.store.objects.get(name)?.data;
   });
+  const sessions = vi.spyOn(fixture.environment, "openLockClient");
   const first = backup.restore("copy");
   await paused.released;
   await backup.restore("copy");
   const copy = await fixture.openRestored("copy");
   await copy.remove(ROOT, at("large"));
   await copy.close();
+  const shard = schema.shardAddress(await fixture.fileSystems.require("copy"), 0);
+  const late = sessions.mock.results[0]?.value.client.operate(shard, [{ type: "remove" }]);
+  await expectRejection(late, "FENCED");
   resumed.release();
   await expectRejection(first, "INTERRUPTED");
   expect(await describeTree(await fixture.openRestored("copy"))).not.toHaveProperty("/large");

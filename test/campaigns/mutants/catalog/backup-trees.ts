@@ -8,7 +8,7 @@ export const BACKUP_TREES_MUTANTS: readonly Mutant[] = [
     invariant: "B25: A changed inode is read again.",
     file: "admin/backup/files/source.ts",
     find: "change: changeOf(inode)",
-    replace: "change: inode.mtimeNs",
+    replace: "change: BigInt.asUintN(64, inode.mtimeNs)",
     killedBy: { test: FILES, title: "rereads only changed inodes" },
   },
   {
