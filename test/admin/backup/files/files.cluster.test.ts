@@ -23,11 +23,7 @@ async function json(line: string, on = home) {
 async function mount(name = "home", on = home) {
   const client = await NfsClient.mount(on.info.nfs ?? "", `/${name}`, { reconnectMs: 50 });
   onTestFinished(() => client.close());
-  const list = async () =>
-    (await client.list(client.root))
-      .map((each) => each.name)
-      .slice(2)
-      .sort();
+  const list = async () => (await client.list(client.root)).map((each) => each.name).sort();
   const read = async () =>
     Buffer.from(await client.read(await client.lookup(client.root, "file"), 0, 9)).toString();
   return { client, list, read };

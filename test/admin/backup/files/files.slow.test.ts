@@ -172,7 +172,7 @@ test("fences a paused restore", async () => {
   await copy.close();
   const shard = schema.shardAddress(await fixture.fileSystems.require("copy"), 0);
   const late = sessions.mock.results[0]?.value.client.operate(shard, [{ type: "remove" }]);
-  await expectRejection(late, "FENCED");
+  expect(await late).toMatchObject({ failure: { code: "BLOCKED" } });
   resumed.release();
   await expectRejection(first, "INTERRUPTED");
   expect(await describeTree(await fixture.openRestored("copy"))).not.toHaveProperty("/large");
