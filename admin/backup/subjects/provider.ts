@@ -4,6 +4,7 @@ import type { RestoreInput, RestoreReport } from "../../history/provider.ts";
 import type { Manifest, Series } from "../series.ts";
 import type { TreeItem, TreeReader } from "../tree.ts";
 import type { TreeSource } from "../tree-writer.ts";
+import type { RestoreOptions } from "../volumes.ts";
 import type { Source } from "../writer.ts";
 
 /** Long methods report to the caller's `progress`, and stop at its `signal`. */
@@ -21,6 +22,8 @@ export interface BackupSubject {
   readonly createdMs: number;
   /** Why the subject is left out, unless the plan includes it. */
   readonly exclusion?: string | undefined;
+  /** The subject is still being created, and has nothing to protect yet. */
+  readonly isUnfinished?: boolean;
   /** Returns the approximate size of the data. */
   measure(): Promise<number>;
   /** The first call fixes the instant that `withSource` shows. Later calls renew the hold. */
@@ -46,7 +49,9 @@ export interface Sample {
   readonly maxBytes: number;
 }
 
-export interface BackupRestoreInput extends RestoreInput {
+export interface BackupRestoreInput extends RestoreInput, Pick<RestoreOptions, "onDamage"> {
+  /** The pool for a new volume's data. */
+  readonly pool?: string | undefined;
   /** Set when a cluster is rebuilt: all that is missing comes back as it was, and nothing is replaced. */
   readonly rebuild?: {
     /** Translates a user's ID in the backup. Returns undefined if that user does not exist here. */
