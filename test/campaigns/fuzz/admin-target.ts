@@ -214,10 +214,30 @@ function adminRequests(name: string, { accessKey, secretKey }: Credentials): Rec
   };
 }
 
+/** These are rebuilt before each use, so that their time is within the history. */
+function restoreRequests(name: string, atMs = Date.now()): Record<string, Draft> {
+  return {
+    AdminBrowseHistory: createDraft(
+      `GET /v1/history/entries?target=s3://${name}/&atMs=${atMs}&after=a/`,
+    ),
+    AdminRestore: json("POST /v1/restores", {
+      target: `s3://${name}/a`,
+      atMs,
+      to: `s3://${name}/old/`,
+      deletesNewer: true,
+    }),
+    AdminRestoreVersion: json("POST /v1/restores", { target: `s3://${name}/a`, versionId: "null" }),
+    AdminRestoreVolume: json("POST /v1/restores", {
+      target: `volume:${name}`,
+      atMs,
+      isDryRun: true,
+    }),
+    AdminGetRestore: createDraft("GET /v1/restores/none"),
+  };
+}
+
 /** These can fail even when intact: they are rate-limited, or need an agent, an object or a token. */
 function optionalRequests(name: string): Record<string, Draft> {
-  // Later rounds of the session find history at this time.
-  const atMs = Date.now() + 10_000;
   return {
     AdminSignIn: json("POST /v1/session", { token: "none", accessKey: "a", secretKey: "b" }),
     AdminStartOidc: createDraft("POST /v1/session/oidc/fuzz"),
@@ -283,22 +303,7 @@ function optionalRequests(name: string): Record<string, Draft> {
       clone: `${name}-clone`,
     }),
     AdminRemoveFsSnapshot: createDraft(`DELETE /v1/file-systems/${name}/snapshots/a`),
-    AdminBrowseHistory: createDraft(
-      `GET /v1/history/entries?target=s3://${name}/&atMs=${atMs}&after=a/`,
-    ),
-    AdminRestore: json("POST /v1/restores", {
-      target: `s3://${name}/a`,
-      atMs,
-      to: `s3://${name}/old/`,
-      deletesNewer: true,
-    }),
-    AdminRestoreVersion: json("POST /v1/restores", { target: `s3://${name}/a`, versionId: "null" }),
-    AdminRestoreVolume: json("POST /v1/restores", {
-      target: `volume:${name}`,
-      atMs,
-      isDryRun: true,
-    }),
-    AdminGetRestore: createDraft("GET /v1/restores/none"),
+    ...restoreRequests(name),
     AdminEvictNfsClient: createDraft("DELETE /v1/nfs-clients/0123456789abcdef"),
     AdminDrainHost: createDraft(`PUT /v1/hosts/${name}/drain`),
     AdminCancelDrain: createDraft(`DELETE /v1/hosts/${name}/drain`),
@@ -364,7 +369,7 @@ export async function adminTarget(
             const needsTicket = request.path === RELAY_PATH && request.query.length === 0;
             const valid: Draft = needsTicket
               ? { ...request, query: [["ticket", ticket]] }
-              : request;
+              : (restoreRequests(name)[operation] ?? request);
             const needsCookie = operation.startsWith("AdminRelay");
             // All fuzz sessions share one sign-in, so they must not sign out with its cookie.
             const hasCookie = needsCookie || (operation !== "AdminSignOut" && chance(0.3));
