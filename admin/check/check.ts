@@ -270,7 +270,9 @@ export function createCounts(): FindingCounts {
 }
 
 /** A damaged catalog hides its subjects, which may need a repair. */
-function needsRepair({ state, subject, repair, isRepairBlocked }: Finding): boolean {
+function needsRepair({ state, subject, location, repair, isRepairBlocked }: Finding): boolean {
+  // A missing stripe stays recognizable without the list of lost PGs.
+  if (location.type === "key" && !isRepairBlocked) return false;
   return state === "damaged" && (repair !== undefined || isRepairBlocked || isCatalog(subject));
 }
 

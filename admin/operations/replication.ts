@@ -1,5 +1,6 @@
 /** Starts, stops and reverses a bucket's replication. The gateways copy the data. */
 import { randomBytes } from "node:crypto";
+import { readGrants } from "../../gateway/store/bucket-grants.ts";
 import { setTimeout as sleep } from "node:timers/promises";
 import {
   type IndexPosition,
@@ -13,6 +14,7 @@ import { encodeXml } from "../../client/s3/protocol/xml-writer.ts";
 import { type S3Client, textOf } from "../../client/s3/s3-client.ts";
 import { formatBytes, formatQuantity } from "../../cluster/base/format.ts";
 import { errorWithHint, usageError } from "../../cluster/base/operation-error.ts";
+import { encode } from "../../cluster/wire/codec.ts";
 import {
   connectRemote,
   findForeignGrant,
@@ -21,6 +23,11 @@ import {
 } from "../../gateway/remotes/remote.ts";
 import { CUSTOMER_KEY_ERROR } from "../../gateway/replication/versions.ts";
 import { versioningXml } from "../../gateway/s3/protocol/bucket-xml.ts";
+import {
+  getLifecycleRules,
+  MAX_LIFECYCLE_RULES,
+  storedLifecycle,
+} from "../../gateway/s3/protocol/lifecycle.ts";
 import { encodeReplicationXml } from "../../gateway/s3/protocol/replication-xml.ts";
 import { hasObjectLock } from "../../gateway/service/object-lock.ts";
 import { REPLICA_HEADER, sendHandshake } from "../../gateway/service/replica-protocol.ts";
@@ -57,6 +64,8 @@ const POLL_INTERVAL_MS = 500;
 const FAILURE_TIMEOUT_MS = 30_000;
 /** A failback stops writes once the backlog is this small, which keeps the outage short. */
 const HANDOVER_BACKLOG = { versions: 1_000, bytes: 64 << 20 };
+const EXPIRY = { id: "expire-old-versions", noncurrentDays: 30, removesDeleteMarkers: true };
+const ALL_OBJECTS = { isEnabled: true, filter: { prefix: "", tags: [] }, hasLegacyPrefix: false };
 
 const target = json.string({ maxLength: 400, description: "REMOTE/BUCKET" });
 const common = {
@@ -135,6 +144,10 @@ export const failOver = defineOperation({
   summary: "Make a replica writable, and refuse further changes from its source",
   async run(context, { bucket: name }) {
     await editSite(context, name, (options, bucket) => startTerm(options, bucket, "source"));
+    for (const grant of readGrants((await openManagedBucket(context, name)).bucket)) {
+      const warning = `The ${grant.type} ${grant.name} can still read ${name}. After a break-in, run kelp bucket revoke.`;
+      if (grant.access === "replicate") context.caller.progress?.printLine(warning);
+    }
     // Gateways refuse writes until their cached record expires.
     await sleep(CACHE_TTL_MS);
     return await describeReplication(context, name);
@@ -162,7 +175,7 @@ export const failBack = defineOperation({
     await withTarget(context, target, async (opened) => {
       if (role !== "retiring") {
         const rule = { prefix: "", tags: [], copiesDeleteMarkers: true };
-        await replicateTo(context, name, { ...opened, mustBeKelp: true }, rule);
+        await replicateTo(context, name, { ...opened, isFailback: true }, rule);
         await context.audit(`started failing back bucket ${name} to ${target}`);
         await waitForHandover(context, name);
       }
@@ -260,7 +273,7 @@ interface Target {
   readonly remote: Remote;
   readonly client: S3Client;
   readonly bucket: string;
-  readonly mustBeKelp?: boolean;
+  readonly isFailback?: boolean;
 }
 
 async function withTarget(
@@ -287,15 +300,14 @@ async function replicateTo(
     checkWritable(bucket);
     if (!(await prepareTarget(target, bucket))) return;
     const site = await ensureSource(options, bucket);
-    ({ targetId } = await sendHandshake(client, targetName, { senderId: bucket.id, site }));
+    const response = await sendHandshake(client, targetName, { senderId: bucket.id, site });
+    targetId = response.targetId;
+    if (target.isFailback && !response.allowsHandover) {
+      const hint = `Give the remote a key of that bucket's owner with kelp remote set ${remote.name}.`;
+      throw errorWithHint("REJECTED", `a grant cannot make ${targetName} a source`, hint);
+    }
   });
-  await editBucket(context, name, async (buckets, bucket) => {
-    if (bucket.versioning === "enabled") return;
-    await buckets.setVersioning(bucket, "enabled");
-    context.caller.progress?.printLine(
-      `Enabled versioning on ${name}. Old versions take space until a lifecycle rule expires them.`,
-    );
-  });
+  await enableVersioning(context, name);
   const document = encodeReplicationXml({ remote: remote.name, bucket: targetName }, rule);
   const replication = { remote, bucket: targetName, targetId, rules: [rule], document };
   await editSite(context, name, (options, bucket) =>
@@ -303,8 +315,29 @@ async function replicateTo(
   );
 }
 
-function checkPlainTarget({ remote, bucket, mustBeKelp }: Target, { owner }: Bucket): void {
-  if (mustBeKelp) {
+/** Only a bucket that has never had versioning gets a rule, which then expires nothing that it kept. */
+async function enableVersioning(context: OperationContext, name: string): Promise<void> {
+  const say = (text: string) => context.caller.progress?.printLine(text);
+  const { id, noncurrentDays: days } = EXPIRY;
+  // The rule comes first, because a repeated command could not tell who had enabled versioning.
+  await editBucket(context, name, async (buckets, bucket) => {
+    const rules = getLifecycleRules(bucket);
+    if (rules.some((rule) => rule.noncurrentDays !== undefined || rule.id === id)) return;
+    if (bucket.versioning !== "off" || rules.length >= MAX_LIFECYCLE_RULES)
+      return say(`To expire old versions: kelp bucket lifecycle ${name} --version-days ${days}`);
+    const added = { ...EXPIRY, ...ALL_OBJECTS, minimumSize: rules[0]?.minimumSize };
+    await buckets.set(bucket, "lifecycle", encode(storedLifecycle, [...rules, added]));
+    say(`Old versions in ${name} expire after ${days} days; see kelp bucket lifecycle ${name}.`);
+  });
+  await editBucket(context, name, async (buckets, bucket) => {
+    if (bucket.versioning === "enabled") return;
+    await buckets.setVersioning(bucket, "enabled");
+    say(`Enabled versioning on ${name}. The target needs its own rule to expire old versions.`);
+  });
+}
+
+function checkPlainTarget({ remote, bucket, isFailback }: Target, { owner }: Bucket): void {
+  if (isFailback) {
     const hint = "Copy to it with kelp bucket replicate.";
     throw errorWithHint("REJECTED", `${remote.name}/${bucket} is not on a Kelp cluster`, hint);
   }

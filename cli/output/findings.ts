@@ -37,9 +37,12 @@ export function createTextPrinter(write: (text: string) => void, columns: number
     write(`${prefix}${lines.join(`\n${" ".repeat(prefix.length)}`)}\n`);
   };
   let section: { heading: string; plain: number; repairable: number; omitted: number } | undefined;
+  let restore: string | undefined;
   const endSection = (): void => {
     if (section?.omitted)
       writeLine(`and ${formatCount(section.omitted)} more; use --json to list all`, "  ");
+    if (restore) writeLine(`restore: kelp restore ${restore} --at TIME --from-backup`, "  ");
+    restore = undefined;
     if (section !== undefined) write("\n");
   };
   return {
@@ -50,6 +53,9 @@ export function createTextPrinter(write: (text: string) => void, columns: number
         section = { heading, plain: 0, repairable: 0, omitted: 0 };
         writeLine(heading);
       }
+      const isDamaged = state === "damaged" || state === "planned";
+      if (isDamaged && subject.kind === "volume") restore = `volume:${subject.name}`;
+      if (isDamaged && subject.kind === "file-system") restore = `fs:${subject.name}/PATH`;
       if (++section[repair === undefined ? "plain" : "repairable"] > MAX_PRINTED_FINDINGS) {
         section.omitted += 1;
         return;

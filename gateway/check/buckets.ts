@@ -143,6 +143,8 @@ export async function repairBucket(scan: Scan, name: BucketName): Promise<void> 
   await index.configure(current);
   await mergeUnlinkedShards(scan, bucket.id, index);
   await rebuildDirectory(scan, bucket.id);
+  if (scan.copies?.listNames(current).length)
+    await checkIndex({ ...scan, repairsData: true }, current, async () => false);
 }
 
 /**

@@ -40,7 +40,7 @@ import { findRevertibleBuckets, rebuildDirectory } from "./shards.ts";
 export async function openS3Checker({
   zookeeper,
   ...options
-}: Pick<S3CheckerOptions, "client" | "clock" | "keyring"> & {
+}: Pick<S3CheckerOptions, "client" | "clock" | "keyring" | "copies"> & {
   readonly zookeeper: ZooKeeperClient;
 }): Promise<Checker | undefined> {
   const pools = await readRecordedPools(zookeeper);
@@ -56,6 +56,8 @@ export class S3Checker implements Checker {
   /** Shares one listing of the pool among the checks of all buckets. */
   #revertibleBuckets: ReadonlySet<string> | undefined;
   #deleted: readonly DeletedRef[] | undefined;
+  /** The buckets whose copies have been tried, and are therefore not offered again. */
+  readonly #tried = new Set<string>();
 
   constructor(options: S3CheckerOptions) {
     this.#options = options;
@@ -73,7 +75,8 @@ export class S3Checker implements Checker {
   }
 
   async check(subject: Subject, context: CheckContext): Promise<void> {
-    const scan = startScan(this.#options, context);
+    const copies = this.#tried.has(subject.name) ? undefined : this.#options.copies;
+    const scan = startScan({ ...this.#options, copies }, context);
     const report = (problem: Problem | undefined) =>
       problem && context.report({ subject, location: { type: "all" }, ...problem });
     try {
@@ -97,6 +100,7 @@ export class S3Checker implements Checker {
     this.#revertibleBuckets = undefined;
     if (subject.kind !== "bucket") return await ROOT_REPAIRS[rootNameOf(subject)](scan);
     await repairBucket(scan, bucketNameOf(subject));
+    this.#tried.add(subject.name);
     for (const ref of await this.#findDeleted(scan, subject)) await repairDeleted(scan, ref);
   }
 

@@ -6,11 +6,27 @@ import type { Clock } from "../../cluster/base/clock.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
 import { isServiceError, ServiceError } from "../service-error.ts";
+import type { StoredBucket } from "../store/bucket-record.ts";
 import type { OsdClient, PoolListing } from "../store/operation.ts";
 import type { GatewayPools } from "../store/pools.ts";
 import type { RootedPool, RootMarker } from "../store/roots.ts";
 
+export interface DamagedVersion {
+  readonly key: string;
+  readonly sequence: number;
+  /** The names of the stripes that are missing or corrupt. */
+  readonly stripes: ReadonlySet<string>;
+}
+
+/** The replicas and backups of buckets. */
+export interface ObjectCopies {
+  listNames(bucket: StoredBucket): string[];
+  /** Leaves the version as it is if no copy can be verified. */
+  repair(bucket: StoredBucket, version: DamagedVersion, signal: AbortSignal): Promise<void>;
+}
+
 export interface S3CheckerOptions {
+  readonly copies?: ObjectCopies | undefined;
   /** Used only for the writes of a repair. */
   readonly client: OsdClient;
   readonly pools: GatewayPools;
@@ -23,7 +39,9 @@ export interface S3CheckerOptions {
 /** The state of one check or repair. `client` only reads; a repair writes through `writer`. */
 export interface Scan
   extends RootedPool,
-    Pick<S3CheckerOptions, "clock" | "keyring" | "randomBytes"> {
+    Pick<S3CheckerOptions, "clock" | "keyring" | "randomBytes" | "copies"> {
+  /** Makes a check of versions replace their damaged data from `copies`. */
+  readonly repairsData?: boolean;
   readonly context: CheckContext;
   readonly dataPool: PoolId;
   readonly listing: PoolListing;

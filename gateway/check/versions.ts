@@ -81,21 +81,29 @@ export class VersionCheck {
     const subject = bucketSubject(this.#bucket);
     for (let start = 0; start < entries.length; start += MAX_CONCURRENT_VERSIONS) {
       const batch = entries.slice(start, start + MAX_CONCURRENT_VERSIONS);
-      const findings = await Promise.all(
-        batch.map(async ({ key, value }) => {
-          const problems = await this.#findProblems(value);
-          const location =
-            problems.length > 0 ? await this.#locate(shard, { key, value }) : undefined;
-          return location ? problems.map((problem) => ({ subject, location, ...problem })) : [];
-        }),
-      );
-      for (const finding of findings.flat()) context.report(finding);
+      const findings = await Promise.all(batch.map((entry) => this.#checkEntry(shard, entry)));
+      for (const finding of findings.flat()) context.report({ subject, ...finding });
       context.onProgress(batch.length);
     }
   }
 
-  /** Returns the first problem of each state. */
-  async #findProblems(entry: Uint8Array): Promise<Problem[]> {
+  async #checkEntry(shard: string, entry: OmapEntry) {
+    const { copies, repairsData, context } = this.#scan;
+    const stripes = new Set<string>();
+    const problems = await this.#findProblems(entry.value, stripes);
+    const location = problems.length > 0 ? await this.#locate(shard, entry) : undefined;
+    if (location === undefined) return [];
+    const findings = problems.map((problem) => ({ location, ...problem }));
+    const names = copies?.listNames(this.#bucket).join(" or ");
+    if (!copies || !names || location.type !== "key" || stripes.size === 0) return findings;
+    const [key, sequence] = [location.key, readU53BE(suffixOfEntry(entry.key), 0)];
+    if (repairsData) await copies.repair(this.#bucket, { key, sequence, stripes }, context.signal);
+    const repair = `fetch it from ${names}, if it is intact there`;
+    return findings.map((each) => (each.state === "damaged" ? { repair, ...each } : each));
+  }
+
+  /** Returns the first problem of each state, and adds to `damagedStripes`. */
+  async #findProblems(entry: Uint8Array, damagedStripes: Set<string>): Promise<Problem[]> {
     const { details, data } = decode(detailsCodec, entry);
     const { envelope } = decode(objectMetadata, details.metadata);
     const problems: Problem[] = [];
@@ -111,7 +119,9 @@ export class VersionCheck {
       const { pool = this.#scan.dataPool, object, length } = stripe;
       const size = envelope === undefined ? length : encryptedSize(length);
       add(findDependency(this.#scan, object, pool));
-      add(await this.#checkStripe({ pool, object }, size).catch(toProblem));
+      const problem = await this.#checkStripe({ pool, object }, size).catch(toProblem);
+      if (problem?.state === "damaged") damagedStripes.add(object);
+      add(problem);
     }
     return problems;
   }

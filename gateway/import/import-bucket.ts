@@ -22,6 +22,7 @@ import {
 } from "../replication/copy.ts";
 import type { LocalEntry } from "../replication/local-source.ts";
 import { S3Source, type S3Version } from "../replication/s3-source.ts";
+import { hidesChildren, UNLISTED_PREFIX } from "../replication/unlisted.ts";
 import { type ListedVersion, UncopyableError } from "../replication/versions.ts";
 import { hasObjectLock } from "../service/object-lock.ts";
 import { isServiceError } from "../service-error.ts";
@@ -101,6 +102,8 @@ class VersionImport {
   }
 
   async #importKey({ key, source, target, isTruncated }: Versions): Promise<void> {
+    if (key.startsWith(UNLISTED_PREFIX) && source.every(({ size }) => size === 0))
+      return await this.#reportHidden(key.slice(UNLISTED_PREFIX.length));
     const unmatched = new Map(target.map((version) => [version.id, version]));
     // The index orders imported versions by time, but the source's times need not increase.
     let orderTimeMs = 0;
@@ -137,6 +140,13 @@ class VersionImport {
         [...unmatched.values()],
         source.find(({ id }) => id === "null"),
       );
+  }
+
+  async #reportHidden(parent: string): Promise<void> {
+    if (!(await hidesChildren(this.#job.client, this.#job.sourceBucket, parent))) return;
+    this.#isComplete = false;
+    const reason = `the source hides these objects; delete all versions of ${parent} there, and import again without --delete`;
+    this.#job.omit({ key: `${parent}/*`, id: "null" }, reason);
   }
 
   async #copy(version: ListedVersion, copy?: LocalEntry): Promise<ImportOutcome> {

@@ -38,6 +38,7 @@ import { PlainTarget } from "./plain-target.ts";
 import { REST_FACTOR, SWEEP_INTERVAL_MS } from "./scheduler.ts";
 import { keepScrubbing } from "./scrub.ts";
 import { describeError, isSelected, Sender, type SenderOptions } from "./sender.ts";
+import { checkListed } from "./unlisted.ts";
 
 const REPORT_INTERVAL_MS = 1_000;
 const IDLE_REPORT_INTERVAL_MS = 45_000;
@@ -289,6 +290,7 @@ export class BucketStream {
       replication,
       saveUpload,
     };
+    const source = new LocalSource(objects, bucket, signal);
     return new Sender({
       bucket,
       replication,
@@ -297,11 +299,12 @@ export class BucketStream {
       signal,
       checkTarget,
       slots: link.slots,
-      source: new LocalSource(objects, bucket, signal),
+      source,
       target: targetId
         ? new KelpTarget(options, streamHeaders(targetId, siteOf(bucket)))
         : new PlainTarget(options, clock),
       confirmCurrent: (version) => confirmCurrent({ buckets, bucket, ...options }, version),
+      checkListed: (version) => checkListed(options, source, version),
       onSettled: () => this.#reportDue.set(),
       onSent: ({ key, size, isDeleteMarker, isCurrent, indexed }, versionId) => {
         const lagMs = Math.max(0, clock.wallMs() - (indexed.delivery?.queuedAtMs ?? 0));

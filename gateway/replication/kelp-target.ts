@@ -34,7 +34,10 @@ export class KelpTarget implements ReplicaTarget {
   async put(version: LocalVersion, read: ReadRange): Promise<string> {
     if (version.isDeleteMarker) return await this.#send(version, { type: "deleteMarker" });
     // In a failback, the target already has most of the versions that came from it.
-    const mayExist = version.indexed.receivedAtMs !== undefined && version.size > MAX_INLINE_BYTES;
+    // It also has a version that has failed because of its retention.
+    const { receivedAtMs, delivery } = version.indexed;
+    const mayExist =
+      (receivedAtMs ?? delivery?.error) !== undefined && version.size > MAX_INLINE_BYTES;
     if ((mayExist || needsParts(version)) && (await this.update(version))) return version.id;
     if (!needsParts(version)) {
       return await sendWhole(this.#options, version, read, (body, md5) =>

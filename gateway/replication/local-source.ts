@@ -61,8 +61,13 @@ export class LocalSource implements VersionSource<VersionRef, LocalVersion> {
     this.#signal = signal;
   }
 
-  list(start?: IndexPosition): AsyncGenerator<LocalEntry[]> {
-    return listLocalVersions(this.#bucket, start);
+  list(start?: IndexPosition, limit?: number): AsyncGenerator<LocalEntry[]> {
+    return listLocalVersions(this.#bucket, start, limit);
+  }
+
+  /** True also if the key's current version is a delete marker. */
+  async hasKey(key: string): Promise<boolean> {
+    return (await this.#objects.lookUp(this.#bucket, key, { type: "current" })) !== undefined;
   }
 
   /** Returns the key's newest version that has been sent, if it is newer than this one. */

@@ -8,7 +8,6 @@
 import { positionAfterKey } from "../../client/class/bucket-index/index-keys.ts";
 import { replicationStatus } from "../../client/class/bucket-index/index-values.ts";
 import { ignoreStatus } from "../../client/s3/client-error.ts";
-import { headVersion } from "../../client/s3/download.ts";
 import { listVersions } from "../../client/s3/listing.ts";
 import { childrenNamed } from "../../client/s3/protocol/xml-reader.ts";
 import { type S3Client, textOf } from "../../client/s3/s3-client.ts";
@@ -23,6 +22,7 @@ import { isBefore } from "./copy.ts";
 import type { Copy } from "./current-version.ts";
 import type { LocalEntry, LocalSource } from "./local-source.ts";
 import { describeError } from "./sender.ts";
+import { isUnreachable } from "./unlisted.ts";
 import { findHidden } from "./verify.ts";
 
 const PAGE_VERSIONS = 1_000;
@@ -103,8 +103,7 @@ async function scrubPage(options: ScrubOptions, { after, dueAtMs }: ScrubState) 
       const isLoneMarker = entry.isDeleteMarker && (ids.size === 0 || versionId === "null");
       if (ids.has(versionId) || mayHaveExpired || isLoneMarker) continue;
       ids.add(versionId);
-      // MinIO omits "a/b" from listings while "a" exists.
-      if (!(await headVersion(client, replication.bucket, { key, versionId })))
+      if (await isUnreachable(client, replication.bucket, entry))
         lost.push({ ...entry, receipt: undefined });
     }
     if (cutAt === undefined || isBefore(key, cutAt)) continue;

@@ -39,6 +39,7 @@ export interface SenderOptions extends SchedulerOptions {
   /** Aborts the signal if the whole target is unusable. */
   checkTarget(): Promise<void>;
   confirmCurrent(version: LocalVersion): Promise<void>;
+  checkListed(version: LocalVersion): Promise<string | undefined>;
   onSettled(): void;
   onSent(version: LocalVersion, targetId: string): void;
 }
@@ -81,7 +82,7 @@ export class Sender {
   }
 
   async #send(item: PendingVersion, order: { isChecked: boolean }): Promise<undefined> {
-    const { source, target, replication, onSent } = this.#options;
+    const { source, target, replication, onSent, checkListed } = this.#options;
     const version = await source.describePending(item);
     // The page can be older than the outcome of the key's previous task.
     if (version === undefined || !isQueued(version.indexed.delivery)) return;
@@ -107,7 +108,11 @@ export class Sender {
     onSent(version, targetId);
     const { key, sequence, revision } = version;
     const receipt = formatReceipt(version, { targetId });
-    this.#outcomes.push({ key, sequence, revision, receipt, state: "completed" });
+    // The receipt is stored with a failure too, so that a retry does not duplicate the copy.
+    const error = target.keepsOrder ? undefined : await checkListed(version).catch(describeError);
+    if (error !== undefined && item.error === undefined) this.scheduler.retrySoon();
+    const state = error === undefined ? "completed" : "failed";
+    this.#outcomes.push({ key, sequence, revision, receipt, state, error });
     if (this.#outcomes.length >= MAX_OUTCOMES) await this.#flush();
     else void this.#flushSoon();
   }

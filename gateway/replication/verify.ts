@@ -5,7 +5,6 @@
 
 import { isDeepStrictEqual } from "node:util";
 import { replicationStatus } from "../../client/class/bucket-index/index-values.ts";
-import { headVersion } from "../../client/s3/download.ts";
 import { METADATA_PREFIX } from "../../client/s3/protocol/object-headers.ts";
 import type { S3Client } from "../../client/s3/s3-client.ts";
 import type { Clock } from "../../cluster/base/clock.ts";
@@ -26,6 +25,7 @@ import { findRemote, inspectTarget } from "./destination.ts";
 import { type LocalEntry, LocalSource } from "./local-source.ts";
 import { extendRetention } from "./plain-target.ts";
 import { S3Source } from "./s3-source.ts";
+import { isUnreachable, UNLISTED_PREFIX } from "./unlisted.ts";
 import type { DescribedVersion, ListedVersion } from "./versions.ts";
 
 export interface VerifyOptions {
@@ -43,6 +43,7 @@ export interface VerifyCounts {
   different: number;
   /** The versions that were already queued. Failed ones are retried at once. */
   pending: number;
+  failed: number;
   /** The versions that only the target has. They are kept. */
   extra: number;
   /** The keys for which a GET without a version ID has another result at the target. */
@@ -58,7 +59,7 @@ interface Comparison {
   readonly isKelp: boolean;
   readonly counts: VerifyCounts;
   readonly clock: Clock;
-  exists(key: string, versionId: string): Promise<boolean>;
+  isMissing(entry: LocalEntry): Promise<boolean>;
 }
 
 export async function verifyReplica(
@@ -70,18 +71,17 @@ export async function verifyReplica(
   const replication = readReplication(bucket);
   if (replication === undefined) throw usageError(`bucket ${bucket.name} is not replicated`);
   const client = connect(await findRemote(remotes, replication));
-  const keyCounts = { divergedKeys: 0, truncatedKeys: 0 };
-  const counts = { checked: 0, missing: 0, different: 0, pending: 0, extra: 0, ...keyCounts };
+  const others = { extra: 0, divergedKeys: 0, truncatedKeys: 0 };
+  const counts = { checked: 0, missing: 0, different: 0, pending: 0, failed: 0, ...others };
   try {
     const { isKelp } = await inspectTarget(client, replication.bucket);
     const local = new LocalSource(objects, bucket, signal);
     const remote = new S3Source(client, replication.bucket);
-    const exists = async (key: string, versionId: string) =>
-      (await headVersion(client, replication.bucket, { key, versionId })) !== undefined;
+    const isMissing = (entry: LocalEntry) => isUnreachable(client, replication.bucket, entry);
     const slots = new Semaphore(MAX_CONCURRENT_KEYS);
     await forEachConcurrently(mergeListings(local, remote), slots, async (versions) => {
       signal.throwIfAborted();
-      await verifyKey({ bucket, local, remote, isKelp, counts, clock, exists }, versions);
+      await verifyKey({ bucket, local, remote, isKelp, counts, clock, isMissing }, versions);
       onProgress?.(counts);
     });
   } finally {
@@ -97,6 +97,7 @@ async function verifyKey(comparison: Comparison, versions: KeyVersions<LocalEntr
   const copies = new Map(versions.target.map((copy) => [copy.id, copy]));
   const hidden = findHidden(versions.source, versions.target, isKelp);
   const current = versions.source.at(-1);
+  if (current === undefined && versions.key.startsWith(UNLISTED_PREFIX)) return;
   const mustAgree = current
     ? ["COMPLETED", "FAILED"].includes(replicationStatus(current.indexed, epoch) ?? "")
     : findRule(readReplication(bucket)?.rules ?? [], versions.key, undefined);
@@ -110,6 +111,7 @@ async function verifyKey(comparison: Comparison, versions: KeyVersions<LocalEntr
     const status = replicationStatus(entry.indexed, epoch);
     if (status === "FAILED") await requeue();
     if (status === "FAILED" || status === "PENDING") counts.pending += 1;
+    if (status === "FAILED") counts.failed += 1;
     if (status !== "COMPLETED") continue;
     counts.checked += 1;
     const difference = entry === hidden ? "content" : await compare(comparison, entry, copy);
@@ -142,7 +144,7 @@ export function findHidden(
 
 /** "state" is a difference that an update of the existing copy repairs. */
 async function compare(
-  { local, remote, isKelp, clock, exists }: Comparison,
+  { local, remote, isKelp, clock, isMissing }: Comparison,
   entry: LocalEntry,
   listed: ListedVersion | undefined,
 ): Promise<"missing" | "content" | "state" | undefined> {
@@ -150,8 +152,8 @@ async function compare(
   // The target created no version for this directory marker or delete marker.
   if (!isKelp && targetId === "null" && (listed === undefined || entry.isDeleteMarker))
     return undefined;
-  // The copy can be newer than the listing, and MinIO omits "a/b" from listings while "a" exists.
-  if (listed === undefined) return (await exists(entry.key, targetId)) ? undefined : "missing";
+  // The copy can be newer than the listing.
+  if (listed === undefined) return (await isMissing(entry)) ? "missing" : undefined;
   const [version, copy] = await Promise.all([local.describe(entry), remote.describe(listed)]);
   if (version === undefined) return undefined;
   if (copy === undefined) return "missing";

@@ -9,10 +9,10 @@ import { ServiceError } from "../service-error.ts";
 import type { Bucket, Buckets } from "../store/buckets.ts";
 import { isIndexError, toServiceError } from "../store/operation.ts";
 import type { DataOptions } from "./object-data.ts";
-import { checkCopiedLock } from "./object-lock.ts";
+import { checkCopiedLock, type LockMinimum, withMinimumRetention } from "./object-lock.ts";
 import { type ObjectMetadata, objectMetadata } from "./object-metadata.ts";
 
-export interface CopiedState {
+export interface CopiedState extends LockMinimum {
   /** The version ID, or "null". */
   readonly id: string;
   /** A higher number than the stored one raises the version (invariant G44). */
@@ -34,10 +34,10 @@ export interface CopiedState {
 
 /** Returns false if the bucket lacks the version. Call it within `ObjectService.commit`. */
 export async function applyCopiedState(
-  { buckets, quotas, users }: DataOptions & { readonly buckets: Buckets },
+  { buckets, quotas, users, clock }: DataOptions & { readonly buckets: Buckets },
   current: Bucket,
   key: string,
-  { id, revision, etag, modifiedAtMs, tags, lock, headers, expiresAtMs, ...order }: CopiedState,
+  { id, revision, etag, modifiedAtMs, tags, lock, headers, expiresAtMs, ...rest }: CopiedState,
 ): Promise<boolean> {
   if (id !== "null" && !isValidVersionId(id)) return false;
   checkCopiedLock(current, lock);
@@ -48,10 +48,12 @@ export async function applyCopiedState(
     if (modifiedAtMs !== undefined && modifiedAtMs !== version.modifiedAtMs) return false;
     const { sequence } = version;
     const state = { sequence, revision, tags, lock, clearsExpiry: expiresAtMs === undefined };
+    if (rest.hasMinimumLock && version.extras?.lock?.hasLegalHold && lock?.hasLegalHold === false)
+      state.lock = withMinimumRetention(lock, current, clock.wallMs());
     if (stored !== undefined && !equalBytes(tags, stored.details.tags))
       await quotas.checkAllowance(users.byId(current.owner), current);
     if (stored !== undefined) await buckets.mutate(current, indexClass.updateCopy, key, state);
-    const { sequence: to = 0, isDeleteMarker = false } = order;
+    const { sequence: to = 0, isDeleteMarker = false } = rest;
     if (to > sequence && isDeleteMarker === version.isDeleteMarker && buckets.hasSafeguards)
       await buckets.mutate(current, indexClass.raiseVersion, key, { sequence, to, isCopy: true });
     if (stored === undefined) return true;

@@ -29,6 +29,7 @@ export const BLOCK_BYTES = 64 << 10;
 const INDEX_SIZE = 6;
 
 type SegmentId = Pick<Segment, "stripes" | "part">;
+type BlockRange = Pick<StripeRange, "segment" | "segmentOffset" | "length" | "object">;
 const INLINE_SEGMENT: SegmentId = { stripes: "", part: 0 };
 
 /** The stored size of `size` bytes that start at a block boundary. */
@@ -97,7 +98,7 @@ export class DataKey implements StripeFormat {
   }
 
   /** Yields the bytes of each block only after its tag has been verified. */
-  *decode({ segment, segmentOffset, length, object }: StripeRange, stored: readonly Uint8Array[]) {
+  *decode({ segment, segmentOffset, length, object }: BlockRange, stored: readonly Uint8Array[]) {
     const key = this.#segmentKey(segment);
     const end = segmentOffset + length;
     const firstIndex = Math.floor(segmentOffset / BLOCK_BYTES);

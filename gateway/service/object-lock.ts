@@ -11,6 +11,9 @@ import { versioned } from "../../cluster/wire/versioned.ts";
 import { ServiceError } from "../service-error.ts";
 import { type Bucket, readSetting } from "../store/buckets.ts";
 
+/** A replicate grant can lock a version for this long, or for the default retention. */
+const MAX_GRANTED_LOCK_DAYS = 366;
+
 /** Object lock is enabled if the bucket has this setting, which is never removed. */
 export const lockConfiguration = versioned(
   1,
@@ -56,4 +59,27 @@ export function withDefaultRetention(
   const until = new Date(unit === "Days" ? nowMs + count * DAY_MS : nowMs);
   if (unit === "Years") until.setUTCFullYear(until.getUTCFullYear() + count);
   return { ...requested, retention: { mode, untilMs: until.getTime() } };
+}
+
+export interface LockMinimum {
+  /** The bucket's default retention applies even if the copy has its own (invariant G48). */
+  readonly hasMinimumLock?: boolean;
+}
+
+/** Takes the later date and the stricter mode of a lock and the bucket's default retention. */
+export function withMinimumRetention(lock: ObjectLock | undefined, bucket: Bucket, nowMs: number) {
+  const minimum = withDefaultRetention(undefined, bucket, nowMs)?.retention;
+  if (minimum === undefined) return lock;
+  const own = lock?.retention && lock.retention.untilMs > nowMs ? lock.retention : minimum;
+  const mode = own.mode === "COMPLIANCE" ? own.mode : minimum.mode;
+  return { ...lock, retention: { mode, untilMs: Math.max(own.untilMs, minimum.untilMs) } };
+}
+
+/** Returns `lock` itself unless it is longer than a replicate grant allows (invariant G48). */
+export function limitRetention(lock: ObjectLock | undefined, bucket: Bucket, nowMs: number) {
+  const defaultMs = withDefaultRetention(undefined, bucket, nowMs)?.retention?.untilMs ?? 0;
+  // The extra day allows for a source with the same default and another clock.
+  const untilMs = Math.max(Math.floor(nowMs) + MAX_GRANTED_LOCK_DAYS * DAY_MS, defaultMs) + DAY_MS;
+  if (lock?.retention === undefined || lock.retention.untilMs <= untilMs) return lock;
+  return { ...lock, retention: { ...lock.retention, untilMs } };
 }

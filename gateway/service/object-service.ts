@@ -79,7 +79,9 @@ import {
   checkCopiedLock,
   checkNotManifest,
   hasObjectLock,
+  type LockMinimum,
   withDefaultRetention,
+  withMinimumRetention,
 } from "./object-lock.ts";
 import {
   type Envelope,
@@ -166,7 +168,7 @@ export interface NewVersion {
   readonly tags: Uint8Array;
   /** The bucket's default retention is added. */
   readonly extras?: Omit<VersionExtras, "contentType"> | undefined;
-  readonly copy?: CopiedVersion | undefined;
+  readonly copy?: (CopiedVersion & LockMinimum) | undefined;
   /** Evaluated by the index, atomically with the commit. */
   readonly condition: IndexCondition | undefined;
   /** A further condition, for `put` only. */
@@ -610,9 +612,8 @@ export class ObjectService {
     const checksum = algorithm === undefined ? "" : `${algorithm} ${type}`;
     if (copy !== undefined) checkCopiedLock(current, extras?.lock);
     const isImport = copy !== undefined && copy.sequence === undefined;
-    const lock = isImport
-      ? extras?.lock
-      : withDefaultRetention(extras?.lock, current, clock.wallMs());
+    const withRetention = copy?.hasMinimumLock ? withMinimumRetention : withDefaultRetention;
+    const lock = isImport ? extras?.lock : withRetention(extras?.lock, current, clock.wallMs());
     return {
       summary: { size, etag, owner, storageClass, checksum },
       details: { metadata: encode(objectMetadata, metadata), acl, tags },

@@ -37,6 +37,8 @@ export const REPLICA_HEADER = "x-amz-kelp-replica";
 export const DESCRIPTOR_HEADER = "x-amz-kelp-descriptor";
 /** A handshake with the source's last checkpoint advances it. Each response has the target's. */
 export const CHECKPOINT_HEADER = "x-kelp-checkpoint";
+/** In a handshake's response, "false" if the sender may not make the target a source. */
+export const HANDOVER_HEADER = "x-kelp-handover";
 const QUERY = { "kelp-replica": "" };
 
 export const replicaHandshake = versioned(
@@ -105,7 +107,8 @@ export async function sendHandshake(
   const body = [encode(replicaHandshake, handshake)];
   const headers = advanceFrom === undefined ? {} : { [CHECKPOINT_HEADER]: `${advanceFrom}` };
   const response = await client.send({ method: "POST", bucket, query: QUERY, headers, body });
-  return { targetId: checkAcknowledged(response), checkpoint: readCheckpoint(response.headers) };
+  const [targetId, checkpoint] = [checkAcknowledged(response), readCheckpoint(response.headers)];
+  return { targetId, checkpoint, allowsHandover: response.headers[HANDOVER_HEADER] !== "false" };
 }
 
 export function readCheckpoint(headers: Readonly<Record<string, unknown>>): number | undefined {

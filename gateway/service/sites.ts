@@ -36,6 +36,8 @@ import {
 const TOKEN_BYTES = 16;
 /** Higher terms are reserved, so that a sender cannot make a failover impossible. */
 const MAX_REMOTE_TERM = MAX_TERM - 16;
+/** A sender that may only replicate must also leave enough terms for failbacks. */
+const MAX_GRANTEE_TERM = MAX_TERM >> 1;
 
 export interface SiteOptions {
   readonly buckets: Buckets;
@@ -149,10 +151,16 @@ async function finishHandover(options: SiteOptions, bucket: Bucket, site: Site):
   await writeSite(options, current, { ...site, role: "replica" });
 }
 
+/** Without `mayConfigure`, a sender can only reverse the bucket's own replication (invariant G48). */
+export function mayChangeRole(bucket: Bucket, mayConfigure: boolean): boolean {
+  return mayConfigure || bucket.settings.has("replication");
+}
+
 export async function acceptHandshake(
   options: SiteOptions,
   bucket: Bucket,
   { senderId, site: sender, successorId }: ReplicaHandshake,
+  mayConfigure = false,
 ): Promise<void> {
   checkVersioned(bucket);
   if (senderId === bucket.id) throw refused(bucket, "is the source itself.");
@@ -174,6 +182,11 @@ export async function acceptHandshake(
       return await finishHandover(options, bucket, site);
     if (role === "replica") return;
   }
+  const old = site?.lineage === sender.lineage ? site : { role: "replica", term: sender.term };
+  if (role !== old.role && !mayChangeRole(bucket, mayConfigure))
+    throw refused(bucket, `needs its owner's key to become a ${role}. See kelp remote set.`);
+  if (!mayConfigure && sender.term > Math.max(old.term, MAX_GRANTEE_TERM))
+    throw refused(bucket, `needs its owner's key to enter term ${sender.term}.`);
   await writeSite(options, bucket, { ...sender, role });
 }
 

@@ -90,6 +90,7 @@ A request that exceeds a limit fails, unless noted. Connections and memory are
 | CORS rules | ${count("gateway/s3/protocol/cors.ts", "MAX_RULES")} in ${bytes("gateway/s3/protocol/cors.ts", "MAX_CORS_BYTES")} |
 | Website routing rules | ${count("gateway/s3/protocol/website.ts", "MAX_ROUTING_RULES")} in ${bytes("gateway/s3/protocol/website.ts", "MAX_WEBSITE_BYTES")} |
 | Notification rules | ${count("gateway/store/notification-rules.ts", "MAX_NOTIFICATION_RULES")} |
+| Retention that a replicate grant can set | ${count("gateway/service/object-lock.ts", "MAX_GRANTED_LOCK_DAYS")} days, or the default retention if that is longer |
 | Replication rules | ${count("gateway/store/bucket-replication.ts", "MAX_REPLICATION_RULES")} |
 | Bucket settings per user | ${bytes("gateway/store/settings-limit.ts", "MAX_CHARGED_BYTES")}, beyond ${bytes("gateway/store/settings-limit.ts", "FREE_BYTES")} per bucket |
 | Bucket setting that a repair can restore | ${bytes("gateway/store/bucket-catalog.ts", "MAX_COPIED_SETTING_SIZE")}; any size for the ACL, grants, policy and replication |

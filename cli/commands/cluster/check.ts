@@ -1,7 +1,7 @@
 /** `kelp check`: lists damaged data, and salvages what survived. */
 import { type Command, Option } from "@commander-js/extra-typings";
 import type { CheckSummary } from "../../../admin/check/check.ts";
-import { checkData, repairData } from "../../../admin/operations/check.ts";
+import { checkData, repairData } from "../../../admin/operations/check/check.ts";
 import { runOperation } from "../../../admin/operations/operation.ts";
 import { formatSubject } from "../../../client/damage.ts";
 import {
@@ -53,6 +53,7 @@ function declareCheck(program: Command) {
         "pg",
       ),
     )
+    .option("--from <remote>", "REMOTE[/BUCKET] with another copy of the damaged objects")
     .addHelpText("after", HELP);
 }
 
@@ -72,7 +73,7 @@ export async function runCheck(flags: CheckFlags, fileSystem?: string): Promise<
         truncate(sanitize(activity), MAX_ACTIVITY_LENGTH),
         count > 0 ? `(${formatCount(count)} items)` : "",
       );
-    const { pg } = flags;
+    const { pg, from } = flags;
     const onResume = (startedMs: number): void =>
       progress.printLine(`Resuming the check that started at ${formatTime(startedMs)} UTC.`);
     const reporter = { onProgress, onResume, signal, report: printer.print };
@@ -81,11 +82,11 @@ export async function runCheck(flags: CheckFlags, fileSystem?: string): Promise<
       (await runOperation(
         context,
         repairData,
-        {},
+        { from },
         { ...reporter, onPlanned: (finding) => printer.print({ ...finding, state: "planned" }) },
       ));
     const summary =
-      repair ?? (await runOperation(context, checkData, { pg, fileSystem }, reporter));
+      repair ?? (await runOperation(context, checkData, { pg, fileSystem, from }, reporter));
     const notes = repair?.repaired.map((subject) => `Repaired ${formatSubject(subject)}.`) ?? [];
     if (pg)
       notes.push(
@@ -128,6 +129,6 @@ function throwUnlessIntact(
   const hint =
     repairable > 0
       ? "Run kelp check --repair to salvage what survived."
-      : "Restore or delete them, then run kelp check again.";
+      : "Restore or delete them, then run kelp check again. If a remote has the objects, use --repair --from.";
   throw errorWithHint("FAILED", found, hint);
 }

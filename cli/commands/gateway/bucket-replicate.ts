@@ -15,7 +15,7 @@ import {
   formatQuantity,
   sanitize,
 } from "../../../cluster/base/format.ts";
-import { usageError } from "../../../cluster/base/operation-error.ts";
+import { errorWithHint, usageError } from "../../../cluster/base/operation-error.ts";
 import { addConfirmOption, subcommand } from "../../args/subcommand.ts";
 import { addOsdOptions, perform } from "../../connect/controller.ts";
 import { print, printLine } from "../../output/output.ts";
@@ -51,12 +51,13 @@ export function registerReplication(group: Command): void {
         throw usageError("specify only one of a target, --verify and --stop");
       if (target === undefined && (prefix !== undefined || !copiesDeleteMarkers))
         throw usageError("--prefix and --no-delete-markers need a target");
-      if (verify)
-        return await print(
-          flags,
-          await perform(flags, verifyReplication, { bucket }),
-          formatCounts,
-        );
+      if (verify) {
+        const counts = await perform(flags, verifyReplication, { bucket });
+        await print(flags, counts, formatCounts);
+        if (counts.missing + counts.different + counts.failed === 0) return;
+        const hint = `Follow the retries with kelp bucket replicate ${bucket}.`;
+        throw errorWithHint("FAILED", `the copy of bucket ${bucket} is incomplete`, hint);
+      }
       const view = await (target === undefined
         ? perform(flags, stop ? stopReplication : getReplication, { bucket })
         : perform(flags, startReplication, { bucket, target, prefix, copiesDeleteMarkers }));
@@ -118,6 +119,7 @@ function formatCounts(counts: VerifyCounts, options: TableOptions): string[] {
       ["different", describe(counts.different, "; queued again")],
       ["other current version", formatQuantity(counts.divergedKeys, "key")],
       ["pending", describe(counts.pending, "; not compared")],
+      ["failed", describe(counts.failed, "; queued again")],
       ["only in copy", describe(counts.extra, "; kept")],
       ...(counts.truncatedKeys > 0 ? listField("skipped", [truncated]) : []),
     ],

@@ -32,7 +32,7 @@ export async function authorizeDynamicSegments(call: ApiCall, header: string): P
   call.authorizeMissing(bucket, "s3:GetObject", { key: prefix, parameters: {} });
 }
 
-function hasFullControl({ options, boundBucket, identityPolicies }: ApiCall): boolean {
+export function hasFullControl({ options, boundBucket, identityPolicies }: ApiCall): boolean {
   return options.user?.id === boundBucket.owner && identityPolicies.length === 0;
 }
 

@@ -14,22 +14,25 @@ import { S3Error } from "../../../client/s3/protocol/s3-error.ts";
 import { concatBytes } from "../../../cluster/base/bytes.ts";
 import { type Codec, encode, tryDecode } from "../../../cluster/wire/codec.ts";
 import { CopyReader } from "../../service/object-data.ts";
+import { type LockMinimum, limitRetention } from "../../service/object-lock.ts";
 import type { ObjectMetadata } from "../../service/object-metadata.ts";
 import type { NewVersion } from "../../service/object-service.ts";
 import {
   CHECKPOINT_HEADER,
   DESCRIPTOR_HEADER,
   descriptorHeader,
+  HANDOVER_HEADER,
   REPLICA_HEADER,
   type ReplicaVersion,
   readCheckpoint,
   replicaHandshake,
   replicaVersion,
 } from "../../service/replica-protocol.ts";
-import { acceptHandshake, checkStream } from "../../service/sites.ts";
+import { acceptHandshake, checkStream, mayChangeRole } from "../../service/sites.ts";
 import { MAX_STORED_MANIFEST_BYTES, parseStoredManifest } from "../../service/static-manifest.ts";
 import { STANDARD } from "../../service/storage-classes.ts";
 import { isServiceError } from "../../service-error.ts";
+import type { Bucket } from "../../store/buckets.ts";
 import { MAX_UNRESERVED_BYTES, MIN_TRANSFER_BYTES } from "../../ticket.ts";
 import { DOCUMENT_TIMEOUT_MS, type UploadBody } from "../body/upload-body.ts";
 import { readEncryption } from "../protocol/encryption.ts";
@@ -37,24 +40,33 @@ import { MAX_OBJECT_TAGS, storedTags, validateTags } from "../protocol/tagging.t
 import type { ApiCall, S3Response } from "./call.ts";
 import { findUpload, listAllParts, matchParts, toManifest, toTarget } from "./multipart.ts";
 import { openBody } from "./put-object.ts";
-import { authorizeDynamicSegments, authorizeStaticSegments } from "./replica-segments.ts";
+import {
+  authorizeDynamicSegments,
+  authorizeStaticSegments,
+  hasFullControl,
+} from "./replica-segments.ts";
 import { BUCKET_OWNER_ACL } from "./stored-settings.ts";
 
 const MAX_HANDSHAKE_BYTES = 4 << 10;
 /** Enough for 10,000 parts with their checksums. */
 const MAX_DESCRIPTOR_BYTES = 2 << 20;
 
+type ReceivedVersion = ReplicaVersion & LockMinimum;
 type Content<Type> = Extract<ReplicaVersion["content"], { type: Type }>;
 
 export async function openReplica(call: ApiCall): Promise<S3Response> {
   // The role affects the whole bucket. A permission for a prefix does not cover the empty key.
-  await call.authorizeBucket({ key: "" });
+  const bucket = await call.authorizeBucket({ key: "" });
   const { gateway } = call;
   const handshake = decodeMessage(replicaHandshake, await call.readDocument(MAX_HANDSHAKE_BYTES));
-  await gateway.objects.configure(call, (bucket) => acceptHandshake(gateway, bucket, handshake));
+  const mayConfigure = (bucket: Bucket) => call.isAllowed(bucket, "s3:PutReplicationConfiguration");
+  await gateway.objects.configure(call, (current) =>
+    acceptHandshake(gateway, current, handshake, mayConfigure(current)),
+  );
   const from = readCheckpoint(call.headers) ?? Infinity;
   const checkpoint = await gateway.buckets.advanceCheckpoint(call.boundBucket, from);
-  return acknowledge(call, { [CHECKPOINT_HEADER]: `${checkpoint}` });
+  const handover = `${mayChangeRole(bucket, mayConfigure(bucket))}`;
+  return acknowledge(call, { [CHECKPOINT_HEADER]: `${checkpoint}`, [HANDOVER_HEADER]: handover });
 }
 
 function acknowledge({ boundBucket }: ApiCall, headers = {}): S3Response {
@@ -68,11 +80,14 @@ export async function putReplica(call: ApiCall): Promise<S3Response> {
   const upload = content.type === "upload" ? await findPendingUpload(call, content) : undefined;
   call.addParameters({ tags, lock });
   const implied = content.type === "deleteMarker" ? "s3:ReplicateDelete" : "s3:ReplicateTags";
-  await call.authorizeBucket({}, [call.action, implied]);
+  const bucket = await call.authorizeBucket({}, [call.action, implied]);
+  const isUnlimited = call.isAllowed(bucket, "s3:PutObjectRetention");
+  const granted = isUnlimited ? lock : limitRetention(lock, bucket, call.gateway.clock.wallMs());
+  const limited = { hasMinimumLock: !hasFullControl(call), ...sent, lock: granted };
   // A source takes only the late writes of earlier terms. It made those of its own term itself.
   const isOwn = (number: number) => site.role === "source" && termOfSequence(number) >= site.term;
   // The sender may have merged this site's revision with a lock that it had not sent yet.
-  const version = isOwn(revision) ? { ...sent, revision: 0 } : sent;
+  const version = isOwn(revision) ? { ...limited, revision: 0 } : limited;
   const isUpdate = content.type === "update" || isOwn(sequence);
   const dynamic = isUpdate ? undefined : sent.headers.get(DYNAMIC_MANIFEST);
   if (dynamic !== undefined) await authorizeDynamicSegments(call, dynamic);
@@ -84,7 +99,9 @@ export async function putReplica(call: ApiCall): Promise<S3Response> {
   else if (upload !== undefined) await completeUpload(call, version, upload);
   else if (!(await updateCopy(call, version)))
     throw new S3Error(content.type === "upload" ? "NoSuchUpload" : "NoSuchVersion");
-  return acknowledge(call);
+  if (granted === lock) return acknowledge(call);
+  const message = "The copy got a shorter retention. Allow the sender s3:PutObjectRetention.";
+  throw new S3Error("AccessDenied", message);
 }
 
 async function readDescriptor(call: ApiCall) {
@@ -142,7 +159,7 @@ function checkVersion(version: ReplicaVersion): void {
 
 async function storeData(
   call: ApiCall,
-  version: ReplicaVersion,
+  version: ReceivedVersion,
   { md5 }: Content<"data">,
   source: UploadBody,
 ) {
@@ -176,7 +193,7 @@ async function findPendingUpload(call: ApiCall, { uploadId, parts }: Content<"up
 
 async function completeUpload(
   call: ApiCall,
-  version: ReplicaVersion,
+  version: ReceivedVersion,
   upload: NonNullable<Awaited<ReturnType<typeof findPendingUpload>>>,
 ): Promise<void> {
   const requested = upload.parts.map(({ number, etag }) => ({ number, etag, checksums: [] }));
@@ -190,13 +207,13 @@ async function completeUpload(
   await call.gateway.objects.completeUpload(call, toTarget(call, upload), parts, newVersion);
 }
 
-function updateCopy(call: ApiCall, version: ReplicaVersion): Promise<boolean> {
+function updateCopy(call: ApiCall, version: ReceivedVersion): Promise<boolean> {
   const tags = encode(storedTags, version.tags);
   const isDeleteMarker = version.content.type === "deleteMarker";
   return call.gateway.objects.updateCopy(call, call.key, { ...version, tags, isDeleteMarker });
 }
 
-function toNewVersion(copy: ReplicaVersion, upload?: ObjectMetadata["upload"]): NewVersion {
+function toNewVersion(copy: ReceivedVersion, upload?: ObjectMetadata["upload"]): NewVersion {
   const { size, etag, headers, checksum, updatedAtMs, lock, expiresAtMs, largeObject } = copy;
   return {
     copy,

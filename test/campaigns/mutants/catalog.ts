@@ -4,6 +4,7 @@ import { ADMIN_MUTANTS } from "./catalog/admin.ts";
 import { ADMISSION_MUTANTS } from "./catalog/admission.ts";
 import { ALERT_MUTANTS } from "./catalog/alerts.ts";
 import { AUTH_MUTANTS } from "./catalog/auth.ts";
+import { BACKUP_REPLICA_MUTANTS } from "./catalog/backup-replica.ts";
 import { BACKUP_MUTANTS } from "./catalog/backups.ts";
 import { BUCKET_INDEX_MUTANTS } from "./catalog/bucket-index.ts";
 import { CHECKSUMMED_STORE_MUTANTS } from "./catalog/checksummed-store.ts";
@@ -100,6 +101,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...NOTIFICATION_MUTANTS,
   ...ALERT_MUTANTS,
   ...S3_IMPORT_MUTANTS,
+  ...BACKUP_REPLICA_MUTANTS,
   ...OPERATOR_MUTANTS,
   ...PEERING_MUTANTS,
   ...SPLITTING_MUTANTS,

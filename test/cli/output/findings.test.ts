@@ -53,3 +53,11 @@ test("prints the exact length of a byte range", () => {
   });
   expect(output.join("")).toContain(String(length));
 });
+
+test("names the restore of each damaged volume and file system once", () => {
+  const volume = { ...FINDING, subject: { kind: "volume", name: "v" } } as const;
+  const files = { ...FINDING, subject: { kind: "file-system", name: "f" } } as const;
+  const unknown = { ...volume, state: "unavailable" } as const;
+  const text = render(createTextPrinter, [volume, volume, FINDING, files, unknown]);
+  expect(text.match(/(?<=kelp restore )\S+/g)).toEqual(["volume:v", "fs:f/PATH"]);
+});

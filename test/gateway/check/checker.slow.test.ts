@@ -568,7 +568,7 @@ describe("bucket records", () => {
     await startTerm(gateway, await load(), "source");
     await lose("bucket.bucket", "buckets");
     await repair();
-    const handshake = acceptHandshake(gateway, await load(), { senderId: "other", site });
+    const handshake = acceptHandshake(gateway, await load(), { senderId: "other", site }, true);
     await expect(handshake).rejects.toMatchObject({ code: "REPLICATION_REFUSED" });
     await startTerm(gateway, await load(), "source");
     expect((await alice.put("/bucket/a", "a")).status).toBe(200);

@@ -96,6 +96,29 @@ interopTool({ command: MINIO, condaPackage: "minio-server" })("MinIO", () => {
     await expect.poll(() => read("records-copy"), POLL).toEqual(await read(Bucket));
   });
 
+  test("replication and import report the copies that MinIO hides", async () => {
+    const run = (line: string) => cluster.kelp(...line.split(" "));
+    const object = { Bucket: "paths", Key: "reports" };
+    await kelp.createBucket(object);
+    await run("bucket replicate paths minio/paths");
+    await kelp.putObject({ ...object, Body: "file" });
+    await kelp.deleteObject(object);
+    await expect
+      .poll(async () => (await minio.listObjectVersions(object)).DeleteMarkers, POLL)
+      .toHaveLength(1);
+    for (const Key of ["reports/1.pdf", "reports/2026/2.pdf", "other"])
+      await kelp.putObject({ ...object, Key, Body: Key });
+    const readStatus = async () => JSON.parse(await run("bucket replicate paths --json"));
+    await expect.poll(readStatus, POLL).toMatchObject({ pendingVersions: 2, failedVersions: 2 });
+    await expect(run("bucket replicate paths --verify")).rejects.toThrow("incomplete");
+    const restore = () => run("bucket import minio/paths --as restored --owner app");
+    await expect(restore()).rejects.toThrow("paths/reports/*");
+    await shell("mc rm --versions --force minio/paths/reports");
+    await restore();
+    expect((await kelp.listObjectsV2({ Bucket: "restored" })).KeyCount).toBe(3);
+    await run("bucket replicate paths --stop");
+  });
+
   test("no grant shares a replica with another user, and a refusal creates no bucket", async () => {
     const run = (line: string) => cluster.kelp(...line.split(" "));
     await run("user create eve");
@@ -123,7 +146,7 @@ interopTool({ command: MINIO, condaPackage: "minio-server" })("MinIO", () => {
     };
     await minio.createBucket({ Bucket: "bucket", ObjectLockEnabledForBucket: true });
     await s3.put("/bucket", "", WITH_LOCK);
-    for (const key of ["a", "a", "a/b", "gone", "%C3%A4%20%2B"])
+    for (const key of ["a", "a", "b/c", "gone", "%C3%A4%20%2B"])
       await s3.put(`/bucket/${key}`, randomBytes(300_000));
     await s3.put("/bucket/folder/");
     await s3.put("/bucket/secret", "data", { "x-amz-server-side-encryption": "AES256" });

@@ -90,6 +90,15 @@ const COMMANDS = {
     );
   },
 
+  async allowHandover({ env, gateway }: Context) {
+    const Principal = { AWS: `arn:aws:iam:::user/${REMOTE.accessKey}` };
+    const Action = "s3:PutReplicationConfiguration";
+    const policy = JSON.stringify({
+      Statement: { Effect: "Allow", Principal, Action, Resource: "*" },
+    });
+    await retryUntil(env, () => callerTo(gateway, OWNER).put("/bucket?policy", policy), "204");
+  },
+
   async admitClients({ world, site }: Context) {
     world.sites[site].hasClients = true;
   },
@@ -213,7 +222,7 @@ export class Operator {
         add(replica, "wait", "destroy", "create", "prepare", "awaitClaim", "admitClients");
       if (remaining === 0) break;
       add(replica, "wait", "failOver", "wait");
-      if (sometimes(0.2)) add(source, "destroy", "create", "prepare");
+      if (sometimes(0.2)) add(source, "destroy", "create", "prepare", "allowHandover");
       add(replica, "replicate");
       add(source, "admitClients", "wait");
       if (sometimes(0.7)) {

@@ -54,9 +54,10 @@ async function startTarget() {
   const { id } = await load();
   return {
     ...{ fixture, alice, bob, id, grant, load },
-    async open(site: Partial<Site> = {}, fields: Partial<ReplicaHandshake> = {}) {
+    async open(site: Partial<Site> = {}, fields: Partial<ReplicaHandshake> = {}, caller = bob) {
       const handshake = { senderId: "other", site: { ...SOURCE, ...site }, ...fields };
-      return (await bob.post("/bucket?kelp-replica", encode(replicaHandshake, handshake))).outcome;
+      return (await caller.post("/bucket?kelp-replica", encode(replicaHandshake, handshake)))
+        .outcome;
     },
     async send(
       changes: Partial<ReplicaVersion> = {},
@@ -74,6 +75,11 @@ async function startTarget() {
     async failOver(gateway = fixture.gateway) {
       await startTerm(gateway, await load(), "source");
       return assertDefined(readSite(await load()), "the role");
+    },
+    async replicate() {
+      const target = { remote: { id: "1", name: "home" }, bucket: "bucket", isByOperator: true };
+      const replication = { ...target, rules: [], document: new Uint8Array() };
+      await configureReplication(fixture.gateway, await load(), replication);
     },
     listIds: async () => (await alice.get("/bucket?versions")).all("VersionId"),
   };
@@ -267,6 +273,89 @@ test("a handshake claims only an empty bucket without a role", async () => {
   expect(await send({}, { extra: streamHeaders("predecessor", SOURCE) })).toBe(STALE);
 });
 
+describe("a replicate grant", () => {
+  const UPDATE = { revision: 5, content: { type: "update" } } as const;
+
+  async function startLocked(defaultDays: number) {
+    const replica = await startReplica();
+    const { alice, fixture } = replica;
+    await alice.put(
+      "/bucket?object-lock",
+      `<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled>
+      <Rule><DefaultRetention><Mode>COMPLIANCE</Mode><Days>${defaultDays}</Days></DefaultRetention></Rule></ObjectLockConfiguration>`,
+    );
+    const lockFor = (days: number) =>
+      ({
+        retention: { mode: "GOVERNANCE", untilMs: fixture.clock.wallMs() + days * DAY_MS },
+      }) as const;
+    const readLock = async () => {
+      const lock = await alice.get("/bucket/key?retention");
+      const leftMs = Date.parse(`${lock.one("RetainUntilDate")}`) - fixture.clock.wallMs();
+      return `${lock.one("Mode")} ${Math.round(leftMs / DAY_MS)}`;
+    };
+    return { ...replica, lockFor, readLock };
+  }
+
+  test.each([
+    [-5, 30],
+    [1, 30],
+    [90, 90],
+  ])("cannot weaken the default retention with one of %i days", async (days, expected) => {
+    const { fixture, alice, send, lockFor, readLock } = await startLocked(30);
+    const lock = lockFor(days);
+    expect([await send({ lock }), await readLock()]).toEqual(["200", `COMPLIANCE ${expected}`]);
+    fixture.clock.advance(DAY_MS);
+    expect([await send({ lock }), await readLock()]).toEqual(["200", `COMPLIANCE ${expected - 1}`]);
+    await send({ ...LATER, lock: lockFor(1) }, { caller: alice });
+    expect(await readLock()).toBe("GOVERNANCE 1");
+  });
+
+  test("cannot make a version deletable by releasing its hold", async () => {
+    const { fixture, send, readLock } = await startLocked(30);
+    await send({ lock: { hasLegalHold: true } });
+    fixture.clock.advance(100 * DAY_MS);
+    expect(await send({ ...UPDATE, lock: { hasLegalHold: false } })).toBe("200");
+    expect(await readLock()).toBe("COMPLIANCE 30");
+  });
+
+  test.each([
+    [30, 367],
+    [1_000, 1_001],
+  ])(
+    "cannot prolong a default of %i days beyond %i, unless a policy allows it",
+    async (days, max) => {
+      const { alice, send, lockFor, readLock } = await startLocked(days);
+      const lock = lockFor(3_000);
+      for (const version of [{ lock }, { ...UPDATE, lock }])
+        expect([await send(version), await readLock()]).toEqual([DENIED, `COMPLIANCE ${max}`]);
+      const Statement = {
+        Effect: "Allow",
+        Principal: { AWS: "arn:aws:iam:::user/bob" },
+        Action: "s3:PutObjectRetention",
+        Resource: "*",
+        Condition: { NumericLessThan: { "s3:object-lock-remaining-retention-days": "4000" } },
+      };
+      await alice.put("/bucket?policy", JSON.stringify({ Statement }));
+      expect([await send({ lock }), await send({ lock: lockFor(5_000) })]).toEqual(["200", DENIED]);
+      expect(await readLock()).toBe("COMPLIANCE 3000");
+    },
+  );
+
+  test.each([startTarget, startReplica])("cannot promote its target", async (start) => {
+    const { alice, id, open } = await start();
+    const site = { term: 1, role: "retiring", tokens: ["next", "secret"] } as const;
+    expect(await open(site, { successorId: id })).toBe(REFUSED);
+    expect(await open(site, { successorId: id }, alice)).toBe("200");
+  });
+
+  test("cannot use up the terms that a failback needs", async () => {
+    const { open, failOver } = await startReplica();
+    const tokens = Array<string>(32).fill("secret");
+    for (let term = 31; term < MAX_TERM; term += 31) await open({ term, tokens });
+    expect((await failOver()).term).toBe(16 * 31 + 1);
+  });
+});
+
 describe("a failover", () => {
   test("fences a request that is in flight on another gateway", async () => {
     const { fixture, send, failOver, listIds } = await startReplica();
@@ -279,18 +368,20 @@ describe("a failover", () => {
     const { alice, open, send, failOver } = await startReplica();
     await failOver();
     for (const term of [0, 1, 2, 100])
-      expect(await open({ term, tokens: ["secret", "secret", "secret"] })).toBe(REFUSED);
+      expect(await open({ term, tokens: ["secret", "secret", "secret"] }, {}, alice)).toBe(REFUSED);
     expect([await open({ lineage: "other" }), await send()]).toEqual([REFUSED, STALE]);
     expect((await alice.put("/bucket/key", "new")).outcome).toBe("200");
   });
 
   test("shuts out a source that has forestalled it with a handover", async () => {
-    const { id, open, failOver } = await startReplica();
-    expect(await open({ role: "retiring" }, { successorId: id })).toBe(REFUSED);
+    const { alice, id, open, failOver } = await startReplica();
+    expect(await open({ role: "retiring" }, { successorId: id }, alice)).toBe(REFUSED);
     const tokens = ["chosen", "secret"];
-    expect(await open({ term: 1, role: "retiring", tokens }, { successorId: id })).toBe("200");
+    expect(await open({ term: 1, role: "retiring", tokens }, { successorId: id }, alice)).toBe(
+      "200",
+    );
     await failOver();
-    expect(await open({ term: 2, tokens: ["next", ...tokens] })).toBe(REFUSED);
+    expect(await open({ term: 2, tokens: ["next", ...tokens] }, {}, alice)).toBe(REFUSED);
   });
 
   test("keeps the late writes of the demoted source as older versions", async () => {
@@ -304,13 +395,15 @@ describe("a failover", () => {
   });
 
   test("is reversed by a successor, which can hand the bucket back", async () => {
-    const { alice, id, open, failOver } = await startReplica();
+    const { alice, id, open, failOver, replicate } = await startReplica();
     const site = {
       term: 2,
       role: "retiring",
       tokens: ["next", ...(await failOver()).tokens],
     } as const;
     const write = async () => (await alice.put("/bucket/key", "new")).outcome;
+    expect(await open(site)).toBe(REFUSED);
+    await replicate();
     expect([await open(site), await write()]).toEqual(["200", DENIED]);
     expect([await open(site, { successorId: "predecessor" }), await write()]).toEqual([
       REFUSED,
@@ -323,11 +416,9 @@ describe("a failover", () => {
 });
 
 test("the successor's handshake finishes an interrupted failback", async () => {
-  const { fixture, open, failOver, load } = await startReplica();
+  const { fixture, open, failOver, load, replicate } = await startReplica();
   const earlier = await failOver();
-  const target = { remote: { id: "1", name: "home" }, bucket: "bucket", isByOperator: true };
-  const replication = { ...target, rules: [], document: new Uint8Array() };
-  await configureReplication(fixture.gateway, await load(), replication);
+  await replicate();
   await startTerm(fixture.gateway, await load(), "retiring");
   const site = readSite(await load());
   expect([await open(earlier), await open({ ...site, role: "replica" })]).toEqual([REFUSED, "200"]);

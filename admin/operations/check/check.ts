@@ -1,24 +1,25 @@
 /** Checks and repairs buckets, volumes and file systems. */
 import { hostname } from "node:os";
-import type { Checker } from "../../client/damage.ts";
-import { formatQuantity, sanitize } from "../../cluster/base/format.ts";
-import { errorWithHint, OperationError } from "../../cluster/base/operation-error.ts";
-import type { ServiceRole } from "../../cluster/coordination/paths.ts";
-import type { OsdMap } from "../../cluster/map/osd-map.ts";
-import { formatPgId, type PgId } from "../../cluster/map/pg-id.ts";
-import { APPLICATION_BY_ROLE } from "../../cluster/map/pool-info.ts";
-import { pgIdCodec } from "../../cluster/message/osd-report.ts";
-import { checkComplete } from "../../fs/catalog/record.ts";
-import { createFileSystemChecker } from "../../fs/check/checker.ts";
-import { openS3Checker } from "../../gateway/check/checker.ts";
-import { type CheckAccess, type CheckOptions, checkCluster } from "../check/check.ts";
-import { type RepairOptions, repairCluster } from "../check/repair.ts";
-import { json, optionalText } from "../view/json-schema.ts";
-import { checkPg } from "./cluster.ts";
-import type { OperationContext } from "./context.ts";
-import { openFileSystems } from "./file-systems.ts";
-import { defineOperation } from "./operation.ts";
-import { openVolumes } from "./volumes.ts";
+import type { Checker } from "../../../client/damage.ts";
+import { formatQuantity, sanitize } from "../../../cluster/base/format.ts";
+import { errorWithHint, OperationError } from "../../../cluster/base/operation-error.ts";
+import type { ServiceRole } from "../../../cluster/coordination/paths.ts";
+import type { OsdMap } from "../../../cluster/map/osd-map.ts";
+import { formatPgId, type PgId } from "../../../cluster/map/pg-id.ts";
+import { APPLICATION_BY_ROLE } from "../../../cluster/map/pool-info.ts";
+import { pgIdCodec } from "../../../cluster/message/osd-report.ts";
+import { checkComplete } from "../../../fs/catalog/record.ts";
+import { createFileSystemChecker } from "../../../fs/check/checker.ts";
+import { openS3Checker } from "../../../gateway/check/checker.ts";
+import { type CheckAccess, type CheckOptions, checkCluster } from "../../check/check.ts";
+import { type RepairOptions, repairCluster } from "../../check/repair.ts";
+import { json, optionalText } from "../../view/json-schema.ts";
+import { checkPg } from "../cluster.ts";
+import type { OperationContext } from "../context.ts";
+import { openFileSystems } from "../file-systems.ts";
+import { defineOperation } from "../operation.ts";
+import { openVolumes } from "../volumes.ts";
+import { openCopies } from "./copies.ts";
 
 type Reporter = Pick<CheckOptions, "report" | "onProgress" | "onResume" | "signal">;
 
@@ -27,12 +28,17 @@ export const checkData = defineOperation({
   name: "data.check",
   summary: "List damaged keys, volumes and files",
   allow: ["gateway", "nbd", "nfs"],
-  input: { pg: json.optional(json.fromCodec(pgIdCodec)), fileSystem: optionalText },
+  input: {
+    pg: json.optional(json.fromCodec(pgIdCodec)),
+    fileSystem: optionalText,
+    from: optionalText,
+  },
   output: "internal",
-  async run(context, { pg, fileSystem: name }, reporter: Reporter) {
+  async run(context, { pg, fileSystem: name, from }, reporter: Reporter) {
     if (pg !== undefined) requireServicePg(await context.map(), pg);
     const subject = name === undefined ? undefined : ({ kind: "file-system", name } as const);
-    return await checkCluster(await openCheckers(context, name), { ...reporter, pg, subject });
+    const access = await openCheckers(context, from, name);
+    return await checkCluster(access, { ...reporter, pg, subject });
   },
   audit: "read-only",
 });
@@ -42,10 +48,10 @@ export const repairData = defineOperation({
   name: "data.repair",
   summary: "Salvage what survived of damaged data",
   allow: [],
-  input: {},
+  input: { from: optionalText },
   output: "internal",
-  async run(context, _, reporter: Reporter & Pick<RepairOptions, "onPlanned">) {
-    const result = await repairCluster(await openCheckers(context), {
+  async run(context, { from }, reporter: Reporter & Pick<RepairOptions, "onPlanned">) {
+    const result = await repairCluster(await openCheckers(context, from), {
       ...reporter,
       label: `${hostname()} (pid ${process.pid})`,
     });
@@ -56,17 +62,18 @@ export const repairData = defineOperation({
 });
 
 /** Connects the checkers of all services, or only what is needed to check one file system. */
-async function openCheckers(context: OperationContext, fileSystem?: string): Promise<CheckAccess> {
+async function openCheckers(context: OperationContext, from?: string, fileSystem?: string) {
   const { client: zookeeper, keyring } = context.session;
   const { client, environment, fileSystems } = await openFileSystems(context);
   const checkers = new Map<ServiceRole, Checker>();
   if (fileSystem === undefined) {
-    const s3 = await openS3Checker({ zookeeper, client, clock: zookeeper.clock, keyring });
+    const copies = await openCopies(context, from);
+    const s3 = await openS3Checker({ zookeeper, client, clock: zookeeper.clock, keyring, copies });
     if (s3 !== undefined) checkers.set("gateway", s3);
     checkers.set("nbd", (await openVolumes(context)).createChecker());
   } else checkComplete(await fileSystems.require(fileSystem));
   checkers.set("nfs", createFileSystemChecker(environment));
-  return { zookeeper, client, controller: context, checkers };
+  return { zookeeper, client, controller: context, checkers } satisfies CheckAccess;
 }
 
 function requireServicePg(map: OsdMap, pg: PgId): void {
