@@ -34,7 +34,7 @@ import { readClasses } from "../../operations/config.ts";
 import type { OperationContext } from "../../operations/context.ts";
 import { openFileSystems } from "../../operations/file-systems.ts";
 import { openIndex, openMasterKeys, openWebhooks } from "../../operations/gateway.ts";
-import { openRemotes } from "../../operations/remotes.ts";
+import { hideRemoteKey, openRemotes } from "../../operations/remotes.ts";
 import { openUsers } from "../../operations/users.ts";
 import { formatBucketName } from "../../view/buckets.ts";
 import {
@@ -109,6 +109,10 @@ export async function restoreState(
       items.push({ ...item, outcome: "conflict", notes: [messageOf(error)] });
     }
   }
+  // The operator has added the backups' remote by hand, perhaps under another name.
+  for (const { name, accessKey } of isDryRun ? [] : local.remotes)
+    if (backup.remotes.some((saved) => saved.isKeyHidden && saved.accessKey === accessKey))
+      await hideRemoteKey(context, name);
   return { isDryRun, items, omissions: backup.omissions };
 }
 
@@ -259,6 +263,7 @@ function* planAlerts({ context, backup, local }: Merge): Generator<Step> {
 /** Webhooks keep their IDs, to which notification rules refer. */
 async function planServers({ context, backup, local, identities }: Merge): Promise<Step[]> {
   const [webhooks, remotes] = [(await openWebhooks(context)).records, await openRemotes(context)];
+  const { features } = await context.map();
   const add = async <T extends { name: string }>(
     store: SealedRecords<T>,
     record: T,
@@ -289,6 +294,7 @@ async function planServers({ context, backup, local, identities }: Merge): Promi
         name,
         id: existing?.id ?? toHex(randomBytes(8)),
         grants: identities.mapGrants(saved.grants),
+        isKeyHidden: features.has("full-backup") ? (existing ?? saved).isKeyHidden : undefined,
       };
       return {
         kind: "remote",

@@ -5,6 +5,8 @@ import { ADMISSION_MUTANTS } from "./catalog/admission.ts";
 import { ALERT_MUTANTS } from "./catalog/alerts.ts";
 import { AUTH_MUTANTS } from "./catalog/auth.ts";
 import { BACKUP_REPLICA_MUTANTS } from "./catalog/backup-replica.ts";
+import { BACKUP_OBJECT_MUTANTS } from "./catalog/backup-objects.ts";
+import { BACKUP_VAULT_MUTANTS } from "./catalog/backup-vault.ts";
 import { BACKUP_MUTANTS } from "./catalog/backups.ts";
 import { BUCKET_INDEX_MUTANTS } from "./catalog/bucket-index.ts";
 import { CHECKSUMMED_STORE_MUTANTS } from "./catalog/checksummed-store.ts";
@@ -23,6 +25,7 @@ import { FEATURE_MUTANTS } from "./catalog/features.ts";
 import { FILE_DATA_MUTANTS } from "./catalog/file-data.ts";
 import { FILE_SYSTEM_MUTANTS } from "./catalog/file-systems.ts";
 import { FS_SNAPSHOT_MUTANTS } from "./catalog/fs-snapshots.ts";
+import { HISTORY_ACCESS_MUTANTS } from "./catalog/history-access.ts";
 import { FILE_HISTORY_MUTANTS } from "./catalog/history-files.ts";
 import { HISTORY_SPACE_MUTANTS } from "./catalog/history-space.ts";
 import { VOLUME_HISTORY_MUTANTS } from "./catalog/history-volume.ts";
@@ -66,6 +69,8 @@ export const MUTANTS: readonly Mutant[] = [
   ...ACCESS_MUTANTS,
   ...ADDRESS_MUTANTS,
   ...ADMIN_MUTANTS,
+  ...BACKUP_OBJECT_MUTANTS,
+  ...HISTORY_ACCESS_MUTANTS,
   ...IDENTITY_MUTANTS,
   ...AUTH_MUTANTS,
   ...JOIN_MUTANTS,
@@ -117,6 +122,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...SWIFT_MUTANTS,
   ...TRANSFER_MUTANTS,
   ...BACKUP_MUTANTS,
+  ...BACKUP_VAULT_MUTANTS,
   ...VOLUME_MUTANTS,
   ...VOLUME_HISTORY_MUTANTS,
   ...PATH_MUTANTS,
