@@ -17,6 +17,7 @@ import { BUILT_IN_CLASSES } from "../../../gateway/service/storage-classes.ts";
 import { ServiceError } from "../../../gateway/service-error.ts";
 import { readHistory, withHistory } from "../../../gateway/store/bucket-history.ts";
 import { storedSwiftSettings } from "../../../gateway/store/bucket-quota.ts";
+import { readSite } from "../../../gateway/store/bucket-replication.ts";
 import type { SealedRecords } from "../../../gateway/store/sealed-records.ts";
 import {
   type Claim,
@@ -41,7 +42,7 @@ import {
   type ClusterState,
   clusterState,
   type RestoredItem,
-  type RestoreReport,
+  type SavedBucket,
   savedProvider,
 } from "./archive.ts";
 import { BucketPlanner } from "./bucket-plan.ts";
@@ -60,11 +61,12 @@ interface Merge {
   readonly identities: Identities;
 }
 
+/** The file systems in `deferred` are left to the restore of their files. */
 export async function restoreState(
   context: OperationContext,
   data: Uint8Array,
-  { isDryRun }: { readonly isDryRun: boolean },
-): Promise<RestoreReport> {
+  { isDryRun, deferred }: { readonly isDryRun: boolean; readonly deferred?: readonly string[] },
+) {
   const backup = decode(clusterState, data);
   const store = openUsers(context);
   // An unreadable user could be a member of any group.
@@ -91,7 +93,7 @@ export async function restoreState(
     ...planProviders(merge),
     ...(await planServers(merge)),
     ...(await planBuckets(merge)),
-    ...planFileSystems(merge),
+    ...[...planFileSystems(merge)].filter(({ name }) => !deferred?.includes(name)),
     ...planAlerts(merge),
     ...planConfig(merge),
   ];
@@ -113,7 +115,17 @@ export async function restoreState(
   for (const { name, accessKey } of isDryRun ? [] : local.remotes)
     if (backup.remotes.some((saved) => saved.isKeyHidden && saved.accessKey === accessKey))
       await hideRemoteKey(context, name);
-  return { isDryRun, items, omissions: backup.omissions };
+  const lineageOf = (bucket: SavedBucket) => readSite(bucket)?.lineage ?? bucket.record.id;
+  const lineages = new Set(local.buckets.map(lineageOf));
+  // These buckets or their replicas have newer objects than the backup.
+  const survivors = backup.buckets
+    .filter((each) => lineages.has(lineageOf(each)))
+    .map((each) => formatBucketName(each));
+  const mapUserId = (id: string) =>
+    isDryRun && identities.people.has(id)
+      ? identities.people.get(id)?.existing?.id
+      : identities.mapId(id);
+  return { isDryRun, items, omissions: backup.omissions, survivors, mapUserId };
 }
 
 const conflict = (note: string) => ({ outcome: "conflict", notes: [note] }) as const;

@@ -1,4 +1,4 @@
-/** Runs the commands of docs/how-to/off-site.md on joined hosts, with network namespaces as hosts. */
+/** Runs the commands of the backup and replication guides on joined hosts, with network namespaces as hosts. */
 import { readFileSync } from "node:fs";
 import { beforeEach, expect, test } from "vitest";
 import { assertDefined } from "../../../cluster/base/assert.ts";
@@ -9,7 +9,9 @@ import { useTemporaryDirectory } from "../../harness/temporary-directory.ts";
 import { Machine } from "./machine.ts";
 
 const { KELP_LONG } = process.env;
-const SECTIONS = readFileSync("docs/how-to/off-site.md", "utf8").split(/^#+ /m);
+const SECTIONS = ["backups", "replication"].flatMap((name) =>
+  readFileSync(`docs/how-to/${name}.md`, "utf8").split(/^#+ /m),
+);
 const POLL = { timeout: 180_000, interval: 2_000 };
 const KEYS = "--access-key KEY --secret-key password";
 const root = useTemporaryDirectory(beforeEach);
@@ -23,12 +25,12 @@ function createHost(network: NetHosts, number: number) {
   const run = (script: string) => machine.run(`cd ${root}\n${script}`);
   const start = (command = `bootstrap --address ${net.address}`) =>
     run(`kelp ${command} --disk /mnt/disk1 --no-nbd --no-nfs`);
-  const follow = (heading: string, block = 0) => {
+  const follow = (heading: string, block = 0, keys = KEYS) => {
     const section = SECTIONS.find((text) => text.startsWith(heading));
     const script = assertDefined(section?.split(/```\w*/)[2 * block + 1], heading)
       .replace("vault.example.com", `${network.host(4).address}:9000 --ca-file vault.pem`)
       .replace("home.example.com", `${network.host(5).address}:9000 --ca-file home.pem`)
-      .replace("--secret-key -", "--secret-key password");
+      .replace("--access-key KEY --secret-key -", keys);
     return run(script);
   };
   const waitFor = (command: string, text: RegExp | string) =>
@@ -51,7 +53,8 @@ test.runIf(KELP_LONG && !checkNamespaceSupport())(
     await second.run(
       "head -c 2M /dev/urandom > data; kelp s3 mb s3://photos; kelp volume create first --size 1M",
     );
-    await second.follow("Set up the copies");
+    await second.follow("Set up backups");
+    await second.run("kelp bucket replicate photos vault/photos");
     await third.run("kelp backup enable --every 20s --keep 1h");
 
     // One of the hosts sends the versions, and one schedules the backups.
@@ -71,14 +74,18 @@ test.runIf(KELP_LONG && !checkNamespaceSupport())(
     for (const { machine } of [first, second, third]) machine.kill();
 
     await rebuilt.start();
-    await rebuilt.follow("1. Restore");
-    await rebuilt.run("kelp auth ca > home.pem; kelp volume export three - | cmp - data");
-    await rebuilt.run(`kelp user create second-site ${KEYS}`);
-    await vault.follow("2. Bring back");
-    await rebuilt.follow("2. Bring back", 1);
-    await vault.follow("2. Bring back", 2);
-    await rebuilt.run("kelp bucket replicate photos vault/photos");
+    await rebuilt.follow("Recover from a lost site");
+    await rebuilt.run("kelp auth ca > home.pem");
     const [accessKey, secretKey] = Array.from(banner.matchAll(/ key {2}(\w+)/g), ([, key]) => key);
+    await vault.follow("Recover from a lost site", 1);
+    await vault.follow(
+      "Recover from a lost site",
+      2,
+      `--access-key ${accessKey} --secret-key ${secretKey}`,
+    );
+    await rebuilt.run("kelp backup restore --from vault/backups --backup-key backup.key");
+    await rebuilt.run("kelp volume export three - | cmp - data");
+    await rebuilt.run("kelp bucket replicate photos vault/photos");
     await rebuilt.run(
       `kelp s3 cp data s3://photos/four --access-key ${accessKey} --secret-key ${secretKey}`,
     );
