@@ -1,4 +1,6 @@
 import { randomBytes } from "node:crypto";
+import { storedTags } from "../../../gateway/s3/protocol/tagging.ts";
+import { encode } from "../../../cluster/wire/codec.ts";
 import { expect, test } from "vitest";
 import { STRIPE_BYTES } from "../../../client/class/bucket-index/index-values.ts";
 import { S3Checker } from "../../../gateway/check/checker.ts";
@@ -128,7 +130,7 @@ test("repairs a version with an opaque ETag only from a backup", async () => {
     size: DATA.length,
     etag: "imported",
     metadata: { headers: new Map() },
-    tags: new Uint8Array(),
+    tags: encode(storedTags, []),
     condition: undefined,
     resolveAcl: ({ owner }) => ({ owner, acl: new Uint8Array() }),
   }));

@@ -17,7 +17,7 @@ async function start() {
     send().then(async (response) => {
       if (!(await listPaths(sites.target)).some(isParent)) return response;
       const xml = (await text(response)).replaceAll(
-        /<Version><Key>reports(?:\/|%2F).*?<\/Version>/g,
+        /<(Version|DeleteMarker)><Key>reports(?:\/|%2F).*?<\/\1>/g,
         "",
       );
       return Object.assign(Readable.from([Buffer.from(xml)]), { statusCode: 200, headers: {} });
