@@ -23,7 +23,7 @@ export async function openCopies(context: OperationContext, from?: string): Prom
   const plan = await readPlan(context.session.client).catch(() => undefined);
   const slots = new Semaphore(MAX_CONCURRENT_REPAIRS);
   const unreachable = new Set<string>();
-  return {
+  const copies: ObjectCopies = {
     listNames(bucket) {
       const replication = readReplication(bucket);
       const target = replication && `${replication.remote.name}/${replication.bucket}`;
@@ -32,7 +32,7 @@ export async function openCopies(context: OperationContext, from?: string): Prom
     async repair(bucket, damaged, signal) {
       const { storage: gateway, buckets } = await openObjects(context);
       const repair = { gateway, bucket: await buckets.get(bucket), signal, ...damaged };
-      for (const name of this.listNames(bucket).filter((each) => !unreachable.has(each))) {
+      for (const name of copies.listNames(bucket).filter((each) => !unreachable.has(each))) {
         try {
           return await slots.run(() => repairFrom(context, name, repair));
         } catch (error) {
@@ -44,6 +44,7 @@ export async function openCopies(context: OperationContext, from?: string): Prom
       }
     },
   };
+  return copies;
 }
 
 function repairFrom(context: OperationContext, name: string, repair: Repair): Promise<void> {
