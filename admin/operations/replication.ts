@@ -1,6 +1,5 @@
 /** Starts, stops and reverses a bucket's replication. The gateways copy the data. */
 import { randomBytes } from "node:crypto";
-import { readGrants } from "../../gateway/store/bucket-grants.ts";
 import { setTimeout as sleep } from "node:timers/promises";
 import {
   type IndexPosition,
@@ -40,6 +39,7 @@ import {
   type SiteOptions,
   startTerm,
 } from "../../gateway/service/sites.ts";
+import { readGrants } from "../../gateway/store/bucket-grants.ts";
 import {
   checkWritable,
   type ReplicationRule,

@@ -1,8 +1,7 @@
 import { randomBytes } from "node:crypto";
-import { storedTags } from "../../../gateway/s3/protocol/tagging.ts";
-import { encode } from "../../../cluster/wire/codec.ts";
 import { expect, test } from "vitest";
 import { STRIPE_BYTES } from "../../../client/class/bucket-index/index-values.ts";
+import { encode } from "../../../cluster/wire/codec.ts";
 import { S3Checker } from "../../../gateway/check/checker.ts";
 import {
   type CopySource,
@@ -10,6 +9,7 @@ import {
   repairVersion,
 } from "../../../gateway/check/data-repair.ts";
 import { connectRemote } from "../../../gateway/remotes/remote.ts";
+import { storedTags } from "../../../gateway/s3/protocol/tagging.ts";
 import { CopyReader } from "../../../gateway/service/object-data.ts";
 import { removeObject } from "../../../gateway/store/operation.ts";
 import { UNLIMITED_TICKET } from "../../../gateway/ticket.ts";
