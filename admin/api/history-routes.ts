@@ -32,7 +32,8 @@ interface RestoreJob {
 const identify = ({ user, role }: Caller) => `${user.id} ${user.createdMs} ${role}`;
 
 export function createHistoryRoutes({ volumes }: AdminContext) {
-  const [respond, limitRestore] = [limitOperations(), limitOperations(MAX_RESTORES)];
+  const respond = limitOperations();
+const limitRestore = limitOperations(MAX_RESTORES);
   const jobs = new Map<string, RestoreJob>();
   const finished: string[] = [];
   const poll = async (id: string, starter: string) => {
@@ -54,10 +55,8 @@ export function createHistoryRoutes({ volumes }: AdminContext) {
       status: 202,
       async handle(input, { request, access, contextOf }) {
         const { session, caller } = contextOf(request);
-        const [id, job] = [
-          randomUUID(),
-          { starter: identify(access.callerOf(request)), fraction: 0 },
-        ];
+const id = randomUUID();
+const job = { starter: identify(access.callerOf(request)), fraction: 0 };
         const showFraction = (_: string, fraction: number) => Object.assign(job, { fraction });
         const progress = { showFraction, printLine: () => {} };
         const context = new OperationContext(session, { ...caller, progress });

@@ -6,13 +6,13 @@ import type { ServiceRole } from "../../cluster/coordination/paths.ts";
 import { tryDecode } from "../../cluster/wire/codec.ts";
 import type { LeaderJobContext } from "../../controller/daemon/controller-process.ts";
 import { fileSystemRecord } from "../../fs/catalog/record.ts";
-import { type HistoryAdapter, type HistoryKind, HistoryScheduler } from "../history/scheduler.ts";
+import { type HistoryAdapter, type ScheduledKind, HistoryScheduler } from "../history/scheduler.ts";
 import type { CatalogCopier } from "../recovery/catalog-copier.ts";
 
 const POLL_MS = 2_000;
 
-interface Kind extends Omit<HistoryKind, "open"> {
-  open(options: ConnectionOptions, context: LeaderJobContext): Promise<HistoryAdapter>;
+interface Kind extends Omit<ScheduledKind, "open"> {
+  open(options: ConnectionOptions): Promise<HistoryAdapter>;
 }
 
 const KINDS: Partial<Record<ServiceRole, Kind>> = {
@@ -52,7 +52,7 @@ export function startHistory(
   const open = async () => {
     const { processIo } = await import("../../client/service-connection.ts");
     const io = processIo({ keyring, log, fail });
-    return await kind.open({ zookeeper, io, log, label, fail }, context);
+    return await kind.open({ zookeeper, io, log, label, fail });
   };
   const scheduler = new HistoryScheduler({ ...kind, open }, zookeeper);
   const run = () => scheduler.update(copier.backup, signal);

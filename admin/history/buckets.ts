@@ -33,9 +33,6 @@ export async function openBucketHistory(context: OperationContext): Promise<Hist
   const store = { ...index, buckets };
   const user = role === "apiUser" ? await openUsers(context).get(userId) : undefined;
   const visible = new VisibleBuckets(store, user);
-  const erase = async (bucket: Bucket, path: string, untilMs: number) => {
-    for await (const _ of purgeHistory(bucket, path, untilMs)) signal?.throwIfAborted();
-  };
   return {
     async *listSubjects(name) {
       for await (const bucket of visible.list(name))
@@ -60,14 +57,14 @@ export async function openBucketHistory(context: OperationContext): Promise<Hist
       if (!isShorter) return;
       const { heldFromMs = MAX_TIME_MS } = historyPolicyOf(changed) ?? {};
       const { wallMs } = await readIndexTime(store, bucket);
-      await erase(bucket, "", Math.min(heldFromMs, Math.max(0, wallMs - periodMs)));
+      await purgeHistory(bucket, "", Math.min(heldFromMs, Math.max(0, wallMs - periodMs)), signal);
     },
     restore: (input) => restoreBucket(context, visible, input),
     async purge({ name, path }, untilMs) {
       let isFound = path === "";
       for (const bucket of await visible.require({ name, path })) {
         isFound ||= await hasAny(past.listChanges(bucket, past.rangeOfPath(path)));
-        await erase(bucket, path, untilMs);
+        await purgeHistory(bucket, path, untilMs, signal);
         // A bucket that has been revived meanwhile keeps its period.
         if (path === "" && (readHistory(bucket).deletedAtMs ?? Infinity) <= untilMs)
           await changeHistory(store, bucket, (now) => (now.deletedAtMs ? { periodMs: 0 } : {}));

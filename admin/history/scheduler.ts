@@ -26,7 +26,7 @@ export interface HistoryAdapter {
   maintain(subject: ScheduledSubject, input: RunInput): Promise<void>;
 }
 
-export interface HistoryKind {
+export interface ScheduledKind {
   readonly noun: string;
   /** Decodes a catalog record. Returns undefined unless it has history. */
   parse(value: Uint8Array): ScheduledSubject | undefined;
@@ -34,14 +34,14 @@ export interface HistoryKind {
 }
 
 export class HistoryScheduler {
-  readonly #kind: HistoryKind;
+  readonly #kind: ScheduledKind;
   readonly #client: ZooKeeperClient;
   readonly #slots = new Semaphore(MAX_CONCURRENT_RUNS);
   readonly #jobs = new Map<string, ScheduledJob>();
   #backup: StoredBackup | undefined;
   #opened: { adapter: HistoryAdapter; runner: JobRunner } | undefined;
 
-  constructor(kind: HistoryKind, client: ZooKeeperClient) {
+  constructor(kind: ScheduledKind, client: ZooKeeperClient) {
     this.#kind = kind;
     this.#client = client;
   }

@@ -10,7 +10,7 @@ import { listChanges, listPast, rangeOfKey, rangeOfPath } from "../../gateway/hi
 import type { PastVersion } from "../../gateway/history/restore.ts";
 import { findLive, type HistoryStore, listDeleted } from "../../gateway/history/retention.ts";
 import { MAX_KEY_BYTES } from "../../gateway/s3/protocol/names.ts";
-import { isServiceError } from "../../gateway/service-error.ts";
+import { ignoreMissingBucket } from "../../gateway/store/bucket-errors.ts";
 import { readHistory, readIndexTime } from "../../gateway/store/bucket-history.ts";
 import type { BucketName } from "../../gateway/store/bucket-record.ts";
 import type { Bucket } from "../../gateway/store/buckets.ts";
@@ -43,14 +43,12 @@ export class VisibleBuckets {
   }
 
   /** Returns the bucket that has the name now, even if it is not visible. */
-  findHolder(name: BucketName): Promise<Bucket | undefined> {
-    const get = () => this.store.buckets.get(name);
-    const uncached = get().then(async (cached) => (await findLive(this.store, cached)) ?? get());
-    return uncached.catch((error: unknown) => {
-      if (!isServiceError(error, "BUCKET_NOT_FOUND")) throw error;
-      return undefined;
-    });
-  }
+async findHolder(name: BucketName): Promise<Bucket | undefined> {
+const get = () => this.store.buckets.get(name).catch(ignoreMissingBucket);
+const cached = await get();
+// If the cached bucket has been deleted, another one may have taken its name.
+return cached && ((await findLive(this.store, cached)) ?? (await get()));
+}
 
   async *list(name?: string): AsyncGenerator<Bucket> {
     const { buckets } = this.store;

@@ -15,7 +15,7 @@ import {
 } from "../../block/volume/record.ts";
 import { hideSnapshots } from "../../block/volume/removal.ts";
 import { rollBack, type Volumes } from "../../block/volume/volumes.ts";
-import { errorWithHint, refusalError, usageError } from "../../cluster/base/operation-error.ts";
+import { errorWithHint, refusalError } from "../../cluster/base/operation-error.ts";
 import type { OperationContext } from "../operations/context.ts";
 import { openVolumes } from "../operations/volumes.ts";
 import type { HistoryProvider, HistoryTarget, RestoreInput, RestoreReport } from "./provider.ts";
@@ -67,12 +67,11 @@ export class VolumeHistory implements HistoryProvider {
 
   async restore(input: RestoreInput): Promise<RestoreReport> {
     const { atMs, isDryRun, to = input } = input;
-    const { timeline, point } = choosePoint(
-      `volume ${input.name}`,
-      await this.#require(input),
-      atMs,
-    );
-    const [{ volume }, name, signal] = [timeline, nameOf(to), this.#signal];
+const timelines = await this.#require(input);
+const { timeline, point } = choosePoint(`volume ${input.name}`, timelines, atMs);
+const { volume } = timeline;
+const name = checkName("volume", to.name);
+const signal = this.#signal;
     const items = [{ path: "", outcome: "restored", bytes: point.size } as const];
     const counts = { restored: 1, unchanged: 0, deleted: 0, failed: 0, bytes: point.size };
     const report = { ...counts, usedMs: point.atMs, items, notes: [] };
@@ -102,9 +101,9 @@ export class VolumeHistory implements HistoryProvider {
     }
   }
 
-  async #require(target: HistoryTarget) {
-    const timelines = await this.#list(nameOf(target));
-    if (timelines.length === 0) await this.#volumes.catalog.require({ name: target.name });
+  async #require({ name }: HistoryTarget) {
+    const timelines = await this.#list(checkName("volume", name));
+    if (timelines.length === 0) await this.#volumes.catalog.require({ name });
     return timelines;
   }
 
@@ -123,9 +122,4 @@ function returnToPoint(volume: VolumeRecord, { name }: Snapshot, nowMs: number):
     throw refusalError(`the history of volume ${volume.name} is full`, "Restore to a new name.");
   const restored = rollBack(addPoint(volume, "saved", nowMs), requirePoint(volume, name));
   return { ...restored, emptyLayer: restored.layer };
-}
-
-function nameOf({ name, path }: HistoryTarget): string {
-  if (path !== "") throw usageError(`volume ${name} has no paths; omit /${path}`);
-  return checkName("volume", name);
 }

@@ -35,9 +35,6 @@ export async function openFileSystems(context: OperationContext) {
   return { client, environment, fileSystems: owner === undefined ? all : all.restrictTo(owner) };
 }
 
-export const readInitialHistory = async (context: OperationContext) =>
-  provisionerOf(context) === undefined ? await readDefaultHistory(context) : 0;
-
 export const listFileSystems = defineOperation({
   name: "fs.list",
   summary: "List file systems",
@@ -72,7 +69,7 @@ export const createFileSystem = defineOperation({
   output: fileSystemEntry,
   async run(context, { name, pool: dataPool, root = {}, ...settings }) {
     await guardPool(context, FS_SERVICE, dataPool);
-    const historyMs = await readInitialHistory(context);
+    const historyMs = await readDefaultHistory(context);
     const options = { settings, root, dataPool, historyMs, author: context.caller.author };
     return await describeResult(context, (fileSystems) => fileSystems.create(name, options));
   },

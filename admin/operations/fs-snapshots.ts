@@ -1,5 +1,6 @@
 /** Operations on file system snapshots. The active NFS server makes changes, and reads bypass it. */
 import { randomUUID } from "node:crypto";
+import { readDefaultHistory } from "./default-period.ts";
 import { errorWithHint, OperationError, usageError } from "../../cluster/base/operation-error.ts";
 import { checkName, FS_SERVICE } from "../../fs/catalog/environment.ts";
 import { checkComplete } from "../../fs/catalog/record.ts";
@@ -20,7 +21,6 @@ import {
   describeResult,
   getFileSystem,
   openFileSystems,
-  readInitialHistory,
 } from "./file-systems.ts";
 import { defineOperation } from "./operation.ts";
 import { guardPool } from "./provisioners.ts";
@@ -90,7 +90,7 @@ export const cloneFileSystem = defineOperation({
     const { record, client, ...snapshots } = await openSnapshots(context, name);
     const source = { record, snapshot: snapshots.require(snapshot) };
     const dataPool = pool ?? client.map?.poolSettings.get(record.dataPool)?.name;
-    const historyMs = await readInitialHistory(context);
+    const historyMs = await readDefaultHistory(context);
     const options = { source, settings, dataPool, historyMs, author: context.caller.author };
     return await describeResult(context, (fileSystems) => fileSystems.create(clone, options));
   },

@@ -116,7 +116,7 @@ export const createVolume = defineOperation({
     checkName("volume", name);
     checkSize(size, objectSize);
     const pool = await preparePool(context, input.pool);
-    const options = { size, objectSize, pool, historyMs: await chooseHistory(context) };
+    const options = { size, objectSize, pool, historyMs: await readDefaultHistory(context) };
     return await (await openVolumes(context)).volumes.create(name, options);
   },
   audit: ({ name, size }) => `created volume ${name} of ${size} bytes`,
@@ -216,7 +216,7 @@ export const cloneVolume = defineOperation({
     return await volumes.clone(source, snapshot, name, {
       size,
       pool,
-      historyMs: await chooseHistory(context),
+      historyMs: await readDefaultHistory(context),
       signal: context.caller.signal,
     });
   },
@@ -319,7 +319,7 @@ export const importVolume = defineOperation({
   input: { name, isRaw: optionalFlag, ...layout },
   output: "internal",
   async run(context, { name, pool, ...format }, image: Input, transfer: TransferOptions) {
-    const settings = { ...format, historyMs: await chooseHistory(context) };
+    const settings = { ...format, historyMs: await readDefaultHistory(context) };
     const options = { ...transfer, ...settings, preparePool: () => preparePool(context, pool) };
     await context.audit(`started importing volume ${name}`);
     return await importImage((await openVolumes(context)).volumes, name, image, options);
@@ -354,10 +354,6 @@ async function findOrCreate(
     if (created === undefined) throw error;
     return created;
   }
-}
-
-async function chooseHistory(context: OperationContext): Promise<number | undefined> {
-  return provisionerOf(context) ? undefined : (await readDefaultHistory(context)) || undefined;
 }
 
 async function preparePool(context: OperationContext, pool: string | undefined) {

@@ -62,6 +62,7 @@ export function advanceClock(clock: HistoryClock, elapsedMs: number, wallMs: num
   // The step can have happened at any time since the last reading.
   const earliest = { runningMs, wallMs: Math.max(0, wallMs - elapsedMs) };
   const steps = [...clock.steps, earliest, { runningMs, wallMs }];
+  // Beyond MAX_STEPS, the oldest steps merge into one that never shows a later time than they did.
   const [oldest = earliest, ...merged] = steps.splice(0, Math.max(0, steps.length - MAX_STEPS) + 1);
   const lowestMs = Math.min(
     oldest.wallMs,
@@ -79,7 +80,8 @@ function wallTimeAt(step: TypeOf<typeof reading>, runningMs: number): number {
 
 /** Creates the job for one term of a controller. */
 export function createHistoryClockJob(client: ZooKeeperClient, isEnabled: () => boolean): Job {
-  let [state, saved]: (HistoryClock | undefined)[] = [];
+  let state: HistoryClock | undefined;
+let saved: HistoryClock | undefined;
   let lastMs: number | undefined;
   const run = async (): Promise<void> => {
     if (!isEnabled()) return;

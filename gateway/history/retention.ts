@@ -4,11 +4,11 @@ import type { IndexPosition } from "../../client/class/bucket-index/index-keys.t
 import { MAX_TIME_MS } from "../../client/class/bucket-index/index-values.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
 import { HOUR_MS } from "../../cluster/base/units.ts";
-import { encode, type TypeOf } from "../../cluster/wire/codec.ts";
+import { encode } from "../../cluster/wire/codec.ts";
 import { privateAcl } from "../s3/access/acl.ts";
 import { storedAcl } from "../s3/handlers/stored-settings.ts";
-import { isServiceError, retryOnConflict } from "../service-error.ts";
-import { bucketNotFound, conflict } from "../store/bucket-errors.ts";
+import { retryOnConflict } from "../service-error.ts";
+import { bucketNotFound, conflict, ignoreMissingBucket } from "../store/bucket-errors.ts";
 import {
   deletedObjectName,
   type HistorySetting,
@@ -41,10 +41,7 @@ export function isDeleted(bucket: Bucket): boolean {
 
 /** Bypasses the cache. Returns undefined if the bucket has been deleted. */
 export function findLive({ buckets }: HistoryStore, bucket: Bucket): Promise<Bucket | undefined> {
-  return buckets.reload(bucket).catch((error: unknown) => {
-    if (!isServiceError(error, "BUCKET_NOT_FOUND")) throw error;
-    return undefined;
-  });
+  return buckets.reload(bucket).catch(ignoreMissingBucket);
 }
 
 export async function readRecord(
@@ -135,18 +132,13 @@ export async function releaseHistory(
   }));
 }
 
-/** Erases the changes of a path up to `untilMs`. Yields what each step has removed. */
-export async function* purgeHistory({ id, index }: Bucket, path: string, untilMs = MAX_TIME_MS) {
+/** Erases the changes of a path up to `untilMs`. */
+export async function purgeHistory({ id, index }: Bucket, path: string, untilMs = MAX_TIME_MS, signal?: AbortSignal): Promise<void> {
   const range = rangeOfPath(path);
   const input = { bucket: id, until: range.until, untilMs, isWholeBucket: path === "" };
   for (let from: IndexPosition | undefined = range.from; from !== undefined; ) {
-    const page: TypeOf<typeof indexClass.purgeChanges.output> = await index.callAt(
-      indexClass.purgeChanges,
-      from,
-      { from, ...input },
-    );
-    yield page;
-    from = page.end;
+    signal?.throwIfAborted();
+    ({ end: from } = await index.callAt(indexClass.purgeChanges, from, { from, ...input }));
   }
 }
 

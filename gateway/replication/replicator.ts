@@ -6,6 +6,7 @@
  * it stops unless it has read its own ID within LEASE_MS, and a successor waits for longer than that.
  */
 import { isDeepStrictEqual } from "node:util";
+import { ignoreMissingBucket } from "../store/bucket-errors.ts";
 import type { S3Client } from "../../client/s3/s3-client.ts";
 import { PromiseCache } from "../../cluster/base/cache.ts";
 import type { Timer } from "../../cluster/base/clock.ts";
@@ -17,7 +18,6 @@ import type { JobAlerts } from "../../cluster/jobs/job-alerts.ts";
 import { encode } from "../../cluster/wire/codec.ts";
 import { MAX_REMOTES, type Remote, remoteRecord } from "../remotes/remote.ts";
 import type { RemoteStore } from "../remotes/remote-store.ts";
-import { isServiceError } from "../service-error.ts";
 import { parseBucketObjectName, qualifiedName } from "../store/bucket-record.ts";
 import type { Replication } from "../store/bucket-replication.ts";
 import type { Bucket } from "../store/buckets.ts";
@@ -175,7 +175,7 @@ export class Replicator {
     ];
     for (const id of ids.filter((each) => !this.#streams.has(each))) {
       await this.#isolate(`bucket ${id}`, async () => {
-        const bucket = await buckets.findById(id).catch(ignoreDeleted);
+        const bucket = await buckets.findById(id).catch(ignoreMissingBucket);
         if (bucket === undefined) await this.#board.write(id, undefined);
         else this.#open(bucket, signal);
       });
@@ -226,7 +226,7 @@ export class Replicator {
 
   async #isolate(subject: string, work: () => Promise<void>): Promise<void> {
     await work()
-      .catch(ignoreDeleted)
+      .catch(ignoreMissingBucket)
       .catch((error: unknown) => {
         // An unavailable PG raises its own health check.
         if (!isClusterError(error, "TIMEOUT")) this.#errors.set(subject, describeError(error));
@@ -259,9 +259,4 @@ function describeDelay(report: ReplicationReport, nowMs: number): string | undef
   if (lagMs < MAX_LAG_MS) return undefined;
   // Rounding keeps the job from logging a changed alert in every run.
   return `versions have waited for ${formatDuration(lagMs - (lagMs % MAX_LAG_MS))} or more`;
-}
-
-function ignoreDeleted(error: unknown): undefined {
-  if (!isServiceError(error, "BUCKET_NOT_FOUND")) throw error;
-  return undefined;
 }

@@ -26,6 +26,8 @@ export const CIPHERTEXT: StripeFormat = {
   decode: (_, stored) => stored,
 };
 
+type CopierOptions = Pick<DataOptions, "stripes" | "clock" | "newId">;
+
 export interface SegmentCopy {
   readonly pool: PoolId | undefined;
   /** Returns the stored bytes for a range of the segment's plaintext. */
@@ -38,13 +40,13 @@ export interface SegmentCopy {
 
 /** Records an intent for each copy, and renews all of them. Use one copier for each commit. */
 export class SegmentCopier {
-  readonly #gateway: Pick<DataOptions, "stripes" | "clock" | "newId">;
+  readonly #gateway: CopierOptions;
   readonly #intend: (stripes: Stripes, isRenewal: boolean) => Promise<unknown>;
   readonly #intents: Stripes[] = [];
   #renewedAtMs: number;
 
   constructor(
-    gateway: Pick<DataOptions, "stripes" | "clock" | "newId">,
+    gateway: CopierOptions,
     { index }: Bucket,
     key: string,
   ) {

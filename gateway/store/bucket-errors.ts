@@ -1,5 +1,5 @@
 /** The errors of operations on buckets. */
-import { ServiceError } from "../service-error.ts";
+import { isServiceError, ServiceError } from "../service-error.ts";
 import type { BucketName } from "./bucket-record.ts";
 
 export function conflict(subject: string, cause?: Error): ServiceError {
@@ -35,4 +35,9 @@ export function bucketNotEmpty({ name }: BucketName, cause?: Error): ServiceErro
 
 export function bucketBusy({ name }: BucketName, cause?: Error): ServiceError {
   return new ServiceError("BUCKET_BUSY", `Bucket ${name} is being deleted or split.`, { cause });
+}
+
+export function ignoreMissingBucket(error: unknown): undefined {
+  if (!isServiceError(error, "BUCKET_NOT_FOUND")) throw error;
+  return undefined;
 }

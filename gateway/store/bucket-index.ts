@@ -37,7 +37,6 @@ import {
   decodeIndexResult,
   type IndexPool,
   isIndexError,
-  operateOrThrow,
 } from "./operation.ts";
 import { firstShardName } from "./shard-directory.ts";
 import { fanOut } from "./shard-fan-out.ts";
@@ -90,11 +89,9 @@ export async function createFirstShard(
   settings: BucketSettings & Pick<StoredBucket, "id">,
 ): Promise<void> {
   const { id: bucket, versioning } = settings;
-  const steps = [
-    call(indexClass.create, { header: { ...NEW_SHARD, bucket, versioning } }),
-    ...historySteps(bucket, settings),
-  ];
-  await operateOrThrow(client, { pool, object: firstShardName(bucket) }, steps);
+const address = { pool, object: firstShardName(bucket) };
+const header = { ...NEW_SHARD, bucket, versioning };
+await callIndex(client, address, indexClass.create, { header }, historySteps(bucket, settings));
 }
 
 function historySteps(bucket: string, settings: BucketSettings) {
@@ -278,21 +275,12 @@ export class BucketIndex {
     const { generation } = settings;
     const { client, pool, bucket } = this.#options;
     const { directory } = this.#locator;
-    const steps = [
-      call(indexClass.configure, { bucket, ...shardSettingsOf(settings) }),
-      ...historySteps(bucket, settings),
-    ];
+    const input = { bucket, ...shardSettingsOf(settings) };
+    const more = historySteps(bucket, settings);
     const running =
       this.#configuring.get(generation) ??
       fanOut(this.#options, {
-        async visit({ object }) {
-          const address = { pool, object };
-          return decodeIndexResult(
-            await client.operate(address, steps),
-            address,
-            indexClass.configure,
-          );
-        },
+visit: ({ object }) => callIndex(client, { pool, object }, indexClass.configure, input, more),
         onProgress: async (from) => await directory?.saveCheckpoint(generation, from),
         loadProgress: async () => await directory?.readCheckpoint(generation),
       }).finally(() => this.#configuring.delete(generation));
@@ -314,12 +302,9 @@ export class BucketIndex {
   /** Closes every shard for DeleteBucket. Calls `onProgress` regularly if there are many. */
   close(generation: number, onProgress: () => Promise<void>, more: readonly ObjectStep[] = []) {
     const { client, pool, bucket } = this.#options;
-    const steps = [call(indexClass.close, { bucket, generation }), ...more];
-    return fanOut(this.#options, {
-      async visit({ object }) {
-        const address = { pool, object };
-        return decodeIndexResult(await client.operate(address, steps), address, indexClass.close);
-      },
+const input = { bucket, generation };
+return fanOut(this.#options, {
+visit: ({ object }) => callIndex(client, { pool, object }, indexClass.close, input, more),
       onProgress,
     });
   }

@@ -99,8 +99,10 @@ export async function callIndex<Input, Output>(
   address: ObjectAddress,
   method: ClassMethod<Input, Output>,
   input: Input,
+  laterSteps: readonly ObjectStep[] = [],
 ): Promise<Output> {
-  return decodeIndexResult(await client.operate(address, [call(method, input)]), address, method);
+  const result = await client.operate(address, [call(method, input), ...laterSteps]);
+  return decodeIndexResult(result, address, method);
 }
 
 export function decodeIndexResult<Output>(

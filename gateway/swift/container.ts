@@ -237,7 +237,7 @@ export async function ensureContainer(
   ]);
   const bucketsMax = gateway.users.byId(owner)?.bucketsMax ?? DEFAULT_MAX_BUCKETS;
   try {
-    await gateway.quotas.checkAllowance(gateway.users.byId(call.route.owner));
+    await gateway.quotas.checkAllowance(gateway.users.byId(owner));
     await gateway.buckets.create({
       tenant: tenantOf(owner),
       name,

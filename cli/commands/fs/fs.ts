@@ -1,5 +1,6 @@
 /** `kelp fs`: creates, inspects, changes and removes file systems. */
 import { type Command, InvalidArgumentError, Option } from "@commander-js/extra-typings";
+import { formatPeriod } from "../../../admin/view/history.ts";
 import {
   createFileSystem,
   describeResult,
@@ -21,7 +22,6 @@ import { listAllowedClients } from "../../../admin/view/nfs-clients.ts";
 import {
   formatBytes,
   formatCount,
-  formatDuration,
   formatQuantity,
   formatTime,
   shellQuote,
@@ -275,7 +275,7 @@ function formatDetails(entry: FileSystemEntry, options: TableOptions): string[] 
       ["Used", formatUsage(entry.usage?.bytes, entry.maxBytes, formatBytes)],
       ["Files", formatUsage(entry.usage?.files, entry.maxFiles, formatCount)],
       ["Snapshots", formatSnapshotUsage(entry)],
-      ["History", entry.historyMs ? formatDuration(entry.historyMs) : "off"],
+      ["History", formatPeriod(entry.historyMs)],
       ["Pool", entry.pool],
       ["Provisioner", entry.owner ?? "-"],
       ["Created", `${formatTime(entry.createdMs)} UTC`],

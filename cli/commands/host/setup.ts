@@ -239,7 +239,7 @@ async function printSummary(
     });
     const reminders = await runOperation(context, listReminders, {});
     const info = await createConnectionInfo(session, directory, layout, key);
-    return { ...info, token, reminders, historyMs: await readDefaultHistory(context) };
+    return { ...info, token, reminders, historyMs: (await readDefaultHistory(context)) ?? 0 };
   });
   if (flags.json === true) return await printJson(summary);
   const { paint } = terminalOptions();

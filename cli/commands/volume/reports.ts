@@ -1,5 +1,6 @@
 /** `kelp volume ls`, `info` and `du`. */
 import { type Command, Option } from "@commander-js/extra-typings";
+import { formatPeriod } from "../../../admin/view/history.ts";
 import { openVolumes } from "../../../admin/operations/volumes.ts";
 import {
   describeVolume,
@@ -18,7 +19,6 @@ import type { Usage } from "../../../block/volume/usage.ts";
 import {
   formatBytes,
   formatCount,
-  formatDuration,
   formatTime,
 } from "../../../cluster/base/format.ts";
 import { type CommandContext, withContext } from "../../connect/controller.ts";
@@ -132,7 +132,7 @@ function formatDetails(volume: VolumeDetails, options: TableOptions): string[] {
       ["Size", `${formatBytes(size)} (${formatCount(size)} bytes)`],
       ["Pool", volume.pool],
       ["Provisioner", volume.owner ?? "-"],
-      ["History", volume.historyMs ? formatDuration(volume.historyMs) : "off"],
+      ["History", formatPeriod(volume.historyMs)],
       ["Object size", formatBytes(volume.objectSize)],
       ["Created", `${formatTime(volume.createdMs)} UTC`],
       ...listField("Parent", [

@@ -90,6 +90,6 @@ export const historySignatures = {
   /** Removes a page of changes, whatever the period and the holds. */
   purgeChanges: cleanup(
     { ...rangeFields, untilMs: u53, isWholeBucket: bool },
-    { objects: u53, bytes: u53, ...endFields },
+    endFields,
   ),
 } as const;

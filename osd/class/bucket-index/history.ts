@@ -54,6 +54,7 @@ const MAX_REMOVAL_BYTES = 1 << 20;
 /** The change, its details and a deferred delete, and each again in the log of a split. */
 const KEYS_PER_REMOVAL = 6;
 
+type ChangeRange = { bucket: string; from: IndexPosition; until?: IndexPosition | undefined };
 type ChangePage = Awaited<ReturnType<typeof readChanges>>;
 
 export const historyMethods = {
@@ -146,11 +147,11 @@ export const historyMethods = {
 
   async purgeChanges(context, { untilMs, isWholeBucket, ...range }) {
     const { shard, page, findEnd } = await readRange(context, range, REMOVAL_PAGE_CHANGES);
-    const { cursor, newestMs, ...freed } = await removeChanges(shard, page, untilMs);
+    const { cursor, newestMs } = await removeChanges(shard, page, untilMs);
     // A restore leaves purged keys as they are, and must still work for all others.
     if (isWholeBucket) advanceStart(shard, newestMs);
     shard.save();
-    return { end: findEnd(cursor), ...freed };
+    return { end: findEnd(cursor) };
   },
 } satisfies Partial<MethodsOf<typeof indexClass>>;
 
@@ -168,22 +169,15 @@ async function readChanges(shard: Shard, range: Parameters<typeof readPage>[2]) 
 /** Reads a page of a range that may continue in other shards. */
 async function readRange(
   context: MethodContext,
-  {
-    bucket,
-    from,
-    until,
-  }: { bucket: string; from: IndexPosition; until?: IndexPosition | undefined },
+  { bucket, from, until }: ChangeRange,
   limit: number,
 ) {
   const shard = openShard(context, bucket);
   if (!shard.owns(from)) failWith(context, "ELSEWHERE");
   const rest = compareEnds(shard.header.to, until) < 0 ? shard.header.to : undefined;
   const page = await readChanges(shard, { from: omapKey("h", from), until: rest ?? until, limit });
-  return {
-    shard,
-    page,
-    findEnd: (cursor?: Uint8Array) => (cursor ? positionOfEntry(cursor) : rest),
-  };
+const findEnd = (cursor?: Uint8Array) => (cursor ? positionOfEntry(cursor) : rest);
+return { shard, page, findEnd };
 }
 
 /**
@@ -204,11 +198,10 @@ async function removeChanges(shard: Shard, page: ChangePage, untilMs: number) {
   const { expired, cursor } = selectExpired(shard, page, untilMs);
   const lastSequences = new Map(expired.map(({ key, sequence }) => [key, sequence]));
   const newestMs = Math.max(0, ...expired.map(({ change }) => change.atMs));
-  const result = { cursor, newestMs, objects: 0, bytes: 0 };
   let changedBytes = 0;
   for (const { entry, key, sequence, change } of page.items) {
     if (sequence > (lastSequences.get(key) ?? -1)) continue;
-    if (changedBytes > MAX_REMOVAL_BYTES) return { ...result, cursor: entry.key };
+    if (changedBytes > MAX_REMOVAL_BYTES) return { cursor: entry.key, newestMs };
     changedBytes += KEYS_PER_REMOVAL * entry.key.byteLength;
     const omap = new KeyOmap(shard, positionOfKey(key));
     const version = retainedVersionOf(change);
@@ -218,10 +211,8 @@ async function removeChanges(shard: Shard, page: ChangePage, untilMs: number) {
       changedBytes += version.detailsSize;
     }
     removeChange(omap, entry, change);
-    result.objects += Number(version !== undefined);
-    result.bytes += version?.summary.size ?? 0;
   }
-  return result;
+  return { cursor, newestMs };
 }
 
 /** A start in the future came from a wrong clock, and would block restores until then. */

@@ -44,7 +44,7 @@ test.each(["live", "deleted"])(
     expect(await check()).toEqual([]);
     await removeObject(client, stripe(0));
     expect(await check()).toEqual(["damaged bucket z"]);
-    await purgeHistory(bucket, "z").next();
+    await purgeHistory(bucket, "z");
     expect(await check()).toEqual([]);
   },
 );

@@ -105,7 +105,11 @@ describe("missing history", () => {
   test("leaves a purged key alone, and refuses a time before the bucket's purge", async () => {
     const { alice, open, mark, restore } = await startHistory();
     const purge = async (path: string) => {
-      for await (const { objects } of purgeHistory(await open(), path)) expect(objects).toBe(1);
+      const bucket = await open();
+const count = async () => (await bucket.index.locate(new Uint8Array())).header.retained?.objects ?? 0;
+const before = await count();
+await purgeHistory(bucket, path);
+expect(await count()).toBe(before - 1);
     };
     for (const key of ["a", "ab"]) await alice.put(`/bucket/${key}`, "old");
     const atMs = mark();

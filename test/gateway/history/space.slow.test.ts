@@ -119,7 +119,7 @@ test.each(["user", "bucket"])(
     const before = mark();
     expect((await alice.delete("/bucket/a")).status).toBe(204);
     expect(await restore(before)).toEqual({ a: "restored" });
-    await purgeHistory(await open(), "").next();
+    await purgeHistory(await open(), "");
     await settle();
     expect((await alice.put("/bucket/b", "")).status).toBe(200);
   },
