@@ -33,7 +33,7 @@ const identify = ({ user, role }: Caller) => `${user.id} ${user.createdMs} ${rol
 
 export function createHistoryRoutes({ volumes }: AdminContext) {
   const respond = limitOperations();
-const limitRestore = limitOperations(MAX_RESTORES);
+  const limitRestore = limitOperations(MAX_RESTORES);
   const jobs = new Map<string, RestoreJob>();
   const finished: string[] = [];
   const poll = async (id: string, starter: string) => {
@@ -55,8 +55,8 @@ const limitRestore = limitOperations(MAX_RESTORES);
       status: 202,
       async handle(input, { request, access, contextOf }) {
         const { session, caller } = contextOf(request);
-const id = randomUUID();
-const job = { starter: identify(access.callerOf(request)), fraction: 0 };
+        const id = randomUUID();
+        const job = { starter: identify(access.callerOf(request)), fraction: 0 };
         const showFraction = (_: string, fraction: number) => Object.assign(job, { fraction });
         const progress = { showFraction, printLine: () => {} };
         const context = new OperationContext(session, { ...caller, progress });

@@ -6,7 +6,7 @@ import type { ServiceRole } from "../../cluster/coordination/paths.ts";
 import { tryDecode } from "../../cluster/wire/codec.ts";
 import type { LeaderJobContext } from "../../controller/daemon/controller-process.ts";
 import { fileSystemRecord } from "../../fs/catalog/record.ts";
-import { type HistoryAdapter, type ScheduledKind, HistoryScheduler } from "../history/scheduler.ts";
+import { type HistoryAdapter, HistoryScheduler, type ScheduledKind } from "../history/scheduler.ts";
 import type { CatalogCopier } from "../recovery/catalog-copier.ts";
 
 const POLL_MS = 2_000;

@@ -48,23 +48,20 @@ export async function openBucketHistory(context: OperationContext): Promise<Hist
     },
     async setPeriod(name, periodMs, confirm) {
       const bucket = { author, ...(await buckets.get(parseBucketName(name))) };
-      let isShorter = false;
       const changed = await changeHistory(store, bucket, (current) => {
-        isShorter = periodMs < current.periodMs;
-        if (isShorter) confirm();
+        if (periodMs < current.periodMs) confirm();
         return { periodMs };
       });
-      if (!isShorter) return;
-      const { heldFromMs = MAX_TIME_MS } = historyPolicyOf(changed) ?? {};
-      const { wallMs } = await readIndexTime(store, bucket);
-      await purgeHistory(bucket, "", Math.min(heldFromMs, Math.max(0, wallMs - periodMs)), signal);
+      // The expiry job applies any other period, because it does not trust the clock (invariant H1).
+      if (periodMs === 0)
+        await purgeHistory(bucket, "", historyPolicyOf(changed)?.heldFromMs, signal);
     },
     restore: (input) => restoreBucket(context, visible, input),
     async purge({ name, path }, untilMs) {
       let isFound = path === "";
       for (const bucket of await visible.require({ name, path })) {
         isFound ||= await hasAny(past.listChanges(bucket, past.rangeOfPath(path)));
-        await purgeHistory(bucket, path, untilMs, signal);
+        await purgeHistory(bucket, path, Math.min(untilMs, MAX_TIME_MS), signal);
         // A bucket that has been revived meanwhile keeps its period.
         if (path === "" && (readHistory(bucket).deletedAtMs ?? Infinity) <= untilMs)
           await changeHistory(store, bucket, (now) => (now.deletedAtMs ? { periodMs: 0 } : {}));

@@ -14,7 +14,7 @@ import { openFileSystems } from "../operations/file-systems.ts";
 import { listDirectory, openCaches, rethrowFileError } from "../operations/fs-snapshots.ts";
 import { dateSnapshot, type FileTimeline, nameSnapshot, openTimeline } from "./file-timeline.ts";
 import type { HistoryEntry, HistoryProvider, HistoryTarget, RestoreInput } from "./provider.ts";
-import { choosePoint } from "./timeline.ts";
+import { choosePoint, selectPurged } from "./timeline.ts";
 
 export async function openFileHistory(context: OperationContext): Promise<HistoryProvider> {
   return new FileHistory(context, (await openFileSystems(context)).fileSystems);
@@ -120,8 +120,8 @@ class FileHistory implements HistoryProvider {
       if (record.removedAtMs && record.removedAtMs <= untilMs)
         await this.#fileSystems.erase(record, this.#context.caller.signal);
       else if (!record.isRemoving) {
-        const { points, drop } = await this.#open(record);
-        for (const point of points) if (point.atMs <= untilMs) await drop(point);
+        const timeline = await this.#open(record);
+        for (const point of selectPurged(timeline, untilMs)) await timeline.drop(point);
       }
     }
   }

@@ -80,6 +80,15 @@ function listThinnable<Point extends HistoryPoint>(points: readonly Point[]) {
   });
 }
 
+/** Returns the points that no restore to `untilMs` or later would use. */
+export function selectPurged<Point extends HistoryPoint>(
+  { points, removedAtMs = Infinity }: Timeline<Point>,
+  untilMs: number,
+): Point[] {
+  const endOf = (index: number) => points[index + 1]?.atMs ?? removedAtMs;
+  return points.filter(({ atMs }, index) => atMs <= untilMs && endOf(index) <= untilMs);
+}
+
 /** Returns the latest point up to `atMs`, among the current and removed holders of one name. */
 export function choosePoint<T extends Timeline>(
   title: string,

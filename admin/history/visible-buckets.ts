@@ -43,12 +43,12 @@ export class VisibleBuckets {
   }
 
   /** Returns the bucket that has the name now, even if it is not visible. */
-async findHolder(name: BucketName): Promise<Bucket | undefined> {
-const get = () => this.store.buckets.get(name).catch(ignoreMissingBucket);
-const cached = await get();
-// If the cached bucket has been deleted, another one may have taken its name.
-return cached && ((await findLive(this.store, cached)) ?? (await get()));
-}
+  async findHolder(name: BucketName): Promise<Bucket | undefined> {
+    const get = () => this.store.buckets.get(name).catch(ignoreMissingBucket);
+    const cached = await get();
+    // If the cached bucket has been deleted, another one may have taken its name.
+    return cached && ((await findLive(this.store, cached)) ?? (await get()));
+  }
 
   async *list(name?: string): AsyncGenerator<Bucket> {
     const { buckets } = this.store;

@@ -19,7 +19,7 @@ import { errorWithHint, refusalError } from "../../cluster/base/operation-error.
 import type { OperationContext } from "../operations/context.ts";
 import { openVolumes } from "../operations/volumes.ts";
 import type { HistoryProvider, HistoryTarget, RestoreInput, RestoreReport } from "./provider.ts";
-import { choosePoint } from "./timeline.ts";
+import { choosePoint, selectPurged } from "./timeline.ts";
 
 /** Leaves room in the record for the snapshots of users and clones. */
 const MAX_POINTS = 256;
@@ -67,11 +67,11 @@ export class VolumeHistory implements HistoryProvider {
 
   async restore(input: RestoreInput): Promise<RestoreReport> {
     const { atMs, isDryRun, to = input } = input;
-const timelines = await this.#require(input);
-const { timeline, point } = choosePoint(`volume ${input.name}`, timelines, atMs);
-const { volume } = timeline;
-const name = checkName("volume", to.name);
-const signal = this.#signal;
+    const timelines = await this.#require(input);
+    const { timeline, point } = choosePoint(`volume ${input.name}`, timelines, atMs);
+    const { volume } = timeline;
+    const name = checkName("volume", to.name);
+    const signal = this.#signal;
     const items = [{ path: "", outcome: "restored", bytes: point.size } as const];
     const counts = { restored: 1, unchanged: 0, deleted: 0, failed: 0, bytes: point.size };
     const report = { ...counts, usedMs: point.atMs, items, notes: [] };
@@ -94,8 +94,8 @@ const signal = this.#signal;
   }
 
   async purge(target: HistoryTarget, untilMs: number): Promise<void> {
-    for (const { volume, points } of await this.#require(target)) {
-      const purged = points.filter(({ atMs }) => atMs <= untilMs);
+    for (const { volume, ...timeline } of await this.#require(target)) {
+      const purged = selectPurged(timeline, untilMs);
       await this.#volumes.catalog.update(volume, (current) => hideSnapshots(current, purged));
       await this.#volumes.finishPendingWork(volume, { signal: this.#signal, skipsFlatten: true });
     }

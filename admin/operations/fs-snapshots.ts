@@ -1,6 +1,5 @@
 /** Operations on file system snapshots. The active NFS server makes changes, and reads bypass it. */
 import { randomUUID } from "node:crypto";
-import { readDefaultHistory } from "./default-period.ts";
 import { errorWithHint, OperationError, usageError } from "../../cluster/base/operation-error.ts";
 import { checkName, FS_SERVICE } from "../../fs/catalog/environment.ts";
 import { checkComplete } from "../../fs/catalog/record.ts";
@@ -17,11 +16,8 @@ import { isHistorySnapshot, type Snapshot } from "../../fs/store/schema.ts";
 import * as views from "../view/file-system-schemas.ts";
 import { json, optionalText } from "../view/json-schema.ts";
 import { type OperationContext, perSession } from "./context.ts";
-import {
-  describeResult,
-  getFileSystem,
-  openFileSystems,
-} from "./file-systems.ts";
+import { readDefaultHistory } from "./default-period.ts";
+import { describeResult, getFileSystem, openFileSystems } from "./file-systems.ts";
 import { defineOperation } from "./operation.ts";
 import { guardPool } from "./provisioners.ts";
 

@@ -81,7 +81,7 @@ function wallTimeAt(step: TypeOf<typeof reading>, runningMs: number): number {
 /** Creates the job for one term of a controller. */
 export function createHistoryClockJob(client: ZooKeeperClient, isEnabled: () => boolean): Job {
   let state: HistoryClock | undefined;
-let saved: HistoryClock | undefined;
+  let saved: HistoryClock | undefined;
   let lastMs: number | undefined;
   const run = async (): Promise<void> => {
     if (!isEnabled()) return;

@@ -133,7 +133,12 @@ export async function releaseHistory(
 }
 
 /** Erases the changes of a path up to `untilMs`. */
-export async function purgeHistory({ id, index }: Bucket, path: string, untilMs = MAX_TIME_MS, signal?: AbortSignal): Promise<void> {
+export async function purgeHistory(
+  { id, index }: Bucket,
+  path: string,
+  untilMs = MAX_TIME_MS,
+  signal?: AbortSignal,
+): Promise<void> {
   const range = rangeOfPath(path);
   const input = { bucket: id, until: range.until, untilMs, isWholeBucket: path === "" };
   for (let from: IndexPosition | undefined = range.from; from !== undefined; ) {

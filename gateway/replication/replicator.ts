@@ -6,7 +6,6 @@
  * it stops unless it has read its own ID within LEASE_MS, and a successor waits for longer than that.
  */
 import { isDeepStrictEqual } from "node:util";
-import { ignoreMissingBucket } from "../store/bucket-errors.ts";
 import type { S3Client } from "../../client/s3/s3-client.ts";
 import { PromiseCache } from "../../cluster/base/cache.ts";
 import type { Timer } from "../../cluster/base/clock.ts";
@@ -18,6 +17,7 @@ import type { JobAlerts } from "../../cluster/jobs/job-alerts.ts";
 import { encode } from "../../cluster/wire/codec.ts";
 import { MAX_REMOTES, type Remote, remoteRecord } from "../remotes/remote.ts";
 import type { RemoteStore } from "../remotes/remote-store.ts";
+import { ignoreMissingBucket } from "../store/bucket-errors.ts";
 import { parseBucketObjectName, qualifiedName } from "../store/bucket-record.ts";
 import type { Replication } from "../store/bucket-replication.ts";
 import type { Bucket } from "../store/buckets.ts";

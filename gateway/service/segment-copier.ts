@@ -45,11 +45,7 @@ export class SegmentCopier {
   readonly #intents: Stripes[] = [];
   #renewedAtMs: number;
 
-  constructor(
-    gateway: CopierOptions,
-    { index }: Bucket,
-    key: string,
-  ) {
+  constructor(gateway: CopierOptions, { index }: Bucket, key: string) {
     this.#gateway = gateway;
     this.#intend = (stripes, isRenewal) =>
       index.callByKey(indexClass.intend, key, { stripes, isRenewal });

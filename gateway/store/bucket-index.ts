@@ -32,12 +32,7 @@ import { historyPolicyOf } from "./bucket-history.ts";
 import type { StoredBucket } from "./bucket-record.ts";
 import { shardReplicationOf } from "./bucket-replication.ts";
 import { type BatcherOptions, CallBatcher } from "./call-batcher.ts";
-import {
-  callIndex,
-  decodeIndexResult,
-  type IndexPool,
-  isIndexError,
-} from "./operation.ts";
+import { callIndex, decodeIndexResult, type IndexPool, isIndexError } from "./operation.ts";
 import { firstShardName } from "./shard-directory.ts";
 import { fanOut } from "./shard-fan-out.ts";
 import {
@@ -89,9 +84,9 @@ export async function createFirstShard(
   settings: BucketSettings & Pick<StoredBucket, "id">,
 ): Promise<void> {
   const { id: bucket, versioning } = settings;
-const address = { pool, object: firstShardName(bucket) };
-const header = { ...NEW_SHARD, bucket, versioning };
-await callIndex(client, address, indexClass.create, { header }, historySteps(bucket, settings));
+  const address = { pool, object: firstShardName(bucket) };
+  const header = { ...NEW_SHARD, bucket, versioning };
+  await callIndex(client, address, indexClass.create, { header }, historySteps(bucket, settings));
 }
 
 function historySteps(bucket: string, settings: BucketSettings) {
@@ -280,7 +275,8 @@ export class BucketIndex {
     const running =
       this.#configuring.get(generation) ??
       fanOut(this.#options, {
-visit: ({ object }) => callIndex(client, { pool, object }, indexClass.configure, input, more),
+        visit: ({ object }) =>
+          callIndex(client, { pool, object }, indexClass.configure, input, more),
         onProgress: async (from) => await directory?.saveCheckpoint(generation, from),
         loadProgress: async () => await directory?.readCheckpoint(generation),
       }).finally(() => this.#configuring.delete(generation));
@@ -302,9 +298,9 @@ visit: ({ object }) => callIndex(client, { pool, object }, indexClass.configure,
   /** Closes every shard for DeleteBucket. Calls `onProgress` regularly if there are many. */
   close(generation: number, onProgress: () => Promise<void>, more: readonly ObjectStep[] = []) {
     const { client, pool, bucket } = this.#options;
-const input = { bucket, generation };
-return fanOut(this.#options, {
-visit: ({ object }) => callIndex(client, { pool, object }, indexClass.close, input, more),
+    const input = { bucket, generation };
+    return fanOut(this.#options, {
+      visit: ({ object }) => callIndex(client, { pool, object }, indexClass.close, input, more),
       onProgress,
     });
   }

@@ -253,8 +253,8 @@ export class Buckets {
   /** Puts back the record of a deleted bucket, and reopens its shards like a rollback of the deletion. */
   async revive(bucket: Bucket, bucketsMax: number): Promise<void> {
     const { id, owner, createdMs, versioning, generation } = bucket;
-const closing = { startedAtMs: REOPENING };
-const record = { id, owner, createdMs, versioning, generation, closing };
+    const closing = { startedAtMs: REOPENING };
+    const record = { id, owner, createdMs, versioning, generation, closing };
     await this.#insert({ ...bucket, bucketsMax }, record);
     await this.reload(bucket);
   }

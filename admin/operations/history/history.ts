@@ -89,7 +89,7 @@ export const purgeHistory = defineOperation({
     const age = beforeMs === undefined ? "" : ` before ${views.formatInstant(beforeMs)}`;
     context.caller.confirm?.(`this permanently erases the history of ${target}${age}`);
     await context.audit(`started to purge the history of ${redact(target)}${age}`);
-    await provider.purge(source, beforeMs ?? MAX_TIME_MS);
+    await provider.purge(source, beforeMs ?? Infinity);
   },
   audit: ({ target }) => `purged the history of ${redact(target)}`,
 });

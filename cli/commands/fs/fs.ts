@@ -1,6 +1,5 @@
 /** `kelp fs`: creates, inspects, changes and removes file systems. */
 import { type Command, InvalidArgumentError, Option } from "@commander-js/extra-typings";
-import { formatPeriod } from "../../../admin/view/history.ts";
 import {
   createFileSystem,
   describeResult,
@@ -13,6 +12,7 @@ import {
 import { removeFsSnapshot } from "../../../admin/operations/fs-snapshots.ts";
 import { runOperation } from "../../../admin/operations/operation.ts";
 import type { FileSystemEntry } from "../../../admin/view/file-system-schemas.ts";
+import { formatPeriod } from "../../../admin/view/history.ts";
 import {
   formatMountCommand,
   PLATFORMS,

@@ -1,7 +1,7 @@
 /** `kelp volume ls`, `info` and `du`. */
 import { type Command, Option } from "@commander-js/extra-typings";
-import { formatPeriod } from "../../../admin/view/history.ts";
 import { openVolumes } from "../../../admin/operations/volumes.ts";
+import { formatPeriod } from "../../../admin/view/history.ts";
 import {
   describeVolume,
   summarizeVolume,
@@ -16,11 +16,7 @@ import {
   visibleNameOf,
 } from "../../../block/volume/record.ts";
 import type { Usage } from "../../../block/volume/usage.ts";
-import {
-  formatBytes,
-  formatCount,
-  formatTime,
-} from "../../../cluster/base/format.ts";
+import { formatBytes, formatCount, formatTime } from "../../../cluster/base/format.ts";
 import { type CommandContext, withContext } from "../../connect/controller.ts";
 import { print } from "../../output/output.ts";
 import {

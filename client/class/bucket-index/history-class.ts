@@ -88,8 +88,5 @@ export const historySignatures = {
     { cursor: optional(position) },
   ),
   /** Removes a page of changes, whatever the period and the holds. */
-  purgeChanges: cleanup(
-    { ...rangeFields, untilMs: u53, isWholeBucket: bool },
-    endFields,
-  ),
+  purgeChanges: cleanup({ ...rangeFields, untilMs: u53, isWholeBucket: bool }, endFields),
 } as const;

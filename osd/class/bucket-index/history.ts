@@ -176,8 +176,8 @@ async function readRange(
   if (!shard.owns(from)) failWith(context, "ELSEWHERE");
   const rest = compareEnds(shard.header.to, until) < 0 ? shard.header.to : undefined;
   const page = await readChanges(shard, { from: omapKey("h", from), until: rest ?? until, limit });
-const findEnd = (cursor?: Uint8Array) => (cursor ? positionOfEntry(cursor) : rest);
-return { shard, page, findEnd };
+  const findEnd = (cursor?: Uint8Array) => (cursor ? positionOfEntry(cursor) : rest);
+  return { shard, page, findEnd };
 }
 
 /**

@@ -62,6 +62,16 @@ test("a restore in place can be previewed, repeated and undone", async () => {
   expect(await site.readAll()).toEqual({ a: "A.c..." });
 });
 
+test("a purge keeps the snapshot that stands for later times", async () => {
+  const { history, restore, runAt } = await setUp();
+  await history.purge(TARGET, 1_500);
+  expect(await runAt(10_000)).toEqual([1_000, 10_000]);
+  await history.purge(TARGET, 1_500);
+  expect(await restore(1_600, { isDryRun: true })).toMatchObject({ usedMs: 1_000 });
+  await history.purge(TARGET, 10_000);
+  expect(await runAt(20_000)).toEqual([10_000]);
+});
+
 test("a volume that is in use can be restored only to another name", async () => {
   const { site, volumes, ref, restore } = await setUp();
   await site.withDisk("a", () => expect(restore(1_000)).rejects.toMatchObject({ code: "BUSY" }));

@@ -106,10 +106,11 @@ describe("missing history", () => {
     const { alice, open, mark, restore } = await startHistory();
     const purge = async (path: string) => {
       const bucket = await open();
-const count = async () => (await bucket.index.locate(new Uint8Array())).header.retained?.objects ?? 0;
-const before = await count();
-await purgeHistory(bucket, path);
-expect(await count()).toBe(before - 1);
+      const count = async () =>
+        (await bucket.index.locate(new Uint8Array())).header.retained?.objects ?? 0;
+      const before = await count();
+      await purgeHistory(bucket, path);
+      expect(await count()).toBe(before - 1);
     };
     for (const key of ["a", "ab"]) await alice.put(`/bucket/${key}`, "old");
     const atMs = mark();

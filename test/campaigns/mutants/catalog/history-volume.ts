@@ -10,6 +10,14 @@ export const VOLUME_HISTORY_MUTANTS: readonly Mutant[] = [
     killedBy: { test: "test/admin/history/timeline.test.ts", title: "only once its successor" },
   },
   {
+    name: "history-volume/base-purged",
+    invariant: "H7: A snapshot stands for all times until the next.",
+    file: "admin/history/timeline.ts",
+    find: " && endOf(index) <= untilMs",
+    replace: "",
+    killedBy: { test: "test/admin/history/volumes.test.ts", title: "stands for later times" },
+  },
+  {
     name: "history-volume/wall-clock-age",
     invariant: "H7: The history clock decides the age of a snapshot.",
     file: "admin/history/timeline.ts",
