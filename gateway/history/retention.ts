@@ -142,8 +142,8 @@ export async function purgeHistory(
   const range = rangeOfPath(path);
   const input = { bucket: id, until: range.until, untilMs, isWholeBucket: path === "" };
   for (let from: IndexPosition | undefined = range.from; from !== undefined; ) {
-    signal?.throwIfAborted();
     ({ end: from } = await index.callAt(indexClass.purgeChanges, from, { from, ...input }));
+    signal?.throwIfAborted();
   }
 }
 
