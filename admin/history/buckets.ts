@@ -33,9 +33,6 @@ export async function openBucketHistory(context: OperationContext): Promise<Hist
   const store = { ...index, buckets };
   const user = role === "apiUser" ? await openUsers(context).get(userId) : undefined;
   const visible = new VisibleBuckets(store, user);
-  const erase = async (bucket: Bucket, path: string, untilMs: number) => {
-    for await (const _ of purgeHistory(bucket, path, untilMs)) signal?.throwIfAborted();
-  };
   return {
     async *listSubjects(name) {
       for await (const bucket of visible.list(name))
@@ -51,23 +48,20 @@ export async function openBucketHistory(context: OperationContext): Promise<Hist
     },
     async setPeriod(name, periodMs, confirm) {
       const bucket = { author, ...(await buckets.get(parseBucketName(name))) };
-      let isShorter = false;
       const changed = await changeHistory(store, bucket, (current) => {
-        isShorter = periodMs < current.periodMs;
-        if (isShorter) confirm();
+        if (periodMs < current.periodMs) confirm();
         return { periodMs };
       });
-      if (!isShorter) return;
-      const { heldFromMs = MAX_TIME_MS } = historyPolicyOf(changed) ?? {};
-      const { wallMs } = await readIndexTime(store, bucket);
-      await erase(bucket, "", Math.min(heldFromMs, Math.max(0, wallMs - periodMs)));
+      // The expiry job applies any other period, because it does not trust the clock (invariant H1).
+      if (periodMs === 0)
+        await purgeHistory(bucket, "", historyPolicyOf(changed)?.heldFromMs, signal);
     },
     restore: (input) => restoreBucket(context, visible, input),
     async purge({ name, path }, untilMs) {
       let isFound = path === "";
       for (const bucket of await visible.require({ name, path })) {
         isFound ||= await hasAny(past.listChanges(bucket, past.rangeOfPath(path)));
-        await erase(bucket, path, untilMs);
+        await purgeHistory(bucket, path, Math.min(untilMs, MAX_TIME_MS), signal);
         // A bucket that has been revived meanwhile keeps its period.
         if (path === "" && (readHistory(bucket).deletedAtMs ?? Infinity) <= untilMs)
           await changeHistory(store, bucket, (now) => (now.deletedAtMs ? { periodMs: 0 } : {}));

@@ -16,12 +16,8 @@ import { isHistorySnapshot, type Snapshot } from "../../fs/store/schema.ts";
 import * as views from "../view/file-system-schemas.ts";
 import { json, optionalText } from "../view/json-schema.ts";
 import { type OperationContext, perSession } from "./context.ts";
-import {
-  describeResult,
-  getFileSystem,
-  openFileSystems,
-  readInitialHistory,
-} from "./file-systems.ts";
+import { readDefaultHistory } from "./default-period.ts";
+import { describeResult, getFileSystem, openFileSystems } from "./file-systems.ts";
 import { defineOperation } from "./operation.ts";
 import { guardPool } from "./provisioners.ts";
 
@@ -90,7 +86,7 @@ export const cloneFileSystem = defineOperation({
     const { record, client, ...snapshots } = await openSnapshots(context, name);
     const source = { record, snapshot: snapshots.require(snapshot) };
     const dataPool = pool ?? client.map?.poolSettings.get(record.dataPool)?.name;
-    const historyMs = await readInitialHistory(context);
+    const historyMs = await readDefaultHistory(context);
     const options = { source, settings, dataPool, historyMs, author: context.caller.author };
     return await describeResult(context, (fileSystems) => fileSystems.create(clone, options));
   },

@@ -1,6 +1,7 @@
 /** `kelp volume ls`, `info` and `du`. */
 import { type Command, Option } from "@commander-js/extra-typings";
 import { openVolumes } from "../../../admin/operations/volumes.ts";
+import { formatPeriod } from "../../../admin/view/history.ts";
 import {
   describeVolume,
   summarizeVolume,
@@ -15,12 +16,7 @@ import {
   visibleNameOf,
 } from "../../../block/volume/record.ts";
 import type { Usage } from "../../../block/volume/usage.ts";
-import {
-  formatBytes,
-  formatCount,
-  formatDuration,
-  formatTime,
-} from "../../../cluster/base/format.ts";
+import { formatBytes, formatCount, formatTime } from "../../../cluster/base/format.ts";
 import { type CommandContext, withContext } from "../../connect/controller.ts";
 import { print } from "../../output/output.ts";
 import {
@@ -132,7 +128,7 @@ function formatDetails(volume: VolumeDetails, options: TableOptions): string[] {
       ["Size", `${formatBytes(size)} (${formatCount(size)} bytes)`],
       ["Pool", volume.pool],
       ["Provisioner", volume.owner ?? "-"],
-      ["History", volume.historyMs ? formatDuration(volume.historyMs) : "off"],
+      ["History", formatPeriod(volume.historyMs)],
       ["Object size", formatBytes(volume.objectSize)],
       ["Created", `${formatTime(volume.createdMs)} UTC`],
       ...listField("Parent", [
