@@ -104,12 +104,14 @@ export class BucketRestore {
   readonly #isInPlace: boolean;
   /** The room in the quota that this restore has made and not used. The stored usage lags behind. */
   readonly #room = { objects: 0, bytes: 0 };
+  readonly #holder: string;
   #heldAtMs: number | undefined;
 
   constructor(gateway: ObjectServiceOptions & HistoryStore, request: RestoreRequest) {
     const { source, path, target, targetPath } = request;
     this.#gateway = gateway;
     this.#request = request;
+    this.#holder = `restore ${gateway.newId()}`;
     this.#isInPlace = source.id === target?.id && path === targetPath && !request.listExternal;
     if (target === undefined) return;
     checkWritable(target);
@@ -130,7 +132,7 @@ export class BucketRestore {
   }
 
   async run(): Promise<void> {
-    const { source, atMs, deletesNewer } = this.#request;
+    const { source, deletesNewer } = this.#request;
     try {
       // The listings must come after the hold, to prove that it was in time (invariant H4).
       await this.#proceed();
@@ -140,7 +142,7 @@ export class BucketRestore {
     } finally {
       // A hold that cannot be released lapses.
       if (this.#heldAtMs !== undefined)
-        await releaseHistory(this.#gateway, source, `restore ${atMs}`).catch(() => {});
+        await releaseHistory(this.#gateway, source, this.#holder).catch(() => {});
     }
   }
 
@@ -209,7 +211,7 @@ export class BucketRestore {
     const isHeld = clock.nowMs() - (this.#heldAtMs ?? -Infinity) < HOLD_MS / 2;
     if (listExternal || isDryRun || isHeld || remainingMs > HOLD_MS) return;
     this.#heldAtMs = clock.nowMs();
-    await holdHistory(this.#gateway, source, `restore ${atMs}`, atMs);
+    await holdHistory(this.#gateway, source, this.#holder, atMs);
   }
 
   async #report(key: string, bytes: number, attempt: () => Promise<KeyResult["outcome"]>) {
