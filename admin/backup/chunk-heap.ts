@@ -38,11 +38,8 @@ export class ChunkHeap {
     this.#id = id;
   }
 
-  addBase(
-    index: string,
-    { position, size = 0, usedBytes = 0 }: IndexEntry,
-    isIntact: boolean,
-  ): void {
+  addBase(index: string, entry: IndexEntry, isIntact: boolean): void {
+    const { position, size = 0, usedBytes = 0 } = entry;
     const page = this.#pageOf(position);
     page.baseIndex = index;
     page.baseSizes[position % PAGE_CHUNKS] = isIntact ? size : 0;

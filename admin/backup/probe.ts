@@ -4,7 +4,6 @@ import { ignoreStatus } from "../../client/s3/client-error.ts";
 import { BYPASS_HEADERS } from "../../client/s3/deletion.ts";
 import { encodeXml, type XmlNode } from "../../client/s3/protocol/xml-writer.ts";
 import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
-import { bool, oneOf, record, type TypeOf } from "../../cluster/wire/codec.ts";
 import { lockHeaders, REFUSALS, type S3Store } from "./s3-store.ts";
 
 const DIRECTORY = "kelp-probe/";
@@ -12,13 +11,12 @@ const LOCK_MS = 600_000;
 const PAST = "2001-01-01T00:00:00Z";
 const MAX_REMOVED_PROBES = 1_000;
 
-export const remoteSafety = record({
+interface RemoteSafety {
   /** "denied" rests on permissions alone, so a lifecycle rule may still delete the versions. */
-  deletion: oneOf("locked", "denied", "allowed"),
+  readonly deletion: "locked" | "denied" | "allowed";
   /** Whether the key can choose the dates that a restore relies on (invariant B23). */
-  canBackdate: bool,
-});
-export type RemoteSafety = TypeOf<typeof remoteSafety>;
+  readonly canBackdate: boolean;
+}
 
 /** Turns on object lock, after `confirm`, if the remote has it. Returns whether it is enforced. */
 export async function prepareLocks(store: S3Store, confirm: () => void): Promise<boolean> {
@@ -57,12 +55,8 @@ export async function probeRemote(store: S3Store, isLocked: boolean): Promise<Re
   if (versionId !== undefined && versionId !== "null") {
     if (locked)
       await ignoreStatus(store.putLock(key, untilMs - LOCK_MS / 2, versionId), ...REFUSALS);
-    const request = store.send({
-      method: "DELETE",
-      key,
-      query: { versionId },
-      headers: BYPASS_HEADERS,
-    });
+    const query = { versionId };
+    const request = store.send({ method: "DELETE", key, query, headers: BYPASS_HEADERS });
     if (!(await ignoreStatus(request, ...REFUSALS))) {
       const holds = locked && (await store.readLock(key, versionId)) > untilMs - LOCK_MS / 4;
       deletion = holds && (await store.isVersioned()) ? "locked" : "denied";

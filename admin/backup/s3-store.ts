@@ -144,13 +144,8 @@ export class S3Store implements ObjectStore {
     for await (const page of list(this.client, this.#locate(directory + initial), "/")) {
       if (++pageCount > MAX_LISTING_PAGES) throw tooManyObjects(directory);
       for (const entry of page) {
-        const {
-          etag = "",
-          modified = "",
-          versionId,
-          isDeleteMarker = false,
-          isLatest = true,
-        }: Partial<VersionEntry> = entry;
+        const { etag = "", modified = "", versionId }: Partial<VersionEntry> = entry;
+        const { isDeleteMarker = false, isLatest = true }: Partial<VersionEntry> = entry;
         const name = copyString(entry.key.slice(this.#prefix.length + directory.length));
         if (name === "" || name.length > MAX_NAME_LENGTH) continue;
         count += 1;

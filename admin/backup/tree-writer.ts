@@ -23,7 +23,7 @@ import {
   treeNode,
 } from "./tree.ts";
 
-export const MAX_BLOB_BYTES = 3 << 20;
+const MAX_BLOB_BYTES = 3 << 20;
 const MAX_READS = 64;
 const MAX_READ_BYTES = 24 << 20;
 const MAX_QUEUED_ITEMS = 4_096;
@@ -34,7 +34,7 @@ const MAX_NODE_BYTES = 512 << 10;
 const MAX_SLICE_CHUNKS = 1 << 16;
 
 /** Batches of items, in ascending order of key. */
-export type SourceItems = AsyncIterable<readonly SourceItem[]> | Iterable<readonly SourceItem[]>;
+type SourceItems = AsyncIterable<readonly SourceItem[]> | Iterable<readonly SourceItem[]>;
 
 export interface SourceItem {
   readonly key: ByteString;
@@ -53,8 +53,6 @@ export interface TreeSource {
   readonly scope: string;
   /** Describes the bucket or file system itself. */
   readonly header: Uint8Array;
-  /** Whether the items are known to equal those of the backup with that header, in the same scope. */
-  isUnchangedSince?(header: Uint8Array): boolean | Promise<boolean>;
   /** May also yield items before `from`. */
   listItems(from: ByteString): SourceItems;
 }
@@ -67,14 +65,13 @@ export interface Slice {
   isOver(doneBytes: number): boolean;
 }
 
-interface QueuedItem {
-  readonly item: TreeItem;
-  readonly load?: {
-    readonly data: Promise<Uint8Array | undefined>;
-    readonly size: number;
-    readonly old: TreeItem | undefined;
-  };
+interface BlobLoad {
+  readonly data: Promise<Uint8Array | undefined>;
+  readonly size: number;
+  readonly old: TreeItem | undefined;
 }
+
+type QueuedItem = { readonly item: TreeItem; readonly load?: BlobLoad | undefined };
 
 export class TreeWriter {
   readonly #heap: ChunkHeap;
@@ -106,13 +103,8 @@ export class TreeWriter {
       const root = await this.#storeNode(this.#levels.at(-1)?.items ?? []);
       this.#heap.use(root);
       const height = Math.max(0, this.#levels.length - 1);
-      return {
-        root: root.position,
-        height,
-        resumeKey,
-        ...this.#totals,
-        pages: await this.#heap.writeIndexes(),
-      };
+      const pages = await this.#heap.writeIndexes();
+      return { root: root.position, height, resumeKey, pages, ...this.#totals };
     } finally {
       await Promise.allSettled([this.#heap.settle(), ...this.#queue.map(({ load }) => load?.data)]);
     }
@@ -136,16 +128,13 @@ export class TreeWriter {
           old !== undefined && this.#base.isReusable(old) && equalBytes(old.value, value);
         const data = isSame ? undefined : read?.();
         data?.catch(() => {}); // Rethrown when the item leaves the queue.
-        await this.#enqueue({
-          item: isSame ? old : { key, value },
-          ...(data && { load: { data, size, old } }),
-        });
+        const load = data && { data, size, old };
+        await this.#enqueue({ item: isSame ? old : { key, value }, load });
         if (item.listChildren === undefined) continue;
         const isChild = (other: TreeItem) => other.key.startsWith(key);
         if (isSame) {
-          const next = await this.#keepWhile(
-            (each) => isChild(each) && this.#base.isReusable(each),
-          );
+          const isKept = (each: TreeItem) => isChild(each) && this.#base.isReusable(each);
+          const next = await this.#keepWhile(isKept);
           if (next === undefined || !isChild(next)) continue;
         }
         if ((await this.#merge(item.listChildren(), `${this.#lastKey}\0`)) !== undefined)
@@ -192,10 +181,7 @@ export class TreeWriter {
         old !== undefined && old.flaw === undefined && equalBytes(old.value, item.value);
       return await this.#addToNode(0, isKept ? old : { ...item, flaw: "missing" });
     }
-    assert(
-      data.byteLength > 0 && data.byteLength <= MAX_BLOB_BYTES,
-      "the blob must fit in a chunk",
-    );
+    assert(data.byteLength > 0 && data.byteLength <= MAX_BLOB_BYTES, "invalid blob size");
     this.#hasRead = true;
     const isSmall = data.byteLength < MIN_UNPACKED_BYTES;
     const blob = await (isSmall ? this.#heap.pack(data) : this.#heap.store(data, () => old?.blob));
@@ -221,11 +207,8 @@ export class TreeWriter {
     const items = this.#levels[level]?.items ?? [];
     this.#levels[level] = { items: [], bytes: 0 };
     if (items[0] === undefined) return;
-    await this.#addToNode(level + 1, {
-      key: items[0].key,
-      value: EMPTY_BYTES,
-      blob: await this.#storeNode(items),
-    });
+    const blob = await this.#storeNode(items);
+    await this.#addToNode(level + 1, { key: items[0].key, value: EMPTY_BYTES, blob });
   }
 
   #storeNode(items: readonly TreeItem[]): Promise<BlobRef> {

@@ -58,8 +58,8 @@ interface Scan extends KeyRange {
   readonly onNode?: (node: BlobRef) => void;
 }
 
-export function createGap(key: ByteString, flaw: TreeItem["flaw"] = "missing"): TreeItem {
-  return { key, value: new Uint8Array(), flaw };
+export function createGap(key: ByteString): TreeItem {
+  return { key, value: new Uint8Array(), flaw: "missing" };
 }
 
 export function damagedBackup(subject: string): OperationError {
@@ -108,9 +108,8 @@ export class TreeReader {
     if (blob !== undefined) {
       const { position, offset, length } = blob;
       const load = () => this.#readChunk(position);
-      const chunk = await (length < MIN_UNPACKED_BYTES
-        ? this.#packs.get(`${position}`, load)
-        : load());
+      const isPacked = length < MIN_UNPACKED_BYTES;
+      const chunk = await (isPacked ? this.#packs.get(`${position}`, load) : load());
       if (chunk && offset + length <= chunk.byteLength)
         return chunk.subarray(offset, offset + length);
     }
@@ -126,9 +125,7 @@ export class TreeReader {
     const { from = "", until } = scan;
     const items = position === undefined ? undefined : await this.#readNode(position);
     if (items === undefined || !fitsBounds(items, bounds))
-      return yield [
-        createGap(bounds.from !== undefined && bounds.from > from ? bounds.from : from),
-      ];
+      return yield [createGap(bounds.from && bounds.from > from ? bounds.from : from)];
     const found: TreeItem[] = [];
     for (let at = findStart(items, from); at < items.length; at++) {
       const item = items[at] as TreeItem;

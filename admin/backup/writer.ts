@@ -122,35 +122,15 @@ export class BackupWriter {
     const heap = new ChunkHeap(this.#series, id);
     for (const [page, index] of base?.pages ?? []) await this.#surveyHeap(heap, page, index);
     const trustsValues = slice.from !== undefined || (!verify && base?.tree?.scope === scope);
-    const writer = new TreeWriter(
-      heap,
-      base?.tree && new TreeReader(this.#series, base),
-      slice,
-      trustsValues,
-    );
-    const isIntact = base?.tree?.missingCount === 0 && this.counts.repairedObjects === 0;
-    const { pages, size, resumeKey, ...root } =
-      trustsValues && isIntact && (await source.isUnchangedSince?.(base.tree.header))
-        ? { ...base.tree, pages: base.pages, size: base.backup.size, resumeKey: undefined }
-        : await writer.write(source);
+    const reader = base?.tree && new TreeReader(this.#series, base);
+    const writer = new TreeWriter(heap, reader, slice, trustsValues);
+    const { size, resumeKey, pages, ...root } = await writer.write(source);
     this.counts.newBytes += heap.addedBytes;
-    const backup = {
-      id,
-      createdMs,
-      size,
-      kind: resumeKey === undefined ? "complete" : "partial",
-    } as const;
+    const kind = resumeKey === undefined ? "complete" : "partial";
+    const backup: BackupSummary = { id, createdMs, size, kind };
     const earlier = selectKept(history, backup, retention);
-    return {
-      manifest: await this.#commit({
-        name,
-        backup,
-        earlier,
-        pages,
-        tree: { ...root, scope, header },
-      }),
-      resumeKey,
-    };
+    const tree = { ...root, scope, header };
+    return { manifest: await this.#commit({ name, backup, earlier, pages, tree }), resumeKey };
   }
 
   async #surveyHeap(heap: ChunkHeap, page: number, index: string): Promise<void> {

@@ -307,13 +307,9 @@ function* listUnprotected(cluster: Survey["cluster"]): Generator<Finding> {
   const text = `Kelp knows of no current off-site copy of ${exposed.join(", ")}`;
   if (exposed.length > 0)
     yield note("NO_OFF_SITE_COPY", "cluster", text, "Run kelp backup status.");
+  const advice = "See docs/how-to/backups.md#survive-an-intruder.";
   for (const risk of cluster.value?.protection.risks ?? [])
-    yield note(
-      "BACKUP_EXPOSED",
-      "cluster",
-      risk,
-      "See docs/how-to/backups.md#survive-an-intruder.",
-    );
+    yield note("BACKUP_EXPOSED", "cluster", risk, advice);
 }
 
 function* checkBackups({ cluster }: Survey): Check {

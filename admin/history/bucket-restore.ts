@@ -49,11 +49,8 @@ export async function restoreBucket(
     .get((target ?? past.source).owner)
     .catch(ignoreNotFound);
   const gateway = { ...(await openObjects(context)).storage, users: { byId: () => owner } };
-  const { counts, items, onKey } = createTally(
-    context,
-    input.isDryRun,
-    (keys): number => keys / total,
-  );
+  const toFraction = (keys: number): number => keys / total;
+  const { counts, items, onKey } = createTally(context, input.isDryRun, toFraction);
   const request = { ...input, ...past, targetPath: destination.path, signal, onKey };
   const total = await new BucketRestore(gateway, { ...request, target }).survey().catch((error) => {
     throw error instanceof S3Error ? usageError(`invalid destination: ${error.message}`) : error;

@@ -1,3 +1,4 @@
+/** The key and status of off-site backups, and access to their repository. */
 import { equalBytes, trimTrailing } from "../../cluster/base/bytes.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
 import { errorWithHint, refusalError, usageError } from "../../cluster/base/operation-error.ts";
@@ -113,19 +114,9 @@ export const getBackupStatus = defineOperation({
 });
 
 export function toScheduleView(plan: Plan) {
-  const { target, intervalMs, keepMs, verifyMs = DEFAULT_VERIFY_MS, excluded, isKeySaved } = plan;
-  const { included, coversAll, isLocked } = plan;
-  return {
-    target,
-    intervalMs,
-    keepMs,
-    verifyMs,
-    excluded,
-    included,
-    coversAll,
-    isLocked,
-    isKeySaved,
-  };
+  const { target, intervalMs, keepMs, verifyMs = DEFAULT_VERIFY_MS, isLocked, isKeySaved } = plan;
+  const scope = { excluded: plan.excluded, included: plan.included, coversAll: plan.coversAll };
+  return { target, intervalMs, keepMs, verifyMs, ...scope, isLocked, isKeySaved };
 }
 
 export function notEnabledError(): Error {

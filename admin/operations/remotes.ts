@@ -50,12 +50,8 @@ export const openRemotes = perSession(async (session) => {
   const { index } = await openIndex({ session });
   const { keyring } = session;
   const adminSecrets = keyring.hasClusterKey ? keyring.secrets("backupKey") : undefined;
-  return new RemoteStore(
-    index,
-    deriveGatewaySecrets(keyring, "remotes"),
-    randomBytes,
-    adminSecrets,
-  );
+  const secrets = deriveGatewaySecrets(keyring, "remotes");
+  return new RemoteStore(index, secrets, randomBytes, adminSecrets);
 });
 
 export function requireRemote(context: Connected, name: string): Promise<Remote> {

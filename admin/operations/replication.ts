@@ -297,7 +297,8 @@ async function replicateTo(
   const { remote, client, bucket: targetName } = target;
   const remotes = await openRemotes(context);
   const reveal = () => remotes.update(remote.name, (current) => revealKey(context, current));
-  await reveal();
+  // This refuses the admin API at once. An operator's command that fails must not expose the key.
+  if (context.caller.role === "apiAdmin") revealKey(context, remote);
   let targetId: string | undefined;
   await editSite(context, name, async (options, bucket) => {
     checkWritable(bucket);
@@ -311,6 +312,7 @@ async function replicateTo(
     }
   });
   await enableVersioning(context, name);
+  await reveal();
   const document = encodeReplicationXml({ remote: remote.name, bucket: targetName }, rule);
   const replication = { remote, bucket: targetName, targetId, rules: [rule], document };
   await editSite(context, name, (options, bucket) =>

@@ -47,12 +47,8 @@ export function guardBackupRetention({ caller }: OperationContext): void {
 }
 
 /** A lock cannot be undone, so a very long one is also an attack (invariant B22). */
-export function guardBackupLocks(
-  { caller }: OperationContext,
-  old: Locks | undefined,
-  next: Locks,
-) {
-  if (caller.role !== "apiAdmin") return;
+export function guardBackupLocks(context: OperationContext, old: Locks | undefined, next: Locks) {
+  if (context.caller.role !== "apiAdmin") return;
   if (old?.isLocked && (!next.isLocked || next.keepMs < old.keepMs || next.target !== old.target))
     refuse("unlock, shorten or move locked backups");
   const maxMs = Math.max(old?.isLocked ? old.keepMs : 0, MAX_API_LOCK_DAYS * DAY_MS);

@@ -44,10 +44,8 @@ export const protectionView = json.object({
 export type ProtectionView = View<typeof protectionView>;
 
 /** Says what the schedule leaves out, and whether the backups would survive an intruder. */
-export function listScheduleNotes({
-  schedule,
-  risks,
-}: Pick<ProtectionView, "schedule" | "risks">): string[] {
+export function listScheduleNotes(view: Pick<ProtectionView, "schedule" | "risks">): string[] {
+  const { schedule, risks } = view;
   if (schedule === undefined) return [];
   const { coversAll, excluded, included, isLocked } = schedule;
   return [

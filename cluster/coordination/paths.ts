@@ -42,7 +42,7 @@
  *   /kelp/damage/<role>       damaged buckets, volumes and file systems
  *   /kelp/backup/<pool>.<object>/<n>    backups of the catalogs and the key store
  *   /kelp/off-site            the schedule and encrypted key of off-site backups
- *   /kelp/off-site-results/<id>    the newest off-site backup of each volume and of the state
+ *   /kelp/off-site-results/<id>    the newest off-site backup of each subject and of the state
  *   /kelp/off-site-lock/...   lock of a backup run
  *   /kelp/check               progress of an unfinished `kelp check`
  *   /kelp/repair              lock of `kelp check --repair`

@@ -191,11 +191,8 @@ class Repair {
 }
 
 /** Opens the tables outside a server. `client` must be the owner in the file system's record. */
-export function openStore(
-  { clock, log }: FileSystemEnvironment,
-  client: StoreClient,
-  layout: Layout,
-) {
+export function openStore(environment: FileSystemEnvironment, client: StoreClient, layout: Layout) {
+  const { clock, log } = environment;
   return MetadataStore.open({
     client,
     layout,

@@ -64,10 +64,8 @@ async function undoChanges(bucket: Bucket, atMs: number, range: KeyRange, live: 
     }
   }
   for (const { key, version } of live) add(key, version);
-  const [from, until] = [
-    toByteString(range.from),
-    range.until ? toByteString(range.until) : "\xff",
-  ];
+  const from = toByteString(range.from);
+  const until = range.until ? toByteString(range.until) : "\xff";
   return [...found]
     .filter(([item]) => item >= from && item < until)
     .sort(([left], [right]) => (left < right ? -1 : 1));

@@ -25,9 +25,11 @@ import { listBuckets } from "./subjects.ts";
 
 /** The other settings that a deleted bucket keeps refer to the original cluster. */
 const SETTINGS = KEPT_SETTINGS.filter((name) => !["site", "storageClass"].includes(name));
+const PRIVATE_NOTE = "Its objects are private, because its policy was not restored.";
 const TO_HINT = "Restore into another bucket with kelp restore --to.";
 
 export async function openBucketBackups(context: OperationContext): Promise<BackupProvider> {
+  const { author, signal } = context.caller;
   return {
     async *listSubjects() {
       const opened = await openObjects(context).catch((error: unknown) => {
@@ -50,12 +52,8 @@ export async function openBucketBackups(context: OperationContext): Promise<Back
       const same = live?.createdMs === record.createdMs ? live : undefined;
       if (rebuild && live !== same)
         throw errorWithHint("EXISTS", `another bucket is named ${name}`, TO_HINT);
-      const owner =
-        same?.owner ??
-        (rebuild
-          ? rebuild.mapUserId(record.owner)
-          : await findOwner(context, record.owner, atMs)) ??
-        "";
+      const mapOwner = rebuild?.mapUserId ?? ((id: string) => findOwner(context, id, atMs));
+      const owner = same?.owner ?? (await mapOwner(record.owner)) ?? "";
       if (owner === "" && !(to && (await visible.findHolder(parseBucketName(to.name)))))
         throw errorWithHint("NOT_FOUND", `the owner of bucket ${name} no longer exists`, TO_HINT);
       const settings = new Map(
@@ -72,29 +70,16 @@ export async function openBucketBackups(context: OperationContext): Promise<Back
       const periodMs = readHistory(bucket).periodMs || (rebuild ? 0 : DAY_MS);
       bucket = withHistory(bucket, { periodMs, holds: new Map(), deletedAtMs: undefined });
       if (live === undefined && (to ?? input).name === name && !isDryRun) {
-        await buckets.create(
-          { ...bucket, author: context.caller.author, bucketsMax: Infinity },
-          record,
-        );
+        await buckets.create({ ...bucket, author, bucketsMax: Infinity }, record);
         bucket = await buckets.get(bucket);
       }
       if (!rebuild)
         return await restoreBucket(context, visible, input, { source: bucket, atMs, listExternal });
       const { counts, items, onKey } = createTally(context, isDryRun, (_, bytes) => bytes / size);
       const keepsAcls = !header.hasPolicy || bucket.settings.has("policy");
-      const { signal } = context.caller;
-      await rebuildBucket(storage, reader, {
-        ...rebuild,
-        bucket,
-        keepsAcls,
-        isDryRun,
-        signal,
-        onKey,
-      });
-      const notes = keepsAcls
-        ? []
-        : ["Its objects are private, because its policy was not restored."];
-      return { ...counts, usedMs: atMs, items, notes };
+      const request = { ...rebuild, bucket, keepsAcls, isDryRun, signal, onKey };
+      await rebuildBucket(storage, reader, request);
+      return { ...counts, usedMs: atMs, items, notes: keepsAcls ? [] : [PRIVATE_NOTE] };
     },
   };
 }

@@ -85,10 +85,7 @@ export async function openVersion(
     const envelope = rebind(gateway.keys, imported, bucket, key);
     details = { ...details, metadata: encode(objectMetadata, { ...metadata, envelope }) };
   }
-  const { storageClass, pool = gateway.stripes.pool } = place(
-    gateway,
-    version.summary.storageClass,
-  );
+  const { storageClass, pool = gateway.stripes.pool } = findPlacement(gateway, version.summary);
   if (data.type === "striped") {
     // The saved IDs name the pools of the original cluster.
     const move = (id: string) => stripesIdInPool(`${values.originalStripesId(id)}~`, pool);
@@ -99,7 +96,7 @@ export async function openVersion(
   return { version, stored: { details, data, summary, extras: version.extras }, readSegment };
 }
 
-function place(gateway: Gateway, storageClass: string) {
+function findPlacement(gateway: Gateway, { storageClass }: values.VersionSummary) {
   try {
     return { storageClass, pool: resolveStorageClass(storageClass, gateway.findClassPool) };
   } catch (error) {
@@ -151,15 +148,13 @@ async function readVersion(reader: TreeReader, item: TreeItem) {
     return piece && equalBytes(piece.value, id) ? await reader.readBlob(piece) : undefined;
   };
   const readSegment: ReadSegment = async (segment, range) => {
-    const reads = Array.from(
-      splitRange(range, format.PIECE_BYTES),
-      async ({ index, offset, length }) => {
-        const data = await readPiece(segment, index);
-        const size = Math.min(format.PIECE_BYTES, segment.size - index * format.PIECE_BYTES);
-        if (data?.byteLength !== toStored(size)) throw damagedBackup("its data in the backup");
-        return data.subarray(toStored(offset), toStored(offset + length));
-      },
-    );
+    const pieces = splitRange(range, format.PIECE_BYTES);
+    const reads = Array.from(pieces, async ({ index, offset, length }) => {
+      const data = await readPiece(segment, index);
+      const size = Math.min(format.PIECE_BYTES, segment.size - index * format.PIECE_BYTES);
+      if (data?.byteLength !== toStored(size)) throw damagedBackup("its data in the backup");
+      return data.subarray(toStored(offset), toStored(offset + length));
+    });
     return concatBytes(...(await Promise.all(reads)));
   };
   return { key, version, stored, metadata, readSegment };

@@ -21,6 +21,8 @@ import { listKeys, openVersion } from "./reader.ts";
 const MAX_KEYS_IN_FLIGHT = 64;
 const MAX_LARGE_COPIES = 2;
 
+type OpenVersion = Awaited<ReturnType<typeof openVersion>>;
+
 export interface Rebuild extends Pick<RestoreRequest, "isDryRun" | "signal" | "onKey"> {
   readonly bucket: Bucket;
   /** False if the bucket has lost a policy, which may have restricted the ACLs (invariant A7). */
@@ -33,11 +35,7 @@ export async function rebuildBucket(gateway: Gateway, reader: TreeReader, reques
   const largeCopies = new Semaphore(MAX_LARGE_COPIES);
 
   /** Returns false if the bucket has the version. */
-  async function add(
-    key: string,
-    saved: Awaited<ReturnType<typeof openVersion>>,
-    orderTimeMs: number,
-  ) {
+  async function add(key: string, saved: OpenVersion, orderTimeMs: number) {
     const { version, stored, readSegment } = saved;
     // The commit detects an existing version too, which saves inline objects a request.
     const mustLookUp = isDryRun || stored?.data.type !== "inline";

@@ -36,10 +36,8 @@ export class BucketSource implements OpenTree {
   constructor(gateway: ObjectServiceOptions, bucket: Bucket, atMs: number) {
     const kept = [...bucket.settings].filter(([name]) => KEPT_SETTINGS.includes(name));
     const saved = { ...bucket, record: bucket, settings: new Map(kept) };
-    this.header = encode(format.savedBucketHeader, {
-      saved,
-      hasPolicy: bucket.settings.has("policy"),
-    });
+    const hasPolicy = bucket.settings.has("policy");
+    this.header = encode(format.savedBucketHeader, { saved, hasPolicy });
     this.scope = bucket.id;
     this.createdMs = atMs;
     this.#gateway = gateway;
@@ -113,11 +111,9 @@ export class BucketSource implements OpenTree {
       for (const segment of stored.segments) embedded.push(await stored.read(segment));
     if (stored?.metadata.envelope?.mode === "SSE-C") {
       const keyVersion = toHex(this.#gateway.keys.openSalt(stored.metadata.envelope.keyVersion));
-      const metadata = {
-        ...stored.metadata,
-        envelope: { ...stored.metadata.envelope, keyVersion },
-      };
-      stored.details = { ...stored.details, metadata: encode(objectMetadata, metadata) };
+      const envelope = { ...stored.metadata.envelope, keyVersion };
+      const metadata = encode(objectMetadata, { ...stored.metadata, envelope });
+      stored.details = { ...stored.details, metadata };
     }
     return encode(format.savedVersion, { version: past.version, stored, embedded });
   }
@@ -159,13 +155,8 @@ export class BucketSource implements OpenTree {
     if (metadata.envelope) checkBinding(this.#gateway.keys, metadata.envelope, bucket, key);
     const read = (segment: values.Segment, range = { offset: 0, length: segment.size }) =>
       readSmallRange(this.#gateway.stripes, [segment], range, metadata.envelope && CIPHERTEXT);
-    return {
-      details,
-      data,
-      metadata,
-      read,
-      segments: data.type === "striped" ? data.segments : [],
-    };
+    const segments = data.type === "striped" ? data.segments : [];
+    return { details, data, metadata, read, segments };
   }
 }
 

@@ -35,9 +35,11 @@ export interface LoadOptions {
   onProgress(counters: schema.Counters): void;
 }
 
+type LoaderOptions = LoadOptions & { readonly layout: schema.Layout; readonly nowNs: bigint };
+
 export class TreeLoader {
   readonly #store: MetadataStore;
-  readonly #options: LoadOptions & { layout: schema.Layout; nowNs: bigint };
+  readonly #options: LoaderOptions;
   readonly #isResuming: boolean;
   readonly #pending = new Heap<Visit>((a, b) => (a.sweep - b.sweep || a.ino - b.ino) < 0);
   /** A bitmap of inode numbers. */
@@ -48,10 +50,7 @@ export class TreeLoader {
   readonly #losses: Visit[] = [];
   #lossCount = 0;
 
-  constructor(
-    store: MetadataStore,
-    options: LoadOptions & { layout: schema.Layout; nowNs: bigint },
-  ) {
+  constructor(store: MetadataStore, options: LoaderOptions) {
     this.#store = store;
     this.#options = options;
     this.#isResuming = store.counters.inodeCount + store.counters.usedBytes > 0;
@@ -105,7 +104,8 @@ export class TreeLoader {
   }
 
   async *#loadDirectory(visit: Visit, item: TreeItem, onlyName?: string) {
-    const [{ reader, stagedPath, nextIno }, { ino: directory }] = [this.#options, visit];
+    const { reader, stagedPath, nextIno } = this.#options;
+    const directory = visit.ino;
     const saved = await reader.readInode(item);
     if (saved === undefined) return this.#addLoss(visit);
     const isReachable = visit.directory > 0 || directory === ROOT_INO;
@@ -141,7 +141,8 @@ export class TreeLoader {
     const saved = await reader.readInode(item);
     if (saved === undefined) return this.#addLoss(visit);
     const slots = saved.contents.length > 0 ? new Semaphore(1) : this.#extentSlots;
-    let [usedBytes, hasLostExtents]: [number, true?] = [0];
+    let usedBytes = 0;
+    let hasLostExtents: true | undefined;
     await forEachConcurrently(reader.listExtents(saved), slots, async (part) => {
       if (part && (await this.#loadExtent(ino, part.index, part.read))) usedBytes += part.length;
       else hasLostExtents = true;

@@ -57,13 +57,10 @@ function toSubject(
       const options = { layout: record, clock: client.clock, ...(await openCaches(context)) };
       const view = new SnapshotView(source, snapshot, options);
       const items = new SnapshotItems(view);
+      const header = { record: { ...record, secret: EMPTY_BYTES }, pool, ...snapshot };
       const result = body({
         scope: `${id} ${record.generation ?? 0}`,
-        header: encode(fileTreeHeader, {
-          record: { ...record, secret: EMPTY_BYTES },
-          pool,
-          ...snapshot,
-        }),
+        header: encode(fileTreeHeader, header),
         createdMs: snapshot.createdMs,
         listItems: () => items.list(shards),
         describeItem: ({ key }) => describeInode(view.tables, parseKey(key).ino),

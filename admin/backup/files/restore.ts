@@ -52,7 +52,8 @@ export async function restoreFiles(
   if (rebuild) return { ...NOTHING, usedMs, notes: ["it exists, and was left as it is"] };
   if (existing) checkUndoable(existing);
   const path = parsePath(input.path);
-  const name = `restore-${series.repository.digest(`${origin.id} ${origin.name} ${to.name}${path}`).slice(0, 16)}`;
+  const digest = series.repository.digest(`${origin.id} ${origin.name} ${to.name}${path}`);
+  const name = `restore-${digest.slice(0, 16)}`;
   const settings = { ...saved.settings, group: (existing ?? saved).settings.group, clients: [] };
   // The staging file system of a killed restore is resumed.
   const isOwn = (each: FileSystemRecord) =>
@@ -82,14 +83,11 @@ async function restoreWhole(
   input: BackupRestoreInput,
   unfinished: FileSystemRecord | undefined,
 ) {
-  const [{ fileSystems, saved, usedMs, totals }, { rebuild }, { name }] = [
-    restore,
-    input,
-    input.to ?? input,
-  ];
-  const notes = rebuild
-    ? []
-    : [`${name} starts without clients. Run kelp fs set ${name} --clients LIST.`];
+  const { fileSystems, saved, usedMs, totals } = restore;
+  const { rebuild } = input;
+  const { name } = input.to ?? input;
+  const note = `${name} starts without clients. Run kelp fs set ${name} --clients LIST.`;
+  const notes = rebuild ? [] : [note];
   if (input.isDryRun) return { ...NOTHING, ...totals, usedMs, notes };
   const settings = rebuild ? saved.settings : { ...saved.settings, clients: [] };
   const provisioner = saved.provisioner && rebuild?.mapUserId(saved.provisioner);
@@ -121,18 +119,13 @@ async function openRestore(context: OperationContext, series: Series, manifest: 
   };
   const pools = [...(await context.map()).poolSettings.values()];
   const { author, signal, progress } = context.caller;
-  const common = {
-    origin,
-    author,
-    root: saved.root,
-    dataPool: pools.find(({ name }) => name === pool)?.name,
-  };
+  const dataPool = pools.find(({ name }) => name === pool)?.name;
   const onProgress: LoadOptions["onProgress"] = ({ usedBytes }) => {
     signal?.throwIfAborted();
     progress?.showFraction("Downloading", Math.min(1, usedBytes / size), formatBytes(usedBytes));
   };
   const create = (name: string, options: CreateOptions) =>
-    fileSystems.create(name, { ...common, ...options });
+    fileSystems.create(name, { origin, author, root: saved.root, dataPool, ...options });
   const fill = (record: FileSystemRecord, stagedPath?: string[]) =>
     fillFileSystem(environment, record, { reader, nextIno, stagedPath, onProgress });
   const totals = { restored: header.inodeCount, bytes: size };

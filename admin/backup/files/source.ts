@@ -1,5 +1,5 @@
 /** Lists a snapshot's inodes as the items of a backup, and compares a backup with them. */
-import { createHash } from "node:crypto";
+import { hash } from "node:crypto";
 import { EMPTY_BYTES, equalBytes } from "../../../cluster/base/bytes.ts";
 import { coalesce, waitForAll } from "../../../cluster/base/concurrency.ts";
 import { bool, encode, record, u32, u64 } from "../../../cluster/wire/codec.ts";
@@ -37,12 +37,10 @@ export class SnapshotItems {
     const { nextIno, inodeCount } = this.#view.snapshot;
     let count = 0;
     const readTable = async (from: number) => {
+      const table = schema.inodeTable(from);
       const items: SourceItem[] = [];
       for (let next = from, until = from + INODES_PER_TABLE; next < Math.min(until, nextIno); ) {
-        const page = await ignoring(
-          ["IO"],
-          this.#view.tables.readPage(schema.inodeTable(from), next, until),
-        );
+        const page = await ignoring(["IO"], this.#view.tables.readPage(table, next, until));
         const inodes = (page?.items ?? []) as schema.Inode[];
         for (const inode of inodes) if (inode.nlink > 0) items.push(this.#toItem(inode));
         count += inodes.length;
@@ -80,10 +78,8 @@ export class SnapshotItems {
       for await (const part of reader.listExtents(saved)) {
         format.checkSaved(part || items.tree.missingCount > 0, ino);
         if (!part || (ino === start.ino && part.index < (start.index ?? 0))) continue;
-        const { parts } = await view.read(SUPERUSER, ino, {
-          offset: part.index * schema.OBJECT_SIZE,
-          ...part,
-        });
+        const range = { offset: part.index * schema.OBJECT_SIZE, length: part.length };
+        const { parts } = await view.read(SUPERUSER, ino, range);
         format.checkSaved(Buffer.concat(parts).equals((await part.read()) ?? EMPTY_BYTES), ino);
         left.bytes -= part.length;
         if (left.bytes <= 0) return;
@@ -123,10 +119,8 @@ export class SnapshotItems {
 
   async *#toChildren(parent: string, parts: AsyncIterable<Part>) {
     try {
-      for await (const { index, value, size, read } of parts)
-        yield [
-          { key: `${parent}/${formatKey(index)}`, value, size, read: () => this.#guard(read()) },
-        ];
+      for await (const { index, read, ...part } of parts)
+        yield [{ key: `${parent}/${formatKey(index)}`, ...part, read: () => this.#guard(read()) }];
     } catch (error) {
       if (!(error instanceof FileError && error.code === "IO")) throw error;
       yield [this.#toLoss(`${parent}/${formatKey(schema.END_KEY)}`)];
@@ -138,12 +132,8 @@ export class SnapshotItems {
     const count = Math.ceil(inode.size / schema.OBJECT_SIZE);
     const until = isTrimming ? schema.END_KEY : usedBytes && count;
     let total = 0;
-    for await (const [index, extent] of scanTable(
-      this.#view.tables,
-      schema.extentTable(ino),
-      0,
-      until,
-    )) {
+    const extents = scanTable(this.#view.tables, schema.extentTable(ino), 0, until);
+    for await (const [index, extent] of extents) {
       const read = () => this.#view.readExtent(ino, extent);
       total += extent.length;
       if (index < count) yield { index, value, size: extent.length, read };
@@ -157,12 +147,8 @@ export class SnapshotItems {
     let count = 0;
     const endPage = (index: number): Part => {
       const data = encode(entryPage, page.splice(0));
-      return {
-        index,
-        value: createHash("sha256").update(data).digest(),
-        size: data.length,
-        read: async () => data,
-      };
+      const value = hash("sha256", data, "buffer");
+      return { index, value, size: data.length, read: async () => data };
     };
     for await (const [key, entry] of scanTable(this.#view.tables, schema.entryTable(inode.ino))) {
       const isEnd =

@@ -41,7 +41,6 @@ export async function nameFlaws(reader: TreeReader, source: OpenTree): Promise<s
   const names = new Set<string>();
   for await (const items of reader.scan())
     for (const item of items)
-      if (item.flaw && names.size < MAX_NAMED_ITEMS)
-        names.add(await source.describeItem(item, reader));
+      if (item.flaw && names.size < MAX_NAMED_ITEMS) names.add(await source.describeItem(item));
   return [...names].join(", ");
 }

@@ -37,7 +37,7 @@ export interface BackupSubject {
 export interface OpenTree extends TreeSource {
   readonly createdMs: number;
   /** Names the object or file to which a flawed item belongs. */
-  describeItem(item: TreeItem, reader: TreeReader): string | Promise<string>;
+  describeItem(item: TreeItem): string | Promise<string>;
   /** Reads a sample as a restore does, and throws unless it equals the source (invariant B21). */
   prove(reader: TreeReader, sample: Sample): Promise<void>;
 }

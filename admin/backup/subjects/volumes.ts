@@ -1,5 +1,5 @@
 /** Lists and restores volumes for the backup operations. */
-import { assertDefined } from "../../../cluster/base/assert.ts";
+import { assert } from "../../../cluster/base/assert.ts";
 import { OperationError } from "../../../cluster/base/operation-error.ts";
 import type { OperationContext } from "../../operations/context.ts";
 import { openVolumes } from "../../operations/volumes.ts";
@@ -30,13 +30,12 @@ export async function openVolumeBackups(
               ? volume.size
               : ((await volumes.measure(volume)).views.at(-1)?.referencedBytes ?? 0),
           release: () => removeBackupSnapshots(volumes, volume, signal),
-          withSource: (id, body) =>
-            withVolumeSource(
-              volumes,
-              assertDefined(repository, "the repository"),
-              { name, id, signal },
-              (source) => body({ ...source, ...settings }),
-            ),
+          withSource(id, body) {
+            assert(repository !== undefined, "a backup needs the repository");
+            return withVolumeSource(volumes, repository, { name, id, signal }, (source) =>
+              body({ ...source, ...settings }),
+            );
+          },
         };
       }
     },

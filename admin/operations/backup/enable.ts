@@ -26,7 +26,7 @@ import type { OperationContext } from "../context.ts";
 import { defineOperation } from "../operation.ts";
 import { hideRemoteKey } from "../remotes.ts";
 import { guardBackupLocks, guardBackupRetention } from "../safeguards.ts";
-import { listKinds, listSubjects, parseSeriesName } from "./subjects.ts";
+import { listKinds, listSubjects, parseSeriesName, type Scope } from "./subjects.ts";
 
 const DEFAULTS = {
   included: [],
@@ -37,6 +37,7 @@ const DEFAULTS = {
   keepMs: 30 * DAY_MS,
   excluded: [],
 };
+const NO_PROGRESS = { protectedMs: undefined, problems: [], risks: undefined };
 const MIN_INTERVAL_MS = 1_000;
 const MEASURE_TIMEOUT_MS = 20_000;
 const names = json.array(text, {
@@ -116,32 +117,24 @@ export const enableBackups = defineOperation({
         changedMs: Math.floor(client.clock.wallMs()),
       };
     });
-    if (isNewKey || target !== old.target)
-      await updateProgress(client, () => ({
-        protectedMs: undefined,
-        problems: [],
-        risks: undefined,
-      }));
+    if (isNewKey || target !== old.target) await updateProgress(client, () => NO_PROGRESS);
+    // Each run repeats this, but the first one can take weeks.
+    await hideRemoteKey(context, parseRemotePath(target).remote);
     return { ...toScheduleView(await requirePlan(context)), bytes };
   },
   audit: ({ isNewKey }, { target, intervalMs, keepMs, isLocked }) =>
     `scheduled backups to ${target} every ${formatDuration(intervalMs)}, ${isLocked ? "locked" : "kept"} for ${formatDuration(keepMs)}${isNewKey ? ", with a new key" : ""}`,
 });
 
-async function measureScope(
-  context: OperationContext,
-  scope: Pick<Plan, "coversAll" | "excluded" | "included">,
-) {
+async function measureScope(context: OperationContext, scope: Scope): Promise<number> {
   let total = 0;
-  for (const kind of listKinds(scope))
-    await forEachConcurrently(
-      await listSubjects(context, kind, scope),
-      new Semaphore(16),
-      async ({ exclusion, subject }) => {
-        const bytes = exclusion ? 0 : await subject.measure();
-        total += bytes;
-      },
-    );
+  for (const kind of listKinds(scope)) {
+    const subjects = await listSubjects(context, kind, scope);
+    await forEachConcurrently(subjects, new Semaphore(16), async ({ exclusion, subject }) => {
+      const bytes = exclusion ? 0 : await subject.measure();
+      total += bytes;
+    });
+  }
   return total;
 }
 
@@ -154,7 +147,7 @@ export async function assessRemote(context: OperationContext, store: S3Store, pl
     deletion === "allowed" && "this cluster's key for the remote can destroy the backups",
     canBackdate &&
       "the remote lets clients backdate objects, so --at cannot rule out forged backups",
-    exposure,
+    exposure && `gateways can read the key for the remote, because ${exposure}`,
   ].flatMap((risk) => risk || []);
   await updateProgress(context.session.client, () => ({ risks }));
   if (plan.isLocked && deletion !== "locked")

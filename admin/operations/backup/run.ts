@@ -208,7 +208,7 @@ class BackupRun {
     // One marker follows all holds, but each snapshot needs its own.
     let timeline: string | undefined;
     this.#getTimeline = async ({ hold }) => {
-      timeline = (hold && timeline) ?? (await advance());
+      if (hold === undefined || timeline === undefined) timeline = await advance();
       return timeline;
     };
     const backUp = async (task: Task) => {
@@ -218,8 +218,8 @@ class BackupRun {
     };
     const isNew = ({ subject }: Task) => subject.createdMs > this.#timeOf(STATE);
     await this.#backUpState(repository, this.#needsBackup(STATE, STATE) || tasks.some(isNew));
-    await forEach(tasks.filter(isSmall), (task) => {
-      this.#context.caller.progress?.showFraction("Backing up", tasks.indexOf(task) / tasks.length);
+    await forEach(tasks.filter(isSmall).entries(), ([index, task]) => {
+      this.#context.caller.progress?.showFraction("Backing up", index / tasks.length);
       return backUp(task);
     });
     for (const task of tasks) await backUp(task);
@@ -263,17 +263,15 @@ class BackupRun {
     const withSource: BackupSubject["withSource"] = async (_, body) => {
       const createdMs = this.#wallMs();
       const { data } = await exportState(this.#context);
+      // Decoding also proves that a restore can read the archive.
       const { omissions } = decode(clusterState, data);
       const kind = omissions.length === 0 ? "complete" : "partial";
       const result = await body(sourceFromBytes({ name: STATE, kind, createdMs }, data));
       if (kind === "complete") return result;
       throw new OperationError("IO", `the backup is partial: ${omissions.join("; ")}`);
     };
-    await this.#backUp(
-      repository,
-      { name: STATE, id: STATE, bytes: 0, subject: { withSource } },
-      keyDigest,
-    );
+    const job = { name: STATE, id: STATE, bytes: 0, subject: { withSource } };
+    await this.#backUp(repository, job, keyDigest);
   }
 
   async #backUp(repository: Repository, task: Job, keyDigest?: string): Promise<void> {
@@ -281,9 +279,8 @@ class BackupRun {
     const isRetry = this.#results.get(task.id)?.error !== undefined;
     // The role read-only sees the error, so only the log gets the names of objects and files.
     const fail = (problem: string, detail: string) => {
-      this.#context.session.log.warn(
-        sanitize(`${describeSeries(task.name)}: ${problem}: ${detail}`),
-      );
+      const message = `${describeSeries(task.name)}: ${problem}: ${detail}`;
+      this.#context.session.log.warn(sanitize(message));
       throw new OperationError("IO", problem);
     };
     let result: Partial<Result> = { retriedMs: undefined };
@@ -302,11 +299,9 @@ class BackupRun {
         });
         result = { ...result, provenMs: this.#wallMs(), isSuspect: false };
         await writer.prune(manifest);
-        if ("prove" in source && manifest.tree?.missingCount)
-          fail(
-            "damaged data was left out; run kelp check",
-            await nameFlaws(new TreeReader(series, manifest), source),
-          );
+        if ("listChunks" in source || !manifest.tree?.missingCount) return;
+        const names = await nameFlaws(new TreeReader(series, manifest), source);
+        fail("damaged data was left out; run kelp check", names);
       }),
     );
     await this.#record(task.id, { ...result, error });
@@ -316,10 +311,8 @@ class BackupRun {
 
   /** Writes an image, or all slices of a tree. */
   async #write(series: Series, task: Job, source: Source | OpenTree) {
-    const {
-      session: { client },
-      caller,
-    } = this.#context;
+    const { caller } = this.#context;
+    const { client } = this.#context.session;
     const { name, bytes, subject } = task;
     const title = describeSeries(name);
     let fraction = 0;
@@ -353,12 +346,8 @@ class BackupRun {
       await writer.prune(manifest);
       await onPage();
       // The first slice has done the scrub, and has marked what must be read again.
-      writer = await this.#openWriter(series, {
-        ...hooks,
-        base: manifest,
-        scrubCycle: 0,
-        verify: undefined,
-      });
+      const next = { ...hooks, base: manifest, scrubCycle: 0, verify: undefined };
+      writer = await this.#openWriter(series, next);
       Object.assign(writer.counts, counts);
     }
   }
@@ -368,10 +357,8 @@ class BackupRun {
     const { all, isComplete } = await this.#list();
     const covered = all.filter(({ exclusion }) => !exclusion);
     const old = isComplete ? undefined : await repository.read(repository.inventoryPath);
-    const inventory = new Map(old && tryDecode(backupInventory, old)).set(
-      STATE,
-      this.#timeOf(STATE),
-    );
+    const inventory = new Map(old && tryDecode(backupInventory, old));
+    inventory.set(STATE, this.#timeOf(STATE));
     for (const { name, id, subject } of covered)
       if (!subject.isUnfinished) inventory.set(name, this.#timeOf(id));
     await this.#checkLock();
@@ -394,11 +381,8 @@ class BackupRun {
     if (newest === undefined && (damaged.length > 0 || (await series.isEmpty()))) return;
     if (newest?.backup.kind === "absent" && !this.#isDue(newest.backup.createdMs)) return;
     // A series without a manifest holds the remains of an interrupted first backup.
-    const details = {
-      name: newest?.name ?? "",
-      kind: "absent",
-      createdMs: this.#wallMs(),
-    } as const;
+    const name = newest?.name ?? "";
+    const details = { name, kind: "absent", createdMs: this.#wallMs() } as const;
     const writer = await this.#openWriter(series, {});
     const manifest = await writer.write(sourceFromBytes(details, EMPTY_BYTES));
     await this.#locks?.lockBackup(series, manifest);
@@ -439,7 +423,8 @@ class BackupRun {
   }
 
   async #list(repository?: Repository) {
-    let [all, isComplete]: [ListedSubject[], boolean] = [[], true];
+    let all: ListedSubject[] = [];
+    let isComplete = true;
     for (const kind of listKinds(this.#plan)) {
       const error = await this.#attempt(`the list of ${NOUNS[kind]}s`, async () => {
         all = all.concat(await listSubjects(this.#context, kind, this.#plan, repository));

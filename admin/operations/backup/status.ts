@@ -1,4 +1,4 @@
-/** Reports what would survive the loss of the cluster. Reads no index shard and contacts no remote. */
+/** Reports what would survive the loss of the cluster. Contacts no remote. */
 import { formatQuantity } from "../../../cluster/base/format.ts";
 import type { StoredBucket } from "../../../gateway/store/bucket-record.ts";
 import {
@@ -71,14 +71,10 @@ export async function readProtection(
   ]);
   const { schedule, running, risks, problems = [] } = status ?? {};
   const state = status && [{ name: "state", ...rateBackup(status.state, schedule, nowMs) }];
-  const volumes = status?.volumes.map((volume) => ({
-    name: volume.name,
-    ...rateBackup(
-      { ...volume, exclusion: volume.isExcluded ? "by the schedule" : undefined },
-      schedule,
-      nowMs,
-    ),
-  }));
+  const volumes = status?.volumes.map(({ name, isExcluded, ...result }) => {
+    const exclusion = isExcluded ? "by the schedule" : undefined;
+    return { name, ...rateBackup({ ...result, exclusion }, schedule, nowMs) };
+  });
   const groups = [
     summarize("cluster", state, error),
     summarize("bucket", buckets.value, buckets.error),
@@ -119,6 +115,8 @@ async function rateSubjects(context: OperationContext, kind: "bucket" | "fs") {
   const plan = await readPlan(client);
   const results = await readResults(client, plan);
   const schedule = plan?.isEnabled && plan.coversAll ? toScheduleView(plan) : undefined;
+  // Finding the excluded buckets takes a request to each one's index.
+  if (kind === "bucket" && !schedule) return [];
   return (await listSubjects(context, kind, plan)).map(({ id, exclusion, subject }) => ({
     name: subject.name,
     ...rateBackup({ ...results.get(id), exclusion }, schedule, Math.floor(client.clock.wallMs())),
@@ -134,10 +132,8 @@ async function listBuckets(context: OperationContext): Promise<ProtectionItem[]>
   const items: ProtectionItem[] = [];
   for await (const bucket of buckets.listAll()) {
     const name = formatBucketName(bucket);
-    const [backup, replica] = [
-      backups.get(name),
-      rateBucket(bucket, reports.get(bucket.id), nowMs),
-    ];
+    const backup = backups.get(name);
+    const replica = rateBucket(bucket, reports.get(bucket.id), nowMs);
     const isBackedUp = backup?.state === "protected" || backup?.state === "behind";
     const showsBackup =
       replica.state === "unprotected" || (isBackedUp && replica.state !== "behind");
@@ -156,7 +152,7 @@ export function rateBucket(
   const replication = readReplication(bucket);
   if (readSite(bucket)?.role === "replica" && !report?.versions)
     return { state: "replica", detail: "the source shows its lag" };
-  if (!replication?.rules.length) return { state: "unprotected", detail: "not replicated" };
+  if (!replication?.rules.length) return { state: "unprotected", detail: "no backup or replica" };
   if (report?.epoch !== replication.epoch || Math.abs(nowMs - report.checkedAtMs) > STALE_STATUS_MS)
     return { state: "unknown", detail: "no recent status from a gateway" };
   const { problem, failed, versions, backfilledAtMs, oldestMs = report.checkedAtMs } = report;

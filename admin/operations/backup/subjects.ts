@@ -18,6 +18,8 @@ export const PROVIDERS = {
 };
 export const NOUNS = { bucket: "bucket", volume: "volume", fs: "file system" } as const;
 
+export type Scope = Pick<Plan, "coversAll" | "excluded" | "included">;
+
 export interface ListedSubject {
   /** The name of the series. */
   readonly name: string;
@@ -27,7 +29,7 @@ export interface ListedSubject {
   readonly subject: BackupSubject;
 }
 
-export function listKinds(plan: Pick<Plan, "coversAll">): readonly HistoryKind[] {
+export function listKinds(plan: Scope): readonly HistoryKind[] {
   return plan.coversAll ? HISTORY_KINDS : ["volume"];
 }
 
@@ -35,7 +37,7 @@ export function listKinds(plan: Pick<Plan, "coversAll">): readonly HistoryKind[]
 export async function listSubjects(
   context: OperationContext,
   kind: HistoryKind,
-  plan: Pick<Plan, "excluded" | "included"> | undefined,
+  plan: Scope | undefined,
   repository?: Repository,
 ) {
   const all: ListedSubject[] = [];
@@ -43,12 +45,8 @@ export async function listSubjects(
     const name = formatSeriesName(kind, subject.name);
     const byDefault = plan?.included?.includes(name) ? undefined : subject.exclusion;
     const exclusion = plan?.excluded.includes(name) ? "by the schedule" : byDefault;
-    all.push({
-      name,
-      id: kind === "volume" ? subject.id : `${kind}.${subject.id}`,
-      exclusion,
-      subject,
-    });
+    const id = kind === "volume" ? subject.id : `${kind}.${subject.id}`;
+    all.push({ name, id, exclusion, subject });
   }
   return all;
 }

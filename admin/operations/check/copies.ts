@@ -1,6 +1,7 @@
 /** Finds the replicas and backups from which `kelp check --repair` can fetch object data. */
 import { S3ClientError } from "../../../client/s3/client-error.ts";
 import { messageOf } from "../../../cluster/base/error.ts";
+import { sanitize } from "../../../cluster/base/format.ts";
 import { Semaphore } from "../../../cluster/base/waiters.ts";
 import { type Repair, remoteSource, repairVersion } from "../../../gateway/check/data-repair.ts";
 import type { ObjectCopies } from "../../../gateway/check/scan.ts";
@@ -39,7 +40,7 @@ export async function openCopies(context: OperationContext, from?: string): Prom
           signal.throwIfAborted();
           if (error instanceof S3ClientError && error.status === undefined) unreachable.add(name);
           const problem = `Cannot repair ${damaged.key} from ${name}: ${messageOf(error)}`;
-          context.caller.progress?.printLine(problem);
+          context.caller.progress?.printLine(sanitize(problem));
         }
       }
     },

@@ -7,9 +7,8 @@ import {
   usageError,
 } from "../../../cluster/base/operation-error.ts";
 import { checkHistoryPeriod } from "../../../cluster/coordination/history-clock.ts";
-import type { HistoryEntry } from "../../history/provider.ts";
+import type { HistoryEntry, HistoryProvider } from "../../history/provider.ts";
 import { listAllSubjects, openProvider } from "../../history/providers.ts";
-import { hasAny } from "../../history/visible-buckets.ts";
 import * as views from "../../view/history.ts";
 import { count, json, optionalFlag, optionalText, timeMs } from "../../view/json-schema.ts";
 import { restorePath } from "../backup/restore.ts";
@@ -125,23 +124,21 @@ export const restore = defineOperation({
     if (!isDryRun) await context.audit(`requested a restore of ${redact(target)}`);
     const options = { atMs: input.atMs ?? 0, versionId, to, deletesNewer, isDryRun };
     const request = { ...source, ...options };
+    // Backups also have purged history, and the data of a name's earlier owners.
+    const mayUseBackup = !context.caller.role.startsWith("api") && versionId === undefined;
     const useBackup = async (failure: unknown) => {
-      // Backups also have purged history, and the data of a name's earlier owners.
-      const isAllowed = !context.caller.role.startsWith("api") && versionId === undefined;
-      return (isAllowed && (await restorePath(context, kind, request))) || Promise.reject(failure);
+      const report = mayUseBackup ? await restorePath(context, kind, request) : undefined;
+      if (report === undefined) throw failure;
+      return report;
     };
-    const report = await (input.fromBackup
-      ? useBackup(
-          new OperationError("NOT_FOUND", `cannot restore ${target} from a backup of that time`),
-        )
-      : provider.restore(request).catch(async (error: unknown) => {
-          const isGone =
-            isOperationError(error, "NOT_FOUND") &&
-            !(await hasAny(provider.listSubjects(source.name)[Symbol.asyncIterator]()));
-          if (isGone || (isOperationError(error) && error.reason === "BEFORE_HISTORY"))
-            return await useBackup(error);
-          throw error;
-        }));
+    const fallBack = async (error: unknown) => {
+      if (!(await isBeyondHistory(provider, source.name, error))) throw error;
+      return await useBackup(error);
+    };
+    const problem = `cannot restore ${target} from a backup of that time`;
+    const report = input.fromBackup
+      ? await useBackup(new OperationError("NOT_FOUND", problem))
+      : await provider.restore(request).catch(fallBack);
     const destination = views.formatTarget({ kind, ...(report.destination ?? to ?? source) });
     return { ...report, destination };
   },
@@ -150,6 +147,13 @@ export const restore = defineOperation({
     return isDryRun ? undefined : `restored ${redact(destination)} from ${source}`;
   },
 });
+
+async function isBeyondHistory(provider: HistoryProvider, name: string, error: unknown) {
+  if (isOperationError(error) && error.reason === "BEFORE_HISTORY") return true;
+  if (!isOperationError(error, "NOT_FOUND")) return false;
+  for await (const _ of provider.listSubjects(name)) return false;
+  return true;
+}
 
 async function openTarget(context: OperationContext, text: string) {
   const target = views.parseTarget(text);

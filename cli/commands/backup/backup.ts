@@ -40,10 +40,13 @@ const TAKEN = textColumn<KeptBackup>("TAKEN (UTC)", ({ createdMs, kind, doubt })
   const mark = kind === "partial" ? kind : doubt;
   return formatTime(createdMs) + (mark ? ` (${mark})` : "");
 });
+const DELETED_HEADING = "Deleted or excluded since their last backup; add a name to restore it";
 const DOUBTS = {
   unverified: "from an older build; may be wrong if the cluster had been restored from an image",
   suspect: "may mix data from before and after the cluster was restored from an image",
 };
+
+type NamedBackup = KeptBackup & { name: string };
 
 const addSourceOptions = optionGroup((command) =>
   addQueryOptions(command)
@@ -152,10 +155,7 @@ function declareRestore(backup: Command) {
     .addHelpText("after", "\nA restore only adds what is missing. Repeat it to resume.");
 }
 
-async function runRestore(
-  name: string | undefined,
-  flags: FlagsOf<typeof declareRestore>,
-): Promise<void> {
+async function runRestore(name: string | undefined, flags: FlagsOf<typeof declareRestore>) {
   const { state, volume, as, pool, id, allowDamage, dryRun } = flags;
   const input = { ...readSource(flags), state, name: name ?? volume, as, pool, id, allowDamage };
   const report = await withInterrupt(flags, (context) =>
@@ -166,21 +166,18 @@ async function runRestore(
   await print(flags, report, ({ restored, existing, deleted, notes }, options) => [
     ...(report.state ? formatRestoreReport(report.state) : []),
     ...existing.map((name) => `Skipped ${sanitize(describeSeries(name))}, which already exists.\n`),
-    ...(restored.length === 0
-      ? []
-      : [dryRun ? "Would restore:\n" : "Restored:\n", ...formatBackups(restored, options)]),
-    ...(deleted.length === 0
-      ? []
-      : [
-          "Deleted or excluded since their last backup; add a name to restore it:\n",
-          ...formatBackups(deleted, options),
-        ]),
+    ...formatSection(dryRun ? "Would restore" : "Restored", restored, options),
+    ...formatSection(DELETED_HEADING, deleted, options),
     ...notes.map((note) => `${sanitize(note)}\n`),
   ]);
   failOnProblems(report);
 }
 
-function formatBackups(backups: readonly (KeptBackup & { name: string })[], options: TableOptions) {
+function formatSection(heading: string, backups: readonly NamedBackup[], options: TableOptions) {
+  return backups.length === 0 ? [] : [`${heading}:\n`, ...formatBackups(backups, options)];
+}
+
+function formatBackups(backups: readonly NamedBackup[], options: TableOptions) {
   const doubts = new Set(backups.flatMap(({ doubt }) => doubt ?? []));
   const legend = [...doubts].map((doubt) => `${doubt}: ${DOUBTS[doubt]}\n`);
   return [...tabulate(backups, options, [...COLUMNS, TAKEN]), ...legend];

@@ -2,6 +2,7 @@ import { randomBytes } from "node:crypto";
 import { expect, onTestFinished, test } from "vitest";
 import { exportState } from "../../../admin/backup/state/export.ts";
 import { restoreState } from "../../../admin/backup/state/restore.ts";
+import { enableBackups } from "../../../admin/operations/backup/enable.ts";
 import { OperationContext, type Session } from "../../../admin/operations/context.ts";
 import { openIndex } from "../../../admin/operations/gateway.ts";
 import {
@@ -56,6 +57,7 @@ test("gateways can read the backups' key only while an operator shares it", asyn
     code: "DENIED",
   });
   await expect(startReplication.run(api, replication)).rejects.toMatchObject({ code: "DENIED" });
+  await expect(startReplication.run(admin, { ...replication, bucket: "typo" })).rejects.toThrow();
   expect(await isExposed()).toBe(false);
   await startReplication.run(admin, replication);
   expect(await hide()).toEqual([expect.any(String), true]);
@@ -70,4 +72,8 @@ test("gateways can read the backups' key only while an operator shares it", asyn
   expect(await isExposed()).toBe(false);
   // This tests the connection with the restored key.
   await updateRemote.run(admin, { name: "far", accessKey });
+
+  await createRemote.run(admin, { ...far, name: "vault" });
+  await enableBackups.run(admin, { target: "vault/backups" });
+  expect(await isExposed()).toBe(false);
 });

@@ -49,7 +49,6 @@ function scriptFileSystem(name: string, itemCount = 1) {
     scope: name,
     header: utf8(name),
     listItems: vi.fn(() => [items]),
-    isUnchangedSince: () => true,
     describeItem: ({ key }) => key,
     prove: vi.fn(async () => {}),
   } satisfies Partial<OpenTree>;
@@ -114,11 +113,11 @@ test("only the operator restores from a backup", () =>
   }));
 
 test("B21: a failed restore test ends the protection, and its retry reads everything", async () => {
-  const { prove, read, listItems } = scriptFileSystem("wrong");
+  const { prove, read } = scriptFileSystem("wrong");
   await retry();
   prove.mockRejectedValueOnce(damagedBackup("file-0"));
   expect((await run("backup run")).exitCode).not.toBe(0);
-  expect(listItems).toHaveBeenCalledTimes(1);
+  expect(read).toHaveBeenCalledTimes(1);
   expect(await readStates()).toMatchObject({ wrong: "behind", photos: "protected" });
   expect((await retry()).problems).toEqual([]);
   expect(read).toHaveBeenCalledTimes(2);
