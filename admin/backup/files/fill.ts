@@ -5,7 +5,7 @@ import { Catalog, type FileSystemRecord } from "../../../fs/catalog/record.ts";
 import { readRecordCopy, writeRecordCopy } from "../../../fs/catalog/record-copy.ts";
 import { openStore } from "../../../fs/check/repair.ts";
 import type { StoreClient } from "../../../fs/store/objects.ts";
-import { nextStamp, writeSnapshots } from "../../../fs/store/versions.ts";
+import { writeSnapshots } from "../../../fs/store/versions.ts";
 import { type LoadOptions, TreeLoader } from "./loader.ts";
 
 /** Servers export the result. A staged path gets a snapshot instead, and is never exported. */
@@ -37,16 +37,10 @@ export async function fillFileSystem(
         writeSnapshots(transaction, []);
       });
       await writeRecordCopy(client, await update(owner.client, { isInitialized: true }));
-      const createdMs = Math.floor(clock.wallMs());
-      const nowNs = BigInt(createdMs) * 1_000_000n;
-      const losses = await new TreeLoader(store, { layout, nowNs, ...options }).load();
-      const snapshot = { name: "staged", createdMs, isDeleting: false, ...store.counters };
-      if (options.stagedPath)
-        await store.transact((each) =>
-          writeSnapshots(each, [{ id: nextStamp(each), ...snapshot }]),
-        );
+      const nowNs = BigInt(Math.floor(clock.wallMs())) * 1_000_000n;
+      const result = await new TreeLoader(store, { layout, nowNs, ...options }).load();
       await store.close();
-      return { restored: snapshot.inodeCount, bytes: snapshot.usedBytes, ...losses };
+      return result;
     } finally {
       store.stop(undefined);
     }

@@ -5,6 +5,7 @@
  * lower number waits for the next sweep. Losses stay visible as the damage that `kelp check` knows.
  */
 import { forEachConcurrently } from "../../../cluster/base/concurrency.ts";
+import { PgUnavailableError } from "../../../cluster/base/error.ts";
 import { Heap } from "../../../cluster/base/heap.ts";
 import { Semaphore } from "../../../cluster/base/waiters.ts";
 import { buildInode } from "../../../fs/core/inodes.ts";
@@ -12,7 +13,8 @@ import { describeInode } from "../../../fs/snapshots/files.ts";
 import type { MetadataStore } from "../../../fs/store/metadata-store.ts";
 import { checkResult } from "../../../fs/store/objects.ts";
 import * as schema from "../../../fs/store/schema.ts";
-import { nextStamp } from "../../../fs/store/versions.ts";
+import type { MetadataTransaction } from "../../../fs/store/transaction.ts";
+import { nextStamp, writeSnapshots } from "../../../fs/store/versions.ts";
 import { MAX_REPORTED_ITEMS, type RestoredItem } from "../../history/provider.ts";
 import type { TreeItem } from "../tree.ts";
 import * as format from "./format.ts";
@@ -58,22 +60,31 @@ export class TreeLoader {
   }
 
   async load() {
-    const [store, { stagedPath }] = [this.#store, this.#options];
+    const [store, { stagedPath, nowNs }] = [this.#store, this.#options];
     const slots = new Semaphore(MAX_CONCURRENT_INODES);
     await forEachConcurrently(this.#walk(), slots, (task) => task());
     await forEachConcurrently(stagedPath ? [] : this.#addedLinks, slots, ([ino, count]) =>
-      store.transact((transaction) => {
+      this.#transact((transaction) => {
         const inode = transaction.get(inodeTable(ino), ino);
         const nlink = count + (inode?.type === "directory" ? 2 : 1);
         if (inode) transaction.put(inodeTable(ino), ino, { ...inode, nlink });
       }),
     );
+    const createdMs = Number(nowNs / 1_000_000n);
+    const snapshot = { name: "staged", createdMs, isDeleting: false, ...store.counters };
+    if (stagedPath)
+      await this.#transact((each) => writeSnapshots(each, [{ id: nextStamp(each), ...snapshot }]));
     const items: RestoredItem[] = [];
     for (const visit of this.#losses) {
       const path = await describeInode(store, visit.ino, visit);
       items.push({ path, outcome: "failed", bytes: 0, problem: "it is damaged in the backup" });
     }
-    return { failed: this.#lossCount, items };
+    return {
+      restored: snapshot.inodeCount,
+      bytes: snapshot.usedBytes,
+      failed: this.#lossCount,
+      items,
+    };
   }
 
   /** Reads the directories, and yields the tasks that can run concurrently. */
@@ -120,7 +131,7 @@ export class TreeLoader {
         if (isReachable) this.#pending.push({ sweep, ino, directory, key });
       }
       yield () =>
-        this.#store.transact((transaction) => {
+        this.#transact((transaction) => {
           for (const { key, entry } of wanted)
             transaction.put(schema.entryTable(directory), key, entry);
         });
@@ -157,14 +168,14 @@ export class TreeLoader {
     if (await this.#findStored(schema.extentTable(ino), index)) return true;
     const data = await read();
     if (data === undefined) return false;
-    const object = await store.transact((transaction) => {
+    const object = await this.#transact((transaction) => {
       const number = nextStamp(transaction);
       transaction.put(schema.RESERVED_TABLE, number, schema.MARKER);
       return number;
     });
     const step = { type: "write", offset: 0, length: data.length } as const;
     checkResult(await store.client.operate(schema.dataAddress(layout, object), [step], { data }));
-    await store.transact((transaction) => {
+    await this.#transact((transaction) => {
       transaction.delete(schema.RESERVED_TABLE, object);
       transaction.put(schema.extentTable(ino), index, { object, length: data.length });
       transaction.counters.usedBytes += data.length;
@@ -183,7 +194,7 @@ export class TreeLoader {
     if (ino === ROOT_INO) Object.assign(inode, { generation: undefined });
     onProgress(this.#store.counters);
     const stored = await this.#findStored(inodeTable(ino), ino);
-    await this.#store.transact((transaction) => {
+    await this.#transact((transaction) => {
       transaction.put(inodeTable(ino), ino, inode);
       if (stored) return;
       for (const xattr of saved.xattrs)
@@ -193,8 +204,21 @@ export class TreeLoader {
     });
   }
 
+  /** The store refuses changes while a slow shard lags behind. */
+  async #transact<T>(body: (transaction: MetadataTransaction) => T): Promise<T> {
+    for (;;) {
+      try {
+        return await this.#store.transact(body);
+      } catch (error) {
+        if (!(error instanceof PgUnavailableError)) throw error;
+        this.#options.onProgress(this.#store.counters);
+        await error.untilAvailable();
+      }
+    }
+  }
+
   #findStored<Item extends object>(table: schema.Table<Item>, key: number) {
-    return this.#isResuming && this.#store.transact((each) => each.get(table, key));
+    return this.#isResuming && this.#transact((each) => each.get(table, key));
   }
 
   /** Returns false if the inode has been visited before. */

@@ -2,6 +2,7 @@
 import { randomBytes } from "node:crypto";
 import { expect, test, vi } from "vitest";
 import { entryPage, type SavedInode, savedInode } from "../../../../admin/backup/files/format.ts";
+import { sleep } from "../../../../cluster/base/clock.ts";
 import { Latch } from "../../../../cluster/base/waiters.ts";
 import { encode } from "../../../../cluster/wire/codec.ts";
 import { isExportedBy } from "../../../../fs/catalog/record.ts";
@@ -152,6 +153,22 @@ test("resumes after a crash at any request", async () => {
     await backup.restore(`${step}`);
     await expectCopy(fixture, files, `${step}`);
   }
+});
+
+test("waits for a slow shard", async () => {
+  const { fixture, files, dir } = await startFiles(90);
+  const xattr = { name: "large", value: "x".repeat(64 << 10) };
+  for (let ino = dir; ino < files.usage.nextIno; ino++) await files.changeXattr(ROOT, ino, xattr);
+  const backup = await fixture.backUp(files);
+  const operate = fixture.client.operate.bind(fixture.client);
+  vi.spyOn(fixture.client, "operate").mockImplementation(async (address, steps, options) => {
+    if (address.object.includes(".shard.") && steps[0]?.type === "create")
+      await sleep(fixture.clock, 20_000);
+    return await operate(address, steps, options);
+  });
+  const ticker = setInterval(() => fixture.clock.advance(100), 1);
+  await backup.restore("copy").finally(() => clearInterval(ticker));
+  await expectCopy(fixture, files);
 });
 
 test("fences a paused restore", async () => {
