@@ -2482,9 +2482,25 @@ paths:
                           type: string
                       isKeySaved:
                         type: boolean
+                      included:
+                        type: array
+                        items:
+                          type: string
+                      coversAll:
+                        type: boolean
+                        description: Whether buckets and file systems are backed up.
+                      isLocked:
+                        type: boolean
+                      bytes:
+                        type: integer
+                        description: The size of the covered data. Only in response to PUT.
                   running:
                     type: string
                   problems:
+                    type: array
+                    items:
+                      type: string
+                  risks:
                     type: array
                     items:
                       type: string
@@ -2510,7 +2526,7 @@ paths:
                           maximum: 9007199254740991
                         atRisk:
                           type: integer
-                          description: The items that are neither protected nor replicas.
+                          description: The items that lack a current copy, unless they are excluded.
                         items:
                           type: array
                           items:
@@ -2528,12 +2544,17 @@ paths:
                                   - unknown
                                   - unprotected
                                   - partial
-                                  - manual
+                                  - pending
+                                  - excluded
+                                  - replicated
                                   - protected
                                   - replica
                               ageMs:
                                 type: integer
                                 description: The copy has every change older than this.
+                              proofAgeMs:
+                                type: integer
+                                description: Since a restore test last passed.
                               detail:
                                 type: string
                           description: The most urgent items.
@@ -2591,6 +2612,18 @@ paths:
                           type: string
                       isKeySaved:
                         type: boolean
+                      included:
+                        type: array
+                        items:
+                          type: string
+                      coversAll:
+                        type: boolean
+                        description: Whether buckets and file systems are backed up.
+                      isLocked:
+                        type: boolean
+                      bytes:
+                        type: integer
+                        description: The size of the covered data. Only in response to PUT.
                   running:
                     type: string
                     description: What is being backed up now.
@@ -2598,10 +2631,18 @@ paths:
                     type: array
                     items:
                       type: string
+                  risks:
+                    type: array
+                    items:
+                      type: string
+                    description: What an intruder could do.
                   state:
                     type: object
                     properties:
                       newestMs:
+                        type: integer
+                        description: Milliseconds since 1970-01-01 UTC.
+                      provenMs:
                         type: integer
                         description: Milliseconds since 1970-01-01 UTC.
                       error:
@@ -2624,6 +2665,9 @@ paths:
                         isExcluded:
                           type: boolean
                         newestMs:
+                          type: integer
+                          description: Milliseconds since 1970-01-01 UTC.
+                        provenMs:
                           type: integer
                           description: Milliseconds since 1970-01-01 UTC.
                         error:
@@ -2668,7 +2712,16 @@ paths:
                   items:
                     type: string
                   maxItems: 1000
-                  description: Names of volumes.
+                  description: s3://BUCKET, volume:NAME or fs:NAME
+                included:
+                  type: array
+                  items:
+                    type: string
+                  maxItems: 1000
+                  description: s3://BUCKET, volume:NAME or fs:NAME
+                isLocked:
+                  type: boolean
+                  description: Use object lock, if the remote has it.
       x-operation: backup.enable
       x-audience: admin
       responses:
@@ -2707,6 +2760,18 @@ paths:
                       type: string
                   isKeySaved:
                     type: boolean
+                  included:
+                    type: array
+                    items:
+                      type: string
+                  coversAll:
+                    type: boolean
+                    description: Whether buckets and file systems are backed up.
+                  isLocked:
+                    type: boolean
+                  bytes:
+                    type: integer
+                    description: The size of the covered data. Only in response to PUT.
         default:
           description: Default Response
           content:
@@ -5747,6 +5812,9 @@ paths:
                   type: boolean
                 isDryRun:
                   type: boolean
+                fromBackup:
+                  type: boolean
+                  description: Only in the CLI.
       x-operation: history.restore
       x-audience: user
       responses:

@@ -128,7 +128,7 @@ export function defineDrill(getRemote: () => Access, expected: { riskCount: numb
 
   test("kelp restore uses the backup beyond the history", async () => {
     await overwrite(home, "late", 2 * MIB);
-    await home.json("bucket set late --history 1d");
+    for (const kind of ["bucket", "fs"]) await home.json(`${kind} set late --history 1d`);
     for (const target of ["s3://late/data", "volume:late", "fs:late/folder/file"])
       expect(await home.json(`restore ${target} --at ${time}`)).toMatchObject({ restored: 1 });
     expect((await observe(home, "late")).data).toEqual(before[1]?.data);
