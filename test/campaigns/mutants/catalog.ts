@@ -5,6 +5,7 @@ import { ADMISSION_MUTANTS } from "./catalog/admission.ts";
 import { ALERT_MUTANTS } from "./catalog/alerts.ts";
 import { AUTH_MUTANTS } from "./catalog/auth.ts";
 import { BACKUP_OBJECT_MUTANTS } from "./catalog/backup-objects.ts";
+import { BACKUP_REPLICA_MUTANTS } from "./catalog/backup-replica.ts";
 import { BACKUP_RUN_MUTANTS } from "./catalog/backup-run.ts";
 import { BACKUP_TREES_MUTANTS } from "./catalog/backup-trees.ts";
 import { BACKUP_VAULT_MUTANTS } from "./catalog/backup-vault.ts";
@@ -109,6 +110,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...NOTIFICATION_MUTANTS,
   ...ALERT_MUTANTS,
   ...S3_IMPORT_MUTANTS,
+  ...BACKUP_REPLICA_MUTANTS,
   ...OPERATOR_MUTANTS,
   ...PEERING_MUTANTS,
   ...SPLITTING_MUTANTS,
