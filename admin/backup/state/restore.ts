@@ -358,8 +358,8 @@ async function planBuckets({ context, backup, local, identities }: Merge): Promi
   return [...steps, ...planner.listNewerReplicas()];
 }
 
-function* planFileSystems({ context, backup, local }: Merge): Generator<Step> {
-  for (const { name, settings, root, historyMs } of backup.fileSystems) {
+function* planFileSystems({ context, backup, local, identities }: Merge): Generator<Step> {
+  for (const { name, settings, root, historyMs, ...saved } of backup.fileSystems) {
     const notes = [`created without files, for the clients ${settings.clients.join(", ")}`];
     const result = compare(
       settingsRecord,
@@ -367,7 +367,8 @@ function* planFileSystems({ context, backup, local }: Merge): Generator<Step> {
       findNamed(local.fileSystems, name)?.settings,
       notes,
     );
-    const options = { settings, root, historyMs, author: context.caller.author };
+    const provisioner = saved.provisioner && identities.mapId(saved.provisioner);
+    const options = { settings, root, historyMs, provisioner, author: context.caller.author };
     const apply = async () => (await openFileSystems(context)).fileSystems.create(name, options);
     yield { kind: "file system", name, ...result, apply };
   }
