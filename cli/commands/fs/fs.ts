@@ -12,6 +12,7 @@ import {
 import { removeFsSnapshot } from "../../../admin/operations/fs-snapshots.ts";
 import { runOperation } from "../../../admin/operations/operation.ts";
 import type { FileSystemEntry } from "../../../admin/view/file-system-schemas.ts";
+import { formatPeriod } from "../../../admin/view/history.ts";
 import {
   formatMountCommand,
   PLATFORMS,
@@ -21,7 +22,6 @@ import { listAllowedClients } from "../../../admin/view/nfs-clients.ts";
 import {
   formatBytes,
   formatCount,
-  formatDuration,
   formatQuantity,
   formatTime,
   shellQuote,
@@ -275,7 +275,7 @@ function formatDetails(entry: FileSystemEntry, options: TableOptions): string[] 
       ["Used", formatUsage(entry.usage?.bytes, entry.maxBytes, formatBytes)],
       ["Files", formatUsage(entry.usage?.files, entry.maxFiles, formatCount)],
       ["Snapshots", formatSnapshotUsage(entry)],
-      ["History", entry.historyMs ? formatDuration(entry.historyMs) : "off"],
+      ["History", formatPeriod(entry.historyMs)],
       ["Pool", entry.pool],
       ["Provisioner", entry.owner ?? "-"],
       ["Created", `${formatTime(entry.createdMs)} UTC`],
