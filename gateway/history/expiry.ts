@@ -12,6 +12,7 @@ import {
   parseDeletedObjectName,
   readHistory,
   readIndexTime,
+  removeLastDeleted,
 } from "../store/bucket-history.ts";
 import { annotateBucket, parseBucketObjectName, writeTombstone } from "../store/bucket-record.ts";
 import { listMarked, markStep, parseIndexObject, type ShardRef } from "../store/marks.ts";
@@ -93,6 +94,7 @@ async function updateRecord(options: ExpiryOptions, object: string): Promise<voi
   }
   await bucket.index.configureHistory(bucket).catch(ignoreMissingShard);
   if (hasEnded(bucket)) {
+    await removeLastDeleted(options, bucket);
     await writeTombstone(options, bucket);
     await annotateBucket(options, record, { type: "remove" });
     return;

@@ -2,14 +2,15 @@
  * A bucket's history setting, and the record that outlives a bucket with history.
  *
  *   deleted.<id>.[<tenant>/]<name>   like the bucket object, with the settings that a restore keeps
+ *   last.[<tenant>/]<name>           the ID of the last such bucket with this name
  *
- * DeleteBucket writes this object instead of a tombstone, so the garbage collector leaves the closed
+ * DeleteBucket writes these objects instead of a tombstone, so the garbage collector leaves the closed
  * shards alone until gateway/history/expiry.ts writes one (invariant H5).
  */
 import { indexClass } from "../../client/class/bucket-index/index-class.ts";
 import type { HistoryPolicy } from "../../client/class/bucket-index/index-values.ts";
 import { call } from "../../client/class/class-method.ts";
-import { utf8 } from "../../cluster/base/bytes.ts";
+import { decodeUtf8, utf8 } from "../../cluster/base/bytes.ts";
 import type { ObjectStep } from "../../cluster/message/osd-op.ts";
 import {
   decode,
@@ -34,8 +35,15 @@ import {
   type StoredBucket,
   toSettingStep,
 } from "./bucket-record.ts";
-import { listMarked, markStep } from "./marks.ts";
-import { callIndex, type IndexPool, operateIfMatches, type PoolListing } from "./operation.ts";
+import { markStep } from "./marks.ts";
+import {
+  attributesOf,
+  callIndex,
+  type IndexPool,
+  operateIfExists,
+  operateIfMatches,
+  operateOrThrow,
+} from "./operation.ts";
 import { firstShardName } from "./shard-directory.ts";
 
 export const MAX_HOLDS = 16;
@@ -108,20 +116,35 @@ export function parseDeletedObjectName(object: string): BucketName | undefined {
   return name === undefined ? undefined : { tenant, name };
 }
 
-/** A client cannot get rid of a bucket's history period by deleting it and declining the default. */
+/** A client cannot shorten a bucket's period by deleting it and creating it again. */
 export async function withDefaultHistory(
-  { lister: client, pool }: IndexPool & { readonly lister?: PoolListing["client"] },
+  index: IndexPool,
   bucket: NewBucket,
-  periodMs: number,
+  defaultMs = 0,
 ): Promise<NewBucket> {
-  if (bucket.settings.has("history")) return bucket;
-  const retaining = withHistory(bucket, { periodMs });
-  if (!bucket.declinesHistory || client === undefined) return retaining;
-  for await (const object of listMarked({ client, pool }, "history")) {
-    const deleted = parseDeletedObjectName(object);
-    if (deleted && qualifiedName(deleted) === qualifiedName(bucket)) return retaining;
-  }
-  return bucket;
+  const former = await readLastDeleted(index, bucket);
+  const inheritedMs = former?.owner === bucket.owner ? readHistory(former).periodMs : 0;
+  const isDeclined = bucket.settings.has("history") || (bucket.declinesHistory && !former);
+  const periodMs = Math.max(inheritedMs, isDeclined ? readHistory(bucket).periodMs : defaultMs);
+  return periodMs > 0 ? withHistory(bucket, { periodMs }) : bucket;
+}
+
+function lastDeletedAddress({ pool }: IndexPool, name: BucketName) {
+  return { pool, object: `last.${qualifiedName(name)}` };
+}
+
+async function readLastDeleted(index: IndexPool, name: BucketName) {
+  const address = lastDeletedAddress(index, name);
+  const results = await operateIfExists(index.client, address, [{ type: "getAttributes" }]);
+  const id = results && attributesOf(results[0]).get("id");
+  return id && (await readBucket(index, name, deletedObjectName({ ...name, id: decodeUtf8(id) })));
+}
+
+export async function removeLastDeleted(index: IndexPool, bucket: StoredBucket): Promise<void> {
+  await operateIfMatches(index.client, lastDeletedAddress(index, bucket), [
+    { type: "compareAttribute", name: "id", value: utf8(bucket.id) },
+    { type: "remove" },
+  ]);
 }
 
 /** Each closed shard names its bucket, so that a repair can replace a lost record (invariant H12). */
@@ -137,6 +160,10 @@ export function closingSteps(bucket: StoredBucket): ObjectStep[] {
 export async function recordDeletion(index: IndexPool, bucket: StoredBucket): Promise<void> {
   const before = await readBucket(index, bucket, deletedObjectName(bucket));
   if (before !== undefined && before.generation >= bucket.generation) throw conflict("The bucket");
+  await operateOrThrow(index.client, lastDeletedAddress(index, bucket), [
+    { type: "create", isExclusive: false },
+    { type: "setAttributes", attributes: new Map([["id", utf8(bucket.id)]]) },
+  ]);
   const { wallMs: deletedAtMs } = await readIndexTime(index, bucket);
   await swapDeleted(index, before, withHistory(bucket, { deletedAtMs }));
 }

@@ -245,8 +245,9 @@ export class Buckets {
   /** `restored` has the values of the original, if the bucket is created from a backup. */
   async create(bucket: NewBucket, restored?: Pick<Bucket, "createdMs" | "versioning">) {
     if (restored !== undefined) return await this.#create(bucket, restored);
-    const periodMs = this.hasHistory ? await this.#options.readDefaultHistory?.() : 0;
-    const complete = periodMs ? await withDefaultHistory(this.#options, bucket, periodMs) : bucket;
+    const complete = this.hasHistory
+      ? await withDefaultHistory(this.#options, bucket, await this.#options.readDefaultHistory?.())
+      : bucket;
     await this.#settingsLimit.admit(complete, () => this.#create(complete));
   }
 

@@ -55,6 +55,23 @@ test("a client can decline the default only for a name without history", async (
   expect(await create("early")).toBe(0);
 });
 
+test.each([0, 60_000])("a recreated bucket keeps its period if the default is %i", async (ms) => {
+  const { fixture, alice, open, expireAfter } = await start();
+  fixture.defaultHistoryMs = ms;
+  for (const headers of [{}, { [HISTORY_HEADER]: "off" }]) {
+    fixture.cluster.isFull = true;
+    expect((await alice.delete("/bucket")).status).toBe(204);
+    fixture.cluster.isFull = false;
+    await alice.put("/bucket", "", headers);
+    expect(readHistory(await open()).periodMs).toBe(PERIOD_MS);
+  }
+  await alice.delete("/bucket");
+  await fixture.caller("bob").put("/bucket");
+  expect(readHistory(await open()).periodMs).toBe(ms);
+  await expireAfter(2 * PERIOD_MS);
+  expect(fixture.cluster.namesIn(INDEX_POOL)).not.toContain("last.bucket");
+});
+
 test("the ledger follows history, which S3 does not show", async () => {
   const { alice, buckets, open, settle, expireAfter } = await start(..."bcdef");
   for (let count = 0; count < 3; count++) {

@@ -8,9 +8,9 @@ export const HISTORY_SPACE_MUTANTS: readonly Mutant[] = [
     name: "history-space/declined-after-deletion",
     invariant: "A client cannot turn history off by creating a bucket again (H2).",
     file: "gateway/store/bucket-history.ts",
-    find: "qualifiedName(bucket)) return retaining;",
-    replace: "qualifiedName(bucket)) break;",
-    killedBy: { test: SPACE, title: "a client can decline" },
+    find: "former?.owner === bucket.owner",
+    replace: "former?.owner === bucket.name",
+    killedBy: { test: SPACE, title: "keeps its period" },
   },
   {
     name: "history-space/default-unguarded",
