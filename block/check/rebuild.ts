@@ -2,7 +2,7 @@
 
 import { type CheckContext, listParsedObjects } from "../../client/damage.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
-import { BASE_LAYER, findGarbage, listLayers, listViews } from "../volume/layers.ts";
+import { BASE_LAYER, listViews } from "../volume/layers.ts";
 import {
   type ObjectId,
   type ObjectMap,
@@ -94,18 +94,22 @@ export async function rebuildPages(
   survivors: ReadonlyMap<number, readonly ObjectId[]>,
 ): Promise<void> {
   const views = listViews(volume);
-  const layers = new Set(views.flatMap(listLayers));
   // The base layer holds only copies of the parent's data.
-  if (volume.parent !== undefined) layers.delete(BASE_LAYER);
+  const lowest = volume.parent === undefined ? BASE_LAYER : BASE_LAYER + 1;
+  // History adds thousands of layers, so each view is searched only down to its first version.
   const findLost = (index: number, existing: readonly number[]): ObjectId[] => {
-    const lost = [...layers].filter(
-      (layer) =>
-        wasLost(volume.pool, map.dataAddress({ index, layer }).object) && !existing.includes(layer),
-    );
-    const all = [...existing, ...lost].sort((left, right) => left - right);
-    const versions = all.map((layer) => ({ layer, hasData: true }));
-    const hidden = new Set(findGarbage(views, index, versions).map(({ layer }) => layer));
-    return lost.filter((layer) => !hidden.has(layer)).map((layer) => ({ index, layer }));
+    const settled = new Set(existing);
+    return views.flatMap(({ ranges, objectCount }) => {
+      for (const [first, last] of index < objectCount ? ranges : []) {
+        for (let layer = last; layer >= Math.max(first, lowest); layer--) {
+          if (settled.has(layer)) return [];
+          settled.add(layer);
+          const object = { index, layer };
+          if (wasLost(volume.pool, map.dataAddress(object).object)) return object;
+        }
+      }
+      return [];
+    });
   };
   for (const [number, objects] of survivors) {
     signal.throwIfAborted();

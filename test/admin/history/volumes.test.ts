@@ -3,6 +3,7 @@ import type { RestoreInput } from "../../../admin/history/provider.ts";
 import { maintainVolume } from "../../../admin/history/volume-schedule.ts";
 import { VolumeHistory } from "../../../admin/history/volumes.ts";
 import { timelineOf } from "../../../block/volume/history.ts";
+import { ObjectMap, PAGE_OBJECTS } from "../../../block/volume/object-map.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { DamageFixture, OBJECT, SIZE } from "../../block/check/fixture.ts";
 
@@ -118,4 +119,21 @@ test("the history of a removed volume is checked, and survives the loss of the c
   expect(await site.check()).toMatchObject([{ state: "damaged", location: { length: OBJECT } }]);
   await restore(1_000);
   expect(await site.readAll()).toEqual({ a: "abc.e." });
+});
+
+test("rebuilding a page does not visit every layer that history has added", async () => {
+  const { site, volumes, ref } = await setUp();
+  await volumes.catalog.update(ref, (volume) => ({ ...volume, layer: 1_000 }));
+  await site.write("a", "X");
+  await site.lose(
+    new ObjectMap(site.client, await volumes.catalog.require(ref)).pageAddress(0).object,
+  );
+  let count = 0;
+  const wasLost = (_: unknown, object: string) => {
+    count += 1;
+    return object.endsWith("5");
+  };
+  await site.repair({ wasLost });
+  expect(await site.read("a")).toBe("X!!!e.");
+  expect(count).toBeLessThan(20 * PAGE_OBJECTS);
 });
