@@ -88,6 +88,8 @@ export const cloneFileSystem = defineOperation({
   async run(context, { name, snapshot, clone, pool, ...settings }) {
     await guardPool(context, FS_SERVICE, pool);
     const { record, client, ...snapshots } = await openSnapshots(context, name);
+    if (!snapshots.environment.hasHistoryFeature())
+      throw errorWithHint("REJECTED", "clones need a finished upgrade", "See kelp versions.");
     const source = { record, snapshot: snapshots.require(snapshot) };
     const dataPool = pool ?? client.map?.poolSettings.get(record.dataPool)?.name;
     const historyMs = await readInitialHistory(context);

@@ -27,6 +27,7 @@ export interface FileSystemEnvironment extends FencingEnvironment {
   inodeGeneration(): number | undefined;
   /** Whether the cluster has the feature "fs-snapshots". */
   hasSnapshotFeature(): boolean;
+  hasHistoryFeature(): boolean;
   /** Waits until `client` has the newest map, and returns its epoch. */
   syncMap(): Promise<Epoch>;
   /** Creates the catalog's pool if necessary, and returns the data pool. */

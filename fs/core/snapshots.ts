@@ -7,7 +7,13 @@ import type { ScheduledJob } from "../../cluster/jobs/job-runner.ts";
 import { DamageError, FileError } from "../store/errors.ts";
 import { measureRecord } from "../store/journal.ts";
 import type { MetadataStore } from "../store/metadata-store.ts";
-import { CHANGED_SHARD_TABLE, changeTable, MAX_SNAPSHOTS, type Snapshot } from "../store/schema.ts";
+import {
+  CHANGED_SHARD_TABLE,
+  changeTable,
+  isHistorySnapshot,
+  MAX_SNAPSHOTS,
+  type Snapshot,
+} from "../store/schema.ts";
 import type { MetadataTransaction } from "../store/transaction.ts";
 import {
   isLive,
@@ -28,6 +34,9 @@ const MAX_RELEASED_CHANGES = 32;
 const MAX_RELEASE_BYTES = 256 << 10;
 
 const { checkName } = createChecks();
+
+/** Leaves room for the 100 scheduled snapshots and the 64 of restores that history can keep. */
+export const MAX_NAMED_WITH_HISTORY = 80;
 
 export interface SnapshotOptions extends FileSystemOptions {
   readonly store: MetadataStore;
@@ -135,9 +144,11 @@ export class Snapshots {
     if (snapshots.some((each) => each.name === name && isLive(each)))
       throw new OperationError("EXISTS", `snapshot ${fileSystem}@${name} already exists`);
     if (isFull()) throw new OperationError("FULL", "cannot take a snapshot: the cluster is full");
-    if (snapshots.length < MAX_SNAPSHOTS) return;
+    const named = snapshots.filter((each) => !isHistorySnapshot(each)).length;
+    const isCrowding = named >= MAX_NAMED_WITH_HISTORY && named < snapshots.length;
+    if (snapshots.length < MAX_SNAPSHOTS && (!isCrowding || isHistorySnapshot({ name }))) return;
     const advice = snapshots.every(isLive) ? "remove one" : "retry when a deletion has finished";
-    const problem = `file system ${fileSystem} has ${MAX_SNAPSHOTS} snapshots`;
+    const problem = `file system ${fileSystem} has ${snapshots.length} snapshots, including any history`;
     throw new OperationError("REJECTED", `${problem}; ${advice}`);
   }
 

@@ -2,6 +2,7 @@
 import { isReadOnly } from "../../client/objecter.ts";
 import { sleep } from "../../cluster/base/clock.ts";
 import { ClusterError, PgUnavailableError } from "../../cluster/base/error.ts";
+import { OperationError } from "../../cluster/base/operation-error.ts";
 import { Latch, type Semaphore, Waiters } from "../../cluster/base/waiters.ts";
 import { endHold, fenceLastOpener, hasLostHolder } from "../catalog/holds.ts";
 import { type FileSystemRecord, isExportedBy, laterEpoch } from "../catalog/record.ts";
@@ -194,6 +195,11 @@ export class Activation {
     };
     const copy = isCloning && (await readRecordCopy(this.#client, record()));
     this.#isCloning = copy ? copy.isCloning : isCloning;
+    // Builds without the feature "history" record their progress differently (invariant F22).
+    if (this.#isCloning && !environment.hasHistoryFeature())
+      throw new OperationError("REJECTED", "the clone waits for the upgrade; see kelp versions");
+    if (this.#isCloning && copy && copy.historyMs === undefined)
+      throw new OperationError("REJECTED", "an upgrade interrupted the clone; create it again");
     const files = await FileSystem.open(options);
     this.#fileSystem = files;
     if (this.#ended.isReleased) this.#fileSystem.abort(undefined);
@@ -227,7 +233,10 @@ export class Activation {
     if (version === this.#copied) return false;
     this.#copied = version;
     const owner = { client, server, label: environment.label };
-    await writeRecordCopy(this.#client, { ...record, owner, isCloning: this.#isCloning });
+    const isCloning = this.#isCloning;
+    // A period, even of 0, shows that no earlier build started this clone.
+    const historyMs = record.historyMs ?? (isCloning ? 0 : undefined);
+    await writeRecordCopy(this.#client, { ...record, owner, isCloning, historyMs });
     return true;
   }
 

@@ -137,7 +137,7 @@ A request that exceeds a limit fails, unless noted. Connections and memory are
 | Item | Limit |
 |---|---|
 | File systems | ${count("cluster/map/pool-info.ts", "MAX_FILE_SYSTEMS")}, each with ${count("fs/catalog/record.ts", "MAX_CLIENT_RANGES")} client ranges and ${count("fs/catalog/record.ts", "MAX_GRANTS")} grants |
-| Snapshots per file system | ${count("fs/store/schema.ts", "MAX_SNAPSHOTS")} |
+| Snapshots per file system | ${count("fs/store/schema.ts", "MAX_SNAPSHOTS")}, or ${count("fs/core/snapshots.ts", "MAX_NAMED_WITH_HISTORY")} beside its history |
 | File size | ${bytes("fs/core/types.ts", "MAX_FILE_SIZE")} |
 | File name and symbolic link | ${bytes("fs/core/types.ts", "MAX_NAME_SIZE")} and ${bytes("fs/core/types.ts", "MAX_TARGET_SIZE")} |
 | Hard links per file | ${count("fs/core/types.ts", "MAX_LINKS")} |

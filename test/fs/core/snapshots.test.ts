@@ -3,6 +3,7 @@ import { beforeEach, describe, expect, test } from "vitest";
 import { ClusterError } from "../../../cluster/base/error.ts";
 import { Latch } from "../../../cluster/base/waiters.ts";
 import type { FileSystem } from "../../../fs/core/file-system.ts";
+import { MAX_NAMED_WITH_HISTORY } from "../../../fs/core/snapshots.ts";
 import { type FileSystemOptions, MAX_XATTR_SIZE } from "../../../fs/core/types.ts";
 import { ROOT_INO, type Snapshot } from "../../../fs/store/schema.ts";
 import { FakeClient } from "../../gateway/store/fake-cluster.ts";
@@ -230,4 +231,12 @@ test("a snapshot needs a new, valid name and the cluster feature", async () => {
   await reopen({ hasSnapshotFeature: () => false });
   await expect(fs.snapshots.create("t")).rejects.toMatchObject({ code: "REJECTED" });
   expect(await fs.snapshots.list()).toHaveLength(1);
+});
+
+test("named snapshots leave room for history", async () => {
+  await fs.snapshots.create("_first");
+  for (let count = 0; count < MAX_NAMED_WITH_HISTORY; count++)
+    await fs.snapshots.create(`s${count}`);
+  await expect(fs.snapshots.create("more")).rejects.toMatchObject({ code: "REJECTED" });
+  await fs.snapshots.create("_second");
 });

@@ -29,6 +29,7 @@ interface ServerOptions extends Partial<FileSystemEnvironment> {
 export type Server = Awaited<ReturnType<ServerFixture["addServer"]>>;
 
 export class ServerFixture extends ClientFixture {
+  hasHistoryFeature = true;
   readonly cluster = new MemoryCluster(this.clock, INDEX_POOL);
   readonly deletedPools = new Set<PoolId>();
   /** The server that listens on each endpoint. */
@@ -136,6 +137,7 @@ export class ServerFixture extends ClientFixture {
       listPools: () => [INDEX_POOL, DATA_POOL],
       isPoolDeleted: (pool) => this.deletedPools.has(pool),
       inodeGeneration: () => 7,
+      hasHistoryFeature: () => this.hasHistoryFeature,
       hasSnapshotFeature: () => true,
       isPoolFull: () => this.cluster.objects.isFull,
       readFreeBytes: async () => 1_000,

@@ -1,5 +1,6 @@
 /** The active server's copy of a snapshot to a new file system (invariant F22). */
 import { expect, onTestFinished, test, vi } from "vitest";
+import { writeRecordCopy } from "../../../fs/catalog/record-copy.ts";
 import { mergeRecord } from "../../../fs/check/catalog.ts";
 import { checkFileSystem } from "../../../fs/check/check.ts";
 import { SharedListing } from "../../../fs/check/shared-listing.ts";
@@ -87,6 +88,26 @@ test.each([1, 30, 70])("a successor continues a copy that stopped at object %i",
   if (nth === 70) expect(writes.length).toBeLessThan(20);
   expect((await fileSystems.measure(clone)).usedBytes).toBe(setup.snapshot.usedBytes);
   await fileSystems.checkNotCopied(record);
+});
+
+test("a copy does not start while an earlier build could take it over", async () => {
+  const { fixture, cluster, first, clone, readClone, expected } = await start();
+  fixture.hasHistoryFeature = false;
+  await fixture.untilTrue(() => first.member.exports?.listFailedIds().length === 1);
+  expect(cluster.objects.namesIn(clone.metadataPool).join()).not.toContain(`${clone.id}.`);
+  fixture.hasHistoryFeature = true;
+  expect(await readClone(first)).toEqual(expected);
+});
+
+test("a copy that an earlier build started is never exported", async () => {
+  const { fixture, first, client, clone, interrupt } = await start();
+  await interrupt(30, () => first.objects.pauseAfter(0));
+  await writeRecordCopy(client, clone);
+  await first.disconnect();
+  fixture.server.expire(first.zookeeper.sessionId);
+  const second = await fixture.addServer("b");
+  await fixture.untilTrue(() => second.member.exports?.listFailedIds().length === 1);
+  expect(await fixture.find(second, "copy")).toBeUndefined();
 });
 
 test("a reverted record does not undo changes to a finished clone", async () => {

@@ -79,6 +79,7 @@ export class MemoryFileCluster extends MemoryBackend implements FileBackend {
       listPools: () => [DATA_POOL],
       isPoolDeleted: () => false,
       inodeGeneration: () => 7,
+      hasHistoryFeature: () => true,
       hasSnapshotFeature: () => true,
       isPoolFull: () => this.isOmapFull,
       readFreeBytes: async () => undefined,

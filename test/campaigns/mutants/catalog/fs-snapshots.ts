@@ -270,4 +270,12 @@ export const FS_SNAPSHOT_MUTANTS: readonly Mutant[] = [
     replace: "",
     killedBy: repair("a lost list"),
   },
+  {
+    name: "fs-snapshots/continues-earlier-build",
+    invariant: "F22: a server does not continue the copy of an earlier build.",
+    file: "fs/server/activation.ts",
+    find: "copy.historyMs === undefined",
+    replace: "copy.historyMs === -1",
+    killedBy: { test: "test/fs/snapshots/clone.slow.test.ts", title: "an earlier build started" },
+  },
 ];

@@ -68,4 +68,12 @@ export const FILE_HISTORY_MUTANTS: readonly Mutant[] = [
     replace: "",
     killedBy: removal("leaves one record"),
   },
+  {
+    name: "history-files/crowded-out",
+    invariant: "H10: named snapshots cannot stop the schedule.",
+    file: "fs/core/snapshots.ts",
+    find: "named < snapshots.length",
+    replace: "named < 0",
+    killedBy: { test: "test/fs/core/snapshots.test.ts", title: "leave room for history" },
+  },
 ];
