@@ -1,7 +1,7 @@
 /** The history operations for file systems. */
 import { randomUUID } from "node:crypto";
 import { formatBytes } from "../../cluster/base/format.ts";
-import { errorWithHint, refusalError, usageError } from "../../cluster/base/operation-error.ts";
+import { errorWithHint, isOperationError, refusalError, usageError } from "../../cluster/base/operation-error.ts";
 import { checkName } from "../../fs/catalog/environment.ts";
 import type { FileSystems } from "../../fs/catalog/file-systems.ts";
 import { checkComplete, type FileSystemRecord, formerNameOf } from "../../fs/catalog/record.ts";
@@ -83,7 +83,8 @@ class FileHistory implements HistoryProvider {
   async restore(input: RestoreInput) {
     const { name, atMs, to = input, isDryRun } = input;
     const [path, toPath] = [parsePath(input.path), parsePath(to.path)];
-    const { timeline, point, snapshot } = await this.#choose(name, atMs);
+    const revives = !isDryRun && to.name === name;
+    const { timeline, point, snapshot } = await this.#choose(name, atMs, revives);
     if (
       !(await this.#findInode(timeline, snapshot, input.path)) &&
       (input.to || !input.deletesNewer)
@@ -143,10 +144,19 @@ class FileHistory implements HistoryProvider {
     return await Promise.all(records.map((each) => this.#open(each)));
   }
 
-  async #choose(name: string, atMs: number) {
+  async #choose(name: string, atMs: number, revives = false) {
     const { timeline, point } = choosePoint(`file system ${name}`, await this.#openAll(name), atMs);
-    const snapshot = point.snapshot ?? (await timeline.take(nameSnapshot("last", point.atMs)));
-    return { timeline, point, snapshot };
+    try {
+      const snapshot = point.snapshot ?? (await timeline.take(nameSnapshot("last", point.atMs)));
+      return { timeline, point, snapshot };
+    } catch (error) {
+      if (!revives || !isOperationError(error)) throw error;
+      // Only under its name can a file system change its group, or make room for a snapshot.
+      await this.#fileSystems.revive(timeline.record);
+      const problem = `${name} is back as it was when it was removed, but cannot take a snapshot`;
+      const hint = `Do not repeat the restore. See kelp fs info ${name}, and set its clients.`;
+      throw refusalError(`${problem} (${error.code})`, hint);
+    }
   }
 
   async #findInode(timeline: FileTimeline, snapshot: Snapshot, path: string) {

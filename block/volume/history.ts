@@ -1,12 +1,19 @@
 /** A volume's history consists of hidden snapshots, called points (invariant H8). */
 import { OperationError } from "../../cluster/base/operation-error.ts";
-import { isHistoryPoint, type Snapshot, type VolumeRecord } from "./record.ts";
+import { isHistoryPoint, MAX_STORED_SNAPSHOTS, type Snapshot, type VolumeRecord } from "./record.ts";
 import { freezeLayer } from "./snapshots.ts";
 
 /** The caller must hold the lock. An unfinished import is not retained (invariant B7). */
 export function addPoint(volume: VolumeRecord, kind: "scheduled" | "saved", atMs: number) {
   if (volume.historyMs === undefined || volume.transfer !== undefined) return volume;
   return { ...freezeLayer(volume, `.${kind}.${volume.layer}`, atMs), emptyLayer: volume.layer + 1 };
+}
+
+/** Keeps the writes that a shrink or a rollback discards. A crowded record must obstruct neither. */
+export function retainChanges(volume: VolumeRecord, atMs: number): VolumeRecord {
+  if (volume.snapshots.length >= MAX_STORED_SNAPSHOTS / 2) return volume;
+  const isRetained = isUnchangedSince(volume, timelineOf(volume).points.at(-1));
+  return isRetained ? volume : addPoint(volume, "scheduled", atMs);
 }
 
 export function requirePoint({ snapshots }: VolumeRecord, name: string | undefined): Snapshot {

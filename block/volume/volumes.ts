@@ -18,7 +18,7 @@ import { Attachment, type AttachOptions } from "./attachment.ts";
 import { Catalog, claimName } from "./catalog.ts";
 import { type CloneOptions, Cloner, startFlatten } from "./clone.ts";
 import { type BlockEnvironment, MissingObjectError, reportIfMissing } from "./environment.ts";
-import { addPoint } from "./history.ts";
+import { addPoint, retainChanges } from "./history.ts";
 import { addInitiator, type GrantRequest, removeInitiator } from "./initiators.ts";
 import { AttachedError, checkDetached, checkUnused, expireAttachments } from "./liveness.ts";
 import { VolumeLock } from "./lock.ts";
@@ -182,12 +182,16 @@ export class Volumes {
     confirm?: Confirm,
     signal?: AbortSignal,
   ): Promise<VolumeRecord> {
-    return this.changeLocked({ name, signal }, (volume) => {
+    let atMs = 0;
+    const change: Change = (volume) => {
       // A rollback is also how the user undoes an interrupted import.
       checkNotRemoving(volume);
-      const changed = rollBack(volume, requireSnapshot(volume, snapshot));
+      const changed = rollBack(retainChanges(volume, atMs), requireSnapshot(volume, snapshot));
       confirm?.(volume);
       return changed;
+    };
+    return this.changeLocked({ name, signal }, change, async (_, volume) => {
+      if (volume.historyMs) atMs = (await this.catalog.readTime()).wallMs;
     });
   }
 
@@ -198,6 +202,7 @@ export class Volumes {
     check = checkComplete,
     signal?: AbortSignal,
   ): Promise<VolumeRecord> {
+    let atMs = 0;
     const change = (volume: VolumeRecord): VolumeRecord => {
       checkSize(size, volume.objectSize);
       check(volume);
@@ -205,10 +210,11 @@ export class Volumes {
       const objectSpan = Math.max(volume.objectSpan, Math.ceil(size / volume.objectSize));
       if (size > volume.size) return { ...volume, size, objectSpan };
       checkUnused(volume);
-      return { ...volume, size, collectFrom: 0 };
+      return { ...retainChanges(volume, atMs), size, collectFrom: 0 };
     };
     // After a shrink, a snapshot or the parent may still have data where the volume now grows.
     return this.changeLocked({ name, signal }, change, async (lock, volume) => {
+      if (volume.historyMs) atMs = (await this.catalog.readTime()).wallMs;
       const { objectSize, objectSpan, size: offset } = volume;
       const end = Math.min(objectSpan, Math.ceil(size / objectSize)) * objectSize;
       if (size <= offset || end <= offset) return;

@@ -28,7 +28,7 @@ import { readHistory } from "../store/bucket-history.ts";
 import { checkWritable } from "../store/bucket-replication.ts";
 import type { Bucket } from "../store/buckets.ts";
 import { isIndexError, toServiceError } from "../store/operation.ts";
-import { readSmallRange } from "../store/stripes.ts";
+import { readSmallRange, requireStripes } from "../store/stripes.ts";
 import {
   listChangedKeys,
   listCurrent,
@@ -265,6 +265,9 @@ export class BucketRestore {
     const current = await this.#findCurrent(key);
     if (current !== undefined && hasSameContent(current, version)) return "unchanged";
     if (isDryRun) return "restored";
+    // Taking data back does not read it, so lost data could replace a readable version.
+    for (const segment of content.data.type === "striped" ? content.data.segments : [])
+      await requireStripes(stripes, segment);
     const replaced = current?.isNull && target.versioning !== "enabled" ? current : undefined;
     const growth = version.summary.size - (replaced?.summary.size ?? 0);
     const getOwner = () => users.byId(target.owner);

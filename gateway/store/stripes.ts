@@ -11,6 +11,7 @@ import {
   findStripe,
   type Segment,
   type Stripes,
+  stripeCount,
 } from "../../client/class/bucket-index/index-values.ts";
 import type { ImmutableRange } from "../../client/fragment-reader.ts";
 import type { ByteRange } from "../../client/striping.ts";
@@ -29,6 +30,7 @@ import {
   failureToError,
   isNotFound,
   type OsdClient,
+  objectExists,
   operateIfExists,
   operateOrThrow,
   removeObject,
@@ -118,6 +120,17 @@ export async function readStripeOwner({ client, pool }: DataPool, id: string) {
   const stored = attributesOf(attributes).get(OWNER_XATTR);
   if (stored !== undefined) return { owner: decode(stripeOwner, stored), size: stat.size };
   throw new ServiceError("DATA_DAMAGED", `Stripe ${address.object} does not name its owner.`);
+}
+
+/** Throws DATA_DAMAGED if a stripe or its pool does not exist. */
+export async function requireStripes({ client, pool }: DataPool, segment: Segment): Promise<void> {
+  for (let index = 0; index < stripeCount(segment); index++) {
+    const address = stripeAddress(pool, segment.stripes, index);
+    const exists = await objectExists(client, address).catch((error: unknown) => {
+      if (!isClusterError(error, "POOL_MISSING")) throw error;
+    });
+    if (!exists) throw new ServiceError("DATA_DAMAGED", `Stripe ${address.object} is missing.`);
+  }
 }
 
 interface StripeOffset {

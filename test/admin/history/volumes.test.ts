@@ -3,7 +3,7 @@ import type { RestoreInput } from "../../../admin/history/provider.ts";
 import { maintainVolume } from "../../../admin/history/volume-schedule.ts";
 import { VolumeHistory } from "../../../admin/history/volumes.ts";
 import { timelineOf } from "../../../block/volume/history.ts";
-import { ObjectMap, PAGE_OBJECTS } from "../../../block/volume/object-map.ts";
+import { PAGE_OBJECTS } from "../../../block/volume/object-map.ts";
 import { realClock } from "../../../cluster/runtime/real-clock.ts";
 import { DamageFixture, OBJECT, SIZE } from "../../block/check/fixture.ts";
 
@@ -61,6 +61,15 @@ test("a restore in place can be previewed, repeated and undone", async () => {
   await restore(2_000);
   await volumes.resize("a", SIZE);
   expect(await site.readAll()).toEqual({ a: "A.c..." });
+});
+
+test.each(["shrink", "rollback"])("a %s retains the latest writes", async (command) => {
+  const { site, volumes, restore } = await setUp();
+  await volumes.snapshot("a", "s");
+  await site.write("a", "  X");
+  await site.finish(command === "shrink" ? volumes.resize("a", OBJECT) : volumes.rollback("a", "s"));
+  await restore(2_000);
+  expect(await site.read("a")).toBe("A.X.e.");
 });
 
 test("a volume that is in use can be restored only to another name", async () => {
@@ -125,9 +134,7 @@ test("rebuilding a page does not visit every layer that history has added", asyn
   const { site, volumes, ref } = await setUp();
   await volumes.catalog.update(ref, (volume) => ({ ...volume, layer: 1_000 }));
   await site.write("a", "X");
-  await site.lose(
-    new ObjectMap(site.client, await volumes.catalog.require(ref)).pageAddress(0).object,
-  );
+  await site.lose(`map.${ref.id}.0`);
   let count = 0;
   const wasLost = (_: unknown, object: string) => {
     count += 1;

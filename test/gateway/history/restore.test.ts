@@ -39,6 +39,17 @@ test("a restore in place copies no data, can be repeated, and can be undone", as
   await expect(restore(before)).rejects.toMatchObject({ reason: "BEFORE_HISTORY" });
 });
 
+test("a version whose data is lost does not replace a readable one", async () => {
+  const { fixture, store, alice, mark, restore } = await startHistory();
+  await alice.put("/bucket/a", LARGE);
+  const before = mark();
+  await alice.put("/bucket/a", "new");
+  for (const object of fixture.cluster.namesIn(DATA_POOL))
+    await store.client.operate({ pool: DATA_POOL, object }, [{ type: "remove" }]);
+  expect(await restore(before)).toEqual({ a: "failed" });
+  expect((await alice.get("/bucket/a")).text).toBe("new");
+});
+
 test("restores SSE-C objects to another bucket without their key", async () => {
   const { alice, mark, restore, enable } = await startHistory();
   const bodies = { changed: LARGE, small: "small", unchanged: LARGE };

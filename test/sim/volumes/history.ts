@@ -39,9 +39,10 @@ export function runHistorian(actor: Actor, options: WorkloadOptions): Promise<vo
     const usedMs = points[index]?.atMs ?? 0;
     const untilMs = points[index + 1]?.atMs;
     if (untilMs === usedMs) return;
-    // Whether or not a due run took a snapshot, the last point must have the data of that run.
+    // If a due run took no snapshot, the last point must have the data of that run.
     const wasDue = !isRemoved(volume) && nowMs - (old.at(-1)?.atMs ?? 0) > INTERVAL_MS;
-    const during = wasDue && untilMs === undefined ? run : model.intervalAt(usedMs);
+    const wasSkipped = wasDue && untilMs === undefined && usedMs === old.at(-1)?.atMs;
+    const during = wasSkipped ? run : model.intervalAt(usedMs);
     const atMs = untilMs === undefined ? usedMs : randomBetween(prng, usedMs, untilMs - 1);
     await restore(actor, volume, atMs, during);
   });

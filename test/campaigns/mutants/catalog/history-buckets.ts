@@ -199,4 +199,6 @@ export const BUCKET_HISTORY_MUTANTS: readonly Mutant[] = [
     replace: "concatBytes(original, envelope.wrappedKey)",
     killedBy: { test: RULE_TESTS, title: "to its new name only" },
   },
+  {
+ name: "history-buckets/restores-lost-data", invariant: "H6: a restore does not report lost data as restored.", file: "gateway/store/stripes.ts", find: "if (!exists) throw", replace: "if (exists === undefined) throw", killedBy: { test: "test/gateway/history/restore.test.ts", title: "whose data is lost" } },
 ];

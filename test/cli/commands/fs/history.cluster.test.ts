@@ -84,6 +84,15 @@ test("a removed file system returns under its name, or under another if that is 
   await expectRejection(client.getAttributes(client.root), "BADHANDLE");
 });
 
+test("a removed file system returns even if no server can take its snapshot", async () => {
+  await json("fs set home --group nowhere");
+  await json("fs rm home --yes");
+  const outcome = await kelp(`restore fs:home --at ${new Date().toISOString()}`);
+  expect(outcome.exitCode).toBe(3);
+  await json("fs set home --group default --clients 127.0.0.1");
+  await expect.poll(async () => (await mount()).read(), POLL).toBe("old");
+});
+
 test("turning history off, a purge and expiry free everything", { timeout: 240_000 }, async () => {
   const { list } = await mount();
   await json("fs set home --history off --yes");
