@@ -1,7 +1,12 @@
 /** The history operations for file systems. */
 import { randomUUID } from "node:crypto";
 import { formatBytes } from "../../cluster/base/format.ts";
-import { errorWithHint, isOperationError, refusalError, usageError } from "../../cluster/base/operation-error.ts";
+import {
+  errorWithHint,
+  isOperationError,
+  refusalError,
+  usageError,
+} from "../../cluster/base/operation-error.ts";
 import { checkName } from "../../fs/catalog/environment.ts";
 import type { FileSystems } from "../../fs/catalog/file-systems.ts";
 import { checkComplete, type FileSystemRecord, formerNameOf } from "../../fs/catalog/record.ts";

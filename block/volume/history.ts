@@ -1,6 +1,11 @@
 /** A volume's history consists of hidden snapshots, called points (invariant H8). */
 import { OperationError } from "../../cluster/base/operation-error.ts";
-import { isHistoryPoint, MAX_STORED_SNAPSHOTS, type Snapshot, type VolumeRecord } from "./record.ts";
+import {
+  isHistoryPoint,
+  MAX_STORED_SNAPSHOTS,
+  type Snapshot,
+  type VolumeRecord,
+} from "./record.ts";
 import { freezeLayer } from "./snapshots.ts";
 
 /** The caller must hold the lock. An unfinished import is not retained (invariant B7). */

@@ -67,7 +67,9 @@ test.each(["shrink", "rollback"])("a %s retains the latest writes", async (comma
   const { site, volumes, restore } = await setUp();
   await volumes.snapshot("a", "s");
   await site.write("a", "  X");
-  await site.finish(command === "shrink" ? volumes.resize("a", OBJECT) : volumes.rollback("a", "s"));
+  await site.finish(
+    command === "shrink" ? volumes.resize("a", OBJECT) : volumes.rollback("a", "s"),
+  );
   await restore(2_000);
   expect(await site.read("a")).toBe("A.X.e.");
 });

@@ -200,5 +200,11 @@ export const BUCKET_HISTORY_MUTANTS: readonly Mutant[] = [
     killedBy: { test: RULE_TESTS, title: "to its new name only" },
   },
   {
- name: "history-buckets/restores-lost-data", invariant: "H6: a restore does not report lost data as restored.", file: "gateway/store/stripes.ts", find: "if (!exists) throw", replace: "if (exists === undefined) throw", killedBy: { test: "test/gateway/history/restore.test.ts", title: "whose data is lost" } },
+    name: "history-buckets/restores-lost-data",
+    invariant: "H6: a restore does not report lost data as restored.",
+    file: "gateway/store/stripes.ts",
+    find: "if (!exists) throw",
+    replace: "if (exists === undefined) throw",
+    killedBy: { test: "test/gateway/history/restore.test.ts", title: "whose data is lost" },
+  },
 ];

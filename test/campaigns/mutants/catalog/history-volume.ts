@@ -69,5 +69,11 @@ export const VOLUME_HISTORY_MUTANTS: readonly Mutant[] = [
     killedBy: { test: "test/admin/history/volumes.test.ts", title: "only a changed volume" },
   },
   {
- name: "history-volume/shrink-discards-writes", invariant: "H8: a shrink retains the writes since the last point.", file: "block/volume/volumes.ts", find: "...retainChanges(volume, atMs)", replace: "...volume", killedBy: { test: "test/admin/history/volumes.test.ts", title: "retains the latest writes" } },
+    name: "history-volume/shrink-discards-writes",
+    invariant: "H8: a shrink retains the writes since the last point.",
+    file: "block/volume/volumes.ts",
+    find: "...retainChanges(volume, atMs)",
+    replace: "...volume",
+    killedBy: { test: "test/admin/history/volumes.test.ts", title: "retains the latest writes" },
+  },
 ];
