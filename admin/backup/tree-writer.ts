@@ -85,11 +85,10 @@ export class TreeWriter {
   #lastKey: ByteString | undefined;
   #hasRead = false;
 
-  /** Unless `trustsValues` is set, every blob is read again. */
-  constructor(heap: ChunkHeap, base: TreeReader | undefined, slice: Slice, trustsValues: boolean) {
+  constructor(heap: ChunkHeap, base: TreeReader | undefined, slice: Slice, trust: Trust) {
     this.#heap = heap;
     this.#slice = slice;
-    this.#base = new BaseCursor(heap, base, trustsValues);
+    this.#base = new BaseCursor(heap, base, trust);
   }
 
   async write(source: TreeSource) {
@@ -176,10 +175,12 @@ export class TreeWriter {
     this.#reads.count -= 1;
     this.#reads.bytes -= load.size;
     if (data === undefined) {
-      // The backup may have the only good copy, even if that is in a sparse pack.
-      const isKept =
-        old !== undefined && old.flaw === undefined && equalBytes(old.value, item.value);
-      return await this.#addToNode(0, isKept ? old : { ...item, flaw: "missing" });
+      // The backup may have the only good copy, even if it was due to be read again.
+      const isKept = old?.blob !== undefined && equalBytes(old.value, item.value);
+      return await this.#addToNode(
+        0,
+        isKept ? { ...item, blob: old.blob } : { ...item, flaw: "missing" },
+      );
     }
     assert(data.byteLength > 0 && data.byteLength <= MAX_BLOB_BYTES, "invalid blob size");
     this.#hasRead = true;
@@ -221,15 +222,15 @@ class BaseCursor {
   /** The nodes that have been read, by digest. */
   readonly nodes = new Map<string | undefined, BlobRef>();
   readonly #heap: ChunkHeap;
-  readonly #trustsValues: boolean;
+  readonly #trust: Trust;
   readonly #leaves: AsyncGenerator<readonly TreeItem[]> | undefined;
   #items: readonly TreeItem[] = [];
   #scattered = new Set<number>();
   #at = 0;
 
-  constructor(heap: ChunkHeap, base: TreeReader | undefined, trustsValues: boolean) {
+  constructor(heap: ChunkHeap, base: TreeReader | undefined, trust: Trust) {
     this.#heap = heap;
-    this.#trustsValues = trustsValues;
+    this.#trust = trust;
     this.#leaves = base?.scan({ onNode: (node) => this.nodes.set(node.digest, node) });
   }
 
@@ -242,7 +243,8 @@ class BaseCursor {
     const item = this.#items[this.#at] as TreeItem;
     if (item.blob && this.#heap.rate(item.blob.position) === "lost")
       return { key: item.key, value: item.value, flaw: "missing" };
-    return this.#trustsValues ? item : { ...item, flaw: "stale" };
+    if (this.#trust === "unchanged") return item;
+    return { ...item, value: this.#trust === "none" ? EMPTY_BYTES : item.value, flaw: "stale" };
   }
 
   advance(): void {

@@ -121,9 +121,14 @@ export class BackupWriter {
     const scope = source.scope + ((await this.#options.getTimeline?.()) ?? "");
     const heap = new ChunkHeap(this.#series, id);
     for (const [page, index] of base?.pages ?? []) await this.#surveyHeap(heap, page, index);
-    const trustsValues = slice.from !== undefined || (!verify && base?.tree?.scope === scope);
+    const trust = verify && slice.from === undefined ? "unreadable" : "unchanged";
     const reader = base?.tree && new TreeReader(this.#series, base);
-    const writer = new TreeWriter(heap, reader, slice, trustsValues);
+    const writer = new TreeWriter(
+      heap,
+      reader,
+      slice,
+      base?.tree?.scope === scope ? trust : "none",
+    );
     const { size, resumeKey, pages, ...root } = await writer.write(source);
     this.counts.newBytes += heap.addedBytes;
     const kind = resumeKey === undefined ? "complete" : "partial";

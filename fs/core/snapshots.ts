@@ -11,6 +11,7 @@ import {
   CHANGED_SHARD_TABLE,
   changeTable,
   isBackupSnapshot,
+  isHistorySnapshot,
   MAX_BACKUP_SNAPSHOTS,
   MAX_SNAPSHOTS,
   type Snapshot,
@@ -35,6 +36,9 @@ const MAX_RELEASED_CHANGES = 32;
 const MAX_RELEASE_BYTES = 256 << 10;
 
 const { checkName } = createChecks();
+
+/** Leaves room for the 100 scheduled snapshots and the 64 of restores that history can keep. */
+export const MAX_NAMED_WITH_HISTORY = 80;
 
 export interface SnapshotOptions extends FileSystemOptions {
   readonly store: MetadataStore;
@@ -145,9 +149,12 @@ export class Snapshots {
     if (snapshots.some((each) => each.name === name && isLive(each)))
       throw new OperationError("EXISTS", `snapshot ${fileSystem}@${name} already exists`);
     if (isFull()) throw new OperationError("FULL", "cannot take a snapshot: the cluster is full");
-    if (snapshots.length < (isBackup ? MAX_BACKUP_SNAPSHOTS : MAX_SNAPSHOTS)) return;
+    const named = snapshots.filter((each) => !isHistorySnapshot(each)).length;
+    const isCrowding = named >= MAX_NAMED_WITH_HISTORY && named < snapshots.length;
+    const max = isBackup ? MAX_BACKUP_SNAPSHOTS : MAX_SNAPSHOTS;
+    if (snapshots.length < max && (!isCrowding || isHistorySnapshot({ name }))) return;
     const advice = snapshots.every(isLive) ? "remove one" : "retry when a deletion has finished";
-    const problem = `file system ${fileSystem} has ${snapshots.length} snapshots`;
+    const problem = `file system ${fileSystem} has ${snapshots.length} snapshots, including any history`;
     throw new OperationError("REJECTED", `${problem}; ${advice}`);
   }
 

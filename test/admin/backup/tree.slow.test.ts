@@ -43,11 +43,12 @@ function startTree(count: number) {
         .map(({ value }) => decodeUtf8(value))
         .sort()
         .join(),
-    async backUp(maxReads = Infinity, from?: string) {
+    async backUp(maxReads = Infinity, from?: string, verify?: "source") {
       const [id, { newest: base }] = [++state.id, await series.readNewest()];
       const writer = new BackupWriter(series, {
         id,
         base,
+        verify,
         retention: { intervalMs: 1, keepMs: 2 },
         checkLock: async () => {},
       });
@@ -121,6 +122,16 @@ test("damaged data is recorded as missing, and read again later", async () => {
   expect((await tree.backUp()).manifest.tree?.missingCount).toBe(1);
   tree.state.isDamaged = false;
   expect(await tree.read((await tree.backUp()).manifest)).toBe(tree.describe());
+});
+
+test("reading a damaged source again keeps the good copy, but only within one scope", async () => {
+  const tree = startTree(10);
+  await tree.backUp();
+  tree.state.isDamaged = true;
+  const { manifest, readCount } = await tree.backUp(Infinity, undefined, "source");
+  expect([readCount, await tree.read(manifest)]).toEqual([3_010, tree.describe()]);
+  tree.state.scope = "second";
+  expect((await tree.backUp()).manifest.tree?.missingCount).toBe(3_010);
 });
 
 test("repacking bounds the remote, and keeps every listed backup", async () => {

@@ -96,6 +96,7 @@ describe("znodes", () => {
     gateway: [GATEWAYS, GATEWAYS],
     "gateway-pools": [GATEWAYS, GATEWAYS],
     gc: [GATEWAYS, GATEWAYS],
+    "history-clock": [EVERYONE, OWNERS],
     host: [OWNERS, OWNERS],
     incidents: [OWNERS, OWNERS],
     janitor: [GATEWAYS, GATEWAYS],
