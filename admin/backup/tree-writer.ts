@@ -73,6 +73,9 @@ interface BlobLoad {
 
 type QueuedItem = { readonly item: TreeItem; readonly load?: BlobLoad | undefined };
 
+/** Which of the base's blobs are kept: the unchanged ones, only those of them that are unreadable, or none. */
+type Trust = "unchanged" | "unreadable" | "none";
+
 export class TreeWriter {
   readonly #heap: ChunkHeap;
   readonly #slice: Slice;

@@ -17,8 +17,8 @@ export const BACKUP_VAULT_MUTANTS: readonly Mutant[] = [
     name: "backup/scope-ignored",
     invariant: "B20: Values are compared only within a scope.",
     file: "admin/backup/writer.ts",
-    find: " && base?.tree?.scope === scope",
-    replace: "",
+    find: "base?.tree?.scope === scope",
+    replace: "base?.tree",
     killedBy: { test: TREE, title: "unless its scope has changed" },
   },
   {
