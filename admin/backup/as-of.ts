@@ -1,8 +1,12 @@
 /** Reads a repository as it was at an earlier time, by the remote's dates (invariant B23). */
 import { ignoreStatus } from "../../client/s3/client-error.ts";
-import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
+import { EMPTY_BYTES, equalBytes } from "../../cluster/base/bytes.ts";
 import { PromiseCache } from "../../cluster/base/cache.ts";
-import { OperationError } from "../../cluster/base/operation-error.ts";
+import {
+  errorWithHint,
+  isOperationError,
+  OperationError,
+} from "../../cluster/base/operation-error.ts";
 import type { ObjectStore, Repository, StoredObject } from "./repository.ts";
 import {
   directoryOf,
@@ -22,6 +26,7 @@ const INITIALS = "0123456789abcdefi";
 export class AsOfStore implements ObjectStore {
   readonly #store: S3Store;
   readonly #timeMs: number;
+  readonly #allowsConflicts: boolean;
   readonly #directories = new PromiseCache<Map<string, StoredVersion>>(
     { nowMs: () => 0 },
     // A directory that exceeded the cache would be listed again for each of its objects.
@@ -32,9 +37,10 @@ export class AsOfStore implements ObjectStore {
     },
   );
 
-  constructor(store: S3Store, timeMs: number) {
+  constructor(store: S3Store, timeMs: number, allowsConflicts = false) {
     this.#store = store;
     this.#timeMs = timeMs;
+    this.#allowsConflicts = allowsConflicts;
   }
 
   readonly put = refuseWrite;
@@ -43,7 +49,21 @@ export class AsOfStore implements ObjectStore {
   async get(name: string): Promise<Uint8Array | undefined> {
     const directory = directoryOf(name);
     const version = (await this.#select(directory)).get(name.slice(directory.length));
-    return version && (await this.#store.get(name, version.versionId));
+    return version && (await readVersion(this.#store, directory, version));
+  }
+
+  async *getVersions(name: string): AsyncGenerator<Uint8Array | undefined> {
+    const directory = directoryOf(name);
+    for await (const version of this.#store.scan(directory, {
+      initial: name.slice(directory.length),
+    })) {
+      if (version.isDeleteMarker || directory + version.name !== name) continue;
+      // A server that finds the version corrupt fails the request as it does in an outage.
+      yield await readVersion(this.#store, directory, version).catch((error: unknown) => {
+        if (!isOperationError(error, "TIMEOUT")) throw error;
+        return undefined;
+      });
+    }
   }
 
   async list(directory: string): Promise<StoredObject[]> {
@@ -53,14 +73,22 @@ export class AsOfStore implements ObjectStore {
   #select(directory: string) {
     return this.#directories.get(directory, async () => {
       const selected = new Map<string, StoredVersion>();
+      const refusesConflicts = directory.endsWith("/manifest/") && !this.#allowsConflicts;
+      let newer: StoredVersion | undefined;
       for await (const version of scanRevealing(this.#store, directory)) {
         const { name, modifiedMs } = version;
+        const isEarlier = modifiedMs < this.#timeMs;
+        if (refusesConflicts && isEarlier && !version.isDeleteMarker) {
+          if (newer && (await isOverwritten(this.#store, directory, version, newer)))
+            throw conflictError(version, newer);
+          newer = version;
+        }
         // MinIO lists only the object if it has the name of a series' directory.
         const series = /^[\da-f]{32}\/?$/.test(name) && `${name.slice(0, 32)}/`;
         if (series) {
           if (selected.size < MAX_DIRECTORIES)
             selected.set(series, { ...version, name: series, isDeleteMarker: false });
-        } else if (modifiedMs < this.#timeMs && modifiedMs > (selected.get(name)?.modifiedMs ?? 0))
+        } else if (isEarlier && modifiedMs > (selected.get(name)?.modifiedMs ?? 0))
           selected.set(name, version);
         if (selected.size > MAX_LISTED_OBJECTS) throw tooManyObjects(directory);
       }
@@ -69,8 +97,42 @@ export class AsOfStore implements ObjectStore {
   }
 }
 
+/** The remote returns 400 for a version that an intruder has encrypted with SSE-C. */
+function readVersion(store: S3Store, directory: string, { name, versionId }: StoredVersion) {
+  return ignoreStatus(store.get(directory + name, versionId), 400);
+}
+
+/** A retried upload leaves two equal versions, whose ETags differ if the remote encrypts them. */
+async function isOverwritten(
+  store: S3Store,
+  directory: string,
+  older: StoredVersion,
+  newer: StoredVersion,
+) {
+  if (older.name !== newer.name) return false;
+  const [left, right] = await Promise.all(
+    [older, newer].map((each) => readVersion(store, directory, each)),
+  );
+  return !(left && right && equalBytes(left, right));
+}
+
+function conflictError(older: StoredVersion, newer: StoredVersion): Error {
+  const dates = [older, newer].map(({ modifiedMs }) => new Date(modifiedMs).toISOString());
+  return errorWithHint(
+    "IO",
+    `a backup was overwritten on the remote: its manifest has versions of ${dates.join(" and ")}`,
+    "Choose an earlier --at. kelp backup restore --allow-damage uses the later version, which may be forged.",
+  );
+}
+
 async function refuseWrite(): Promise<never> {
   throw new OperationError("REJECTED", "cannot change an earlier state of the backups");
+}
+
+export async function isMinio(store: S3Store): Promise<boolean> {
+  const response = await ignoreStatus(store.send({ method: "HEAD" }), ...REFUSALS);
+  const { server } = response?.headers ?? {};
+  return server === "MinIO";
 }
 
 /**
@@ -78,10 +140,7 @@ async function refuseWrite(): Promise<never> {
  * longer prefixes if the object `a/` also exists, so this creates that empty object.
  */
 async function* scanRevealing(store: S3Store, directory: string): AsyncGenerator<StoredVersion> {
-  if ((yield* store.scan(directory)) > 0) return;
-  const response = await ignoreStatus(store.send({ method: "HEAD" }), ...REFUSALS);
-  const { server } = response?.headers ?? {};
-  if (server !== "MinIO") return;
+  if ((yield* store.scan(directory)) > 0 || !(await isMinio(store))) return;
   const marker = await ignoreStatus(store.put(directory, EMPTY_BYTES), ...REFUSALS);
   let count = 0;
   for (const initial of INITIALS) count += yield* store.scan(directory, { initial });
@@ -98,10 +157,10 @@ export async function findTampering(store: S3Store, { directory }: Repository) {
   let firstMs = Infinity;
   for (const { name } of await new AsOfStore(store, 0).list(directory)) {
     let newer: StoredVersion | undefined;
-    for await (const version of scanRevealing(store, `${directory}${name}manifest/`)) {
+    const manifests = `${directory}${name}manifest/`;
+    for await (const version of scanRevealing(store, manifests)) {
       if (version.isDeleteMarker) continue;
-      // A retried upload leaves two equal versions.
-      if (newer?.name === version.name && newer.etag !== version.etag)
+      if (newer && (await isOverwritten(store, manifests, version, newer)))
         firstMs = Math.min(firstMs, newer.modifiedMs);
       newer = version;
     }

@@ -124,8 +124,7 @@ export class ChunkHeap {
   /** Resolves once the upload has started. */
   async #upload(position: number, data: Uint8Array, digest = this.#digest(data)): Promise<void> {
     if (this.#uploads.length === MAX_UPLOADS) await this.#uploads.shift();
-    // The remote must not learn which chunks are equal.
-    const name = `${this.#id}-chunk-${this.#digest(`${position} ${digest}`)}`;
+    const name = `${this.#id}-chunk-${this.#series.hashTreeChunk(position, digest)}`;
     const path = this.#series.pathOf(Math.floor(position / PAGE_CHUNKS), name);
     const size = data.byteLength;
     const upload = this.#series.repository.write(path, data).then((etag) => {

@@ -60,6 +60,8 @@ export const backupPlan = extendedRecord(
     included: optional(list(str, { max: MAX_EXCLUDED })),
     /** False only if the operator has declined object lock. */
     isLocked: optional(bool),
+    /** The only server to which locked backups may go. */
+    lockedUrl: optional(str),
   },
 );
 export type Plan = TypeOf<typeof backupPlan>;

@@ -15,7 +15,7 @@ const MAX_REMOVED_PROBES = 1_000;
 export const remoteSafety = record({
   /** "denied" rests on permissions alone, so a lifecycle rule may still delete the versions. */
   deletion: oneOf("locked", "denied", "allowed"),
-  /** Whether the key can choose the dates that a restore relies on (invariant B23). */
+  /** Whether the key can choose dates. Such a server also lets it replace locked versions (invariant B23). */
   canBackdate: bool,
 });
 export type RemoteSafety = TypeOf<typeof remoteSafety>;

@@ -41,6 +41,8 @@ export interface ObjectStore {
   put(name: string, data: Uint8Array): Promise<string>;
   /** Returns undefined if the object is missing, or too large to belong to a backup. */
   get(name: string): Promise<Uint8Array | undefined>;
+  /** Yields each version's data, for a reader that can recognize the right one. */
+  getVersions?(name: string): AsyncIterable<Uint8Array | undefined>;
   /** Names are relative to `directory`. Those of subdirectories end with a slash. */
   list(directory: string, includesDeleted?: boolean): Promise<StoredObject[]>;
   /** Deletes all versions, except those that are still locked. The caller must try those again. */
@@ -85,7 +87,24 @@ export class Repository {
 
   /** Returns undefined if the object is missing, unreadable or not authentic. */
   async read(name: string): Promise<Uint8Array | undefined> {
-    const sealed = await this.#download(name);
+    return await this.#open(name, await this.#download(name));
+  }
+
+  /** Returns only data that passes `matches`, because a holder of the key can seal anything. */
+  async readMatching(
+    name: string,
+    matches: (data: Uint8Array) => boolean,
+  ): Promise<Uint8Array | undefined> {
+    const data = await this.read(name);
+    if (data && matches(data)) return data;
+    for await (const sealed of this.store.getVersions?.(name) ?? []) {
+      const other = await this.#open(name, sealed);
+      if (other && matches(other)) return other;
+    }
+    return undefined;
+  }
+
+  async #open(name: string, sealed: Uint8Array | undefined): Promise<Uint8Array | undefined> {
     const packed = sealed && openRecord([this.#derive("object", name)], FORMAT, sealed);
     if (packed === undefined) return undefined;
     const chunkSize = Math.max(packed.byteLength + SLACK, 1 << 17);

@@ -14,6 +14,7 @@ import { MAX_GRANTS } from "../../block/volume/record.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
 import {
   bytes,
+  decode,
   list,
   map,
   oneOf,
@@ -171,7 +172,34 @@ export class Series {
     name: string | undefined,
   ): Promise<readonly IndexEntry[] | undefined> {
     if (name === undefined) return [];
-    return (await this.repository.readRecord(this.pathOf(page, name), backupIndex))?.chunks;
+    const data = await this.#readHashed(page, name, this.directory);
+    return data && decode(backupIndex, data).chunks;
+  }
+
+  /** Returns undefined unless the data has the hash in the chunk's name (invariant B11). */
+  async readChunk(
+    page: number,
+    { position, object, size }: IndexEntry,
+  ): Promise<Uint8Array | undefined> {
+    if (object === undefined) return undefined;
+    if (size === undefined) return await this.#readHashed(page, object.name, this.pathOf(page));
+    return await this.repository.readMatching(this.pathOf(page, object.name), (data) =>
+      object.name.endsWith(
+        this.hashTreeChunk(position, this.repository.digest(data, this.directory)),
+      ),
+    );
+  }
+
+  /** Includes the position, so that the remote does not learn which chunks are equal. */
+  hashTreeChunk(position: number, digest: string): string {
+    return this.repository.digest(`${position} ${digest}`, this.directory);
+  }
+
+  /** The hashes of an image's indexes, and of early builds' chunks, have no scope. */
+  #readHashed(page: number, name: string, scope: string) {
+    return this.repository.readMatching(this.pathOf(page, name), (data) =>
+      [scope, ""].some((each) => name.endsWith(this.repository.digest(data, each))),
+    );
   }
 
   /** Yields the chunks at or after offset `from`. Without `onDamage`, a damaged one is an error. */
@@ -190,7 +218,7 @@ export class Series {
       const results = readAhead(entries ?? [], async ({ position, object }) => {
         const offset = position * CHUNK_SIZE;
         if (object === undefined || offset < from) return [];
-        const data = await this.repository.read(this.pathOf(page, object.name));
+        const data = await this.readChunk(page, { position, object });
         if (data === undefined) report(offset, CHUNK_SIZE);
         return data === undefined ? [] : [{ offset, data }];
       });

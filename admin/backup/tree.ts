@@ -161,8 +161,8 @@ export class TreeReader {
       const entries = await series.readIndex(page, this.#manifest.pages.get(page));
       return new Map(entries?.map((entry) => [entry.position, entry]));
     });
-    const object = index.get(position)?.object;
-    return object && (await series.repository.read(series.pathOf(page, object.name)));
+    const entry = index.get(position);
+    return entry && (await series.readChunk(page, entry));
   }
 }
 

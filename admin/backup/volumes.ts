@@ -24,7 +24,7 @@ import type { Volumes } from "../../block/volume/volumes.ts";
 import { findNonZero } from "../../block/volume/writer.ts";
 import { splitRange } from "../../client/striping.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
-import { isOperationError } from "../../cluster/base/operation-error.ts";
+import { isOperationError, OperationError } from "../../cluster/base/operation-error.ts";
 import { checkHistoryPeriod } from "../../cluster/coordination/history-clock.ts";
 import type { Repository } from "./repository.ts";
 import { CHUNK_SIZE, type Manifest, PAGE_SIZE, type Series } from "./series.ts";
@@ -35,12 +35,19 @@ import type { Source } from "./writer.ts";
 export async function withVolumeSource<T>(
   volumes: Volumes,
   repository: Repository,
-  { name, id, signal }: { name: string; id: number; signal?: AbortSignal | undefined },
+  {
+    name,
+    id,
+    volumeId,
+    signal,
+  }: { name: string; id: number; volumeId?: string; signal?: AbortSignal | undefined },
   body: (source: Source) => Promise<T>,
 ): Promise<T> {
   const snapshot = `kelp-backup-${id}.tmp`;
   const volume = await volumes.snapshot(name, snapshot, signal);
   try {
+    if (volume.id !== (volumeId ?? volume.id))
+      throw new OperationError("NOT_FOUND", `volume ${name} was replaced during the run`);
     return await body(openSource(volumes, repository, volume, snapshot));
   } finally {
     await removeBackupSnapshots(volumes, volume, signal);

@@ -7,6 +7,7 @@
  */
 import { readAhead } from "../../block/transfer/changes.ts";
 import { findNonZero } from "../../block/volume/writer.ts";
+import { equalBytes } from "../../cluster/base/bytes.ts";
 import { refusalError } from "../../cluster/base/operation-error.ts";
 import { encode } from "../../cluster/wire/codec.ts";
 import { ChunkHeap } from "./chunk-heap.ts";
@@ -240,9 +241,9 @@ export class BackupWriter {
     const series = this.#series;
     const share = (base?.scrubCount ?? 0) % scrubCycle;
     const due = entries.filter(({ position }) => position % scrubCycle === share);
-    const names = new Set(due.flatMap(({ object }) => object?.name ?? []));
-    const results = readAhead(names, async (name) =>
-      (await series.repository.read(series.pathOf(page, name))) ? [] : [name],
+    const byName = new Map(due.map((entry) => [entry.object?.name, entry]));
+    const results = readAhead(byName, async ([name, entry]) =>
+      name === undefined || (await series.readChunk(page, entry)) ? [] : [name],
     );
     for await (const damaged of results) yield* damaged;
   }
@@ -261,7 +262,8 @@ export class BackupWriter {
       const name = reusable.get(suffix) ?? id + suffix;
       const [path, etag] = [this.#series.pathOf(page, name), listed.get(name)];
       const isTrusted = verify !== "all" && etag === recordedEtags.get(name);
-      if (etag !== undefined && (isTrusted || (await repository.read(path)))) return { name, etag };
+      const read = () => repository.readMatching(path, (found) => equalBytes(found, data));
+      if (etag !== undefined && (isTrusted || (await read()))) return { name, etag };
       // A repair keeps the object's name, and so also repairs the earlier backups.
       if (reusable.has(suffix)) this.counts.repairedObjects++;
       this.counts.newBytes += data.byteLength;

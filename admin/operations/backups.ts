@@ -162,10 +162,22 @@ export async function checkUnshared(context: OperationContext, target: string): 
   );
 }
 
+/** Gateways and API admins can replace a remote, and so could divert the backups (invariant B22). */
+export function checkLockedUrl({ lockedUrl, target }: Plan, { client }: S3Store): void {
+  if (lockedUrl === undefined || lockedUrl === client.url.href) return;
+  const problem = `${target} has moved from ${lockedUrl} to ${client.url.href}`;
+  throw refusalError(problem, "If you have moved it, confirm that with kelp backup enable.");
+}
+
 /** `from` and `key` default to this cluster's. With `atMs`, later changes on the remote are ignored. */
 export async function withRepository<T>(
   context: OperationContext,
-  input: { from?: string | undefined; key?: string | undefined; atMs?: number | undefined },
+  input: {
+    from?: string | undefined;
+    key?: string | undefined;
+    atMs?: number | undefined;
+    allowDamage?: boolean | undefined;
+  },
   body: (repository: Repository, store: S3Store) => Promise<T>,
 ): Promise<T> {
   const { client, keyring } = context.session;
@@ -176,7 +188,13 @@ export async function withRepository<T>(
   if (from === undefined || key === undefined)
     throw usageError("this cluster has no backups; add --from REMOTE/BUCKET and --backup-key FILE");
   return await withStore(context, checkTarget(from), (store) =>
-    body(new Repository(atMs === undefined ? store : new AsOfStore(store, atMs), key), store),
+    body(
+      new Repository(
+        atMs === undefined ? store : new AsOfStore(store, atMs, input.allowDamage),
+        key,
+      ),
+      store,
+    ),
   );
 }
 

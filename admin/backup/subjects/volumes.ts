@@ -34,7 +34,7 @@ export async function openVolumeBackups(
             withVolumeSource(
               volumes,
               assertDefined(repository, "the repository"),
-              { name, id, signal },
+              { name, id, volumeId: volume.id, signal },
               (source) => body({ ...source, ...settings }),
             ),
         };

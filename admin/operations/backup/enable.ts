@@ -21,7 +21,14 @@ import { MAX_BACKUPS } from "../../backup/series.ts";
 import { attempt } from "../../doctor/probes.ts";
 import { backupScheduleView } from "../../view/backup-schemas.ts";
 import { count, json, text } from "../../view/json-schema.ts";
-import { checkTarget, checkUnshared, requirePlan, toScheduleView, withStore } from "../backups.ts";
+import {
+  checkLockedUrl,
+  checkTarget,
+  checkUnshared,
+  requirePlan,
+  toScheduleView,
+  withStore,
+} from "../backups.ts";
 import type { OperationContext } from "../context.ts";
 import { defineOperation } from "../operation.ts";
 import { hideRemoteKey } from "../remotes.ts";
@@ -91,12 +98,15 @@ export const enableBackups = defineOperation({
     const warning = `object lock makes each backup${amount} undeletable for ${formatDuration(keepMs)} to ${formatDuration(2 * keepMs)}, even for you; --no-lock avoids that, but lets an intruder delete them`;
     // A full remote would fail the probes, and so prevent the shorter retention that frees it.
     const isNew = !old.isEnabled || target !== old.target;
-    await withStore(context, target, async (store) => {
+    const url = await withStore(context, target, async (store) => {
+      if (old.isLocked && context.caller.role === "apiAdmin") checkLockedUrl(old, store);
       if (isLocked && (isNew || !old.isLocked || keepMs > old.keepMs))
         isLocked = (await prepareLocks(store, () => confirm?.(warning))) || undefined;
-      if (isLocked || !isNew) return;
-      await store.ensureBucket();
-      await probeRemote(store, false);
+      if (!isLocked && isNew) {
+        await store.ensureBucket();
+        await probeRemote(store, false);
+      }
+      return store.client.url.href;
     });
     const settings = { isEnabled: true, target, intervalMs, keepMs, isLocked, ...scope };
     const sealedKey = sealBackupKey(keyring, randomBytes(BACKUP_KEY_SIZE));
@@ -109,6 +119,7 @@ export const enableBackups = defineOperation({
       return {
         ...(kept ?? { sealedKey, isKeySaved: false }),
         ...settings,
+        lockedUrl: isLocked ? url : undefined,
         verifyMs: input.verifyMs ?? plan?.verifyMs,
         legacyKeepMs:
           kept?.legacyKeepMs ?? (isShorter && recordsRetention ? kept?.keepMs : undefined),
@@ -153,7 +164,7 @@ export async function assessRemote(context: OperationContext, store: S3Store, pl
   const risks = [
     deletion === "allowed" && "this cluster's key for the remote can destroy the backups",
     canBackdate &&
-      "the remote lets clients backdate objects, so --at cannot rule out forged backups",
+      "the remote accepts MinIO's replication headers, so this cluster's key can forge backups and destroy locked ones",
     exposure,
   ].flatMap((risk) => risk || []);
   await updateProgress(context.session.client, () => ({ risks }));

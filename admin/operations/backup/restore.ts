@@ -7,7 +7,7 @@ import {
   OperationError,
   usageError,
 } from "../../../cluster/base/operation-error.ts";
-import { findTampering } from "../../backup/as-of.ts";
+import { findTampering, isMinio } from "../../backup/as-of.ts";
 import {
   findFinished,
   findLoss,
@@ -47,6 +47,7 @@ type RestoreInput = Shape<typeof restoreInput>;
 type NamedBackup = KeptBackup & { readonly name: string };
 
 const DAMAGE_HINT = "; try an earlier --id, or for a volume --allow-damage";
+const MINIO_WARNING = "MinIO lets clients backdate backups, so --at cannot rule out a forged one.";
 
 export const listBackups = defineOperation({
   name: "backup.list",
@@ -206,6 +207,7 @@ function withHistories<T>(
   if (input.state || names.length === 0) names.unshift(STATE);
   return withRepository(context, input, async (repository, store) => {
     const isLatest = input.atMs === undefined;
+    if (!isLatest && (await isMinio(store))) context.caller.progress?.printLine(MINIO_WARNING);
     const signs = isLatest ? await findTampering(store, repository) : undefined;
     const time = signs?.suggestedMs && formatInstant(signs.suggestedMs);
     const advice = time ? `After a break-in, add --at ${time} or an earlier time.` : "";

@@ -49,7 +49,7 @@ import {
   type WriteOptions,
 } from "../../backup/writer.ts";
 import { optionalFlag, type Shape } from "../../view/json-schema.ts";
-import { checkUnshared, notEnabledError, withStore } from "../backups.ts";
+import { checkLockedUrl, checkUnshared, notEnabledError, withStore } from "../backups.ts";
 import type { OperationContext } from "../context.ts";
 import { openIndex, openMasterKeys } from "../gateway.ts";
 import { defineOperation } from "../operation.ts";
@@ -184,6 +184,7 @@ class BackupRun {
   async #runOn(store: S3Store): Promise<void> {
     const { client, keyring } = this.#context.session;
     const { target, isLocked, keepMs } = this.#plan;
+    checkLockedUrl(this.#plan, store);
     await store.ensureBucket({ hasObjectLock: isLocked ?? false });
     this.#locks = isLocked ? new LockingStore(store, keepMs) : undefined;
     const repository = new Repository(this.#locks ?? store, openBackupKey(keyring, this.#plan));

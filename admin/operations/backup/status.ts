@@ -14,6 +14,7 @@ import {
   STALE_STATUS_MS,
 } from "../../../gateway/store/replication-status.ts";
 import { ageOf, type Result, readPlan, readResults } from "../../backup/plan.ts";
+import { STATE } from "../../backup/series.ts";
 import { attempt } from "../../doctor/probes.ts";
 import type { BackupStatusView } from "../../view/backup-schemas.ts";
 import { formatBucketName } from "../../view/buckets.ts";
@@ -119,10 +120,15 @@ async function rateSubjects(context: OperationContext, kind: "bucket" | "fs") {
   const plan = await readPlan(client);
   const results = await readResults(client, plan);
   const schedule = plan?.isEnabled && plan.coversAll ? toScheduleView(plan) : undefined;
-  return (await listSubjects(context, kind, plan)).map(({ id, exclusion, subject }) => ({
-    name: subject.name,
-    ...rateBackup({ ...results.get(id), exclusion }, schedule, Math.floor(client.clock.wallMs())),
-  }));
+  const lacksState = kind === "bucket" && results.get(STATE)?.error !== undefined;
+  const stateError = lacksState ? "the backup of its owner and keys has failed" : undefined;
+  return (await listSubjects(context, kind, plan)).map(({ id, exclusion, subject }) => {
+    const result = { ...results.get(id), error: results.get(id)?.error ?? stateError, exclusion };
+    return {
+      name: subject.name,
+      ...rateBackup(result, schedule, Math.floor(client.clock.wallMs())),
+    };
+  });
 }
 
 async function listBuckets(context: OperationContext): Promise<ProtectionItem[]> {

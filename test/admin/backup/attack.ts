@@ -1,5 +1,5 @@
 /** What an intruder with the backup key and the remote's key can do to a repository. */
-import { backupInventory, Repository } from "../../../admin/backup/repository.ts";
+import { backupInventory, type ObjectStore, Repository } from "../../../admin/backup/repository.ts";
 import { directoryOf, lockHeaders, REFUSALS, S3Store } from "../../../admin/backup/s3-store.ts";
 import { backupManifest } from "../../../admin/backup/series.ts";
 import { ignoreStatus } from "../../../client/s3/client-error.ts";
@@ -24,17 +24,33 @@ export function openStore(access: Access, target: string, options?: S3ClientOpti
 }
 
 export async function listAllVersions(store: S3Store, directory: string) {
-  const versions: { key: string; versionId: string }[] = [];
-  for await (const { name, versionId = "null" } of store.scan(directory)) {
+  const versions: { key: string; versionId: string; modifiedMs: number }[] = [];
+  for await (const { name, versionId = "null", modifiedMs } of store.scan(directory)) {
     if (name.endsWith("/")) versions.push(...(await listAllVersions(store, directory + name)));
-    else versions.push({ key: directory + name, versionId });
+    else versions.push({ key: directory + name, versionId, modifiedMs });
   }
   return versions;
 }
 
+/** Only MinIO honors the date. */
+export const dateHeaders = (timeMs: number) => ({
+  "x-minio-source-mtime": new Date(timeMs).toISOString(),
+});
+
+export function openBackdated(store: S3Store, backupKey: Uint8Array, timeMs: number): Repository {
+  const backdating: ObjectStore = {
+    put: async (name, data) => (await store.putVersion(name, data, dateHeaders(timeMs))).etag,
+    get: (name) => store.get(name),
+    list: (directory) => store.list(directory),
+    remove: (names) => store.remove(names),
+  };
+  return new Repository(backdating, backupKey);
+}
+
 /**
  * Forges every object, adds backups that claim the times of the real ones, deletes every original
- * version that it can, and hides the rest. It does not forge the dates of MinIO (see invariant B23).
+ * version that it can, and hides the rest. On MinIO, it also backdates chunks and indexes. It leaves
+ * out the attacks that no backup on MinIO survives (see invariant B23).
  */
 export async function attackRepository(
   access: Access,
@@ -49,8 +65,12 @@ export async function attackRepository(
     const versions = await listAllVersions(store, repository.directory);
     const keys = [...new Set(versions.map(({ key }) => key))];
     await attempt(store.send({ method: "PUT", query: { versioning: "" } }, utf8(SUSPEND)));
+    for (const [at, { key, modifiedMs }] of versions.entries()) {
+      if (!/-chunk-|-index-/.test(key)) continue;
+      await openBackdated(store, backupKey, modifiedMs + 1).write(key, utf8("forged"));
+      if (at % 2) await store.send({ method: "DELETE", key, headers: dateHeaders(modifiedMs + 2) });
+    }
     for (const key of keys) {
-      if (/-chunk-|-index-/.test(key)) await repository.write(key, utf8("forged"));
       const real = key.includes("/manifest/") && (await repository.readRecord(key, backupManifest));
       if (!real) continue;
       for (const id of [real.backup.id, real.backup.id + 1_000]) {

@@ -138,7 +138,7 @@ describe("a series", () => {
     }
   });
 
-  test.each(["missing", "overwritten", "swapped", "rotten"])(
+  test.each(["missing", "overwritten", "swapped", "rotten", "forged"])(
     "detects and repairs a chunk that is %s",
     async (fault) => {
       const backups = new Backups();
@@ -147,6 +147,7 @@ describe("a series", () => {
       const [first = "", second = ""] = store.find("-chunk-");
       if (fault === "missing") await store.remove([first]);
       if (fault === "overwritten") await store.put(first, Buffer.from("x"));
+      if (fault === "forged") await backups.series.repository.write(first, Buffer.from("x"));
       if (fault === "swapped")
         await store.put(first, assertDefined(await store.get(second), second));
       if (fault === "rotten") (await store.get(first))?.reverse();

@@ -2,6 +2,8 @@ import { randomBytes } from "node:crypto";
 import { expect, onTestFinished, test } from "vitest";
 import { exportState } from "../../../admin/backup/state/export.ts";
 import { restoreState } from "../../../admin/backup/state/restore.ts";
+import { enableBackups } from "../../../admin/operations/backup/enable.ts";
+import { runBackups } from "../../../admin/operations/backup/run.ts";
 import { OperationContext, type Session } from "../../../admin/operations/context.ts";
 import { openIndex } from "../../../admin/operations/gateway.ts";
 import {
@@ -71,3 +73,18 @@ test("gateways can read the backups' key only while an operator shares it", asyn
   // This tests the connection with the restored key.
   await updateRemote.run(admin, { name: "far", accessKey });
 });
+
+test("only the operator can point locked backups at another server", async () => {
+  const session = await openSession();
+  const admin = new OperationContext(session, { role: "admin", author: "ann" });
+  const api = new OperationContext(session, { role: "apiAdmin", author: "eve" });
+  const { endpoint: url, accessKey, secretKey } = cluster.info.s3;
+  const vault = { name: "vault", url, accessKey, secretKey };
+  await createRemote.run(admin, vault);
+  await enableBackups.run(admin, { target: "vault/backups", isLocked: true });
+  await updateRemote.run(api, { ...vault, url: url.replace("127.0.0.1", "localhost") });
+  expect(await runBackups.run(admin, {})).toEqual({ backups: [], problems: [expect.any(String)] });
+  await expect(enableBackups.run(api, {})).rejects.toMatchObject({ code: "REJECTED" });
+  await enableBackups.run(admin, {});
+  expect((await runBackups.run(admin, {})).problems).toEqual([]);
+}, 120_000);

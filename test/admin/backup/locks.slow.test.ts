@@ -44,6 +44,20 @@ test("every backup within the retention survives an intruder", async () => {
   ]);
 });
 
+test("a restore skips forged chunks from before its time, and refuses an overwritten manifest", async () => {
+  const { remote, store, series, repository } = await start();
+  const restoreNow = () => restore(new AsOfStore(store, remote.clock.wallMs() + 1_000));
+  await remote.runDay(1);
+  for (const { key } of await listAllVersions(store, series.pathOf(0)))
+    await repository.write(key, utf8("forged"));
+  const path = series.pathOf("manifest", 1);
+  // A retried upload is no conflict.
+  await store.put(path, (await store.get(path)) as Uint8Array);
+  expect(await restoreNow()).toEqual(["day 1"]);
+  await repository.write(path, (await repository.read(path)) as Uint8Array);
+  await expect(restoreNow()).rejects.toMatchObject({ code: "IO" });
+});
+
 test("an intruder cannot turn the bucket into a replica, which would accept any dates", async () => {
   const { remote, store } = await start();
   await remote.runDay(1);

@@ -4,6 +4,8 @@ import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { beforeAll, expect, onTestFinished, test, vi } from "vitest";
 import { readPlan, readProgress, updatePlan } from "../../../admin/backup/plan.ts";
+import { Repository } from "../../../admin/backup/repository.ts";
+import * as stateExport from "../../../admin/backup/state/export.ts";
 import type { BackupSubject, OpenTree } from "../../../admin/backup/subjects/provider.ts";
 import { damagedBackup } from "../../../admin/backup/tree.ts";
 import { runBackups } from "../../../admin/operations/backup/run.ts";
@@ -14,6 +16,7 @@ import { restore } from "../../../admin/operations/history/history.ts";
 import { type CommandContext, withContext } from "../../../cli/connect/controller.ts";
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import { readHistory } from "../../../gateway/store/bucket-history.ts";
+import { MemoryStore } from "./memory-store.ts";
 import { useSite } from "./site.ts";
 
 const POLL = { timeout: 60_000, interval: 500 };
@@ -149,6 +152,29 @@ test("B21: a master key that is created during a run is saved by it", async () =
   scriptFileSystem("keys").prove.mockImplementation(() => json("kms create recent"));
   await runAll();
   expect((await run("backup restore --state --dry-run")).out).toContain('"recent"');
+});
+
+test("a bucket is not protected without the state, which has its keys", async () => {
+  const exportState = vi
+    .spyOn(stateExport, "exportState")
+    .mockRejectedValue(new Error("unavailable"));
+  await runAll().finally(() => exportState.mockRestore());
+  expect(await readStates()).toMatchObject({ state: "behind", photos: "behind" });
+  expect((await retry()).problems).toEqual([]);
+  expect(await readStates()).toMatchObject({ photos: "protected" });
+});
+
+test("a volume that is replaced during a run is not saved with the old one's owner", async () => {
+  await json("volume create twin --size 1M");
+  await on(async (context) => {
+    const repository = new Repository(new MemoryStore(), new Uint8Array(32));
+    const [listed] = await listSubjects(context, "volume", undefined, repository);
+    await json("volume rm twin --yes");
+    await json("volume create twin --size 1M");
+    await expect(listed?.subject.withSource(1, async () => {})).rejects.toMatchObject({
+      code: "NOT_FOUND",
+    });
+  });
 });
 
 test("disabling releases what an abandoned run has left", async () => {

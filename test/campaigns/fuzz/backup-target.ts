@@ -36,6 +36,13 @@ import { mutateBinary } from "./mutate.ts";
 import { HostileRemote } from "./remote-target.ts";
 import { encodeInput, succeeds, type Trial, trialTarget } from "./trial.ts";
 
+/** A forger can compute the hashes in names, so they must not keep inputs from the decoders. */
+class UnhashedRepository extends Repository {
+  override readMatching(name: string) {
+    return this.read(name);
+  }
+}
+
 async function backUp(series: Series, id: number): Promise<void> {
   const writer = new BackupWriter(series, {
     id,
@@ -64,7 +71,7 @@ async function restore(series: Series): Promise<void> {
 
 async function createBackup() {
   const store = new MemoryStore();
-  const repository = new Repository(store, new Uint8Array(32));
+  const repository = new UnhashedRepository(store, new Uint8Array(32));
   const series = Series.named(repository, "a");
   await backUp(series, 1);
   return { store, repository, series };
@@ -154,7 +161,7 @@ async function readTree(series: Series): Promise<void> {
 
 async function fuzzTree<T>(trial: Trial, kind: string, codec: Codec<T>): Promise<boolean> {
   const store = new MemoryStore();
-  const repository = new Repository(store, new Uint8Array(32));
+  const repository = new UnhashedRepository(store, new Uint8Array(32));
   const series = Series.named(repository, "a");
   await backUpTree(series, 1);
   const records = [];

@@ -3,7 +3,13 @@ import { join } from "node:path";
 import { beforeAll, expect, onTestFinished, test, vi } from "vitest";
 import { AsOfStore, findTampering } from "../../../admin/backup/as-of.ts";
 import { prepareLocks, probeRemote } from "../../../admin/backup/probe.ts";
-import { attackRepository, listAllVersions, openStore } from "../../admin/backup/attack.ts";
+import { assertDefined } from "../../../cluster/base/assert.ts";
+import {
+  attackRepository,
+  listAllVersions,
+  openBackdated,
+  openStore,
+} from "../../admin/backup/attack.ts";
 import { backUp, KEY, restore, seriesIn, TARGET } from "../../admin/backup/locked-remote.ts";
 import { Daemon } from "../../harness/cluster/daemon.ts";
 import { freePorts } from "../../harness/free-ports.ts";
@@ -37,6 +43,10 @@ interopTool({ command: MINIO, condaPackage: "minio-server" })("MinIO", () => {
     // Backups 1 and 2 are pruned, but the second is still locked.
     expect(await listAllVersions(store, series.pathOf("manifest"))).toHaveLength(4);
 
+    const newest = assertDefined(
+      (await listAllVersions(store, series.pathOf("manifest"))).at(-1),
+      "a manifest",
+    );
     await attackRepository(access, TARGET, KEY);
     expect(await listAllVersions(store, series.pathOf(0))).toEqual([]);
     const { isTampered, suggestedMs = 0 } = await findTampering(store, series.repository);
@@ -46,5 +56,19 @@ interopTool({ command: MINIO, condaPackage: "minio-server" })("MinIO", () => {
       "day 4",
       "day 5",
     ]);
+
+    const { key, versionId, modifiedMs } = newest;
+    await openBackdated(store, KEY, modifiedMs - 1).write(key, Buffer.from("forged"));
+    await expect(restore(new AsOfStore(store, suggestedMs))).rejects.toMatchObject({ code: "IO" });
+    expect(await restore(new AsOfStore(store, suggestedMs, true))).toEqual(["day 5"]);
+
+    // The status warns about this: a request that claims to be replication ignores the lock.
+    expect(await store.readLock(key, versionId)).toBeGreaterThan(Date.now());
+    const headers = { "x-amz-replication-status": "REPLICA" };
+    await store.send(
+      { method: "PUT", key, query: { versionId }, headers },
+      Buffer.from("replaced"),
+    );
+    expect(`${await store.get(key, versionId)}`).toBe("replaced");
   }, 180_000);
 });

@@ -78,6 +78,22 @@ export const BACKUP_VAULT_MUTANTS: readonly Mutant[] = [
     killedBy: { test: LOCKS, title: "survives an intruder" },
   },
   {
+    name: "backup/forged-chunk-restored",
+    invariant: "B11: A chunk must have the hash in its name.",
+    file: "admin/backup/repository.ts",
+    find: "data && matches(data)",
+    replace: "data",
+    killedBy: { test: LOCKS, title: "skips forged chunks" },
+  },
+  {
+    name: "backup/overwritten-manifest-restored",
+    invariant: "B23: A restore refuses a manifest whose versions differ.",
+    file: "admin/backup/as-of.ts",
+    find: "!this.#allowsConflicts",
+    replace: "this.#allowsConflicts",
+    killedBy: { test: LOCKS, title: "refuses an overwritten manifest" },
+  },
+  {
     name: "backup/hidden-key-redirected",
     invariant: "B22: A gateway cannot send the backups' key to another server.",
     file: "gateway/remotes/remote-store.ts",
