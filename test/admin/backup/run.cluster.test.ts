@@ -5,9 +5,9 @@ import { setTimeout as delay } from "node:timers/promises";
 import { beforeAll, expect, onTestFinished, test, vi } from "vitest";
 import { readPlan, readProgress, updatePlan } from "../../../admin/backup/plan.ts";
 import { Repository } from "../../../admin/backup/repository.ts";
-import * as stateExport from "../../../admin/backup/state/export.ts";
 import type { BackupSubject, OpenTree } from "../../../admin/backup/subjects/provider.ts";
 import { damagedBackup } from "../../../admin/backup/tree.ts";
+import { BackupWriter } from "../../../admin/backup/writer.ts";
 import { runBackups } from "../../../admin/operations/backup/run.ts";
 import { listSubjects, PROVIDERS } from "../../../admin/operations/backup/subjects.ts";
 import { type CallerRole, OperationContext } from "../../../admin/operations/context.ts";
@@ -155,10 +155,8 @@ test("B21: a master key that is created during a run is saved by it", async () =
 });
 
 test("a bucket is not protected without the state, which has its keys", async () => {
-  const exportState = vi
-    .spyOn(stateExport, "exportState")
-    .mockRejectedValue(new Error("unavailable"));
-  await runAll().finally(() => exportState.mockRestore());
+  const write = vi.spyOn(BackupWriter.prototype, "write").mockRejectedValue(new Error("failed"));
+  await runAll().finally(() => write.mockRestore());
   expect(await readStates()).toMatchObject({ state: "behind", photos: "behind" });
   expect((await retry()).problems).toEqual([]);
   expect(await readStates()).toMatchObject({ photos: "protected" });
