@@ -58,6 +58,7 @@ test("gateways can read the backups' key only while an operator shares it", asyn
     code: "DENIED",
   });
   await expect(startReplication.run(api, replication)).rejects.toMatchObject({ code: "DENIED" });
+  await expect(startReplication.run(admin, { ...replication, bucket: "typo" })).rejects.toThrow();
   expect(await isExposed()).toBe(false);
   await startReplication.run(admin, replication);
   expect(await hide()).toEqual([expect.any(String), true]);
@@ -72,6 +73,10 @@ test("gateways can read the backups' key only while an operator shares it", asyn
   expect(await isExposed()).toBe(false);
   // This tests the connection with the restored key.
   await updateRemote.run(admin, { name: "far", accessKey });
+
+  await createRemote.run(admin, { ...far, name: "vault" });
+  await enableBackups.run(admin, { target: "vault/backups" });
+  expect(await isExposed()).toBe(false);
 });
 
 test("only the operator can point locked backups at another server", async () => {
@@ -79,9 +84,9 @@ test("only the operator can point locked backups at another server", async () =>
   const admin = new OperationContext(session, { role: "admin", author: "ann" });
   const api = new OperationContext(session, { role: "apiAdmin", author: "eve" });
   const { endpoint: url, accessKey, secretKey } = cluster.info.s3;
-  const vault = { name: "vault", url, accessKey, secretKey };
+  const vault = { name: "safe", url, accessKey, secretKey };
   await createRemote.run(admin, vault);
-  await enableBackups.run(admin, { target: "vault/backups", isLocked: true });
+  await enableBackups.run(admin, { target: "safe/locked", isLocked: true });
   await updateRemote.run(api, { ...vault, url: url.replace("127.0.0.1", "localhost") });
   expect(await runBackups.run(admin, {})).toEqual({ backups: [], problems: [expect.any(String)] });
   await expect(enableBackups.run(api, {})).rejects.toMatchObject({ code: "REJECTED" });
