@@ -32,7 +32,7 @@ export async function openVolumeBackups(
           release: () => removeBackupSnapshots(volumes, volume, signal),
           withSource(id, body) {
             assert(repository !== undefined, "a backup needs the repository");
-const options = { name, id, volumeId: volume.id, signal };
+            const options = { name, id, volumeId: volume.id, signal };
             return withVolumeSource(volumes, repository, options, (source) =>
               body({ ...source, ...settings }),
             );
