@@ -289,8 +289,8 @@ export class BucketRestore {
     if (current !== undefined && hasSameContent(current, version)) return "unchanged";
     if (isDryRun) return "restored";
     // Taking data back does not read it, so lost data could replace a readable version.
-    for (const segment of content.data.type === "striped" ? content.data.segments : [])
-      await requireStripes(stripes, segment);
+    if (content.holder !== undefined && content.data.type === "striped")
+      for (const segment of content.data.segments) await requireStripes(stripes, segment);
     const replaced = current?.isNull && target.versioning !== "enabled" ? current : undefined;
     const growth = version.summary.size - (replaced?.summary.size ?? 0);
     const getOwner = () => users.byId(target.owner);
