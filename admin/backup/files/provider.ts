@@ -42,7 +42,7 @@ function toSubject(
     id,
     createdMs,
     exclusion: isInitialized && !isCloning ? undefined : "until it has files",
-    measure: async () => (await fileSystems.measure(listed).catch(() => undefined))?.usedBytes ?? 0,
+    measure: async () => (await fileSystems.measure(listed).catch(rethrowFileError)).usedBytes,
     async release() {
       const record = await fileSystems.catalog.find(listed);
       if (record && isStaging(record))

@@ -20,6 +20,7 @@ import { type CommandContext, withContext } from "../../../cli/connect/controlle
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import { BACKUP_PLAN_PATH } from "../../../cluster/coordination/paths.ts";
 import { readNode, updateNode } from "../../../cluster/zookeeper/recipe/update-node.ts";
+import { FileSystems } from "../../../fs/catalog/file-systems.ts";
 import { readHistory } from "../../../gateway/store/bucket-history.ts";
 import { MemoryStore } from "./memory-store.ts";
 import { useSite } from "./site.ts";
@@ -303,3 +304,14 @@ test("a long backup is stored in slices, between which the others keep their sch
   expect(listItems).toHaveBeenCalledTimes(3);
   expect(counts.map((count) => count - (counts[0] ?? 0))).toEqual([0, 1, 2]);
 }, 180_000);
+
+test("a file system that cannot be measured does not count as empty", async () => {
+  await json("fs create unmeasured");
+  const error = new Error("unavailable");
+  await on(async (context) => {
+    const [listed] = await listSubjects(context, "fs", undefined);
+    expect(await listed?.subject.measure()).toBeGreaterThanOrEqual(0);
+    vi.spyOn(FileSystems.prototype, "measure").mockRejectedValueOnce(error);
+    await expect(listed?.subject.measure()).rejects.toBe(error);
+  });
+});
