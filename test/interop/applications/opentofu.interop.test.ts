@@ -10,6 +10,8 @@ vi.setConfig({ testTimeout: 900_000 });
 
 const TOFU = condaToolPath("tofu");
 const APPLY = ["apply", "-auto-approve"];
+const LOCK_CONFLICT = /Error acquiring the state lock.*StatusCode:\s+(?:409|412)/s;
+const MAX_LOCK_ATTEMPTS = 10;
 
 let site: ApplicationCluster;
 
@@ -47,11 +49,7 @@ interopTool({ command: TOFU, condaPackage: "opentofu" })("OpenTofu", () => {
     });
     const runs = [1, 2, 3, 4].map((id) => createModule(`run${id}`, formatLockingModule(id)));
     for (const tofu of runs) await tofu("init");
-    // OpenTofu gives up if the lock is released between its failed write and its read of the lock.
-    const retries = { timeout: 600_000, interval: 1_000 };
-    await Promise.all(
-      runs.map((tofu) => vi.waitFor(() => tofu(...APPLY, "-lock-timeout=5m"), retries)),
-    );
+    await Promise.all(runs.map(applyWithLock));
     expect(readFileSync(join(site.home, "steps"), "utf8")).toBe("enter\nleave\n".repeat(4));
     expect(await site.listKeys()).toEqual(["state"]);
   });
@@ -64,6 +62,17 @@ function createModule(name: string, text: string, env: NodeJS.ProcessEnv = {}) {
     site.run([TOFU, `-chdir=${name}`, ...args, "-no-color"], env).catch((error) => {
       throw new Error(`${error.message}${error.stdout}`);
     });
+}
+
+/** OpenTofu gives up if the lock is released between its failed write and its read of the lock. */
+async function applyWithLock(tofu: ReturnType<typeof createModule>): Promise<string> {
+  for (let attempt = 1; ; attempt++) {
+    try {
+      return await tofu(...APPLY, "-lock-timeout=5m");
+    } catch (error) {
+      if (attempt === MAX_LOCK_ATTEMPTS || !LOCK_CONFLICT.test(String(error))) throw error;
+    }
+  }
 }
 
 /** The provider is slow to load, so all commands attach to one process. */
