@@ -11,7 +11,10 @@ export const STAGING_SUFFIX = " (staging)";
 
 export const isStaging = ({ origin }: FileSystemRecord) => origin?.name.endsWith(STAGING_SUFFIX);
 
-/** Locks all names that start with the same `restore-DIGEST`. Returns undefined if the lock is taken. */
+/**
+ * Locks all names that start with the same `restore-DIGEST`. Returns undefined if another session
+ * holds the lock. `tryWithLock` would leave a persistent znode behind for each digest.
+ */
 export async function tryWithStagingLock<T>(
   client: ZooKeeperClient,
   name: string,

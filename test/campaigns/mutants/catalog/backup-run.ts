@@ -1,6 +1,7 @@
 import type { Mutant } from "../mutant.ts";
 
 const test = "test/admin/backup/backups.slow.test.ts";
+const RUN = "test/admin/backup/run.cluster.test.ts";
 
 export const BACKUP_RUN_MUTANTS: readonly Mutant[] = [
   {
@@ -26,5 +27,21 @@ export const BACKUP_RUN_MUTANTS: readonly Mutant[] = [
     find: "findFinished(candidates)",
     replace: "candidates.at(-1)",
     killedBy: { test, title: "trailing partial backup" },
+  },
+  {
+    name: "backup/emptied-bucket-excluded",
+    invariant: "B24: A bucket that has a backup stays covered.",
+    file: "admin/operations/backup/subjects.ts",
+    find: " || scope?.results?.get(id)?.newestMs",
+    replace: "",
+    killedBy: { test: RUN, title: "but not one that has a backup" },
+  },
+  {
+    name: "backup/protected-without-remote",
+    invariant: "B21: Nothing is protected while the remote is unusable.",
+    file: "admin/operations/backup/status.ts",
+    find: 'state: "behind", detail: failure',
+    replace: "detail: failure",
+    killedBy: { test: RUN, title: "could not use the remote" },
   },
 ];

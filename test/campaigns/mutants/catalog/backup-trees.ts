@@ -67,4 +67,12 @@ export const BACKUP_TREES_MUTANTS: readonly Mutant[] = [
     replace: "",
     killedBy: { test: FILES, title: "resumes after a crash" },
   },
+  {
+    name: "backup/staging-lock-ignored",
+    invariant: "B25: A backup run removes no staging file system that is in use.",
+    file: "admin/backup/files/staging.ts",
+    find: " || lock.ephemeralOwner !== client.sessionId",
+    replace: "",
+    killedBy: { test: "test/admin/backup/files/staging.test.ts", title: "excludes other sessions" },
+  },
 ];

@@ -3,6 +3,7 @@ import type { Mutant } from "../mutant.ts";
 const TREE = "test/admin/backup/tree.slow.test.ts";
 const LOCKS = "test/admin/backup/locks.slow.test.ts";
 const REMOTES = "test/gateway/remotes/remote.test.ts";
+const HIDDEN_KEY = "test/admin/backup/hidden-key.cluster.test.ts";
 
 export const BACKUP_VAULT_MUTANTS: readonly Mutant[] = [
   {
@@ -100,5 +101,29 @@ export const BACKUP_VAULT_MUTANTS: readonly Mutant[] = [
     find: "[name, url, ca]",
     replace: "[name, url.length, ca]",
     killedBy: { test: REMOTES, title: "nor redirect a hidden key" },
+  },
+  {
+    name: "backup/shared-remote-accepted",
+    invariant: "B22: A new schedule refuses a key that gateways need.",
+    file: "admin/operations/backup/enable.ts",
+    find: "if (exposure === undefined) return;",
+    replace: 'if (exposure !== "") return;',
+    killedBy: { test: HIDDEN_KEY, title: "share no key" },
+  },
+  {
+    name: "backup/reserved-remote-shared",
+    invariant: "B22: Replication and grants cannot use the backups' remote.",
+    file: "admin/operations/remotes.ts",
+    find: "if (isKeyHidden) throw",
+    replace: 'if (isKeyHidden && name === "") throw',
+    killedBy: { test: HIDDEN_KEY, title: "share no key" },
+  },
+  {
+    name: "backup/hidden-key-duplicated",
+    invariant: "B22: No other remote exposes the backups' key.",
+    file: "admin/operations/remotes.ts",
+    find: "isKeyHidden === remote.isKeyHidden",
+    replace: "isKeyHidden || !remote.isKeyHidden",
+    killedBy: { test: HIDDEN_KEY, title: "share no key" },
   },
 ];
