@@ -160,6 +160,7 @@ export class HostAgent extends DaemonAgent<JoinedLayout> {
     const staggerMs = ((this.layout.member.id - 1) * RESTART_STAGGER_MS) % RESTART_CYCLE_MS;
     const portJob = start("endpoint port", Infinity, async () => {
       if (await this.#followEndpointPort()) return;
+      // Retry in this host's slot of the wall clock, which keeps the restarts staggered.
       portJob.wake(
         RESTART_CYCLE_MS - ((this.#client.clock.wallMs() - staggerMs) % RESTART_CYCLE_MS),
       );

@@ -1,5 +1,4 @@
 /** Runs the monitors, controller, OSDs and gateway of one cluster inside this process. */
-
 import { setTimeout as delay } from "node:timers/promises";
 import { assert } from "../../cluster/base/assert.ts";
 import { ClusterError, combineErrors, configError } from "../../cluster/base/error.ts";
