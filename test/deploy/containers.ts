@@ -80,8 +80,8 @@ export class Containers {
     await this.#buildah("commit", "--quiet", "--rm", container, name);
   }
 
-  async saveImage(name: string, file: string): Promise<void> {
-    await this.#buildah("push", "--quiet", name, `docker-archive:${file}:localhost/${name}:latest`);
+  async saveImage(name: string, tag: string, file: string): Promise<void> {
+    await this.#buildah("push", "--quiet", name, `docker-archive:${file}:localhost/${name}:${tag}`);
   }
 
   /** Runs a command whose calls of buildah use the private storage. */

@@ -1,7 +1,9 @@
 /** A Kubernetes cluster on the test's network. This process can reach its pods and Services. */
+import { execFileSync } from "node:child_process";
 import { mkdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { assert, assertDefined } from "../../cluster/base/assert.ts";
+import { buildChart, buildTarball, readBuiltVersion } from "../../deploy/package/packages.ts";
 import type { NetHost } from "../harness/cluster/net-hosts.ts";
 import { type Containers, run } from "./containers.ts";
 import { ControlPlane } from "./control-plane.ts";
@@ -10,8 +12,17 @@ import { Node, type NodeOptions } from "./node.ts";
 /** Each Node has a /27 in the lower half of one /24. Services have the upper half. */
 const MAX_NODES = 4;
 
+function packageChart(directory: string): string {
+  execFileSync("tar", ["-xzf", buildTarball(directory), "-C", directory]);
+  return buildChart(join(directory, "package"), directory);
+}
+
 export class Kubernetes {
   readonly api: ControlPlane;
+  /** The path of the chart, as `npm run package` builds it. */
+  readonly chart: string;
+  /** The chart's default image tag. The Nodes have Kelp's image under no other. */
+  readonly #version = readBuiltVersion();
   readonly #directory: string;
   readonly #containers: Containers;
   readonly #apiHost: NetHost;
@@ -22,6 +33,7 @@ export class Kubernetes {
   constructor(directory: string, containers: Containers) {
     this.#directory = join(directory, "kubernetes");
     mkdirSync(this.#directory);
+    this.chart = packageChart(directory);
     this.#containers = containers;
     this.#apiHost = containers.addHost();
     this.#subnet = `198.19.${this.#apiHost.address.split(".")[2]}`;
@@ -44,7 +56,10 @@ export class Kubernetes {
     const archiveOf = (name: string) => join(this.#directory, `${name}.tar`);
     const saveImages = async () => {
       await this.#containers.buildProgramImage("/bin/busybox", "sleep", "inf");
-      for (const name of names) await this.#containers.saveImage(name, archiveOf(name));
+      for (const name of names) {
+        const tag = name === "kelp" ? this.#version : "latest";
+        await this.#containers.saveImage(name, tag, archiveOf(name));
+      }
     };
     await Promise.all([this.api.start(`${this.#subnet}.128/25`), saveImages()]);
     await run(["sh", "-ec", this.routesFor()]);

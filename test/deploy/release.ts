@@ -6,8 +6,6 @@ import { fetchStatus } from "./checks.ts";
 import type { Shell } from "./containers.ts";
 import type { Kubernetes } from "./kubernetes.ts";
 
-export const CHART = "deploy/helm/kelp";
-
 // biome-ignore lint/suspicious/noExplicitAny: the API server has validated these objects.
 export type Json = any;
 
@@ -31,11 +29,12 @@ export class Release {
 
   /** `values` are separated by white space. Those with quotes are JSON. */
   helm(action: string, values: string): Promise<string> {
-    const flags = `image.repository=localhost/kelp image.tag=latest ${values}`
+    const flags = `image.repository=localhost/kelp ${values}`
       .trim()
       .split(/\s+/)
       .map((value) => `--set${value.includes('"') ? "-json" : ""}=${value}`);
-    return this.#kubernetes.api.helm(action, "kelp", CHART, "-n", this.#namespace, ...flags);
+    const { api, chart } = this.#kubernetes;
+    return api.helm(action, "kelp", chart, "-n", this.#namespace, ...flags);
   }
 
   kubectl(line: string, ...args: string[]): Promise<string> {
