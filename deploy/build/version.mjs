@@ -9,7 +9,7 @@ const STAMP = "deploy/build/commit.txt";
 
 export function deriveVersion(builtMs) {
   const { version } = JSON.parse(readText("package.json"));
-  const commit = readArchiveCommit() ?? readGitCommit();
+  const commit = readArchiveCommit() ?? readGitCommit(version);
   if (commit === undefined) return `${version}-dev.${formatTime(builtMs)}.unknown`;
   const { hash, timeMs, description, isDirty } = commit;
   if (description === `v${version}` && !isDirty) return version;
@@ -36,12 +36,16 @@ function readArchiveCommit() {
   return { ...commit, isDirty: files.some((path) => modifiedMs(path) !== commit.timeMs) };
 }
 
-function readGitCommit() {
+function readGitCommit(version) {
   // Without this check, Git would describe an enclosing repository.
   if (!existsSync(join(ROOT, ".git"))) return undefined;
   const options = ["-C", ROOT, "-c", `safe.directory=${ROOT}`, "--no-optional-locks"];
-  const git = (line) => `${spawnSync("git", [...options, ...line.split(" ")]).stdout}`.trim();
+  const git = (line) => {
+    const { status, stdout } = spawnSync("git", [...options, ...line.split(" ")]);
+    return status === 0 ? `${stdout}`.trim() : undefined;
+  };
   const head = git("log -1 --no-show-signature --format=%H%x20%ct");
-  const commit = parseCommit(`${head} ${git("describe --tags --match=v[0-9]*")}`);
+  const description = git(`describe --tags --match=v${version}`) ?? "";
+  const commit = head && parseCommit(`${head} ${description}`);
   return commit && { ...commit, isDirty: git("status --porcelain --untracked-files=no") !== "" };
 }

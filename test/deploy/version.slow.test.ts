@@ -71,6 +71,22 @@ withGit("the version", () => {
       shell(`dpkg --compare-versions ${debian[index]} lt ${debian[index + 1]}`);
   });
 
+  test("ignores the tags of other versions", () => {
+    shell("git -c user.name=a -c user.email=a tag -m a v1.2.9-rc.1");
+    expect(buildOn(11)).toBe(`1.2.9-dev.20200110120000.g${hash}`);
+    shell("git tag v1.2.9");
+    expect(buildOn(11)).toBe("1.2.9");
+    edit();
+    const next = commit(12);
+    shell("git tag v2.0.0");
+    expect(buildOn(13)).toBe(`1.2.10-dev.20200112120000.g${next}`);
+  });
+
+  test("is dirty if Git cannot check for changes", () => {
+    shell("git tag v1.2.9; echo corrupt > .git/index");
+    expect(buildOn(11)).toBe(`1.2.10-dev.20200111000000.g${hash}.dirty`);
+  });
+
   test("of an archive is that of its commit, until it is edited", () => {
     unpack("before");
     shell("git tag v1.2.9");
