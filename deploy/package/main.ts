@@ -1,6 +1,15 @@
 /** `npm run package -- [--out DIR] [--base IMAGE] [--release]`: see RELEASING.md. */
 import { createHash } from "node:crypto";
-import { appendFileSync, cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
+import {
+  appendFileSync,
+  cpSync,
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+} from "node:fs";
 import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
 import { parseArgs } from "node:util";
@@ -10,6 +19,7 @@ import * as packages from "./packages.ts";
 import { NODE_VERSION } from "./runtime.ts";
 import { succeeds } from "./system.ts";
 
+const CHECKSUMS = "SHA256SUMS";
 const OPTIONS = {
   out: { type: "string" },
   base: { type: "string", default: `node:${NODE_VERSION}-slim` },
@@ -25,36 +35,44 @@ try {
   const version = packages.readBuiltVersion();
   if (values.release && version.includes("-dev."))
     throw new Error(`${version} is not a release; check out its tag, without changes`);
+  if (values.release && !existsSync(".git"))
+    throw new Error("cannot check these sources for changes; build a release in a clone");
 
-  const checksums = join(out, "SHA256SUMS");
+  // Each file is moved to `out` when it is complete, and the checksums after all others.
+  const partial = join(out, ".kelp-partial");
   const record = (path: string): string => {
     const digest = createHash("sha256").update(readFileSync(path)).digest("hex");
-    appendFileSync(checksums, `${digest}  ${basename(path)}\n`);
-    process.stdout.write(`${path}\n`);
-    return path;
+    appendFileSync(join(partial, CHECKSUMS), `${digest}  ${basename(path)}\n`);
+    const target = join(out, basename(path));
+    renameSync(path, target);
+    process.stdout.write(`${target}\n`);
+    return target;
   };
   const skip = (name: string, reason: string): void => {
     if (values.release) throw new Error(`a release needs ${name}: ${reason}`);
     process.stderr.write(`skipped ${name}: ${reason}\n`);
   };
   // The default folder holds only the latest build, so that kelp_*.deb names one file.
-  rmSync(values.out === undefined ? out : checksums, { recursive: true, force: true });
-  mkdirSync(out, { recursive: true });
+  const stale = values.out === undefined ? [out] : [partial, join(out, CHECKSUMS)];
+  for (const path of stale) rmSync(path, { recursive: true, force: true });
+  mkdirSync(partial, { recursive: true });
   const release = join(staging, "src");
-  packages.stageRelease(record(packages.buildTarball(out)), release);
-  record(packages.buildArchive(release, out));
-  record(packages.buildChart(release, out));
+  packages.stageRelease(record(packages.buildTarball(partial)), release);
+  record(packages.buildArchive(release, partial));
+  record(packages.buildChart(release, partial));
   for (const name of [SBOM, LICENSES]) {
-    cpSync(join(release, "dist", name), join(out, name));
-    record(join(out, name));
+    cpSync(join(release, "dist", name), join(partial, name));
+    record(join(partial, name));
   }
-  if (succeeds("dpkg-deb", "--version")) record(packages.buildDeb(release, out));
+  if (succeeds("dpkg-deb", "--version")) record(packages.buildDeb(release, partial));
   else skip("the .deb", "dpkg-deb is not installed");
   try {
-    record(packages.buildImage(staging, out, base));
+    record(packages.buildImage(staging, partial, base));
   } catch (error) {
     skip("the image", (error as Error).message.trim());
   }
+  renameSync(join(partial, CHECKSUMS), join(out, CHECKSUMS));
+  rmSync(partial, { recursive: true });
 } catch (error) {
   process.stderr.write(`cannot build the packages: ${(error as Error).message}\n`);
   process.exitCode = 1;

@@ -35,8 +35,11 @@ export function listDependencies(): [path: string, version: string][] {
 }
 
 function describePackage(path: string): Component {
-  const { name, version, license } = JSON.parse(readText(join(path, "package.json")));
-  return { origin: "npm", name, version, license, texts: findLicenseFiles(path).map(readText) };
+  const { name, version, license, author } = JSON.parse(readText(join(path, "package.json")));
+  const texts = findLicenseFiles(path).map(readText);
+  if (texts.length === 0)
+    texts.push(`This package has no license file. Author: ${author?.name ?? author ?? "unknown"}`);
+  return { origin: "npm", name, version, license, texts };
 }
 
 /** Writes both files into `directory`. They cover the npm packages that ship, and `runtime`. */

@@ -1,5 +1,13 @@
 /** Builds Kelp's packages from a built checkout, which must be the working directory. */
-import { cpSync, mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import {
+  cpSync,
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from "node:fs";
 import { join } from "node:path";
 import { LICENSES, listDependencies, writeNotices } from "./notices.ts";
 import { NODE_VERSION, stageNode } from "./runtime.ts";
@@ -35,6 +43,7 @@ export function buildTarball(out: string): string {
     const packed = join(root, `kelp-${readVersion(".")}.tgz`);
     run("tar", "-xzf", packed, "-C", root, "--strip-components=1");
     rmSync(packed);
+    if (existsSync(".git")) removeUntrackedFiles(root);
     edit("package.json", `"version": "${readVersion(".")}"`, `"version": "${version}"`);
     edit("deploy/helm/kelp/Chart.yaml", "0.0.0", version);
     const pythonVersion = version.replace(/-dev\.(\d+)\./, ".dev$1+");
@@ -44,6 +53,16 @@ export function buildTarball(out: string): string {
     return pack(join(out, `kelp-${version}.tgz`), root, "package");
   } finally {
     rmSync(root, { recursive: true });
+  }
+}
+
+/** `npm pack` includes untracked files, such as a Compose .env or Helm values with secrets. */
+function removeUntrackedFiles(root: string): void {
+  const list = "ls-files -z --others --directory --exclude=/dist".split(" ");
+  for (const path of run("git", "-c", `safe.directory=${process.cwd()}`, ...list).split("\0")) {
+    if (path === "" || !existsSync(join(root, path))) continue;
+    process.stderr.write(`skipped ${path}: not tracked by Git\n`);
+    rmSync(join(root, path), { recursive: true });
   }
 }
 
@@ -89,7 +108,6 @@ export function buildImage(context: string, out: string, base: string): string {
   const inputs = [`--build-arg=BASE=${base}`, `--build-context=build=${context}`, context];
   run(engine, "build", "--file=deploy/Containerfile", `--tag=${tag}`, ...inputs);
   const path = join(out, `kelp-image-${version}-${process.arch}.tar`);
-  rmSync(path, { force: true });
   if (engine === "buildah") run(engine, "push", tag, `docker-archive:${path}:${tag}`);
   else run(engine, "save", `--output=${path}`, tag);
   return path;

@@ -5,6 +5,7 @@ import { type Component, findLicenseFiles } from "./notices.ts";
 import { readText, run, succeeds } from "./system.ts";
 
 export const NODE_VERSION = readText("deploy/package/node-version").trim();
+const GPL = "/usr/share/common-licenses/GPL-3";
 
 /** Writes libexec/node and its libraries below `root`, and returns what they consist of. */
 export function stageNode(root: string): Component[] {
@@ -48,10 +49,14 @@ function stageCondaNode(root: string, prefix: string): Component[] {
     .map((name) => JSON.parse(readText(join(prefix, "conda-meta", name))))
     .filter(({ files }) => shipped.some((path) => files.includes(path)))
     .map(({ name, version, license, link }) => {
-      const paths = findLicenseFiles(link.source);
+      const texts = findLicenseFiles(link.source).map(readText);
       // GCC's libraries come with their exception, but without the license that it modifies.
-      if (license.startsWith("GPL-3")) paths.push("/usr/share/common-licenses/GPL-3");
-      const texts = paths.filter(existsSync).map(readText);
+      if (license.startsWith("GPL-3")) texts.push(readGpl());
       return { origin: "conda", name, version, license, texts };
     });
+}
+
+function readGpl(): string {
+  if (existsSync(GPL)) return readText(GPL);
+  throw new Error(`${GPL} is missing; create it, or use the official Node ${NODE_VERSION}`);
 }

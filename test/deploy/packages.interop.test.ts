@@ -1,5 +1,5 @@
 /** Installs what `npm run package` builds, and a Git URL. deb.interop.test.ts boots the .deb. */
-import { mkdirSync, readdirSync, readFileSync } from "node:fs";
+import { mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { readBuiltVersion } from "../../deploy/package/packages.ts";
@@ -44,6 +44,46 @@ describe.runIf(KELP_LONG)("the sources", TIMEOUT, () => {
     const url = `git+file://${process.cwd()}#${commit}`;
     await run(["npm", "install", "--global", "--prefer-offline", `--prefix=${directory}/git`, url]);
     await checkServer("git", "bin/kelp");
+  });
+});
+
+describe.runIf(KELP_LONG)("packaging a clone", TIMEOUT, () => {
+  const clone = useTemporaryDirectory(beforeAll);
+  const inClone = (script: string) => shell(`cd ${clone}; ${script}`);
+  const { PATH } = process.env;
+
+  /** Kills the build after the first call of tar that matches the shell pattern. */
+  async function killAfterTar(pattern: string): Promise<string[]> {
+    const script = `#!/bin/sh\n/bin/tar "$@"; case "$*" in ${pattern}) kill -9 $PPID; esac`;
+    writeFileSync(join(clone, "tar"), script, { mode: 0o755 });
+    const command = ["env", "-C", clone, ...packageIn(2026, "--out=out")];
+    const building = run(command, { PATH: `${clone}:${PATH}`, TMPDIR: clone });
+    await expect(building).rejects.toMatchObject({ signal: "SIGKILL" });
+    return readdirSync(join(clone, "out")).filter((name) => !name.startsWith("."));
+  }
+
+  beforeAll(async () => {
+    await inClone(`source='${process.cwd()}'; git clone --quiet --shared "$source" .
+      ln -s "$source/node_modules" "$source/build" .; cp -R "$source/dist" .
+      mkdir out deploy/.kelp; touch out/SHA256SUMS
+      touch SECRET.md deploy/.kelp/SECRET "deploy/helm/kelp/my SECRET.yaml"`);
+  }, TIMEOUT.timeout);
+
+  test("leaves no unfinished package and no checksums if it is killed", async () => {
+    expect(await killAfterTar("-czf*")).toEqual([]);
+    expect(await killAfterTar("*/src?--strip*")).toEqual([expect.stringMatching(/\.tgz$/)]);
+  });
+
+  test("omits untracked and ignored files", async () => {
+    const files = await inClone("tar -tzf out/*.tgz");
+    expect(files).toContain("deploy/helm/kelp/values.yaml");
+    expect(files).not.toContain("SECRET");
+  });
+
+  test("refuses a release without the repository", async () => {
+    await inClone(`rm -rf .git; echo 'export const RELEASE = "1.0.0";' > dist/release.js`);
+    const command = ["env", "-C", clone, ...packageIn(2026, "--out=out", "--release")];
+    await expect(run(command)).rejects.toThrow("in a clone");
   });
 });
 
@@ -123,6 +163,7 @@ async function checkNotices(): Promise<void> {
   expect(names).not.toContain("vitest");
   const licenses = read("THIRD-PARTY-LICENSES.txt");
   const expected = [...names.map((name) => `===== ${name} `), "LevelDB Authors", "Node.js contrib"];
+  expect(licenses).toMatch(/^===== saxes .*\n\n[^=]/m);
   expect(expected.filter((text) => !licenses.includes(text))).toEqual([]);
 }
 
