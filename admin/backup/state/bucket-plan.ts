@@ -359,6 +359,22 @@ function listDifferences(draft: Draft, local: SavedBucket): BucketSetting[] {
   return [...draft.settings.keys()].filter((name) => !hasSame(draft, local, name));
 }
 
-function describeKept(settings: readonly string[]): string {
-  return `kept this cluster's ${settings.join(", ")}`;
+/** Labels for the record fields whose names are not plain words. */
+const FIELD_LABELS: Readonly<Record<string, string>> = {
+  bucketsMax: "bucket limit",
+  bytesPerSecond: "bandwidth limit",
+  createdMs: "creation time",
+  isKeyHidden: "key visibility",
+  isReadOnly: "read-only setting",
+  isSuspended: "suspension setting",
+  requiresPrivilegedPort: "privileged port setting",
+  squashesRoot: "root squash setting",
+  trustsLoopback: "loopback setting",
+};
+
+export function describeKept(fields: readonly string[]): string {
+  const labels = fields.map(
+    (field) => FIELD_LABELS[field] ?? field.replace(/[A-Z]/g, " $&").toLowerCase(),
+  );
+  return `kept this cluster's ${labels.join(", ") || "settings"}`;
 }

@@ -45,7 +45,7 @@ import {
   type SavedBucket,
   savedProvider,
 } from "./archive.ts";
-import { BucketPlanner } from "./bucket-plan.ts";
+import { BucketPlanner, describeKept } from "./bucket-plan.ts";
 import { checkSettings, openAccounts, readState } from "./export.ts";
 import { Identities, mayEscapePolicy } from "./identities.ts";
 
@@ -143,7 +143,7 @@ function compare<T extends object>(
   const fields = Object.keys({ ...saved, ...local }).filter(
     (field) => !isLocal({ ...local, [field]: saved[field as keyof T] }),
   );
-  return conflict(`kept this cluster's ${fields.join(", ") || "settings"}`);
+  return conflict(describeKept(fields));
 }
 
 function findNamed<T extends { readonly name: string }>(records: readonly T[], name: string) {
