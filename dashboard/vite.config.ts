@@ -9,6 +9,7 @@ export default defineConfig({
     // For older browsers, light-dark() would be rewritten in a way that ignores the theme switch.
     cssTarget: ["chrome123", "firefox120", "safari17.5"],
     license: { fileName: "licenses.md" },
+    rolldownOptions: { checks: { pluginTimings: false } },
   },
   worker: { format: "es" },
 });
