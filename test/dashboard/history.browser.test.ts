@@ -102,6 +102,7 @@ describeInBrowser("history", () => {
     await page.getByLabel("Time").fill(time);
     await click(page, "Preview");
     const advice = await page.getByText("kelp restore s3://letters").innerText();
+    expect(await page.getByRole("dialog").getByRole("alert").count()).toBe(1);
     await expectPresentable(page, "restore-beyond-history");
     await kelp(/kelp (restore .*) --dry-run/.exec(advice)?.[1] ?? "");
     expect((await bob.get("/letters/old")).text).toBe("text");

@@ -100,7 +100,9 @@ function RestoreForm({ subject, start }: { subject: views.SubjectView; start: st
       <Field label="Time" hint={`History keeps ${views.formatPeriod(periodMs)}, from ${since}.`}>
         <input type="datetime-local" required step={0.001} {...time} />
       </Field>
-      {kind !== "volume" && atMs > 0 && <PastFolder {...folder} last={last} onSelect={setPath} />}
+      {kind !== "volume" && atMs > 0 && (
+        <PastFolder {...folder} last={last} hidesError={!!errorNotice} onSelect={setPath} />
+      )}
       <div class="row">
         Restore <KeyName text={target} />
         {path && <Button onClick={() => setPath(folderOf(path.slice(0, -1)))}>Go up</Button>}
@@ -120,11 +122,19 @@ function RestoreForm({ subject, start }: { subject: views.SubjectView; start: st
   );
 }
 
-type FolderProps = { target: string; atMs: string; last: unknown; onSelect(path: string): void };
+interface FolderProps {
+  readonly target: string;
+  readonly atMs: string;
+  readonly last: unknown;
+  /** Set while the form shows an error, which a failed listing would repeat. */
+  readonly hidesError: boolean;
+  readonly onSelect: (path: string) => void;
+}
 
-function PastFolder({ last, onSelect, ...folder }: FolderProps) {
+function PastFolder({ last, hidesError, onSelect, ...folder }: FolderProps) {
   const paging = usePaging<string>(folder.target + folder.atMs);
   const query = useApi("GET /history/entries", { ...folder, after: paging.cursor }, last);
+  if (hidesError && query.error !== undefined) return null;
   const renderName = ({ key }: views.PastEntry) => (
     <Button kind="quiet" onClick={() => onSelect(key)}>
       <KeyName text={key.slice(folderOf(key.slice(0, -1)).length)} />
