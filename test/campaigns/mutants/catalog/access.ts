@@ -53,7 +53,7 @@ export const ACCESS_MUTANTS: readonly Mutant[] = [
     file: "osd/class/bucket-index/expiration.ts",
     find: "if (successor === undefined) return false;",
     replace: "if (successor === undefined) return true;",
-    killedBy: { scenario, seed: 7 },
+    killedBy: { scenario, seed: 8 },
   },
   {
     name: "lifecycle/old-rules",

@@ -53,7 +53,7 @@ export const COPY_MUTANTS: readonly Mutant[] = [
     file: "osd/class/bucket-index/copies.ts",
     find: "revision < oldRevision",
     replace: "false",
-    killedBy: { scenario, seed: 7 },
+    killedBy: { scenario, seed: 25 },
   },
   {
     name: "copies/retention-shortened",
@@ -85,14 +85,14 @@ export const COPY_MUTANTS: readonly Mutant[] = [
     file: "osd/class/bucket-index/expiration.ts",
     find: 'status === "PENDING" || ',
     replace: "",
-    killedBy: { scenario, seed: 3 },
+    killedBy: { scenario, seed: 4 },
   },
   {
     name: "copies/merged-lock-dropped",
     invariant: "G34: the old site's unsent lock reaches the new source.",
     file: "gateway/s3/handlers/replica.ts",
-    find: "if (isOwn(sequence))",
-    replace: "if (isOwn(sequence) || isOwn(revision))",
+    find: "{ ...limited, revision: 0 }",
+    replace: "{ ...limited, revision: 0, lock: undefined }",
     killedBy: { test: "test/gateway/s3/handlers/replica.slow.test.ts", title: "has merged" },
   },
 ];
