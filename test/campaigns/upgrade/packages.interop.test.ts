@@ -41,7 +41,11 @@ async function createCluster(site: Site): Promise<void> {
   const remote = `kelp remote create vault https://s3.example.com:9000 ${VAULT_KEYS} --ca-file ca.pem`;
   await vi.waitFor(() => host1.run(remote), WAIT);
   await host1.run("kelp backup enable vault/backups");
-  await site.follow(host1, "kelp backup key > backup.key", "kelp backup key --check backup.key");
+  await site.follow(
+    host1,
+    "(umask 077 && kelp backup key > backup.key)",
+    "kelp backup key --check backup.key",
+  );
   // The previous release changes only the URL. Its gateways have no option to listen on this port.
   await site.follow(host1, "kelp endpoint set --port 443");
   await finishStep(site, host1, "the setup");
