@@ -169,6 +169,14 @@ export class Placement {
     return pool === undefined ? EMPTY_SET : this.#acting(pool, pg);
   }
 
+  /** The PG's upmap items, without those that `checksUpmaps` ignores. */
+  validUpmapItemsOf(pg: PgId): UpmapPair[] {
+    const pool = this.#poolOf(pg);
+    const ignored = new Set<number>();
+    if (pool !== undefined) this.#upmap(pool, pg, (index) => ignored.add(index));
+    return pgEntry(this.map.pgUpmapItems, pg)?.filter((_, index) => !ignored.has(index)) ?? [];
+  }
+
   mapPool(id: PoolId, stage: PlacementStage): PoolMappings {
     const { size, pgNum } = assertDefined(this.map.pools.get(id), `pool ${id}`);
     const map = {
@@ -208,7 +216,7 @@ export class Placement {
     return osds;
   }
 
-  #upmap(pool: PlacementPool, pg: PgId): OsdOrNone[] {
+  #upmap(pool: PlacementPool, pg: PgId, onIgnored?: (index: number) => void): OsdOrNone[] {
     const list = this.#raw(pool, pg);
     const fullUpmap = pgEntry(this.map.pgUpmap, pg);
     // As in Ceph, one out target disables all of the PG's upmaps.
@@ -220,9 +228,11 @@ export class Placement {
     const constraints = this.map.checksUpmaps ? this.constraintsOf(pool.id) : undefined;
     if (constraints === undefined || allowsUpmap(constraints, upmapped)) return upmapped;
     // The raw mapping has changed since the items were set. Keep those that are still valid.
-    return pairs.reduce((osds, pair) => {
+    return pairs.reduce((osds, pair, index) => {
       const next = this.#applyPair(osds, pair);
-      return allowsUpmap(constraints, next) ? next : osds;
+      if (allowsUpmap(constraints, next)) return next;
+      onIgnored?.(index);
+      return osds;
     }, base);
   }
 

@@ -35,7 +35,7 @@ import { crc32c } from "../../wire/crc.ts";
 import { MAX_ENTRY_COUNT } from "../incremental.ts";
 import { type Fullness, MAX_OSD_COUNT, NEW_OSD, type OsdInfo } from "../osd-info.ts";
 import type { MapFlag, OsdMap } from "../osd-map.ts";
-import { osdCount } from "../osd-map-placement.ts";
+import { osdCount, placementOf } from "../osd-map-placement.ts";
 import type { PgId } from "../pg-id.ts";
 import { type PgTable, pgEntries } from "../pg-table.ts";
 import { type PoolInfo, type PoolSettings, poolIdCodec } from "../pool-info.ts";
@@ -356,7 +356,10 @@ function buildParts(osdMap: OsdMap, options: ExportOptions): Pick<CephOsdMap, "c
       ),
       crush: encodeBinary(osdMap.crush),
       pgUpmap: sortedEntries(osdMap.pgUpmap),
-      pgUpmapItems: sortedEntries(osdMap.pgUpmapItems),
+      // Ceph would also apply the items that violate the rule.
+      pgUpmapItems: sortedEntries(osdMap.pgUpmapItems)
+        .map((pg) => ({ ...pg, value: placementOf(osdMap).validUpmapItemsOf(pg) }))
+        .filter(({ value }) => value.length > 0),
       // Kelp does not count CRUSH changes. Ceph only needs a number that never decreases.
       crushVersion: osdMap.epoch,
     },

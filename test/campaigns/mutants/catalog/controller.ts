@@ -110,8 +110,8 @@ export const CONTROLLER_MUTANTS: readonly Mutant[] = [
     name: "controller/upmap-weakens-rule",
     invariant: "C25: placement ignores an upmap item that violates the rule.",
     file: "cluster/map/placement.ts",
-    find: "allowsUpmap(constraints, next) ? next : osds",
-    replace: "next",
+    find: "if (allowsUpmap(constraints, next)) return next;",
+    replace: "if (next !== osds) return next;",
     killedBy: {
       test: "test/controller/core/planning.test.ts",
       title: "keeps the copies on different hosts",
