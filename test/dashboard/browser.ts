@@ -48,7 +48,7 @@ export function useBrowser(cluster: LocalCluster) {
     onTestFinished(async () => {
       const seen = [...errors];
       await profile.close();
-      expect(seen, "console errors").toEqual([]);
+      expect(seen, `console errors:\n${[...new Set(seen)].join("\n")}\n`).toEqual([]);
     });
     const page = await profile.newPage();
     const { origin } = new URL(cluster.info.dashboard);

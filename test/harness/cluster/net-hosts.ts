@@ -96,8 +96,11 @@ export class NetHosts {
   /** Deletes the namespaces and the bridge. Safe after a partial setup. */
   readonly remove = (): void => {
     process.off("exit", this.remove);
-    for (const name of namespaces()) {
-      if (name.startsWith(`${this.bridge}-`)) spawnSync("ip", ["netns", "del", name]);
+    for (const name of namespaces().filter((each) => each.startsWith(`${this.bridge}-`))) {
+      // Closing sockets keep a namespace alive for minutes. If its port vanished only then,
+      // the Chromium of a later test would abort its requests with ERR_NETWORK_CHANGED.
+      spawnSync("ip", ["link", "del", name]);
+      spawnSync("ip", ["netns", "del", name]);
     }
     spawnSync("ip", ["link", "del", this.bridge]);
   };
