@@ -72,3 +72,23 @@ export interface RestoreReport {
   /** The records that the backup lacks. */
   readonly omissions: readonly string[];
 }
+
+/** Labels for the record fields whose names are not plain words. */
+const FIELD_LABELS: Readonly<Record<string, string>> = {
+  bucketsMax: "bucket limit",
+  bytesPerSecond: "bandwidth limit",
+  createdMs: "creation time",
+  isKeyHidden: "key visibility",
+  isReadOnly: "read-only setting",
+  isSuspended: "suspension setting",
+  requiresPrivilegedPort: "privileged port setting",
+  squashesRoot: "root squash setting",
+  trustsLoopback: "loopback setting",
+};
+
+export function describeKept(fields: readonly string[]): string {
+  const labels = fields.map(
+    (field) => FIELD_LABELS[field] ?? field.replace(/[A-Z]/g, " $&").toLowerCase(),
+  );
+  return `kept this cluster's ${labels.join(", ") || "settings"}`;
+}

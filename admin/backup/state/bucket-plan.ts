@@ -34,7 +34,7 @@ import { isIdOrWildcard, isProjectOwner, parseAccount } from "../../../gateway/s
 import { READ_ACL, WRITE_ACL } from "../../../gateway/swift/settings.ts";
 import { DEFAULT_USER } from "../../../gateway/users/user.ts";
 import { formatBucketName } from "../../view/buckets.ts";
-import type { ClusterState, RestoredItem, SavedBucket } from "./archive.ts";
+import { type ClusterState, describeKept, type RestoredItem, type SavedBucket } from "./archive.ts";
 import { type Identities, proofOfKey, testsIdentity } from "./identities.ts";
 import { mayAllowMore } from "./renamed-bucket.ts";
 
@@ -357,24 +357,4 @@ function hasSame(
 
 function listDifferences(draft: Draft, local: SavedBucket): BucketSetting[] {
   return [...draft.settings.keys()].filter((name) => !hasSame(draft, local, name));
-}
-
-/** Labels for the record fields whose names are not plain words. */
-const FIELD_LABELS: Readonly<Record<string, string>> = {
-  bucketsMax: "bucket limit",
-  bytesPerSecond: "bandwidth limit",
-  createdMs: "creation time",
-  isKeyHidden: "key visibility",
-  isReadOnly: "read-only setting",
-  isSuspended: "suspension setting",
-  requiresPrivilegedPort: "privileged port setting",
-  squashesRoot: "root squash setting",
-  trustsLoopback: "loopback setting",
-};
-
-export function describeKept(fields: readonly string[]): string {
-  const labels = fields.map(
-    (field) => FIELD_LABELS[field] ?? field.replace(/[A-Z]/g, " $&").toLowerCase(),
-  );
-  return `kept this cluster's ${labels.join(", ") || "settings"}`;
 }

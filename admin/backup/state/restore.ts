@@ -41,11 +41,12 @@ import { formatBucketName } from "../../view/buckets.ts";
 import {
   type ClusterState,
   clusterState,
+  describeKept,
   type RestoredItem,
   type SavedBucket,
   savedProvider,
 } from "./archive.ts";
-import { BucketPlanner, describeKept } from "./bucket-plan.ts";
+import { BucketPlanner } from "./bucket-plan.ts";
 import { checkSettings, openAccounts, readState } from "./export.ts";
 import { Identities, mayEscapePolicy } from "./identities.ts";
 

@@ -248,7 +248,8 @@ class BackupRun {
       if (queued) await this.#release(queued);
       const error = await this.#catch(async () => {
         if (listed.error !== undefined) throw new OperationError("IO", listed.error);
-        const task = { ...listed, bytes: await subject.measure() };
+        // The size only affects the order and the progress, so an unknown one counts as large.
+        const task = { ...listed, bytes: await subject.measure().catch(() => Number.MAX_VALUE) };
         await subject.hold?.();
         this.#tasks.set(id, task);
         tasks.push(task);

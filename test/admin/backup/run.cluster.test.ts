@@ -62,12 +62,13 @@ function scriptFileSystem(name: string, itemCount = 1) {
     prove: vi.fn(async () => {}),
   } satisfies Partial<OpenTree>;
   const findExclusion = vi.fn(async () => undefined);
+  const measure = vi.fn(async () => 1 << 30);
   const subject: BackupSubject = {
     name,
     id: name,
     createdMs: 0,
     findExclusion,
-    measure: async () => 1 << 30,
+    measure,
     release: async () => {},
     withSource: (_, body) => body({ ...source, createdMs: Date.now() }),
   };
@@ -78,7 +79,7 @@ function scriptFileSystem(name: string, itemCount = 1) {
     restore: vi.fn(),
   });
   onTestFinished(() => open.mockRestore());
-  return { ...source, read, open, findExclusion };
+  return { ...source, read, open, findExclusion, measure };
 }
 
 beforeAll(async () => {
@@ -305,7 +306,7 @@ test("a long backup is stored in slices, between which the others keep their sch
   expect(counts.map((count) => count - (counts[0] ?? 0))).toEqual([0, 1, 2]);
 }, 180_000);
 
-test("a file system that cannot be measured does not count as empty", async () => {
+test("a file system that cannot be measured does not count as empty, and is backed up", async () => {
   await json("fs create unmeasured");
   const error = new Error("unavailable");
   await on(async (context) => {
@@ -314,4 +315,6 @@ test("a file system that cannot be measured does not count as empty", async () =
     vi.spyOn(FileSystems.prototype, "measure").mockRejectedValueOnce(error);
     await expect(listed?.subject.measure()).rejects.toBe(error);
   });
+  scriptFileSystem("unknown").measure.mockRejectedValue(error);
+  expect((await runAll()).backups).toContainEqual(expect.objectContaining({ name: "fs:unknown" }));
 });
