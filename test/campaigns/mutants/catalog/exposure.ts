@@ -19,7 +19,7 @@ export const EXPOSURE_MUTANTS: readonly Mutant[] = [
     invariant: "S18: a renewal stays in one directory.",
     file: "cluster/auth/key-file.ts",
     find: "if (isRoot()) {",
-    replace: "if (false) {",
+    replace: "if (Boolean(0)) {",
     killedBy: { test: ROOT, title: "renews a credential" },
   },
   {
