@@ -174,12 +174,13 @@ test.runIf(KELP_LONG)(
     for (const page of [0, 1, 2]) await file.write(randomBytes(MIB), 0, MIB, page * 1024 * MIB);
     await file.close();
     await json(home, "volume import ~/image a-slow");
-    await json(home, "remote set vault --bandwidth 200K");
+    // The upload must outlast the interval. The limit also slows every backup's restore test.
+    await json(home, "remote set vault --bandwidth 800K");
     await json(home, "backup enable --every 2s --keep 1m");
     const listIds = async (name: string): Promise<number[]> =>
       (await json(home, `backup ls ${name}`)).backups.map(({ id }: { id: number }) => id);
     const waitUntil = (what: string, check: () => Promise<boolean>) =>
-      waitFor(what, check, { intervalMs: 1_000 });
+      waitFor(what, check, { intervalMs: 1_000, timeoutMs: 120_000 });
     await waitUntil("the schedule repeats", async () => (await listIds("a-slow")).length > 1);
     const [first = 0, second = 0] = await listIds("a-slow");
     expect((await listIds("disk")).filter((id) => id > first && id < second)).not.toEqual([]);
