@@ -1,5 +1,4 @@
 /** The joining host's side of a join. It sends no secret to an unverified server (invariant S5). */
-import { X509Certificate } from "node:crypto";
 import { once } from "node:events";
 import { connect, type TLSSocket } from "node:tls";
 import { keyIdOf, readPrincipal } from "../../cluster/auth/certificate.ts";
@@ -61,11 +60,11 @@ async function connectToCluster(token: JoinToken, localAddress?: string): Promis
 }
 
 function checkServer(socket: TLSSocket, { authority }: JoinToken): string | undefined {
-  const { raw, issuerCertificate } = socket.getPeerCertificate(true);
+  // Parsing the certificate's DER again would find any PEM certificate that is embedded in it.
+  const certificate = socket.getPeerX509Certificate();
   const wrongAuthority = "its CA is not the one that the token pins";
-  if (issuerCertificate === undefined) return wrongAuthority;
-  const certificate = new X509Certificate(raw);
-  const { publicKey } = new X509Certificate(issuerCertificate.raw);
+  if (certificate?.issuerCertificate === undefined) return wrongAuthority;
+  const { publicKey } = certificate.issuerCertificate;
   if (keyIdOf(publicKey) !== toHex(authority)) return wrongAuthority;
   if (!certificate.verify(publicKey)) return wrongAuthority;
   // Every OSD and gateway has a certificate from this CA too.

@@ -44,6 +44,7 @@ import { HOSTS_PATH, SERVICE_ROLES, TOKENS_PATH } from "../../../cluster/coordin
 import { readChildNodes } from "../../../cluster/coordination/read-many.ts";
 import { ensurePath } from "../../../cluster/zookeeper/recipe/ensure-path.ts";
 import { runInProcess, unwrap } from "../../cli/kelp-command.ts";
+import { forgeCertificate } from "../../cluster/auth/forged-certificate.ts";
 import { SecureCluster } from "../../cluster/auth/secure-cluster.ts";
 import { useTemporaryDirectory } from "../../harness/temporary-directory.ts";
 
@@ -238,6 +239,14 @@ describe("the token is not sent", () => {
   test("to a daemon without the cluster key", async () => {
     await cluster.issue("thief", "osd");
     await expectSilence(await cluster.open("thief"), /does not hold the cluster key/);
+  });
+
+  test("to a server whose certificate embeds a genuine one", async () => {
+    const { certificate, authority } = await cluster.owner.keyring.certificate();
+    const forged = await forgeCertificate(certificate, `${certificate}`);
+    const keyring = new Keyring(randomBytes(32));
+    keyring.certificate = async () => ({ ...forged, authority });
+    await expectSilence(keyring, /CA is not the one/);
   });
 });
 

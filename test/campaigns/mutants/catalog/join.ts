@@ -15,6 +15,14 @@ export const JOIN_MUTANTS: readonly Mutant[] = [
     killedBy: { test: JOIN, title: "to another cluster" },
   },
   {
+    name: "join/signature-unchecked",
+    invariant: "A joining host sends its token only to a server that the pinned CA has certified.",
+    file: CLIENT,
+    find: "if (!certificate.verify(publicKey)) return wrongAuthority;",
+    replace: "if (!certificate.verify(publicKey)) return undefined;",
+    killedBy: { test: JOIN, title: "embeds a genuine one" },
+  },
+  {
     name: "join/token-sent-to-any-daemon",
     invariant: "A joining host sends its token only to a holder of the cluster key.",
     file: CLIENT,
