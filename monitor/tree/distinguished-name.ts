@@ -2,6 +2,7 @@
  * The ids of the "x509" scheme: distinguished names, as Java's X500Principal formats and accepts
  * them. An ACL matches an identity only if the two strings are equal.
  */
+import { childrenOf, type Element, MalformedError, splitElements } from "../../cluster/base/der.ts";
 
 /** The keywords of RFC 2253. Other attributes are written as an OID and a hexadecimal value. */
 const KEYWORDS_BY_OID = new Map([
@@ -28,7 +29,6 @@ const STRING_TAGS = [0x0c, 0x13, 0x14, 0x16, 0x1b, 0x1e];
 const VERSION_TAG = 0xa0;
 /** The subject follows the serial number, signature algorithm, issuer and validity. */
 const SUBJECT_INDEX = 4;
-const MAX_LENGTH_BYTES = 3;
 
 /** Checks the keywords, escapes and quotes of a name in RFC 1779 or RFC 2253 syntax. */
 export function isDistinguishedName(text: string): boolean {
@@ -65,37 +65,6 @@ export function formatSubject(certificate: Uint8Array): string | undefined {
     if (error instanceof MalformedError) return undefined;
     throw error;
   }
-}
-
-class MalformedError extends Error {}
-
-interface Element {
-  readonly tag: number;
-  readonly contents: Buffer;
-  /** The contents with their tag and length. */
-  readonly encoded: Buffer;
-}
-
-function childrenOf(element: Element | undefined): Element[] {
-  if (element === undefined) throw new MalformedError();
-  return splitElements(element.contents);
-}
-
-function splitElements(bytes: Buffer): Element[] {
-  const elements: Element[] = [];
-  for (let rest = bytes; rest.length > 0; ) {
-    const [tag = 0, first = 0] = rest;
-    const lengthBytes = first < 0x80 ? 0 : first - 0x80;
-    const start = 2 + lengthBytes;
-    const isIndefinite = first === 0x80;
-    if (isIndefinite || lengthBytes > MAX_LENGTH_BYTES || start > rest.length)
-      throw new MalformedError();
-    const end = start + (lengthBytes === 0 ? first : rest.readUIntBE(2, lengthBytes));
-    if (end > rest.length) throw new MalformedError();
-    elements.push({ tag, contents: rest.subarray(start, end), encoded: rest.subarray(0, end) });
-    rest = rest.subarray(end);
-  }
-  return elements;
 }
 
 function formatAttribute(attribute: Element): string {

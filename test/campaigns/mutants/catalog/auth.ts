@@ -1,6 +1,7 @@
 import type { Mutant } from "../mutant.ts";
 
 const TLS_POLICY = "test/cluster/auth/tls-policy.slow.test.ts";
+const TLS_PEER = "test/cluster/net/tls-peer.slow.test.ts";
 const PERMISSIONS = "test/cluster/auth/permissions.test.ts";
 const ROLES = "test/cluster/auth/roles.cluster.test.ts";
 const COMMANDS = "test/cli/commands/auth/auth.cluster.test.ts";
@@ -13,6 +14,22 @@ export const AUTH_MUTANTS: readonly Mutant[] = [
     find: '(tls.mode === "auto" && isLoopbackHost(host))',
     replace: 'tls.mode === "auto"',
     killedBy: { test: TLS_POLICY, title: "plaintext with" },
+  },
+  {
+    name: "auth/embedded-certificate-believed",
+    invariant: "A peer is identified by the certificate whose key it has proved to hold.",
+    file: "cluster/net/tls.ts",
+    find: "new X509Certificate(pem)",
+    replace: "new X509Certificate(pem && der)",
+    killedBy: { test: TLS_PEER, title: "an embedded certificate" },
+  },
+  {
+    name: "auth/peer-chain-leaked",
+    invariant: "A closed connection holds no memory.",
+    file: "cluster/net/tls.ts",
+    find: "certificate: readPeerCertificate(socket)",
+    replace: "certificate: readPeerCertificate(socket) && socket.getPeerX509Certificate()",
+    killedBy: { test: TLS_PEER, title: "is not leaked" },
   },
   {
     name: "auth/peer-name-unchecked",
