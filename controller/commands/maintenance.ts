@@ -4,7 +4,7 @@ import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import type { CommandOf } from "../../cluster/message/command.ts";
 import { edit, rejected } from "../edit/edit.ts";
 import type { CommandContext, CommandResult } from "./command-context.ts";
-import { assessStop, formatStopEffect } from "./osd-safety.ts";
+import { assessStop, collectCurrentReports, formatStopEffect } from "./osd-safety.ts";
 
 export const MAX_HOSTS_IN_MAINTENANCE = 1_024;
 
@@ -26,8 +26,12 @@ export function maintenanceEnter(
   const osds = listHostOsds(pending, maintenance);
   const effect =
     force || osds.length === 0 ? {} : assessStop(pending, osds, stats, maintenance.size === 1);
-  if (typeof effect === "string")
-    return rejected("UNSAFE", `host ${host} is not ok to stop: ${effect}; add --force to override`);
+  if (typeof effect === "string") {
+    // Reports lag behind every remapping, including the balancer's, so the client waits for them.
+    const isUnknown = typeof collectCurrentReports(pending, osds, stats) === "string";
+    const message = `host ${host} is not ok to stop: ${effect}; add --force to override`;
+    return rejected(isUnknown ? "LATER" : "UNSAFE", message);
+  }
   return edit(
     { ...pending, maintenance },
     `host ${host} entered maintenance${formatStopEffect(effect)}`,

@@ -189,7 +189,7 @@ export function assessStop(
 }
 
 /** Returns an up-to-date report for every PG, or a message if some are missing. */
-function collectCurrentReports(
+export function collectCurrentReports(
   pending: OsdMap,
   osds: readonly OsdId[],
   stats: PgReports,

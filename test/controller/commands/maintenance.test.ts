@@ -27,6 +27,13 @@ test("a host in maintenance counts as stopped while its OSDs are still up", () =
   expect(runCommand(map, enter(SECOND), { stats, force: true }).map.maintenance.size).toBe(2);
 });
 
+test("maintenance is deferred only while reports are outdated", () => {
+  const outdated = { ...stats, remappedAt: epoch(MAP.epoch + 1) };
+  expect(runRejected(MAP, enter(FIRST), { stats: outdated }).code).toBe("LATER");
+  const { map } = runCommand(MAP, enter(FIRST), { stats });
+  expect(runRejected(map, enter(SECOND), { stats }).code).toBe("UNSAFE");
+});
+
 const crowded = new Set(Array.from({ length: MAX_HOSTS_IN_MAINTENANCE }, (_, at) => `x${at}`));
 
 test.each<[string, Partial<OsdMap>, string, string]>([
