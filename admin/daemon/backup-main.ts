@@ -5,6 +5,7 @@ import { Keyring } from "../../cluster/auth/keyring.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
 import { startCredentialRenewal } from "../../cluster/coordination/credential-renewal.ts";
 import { openCoordinator } from "../../cluster/coordination/identity.ts";
+import { protectTlsClients } from "../../cluster/net/peer-certificate.ts";
 import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
 import { createLog } from "../../cluster/runtime/pino-log.ts";
 import { EXIT_FAILED, Shutdown } from "../../cluster/runtime/shutdown.ts";
@@ -45,6 +46,7 @@ async function run(settings: RunnerSettings, signal: AbortSignal): Promise<void>
   }
 }
 
+protectTlsClients();
 const stop = new AbortController();
 for (const event of ["disconnect", "SIGTERM", "SIGINT"]) {
   process.on(event, () => {

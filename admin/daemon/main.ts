@@ -3,6 +3,7 @@ import { EventEmitter, once } from "node:events";
 import type { Socket } from "node:net";
 import { openCertificate } from "../../cluster/auth/https-certificate.ts";
 import { Keyring } from "../../cluster/auth/keyring.ts";
+import { protectTlsClients } from "../../cluster/net/peer-certificate.ts";
 import { createLog } from "../../cluster/runtime/pino-log.ts";
 import { EXIT_FAILED } from "../../cluster/runtime/shutdown.ts";
 import { type AdminContext, openContext } from "../api/context.ts";
@@ -51,6 +52,7 @@ function drainAndExit(): void {
   void Promise.resolve(context?.volumes.drain()).finally(() => process.exit());
 }
 
+protectTlsClients();
 process.on("message", (message: ToChild, socket) => messages.emit(message.type, message, socket));
 process.on("disconnect", drainAndExit);
 process.on("SIGTERM", drainAndExit);

@@ -46,10 +46,9 @@ async function connectToCluster(token: JoinToken, localAddress?: string): Promis
     const socket = connect({ ...target, rejectUnauthorized: false, minVersion: "TLSv1.3" });
     socket.on("error", () => {});
     const signal = AbortSignal.timeout(CONNECT_TIMEOUT_MS);
-    const problem = await once(socket, "secureConnect", { signal }).then(
-      () => checkServer(socket, token),
-      ({ code }: NodeJS.ErrnoException) => (signal.aborted ? "no response" : `${code}`),
-    );
+    const problem = await once(socket, "secureConnect", { signal })
+      .then(() => checkServer(socket, token))
+      .catch(({ code }: NodeJS.ErrnoException) => (signal.aborted ? "no response" : `${code}`));
     if (problem === undefined) return socket;
     socket.destroy();
     problems.push(`  ${formatAddress(host, target.port)}: ${problem}`);

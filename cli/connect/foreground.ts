@@ -5,6 +5,7 @@ import { Option } from "@commander-js/extra-typings";
 import type { Log } from "../../cluster/base/log.ts";
 import { LOG_LEVELS, type LogLevel } from "../../cluster/base/log.ts";
 import { usageError } from "../../cluster/base/operation-error.ts";
+import { protectTlsClients } from "../../cluster/net/peer-certificate.ts";
 import { isLoopbackHost, parseAddress } from "../../cluster/net/tcp.ts";
 import { deferIdleOptimization } from "../../cluster/runtime/gc-tuning.ts";
 import { createLog } from "../../cluster/runtime/pino-log.ts";
@@ -57,6 +58,7 @@ export async function runInForeground(
 ): Promise<void> {
   deferIdleOptimization();
   const log = createLog({ name, level });
+  protectTlsClients();
   const shutdown = new Shutdown(log);
   exitOnSignals({ shutdown, process, clock: realClock, log });
   // A daemon started with an IPC channel, as by `kelp up`, must not outlive its parent.

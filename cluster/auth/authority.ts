@@ -77,7 +77,7 @@ export async function openAuthority(clusterKey: Uint8Array): Promise<Authority> 
         new x509.AuthorityKeyIdentifierExtension(keyIdOf(authorityKey)),
       ],
     });
-    return new X509Certificate(new Uint8Array(signed.rawData));
+    return new X509Certificate(signed.toString("pem"));
   };
   const extensions = [
     new x509.BasicConstraintsExtension(true, 0, true),

@@ -2,15 +2,16 @@
  * The credential file of a daemon or user: four PEM blocks with a private key, its certificate,
  * the CA's certificate and the secrets of the role. Other TLS software can use the file as it is.
  */
-import { createPrivateKey, type KeyObject, X509Certificate } from "node:crypto";
+import { createPrivateKey, type KeyObject, type X509Certificate } from "node:crypto";
+import { formatPem } from "../base/der.ts";
 import type { Principal } from "../base/principal.ts";
+import { parseCertificate } from "../net/peer-certificate.ts";
 import { bytes, decode, encode, list, record, str, tuple } from "../wire/codec.ts";
 import { versioned } from "../wire/versioned.ts";
 import { readPrincipal } from "./certificate.ts";
 
 const SECRETS_LABEL = "KELP SECRETS";
 const MAX_SECRETS = 256;
-const PEM_LINE = /.{1,64}/g;
 
 const secretList = list(tuple(str, bytes), { max: MAX_SECRETS });
 const secretsBlock = versioned(
@@ -34,13 +35,11 @@ export interface Credential {
 export function formatCredential(credential: Omit<Credential, "principal">): string {
   const { privateKey, certificate, authority, ownerDigest, secrets, wrappingKeys } = credential;
   const block = { ownerDigest, secrets: [...secrets], wrappingKeys: [...wrappingKeys] };
-  const body = Buffer.from(encode(secretsBlock, block)).toString("base64");
   return [
     formatPrivateKey(privateKey),
     certificate.toString(),
     authority.toString(),
-    `-----BEGIN ${SECRETS_LABEL}-----\n${body.replaceAll(PEM_LINE, "$&\n")}`,
-    `-----END ${SECRETS_LABEL}-----\n`,
+    formatPem(SECRETS_LABEL, encode(secretsBlock, block)),
   ].join("");
 }
 
@@ -56,7 +55,7 @@ export function parseCredential(text: string): Credential | undefined {
   if (!(key && leaf && root && extra)) return undefined;
   try {
     const privateKey = createPrivateKey({ key, type: "pkcs8", format: "der" });
-    const [certificate, authority] = [new X509Certificate(leaf), new X509Certificate(root)];
+    const [certificate, authority] = [parseCertificate(leaf), parseCertificate(root)];
     const principal = readPrincipal(certificate);
     const isValid =
       certificate.checkPrivateKey(privateKey) && certificate.verify(authority.publicKey);

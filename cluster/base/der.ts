@@ -1,4 +1,4 @@
-/** Splits ASN.1 DER into its elements. */
+/** The DER and PEM encodings of certificates. */
 
 const MAX_LENGTH_BYTES = 3;
 
@@ -31,4 +31,9 @@ export function splitElements(bytes: Buffer): Element[] {
     rest = rest.subarray(end);
   }
   return elements;
+}
+
+export function formatPem(label: string, bytes: Uint8Array): string {
+  const text = Buffer.from(bytes).toString("base64");
+  return `-----BEGIN ${label}-----\n${text.replaceAll(/.{1,64}/g, "$&\n")}-----END ${label}-----\n`;
 }

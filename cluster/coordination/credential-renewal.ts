@@ -2,7 +2,6 @@
  * Keeps a process's keyring current: unlocks an admin credential, follows the revocation list and
  * renews the certificate.
  */
-import { X509Certificate } from "node:crypto";
 import { expiryOf, renewalTimeOf } from "../auth/certificate.ts";
 import type { Keyring } from "../auth/keyring.ts";
 import { decodeRevocations } from "../auth/revocations.ts";
@@ -11,6 +10,7 @@ import { ClusterError, configError } from "../base/error.ts";
 import type { Log } from "../base/log.ts";
 import { describePrincipal } from "../base/principal.ts";
 import { JobRunner } from "../jobs/job-runner.ts";
+import { parseCertificate } from "../net/peer-certificate.ts";
 import type { Shutdown } from "../runtime/shutdown.ts";
 import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
 import { Reconciler } from "../zookeeper/recipe/reconciler.ts";
@@ -67,7 +67,7 @@ export async function renewIfDue(session: ControllerAccess): Promise<boolean> {
   if (response.type !== "certificate") {
     throw new ClusterError("REMOTE_FAILED", "the controller did not return a certificate");
   }
-  await session.keyring.install(new X509Certificate(response.der), { save: willSave });
+  await session.keyring.install(parseCertificate(response.der), { save: willSave });
   if (!willSave) throw configError(writeProblem);
   return true;
 }

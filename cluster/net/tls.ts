@@ -6,7 +6,7 @@
  * therefore refuses a connection by sending one line of text before it closes, and the client
  * reports that line as the reason.
  */
-import { X509Certificate } from "node:crypto";
+import type { X509Certificate } from "node:crypto";
 import { isIP, type LookupFunction, type OnReadOpts, type Socket } from "node:net";
 import {
   connect,
@@ -16,16 +16,14 @@ import {
   type Server,
   type TLSSocket,
 } from "node:tls";
-import { childrenOf, splitElements } from "../base/der.ts";
 import type { Principal } from "../base/principal.ts";
 import { ConnectionTable } from "./connection-table.ts";
+import { readPeerCertificate } from "./peer-certificate.ts";
 
 /** The first byte of a ClientHello. No frame and no valid ZooKeeper packet starts with it. */
 export const HANDSHAKE_RECORD = 0x16;
 const REFUSAL_PREFIX = Buffer.from("Connection refused by Kelp: ");
 const MAX_REFUSAL_LENGTH = 512;
-/** The field `peer` in OpenSSL's encoding of a session. */
-const SESSION_PEER_TAG = 0xa3;
 /** A client can complete all its ClientHellos at once, and each blocks the event loop to be signed. */
 export const MAX_HANDSHAKES = 1_024;
 
@@ -112,26 +110,6 @@ function contextOf(identity: TlsIdentity): SecureContext {
 export function describePeer(socket: TLSSocket): TlsPeer {
   const error = socket.authorized ? undefined : String(socket.authorizationError);
   return { host: socket.remoteAddress, certificate: readPeerCertificate(socket), error };
-}
-
-/**
- * Node's accessors are unsafe in a daemon: `getPeerX509Certificate` leaks the peer's chain, and
- * `getPeerCertificate` aborts Node 24.16 if a name is malformed.
- */
-function readPeerCertificate(socket: TLSSocket): X509Certificate | undefined {
-  const session = socket.getSession();
-  const fields = session ? splitElements(session).flatMap(childrenOf) : [];
-  const der = fields.find(({ tag }) => tag === SESSION_PEER_TAG)?.contents;
-  if (der === undefined) return undefined;
-  // Given DER, the constructor would prefer a PEM certificate that the peer has embedded in it.
-  const lines = der.toString("base64").replaceAll(/.{1,64}/g, "$&\n");
-  const pem = `-----BEGIN CERTIFICATE-----\n${lines}-----END CERTIFICATE-----`;
-  try {
-    return new X509Certificate(pem);
-  } catch {
-    // The peer gets only what it could have had without a certificate.
-    return undefined;
-  }
 }
 
 /** Runs server handshakes on sockets that were accepted elsewhere. */

@@ -5,6 +5,7 @@
 import { Command } from "@commander-js/extra-typings";
 import type { SupervisorOptions } from "../../../agent/supervisor/supervisor.ts";
 import { OperationError } from "../../../cluster/base/operation-error.ts";
+import { protectTlsClients } from "../../../cluster/net/peer-certificate.ts";
 import { createLog } from "../../../cluster/runtime/pino-log.ts";
 import { Shutdown } from "../../../cluster/runtime/shutdown.ts";
 import type { DaemonRunner } from "../../connect/foreground.ts";
@@ -28,6 +29,7 @@ export function createInProcessLauncher(
       if (line.startsWith('{"level":"error"')) process.stderr.write(line);
     };
     const log = createLog({ name, level: "info", destination: { write } });
+    protectTlsClients();
     const shutdown = new Shutdown(log);
     let state: "running" | "stopping" | "stopped" = "running";
     const fail = (error: unknown): void => {

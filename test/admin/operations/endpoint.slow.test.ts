@@ -234,7 +234,7 @@ describe("a port", () => {
       const secure = connect({ socket, servername, rejectUnauthorized: false });
       await once(secure, "secureConnect");
       tcp.destroy();
-      return `${secure.getPeerCertificate().subject.CN}`.split(" ")[0];
+      return `${secure.getPeerX509Certificate()?.toLegacyObject().subject.CN}`.split(" ")[0];
     };
     const echoesPlain = async (localAddress: string) => {
       const body = "x".repeat(200_000);

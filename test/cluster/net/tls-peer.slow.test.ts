@@ -6,6 +6,7 @@ import { promisify } from "node:util";
 import { expect, test } from "vitest";
 import { formatPrivateKey } from "../../../cluster/auth/credential.ts";
 import { compiledPath } from "../../harness/kelp-script.ts";
+import { createThirdPartyCa } from "../../harness/third-party-ca.ts";
 import { newClusterKeyring } from "../auth/credential-fixture.ts";
 import { forgeCertificate } from "../auth/forged-certificate.ts";
 
@@ -34,6 +35,10 @@ async function shakeHands(key: KeyObject, cert: string, count = 1) {
     }
     console.log(JSON.stringify({ seen: [...seen], sizes }));
     server.close();`;
+  return await runScript(script);
+}
+
+async function runScript(script: string) {
   const flags = ["--expose-gc", "--max-semi-space-size=1", "--input-type=module"];
   const { stdout } = await promisify(execFile)(process.execPath, [...flags, "--eval", script]);
   return JSON.parse(stdout);
@@ -59,4 +64,34 @@ test("a name that is not a string does not end the process", async () => {
   der[der.indexOf("forged") - 2] = SEQUENCE_TAG;
   const malformed = new X509Certificate(der);
   expect((await shakeHands(privateKey, `${malformed}`)).seen).toEqual([malformed.fingerprint256]);
+});
+
+test("a daemon's HTTPS client survives such a name in the chain, and checks host names", async () => {
+  const ca = await createThirdPartyCa("authority");
+  const der = Buffer.from(new X509Certificate(ca.pem).raw);
+  der[der.indexOf("authority") - 2] = SEQUENCE_TAG;
+  const stores = await Promise.all([
+    ca.issue("CN=other", { names: ["wanted.test"] }),
+    ca.issue("CN=wanted.test", { names: ["127.0.0.1"] }),
+    ca.issue("CN=wanted.test", { names: ["other.test"] }),
+    ca.issue([{ O: ["a\nCN=wanted.test", "b\u2028CN=wanted.test"] }], { names: ["127.0.0.1"] }),
+  ]);
+  const outcomes = await runScript(`
+    import { once } from "node:events";
+    import { createServer, get } from "node:https";
+    import { runInForeground } from "${pathToFileURL(compiledPath("cli/connect/foreground.js"))}";
+    await runInForeground({ name: "a", label: "a", level: "error" }, async () => {
+      const outcomes = [];
+      for (const key of ${JSON.stringify(stores)}) {
+        const cert = key + ${JSON.stringify(`${new X509Certificate(der)}`)};
+        const server = createServer({ key, cert }, (_, response) => response.end());
+        await once(server.listen(0, "127.0.0.1"), "listening");
+        const options = { ca: ${JSON.stringify(ca.pem)}, servername: "wanted.test" };
+        const request = get("https://127.0.0.1:" + server.address().port, options);
+        outcomes.push(await once(request, "response").then(() => "ok", ({ code }) => code));
+      }
+      process.stdout.write(JSON.stringify(outcomes), () => process.exit());
+    });`);
+  const mismatch = "ERR_TLS_CERT_ALTNAME_INVALID";
+  expect(outcomes).toEqual(["ok", "ok", mismatch, mismatch]);
 });

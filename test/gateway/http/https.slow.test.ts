@@ -132,7 +132,7 @@ describe("certificate files", () => {
     const expectServed = async ({ cert }: { cert: string }) => {
       skippedMs += 1_000;
       const { socket } = await connectTls(server);
-      const served = (socket as TLSSocket).getPeerCertificate().fingerprint;
+      const served = (socket as TLSSocket).getPeerX509Certificate()?.fingerprint;
       expect(served).toBe(new X509Certificate(cert).fingerprint);
       socket.destroy();
     };

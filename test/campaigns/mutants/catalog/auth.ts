@@ -18,9 +18,9 @@ export const AUTH_MUTANTS: readonly Mutant[] = [
   {
     name: "auth/embedded-certificate-believed",
     invariant: "A peer is identified by the certificate whose key it has proved to hold.",
-    file: "cluster/net/tls.ts",
-    find: "new X509Certificate(pem)",
-    replace: "new X509Certificate(pem && der)",
+    file: "cluster/net/peer-certificate.ts",
+    find: "der && parseCertificate(der)",
+    replace: "der && new X509Certificate(der)",
     killedBy: { test: TLS_PEER, title: "an embedded certificate" },
   },
   {

@@ -152,7 +152,7 @@ test("gateway workers reload the operator's certificate", { timeout: TIMEOUT_MS 
   const readFingerprint = async () => {
     const socket = connectTls({ host: url.hostname, port: Number(url.port), ca });
     await once(socket, "secureConnect");
-    const { fingerprint } = socket.getPeerCertificate();
+    const fingerprint = socket.getPeerX509Certificate()?.fingerprint ?? "";
     socket.destroy();
     return fingerprint;
   };

@@ -1,0 +1,37 @@
+/**
+ * Reads the certificate of a TLS peer. Node's accessors are unsafe in a daemon:
+ * `getPeerX509Certificate` leaks the peer's chain, and `getPeerCertificate` aborts Node 24.16 if a
+ * name in that chain is not a string.
+ */
+import { X509Certificate } from "node:crypto";
+import { TLSSocket } from "node:tls";
+import { childrenOf, formatPem, splitElements } from "../base/der.ts";
+
+/** The field `peer` in OpenSSL's encoding of a session. */
+const SESSION_PEER_TAG = 0xa3;
+
+export function readPeerCertificate(socket: TLSSocket): X509Certificate | undefined {
+  const session = socket.getSession();
+  const fields = session ? splitElements(session).flatMap(childrenOf) : [];
+  const der = fields.find(({ tag }) => tag === SESSION_PEER_TAG)?.contents;
+  try {
+    return der && parseCertificate(der);
+  } catch {
+    return undefined; // The peer gets only what it could have had without a certificate.
+  }
+}
+
+/** Given DER directly, the constructor would prefer a PEM certificate that is embedded in it. */
+export function parseCertificate(der: Uint8Array): X509Certificate {
+  return new X509Certificate(formatPem("CERTIFICATE", der));
+}
+
+/** Every TLS client calls `getPeerCertificate`. This limits it to what a host name check needs. */
+export function protectTlsClients(): void {
+  function getPeerCertificate(this: TLSSocket) {
+    const { subject = "", subjectAltName } = readPeerCertificate(this) ?? {};
+    const names = subject.split("\n").filter((line) => line.startsWith("CN="));
+    return { subject: { CN: names.map((line) => line.slice(3)) }, subjectaltname: subjectAltName };
+  }
+  Object.assign(TLSSocket.prototype, { getPeerCertificate });
+}
