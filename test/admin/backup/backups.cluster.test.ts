@@ -7,6 +7,7 @@ import { beforeAll, expect, onTestFinished, test } from "vitest";
 import { type ObjectStore, parseBackupKey, Repository } from "../../../admin/backup/repository.ts";
 import { Series } from "../../../admin/backup/series.ts";
 import { resolveCluster } from "../../../cli/connect/coordinator.ts";
+import { fetchBounded } from "../../../cluster/net/bounded-fetch.ts";
 import { NbdClient } from "../../block/nbd/nbd-client.ts";
 import { digest } from "../../block/transfer/fixture.ts";
 import { runInProcess } from "../../cli/kelp-command.ts";
@@ -14,7 +15,7 @@ import { type LocalCluster, useLocalCluster } from "../../harness/cluster/local-
 import { waitFor } from "../../harness/cluster/wait.ts";
 import { followAdvice, waitForCheck } from "../../harness/health-advice.ts";
 import { useTemporaryDirectory } from "../../harness/temporary-directory.ts";
-import { apiClient, createUser } from "../api-client.ts";
+import { apiClient, apiKeyOf, basicHeader, createUser } from "../api-client.ts";
 
 const MIB = 1 << 20;
 const { KELP_LONG } = process.env;
@@ -245,10 +246,14 @@ test("A11: only a confirmed command shortens the retention of stored backups", a
   const list = async () => (await json(home, "backup ls disk")).backups;
   const before = await list();
   expect(before).toMatchObject([{ keepMs: 30 * 86_400_000 }]);
-  const api = apiClient(home.info.dashboard, "root");
-  const settings = { intervalMs: 1_000, keepMs: 1_000, excluded: ["disk"] };
-  const headers = { "content-type": "application/json" };
-  expect((await api.put("/v1/backups", JSON.stringify(settings), headers)).status).toBe(200);
+  const { admin, caFile } = home.info;
+  const request = {
+    method: "PUT",
+    headers: { "content-type": "application/json", ...basicHeader(apiKeyOf("root")) },
+    body: JSON.stringify({ intervalMs: 1_000, keepMs: 1_000, excluded: ["disk"] }),
+    ca: caFile && readFileSync(caFile, "utf8"),
+  };
+  expect((await fetchBounded(new URL("/v1/backups", admin), request, 30_000)).status).toBe(200);
   for (const _ of [1, 2]) await json(home, "backup run");
   expect((await run(home, "backup run --shorten-retention")).exitCode).not.toBe(0);
   expect(await list()).toEqual(before);
