@@ -70,7 +70,7 @@ async function poll(
   let timeoutMs: number | undefined; // The first request uses the command's normal timeout.
   try {
     while (!signal.aborted) {
-      onSnapshot({ ...(await readClusterState(context, timeoutMs)), events });
+      onSnapshot({ ...(await readClusterState(context, { timeoutMs })), events });
       timeoutMs = POLL_TIMEOUT_MS;
       await pause(signal);
     }
@@ -79,13 +79,20 @@ async function poll(
   }
 }
 
-export async function readClusterState(context: CommandContext, timeoutMs?: number) {
-  const [{ status }, { df }, { pgMap }, activity] = await Promise.all([
+/** Reading the activity replays the map's history, so one report reads it only around a recovery. */
+export async function readClusterState(
+  context: CommandContext,
+  polling?: { readonly timeoutMs: number | undefined },
+) {
+  const timeoutMs = polling?.timeoutMs;
+  const [{ status }, { df }, { pgMap }] = await Promise.all([
     context.request({ type: "queryStatus" }, "status", timeoutMs),
     context.request({ type: "queryOsdDf" }, "osdDf", timeoutMs),
     context.request({ type: "queryPgMap" }, "pgMap", timeoutMs),
-    readActivity(context, timeoutMs),
   ]);
+  const isQuiet = status.progress.length === 0 && df.rows.every(({ isUp }) => isUp);
+  const activity =
+    isQuiet && !polling ? { isLocal: false, markOuts: [] } : await readActivity(context, timeoutMs);
   const incidents = await readIncidents(context, status);
   return { status, incidents, osds: df.rows, flows: pgMap.flows, activity };
 }
