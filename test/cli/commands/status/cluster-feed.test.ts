@@ -1,9 +1,10 @@
-import { beforeEach, expect, onTestFinished, test } from "vitest";
+import { beforeEach, expect, onTestFinished, test, vi } from "vitest";
 import { readActivity } from "../../../../admin/operations/activity.ts";
 import { runDemoAction } from "../../../../admin/operations/demo.ts";
 import { DEMO_ACTIONS } from "../../../../admin/view/recovery.ts";
 import {
   followCluster,
+  readClusterState,
   type WatchedCluster,
 } from "../../../../cli/commands/status/cluster-feed.ts";
 import { perform, withContext } from "../../../../cli/connect/controller.ts";
@@ -53,4 +54,14 @@ test("offers and accepts no demo action on joined hosts", () =>
         code: "REJECTED",
       });
     await registration.stop();
+  }));
+
+test("a single report reads the map only once an OSD is down", () =>
+  withContext({}, async (context) => {
+    const readMap = vi.spyOn(context, "map");
+    await readClusterState(context);
+    expect(readMap).not.toHaveBeenCalled();
+    await kelp.out("osd", "down", "1");
+    await readClusterState(context);
+    expect(readMap).toHaveBeenCalled();
   }));
