@@ -158,11 +158,19 @@ describe("a full disk", () => {
       });
       expect(await full.get(utf8("0"))).toHaveLength(ENTRY_BYTES);
       await full.close();
+
+      // Opening can reuse the space of a half-written table, so the log must need more than that.
+      await rm(filler);
+      const value = randomBytes(DISK_BYTES * 0.375);
+      const logged = await openLevelStore({ ...options, writeBufferBytes: DISK_BYTES });
+      await logged.batch([{ type: "put", key: utf8("logged"), value }], DURABLE);
+      await logged.close();
       await fillUp(disk);
       await expectRejection(openLevelStore(options), "STORE_FULL");
 
-      await rm(filler);
+      await run("mount", ["-o", `remount,size=${4 * DISK_BYTES}`, disk]);
       const reopened = await openLevelStore(options);
+      expect((await reopened.get(utf8("logged")))?.length).toBe(value.length);
       for (let number = 0; number < writtenCount; number++) {
         expect(await reopened.get(utf8(String(number)))).toHaveLength(ENTRY_BYTES);
       }
