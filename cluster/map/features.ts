@@ -28,6 +28,7 @@ export const FEATURES = [
   "fs-snapshots",
   "history",
   "full-backup",
+  "safe-recovery",
 ] as const;
 export type Feature = (typeof FEATURES)[number];
 
