@@ -37,6 +37,11 @@ export interface RestoreInput extends HistoryTarget {
   readonly to?: HistoryTarget | undefined;
   readonly deletesNewer: boolean;
   readonly isDryRun: boolean;
+  /**
+   * Adds warnings to the report, and throws UNCONFIRMED unless the caller has accepted them or this
+   * is a dry run. Pass all of them in one call, before the first change: the user is asked only once.
+   */
+  readonly confirm?: (...warnings: string[]) => void;
 }
 
 export interface RestoredItem {

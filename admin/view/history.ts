@@ -66,5 +66,6 @@ export const restoreView = json.object({
   undoMs: json.optional(timeMs),
   items: json.array(json.object({ ...restoredItem, bytes: count }), { description: "A sample." }),
   notes: json.array(text),
+  warnings: json.array(text, { description: "If there are any, the restore needs `confirm`." }),
 });
 export type RestoreView = View<typeof restoreView>;

@@ -5812,6 +5812,9 @@ paths:
                   type: boolean
                 isDryRun:
                   type: boolean
+                confirm:
+                  type: boolean
+                  description: Accepts the warnings of the dry run.
                 fromBackup:
                   type: boolean
                   description: Only in the CLI.
@@ -5844,6 +5847,7 @@ paths:
                       - usedMs
                       - items
                       - notes
+                      - warnings
                     properties:
                       restored:
                         type: integer
@@ -5901,6 +5905,11 @@ paths:
                         type: array
                         items:
                           type: string
+                      warnings:
+                        type: array
+                        items:
+                          type: string
+                        description: If there are any, the restore needs `confirm`.
         default:
           description: Default Response
           content:
@@ -5944,6 +5953,7 @@ paths:
                       - usedMs
                       - items
                       - notes
+                      - warnings
                     properties:
                       restored:
                         type: integer
@@ -6001,6 +6011,11 @@ paths:
                         type: array
                         items:
                           type: string
+                      warnings:
+                        type: array
+                        items:
+                          type: string
+                        description: If there are any, the restore needs `confirm`.
         default:
           description: Default Response
           content:

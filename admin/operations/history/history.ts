@@ -111,6 +111,7 @@ export const restore = defineOperation({
     ...json.partial({ atMs: time, versionId: json.string({ maxLength: 128 }), to: target }),
     deletesNewer: optionalFlag,
     isDryRun: optionalFlag,
+    confirm: json.optional(json.boolean({ description: "Accepts the warnings of the dry run." })),
     fromBackup: json.optional(json.boolean({ description: "Only in the CLI." })),
   },
   output: views.restoreView,
@@ -125,7 +126,13 @@ export const restore = defineOperation({
     if (to) to.path ||= source.path;
     if (!isDryRun) await context.audit(`requested a restore of ${redact(target)}`);
     const options = { atMs: input.atMs ?? 0, versionId, to, deletesNewer, isDryRun };
-    const request = { ...source, ...options };
+    const warnings: string[] = [];
+    const confirm = (...added: string[]) => {
+      warnings.push(...added);
+      if (warnings.length > 0 && !isDryRun && !input.confirm)
+        throw new OperationError("UNCONFIRMED", warnings.join("\n  "));
+    };
+    const request = { ...source, ...options, confirm };
     // Backups also have purged history, and the data of a name's earlier owners.
     const mayUseBackup = !context.caller.role.startsWith("api");
     const useBackup = async (failure: OperationError) => {
@@ -150,7 +157,7 @@ export const restore = defineOperation({
       ? await useBackup(new OperationError("NOT_FOUND", problem))
       : await provider.restore(request).catch(fallBack);
     const destination = views.formatTarget({ kind, ...(report.destination ?? to ?? source) });
-    return { ...report, destination };
+    return { ...report, destination, warnings };
   },
   audit({ target, isDryRun }, { destination, usedMs }) {
     const source = `${redact(target)} as of ${views.formatInstant(usedMs)}`;

@@ -101,7 +101,8 @@ function printEntries(target: string, flags: ControllerFlags): Promise<void> {
 }
 
 function declareRestore(program: Command) {
-  return addOsdOptions(subcommand(program, "restore", "get deleted or overwritten data back"))
+  const command = subcommand(program, "restore", "get deleted or overwritten data back");
+  return addConfirmOption(addOsdOptions(command))
     .argument("<target>", TARGET_SYNTAX)
     .option("--at <time>", TIME_HELP, parseTime)
     .option("--version-id <id>", "restore this version of an object instead")
@@ -117,7 +118,7 @@ async function restore(target: string, flags: RestoreFlags): Promise<void> {
   const { at: atMs, versionId, to, dryRun: isDryRun, fromBackup, ...rest } = flags;
   const input = { target, atMs, versionId, to, deletesNewer: flags.delete, isDryRun, fromBackup };
   const report = await withInterrupt(flags, (context) =>
-    runOperation(context, operations.restore, input),
+    runOperation(context, operations.restore, { ...input, confirm: flags.yes }),
   ).catch((error: unknown) => {
     if (!isDryRun && (!isOperationError(error) || RESUMABLE_CODES.includes(error.code)))
       process.stderr.write(`To resume, run:\n${formatCommand(target, flags)}`);
@@ -132,6 +133,7 @@ async function restore(target: string, flags: RestoreFlags): Promise<void> {
     `Used the state of ${formatInstant(usedMs)} (${formatAge(usedMs)}).`,
     `${isDryRun ? "Dry run only" : destination}: ${views.formatOutcomes(report)}`,
     ...report.notes,
+    ...report.warnings.map((warning) => `Warning: ${warning}`),
   ].map((line) => `${wrapHanging(sanitize(line), process.stdout.columns || 80)}\n`);
   if (undoMs !== undefined)
     lines.push(

@@ -85,9 +85,12 @@ function RestoreForm({ subject, start }: { subject: views.SubjectView; start: st
   const input = { target, atMs, to: to.value || undefined, deletesNewer };
   const result = last?.of === JSON.stringify(input) ? last : undefined;
   const isDryRun = !result?.isDryRun;
+  const confirm = (!isDryRun && result.report.warnings.length > 0) || undefined;
   const { onSubmit, isBusy, errorNotice } = useSubmit(async () => {
     setFraction(0);
-    let job = await request("POST /restores", { ...input, isDryRun });
+    // A failed restore needs a new preview, which may have other warnings.
+    setLast(undefined);
+    let job = await request("POST /restores", { ...input, isDryRun, confirm });
     for (; !job.report; job = await request("GET /restores/:id", { id: job.id }))
       setFraction(job.fraction);
     setLast({ of: JSON.stringify(input), isDryRun, report: job.report });
@@ -116,7 +119,7 @@ function RestoreForm({ subject, start }: { subject: views.SubjectView; start: st
       {isBusy ? <Meter label="Progress" fraction={fraction} /> : result && <Report {...result} />}
       {errorNotice}
       <Button type="submit" kind="primary" isBusy={isBusy}>
-        {isDryRun ? "Preview" : "Restore"}
+        {isDryRun ? "Preview" : confirm ? "Restore anyway" : "Restore"}
       </Button>
     </form>
   );
@@ -162,11 +165,14 @@ function PastFolder({ last, hidesError, onSelect, ...folder }: FolderProps) {
 }
 
 function Report({ isDryRun, report }: { isDryRun: boolean; report: views.RestoreView }) {
-  const { items, notes, usedMs, undoMs, failed } = report;
+  const { items, notes, warnings, usedMs, undoMs, failed } = report;
   const undo = undoMs ? [`To undo, restore to ${formatLocal(undoMs)}.`] : [];
   return (
-    <Notice tone={failed > 0 ? "bad" : "neutral"}>
+    <Notice tone={failed + warnings.length > 0 ? "bad" : "neutral"}>
       {isDryRun ? "Preview" : "Done"}, as of <Time ms={usedMs} />: {views.formatOutcomes(report)}.
+      {warnings.map((warning) => (
+        <p key={warning}>Warning: {printable(warning)}</p>
+      ))}
       {[...items.map(views.formatItem), ...notes, ...undo].map((line) => (
         <p key={line}>{printable(line)}</p>
       ))}

@@ -225,6 +225,7 @@ function restoreRequests(name: string, atMs = Date.now()): Record<string, Draft>
       atMs,
       to: `s3://${name}/old/`,
       deletesNewer: true,
+      confirm: true,
     }),
     AdminRestoreVersion: json("POST /v1/restores", { target: `s3://${name}/a`, versionId: "null" }),
     AdminRestoreVolume: json("POST /v1/restores", {
