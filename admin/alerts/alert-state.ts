@@ -54,7 +54,8 @@ export interface Observation {
 
 export type Notice =
   | (Incident & { readonly event: "opened" | "worsened" | "ongoing" })
-  | (Pick<Incident, "id" | "headline"> & { readonly event: "resolved" });
+  | (Pick<Incident, "id" | "headline"> & { readonly event: "resolved" })
+  | (Pick<Incident, "id" | "headline" | "severity"> & { readonly event: "announced" });
 
 interface Timing {
   /** The total time at each level or above. Absences shorter than the end hold do not reset it. */
@@ -169,7 +170,7 @@ export class AlertState {
         entries.delete(id);
         const endCount = this.#timingOf(id).endCount + 1;
         this.#timings.set(id, { activeMs: [], absentMs: 0, endCount });
-      } else if (notice.event !== "ongoing") {
+      } else if (notice.event === "opened" || notice.event === "worsened") {
         entries.set(id, { headline, codes: notice.codes, level: levelOf(notice) });
       }
     }

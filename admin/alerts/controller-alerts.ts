@@ -1,4 +1,6 @@
 /** Sends the incidents of the active controller, which keeps its delivery records in znodes. */
+
+import { markAnnounced, readAnnouncements } from "../../cluster/coordination/announcements.ts";
 import {
   ALERT_DELIVERY_PATH,
   ALERT_DESTINATIONS_PATH,
@@ -26,6 +28,14 @@ export function startAlerts(
       const view = await options.observe();
       // A controller that is cut off from the quorum keeps running, with an outdated map.
       return client.status === "connected" ? view : { ...view, isComplete: false };
+    },
+    announcements: {
+      async listUnsent(id) {
+        if (client.status !== "connected") return [];
+        const { entries, cursors } = await readAnnouncements(client);
+        return entries.filter(({ number }) => number > (cursors.get(id) ?? 0));
+      },
+      markSent: (id, number) => markAnnounced(client, id, number),
     },
     writeJournal: (lines) => updateNode(client, ALERT_JOURNAL_PATH, () => lines),
     load: async (id) => (await readNode(client, pathOf(id)))?.data,

@@ -3,6 +3,10 @@ import { isDeepStrictEqual } from "node:util";
 import { type Clock, exponentialBackoffMs } from "../../cluster/base/clock.ts";
 import { messageOf } from "../../cluster/base/error.ts";
 import { MINUTE_MS } from "../../cluster/base/units.ts";
+import {
+  type Announcement,
+  describeAnnouncement,
+} from "../../cluster/coordination/announcements.ts";
 import type { JobAlerts } from "../../cluster/jobs/job-alerts.ts";
 import type { JobRunner, ScheduledJob } from "../../cluster/jobs/job-runner.ts";
 import { encode, tryDecode } from "../../cluster/wire/codec.ts";
@@ -22,6 +26,8 @@ import { composeMessage, type sendMessage } from "./send.ts";
 export const JOURNAL = "journal";
 export const OBSERVE_INTERVAL_MS = 5_000;
 const MIN_MESSAGE_GAP_MS = 30_000;
+/** This many fit in a chat message without truncation. */
+const ANNOUNCEMENTS_PER_MESSAGE = 3;
 const HEARTBEAT_INTERVAL_MS = MINUTE_MS;
 const FIRST_RETRY_MS = 10_000;
 const MAX_RETRY_MS = 5 * MINUTE_MS;
@@ -46,6 +52,10 @@ export interface DispatcherOptions {
   /** Whether an incident is reported even if it ends before a delivery succeeds. */
   readonly reportsMissed: boolean;
   readonly sendMessage: typeof sendMessage;
+  readonly announcements?: {
+    listUnsent(id: string): Promise<Announcement[]>;
+    markSent(id: string, number: number): Promise<void>;
+  };
   writeJournal(lines: Uint8Array): Promise<void>;
   observe(): Promise<Observation>;
   load(id: string): Promise<Uint8Array | undefined>;
@@ -102,19 +112,33 @@ class DeliveryJob {
     const hasMessage = state.isDue || (reportsMissed && state.record.lastError !== undefined);
     const isDue = kind === "heartbeat" || (hasMessage && observation.isComplete);
     if (isDue && clock.nowMs() >= this.#nextSendAtMs) await this.#deliver(state, signal);
+    if (kind !== "heartbeat" && clock.nowMs() >= this.#nextSendAtMs) await this.#announce(state);
     await this.#save(state, signal);
     if (state.record.lastError) alerts.raise("ALERT_FAILED", `${name}: ${state.record.lastError}`);
   }
 
   async #deliver(state: AlertState, signal: AbortSignal): Promise<void> {
-    const { clock, kind, reportsMissed, send } = this.#options;
+    const { reportsMissed } = this.#options;
     const notices = state.listNotices();
     if (reportsMissed) state.markPending(notices);
     await this.#save(state, signal);
+    if (await this.#send(state, notices)) state.markDelivered(notices);
+  }
+
+  async #announce(state: AlertState): Promise<void> {
+    const { id, announcements } = this.#options;
+    const batch = (await announcements?.listUnsent(id))?.slice(0, ANNOUNCEMENTS_PER_MESSAGE) ?? [];
+    const last = batch.at(-1);
+    if (last && (await this.#send(state, batch.map(toNotice))))
+      await announcements?.markSent(id, last.number);
+  }
+
+  /** Returns whether the receiver accepted the message. */
+  async #send(state: AlertState, notices: readonly Notice[]): Promise<boolean> {
+    const { clock, kind, send } = this.#options;
     let pauseMs = kind === "heartbeat" ? HEARTBEAT_INTERVAL_MS : MIN_MESSAGE_GAP_MS;
     try {
       await send(notices);
-      state.markDelivered(notices);
       this.#failureCount = 0;
     } catch (error) {
       state.record = { ...state.record, lastError: messageOf(error) };
@@ -122,6 +146,7 @@ class DeliveryJob {
       pauseMs = exponentialBackoffMs(this.#failureCount++, FIRST_RETRY_MS, maxMs);
     }
     this.#nextSendAtMs = clock.nowMs() + pauseMs;
+    return this.#failureCount === 0;
   }
 
   async #save({ record }: AlertState, signal: AbortSignal): Promise<void> {
@@ -132,4 +157,9 @@ class DeliveryJob {
     await this.#options.save(this.#options.id, encode(deliveryRecord, rounded));
     this.#saved = rounded;
   }
+}
+
+function toNotice(entry: Announcement): Notice {
+  const id = `${entry.topic}:${entry.wallMs}.${entry.number}`;
+  return { id, event: "announced", severity: "HEALTH_WARN", headline: describeAnnouncement(entry) };
 }

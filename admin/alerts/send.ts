@@ -18,6 +18,7 @@ const MAX_CHAT_LENGTH = 1_800;
 const MAX_ERROR_LENGTH = 250;
 /** In the order in which a message lists them. */
 const PREFIXES = {
+  announced: "Notice: ",
   worsened: "Worse: ",
   opened: "",
   resolved: "Resolved: ",
@@ -33,7 +34,7 @@ export interface Message {
 /** Returns the headline, followed by the other paragraphs. */
 export function describeNotice(notice: Notice): string[] {
   const lines = [`${PREFIXES[notice.event]}${notice.headline}.`];
-  if (notice.event !== "resolved")
+  if (notice.event !== "resolved" && notice.event !== "announced")
     lines.push(...describeIncident(notice), ...(notice.command ? [`  ${notice.command}`] : []));
   return lines.map(sanitize);
 }

@@ -2,6 +2,7 @@
 import { randomUUID } from "node:crypto";
 import { messageOf } from "../../cluster/base/error.ts";
 import { errorWithHint } from "../../cluster/base/operation-error.ts";
+import { markAnnounced, readAnnouncements } from "../../cluster/coordination/announcements.ts";
 import { ALERT_DELIVERY_PATH } from "../../cluster/coordination/paths.ts";
 import { readChildNodes } from "../../cluster/coordination/read-many.ts";
 import {
@@ -59,8 +60,12 @@ export const createAlert = defineOperation({
     const add = (all: readonly Destination[]) => withDestination(all, added, options);
     add(before); // Refuses before a message is sent.
     await sendTest(added, "Nothing was changed.");
+    // A replacement gets the announcements that its predecessor missed, and a new destination none.
+    const { entries, cursors } = await readAnnouncements(context.session.client);
+    const cursor = old ? cursors.get(old.id) : entries.at(-1)?.number;
+    if (cursor) await markAnnounced(context.session.client, added.id, cursor);
     await updateDestinations(context.session, add, ifDamaged);
-    return { ...toView(added), warning: old && (await announce(context, old, "replaced")) };
+    return { ...toView(added), warning: old && (await sendLastNote(context, old, "replaced")) };
   },
   audit: (_, { name, kind, target }) => `set alert destination ${name} to ${kind} ${target}`,
 });
@@ -74,7 +79,7 @@ export const removeAlert = defineOperation({
   async run(context, { name }) {
     const old = await requireDestination(context, name);
     await updateDestinations(context.session, (all) => all.filter(({ id }) => id !== old.id));
-    return { ...toView(old), warning: await announce(context, old, "removed") };
+    return { ...toView(old), warning: await sendLastNote(context, old, "removed") };
   },
   audit: ({ name }) => `removed alert destination ${name}`,
 });
@@ -108,7 +113,7 @@ function sendTest(destination: Destination, hint: string): Promise<void> {
 }
 
 /** Returns a warning instead of failing, so that a dead destination can be removed. */
-function announce({ caller }: OperationContext, old: Destination, verb: string) {
+function sendLastNote({ caller }: OperationContext, old: Destination, verb: string) {
   const note = composeNote(`The alert destination ${old.name} was ${verb} by ${caller.author}.`);
   return sendMessage(old, note).then(
     () => undefined,

@@ -15,6 +15,7 @@ import {
   OperationError,
 } from "../../cluster/base/operation-error.ts";
 import type { Role } from "../../cluster/base/principal.ts";
+import { announce, type Topic } from "../../cluster/coordination/announcements.ts";
 import {
   createClientMessenger,
   openControllerClient,
@@ -210,6 +211,11 @@ export class OperationContext<
       const [reason] = messageOf(error).split("\n");
       log.warn(`${text}, but cannot record that in the security log: ${reason}`);
     }
+  }
+
+  /** Tells the alert destinations about a change and its author (invariant A14). */
+  announce(topic: Topic, text: string): Promise<void> {
+    return announce(this.session.client, topic, `${this.caller.author} ${text}`);
   }
 
   async #explainRejection(

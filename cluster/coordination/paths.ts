@@ -23,6 +23,7 @@
  *   /kelp/alert-destinations    the encrypted destinations of `kelp alert`
  *   /kelp/alert-delivery/<id>    the incidents that a destination has been told about
  *   /kelp/alert-journal       the latest lines for the systemd journal
+ *   /kelp/announcements       recent events for the alert destinations
  *   /kelp/gateway-pools       ids of the pools that hold S3 data
  *   /kelp/gc/...              reports of reads in flight, for `kelp gateway gc --now`
  *   /kelp/config/<who>/<key>  central configuration
@@ -88,6 +89,7 @@ export const ALERTS_PATH = `${KELP}/alert`;
 export const ALERT_DESTINATIONS_PATH = `${KELP}/alert-destinations`;
 export const ALERT_DELIVERY_PATH = `${KELP}/alert-delivery`;
 export const ALERT_JOURNAL_PATH = `${KELP}/alert-journal`;
+export const ANNOUNCEMENTS_PATH = `${KELP}/announcements`;
 /** Created on first use. */
 export const DASHBOARDS_PATH = `${KELP}/dashboard`;
 export const NBD_PATH = `${KELP}/nbd`;

@@ -17,6 +17,7 @@ import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
 import { ANY_VERSION } from "../zookeeper/protocol/records.ts";
 import { ensurePath } from "../zookeeper/recipe/ensure-path.ts";
 import { ignoreError, withRetries } from "../zookeeper/recipe/retry.ts";
+import { describeAnnouncement, readAnnouncements } from "./announcements.ts";
 import type { NumberedEvent } from "./cluster-log.ts";
 import { guardedWrite, type LeaderTerm } from "./guarded-write.ts";
 import { SECURITY_LOG_PATH } from "./paths.ts";
@@ -61,7 +62,7 @@ export class SecurityLogWriter {
   append(author: string, text: string): Promise<void> {
     const { clock } = this.#term.client;
     const wallMs = Math.floor(clock.wallMs());
-    const name = `${this.#source}.${new Date(wallMs).toISOString().slice(0, 10)}`;
+    const name = `${this.#source}.${dayOf(wallMs)}`;
     const principal = principalOf(author);
     // Other sources have logged the event themselves, and must not be able to flood this log file.
     if (this.#source === "admin") this.#log.info(text, { author });
@@ -154,12 +155,18 @@ class Page {
 
 /** Returns all events, oldest first. Their numbers are only positions in this result. */
 export async function readSecurityLog(client: ZooKeeperClient): Promise<NumberedEvent[]> {
-  return [...(await readChildNodes(client, SECURITY_LOG_PATH))]
-    .flatMap(([name, data]) => {
-      // A compromised daemon can name any author.
-      const origin = name.startsWith("daemon") ? " (via a daemon)" : "";
-      return decodePage(name, data).map((each) => ({ origin, ...each }));
-    })
+  const events = [...(await readChildNodes(client, SECURITY_LOG_PATH))].flatMap(([name, data]) => {
+    // A compromised daemon can name any author.
+    const origin = name.startsWith("daemon") ? " (via a daemon)" : "";
+    return decodePage(name, data).map((each) => ({ origin, ...each }));
+  });
+  // An announced change stays visible even if its event was only counted (invariant A14).
+  const mergedDays = events.filter((each) => each.mergedCount).map((each) => dayOf(each.wallMs));
+  for (const each of (await readAnnouncements(client)).entries) {
+    if (!mergedDays.includes(dayOf(each.wallMs))) continue;
+    events.push({ ...each, principal: "", text: describeAnnouncement(each), origin: " (alert)" });
+  }
+  return events
     .sort((left, right) => left.wallMs - right.wallMs)
     .map(({ wallMs, principal, text, mergedCount, origin }, index) => ({
       number: index + 1,
@@ -169,6 +176,7 @@ export async function readSecurityLog(client: ZooKeeperClient): Promise<Numbered
     }));
 }
 
+const dayOf = (wallMs: number): string => new Date(wallMs).toISOString().slice(0, 10);
 const pathOf = (name: string): string => `${SECURITY_LOG_PATH}/${name}`;
 
 /** A page is empty until its first write. A damaged page becomes an event that reports the loss. */

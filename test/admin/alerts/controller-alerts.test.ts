@@ -8,8 +8,14 @@ import { type Incident, NO_ACTION, quorumIncident } from "../../../admin/view/in
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import { DAY_MS } from "../../../cluster/base/units.ts";
 import {
+  announce,
+  MAX_ANNOUNCEMENTS_PER_TOPIC,
+  type Topic,
+} from "../../../cluster/coordination/announcements.ts";
+import {
   ALERT_DELIVERY_PATH,
   ALERT_DESTINATIONS_PATH,
+  ANNOUNCEMENTS_PATH,
 } from "../../../cluster/coordination/paths.ts";
 import { JobRunner } from "../../../cluster/jobs/job-runner.ts";
 import { KEYRING, MapFixture } from "../../cluster/coordination/map-fixture.ts";
@@ -32,6 +38,8 @@ async function setUp(url = "https://example.com") {
   const view = { incidents: [] as Incident[], isComplete: true, pendingCodes: [] as string[] };
   const receivers = new Map<string, "fails" | "hangs">();
   let attempts: string[] = [];
+  /** The announcements that b has accepted. */
+  const announced: string[] = [];
   let jobs: JobRunner | undefined;
   const failOver = () => {
     jobs?.stop();
@@ -44,6 +52,8 @@ async function setUp(url = "https://example.com") {
         if (name === "a") attempts.push(incidents.map(({ event, id }) => `${event} ${id}`).join());
         if (receivers.get(name) === "fails") throw new Error("refused");
         if (receivers.get(name) === "hangs") await new Promise(() => {});
+        for (const { event, headline } of incidents)
+          if (name === "b" && event === "announced") announced.push(headline);
       },
     });
   };
@@ -58,7 +68,21 @@ async function setUp(url = "https://example.com") {
   const codes = () => jobs?.alerts.map(({ code }) => code);
   const damage = (path: string) => fixture.until(session.client.setData(path, utf8("damaged")));
   const listRecords = () => fixture.until(session.client.getChildren(ALERT_DELIVERY_PATH));
-  return { session, view, receivers, failOver, pass, codes, damage, setDestinations, listRecords };
+  const publish = (topic: Topic, text: string) =>
+    fixture.until(announce(session.client, topic, text));
+  return {
+    publish,
+    announced,
+    session,
+    view,
+    receivers,
+    failOver,
+    pass,
+    codes,
+    damage,
+    setDestinations,
+    listRecords,
+  };
 }
 
 test("sends one message when an incident opens, worsens and ends", async () => {
@@ -224,4 +248,43 @@ test("reports damaged records, and keeps sending", async () => {
 test("sends a heartbeat every minute, without incidents", async () => {
   const { pass } = await setUp("heartbeat+https://example.com");
   expect(await pass(170, DISK)).toEqual(["", "", ""]);
+});
+
+test("sends an announcement once, across an outage of the receiver and failovers", async () => {
+  const { pass, failOver, receivers, publish, announced } = await setUp();
+  receivers.set("b", "fails");
+  await publish("access", "new admin");
+  expect(await pass(60)).toHaveLength(1);
+  receivers.clear();
+  for (let round = 0; round < 2; round++) {
+    failOver();
+    expect(await pass(60)).toEqual([]);
+    expect(announced).toEqual(["new admin"]);
+  }
+});
+
+test("a flood of announcements displaces neither an earlier one nor another topic", async () => {
+  const { pass, receivers, publish, announced } = await setUp();
+  receivers.set("b", "fails");
+  await publish("mute", "first");
+  for (let index = 0; index < 70; index++) {
+    await publish("mute", `noise ${index}`);
+    if (index === 60) await publish("access", "new admin");
+  }
+  receivers.clear();
+  await pass(700);
+  expect(announced).toHaveLength(MAX_ANNOUNCEMENTS_PER_TOPIC + 1);
+  expect(announced).toEqual(expect.arrayContaining(["first", "new admin"]));
+  expect(announced.at(-1)).toMatch(/noise 69\D+21/);
+});
+
+test("reports damaged announcements once, and sends later ones", async () => {
+  const { pass, damage, publish, announced } = await setUp();
+  await publish("mute", "before");
+  await pass(40);
+  await damage(ANNOUNCEMENTS_PATH);
+  await pass(80);
+  await publish("mute", "after");
+  await pass(40);
+  expect(announced).toEqual(["before", expect.stringContaining("damaged"), "after"]);
 });

@@ -68,4 +68,20 @@ export const ALERT_MUTANTS: readonly Mutant[] = [
     replace: "?? ifDamaged ?? [];",
     killedBy: { test: commands, title: "damaged list" },
   },
+  {
+    name: "alerts/flood-displaces-announcement",
+    invariant: "A14: a flood displaces no earlier announcement.",
+    file: "cluster/coordination/announcements.ts",
+    find: "(expired ?? last)",
+    replace: "(last && related[0])",
+    killedBy: { test: controller, title: "a flood" },
+  },
+  {
+    name: "alerts/skips-failed-announcement",
+    invariant: "A14: a cursor advances only after a delivery.",
+    file: "admin/alerts/dispatcher.ts",
+    find: "this.#failureCount === 0",
+    replace: "true",
+    killedBy: { test: controller, title: "an announcement once" },
+  },
 ];
