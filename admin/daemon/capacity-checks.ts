@@ -3,6 +3,7 @@ import { formatBytes, formatQuantity } from "../../cluster/base/format.ts";
 import { DAY_MS } from "../../cluster/base/units.ts";
 import { USAGE_HISTORY_PATH } from "../../cluster/coordination/paths.ts";
 import type { JobAlerts } from "../../cluster/jobs/job-alerts.ts";
+import { isPoolNearlyFull } from "../../cluster/map/osd-map-placement.ts";
 import { countPgKinds } from "../../cluster/map/pg-state.ts";
 import type { ClusterStatus } from "../../cluster/message/query.ts";
 import {
@@ -19,7 +20,6 @@ import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { updateNode } from "../../cluster/zookeeper/recipe/update-node.ts";
 import type { LeaderState } from "../../controller/core/controller-state.ts";
 import { summarizePgs } from "../../controller/stats/pg-stats.ts";
-import { areSnapshotsSkipped } from "../history/timeline.ts";
 import type { OperationContext } from "../operations/context.ts";
 import { formatBucketName } from "../view/buckets.ts";
 import { codesOf } from "../view/incidents.ts";
@@ -90,11 +90,12 @@ export async function describeUsage(context: OperationContext, leader: LeaderSta
   if (sizes.get("buckets"))
     lines.push(await describeBuckets(context).catch(() => "The buckets cannot be measured."));
   if (!map.features.has("history")) return lines;
-  const history = describeHistory(context, areSnapshotsSkipped(map));
+  const isNearlyFull = [...map.pools.keys()].some((pool) => isPoolNearlyFull(map, pool));
+  const history = describeHistory(context, isNearlyFull);
   return lines.concat(await history.catch(() => "History cannot be measured; see kelp history."));
 }
 
-async function describeHistory(context: OperationContext, skipsSnapshots: boolean) {
+async function describeHistory(context: OperationContext, isNearlyFull: boolean) {
   const subjects = await (await import("../history/providers.ts")).listAllSubjects(context);
   const sizes = new Map<string, number>();
   for (const { target, bytes } of subjects)
@@ -102,8 +103,8 @@ async function describeHistory(context: OperationContext, skipsSnapshots: boolea
   const total = formatBytes([...sizes.values()].reduce((sum, bytes) => sum + bytes, 0));
   const purge = `History uses ${total}. kelp history purge TARGET would free ${formatLargest(sizes)}.`;
   const lines = sizes.size > 0 ? [purge] : [];
-  if (skipsSnapshots && subjects.some(({ target }) => !target.startsWith("s3:")))
-    lines.push("Scheduled snapshots are skipped, so volumes and file systems get no new history.");
+  if (isNearlyFull && subjects.some(({ target }) => !target.startsWith("s3:")))
+    lines.push("In nearly full pools, most snapshots are skipped. History still expires.");
   return lines;
 }
 

@@ -17,10 +17,12 @@ interface Kind extends Omit<ScheduledKind, "open"> {
 
 const KINDS: Partial<Record<ServiceRole, Kind>> = {
   nbd: {
+    name: "volume",
     noun: "volume",
     parse(value) {
-      const { name = "", id = "", historyMs } = tryDecode(volumeRecord, value) ?? {};
-      return historyMs ? { name, id, periodMs: historyMs } : undefined;
+      const volume = tryDecode(volumeRecord, value);
+      if (!volume?.historyMs) return undefined;
+      return { name: volume.name, id: volume.id, periodMs: volume.historyMs, pools: [volume.pool] };
     },
     async open(options) {
       const { BlockConnection } = await import("../../block/connect/connect.ts");
@@ -31,10 +33,13 @@ const KINDS: Partial<Record<ServiceRole, Kind>> = {
     },
   },
   nfs: {
+    name: "fs",
     noun: "file system",
     parse(value) {
-      const { name = "", id = "", historyMs } = tryDecode(fileSystemRecord, value) ?? {};
-      return historyMs === undefined ? undefined : { name, id, periodMs: historyMs };
+      const record = tryDecode(fileSystemRecord, value);
+      if (record?.historyMs === undefined) return undefined;
+      const { name, id, historyMs, dataPool, metadataPool } = record;
+      return { name, id, periodMs: historyMs, pools: [dataPool, metadataPool] };
     },
     open: async (options) => (await import("../history/file-timeline.ts")).openFileAdapter(options),
   },

@@ -1,4 +1,6 @@
 /** The history of buckets. */
+
+import { retainedVersionOf } from "../../client/class/bucket-index/history-class.ts";
 import {
   positionAfterKey,
   positionAfterPrefix,
@@ -57,16 +59,23 @@ export async function openBucketHistory(context: OperationContext): Promise<Hist
         await purgeHistory(bucket, "", historyPolicyOf(changed)?.heldFromMs, signal);
     },
     restore: (input) => restoreBucket(context, visible, input),
-    async purge({ name, path }, untilMs) {
-      let isFound = path === "";
+    async previewPurge({ name, path }, untilMs) {
+      const ranges = [];
       for (const bucket of await visible.require({ name, path })) {
-        isFound ||= await hasAny(past.listChanges(bucket, past.rangeOfPath(path)));
+        if (path && !(await hasAny(past.listChanges(bucket, past.rangeOfPath(path))))) continue;
+        const measured = await measurePurge(store, bucket, path, untilMs).catch(() => undefined);
+        ranges.push({ ...measured, untilMs, removedAtMs: readHistory(bucket).deletedAtMs });
+      }
+      if (ranges.length > 0) return ranges;
+      throw errorWithHint("NOT_FOUND", `${path} has no history`, PATH_HINT);
+    },
+    async purge({ name, path }, untilMs) {
+      for (const bucket of await visible.require({ name, path })) {
         await purgeHistory(bucket, path, Math.min(untilMs, MAX_TIME_MS), signal);
         // A bucket that has been revived meanwhile keeps its period.
         if (path === "" && (readHistory(bucket).deletedAtMs ?? Infinity) <= untilMs)
           await changeHistory(store, bucket, (now) => (now.deletedAtMs ? { periodMs: 0 } : {}));
       }
-      if (!isFound) throw errorWithHint("NOT_FOUND", `${path} has no history`, PATH_HINT);
     },
   };
 }
@@ -82,6 +91,16 @@ async function describe(store: HistoryStore, bucket: Bucket) {
     subject.bytes += historyUsageOf(header).historyBytes ?? 0;
   }
   return subject;
+}
+
+async function measurePurge(store: HistoryStore, bucket: Bucket, path: string, untilMs: number) {
+  const { sinceMs, bytes: totalBytes } = await describe(store, bucket);
+  const fromMs = sinceMs < untilMs ? sinceMs : undefined;
+  if (path === "" && untilMs === Infinity) return { fromMs, bytes: totalBytes };
+  let bytes = 0;
+  for await (const { change } of past.listChanges(bucket, past.rangeOfPath(path)))
+    if (change.atMs <= untilMs) bytes += retainedVersionOf(change)?.summary.size ?? 0;
+  return { fromMs, bytes };
 }
 
 /** Yields the states of the keys that have changed. */

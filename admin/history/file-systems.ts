@@ -10,6 +10,7 @@ import {
 import { checkName } from "../../fs/catalog/environment.ts";
 import type { FileSystems } from "../../fs/catalog/file-systems.ts";
 import { checkComplete, type FileSystemRecord, formerNameOf } from "../../fs/catalog/record.ts";
+import { measureReleased } from "../../fs/core/snapshot-changes.ts";
 import { SnapshotView } from "../../fs/core/snapshot-view.ts";
 import { INDEX_NAMES } from "../../fs/nfs/file-identity.ts";
 import { splitPath, unescapePath, walkPath } from "../../fs/snapshots/files.ts";
@@ -17,9 +18,15 @@ import { isHistorySnapshot, type Snapshot } from "../../fs/store/schema.ts";
 import type { OperationContext } from "../operations/context.ts";
 import { openFileSystems } from "../operations/file-systems.ts";
 import { listDirectory, openCaches, rethrowFileError } from "../operations/fs-snapshots.ts";
-import { dateSnapshot, type FileTimeline, nameSnapshot, openTimeline } from "./file-timeline.ts";
+import {
+  dateSnapshot,
+  type FileTimeline,
+  isUnchangedSince,
+  nameSnapshot,
+  openTimeline,
+} from "./file-timeline.ts";
 import type { HistoryEntry, HistoryProvider, HistoryTarget, RestoreInput } from "./provider.ts";
-import { choosePoint, selectPurged } from "./timeline.ts";
+import { choosePoint, rangeOfPurged, selectPurged } from "./timeline.ts";
 
 export async function openFileHistory(context: OperationContext): Promise<HistoryProvider> {
   return new FileHistory(context, (await openFileSystems(context)).fileSystems);
@@ -85,6 +92,15 @@ export class FileHistory implements HistoryProvider {
     });
   }
 
+  async findPoint(name: string, atMs: number) {
+    const { timeline, point } = choosePoint(`file system ${name}`, await this.#openAll(name), atMs);
+    const { record, periodMs, removedAtMs } = timeline;
+    const isCurrent =
+      !removedAtMs && (await isUnchangedSince(timeline, point.snapshot).catch(() => false));
+    const { wallMs: nowMs } = await this.#fileSystems.catalog.readTime();
+    return { id: record.id, periodMs, removedAtMs, atMs: point.atMs, isCurrent, nowMs };
+  }
+
   async restore(input: RestoreInput) {
     const { name, atMs, to = input, isDryRun } = input;
     const revives = !isDryRun && to.name === name;
@@ -126,8 +142,32 @@ export class FileHistory implements HistoryProvider {
     }
   }
 
-  async purge({ name, path }: HistoryTarget, untilMs: number) {
+  async previewPurge({ name, path }: HistoryTarget, untilMs: number) {
     if (path !== "") throw usageError("cannot purge one path of a file system; omit the path");
+    const ranges = [];
+    for (const record of await this.#findRecords(name)) {
+      const { removedAtMs } = record;
+      const usage = await this.#fileSystems.measure(record).catch(() => undefined);
+      const retained = usage && (usage.snapshotBytes ?? 0);
+      if (removedAtMs && removedAtMs <= untilMs)
+        ranges.push({ untilMs, removedAtMs, bytes: usage && usage.usedBytes + (retained ?? 0) });
+      else if (!record.isRemoving) {
+        const timeline = await this.#open(record);
+        const purged = selectPurged(timeline, untilMs);
+        if (purged.length === 0) continue;
+        const kept = timeline.all.filter(
+          (each) => !purged.some(({ snapshot }) => snapshot === each),
+        );
+        const bytes =
+          retained &&
+          (await measureReleased(timeline.source, kept, retained).catch(() => undefined));
+        ranges.push({ ...rangeOfPurged(timeline, purged), bytes });
+      }
+    }
+    return ranges;
+  }
+
+  async purge({ name }: HistoryTarget, untilMs: number) {
     for (const record of await this.#findRecords(name)) {
       if (record.removedAtMs && record.removedAtMs <= untilMs)
         await this.#fileSystems.erase(record, this.#context.caller.signal);

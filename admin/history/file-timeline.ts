@@ -61,17 +61,22 @@ export async function openTimeline(
   return { record, source, all, periodMs, removedAtMs, points, send, take, drop };
 }
 
+export async function isUnchangedSince({ source }: FileTimeline, snapshot: Snapshot | undefined) {
+  return snapshot !== undefined && (await listChangedShards(source, snapshot).next()).done === true;
+}
+
 export function openFileAdapter(options: ConnectionOptions): HistoryAdapter {
   const connection = new FileSystemConnection(options);
   const { fileSystems } = connection;
   const maintain: HistoryAdapter["maintain"] = async (subject, { signal, ...input }) => {
     const record = await fileSystems.catalog.find(subject);
-    if (!record?.isInitialized || record.isCloning || record.isRemoving) return;
-    const timeline = await openTimeline(options.zookeeper, fileSystems, record);
+    if (!record?.isInitialized || record.isCloning || record.isRemoving) return undefined;
+    // The timeline must show every change up to this time.
     const time = await fileSystems.catalog.readTime();
+    const timeline = await openTimeline(options.zookeeper, fileSystems, record);
     const { isDue, dropped } = planHistory(timeline, { time, ...input });
     if (record.removedAtMs && dropped.length === timeline.points.length)
-      return await fileSystems.erase(record, signal);
+      return void (await fileSystems.erase(record, signal));
     for (const point of dropped) {
       signal.throwIfAborted();
       await timeline.drop(point).catch((error: unknown) => {
@@ -82,10 +87,11 @@ export function openFileAdapter(options: ConnectionOptions): HistoryAdapter {
       await fileSystems.catalog.update(record, (current) =>
         current.historyMs ? current : { ...current, historyMs: undefined },
       );
-    const latest = timeline.points.at(-1)?.snapshot;
-    if (!isDue || (latest && (await listChangedShards(timeline.source, latest).next()).done))
-      return;
-    await timeline.take(nameSnapshot("auto", time.wallMs));
+    if (record.removedAtMs || !record.historyMs) return undefined;
+    if (await isUnchangedSince(timeline, timeline.points.at(-1)?.snapshot))
+      return { points: timeline.points, untilMs: time.wallMs };
+    if (isDue) await timeline.take(nameSnapshot("auto", time.wallMs));
+    return undefined;
   };
   return { connection, maintain };
 }

@@ -64,6 +64,22 @@ export interface RestoreReport extends Record<RestoredItem["outcome"] | "bytes",
   readonly notes: readonly string[];
 }
 
+/** The snapshot that a restore would use, and its subject. */
+export interface ChosenPoint extends Pick<HistorySubject, "periodMs" | "removedAtMs"> {
+  readonly id: string;
+  readonly atMs: number;
+  /** Whether the subject exists, and provably has not changed since the snapshot. */
+  readonly isCurrent: boolean;
+  /** The OSDs' time. */
+  readonly nowMs: number;
+}
+
+/** The times of one subject that a purge erases. `untilMs` can be Infinity. */
+export interface PurgedRange extends Pick<HistorySubject, "removedAtMs" | "bytes"> {
+  readonly fromMs?: number | undefined;
+  readonly untilMs: number;
+}
+
 export const MAX_REPORTED_ITEMS = 20;
 
 /** Long methods report to the caller's `progress`, and stop at its `signal`. */
@@ -74,8 +90,12 @@ export interface HistoryProvider {
   browse?(folder: HistoryTarget, atMs: number, after?: string): Promise<PastPage>;
   /** Calls `confirm` before it shortens the period. */
   setPeriod(name: string, periodMs: number, confirm: () => void): Promise<void>;
+  /** Throws like `restore`. Buckets lack this, because they can return to any instant. */
+  findPoint?(name: string, atMs: number): Promise<ChosenPoint>;
   /** Repeating a restore resumes it. Throws with the reason BEFORE_HISTORY if `atMs` is too early. */
   restore(input: RestoreInput): Promise<RestoreReport>;
+  /** Damage must not prevent a purge, so it only leaves `bytes` undefined. */
+  previewPurge(target: HistoryTarget, untilMs: number): Promise<PurgedRange[]>;
   /** Erases the history up to `untilMs`, including removed subjects. Only buckets accept a path. */
   purge(target: HistoryTarget, untilMs: number): Promise<void>;
 }

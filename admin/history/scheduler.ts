@@ -5,28 +5,38 @@
  * opens no connection. The backup can be stale, so each run reads its own record.
  */
 import type { ServiceConnection } from "../../client/service-connection.ts";
+import type { PoolId } from "../../cluster/base/ids.ts";
 import { pause, Semaphore } from "../../cluster/base/waiters.ts";
 import { readHistoryClock } from "../../cluster/coordination/history-clock.ts";
 import { ALERTS_PATH } from "../../cluster/coordination/paths.ts";
 import type { JobRunner, ScheduledJob } from "../../cluster/jobs/job-runner.ts";
+import { isPoolNearlyFull } from "../../cluster/map/osd-map-placement.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { decodeBackup, type StoredBackup } from "../recovery/catalog-backup.ts";
-import { areSnapshotsSkipped, computeInterval, type PlanInput } from "./timeline.ts";
+import type { HistoryKind } from "../view/history.ts";
+import { type IdleSpan, IdleSpans } from "./idle-spans.ts";
+import { computeInterval, type PlanInput } from "./timeline.ts";
 
 const MAX_CONCURRENT_RUNS = 4;
 /** A run that takes longer no longer counts towards MAX_CONCURRENT_RUNS. */
 const SLOW_RUN_MS = 2_000;
 
-export type ScheduledSubject = Readonly<{ name: string; id: string; periodMs: number }>;
+export type ScheduledSubject = Readonly<{
+  name: string;
+  id: string;
+  periodMs: number;
+  pools: PoolId[];
+}>;
 export type RunInput = Omit<PlanInput, "time"> & { readonly signal: AbortSignal };
 
 export interface HistoryAdapter {
   readonly connection: Pick<ServiceConnection, "client" | "close" | "createJobRunner">;
-  /** Carries out `planHistory`. The subject may no longer exist. */
-  maintain(subject: ScheduledSubject, input: RunInput): Promise<void>;
+  /** Carries out `planHistory`, and reports unchanged data. The subject may no longer exist. */
+  maintain(subject: ScheduledSubject, input: RunInput): Promise<IdleSpan | undefined>;
 }
 
 export interface ScheduledKind {
+  readonly name: HistoryKind;
   readonly noun: string;
   /** Decodes a catalog record. Returns undefined unless it has history. */
   parse(value: Uint8Array): ScheduledSubject | undefined;
@@ -36,6 +46,7 @@ export interface ScheduledKind {
 export class HistoryScheduler {
   readonly #kind: ScheduledKind;
   readonly #client: ZooKeeperClient;
+  readonly #idleSpans: IdleSpans;
   readonly #slots = new Semaphore(MAX_CONCURRENT_RUNS);
   readonly #jobs = new Map<string, ScheduledJob>();
   #backup: StoredBackup | undefined;
@@ -44,6 +55,7 @@ export class HistoryScheduler {
   constructor(kind: ScheduledKind, client: ZooKeeperClient) {
     this.#kind = kind;
     this.#client = client;
+    this.#idleSpans = new IdleSpans(client, kind.name);
   }
 
   /** Starts and stops jobs to match the catalog. `signal` must abort before `stop` is called. */
@@ -69,6 +81,7 @@ export class HistoryScheduler {
       });
       this.#jobs.set(key, job);
     }
+    if (all) await this.#idleSpans.removeExcept(new Set(all.map(({ id }) => id)));
     this.#backup = backup;
   }
 
@@ -86,10 +99,12 @@ export class HistoryScheduler {
 
   async #run(adapter: HistoryAdapter, subject: ScheduledSubject, signal: AbortSignal) {
     const maintain = async () => {
-      const skipsSnapshots = areSnapshotsSkipped(await adapter.connection.client.ready());
+      const map = await adapter.connection.client.ready();
+      const isNearlyFull = subject.pools.some((pool) => isPoolNearlyFull(map, pool));
       const historyClock = await readHistoryClock(this.#client);
       signal.throwIfAborted();
-      await adapter.maintain(subject, { historyClock, skipsSnapshots, signal });
+      const idle = await adapter.maintain(subject, { historyClock, isNearlyFull, signal });
+      if (idle && !signal.aborted) await this.#idleSpans.record(subject.id, idle);
     };
     await this.#slots.acquire();
     const ended = new AbortController();

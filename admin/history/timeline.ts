@@ -1,11 +1,14 @@
 /** Decides which snapshots of a volume or file system to take, keep and restore (invariant H7). */
 import { OperationError } from "../../cluster/base/operation-error.ts";
+import { DAY_MS } from "../../cluster/base/units.ts";
 import { findHorizon, type HistoryClock } from "../../cluster/coordination/history-clock.ts";
-import type { OsdMap } from "../../cluster/map/osd-map.ts";
 
 const MIN_INTERVAL_MS = 5_000;
 const MAX_INTERVAL_MS = 15 * 60_000;
 const INTERVALS_PER_PERIOD = 672;
+const NEARLY_FULL_POINTS_PER_PERIOD = 7;
+/** Allows for slow runs if the interval is only seconds. */
+const MIN_NORMAL_GAP_MS = 30_000;
 /** Thinning keeps this many snapshots for each doubling of their age. */
 const POINTS_PER_TIER = 6;
 export const MAX_SCHEDULED_POINTS = 100;
@@ -28,22 +31,31 @@ export interface PlanInput {
   readonly historyClock: HistoryClock;
   /** The OSDs' time (invariant G20). */
   readonly time: { readonly wallMs: number; readonly earliestMs: number };
-  readonly skipsSnapshots: boolean;
+  readonly isNearlyFull: boolean;
 }
 
 export function computeInterval(periodMs: number): number {
   return Math.min(Math.max(MIN_INTERVAL_MS, periodMs / INTERVALS_PER_PERIOD), MAX_INTERVAL_MS);
 }
 
-/** Whether the cluster is too full for scheduled snapshots. */
-export function areSnapshotsSkipped({ osds }: OsdMap): boolean {
-  return [...osds.values()].some(({ up, fullness }) => up && fullness !== "ok");
+/** Returns the longest time that a working schedule leaves between the snapshots of some age. */
+export function computeNormalGap(periodMs: number, ageMs: number): number {
+  const slotMs = listSlots(periodMs).findLast((each) => each * POINTS_PER_TIER < ageMs) ?? 0;
+  return Math.max(MIN_NORMAL_GAP_MS, 2 * computeInterval(periodMs) + slotMs);
+}
+
+/** Returns the time between the snapshots that each tier of thinning keeps. */
+function listSlots(periodMs: number): number[] {
+  const slots = [];
+  for (let ms = 2 * computeInterval(periodMs); ms * POINTS_PER_TIER < periodMs; ms *= 2)
+    slots.push(ms);
+  return slots;
 }
 
 /** Returns the points to drop, and whether to take a snapshot if the data has changed. */
 export function planHistory<Point extends HistoryPoint>(
   { periodMs, removedAtMs, points }: Timeline<Point>,
-  { historyClock, time, skipsSnapshots }: PlanInput,
+  { historyClock, time, isNearlyFull }: PlanInput,
 ): { isDue: boolean; dropped: readonly Point[] } {
   const horizonOf = (ageMs: number) =>
     Math.min(findHorizon(historyClock, ageMs), time.earliestMs - ageMs);
@@ -54,7 +66,7 @@ export function planHistory<Point extends HistoryPoint>(
   const isInPeriod = ({ atMs }: Point) => atMs >= horizonMs && atMs <= time.wallMs;
   let kept = points.filter((point, index) => index >= base || isInPeriod(point));
   // Each slot keeps its last snapshot, whose data may have stayed current for much longer.
-  for (let slotMs = 2 * intervalMs; slotMs * POINTS_PER_TIER < periodMs; slotMs *= 2) {
+  for (const slotMs of listSlots(periodMs)) {
     const tierMs = horizonOf(slotMs * POINTS_PER_TIER);
     const slotOf = (atMs: number) => Math.floor(atMs / slotMs);
     const thinned = listThinnable(kept).filter(
@@ -67,8 +79,11 @@ export function planHistory<Point extends HistoryPoint>(
     const [shortest] = listThinnable(kept).sort((left, right) => left.spanMs - right.spanMs);
     kept = kept.filter((each) => each !== shortest?.point);
   }
-  const isRecent = Math.abs(time.wallMs - (points.at(-1)?.atMs ?? -Infinity)) < intervalMs / 2;
-  const isDue = removedAtMs === undefined && !skipsSnapshots && !isRecent;
+  // A snapshot expires only through its successor, so a full pool needs some too (invariant H14).
+  const sparseMs = Math.min(DAY_MS, periodMs / NEARLY_FULL_POINTS_PER_PERIOD);
+  const waitMs = Math.max(intervalMs, isNearlyFull ? sparseMs : 0) - intervalMs / 2;
+  const isRecent = Math.abs(time.wallMs - (points.at(-1)?.atMs ?? -Infinity)) < waitMs;
+  const isDue = removedAtMs === undefined && !isRecent;
   return { isDue, dropped: points.filter((each) => !kept.includes(each)) };
 }
 
@@ -87,6 +102,12 @@ export function selectPurged<Point extends HistoryPoint>(
 ): Point[] {
   const endOf = (index: number) => points[index + 1]?.atMs ?? removedAtMs;
   return points.filter(({ atMs }, index) => atMs <= untilMs && endOf(index) <= untilMs);
+}
+
+/** Returns the first and the last time that the purged points stand for. */
+export function rangeOfPurged({ points, removedAtMs }: Timeline, purged: readonly HistoryPoint[]) {
+  const next = points[points.findLastIndex((each) => purged.includes(each)) + 1];
+  return { fromMs: purged[0]?.atMs, untilMs: (next?.atMs ?? Infinity) - 1, removedAtMs };
 }
 
 /** Returns the latest point up to `atMs`, among the current and removed holders of one name. */

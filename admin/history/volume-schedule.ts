@@ -17,7 +17,7 @@ export async function maintainVolume(
   run: RunInput,
 ) {
   const { signal } = run;
-  if ((await volumes.catalog.find(ref)) === undefined) return;
+  if ((await volumes.catalog.find(ref)) === undefined) return undefined;
   const input = { ...run, time: await volumes.catalog.readTime() };
   const thinned = await volumes.catalog.update(ref, (volume) => {
     signal.throwIfAborted();
@@ -36,4 +36,7 @@ export async function maintainVolume(
   await volumes.finishPendingWork(ref, options).catch((error: unknown) => {
     if (error !== stop.signal.reason) throw error;
   });
+  const { points } = timelineOf(thinned);
+  const isIdle = !isRemoved(thinned) && isUnchangedSince(thinned, points.at(-1));
+  return isIdle ? { points, untilMs: input.time.wallMs } : undefined;
 }

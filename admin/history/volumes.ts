@@ -19,7 +19,7 @@ import { errorWithHint, refusalError } from "../../cluster/base/operation-error.
 import type { OperationContext } from "../operations/context.ts";
 import { openVolumes } from "../operations/volumes.ts";
 import type { HistoryProvider, HistoryTarget, RestoreInput, RestoreReport } from "./provider.ts";
-import { choosePoint, selectPurged } from "./timeline.ts";
+import { choosePoint, rangeOfPurged, selectPurged } from "./timeline.ts";
 
 /** Leaves room in the record for the snapshots of users and clones. */
 const MAX_POINTS = 256;
@@ -65,6 +65,17 @@ export class VolumeHistory implements HistoryProvider {
     await this.#volumes.finishPendingWork(changed, { signal, skipsFlatten: true });
   }
 
+  async findPoint(name: string, atMs: number) {
+    const timelines = await this.#require({ name, path: "" });
+    const { timeline, point } = choosePoint(`volume ${name}`, timelines, atMs);
+    const { volume, points, ...setting } = timeline;
+    // A volume that was restored to an earlier point has had other data in between.
+    const isCurrent =
+      !isRemoved(volume) && point === points.at(-1) && isUnchangedSince(volume, point);
+    const { wallMs: nowMs } = await this.#volumes.catalog.readTime();
+    return { ...setting, id: volume.id, atMs: point.atMs, isCurrent, nowMs };
+  }
+
   async restore(input: RestoreInput): Promise<RestoreReport> {
     const { atMs, isDryRun, to = input } = input;
     const timelines = await this.#require(input);
@@ -91,6 +102,19 @@ export class VolumeHistory implements HistoryProvider {
       return isDryRun ? current : restored;
     });
     return { ...report, undoMs };
+  }
+
+  async previewPurge(target: HistoryTarget, untilMs: number) {
+    const ranges = [];
+    for (const { volume, ...timeline } of await this.#require(target)) {
+      const purged = selectPurged(timeline, untilMs);
+      if (purged.length === 0) continue;
+      // Hidden snapshots count as needed, which leaves only the purged points as history.
+      const kept = timeline.points.filter((each) => !purged.includes(each));
+      const usage = await this.#volumes.measure(hideSnapshots(volume, kept)).catch(() => undefined);
+      ranges.push({ ...rangeOfPurged(timeline, purged), bytes: usage?.historyBytes });
+    }
+    return ranges;
   }
 
   async purge(target: HistoryTarget, untilMs: number): Promise<void> {

@@ -6,6 +6,7 @@ import {
   type Snapshot,
   type VolumeRecord,
 } from "./record.ts";
+import { hideSnapshots } from "./removal.ts";
 import { freezeLayer } from "./snapshots.ts";
 
 /** The caller must hold the lock. An unfinished import is not retained (invariant B7). */
@@ -19,6 +20,20 @@ export function retainChanges(volume: VolumeRecord, atMs: number): VolumeRecord 
   if (volume.snapshots.length >= MAX_STORED_SNAPSHOTS / 2) return volume;
   const isRetained = isUnchangedSince(volume, timelineOf(volume).points.at(-1));
   return isRetained ? volume : addPoint(volume, "scheduled", atMs);
+}
+
+/**
+ * A new snapshot ends the proof that the volume is unchanged since its last point. This renews the
+ * proof, by replacing that point with an equal one above the snapshot.
+ */
+export function keepUnchanged(before: VolumeRecord, after: VolumeRecord): VolumeRecord {
+  const last = timelineOf(before).points.at(-1);
+  if (last === undefined || !isUnchangedSince(before, last)) return after;
+  return addPoint(
+    hideSnapshots(after, [last]),
+    last.isScheduled ? "scheduled" : "saved",
+    last.atMs,
+  );
 }
 
 export function requirePoint({ snapshots }: VolumeRecord, name: string | undefined): Snapshot {

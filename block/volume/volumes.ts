@@ -18,7 +18,7 @@ import { Attachment, type AttachOptions } from "./attachment.ts";
 import { Catalog, claimName } from "./catalog.ts";
 import { type CloneOptions, Cloner, startFlatten } from "./clone.ts";
 import { type BlockEnvironment, MissingObjectError, reportIfMissing } from "./environment.ts";
-import { addPoint, retainChanges } from "./history.ts";
+import { addPoint, keepUnchanged, retainChanges } from "./history.ts";
 import { addInitiator, type GrantRequest, removeInitiator } from "./initiators.ts";
 import { AttachedError, checkDetached, checkUnused, expireAttachments } from "./liveness.ts";
 import { VolumeLock } from "./lock.ts";
@@ -41,6 +41,7 @@ import {
   checkSize,
   createRecord,
   DEFAULT_OBJECT_SIZE,
+  isBackupSnapshot,
   isRemoved,
   MAX_BRANCHES,
   MAX_GRANTS,
@@ -156,7 +157,8 @@ export class Volumes {
   snapshot(name: string, snapshot: string, signal?: AbortSignal): Promise<VolumeRecord> {
     return this.changeLocked({ name, signal }, (volume) => {
       checkComplete(volume);
-      return addSnapshot(volume, snapshot, this.#environment.clock.wallMs());
+      const changed = addSnapshot(volume, snapshot, this.#environment.clock.wallMs());
+      return isBackupSnapshot(snapshot) ? keepUnchanged(volume, changed) : changed;
     });
   }
 

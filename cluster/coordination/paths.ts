@@ -122,6 +122,7 @@ export const REPLACE_LOCK_PATH = `${KELP}/replace`;
 export const INCIDENTS_PATH = `${KELP}/incidents`;
 export const USAGE_HISTORY_PATH = `${KELP}/usage-history`;
 export const HISTORY_CLOCK_PATH = `${KELP}/history-clock`;
+export const HISTORY_IDLE_PATH = `${KELP}/history-idle`;
 export const RESTART_PATH = `${KELP}/restart`;
 export const GC_PATH = `${KELP}/gc`;
 export const GC_REQUESTS_PATH = `${GC_PATH}/request`;

@@ -2,6 +2,7 @@
 
 import type { CrushMap } from "../../crush/map/types.ts";
 import { type OsdId, osdId, type PoolId } from "../base/ids.ts";
+import type { Fullness } from "./osd-info.ts";
 import type { OsdMap } from "./osd-map.ts";
 import type { PlacementMap, PlacementOsd } from "./placement.ts";
 import { CrushMapper, Placement } from "./placement.ts";
@@ -27,6 +28,24 @@ export function placementOf(map: OsdMap): Placement {
   const placement = new Placement(placementMapOf(map));
   placements.set(map, placement);
   return placement;
+}
+
+/** Whether any PG of the pool is on an OSD with one of these levels of fullness. */
+export function hasOsdWith(map: OsdMap, pool: PoolId, levels: readonly Fullness[]): boolean {
+  const matching = new Set<number>(
+    [...map.osds].flatMap(([osd, { fullness }]) => (levels.includes(fullness) ? osd : [])),
+  );
+  if (matching.size === 0) return false;
+  const placement = placementOf(map);
+  for (let seed = 0; seed < (map.pools.get(pool)?.pgNum ?? 0); seed++) {
+    const sets = [placement.pgToUp({ pool, seed }), placement.pgToActing({ pool, seed })];
+    if (sets.some(({ osds }) => osds.some((osd) => matching.has(osd)))) return true;
+  }
+  return false;
+}
+
+export function isPoolNearlyFull(map: OsdMap, pool: PoolId): boolean {
+  return hasOsdWith(map, pool, ["nearfull", "backfillfull", "full"]);
 }
 
 export function placementMapOf(map: OsdMap): PlacementMap {

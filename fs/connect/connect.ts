@@ -6,7 +6,7 @@ import type { PoolId } from "../../cluster/base/ids.ts";
 import { readEpochNode } from "../../cluster/coordination/map-reader.ts";
 import { PATHS } from "../../cluster/coordination/paths.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
-import { placementOf } from "../../cluster/map/osd-map-placement.ts";
+import { hasOsdWith } from "../../cluster/map/osd-map-placement.ts";
 import type { PoolDfRow } from "../../cluster/message/query.ts";
 import { withRetries } from "../../cluster/zookeeper/recipe/retry.ts";
 import { type FileSystemEnvironment, FS_SERVICE } from "../catalog/environment.ts";
@@ -94,15 +94,5 @@ export class FileSystemConnection extends ServiceConnection {
 }
 
 function isPoolFull(map: OsdMap, pool: PoolId): boolean {
-  const { isQuotaFull = false, pgNum = 0 } = map.pools.get(pool) ?? {};
-  const full = new Set<number>(
-    [...map.osds].flatMap(([osd, { fullness }]) => (fullness === "full" ? osd : [])),
-  );
-  if (isQuotaFull || full.size === 0) return isQuotaFull;
-  const placement = placementOf(map);
-  for (let seed = 0; seed < pgNum; seed++) {
-    const sets = [placement.pgToUp({ pool, seed }), placement.pgToActing({ pool, seed })];
-    if (sets.some(({ osds }) => osds.some((osd) => full.has(osd)))) return true;
-  }
-  return false;
+  return map.pools.get(pool)?.isQuotaFull || hasOsdWith(map, pool, ["full"]);
 }

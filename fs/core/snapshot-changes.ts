@@ -3,14 +3,22 @@ import { DamageError } from "../store/errors.ts";
 import {
   CHANGED_SHARD_TABLE,
   changeTable,
+  extentTable,
   type Inode,
   inoOf,
+  kindOf,
+  OBJECT_SIZE,
   type Snapshot,
   type StampedItem,
   type Table,
+  versionTable,
 } from "../store/schema.ts";
+import { contains } from "../store/versions.ts";
 import { type SnapshotSource, scanTable } from "./snapshot-source.ts";
 import type { SnapshotView } from "./snapshot-view.ts";
+
+/** Each takes a read, so further extents count as whole objects. */
+const MAX_MEASURED_EXTENTS = 1_000;
 
 /** An inode, directory entry, extent or extended attribute. */
 export interface ChangedItem {
@@ -23,6 +31,29 @@ export interface ChangedItem {
 export async function* listChangedShards(source: SnapshotSource, since: Snapshot) {
   for await (const [shard, { stamp }] of scanTable(source, CHANGED_SHARD_TABLE))
     if (stamp > since.id) yield shard;
+}
+
+/** Returns an upper bound of the part of the snapshots' `retainedBytes` that `kept` does not use. */
+export async function measureReleased(
+  source: SnapshotSource,
+  kept: readonly Snapshot[],
+  retainedBytes: number,
+) {
+  if (kept.length === 0) return retainedBytes;
+  let [bytes, count] = [0, 0];
+  for await (const [shard] of scanTable(source, CHANGED_SHARD_TABLE))
+    for await (const [end, { table, key, endedStamp }] of scanTable(source, changeTable(shard))) {
+      if (endedStamp === undefined || kindOf(table) !== "extents") continue;
+      const ino = inoOf(table, key);
+      if (kept.some((each) => contains(each, ino, { stamp: endedStamp }, end))) continue;
+      const old = scanTable(source, versionTable(extentTable(ino)), key, key + 1);
+      if (++count > MAX_MEASURED_EXTENTS) bytes += OBJECT_SIZE;
+      else
+        for await (const [, { versions }] of old)
+          bytes += versions.find((each) => each.end === end)?.item.length ?? 0;
+      if (bytes >= retainedBytes) return retainedBytes;
+    }
+  return bytes;
 }
 
 /**

@@ -148,7 +148,9 @@ export class Snapshots {
       throw new OperationError("REJECTED", 'the cluster lacks the feature "fs-snapshots"');
     if (snapshots.some((each) => each.name === name && isLive(each)))
       throw new OperationError("EXISTS", `snapshot ${fileSystem}@${name} already exists`);
-    if (isFull()) throw new OperationError("FULL", "cannot take a snapshot: the cluster is full");
+    // Expiry (invariant H14), backups and restores need their snapshots on a full cluster too.
+    if (isFull() && !isHistorySnapshot({ name }))
+      throw new OperationError("FULL", "cannot take a snapshot: the cluster is full");
     const named = snapshots.filter((each) => !isHistorySnapshot(each)).length;
     const isCrowding = named >= MAX_NAMED_WITH_HISTORY && named < snapshots.length;
     const max = isBackup ? MAX_BACKUP_SNAPSHOTS : MAX_SNAPSHOTS;

@@ -51,14 +51,26 @@ export async function openTree(files: FileSystem, caller: Caller, file: FileIden
   const tree = await kind.open(files, scope);
   if (tree.generation !== file.generation)
     throw new FileError("STALE", "the handle is from before a rollback");
-  // Every call on the top directory is checked, because the users of a client share its lookups.
-  if (kind === SnapshotTree && file.ino === scope.top && caller.uid !== 0) {
+  if (kind !== SnapshotTree || caller.uid === 0) return tree;
+  // Every call is checked, because the users of a client share its lookups.
+  await checkNotRevoked(files, tree, caller, file.ino);
+  if (file.ino === scope.top) {
     const barrier = await findBarrier(tree, caller, scope.top);
     // If the live directory is behind the same barrier, the caller uses a mount below it.
     if (barrier !== undefined && barrier !== (await findBarrier(files, caller, scope.top)))
       throw new FileError("ACCES");
   }
   return tree;
+}
+
+/** Refuses an old version if the caller has since lost access to the live one (invariant F23). */
+async function checkNotRevoked(files: FileSystem, tree: FileTree, caller: Caller, ino: number) {
+  const live = await ignoring(["STALE"], files.getAttributes(ino));
+  // The owner could change the mode back.
+  if (live === undefined || live.uid === caller.uid) return;
+  const denied = (live.type === "directory" ? READ | EXECUTE : READ) & ~permissionsOf(caller, live);
+  if (denied && denied & permissionsOf(caller, await tree.getAttributes(ino)))
+    throw new FileError("ACCES");
 }
 
 /** Returns the nearest ancestor that the caller cannot search, or the inode where the path breaks. */

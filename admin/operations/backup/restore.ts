@@ -7,6 +7,7 @@ import {
   OperationError,
   usageError,
 } from "../../../cluster/base/operation-error.ts";
+import { withDeadline } from "../../../cluster/runtime/real-clock.ts";
 import { findTampering, isMinio } from "../../backup/as-of.ts";
 import {
   findFinished,
@@ -15,6 +16,7 @@ import {
   readHistories,
   selectBackup,
 } from "../../backup/history.ts";
+import type { Repository } from "../../backup/repository.ts";
 import { type KeptBackup, type Manifest, PAGE_SIZE, Series, STATE } from "../../backup/series.ts";
 import type { RestoreReport } from "../../backup/state/archive.ts";
 import { EMPTY_BUCKET_NOTE } from "../../backup/state/bucket-plan.ts";
@@ -47,6 +49,8 @@ const restoreInput = {
 type RestoreInput = Shape<typeof restoreInput>;
 type NamedBackup = KeptBackup & { readonly name: string };
 
+/** How long a restore from history waits for the remote to show a newer backup. */
+const LOOKUP_TIMEOUT_MS = 10_000;
 const DAMAGE_HINT = "; try an earlier --id, or for a volume --allow-damage";
 const MINIO_WARNING = "MinIO lets clients backdate backups, so --at cannot rule out a forged one.";
 
@@ -80,7 +84,30 @@ export const restoreBackup = defineOperation({
   audit: (_, { restored }) => `finished restoring ${restored.length} off-site backups`,
 });
 
-/** Serves `kelp restore` beyond the local history. Returns undefined if no backup is that old. */
+/** Returns the time of the backup that `restorePath` would use, or 0. Throws if it is flawed. */
+export function findBackupTime(
+  context: OperationContext,
+  kind: HistoryKind,
+  { name, atMs }: BackupRestoreInput,
+): Promise<number> {
+  const find = async (repository: Repository) => {
+    const [history] = (await readHistories(repository, [formatSeriesName(kind, name)])).histories;
+    if (!history?.damaged.length && !history?.backups.some((each) => each.kind === "complete"))
+      return 0;
+    const manifest = (await selectBackup(history, { isNamed: true })) as Manifest;
+    const { id, doubt, createdMs } = describeBackup(history, manifest);
+    if (doubt === "suspect" || manifest.tree?.missingCount)
+      throw new OperationError("IO", `backup ${id} is suspect or incomplete`);
+    return createdMs <= atMs ? createdMs : 0;
+  };
+  return withRepository(context, { atMs }, async (repository) => {
+    const timeMs = await withDeadline(find(repository), LOOKUP_TIMEOUT_MS);
+    if (timeMs !== undefined) return timeMs;
+    throw new OperationError("TIMEOUT", `no response within ${LOOKUP_TIMEOUT_MS / 1_000} s`);
+  });
+}
+
+/** Serves `kelp restore` from a backup. Returns undefined if no backup is that old. */
 export async function restorePath(
   context: OperationContext,
   kind: HistoryKind,

@@ -1,6 +1,6 @@
 /** Operations on the history of buckets, volumes and file systems (invariant H13). */
 import { MAX_TIME_MS } from "../../../client/class/bucket-index/index-values.ts";
-import { shellQuote } from "../../../cluster/base/format.ts";
+import { formatBytes, shellQuote } from "../../../cluster/base/format.ts";
 import {
   errorWithHint,
   isOperationError,
@@ -9,13 +9,14 @@ import {
 } from "../../../cluster/base/operation-error.ts";
 import { checkHistoryPeriod } from "../../../cluster/coordination/history-clock.ts";
 import { BACKUP_PLAN_PATH } from "../../../cluster/coordination/paths.ts";
-import type { HistoryEntry, HistoryProvider } from "../../history/provider.ts";
+import type { HistoryEntry, HistoryProvider, PurgedRange } from "../../history/provider.ts";
 import { listAllSubjects, openProvider } from "../../history/providers.ts";
 import * as views from "../../view/history.ts";
 import { count, json, optionalFlag, optionalText, timeMs } from "../../view/json-schema.ts";
 import { restorePath } from "../backup/restore.ts";
 import type { OperationContext } from "../context.ts";
 import { defineOperation } from "../operation.ts";
+import { mayUseBackups, restoreLatest } from "./restore-source.ts";
 
 const allow = ["apiAdmin", "apiUser"] as const;
 const target = json.string({ maxLength: 16_384, description: views.TARGET_SYNTAX });
@@ -95,9 +96,21 @@ export const purgeHistory = defineOperation({
   async run(context, { target, beforeMs }) {
     const { provider, ...source } = await openTarget(context, target);
     const age = beforeMs === undefined ? "" : ` before ${views.formatInstant(beforeMs)}`;
-    context.caller.confirm?.(`this permanently erases the history of ${target}${age}`);
+    const ranges = await provider.previewPurge(source, beforeMs ?? Infinity);
+    if (ranges.length === 0) {
+      const reason = age
+        ? `any snapshot${age} is still needed for later times`
+        : "it has no snapshots";
+      return { bytes: 0, summary: `Nothing of ${target} was purged or freed: ${reason}.` };
+    }
+    const isMeasured = ranges.every((each) => each.bytes !== undefined);
+    const bytes = isMeasured ? ranges.reduce((sum, each) => sum + (each.bytes ?? 0), 0) : undefined;
+    const heading = `this permanently erases history of ${target}. You can no longer restore:`;
+    const losses = ranges.map((each) => `- ${describeRange(each)}`);
+    context.caller.confirm?.([heading, ...losses, describeFreed(bytes)].join("\n  "));
     await context.audit(`started to purge the history of ${redact(target)}${age}`);
     await provider.purge(source, beforeMs ?? Infinity);
+    return { bytes, summary: `Purged. ${describeFreed(bytes)}` };
   },
   audit: ({ target }) => `purged the history of ${redact(target)}`,
 });
@@ -133,8 +146,7 @@ export const restore = defineOperation({
         throw new OperationError("UNCONFIRMED", warnings.join("\n  "));
     };
     const request = { ...source, ...options, confirm };
-    // Backups also have purged history, and the data of a name's earlier owners.
-    const mayUseBackup = !context.caller.role.startsWith("api");
+    const mayUseBackup = mayUseBackups(context);
     const useBackup = async (failure: OperationError) => {
       if (versionId !== undefined || !(await context.session.client.exists(BACKUP_PLAN_PATH)))
         throw failure;
@@ -155,7 +167,7 @@ export const restore = defineOperation({
     const problem = `cannot restore ${target} from a backup of that time`;
     const report = input.fromBackup
       ? await useBackup(new OperationError("NOT_FOUND", problem))
-      : await provider.restore(request).catch(fallBack);
+      : await restoreLatest(context, kind, provider, request).catch(fallBack);
     const destination = views.formatTarget({ kind, ...(report.destination ?? to ?? source) });
     return { ...report, destination, warnings };
   },
@@ -164,6 +176,19 @@ export const restore = defineOperation({
     return isDryRun ? undefined : `restored ${redact(destination)} from ${source}`;
   },
 });
+
+function describeRange({ fromMs, untilMs, removedAtMs = Infinity }: PurgedRange): string {
+  const from = fromMs ? ` from ${views.formatInstant(fromMs)}` : "";
+  if (untilMs < removedAtMs) return `its states${from} until ${views.formatInstant(untilMs)}`;
+  if (removedAtMs === Infinity) return `its states${from} until now`;
+  return `any of its data from before its removal at ${views.formatInstant(removedAtMs)}`;
+}
+
+function describeFreed(bytes: number | undefined): string {
+  if (bytes === undefined) return "The space that this frees cannot be measured; see kelp check.";
+  if (bytes > 0) return `This frees up to ${formatBytes(bytes)} of data, in the background.`;
+  return "This frees nothing: current data, later history, snapshots or clones use the same space.";
+}
 
 async function isBeyondHistory(provider: HistoryProvider, name: string, error: OperationError) {
   if (error.reason === "BEFORE_HISTORY") return true;

@@ -57,10 +57,10 @@ export function registerHistory(program: Command): void {
       // Ignoring a --dir before the word "purge" would erase the history of another cluster.
       const flags = { ...history.opts(), ...ownFlags };
       const input = { target, beforeMs: flags.before };
-      await withInterrupt(flags, (context) =>
+      const { bytes, summary } = await withInterrupt(flags, (context) =>
         runOperation(context, operations.purgeHistory, input),
       );
-      await printLine(flags, input, "Purged. The space returns in the background.");
+      await print(flags, { ...input, bytes }, () => [wrapLine(summary)]);
     });
   declareRestore(program).action(restore);
 }
@@ -134,7 +134,7 @@ async function restore(target: string, flags: RestoreFlags): Promise<void> {
     `${isDryRun ? "Dry run only" : destination}: ${views.formatOutcomes(report)}`,
     ...report.notes,
     ...report.warnings.map((warning) => `Warning: ${warning}`),
-  ].map((line) => `${wrapHanging(sanitize(line), process.stdout.columns || 80)}\n`);
+  ].map(wrapLine);
   if (undoMs !== undefined)
     lines.push(
       "To undo, run:\n",
@@ -155,6 +155,10 @@ function formatCommand(target: string, flags: RestoreFlags): string {
   const words = ["kelp", "restore", target, ...options, ...(flags.delete ? ["--delete"] : [])];
   if (flags.fromBackup) words.push("--from-backup");
   return `  ${sanitize(words.map(shellQuote).join(" "))}\n`;
+}
+
+function wrapLine(line: string): string {
+  return `${wrapHanging(sanitize(line), process.stdout.columns || 80)}\n`;
 }
 
 function formatAge(wallMs: number): string {

@@ -152,6 +152,7 @@ describe("kelp restore", () => {
     await expectText("/twice/a", "old");
     await kelp(`restore s3://twice --at ${iso(secondMs)}`);
     await expectText("/twice/a", "second");
+    expect((await json("history purge s3://twice --before now --yes")).bytes).toBeGreaterThan(0);
     await kelp("history purge s3://twice --yes");
     const subjects = JSON.parse((await api("ann").get("/v1/history?kind=bucket&name=twice")).text);
     expect(subjects).toMatchObject([{ bytes: 0 }]);
@@ -287,7 +288,7 @@ describe("authorization", () => {
       `history purge ${target}/typo --yes`,
     ])
       expect((await run(line)).exitCode, line).toBe(EXIT_CODE.rejected);
-    await kelp(`history purge ${target} --before yesterday --yes`);
+    expect((await json(`history purge ${target} --before yesterday --yes`)).bytes).toBe(0);
     expect(await json(`history ${target}`)).toHaveLength(2);
     const records: string[] = [];
     await withContext({ dir: cluster.info.dir, yes: true }, async ({ session, caller }) => {

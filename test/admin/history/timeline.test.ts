@@ -1,6 +1,7 @@
 import { expect, test } from "vitest";
 import {
   computeInterval,
+  computeNormalGap,
   type HistoryPoint,
   MAX_SCHEDULED_POINTS,
   planHistory,
@@ -15,7 +16,7 @@ const onDays = (...days: number[]) =>
 
 function at(wallMs: number, runningMs = wallMs) {
   const historyClock = advanceClock(advanceClock(NEW_CLOCK, 0, 0), runningMs, wallMs);
-  return { historyClock, time: { wallMs, earliestMs: wallMs }, skipsSnapshots: false };
+  return { historyClock, time: { wallMs, earliestMs: wallMs }, isNearlyFull: false };
 }
 
 function runSchedule(endMs: number, inputAt: (wallMs: number) => ReturnType<typeof at>) {
@@ -41,10 +42,27 @@ test("a step of the clock expires nothing", () => {
   expect(planHistory(timeline, at(19 * DAY_MS)).dropped).toHaveLength(2);
 });
 
-test("a nearly full cluster skips snapshots, but not expiry", () => {
-  const input = { ...at(99 * DAY_MS), skipsSnapshots: true };
-  const plan = planHistory({ periodMs, points: onDays(1, 2) }, input);
-  expect(plan).toEqual({ isDue: false, dropped: onDays(1) });
+test("a nearly full pool gets a snapshot each day, so that old ones expire", () => {
+  const points = runSchedule(20 * DAY_MS, (wallMs) => ({ ...at(wallMs), isNearlyFull: true }));
+  expect(points).toEqual(onDays(12, 13, 14, 15, 16, 17, 18, 19, 20));
+});
+
+test.each([
+  [DAY_MS, DAY_MS / 7],
+  [365 * DAY_MS, DAY_MS],
+])("with a period of %d ms, a nearly full pool waits %d ms", (periodMs, waitMs) => {
+  const isDue = (wallMs: number) =>
+    planHistory({ periodMs, points: onDays(0) }, { ...at(wallMs), isNearlyFull: true }).isDue;
+  expect([isDue(0.9 * waitMs), isDue(waitMs)]).toEqual([false, true]);
+});
+
+test("the gaps that thinning leaves are normal", () => {
+  const endMs = 10 * DAY_MS;
+  const times = runSchedule(endMs, at).map(({ atMs }) => atMs);
+  for (const [index, atMs] of times.entries())
+    expect(atMs - (times[index - 1] ?? atMs)).toBeLessThan(
+      computeNormalGap(periodMs, endMs - atMs),
+    );
 });
 
 test("thinning keeps gaps proportional to age, and keeps the snapshots of restores", () => {

@@ -29,7 +29,7 @@ async function setUp() {
     setTime(runningMs);
     const historyClock = { runningMs, steps: [{ runningMs: 0, wallMs: 0 }] };
     const { signal } = new AbortController();
-    await maintainVolume(volumes, realClock, ref, { historyClock, signal, skipsSnapshots: false });
+    await maintainVolume(volumes, realClock, ref, { historyClock, signal, isNearlyFull: false });
     const volume = await volumes.catalog.find(ref);
     return volume && timelineOf(volume).points.map(({ atMs }) => atMs);
   };
@@ -82,6 +82,18 @@ test("a purge keeps the snapshot that stands for later times", async () => {
   expect(await restore(1_600, { isDryRun: true })).toMatchObject({ usedMs: 1_000 });
   await history.purge(TARGET, 10_000);
   expect(await runAt(20_000)).toEqual([10_000]);
+});
+
+test("the preview of a purge has the erased times, and the space that only they use", async () => {
+  const { site, history, runAt } = await setUp();
+  expect(await history.previewPurge(TARGET, 5_000)).toEqual([]);
+  await runAt(10_000);
+  await site.write("a", "  X");
+  const first = { fromMs: 1_000, untilMs: 9_999, bytes: 2 * OBJECT };
+  expect(await history.previewPurge(TARGET, 10_000)).toEqual([first]);
+  await site.remove("a");
+  const all = { fromMs: 1_000, untilMs: Infinity, removedAtMs: 10_000, bytes: 6 * OBJECT };
+  expect(await history.previewPurge(TARGET, Infinity)).toEqual([all]);
 });
 
 test("a volume that is in use can be restored only to another name", async () => {

@@ -97,6 +97,7 @@ describe("znodes", () => {
     "gateway-pools": [GATEWAYS, GATEWAYS],
     gc: [GATEWAYS, GATEWAYS],
     "history-clock": [EVERYONE, OWNERS],
+    "history-idle": [OWNERS, OWNERS],
     host: [OWNERS, OWNERS],
     incidents: [OWNERS, OWNERS],
     janitor: [GATEWAYS, GATEWAYS],

@@ -214,6 +214,12 @@ test("the quota counts only live data", async () => {
   await expect(write(A, "3", 8)).rejects.toMatchObject({ code: "DQUOT" });
 });
 
+test("a full cluster takes the snapshots that let history expire", async () => {
+  storage.cluster.isFull = true;
+  await fs.snapshots.create("_auto-1");
+  expect(await fs.snapshots.list()).toHaveLength(1);
+});
+
 test("a full cluster refuses new snapshots, but deletes files and snapshots", async () => {
   const { id } = await fs.snapshots.create("s");
   storage.cluster.isFull = true;

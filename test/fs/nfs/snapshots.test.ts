@@ -205,6 +205,25 @@ describe("a file in a snapshot", () => {
     await resolve("private/file", index);
   });
 
+  test("is protected by a later chmod of itself or its directory", async () => {
+    const { version3, directory, file, old, resolve, mount, address } = await setUp();
+    const user3 = await NfsClient.mount(address, "/home", USER);
+    onTestFinished(() => user3.close());
+    const user4 = await mount(USER);
+    const folder = await resolve(".snapshot/first/a");
+    const tryAfter = async (handle: Handle, changes: { mode?: number; uid?: number }) => {
+      await version3.call("setattr", { handle, changes });
+      const calls = [user4.lookup(folder, "file"), user3.list(folder), user3.read(old, 0, 3)];
+      return (await Promise.all(calls.map(codeOf))).join(" ");
+    };
+    expect(await tryAfter(file, { mode: 0o644 })).toBe("OK OK OK");
+    expect(await tryAfter(directory, { mode: 0o700 })).toBe("ACCESS ACCES OK");
+    expect(await tryAfter(file, { mode: 0o600 })).toBe("ACCESS ACCES ACCES");
+    await resolve("file", folder);
+    expect(await tryAfter(directory, { mode: 0o755 })).toBe("OK OK ACCES");
+    expect(await tryAfter(file, { mode: 0, uid: 5 })).toBe("OK OK OK");
+  });
+
   test("is opened, locked and reclaimed apart from the live file", async () => {
     const { client, table, directory, file, old } = await setUp();
     const exclusive = { owner: "writer", deny: SHARE.both };

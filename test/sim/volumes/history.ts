@@ -53,7 +53,7 @@ export async function maintain({ volumes, env }: Actor, volume: VolumeRecord): P
   const { wallMs } = await volumes.catalog.readTime();
   const historyClock = { runningMs: wallMs, steps: [{ runningMs: 0, wallMs: 0 }] };
   const { signal } = new AbortController();
-  await maintainVolume(volumes, env.clock, volume, { historyClock, signal, skipsSnapshots: false });
+  await maintainVolume(volumes, env.clock, volume, { historyClock, signal, isNearlyFull: false });
   return wallMs;
 }
 

@@ -76,4 +76,31 @@ export const VOLUME_HISTORY_MUTANTS: readonly Mutant[] = [
     replace: "...volume",
     killedBy: { test: "test/admin/history/volumes.test.ts", title: "retains the latest writes" },
   },
+  {
+    name: "history-volume/freezes-when-full",
+    invariant: "H14: A nearly full pool still gets snapshots.",
+    file: "admin/history/timeline.ts",
+    find: "? sparseMs :",
+    replace: "? 99 * sparseMs :",
+    killedBy: { test: "test/admin/history/timeline.test.ts", title: "a snapshot each day" },
+  },
+  {
+    name: "history-volume/skipped-counts-as-idle",
+    invariant: "H15: Only unchanged data extends an idle span.",
+    file: "admin/history/volume-schedule.ts",
+    find: "return isIdle ?",
+    replace: "return isIdle || run.isNearlyFull ?",
+    killedBy: {
+      test: "test/admin/history/restore-source.test.ts",
+      title: "makes later times stale",
+    },
+  },
+  {
+    name: "history-volume/missing-proof-trusted",
+    invariant: "H15: A missing record proves nothing.",
+    file: "admin/history/idle-spans.ts",
+    find: "?? pointMs",
+    replace: "?? Infinity",
+    killedBy: { test: "test/admin/history/restore-source.test.ts", title: "the proof is damaged" },
+  },
 ];

@@ -1,0 +1,58 @@
+/**
+ * Records how long the data stayed equal to each snapshot, which tells an idle volume or file
+ * system from one whose snapshots were skipped (invariant H15).
+ *
+ * Each subject has a znode. Its catalog record is unsuitable, because repairs rely on its revision.
+ */
+import { HISTORY_IDLE_PATH } from "../../cluster/coordination/paths.ts";
+import { encode, map, record, tryDecode, u53 } from "../../cluster/wire/codec.ts";
+import { versioned } from "../../cluster/wire/versioned.ts";
+import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
+import { ensurePath } from "../../cluster/zookeeper/recipe/ensure-path.ts";
+import { deleteIfExists } from "../../cluster/zookeeper/recipe/protected-node.ts";
+import { ignoreError } from "../../cluster/zookeeper/recipe/retry.ts";
+import { readNode, updateNode } from "../../cluster/zookeeper/recipe/update-node.ts";
+import type { HistoryKind } from "../view/history.ts";
+import type { HistoryPoint } from "./timeline.ts";
+
+const MAX_SPANS = 256;
+/** Maps the time of a snapshot to the last time at which the data was found unchanged. */
+const idleSpans = versioned(1, record({ ends: map(u53, u53, { max: MAX_SPANS }) }));
+
+/** At `untilMs`, the data still equalled the last of the points. */
+export type IdleSpan = Readonly<{ points: readonly HistoryPoint[]; untilMs: number }>;
+
+export class IdleSpans {
+  readonly #client: ZooKeeperClient;
+  readonly #path: string;
+
+  constructor(client: ZooKeeperClient, kind: HistoryKind) {
+    this.#client = client;
+    this.#path = `${HISTORY_IDLE_PATH}/${kind}`;
+  }
+
+  /** A missing or damaged record proves nothing, so the span then ends with the snapshot. */
+  async readEnd(id: string, pointMs: number): Promise<number> {
+    const node = await readNode(this.#client, `${this.#path}/${id}`);
+    return (node && tryDecode(idleSpans, node.data))?.ends.get(pointMs) ?? pointMs;
+  }
+
+  async record(id: string, { points, untilMs }: IdleSpan): Promise<void> {
+    await updateNode(this.#client, `${this.#path}/${id}`, async (data) => {
+      if (data === undefined) await ensurePath(this.#client, this.#path);
+      const old = data && tryDecode(idleSpans, data);
+      const ends = new Map<number, number>();
+      for (const point of points.slice(-MAX_SPANS)) {
+        const endMs = point === points.at(-1) ? untilMs : old?.ends.get(point.atMs);
+        if (endMs !== undefined && endMs > point.atMs) ends.set(point.atMs, endMs);
+      }
+      return encode(idleSpans, { ends });
+    });
+  }
+
+  async removeExcept(ids: ReadonlySet<string>): Promise<void> {
+    const listed = await ignoreError("NONODE", this.#client.getChildren(this.#path));
+    for (const id of listed?.children ?? [])
+      if (!ids.has(id)) await deleteIfExists(this.#client, `${this.#path}/${id}`);
+  }
+}
