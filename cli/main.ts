@@ -46,9 +46,9 @@ process.once("uncaughtException", (error) => {
 /** Asks on the terminal. Ctrl-D counts as no. */
 async function ask(consequence: string): Promise<boolean> {
   const { createInterface } = await import("node:readline");
-  process.stderr.write(
-    `${wrapHanging(`kelp: ${consequence}`, process.stderr.columns || 80)}\nProceed? [y/N] `,
-  );
+  for (const line of `kelp: ${consequence}`.split("\n"))
+    process.stderr.write(`${wrapHanging(line, process.stderr.columns || 80)}\n`);
+  process.stderr.write("Proceed? [y/N] ");
   const lines = createInterface({ input: process.stdin });
   const { value = "", done } = await lines[Symbol.asyncIterator]().next();
   lines.close();
