@@ -74,7 +74,7 @@ export interface CatalogTransaction<Entry> {
   /** Returns whether a new record fits within `limit`. A limited catalog needs it for every new one. */
   reserve(limit: number): Promise<boolean>;
   /** Returns the new record. Read a record in this transaction before you put or delete it. */
-  put(record: Entry): Entry;
+  put(record: Entry, options?: { allowsFull?: boolean | undefined }): Entry;
   delete(name: string): void;
 }
 
@@ -272,6 +272,7 @@ export class RecordCatalog<Entry extends CatalogRecord> {
         return value && this.#decode({ key: utf8(name), value });
       };
       let hasNewRecord = false;
+      let needsSpace = false;
       const transaction: CatalogTransaction<Entry> = {
         read: async (name) => {
           const record = await read(name);
@@ -286,8 +287,9 @@ export class RecordCatalog<Entry extends CatalogRecord> {
           changes.push(setAttribute(COUNT_ATTRIBUTE, encode(u53, count + 1)));
           return count < limit;
         },
-        put: (record) => {
+        put: (record, options) => {
           hasNewRecord ||= record.revision === 0;
+          needsSpace ||= record.revision === 0 && !options?.allowsFull;
           const ownership = this.#scope && { [this.#scope.field]: this.#scope.owner };
           const next = isProbe
             ? record
@@ -308,7 +310,7 @@ export class RecordCatalog<Entry extends CatalogRecord> {
       const digest = digestSteps([...guards, ...changes]);
       if (!isProbe) changes.push(setAttribute(LAST_CHANGE_ATTRIBUTE, digest));
       // A removal starts with catalog changes, so a full cluster refuses only new records.
-      const steps = [...guards, ...changes, ...(hasNewRecord ? [] : [ALLOW_WHEN_FULL])];
+      const steps = [...guards, ...changes, ...(needsSpace ? [] : [ALLOW_WHEN_FULL])];
       if (this.#checks.checkResult(await this.commit({ steps, names, digest }), "MISMATCH"))
         return result;
     }

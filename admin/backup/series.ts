@@ -202,6 +202,15 @@ export class Series {
     );
   }
 
+  /** Returns the size of the chunks that `readChunks` would yield, from the indexes alone. */
+  async measureChunks({ pages }: Manifest, from = 0): Promise<number> {
+    let bytes = 0;
+    for await (const entries of readAhead([...pages], (page) => this.readIndex(...page)))
+      for (const { position, object } of entries ?? [])
+        if (object !== undefined && position * CHUNK_SIZE >= from) bytes += CHUNK_SIZE;
+    return bytes;
+  }
+
   /** Yields the chunks at or after offset `from`. Without `onDamage`, a damaged one is an error. */
   async *readChunks({ backup, pages }: Manifest, from = 0, onDamage?: (problem: string) => void) {
     const report = (offset: number, length: number): void => {

@@ -20,6 +20,7 @@ import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { updateNode } from "../../cluster/zookeeper/recipe/update-node.ts";
 import type { LeaderState } from "../../controller/core/controller-state.ts";
 import { summarizePgs } from "../../controller/stats/pg-stats.ts";
+import { listUnfinishedRestores, MAX_UNFINISHED_RESTORES } from "../history/unfinished-restores.ts";
 import type { OperationContext } from "../operations/context.ts";
 import { formatBucketName } from "../view/buckets.ts";
 import { codesOf } from "../view/incidents.ts";
@@ -101,8 +102,18 @@ async function describeHistory(context: OperationContext, isNearlyFull: boolean)
   for (const { target, bytes } of subjects)
     if (bytes) sizes.set(target, (sizes.get(target) ?? 0) + bytes);
   const total = formatBytes([...sizes.values()].reduce((sum, bytes) => sum + bytes, 0));
-  const purge = `History uses ${total}. kelp history purge TARGET would free ${formatLargest(sizes)}.`;
-  const lines = sizes.size > 0 ? [purge] : [];
+  const lines = sizes.size > 0 ? [`History uses ${total}.`] : [];
+  const restores = await listUnfinishedRestores(context.session.client);
+  const sources = new Map(
+    [...sizes].filter(([name]) => restores?.some(({ subject }) => subject === name)),
+  );
+  for (const name of sources.keys()) sizes.delete(name);
+  if (sources.size > 0) lines.push(`Unfinished restores need ${formatLargest(sources)}; keep it.`);
+  // A damaged or full record may omit a restore (invariant H16).
+  if (sizes.size > 0 && restores && restores.length < MAX_UNFINISHED_RESTORES)
+    lines.push(
+      `kelp history purge TARGET would free ${formatLargest(sizes)}. That permanently erases the deleted and overwritten data.`,
+    );
   if (isNearlyFull && subjects.some(({ target }) => !target.startsWith("s3:")))
     lines.push("In nearly full pools, most snapshots are skipped. History still expires.");
   return lines;

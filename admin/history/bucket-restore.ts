@@ -3,7 +3,8 @@ import { posix } from "node:path";
 import { S3Error } from "../../client/s3/protocol/s3-error.ts";
 import { sleep } from "../../cluster/base/clock.ts";
 import { formatBytes, sanitize } from "../../cluster/base/format.ts";
-import { errorWithHint, usageError } from "../../cluster/base/operation-error.ts";
+import { errorWithHint, OperationError, usageError } from "../../cluster/base/operation-error.ts";
+import { GATEWAY_POOL_NAMES } from "../../cluster/map/pool-info.ts";
 import { encode } from "../../cluster/wire/codec.ts";
 import { isPrefix, listChanges, rangeOfPath } from "../../gateway/history/past.ts";
 import {
@@ -11,21 +12,26 @@ import {
   type KeyResult,
   type RestoreRequest,
 } from "../../gateway/history/restore.ts";
-import { isDeleted, reviveBucket } from "../../gateway/history/retention.ts";
+import { type HistoryStore, isDeleted, reviveBucket } from "../../gateway/history/retention.ts";
 import { privateAcl } from "../../gateway/s3/access/acl.ts";
 import { storedAcl } from "../../gateway/s3/handlers/stored-settings.ts";
 import { isBucketName } from "../../gateway/s3/protocol/names.ts";
 import { conflict } from "../../gateway/store/bucket-errors.ts";
 import { readHistory, readIndexTime, withHistory } from "../../gateway/store/bucket-history.ts";
+import { getBucketQuota, isUnlimited } from "../../gateway/store/bucket-quota.ts";
 import type { NewBucket } from "../../gateway/store/bucket-record.ts";
-import type { Bucket } from "../../gateway/store/buckets.ts";
+import type { Bucket, Usage } from "../../gateway/store/buckets.ts";
+import { type DataPool, poolOfStripes } from "../../gateway/store/stripes.ts";
+import type { User } from "../../gateway/users/user.ts";
 import { ignoreNotFound } from "../operations/bucket-settings.ts";
 import type { OperationContext } from "../operations/context.ts";
 import { openObjects } from "../operations/objects.ts";
+import { Demand, requirePathSpace, type Selection } from "../operations/restore-space.ts";
 import { openUsers } from "../operations/users.ts";
 import { parseBucketName } from "../view/buckets.ts";
 import { formatInstant, PATH_HINT } from "../view/history.ts";
 import { MAX_REPORTED_ITEMS, type RestoredItem, type RestoreInput } from "./provider.ts";
+import { beginRestore } from "./unfinished-restores.ts";
 import { hasAny, type VisibleBuckets } from "./visible-buckets.ts";
 
 /** The first write waits this long, so that an OSD whose clock lags dates it after the undo time. */
@@ -37,7 +43,10 @@ export async function restoreBucket(
   context: OperationContext,
   visible: VisibleBuckets,
   input: RestoreInput,
-  backup?: Pick<RestoreRequest, "source" | "atMs" | "listExternal">,
+  backup?: Pick<RestoreRequest, "source" | "atMs" | "listExternal"> & {
+    /** Creates the source bucket, if it is missing and is the destination. */
+    create(): Promise<Bucket | undefined>;
+  },
 ) {
   const { author, signal, progress } = context.caller;
   const past = backup ?? (await findSource(visible, input));
@@ -52,14 +61,34 @@ export async function restoreBucket(
   const toFraction = (keys: number): number => keys / total;
   const { counts, items, onKey } = createTally(context, input.isDryRun, toFraction);
   const request = { ...input, ...past, targetPath: destination.path, signal, onKey };
-  const total = await new BucketRestore(gateway, { ...request, target }).survey().catch((error) => {
+  const surveyed = new BucketRestore(gateway, { ...request, target });
+  const total = await surveyed.survey().catch((error) => {
     throw error instanceof S3Error ? usageError(`invalid destination: ${error.message}`) : error;
   });
+  const measure = async (part: Selection) => {
+    const targetPath = findDestinationPath(part);
+    const { demand, onCopy } = tallyCopies(gateway.stripes, targetPath);
+    const { onKey } = createTally(context, true, toFraction);
+    const changes = { path: part.path, target, targetPath, isDryRun: true, onKey, onCopy };
+    const dryRun = new BucketRestore(gateway, { ...request, ...changes });
+    await dryRun.run();
+    await checkQuotas(gateway, owner, target, dryRun);
+    return demand;
+  };
+  const quotas = [owner?.quota, target && getBucketQuota(target)];
+  const hasQuota = quotas.some((quota) => quota && !isUnlimited(quota));
+  const bound = hasQuota ? undefined : await boundCopies(context, surveyed.surveyedBytes);
+  const restore = { kind: "bucket", input, bound, measure } as const;
+  const expiresMs = past.atMs + readHistory(past.source).periodMs;
+  if (backup) await requirePathSpace(context, restore);
+  else await beginRestore(context, restore, { usedMs: past.atMs, expiresMs });
   let undoMs: number | undefined;
   if (!input.isDryRun) {
     const { bucketsMax = Infinity } = owner ?? {};
     const fields = { ...parseBucketName(destination.name), author, bucketsMax };
-    target ??= await createLike(visible, past.source, fields);
+    const created = await backup?.create();
+    if (created) request.source = created;
+    target ??= created ?? (await createLike(visible, past.source, fields));
     if (isDeleted(target)) target = await reviveBucket(gateway, { ...target, author }, bucketsMax);
     if (readHistory(target).periodMs > 0) undoMs = (await readIndexTime(gateway, target)).wallMs;
     await sleep(gateway.clock, UNDO_GAP_MS);
@@ -71,6 +100,51 @@ export async function restoreBucket(
   });
   if (counts.restored + counts.deleted === 0) undoMs = undefined;
   return { ...counts, usedMs: past.atMs, undoMs, destination, items, notes };
+}
+
+/** Adds up the copies of a dry run. With `prefix`, the keys below it can be offered as parts. */
+export function tallyCopies({ pool }: DataPool, prefix?: string) {
+  const demand = new Demand();
+  const onCopy: NonNullable<RestoreRequest["onCopy"]> = (key, { data, summary }) => {
+    const stripes = data.type === "striped" ? data.segments[0]?.stripes : undefined;
+    demand.add(
+      poolOfStripes(stripes ?? "") ?? pool,
+      summary.size,
+      key.slice((prefix ?? key).length),
+    );
+  };
+  return { demand, onCopy };
+}
+
+/** Until a dry run has read the versions, they could belong to the pool of any storage class. */
+export async function boundCopies(context: OperationContext, bytes: number) {
+  const pools = [...(await context.map()).poolSettings.values()].flatMap(({ name, application }) =>
+    application === "s3" && name !== GATEWAY_POOL_NAMES.index ? name : [],
+  );
+  return { bytes, pools: [GATEWAY_POOL_NAMES.data, ...pools] };
+}
+
+async function checkQuotas(
+  { buckets }: HistoryStore,
+  owner: User | undefined,
+  target: Bucket | undefined,
+  { growth }: BucketRestore,
+) {
+  const check = async (holder: string, quota: User["quota"], read: () => Promise<Usage>) => {
+    if (isUnlimited(quota)) return;
+    const usage = await read();
+    const [bytes, objects] = [usage.bytes + growth.bytes, usage.objects + growth.objects];
+    const refuse = (needed: string) => {
+      const problem = `the restore needs a quota of ${needed} for ${holder}`;
+      return new OperationError("FULL", problem, { reason: "QuotaExceeded" });
+    };
+    if (growth.bytes > 0 && bytes > (quota.bytesMax ?? bytes)) throw refuse(formatBytes(bytes));
+    if (growth.objects > 0 && objects > (quota.objectsMax ?? objects))
+      throw refuse(`${objects} objects`);
+  };
+  if (owner) await check(`user ${owner.id}`, owner.quota, () => buckets.totalUsage(owner.id));
+  if (target && !isDeleted(target))
+    await check(`bucket ${target.name}`, getBucketQuota(target), () => buckets.usage(target));
 }
 
 export function createTally(
@@ -105,7 +179,7 @@ async function findSource(visible: VisibleBuckets, input: RestoreInput) {
   throw errorWithHint("NOT_FOUND", problem, PATH_HINT);
 }
 
-function findDestinationPath({ path, to }: RestoreInput): string {
+function findDestinationPath({ path, to }: Selection): string {
   if (to === undefined) return path;
   if (isPrefix(path) === isPrefix(to.path)) return to.path;
   return to.path + (isPrefix(path) ? "/" : posix.basename(path));

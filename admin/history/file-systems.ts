@@ -13,11 +13,12 @@ import { checkComplete, type FileSystemRecord, formerNameOf } from "../../fs/cat
 import { measureReleased } from "../../fs/core/snapshot-changes.ts";
 import { SnapshotView } from "../../fs/core/snapshot-view.ts";
 import { INDEX_NAMES } from "../../fs/nfs/file-identity.ts";
-import { splitPath, unescapePath, walkPath } from "../../fs/snapshots/files.ts";
+import { escapePath, splitPath, unescapePath, walkPath } from "../../fs/snapshots/files.ts";
 import { isHistorySnapshot, type Snapshot } from "../../fs/store/schema.ts";
 import type { OperationContext } from "../operations/context.ts";
 import { openFileSystems } from "../operations/file-systems.ts";
 import { listDirectory, openCaches, rethrowFileError } from "../operations/fs-snapshots.ts";
+import { Demand, requirePathSpace, type Selection } from "../operations/restore-space.ts";
 import {
   dateSnapshot,
   type FileTimeline,
@@ -27,6 +28,7 @@ import {
 } from "./file-timeline.ts";
 import type { HistoryEntry, HistoryProvider, HistoryTarget, RestoreInput } from "./provider.ts";
 import { choosePoint, rangeOfPurged, selectPurged } from "./timeline.ts";
+import { beginRestore } from "./unfinished-restores.ts";
 
 export async function openFileHistory(context: OperationContext): Promise<HistoryProvider> {
   return new FileHistory(context, (await openFileSystems(context)).fileSystems);
@@ -110,21 +112,56 @@ export class FileHistory implements HistoryProvider {
 
   /** Lets the destination's server copy from a snapshot that shows the time `usedMs`. */
   async copy(timeline: FileTimeline, snapshot: Snapshot, usedMs: number, input: RestoreInput) {
-    const { name, to = input, isDryRun } = input;
-    const [path, toPath] = [parsePath(input.path), parsePath(to.path)];
+    const { to = input, isDryRun } = input;
+    parsePath(to.path); // Rejects an invalid destination before any change.
     if (
       !(await this.#findInode(timeline, snapshot, input.path)) &&
       (input.to || !input.deletesNewer)
     )
       throw errorWithHint("NOT_FOUND", `${input.path} did not exist then`, "See kelp history.");
+    await this.#requireSpace(timeline, snapshot, usedMs, input);
     const notes: string[] = [];
     const record = await this.#prepareDestination(timeline, input, notes);
     const destination = record ? await this.#open(record) : timeline;
     const undoName = nameSnapshot("undo", (await this.#fileSystems.catalog.readTime()).wallMs);
     const undoMs = isDryRun ? undefined : dateSnapshot(await destination.take(undoName));
+    return { ...(await this.#run(timeline, snapshot, record, input)), notes, usedMs, undoMs };
+  }
+
+  async #requireSpace(from: FileTimeline, snapshot: Snapshot, usedMs: number, input: RestoreInput) {
+    const record = await this.#prepareDestination(from, { ...input, isDryRun: true }, []);
+    const { dataPool: pool, settings } = record ?? from.record;
+    const measure = async (part: Selection) => {
+      const dryRun = { ...input, ...part, isDryRun: true, checksData: false };
+      const { bytes, items } = await this.#run(from, snapshot, record, dryRun);
+      const demand = new Demand().add(pool, bytes);
+      const start = escapePath(parsePath(((record && part.to) ?? part).path)).length;
+      for (const item of items.filter(({ bytes, path }) => bytes > 0 && path.length > start))
+        demand.samples.push({ ...item, pool, path: item.path.slice(start) });
+      return demand;
+    };
+    // The server checks the quotas in a dry run.
+    const hasQuota = settings.maxBytes + settings.maxFiles > 0;
+    const bound = hasQuota ? undefined : { bytes: snapshot.usedBytes, pools: [pool] };
+    const restore = { kind: "fs", input, bound, measure } as const;
+    if (isHistorySnapshot(snapshot)) await beginRestore(this.#context, restore, { usedMs });
+    else await requirePathSpace(this.#context, restore);
+  }
+
+  async #run(
+    timeline: FileTimeline,
+    snapshot: Snapshot,
+    record: FileSystemRecord | undefined,
+    input: RestoreInput,
+  ) {
+    const { name, to = input } = input;
+    const [path, toPath] = [parsePath(input.path), parsePath(to.path)];
+    const destination = record ? await this.#open(record) : timeline;
+    const checksData =
+      input.checksData && (await this.#context.map()).features.has("safe-recovery");
     const request = {
       ...input,
-      type: "restoreSnapshot",
+      type: checksData ? "restoreCheckedSnapshot" : "restoreSnapshot",
       id: randomUUID(),
       fileSystem: destination.record.id,
       origin: { ...timeline.record, snapshotId: snapshot.id, name: `${name}@${snapshot.name}` },
@@ -136,9 +173,10 @@ export class FileHistory implements HistoryProvider {
       signal?.throwIfAborted();
       const { isDone, counts, items = [] } = (await destination.send(request)) ?? {};
       if (counts === undefined) continue;
-      if (isDone) return { ...counts, items, notes, usedMs, undoMs };
+      if (isDone) return { ...counts, items };
       const fraction = (counts.restored + counts.unchanged) / snapshot.inodeCount;
-      progress?.showFraction("Restoring", Math.min(1, fraction), formatBytes(counts.bytes));
+      const title = input.isDryRun ? "Comparing" : "Restoring";
+      progress?.showFraction(title, Math.min(1, fraction), formatBytes(counts.bytes));
     }
   }
 

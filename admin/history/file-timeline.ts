@@ -4,13 +4,14 @@ import type { ConnectionOptions } from "../../client/service-connection.ts";
 import { isOperationError, OperationError } from "../../cluster/base/operation-error.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import type { FileSystems } from "../../fs/catalog/file-systems.ts";
-import type { FileSystemRecord } from "../../fs/catalog/record.ts";
+import { type FileSystemRecord, formerNameOf } from "../../fs/catalog/record.ts";
 import { FileSystemConnection } from "../../fs/connect/connect.ts";
 import { listChangedShards } from "../../fs/core/snapshot-changes.ts";
 import { type SnapshotRequest, sendSnapshotRequest } from "../../fs/daemon/admin-requests.ts";
 import { isBackupSnapshot, isHistorySnapshot, type Snapshot } from "../../fs/store/schema.ts";
 import type { HistoryAdapter } from "./scheduler.ts";
 import { planHistory } from "./timeline.ts";
+import { listUnfinishedRestores } from "./unfinished-restores.ts";
 
 /** Older snapshots of restores are thinned, so that they leave room for scheduled ones. */
 const MAX_UNDO_POINTS = 64;
@@ -74,7 +75,11 @@ export function openFileAdapter(options: ConnectionOptions): HistoryAdapter {
     // The timeline must show every change up to this time.
     const time = await fileSystems.catalog.readTime();
     const timeline = await openTimeline(options.zookeeper, fileSystems, record);
-    const { isDue, dropped } = planHistory(timeline, { time, ...input });
+    const { isDue, dropped: expired } = planHistory(timeline, { time, ...input });
+    const restores = record.historyMs ? await listUnfinishedRestores(options.zookeeper) : [];
+    const own = restores?.filter(({ subject }) => subject === `fs:${formerNameOf(record)}`);
+    // The source of an unfinished restore is neither thinned nor expired (invariant H16).
+    const dropped = expired.filter(({ atMs }) => !own?.some(({ usedMs }) => usedMs === atMs));
     if (record.removedAtMs && dropped.length === timeline.points.length)
       return void (await fileSystems.erase(record, signal));
     for (const point of dropped) {

@@ -37,6 +37,8 @@ export interface RestoreInput extends HistoryTarget {
   readonly to?: HistoryTarget | undefined;
   readonly deletesNewer: boolean;
   readonly isDryRun: boolean;
+  /** Data may be lost, so equal metadata does not prove an item unchanged (invariant H17). */
+  readonly checksData?: boolean;
   /**
    * Adds warnings to the report, and throws UNCONFIRMED unless the caller has accepted them or this
    * is a dry run. Pass all of them in one call, before the first change: the user is asked only once.

@@ -15,7 +15,13 @@ import {
 } from "../../block/volume/record.ts";
 import { hideSnapshots } from "../../block/volume/removal.ts";
 import { rollBack, type Volumes } from "../../block/volume/volumes.ts";
-import { errorWithHint, refusalError } from "../../cluster/base/operation-error.ts";
+import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
+import {
+  errorWithHint,
+  isOperationError,
+  refusalError,
+} from "../../cluster/base/operation-error.ts";
+import { Semaphore } from "../../cluster/base/waiters.ts";
 import type { OperationContext } from "../operations/context.ts";
 import { openVolumes } from "../operations/volumes.ts";
 import type { HistoryProvider, HistoryTarget, RestoreInput, RestoreReport } from "./provider.ts";
@@ -23,6 +29,7 @@ import { choosePoint, rangeOfPurged, selectPurged } from "./timeline.ts";
 
 /** Leaves room in the record for the snapshots of users and clones. */
 const MAX_POINTS = 256;
+const MAX_PROBES = 32;
 const CLONE_NOTE = "The volume is a clone, without the original's grants and snapshots.";
 
 export async function openVolumeHistory(context: OperationContext): Promise<HistoryProvider> {
@@ -77,15 +84,39 @@ export class VolumeHistory implements HistoryProvider {
   }
 
   async restore(input: RestoreInput): Promise<RestoreReport> {
-    const { atMs, isDryRun, to = input } = input;
     const timelines = await this.#require(input);
-    const { timeline, point } = choosePoint(`volume ${input.name}`, timelines, atMs);
-    const { volume } = timeline;
+    const { timeline, point } = choosePoint(`volume ${input.name}`, timelines, input.atMs);
+    const problem = input.checksData ? await this.#findLoss(timeline.volume, point) : undefined;
+    if (problem && !input.to && !isUnchangedSince(timeline.volume, point)) input.confirm?.(problem);
+    const report = await this.#restorePoint(timeline.volume, point, input);
+    if (problem === undefined) return report;
+    const items = [{ path: "", outcome: "failed", bytes: 0, problem } as const];
+    return { ...report, restored: 0, unchanged: 0, failed: 1, bytes: 0, items };
+  }
+
+  /** Reads a byte of each object, and returns the first problem (invariant H17). */
+  async #findLoss(volume: VolumeRecord, { name, size }: Snapshot): Promise<string | undefined> {
+    const reader = this.#volumes.readSnapshot(volume, name, requirePoint);
+    const objects = reader.listAllocated({ offset: 0, length: size });
+    try {
+      await forEachConcurrently(objects, new Semaphore(MAX_PROBES), async ({ index }) => {
+        this.#signal?.throwIfAborted();
+        await reader.read({ offset: index * volume.objectSize, length: 1 });
+      });
+      return undefined;
+    } catch (error) {
+      if (!isOperationError(error, "IO")) throw error;
+      return `the data of that time is damaged: ${error.message}`;
+    }
+  }
+
+  async #restorePoint(volume: VolumeRecord, point: Snapshot, input: RestoreInput) {
+    const { isDryRun, to = input } = input;
     const name = checkName("volume", to.name);
     const signal = this.#signal;
     const items = [{ path: "", outcome: "restored", bytes: point.size } as const];
     const counts = { restored: 1, unchanged: 0, deleted: 0, failed: 0, bytes: point.size };
-    const report = { ...counts, usedMs: point.atMs, items, notes: [] };
+    const report = { ...counts, usedMs: point.createdMs, items, notes: [] };
     if (name !== volume.name) {
       if ((await this.#volumes.catalog.find({ name }))?.isRemoving === false)
         throw errorWithHint("EXISTS", `another volume is named ${name}`, "Restore to a new name.");

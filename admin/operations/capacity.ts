@@ -43,7 +43,7 @@ export const getCapacity = defineOperation({
 });
 
 /** A default pool is created on first use, with the replication that the main pool usually has. */
-async function estimateFreeBytes(context: OperationContext): Promise<number | undefined> {
+export async function estimateFreeBytes(context: OperationContext): Promise<number | undefined> {
   const { usable, totalBytes, usedBytes } = (
     await context.request({ type: "queryStatus" }, "status")
   ).status;

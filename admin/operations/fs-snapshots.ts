@@ -20,6 +20,7 @@ import { readDefaultHistory } from "./default-period.ts";
 import { describeResult, getFileSystem, openFileSystems } from "./file-systems.ts";
 import { defineOperation } from "./operation.ts";
 import { guardPool } from "./provisioners.ts";
+import { Demand, requireSpace } from "./restore-space.ts";
 
 const PAGE_SIZE = 500;
 
@@ -88,6 +89,12 @@ export const cloneFileSystem = defineOperation({
       throw errorWithHint("REJECTED", "clones need a finished upgrade", "See kelp versions.");
     const source = { record, snapshot: snapshots.require(snapshot) };
     const dataPool = pool ?? client.map?.poolSettings.get(record.dataPool)?.name;
+    // A repeated request must still fail with EXISTS.
+    if (!(await snapshots.fileSystems.catalog.read(clone)))
+      await requireSpace(
+        context,
+        new Demand().add(pool ?? record.dataPool, source.snapshot.usedBytes),
+      );
     const historyMs = await readDefaultHistory(context);
     const options = { source, settings, dataPool, historyMs, author: context.caller.author };
     return await describeResult(context, (fileSystems) => fileSystems.create(clone, options));

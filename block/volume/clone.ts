@@ -155,6 +155,7 @@ export class Cloner {
         base: transaction.put(isDeep ? startFlatten(base) : base),
         clone: transaction.put(
           older.length >= FLATTEN_HIDDEN_SNAPSHOTS ? startFlatten(clone) : clone,
+          { allowsFull: request.isRestore },
         ),
       };
     });

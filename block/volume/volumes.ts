@@ -115,9 +115,9 @@ export class Volumes {
    * Reads a snapshot without attaching it. A read fails if the snapshot's data has been deleted
    * (invariant B3).
    */
-  readSnapshot(volume: VolumeRecord, snapshot: string): VolumeReader {
+  readSnapshot(volume: VolumeRecord, snapshot: string, find = requireSnapshot): VolumeReader {
     const { name, id, objectSize } = volume;
-    const ref = { name, id, layer: requireSnapshot(volume, snapshot).layer };
+    const ref = { name, id, layer: find(volume, snapshot).layer };
     return new VolumeReader(this.#context, ref, objectSize);
   }
 

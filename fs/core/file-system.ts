@@ -95,6 +95,10 @@ export class FileSystem extends FileReader {
     this.snapshots = new Snapshots(parts);
   }
 
+  get quota() {
+    return this.#options.quota();
+  }
+
   get usage(): Counters {
     return this.#store.counters;
   }

@@ -70,14 +70,15 @@ export async function handleSnapshotRequest(
     const files = await served?.fileSystem("modify");
     if (files === undefined)
       return { type: "refused", code: "REJECTED", message: "the file system was moved or removed" };
-    if (request.type === "restoreSnapshot")
-      return { type: "restoring", ...(await restores.poll(files, request)) };
+    const checksData = request.type === "restoreCheckedSnapshot";
+    if ("origin" in request)
+      return { type: "restoring", ...(await restores.poll(files, { ...request, checksData })) };
     if (request.type === "ensureSnapshot") await files.snapshots.create(request.name);
     else if (restores.isReading(request.fileSystem, request.id))
       return { type: "refused", code: "BUSY", message: "a restore is running; retry later" };
     else await files.snapshots.delete(request.id);
   } catch (error) {
-    if (request.type === "restoreSnapshot" && isClusterError(error, "STORE_CORRUPT"))
+    if ("origin" in request && isClusterError(error, "STORE_CORRUPT"))
       return { type: "refused", code: "IO", message: error.message };
     if (!(isOperationError(error) || error instanceof FileError)) throw error;
     if (error.code === "NOSPC" || error.code === "DQUOT")

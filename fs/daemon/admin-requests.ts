@@ -105,6 +105,8 @@ const adminRequest = versioned(
     ensureSnapshot: { id: 5, body: record({ fileSystem: str, name: str }) },
     deleteSnapshot: { id: 6, body: record({ fileSystem: str, id: u53 }) },
     restoreSnapshot: { id: 8, body: restoreRequest },
+    /** A restore that also checks that unchanged data exists. Needs the feature "safe-recovery". */
+    restoreCheckedSnapshot: { id: 10, body: restoreRequest },
   }),
 );
 export type AdminRequest = TypeOf<typeof adminRequest>;
@@ -186,7 +188,7 @@ export async function sendSnapshotRequest(
     const servers = members.flatMap(([name, each]) => (each.group?.isActive ? name : []));
     if (servers.length === 0) continue;
     // A successor must not start a restore that its predecessor reports as done.
-    if (servers.length > 1 && request.type === "restoreSnapshot") continue;
+    if (servers.length > 1 && "origin" in request) continue;
     try {
       const options = { servers, id: newId(), timeoutMs: ATTEMPT_TIMEOUT_MS };
       return (await sendAdminRequest(client, request, options)).progress;

@@ -14,6 +14,8 @@ const POLL_MS = 1_000;
 const ABANDON_MS = 10_000;
 const MAX_REPORTED_PATH_SIZE = 1_024;
 
+type Request = RestoreRequest & Pick<CopyOptions, "checksData">;
+
 interface Task {
   readonly request: RestoreRequest;
   readonly controller: AbortController;
@@ -37,7 +39,7 @@ export class RestoreTasks {
     );
   }
 
-  async poll(files: FileSystem, request: RestoreRequest): Promise<RestoreProgress> {
+  async poll(files: FileSystem, request: Request): Promise<RestoreProgress> {
     const task = this.#tasks.get(request.id) ?? this.#start(files, request);
     const forget = (): void => {
       task.controller.abort(new ClusterError("INTERRUPTED", "the restore was abandoned"));
@@ -53,7 +55,7 @@ export class RestoreTasks {
     return task.progress;
   }
 
-  #start(files: FileSystem, request: RestoreRequest): Task {
+  #start(files: FileSystem, request: Request): Task {
     const controller = new AbortController();
     const items: RestoreProgress["items"][number][] = [];
     const counts = { restored: 0, unchanged: 0, deleted: 0, failed: 0, bytes: 0 };

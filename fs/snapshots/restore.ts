@@ -1,5 +1,7 @@
 /** Feeds a snapshot to the tree copier, to fill a clone or to restore a path. */
-import { OperationError } from "../../cluster/base/operation-error.ts";
+
+import { formatBytes } from "../../cluster/base/format.ts";
+import { errorWithHint, OperationError } from "../../cluster/base/operation-error.ts";
 import type { Origin } from "../catalog/record.ts";
 import { findSlot } from "../core/directories.ts";
 import type { FileSystem } from "../core/file-system.ts";
@@ -57,9 +59,18 @@ export async function restorePath(files: FileSystem, options: RestoreOptions): P
     await copier.copy(inode?.ino, await createParents(files, ancestors, options), toPath ?? path);
     await view.confirm();
     controller.signal.throwIfAborted();
+    if (options.isDryRun && toPath !== undefined) checkQuota(files, copier);
   } finally {
     view.close();
   }
+}
+
+function checkQuota({ quota, usage }: FileSystem, { growth }: TreeCopier): void {
+  const [bytes, files] = [usage.usedBytes + growth.bytes, usage.inodeCount + growth.files];
+  const refuse = (needed: string) =>
+    errorWithHint("FULL", `the restore needs a quota of ${needed}`, "Raise it with kelp fs set.");
+  if (growth.bytes > 0 && bytes > (quota.maxBytes || Infinity)) throw refuse(formatBytes(bytes));
+  if (growth.files > 0 && files > (quota.maxFiles || Infinity)) throw refuse(`${files} files`);
 }
 
 /** A missing parent gets the owner and mode of the source's ancestor at the same distance. */
@@ -111,6 +122,10 @@ function createSource(view: SnapshotView): TreeSource {
       const { inode } = await transact((each) => findSlot(each, SUPERUSER, { directory, name }));
       if (inode === undefined) await view.confirm();
       return inode !== undefined;
+    },
+    async checkData(inode) {
+      for await (const { object } of inode.type === "file" ? this.listChunks(inode) : [])
+        if (object !== undefined) await view.readExtent(inode.ino, { object, length: 1 });
     },
     async *listChunks({ ino, size, usedBytes, hasLostExtents }) {
       let [end, missingBytes] = [0, usedBytes];

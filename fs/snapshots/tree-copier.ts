@@ -35,6 +35,8 @@ export interface TreeSource {
   readInode(ino: number): Promise<Inode>;
   readXattrs(inode: Inode): Promise<Xattr[]>;
   listChunks(file: Inode): AsyncIterable<Chunk>;
+  /** Fails if a data object of the inode is lost. */
+  checkData(inode: Inode): Promise<void>;
 }
 
 export type CopyOutcome = "restored" | "unchanged" | "deleted" | "failed";
@@ -42,16 +44,21 @@ export type CopyOutcome = "restored" | "unchanged" | "deleted" | "failed";
 export interface CopyOptions {
   readonly deletesNewer?: boolean;
   readonly isDryRun?: boolean;
+  /** Data may be lost, including objects that the destination shares with the source. */
+  readonly checksData?: boolean;
   /** No client has used the destination, so equal attributes imply equal data. */
   readonly isExclusive?: boolean;
   /** Set if the source is a snapshot of the destination. `hasChanged` includes descendants. */
   readonly ancestry?: { isInPlace: boolean; hasChanged(ino: number): boolean } | undefined;
   /** Stops the copy. The copier aborts it after an error that concerns more than one file. */
   readonly controller: AbortController;
+  /** `bytes` counts only the data that is written, or that a dry run would write. */
   onItem(path: ByteString, outcome: CopyOutcome, bytes: number, error?: FileError): void;
 }
 
 export class TreeCopier {
+  /** What the copy adds to the usage that quotas limit. */
+  readonly growth = { bytes: 0, files: 0 };
   readonly #source: TreeSource;
   readonly #files: FileSystem;
   readonly #options: CopyOptions;
@@ -67,13 +74,13 @@ export class TreeCopier {
 
   /** Without `ino`, removes the destination. A dry run has no location below a missing directory. */
   async copy(ino: number | undefined, at: Location | undefined, path: ByteString): Promise<void> {
-    const { controller, ancestry, onItem } = this.#options;
+    const { controller, ancestry, checksData, onItem } = this.#options;
     try {
       controller.signal.throwIfAborted();
       const current = at && (await this.#files.lookup(ROOT, at)).inode;
       const target = { at, current, path: checkPathSize(path) };
       if (ino === undefined) return await this.#remove(target);
-      if (ino === current?.ino && ancestry?.hasChanged(ino) === false)
+      if (!checksData && ino === current?.ino && ancestry?.hasChanged(ino) === false)
         return onItem(path, "unchanged", 0);
       const inode = await this.#source.readInode(ino);
       if (inode.type === "directory") await this.#copyDirectory(inode, target);
@@ -112,7 +119,13 @@ export class TreeCopier {
         this.copy(undefined, { directory: current.ino, name }, `${path}/${name}`),
       );
     if (!this.#options.isDryRun) await this.#files.removeAny(ROOT, at);
+    this.#countGrowth(undefined, current);
     this.#options.onItem(path, "deleted", 0);
+  }
+
+  #countGrowth(added: Inode | undefined, replaced: Inode | undefined): void {
+    this.growth.bytes += (added?.usedBytes ?? 0) - (replaced?.usedBytes ?? 0);
+    this.growth.files += Number(added !== undefined) - Number(replaced !== undefined);
   }
 
   async #copyDirectory(inode: Inode, { at, current, path }: Target): Promise<void> {
@@ -133,6 +146,7 @@ export class TreeCopier {
     await this.#forEach(this.#source.list(inode), copyChild);
     const filled = directory && !isDryRun && (await this.#files.getAttributes(directory));
     if (filled && filled.mtimeNs !== inode.mtimeNs) await this.#copyAttributes(inode, filled.ino);
+    this.#countGrowth(inode, current);
     onItem(path, isUnchanged ? "unchanged" : "restored", 0);
   }
 
@@ -169,24 +183,35 @@ export class TreeCopier {
     const { at, current, path } = target;
     const isOriginal = ancestry && current?.ino === inode.ino && !current.hasLostExtents;
     const mayKeep = current && (isOriginal || current.nlink <= inode.nlink);
-    if (mayKeep && (await this.#isEqual(inode, current))) return this.#link(current.ino, target);
+    const checkData = () => ancestry && this.#options.checksData && this.#source.checkData(inode);
+    const keep = async (ino: number) => {
+      await checkData();
+      return await this.#link(ino, target);
+    };
+    if (mayKeep && (await this.#isEqual(inode, current))) return keep(current.ino);
     if (ancestry?.isInPlace && inode.nlink > 1 && !isOriginal) {
       const relink = async (original: Inode) =>
-        (await this.#isEqual(inode, original)) && this.#link(inode.ino, target);
+        (await this.#isEqual(inode, original)) && keep(inode.ino);
       const relinking = this.#files.getAttributes(inode.ino).then(relink);
       if (await ignoring(["STALE", "NOENT"], relinking)) return inode.ino;
     }
     // Any other file may be open to, or linked by, a user who must not see the restored data.
     const isIncomplete = current?.verifier === INCOMPLETE && current.uid === 0;
     let ino = isOriginal || (isIncomplete && inode.type === "file") ? current.ino : undefined;
-    if (ino !== undefined && !isDryRun) {
+    let bytes = inode.usedBytes;
+    // The source of a dry run from a backup lacks the extents that need a download.
+    if (ino !== undefined && isDryRun)
+      bytes = (await ignoring(["IO"], this.#fill(inode, ino, false))) ?? bytes;
+    else if (ino !== undefined) {
       const { uid, gid, mode, type, size } = inode;
       if (isOriginal) await this.#files.setAttributes(ROOT, ino, { uid, gid, mode: mode & 0o777 });
       if (type === "file" && size !== current?.size)
         await this.#files.setAttributes(ROOT, ino, { size });
-      await this.#fill(inode, ino, false);
+      bytes = await this.#fill(inode, ino, false);
     } else if (at && !isDryRun) ino = await this.#createCopy(inode, at, current !== undefined);
-    onItem(path, "restored", inode.usedBytes);
+    await checkData();
+    this.#countGrowth(inode, current);
+    onItem(path, "restored", bytes);
     return ino;
   }
 
@@ -215,18 +240,23 @@ export class TreeCopier {
     return ignoring(["NOENT"], this.#files.remove(ROOT, at));
   }
 
-  async #fill(inode: Inode, ino: number, isEmpty: boolean): Promise<void> {
+  /** Returns the size of the data that differs. */
+  async #fill(inode: Inode, ino: number, isEmpty: boolean): Promise<number> {
+    let bytes = 0;
     const chunks = inode.type === "file" ? this.#source.listChunks(inode) : [];
     await forEachConcurrently(chunks, this.#chunkSlots, async (chunk) => {
       this.#options.controller.signal.throwIfAborted();
       if (isEmpty ? !chunk.read : await this.#hasChunk(ino, chunk)) return;
+      if (chunk.read) bytes += chunk.length;
+      if (this.#options.isDryRun) return;
       if (!chunk.read) return void (await this.#files.deallocate(ROOT, ino, chunk));
       const data = await chunk.read();
       for (let done = 0; done < data.length; )
         done += (await this.#files.write(ROOT, ino, chunk.offset + done, data.subarray(done)))
           .value;
     });
-    await this.#copyAttributes(inode, ino);
+    if (!this.#options.isDryRun) await this.#copyAttributes(inode, ino);
+    return bytes;
   }
 
   async #copyAttributes(inode: Inode, ino: number): Promise<void> {

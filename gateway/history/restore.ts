@@ -28,7 +28,7 @@ import { readHistory } from "../store/bucket-history.ts";
 import { checkWritable } from "../store/bucket-replication.ts";
 import type { Bucket } from "../store/buckets.ts";
 import { isIndexError, toServiceError } from "../store/operation.ts";
-import { readSmallRange, requireStripes } from "../store/stripes.ts";
+import { type DataPool, readSmallRange, requireStripes } from "../store/stripes.ts";
 import {
   type KeyRange,
   listChangedKeys,
@@ -70,8 +70,12 @@ export interface RestoreRequest {
   readonly targetPath: string;
   readonly deletesNewer: boolean;
   readonly isDryRun: boolean;
+  /** Data may be lost, so even the keys without changes are checked (invariant H17). */
+  readonly checksData?: boolean;
   readonly signal?: AbortSignal | undefined;
   onKey(result: KeyResult): void;
+  /** A dry run calls this for each version whose data would be copied. */
+  onCopy?(key: string, version: StoredVersion): void;
 }
 
 export interface KeyResult {
@@ -99,6 +103,10 @@ export function isKeyError(error: unknown): error is Error {
 }
 
 export class BucketRestore {
+  /** The size of the versions that `survey` has listed. */
+  surveyedBytes = 0;
+  /** After a dry run, what the restore would add to the usage that quotas limit. */
+  readonly growth = { objects: 0, bytes: 0 };
   readonly #gateway: ObjectServiceOptions & HistoryStore;
   readonly #request: RestoreRequest;
   readonly #isInPlace: boolean;
@@ -123,9 +131,10 @@ export class BucketRestore {
   /** Counts the keys to compare. Call it first: it throws if a shard's history starts too late. */
   async survey(): Promise<number> {
     let count = 0;
-    for await (const { key } of this.#listVersions()) {
+    for await (const past of this.#listVersions()) {
       this.#request.signal?.throwIfAborted();
-      checkKey(this.#toTargetKey(key));
+      checkKey(this.#toTargetKey(past.key));
+      this.surveyedBytes += "open" in past ? past.size : past.version.summary.size;
       count += 1;
     }
     return count;
@@ -165,7 +174,7 @@ export class BucketRestore {
     const { source, path, atMs, listExternal } = this.#request;
     if (listExternal !== undefined) return yield* listExternal(rangeOfPath(path));
     if (this.#request.version !== undefined) return yield this.#request.version;
-    const list = this.#isInPlace ? listChangedKeys : listPast;
+    const list = this.#isInPlace && !this.#request.checksData ? listChangedKeys : listPast;
     for await (const { key, version, from } of list(source, rangeOfPath(path), atMs))
       if (version !== undefined) yield { key, version, from };
   }
@@ -229,7 +238,7 @@ export class BucketRestore {
     const current = await this.#findCurrent(key);
     if (current === undefined) return;
     await this.#report(key, current.summary.size, async () => {
-      if (this.#request.isDryRun) return "deleted";
+      if (this.#request.isDryRun) return this.#plan(key, undefined, current);
       const bucket = await buckets.refresh(assertDefined(this.#request.target, "the target"));
       await buckets.mutate(bucket, indexClass.remove, key, {
         selector: { type: "current" },
@@ -239,6 +248,16 @@ export class BucketRestore {
         this.#takeRoom(-1, -current.summary.size);
       return "deleted";
     });
+  }
+
+  /** Accounts for a write or a deletion that a dry run skips. */
+  #plan(key: string, added: Content | undefined, current?: IndexedVersion): KeyResult["outcome"] {
+    const { target, onCopy } = this.#request;
+    const replaced = current?.isNull && target?.versioning !== "enabled" ? current : undefined;
+    this.growth.objects += Number(added !== undefined) - Number(replaced !== undefined);
+    this.growth.bytes += (added?.summary.size ?? 0) - (replaced?.summary.size ?? 0);
+    if (added && (!this.#isInPlace || added.holder === undefined)) onCopy?.(key, added);
+    return added ? "restored" : "deleted";
   }
 
   /** Returns false if there is too little. Negative amounts add room. */
@@ -264,7 +283,7 @@ export class BucketRestore {
   async #write(key: string, past: Pick<PastKey, "key">, content: Content) {
     const { keys, clock, quotas, users, stripes } = this.#gateway;
     const { source, target, isDryRun } = this.#request;
-    if (target === undefined) return "restored";
+    if (target === undefined) return this.#plan(key, content);
     const {
       envelope,
       updatedAtMs: _,
@@ -286,8 +305,11 @@ export class BucketRestore {
     });
     const version = { ...content, extras, details: { ...content.details, metadata } };
     const current = await this.#findCurrent(key);
-    if (current !== undefined && hasSameContent(current, version)) return "unchanged";
-    if (isDryRun) return "restored";
+    const isSame = current !== undefined && hasSameContent(current, version);
+    if (isSame && !(await isDataLost(stripes, current.data))) return "unchanged";
+    if (isSame && !content.readSegment && (await isDataLost(stripes, content.data)))
+      throw new ServiceError("DATA_DAMAGED", "Its data is lost, also in the history.");
+    if (isDryRun) return this.#plan(key, content, current);
     // Taking data back does not read it, so lost data could replace a readable version.
     if (content.holder !== undefined && content.data.type === "striped")
       for (const segment of content.data.segments) await requireStripes(stripes, segment);
@@ -316,6 +338,17 @@ export class BucketRestore {
     // The next write repeats a split that fails.
     if (splitNeed !== "none") await target.index.split(key).catch(() => {});
     return "restored";
+  }
+}
+
+export async function isDataLost(pool: DataPool, data: ObjectData): Promise<boolean> {
+  try {
+    for (const each of data.type === "striped" ? data.segments : [])
+      await requireStripes(pool, each);
+    return false;
+  } catch (error) {
+    if (!isKeyError(error)) throw error;
+    return true;
   }
 }
 

@@ -10,13 +10,20 @@ import { privateAcl } from "../../../gateway/s3/access/acl.ts";
 import { BUCKET_OWNER_ACL, storedAcl } from "../../../gateway/s3/handlers/stored-settings.ts";
 import { MAX_DEFAULT_RETENTION } from "../../../gateway/s3/protocol/object-lock.ts";
 import { lockConfiguration } from "../../../gateway/service/object-lock.ts";
+import { STANDARD } from "../../../gateway/service/storage-classes.ts";
 import { KEPT_SETTINGS, readHistory, withHistory } from "../../../gateway/store/bucket-history.ts";
 import type { Bucket } from "../../../gateway/store/buckets.ts";
-import { createTally, restoreBucket } from "../../history/bucket-restore.ts";
+import {
+  boundCopies,
+  createTally,
+  restoreBucket,
+  tallyCopies,
+} from "../../history/bucket-restore.ts";
 import { hasAny, VisibleBuckets } from "../../history/visible-buckets.ts";
 import { ignoreNotFound } from "../../operations/bucket-settings.ts";
 import type { OperationContext } from "../../operations/context.ts";
 import { openObjects } from "../../operations/objects.ts";
+import { Demand, requirePathSpace } from "../../operations/restore-space.ts";
 import { openUsers } from "../../operations/users.ts";
 import { parseBucketName } from "../../view/buckets.ts";
 import { PATH_HINT } from "../../view/history.ts";
@@ -41,6 +48,16 @@ export async function openBucketBackups(context: OperationContext): Promise<Back
         if (!isOperationError(error, "NO_GATEWAY")) throw error;
       });
       if (opened) yield* listBuckets(opened.storage);
+    },
+
+    async estimate(series, manifest, { name }) {
+      const { storage, buckets } = await openObjects(context);
+      const { record } = readBucketHeader(new TreeReader(series, manifest));
+      const live = await new VisibleBuckets(storage, undefined).findHolder(parseBucketName(name));
+      if (live && (live.id === record.id || live.createdMs !== record.createdMs))
+        return new Demand();
+      const bytes = manifest.backup.size - (live ? (await buckets.usage(live)).bytes : 0);
+      return new Demand().add(storage.findClassPool(STANDARD) ?? storage.stripes.pool, bytes);
     },
 
     async restore(series, manifest, input) {
@@ -68,16 +85,31 @@ export async function openBucketBackups(context: OperationContext): Promise<Back
       // A new destination gets this period, and must keep what a restore replaces (invariant H6).
       const periodMs = readHistory(bucket).periodMs || (rebuild ? 0 : DAY_MS);
       bucket = withHistory(bucket, { periodMs, holds: new Map(), deletedAtMs: undefined });
-      if (live === undefined && (to ?? input).name === name && !isDryRun) {
+      const create = async () => {
+        if (live !== undefined || (to ?? input).name !== name || isDryRun) return undefined;
         await buckets.create({ ...bucket, author, bucketsMax: Infinity }, record);
         bucket = await buckets.get(bucket);
-      }
+        return bucket;
+      };
       if (!rebuild)
-        return await restoreBucket(context, visible, input, { source: bucket, atMs, listExternal });
+        return await restoreBucket(context, visible, input, {
+          source: bucket,
+          atMs,
+          listExternal,
+          create,
+        });
       const { counts, items, onKey } = createTally(context, isDryRun, (_, bytes) => bytes / size);
       const keepsAcls = !hasPolicy || bucket.settings.has("policy");
       const request = { ...rebuild, bucket, keepsAcls, isDryRun, signal, onKey };
-      await rebuildBucket(storage, reader, request);
+      const measure = async () => {
+        const { demand, onCopy } = tallyCopies(storage.stripes);
+        await rebuildBucket(storage, reader, { ...request, isDryRun: true, onKey() {}, onCopy });
+        return demand;
+      };
+      const bound = await boundCopies(context, size);
+      await requirePathSpace(context, { kind: "bucket", input, bound, measure });
+      await create();
+      await rebuildBucket(storage, reader, { ...request, bucket });
       return { ...counts, usedMs: atMs, items, notes: keepsAcls ? [] : [PRIVATE_NOTE] };
     },
   };

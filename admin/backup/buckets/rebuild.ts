@@ -5,12 +5,12 @@ import { formatVersionId } from "../../../client/class/bucket-index/version-id.t
 import { forEachConcurrently } from "../../../cluster/base/concurrency.ts";
 import { Semaphore } from "../../../cluster/base/waiters.ts";
 import { decode, encode } from "../../../cluster/wire/codec.ts";
-import { isKeyError, type RestoreRequest } from "../../../gateway/history/restore.ts";
+import { isDataLost, isKeyError, type RestoreRequest } from "../../../gateway/history/restore.ts";
 import { VersionWriter, withoutNotifications } from "../../../gateway/history/version-writer.ts";
 import { BUCKET_OWNER_ACL, storedAcl } from "../../../gateway/s3/handlers/stored-settings.ts";
 import { checkCopiedLock } from "../../../gateway/service/object-lock.ts";
 import type { ObjectServiceOptions as Gateway } from "../../../gateway/service/object-service.ts";
-import { retryOnConflict } from "../../../gateway/service-error.ts";
+import { retryOnConflict, ServiceError } from "../../../gateway/service-error.ts";
 import type { Bucket } from "../../../gateway/store/buckets.ts";
 import { isIndexError, toServiceError } from "../../../gateway/store/operation.ts";
 import { mapAcl } from "../state/bucket-plan.ts";
@@ -23,7 +23,7 @@ const MAX_LARGE_COPIES = 2;
 
 type OpenVersion = Awaited<ReturnType<typeof openVersion>>;
 
-export interface Rebuild extends Pick<RestoreRequest, "isDryRun" | "signal" | "onKey"> {
+export interface Rebuild extends Pick<RestoreRequest, "isDryRun" | "signal" | "onKey" | "onCopy"> {
   readonly bucket: Bucket;
   /** False if the bucket has lost a policy, which may have restricted the ACLs (invariant A7). */
   readonly keepsAcls: boolean;
@@ -39,7 +39,8 @@ export async function rebuildBucket(gateway: Gateway, reader: TreeReader, reques
     const { version, stored, readSegment } = saved;
     // The commit detects an existing version too, which saves inline objects a request.
     const mustLookUp = isDryRun || stored?.data.type !== "inline";
-    if (mustLookUp && (await hasVersion(bucket, key, version))) return false;
+    if (mustLookUp && (await hasVersion(gateway, bucket, key, version))) return false;
+    if (isDryRun && stored) request.onCopy?.(key, stored);
     if (isDryRun) return true;
     const { modifiedAtMs } = version;
     const copy = { id: formatVersionId(version), modifiedAtMs, orderTimeMs, revision: 0 };
@@ -91,11 +92,14 @@ export async function rebuildBucket(gateway: Gateway, reader: TreeReader, reques
   });
 }
 
-async function hasVersion(bucket: Bucket, key: string, version: IndexedVersion): Promise<boolean> {
+async function hasVersion(gateway: Gateway, bucket: Bucket, key: string, version: IndexedVersion) {
   const selector = { type: version.isNull ? "null" : "id", id: formatVersionId(version) } as const;
   const found = await bucket.index.callByKey(indexClass.get, key, { selector }).catch((error) => {
     // In a dry run, the bucket may not exist.
     if (!isIndexError(error, "NO_VERSION", "GONE")) throw error;
   });
-  return found?.version.modifiedAtMs === version.modifiedAtMs;
+  if (found?.version.modifiedAtMs !== version.modifiedAtMs) return false;
+  if (found.stored && (await isDataLost(gateway.stripes, found.stored.data)))
+    throw new ServiceError("DATA_DAMAGED", "It exists without its data; run kelp check --repair.");
+  return true;
 }

@@ -13,7 +13,7 @@ import { openFileSystems } from "../../operations/file-systems.ts";
 import { openCaches, rethrowFileError } from "../../operations/fs-snapshots.ts";
 import type { BackupProvider, BackupSubject } from "../subjects/provider.ts";
 import { fileTreeHeader, parseKey } from "./format.ts";
-import { restoreFiles } from "./restore.ts";
+import { estimateFiles, restoreFiles } from "./restore.ts";
 import { SnapshotItems } from "./source.ts";
 import { isStaging, tryWithStagingLock } from "./staging.ts";
 
@@ -24,6 +24,7 @@ export async function openFileBackups(context: OperationContext): Promise<Backup
       for (const record of await fileSystems.list())
         if (!record.isRemoving) yield toSubject(context, fileSystems, record);
     },
+    estimate: (series, manifest, { name }) => estimateFiles(context, series, manifest, name),
     restore: (...parameters) => restoreFiles(context, ...parameters).catch(rethrowFileError),
   };
 }

@@ -6,6 +6,7 @@
 import { sleep } from "../../../cluster/base/clock.ts";
 import { formatBytes } from "../../../cluster/base/format.ts";
 import { errorWithHint } from "../../../cluster/base/operation-error.ts";
+import { FS_SERVICE } from "../../../fs/catalog/environment.ts";
 import type { CreateOptions } from "../../../fs/catalog/file-systems.ts";
 import {
   BACKUP_ORIGIN_PREFIX,
@@ -19,13 +20,15 @@ import { openTimeline } from "../../history/file-timeline.ts";
 import type { RestoreReport } from "../../history/provider.ts";
 import type { OperationContext } from "../../operations/context.ts";
 import { openFileSystems } from "../../operations/file-systems.ts";
+import { Demand, requirePathSpace, type Selection } from "../../operations/restore-space.ts";
 import type { Manifest, Series } from "../series.ts";
 import type { BackupRestoreInput } from "../subjects/provider.ts";
 import { TreeReader } from "../tree.ts";
 import { fillFileSystem } from "./fill.ts";
-import { FileTreeReader } from "./format.ts";
+import { FileTreeReader, type SavedInode } from "./format.ts";
 import type { LoadOptions } from "./loader.ts";
 import { openLocalCopies } from "./local-copies.ts";
+import { listSavedFiles } from "./saved-files.ts";
 import { STAGING_SUFFIX, tryWithStagingLock } from "./staging.ts";
 
 const LOCK_POLL_MS = 1_000;
@@ -69,6 +72,66 @@ export async function restoreFiles(
   }
 }
 
+export async function estimateFiles(
+  context: OperationContext,
+  series: Series,
+  manifest: Manifest,
+  name: string,
+) {
+  const restore = await openRestore(context, series, manifest);
+  const existing = await restore.fileSystems.catalog.read(name);
+  if (existing && !existing.isCloning && !isUnused(existing)) return new Demand();
+  return new Demand().add(
+    restore.pool,
+    restore.totals.bytes - (await measureLoaded(restore, existing)),
+  );
+}
+
+async function measureLoaded({ fileSystems }: Restore, record: FileSystemRecord | undefined) {
+  return record?.isInitialized ? (await fileSystems.measure(record)).usedBytes : 0;
+}
+
+/**
+ * Every file is loaded once, unless `resumed` has it already. If it is only staged, the server then
+ * stores it again, unless `existing` has the same data.
+ */
+async function requireFileSpace(
+  restore: Restore,
+  input: BackupRestoreInput,
+  { existing, resumed }: Partial<Record<"existing" | "resumed", FileSystemRecord | undefined>>,
+) {
+  const { context, series, reader, fileSystems, pool, totals } = restore;
+  const copyPool =
+    (existing && (await context.map()).poolSettings.get(existing.dataPool)?.name) ?? pool;
+  const measure = async (part: Selection) => {
+    const [path, toPath] = [parsePath(part.path), parsePath((part.to ?? part).path)];
+    const readLocal = existing && (await openLocalCopies(fileSystems, existing, toPath, series));
+    const hasData = async (saved: SavedInode, keys: number[]) => {
+      for await (const extent of reader.listExtents(saved)) {
+        const digest = extent?.digest ?? series.repository.digest(saved.contents, series.directory);
+        if (!(await readLocal?.(keys, extent?.index ?? 0, digest).catch(() => {}))) return false;
+      }
+      return true;
+    };
+    const demand = new Demand();
+    // A rebuild has no command for a part, and an incomplete file system accepts none.
+    const hasParts = !input.rebuild && !resumed;
+    let loadedBytes = await measureLoaded(restore, resumed);
+    for await (const file of listSavedFiles(reader, splitPath(path))) {
+      context.caller.signal?.throwIfAborted();
+      const { usedBytes } = file.saved.inode;
+      const isNew = !(await hasData(file.saved, file.keys));
+      demand.add(pool, usedBytes - loadedBytes, hasParts && isNew ? file.path : undefined);
+      loadedBytes = Math.max(0, loadedBytes - usedBytes);
+      if (isNew && (existing || path + toPath !== "")) demand.add(copyPool, usedBytes);
+    }
+    return demand;
+  };
+  const isStaged = existing || input.path || input.to?.path;
+  const bound = { bytes: (isStaged ? 2 : 1) * totals.bytes, pools: [pool, copyPool] };
+  return requirePathSpace(context, { kind: "fs", input, bound, measure });
+}
+
 async function stageAndCopy(
   restore: Restore,
   name: string,
@@ -84,9 +147,10 @@ async function stageAndCopy(
   // The staging file system of a killed restore is resumed.
   const isOwn = (each: FileSystemRecord) =>
     each.name.startsWith(name) && each.origin?.id === origin.id && !each.isRemoving;
+  const resumed = (await fileSystems.list()).find(isOwn);
+  await requireFileSpace(restore, input, { existing, resumed });
   const staging =
-    (await fileSystems.list()).find(isOwn) ??
-    (await restore.create(`${name}-${restore.newId()}`, { settings, origin }));
+    resumed ?? (await restore.create(`${name}-${restore.newId()}`, { settings, origin }));
   try {
     const stagedPath = splitPath(parsePath(input.path));
     await restore.fill(staging, { stagedPath, isDryRun, readLocal });
@@ -115,6 +179,7 @@ async function restoreWhole(
   const { name } = input.to ?? input;
   const note = `${name} starts without clients. Run kelp fs set ${name} --clients LIST.`;
   const notes = rebuild ? [] : [note];
+  await requireFileSpace(restore, input, { resumed: unfinished });
   if (input.isDryRun) return { ...NOTHING, ...totals, usedMs, notes };
   const settings = rebuild ? saved.settings : { ...saved.settings, clients: [] };
   const provisioner = saved.provisioner && rebuild?.mapUserId(saved.provisioner);
@@ -142,9 +207,9 @@ async function openRestore(context: OperationContext, series: Series, manifest: 
     dataPool: saved.dataPool,
     snapshotId: id,
   };
-  const pools = [...(await context.map()).poolSettings.values()];
+  const { poolSettings } = await context.map();
   const { author, signal, progress } = context.caller;
-  const dataPool = pools.find(({ name }) => name === pool)?.name;
+  const dataPool = [...poolSettings.values()].find(({ name }) => name === pool)?.name;
   const onProgress: LoadOptions["onProgress"] = ({ usedBytes }) => {
     signal?.throwIfAborted();
     progress?.showFraction("Downloading", Math.min(1, usedBytes / size), formatBytes(usedBytes));
@@ -155,5 +220,14 @@ async function openRestore(context: OperationContext, series: Series, manifest: 
     fillFileSystem(environment, record, { reader, nextIno, onProgress, ...options });
   const totals = { restored: header.inodeCount, bytes: size };
   const { newId } = environment;
-  return { context, series, fileSystems, saved, origin, usedMs, totals, create, fill, newId };
+  const source = { series, reader, saved, origin, usedMs, totals };
+  return {
+    ...source,
+    context,
+    fileSystems,
+    pool: dataPool ?? FS_SERVICE.poolName,
+    create,
+    fill,
+    newId,
+  };
 }

@@ -1,6 +1,7 @@
 /** What backups need from buckets, volumes and file systems. */
 import type { ByteString } from "../../../fs/store/schema.ts";
 import type { RestoreInput, RestoreReport } from "../../history/provider.ts";
+import type { Demand } from "../../operations/restore-space.ts";
 import type { Manifest, Series } from "../series.ts";
 import type { TreeItem, TreeReader } from "../tree.ts";
 import type { TreeSource } from "../tree-writer.ts";
@@ -11,6 +12,12 @@ import type { Source } from "../writer.ts";
 export interface BackupProvider {
   /** Reads only a catalog, and creates no pool. Throws rather than omit a live subject. */
   listSubjects(): AsyncIterable<BackupSubject>;
+  /** Returns what a rebuild has yet to store. Reads no data, and needs no restored cluster state. */
+  estimate(
+    series: Series,
+    manifest: Manifest,
+    input: Pick<BackupRestoreInput, "name" | "pool">,
+  ): Promise<Demand>;
   /** Creates the destination if it is missing. Repeating a restore resumes it. */
   restore(series: Series, manifest: Manifest, input: BackupRestoreInput): Promise<RestoreReport>;
 }

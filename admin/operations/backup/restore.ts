@@ -3,6 +3,7 @@ import { checkName } from "../../../block/volume/record.ts";
 import { messageOf } from "../../../cluster/base/error.ts";
 import {
   errorWithHint,
+  flattenMessage,
   isOperationError,
   OperationError,
   usageError,
@@ -25,9 +26,11 @@ import type { BackupRestoreInput } from "../../backup/subjects/provider.ts";
 import { findResumableId } from "../../backup/volumes.ts";
 import { formatInstant, type HistoryKind } from "../../view/history.ts";
 import { count, json, optionalFlag, optionalText, type Shape } from "../../view/json-schema.ts";
+import { seriesToTarget } from "../../view/protection.ts";
 import { withRepository } from "../backups.ts";
 import type { OperationContext } from "../context.ts";
 import { defineOperation } from "../operation.ts";
+import { Demand, requireSpace } from "../restore-space.ts";
 import { openVolumes } from "../volumes.ts";
 import { describeSeries, formatSeriesName, PROVIDERS, parseSeriesName } from "./subjects.ts";
 
@@ -150,12 +153,7 @@ async function restore(context: OperationContext, input: RestoreInput, isDryRun:
 
   const restoreOne = async (history: History, fail: (problem: string) => void) => {
     const { series } = history;
-    const { catalog } = (await openVolumes(context)).volumes;
-    const volume = history.name.includes(":")
-      ? undefined
-      : await catalog.read(input.as ?? history.name);
-    const resumedId = findResumableId(series, volume);
-    const manifest = await selectBackup(history, { id: input.id, resumedId, isNamed });
+    const { volume, manifest } = await selectSource(context, input, history);
     if (manifest === undefined) {
       const last = history.backups.findLast(
         ({ kind, id }) => kind === "complete" && id <= (input.id ?? id),
@@ -169,7 +167,7 @@ async function restore(context: OperationContext, input: RestoreInput, isDryRun:
     const backup = { ...describeBackup(history, manifest), name: input.as ?? history.name };
     if (backup.doubt === "suspect")
       fail(`backup ${backup.id} is suspect; check the data before you use it`);
-    if (isDryRun && kind !== "volume") return void restored.push(backup);
+    if (isDryRun && mergesState && kind !== "volume") return void restored.push(backup);
     const report = await (await PROVIDERS[kind](context)).restore(series, manifest, {
       ...{ name, path: "", to, atMs: backup.createdMs, deletesNewer: false, isDryRun },
       pool: input.pool,
@@ -187,6 +185,7 @@ async function restore(context: OperationContext, input: RestoreInput, isDryRun:
   await withHistories(context, selected, async ({ histories, lacksInventory, advice }) => {
     if (lacksInventory)
       problems.push("the inventory is missing or damaged; check that nothing is left out");
+    if (mergesState) await requireTotalSpace(context, input, histories);
     if (!isDryRun) await context.audit("started restoring off-site backups");
     for (const history of histories) {
       const isState = history.name === STATE;
@@ -198,7 +197,7 @@ async function restore(context: OperationContext, input: RestoreInput, isDryRun:
         (error: unknown) => {
           context.caller.signal?.throwIfAborted();
           const isDamage = isOperationError(error) && error.reason === "DamagedBackup";
-          fail(messageOf(error) + (isDamage ? DAMAGE_HINT : ""));
+          fail(flattenMessage(messageOf(error)) + (isDamage ? DAMAGE_HINT : ""));
         },
       );
     }
@@ -207,6 +206,36 @@ async function restore(context: OperationContext, input: RestoreInput, isDryRun:
   const items = omitEmptyNotes(merge?.items ?? [], restored);
   const state = mergesState && merge ? { isDryRun, items, omissions: merge.omissions } : undefined;
   return { state, restored, existing, deleted, notes, problems };
+}
+
+async function selectSource(context: OperationContext, input: RestoreInput, history: History) {
+  const { catalog } = (await openVolumes(context)).volumes;
+  const volume = history.name.includes(":")
+    ? undefined
+    : await catalog.read(input.as ?? history.name);
+  const resumedId = findResumableId(history.series, volume);
+  const manifest = await selectBackup(history, { id: input.id, resumedId, isNamed: !!input.name });
+  return { volume, manifest };
+}
+
+async function requireTotalSpace(context: OperationContext, input: RestoreInput, all: History[]) {
+  const estimate = async (history: History) => {
+    const { volume, manifest } = await selectSource(context, input, history);
+    if (manifest === undefined || (volume && !volume.transfer)) return undefined;
+    const { kind, name } = parseSeriesName(history.name);
+    const options = { name: input.as ?? name, pool: input.pool };
+    return await (await PROVIDERS[kind](context)).estimate(history.series, manifest, options);
+  };
+  const [total, parts] = [new Demand(), [] as { target: string; demand: Demand }[]];
+  for (const history of all.filter(({ name }) => name !== STATE)) {
+    context.caller.signal?.throwIfAborted();
+    // One damaged backup must not stop the others. Its own restore checks again, or reports it.
+    const demand = await estimate(history).catch(() => undefined);
+    for (const [pool, bytes] of demand?.pools ?? []) total.add(pool, bytes);
+    if (demand?.bytes) parts.push({ target: seriesToTarget(history.name), demand });
+  }
+  parts.sort((left, right) => right.demand.bytes - left.demand.bytes);
+  await requireSpace(context, total, async (fits) => parts.find(({ demand }) => fits(demand)));
 }
 
 /** The state's report calls each new bucket empty, which is wrong once its objects are restored. */

@@ -7,10 +7,13 @@ import {
   OperationError,
   usageError,
 } from "../../../cluster/base/operation-error.ts";
+import { decodeDamageList } from "../../../cluster/coordination/damage-list.ts";
 import { checkHistoryPeriod } from "../../../cluster/coordination/history-clock.ts";
-import { BACKUP_PLAN_PATH } from "../../../cluster/coordination/paths.ts";
+import { BACKUP_PLAN_PATH, damagePath } from "../../../cluster/coordination/paths.ts";
+import { readNode } from "../../../cluster/zookeeper/recipe/update-node.ts";
 import type { HistoryEntry, HistoryProvider, PurgedRange } from "../../history/provider.ts";
 import { listAllSubjects, openProvider } from "../../history/providers.ts";
+import { endRestores, listUnfinishedRestores } from "../../history/unfinished-restores.ts";
 import * as views from "../../view/history.ts";
 import { count, json, optionalFlag, optionalText, timeMs } from "../../view/json-schema.ts";
 import { restorePath } from "../backup/restore.ts";
@@ -107,9 +110,13 @@ export const purgeHistory = defineOperation({
     const bytes = isMeasured ? ranges.reduce((sum, each) => sum + (each.bytes ?? 0), 0) : undefined;
     const heading = `this permanently erases history of ${target}. You can no longer restore:`;
     const losses = ranges.map((each) => `- ${describeRange(each)}`);
+    const [{ client }, subject] = [context.session, views.formatTarget({ ...source, path: "" })];
+    if ((await listUnfinishedRestores(client))?.some((each) => each.subject === subject))
+      losses.push("A restore from this history is unfinished, and may need that data.");
     context.caller.confirm?.([heading, ...losses, describeFreed(bytes)].join("\n  "));
     await context.audit(`started to purge the history of ${redact(target)}${age}`);
     await provider.purge(source, beforeMs ?? Infinity);
+    if (beforeMs === undefined) await endRestores(client, subject, source.path);
     return { bytes, summary: `Purged. ${describeFreed(bytes)}` };
   },
   audit: ({ target }) => `purged the history of ${redact(target)}`,
@@ -145,7 +152,8 @@ export const restore = defineOperation({
       if (warnings.length > 0 && !isDryRun && !input.confirm)
         throw new OperationError("UNCONFIRMED", warnings.join("\n  "));
     };
-    const request = { ...source, ...options, confirm };
+    const checksData = await mayHaveLostData(context, kind);
+    const request = { ...source, ...options, confirm, checksData };
     const mayUseBackup = mayUseBackups(context);
     const useBackup = async (failure: OperationError) => {
       if (versionId !== undefined || !(await context.session.client.exists(BACKUP_PLAN_PATH)))
@@ -168,6 +176,9 @@ export const restore = defineOperation({
     const report = input.fromBackup
       ? await useBackup(new OperationError("NOT_FOUND", problem))
       : await restoreLatest(context, kind, provider, request).catch(fallBack);
+    const subject = views.formatTarget({ kind, name: source.name });
+    if (!isDryRun && report.failed === 0)
+      await endRestores(context.session.client, subject, source.path, report.usedMs);
     const destination = views.formatTarget({ kind, ...(report.destination ?? to ?? source) });
     return { ...report, destination, warnings };
   },
@@ -195,6 +206,13 @@ async function isBeyondHistory(provider: HistoryProvider, name: string, error: O
   if (error.code !== "NOT_FOUND") return false;
   for await (const _ of provider.listSubjects(name)) return false;
   return true;
+}
+
+/** Checking all data would make every restore as slow as `kelp check` (invariant H17). */
+async function mayHaveLostData(context: OperationContext, kind: views.HistoryKind) {
+  const role = ({ bucket: "gateway", volume: "nbd", fs: "nfs" } as const)[kind];
+  const node = await readNode(context.session.client, damagePath(role));
+  return !node || decodeDamageList(node.data).length > 0 || (await context.map()).lostPgs.size > 0;
 }
 
 async function openTarget(context: OperationContext, text: string) {

@@ -11,6 +11,7 @@ import {
   exportBackupKey,
 } from "../../../admin/operations/backups.ts";
 import { previewOperation, runOperation } from "../../../admin/operations/operation.ts";
+import { NoSpaceError } from "../../../admin/operations/restore-space.ts";
 import { listScheduleNotes, seriesToTarget } from "../../../admin/view/protection.ts";
 import { formatBytes, formatDuration, formatTime, sanitize } from "../../../cluster/base/format.ts";
 import { OperationError } from "../../../cluster/base/operation-error.ts";
@@ -20,6 +21,7 @@ import { addConfirmOption, type FlagsOf, optionGroup, subcommand } from "../../a
 import { perform, withInterrupt } from "../../connect/controller.ts";
 import { addQueryOptions } from "../../connect/coordinator.ts";
 import { print, printLine } from "../../output/output.ts";
+import { formatRestoreCommand } from "../../output/restore-command.ts";
 import { formatRestoreReport } from "../../output/state-report.ts";
 import { numberColumn, type TableOptions, tabulate, textColumn } from "../../output/table.ts";
 import { registerStatus } from "./status.ts";
@@ -164,7 +166,14 @@ async function runRestore(name: string | undefined, flags: FlagsOf<typeof declar
     dryRun
       ? previewOperation(context, restoreBackup, input)
       : runOperation(context, restoreBackup, input),
-  );
+  ).catch((error: unknown) => {
+    if (!(error instanceof NoSpaceError && error.part)) throw error;
+    const source = { from: flags.from, "backup-key": flags.backupKey, id };
+    const options = { ...source, pool, state: true, "allow-damage": allowDamage };
+    const command = formatRestoreCommand(["backup", "restore", error.part.target], options, flags);
+    process.stderr.write(`To restore a part that fits, run:\n${command}`);
+    throw error;
+  });
   await print(flags, report, ({ restored, existing, deleted, notes }, options) => [
     ...(report.state ? formatRestoreReport(report.state) : []),
     ...existing.map((name) => `Skipped ${sanitize(describeSeries(name))}, which already exists.\n`),

@@ -3,8 +3,9 @@ import type { Command } from "@commander-js/extra-typings";
 import type { HistoryEntry } from "../../../admin/history/provider.ts";
 import * as operations from "../../../admin/operations/history/history.ts";
 import { runOperation } from "../../../admin/operations/operation.ts";
+import { NoSpaceError } from "../../../admin/operations/restore-space.ts";
 import * as views from "../../../admin/view/history.ts";
-import { formatBytes, formatDuration, sanitize, shellQuote } from "../../../cluster/base/format.ts";
+import { formatBytes, formatDuration, sanitize } from "../../../cluster/base/format.ts";
 import {
   errorWithHint,
   isOperationError,
@@ -19,6 +20,7 @@ import {
   withInterrupt,
 } from "../../connect/controller.ts";
 import { print, printLine } from "../../output/output.ts";
+import { formatRestoreCommand } from "../../output/restore-command.ts";
 import { numberColumn, tabulate, textColumn } from "../../output/table.ts";
 import { wrapHanging } from "../../output/text.ts";
 import { printPages } from "../s3/list.ts";
@@ -120,6 +122,11 @@ async function restore(target: string, flags: RestoreFlags): Promise<void> {
   const report = await withInterrupt(flags, (context) =>
     runOperation(context, operations.restore, { ...input, confirm: flags.yes }),
   ).catch((error: unknown) => {
+    if (error instanceof NoSpaceError && error.part) {
+      const { target, to } = error.part;
+      const command = formatCommand(target, { ...flags, ...(to && { to }) });
+      process.stderr.write(`To restore a part that fits, run:\n${command}`);
+    }
     if (!isDryRun && (!isOperationError(error) || RESUMABLE_CODES.includes(error.code)))
       process.stderr.write(`To resume, run:\n${formatCommand(target, flags)}`);
     throw error;
@@ -141,20 +148,15 @@ async function restore(target: string, flags: RestoreFlags): Promise<void> {
       formatCommand(destination, { ...rest, at: undoMs, delete: true }),
     );
   await print(flags, report, () => lines);
-  if (failed > 0) throw new OperationError("FAILED", `cannot restore ${failed} of the items`);
+  const hint = fromBackup ? "" : "; if their data is lost, try --from-backup";
+  if (failed > 0)
+    throw new OperationError("FAILED", `cannot restore ${failed} of the items${hint}`);
 }
 
-/** The command has an absolute time and selects the same cluster, so that it can be run later. */
 function formatCommand(target: string, flags: RestoreFlags): string {
-  const { to, versionId, dir, coordinator, keyFile } = flags;
-  const at = flags.at === undefined ? undefined : formatInstant(flags.at);
-  const values = { at, "version-id": versionId, to, dir, coordinator, "key-file": keyFile };
-  const options = Object.entries(values).flatMap(([name, text]) =>
-    text ? [`--${name}`, text] : [],
-  );
-  const words = ["kelp", "restore", target, ...options, ...(flags.delete ? ["--delete"] : [])];
-  if (flags.fromBackup) words.push("--from-backup");
-  return `  ${sanitize(words.map(shellQuote).join(" "))}\n`;
+  const { to, versionId, fromBackup } = flags;
+  const options = { "version-id": versionId, to, delete: flags.delete, "from-backup": fromBackup };
+  return formatRestoreCommand(["restore", target], options, flags);
 }
 
 function wrapLine(line: string): string {

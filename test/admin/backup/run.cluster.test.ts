@@ -76,6 +76,7 @@ function scriptFileSystem(name: string, itemCount = 1) {
     async *listSubjects() {
       yield subject;
     },
+    estimate: vi.fn(),
     restore: vi.fn(),
   });
   onTestFinished(() => open.mockRestore());

@@ -1,6 +1,7 @@
 import type { Mutant } from "../mutant.ts";
 
 const SPACE = "test/gateway/history/space.slow.test.ts";
+const RESTORE = "test/admin/history/restore-space.long.test.ts";
 const CHECK = "test/gateway/check/history.slow.test.ts";
 
 export const HISTORY_SPACE_MUTANTS: readonly Mutant[] = [
@@ -102,5 +103,45 @@ export const HISTORY_SPACE_MUTANTS: readonly Mutant[] = [
     find: "Math.max(periodMs,",
     replace: "Math.min(periodMs,",
     killedBy: { test: "test/admin/backup/state/plan.test.ts", title: "keeps the longer history" },
+  },
+  {
+    name: "history-space/pools-not-shared",
+    invariant: "Pools on the same disks share their free space (H16).",
+    file: "admin/operations/restore-space.ts",
+    find: "sum + each.load",
+    replace: "Math.max(sum, each.load)",
+    killedBy: { test: RESTORE, title: "count staging copies" },
+  },
+  {
+    name: "history-space/source-advertised",
+    invariant: "No incident suggests purging the source of an unfinished restore (H16).",
+    file: "admin/daemon/capacity-checks.ts",
+    find: "sizes.delete(name)",
+    replace: "sizes.has(name)",
+    killedBy: { test: RESTORE, title: "return in parts" },
+  },
+  {
+    name: "history-space/source-expires",
+    invariant: "The snapshot of an unfinished restore does not expire (H16).",
+    file: "admin/history/file-timeline.ts",
+    find: "usedMs === atMs",
+    replace: "usedMs === -atMs",
+    killedBy: { test: RESTORE, title: "return in parts" },
+  },
+  {
+    name: "history-space/lost-object-unchanged",
+    invariant: "An object without its stripes is not unchanged (H17).",
+    file: "gateway/history/restore.ts",
+    find: "isSame && !(await isDataLost(stripes, current.data))",
+    replace: "isSame",
+    killedBy: { test: RESTORE, title: "lost data fails" },
+  },
+  {
+    name: "history-space/lost-file-unchanged",
+    invariant: "A file with a lost object is not unchanged (H17).",
+    file: "fs/snapshots/tree-copier.ts",
+    find: "!checksData && ino === current?.ino",
+    replace: "checksData !== null && ino === current?.ino",
+    killedBy: { test: RESTORE, title: "lost data fails" },
   },
 ];

@@ -1,0 +1,88 @@
+/** Remembers which restores from history were refused or have not finished (invariant H16). */
+
+import { toWellFormed } from "../../cluster/base/bytes.ts";
+import { formatTime } from "../../cluster/base/format.ts";
+import { isOperationError } from "../../cluster/base/operation-error.ts";
+import { DAY_MS } from "../../cluster/base/units.ts";
+import { UNFINISHED_RESTORES_PATH } from "../../cluster/coordination/paths.ts";
+import {
+  encode,
+  f64,
+  list,
+  record,
+  str,
+  type TypeOf,
+  tryDecode,
+} from "../../cluster/wire/codec.ts";
+import { versioned } from "../../cluster/wire/versioned.ts";
+import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
+import { readNode, updateNode } from "../../cluster/zookeeper/recipe/update-node.ts";
+import type { OperationContext } from "../operations/context.ts";
+import { type PathRestore, requirePathSpace } from "../operations/restore-space.ts";
+import { formatTarget } from "../view/history.ts";
+
+/** A restore counts as abandoned this long after its last attempt, which leaves time to buy disks. */
+const ABANDON_MS = 14 * DAY_MS;
+export const MAX_UNFINISHED_RESTORES = 256;
+const MAX_PATH_LENGTH = 256;
+
+/** `subject` is a target without its path, and `usedMs` the time of the state being restored. */
+const entry = record({ subject: str, path: str, usedMs: f64, untilMs: f64 });
+type Entry = TypeOf<typeof entry>;
+const unfinishedRestores = versioned(1, list(entry, { max: MAX_UNFINISHED_RESTORES }));
+
+/** Returns undefined if the record is damaged. */
+export async function listUnfinishedRestores(client: ZooKeeperClient) {
+  return decodeEntries(client, (await readNode(client, UNFINISHED_RESTORES_PATH))?.data);
+}
+
+/**
+ * Records a restore, and checks that it fits. A dry run is recorded only if it is refused, because
+ * the dashboard then goes no further. `expiresMs` is set if expiry does not wait for the restore.
+ */
+export async function beginRestore(
+  context: OperationContext,
+  restore: PathRestore,
+  { usedMs, expiresMs }: { usedMs: number; expiresMs?: number },
+): Promise<void> {
+  const [{ client }, { name, path, isDryRun }] = [context.session, restore.input];
+  const subject = formatTarget({ kind: restore.kind, name });
+  const untilMs = client.clock.wallMs() + ABANDON_MS;
+  const added = { subject, path: toFolder(path), usedMs, untilMs };
+  const isOther = (each: Entry) =>
+    each.subject !== subject || each.path !== added.path || each.usedMs !== usedMs;
+  const add = () => update(client, (entries) => [...entries.filter(isOther), added]);
+  if (!isDryRun) await add();
+  await requirePathSpace(context, restore).catch(async (error: unknown) => {
+    if (!isOperationError(error, "FULL")) throw error;
+    if (isDryRun) await add();
+    error.message += `\n  Do not purge the history of ${subject}, which has the data.\n  It can expire after ${formatTime(expiresMs ?? untilMs)} UTC.`;
+    throw error;
+  });
+}
+
+/** Forgets the restores at or below `path`, unless they need a state from before `usedMs`. */
+export function endRestores(client: ZooKeeperClient, subject: string, path: string, usedMs = 0) {
+  const isCovered = (each: Entry) =>
+    each.subject === subject && each.path.startsWith(toFolder(path)) && each.usedMs >= usedMs;
+  return update(client, (all) =>
+    all.some(isCovered) ? all.filter((e) => !isCovered(e)) : undefined,
+  );
+}
+
+const toFolder = (path: string) =>
+  toWellFormed(path.replace(/[^/]$/, "$&/").slice(0, MAX_PATH_LENGTH));
+
+function decodeEntries({ clock }: ZooKeeperClient, data: Uint8Array | undefined) {
+  const entries = data ? tryDecode(unfinishedRestores, data) : [];
+  return entries?.filter(({ untilMs }) => untilMs > clock.wallMs());
+}
+
+function update(client: ZooKeeperClient, change: (entries: Entry[]) => Entry[] | undefined) {
+  // Any user can add entries for buckets, so those are evicted first.
+  const rank = ({ subject }: Entry) => Number(subject.startsWith("fs:"));
+  return updateNode(client, UNFINISHED_RESTORES_PATH, (data) => {
+    const entries = change(decodeEntries(client, data) ?? [])?.sort((a, b) => rank(a) - rank(b));
+    return entries && encode(unfinishedRestores, entries.slice(-MAX_UNFINISHED_RESTORES));
+  });
+}
