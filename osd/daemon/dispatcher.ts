@@ -36,6 +36,7 @@ import type { Primary } from "../pg/primary.ts";
 import { chunkBytes } from "../pg/recovery/push-builder.ts";
 import type { ReadMode } from "../store/object-store.ts";
 import { compareEnds, positionsOfPg } from "../store/position.ts";
+import type { BackfillSpace } from "./backfill-space.ts";
 import type { Failsafe } from "./failsafe.ts";
 import type { LeaseTable } from "./leases.ts";
 import type { ClientOperation, OsdActivity } from "./osd-activity.ts";
@@ -48,6 +49,8 @@ import type { Reservations } from "./reservations.ts";
 const ACTIVATION_WAIT_MS = 1_000;
 /** A PG that has been peering for this long counts as unavailable. */
 const MAX_PEERING_MS = 5_000;
+/** Long enough for an OSD to report its usage, and for the map to show it as backfillfull. */
+const FULL_PUSH_DELAY_MS = 2_000;
 
 type OsdResponse = OutboundMessage<OsdMessage>;
 type InboundOperation = InboundMessage<Operate> & { readonly readMode: ReadMode };
@@ -61,6 +64,7 @@ export interface DispatcherOptions {
   readonly pgs: PgRegistry;
   readonly leases: LeaseTable;
   readonly failsafe: Pick<Failsafe, "recordNotice" | "recordWrite">;
+  readonly backfillSpace: BackfillSpace;
   readonly activity: OsdActivity;
   /** Remote reservations: those that this OSD grants to other primaries. */
   readonly reservations: Readonly<Record<"backfill" | "scrub", Reservations>>;
@@ -145,7 +149,7 @@ export class Dispatcher implements TransportHandler<OsdMessage> {
     { from, message, payload }: InboundMessage<OsdMessage> & { readonly message: PgMessage },
     context: RequestContext,
   ): Promise<OsdResponse> {
-    const { host, maps, peers, pgs, reservations } = this.#options;
+    const { host, maps, peers, pgs, reservations, backfillSpace } = this.#options;
     await maps.waitForEpoch(message.sender.epoch, context);
     const osd = peers.identify(from, message.sender);
     if (osd === undefined) return { message: this.#staleResponse() };
@@ -166,24 +170,57 @@ export class Dispatcher implements TransportHandler<OsdMessage> {
       return { message: respondWithoutPg(message, lostLog) ?? this.#staleResponse() };
     }
     if (!pg.isCurrent(message.since)) return { message: this.#staleResponse() };
+    if (message.type === "querySpace") {
+      const isTooFull = (await backfillSpace.estimateBytes(pg)) > backfillSpace.reservableBytes;
+      return { message: { type: "space", isTooFull } };
+    }
     const holder = `${osd} ${pg.local.name}`;
     if (message.type === "reserve") {
       const isNeeded = (): boolean => pg.isCurrent(message.since);
       const { kind, priority } = message;
-      const isGranted = await reservations[kind].acquire(holder, isNeeded, priority);
+      const bytes = kind === "backfill" ? await backfillSpace.estimateBytes(pg) : 0;
+      const isGranted = await reservations[kind].acquire(holder, isNeeded, priority, bytes);
       return { message: { type: "reserved", isGranted } };
     }
     if (message.type === "release") {
       reservations[message.kind].release(holder);
       return { message: { type: "done" } };
     }
-    const response = await pg.handleRequest(osd, message, payload);
-    if (message.type === "push") this.#options.failsafe.recordWrite(chunkBytes(message.chunk));
-    if (message.type === "pushBatch") this.#options.failsafe.recordWrite(payload.byteLength);
+    const response =
+      message.type === "push" || message.type === "pushBatch"
+        ? await this.#handlePush(pg, osd, message, payload)
+        : await pg.handleRequest(osd, message, payload);
     // Discard the response if the interval ended while the request was handled.
     return pg.isCurrent(message.since) && pgs.get(message.pg) === pg
       ? response
       : { message: this.#staleResponse() };
+  }
+
+  /** Refuses only backfill for lack of space, because a client may be waiting for recovery. */
+  async #handlePush(
+    pg: Pg,
+    from: OsdId,
+    message: OsdMessageOf<"push" | "pushBatch">,
+    payload: Uint8Array,
+  ): Promise<OsdResponse> {
+    const { maps, failsafe, backfillSpace } = this.#options;
+    const chunks = message.type === "push" ? [message.chunk] : message.chunks;
+    const bytes = chunks.reduce((sum, chunk) => sum + chunkBytes(chunk), 0);
+    const store = async (): Promise<OsdResponse> => {
+      // The interval may have ended while the push waited (invariant O5).
+      if (!pg.isCurrent(message.since)) return { message: this.#staleResponse() };
+      const response = await pg.handleRequest(from, message, payload);
+      failsafe.recordWrite(bytes);
+      return response;
+    };
+    if (chunks.some((chunk) => pg.local.isBackfilled(chunk))) return await store();
+    const response = await backfillSpace.admitPush(pg, bytes, store);
+    if (response !== undefined) return response;
+    if (maps.map.features.has("safe-recovery"))
+      return { message: { type: "pushed", result: "full" } };
+    // An older primary would retry a refused push forever, and block client writes meanwhile.
+    await maps.waitForNextMap(FULL_PUSH_DELAY_MS);
+    return await store();
   }
 
   /**

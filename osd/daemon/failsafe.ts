@@ -28,6 +28,8 @@ export interface FailsafeOptions {
 }
 
 export class Failsafe {
+  /** The last measurement. */
+  space: StoreSpace;
   readonly #options: FailsafeOptions;
   readonly #peersFullUntilMs = new Map<OsdId, number>();
   /** Bytes left below the limit at the last measurement. */
@@ -35,13 +37,18 @@ export class Failsafe {
   /** Bytes written since the start of the last completed measurement. */
   #unmeasuredBytes = 0;
   #measuring: Promise<StoreSpace> | undefined;
-  #last: { readonly space: StoreSpace; readonly atMs: number } | undefined;
+  #measuredAtMs = -Infinity;
   #isFull = false;
 
   constructor(options: FailsafeOptions, space: StoreSpace) {
     this.#options = options;
+    this.space = space;
     this.#headroomBytes = this.#headroomOf(space);
     this.#isFull = this.#headroomBytes < 0;
+  }
+
+  get unmeasuredBytes(): number {
+    return this.#unmeasuredBytes;
   }
 
   isFull(osd: OsdId): boolean {
@@ -68,15 +75,16 @@ export class Failsafe {
   /** Call this periodically, to notice freed space and the writes of other programs. */
   async measureIfStale(): Promise<StoreSpace> {
     const maxAgeMs = Math.min(this.#headroomBytes / MAX_FILL_BYTES_PER_MS, MAX_IDLE_MEASURE_MS);
-    const last = this.#unmeasuredBytes === 0 ? this.#last : undefined;
-    return last && this.#options.clock.nowMs() - last.atMs < maxAgeMs ? last.space : this.measure();
+    const ageMs = this.#options.clock.nowMs() - this.#measuredAtMs;
+    return this.#unmeasuredBytes === 0 && ageMs < maxAgeMs ? this.space : this.measure();
   }
 
   measure(): Promise<StoreSpace> {
     const measuredBytes = this.#unmeasuredBytes;
     this.#measuring ??= this.#options.store.space().then((space) => {
       this.#measuring = undefined;
-      this.#last = { space, atMs: this.#options.clock.nowMs() };
+      this.space = space;
+      this.#measuredAtMs = this.#options.clock.nowMs();
       this.#headroomBytes = this.#headroomOf(space);
       this.#unmeasuredBytes -= measuredBytes;
       this.#update();

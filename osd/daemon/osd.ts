@@ -26,6 +26,7 @@ import type { Primary } from "../pg/primary.ts";
 import type { LocalPg } from "../pg/state/local-pg.ts";
 import { OPERATION_COST_BYTES } from "../scheduler/scheduler.ts";
 import type { ObjectStore, StoreSpace } from "../store/object-store.ts";
+import { BackfillSpace } from "./backfill-space.ts";
 import { ControllerRequests } from "./controller-requests.ts";
 import { DiskSampler } from "./disk-sampler.ts";
 import { DiskWatchdog } from "./disk-watchdog.ts";
@@ -123,8 +124,8 @@ export class Osd {
     this.#maps = new MapTracker(map ?? EMPTY_MAP, clock);
     this.#clusterClock = new ClusterClock(clock, options.host);
     this.activity = new OsdActivity({ clock, settings });
-    const createReservations = (): Record<"backfill" | "scrub", Reservations> => ({
-      backfill: new Reservations(() => this.#settings.backfillsMax, clock),
+    const createReservations = (maxBytes?: () => number) => ({
+      backfill: new Reservations(() => this.#settings.backfillsMax, clock, maxBytes),
       scrub: new Reservations(() => 1, clock),
     });
     this.#localReservations = createReservations();
@@ -151,11 +152,15 @@ export class Osd {
     this.#peers = new PeerClient({ self: osd, nonce, clock, log, transport, maps });
     const parts = { host, maps, peers: this.#peers, pgs: this.pgs, leases: this.#leases };
     const { activity } = this;
+    const backfillSpace = new BackfillSpace(host, failsafe);
     dispatcher = new Dispatcher({
       ...parts,
       activity,
       failsafe,
-      reservations: createReservations(),
+      backfillSpace,
+      reservations: createReservations(
+        () => backfillSpace.reservableBytes - failsafe.unmeasuredBytes,
+      ),
     });
     const mapQueue = new MapQueue({
       pgs: this.pgs,

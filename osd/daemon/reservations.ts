@@ -1,6 +1,7 @@
 /**
  * Reservations limit concurrent backfills and scrubs per OSD (Ceph's AsyncReserver). Requests are
- * granted by descending priority, and then in FIFO order.
+ * granted by descending priority, and then in FIFO order. A backfill target's reservations also
+ * hold disk space, which is therefore released with them (invariant O16).
  */
 import type { Clock } from "../../cluster/base/clock.ts";
 import type { OsdId } from "../../cluster/base/ids.ts";
@@ -18,11 +19,13 @@ interface Waiter {
   readonly holder: string;
   readonly isNeeded: () => boolean;
   readonly priority: number;
+  readonly bytes: number;
   readonly respond: (isGranted: boolean) => void;
 }
 
 export class Reservations {
   readonly #max: () => number;
+  readonly #maxBytes: () => number;
   readonly #clock: Clock;
   /** Granted requests, by holder. Those that are no longer needed are evicted. */
   readonly #holders = new Map<string, Waiter>();
@@ -34,8 +37,9 @@ export class Reservations {
    */
   readonly #backingOff = new Map<string, number>();
 
-  /** `max` is a function because the limit can change at runtime. */
-  constructor(max: () => number, clock: Clock) {
+  /** The limits are functions because they can change at runtime. */
+  constructor(max: () => number, clock: Clock, maxBytes = () => Infinity) {
+    this.#maxBytes = maxBytes;
     this.#max = max;
     this.#clock = clock;
   }
@@ -44,14 +48,14 @@ export class Reservations {
    * Resolves to whether the reservation was granted within MAX_WAIT_MS. Idempotent for a current
    * holder.
    */
-  acquire(holder: string, isNeeded: () => boolean, priority = 0): Promise<boolean> {
+  acquire(holder: string, isNeeded: () => boolean, priority = 0, bytes = 0): Promise<boolean> {
     return new Promise((resolve) => {
       const respond = (isGranted: boolean): void => {
         this.#waiting.delete(waiter);
         timer.cancel();
         resolve(isGranted);
       };
-      const waiter = { holder, isNeeded, priority, respond };
+      const waiter = { holder, isNeeded, priority, bytes, respond };
       const timer = this.#clock.after(MAX_WAIT_MS, () => {
         this.#grant();
         respond(false);
@@ -82,7 +86,7 @@ export class Reservations {
     for (const waiter of ordered) {
       const { holder, isNeeded, priority, respond } = waiter;
       if (!isNeeded()) respond(false);
-      else if (this.#holders.has(holder) || this.#holders.size < this.#max()) {
+      else if (this.#holders.has(holder) || this.#hasRoomFor(waiter)) {
         this.#holders.set(holder, waiter);
         for (const [other, itsPriority] of this.#backingOff) {
           if (itsPriority > priority) this.#backingOff.delete(other);
@@ -90,6 +94,11 @@ export class Reservations {
         respond(true);
       }
     }
+  }
+
+  #hasRoomFor({ bytes }: Waiter): boolean {
+    const heldBytes = [...this.#holders.values()].reduce((sum, holder) => sum + holder.bytes, 0);
+    return this.#holders.size < this.#max() && heldBytes + bytes <= this.#maxBytes();
   }
 }
 
@@ -102,13 +111,14 @@ export interface ReservationContext {
 
 /**
  * Acquires the local reservation and all remote ones. If one is denied, releases the others and
- * starts over. Returns a function that releases them. Throws IntervalEnded.
+ * starts over. Returns a function that releases them, or undefined if `shouldRetry` gave up.
+ * Throws IntervalEnded.
  */
 export async function acquireReservations(
   { local, peers, fail }: ReservationContext,
   interval: Interval,
-  { pg, kind, osds, priority }: ReservationRequest & { readonly pg: PgId },
-): Promise<() => void> {
+  { pg, kind, osds, priority, shouldRetry }: ReservationRequest & { readonly pg: PgId },
+): Promise<(() => void) | undefined> {
   const holder = `${pg.pool}.${pg.seed}`;
   const header = { pg, since: interval.since, kind };
   // Acquire in OSD order, so that competing primaries cannot livelock.
@@ -145,5 +155,6 @@ export async function acquireReservations(
     }
     if (granted.length === osds.length) return () => release(granted);
     release(granted, false);
+    if (shouldRetry && !(await shouldRetry())) return undefined;
   }
 }

@@ -204,8 +204,12 @@ const PEER_MESSAGES = {
   },
   /**
    * "unexpected": the chunk is out of sequence or for the wrong version; resend the full object.
+   * "full": a backfill target has no space. Needs the feature "safe-recovery".
    */
-  pushed: { id: 0x052b, body: message({ result: oneOf("complete", "more", "unexpected") }) },
+  pushed: {
+    id: 0x052b,
+    body: message({ result: oneOf("complete", "more", "unexpected", "full") }),
+  },
   scan: { id: 0x0523, body: message({ ...pgHeader, from: bytes, until: optional(bytes) }) },
   /** Lists the objects before `until`, which may be earlier than requested. */
   scanned: {
@@ -253,6 +257,9 @@ const PEER_MESSAGES = {
   },
   reserved: { id: 0x052c, body: message({ isGranted: bool }) },
   release: { id: 0x052a, body: message({ ...pgHeader, kind: oneOf("backfill", "scrub") }) },
+  /** Asks a backfill target whether the PG fits. Needs the feature "safe-recovery". */
+  querySpace: { id: 0x0539, body: message(pgHeader) },
+  space: { id: 0x053a, body: message({ isTooFull: bool }) },
 
   // Damage.
   queryVersion: { id: 0x0540, body: message({ ...pgHeader, object: str, hash: u32 }) },

@@ -97,7 +97,7 @@ export class Primary {
   /** Whether a backfill target is too full to continue. */
   get isBackfillTooFull(): boolean {
     const { host } = this.#context;
-    return this.peers.some((peer) => !peer.isComplete && !hasBackfillSpace(host, peer.osd));
+    return this.peers.some((peer) => !peer.isComplete && !hasBackfillSpace(host, peer));
   }
 
   /** Whether an OSD with missing objects is full. */
@@ -469,13 +469,17 @@ export class Primary {
     const priority = backfillPriority(this.interval.mapping, this.#countCompleteCopies(peers));
     // norebalance defers backfill only if the PG is not degraded.
     if (flags.has("nobackfill") || (flags.has("norebalance") && priority === 0)) return false;
-    const targetsWithSpace = targets.filter(({ osd }) => hasBackfillSpace(host, osd));
+    await backfill.checkSpace(targets.filter(({ isTooFull }) => isTooFull));
+    const targetsWithSpace = targets.filter((peer) => hasBackfillSpace(host, peer));
     if (targetsWithSpace.length === 0 || recovery.isAtUnfoundLimit) return false;
     this.recoveryState = "backfill_wait";
     const osds = targetsWithSpace.map(({ osd }) => osd);
-    const reservation = { kind: "backfill", osds, priority: () => priority } as const;
+    // A full target must not hold up the others, one of which may be a new disk.
+    const shouldRetry = () => backfill.checkSpace(targetsWithSpace);
+    const reservation = { kind: "backfill", osds, shouldRetry, priority: () => priority } as const;
     const release = await host.reserve(this.interval, local.pg, reservation);
     try {
+      if (release === undefined) return false;
       this.recoveryState = "backfill";
       const kind = kindOfPriority(priority);
       const urgent = targetsWithSpace.filter(({ osd }) => this.#fillsVacancy(osd));
@@ -491,7 +495,7 @@ export class Primary {
       return targetsWithSpace.length === targets.length && isRecovered();
     } finally {
       this.recoveryState = undefined;
-      release();
+      release?.();
     }
   }
 

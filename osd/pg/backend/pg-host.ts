@@ -23,6 +23,8 @@ export interface ReservationRequest {
   readonly osds: readonly OsdId[];
   /** From 0 to 255; the highest is granted first. It can change while the request waits. */
   readonly priority: () => number;
+  /** Called after each denial by one of `osds`. */
+  readonly shouldRetry?: () => Promise<boolean>;
 }
 
 /**
@@ -101,10 +103,12 @@ export interface PgHost {
    * Records that a client write is durable on this OSD. The scheduler derives client load from it.
    */
   recordCommit(bytes: number, latencyMs: number): void;
-  /**
-   * Acquires a local reservation and one on each listed OSD. Returns a function that releases them.
-   */
-  reserve(interval: Interval, pg: PgId, request: ReservationRequest): Promise<() => void>;
+  /** Acquires a local reservation and one on each listed OSD. See `acquireReservations`. */
+  reserve(
+    interval: Interval,
+    pg: PgId,
+    request: ReservationRequest,
+  ): Promise<(() => void) | undefined>;
   /** Unregisters a PG whose data has been removed. */
   unregisterPg(pg: PgId): void;
   /** Reports a fatal error, such as a store failure, and terminates the OSD. */

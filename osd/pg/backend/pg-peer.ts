@@ -14,6 +14,8 @@ export class PgPeer {
   lastBackfill: Position | undefined;
   /** The peer's damage record, as far as the primary knows it. */
   damage: PgDamage = NO_DAMAGE;
+  /** Whether the peer has refused backfill for lack of space (invariant O16). */
+  isTooFull = false;
 
   constructor(osd: OsdId, lastBackfill: Position | undefined) {
     this.osd = osd;

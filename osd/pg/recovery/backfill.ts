@@ -19,7 +19,6 @@
  * recording it would make it read as absent from the target.
  */
 import { assert } from "../../../cluster/base/assert.ts";
-import type { OsdId } from "../../../cluster/base/ids.ts";
 import {
   isSameVersion,
   type ObjectVersion,
@@ -104,7 +103,7 @@ export class Backfill {
     let { epoch } = host.map;
     this.#window = undefined;
     while (peer.lastBackfill !== undefined) {
-      if (!hasBackfillSpace(host, peer.osd)) return false;
+      if (!hasBackfillSpace(host, peer)) return false;
       // An OSD that came back may hold the unfound objects, so try recovery first.
       if (local.missing.size > 0 && host.map.epoch > epoch) await recovery.run(kind);
       ({ epoch } = host.map);
@@ -122,6 +121,17 @@ export class Backfill {
       interval.throwIfEnded();
     }
     return true;
+  }
+
+  /** Asks the targets whether the PG fits. Returns true if it fits on all of them. */
+  async checkSpace(targets: readonly PgPeer[]): Promise<boolean> {
+    const { host, interval } = this.#context;
+    const request = { type: "querySpace", ...requestHeader(this.#context) } as const;
+    for (const peer of host.map.features.has("safe-recovery") ? targets : []) {
+      const response = await host.call(interval, peer.osd, request, "space");
+      peer.isTooFull = response?.message.isTooFull === true;
+    }
+    return targets.every((peer) => hasBackfillSpace(host, peer));
   }
 
   async #backfillChunk(peer: PgPeer, lastBackfill: Position, turn: Turn): Promise<boolean> {
@@ -333,15 +343,16 @@ export class Backfill {
   /** Returns false if the local object had to be repaired first or backfill must pause. */
   async #pushObject(peer: PgPeer, object: ObjectRef, version: ObjectVersion): Promise<boolean> {
     const { host, backend, recovery } = this.#context;
-    if (recovery.isAtUnfoundLimit || !hasBackfillSpace(host, peer.osd)) return false;
+    if (recovery.isAtUnfoundLimit || !hasBackfillSpace(host, peer)) return false;
     if (await backend.backfill(peer, object, version)) return true;
-    await recovery.recover(object);
+    if (!peer.isTooFull) await recovery.recover(object);
     return false;
   }
 }
 
-/** Whether an OSD is below backfillfull. A full disk would block writes and then fail the OSD. */
-export function hasBackfillSpace(host: PgHost, osd: OsdId): boolean {
+/** Whether a target accepts backfill. A full disk would block writes and then fail the OSD. */
+export function hasBackfillSpace(host: PgHost, { osd, isTooFull }: PgPeer): boolean {
+  if (isTooFull) return false;
   const fullness = host.map.osds.get(osd)?.fullness;
   return fullness !== "backfillfull" && fullness !== "full" && !host.isFailsafeFull(osd);
 }

@@ -8,14 +8,14 @@
 
 import type { Write } from "../../../cluster/kv/store.ts";
 import { isSameVersion, type ObjectVersion } from "../../../cluster/message/object-version.ts";
-import type { RecoveryChunk } from "../../message/peer-messages.ts";
+import type { OsdMessageOf, RecoveryChunk } from "../../message/peer-messages.ts";
 import type { Change, ObjectKey, ObjectStore, OpenObject } from "../../store/object-store.ts";
 import { IGNORE_CORRUPTION, type PgWriter } from "../backend/pg-writer.ts";
 import type { LocalPg } from "../state/local-pg.ts";
 import { isWholeObject, withoutOldAttributes } from "./push-builder.ts";
 
 /** "unexpected" means that the chunk is out of sequence and the sender must start over. */
-export type PushResult = "complete" | "more" | "unexpected";
+export type PushResult = OsdMessageOf<"pushed">["result"];
 
 export interface IncomingChunk {
   readonly chunk: RecoveryChunk;

@@ -259,8 +259,11 @@ export class Recovery {
         ? await this.#receiver.receive({ chunk, payload: concatBytes(...parts) }, need)
         : await this.#batcherFor(osd).push({ chunk, parts });
     interval.throwIfEnded();
-    if (result !== undefined) host.recordRecovery(Number(result === "complete"), chunkBytes(chunk));
-    if (result === "complete") peers.find((peer) => peer.osd === osd)?.missing.delete(chunk.object);
+    const peer = peers.find((each) => each.osd === osd);
+    if (peer && result === "full") peer.isTooFull = true;
+    else if (result !== undefined)
+      host.recordRecovery(Number(result === "complete"), chunkBytes(chunk));
+    if (result === "complete") peer?.missing.delete(chunk.object);
     return result;
   }
 

@@ -71,6 +71,7 @@ export class ReplicatedBackend implements PgBackend {
 
   async backfill(target: PgPeer, object: ObjectRef, version: ObjectVersion): Promise<boolean> {
     if (await this.#push(target, object)) return true;
+    if (target.isTooFull) return false;
     await this.#recovery.markCorrupt(object, version.number > 0 ? version : undefined);
     return false;
   }
@@ -130,7 +131,7 @@ export class ReplicatedBackend implements PgBackend {
         interval.throwIfEnded();
         if (next === "corrupt") return false;
         const result = await this.#recovery.deliver(peer.osd, next);
-        if (result === undefined || result === "complete") return result === "complete";
+        if (result !== "more" && result !== "unexpected") return result === "complete";
         cursor = result === "unexpected" ? undefined : next.chunk.next;
         if (result === "more") continue;
         // The peer rejects a full push until it has received the write that produced this version.

@@ -136,7 +136,7 @@ export class ScrubScheduler {
       }
     } finally {
       this.runningScrub = undefined;
-      release();
+      release?.();
     }
   }
 

@@ -124,7 +124,7 @@ class Osds {
     );
     await this.interval.sleep(WORK_MS);
     this.done.push(`1.${seed}`);
-    release();
+    release?.();
   }
 
   /** Holds the OSD's remote slot indefinitely. */

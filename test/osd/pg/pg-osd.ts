@@ -23,7 +23,9 @@ import type {
 import { messageSize } from "../../../cluster/net/transport.ts";
 import { KvBlobStore } from "../../../osd/blob/kv-blob-store.ts";
 import { type OsdSettings, osdConfig } from "../../../osd/config/osd-config.ts";
+import { BackfillSpace } from "../../../osd/daemon/backfill-space.ts";
 import { Dispatcher } from "../../../osd/daemon/dispatcher.ts";
+import { Failsafe } from "../../../osd/daemon/failsafe.ts";
 import { LEASE_MS, LeaseTable } from "../../../osd/daemon/leases.ts";
 import { MapQueue } from "../../../osd/daemon/map-queue.ts";
 import { OBJECT_CLASSES } from "../../../osd/daemon/object-classes.ts";
@@ -216,8 +218,11 @@ export class PgOsd {
     this.activity = new OsdActivity({ clock, settings: host.settings });
     const { pgs, leases, activity } = this;
     const services = { host, maps, peers, pgs, leases, activity, reservations };
-    const failsafe = { recordNotice: () => {}, recordWrite: () => {} };
-    this.dispatcher = new Dispatcher({ failsafe, ...services });
+    const space = { totalBytes: 2 ** 40, usedBytes: 0 };
+    const disk = { store: { space: async () => space }, fullRatio: () => 1, notifyPeers() {} };
+    const failsafe = new Failsafe({ self: host.self, clock, fail: host.fail, ...disk }, space);
+    const backfillSpace = new BackfillSpace(host, failsafe);
+    this.dispatcher = new Dispatcher({ failsafe, backfillSpace, ...services });
     this.#tick();
   }
 
