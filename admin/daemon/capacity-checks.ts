@@ -1,7 +1,9 @@
 /** Forecasts when the cluster will be full, and finds out what uses its space. */
 import { formatBytes, formatQuantity } from "../../cluster/base/format.ts";
 import { DAY_MS } from "../../cluster/base/units.ts";
-import { USAGE_HISTORY_PATH } from "../../cluster/coordination/paths.ts";
+import { announce } from "../../cluster/coordination/announcements.ts";
+import { REBUILD_LIMIT_PATH, USAGE_HISTORY_PATH } from "../../cluster/coordination/paths.ts";
+import { readRebuildLimit, rebuildLimit } from "../../cluster/coordination/rebuild-limit.ts";
 import type { JobAlerts } from "../../cluster/jobs/job-alerts.ts";
 import { isPoolNearlyFull } from "../../cluster/map/osd-map-placement.ts";
 import { countPgKinds } from "../../cluster/map/pg-state.ts";
@@ -20,15 +22,21 @@ import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { updateNode } from "../../cluster/zookeeper/recipe/update-node.ts";
 import type { LeaderState } from "../../controller/core/controller-state.ts";
 import { summarizePgs } from "../../controller/stats/pg-stats.ts";
+import { computeRebuildLimit } from "../../controller/stats/rebuild-limit.ts";
 import { listUnfinishedRestores, MAX_UNFINISHED_RESTORES } from "../history/unfinished-restores.ts";
 import type { OperationContext } from "../operations/context.ts";
 import { formatBucketName } from "../view/buckets.ts";
 import { codesOf } from "../view/incidents.ts";
+import { describeRebuildLimit } from "../view/rebuild-limit.ts";
 
 const MIN_SAMPLES = 8;
 const MAX_SAMPLES = 15;
 /** The warning begins with RAISE_DAYS left, and ends only with more than CLEAR_DAYS. */
 const [RAISE_DAYS, CLEAR_DAYS] = [30, 45];
+/** The rebuild limit can be announced again after this many days below this share of it. */
+const [REARM_DAYS, REARM_SHARE] = [30, 0.9];
+/** A smaller relative change of the rebuild limit is not worth a write. */
+const MIN_LIMIT_CHANGE = 0.002;
 const MAX_MEASURED_BUCKETS = 200;
 const CONTENTS = new Map(Object.entries({ s3: "buckets", block: "volumes", fs: "file systems" }));
 
@@ -63,6 +71,7 @@ export function updateForecast(history: History, status: ClusterStatus, wallMs: 
 export async function checkForecast(
   client: ZooKeeperClient,
   status: ClusterStatus,
+  leader: LeaderState | undefined,
   alerts: JobAlerts,
 ) {
   let history: History = { samples: [] };
@@ -73,7 +82,39 @@ export async function checkForecast(
     return Buffer.compare(changed, encode(usageHistory, stored)) === 0 ? undefined : changed;
   });
   const days = history.daysLeft && formatQuantity(history.daysLeft, "day");
-  if (days) alerts.raise("CAPACITY_FORECAST", `At this rate, it will be full in about ${days}.`);
+  const limit = leader && (await checkRebuildLimit(client, status, leader));
+  const note = limit === undefined ? "" : ` ${describeRebuildLimit(limit, status.storedBytes)}.`;
+  if (days)
+    alerts.raise("CAPACITY_FORECAST", `At this rate, it will be full in about ${days}.${note}`);
+}
+
+/** Publishes the rebuild limit, and announces once that it has been passed (invariant C32). */
+async function checkRebuildLimit(
+  client: ZooKeeperClient,
+  { storedBytes, pgStates, pgCount }: ClusterStatus,
+  { pipeline: { published: map }, osds, pgs }: LeaderState,
+): Promise<number | undefined> {
+  if (!map.features.has("safe-recovery")) return undefined;
+  const isClean = countPgKinds(pgStates).clean === pgCount;
+  const bytes = isClean ? computeRebuildLimit(osds, map, summarizePgs(pgs, map)) : undefined;
+  const old = await readRebuildLimit(client);
+  const today = Math.floor(client.clock.wallMs() / DAY_MS);
+  let { lastNearDay } = old;
+  if (lastNearDay !== undefined) {
+    if (storedBytes >= (bytes ?? 0) * REARM_SHARE) lastNearDay = today;
+    else if (today - lastNearDay > REARM_DAYS) lastNearDay = undefined;
+  } else if (bytes !== undefined && storedBytes > bytes) {
+    const advice = "Add disks, delete data, or keep a spare disk ready";
+    await announce(client, "capacity", `${describeRebuildLimit(bytes, storedBytes)}. ${advice}`);
+    lastNearDay = today;
+  }
+  const isSimilar =
+    bytes && old.bytes ? Math.abs(bytes / old.bytes - 1) < MIN_LIMIT_CHANGE : bytes === old.bytes;
+  if (!isSimilar || lastNearDay !== old.lastNearDay)
+    await updateNode(client, REBUILD_LIMIT_PATH, () =>
+      encode(rebuildLimit, { bytes, lastNearDay }),
+    );
+  return bytes;
 }
 
 /** Runs only during a capacity incident, because it measures everything that has history. */

@@ -46,7 +46,8 @@ export class IncidentTracker {
       name: "capacity forecast",
       deletesData: false,
       intervalMs: STARTUP_MS,
-      run: async (_, alerts) => checkForecast(client, await this.#readStatus(), alerts),
+      run: async (_, alerts) =>
+        checkForecast(client, await this.#readStatus(), controller.state.leader, alerts),
     });
     jobs.start({
       name: "usage survey",

@@ -10,6 +10,7 @@ export interface LiveTopics {
   readonly status: ClusterStatus;
   readonly incidents: readonly Incident[];
   readonly osds: OsdDf;
+  readonly rebuildLimit: { readonly bytes: number | undefined };
   readonly pgs: PgMap;
   readonly activity: Activity;
   /** The most recent events, oldest first. */

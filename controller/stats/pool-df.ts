@@ -94,6 +94,15 @@ export function findQuotaFlagChanges(
 /** Smaller pools may hold only metadata, which says nothing about how the cluster will be used. */
 const MIN_MAIN_POOL_BYTES = 2 ** 30;
 
+/** Weighs the pools by their expected share of new data. The main pool comes first. */
+export function rankPools(map: OsdMap, pools: PgSummary["pools"]) {
+  return Array.from(map.poolSettings, ([pool, { name, size }]) => {
+    const bytes = pools.get(pool)?.sums.bytes ?? 0;
+    const weight = Math.max(bytes, name === GATEWAY_POOL_NAMES.data ? MIN_MAIN_POOL_BYTES : 1);
+    return { pool, size, bytes, weight };
+  }).sort((left, right) => right.weight - left.weight);
+}
+
 /**
  * Pools share their disks, so their free space cannot be added. This returns that of the largest
  * pool, or of the S3 data pool while all are small.
@@ -103,14 +112,9 @@ export function computeUsableSpace(
   map: OsdMap,
   { pools }: Pick<PgSummary, "pools">,
 ) {
-  const rank = ([pool, { name }]: [PoolId, PoolSettings]) =>
-    Math.max(
-      pools.get(pool)?.sums.bytes ?? 0,
-      name === GATEWAY_POOL_NAMES.data ? MIN_MAIN_POOL_BYTES : 0,
-    );
-  const [main] = [...map.poolSettings].sort((left, right) => rank(right) - rank(left));
+  const [main] = rankPools(map, pools);
   if (main === undefined) return undefined;
-  const [pool, { size }] = main;
+  const { pool, size } = main;
   const rawBytes = computeAvailableBytes(stats, map, osdFractions(map, pool));
   if (rawBytes === undefined) return undefined;
   return { bytes: rawBytes / rawFactor(map, pool), size, erasure: map.erasureProfiles.get(pool) };
@@ -154,7 +158,11 @@ interface CachedFractions {
 const fractionCache = new WeakMap<CrushMap, CachedFractions>();
 
 /** The fraction of the pool's data that each eligible OSD is expected to hold. */
-export function osdFractions(map: OsdMap, pool: PoolId): ReadonlyMap<OsdId, number> {
+export function osdFractions(
+  map: OsdMap,
+  pool: PoolId,
+  isCapped = map.erasureProfiles.has(pool) || map.automaticPools.get(pool) === true,
+): ReadonlyMap<OsdId, number> {
   const settings = map.poolSettings.get(pool);
   const ruleId = poolRuleIdOf(map, pool);
   if (settings === undefined || ruleId === undefined) return new Map();
@@ -162,7 +170,6 @@ export function osdFractions(map: OsdMap, pool: PoolId): ReadonlyMap<OsdId, numb
   const cached =
     known?.reweights === map.reweights ? known : { reweights: map.reweights, byRule: new Map() };
   fractionCache.set(map.crush, cached);
-  const isCapped = map.erasureProfiles.has(pool) || map.automaticPools.get(pool) === true;
   const key = isCapped ? `${ruleId}/${settings.size}` : `${ruleId}`;
   const fractions =
     cached.byRule.get(key) ?? computeFractions(map, ruleId, settings.size, isCapped);

@@ -19,6 +19,7 @@ const createTopic = <Name extends keyof LiveTopics>() =>
 export const live = {
   status: createTopic<"status">(),
   incidents: createTopic<"incidents">(),
+  rebuildLimit: createTopic<"rebuildLimit">(),
   osds: createTopic<"osds">(),
   pgs: createTopic<"pgs">(),
   activity: createTopic<"activity">(),

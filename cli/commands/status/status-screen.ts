@@ -4,6 +4,7 @@ import type { NfsServerEntry } from "../../../admin/view/file-system-schemas.ts"
 import { countDegraded } from "../../../admin/view/fragments.ts";
 import type { Incident } from "../../../admin/view/incidents.ts";
 import { MIN_GROUPS } from "../../../admin/view/osd-groups.ts";
+import { describeRebuildLimit } from "../../../admin/view/rebuild-limit.ts";
 import { type ClusterState, describeLoad } from "../../../admin/view/recovery.ts";
 import {
   formatBytes,
@@ -53,6 +54,7 @@ export interface Snapshot extends ClusterState {
   readonly nbdServers?: readonly string[];
   readonly iscsiPortals?: readonly string[];
   readonly nfsServers?: readonly NfsServerEntry[];
+  readonly rebuildLimitBytes?: number | undefined;
 }
 
 export interface ScreenOptions {
@@ -79,6 +81,9 @@ export function formatStatus(snapshot: Snapshot, options: ScreenOptions = {}): s
   const { paint = plain, columns = 80 } = options;
   const width = columns - NAME_WIDTH;
   const incidents = summarizeIncidents(snapshot.incidents, MAX_INCIDENT_LINES, columns - 2, paint);
+  const free = status.usable ? [`${formatBytes(status.usable.bytes)} usable`] : [];
+  if (snapshot.rebuildLimitBytes !== undefined)
+    free.push(describeRebuildLimit(snapshot.rebuildLimitBytes, status.storedBytes));
   return [
     formatTitle(status, "", options),
     ...incidents.map((line) => `  ${line}\n`),
@@ -88,7 +93,7 @@ export function formatStatus(snapshot: Snapshot, options: ScreenOptions = {}): s
       ["nbd", formatServers(nbdServers, width)],
       ["iscsi", formatServers(iscsiPortals, width)],
       ["nfs", formatServers(nfsServers.map(describeNfsServer), width)],
-      ["free", status.usable ? [`${formatBytes(status.usable.bytes)} usable`] : []],
+      ["free", free],
       ...listDataFields(snapshot, columns, paint),
       ["recovery", status.pgCount > 0 ? formatRecovery(snapshot, width, paint) : []],
     ]),

@@ -1,4 +1,5 @@
 /** `kelp status`, `health` and `log`. */
+
 import { type Command, Option } from "@commander-js/extra-typings";
 import { muteHealthCheck, unmuteHealthCheck } from "../../../admin/operations/cluster.ts";
 import { readHealth, readIncidents } from "../../../admin/operations/incidents.ts";
@@ -13,6 +14,7 @@ import {
   type NumberedEvent,
   readClusterLog,
 } from "../../../cluster/coordination/cluster-log.ts";
+import { readRebuildLimit } from "../../../cluster/coordination/rebuild-limit.ts";
 import { listPortals, readRegistrations } from "../../../cluster/coordination/registration.ts";
 import { readSecurityLog } from "../../../cluster/coordination/security-log.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
@@ -143,19 +145,20 @@ async function status(context: CommandContext, flags: ControllerFlags): Promise<
   try {
     const { client } = context.session;
     const nbd = await readRegistrations(client, "nbd");
-    const servers = {
+    const extras = {
       nbdServers: [...nbd.values()].map((each) => each.publicUrl ?? each.address).sort(),
       iscsiPortals: listPortals(nbd).sort(),
       nfsServers: listNfsServers(await readRegistrations(client, "nfs")),
+      rebuildLimitBytes: (await readRebuildLimit(client)).bytes,
     };
     if (flags.json === true) {
       const response = await context.request({ type: "queryStatus" }, "status");
       const incidents = await readIncidents(context, response.status);
-      await printJson({ ...response.status, incidents, ...servers });
+      await printJson({ ...response.status, incidents, ...extras });
       return;
     }
     const cluster = await readClusterState(context);
-    const snapshot = { ...cluster, ...servers, events: await readClusterLog(client, EVENTS_SHOWN) };
+    const snapshot = { ...cluster, ...extras, events: await readClusterLog(client, EVENTS_SHOWN) };
     const topRight = `cluster ${cluster.status.clusterId}, epoch ${cluster.status.epoch}`;
     const columns = process.stdout.columns || undefined;
     const { paint } = terminalOptions();

@@ -2,6 +2,7 @@ import { Bell, BellOff, Shuffle, X, Zap } from "lucide";
 import type { ComponentChildren } from "preact";
 import { useEffect } from "preact/hooks";
 import { describeIncident, type Incident } from "../../../admin/view/incidents.ts";
+import { describeRebuildLimit } from "../../../admin/view/rebuild-limit.ts";
 import {
   formatBytes,
   formatCount,
@@ -107,12 +108,14 @@ const POLL_INTERVAL_MS = 15_000;
 /** The count comes from the bucket indexes, because pool statistics count stripes and metadata. */
 function DataStored({ bytes }: { bytes: number }) {
   const hasGateway = useStore(session)?.s3Url !== undefined;
+  const limitBytes = useStore(live.rebuildLimit)?.bytes;
   const load = async () => hasGateway && (await request("GET /s3/usage", {}));
   const { data } = useQuery("usage", load, usePolling(POLL_INTERVAL_MS));
   return (
     <Stat label="Data stored" value={formatBytes(bytes)}>
       {data &&
         `${formatQuantity(data.objects, "object")} in ${formatQuantity(data.buckets, "bucket")}`}
+      {limitBytes !== undefined && <p>{describeRebuildLimit(limitBytes, bytes)}</p>}
     </Stat>
   );
 }

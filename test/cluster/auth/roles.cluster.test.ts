@@ -121,6 +121,7 @@ describe("znodes", () => {
     "off-site-results": [OWNERS, OWNERS],
     oidc: [GATEWAYS, OWNERS],
     osd: [OSDS, OSDS],
+    "rebuild-limit": [OWNERS, OWNERS],
     recoveries: [EVERYONE, OWNERS],
     repair: [OWNERS, OWNERS],
     replace: [OWNERS, OWNERS],

@@ -1,0 +1,19 @@
+/** How much can be stored so that a failed disk can be rebuilt. The active controller writes it. */
+import { f64, optional, record, tryDecode } from "../wire/codec.ts";
+import { versioned } from "../wire/versioned.ts";
+import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
+import { readNode } from "../zookeeper/recipe/update-node.ts";
+import { REBUILD_LIMIT_PATH } from "./paths.ts";
+
+/** `lastNearDay` is set once the limit is announced: the last day on which usage was near or above it. */
+export const rebuildLimit = versioned(
+  1,
+  record({ bytes: optional(f64), lastNearDay: optional(f64) }),
+);
+
+export async function readRebuildLimit(client: ZooKeeperClient) {
+  const node = await readNode(client, REBUILD_LIMIT_PATH);
+  return (
+    (node && tryDecode(rebuildLimit, node.data)) ?? { bytes: undefined, lastNearDay: undefined }
+  );
+}
