@@ -88,7 +88,9 @@ export class CatalogChecker<Entry extends CatalogRecord> implements Checker {
     this.#planned.clear();
     const catalog = openCatalog(context);
     const state = catalog && (await readState(catalog, context));
-    if (state !== undefined) await restore(context, state);
+    if (state === undefined) return;
+    await context.recordLoss({ kind, name }, "it was rebuilt, and may lack the latest changes");
+    await restore(context, state);
   }
 
   async #checkCatalog(

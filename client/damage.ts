@@ -19,7 +19,7 @@ export type Location =
   | { readonly type: "key"; readonly key: string; readonly versionId?: string }
   | { readonly type: "history"; readonly key: string }
   /** S3 keys whose names are unknown. `until` is exclusive, and absent at the end of the bucket. */
-  | { readonly type: "key-range"; readonly from: string; readonly until?: string }
+  | { readonly type: "key-range"; readonly from: string; readonly until?: string | undefined }
   | {
       readonly type: "byte-range";
       readonly offset: number;
@@ -84,6 +84,8 @@ export interface CheckContext {
   readonly isSelected?: ((pool: PoolId, object: string) => boolean) | undefined;
   /** Receives each finding at once, so that a checker does not have to retain it. */
   readonly report: (finding: Finding) => void;
+  /** Resolves once the record is durable. Call it before a repair hides the loss (invariant C30). */
+  readonly recordLoss: (subject: Subject, message: string, location?: Location) => Promise<void>;
   /** Called with the number of items examined since the previous call. */
   readonly onProgress: (count: number) => void;
   /**
@@ -103,7 +105,7 @@ export interface CheckContext {
 export interface Checker {
   /** Yields the catalog or key store first, then the subjects that can be listed. */
   listSubjects(context: CheckContext): AsyncIterable<Subject>;
-  /** Changes nothing, and is safe while clients write. */
+  /** Changes no data, and is safe while clients write. */
   check(subject: Subject, context: CheckContext): Promise<void>;
   /**
    * Fences the subject's owner, confirms the damage again and salvages what survived. Rejects if
@@ -116,6 +118,21 @@ export interface Checker {
 
 /** Called by a daemon that finds a required object missing. Raises a health check. */
 export type ReportDamage = (subject: Subject, message: string) => void;
+
+/** An object that survived in a lost PG may be outdated, which no check can rule out. */
+export async function recordIfRevertible(
+  { isLost, recordLoss }: CheckContext,
+  { pool, object }: ObjectAddress,
+  subject: Subject,
+  location?: Location,
+): Promise<void> {
+  if (isLost(pool, object))
+    await recordLoss(
+      subject,
+      "part of it was in a lost PG, and may be missing or outdated",
+      location,
+    );
+}
 
 export function isUnavailable(error: unknown): error is ClusterError & { code: "UNAVAILABLE" } {
   return isClusterError(error, "UNAVAILABLE");

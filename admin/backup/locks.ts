@@ -51,16 +51,22 @@ export class LockingStore implements ObjectStore {
   }
 
   /** Resolves once all of the backup is locked for its retention. */
-  async lockBackup(series: Series, { backup, earlier, pages }: Manifest): Promise<void> {
+  async lockBackup(
+    series: Series,
+    { backup, earlier, pages }: Manifest,
+    isPinned = false,
+  ): Promise<void> {
     // The last manifest of a retired series must be deletable, or the series would never end.
     if (backup.kind === "partial" || (backup.kind === "absent" && earlier.length === 0)) return;
-    for (const [page, index] of pages) await this.#lockPage(series, page, index);
+    // A pinned backup has its own receipts, which are pruned with it.
+    const receiptName = isPinned ? `${backup.id}-${LOCK_RECEIPT}` : LOCK_RECEIPT;
+    for (const [page, index] of pages) await this.#lockPage(series, page, index, receiptName);
     await this.#extend(series.pathOf("manifest", backup.id), await this.#timeAfter(FIRST_LOCK));
   }
 
-  async #lockPage(series: Series, page: number, index: string): Promise<void> {
-    const path = series.pathOf(page, LOCK_RECEIPT);
-    const { needed, receipt } = await this.#findVersions(series, page, index);
+  async #lockPage(series: Series, page: number, index: string, receiptName: string) {
+    const path = series.pathOf(page, receiptName);
+    const { needed, receipt } = await this.#findVersions(series, page, index, receiptName);
     const data = receipt && (await series.repository.read(path));
     const known = data && tryDecode(lockReceipt, data);
     const [minMs, maxMs] = [await this.#timeAfter(1), await this.#timeAfter(EXTENDED_LOCK)];
@@ -81,7 +87,7 @@ export class LockingStore implements ObjectStore {
   }
 
   /** Throws unless the page's current versions are the ones that the index has recorded. */
-  async #findVersions(series: Series, page: number, index: string) {
+  async #findVersions(series: Series, page: number, index: string, receiptName: string) {
     const entries = await series.readIndex(page, index);
     if (entries === undefined) throw damagedBackup(`the index ${index}`);
     const etags = new Map<string, string | undefined>([[index, undefined]]);
@@ -90,8 +96,10 @@ export class LockingStore implements ObjectStore {
     let receipt: StoredVersion | undefined;
     for await (const version of this.#store.scan(series.pathOf(page))) {
       const { name, etag, isCurrent } = version;
-      if (name === LOCK_RECEIPT) receipt = version;
-      if (isCurrent && (etags.get(name) ?? etag) === etag && etags.delete(name))
+      if (name === receiptName) receipt = version;
+      // A later backup may have uploaded an object of a pinned one again.
+      const isEligible = isCurrent || (receiptName !== LOCK_RECEIPT && !version.isDeleteMarker);
+      if (isEligible && (etags.get(name) ?? etag) === etag && etags.delete(name))
         needed.push(version);
     }
     for (const name of etags.keys()) throw damagedBackup(`the object ${name}`);

@@ -34,6 +34,7 @@ export const PAGE_CHUNKS = 1_024;
 export const PAGE_SIZE = PAGE_CHUNKS * CHUNK_SIZE;
 export const MAX_PAGES = 1 << 16;
 export const MAX_BACKUPS = 500;
+export const MAX_PINS = 16;
 export const LOCK_RECEIPT = "locks";
 /** The name of the cluster state's series, which is not a valid name for a volume. */
 export const STATE = "@state";
@@ -56,12 +57,16 @@ const backupNote = record({
 export type BackupNote = TypeOf<typeof backupNote>;
 export type KeptBackup = BackupSummary & Partial<BackupNote>;
 
+/** `id` is the last complete backup before the cause. The next backup began at `supersededMs`. */
+const backupPin = record({ cause: str, id: optional(u53), supersededMs: u53 });
+export type Pin = TypeOf<typeof backupPin>;
+
 export const backupManifest = extendedRecord(
   {
     name: str,
     backup: backupSummary,
     /** The earlier backups that are kept, oldest first. */
-    earlier: list(backupSummary, { max: MAX_BACKUPS }),
+    earlier: list(backupSummary, { max: MAX_BACKUPS + MAX_PINS }),
     volume: optional(
       record({ objectSize: u32, grants: map(str, oneOf("read", "write"), { max: MAX_GRANTS }) }),
     ),
@@ -76,7 +81,7 @@ export const backupManifest = extendedRecord(
   },
   {
     /** Covers this backup and the earlier ones, by ID. Needs the feature "safeguards". */
-    notes: optional(map(u53, backupNote, { max: MAX_BACKUPS + 1 })),
+    notes: optional(map(u53, backupNote, { max: MAX_BACKUPS + MAX_PINS + 1 })),
   },
   {
     /** The root node's position, and the fields of the TreeSource. Needs the feature "full-backup". */
@@ -84,6 +89,10 @@ export const backupManifest = extendedRecord(
     /** A volume's provisioner. */
     owner: optional(str),
     historyMs: optional(u53),
+  },
+  {
+    /** Oldest first (invariant B26). Needs the feature "safe-recovery". */
+    pins: optional(list(backupPin, { max: MAX_PINS })),
   },
 );
 export type Manifest = TypeOf<typeof backupManifest>;
@@ -239,8 +248,9 @@ export class Series {
    * Deletes what only the backups before `id` need. A backup never refers to an older object that
    * its predecessor has dropped, so manifest `id` alone decides this, and a deletion is harmless
    * however late it arrives (invariant B12). Data behind a damaged record stays until a later call.
+   * A pinned backup refers to no later object, so all objects up to its ID stay (invariant B26).
    */
-  async prune(id: number): Promise<void> {
+  async prune(id: number, pinnedIds: readonly number[] = []): Promise<void> {
     const manifest = await this.readManifest(id);
     if (manifest === undefined) return;
     for (const { name } of await this.repository.store.list(this.directory, true)) {
@@ -248,20 +258,23 @@ export class Series {
       const index = manifest.pages.get(page);
       const entries = await this.readIndex(page, index);
       if (Number.isNaN(page) || entries === undefined) continue;
-      await this.removeUpTo(id, page, [index, ...entries.map(({ object }) => object?.name)]);
+      const needed = [index, ...entries.map(({ object }) => object?.name)];
+      await this.removeUpTo(id, page, needed, Math.max(0, ...pinnedIds));
     }
-    await this.removeUpTo(id - 1, "manifest");
+    await this.removeUpTo(id - 1, "manifest", pinnedIds.map(String));
   }
 
   async removeUpTo(
     id: number,
     page: number | "manifest",
     except: readonly (string | undefined)[] = [],
+    afterId = 0,
   ): Promise<void> {
     const { store } = this.repository;
     const needed = new Set(except);
     const objects = await store.list(this.pathOf(page), true);
-    const garbage = objects.filter(({ name }) => numberOf(name) <= id && !needed.has(name));
+    const unpinned = objects.filter(({ name }) => numberOf(name) > afterId);
+    const garbage = unpinned.filter(({ name }) => numberOf(name) <= id && !needed.has(name));
     if (garbage.length === objects.length - 1)
       garbage.push(...objects.filter(({ name }) => name === LOCK_RECEIPT));
     await store.remove(garbage.map(({ name }) => this.pathOf(page, name)));

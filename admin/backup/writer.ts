@@ -5,12 +5,14 @@
  * index and with the remote's listing. That one step finds the changes, resumes an interrupted
  * backup, and replaces objects that have disappeared or changed on the remote.
  */
+
 import { readAhead } from "../../block/transfer/changes.ts";
 import { findNonZero } from "../../block/volume/writer.ts";
 import { equalBytes } from "../../cluster/base/bytes.ts";
 import { refusalError } from "../../cluster/base/operation-error.ts";
 import { encode } from "../../cluster/wire/codec.ts";
 import { ChunkHeap } from "./chunk-heap.ts";
+import { listPinnedIds, updatePins } from "./pins.ts";
 import type { Plan } from "./plan.ts";
 import type { StoredObject } from "./repository.ts";
 import {
@@ -78,6 +80,8 @@ export interface WriteOptions {
   readonly scrubCycle?: number;
   /** Qualifies a tree's scope. It may upload, so the writer first makes room on a full remote. */
   getTimeline?(): Promise<string>;
+  /** Called after the source has been read, so that it includes a loss during the backup. */
+  listPinCauses?(manifest: Manifest): Promise<string[]>;
   /** Throws if another writer may have started. */
   checkLock(): Promise<void>;
   onProgress?(fraction: number): void;
@@ -102,8 +106,10 @@ export class BackupWriter {
   async write(source: Source): Promise<Manifest> {
     const { id, retention, onPage } = this.#options;
     const { name, volume, pool, owner, historyMs, size, kind, createdMs } = source;
+    const settings = { volume, pool, owner, historyMs };
     const backup = { id, createdMs, size, kind };
-    const earlier = selectKept(await this.#trimHistory(createdMs), backup, retention);
+    const history = await this.#trimHistory(createdMs);
+    const earlier = selectKept(this.#omitPinned(history), backup, retention);
     const pages = new Map<number, string>();
     for (let page = 0; page * PAGE_SIZE < size; page++) {
       const chunks = await source.listChunks(page);
@@ -111,7 +117,7 @@ export class BackupWriter {
       pages.set(page, await this.#writePage(page, chunks, size));
       if ((page + 1) * PAGE_SIZE < size) await onPage?.(((page + 1) * PAGE_SIZE) / size);
     }
-    return await this.#commit({ name, backup, earlier, volume, pool, owner, historyMs, pages });
+    return await this.#commit({ name, backup, earlier, pages, ...settings }, history);
   }
 
   /** Stores one slice of a tree. If it returns `resumeKey`, the backup is partial. */
@@ -134,9 +140,10 @@ export class BackupWriter {
     this.counts.newBytes += heap.addedBytes;
     const kind = resumeKey === undefined ? "complete" : "partial";
     const backup: BackupSummary = { id, createdMs, size, kind };
-    const earlier = selectKept(history, backup, retention);
+    const earlier = selectKept(this.#omitPinned(history), backup, retention);
     const tree = { ...root, scope, header };
-    return { manifest: await this.#commit({ name, backup, earlier, pages, tree }), resumeKey };
+    const manifest = await this.#commit({ name, backup, earlier, pages, tree }, history);
+    return { manifest, resumeKey };
   }
 
   async #surveyHeap(heap: ChunkHeap, page: number, index: string): Promise<void> {
@@ -157,13 +164,15 @@ export class BackupWriter {
     }
   }
 
-  async #commit(
-    fields: Manifest & { readonly earlier: readonly NotedBackup[] },
-  ): Promise<Manifest> {
+  async #commit(fields: Manifest, history: readonly NotedBackup[]): Promise<Manifest> {
     const { id, base, checkLock, scrubCycle } = this.#options;
-    const notes = this.#buildNotes(fields.earlier);
+    const causes = (await this.#options.listPinCauses?.(fields)) ?? [];
+    const pins = updatePins(base, history, causes, fields.backup);
+    // A backup that loses its pin stays for now, because `selectKept` has not judged its age.
+    const earlier = addPinned(fields.earlier, history, [...(base?.pins ?? []), ...(pins ?? [])]);
+    const notes = this.#buildNotes(earlier);
     const scrubCount = (base?.scrubCount ?? 0) + (scrubCycle ? 1 : 0);
-    const manifest = { ...fields, scrubCount, notes };
+    const manifest = { ...fields, earlier, scrubCount, notes, pins };
     await checkLock();
     await this.#series.repository.write(
       this.#series.pathOf("manifest", id),
@@ -175,12 +184,13 @@ export class BackupWriter {
   }
 
   /** Deletes the backups that the result of `write` no longer lists. */
-  async prune({ backup, earlier }: Manifest): Promise<void> {
+  async prune({ backup, earlier, pins }: Manifest): Promise<void> {
     const { base } = this.#options;
     // Without a base, the series may have backups that were only unreadable for a while.
     if (base === undefined) return;
-    const { id } = earlier[0] ?? backup;
-    if (id > (base.earlier[0] ?? base.backup).id) await this.#series.prune(id);
+    const pinnedIds = listPinnedIds(pins);
+    const { id } = earlier.find((each) => !pinnedIds.includes(each.id)) ?? backup;
+    if (id > (base.earlier[0] ?? base.backup).id) await this.#series.prune(id, pinnedIds);
     // The chunks of a backup that is dropped out of order stay until its predecessors expire.
     const kept = new Set([...earlier, backup].map((each) => each.id));
     for (const each of listKept(base))
@@ -201,9 +211,17 @@ export class BackupWriter {
       keepMs: keepMs === undefined || shortensRetention ? retention.keepMs : keepMs,
     }));
     if (base === undefined || !isBaseConfirmed) return history;
-    const earlier = selectKept(history.slice(0, -1), { ...base.backup, createdMs }, retention);
+    const unpinned = this.#omitPinned(history.slice(0, -1));
+    const kept = selectKept(unpinned, { ...base.backup, createdMs }, retention);
+    const earlier = addPinned(kept, history, base.pins);
     await this.prune({ ...base, earlier });
     return [...earlier, ...history.slice(-1)];
+  }
+
+  /** Pinned backups do not count towards MAX_BACKUPS. */
+  #omitPinned(history: readonly NotedBackup[]): NotedBackup[] {
+    const pinnedIds = listPinnedIds(this.#options.base?.pins);
+    return history.filter(({ id }) => !pinnedIds.includes(id));
   }
 
   #buildNotes(earlier: readonly NotedBackup[]): Manifest["notes"] {
@@ -316,6 +334,11 @@ export class BackupWriter {
       indexes: [baseEntries && baseIndex, lastEntries && lastIndex].flatMap((name) => name ?? []),
     };
   }
+}
+
+function addPinned(kept: Manifest["earlier"], all: readonly NotedBackup[], pins: Manifest["pins"]) {
+  const ids = new Set([...kept.map(({ id }) => id), ...listPinnedIds(pins)]);
+  return all.filter(({ id }) => ids.has(id));
 }
 
 const suffixOf = (name = "") => name.slice(name.indexOf("-"));

@@ -21,6 +21,7 @@ import {
   MAX_DAMAGE_ENTRIES,
   updateDamageList,
 } from "../../cluster/coordination/damage-list.ts";
+import { addLoss, concerns, type Loss, readLosses } from "../../cluster/coordination/loss-list.ts";
 import type { ServiceRole } from "../../cluster/coordination/paths.ts";
 import { isInLostPg, wasInLostPg } from "../../cluster/map/lost-pgs.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
@@ -29,7 +30,10 @@ import { pgEntries } from "../../cluster/map/pg-table.ts";
 import { APPLICATION_BY_ROLE } from "../../cluster/map/pool-info.ts";
 import type { Command } from "../../cluster/message/command.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
+import { ignoreError } from "../../cluster/zookeeper/recipe/retry.ts";
+import { parseBucketObjectName } from "../../gateway/store/bucket-record.ts";
 import { decodeBackup, loadBackup } from "../recovery/catalog-backup.ts";
+import { formatBucketName } from "../view/buckets.ts";
 import { Checkpoint } from "./checkpoint.ts";
 
 const CATALOG_NAMES = { gateway: "buckets", nbd: "volumes", nfs: "file-systems" } as const;
@@ -63,6 +67,8 @@ export interface CheckSummary extends FindingCounts {
   readonly isComplete: boolean;
   /** The PGs that had been declared lost. */
   readonly lostPgs: readonly string[];
+  /** Includes earlier losses. Undefined if the credential may not read them. */
+  readonly losses: readonly Loss[] | undefined;
 }
 
 export async function checkCluster(
@@ -99,6 +105,7 @@ export class CheckPass {
   #progress = { activity: "Checking", itemCount: 0 };
   /** A later repair needs to know the lost PGs, or it would take lost data for holes. */
   #isRepairPending = false;
+  readonly #recordedLosses = new Map<string, Promise<void>>();
 
   constructor(
     access: CheckAccess,
@@ -120,6 +127,16 @@ export class CheckPass {
       isLost: (pool, object) => isInLostPg(map, pool, object),
       wasLost: (pool, object) => wasInLostPg(map, pool, object),
       readBackup: async (address) => decodeBackup(await loadBackup(zookeeper, address)),
+      recordLoss: async (subject, message, location) => {
+        // A partial check neither repairs data nor clears PG_LOST.
+        if ((pg ?? options.subject) !== undefined) return;
+        const range = location?.type === "key-range" ? location : undefined;
+        const loss = { target: formatLossTarget(subject), message, range };
+        const [id, recordedMs] = [JSON.stringify(loss), Math.floor(zookeeper.clock.wallMs())];
+        if (!this.#recordedLosses.has(id))
+          this.#recordedLosses.set(id, addLoss(zookeeper, { ...loss, recordedMs }));
+        await this.#recordedLosses.get(id);
+      },
       resume: (_, check) => check(),
       yieldTurn: async () => {
         await new Promise<void>((resolve) => zookeeper.clock.soon(resolve));
@@ -166,7 +183,11 @@ export class CheckPass {
     if (isComplete && !this.#isRepairPending && (lost.length > 0 || canForgetLosses)) {
       await this.#access.controller.execute({ type: "lostPgsClear", epoch: map.epoch, hasDamage });
     }
-    return { ...counts, isComplete, lostPgs: lost.map(formatPgId) };
+    const recorded = await ignoreError("NOAUTH", readLosses(this.#access.zookeeper));
+    const losses = recorded?.filter(
+      (loss) => !subject || concerns(loss, formatLossTarget(subject)),
+    );
+    return { ...counts, isComplete, lostPgs: lost.map(formatPgId), losses };
   }
 
   async *listSubjects(role: ServiceRole, checker: Checker): AsyncGenerator<Subject> {
@@ -263,6 +284,13 @@ export class CheckPass {
       return false;
     }
   }
+}
+
+function formatLossTarget({ kind, name }: Subject): string {
+  const bucket = kind === "bucket" && parseBucketObjectName(`bucket.${name}`);
+  if (bucket) return `s3://${formatBucketName(bucket)}`;
+  if (kind === "volume") return `volume:${name}`;
+  return kind === "file-system" ? `fs:${name}` : formatSubject({ kind, name });
 }
 
 export function createCounts(): FindingCounts {

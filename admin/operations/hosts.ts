@@ -201,7 +201,7 @@ export const enterMaintenance = defineMapChange(
     if (risk === undefined) return { type: "maintenanceEnter", host };
     if ((await readHosts(context.session, map)).length === 1) {
       const problem = `${host} is the only host, so it needs no maintenance mode`;
-      const hint = "Reboot or shut it down. No data is lost; clients have no service meanwhile.";
+      const hint = "Reboot or shut it down. That is safe, but clients have no service meanwhile.";
       throw errorWithHint("REJECTED", problem, hint);
     }
     const message = `host ${host} is not ok to stop: ${risk}; add --force to override`;

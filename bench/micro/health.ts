@@ -196,6 +196,7 @@ function measure(scale: Scale, progress: Progress): Measurement[] {
       servers: [],
       jobAlerts: [],
       damage: [],
+      losses: [],
       epochsKept: 1,
       minRequiredEpoch: minEpoch,
       electedAtMs: 0,

@@ -88,6 +88,7 @@ async function repairMissingPages(
     },
   );
   if (missing.size === 0) return;
+  await context.recordLoss({ kind: "volume", name: current.name }, "part of its map was lost");
   search.setMissingPages(current, missing);
   // A listing can take minutes, during which the volume's client keeps the lock.
   for await (const survivors of search.take(context, current)) {

@@ -8,6 +8,7 @@ import {
   type CheckContext,
   isUnavailable,
   type Problem,
+  recordIfRevertible,
   type Subject,
 } from "../../client/damage.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
@@ -142,6 +143,8 @@ export class RangeCheck {
       }
       try {
         pages.push(await map.readPage(number));
+        if (map.usesPage(number))
+          await recordIfRevertible(this.#context, map.pageAddress(number), this.#subject);
       } catch (error) {
         const isRepairable = map === own && error instanceof MissingObjectError;
         const repair = "rebuild the map from the surviving objects";
@@ -196,6 +199,7 @@ export class RangeCheck {
     if (this.#isSelected(address)) return { state: "dependent", message: "the data is in this PG" };
     try {
       const result = await this.#context.client.operate(address, [{ type: "stat" }]);
+      await recordIfRevertible(this.#context, address, this.#subject);
       if (checkResult(result, "NOT_FOUND")) return undefined;
       return { state: "damaged", message: "the data is lost" };
     } catch (error) {

@@ -1,7 +1,10 @@
 /** Prints the findings of a check as they arrive, as text or as one JSON document. */
+
 import type { CheckSummary } from "../../admin/check/check.ts";
+import { formatInstant } from "../../admin/view/history.ts";
 import { type Finding, formatSubject, type Location } from "../../client/damage.ts";
 import { formatCount } from "../../cluster/base/format.ts";
+import type { Loss } from "../../cluster/coordination/loss-list.ts";
 import { wrapText } from "./text.ts";
 
 /** Maximum findings printed per subject. Those with a repair have a separate count. */
@@ -64,11 +67,26 @@ export function createTextPrinter(write: (text: string) => void, columns: number
       writeLine(text, `  ${state === "planned" ? "damaged" : state}`.padEnd(INDENT.length));
       if (repair !== undefined) writeLine(`repair: ${repair}`, INDENT);
     },
-    end(_, lines) {
+    end({ losses = [] }, lines) {
       endSection();
       for (const line of lines) writeLine(line);
+      for (const line of losses.flatMap(formatLoss)) write(`${line}\n`);
+      if (losses.some(({ range }) => range)) writeLine("To add the lost keys: kelp check --refill");
     },
   };
+}
+
+/** Returns the lines that describe a loss, and how to restore a volume or file system. */
+export function formatLoss({ target, message, range, recordedMs }: Loss): string[] {
+  const keys = range ? ` (${formatLocation({ type: "key-range", ...range })})` : "";
+  const text = wrapText(escapeControls(`${target}: ${message}${keys}`), 78).join("\n  ");
+  if (!/^(?:volume|fs):/.test(target)) return [text];
+  const command = `kelp restore ${target} --at ${formatInstant(recordedMs)} --from-backup`;
+  return [
+    text,
+    "  To return all of it to a backup, which also undoes later writes:",
+    `  ${command}`,
+  ];
 }
 
 function formatLocation(location: Location): string {

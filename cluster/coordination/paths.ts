@@ -119,6 +119,7 @@ export const BACKUP_LOCK_PATH = `${KELP}/off-site-lock`;
 export const RESTORE_LOCKS_PATH = `${KELP}/restore-lock`;
 export const UNFINISHED_RESTORES_PATH = `${KELP}/unfinished-restores`;
 export const CHECK_PATH = `${KELP}/check`;
+export const LOSSES_PATH = `${KELP}/losses`;
 export const REPAIR_LOCK_PATH = `${KELP}/repair`;
 export const REPLACE_LOCK_PATH = `${KELP}/replace`;
 export const INCIDENTS_PATH = `${KELP}/incidents`;

@@ -84,6 +84,7 @@ export function createController(options: {
     monitors: [],
     isAwaitingMonitors: false,
     damage: [],
+    losses: [],
     leader: undefined,
     out: [],
   };
@@ -121,6 +122,7 @@ export function stepController(
       break;
     case "damageChanged":
       state.damage = event.damage;
+      state.losses = event.losses;
       break;
     default:
       if (state.leader !== undefined) handleLeaderEvent(state, state.leader, event, nowMs);

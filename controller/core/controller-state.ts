@@ -95,7 +95,7 @@ export type ControllerEvent =
   /** Sent before `elected`. Health is unknown until the first `monitorsPolled`. */
   | { readonly type: "monitorPollStarted" }
   | { readonly type: "monitorsPolled"; readonly monitors: readonly MonitorStatus[] }
-  | { readonly type: "damageChanged"; readonly damage: readonly string[] }
+  | ({ readonly type: "damageChanged" } & Pick<ControllerState, "damage" | "losses">)
   | Exclude<LeaderEvent, Tick>;
 
 /** Writes to the coordinator, fenced by the leader's election znode. */
@@ -250,6 +250,7 @@ export interface ControllerState {
   isAwaitingMonitors: boolean;
   /** One line for each entry of the damage lists. */
   damage: readonly string[];
+  losses: readonly string[];
   /** Wall clock minus monotonic clock. */
   wallOffsetMs: number;
   leader: LeaderState | undefined;

@@ -78,7 +78,7 @@ function formatElectionLine({ name }: ControllerState, { status, checks }: Healt
 }
 
 function buildHealthInput(
-  { settings, wallOffsetMs, monitors, damage }: ControllerState,
+  { settings, wallOffsetMs, monitors, damage, losses }: ControllerState,
   leader: LeaderState,
   pgs: PgSummary,
   nowMs: number,
@@ -99,6 +99,7 @@ function buildHealthInput(
     pgNumRecommendations: recommendPgNum(map, pgs, settings),
     servers: leader.membership.servers,
     damage,
+    losses,
     jobAlerts: leader.jobAlerts,
     mixedVersions: findOverdueVersions(leader.upgrade, settings.mixedVersionsDelay, nowMs),
     epochsKept: map.epoch - leader.oldestEpoch,

@@ -173,6 +173,11 @@ function startLeaderJobs(
 ): LeaderJob[] {
   const { machine = DEFAULT_MACHINE, client, coordinator, keyring, startLeaderJob } = context;
   controller.submit({ type: "monitorPollStarted" });
+  // The first poll releases the first health report, which must have the losses (invariant C30).
+  let onDamageRead = (): void => {};
+  const damageRead = new Promise<void>((resolve) => {
+    onDamageRead = resolve;
+  });
   const quorum = new QuorumWatch({
     get servers() {
       // Apache ZooKeeper's server lines name its plaintext ports, which a TLS client cannot use.
@@ -182,7 +187,8 @@ function startLeaderJobs(
     },
     network: coordinatorNetwork(machine.network, keyring),
     clock: machine.clock,
-    onStatus: (monitors) => controller.submit({ type: "monitorsPolled", monitors }),
+    onStatus: (monitors) =>
+      void damageRead.then(() => controller.submit({ type: "monitorsPolled", monitors })),
   });
   const map = (): OsdMap | undefined => controller.state.leader?.pipeline.published;
   const publish = createAlertPublisher(context, context.name);
@@ -192,7 +198,10 @@ function startLeaderJobs(
   watchBuilds(leader, (daemons) => controller.submit({ type: "buildsSurveyed", daemons }));
   const damageWatch = watchDamage({
     ...context,
-    onChange: (damage) => controller.submit({ type: "damageChanged", damage }),
+    onChange: (damage, losses) => {
+      controller.submit({ type: "damageChanged", damage, losses });
+      onDamageRead();
+    },
   });
   const common = [jobs, quorum, damageWatch, new ExpiryWatch(client, jobs, context.fail)];
   return startLeaderJob === undefined ? common : [...common, startLeaderJob(leader)];

@@ -8,8 +8,9 @@ import {
   MAX_DAMAGE_TEXT_LENGTH,
 } from "../../cluster/coordination/damage-list.ts";
 import { sendFourLetterWord } from "../../cluster/coordination/four-letter-word.ts";
+import { readLosses } from "../../cluster/coordination/loss-list.ts";
 import type { CoordinatorSession } from "../../cluster/coordination/monitor-list.ts";
-import { damagePath, SERVICE_ROLES } from "../../cluster/coordination/paths.ts";
+import { damagePath, LOSSES_PATH, SERVICE_ROLES } from "../../cluster/coordination/paths.ts";
 import type { JobRunner } from "../../cluster/jobs/job-runner.ts";
 import type { DaemonBuild } from "../../cluster/map/build.ts";
 import { FEATURES } from "../../cluster/map/features.ts";
@@ -117,12 +118,12 @@ export function watchBuilds(
   jobs.start({ name: "build survey", deletesData: false, intervalMs, run }, UPGRADE_INTERVAL_MS);
 }
 
-// Creates the services' damage lists and watches them, for DATA_DAMAGED.
+// Creates the services' damage lists, and watches them and the losses.
 
 interface DamageWatchOptions {
   readonly client: ZooKeeperClient;
-  /** Receives one line for each damaged subject. */
-  readonly onChange: (damage: readonly string[]) => void;
+  /** Receives one line for each damaged subject, and for each loss. */
+  readonly onChange: (damage: readonly string[], losses: readonly string[]) => void;
   readonly fail: (error: unknown) => void;
 }
 
@@ -138,7 +139,10 @@ export function watchDamage({ client, onChange, fail }: DamageWatchOptions): { s
     client,
     reconcile: async () => {
       const lists = await Promise.all(SERVICE_ROLES.map(damagePath).map(read));
-      if (!reconciler.isStopped) onChange(lists.flat());
+      await client.exists(LOSSES_PATH, { watch: reconciler.trigger });
+      const losses = (await readLosses(client)).map((each) => `${each.target}: ${each.message}`);
+      const lines = losses.map((line) => toLogText(line, MAX_DAMAGE_TEXT_LENGTH));
+      if (!reconciler.isStopped) onChange(lists.flat(), lines);
     },
     onFailure: fail,
   });

@@ -73,6 +73,12 @@ export const HEALTH_CODES = {
       "Data in these PGs was given up, and garbage collection and file systems that depend on them may be paused. A check lists the affected keys, volumes and files, and clears this warning once nothing is left to repair.",
     command: "kelp check",
   },
+  DATA_LOST: {
+    ...warning("Some data was lost", "loss"),
+    explanation:
+      'Restore the data, or give it up with "kelp check --accept-loss". Until then its last earlier backup, if any, is kept. Requests may succeed although data is missing or outdated.',
+    command: "kelp check --refill",
+  },
   MON_DOWN: {
     ...warning("A server that manages the cluster is down", "monitors"),
     explanation:

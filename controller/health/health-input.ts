@@ -29,6 +29,7 @@ export interface HealthInput {
   readonly servers: Membership["servers"];
   /** One line for each damaged bucket, volume or file system. */
   readonly damage: readonly string[];
+  readonly losses: readonly string[];
   /** Raised by the background jobs of gateways. */
   readonly jobAlerts: readonly JobAlert[];
   /** The daemons of each version, if the versions have differed for `mixed-versions-delay`. */

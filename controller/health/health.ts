@@ -56,7 +56,11 @@ function* monitorChecks({ monitors }: HealthInput): Generator<HealthCheck> {
   });
 }
 
-function* damageChecks({ damage, map }: HealthInput): Generator<HealthCheck> {
+function* damageChecks({ damage, losses, map }: HealthInput): Generator<HealthCheck> {
+  if (losses.length > 0) {
+    const summary = `${formatQuantity(losses.length, "loss record")} neither restored nor accepted`;
+    yield healthCheck("DATA_LOST", { summary, count: losses.length, details: losses });
+  }
   if (damage.length > 0) {
     const first = damage[0]?.split(": ", 1)[0];
     const others = damage.length > 1 ? ` and ${damage.length - 1} more` : "";

@@ -1,6 +1,6 @@
 /** Reports the paths of a file system that are damaged or unavailable, or depend on a PG. */
 import type { ObjectAddress } from "../../client/cluster-client.ts";
-import type { CheckContext, Problem } from "../../client/damage.ts";
+import { type CheckContext, type Problem, recordIfRevertible } from "../../client/damage.ts";
 import {
   dataAddress,
   END_KEY,
@@ -85,10 +85,16 @@ class FileSystemCheck {
     if (this.#isSelected(journalAddress(this.#target)))
       this.#report({ state: "dependent", message: "the journal is in this PG" });
     const inspection = await inspect(this.#context, this.#target, shared).catch(classifyFault);
+    const subject = { kind: "file-system", name: this.#target.name } as const;
+    await recordIfRevertible(this.#context, journalAddress(this.#target), subject);
     if (inspection === undefined) return;
     if (typeof inspection === "string")
       return this.#report(describeMetadataFault("the journal", inspection));
     const { metadata, shards, listingError } = inspection;
+    for (const shard of shards.keys())
+      await recordIfRevertible(this.#context, shardAddress(this.#target, shard), subject);
+    for await (const { item } of metadata.history.list<Extent>("extents"))
+      await recordIfRevertible(this.#context, dataAddress(this.#target, item.object), subject);
     if (this.#context.isSelected) await this.#reportDependents(metadata);
     // The contents of an unreadable shard would look lost.
     const isComplete = [...shards.values()].every((fault) => (fault ?? "missing") === "missing");

@@ -78,6 +78,12 @@ class Repair {
       record = await this.#update(record, {});
       const inspection = await this.#inspect(record);
       if (inspection === undefined) return;
+      const { journalProblem, shards, metadata } = inspection;
+      const hasLostItems = [...metadata.losses, ...metadata.trees.losses].some(
+        (each) => each.repair,
+      );
+      if (journalProblem || hasLostItems || [...shards.values()].includes("missing"))
+        await this.#context.recordLoss({ kind: "file-system", name }, "some metadata was lost");
       canRelease = false;
       await this.#commit(record, inspection);
       // A checkpoint spares the next server the replay of a transaction that can be very large.

@@ -1,6 +1,6 @@
 /** Checks and repairs one bucket: its record, its index shards and its versions. */
 
-import type { Location, Problem } from "../../client/damage.ts";
+import { type Location, type Problem, recordIfRevertible } from "../../client/damage.ts";
 import { compareBytes, utf8 } from "../../cluster/base/bytes.ts";
 import type { ObjectStep } from "../../cluster/message/osd-op.ts";
 import { encode } from "../../cluster/wire/codec.ts";
@@ -28,6 +28,7 @@ import { findDependency, type Scan } from "./scan.ts";
 import {
   fillGaps,
   findUnlinkedShards,
+  ifLive,
   mergeUnlinkedShards,
   rebuildDirectory,
   searchShards,
@@ -86,6 +87,15 @@ export async function checkIndex(
     for await (const item of surveyShards(scan, bucket.id, locator)) {
       const range = toKeyRange("header" in item ? item.header : item);
       report(range, findDependency(scan, item.object));
+      if ("header" in item) {
+        const address = { pool: scan.pool, object: item.object };
+        await recordIfRevertible(
+          scan.context,
+          address,
+          bucketSubject(bucket),
+          ifLive(bucket, range),
+        );
+      }
       const problem =
         "header" in item
           ? await checkShard(item).catch((error: unknown) => toShardProblem(error, item.object))
@@ -176,6 +186,8 @@ async function restoreRecord(
       periodMs = Math.max(periodMs, header.history.periodMs);
   }
   const isCurrent = generation === copy.generation && copy.settings.has("acl");
+  if (!isCurrent)
+    await scan.context.recordLoss(bucketSubject(copy), "its access and lifecycle rules were lost");
   const updated = periodMs > 0 ? withHistory(copy, { periodMs }) : copy;
   const settings = new Map(isCurrent ? updated.settings : restrictSettings(updated));
   const site = readSite(copy) ?? { lineage: copy.id, term: 0, tokens: [] };

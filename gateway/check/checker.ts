@@ -98,6 +98,8 @@ export class S3Checker implements Checker {
     const scan = startScan(this.#options, context);
     this.#lostEntries = undefined;
     this.#revertibleBuckets = undefined;
+    if (subject.kind !== "bucket" && (await isRootLost(scan, rootNameOf(subject))))
+      await context.recordLoss(subject, "it was rebuilt, and may lack the latest changes");
     if (subject.kind !== "bucket") return await ROOT_REPAIRS[rootNameOf(subject)](scan);
     await repairBucket(scan, bucketNameOf(subject));
     this.#tried.add(subject.name);

@@ -20,9 +20,9 @@ import { encode } from "../../cluster/wire/codec.ts";
 import { privateAcl } from "../s3/access/acl.ts";
 import { storedAcl } from "../s3/handlers/stored-settings.ts";
 import { isServiceError } from "../service-error.ts";
-import { historyPolicyOf } from "../store/bucket-history.ts";
+import { historyPolicyOf, readHistory } from "../store/bucket-history.ts";
 import { type BucketIndex, NEW_SHARD } from "../store/bucket-index.ts";
-import type { StoredBucket } from "../store/bucket-record.ts";
+import { bucketSubject, type StoredBucket } from "../store/bucket-record.ts";
 import { shardReplicationOf } from "../store/bucket-replication.ts";
 import { parseIndexObject } from "../store/marks.ts";
 import { callIndex, isIndexError, listObjectNames, type PoolListing } from "../store/operation.ts";
@@ -234,6 +234,9 @@ export async function fillGaps(scan: Scan, bucket: StoredBucket): Promise<void> 
   for await (const gap of walk(scan, id, search)) {
     if ("header" in gap) continue;
     ignoreMissingShard(gap.error);
+    const range = ifLive(bucket, toKeyRange({ from: gap.from, to: gap.successor?.header.from }));
+    const message = range ? "a range of keys was lost" : "a deleted bucket's history was lost";
+    await scan.context.recordLoss(bucketSubject(bucket), message, range);
     // The garbage collector would delete these split targets, or a gateway would open them.
     const attached = survivors.filter(({ header }) => header.state !== "detached");
     for (const { object } of attached.filter((shard) => startsIn(gap, shard))) {
@@ -264,6 +267,11 @@ export async function fillGaps(scan: Scan, bucket: StoredBucket): Promise<void> 
       },
     );
   }
+}
+
+/** The keys of a deleted bucket must not be refilled into the next bucket with its name. */
+export function ifLive(bucket: StoredBucket, range: Location): Location | undefined {
+  return readHistory(bucket).deletedAtMs === undefined ? range : undefined;
 }
 
 function startsIn({ from, successor }: Gap, { header }: Shard): boolean {

@@ -42,7 +42,7 @@ export interface ImportJob {
 
 /** Returns the local ID for a KMS key's name or ARN, and creates a master key if there is none. */
 export async function importMasterKey(
-  job: ImportJob,
+  job: Pick<ImportJob, "keys" | "note">,
   bucket: Bucket,
   arn: string,
 ): Promise<string> {

@@ -22,6 +22,7 @@ import { UNLIMITED_TICKET } from "../ticket.ts";
 import { type ImportJob, importMasterKey } from "./import-job.ts";
 import { VerifiedBody } from "./verified-body.ts";
 
+type Job = Pick<ImportJob, "buckets" | "objects" | "keys" | "omit" | "note" | "onBytes">;
 type ImportedVersion = S3Version & Pick<CopiedVersion, "orderTimeMs">;
 
 /** Replaces an ID that Kelp cannot store, in the same way on every run. */
@@ -30,11 +31,11 @@ export function toLocalId(id: string): string {
 }
 
 export class LocalTarget implements VersionTarget<ImportedVersion> {
-  readonly #job: ImportJob;
+  readonly #job: Job;
   readonly #source: S3Source;
   readonly #guard: CommitGuard;
 
-  constructor(job: ImportJob, bucket: Bucket, source: S3Source) {
+  constructor(job: Job, bucket: Bucket, source: S3Source) {
     this.#job = job;
     this.#source = source;
     // Only operators import, and the Copier limits the number of transfers.

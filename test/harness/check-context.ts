@@ -18,6 +18,7 @@ export function createCheckContext(
     wasLost: overrides.isLost ?? (() => false),
     readBackup: async () => undefined,
     report: (finding) => void findings.push(finding),
+    recordLoss: async () => {},
     onProgress: () => {},
     resume: (_, check) => check(),
     yieldTurn: async () => {},

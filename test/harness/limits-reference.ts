@@ -127,6 +127,7 @@ A request that exceeds a limit fails, unless noted. Connections and memory are
 | Chain of clones | ${count("block/volume/record.ts", "MAX_LINEAGE")} volumes; then cloning must wait for flattening |
 | Attachments and grants per volume | ${count("block/volume/record.ts", "MAX_ATTACHMENTS")} and ${count("block/volume/record.ts", "MAX_GRANTS")} |
 | Off-site backups per bucket, volume or file system | ${count("admin/backup/series.ts", "MAX_BACKUPS")} |
+| Loss records | ${count("cluster/coordination/loss-list.ts", "MAX_LOSSES")}; further ones are merged |
 | Volumes of all provisioners | ${count("block/volume/catalog.ts", "MAX_PROVISIONED_VOLUMES")}, less the other volumes |
 | NBD connections per server | ${count("block/nbd/server.ts", "MAX_CONNECTIONS - NEGOTIATION_RESERVE")}, to ${count("block/nbd/exports.ts", "MAX_OPEN_EXPORTS")} volumes and snapshots |
 | NBD request | ${bytes("block/nbd/exports.ts", "MAX_PAYLOAD_SIZE")} |

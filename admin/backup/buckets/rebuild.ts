@@ -1,10 +1,13 @@
 /** Adds every version of a backup to a bucket, as a copy with its ID, time and lock (invariant B24). */
+
 import { indexClass } from "../../../client/class/bucket-index/index-class.ts";
 import type { IndexedVersion } from "../../../client/class/bucket-index/index-values.ts";
 import { formatVersionId } from "../../../client/class/bucket-index/version-id.ts";
 import { forEachConcurrently } from "../../../cluster/base/concurrency.ts";
+import { isOperationError, OperationError } from "../../../cluster/base/operation-error.ts";
 import { Semaphore } from "../../../cluster/base/waiters.ts";
 import { decode, encode } from "../../../cluster/wire/codec.ts";
+import { type KeyRange, listChanges, rangeOfKey } from "../../../gateway/history/past.ts";
 import { isDataLost, isKeyError, type RestoreRequest } from "../../../gateway/history/restore.ts";
 import { VersionWriter, withoutNotifications } from "../../../gateway/history/version-writer.ts";
 import { BUCKET_OWNER_ACL, storedAcl } from "../../../gateway/s3/handlers/stored-settings.ts";
@@ -27,6 +30,8 @@ export interface Rebuild extends Pick<RestoreRequest, "isDryRun" | "signal" | "o
   readonly bucket: Bucket;
   /** False if the bucket has lost a policy, which may have restricted the ACLs (invariant A7). */
   readonly keepsAcls: boolean;
+  /** Adds only these keys, and none of their versions that a client has superseded (invariant C31). */
+  readonly lostRange?: KeyRange;
   mapUserId(id: string): string | undefined;
 }
 
@@ -37,6 +42,7 @@ export async function rebuildBucket(gateway: Gateway, reader: TreeReader, reques
   /** Returns false if the bucket has the version. */
   async function add(key: string, saved: OpenVersion, orderTimeMs: number) {
     const { version, stored, readSegment } = saved;
+    if (request.lostRange && (await isSuperseded(bucket, key, version))) return false;
     // The commit detects an existing version too, which saves inline objects a request.
     const mustLookUp = isDryRun || stored?.data.type !== "inline";
     if (mustLookUp && (await hasVersion(gateway, bucket, key, version))) return false;
@@ -72,7 +78,8 @@ export async function rebuildBucket(gateway: Gateway, reader: TreeReader, reques
     return !isExisting;
   }
 
-  await forEachConcurrently(listKeys(reader), new Semaphore(MAX_KEYS_IN_FLIGHT), async (group) => {
+  const keys = listKeys(reader, request.lostRange);
+  await forEachConcurrently(keys, new Semaphore(MAX_KEYS_IN_FLIGHT), async (group) => {
     const { key, items } = group;
     // The index orders copies by time, but a key's timestamps need not ascend.
     let orderTimeMs = 0;
@@ -85,19 +92,37 @@ export async function rebuildBucket(gateway: Gateway, reader: TreeReader, reques
         onKey({ key, outcome, bytes: saved.version.summary.size });
       } catch (cause) {
         const error = toServiceError(cause, key);
-        if (!isKeyError(error)) throw error;
+        if (!isKeyError(error) && !isOperationError(error, "EXISTS")) throw error;
         onKey({ key, outcome: "failed", bytes: 0, problem: error.message });
       }
     }
   });
 }
 
-async function hasVersion(gateway: Gateway, bucket: Bucket, key: string, version: IndexedVersion) {
+/** Whether the key has, or has removed, this version or a later one with the same ID. */
+async function isSuperseded(bucket: Bucket, key: string, saved: IndexedVersion): Promise<boolean> {
+  const timeMs = (await findById(bucket, key, saved))?.version.modifiedAtMs;
+  if (timeMs !== undefined && timeMs >= saved.modifiedAtMs) return true;
+  for await (const { change } of listChanges(bucket, rangeOfKey(key))) {
+    const { version } = change;
+    const hasSameId = version && formatVersionId(version) === formatVersionId(saved);
+    if (hasSameId && version.modifiedAtMs >= saved.modifiedAtMs) return true;
+  }
+  if (timeMs === undefined) return false;
+  const problem = "the bucket has an older object; delete that, and refill again";
+  throw new OperationError("EXISTS", problem);
+}
+
+function findById(bucket: Bucket, key: string, version: IndexedVersion) {
   const selector = { type: version.isNull ? "null" : "id", id: formatVersionId(version) } as const;
-  const found = await bucket.index.callByKey(indexClass.get, key, { selector }).catch((error) => {
+  return bucket.index.callByKey(indexClass.get, key, { selector }).catch((error) => {
     // In a dry run, the bucket may not exist.
     if (!isIndexError(error, "NO_VERSION", "GONE")) throw error;
   });
+}
+
+async function hasVersion(gateway: Gateway, bucket: Bucket, key: string, version: IndexedVersion) {
+  const found = await findById(bucket, key, version);
   if (found?.version.modifiedAtMs !== version.modifiedAtMs) return false;
   if (found.stored && (await isDataLost(gateway.stripes, found.stored.data)))
     throw new ServiceError("DATA_DAMAGED", "It exists without its data; run kelp check --repair.");

@@ -1,4 +1,5 @@
 /** Lists and restores off-site backups. */
+
 import { checkName } from "../../../block/volume/record.ts";
 import { messageOf } from "../../../cluster/base/error.ts";
 import {
@@ -8,6 +9,7 @@ import {
   OperationError,
   usageError,
 } from "../../../cluster/base/operation-error.ts";
+import { concerns, readLosses } from "../../../cluster/coordination/loss-list.ts";
 import { withDeadline } from "../../../cluster/runtime/real-clock.ts";
 import { findTampering, isMinio } from "../../backup/as-of.ts";
 import {
@@ -17,6 +19,7 @@ import {
   readHistories,
   selectBackup,
 } from "../../backup/history.ts";
+import { findLossPin } from "../../backup/pins.ts";
 import type { Repository } from "../../backup/repository.ts";
 import { type KeptBackup, type Manifest, PAGE_SIZE, Series, STATE } from "../../backup/series.ts";
 import type { RestoreReport } from "../../backup/state/archive.ts";
@@ -54,6 +57,7 @@ type NamedBackup = KeptBackup & { readonly name: string };
 
 /** How long a restore from history waits for the remote to show a newer backup. */
 const LOOKUP_TIMEOUT_MS = 10_000;
+const AFTER_LOSS = "the backup was made after a loss, and may lack data";
 const DAMAGE_HINT = "; try an earlier --id, or for a volume --allow-damage";
 const MINIO_WARNING = "MinIO lets clients backdate backups, so --at cannot rule out a forged one.";
 
@@ -121,10 +125,16 @@ export async function restorePath(
       .histories;
     if (!history?.damaged.length && !history?.backups.length) return undefined;
     const manifest = (await selectBackup(history, { isNamed: true })) as Manifest;
+    const pin = findLossPin(manifest);
+    const advice = pin?.id
+      ? `\n  For an earlier one, use --at ${formatInstant(pin.supersededMs)}`
+      : "";
+    if (pin) input.confirm?.(AFTER_LOSS + advice);
     const report = await (await PROVIDERS[kind](context)).restore(history.series, manifest, input);
     const { id, doubt } = describeBackup(history, manifest);
     const source = `The source is off-site backup ${id}${doubt ? `, which is ${doubt}` : ""}.`;
-    return { ...report, notes: [source, ...describeLoss(history), ...report.notes] };
+    const notes = [source, ...describeLoss(history), ...report.notes];
+    return { ...report, notes, precedesLosses: pin === undefined };
   });
 }
 
@@ -140,7 +150,7 @@ async function restore(context: OperationContext, input: RestoreInput, isDryRun:
   let merge: Awaited<ReturnType<typeof restoreState>> | undefined;
 
   const mergeState = async (history: History, all: readonly History[]) => {
-    const manifest = (await selectBackup(history, input)) as Manifest;
+    const manifest = await selectState(history, input.id, mergesState);
     const data = await readArchive(history.series, manifest);
     const deferred = all.flatMap(({ name, backups }) =>
       name.startsWith("fs:") && findFinished(backups, input.id)?.kind === "complete"
@@ -165,8 +175,7 @@ async function restore(context: OperationContext, input: RestoreInput, isDryRun:
     const exists = kind === "bucket" ? merge?.survivors.includes(name) : volume && !volume.transfer;
     if (exists && !isNamed) return void existing.push(history.name);
     const backup = { ...describeBackup(history, manifest), name: input.as ?? history.name };
-    if (backup.doubt === "suspect")
-      fail(`backup ${backup.id} is suspect; check the data before you use it`);
+    for (const doubt of listDoubts(backup, manifest)) fail(doubt);
     if (isDryRun && mergesState && kind !== "volume") return void restored.push(backup);
     const report = await (await PROVIDERS[kind](context)).restore(series, manifest, {
       ...{ name, path: "", to, atMs: backup.createdMs, deletesNewer: false, isDryRun },
@@ -203,6 +212,7 @@ async function restore(context: OperationContext, input: RestoreInput, isDryRun:
     }
     if (problems.length > 0 && advice) notes.push(advice);
   });
+  problems.push(...(await describeSkippedLosses(context, existing)));
   const items = omitEmptyNotes(merge?.items ?? [], restored);
   const state = mergesState && merge ? { isDryRun, items, omissions: merge.omissions } : undefined;
   return { state, restored, existing, deleted, notes, problems };
@@ -245,6 +255,25 @@ function omitEmptyNotes(items: RestoreReport["items"], restored: readonly NamedB
     if (!filled.has(formatSeriesName("bucket", item.name))) return item;
     return { ...item, notes: item.notes.filter((note) => note !== EMPTY_BUCKET_NOTE) };
   });
+}
+
+/** A pinned backup can be older than every backup of the state, whose users it needs. */
+async function selectState(history: History, id: number | undefined, isExact: boolean) {
+  const oldestId = isExact ? 0 : (history.backups[0]?.id ?? 0);
+  return (await selectBackup(history, { id: id && Math.max(id, oldestId) })) as Manifest;
+}
+
+function* listDoubts({ id, doubt }: KeptBackup, manifest: Manifest): Generator<string> {
+  if (doubt === "suspect") yield `backup ${id} is suspect; check the data before you use it`;
+  const pin = findLossPin(manifest);
+  if (pin) yield AFTER_LOSS + (pin.id ? `; --id ${pin.id} selects an earlier one` : "");
+}
+
+async function describeSkippedLosses({ session }: OperationContext, skipped: readonly string[]) {
+  const losses = await readLosses(session.client);
+  return skipped
+    .filter((name) => losses.some((loss) => concerns(loss, seriesToTarget(name))))
+    .map((name) => `${describeSeries(name)}: it has lost data; see kelp check --refill`);
 }
 
 async function readArchive(series: Series, manifest: Manifest): Promise<Uint8Array> {

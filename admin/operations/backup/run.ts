@@ -1,4 +1,5 @@
 /** One run of the off-site backups, by the scheduler or by `kelp backup run`. */
+
 import { randomUUID } from "node:crypto";
 import type { Catalog } from "../../../block/volume/catalog.ts";
 import { EMPTY_BYTES } from "../../../cluster/base/bytes.ts";
@@ -12,6 +13,7 @@ import {
   OperationError,
 } from "../../../cluster/base/operation-error.ts";
 import { pause, Semaphore } from "../../../cluster/base/waiters.ts";
+import { readLosses } from "../../../cluster/coordination/loss-list.ts";
 import { BACKUP_LOCK_PATH, BACKUP_RESULTS_PATH } from "../../../cluster/coordination/paths.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { MAX_HEALTH_DETAILS } from "../../../cluster/message/query.ts";
@@ -21,6 +23,7 @@ import { currentLeader } from "../../../cluster/zookeeper/recipe/leader-election
 import { deleteIfExists, tryWithLock } from "../../../cluster/zookeeper/recipe/protected-node.ts";
 import { updateNode } from "../../../cluster/zookeeper/recipe/update-node.ts";
 import { LockingStore, removeSuperseded } from "../../backup/locks.ts";
+import { listPinCauses, listPinnedIds, updatePins } from "../../backup/pins.ts";
 import {
   ageOf,
   backupResult,
@@ -41,7 +44,7 @@ import { exportState } from "../../backup/state/export.ts";
 import { nameFlaws, proveBackup } from "../../backup/subjects/proof.ts";
 import type { BackupSubject, OpenTree } from "../../backup/subjects/provider.ts";
 import { advanceTimeline } from "../../backup/timeline.ts";
-import { TreeReader } from "../../backup/tree.ts";
+import { damagedBackup, TreeReader } from "../../backup/tree.ts";
 import {
   BackupWriter,
   type Source,
@@ -202,6 +205,8 @@ class BackupRun {
   /** Backs up the state and each subject, if due. A failure of one does not stop the others. */
   async #pass(repository: Repository): Promise<void> {
     await this.#issueId(0);
+    if (this.#needsBackup(STATE, STATE))
+      await this.#attempt("pinned backups", () => this.#lockPinned(repository));
     const tasks = await this.#holdDue(repository);
     const advance = coalesce(async () => {
       const { client, pool } = (await openIndex(this.#context)).index;
@@ -231,6 +236,26 @@ class BackupRun {
     for (const task of tasks) await backUp(task);
     await this.#backUpState(repository, false);
     await this.#takeInventory(repository);
+  }
+
+  /** Also covers the series whose new backups fail, as those of a damaged volume do (invariant B26). */
+  async #lockPinned(repository: Repository): Promise<void> {
+    const [locks, map] = [this.#locks, await this.#context.map()];
+    const losses = await readLosses(this.#context.session.client);
+    const hasFailures = [...this.#results.values()].some((result) => result?.error);
+    if (!locks || (map.lostPgs.size + losses.length === 0 && !hasFailures)) return;
+    await forEach(await Series.list(repository), async (series) => {
+      const { newest } = await series.readNewest();
+      if (newest === undefined) return;
+      const causes = listPinCauses(newest, map, losses);
+      for (const id of listPinnedIds(updatePins(newest, listKept(newest), causes, newest.backup))) {
+        await this.#attempt(`pinned backup ${id} of ${describeSeries(newest.name)}`, async () => {
+          const manifest = await series.readManifest(id);
+          if (manifest === undefined) throw damagedBackup("its manifest");
+          await locks.lockBackup(series, manifest, true);
+        });
+      }
+    });
   }
 
   /** Returns the subjects to back up: first backups last, and otherwise the smallest first. */
@@ -404,8 +429,9 @@ class BackupRun {
     // The counter is behind after a slice, or a restore of the monitors from a snapshot or image.
     if (base !== undefined && base.backup.id >= this.#id) await this.#issueId(base.backup.id);
     // This client has used the OSDs of a held subject, so its map has any loss (invariant C24).
-    const cached = task?.subject.hold && (await openIndex(this.#context)).client.map;
-    const { lostPgs, features } = cached ?? (await this.#context.map());
+    const client = task?.subject.hold && (await openIndex(this.#context)).client;
+    const readMap = async () => client?.map ?? (await this.#context.map());
+    const { lostPgs, features } = await readMap();
     // After the loss of a PG, an object's name may no longer identify its data.
     const hasLoss = lostPgs.size > 0;
     const writer = new BackupWriter(series, {
@@ -419,6 +445,10 @@ class BackupRun {
       scrubCycle: error === undefined || retriedMs ? Math.ceil(verifyMs / intervalMs) : 0,
       verify: this.#options.verify || isSuspect ? "all" : hasLoss ? "source" : undefined,
       checkLock: () => this.#checkLock(),
+      listPinCauses: async (manifest) =>
+        features.has("safe-recovery")
+          ? listPinCauses(manifest, await readMap(), await readLosses(this.#context.session.client))
+          : [],
       ...options,
     });
     if (task && newestMs && !listKept(base).some((each) => each.createdMs === newestMs)) {

@@ -23,7 +23,7 @@ import { openCopies } from "./copies.ts";
 
 type Reporter = Pick<CheckOptions, "report" | "onProgress" | "onResume" | "signal">;
 
-/** A check changes no data. It only updates the damage reports and the list of lost PGs. */
+/** A check changes no data. It only updates the lists of damage, losses and lost PGs. */
 export const checkData = defineOperation({
   name: "data.check",
   summary: "List damaged keys, volumes and files",

@@ -1,4 +1,5 @@
 /** Operations on the history of buckets, volumes and file systems (invariant H13). */
+
 import { MAX_TIME_MS } from "../../../client/class/bucket-index/index-values.ts";
 import { formatBytes, shellQuote } from "../../../cluster/base/format.ts";
 import {
@@ -9,6 +10,7 @@ import {
 } from "../../../cluster/base/operation-error.ts";
 import { decodeDamageList } from "../../../cluster/coordination/damage-list.ts";
 import { checkHistoryPeriod } from "../../../cluster/coordination/history-clock.ts";
+import { readLosses } from "../../../cluster/coordination/loss-list.ts";
 import { BACKUP_PLAN_PATH, damagePath } from "../../../cluster/coordination/paths.ts";
 import { readNode } from "../../../cluster/zookeeper/recipe/update-node.ts";
 import type { HistoryEntry, HistoryProvider, PurgedRange } from "../../history/provider.ts";
@@ -19,6 +21,7 @@ import { count, json, optionalFlag, optionalText, timeMs } from "../../view/json
 import { restorePath } from "../backup/restore.ts";
 import type { OperationContext } from "../context.ts";
 import { defineOperation } from "../operation.ts";
+import { accountForLosses } from "./losses.ts";
 import { mayUseBackups, restoreLatest } from "./restore-source.ts";
 
 const allow = ["apiAdmin", "apiUser"] as const;
@@ -173,6 +176,7 @@ export const restore = defineOperation({
       return await useBackup(error);
     };
     const problem = `cannot restore ${target} from a backup of that time`;
+    const losses = await readLosses(context.session.client);
     const report = input.fromBackup
       ? await useBackup(new OperationError("NOT_FOUND", problem))
       : await restoreLatest(context, kind, provider, request).catch(fallBack);
@@ -180,7 +184,8 @@ export const restore = defineOperation({
     if (!isDryRun && report.failed === 0)
       await endRestores(context.session.client, subject, source.path, report.usedMs);
     const destination = views.formatTarget({ kind, ...(report.destination ?? to ?? source) });
-    return { ...report, destination, warnings };
+    const accounted = await accountForLosses(context, losses, { ...request, kind }, report);
+    return { ...accounted, destination, warnings };
   },
   audit({ target, isDryRun }, { destination, usedMs }) {
     const source = `${redact(target)} as of ${views.formatInstant(usedMs)}`;

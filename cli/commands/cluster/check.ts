@@ -1,7 +1,9 @@
 /** `kelp check`: lists damaged data, and salvages what survived. */
+
 import { type Command, Option } from "@commander-js/extra-typings";
 import type { CheckSummary } from "../../../admin/check/check.ts";
 import { checkData, repairData } from "../../../admin/operations/check/check.ts";
+import { acceptLosses, refillLosses } from "../../../admin/operations/check/losses.ts";
 import { runOperation } from "../../../admin/operations/operation.ts";
 import { formatSubject } from "../../../client/damage.ts";
 import {
@@ -12,6 +14,7 @@ import {
   truncate,
 } from "../../../cluster/base/format.ts";
 import { errorWithHint, usageError } from "../../../cluster/base/operation-error.ts";
+import type { Loss } from "../../../cluster/coordination/loss-list.ts";
 import { formatPgId } from "../../../cluster/map/pg-id.ts";
 import { parsePg } from "../../args/parsers.ts";
 import {
@@ -22,7 +25,7 @@ import {
 } from "../../args/subcommand.ts";
 import { withInterrupt } from "../../connect/controller.ts";
 import { addQueryOptions } from "../../connect/coordinator.ts";
-import { createJsonPrinter, createTextPrinter } from "../../output/findings.ts";
+import { createJsonPrinter, createTextPrinter, formatLoss } from "../../output/findings.ts";
 
 const CONTROLLER_TIMEOUT_MS = 60_000;
 const MAX_ACTIVITY_LENGTH = 56;
@@ -30,18 +33,22 @@ const MAX_ACTIVITY_LENGTH = 56;
 const HELP = `
 Checks that every object that a bucket, volume or file system needs exists. It
 does not read object data, but includes the corruption that deep scrubs found.
-Exits with 1 if data is damaged or could not be checked.`;
+Exits with 1 if data is damaged, is recorded as lost or could not be checked.`;
 
 type CheckFlags = FlagsOf<typeof declareCheck>;
 
 export function registerCheck(program: Command): void {
   declareCheck(program).action(async (flags) => {
-    if (flags.yes && !flags.repair) throw usageError("--yes requires --repair");
+    if (flags.refill || flags.acceptLoss !== undefined) return await resolveLosses(flags);
+    if (flags.yes && !flags.repair)
+      throw usageError("--yes requires --repair, --refill or --accept-loss");
     await runCheck(flags);
   });
 }
 
 function declareCheck(program: Command) {
+  const refill = new Option("--refill", "list losses, and add lost keys from backups and replicas");
+  const accept = new Option("--accept-loss [name]", "give up all lost data, or e.g. s3://photos");
   return addConfirmOption(
     addQueryOptions(
       subcommand(program, "check", "list damaged keys, volumes and files, and repair them"),
@@ -53,6 +60,8 @@ function declareCheck(program: Command) {
         "pg",
       ),
     )
+    .addOption(refill.conflicts(["pg", "repair"]))
+    .addOption(accept.conflicts(["pg", "repair", "refill", "from"]))
     .option("--from <remote>", "REMOTE[/BUCKET] with another copy of the damaged objects")
     .addHelpText("after", HELP);
 }
@@ -94,7 +103,30 @@ export async function runCheck(flags: CheckFlags, fileSystem?: string): Promise<
       );
     printer.end(summary, [...notes, ...formatSummary(summary)]);
     throwUnlessIntact(flags, summary);
+    throwIfLost(summary.losses);
   });
+}
+
+async function resolveLosses(flags: CheckFlags): Promise<void> {
+  const { json, refill, from, acceptLoss } = flags;
+  const show = (losses: readonly Loss[]): void => {
+    for (const line of json ? [] : losses.flatMap(formatLoss)) process.stdout.write(`${line}\n`);
+  };
+  const target = acceptLoss === true ? undefined : acceptLoss;
+  const losses = await withInterrupt({ ...flags, timeout: CONTROLLER_TIMEOUT_MS }, (context) =>
+    refill
+      ? runOperation(context, refillLosses, { from }, show)
+      : runOperation(context, acceptLosses, { target }, show),
+  );
+  const left = `${formatQuantity(losses.length, "loss record")} left.`;
+  process.stdout.write(`${json ? JSON.stringify({ losses }) : left}\n`);
+  if (refill) throwIfLost(losses);
+}
+
+function throwIfLost(losses: readonly Loss[] = []): void {
+  if (losses.length === 0) return;
+  const hint = "Restore it, or give it up with kelp check --accept-loss.";
+  throw errorWithHint("FAILED", "some data is recorded as lost", hint);
 }
 
 function* formatSummary({
@@ -102,8 +134,10 @@ function* formatSummary({
   degraded,
   isComplete,
   lostPgs,
+  losses,
 }: CheckSummary): Generator<string> {
-  if (damaged === 0 && isComplete) yield "No damage found.";
+  if (damaged === 0 && isComplete && losses?.length === 0) yield "No damage found.";
+  if (losses === undefined) yield "This credential cannot list earlier losses.";
   if (degraded > 0)
     yield `Fragments are missing from ${formatQuantity(degraded, "readable object")}. Recovery rebuilds them once enough OSDs are up; if kelp health shows no problem, run a deep scrub.`;
   if (lostPgs.length === 0) return;

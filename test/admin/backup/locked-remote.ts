@@ -24,7 +24,7 @@ export const seriesIn = (store: ObjectStore) => Series.named(new Repository(stor
 export async function backUp(
   store: S3Store,
   id: number,
-  { keepDays = 2, isLocked = true, isAbsent = false } = {},
+  { keepDays = 2, isLocked = true, isAbsent = false, causes = [] as string[] } = {},
 ) {
   const [keepMs, createdMs] = [keepDays * DAY_MS, id * DAY_MS];
   const locks = isLocked ? new LockingStore(store, keepMs) : undefined;
@@ -35,6 +35,7 @@ export async function backUp(
     base: (await series.readNewest()).newest,
     retention: { intervalMs: DAY_MS, keepMs },
     checkLock: async () => {},
+    listPinCauses: async () => causes,
   });
   const manifest = await writer.write({
     name: "disk",

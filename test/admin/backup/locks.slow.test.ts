@@ -226,3 +226,26 @@ test.each([{ isLocked: false }, { keepMs: DAY_MS }, { keepMs: 91 * DAY_MS }, { t
     guard("apiAdmin", { keepMs: 90 * DAY_MS });
   },
 );
+
+test("B26: pinned backups outlive their retention, while later ones are pruned", async () => {
+  const { remote, store, series } = await start();
+  const listChunkIds = async () =>
+    (await store.list(series.pathOf(0))).flatMap(
+      ({ name }) => /^(\d+)-chunk/.exec(name)?.[1] ?? [],
+    );
+  for (let id = 1; id <= 12; id++)
+    await remote.runDay(id, { causes: id < 3 ? [] : [id < 5 ? "first" : "second"] });
+  expect(await restore(store, 99)).toEqual([2, 4, 10, 11, 12].map((id) => `day ${id}`));
+  expect(await listChunkIds()).not.toContain("5");
+  for (const id of [13, 14]) await remote.runDay(id);
+  expect(await restore(store, 99)).toEqual(["day 12", "day 13", "day 14"]);
+  expect(await listChunkIds()).not.toContain("2");
+});
+
+test("B26: a removed subject keeps its pinned backup, however many losses follow", async () => {
+  const { remote, store, series } = await start();
+  await remote.runDay(1);
+  for (let id = 2; id <= 20; id++) await remote.runDay(id, { isAbsent: true, causes: [`${id}`] });
+  expect((await series.readNewest()).newest?.pins?.[0]).toMatchObject({ cause: "2", id: 1 });
+  expect(await restore(store, 99)).toEqual(["day 1", ""]);
+});

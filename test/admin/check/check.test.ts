@@ -1,4 +1,5 @@
 /** The check and repair drivers, with a checker whose volumes are lists of object names. */
+
 import { describe, expect, test, vi } from "vitest";
 import { type CheckAccess, checkCluster } from "../../../admin/check/check.ts";
 import { repairCluster } from "../../../admin/check/repair.ts";
@@ -9,7 +10,14 @@ import { sleep } from "../../../cluster/base/clock.ts";
 import { ClusterError } from "../../../cluster/base/error.ts";
 import { poolId } from "../../../cluster/base/ids.ts";
 import { MAX_DAMAGE_ENTRIES } from "../../../cluster/coordination/damage-list.ts";
-import { CHECK_PATH } from "../../../cluster/coordination/paths.ts";
+import {
+  addLoss,
+  concerns,
+  MAX_LOSSES,
+  readLosses,
+  removeLosses,
+} from "../../../cluster/coordination/loss-list.ts";
+import { CHECK_PATH, LOSSES_PATH } from "../../../cluster/coordination/paths.ts";
 import { withLostPgs } from "../../../cluster/map/lost-pgs.ts";
 import type { PgId } from "../../../cluster/map/pg-id.ts";
 import { BLOCK_APPLICATION } from "../../../cluster/map/pool-info.ts";
@@ -411,5 +419,40 @@ describe("an interrupted check", () => {
     };
     await repair();
     expect(await readDamage()).toEqual(["volume v: a"]);
+  });
+});
+
+describe("C30: the list of losses", () => {
+  const LOSS = { target: "s3://b", message: "lost", recordedMs: 1 };
+
+  async function start() {
+    const fixture = await MapFixture.start();
+    const client = fixture.connect();
+    const add = (fields = {}) => fixture.until(addLoss(client, { ...LOSS, ...fields }));
+    return { fixture, client, add, read: () => fixture.until(readLosses(client)) };
+  }
+
+  test("widens its records when it overflows", async () => {
+    const { add, read } = await start();
+    for (let at = 0; at <= MAX_LOSSES; at++) await add({ range: { from: `${at}` } });
+    expect(await read()).toEqual([{ ...LOSS, message: expect.any(String), range: { from: "" } }]);
+    const targets = Array.from({ length: MAX_LOSSES + 2 }, (_, at) => `volume:${at}`);
+    for (const target of targets) await add({ target });
+    const losses = await read();
+    expect(targets.filter((target) => !losses.some((loss) => concerns(loss, target)))).toEqual([]);
+  });
+
+  test("concerns everything if it is damaged", async () => {
+    const { fixture, client, add, read } = await start();
+    await fixture.until(client.create(LOSSES_PATH, new Uint8Array()));
+    await add();
+    expect((await read()).some((loss) => concerns(loss, "fs:any"))).toBe(true);
+  });
+
+  test("keeps a loss that happens again during its refill", async () => {
+    const { fixture, client, add, read } = await start();
+    for (const recordedMs of [1, 2]) await add({ recordedMs });
+    await fixture.until(removeLosses(client, [LOSS]));
+    expect(await read()).toMatchObject([{ recordedMs: 2 }]);
   });
 });

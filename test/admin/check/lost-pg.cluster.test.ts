@@ -300,7 +300,10 @@ test("after a repair, only the lost data is unreadable", { timeout: TIMEOUT_MS }
   unreadable = [...unreadable.filter((id) => id.startsWith("sharded/")), ...remaining];
   await waitForFileSystems("a", "b");
   expect(await listUnreadable()).toEqual(unreadable);
-  await expect.poll(readHealth, POLL).toEqual(["DATA_DAMAGED"]);
+  await expect.poll(readHealth, POLL).toEqual(["DATA_DAMAGED", "DATA_LOST"]);
+  expect(summary.losses.map(({ target }: { target: string }) => target)).toEqual(
+    expect.arrayContaining(["s3://sharded", "volume:v", "fs:a"]),
+  );
   expect(await kelp("log")).toContain("repaired volume v");
 });
 
@@ -320,12 +323,15 @@ test("lost catalogs and master keys are restored", { timeout: TIMEOUT_MS }, asyn
   expect(await listUnreadable()).toEqual(unreadable);
 });
 
-test("health is OK once the damaged data is deleted", { timeout: TIMEOUT_MS }, async () => {
+test("health is OK once the damaged data is deleted and the loss accepted", {
+  timeout: TIMEOUT_MS,
+}, async () => {
   for (const name of ["sharded", "striped"]) await kelp(`s3 rb s3://${name} --force --yes`);
   for (const name of ["v", "w"]) await kelp(`volume rm ${name} ${YES}`);
   for (const name of ["a", "b"]) await kelp(`fs rm ${name} ${YES}`);
   for (const pool of ["volumes", "filesystems"])
     expect(await listObjects(pool)).toEqual(["catalog"]);
+  await kelp(`check --accept-loss ${YES}`);
   await kelp("check");
   await expect.poll(readHealth, POLL).toEqual([]);
 });

@@ -133,6 +133,8 @@ const CASES: Record<string, string | [command: string, options: Options]> = {
     "fs evict 0123456789abcdef --yes",
     { stub: { address: "::1", lockCount: 1 }, refusal: 404 },
   ],
+  "data.loss.accept": "check --accept-loss --yes",
+  "data.loss.refill": "check --refill --yes",
   "data.repair": "check --repair --yes",
   "fs.remove": "fs rm one --yes",
   "host.maintenance.enter": [ENTER, { undo: "host maintenance exit HOST" }],

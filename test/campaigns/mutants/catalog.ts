@@ -38,6 +38,7 @@ import { ISCSI_MUTANTS } from "./catalog/iscsi.ts";
 import { JOIN_MUTANTS } from "./catalog/join.ts";
 import { JOURNAL_MUTANTS } from "./catalog/journal.ts";
 import { KEY_ROTATION_MUTANTS } from "./catalog/key-rotation.ts";
+import { LOSS_MUTANTS } from "./catalog/losses.ts";
 import { MEMBERSHIP_MUTANTS } from "./catalog/membership.ts";
 import { NBD_MUTANTS } from "./catalog/nbd.ts";
 import { NFS_MUTANTS } from "./catalog/nfs.ts";
@@ -126,6 +127,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...SWIFT_MUTANTS,
   ...TRANSFER_MUTANTS,
   ...BACKUP_RUN_MUTANTS,
+  ...LOSS_MUTANTS,
   ...BACKUP_MUTANTS,
   ...BACKUP_TREES_MUTANTS,
   ...BACKUP_VAULT_MUTANTS,

@@ -10,6 +10,7 @@ const SUMMARY = {
   repairable: 0,
   isComplete: true,
   lostPgs: [],
+  losses: [],
 };
 const FINDING: Finding = {
   subject: { kind: "bucket", name: "b" },

@@ -104,6 +104,7 @@ describe("znodes", () => {
     job: [GATEWAYS, GATEWAYS],
     "key-rotation": [OWNERS, OWNERS],
     "key-rotation-lock": [OWNERS, OWNERS],
+    losses: [OWNERS, OWNERS],
     map: [EVERYONE, OWNERS],
     "metrics-gateway": [GATEWAYS, GATEWAYS],
     "metrics-monitor": [OWNERS, OWNERS],

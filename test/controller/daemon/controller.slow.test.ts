@@ -176,7 +176,8 @@ describe("a controller", () => {
   test("processes events in order when its queue overflows", async () => {
     const { controller } = await fixture.run(SECOND);
     const { state } = controller;
-    const submit = (id: number) => controller.submit({ type: "damageChanged", damage: [`${id}`] });
+    const submit = (id: number) =>
+      controller.submit({ type: "damageChanged", damage: [`${id}`], losses: [] });
     for (let id = 1; id <= 3 * MAX_OUTSTANDING_REQUESTS; id++) submit(id);
     const ids: number[] = [];
     await fixture.untilTrue(() => {

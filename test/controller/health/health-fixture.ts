@@ -72,6 +72,7 @@ export function healthInput(given: GivenHealth = {}): HealthInput {
     servers: [],
     jobAlerts: [],
     damage: [],
+    losses: [],
     epochsKept: 1,
     minRequiredEpoch: epoch(1),
     poolSizeDefault: 3,

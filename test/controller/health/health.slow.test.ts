@@ -170,6 +170,7 @@ const INPUT_BY_CODE: Readonly<Record<HealthCode, GivenHealth>> = {
   },
   TOO_FEW_HOSTS: { jobAlerts: [{ code: "TOO_FEW_HOSTS", count: 1, details: ["a"] }] },
   CATALOG_BACKUP_STALE: { jobAlerts: [{ code: "CATALOG_BACKUP_STALE", count: 1, details: ["a"] }] },
+  DATA_LOST: { losses: ["volume:v: part of the object map was lost"] },
   DATA_DAMAGED: { damage: ["volume v: map page 0 is missing"] },
   PG_LOST: { map: withLostPgs(MAP, [{ pool: poolId(1), seed: 0 }]) },
   FS_FAILED: {

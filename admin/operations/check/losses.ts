@@ -1,0 +1,64 @@
+/** Ends recorded losses, by refilling the keys of buckets or by accepting them (invariant C30). */
+import { messageOf } from "../../../cluster/base/error.ts";
+import { sanitize } from "../../../cluster/base/format.ts";
+import { OperationError } from "../../../cluster/base/operation-error.ts";
+import { type Loss, readLosses, removeLosses } from "../../../cluster/coordination/loss-list.ts";
+import { optionalText } from "../../view/json-schema.ts";
+import { defineOperation } from "../operation.ts";
+import { refillBucket } from "./refill.ts";
+
+const REFILL_WARNING =
+  "deleted keys may return, and changes that no backup or replica has stay lost; refilled objects are private, and the history of their range starts again";
+
+/** Shows the losses before the confirmation. */
+type ShowLosses = (losses: readonly Loss[]) => void;
+
+export const acceptLosses = defineOperation({
+  name: "data.loss.accept",
+  summary: "Give up lost data",
+  allow: [],
+  input: { target: optionalText },
+  output: "internal",
+  async run(context, { target }, show: ShowLosses) {
+    const { client } = context.session;
+    const all = await readLosses(client);
+    const losses = all.filter((each) => target === undefined || each.target === target);
+    if (losses.length === 0 && target !== undefined)
+      throw new OperationError("NOT_FOUND", `${target} has no recorded loss; see kelp health`);
+    show(losses);
+    if (losses.length > 0)
+      context.caller.confirm?.("this gives up the data above, and lets its last backups expire");
+    for (const loss of losses) await context.audit(`giving up ${loss.target}: ${loss.message}`);
+    await removeLosses(client, losses);
+    return await readLosses(client);
+  },
+  audit: ({ target }) => `accepted the recorded losses of ${target ?? "the cluster"}`,
+});
+
+export const refillLosses = defineOperation({
+  name: "data.loss.refill",
+  summary: "Add the lost keys of buckets from their backups and replicas",
+  allow: [],
+  input: { from: optionalText },
+  output: "internal",
+  async run(context, { from }, show: ShowLosses) {
+    const { client } = context.session;
+    const { confirm, progress, signal } = context.caller;
+    const all = await readLosses(client);
+    show(all);
+    for (const target of new Set(all.flatMap((each) => (each.range ? each.target : [])))) {
+      confirm?.(REFILL_WARNING);
+      await context.audit(`started to refill ${target}`);
+      const losses = all.filter((each) => each.range && each.target === target);
+      try {
+        await refillBucket(context, target, losses, from);
+        await removeLosses(client, losses);
+      } catch (error) {
+        signal?.throwIfAborted();
+        progress?.printLine(sanitize(`Cannot refill ${target}: ${messageOf(error)}`));
+      }
+    }
+    return await readLosses(client);
+  },
+  audit: (_, remaining) => `finished a refill; recorded losses left: ${remaining.length}`,
+});

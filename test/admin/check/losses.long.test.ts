@@ -1,0 +1,202 @@
+/** Loses data in a cluster that is its own remote, and follows the advice (invariants C30 and B26). */
+
+import { readFile, writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import { S3 } from "@aws-sdk/client-s3";
+import { expect, onTestFinished, test, vi } from "vitest";
+import { S3Store } from "../../../admin/backup/s3-store.ts";
+import { DAY_MS } from "../../../cluster/base/units.ts";
+import { JobRunner } from "../../../cluster/jobs/job-runner.ts";
+import { GATEWAY_POOL_NAMES } from "../../../cluster/map/pool-info.ts";
+import { runGateway } from "../../../gateway/daemon/gateway-process.ts";
+import { runInProcess } from "../../cli/kelp-command.ts";
+import { ANY_PORT, FaultyCluster, skipTime } from "../../controller/health/faulty-cluster.ts";
+import { waitFor } from "../../harness/cluster/wait.ts";
+import { followAdvice, waitForCheck } from "../../harness/health-advice.ts";
+import { temporaryDirectory } from "../../harness/temporary-directory.ts";
+
+vi.setConfig({ testTimeout: 280_000 });
+
+const [Bucket, region, OLD] = ["photos", "us-east-1", "old".repeat(30_000)];
+const attempt = (line: string) => runInProcess(line.split(" "));
+const exitCodeOf = async (line: string) => (await attempt(line)).exitCode;
+
+/** Scheduled backups run in a child process, which would not see the skipped time. */
+function disableBackupSchedule(): void {
+  const { start } = JobRunner.prototype;
+  vi.spyOn(JobRunner.prototype, "start").mockImplementation(function (
+    this: JobRunner,
+    job,
+    ...rest
+  ) {
+    const isBackup = job.name === "backup schedule";
+    return start.call(this, isBackup ? { ...job, run: async () => {} } : job, ...rest);
+  });
+}
+
+async function start() {
+  disableBackupSchedule();
+  // Node ignores the skipped time in Date headers.
+  vi.spyOn(S3Store.prototype, "readClock").mockImplementation(async () => Date.now());
+  const cluster = await FaultyCluster.start(1);
+  const { kelp, run } = cluster;
+  const json = async (line: string) => JSON.parse(await run(`${line} --json`));
+  for (const pool of Object.values(GATEWAY_POOL_NAMES))
+    await run(`pool create ${pool} 1 --size 1 --yes --application s3`);
+  await run("config set global default-history 7d");
+  const [alice, vault] = [await json("user create alice"), await json("user create vault")];
+  const server = { listen: ANY_PORT, http: undefined, host: "h0", domains: [], publicUrls: [] };
+  const { address } = await runGateway({
+    ...cluster.daemonOptions(),
+    ...server,
+    region,
+    dayMs: DAY_MS,
+  });
+  const endpoint = `http://${address}`;
+  const connect = ({ accessKey: accessKeyId, secretKey: secretAccessKey }: typeof alice) => {
+    const credentials = { accessKeyId, secretAccessKey };
+    const client = new S3({ endpoint, region, forcePathStyle: true, credentials });
+    onTestFinished(() => client.destroy());
+    return client;
+  };
+  const s3 = connect(alice);
+  await skipTime(5_000);
+  await run(
+    `remote create vault ${endpoint} --access-key=${vault.accessKey} --secret-key=${vault.secretKey}`,
+  );
+  await s3.createBucket({ Bucket });
+  for (const Key of ["a", "b"]) await s3.putObject({ Bucket, Key, Body: OLD, ACL: "public-read" });
+  const find = async (pool: string, prefix: string): Promise<string> =>
+    (await json(`object ls ${pool}`)).find(({ name }: { name: string }) => name.startsWith(prefix))
+      .name;
+  const shard = await find("gateway.index", "index.");
+  const read = async (Key: string) =>
+    (await s3.getObject({ Bucket, Key })).Body?.transformToString();
+  return {
+    ...{ cluster, kelp, run, json, s3, find },
+    remote: connect(vault),
+    async lose(pool = "gateway.index", object = shard) {
+      await skipTime(2_000);
+      await cluster.operate(pool, object, [{ type: "remove" }]);
+      // A backup between the loss and the repair must not count as the last earlier one.
+      await attempt("backup run");
+      expect(await exitCodeOf("check --repair --yes")).toBe(1);
+    },
+    async expectRefilled() {
+      expect([await read("a"), await read("b")]).toEqual([OLD, "new"]);
+      expect((await s3.getObjectAcl({ Bucket, Key: "a" })).Grants).toHaveLength(1);
+      expect(await exitCodeOf("check")).toBe(0);
+    },
+  };
+}
+
+test("lost keys are refilled from a locked backup that is past its retention", async () => {
+  const { kelp, run, json, s3, remote, lose, expectRefilled } = await start();
+  await run("backup enable vault/backups --every 1m --keep 1m --yes");
+  await run("backup run");
+  const [{ id }] = (await json("backup ls s3://photos")).backups;
+  const restore = `restore s3://photos --at ${new Date().toISOString()}`;
+  await lose();
+  await s3.putObject({ Bucket, Key: "b", Body: "new" });
+  for (let round = 0; round < 3; round++) {
+    await skipTime(61_000);
+    await run("backup run");
+  }
+  expect((await json("backup ls s3://photos")).backups).toMatchObject([{ id }, {}, {}]);
+  const { Contents = [] } = await remote.listObjectsV2({ Bucket: "backups" });
+  const pinned = Contents.filter(({ Key }) => Key?.endsWith(`/manifest/${id}`));
+  expect(pinned).toHaveLength(1);
+  const { Retention } = await remote.getObjectRetention({ Bucket: "backups", Key: pinned[0]?.Key });
+  expect(Retention?.RetainUntilDate?.getTime()).toBeGreaterThan(Date.now());
+  for (const line of ["backup restore", "backup restore s3://photos"])
+    expect(await exitCodeOf(line), line).toBe(1);
+  expect(await exitCodeOf(`backup restore s3://photos --id ${id} --dry-run`)).toBe(0);
+  expect(await json(`${restore} --dry-run`)).toMatchObject({ restored: 2, failed: 0 });
+
+  expect(await exitCodeOf("check --refill")).toBe(3);
+  await followAdvice(kelp, "DATA_LOST", { confirm: true });
+  await expectRefilled();
+});
+
+test("lost keys are refilled from the replica", async () => {
+  const { kelp, run, s3, lose, expectRefilled } = await start();
+  await run("bucket replicate photos vault/copy");
+  const waitForCopy = (Key: string) =>
+    waitFor(`${Key} is replicated`, async () => {
+      await skipTime(2_000);
+      return (await s3.headObject({ Bucket, Key })).ReplicationStatus === "COMPLETED";
+    });
+  for (const key of ["a", "b"]) await waitForCopy(key);
+  await lose();
+  await s3.putObject({ Bucket, Key: "b", Body: "new" });
+  await followAdvice(kelp, "DATA_LOST", { confirm: true });
+  await expectRefilled();
+  await waitForCopy("a");
+});
+
+test("a loss without a usable copy is reported, even if muted, until it is accepted", async () => {
+  const { kelp, run, s3, lose } = await start();
+  await run("backup enable vault/backups --no-lock --yes");
+  await lose();
+  await s3.putObject({ Bucket, Key: "b", Body: "new" });
+  await run("backup run");
+  const { explanation } = await waitForCheck(kelp, "DATA_LOST");
+  await run("health mute DATA_LOST");
+  expect(await run("health --json")).not.toContain("No data is lost");
+  expect(await run("check")).not.toContain("No damage found");
+  expect(await exitCodeOf("check --refill --yes")).toBe(1);
+  const [, accept = ""] = /"kelp ([^"]+)"/.exec(explanation) ?? [];
+  const unconfirmed = await attempt(accept);
+  expect(unconfirmed.exitCode).toBe(3);
+  expect(await exitCodeOf(`${accept} s3://other --yes`)).not.toBe(0);
+  await run(`${accept} --yes`);
+  await waitFor(
+    "the incident ends",
+    async () => !(await run("health --json")).includes("DATA_LOST"),
+  );
+  expect((await s3.listObjectsV2({ Bucket })).Contents).toMatchObject([{ Key: "b" }]);
+  expect(await run("log")).toContain("giving up s3://photos");
+});
+
+test("a repair needs no remote, and a refill without it leaves the loss open", async () => {
+  const { run, lose } = await start();
+  await run("backup enable vault/backups --no-lock --yes");
+  await run("backup run");
+  const list = vi.spyOn(S3Store.prototype, "list").mockRejectedValue(new Error("remote is down"));
+  await lose();
+  expect(await exitCodeOf("check --refill --yes")).toBe(1);
+  list.mockRestore();
+  expect(await exitCodeOf("check --refill --yes")).toBe(0);
+});
+
+test("the printed restore ends the loss of a volume's map", async () => {
+  const { cluster, run, find, lose } = await start();
+  const [path, image] = [join(temporaryDirectory(), "image"), Buffer.alloc(1 << 20, 7)];
+  await writeFile(path, image);
+  await run("pool create volumes 1 --size 1 --yes");
+  await run(`volume import ${path} disk`);
+  await run("backup enable vault/backups --no-lock --yes");
+  await run("backup run");
+  await cluster.operate("volumes", await find("volumes", "data."), [{ type: "remove" }]);
+  await lose("volumes", await find("volumes", "map."));
+  await run("backup run");
+  await skipTime(2_000);
+  expect(
+    await exitCodeOf(`restore volume:disk --at ${new Date().toISOString()} --from-backup`),
+  ).toBe(3);
+  await run(/kelp (restore .*)/.exec(await run("check --refill"))?.[1] ?? "");
+  await run(`volume export disk ${path}.out`);
+  expect(image.equals(await readFile(`${path}.out`))).toBe(true);
+  expect(await exitCodeOf("check")).toBe(0);
+});
+
+test("a rebuilt catalog is reported until it is accepted", async () => {
+  const { kelp, s3, lose } = await start();
+  await lose("gateway.index", "buckets");
+  await followAdvice(kelp, "DATA_LOST", {
+    shows: "catalog of buckets",
+    fix: "kelp check --accept-loss",
+    confirm: true,
+  });
+  expect((await s3.listObjectsV2({ Bucket })).KeyCount).toBe(2);
+});
