@@ -31,12 +31,13 @@ import {
   PRESIGNED_SECONDS,
   type S3Access,
 } from "../operations/buckets.ts";
+import { countAccountKeys } from "../operations/compromised-key.ts";
 import { openIndex, openMasterKeys, openWebhooks } from "../operations/gateway.ts";
 import { runOperation } from "../operations/operation.ts";
 import * as replication from "../operations/replication.ts";
 import { getUser } from "../operations/users.ts";
 import type { TotalUsage } from "../view/bucket-schemas.ts";
-import { json } from "../view/json-schema.ts";
+import { count, json } from "../view/json-schema.ts";
 import { locateObject } from "../view/object-location.ts";
 import * as views from "../view/schemas.ts";
 import { accessDenied } from "./access.ts";
@@ -106,12 +107,13 @@ export const S3_ROUTES = {
   "GET /users/:user/usage": defineRoute({
     summary: "Get the total usage of a user's buckets",
     input: getUser.input,
-    output: views.usageView,
+    output: json.object({ ...views.usageView.properties, tempUrlKeys: json.optional(count) }),
     async handle({ user }, { context, contextOf, request }) {
       const { id } = await runOperation(contextOf(request), getUser, { user });
       const { buckets } = await openIndex(context);
       const { objects, bytes, historyBytes } = await buckets.totalUsage(id);
-      return { objects, bytes, historyBytes };
+      const tempUrlKeys = (await countAccountKeys(contextOf(request), id)) || undefined;
+      return { objects, bytes, historyBytes, tempUrlKeys };
     },
   }),
   "POST /s3/presigned-urls": defineRoute({

@@ -11,6 +11,7 @@ import { getProtection } from "../operations/backup/status.ts";
 import { disableBackups, getBackupStatus } from "../operations/backups.ts";
 import { getCapacity } from "../operations/capacity.ts";
 import { muteHealthCheck, unmuteHealthCheck } from "../operations/cluster.ts";
+import { revokeCompromisedKey } from "../operations/compromised-key.ts";
 import { removeSetting, setSetting } from "../operations/config.ts";
 import { listDisks } from "../operations/disks.ts";
 import { surveyCluster } from "../operations/doctor/doctor.ts";
@@ -54,6 +55,7 @@ export const OPERATION_ROUTES = {
   "DELETE /users/:user": serveEmpty(users.removeUser),
   "POST /users/:user/keys": serve(users.createAccessKey, { status: 201 }),
   "DELETE /users/:user/keys/:accessKey": serveEmpty(users.removeAccessKey),
+  "POST /users/:user/compromised-keys": serve(revokeCompromisedKey),
   "PUT /users/:user/policy": serve(users.setPolicy),
   "DELETE /users/:user/policy": serve(users.removePolicy),
   "PUT /users/:user/keys/:accessKey/policy": serve(users.setPolicy),

@@ -24,11 +24,13 @@ import type { Bucket, Usage } from "../../gateway/store/buckets.ts";
 import { type DataPool, poolOfStripes } from "../../gateway/store/stripes.ts";
 import type { User } from "../../gateway/users/user.ts";
 import { ignoreNotFound } from "../operations/bucket-settings.ts";
+import { describeAccountKeys } from "../operations/compromised-key.ts";
 import type { OperationContext } from "../operations/context.ts";
 import { openObjects } from "../operations/objects.ts";
 import { Demand, requirePathSpace, type Selection } from "../operations/restore-space.ts";
 import { openUsers } from "../operations/users.ts";
 import { parseBucketName } from "../view/buckets.ts";
+import { describeExposure } from "../view/exposure.ts";
 import { formatInstant, PATH_HINT } from "../view/history.ts";
 import { MAX_REPORTED_ITEMS, type RestoredItem, type RestoreInput } from "./provider.ts";
 import { beginRestore } from "./unfinished-restores.ts";
@@ -36,6 +38,7 @@ import { hasAny, type VisibleBuckets } from "./visible-buckets.ts";
 
 /** The first write waits this long, so that an OSD whose clock lags dates it after the undo time. */
 const UNDO_GAP_MS = 500;
+const EXPOSURE_WARNING = "these settings will apply to the restored objects; review them first:";
 const REVIVAL_NOTE =
   "The bucket comes back private, and without lifecycle, website, notification or replication rules.";
 
@@ -57,6 +60,7 @@ export async function restoreBucket(
   const owner = await openUsers(context)
     .get((target ?? past.source).owner)
     .catch(ignoreNotFound);
+  await confirmExposure(context, input, { ...past, target });
   const gateway = { ...(await openObjects(context)).storage, users: { byId: () => owner } };
   const toFraction = (keys: number): number => keys / total;
   const { counts, items, onKey } = createTally(context, input.isDryRun, toFraction);
@@ -145,6 +149,21 @@ async function checkQuotas(
   if (owner) await check(`user ${owner.id}`, owner.quota, () => buckets.totalUsage(owner.id));
   if (target && !isDeleted(target))
     await check(`bucket ${target.name}`, getBucketQuota(target), () => buckets.usage(target));
+}
+
+/** Asks before objects are restored under settings that an intruder may have made (invariant H18). */
+export async function confirmExposure(
+  context: OperationContext,
+  input: RestoreInput,
+  { source, target, atMs }: Pick<RestoreRequest, "source" | "target" | "atMs">,
+): Promise<void> {
+  const { owner: id } = target ?? source;
+  const owner = await openUsers(context).get(id).catch(ignoreNotFound);
+  const changes = [
+    ...(target ? describeExposure(target, owner, input.atMs || atMs) : []),
+    ...(await describeAccountKeys(context, id)),
+  ];
+  input.confirm?.(...(changes.length > 0 ? [EXPOSURE_WARNING, ...changes] : []));
 }
 
 export function createTally(

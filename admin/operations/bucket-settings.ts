@@ -41,6 +41,8 @@ import { getBucketQuota, storedQuota } from "../../gateway/store/bucket-quota.ts
 import { type BucketSetting, bucketObjectName } from "../../gateway/store/bucket-record.ts";
 import { type Bucket, type Buckets, readSetting } from "../../gateway/store/buckets.ts";
 import { withPublicContainerGrant } from "../../gateway/swift/container-acl.ts";
+import { getContainerSettings } from "../../gateway/swift/settings.ts";
+import { listValidKeys } from "../../gateway/swift/temp-url-keys.ts";
 import {
   type BucketEntry,
   type BucketSettingsView,
@@ -201,7 +203,11 @@ async function describeSettings(
     grants.push({ ...grant, isOrphaned: current?.granteeId !== granteeId });
   }
   const tags = readSetting(bucket, "tags", storedTags) ?? [];
+  const owner =
+    bucket.settings.get("swift") &&
+    (await openUsers(context).get(bucket.owner).catch(ignoreNotFound));
   return {
+    tempUrlKeys: listValidKeys(owner, getContainerSettings(bucket)).length || undefined,
     grants,
     quota: getBucketQuota(bucket),
     cors: getCorsRules(bucket),

@@ -71,6 +71,8 @@ export interface OperationCaller {
   readonly role: CallerRole;
   /** The ID of the user who called the admin API. Undefined in the CLI. */
   readonly userId?: string;
+  /** The key that authenticated the request or its session, if any. */
+  readonly accessKey?: string | undefined;
   /** How the caller appears in the security log and the map history. */
   readonly author: string;
   /** Stops a long operation at the next point from which it can be repeated. */

@@ -3,6 +3,7 @@
 import { randomBytes, randomUUID } from "node:crypto";
 import { hostname } from "node:os";
 import { deriveGatewaySecrets } from "../../cluster/auth/secrets.ts";
+import { TextSeal } from "../../cluster/auth/text-seal.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
 import { formatBytes, sanitize } from "../../cluster/base/format.ts";
 import {
@@ -23,6 +24,7 @@ import { realClock } from "../../cluster/runtime/real-clock.ts";
 import { gatewayConfig } from "../../gateway/daemon/gateway-config.ts";
 import { surveyReads } from "../../gateway/jobs/read-survey.ts";
 import { isServiceError } from "../../gateway/service-error.ts";
+import { BucketCatalog } from "../../gateway/store/bucket-catalog.ts";
 import { Buckets } from "../../gateway/store/buckets.ts";
 import {
   type CollectorOptions,
@@ -33,6 +35,7 @@ import {
 import { KeyStore } from "../../gateway/store/key-store.ts";
 import { CLUSTER_TIMEOUT_MS } from "../../gateway/store/operation.ts";
 import { createRootMarker, readRecordedPools } from "../../gateway/store/pools.ts";
+import { AccountStore } from "../../gateway/swift/account-store.ts";
 import {
   isWebhookName,
   summarizeWebhook,
@@ -88,6 +91,18 @@ export const openMasterKeys = perSession(async (session) => {
 export const openWebhooks = perSession(async (session) => {
   const { index } = await openIndex({ session });
   return new WebhookStore(index, deriveGatewaySecrets(session.keyring, "webhooks"), randomBytes);
+});
+
+export async function openAccounts(context: Pick<OperationContext, "session">) {
+  const { index } = await openIndex(context);
+  return new AccountStore(new BucketCatalog(index).ownerLists, index.clock);
+}
+
+export const openTempUrlSeal = perSession(async (session) => {
+  const { client } = await openIndex({ session });
+  await client.ready();
+  const secrets = deriveGatewaySecrets(session.keyring, "tempUrlKeys");
+  return new TextSeal(secrets, () => client.map?.features);
 });
 
 export const listMasterKeys = defineOperation({

@@ -1,7 +1,6 @@
 /** Operations that give iSCSI initiators access to volumes, and fence them. */
 import { randomBytes } from "node:crypto";
 import { describeAccess, parseInitiatorName } from "../../block/volume/initiators.ts";
-import { assertDefined } from "../../cluster/base/assert.ts";
 import { errorWithHint } from "../../cluster/base/operation-error.ts";
 import { listPortals, readRegistrations } from "../../cluster/coordination/registration.ts";
 import { json, text } from "../view/json-schema.ts";
@@ -30,7 +29,8 @@ export const grantInitiator = defineOperation({
   output: iscsiAccess,
   async run(context, { volume, initiator: name, access = "write", isExclusive }) {
     const initiator = parseInitiatorName(name);
-    const { volumes } = await openVolumes(context);
+    const { volumes, createSeal } = await openVolumes(context);
+    const seal = createSeal();
     await volumes.catalog.require({ name: volume });
     const portals = listPortals(await readRegistrations(context.session.client, "nbd"));
     if (portals.length === 0)
@@ -41,11 +41,15 @@ export const grantInitiator = defineOperation({
       );
     const request = {
       access,
-      newSecret: randomBytes(SECRET_BYTES).toString("base64"),
+      newSecret: seal.seal(randomBytes(SECRET_BYTES).toString("base64")),
       isExclusive,
     };
     const record = await volumes.grantInitiator(volume, initiator, request, context.caller.signal);
-    const { secret } = assertDefined(record.initiators?.get(initiator), "the new grant");
+    const secret = seal.open(record.initiators?.get(initiator)?.secret);
+    if (secret === undefined) {
+      const hint = "Use a credential of the current cluster key, or revoke the grant first.";
+      throw errorWithHint("FAILED", `cannot decrypt the CHAP secret of ${initiator}`, hint);
+    }
     return describeAccess(record, { initiator, secret }, portals);
   },
   audit: ({ volume, initiator, access = "write" }) =>

@@ -5,6 +5,7 @@
  * must try each of `Keyring.secrets`, and its entry must encrypt that data again.
  */
 
+import { resealChapSecrets } from "../../block/volume/initiators.ts";
 import type { GatewaySecretName, SecretName } from "../../cluster/auth/secrets.ts";
 import { isOperationError } from "../../cluster/base/operation-error.ts";
 import { resealEndpoint } from "../../cluster/coordination/endpoint-certificates.ts";
@@ -14,12 +15,20 @@ import {
   updateProviders,
 } from "../../gateway/oidc/provider.ts";
 import { MAX_KEY_VERSIONS } from "../../gateway/store/key-store.ts";
+import { resealTempUrlKeys } from "../../gateway/swift/temp-url-keys.ts";
 import { updateDestinations } from "../alerts/destination-store.ts";
 import { resealBackupKey } from "../backup/plan.ts";
-import type { Session } from "./context.ts";
-import { openMasterKeys, openWebhooks } from "./gateway.ts";
+import { OperationContext, type Session } from "./context.ts";
+import {
+  openAccounts,
+  openIndex,
+  openMasterKeys,
+  openTempUrlSeal,
+  openWebhooks,
+} from "./gateway.ts";
 import { openRemotes } from "./remotes.ts";
 import { openUsers } from "./users.ts";
+import { openVolumes } from "./volumes.ts";
 
 type Treatment =
   /** Encrypts the stored data with the current generation. It must be safe to repeat. */
@@ -31,7 +40,9 @@ type Treatment =
   /** The new key has the same value. See INHERITED_SECRETS. */
   | "inherited";
 
-export const SECRET_REGISTRY: Readonly<Record<SecretName | GatewaySecretName, Treatment>> = {
+type RegisteredName = SecretName | GatewaySecretName | "chapSecrets";
+
+export const SECRET_REGISTRY: Readonly<Record<RegisteredName, Treatment>> = {
   userRecords: resealUsers,
   oidcSecrets: resealClientSecrets,
   endpointKeys: resealEndpoint,
@@ -40,6 +51,15 @@ export const SECRET_REGISTRY: Readonly<Record<SecretName | GatewaySecretName, Tr
   keyStore: rewrapMasterKeys,
   webhooks: async (session) => await (await openWebhooks({ session })).records.reseal(),
   remotes: async (session) => await (await openRemotes({ session })).reseal(),
+  async tempUrlKeys(session) {
+    const [accounts, seal] = [await openAccounts({ session }), await openTempUrlSeal({ session })];
+    await resealTempUrlKeys({ ...(await openIndex({ session })), accounts, seal });
+  },
+  async chapSecrets(session) {
+    const context = new OperationContext(session, { role: "admin", author: session.label });
+    const { volumes, createSeal } = await openVolumes(context);
+    await resealChapSecrets(volumes.catalog, createSeal());
+  },
   certificateAuthority: "replaced",
   snapshots: "replaced",
   snapshotKeyId: "replaced",

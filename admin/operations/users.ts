@@ -1,6 +1,6 @@
 /** Operations on S3 users, their access keys, their policies and their quotas. */
 
-import { randomBytes } from "node:crypto";
+import { randomBytes, randomUUID } from "node:crypto";
 import { S3Error } from "../../client/s3/protocol/s3-error.ts";
 import { utf8Size } from "../../cluster/base/bytes.ts";
 import {
@@ -105,7 +105,10 @@ export const createUser = defineOperation({
     const key = createKey(input);
     const policy = checkPolicy(input.policy, MAX_USER_POLICY_BYTES);
     const limits = mergeLimits({}, input);
-    const draft = newUser({ ...input, ...limits, policy, createdMs: key.createdMs, keys: [key] });
+    let draft = newUser({ ...input, ...limits, policy, createdMs: key.createdMs, keys: [key] });
+    // Without an epoch, the TempURL keys that the removed user had revoked would work again.
+    if (input.reuseId && (await context.map()).features.has("safe-recovery"))
+      draft = { ...draft, tempUrlEpoch: randomUUID() };
     const created = await openUsers(context).create(draft, { reuseId: input.reuseId === true });
     return { ...toUserView(created), accessKey: key.accessKey, secretKey: key.secretKey.reveal() };
   },
@@ -334,7 +337,14 @@ export async function editUser(
   edit: (user: User) => User,
 ) {
   await readUser(context, name); // Its error suggests similar names.
-  const guarded = (current: User) => guardUser(context, current, edit(current));
+  const { userId, accessKey } = context.caller;
+  const guarded = (current: User) => {
+    // A request in flight must not replace its own key after that was revoked (invariant G50).
+    const hasKey = [...current.keys, ...current.apiKeys].some((key) => key.accessKey === accessKey);
+    if (accessKey !== undefined && current.id === userId && !hasKey)
+      throw new OperationError("DENIED", `key ${accessKey} has been revoked`);
+    return guardUser(context, current, edit(current));
+  };
   return toUserView(await openUsers(context).update(name, guarded));
 }
 
@@ -396,7 +406,8 @@ function createKey({ accessKey, secretKey }: Shape<typeof newKeyFields>) {
 }
 
 /** Omits the secret keys. */
-export function toUserView({ keys, apiKeys, ...user }: User): UserView {
+export function toUserView(stored: User): UserView {
+  const { keys, apiKeys, tempUrlEpoch: _epoch, compromisedKey: _key, ...user } = stored;
   return {
     ...user,
     keys: keys.map(({ secretKey: _, ...key }) => key),

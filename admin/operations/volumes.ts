@@ -23,6 +23,8 @@ import {
   type VolumeRecord,
   visibleNameOf,
 } from "../../block/volume/record.ts";
+import { deriveChapKeys } from "../../cluster/auth/secrets.ts";
+import { TextSeal } from "../../cluster/auth/text-seal.ts";
 import { formatBytes, formatQuantity } from "../../cluster/base/format.ts";
 import type { PoolId } from "../../cluster/base/ids.ts";
 import {
@@ -66,6 +68,8 @@ export async function openVolumes(context: OperationContext) {
   return {
     client: connection.client,
     volumes: owner === undefined ? connection.volumes : connection.volumes.restrictTo(owner),
+    createSeal: () =>
+      new TextSeal(deriveChapKeys(context.session.keyring), () => connection.client.map?.features),
     createChecker: () => connection.createChecker(),
     async ensurePools(author: string, pool?: string) {
       await guardPool(context, BLOCK_SERVICE, pool);

@@ -71,6 +71,7 @@ const settingsView = json.object(
     cors: json.array(corsRuleView),
     tags: tagsView,
     storageClass: json.string({ description: "The class of new objects that request none." }),
+    tempUrlKeys: json.optional(count),
     historyMs: json.optional(count),
     conversion: json.optional(conversionView),
   },

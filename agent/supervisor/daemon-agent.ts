@@ -306,7 +306,7 @@ export abstract class DaemonAgent<L extends Layout> {
     // A disk's directory is kept, because it is a mount point. Another disk may be mounted there now.
     const isDeleted = !entry.disk || (await deleteOsdData(entry.disk, this.layout.cluster, osd));
     let text = isDeleted
-      ? `osd.${osd} removed and its data deleted`
+      ? `osd.${osd} removed; its deleted files can be recovered until you wipe the disk`
       : `osd.${osd} removed; its disk was not found, so ${entry.metadata ? "only its metadata" : "no data"} was deleted`;
     // Either disk may have failed. Leftover metadata is harmless, because no other OSD has its UUID.
     if (entry.metadata) {

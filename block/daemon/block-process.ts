@@ -3,6 +3,8 @@ import { randomBytes } from "node:crypto";
 import { CATALOG_OBJECT } from "../../client/record-catalog.ts";
 import { processIo } from "../../client/service-connection.ts";
 import { requireHostNames } from "../../cluster/auth/https-certificate.ts";
+import { deriveChapKeys } from "../../cluster/auth/secrets.ts";
+import { TextSeal } from "../../cluster/auth/text-seal.ts";
 import { ClusterTlsPolicy } from "../../cluster/auth/tls-policy.ts";
 import { toHex } from "../../cluster/base/bytes.ts";
 import { configError, isClusterError } from "../../cluster/base/error.ts";
@@ -14,6 +16,7 @@ import {
   joinCluster,
   type ServiceOptions,
 } from "../../cluster/coordination/service-daemon.ts";
+import { createConversionJob } from "../../cluster/jobs/conversion-job.ts";
 import { limitConnections } from "../../cluster/net/limited-network.ts";
 import { parseAddress, tcpNetwork } from "../../cluster/net/tcp.ts";
 import { addAdmissionMetrics } from "../../cluster/runtime/admission-metrics.ts";
@@ -24,6 +27,7 @@ import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { BlockConnection } from "../connect/connect.ts";
 import type { IscsiServerOptions } from "../iscsi/server.ts";
 import { checkListenAddress, NbdServer } from "../nbd/server.ts";
+import { resealChapSecrets } from "../volume/initiators.ts";
 import { createMeteredIscsiServer } from "./iscsi-metrics.ts";
 import { addRequestMetrics, addServerMetrics } from "./nbd-metrics.ts";
 import { PendingWorkSweep } from "./sweep.ts";
@@ -71,6 +75,9 @@ export async function runBlockServer(options: RunBlockServerOptions): Promise<Ru
   const jobs = connection.createJobRunner(NBD_METRICS_PATH, CATALOG_OBJECT);
   const sweep = new PendingWorkSweep({ volumes, jobs, log });
   shutdown.register({ name: "pending work", phase: "stop accepting", close: () => sweep.stop() });
+  const seal = new TextSeal(deriveChapKeys(keyring), () => connection.client.map?.features);
+  const reseal = (signal: AbortSignal) => resealChapSecrets(volumes.catalog, seal, signal);
+  jobs.start(createConversionJob("CHAP secret encryption", seal, reseal));
   const metrics = new Metrics();
   const observeAdmission = addAdmissionMetrics(metrics);
   const server = new NbdServer({
@@ -84,7 +91,7 @@ export async function runBlockServer(options: RunBlockServerOptions): Promise<Ru
   addServerMetrics(metrics, server);
   const address = await server.listen(options.listen);
   shutdown.register({ name: "NBD port", phase: "stop accepting", close: () => server.close() });
-  const shared = { volumes, budget: server.budget, observeAdmission };
+  const shared = { volumes, seal, budget: server.budget, observeAdmission };
   const listenIscsi = prepareIscsi(options, zookeeper, metrics, shared);
   const portal = await listenIscsi?.();
   const httpAddress = await serveMetrics(options, { metrics, whyNotReady: () => undefined });
@@ -118,7 +125,7 @@ function prepareIscsi(
   { iscsi, iscsiPortal, host, log, shutdown, fail }: RunBlockServerOptions,
   client: ZooKeeperClient,
   metrics: Metrics,
-  shared: Pick<IscsiServerOptions, "volumes" | "budget" | "observeAdmission">,
+  shared: Pick<IscsiServerOptions, "volumes" | "seal" | "budget" | "observeAdmission">,
 ): (() => Promise<string | undefined>) | undefined {
   if (iscsi === undefined) return undefined;
   const peers = new RegistrationWatch({

@@ -4,6 +4,7 @@
  * get the same status.
  */
 import { randomInt } from "node:crypto";
+import type { TextSeal } from "../../cluster/auth/text-seal.ts";
 import { MAX_NAME_LENGTH } from "../volume/initiators.ts";
 import type { VolumeRecord } from "../volume/record.ts";
 import { type Challenge, createChallenge } from "./chap.ts";
@@ -48,6 +49,7 @@ export class LoginError extends Error {
 
 export interface LoginOptions {
   readonly portGroup: number;
+  readonly seal: TextSeal;
   findVolume(target: string): Promise<VolumeRecord | undefined>;
 }
 
@@ -183,7 +185,7 @@ export class Login {
     if (keys.get("CHAP_N")?.toLowerCase() !== initiator)
       throw fail("the CHAP user name differs from the initiator name");
     const volume = await this.#options.findVolume(target);
-    const secret = volume?.initiators?.get(initiator)?.secret;
+    const secret = this.#options.seal.open(volume?.initiators?.get(initiator)?.secret);
     if (!this.#challenge.verify(keys.get("CHAP_R") ?? "", secret))
       throw fail(secret === undefined ? "no such target or grant" : "wrong CHAP secret");
     this.#volume = volume;

@@ -1,5 +1,6 @@
 /** The iSCSI server: accepts connections, and takes each through its login to a session. */
 import type { Socket } from "node:net";
+import type { TextSeal } from "../../cluster/auth/text-seal.ts";
 import { assert } from "../../cluster/base/assert.ts";
 import type { Clock, Timer } from "../../cluster/base/clock.ts";
 import { messageOf } from "../../cluster/base/error.ts";
@@ -37,6 +38,8 @@ const DISCOVERIES = { resource: "discoveries", capacity: 64, share: 1 / 4 };
 
 export interface IscsiServerOptions {
   readonly volumes: Volumes;
+  /** Decrypts CHAP secrets. */
+  readonly seal: TextSeal;
   readonly clock: Clock;
   readonly log: Log;
   /** The request memory of the process, which the NBD server shares. */
@@ -119,6 +122,7 @@ export class IscsiServer {
     const anonymous = addressPrincipal(host);
     const login = new Login(connection, {
       portGroup: portGroupOf(this.#portal),
+      seal: this.#options.seal,
       findVolume: (name) => withSlot(this.#lookups, anonymous, channel, () => this.#find(name)),
     });
     try {
@@ -164,7 +168,7 @@ export class IscsiServer {
     initiator: string,
     volume: VolumeRecord,
   ): Promise<Session> {
-    const { clock, log, budget, observe } = this.#options;
+    const { clock, log, budget, observe, seal } = this.#options;
     const { signal, remoteAddress: address } = connection.channel;
     const { name, id } = volume;
     const grant = volume.initiators?.get(initiator);
@@ -177,7 +181,10 @@ export class IscsiServer {
     // One host runs the workloads of many tenants, so each volume has its own share of memory.
     const principal = `${userPrincipal(initiator)} ${name}`;
     const options = { clock, log, budget, observe, principal, portal: this.#portal };
-    const session = await target.join(connection, { initiator, ...grant }, options);
+    const hasSecret = (stored: string) =>
+      stored === grant.secret || seal.open(stored) === seal.open(grant.secret);
+    const credentials = { initiator, access: grant.access, hasSecret };
+    const session = await target.join(connection, credentials, options);
     log.info(`opened ${name}`, { address, initiator, isActive: target.isActive });
     signal.addEventListener("abort", () =>
       log.info(`closed ${name}: ${signal.reason.message}`, { address, initiator }),

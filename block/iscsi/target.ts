@@ -10,7 +10,8 @@ import { Session, type SessionOptions } from "./session.ts";
 /** The grant with which an initiator authenticated. */
 export interface Credentials {
   readonly initiator: string;
-  readonly secret: string;
+  /** The stored form of a secret changes whenever it is encrypted again. */
+  readonly hasSecret: (stored: string) => boolean;
   readonly access: "read" | "write";
 }
 
@@ -119,7 +120,8 @@ export class Target {
   }
 }
 
-function isGranted({ initiator, secret, access }: Credentials, volume: VolumeRecord): boolean {
+function isGranted({ initiator, hasSecret, access }: Credentials, volume: VolumeRecord): boolean {
   const grant = volume.initiators?.get(initiator);
-  return grant?.secret === secret && (grant.access === "write" || access === "read");
+  if (grant === undefined) return false;
+  return hasSecret(grant.secret) && (grant.access === "write" || access === "read");
 }

@@ -1,8 +1,10 @@
 /** The iSCSI identity of a volume, and the initiators that may use it. */
+import type { TextSeal } from "../../cluster/auth/text-seal.ts";
 import { concatBytes, toHex, utf8 } from "../../cluster/base/bytes.ts";
 import { OperationError, usageError } from "../../cluster/base/operation-error.ts";
 import { xxh64OfChunks } from "../../cluster/wire/checksum.ts";
 import { encode, u64 } from "../../cluster/wire/codec.ts";
+import type { Catalog } from "./catalog.ts";
 import {
   checkComplete,
   findActivePath,
@@ -102,6 +104,25 @@ export function addInitiator(
   if (initiators.set(initiator, { access, secret }).size > MAX_GRANTS)
     throw usageError(`volume ${name} already has ${MAX_GRANTS} initiators; revoke one first`);
   return { ...volume, initiators };
+}
+
+/** Encrypts all CHAP secrets with the current key. Sessions continue (invariant S21). */
+export async function resealChapSecrets(catalog: Catalog, seal: TextSeal, signal?: AbortSignal) {
+  for await (const listed of catalog.listVisible()) {
+    if (!listed.initiators?.size) continue;
+    await catalog.transact(async (transaction) => {
+      const volume = await transaction.read(listed.name);
+      if (volume?.initiators === undefined || signal?.aborted) return;
+      const initiators = new Map(volume.initiators);
+      let isChanged = false;
+      for (const [name, grant] of volume.initiators) {
+        const secret = seal.reseal(grant.secret);
+        initiators.set(name, { ...grant, secret });
+        isChanged ||= secret !== grant.secret;
+      }
+      if (isChanged) transaction.put({ ...volume, initiators });
+    });
+  }
 }
 
 export function removeInitiator(volume: VolumeRecord, initiator: string): VolumeRecord {

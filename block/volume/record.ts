@@ -77,7 +77,7 @@ export type AttachmentEntry = TypeOf<typeof attachmentEntry>;
 
 const access = oneOf("read", "write");
 
-/** CHAP needs the secret itself. Any credential that can read it can also change the grant. */
+/** CHAP needs the secret itself, so it is encrypted and not hashed (invariant S21). */
 const initiatorGrant = record({ access, secret: str });
 export type InitiatorGrant = TypeOf<typeof initiatorGrant>;
 

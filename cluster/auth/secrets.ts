@@ -115,6 +115,7 @@ const GATEWAY_SECRET_LABELS = {
   remotes: "kelp remote records 1",
   sessionTokens: "kelp session tokens 1",
   swiftTokens: "kelp swift tokens 1",
+  tempUrlKeys: "kelp temporary url keys 1",
   webhooks: "kelp webhook records 1",
 } as const;
 export type GatewaySecretName = keyof typeof GATEWAY_SECRET_LABELS;
@@ -141,6 +142,15 @@ export function deriveGatewaySecrets(
 ): Generations<Uint8Array> {
   const label = GATEWAY_SECRET_LABELS[name];
   return mapGenerations(keyring.secrets("userRecords"), (secret) => derive(secret, label));
+}
+
+/** Derived from a secret that every credential has, because clients also create iSCSI grants. */
+export function deriveChapKeys(keyring: {
+  secrets(name: "readerPassword"): Generations<Uint8Array>;
+}): Generations<Uint8Array> {
+  return mapGenerations(keyring.secrets("readerPassword"), (secret) =>
+    derive(secret, "kelp chap secrets 1"),
+  );
 }
 
 export function wrapKey(wrappingKey: Uint8Array, key: Uint8Array): Uint8Array {

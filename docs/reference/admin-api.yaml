@@ -197,6 +197,10 @@ components:
             storageClass:
               type: string
               description: The class of new objects that request none.
+            tempUrlKeys:
+              type: integer
+              minimum: 0
+              maximum: 9007199254740991
             historyMs:
               type: integer
               minimum: 0
@@ -1709,6 +1713,55 @@ paths:
       responses:
         "204":
           description: Done.
+        default:
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                $ref: "#/components/schemas/Failure"
+  /v1/users/{user}/compromised-keys:
+    post:
+      summary: Revoke a stolen key and its user's temporary URL keys, and list what to
+        review
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required:
+                - accessKey
+              additionalProperties: false
+              properties:
+                accessKey:
+                  type: string
+                  maxLength: 128
+      parameters:
+        - schema:
+            type: string
+          in: path
+          name: user
+          required: true
+          description: User name or ID.
+      x-operation: user.compromised-key.revoke
+      x-audience: admin
+      responses:
+        "200":
+          description: Default Response
+          content:
+            application/json:
+              schema:
+                type: object
+                required:
+                  - review
+                  - isComplete
+                properties:
+                  review:
+                    type: array
+                    items:
+                      type: string
+                  isComplete:
+                    type: boolean
         default:
           description: Default Response
           content:
@@ -6841,6 +6894,10 @@ paths:
                     minimum: 0
                     maximum: 9007199254740991
                   historyBytes:
+                    type: integer
+                    minimum: 0
+                    maximum: 9007199254740991
+                  tempUrlKeys:
                     type: integer
                     minimum: 0
                     maximum: 9007199254740991

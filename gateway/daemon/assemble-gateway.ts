@@ -4,9 +4,11 @@ import { randomBytes } from "node:crypto";
 import type { ClusterClient } from "../../client/cluster-client.ts";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { deriveGatewaySecrets } from "../../cluster/auth/secrets.ts";
+import { TextSeal } from "../../cluster/auth/text-seal.ts";
 import type { Log } from "../../cluster/base/log.ts";
 import type { ControllerClient } from "../../cluster/coordination/controller-client.ts";
 import type { EndpointWatch } from "../../cluster/coordination/endpoint.ts";
+import { createConversionJob } from "../../cluster/jobs/conversion-job.ts";
 import type { Metrics } from "../../cluster/runtime/metrics.ts";
 import { realClock, withDeadline } from "../../cluster/runtime/real-clock.ts";
 import type { Shutdown } from "../../cluster/runtime/shutdown.ts";
@@ -34,6 +36,7 @@ import { Reservations } from "../store/reservations.ts";
 import type { RootedPool } from "../store/roots.ts";
 import { createSwiftServices, type SwiftGateway } from "../swift/gateway.ts";
 import type { KeystoneConfig } from "../swift/keystone-config.ts";
+import { resealTempUrlKeys } from "../swift/temp-url-keys.ts";
 import type { UserDirectory } from "../users/user-directory.ts";
 import { WebhookClient } from "../webhooks/webhook-client.ts";
 import { WebhookStore } from "../webhooks/webhook-store.ts";
@@ -84,16 +87,20 @@ export function assembleGateway(
   const stripes = { client: index.client, pool: pools.data };
   const webhooks = new WebhookStore(index, deriveGatewaySecrets(keyring, "webhooks"), randomBytes);
   const notifier = startNotifier(options, webhooks, metrics);
+  const features = () => client.map?.features;
+  const seal = new TextSeal(deriveGatewaySecrets(keyring, "tempUrlKeys"), features);
+  const audit = (text: string, author = "gateway") =>
+    reportChange(parts.controller, log, text, author);
   const buckets = new Buckets({
     ...index,
     lister: client,
     clock,
     newId,
-    features: () => client.map?.features,
+    features,
     readDefaultHistory: async () => config.values.defaultHistory,
     delivery: notifier,
     onPending: createWaker(index, clock, name),
-    audit: (text, author = "gateway") => reportChange(parts.controller, log, text, author),
+    audit,
   });
   const shared = { buckets, quotas: new Quotas(buckets, clock), users, clock, log, newId };
   const readers = new ReadTracker({ client, clock, pool: pools.index, name, log });
@@ -127,6 +134,8 @@ export function assembleGateway(
     swift: createSwiftServices(shared, {
       index,
       secrets: deriveGatewaySecrets(keyring, "swiftTokens"),
+      seal,
+      audit,
       isEnabled: () => config.values.swift,
       keystone: keystone && { config: keystone, fetch },
     }),
@@ -140,22 +149,29 @@ export function assembleGateway(
     dashboard,
     observe: addGatewayMetrics(metrics),
   };
-  const sweepJob: GatewayJob = {
+  const sweepJob = createSweepJob(keyring, { ...index, client }, { clock, buckets, notifier });
+  const sealJob = createConversionJob("TempURL key encryption", seal, (signal) =>
+    resealTempUrlKeys({ index, buckets, accounts: gateway.swift.accounts, seal }, signal),
+  );
+  return { gateway, stripes, readers, storage, ownJobs: [sweepJob, sealJob] };
+}
+
+/** Like garbage collection, the sweep has no request timeout. */
+function createSweepJob(
+  keyring: Keyring,
+  pool: RootedPool & { readonly client: ClusterClient },
+  services: Pick<Gateway, "clock" | "buckets"> & { readonly notifier: Notifier },
+): GatewayJob {
+  return {
     name: "notifications",
     deletesData: false,
     intervalMs: SWEEP_INTERVAL_MS,
     failureCode: "NOTIFICATIONS_DELAYED",
     async run(signal, alerts, share) {
-      // Like garbage collection, the sweep has no request timeout.
-      const pool = { ...index, client };
       const store = new WebhookStore(pool, deriveGatewaySecrets(keyring, "webhooks"), randomBytes);
-      await sweepNotifications(
-        { ...pool, clock, buckets, notifier, webhooks: store, alerts, share },
-        signal,
-      );
+      await sweepNotifications({ ...pool, ...services, webhooks: store, alerts, share }, signal);
     },
   };
-  return { gateway, stripes, readers, storage, sweepJob };
 }
 
 export function createReplicationJob(

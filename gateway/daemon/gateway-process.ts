@@ -137,12 +137,12 @@ export async function runGateway(options: RunGatewayOptions): Promise<RunningGat
   };
   const cluster = { client, controller, pools, roots, issuers: openIssuers(zookeeper, log) };
   const parts = { ...cluster, name, users, config, metrics, dashboard, newId };
-  const { gateway, stripes, readers, storage, sweepJob } = assembleGateway(options, parts, served);
+  const { gateway, stripes, readers, storage, ownJobs } = assembleGateway(options, parts, served);
   const index = { client, pool: pools.index, stripes, ...roots };
   const jobs = [
     ...createJobs({ gateway, storage, controller, config }, index),
     createHistoryJob({ ...index, buckets: gateway.buckets }, zookeeper, parts),
-    sweepJob,
+    ...ownJobs,
     createReplicationJob(gateway, parts),
     clockCheck(zookeeper, realClock, host),
   ];

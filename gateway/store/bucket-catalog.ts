@@ -39,6 +39,7 @@ import {
   type BucketSetting,
   bucketObjectName,
   bucketRecord,
+  ownerObjectName,
   parseBucketObjectName,
   parseOwnerObjectName,
   readBucket,
@@ -174,6 +175,13 @@ export class BucketCatalog {
       const bucket = fromBucketEntry(entry);
       if (bucket !== undefined) yield bucket;
     }
+  }
+
+  /** Yields the IDs of the users and projects that have had a bucket or Swift account metadata. */
+  async *listOwners(): AsyncGenerator<string> {
+    const from = utf8(ownerObjectName(""));
+    for await (const { key } of this.#root.listOmapEntries({ from, until: prefixEnd(from) }))
+      yield decodeUtf8(key.subarray(from.length));
   }
 
   async *listSharedWith(granteeId: string): AsyncGenerator<ListedBucket> {

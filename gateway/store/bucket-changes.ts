@@ -1,5 +1,6 @@
 /** Prepares changes of buckets, and describes them for the security log (invariant S19). */
 
+import { indexClass } from "../../client/class/bucket-index/index-class.ts";
 import { USER_AUTHOR_PREFIX } from "../../cluster/base/author.ts";
 import { EMPTY_BYTES, equalBytes } from "../../cluster/base/bytes.ts";
 import { formatDuration } from "../../cluster/base/format.ts";
@@ -10,12 +11,48 @@ import { readHistory } from "./bucket-history.ts";
 import {
   BUCKET_SETTINGS,
   type BucketSetting,
+  bucketObjectName,
   qualifiedName,
   type StoredBucket,
   toSettingStep,
 } from "./bucket-record.ts";
 import { readSite } from "./bucket-replication.ts";
 import { markStep } from "./marks.ts";
+import { callIndex, type IndexPool } from "./operation.ts";
+
+/** The settings whose time of change is recorded, with their names in reports. */
+export const TRACKED_SETTINGS: ReadonlyMap<BucketSetting, string> = new Map([
+  ["acl", "ACL"],
+  ["cors", "CORS rules"],
+  ["grants", "grants"],
+  ["lifecycle", "lifecycle rules"],
+  ["notification", "notifications"],
+  ["objectLock", "default retention"],
+  ["ownership", "object ownership"],
+  ["policy", "policy"],
+  ["publicAccessBlock", "public access block"],
+  ["replication", "replication"],
+  ["swift", "Swift ACLs, keys or archive"],
+  ["website", "website"],
+]);
+
+function listChanged(before: StoredBucket, after: StoredBucket): BucketSetting[] {
+  return BUCKET_SETTINGS.filter((name) => {
+    const [old, value] = [before.settings.get(name), after.settings.get(name)];
+    return !equalBytes(old ?? EMPTY_BYTES, value ?? EMPTY_BYTES);
+  });
+}
+
+/** Dates the changed settings by the OSDs' clocks, like the history of objects (invariant H18). */
+export async function dateChanges(index: IndexPool, before: StoredBucket, after: StoredBucket) {
+  const changed = listChanged(before, after).filter((name) => TRACKED_SETTINGS.has(name));
+  if (changed.length === 0) return after;
+  const address = { pool: index.pool, object: bucketObjectName(before) };
+  const { wallMs } = await callIndex(index.client, address, indexClass.clusterTime, {});
+  const changedMs = new Map(before.changedMs);
+  for (const name of changed) changedMs.set(name, wallMs);
+  return { ...after, changedMs };
+}
 
 export function formatRequester(userId = "Anonymous", address = ""): string {
   return `${USER_AUTHOR_PREFIX}${userId}@${address}`;
@@ -23,16 +60,14 @@ export function formatRequester(userId = "Anonymous", address = ""): string {
 
 /** Returns undefined if nothing has changed. Omits the values of settings, which can be secret. */
 export function describeChange(before: StoredBucket, after: StoredBucket): string | undefined {
-  const changes = BUCKET_SETTINGS.flatMap((name) => {
-    const [old, value] = [before.settings.get(name), after.settings.get(name)];
-    if (equalBytes(old ?? EMPTY_BYTES, value ?? EMPTY_BYTES)) return [];
+  const changes = listChanged(before, after).flatMap((name) => {
     if (name === "history") {
       const { periodMs } = readHistory(after);
       return periodMs === readHistory(before).periodMs ? [] : `history ${formatDuration(periodMs)}`;
     }
     const site = name === "site" && readSite(after);
     if (site) return `role ${site.role} in term ${site.term}`;
-    return `${value === undefined ? "removed" : "set"} ${name}`;
+    return `${after.settings.has(name) ? "set" : "removed"} ${name}`;
   });
   if (after.versioning !== before.versioning) changes.push(`versioning ${after.versioning}`);
   if (after.owner !== before.owner) changes.push(`owner ${after.owner}`);

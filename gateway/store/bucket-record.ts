@@ -24,6 +24,7 @@ import type { ObjectStep } from "../../cluster/message/osd-op.ts";
 import {
   decode,
   encode,
+  map,
   oneOf,
   optional,
   record,
@@ -32,7 +33,7 @@ import {
   u32,
   u53,
 } from "../../cluster/wire/codec.ts";
-import { versioned } from "../../cluster/wire/versioned.ts";
+import { extendedRecord, versioned } from "../../cluster/wire/versioned.ts";
 import { tenantOf } from "../users/user.ts";
 import { markStep } from "./marks.ts";
 import {
@@ -46,10 +47,10 @@ import {
 } from "./operation.ts";
 
 export const RECORD_ATTRIBUTE = "bucket";
+const MAX_TRACKED_SETTINGS = 64;
 
-export const bucketRecord = versioned(
-  1,
-  record({
+export const bucketRecord = extendedRecord(
+  {
     id: str,
     /** A user ID. */
     owner: str,
@@ -59,7 +60,9 @@ export const bucketRecord = versioned(
     generation: u32,
     /** Set while the bucket is being deleted. */
     closing: optional(record({ startedAtMs: u53 })),
-  }),
+  },
+  /** When each of TRACKED_SETTINGS last changed, if that is known (invariant H18). */
+  { changedMs: optional(map(str, u53, { max: MAX_TRACKED_SETTINGS })) },
 );
 export type BucketRecord = TypeOf<typeof bucketRecord>;
 

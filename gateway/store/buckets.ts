@@ -22,7 +22,7 @@ import { MAX_OBJECT_NAME_SIZE, type ObjectStep } from "../../cluster/message/osd
 import { type Codec, decode, encode } from "../../cluster/wire/codec.ts";
 import { isServiceError, ServiceError } from "../service-error.ts";
 import { BucketCatalog, type ListedBucket } from "./bucket-catalog.ts";
-import { describeChange, nextGeneration, planSetting } from "./bucket-changes.ts";
+import { dateChanges, describeChange, nextGeneration, planSetting } from "./bucket-changes.ts";
 import { type Conversion, requestRescan, storedClass } from "./bucket-class.ts";
 import {
   bucketBusy,
@@ -562,7 +562,10 @@ export class Buckets {
     after: Bucket,
     steps: readonly ObjectStep[] = [],
   ): Promise<void> {
-    const attributes = new Map([[RECORD_ATTRIBUTE, encode(bucketRecord, after)]]);
+    // A record with times proves that the feature is enabled, even if this process's map is older.
+    const isDated = before.changedMs || this.#options.features?.()?.has("safe-recovery");
+    const record = isDated ? await dateChanges(this.#options, before, after) : after;
+    const attributes = new Map([[RECORD_ATTRIBUTE, encode(bucketRecord, record)]]);
     await this.#applyIfUnchanged(before, describeChange(before, after), [
       { type: "setAttributes", attributes },
       markStep("catalog"),

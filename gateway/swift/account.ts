@@ -1,6 +1,7 @@
 /** GET, HEAD and POST of an account. */
 import { type Headers, NO_CONTENT, type S3Response } from "../s3/handlers/call.ts";
 import { STANDARD } from "../service/storage-classes.ts";
+import { formatRequester } from "../store/bucket-changes.ts";
 import type { BucketName, OwnedBucket } from "../store/bucket-record.ts";
 import type { SwiftCall } from "./call.ts";
 import {
@@ -13,7 +14,13 @@ import {
   readListingQuery,
   toPage,
 } from "./listing.ts";
-import { ACCOUNT_QUOTAS, applyChanges, readChanges, visibleSettings } from "./settings.ts";
+import {
+  ACCOUNT_QUOTAS,
+  applyChanges,
+  isAccessSetting,
+  readChanges,
+  visibleSettings,
+} from "./settings.ts";
 import { ignoreMissing, SwiftError, unsupported } from "./swift-error.ts";
 
 /** Swift's term for a storage class is storage policy. Every Swift write uses the default class. */
@@ -89,9 +96,10 @@ async function accountHeaders(call: SwiftCall, containers: readonly Container[])
     "x-account",
     `x-account-storage-policy-${STORAGE_POLICY.toLowerCase()}`,
   ].flatMap((prefix) => totals.map(([name, total]) => [`${prefix}-${name}`, String(total)]));
+  const settings = swift.keys.open(owner, await swift.accounts.get(owner));
   const headers: Record<string, string> = {
     ...(user?.quota.bytesMax !== undefined && { [ACCOUNT_QUOTA]: String(user.quota.bytesMax) }),
-    ...visibleSettings(await swift.accounts.get(owner), call.hasFullControl()),
+    ...visibleSettings(settings, call.hasFullControl()),
     ...Object.fromEntries(counters),
     "x-timestamp": formatTimestamp(user?.createdMs ?? 0),
     "accept-ranges": "bytes",
@@ -113,9 +121,14 @@ export async function postAccount(call: SwiftCall): Promise<S3Response> {
     throw new SwiftError(403, "Only a reseller admin may change the account's quota.");
   }
   if (otherQuota) throw unsupported(`The header ${otherQuota}`);
-  await call.gateway.swift.accounts.update(call.route.owner, (current) => {
+  const { accounts, keys, audit } = call.gateway.swift;
+  const { owner } = call.route;
+  await accounts.update(owner, (current) => {
     authorize();
-    return applyChanges("account", current, changes);
+    return keys.seal(owner, applyChanges("account", keys.open(owner, current), changes));
   });
+  const author = formatRequester(owner, call.request.remoteAddress);
+  if ([...changes.keys()].some(isAccessSetting))
+    await audit?.(`changed the temporary URL keys of account ${owner}`, author);
   return NO_CONTENT;
 }

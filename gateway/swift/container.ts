@@ -96,8 +96,9 @@ async function containerHeaders(call: SwiftCall, bucket: Bucket): Promise<Header
   const { objects, bytes } = await call.gateway.buckets.usage(bucket);
   const { versioning, createdMs } = bucket;
   const { bytesMax, objectsMax } = getBucketQuota(bucket);
+  const settings = call.gateway.swift.keys.open(bucket.owner, getContainerSettings(bucket));
   return {
-    ...visibleSettings(getContainerSettings(bucket), call.hasFullControl()),
+    ...visibleSettings(settings, call.hasFullControl()),
     ...(bytesMax !== undefined && { "x-container-meta-quota-bytes": String(bytesMax) }),
     ...(objectsMax !== undefined && { "x-container-meta-quota-count": String(objectsMax) }),
     ...(versioning !== "off" && {
@@ -186,8 +187,10 @@ function resolveSettings(
   { settings, isVersioned }: ContainerChanges,
   bucket?: Bucket,
 ): Settings {
-  const current = bucket === undefined ? NO_SETTINGS : getContainerSettings(bucket);
-  const next = applyChanges("container", current, resolveAcls(call, settings));
+  const { keys } = call.gateway.swift;
+  const { owner } = call.route;
+  const current = bucket ? keys.open(owner, getContainerSettings(bucket)) : NO_SETTINGS;
+  const next = keys.seal(owner, applyChanges("container", current, resolveAcls(call, settings)));
   const hasArchive = next.has(VERSIONS_LOCATION) || next.has(HISTORY_LOCATION);
   const setsArchive = settings.has(VERSIONS_LOCATION);
   if (hasArchive && (isVersioned ?? (setsArchive && bucket?.versioning === "enabled"))) {

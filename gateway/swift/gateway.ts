@@ -1,17 +1,21 @@
 /** The state that the Swift API adds to a gateway. */
 
 import type { Generations } from "../../cluster/auth/secrets.ts";
+import type { TextSeal } from "../../cluster/auth/text-seal.ts";
 import type { ContainerAcls, Gateway } from "../s3/handlers/gateway.ts";
 import { BucketCatalog } from "../store/bucket-catalog.ts";
+import type { BucketsOptions } from "../store/buckets.ts";
 import { Quotas } from "../store/quotas.ts";
 import type { RootedPool } from "../store/roots.ts";
 import { AccountStore } from "./account-store.ts";
 import { withPublicContainerGrant } from "./container-acl.ts";
 import { Keystone, type KeystoneOptions } from "./keystone.ts";
 import { TempAuth } from "./temp-auth.ts";
+import { TempUrlKeys } from "./temp-url-keys.ts";
 
-export interface SwiftServices extends ContainerAcls, Pick<SwiftOptions, "isEnabled"> {
+export interface SwiftServices extends ContainerAcls, Pick<SwiftOptions, "isEnabled" | "audit"> {
   readonly accounts: AccountStore;
+  readonly keys: TempUrlKeys;
   /** Account quotas, which apply in addition to those of users and buckets. */
   readonly quotas: Quotas;
   readonly tempAuth: TempAuth;
@@ -29,17 +33,22 @@ export interface SwiftOptions {
   readonly index: RootedPool;
   /** The first key signs TempAuth tokens, and any of them verifies one. */
   readonly secrets: Generations<Uint8Array>;
+  /** Encrypts TempURL keys. */
+  readonly seal: TextSeal;
+  readonly audit?: BucketsOptions["audit"];
   readonly keystone?: Pick<KeystoneOptions, "config" | "fetch"> | undefined;
 }
 
 export function createSwiftServices(
   { buckets, users, clock }: Pick<Gateway, "buckets" | "users" | "clock">,
-  { index, secrets, keystone, isEnabled }: SwiftOptions,
+  { index, secrets, seal, keystone, isEnabled, audit }: SwiftOptions,
 ): SwiftServices {
   return {
     withPublicContainerGrant,
     isEnabled,
     accounts: new AccountStore(new BucketCatalog(index).ownerLists, clock),
+    keys: new TempUrlKeys(seal, users),
+    audit,
     quotas: new Quotas(buckets, clock),
     tempAuth: new TempAuth(secrets, users),
     keystone: keystone && new Keystone({ ...keystone, users, clock }),

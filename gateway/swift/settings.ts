@@ -23,7 +23,7 @@ export const READ_ACL = "x-container-read";
 export const WRITE_ACL = "x-container-write";
 export const VERSIONS_LOCATION = "x-versions-location";
 export const HISTORY_LOCATION = "x-history-location";
-const CONTAINER_SETTINGS = [READ_ACL, WRITE_ACL, VERSIONS_LOCATION, HISTORY_LOCATION];
+export const CONTAINER_SETTINGS = [READ_ACL, WRITE_ACL, VERSIONS_LOCATION, HISTORY_LOCATION];
 
 /** Maps the headers of account quotas to their older names, under which they are stored. */
 export const ACCOUNT_QUOTAS: ReadonlyMap<string, string> = new Map([
@@ -37,11 +37,6 @@ export function domainSettingOf(acl: string): string {
 }
 
 type Scope = "account" | "container";
-
-export function getTempUrlKeys(scope: Scope, settings: Settings): string[] {
-  const name = `x-${scope}-meta-temp-url-key`;
-  return [settings.get(name), settings.get(`${name}-2`)].filter((key) => key !== undefined);
-}
 
 /** Whether a setting grants access, so that only the account's owner may see it. */
 export function isAccessSetting(name: string): boolean {

@@ -6,7 +6,7 @@ import { isInRange, parseIpRange } from "../../cluster/net/ip-range.ts";
 import { findContainer, type SwiftRequest } from "./call.ts";
 import { type Principal, resolveOwner } from "./principal.ts";
 import type { SwiftRoute } from "./route.ts";
-import { getContainerSettings, getTempUrlKeys } from "./settings.ts";
+import { getContainerSettings } from "./settings.ts";
 import { unauthorized, unsupported } from "./swift-error.ts";
 
 /** The size of each digest in bytes. */
@@ -67,8 +67,8 @@ export async function findSigner(
       const hmac = createHmac(digest.algorithm, Buffer.from(key, "latin1"));
       return timingSafeEqual(hmac.update(text).digest(), digest.bytes);
     });
-  const readAccountKeys = async () =>
-    getTempUrlKeys("account", await gateway.swift.accounts.get(owner));
+  const { accounts, keys } = gateway.swift;
+  const readAccountKeys = async () => keys.list(owner, await accounts.get(owner));
   const accountKey = (await readAccountKeys()).find(isSigner);
   if (accountKey !== undefined) {
     return {
@@ -82,15 +82,14 @@ export async function findSigner(
     };
   }
   const signed = await findContainer(gateway, owner, container);
-  const key = signed && getTempUrlKeys("container", getContainerSettings(signed)).find(isSigner);
+  const key = signed && keys.list(owner, getContainerSettings(signed)).find(isSigner);
   if (signed === undefined || key === undefined) return undefined;
   return {
     type: "signature",
     userId: owner,
     resolve(_owner, bucket) {
       const isCovered =
-        bucket?.id === signed.id &&
-        getTempUrlKeys("container", getContainerSettings(bucket)).includes(key);
+        bucket?.id === signed.id && keys.list(owner, getContainerSettings(bucket)).includes(key);
       if (isCovered) return resolveOwner(gateway.users, owner);
       throw unauthorized("The key that signed the request is not a key of the container.");
     },

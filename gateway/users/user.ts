@@ -77,27 +77,35 @@ export const userRecordV2 = extended(
   (user) => [user, ...user.keys].some((holder) => holder.policy !== undefined),
 );
 
-export const userRecord = versioned(
-  3,
+const fieldsV3 = {
+  ...profileFields,
+  ...accessFields,
+  keys: list(userKey, { max: MAX_KEYS_PER_USER }),
+  policy,
+  /** The role in the admin API. The user's S3 keys do not have it (invariant A3). */
+  role: oneOf(...USER_ROLES),
+  apiKeys: list(apiKey, { max: MAX_KEYS_PER_USER }),
+  groups: list(str, { max: MAX_GROUPS_PER_USER }),
+  oidc: optional(oidcIdentity),
+  rateLimit: optional(record({ requestsPerSecond: optional(u53), bytesPerSecond: optional(u53) })),
+};
+
+const userRecordV3 = versioned(3, record(fieldsV3), {
+  previous: userRecordV2,
+  migrate: ({ isAdmin, ...old }) =>
+    ({ ...old, role: isAdmin ? "admin" : "user", apiKeys: [], groups: [] }) as const,
+});
+
+export const userRecord = extended(
+  userRecordV3,
   record({
-    ...profileFields,
-    ...accessFields,
-    keys: list(userKey, { max: MAX_KEYS_PER_USER }),
-    policy,
-    /** The role in the admin API. The user's S3 keys do not have it (invariant A3). */
-    role: oneOf(...USER_ROLES),
-    apiKeys: list(apiKey, { max: MAX_KEYS_PER_USER }),
-    groups: list(str, { max: MAX_GROUPS_PER_USER }),
-    oidc: optional(oidcIdentity),
-    rateLimit: optional(
-      record({ requestsPerSecond: optional(u53), bytesPerSecond: optional(u53) }),
-    ),
+    ...fieldsV3,
+    /** A random ID. Replacing it revokes all of the user's TempURL keys (invariant G50). */
+    tempUrlEpoch: optional(str),
+    /** The last key that was revoked as stolen, which makes that operation idempotent. */
+    compromisedKey: optional(record({ accessKey: str, isApiKey: bool })),
   }),
-  {
-    previous: userRecordV2,
-    migrate: ({ isAdmin, ...old }) =>
-      ({ ...old, role: isAdmin ? "admin" : "user", apiKeys: [], groups: [] }) as const,
-  },
+  (user) => user.tempUrlEpoch !== undefined,
 );
 export type User = TypeOf<typeof userRecord>;
 

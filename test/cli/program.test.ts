@@ -206,8 +206,6 @@ describe("conventions", async () => {
         "object",
         "osd",
         "pg upmap",
-        "user api-key",
-        "user key",
         "user policy",
         "znode",
       ].map((group) => `${group} rm`),

@@ -156,7 +156,11 @@ describeInBrowser("the administration pages", () => {
     await button(dialog, "Copy secret key").waitFor();
     await submit(page, "Done");
     await button(page, `Revoke ${accessKeyId}`).click();
-    await submit(page, "Revoke");
+    await dialog.getByLabel("It was stolen").check();
+    await button(dialog, "Revoke").click();
+    await dialog.getByText("user alice: access key").first().waitFor();
+    await expectPresentable(page, "user-stolen-key");
+    await button(dialog, "Close").click();
     await expectAccess(false);
     expect((await json("user", "info", "alice")).keys).toMatchObject([{}, { policy }]);
 

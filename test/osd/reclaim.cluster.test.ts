@@ -131,7 +131,7 @@ test.runIf(canMountTmpfs())("a full cluster restores and purges history", SLOW, 
   const lifecycle = `bucket lifecycle kept --days 30 --yes ${server}`.split(" ");
   await promisify(execFile)(process.execPath, [KELP_SCRIPT, ...lifecycle]);
   await kelp("gateway", "gc", "--now");
-  await kelp("restore", "s3://kept", "--at", before);
+  await kelp("restore", "s3://kept", "--at", before, "--yes");
   expect(await s3.send("GET", "/kept/key")).toMatchObject({ status: 200, length: MIB });
   const write = async () => (await s3.send("PUT", "/kept/new", object)).status;
   expect(await write()).not.toBe(200);

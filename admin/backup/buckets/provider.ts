@@ -15,6 +15,7 @@ import { KEPT_SETTINGS, readHistory, withHistory } from "../../../gateway/store/
 import type { Bucket } from "../../../gateway/store/buckets.ts";
 import {
   boundCopies,
+  confirmExposure,
   createTally,
   restoreBucket,
   tallyCopies,
@@ -98,6 +99,9 @@ export async function openBucketBackups(context: OperationContext): Promise<Back
           listExternal,
           create,
         });
+      // A bucket with another ID got its settings from the restore of the cluster's state.
+      if (live?.id === record.id)
+        await confirmExposure(context, input, { source: live, target: live, atMs });
       const { counts, items, onKey } = createTally(context, isDryRun, (_, bytes) => bytes / size);
       const keepsAcls = !hasPolicy || bucket.settings.has("policy");
       const request = { ...rebuild, bucket, keepsAcls, isDryRun, signal, onKey };

@@ -34,7 +34,6 @@ import { storedWebsite } from "../../../gateway/s3/protocol/website.ts";
 import { encryptionRule } from "../../../gateway/service/encryption.ts";
 import { lockConfiguration } from "../../../gateway/service/object-lock.ts";
 import { isServiceError } from "../../../gateway/service-error.ts";
-import { BucketCatalog } from "../../../gateway/store/bucket-catalog.ts";
 import { storedClass } from "../../../gateway/store/bucket-class.ts";
 import { storedGrants } from "../../../gateway/store/bucket-grants.ts";
 import { readHistory, storedHistory } from "../../../gateway/store/bucket-history.ts";
@@ -49,11 +48,17 @@ import type { Bucket } from "../../../gateway/store/buckets.ts";
 import { storedNotification } from "../../../gateway/store/notification-rules.ts";
 import { KEY_STORE_OBJECT } from "../../../gateway/store/roots.ts";
 import { chargedSettingsBytes } from "../../../gateway/store/settings-limit.ts";
-import { AccountStore } from "../../../gateway/swift/account-store.ts";
+import { mapKeys } from "../../../gateway/swift/temp-url-keys.ts";
 import { readDestinations } from "../../alerts/destination-store.ts";
 import type { OperationContext } from "../../operations/context.ts";
 import { openFileSystems } from "../../operations/file-systems.ts";
-import { openIndex, openMasterKeys, openWebhooks } from "../../operations/gateway.ts";
+import {
+  openAccounts,
+  openIndex,
+  openMasterKeys,
+  openTempUrlSeal,
+  openWebhooks,
+} from "../../operations/gateway.ts";
 import { openRemotes } from "../../operations/remotes.ts";
 import { openUsers } from "../../operations/users.ts";
 import { decodeBackup, loadBackup } from "../../recovery/catalog-backup.ts";
@@ -92,11 +97,6 @@ export async function exportState(context: OperationContext) {
   return { data: encode(clusterState, state), omissions: [...state.omissions] };
 }
 
-export async function openAccounts(context: OperationContext): Promise<AccountStore> {
-  const { index } = await openIndex(context);
-  return new AccountStore(new BucketCatalog(index).ownerLists, index.clock);
-}
-
 /**
  * The defaults suit a restore: the limit leaves room for the buckets of an earlier restore, and an
  * omitted bucket could hide a grant to a group that the backup also has.
@@ -117,13 +117,15 @@ export async function readState(
     openAccounts(context),
     openFileSystems(context),
   ]);
+  const seal = await openTempUrlSeal(context);
+  const decrypt = (key: string) => seal.open(key) ?? key;
   const room = { bytes: maxSettingsBytes, mayOmit: onOverflow === "omit" };
   // Buckets come first, so that the users, keys and webhooks that they refer to are included.
   // The catalog's copy of a bucket lacks large settings.
   const buckets = await collect(
     "bucket",
     () => store.listAll(),
-    async (name) => saveBucket(await store.get(name), room),
+    async (name) => saveBucket(mapContainerKeys(await store.get(name), decrypt), room),
   );
   const users = await openUsers(context).list(({ message }) => omissions.push(message));
   const owners = new Set([
@@ -131,6 +133,7 @@ export async function readState(
     ...buckets.map(({ record }) => record.owner),
   ]);
   const config = await listCentralConfig(client);
+  const listRemotes = () => remotes.list();
   const listAlerts = () => readDestinations(context.session);
   const alerts = await collect("alert destination", listAlerts, (destination) => destination);
   return {
@@ -141,7 +144,7 @@ export async function readState(
     accounts: await collect(
       "Swift account",
       async () => Array.from(owners, (name) => ({ name })),
-      async ({ name }) => ({ name, settings: await accounts.get(name) }),
+      async ({ name }) => ({ name, settings: mapKeys(await accounts.get(name), decrypt) }),
     ),
     masterKeys: await collect(
       "master key",
@@ -153,11 +156,7 @@ export async function readState(
       () => webhooks.records.list(),
       (webhook) => webhook,
     ),
-    remotes: await collect(
-      "remote",
-      () => remotes.list(),
-      (remote) => remote,
-    ),
+    remotes: await collect("remote", listRemotes, (remote) => remote),
     providers: await collect(
       "OIDC provider",
       () => readProviders(client),
@@ -234,6 +233,16 @@ export function checkSettings(bucket: Omit<SavedBucket, "record">): void {
     if (name === "policy") parseBucketPolicy(decodeUtf8(value), bucket);
     else decode(assertDefined(SETTING_CODECS[name], `a codec for ${name}`), value);
   }
+}
+
+export function mapContainerKeys<B extends Pick<Bucket, "settings">>(
+  bucket: B,
+  convert: (key: string) => string,
+): B {
+  const stored = bucket.settings.get("swift");
+  if (stored === undefined) return bucket;
+  const value = encode(storedSwiftSettings, mapKeys(decode(storedSwiftSettings, stored), convert));
+  return { ...bucket, settings: new Map(bucket.settings).set("swift", value) };
 }
 
 function saveBucket(bucket: Bucket, room: { bytes: number; mayOmit: boolean }): SavedBucket {

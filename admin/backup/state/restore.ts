@@ -19,6 +19,7 @@ import { readHistory, withHistory } from "../../../gateway/store/bucket-history.
 import { storedSwiftSettings } from "../../../gateway/store/bucket-quota.ts";
 import { readSite } from "../../../gateway/store/bucket-replication.ts";
 import type { SealedRecords } from "../../../gateway/store/sealed-records.ts";
+import { mapKeys } from "../../../gateway/swift/temp-url-keys.ts";
 import {
   type Claim,
   claimOf,
@@ -34,7 +35,13 @@ import { updateDestinations, withDestination } from "../../alerts/destination-st
 import { readClasses } from "../../operations/config.ts";
 import type { OperationContext } from "../../operations/context.ts";
 import { openFileSystems } from "../../operations/file-systems.ts";
-import { openIndex, openMasterKeys, openWebhooks } from "../../operations/gateway.ts";
+import {
+  openAccounts,
+  openIndex,
+  openMasterKeys,
+  openTempUrlSeal,
+  openWebhooks,
+} from "../../operations/gateway.ts";
 import { hideRemoteKey, openRemotes } from "../../operations/remotes.ts";
 import { openUsers } from "../../operations/users.ts";
 import { formatBucketName } from "../../view/buckets.ts";
@@ -47,7 +54,7 @@ import {
   savedProvider,
 } from "./archive.ts";
 import { BucketPlanner } from "./bucket-plan.ts";
-import { checkSettings, openAccounts, readState } from "./export.ts";
+import { checkSettings, mapContainerKeys, readState } from "./export.ts";
 import { Identities, mayEscapePolicy } from "./identities.ts";
 
 interface Step extends RestoredItem {
@@ -60,6 +67,7 @@ interface Merge {
   readonly backup: ClusterState;
   readonly local: ClusterState;
   readonly identities: Identities;
+  readonly sealKey: (tempUrlKey: string) => string;
 }
 
 /** The file systems in `deferred` are left to the restore of their files. */
@@ -86,7 +94,8 @@ export async function restoreState(
       if (await store.isRetired(user)) retiredIds.add(user.id);
   } while (retiredIds.size > retiredCount);
 
-  const merge = { context, backup, local, identities };
+  const seal = await openTempUrlSeal(context);
+  const merge = { context, backup, local, identities, sealKey: (key: string) => seal.reseal(key) };
   const steps = [
     ...planAccounts(merge),
     ...planUsers(merge, retiredIds),
@@ -152,12 +161,13 @@ function findNamed<T extends { readonly name: string }>(records: readonly T[], n
 }
 
 /** Accounts precede their users, because an existing user may have removed a TempURL key. */
-function* planAccounts({ context, backup, local, identities }: Merge): Generator<Step> {
+function* planAccounts({ context, backup, local, identities, sealKey }: Merge): Generator<Step> {
   for (const { name, settings } of backup.accounts) {
     const owner = identities.mapId(name);
     if (owner === undefined || settings.size === 0) continue;
+    const sealed = mapKeys(settings, sealKey);
     const apply = async () =>
-      (await openAccounts(context)).update(owner, (old) => (old.size === 0 ? settings : old));
+      (await openAccounts(context)).update(owner, (old) => (old.size === 0 ? sealed : old));
     const result = compare(
       storedSwiftSettings,
       settings,
@@ -319,7 +329,8 @@ async function planServers({ context, backup, local, identities }: Merge): Promi
   ];
 }
 
-async function planBuckets({ context, backup, local, identities }: Merge): Promise<Step[]> {
+async function planBuckets(merge: Merge): Promise<Step[]> {
+  const { context, backup, local, identities, sealKey } = merge;
   const { buckets } = await openIndex(context);
   const storageClasses = [
     ...BUILT_IN_CLASSES,
@@ -339,7 +350,8 @@ async function planBuckets({ context, backup, local, identities }: Merge): Promi
     const { change, ...result } = planner.plan(saved);
     const { createdMs, versioning } = saved.record;
     const apply = async () => {
-      const { replica, ...fields } = assertDefined(change, "the change of a restored bucket");
+      const { replica, ...planned } = assertDefined(change, "the change of a restored bucket");
+      const fields = mapContainerKeys(planned, sealKey);
       const hasHistory = fields.settings.has("history");
       if (hasHistory && !buckets.hasHistory)
         throw new OperationError("REJECTED", "it needs the feature history; see kelp versions");

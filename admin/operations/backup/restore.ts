@@ -180,6 +180,10 @@ async function restore(context: OperationContext, input: RestoreInput, isDryRun:
     const report = await (await PROVIDERS[kind](context)).restore(series, manifest, {
       ...{ name, path: "", to, atMs: backup.createdMs, deletesNewer: false, isDryRun },
       pool: input.pool,
+      confirm(...warnings) {
+        if (!isDryRun && warnings.length > 0) context.caller.confirm?.(warnings.join("\n  "));
+        notes.push(...warnings);
+      },
       onDamage: input.allowDamage ? fail : undefined,
       rebuild: { mapUserId: (id) => merge?.mapUserId(id) },
     });
@@ -205,6 +209,7 @@ async function restore(context: OperationContext, input: RestoreInput, isDryRun:
       await (isState ? mergeState(history, histories) : restoreOne(history, fail)).catch(
         (error: unknown) => {
           context.caller.signal?.throwIfAborted();
+          if (isOperationError(error, "UNCONFIRMED")) throw error;
           const isDamage = isOperationError(error) && error.reason === "DamagedBackup";
           fail(flattenMessage(messageOf(error)) + (isDamage ? DAMAGE_HINT : ""));
         },

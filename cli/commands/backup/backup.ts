@@ -147,7 +147,8 @@ async function runEnable(target: string | undefined, flags: FlagsOf<typeof decla
 }
 
 function declareRestore(backup: Command) {
-  return addSourceOptions(subcommand(backup, "restore", "rebuild a cluster from its backups"))
+  const command = subcommand(backup, "restore", "rebuild a cluster from its backups");
+  return addConfirmOption(addSourceOptions(command))
     .argument("[name]", "restore only s3://BUCKET, volume:NAME or fs:NAME")
     .option("--state", "restore only the cluster state")
     .option("--volume <name>", "restore only this volume")

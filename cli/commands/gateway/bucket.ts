@@ -45,7 +45,7 @@ import { registerPublic } from "../s3/share.ts";
 import { registerConvert } from "./bucket-convert.ts";
 import { registerReplication } from "./bucket-replicate.ts";
 import { registerImport } from "./import.ts";
-import { formatS3Quota } from "./user.ts";
+import { formatS3Quota, optionalField } from "./user.ts";
 import { registerWebhook } from "./webhook.ts";
 
 /** Has no details if the bucket's record is unavailable. */
@@ -243,6 +243,7 @@ function formatBucket(bucket: BucketView, options: TableOptions): string[] {
       ["class", storageClass],
       ...(conversion ? listField("conversion", [sanitize(formatConversion(conversion))]) : []),
       ["public", bucket.isPublic ? { text: "yes", style: "warning" } : "no"],
+      ...optionalField("TempURL keys", bucket.settings?.tempUrlKeys?.toString()),
       ...listField("grants", grants.map(formatGrant)),
       ...listField(
         "CORS",

@@ -5,6 +5,10 @@ import { Argument, type Command, Option } from "@commander-js/extra-typings";
 import { assignToProvisioner } from "../../../admin/operations/assignment.ts";
 import { putBucketKey } from "../../../admin/operations/bucket-key.ts";
 import {
+  countAccountKeys,
+  revokeCompromisedKey,
+} from "../../../admin/operations/compromised-key.ts";
+import {
   createAccessKey,
   createApiKey,
   createUser,
@@ -27,13 +31,19 @@ import {
   formatQuota,
   formatRateLimit,
   formatTime,
+  sanitize,
 } from "../../../cluster/base/format.ts";
-import { OperationError, usageError } from "../../../cluster/base/operation-error.ts";
+import {
+  isOperationError,
+  OperationError,
+  usageError,
+} from "../../../cluster/base/operation-error.ts";
 import { USER_ROLES } from "../../../cluster/base/principal.ts";
+import { withDeadline } from "../../../cluster/runtime/real-clock.ts";
 import { readSecret } from "../../args/map-file.ts";
 import { parseCount, parseSize } from "../../args/parsers.ts";
 import { addConfirmOption, type FlagsOf, optionGroup, subcommand } from "../../args/subcommand.ts";
-import { perform } from "../../connect/controller.ts";
+import { perform, withContext } from "../../connect/controller.ts";
 import { addQueryOptions, type MapFlags } from "../../connect/coordinator.ts";
 import { print, printList } from "../../output/output.ts";
 import {
@@ -44,9 +54,15 @@ import {
   tabulate,
   textColumn,
 } from "../../output/table.ts";
+import { wrapHanging } from "../../output/text.ts";
 import { registerOidc } from "./oidc.ts";
 
+/** `kelp user info` must also work while OSDs are down. */
+const ACCOUNT_TIMEOUT_MS = 5_000;
+const COMPROMISED_HELP = "it was stolen: also revoke temporary URL keys, and list what to review";
+
 interface UserReport extends UserView {
+  readonly tempUrlKeys?: number | "unknown" | undefined;
   readonly keys: readonly (UserView["keys"][number] & { readonly secretKey?: string })[];
 }
 
@@ -77,6 +93,7 @@ export function formatUser(user: UserReport, options: TableOptions = {}): string
       ["created", formatTime(user.createdMs)],
       ...formatPolicyField("user policy", user.policy),
       ...keyFields,
+      ...optionalField("TempURL keys", user.tempUrlKeys?.toString()),
       ...user.apiKeys.map(({ accessKey, createdMs }): [string, Cell] => [
         "API key",
         `${accessKey}, created ${formatTime(createdMs)}`,
@@ -86,7 +103,7 @@ export function formatUser(user: UserReport, options: TableOptions = {}): string
   );
 }
 
-function optionalField(title: string, text: string | undefined): [string, Cell][] {
+export function optionalField(title: string, text: string | undefined): [string, Cell][] {
   return text ? [[title, text]] : [];
 }
 
@@ -243,7 +260,11 @@ function registerViews(user: Command): void {
       const found = flags.secrets
         ? await perform(flags, revealUser, { user })
         : await perform(flags, getUser, { user });
-      await print(flags, found, formatUser);
+      const count = await withContext(flags, (context) =>
+        withDeadline(countAccountKeys(context, found.id), ACCOUNT_TIMEOUT_MS),
+      ).catch((error) => (isOperationError(error, "NO_GATEWAY") ? 0 : undefined));
+      const tempUrlKeys = count === 0 ? undefined : (count ?? ("unknown" as const));
+      await print(flags, { ...found, tempUrlKeys }, formatUser);
     });
 }
 
@@ -269,11 +290,7 @@ function registerKeys(user: Command): void {
       const input = { user, readsAllBuckets: flags.readAllBuckets, ...readKey(flags) };
       await printKey(flags, await perform(flags, createAccessKey, input));
     });
-  addUserCommand(key, "rm", "revoke an access key")
-    .argument("<access-key>", "access key ID, as shown by kelp user info")
-    .action(async (user, accessKey, flags) =>
-      print(flags, await perform(flags, removeAccessKey, { user, accessKey }), formatUser),
-    );
+  registerRemoval(key, "access key", removeAccessKey);
 }
 
 function registerApiKeys(user: Command): void {
@@ -283,11 +300,29 @@ function registerApiKeys(user: Command): void {
   addUserCommand(key, "create", "add an API key and print its secret, only this once").action(
     async (user, flags) => printKey(flags, await perform(flags, createApiKey, { user })),
   );
-  addUserCommand(key, "rm", "revoke an API key")
-    .argument("<access-key>", "API key ID, as shown by kelp user info")
-    .action(async (user, accessKey, flags) =>
-      print(flags, await perform(flags, removeApiKey, { user, accessKey }), formatUser),
-    );
+  registerRemoval(key, "API key", removeApiKey);
+}
+
+function registerRemoval(key: Command, noun: string, remove: typeof removeAccessKey): void {
+  addConfirmOption(addUserCommand(key, "rm", `revoke an ${noun}`))
+    .argument("<access-key>", `${noun} ID, as shown by kelp user info`)
+    .option("--compromised", COMPROMISED_HELP)
+    .action(async (user, accessKey, flags) => {
+      const input = { user, accessKey };
+      if (!flags.compromised)
+        return await print(flags, await perform(flags, remove, input), formatUser);
+      const report = await perform(flags, revokeCompromisedKey, input);
+      const lines = [
+        `User ${user} no longer has key ${accessKey} or its earlier temporary URL keys.`,
+        "Review what else the thief may have added or changed:",
+        ...report.review.map((item) => `- ${sanitize(item)}`),
+      ];
+      await print(flags, report, () =>
+        lines.map((line) => `${wrapHanging(line, process.stdout.columns || 80)}\n`),
+      );
+      if (!report.isComplete)
+        throw new OperationError("FAILED", "the list is incomplete; check kelp health and repeat");
+    });
 }
 
 function registerPolicies(user: Command): void {

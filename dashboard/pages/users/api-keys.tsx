@@ -4,8 +4,8 @@ import type { UserView } from "../../../admin/view/schemas.ts";
 import { request } from "../../client/api.ts";
 import { ChangeButton } from "../../ui/controls.tsx";
 import { Card, type Column, Table, Time } from "../../ui/layout.tsx";
-import { FormDialog, openDialog, useSubmit } from "../../ui/overlays.tsx";
-import { showNewKey, type UserProps } from "./user-dialogs.tsx";
+import { openDialog, useSubmit } from "../../ui/overlays.tsx";
+import { RevokeKeyDialog, showNewKey, type UserProps } from "./user-dialogs.tsx";
 
 export function ApiKeysCard({ user, onChange }: UserProps) {
   const isProvisioner = user.role === "provisioner";
@@ -16,20 +16,7 @@ export function ApiKeysCard({ user, onChange }: UserProps) {
   });
   const revoke = (accessKey: string) =>
     openDialog((close) => (
-      <FormDialog
-        title="Revoke this API key?"
-        submitLabel="Revoke"
-        isDangerous
-        onSubmit={() =>
-          request("DELETE /users/:user/api-keys/:accessKey", { ...owner, accessKey }).then(onChange)
-        }
-        onClose={close}
-      >
-        <p>
-          Scripts and dashboard sessions that use <code class="users-key">{accessKey}</code> stop
-          working. This cannot be undone.
-        </p>
-      </FormDialog>
+      <RevokeKeyDialog user={user} accessKey={accessKey} onChange={onChange} onClose={close} />
     ));
   const columns: Column<UserView["apiKeys"][number]>[] = [
     { title: "API key", cell: ({ accessKey }) => <code class="users-key">{accessKey}</code> },

@@ -365,23 +365,48 @@ export function DeleteUserDialog({ user, onChange, onClose }: UserDialogProps) {
 
 export function RevokeKeyDialog(props: UserDialogProps & { accessKey: string }) {
   const { user, accessKey, onChange, onClose } = props;
-  const submit = () =>
-    (isAdminSession()
-      ? request("DELETE /users/:user/keys/:accessKey", { user: user.name, accessKey })
-      : request("DELETE /account/keys/:accessKey", { accessKey })
-    ).then(onChange);
+  const [isStolen, setStolen] = useState(false);
+  const isApiKey = user.apiKeys.some((key) => key.accessKey === accessKey);
+  const submit = async (): Promise<void> => {
+    const input = { user: user.name, accessKey };
+    if (isStolen) showReview(await request("POST /users/:user/compromised-keys", input));
+    else if (isApiKey) await request("DELETE /users/:user/api-keys/:accessKey", input);
+    else if (isAdminSession()) await request("DELETE /users/:user/keys/:accessKey", input);
+    else await request("DELETE /account/keys/:accessKey", { accessKey });
+    onChange();
+  };
   return (
     <FormDialog
-      title="Revoke this key?"
+      title={isApiKey ? "Revoke this API key?" : "Revoke this key?"}
       submitLabel="Revoke"
       isDangerous
       onSubmit={submit}
       onClose={onClose}
     >
       <p>
-        Clients, share links and dashboard sessions that use{" "}
+        {isApiKey ? "Scripts" : "Clients, share links"} and dashboard sessions that use{" "}
         <code class="users-key">{accessKey}</code> stop working. This cannot be undone.
       </p>
+      {isAdminSession() && (
+        <Checkbox
+          label="It was stolen: also revoke the user's temporary URL keys"
+          checked={isStolen}
+          onChange={setStolen}
+        />
+      )}
     </FormDialog>
   );
+}
+
+function showReview({ review, isComplete }: { review: readonly string[]; isComplete: boolean }) {
+  openDialog((close) => (
+    <Dialog title="Review what the thief may have changed" isWide onClose={close}>
+      {!isComplete && <Notice tone="warning">Some users or buckets could not be checked.</Notice>}
+      <ul>
+        {review.map((item) => (
+          <li key={item}>{item}</li>
+        ))}
+      </ul>
+    </Dialog>
+  ));
 }

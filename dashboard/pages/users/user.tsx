@@ -147,7 +147,7 @@ function UsageCard(props: UserProps) {
       actions={<ChangeButton onClick={opener(QuotaDialog, props)}>Edit quota</ChangeButton>}
     >
       <Loaded query={query}>
-        {({ bytes, objects, historyBytes }) => (
+        {({ bytes, objects, historyBytes, tempUrlKeys }) => (
           <>
             <UsageMeter label="Size" used={bytes} limit={quota.bytesMax} format={formatBytes} />
             <UsageMeter
@@ -157,6 +157,7 @@ function UsageCard(props: UserProps) {
               format={formatCount}
             />
             {historyBytes && <p class="muted">History: {formatBytes(historyBytes)}</p>}
+            {tempUrlKeys && <p class="muted">Temporary URL keys: {tempUrlKeys}</p>}
           </>
         )}
       </Loaded>

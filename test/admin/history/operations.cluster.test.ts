@@ -241,7 +241,7 @@ describe("authorization", () => {
     for (const other of ["volume:web", "fs:shared"])
       await expectRefusal(api("ann"), other, atMs, "AccessDenied");
     for (const user of ["ann", "root"]) {
-      const { id, report } = await restoreAs(api(user), { target, atMs });
+      const { id, report } = await restoreAs(api(user), { target, atMs, confirm: true });
       expect(report).toMatchObject({ usedMs: atMs });
       expect((await rootS3Key.get(`/v1/restores/${id}`)).status).toBe(404);
     }

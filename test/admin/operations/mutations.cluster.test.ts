@@ -47,6 +47,10 @@ const CASES: Record<string, string | [command: string, options: Options]> = {
   "user.policy.set": "user policy set one ~/policy",
   "user.policy.remove": "user policy rm one",
   "user.key.remove": "user key rm one one",
+  "user.compromised-key.revoke": [
+    "user key rm one one --compromised --yes",
+    { undo: "user key create two --access-key two" },
+  ],
   "oidc.put":
     "oidc create one https://one.test --audience kelp --jwks-file ~/jwks --secret-file ~/secret",
   "oidc.bind": "oidc bind one one app",

@@ -194,7 +194,9 @@ test("osd rm has the agent delete an OSD that has never booted", async () => {
   await startAgent([3, 4]);
   await kelp.out("osd", "new", uuidOf(4), "--id", "4");
   await kelp.reportStats();
-  expect(await kelp.out("osd", "rm", "4")).toBe("osd.4 removed and its data deleted\n");
+  expect(await kelp.out("osd", "rm", "4")).toBe(
+    "osd.4 removed; its deleted files can be recovered until you wipe the disk\n",
+  );
   expect(readdirSync(diskOf(4))).toEqual([]);
 });
 

@@ -2,8 +2,10 @@
 import { expect, onTestFinished } from "vitest";
 import { createMeteredIscsiServer } from "../../../block/daemon/iscsi-metrics.ts";
 import { targetNameOf } from "../../../block/volume/initiators.ts";
+import { TextSeal } from "../../../cluster/auth/text-seal.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import { Latch } from "../../../cluster/base/waiters.ts";
+import { FEATURES } from "../../../cluster/map/features.ts";
 import { Budget, REQUEST_MEMORY } from "../../../cluster/net/budget.ts";
 import { Metrics } from "../../../cluster/runtime/metrics.ts";
 import { FakeClient, FakeClock } from "../../gateway/store/fake-cluster.ts";
@@ -13,6 +15,7 @@ import { type Account, BLOCK, IscsiClient, type Keys } from "./iscsi-client.ts";
 
 export const HOST = "iqn.2026-01.test:host";
 export const OTHER_HOST = "iqn.2026-01.test:other";
+export const SEAL = new TextSeal([new Uint8Array(32)], () => new Set(FEATURES));
 export const OLD = Buffer.alloc(BLOCK, "old");
 export const NEW = Buffer.alloc(BLOCK, "new");
 export const ZERO = Buffer.alloc(BLOCK);
@@ -48,6 +51,7 @@ async function startServer(cluster: MemoryCluster, account: Account, portals: st
   const ownVolumes = cluster.connect("iscsi", objects);
   const server = createMeteredIscsiServer(metrics, {
     volumes: ownVolumes,
+    seal: SEAL,
     clock,
     budget,
     log: SILENT_LOG,

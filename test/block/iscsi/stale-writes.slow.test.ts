@@ -1,12 +1,12 @@
 /** Invariant B13: a write that its initiator has given up on never lands later. */
 import { describe, expect, test } from "vitest";
 import { PING_AFTER_TICKS, TICK_MS } from "../../../block/iscsi/session.ts";
-import { removeInitiator } from "../../../block/volume/initiators.ts";
+import { removeInitiator, resealChapSecrets } from "../../../block/volume/initiators.ts";
 import { Latch } from "../../../cluster/base/waiters.ts";
 import { PgOutage } from "../../harness/pg-outage.ts";
 import { until } from "../nbd/server-fixture.ts";
 import { type IscsiClient, LOGIN, TMF } from "./iscsi-client.ts";
-import { HOST, NEW, OLD, OTHER_HOST, startTarget, ZERO } from "./server-fixture.ts";
+import { HOST, NEW, OLD, OTHER_HOST, SEAL, startTarget, ZERO } from "./server-fixture.ts";
 
 const STANDBY = "02/04/0b";
 
@@ -158,6 +158,18 @@ describe("revocation", () => {
         })),
     ],
   ];
+
+  test("encrypting a secret ends no session, and its stored form is not a password", async () => {
+    const { volumes, client, account, open, record } = await setUp();
+    await resealChapSecrets(volumes.catalog, SEAL);
+    const { secret = "" } = (await record()).initiators?.get(HOST) ?? {};
+    expect(secret).not.toContain(account.secret);
+    // The server reads the record again when it gets the lock back.
+    await volumes.revokeInitiator("disk", OTHER_HOST);
+    expect(await client.write(0, NEW)).toBe("good");
+    await expect(open({ ...account, secret })).rejects.toThrow();
+    expect((await (await open()).read(0)).data).toEqual(NEW);
+  });
 
   test.each(changes)("%s ends only that initiator's session", async (_, change) => {
     const fixture = await setUp();

@@ -86,6 +86,8 @@ function adminRequests(name: string, { accessKey, secretKey }: Credentials): Rec
     AdminSetUserPolicy: json(`PUT ${user}/policy`, { policy }),
     AdminRemoveUserPolicy: createDraft(`DELETE ${user}/policy`),
     AdminDeleteKey: createDraft(`DELETE ${user}/keys/${name}`),
+    AdminCreateStolenKey: json(`POST ${user}/keys`, { accessKey: name }),
+    AdminRevokeStolenKey: json(`POST ${user}/compromised-keys`, { accessKey: name }),
     AdminDeleteUser: createDraft(`DELETE ${user}`),
     AdminListUsers: createDraft("GET /v1/users"),
     AdminCreateMasterKey: json("POST /v1/kms/keys", { name: `acme:${name}` }),

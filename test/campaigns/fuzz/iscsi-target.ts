@@ -3,6 +3,7 @@ import { OPCODE } from "../../../block/iscsi/protocol.ts";
 import { IscsiServer } from "../../../block/iscsi/server.ts";
 import { COMMANDS } from "../../../block/scsi/commands.ts";
 import { targetNameOf } from "../../../block/volume/initiators.ts";
+import { TextSeal } from "../../../cluster/auth/text-seal.ts";
 import { messageOf } from "../../../cluster/base/error.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import { type Prng, randomChance, randomInt, randomPick } from "../../../cluster/base/prng.ts";
@@ -50,6 +51,7 @@ export async function startIscsiTarget(onFailure: (reason: string) => void): Pro
     warn: (text: string) => onFailure(`the iSCSI server logged: ${text}`),
   };
   const server = new IscsiServer({
+    seal: new TextSeal([new Uint8Array(32)], () => undefined),
     volumes,
     clock,
     log,

@@ -3,12 +3,17 @@ import { deepStrictEqual } from "node:assert";
 import { parseDestination } from "../../../admin/alerts/destination.ts";
 import { updateDestinations } from "../../../admin/alerts/destination-store.ts";
 import { clusterState } from "../../../admin/backup/state/archive.ts";
-import { exportState, openAccounts } from "../../../admin/backup/state/export.ts";
+import { exportState } from "../../../admin/backup/state/export.ts";
 import { restoreState } from "../../../admin/backup/state/restore.ts";
 import { grantAccess } from "../../../admin/operations/bucket-settings.ts";
 import { OperationContext, type Session } from "../../../admin/operations/context.ts";
 import { createFileSystem } from "../../../admin/operations/file-systems.ts";
-import { openIndex, openMasterKeys, putWebhook } from "../../../admin/operations/gateway.ts";
+import {
+  openAccounts,
+  openIndex,
+  openMasterKeys,
+  putWebhook,
+} from "../../../admin/operations/gateway.ts";
 import { openRemotes } from "../../../admin/operations/remotes.ts";
 import { createUser } from "../../../admin/operations/users.ts";
 import { LocalDaemons } from "../../../agent/testing/local-daemons.ts";

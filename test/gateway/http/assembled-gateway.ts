@@ -4,6 +4,7 @@ import { randomBytes } from "node:crypto";
 import { Readable } from "node:stream";
 import type { ReportDamage } from "../../../client/damage.ts";
 import { Keyring } from "../../../cluster/auth/keyring.ts";
+import { TextSeal } from "../../../cluster/auth/text-seal.ts";
 import type { Clock } from "../../../cluster/base/clock.ts";
 import type { PoolId } from "../../../cluster/base/ids.ts";
 import type { Log } from "../../../cluster/base/log.ts";
@@ -147,6 +148,7 @@ export function assembleGateway<Client extends CollectorOptions["client"] & Data
     swift: createSwiftServices(parts, {
       index,
       secrets: [KEYRING.clusterKey],
+      seal: new TextSeal([KEYRING.clusterKey], () => features ?? ALL_FEATURES),
       keystone,
       isEnabled: () => true,
     }),

@@ -1,5 +1,6 @@
 import { createHmac } from "node:crypto";
-import { describe, expect, test } from "vitest";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
+import { assertDefined } from "../../../cluster/base/assert.ts";
 import {
   EXPIRES,
   FORM_TYPE,
@@ -137,3 +138,28 @@ describe("FormPOST", () => {
     expect(await linesOf(alice.get("/box?prefix=up"))).toEqual(stored);
   });
 });
+
+test.each(["account", "container"])(
+  "a new epoch revokes the %s key that a stale gateway sets later",
+  async (scope) => {
+    const { fixture, alice, anonymous, setKey } = await startWithKey(scope);
+    const { users } = fixture.gateway;
+    const cached = assertDefined(users.byId("alice"), "alice");
+    const status = (key: string) => statusOf(anonymous.get(tempUrl("GET", "/box/a", key)));
+    const path = scope === "account" ? "/" : "/box";
+    const current = { ...cached, tempUrlEpoch: "new" };
+    const byId = vi.spyOn(users, "byId").mockReturnValue(current);
+    onTestFinished(() => byId.mockRestore());
+    expect(await status("secret")).toBe(401);
+    await setKey("replacement");
+    expect(await status("replacement")).toBe(200);
+
+    byId.mockReturnValue(cached);
+    expect(Object.values((await alice.head(path)).headers)).not.toContain("replacement");
+    await setKey("planted");
+    byId.mockReturnValue(current);
+    expect(await status("planted")).toBe(401);
+    await alice.post(path, "", { [`x-${scope}-meta-color`]: "red" });
+    expect(await status("planted")).toBe(401);
+  },
+);

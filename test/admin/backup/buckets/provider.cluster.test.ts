@@ -10,6 +10,7 @@ import type {
 } from "../../../../admin/backup/subjects/provider.ts";
 import { BackupWriter } from "../../../../admin/backup/writer.ts";
 import { withContext } from "../../../../cli/connect/controller.ts";
+import { OperationError } from "../../../../cluster/base/operation-error.ts";
 import { useLocalCluster } from "../../../harness/cluster/local-cluster.ts";
 import { MemoryStore } from "../memory-store.ts";
 
@@ -54,6 +55,14 @@ test("a restore creates a missing bucket, but a rebuild fills no namesake", asyn
         (error) => error.code ?? error,
       );
     const rebuild = { mapUserId: String };
+
+    await s3.putBucketAcl({ Bucket, ACL: "public-read" });
+    await s3.deleteObject({ Bucket, Key });
+    const confirm = (...warnings: string[]) => {
+      if (warnings.length > 0) throw new OperationError("UNCONFIRMED", warnings.join());
+    };
+    for (const input of [{ confirm }, { confirm, rebuild }])
+      expect([await restore(input), await read(Bucket)]).toEqual(["UNCONFIRMED", "NoSuchKey"]);
 
     await remove();
     expect(await restore({ isDryRun: true })).toBe(1);

@@ -60,4 +60,12 @@ export const HISTORY_ACCESS_MUTANTS: readonly Mutant[] = [
     replace: "String(`started to purge",
     killedBy: { test, title: "erasing needs the operator" },
   },
+  {
+    name: "history-access/undated-setting-trusted",
+    invariant: "H18: A setting without a time counts as changed.",
+    file: "admin/view/exposure.ts",
+    find: "bucket.changedMs?.get(name);",
+    replace: "bucket.changedMs?.get(name) ?? 0;",
+    killedBy: { test: "test/admin/operations/compromised-key.slow.test.ts", title: "unknown age" },
+  },
 ];

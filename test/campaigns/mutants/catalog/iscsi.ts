@@ -106,8 +106,8 @@ export const ISCSI_MUTANTS: readonly Mutant[] = [
     name: "iscsi/old-secret-keeps-session",
     invariant: "B13: a new secret ends the session.",
     file: "block/iscsi/target.ts",
-    find: "grant?.secret === secret",
-    replace: "grant !== undefined",
+    find: "hasSecret(grant.secret)",
+    replace: "true",
     killedBy: { test: STALE_WRITES, title: "a new secret ends" },
   },
   {

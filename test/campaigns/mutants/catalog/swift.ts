@@ -165,4 +165,23 @@ export const SWIFT_MUTANTS: readonly Mutant[] = [
     replace: "domain !== undefined",
     killedBy: killer("keystone", "names in an ACL"),
   },
+  {
+    name: "swift/key-outlives-epoch",
+    invariant: "G50: A TempURL key works only in its epoch.",
+    file: "gateway/swift/temp-url-keys.ts",
+    find: "stored.get(EPOCH_SETTING) !== owner?.tempUrlEpoch",
+    replace: "owner === undefined",
+    killedBy: { test: "test/gateway/swift/temp-url.test.ts", title: "a new epoch" },
+  },
+  {
+    name: "swift/plaintext-key",
+    invariant: "S21: TempURL keys are stored encrypted.",
+    file: "gateway/swift/temp-url-keys.ts",
+    find: "this.#seal.seal(key)",
+    replace: "key",
+    killedBy: {
+      test: "test/admin/operations/compromised-key.slow.test.ts",
+      title: "onto another cluster",
+    },
+  },
 ];

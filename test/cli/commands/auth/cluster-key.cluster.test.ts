@@ -4,6 +4,9 @@ import { copyFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { beforeEach, expect, test } from "vitest";
+import { openAccounts, openTempUrlSeal } from "../../../../admin/operations/gateway.ts";
+import { openVolumes } from "../../../../admin/operations/volumes.ts";
+import { withContext } from "../../../../cli/connect/controller.ts";
 import { useCleanup } from "../../../harness/cleanup.ts";
 import { followAdvice } from "../../../harness/health-advice.ts";
 import { KELP_SCRIPT } from "../../../harness/kelp-script.ts";
@@ -80,3 +83,39 @@ test.each(KELP_LONG ? ["--tls", "--no-tls"] : ["--tls"])(
     await expectEncryptedObjects(await up(tls));
   },
 );
+
+test("plaintext CHAP secrets and TempURL keys are encrypted, and survive a rotation", {
+  timeout: 600_000,
+}, async () => {
+  const [initiator, header] = ["iqn.2026-01.test:a", "x-account-meta-temp-url-key"];
+  const flags = { dir: join(root, "cluster") };
+  const read = () =>
+    withContext(flags, async (context) => {
+      const { volumes, createSeal } = await openVolumes(context);
+      const { initiators } = await volumes.catalog.require({ name: "disk" });
+      const secret = initiators?.get(initiator)?.secret;
+      const key = (await (await openAccounts(context)).get("project")).get(header);
+      const opened = [createSeal().open(secret), (await openTempUrlSeal(context)).open(key)];
+      return { hasPlaintext: [secret, key].includes("plain"), opened };
+    });
+  onCleanup(() => kelp("down"));
+  await up("--no-tls --monitors 1 --osds 1 --no-nfs");
+  await kelp("volume create disk --size 1M");
+  const { secret } = JSON.parse(await kelp(`volume grant disk ${initiator}2 --json`));
+  await withContext(flags, async (context) => {
+    const { volumes } = await openVolumes(context);
+    const volume = await volumes.grantInitiator("disk", initiator, {
+      access: "write",
+      newSecret: "plain",
+    });
+    expect(volume.initiators?.get(`${initiator}2`)?.secret).not.toContain(secret);
+    await (await openAccounts(context)).update("project", () => new Map([[header, "plain"]]));
+  });
+  await kelp("down");
+  await up("--no-tls");
+  const encrypted = { hasPlaintext: false, opened: ["plain", "plain"] };
+  await expect.poll(read, { timeout: 60_000, interval: 500 }).toEqual(encrypted);
+  await kelp(ROTATE);
+  await kelp(`${ROTATE} --retire --yes`);
+  expect(await read()).toEqual(encrypted);
+});

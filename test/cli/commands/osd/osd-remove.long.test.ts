@@ -68,7 +68,9 @@ test("with an agent, kills the process and deletes the directory", async () => {
   kelp.onStop(() => agent.close());
 
   await expect.poll(async () => (await kelp.run("osd", "kill", "0")).exitCode).toBe(0);
-  expect(await kelp.out("osd", "rm", "1", "--drain")).toBe("osd.1 removed and its data deleted\n");
+  expect(await kelp.out("osd", "rm", "1", "--drain")).toBe(
+    "osd.1 removed; its deleted files can be recovered until you wipe the disk\n",
+  );
   expect(killedOsds).toEqual(["osd.0", "osd.1"]);
   expect([existsSync(osdDirectory), await osds()]).toEqual([false, [0, 2, 3]]);
 });
