@@ -49,7 +49,13 @@ export async function restoreLatest(
     });
     if (report) return report;
   }
-  warnIfStale(`snapshot of ${snapshotTime}`, provenMs);
+  try {
+    warnIfStale(`snapshot of ${snapshotTime}`, provenMs);
+  } catch (unconfirmed) {
+    // The user is asked only once, so a warning of damage must be part of the same question.
+    if (input.checksData) await provider.restore({ ...input, isDryRun: true });
+    throw unconfirmed;
+  }
   const report = await provider.restore(input);
   return { ...report, notes: [...notes, ...report.notes] };
 }

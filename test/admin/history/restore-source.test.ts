@@ -1,5 +1,5 @@
 /** When a restore warns of skipped snapshots (invariant H15). */
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
 import { IdleSpans } from "../../../admin/history/idle-spans.ts";
 import { maintainVolume } from "../../../admin/history/volume-schedule.ts";
 import { VolumeHistory } from "../../../admin/history/volumes.ts";
@@ -38,7 +38,7 @@ async function setUp() {
     });
     return warnings.length > 0;
   };
-  return { site, nodes, setHour, runAt, warnsAt };
+  return { site, context, history, ref, nodes, setHour, runAt, warnsAt };
 }
 
 test("an old snapshot of idle data is not stale, unless the proof is damaged", async () => {
@@ -61,6 +61,19 @@ test.each(["full", "paused"])("a %s schedule makes later times stale", async (st
   if (state === "full") await runAt(10, true);
   await runAt(12);
   expect([await warnsAt(4), await warnsAt(9), await warnsAt(12)]).toEqual([false, true, false]);
+});
+
+test("a stale and damaged snapshot gets both warnings before the user is asked", async () => {
+  const { site, context, history, ref, setHour } = await setUp();
+  await site.write("a", "X");
+  await site.lose(`data.${ref.id}.0.1`);
+  setHour(9);
+  const confirm = vi.fn(() => expect.unreachable("unconfirmed"));
+  const input = { name: "a", path: "", atMs: 9 * HOUR_MS, deletesNewer: false, isDryRun: false };
+  const result = restoreLatest(context, "volume", history, { ...input, checksData: true, confirm });
+  await expect(result).rejects.toThrow("unconfirmed");
+  expect(confirm).toHaveBeenCalledTimes(2);
+  expect(await site.read("a")).toBe("Xbc...");
 });
 
 test("a backup's snapshot does not count as a change", async () => {
