@@ -40,7 +40,9 @@ function findChanges(leader: LeaderState, members: OsdId[], nowMs: number): [Osd
   const { slowOsds } = map;
   const marked = members.filter((osd) => slowOsds.has(osd));
   if (members.length < MIN_GROUP_SIZE) return marked.map((osd) => [osd, false]);
+  // The last sample of a down OSD may be from a disk that has since been replaced.
   const samples = members
+    .filter((osd) => map.osds.get(osd)?.up)
     .flatMap((osd) => findDiskSample(leader.osds, osd, nowMs) ?? [])
     .sort((left, right) => right.serviceMs - left.serviceMs);
   const median = samples.length < MIN_GROUP_SIZE ? undefined : samples[(samples.length - 1) >> 1];
