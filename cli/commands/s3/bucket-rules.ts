@@ -122,8 +122,11 @@ async function updateLifecycle(
           }))
         : undefined,
     };
-    if (days || versionDays)
-      requireConfirmation(flags, `${describeRule(url, rule)}, including existing ones`);
+    const replaced = current
+      .filter((each) => !rules.includes(each))
+      .map((each) => `; this replaces the rule "${describeRule(url, each)}"`);
+    const effect = `${describeRule(url, rule)}, including existing ones${replaced.join("")}`;
+    if (days || versionDays) requireConfirmation(flags, effect);
     rules.push(rule);
   } else if (rules.length === current.length) {
     throw new OperationError("NOT_FOUND", `no lifecycle rule has just the prefix "${prefix}"`);
