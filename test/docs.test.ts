@@ -2,10 +2,11 @@
 import { readdirSync, readFileSync } from "node:fs";
 import { CommanderError } from "@commander-js/extra-typings";
 import { describe, expect, test } from "vitest";
+import { ADVICE, type Advice } from "../admin/view/advice.ts";
 import { createProgram } from "../cli/program.ts";
 import { S3Error } from "../client/s3/protocol/s3-error.ts";
 import { assertDefined } from "../cluster/base/assert.ts";
-import { HEALTH_CODES } from "../controller/health/health-codes.ts";
+import { HEALTH_CODES, TOPICS } from "../controller/health/health-codes.ts";
 import { HANDLERS } from "../gateway/s3/handlers/operations.ts";
 import { OPERATIONS, type Operation } from "../gateway/s3/protocol/route.ts";
 import { stubResponse } from "../gateway/s3/protocol/unimplemented.ts";
@@ -104,6 +105,35 @@ test("a test follows the advice of every health check", () => {
     for (const [repair] of explanation.matchAll(/"kelp [^"]+"/g))
       expect(own, code).toContain(`fix: ${repair}`);
   }
+});
+
+describe("C34: the advice of incidents", () => {
+  const followed = [...tree]
+    .filter(([path]) => path.endsWith(".test.ts"))
+    .flatMap(([, text]) => [...text.matchAll(/followIncident\(\s*[\w.]+,\s*"(\w+)",\s*"([^"]+)"/g)])
+    .map(([, kind, command]) => `${kind}: ${command}`);
+
+  test.each(Object.entries<Advice>(ADVICE))("is followed by a test: %s", (kind, advice) => {
+    const quoted = advice.nextStep.match(/\bkelp [^"]+/g) ?? [];
+    for (const command of [...quoted, advice.command ?? []].flat())
+      expect(followed).toContain(`${kind}: ${command}`);
+  });
+
+  test("names no other command, except to inspect the cluster or to replace a host", () => {
+    const code = [...tree]
+      .filter(([path]) => /^admin\/(?:daemon\/|view\/incidents)/.test(path))
+      .flatMap(([, text]) => text.split("\n").filter((line) => !/^\s*[/*]/.test(line)));
+    const commands = [...code, ...Object.values(TOPICS)].join("\n").match(/\bkelp(?: [a-z]+)+/g);
+    expect(new Set(commands)).toEqual(
+      new Set([
+        "kelp health",
+        "kelp history",
+        "kelp history purge",
+        "kelp host add",
+        "kelp host rm",
+      ]),
+    );
+  });
 });
 
 describe("troubleshooting.md", () => {

@@ -10,6 +10,7 @@ import type { PendingMarkOut } from "../../cluster/message/episode.ts";
 import { toLogText } from "../../controller/core/log-text.ts";
 import { SHELL_SAFE_COMMAND, TOPICS } from "../../controller/health/health-codes.ts";
 import { isOsdIn } from "../../controller/stats/osd-stats.ts";
+import { advise } from "../view/advice.ts";
 import { type Cause, codesOf, NO_ACTION, OUTAGE_CODES, RECOVERY_CODES } from "../view/incidents.ts";
 import { formatCountdown } from "../view/recovery.ts";
 
@@ -54,13 +55,13 @@ const SIDE_EFFECTS = [
   "COORDINATOR_TROUBLE",
 ];
 
-/** What each fault says about a disk, most serious first, and the next step. */
+/** What each fault says about a disk, most serious first, and its advice. */
 const DISK_FAULTS = [
-  ["DISK_FAILED", "has failed", "Replace the disk. This command guides you through it."],
-  ["DISK_UNMOUNTED", "is not mounted", "Mount the disk. If you have mounted a new one, run this."],
-  ["DISK_FAILING", "is about to fail", "Replace the disk while it still works."],
-  ["OSD_TOO_MANY_REPAIRS", "keeps corrupting data", "Replace the disk while it still works."],
-  ["OSD_SLOW_DISK", "is slow", "Check the disk's cables. If it stays slow, replace it."],
+  ["DISK_FAILED", "has failed", "diskFailed"],
+  ["DISK_UNMOUNTED", "is not mounted", "diskUnmounted"],
+  ["DISK_FAILING", "is about to fail", "diskFailing"],
+  ["OSD_TOO_MANY_REPAIRS", "keeps corrupting data", "diskFailing"],
+  ["OSD_SLOW_DISK", "is slow", "diskSlow"],
 ] as const;
 
 type Outage = Pick<Cause, "id" | "headline" | "nextStep"> & Partial<Cause> & { osds: OsdId[] };
@@ -76,7 +77,7 @@ export function findOutages(facts: Facts, earlier: readonly Cause[]): Cause[] {
   // An OSD that failed well before its host has a cause of its own.
   const recent = down.filter((osd) => {
     const own = previous.get(`osd:${osd}`);
-    return !own || own.isRepaired || ageOf(own, facts) < SETTLING_MS;
+    return !own || own.sinceMs !== undefined;
   });
   const hosts = findHosts(facts, previous, recent);
   const onHosts = new Set(hosts.flatMap(({ osds }) => osds));
@@ -104,7 +105,7 @@ function isInOutage(facts: Facts, osd: OsdId): boolean {
 /** Several OSDs can share a metadata disk, and one OSD can have several faults. */
 function* findBadDisks({ map, faults }: Facts): Generator<Outage> {
   const seen = new Set<OsdId>();
-  for (const [code, state, nextStep] of DISK_FAULTS) {
+  for (const [code, state, advice] of DISK_FAULTS) {
     for (const { osd, host, path, detail } of faults.filter((fault) => fault.code === code)) {
       if (osd === undefined || seen.has(osd) || !map.osds.has(osd)) continue;
       const own = faults.filter(
@@ -118,8 +119,7 @@ function* findBadDisks({ map, faults }: Facts): Generator<Outage> {
         id: `osd:${osd}`,
         headline: `${disk} in ${map.osds.get(osd)?.host} ${state}`,
         details: detail ? [detail] : [],
-        nextStep,
-        command: `kelp disk replace ${isNamed ? `${host}:${path}` : `osd.${osd}`}`,
+        ...advise(advice, isNamed ? `${host}:${path}` : `osd.${osd}`),
         codes: [...new Set(own.map(({ code }) => code))].filter((code) => code !== "OSD_DOWN"),
         osds,
       };
@@ -170,8 +170,7 @@ function findHosts(facts: Facts, previous: Previous, down: readonly OsdId[]): Ou
 
 const describeMaintenance = (host: string, isOverdue: boolean) => ({
   headline: `Host ${host} is ${isOverdue ? "still " : ""}in maintenance`,
-  nextStep: "When the work is done and the host is running, end the maintenance.",
-  command: `kelp host maintenance exit ${host}`,
+  ...advise("maintenance", host),
   codes: ["HOST_IN_MAINTENANCE"],
   isExpected: !isOverdue,
 });
@@ -191,22 +190,15 @@ function describeDownOsd({ map, faults, agents, isLocal }: Facts, osd: OsdId): O
   const { code = "OSD_DOWN", detail } = faults.find((fault) => fault.osd === osd) ?? {};
   const headline = `osd.${osd} on ${host} is down`;
   const details = detail ? [detail] : [];
-  if (map.rebuiltOsds.has(osd))
-    details.push(`If it is down on purpose, "kelp osd out ${osd}" dismisses this incident.`);
+  if (map.rebuiltOsds.has(osd)) details.push(advise("osdRebuilt", osd).nextStep);
   const outage = { id: `osd:${osd}`, headline, details, codes: [code], osds: [osd] };
   if (code === "OSD_UNREACHABLE") return { ...outage, nextStep: "Check firewalls and routes." };
-  if (isLocal || agents.has(host))
-    return {
-      ...outage,
-      nextStep: `Start it, or retire it with "kelp disk rm osd.${osd}".`,
-      command: `kelp osd start ${osd}`,
-    };
-  const nextStep = "Start its pod or process. If its log says STORE_FAILED, replace the disk.";
-  return { ...outage, nextStep, command: `kelp disk replace osd.${osd}` };
+  if (isLocal || agents.has(host)) return { ...outage, ...advise("osdDown", osd) };
+  return { ...outage, ...advise("unmanagedOsdDown", `osd.${osd}`) };
 }
 
 function toCause(facts: Facts, { osds, ...outage }: Outage, before?: Cause): Cause {
-  const { map, markOuts, wallMs } = facts;
+  const { map, markOuts } = facts;
   const { details = [], codes = [], isExpected = false, isRepaired = false } = outage;
   const down = osds.filter((osd) => !map.osds.get(osd)?.up);
   const isRebuilt = down.every((osd) => map.rebuiltOsds.has(osd));
@@ -227,8 +219,18 @@ function toCause(facts: Facts, { osds, ...outage }: Outage, before?: Cause): Cau
     consequences: affectsData ? listConsequences(facts, before) : [],
     isExpected,
     isRepaired,
-    sinceMs: before?.isRepaired === isRepaired ? before.sinceMs : wallMs,
+    sinceMs: before?.isRepaired === isRepaired ? settle(facts, before, osds) : facts.wallMs,
   };
+}
+
+/**
+ * Clears the time of an OSD's cause once its host is seen to outlast it. Age alone does not show
+ * that, because the whole cluster may have stopped along with the host.
+ */
+function settle(facts: Facts, cause: Cause, osds: readonly OsdId[]): number | undefined {
+  const isSilent = (osd: OsdId) => facts.agents.get(facts.map.osds.get(osd)?.host ?? "") === false;
+  const isOld = cause.id.startsWith("osd:") && ageOf(cause, facts) >= SETTLING_MS;
+  return isOld && !osds.some(isSilent) ? undefined : cause.sinceMs;
 }
 
 /** A side effect counts only if it begins during the outage. Jobs fail only on unavailable data. */

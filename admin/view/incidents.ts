@@ -15,6 +15,7 @@ import {
 } from "../../cluster/wire/codec.ts";
 import { versioned } from "../../cluster/wire/versioned.ts";
 import { HEALTH_CODES, TOPICS } from "../../controller/health/health-codes.ts";
+import { ADVICE } from "./advice.ts";
 import { formatEstimate } from "./recovery.ts";
 
 export const textList = list(str, { max: 128 });
@@ -41,7 +42,7 @@ const cause = record({
   consequences: textList,
   /** A repaired cause is shown only while it still explains a check. */
   isRepaired: bool,
-  /** The wall-clock time at which the cause began, or was repaired. */
+  /** When the cause began or was repaired. Absent once an OSD is known to have failed alone. */
   sinceMs: optional(f64),
 });
 export type Cause = TypeOf<typeof cause>;
@@ -118,13 +119,12 @@ function inferCause(check: HealthCheck, unexplained: readonly HealthCheck[]): Ca
   const isExpected = isStarting || code === "OBJECT_MISPLACED";
   const [, remedy] = splitObstacle(check);
   const step = remedy ? `To rebuild, ${remedy}.` : ((topic && TOPICS[topic]) ?? explanation);
+  const advice = topic === "capacity" ? ADVICE.capacity : { nextStep: step, command };
   return {
     id: topic ?? code.toLowerCase(),
     headline: isStarting ? "The disks have not all reported yet" : headline,
     details: topic === "recovery" ? [] : own.flatMap(selectDetails),
-    ...(isExpected
-      ? { nextStep: NO_ACTION }
-      : { nextStep: step, command: topic === "capacity" ? "kelp disk add HOST:PATH" : command }),
+    ...(isExpected ? { nextStep: NO_ACTION } : advice),
     codes: own.map((each) => each.code),
     consequences: topic === "osds" ? OUTAGE_CODES : (CONSEQUENCES.get(code) ?? []),
     isExpected,
@@ -190,8 +190,7 @@ export function quorumIncident(details: readonly string[]): Incident {
     headline: "Too few of the servers that manage the cluster are reachable",
     details,
     safety: "The state of the data is unknown. S3 requests fail after five minutes.",
-    nextStep: "Start the hosts that are down, or repair their network. Do not restart the others.",
-    command: "kelp monitor ls",
+    ...ADVICE.quorum,
     codes: [],
     isMuted: false,
     isExpected: false,

@@ -12,7 +12,7 @@ import {
 export const TOPICS = {
   osds: "Start the OSDs that are down, or their hosts.",
   recovery: "Keep all disks, and find out what the data is waiting for.",
-  capacity: `Add a disk to each full host, or delete data and run "kelp gateway gc --now". "kelp bucket lifecycle BUCKET --version-days 1" expires old versions, hourly.`,
+  capacity: undefined,
   monitors: "Find the monitor that does not respond, and start it or repair its network.",
   servers: "Start the server's host, or read the server's log there.",
   address: "Find out what keeps the hosts from holding the address.",

@@ -55,15 +55,6 @@ test("a restart marker that is left behind expires", async () => {
   await waitForOnly("osd:1", ({ isExpected, codes }) => !isExpected && codes.includes("OSD_DOWN"));
 });
 
-test("the incident of a rebuilt OSD says how to dismiss it", async () => {
-  const { run, osd, waitForOnly } = await start();
-  await run("config set controller down-out-interval 1s");
-  await osd(1).kill();
-  await waitForOnly("osd:1", ({ details }) => details.join().includes('"kelp osd out 1"'));
-  await run("osd out 1");
-  await waitForOnly();
-});
-
 test("a damaged record, or that of another controller, hides no check", async () => {
   const { run, client, osd, waitForOnly } = await start();
   await run("config set controller down-out-interval 0s");

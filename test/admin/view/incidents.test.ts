@@ -242,6 +242,28 @@ describe("a dead host", () => {
     expect(stepFor({ ...DEAD_HOST, faults: [] })).not.toContain("--roles");
   });
 
+  test.each([[[2, 3]], [[2]]])(
+    "is one incident after a shutdown that began with OSDs %j",
+    (osds) => {
+      const timeline = new Timeline();
+      const map = withDown(MAP, ...osds);
+      timeline.step(["OSD_DOWN"], { map });
+      timeline.wallMs += 3_600_000;
+      timeline.step(codes, { ...DEAD_HOST, map });
+      expect(timeline.ids(codes, DEAD_HOST)).toEqual(["host:h1"]);
+    },
+  );
+
+  test("does not cover for an OSD that failed well before it", () => {
+    const timeline = new Timeline();
+    for (const wallMs of [0, SETTLING_MS]) {
+      timeline.wallMs = wallMs;
+      timeline.step(["OSD_DOWN"], { map: withDown(MAP, 3) });
+    }
+    timeline.step(codes, DEAD_HOST);
+    expect(timeline.ids(codes, DEAD_HOST)).toEqual(["host:h1", "osd:3"]);
+  });
+
   test("is not confused with a joining host", () => {
     const timeline = new Timeline();
     const silent = {

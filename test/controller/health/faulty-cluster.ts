@@ -54,11 +54,11 @@ export async function skipTime(durationMs: number): Promise<void> {
   }
 }
 
-/** One OSD, on the host `h<id>`. */
-class FaultyOsd {
+export class FaultyOsd {
   readonly toMonitors = new GatedNetwork(tcpNetwork);
   readonly toDataPorts = new GatedNetwork(tcpNetwork);
   disk = memoryDisk("/mnt/disk");
+  host: string;
   usedPercent = 0;
   clockSkewMs = 0;
   fileRepairCount = 0;
@@ -70,6 +70,7 @@ class FaultyOsd {
 
   constructor(id: number, cluster: FaultyCluster) {
     this.#id = id;
+    this.host = `h${id}`;
     this.#cluster = cluster;
   }
 
@@ -94,7 +95,7 @@ class FaultyOsd {
         open: async (identity) => this.#attach(await this.disk.open(identity)),
       },
       osd: osdId(this.#id),
-      host: `h${this.#id}`,
+      host: this.host,
       deviceClass: "",
       listen: ANY_PORT,
       heartbeatListen: ANY_PORT,
@@ -141,6 +142,7 @@ export class FaultyCluster {
   client!: ZooKeeperClient;
   keyring!: Keyring;
   readonly #shutdowns: Shutdown[] = [];
+  readonly #monitorShutdowns: Shutdown[] = [];
   readonly #failures: unknown[] = [];
   #lastCommand: Promise<unknown> = Promise.resolve();
 
@@ -191,7 +193,8 @@ export class FaultyCluster {
   async #stop(): Promise<void> {
     const failures = [...this.#failures];
     try {
-      for (const shutdown of this.#shutdowns.reverse()) await shutdown.close();
+      for (const shutdown of [...this.#monitorShutdowns, ...this.#shutdowns].reverse())
+        await shutdown.close();
     } finally {
       for (const osd of this.osds) await osd.kill();
       vi.useRealTimers();
@@ -201,9 +204,9 @@ export class FaultyCluster {
     expect(failures).toEqual([]);
   }
 
-  daemonOptions() {
+  daemonOptions(shutdowns = this.#shutdowns) {
     const shutdown = new Shutdown(SILENT_LOG);
-    this.#shutdowns.push(shutdown);
+    shutdowns.push(shutdown);
     return {
       coordinator: this.coordinator,
       keyring: this.keyring,
@@ -217,7 +220,8 @@ export class FaultyCluster {
 
   /** Returns the monitor's client address. */
   readonly startMonitor = async (entry: Monitor): Promise<string> => {
-    const options = this.daemonOptions();
+    // A restarted monitor must still outlive its clients.
+    const options = this.daemonOptions(this.#monitorShutdowns);
     entry.shutdown = options.shutdown;
     entry.store = new MemoryStore(entry.store);
     const { monitor, clientAddress } = await runMonitor({ ...options, ...entry });
@@ -261,7 +265,7 @@ export class FaultyCluster {
       if (exitCode !== 0 && !hasFindings) throw new Error(`kelp ${args.join(" ")}: ${out}${err}`);
       return out;
     });
-    this.#lastCommand = output;
+    this.#lastCommand = Promise.allSettled([output]);
     return output;
   };
 

@@ -1,6 +1,7 @@
 /** Provokes the health checks of monitors, OSDs, PGs and pools, and follows their advice. */
+import { readFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
-import { describe, expect, test, vi } from "vitest";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
 import type { DiskView } from "../../../admin/view/schemas.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { sleep } from "../../../cluster/base/clock.ts";
@@ -19,11 +20,18 @@ const MINUTE_MS = 60_000;
 /** The only PG, as a row of `kelp pg ls`. */
 const PG_ROW = /^1\.0 /m;
 
-/** Starts a cluster with a pool of one PG, which holds one object. */
+/** Starts a cluster with a pool of one PG, which holds one object. Its objects must survive the test. */
 async function startWithPool(osds: number, options = "--size 2 --min-size 1", pool = "data") {
   const cluster = await FaultyCluster.start(osds);
-  const put = (name = "a") =>
-    cluster.kelp("object", "put", pool, name, fileURLToPath(import.meta.url));
+  const [file, names] = [fileURLToPath(import.meta.url), new Set<string>()];
+  const put = async (name = "a") => {
+    await cluster.kelp("object", "put", pool, name, file);
+    names.add(name);
+  };
+  onTestFinished(async () => {
+    for (const name of names)
+      expect(await cluster.run(`object get ${pool} ${name} -`)).toBe(readFileSync(file, "utf8"));
+  });
   await cluster.run(`pool create ${pool} 1 ${options} --yes`);
   await put();
   const { acting } = await waitFor("the PG is reported clean", async () => {
@@ -31,7 +39,7 @@ async function startWithPool(osds: number, options = "--size 2 --min-size 1", po
     return JSON.parse(await cluster.run("pg ls --state clean --json"))[0];
   });
   const [primary, replica]: [number, number] = acting;
-  return { ...cluster, cluster, put, primary, replica };
+  return { ...cluster, cluster, put, names, primary, replica };
 }
 
 /** Delays the calls of an asynchronous method until the returned function is called. */
@@ -420,11 +428,12 @@ describe("PGs", () => {
   });
 
   async function startWithLostObject() {
-    const { kelp, run } = await startWithUnfoundObject();
+    const { kelp, run, names } = await startWithUnfoundObject();
     await waitForCheck(kelp, "OBJECT_UNFOUND");
     await run("osd lost 0 --yes");
     await skipTime(5_000);
     await run("pg give-up-unfound 1.0 --delete --yes");
+    names.delete("a");
     return kelp;
   }
 

@@ -2,7 +2,7 @@
 
 import { createServer } from "node:net";
 import { S3 } from "@aws-sdk/client-s3";
-import { expect, onTestFinished, test } from "vitest";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { runBlockServer } from "../../../block/daemon/block-process.ts";
 import { createHost, readHostTotals } from "../../../cluster/coordination/host-store.ts";
 import { HOSTS_PATH } from "../../../cluster/coordination/paths.ts";
@@ -16,17 +16,18 @@ import { runGateway } from "../../../gateway/daemon/gateway-process.ts";
 import { clockCheck } from "../../../gateway/jobs/clock-check.ts";
 import { startGatewayJobs } from "../../../gateway/jobs/gateway-jobs.ts";
 import { markStep } from "../../../gateway/store/marks.ts";
-import { followAdvice } from "../../harness/health-advice.ts";
+import { followAdvice, followIncident, waitForCheck } from "../../harness/health-advice.ts";
 import { ANY_PORT, FaultyCluster, shareFix, skipTime } from "./faulty-cluster.ts";
+import { joinHost } from "./joined-host.ts";
 
 const SERVER = { listen: ANY_PORT, http: undefined, host: "h0" };
 const SMALL_POOL = "1 --size 1 --yes";
 const region = "us-east-1";
 
-async function startGateway(cluster: FaultyCluster) {
+async function startGateway(cluster: FaultyCluster, dayMs = 100_000) {
   for (const pool of Object.values(GATEWAY_POOL_NAMES))
     await cluster.run(`pool create ${pool} ${SMALL_POOL} --application s3`);
-  const options = { domains: [], publicUrls: [], region, dayMs: 100_000 };
+  const options = { domains: [], publicUrls: [], region, dayMs };
   return await runGateway({ ...cluster.daemonOptions(), ...SERVER, ...options });
 }
 
@@ -82,6 +83,7 @@ test("a webhook refuses connections", async () => {
     values: { NAME: "audit" },
     confirm: true,
   });
+  expect(await (await s3.getObject({ Bucket, Key: "a" })).Body?.transformToString()).toBe("a");
 });
 
 test("a replication target has suspended versioning", async () => {
@@ -98,11 +100,14 @@ test("a replication target has suspended versioning", async () => {
   const setVersioning = (Status: "Enabled" | "Suspended") =>
     s3.putBucketVersioning({ Bucket: "copy", VersioningConfiguration: { Status } });
   await setVersioning("Suspended");
+  await s3.putObject({ Bucket: "photos", Key: "a", Body: "a" });
   await skipTime(80_000);
   await followAdvice(kelp, "REPLICATION_DELAYED", {
     shows: "bucket photos: versioning",
     fix: () => setVersioning("Enabled").then(() => skipTime(25_000)),
   });
+  const { Body } = await s3.getObject({ Bucket: "photos", Key: "a" });
+  expect(await Body?.transformToString()).toBe("a");
 });
 
 test("a gateway has a wrong clock", async () => {
@@ -166,5 +171,89 @@ test("the volume sweep of a block server keeps failing", async () => {
   await followAdvice(kelp, "JOB_FAILED", {
     shows: /volume sweep .* on h0.*catalog/,
     fix: () => run("check --repair --yes").then(() => skipTime(60_000)),
+  });
+});
+
+describe("a full cluster", () => {
+  const Bucket = "photos";
+  const [OLD, NEW] = ["o".repeat(2 ** 21), "n".repeat(2 ** 21)];
+
+  /** The data of two objects fills a disk. */
+  async function startFull(setUp: (s3: S3, cluster: FaultyCluster) => Promise<unknown>) {
+    const cluster = await FaultyCluster.start(1);
+    const { run, osds } = cluster;
+    const { accessKey, secretKey } = JSON.parse(await run("user create alice --json"));
+    const endpoint = `http://${(await startGateway(cluster, 10_000)).address}`;
+    const credentials = { accessKeyId: accessKey, secretAccessKey: secretKey };
+    const s3 = new S3({ endpoint, region, forcePathStyle: true, credentials });
+    onTestFinished(() => s3.destroy());
+    vi.stubEnv("AWS_ENDPOINT_URL", endpoint);
+    vi.stubEnv("AWS_ACCESS_KEY_ID", accessKey);
+    vi.stubEnv("AWS_SECRET_ACCESS_KEY", secretKey);
+    await s3.createBucket({ Bucket });
+    await setUp(s3, cluster);
+    await s3.putObject({ Bucket, Key: "kept", Body: NEW });
+    const kelp = async (...args: string[]) => {
+      const pgs: { bytes: number }[] = JSON.parse(await run("pg ls --json"));
+      const objects = Math.floor(pgs.reduce((sum, { bytes }) => sum + bytes, 0) / NEW.length);
+      for (const osd of osds) osd.usedPercent = (48 * objects) / osds.length;
+      return await cluster.kelp(...args);
+    };
+    await waitForCheck(kelp, "OSD_FULL");
+    const expectVersions = async (...expected: string[]) => {
+      const { Versions = [] } = await s3.listObjectVersions({ Bucket });
+      expect(Versions).toHaveLength(expected.length);
+      for (const [index, { Key, VersionId }] of Versions.entries()) {
+        const { Body } = await s3.getObject({ Bucket, Key, VersionId });
+        expect((await Body?.transformToString()) === expected[index], Key).toBe(true);
+      }
+    };
+    return { cluster, kelp, s3, expectVersions };
+  }
+  const putOther = (s3: S3) => s3.putObject({ Bucket, Key: "other", Body: OLD });
+
+  test("gets another disk", async () => {
+    const { cluster, kelp, expectVersions } = await startFull(putOther);
+    const { spare } = await joinHost(cluster);
+    await followIncident(kelp, "capacity", "kelp disk add HOST:PATH", {
+      values: { HOST: "h0", PATH: spare },
+      verify: () => expectVersions(NEW, OLD),
+    });
+  });
+
+  test("collects deleted data", async () => {
+    const { kelp, s3, expectVersions } = await startFull(putOther);
+    await followIncident(kelp, "capacity", "kelp gateway gc --now", {
+      prepare: () => s3.deleteObject({ Bucket, Key: "other" }),
+      verify: () => expectVersions(NEW),
+    });
+  });
+
+  test("expires old versions, and says which rule that replaces", async () => {
+    const { kelp, expectVersions } = await startFull(async (s3, { run }) => {
+      await s3.putBucketVersioning({ Bucket, VersioningConfiguration: { Status: "Enabled" } });
+      await s3.putObject({ Bucket, Key: "kept", Body: OLD });
+      await run("bucket lifecycle photos --days 365 --yes");
+    });
+    await expect(kelp("bucket", "lifecycle", Bucket, "--version-days", "1")).rejects.toThrow("365");
+    await followIncident(kelp, "capacity", "kelp bucket lifecycle BUCKET --version-days 1", {
+      values: { BUCKET: Bucket },
+      confirm: true,
+      finish: () => skipTime(11 * 60_000),
+      verify: () => expectVersions(NEW),
+    });
+  });
+
+  test("purges history", async () => {
+    const { kelp, expectVersions } = await startFull(async (s3, { run }) => {
+      await run("bucket set photos --history 7d");
+      await s3.putObject({ Bucket, Key: "kept", Body: OLD });
+    });
+    await followIncident(kelp, "capacity", "kelp history purge TARGET", {
+      values: { TARGET: "s3://photos" },
+      confirm: true,
+      finish: () => kelp("gateway", "gc", "--now"),
+      verify: () => expectVersions(NEW),
+    });
   });
 });
