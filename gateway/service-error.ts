@@ -26,6 +26,7 @@ const SERVICE_ERRORS = {
   QUOTA_EXCEEDED: "client",
   OBJECT_LOCKED: "client",
   LOCK_NEEDS_VERSIONING: "client",
+  RETENTION_TOO_LONG: "client",
   MANIFEST_NOT_LOCKABLE: "client",
   /** A version from another server is invalid, or conflicts with one that the bucket has. */
   COPY_REJECTED: "client",

@@ -29,6 +29,8 @@ export interface Message {
   readonly title: string;
   readonly text: string;
   readonly incidents: readonly Notice[];
+  /** Separate from the incidents, whose end a webhook may wait for. */
+  readonly announcements?: readonly Notice[];
 }
 
 /** Returns the headline, followed by the other paragraphs. */
@@ -47,7 +49,9 @@ export function composeMessage(notices: readonly Notice[]): Message {
   const headline = sections[0]?.[0];
   if (headline === undefined) return composeNote("Alerts reach this destination again.");
   const title = notices.length > 1 ? `${headline} (+${notices.length - 1} more)` : headline;
-  return { title, text: sections.map((lines) => lines.join("\n")).join("\n\n"), incidents };
+  const text = sections.map((lines) => lines.join("\n")).join("\n\n");
+  if (notices[0]?.event !== "announced") return { title, text, incidents };
+  return { title, text, incidents: [], announcements: notices };
 }
 
 /** Returns a message about the destination itself. */

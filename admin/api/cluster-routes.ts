@@ -34,7 +34,7 @@ const osdParameter = decimal("OSD ID.");
 const commandFields = {
   body: views.commandBody,
   force: json.optional(
-    json.enum(["true"], { description: "Proceed even if a pool could become unavailable." }),
+    json.enum(["true"], { description: "Refused: only the CLI can force a change." }),
   ),
 };
 

@@ -15,7 +15,7 @@ import { readMetricsTargets } from "../../cluster/coordination/metrics-targets.t
 import { readSecurityLog } from "../../cluster/coordination/security-log.ts";
 import type { EpochRecord, UndoRecord } from "../../cluster/map/epoch-record.ts";
 import { sectionOf } from "../../cluster/map/incremental.ts";
-import { isReversible } from "../../cluster/map/undo.ts";
+import { isReversible, isReweighting } from "../../cluster/map/undo.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { formatPerms } from "../../cluster/zookeeper/protocol/acl.ts";
 import { validatePath } from "../../cluster/zookeeper/protocol/path.ts";
@@ -131,6 +131,7 @@ function summarizeEpoch(record: EpochRecord, undo: UndoRecord | undefined) {
     causes,
     isConfiguration: isConfiguration(record),
     isUndoable,
+    undoNeedsCli: !isReweighting(undo?.undoEntries ?? []),
   };
 }
 

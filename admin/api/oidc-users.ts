@@ -38,9 +38,13 @@ export async function admitPerson(
   }
   const rights = mapClaims(provider, claims);
   if (rights !== undefined) {
-    return known === undefined
-      ? await createPerson(context, provider, claims, rights)
-      : await updateRights(context, known, rights);
+    const user =
+      known === undefined
+        ? await createPerson(context, provider, claims, rights)
+        : await updateRights(context, known, rights);
+    if (user.role === "admin" && known?.role !== "admin")
+      await context.announce("access", `made user ${user.name} an admin at an OIDC sign-in`);
+    return user;
   }
   if (known !== undefined) {
     await updateRights(context, known, { role: "user", groups: [] });

@@ -84,7 +84,6 @@ export const OPERATION_ROUTES = {
   "GET /alerts": serve(alerts.listAlerts),
   "POST /alerts": serve(alerts.createAlert, { status: 201 }),
   "POST /alerts/:name/test": serve(alerts.testAlert),
-  "DELETE /alerts/:name": serve(alerts.removeAlert),
   "GET /remotes": serve(listRemotes),
   "POST /remotes": serve(createRemote, { status: 201 }),
   "PATCH /remotes/:name": serve(updateRemote),

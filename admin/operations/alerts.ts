@@ -22,6 +22,7 @@ import { unknownNameError } from "../view/did-you-mean.ts";
 import { json, optionalFlag, optionalText, text, type View } from "../view/json-schema.ts";
 import type { OperationContext } from "./context.ts";
 import { defineOperation } from "./operation.ts";
+import { requireCli } from "./safeguards.ts";
 
 const allow = ["apiAdmin"] as const;
 const fields = { name: text, kind: json.enum(ALERT_KINDS), target: text };
@@ -52,6 +53,7 @@ export const createAlert = defineOperation({
   input: { name: text, url: text, password: optionalText, ca: optionalText, replace: optionalFlag },
   output: changeView,
   async run(context, { replace, ...input }) {
+    if (replace) requireCli(context, "replace an alert destination");
     const added = parseDestination({ ...input, id: randomUUID() });
     const ifDamaged: [] | undefined = replace ? [] : undefined;
     const before = await readDestinations(context.session, ifDamaged);
@@ -70,10 +72,11 @@ export const createAlert = defineOperation({
   audit: (_, { name, kind, target }) => `set alert destination ${name} to ${kind} ${target}`,
 });
 
+/** Not for API admins, whose later changes would go unannounced (invariant A15). */
 export const removeAlert = defineOperation({
   name: "alert.remove",
   summary: "Remove a destination of alerts, and tell it so",
-  allow,
+  allow: [],
   input: { name: text },
   output: changeView,
   async run(context, { name }) {

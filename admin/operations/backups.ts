@@ -26,6 +26,7 @@ import { text } from "../view/json-schema.ts";
 import type { OperationContext } from "./context.ts";
 import { defineOperation } from "./operation.ts";
 import { requireRemote } from "./remotes.ts";
+import { guardBackupLocks, requireCli } from "./safeguards.ts";
 import { openVolumes } from "./volumes.ts";
 
 export const disableBackups = defineOperation({
@@ -34,18 +35,22 @@ export const disableBackups = defineOperation({
   allow: ["apiAdmin"],
   input: {},
   output: "internal",
-  async run({ session: { client, keyring } }) {
+  async run(context) {
+    const { client, keyring } = context.session;
     try {
       await updatePlan(client, (plan) => {
         if (plan === undefined) throw notEnabledError();
+        guardBackupLocks(context, plan);
         openBackupKey(keyring, plan);
         return { ...plan, isEnabled: false, changedMs: Math.floor(client.clock.wallMs()) };
       });
     } catch (error) {
       if (!isClusterError(error, "CONFIG_INVALID")) throw error;
+      requireCli(context, "discard a damaged backup schedule");
       await deleteIfExists(client, BACKUP_PLAN_PATH);
     }
   },
+  announce: () => "protection",
   audit: () => "disabled off-site backups",
 });
 
@@ -153,7 +158,7 @@ export async function checkUnshared(context: OperationContext, target: string): 
   );
 }
 
-/** Gateways and API admins can replace a remote, and so could divert the backups (invariant B22). */
+/** Gateways can replace a remote, and so could divert the backups (invariant B22). */
 export function checkLockedUrl({ lockedUrl, target }: Plan, { client }: S3Store): void {
   if (lockedUrl === undefined || lockedUrl === client.url.href) return;
   const problem = `${target} has moved from ${lockedUrl} to ${client.url.href}`;

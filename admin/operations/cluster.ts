@@ -12,6 +12,7 @@ import { encode } from "../../cluster/wire/codec.ts";
 import { json, optionalFlag } from "../view/json-schema.ts";
 import { commandBody, healthView } from "../view/schemas.ts";
 import { openOsds } from "./context.ts";
+import { applyMapChange } from "./map-change.ts";
 import { defineOperation } from "./operation.ts";
 import { guardCommand } from "./safeguards.ts";
 
@@ -27,11 +28,7 @@ export const changeMap = defineOperation({
   allow: ["apiAdmin", "osd", "gateway", "nbd", "nfs"],
   input: { command: commandBody, force: optionalFlag },
   output: "internal",
-  async run(context, { command: input, force }) {
-    const command = toCommand(input);
-    await guardCommand(context, command, force);
-    return await context.execute(command, { force });
-  },
+  run: (context, { command, force }) => applyMapChange(context, toCommand(command), force),
   async dryRun(context, { command: input, force }) {
     const command = toCommand(input);
     await guardCommand(context, command, force);
@@ -52,6 +49,7 @@ export const muteHealthCheck = defineOperation({
   output: healthView,
   run: async (context, { isSticky = false, ...mute }) =>
     (await context.request({ type: "mute", isSticky, ...mute }, "health")).health,
+  announce: () => "mute",
   audit: ({ code, durationMs }) =>
     `muted health check ${code}${durationMs ? ` for ${formatDuration(durationMs)}` : ""}`,
 });

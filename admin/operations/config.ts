@@ -13,7 +13,12 @@ import {
   removeCentral,
   setCentralConfig,
 } from "../../cluster/coordination/central-config.ts";
-import { daemonTypeOf, findOverrides, GLOBAL } from "../../cluster/coordination/config-scopes.ts";
+import {
+  API_SETTINGS,
+  daemonTypeOf,
+  findOverrides,
+  GLOBAL,
+} from "../../cluster/coordination/config-scopes.ts";
 import { readLatestMap } from "../../cluster/coordination/map-reader.ts";
 import { GATEWAY_APPLICATION } from "../../cluster/map/pool-info.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
@@ -47,8 +52,8 @@ export const setSetting = defineOperation({
   output: "internal",
   async run(context, { who, name, text }) {
     const { client } = context.session;
-    guardSetting(context, name);
     if (!hasSetting(requireTable(who), name)) throw unknownSettingError(name);
+    guardSetting(context, name);
     if (name === CLASSES_KEY.name) {
       throw usageError(
         `cannot set ${name} directly; use kelp gateway class, which checks the pool`,
@@ -63,6 +68,7 @@ export const setSetting = defineOperation({
     const covered = findOverrides(await listCentralConfig(client), { who, name });
     return { who, name, value: text, covered };
   },
+  announce: ({ name }) => !API_SETTINGS.includes(name) && "protection",
   audit: ({ who, name, text }) => `set ${name} to ${text} for ${who}`,
 });
 
@@ -80,6 +86,7 @@ export const removeSetting = defineOperation({
     const { value, source } = settings.find((each) => each.name === name) ?? {};
     return { who, name, isRemoved, value, source };
   },
+  announce: ({ name }) => !API_SETTINGS.includes(name) && "protection",
   audit: ({ who, name }, { isRemoved }) =>
     isRemoved ? `removed the setting ${name} for ${who}` : undefined,
 });
@@ -117,6 +124,8 @@ export const setStorageClass = defineOperation({
     await writeClasses(client, classes);
     return { name, pool };
   },
+  // Every bucket owner can then move data to the pool, which may be less redundant.
+  announce: () => "protection",
   audit: ({ name, pool }) => `set storage class ${name} to pool ${pool}`,
 });
 

@@ -52,6 +52,7 @@ export const MIN_LIFETIME_MS = 10_000;
 export const MAX_TOKEN_LIFETIME_MS = 365 * 86_400_000;
 export const CREDENTIAL_NAME = /^[a-z0-9][a-z0-9._-]{0,47}$/;
 
+const ADMIN_ROLES = ["admin", "monitor"];
 const name = json.matching(CREDENTIAL_NAME);
 const hosts = json.optional(json.array(text, { maxItems: MAX_HOSTS }));
 const pools = json.array(text, { maxItems: MAX_POOLS });
@@ -112,6 +113,7 @@ export const createCredential = defineOperation({
     const prepared = await store.prepare(name, { role, pools, hosts, lifetimeMs });
     return toEntry(name, await commit(store, prepared, save), map);
   },
+  announce: ({ role }) => ADMIN_ROLES.includes(role) && "access",
   audit: (input) => `created ${describePrincipal(input)}`,
 });
 
@@ -157,6 +159,7 @@ export const rotateCredential = defineOperation({
     const entry = toEntry(name, await commit(store, prepared, save, graceMs), map);
     return { entry, hasWrappedKey: record.wrappedKey !== undefined };
   },
+  announce: (_, { entry }) => ADMIN_ROLES.includes(entry.role) && "access",
   audit: (_, { entry }) => `rotated ${describePrincipal(entry)}`,
 });
 

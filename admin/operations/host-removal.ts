@@ -28,6 +28,7 @@ import { readEnsembleConfig } from "../../cluster/zookeeper/client/ensemble-conf
 import { count, json, optionalFlag, text } from "../view/json-schema.ts";
 import { type OperationContext, type WaitOptions, waitUntil } from "./context.ts";
 import { previewDrain } from "./hosts.ts";
+import { applyMapChange } from "./map-change.ts";
 import { defineOperation } from "./operation.ts";
 import { destroyOsd, whyRejected } from "./osds.ts";
 
@@ -92,7 +93,7 @@ async function remove(context: OperationContext, name: string, options: RemovalO
   await context.audit(`started removing host ${name}`);
   const hint = `Check kelp status, then run kelp host rm ${name} again.`;
   const wait = { ...context.caller, timeoutMs, hint };
-  if (osds.length > 0) await context.execute({ type: "osdOut", osds, reduceRedundancy });
+  if (osds.length > 0) await applyMapChange(context, { type: "osdOut", osds, reduceRedundancy });
   // Replace the monitor first: recovery can take hours, and another failure would end the quorum.
   if (host !== undefined) await retireMonitor(context, name, host, wait);
   if (osds.length > 0) {

@@ -44,6 +44,7 @@ import { formatList } from "../../controller/commands/format.ts";
 import { count, json, optionalFlag, type Shape, text } from "../view/json-schema.ts";
 import { hostView } from "../view/schemas.ts";
 import type { OperationContext, Session } from "./context.ts";
+import { applyMapChange } from "./map-change.ts";
 import { defineOperation } from "./operation.ts";
 import { countUndrainablePgs, REDUCTION_HINT, requireRoom, storeUsage } from "./osds.ts";
 
@@ -172,7 +173,7 @@ export const drainHost = defineOperation({
   async run(context, { host, reduceRedundancy }) {
     const osds = await requireOsds(context, host);
     await previewDrain(context, { name: host, osds }, reduceRedundancy);
-    await context.execute({ type: "osdOut", osds, reduceRedundancy });
+    await applyMapChange(context, { type: "osdOut", osds, reduceRedundancy });
     return { host, osds };
   },
   dryRun: async (context, { host, reduceRedundancy }) =>
@@ -234,7 +235,11 @@ function defineMapChange(
     input: { host: text, force: optionalFlag },
     output: json.object({ epoch: count, text }),
     async run(context, input) {
-      const { epoch, text } = await context.execute(await toCommand(context, input), input);
+      const command = await toCommand(context, input);
+      const { epoch, text } = await context.execute(command, input);
+      // Maintenance suppresses the alerts about a host, so an intruder could use it as a mute.
+      if (command.type === "maintenanceEnter" && context.caller.role === "apiAdmin")
+        await context.announce("mute", `put host ${input.host} in maintenance`);
       return { epoch, text };
     },
     dryRun: async (context, input) =>

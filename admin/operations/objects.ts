@@ -33,6 +33,7 @@ export const openObjects = perSession(async (session) => {
     readers: new ReadTracker({ ...shared, name: `command.${randomUUID()}` }),
     // The command shows the error to the operator.
     reportDamage: () => {},
+    maxRetentionMs: () => config.values.retentionMax,
     findClassPool: (name: string) => findClassPool({ config, map: client.map, pools }, name),
   };
   return { objects: new ObjectService(storage), storage, buckets, keys };

@@ -76,6 +76,8 @@ export const putProvider = defineOperation({
     await endSessions(context, name);
     return await toView(context, provider);
   },
+  // Even without admin groups, the provider's keys can sign in as any admin bound to its issuer.
+  announce: () => "access",
   audit: (_, { name, issuer, adminGroups }) =>
     `set OIDC provider ${name} to ${issuer}, with the admin groups ${JSON.stringify(adminGroups)}`,
 });

@@ -5,6 +5,7 @@
 
 import { errorWithHint, usageError } from "../../cluster/base/operation-error.ts";
 import { describePrincipal } from "../../cluster/base/principal.ts";
+import type { Topic } from "../../cluster/coordination/announcements.ts";
 import {
   type Fields,
   findProblem,
@@ -42,6 +43,8 @@ export interface Operation<
     | "read-only"
     | "controller"
     | ((input: Shape<F>, output: Output) => string | undefined);
+  /** Returns a topic if the audit text must also go to the alert destinations (invariant A15). */
+  announce?(input: Shape<F>, output: Output): Topic | false;
 }
 
 /** Infers the types of an operation, and checks its result against its output schema. */
@@ -64,7 +67,9 @@ export async function runOperation<F extends Fields, Output, Io extends unknown[
   admit(context, operation, input);
   const output = await operation.run(context, input, ...io);
   const change = typeof operation.audit === "string" ? undefined : operation.audit(input, output);
-  if (change !== undefined) await context.audit(change);
+  if (change === undefined) return output;
+  const topic = operation.announce?.(input, output);
+  await Promise.all([context.audit(change), topic && context.announce(topic, change)]);
   return output;
 }
 

@@ -37,7 +37,9 @@ import type { OsdDfRow } from "../../cluster/message/query.ts";
 import { count, json, optionalFlag, type Shape } from "../view/json-schema.ts";
 import { OSD_ACTIONS, osdResultView } from "../view/schemas.ts";
 import type { OperationContext } from "./context.ts";
+import { applyMapChange } from "./map-change.ts";
 import { defineOperation } from "./operation.ts";
+import { requireCli } from "./safeguards.ts";
 
 const POLL_INTERVAL_MS = 1_000;
 const NOT_JOINED_HINT =
@@ -223,7 +225,7 @@ async function remove(
   }
   if (drain === true) {
     await requireDrainable(context, osd, reduceRedundancy);
-    await context.execute({ type: "osdOut", osds: [osd], reduceRedundancy });
+    await applyMapChange(context, { type: "osdOut", osds: [osd], reduceRedundancy });
     context.caller.progress?.printLine(
       `marked osd.${osd} out and draining it; to cancel, run kelp osd in ${osd}`,
     );
@@ -233,6 +235,8 @@ async function remove(
   const agent =
     info.host === "" ? await findAgentOf(osd, [...endpoints.values()]) : agents.get(info.host);
   await requireSafeToDestroy(context, osd);
+  if (countUndrainablePgs(await context.map(), [osd]) > 0)
+    requireCli(context, `remove osd.${osd}, because no other OSD can take its place`);
   return await destroyOsd(context, osd, info, agent && { ...agent, keyring });
 }
 

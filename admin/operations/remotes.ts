@@ -30,6 +30,7 @@ import { type RemoteView, remoteGrantView, remoteView } from "../view/remote-sch
 import { type OperationContext, perSession } from "./context.ts";
 import { openIndex } from "./gateway.ts";
 import { defineOperation } from "./operation.ts";
+import { requireCli } from "./safeguards.ts";
 import { findGrantee, openUsers } from "./users.ts";
 
 const TEST_TIMEOUT_MS = 10_000;
@@ -115,6 +116,14 @@ async function isBackupRemote({ session }: Connected, name: string): Promise<boo
   return Boolean(plan?.isEnabled && plan.coversAll && parseRemotePath(plan.target).remote === name);
 }
 
+/** Another key or a low bandwidth limit would stop the backups (invariant A5). */
+async function guardBackupRemote(context: OperationContext, name: string): Promise<void> {
+  const plan =
+    context.caller.role === "apiAdmin" ? await readPlan(context.session.client) : undefined;
+  if (plan?.isLocked && parseRemotePath(plan.target).remote === name)
+    requireCli(context, `change remote ${name}, which holds locked backups`);
+}
+
 export const listRemotes = defineOperation({
   name: "remote.list",
   summary: "List remotes",
@@ -160,6 +169,7 @@ export const updateRemote = defineOperation({
   input: { name: text, ...json.partial(requiredFields), ...optionalFields },
   output: remoteView,
   async run(context, { name, grants, bytesPerSecond, ...connection }) {
+    await guardBackupRemote(context, name);
     const { url, region, ca, accessKey, secretKey } = connection;
     // A signed request lets its recipient guess a weak secret key offline.
     if (url !== undefined && secretKey === undefined) {
@@ -187,6 +197,7 @@ export const updateRemote = defineOperation({
     };
     return toRemoteView(await accessRemote(context, name, (store) => store.update(name, change)));
   },
+  announce: ({ url }) => url !== undefined && "protection",
   audit: ({ name, ...change }, { url }) =>
     `changed remote ${name} for ${url}: ${listChanged(change).join(", ")}`,
 });
@@ -198,9 +209,11 @@ export const removeRemote = defineOperation({
   input: { name: text },
   output: "internal",
   async run(context, { name }) {
+    await guardBackupRemote(context, name);
     context.caller.confirm?.(`removing remote ${name} stops all replication and backups to it`);
     return { name, removed: await accessRemote(context, name, (store) => store.remove(name)) };
   },
+  announce: () => "protection",
   audit: ({ name }) => `removed remote ${name}`,
 });
 

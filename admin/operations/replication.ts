@@ -107,6 +107,7 @@ export const stopReplication = defineOperation({
     await editSite(context, bucket, removeReplication);
     return await describeReplication(context, bucket);
   },
+  announce: () => "protection",
   audit: (_, { bucket }) => `stopped replicating bucket ${bucket}`,
 });
 

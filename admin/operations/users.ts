@@ -112,6 +112,7 @@ export const createUser = defineOperation({
     const created = await openUsers(context).create(draft, { reuseId: input.reuseId === true });
     return { ...toUserView(created), accessKey: key.accessKey, secretKey: key.secretKey.reveal() };
   },
+  announce: (_, { role }) => role === "admin" && "access",
   audit: (_, { name, role }) => `created ${role === "user" ? "" : `${role} `}user ${name}`,
 });
 
@@ -338,14 +339,27 @@ export async function editUser(
 ) {
   await readUser(context, name); // Its error suggests similar names.
   const { userId, accessKey } = context.caller;
-  const guarded = (current: User) => {
+  let grant: string | undefined;
+  const updated = await openUsers(context).update(name, (current) => {
     // A request in flight must not replace its own key after that was revoked (invariant G50).
     const hasKey = [...current.keys, ...current.apiKeys].some((key) => key.accessKey === accessKey);
     if (accessKey !== undefined && current.id === userId && !hasKey)
       throw new OperationError("DENIED", `key ${accessKey} has been revoked`);
-    return guardUser(context, current, edit(current));
-  };
-  return toUserView(await openUsers(context).update(name, guarded));
+    const next = guardUser(context, current, edit(current));
+    grant ??= describeAdminGrant(current, next);
+    return next;
+  });
+  if (grant) await context.announce("access", grant);
+  return toUserView(updated);
+}
+
+/** Describes an edit that opens a new way to act as an admin (invariant A15). */
+function describeAdminGrant(old: User, { name, role, apiKeys, oidc, isSuspended }: User) {
+  if (role !== "admin") return undefined;
+  if (old.role !== "admin") return `made user ${name} an admin`;
+  if (apiKeys.some((key) => !old.apiKeys.includes(key))) return `gave admin ${name} a new API key`;
+  if (oidc && oidc !== old.oidc) return `bound admin ${name} to an identity at ${oidc.issuer}`;
+  return old.isSuspended && !isSuspended ? `resumed admin ${name}` : undefined;
 }
 
 function replacePolicy(

@@ -110,7 +110,10 @@ function solePgValue<V>(table: PgTable<V>): V | undefined {
 
 export type EntryReport = EpochView["rows"][number];
 
-export type EpochReport = Omit<EpochView, "isConfiguration" | "isUndoable" | "rowCount">;
+export type EpochReport = Omit<
+  EpochView,
+  "isConfiguration" | "isUndoable" | "undoNeedsCli" | "rowCount"
+>;
 
 export function buildEpochReport(record: EpochRecord, undo: UndoRecord | undefined): EpochReport {
   const { epoch, wallMs, controller, causes, requests } = record;

@@ -429,6 +429,7 @@ const epochHeader = {
   causes: json.array(json.object({ author: text, what: text })),
   isConfiguration: json.boolean({ description: "Whether the epoch changed any configuration." }),
   isUndoable: json.boolean({ description: "An undo may still conflict with a later epoch." }),
+  undoNeedsCli: json.boolean(),
 };
 export const epochListView = json.array(json.object(epochHeader));
 export type EpochListView = View<typeof epochListView>;

@@ -54,5 +54,21 @@ export function findOverrides(
 }
 
 export const POOL_DELETE_SETTING = "pool-delete-allowed";
-/** The admin API and the dashboard cannot change these settings (invariant A5). */
-export const GUARDED_SETTINGS = [POOL_DELETE_SETTING, "default-history"];
+/** The admin API and the dashboard can change only these settings (invariant A5). */
+export const API_SETTINGS = [
+  "access-log",
+  "access-log-size-max",
+  "autoscaler",
+  "autoscaler-pg-size-min",
+  "backfills-max",
+  "background-share",
+  "balancer",
+  "balancer-interval",
+  "lease-time",
+  "max-misplaced-ratio",
+  "pgs-per-osd-max",
+  "recoveries-max",
+  "slow-operation",
+  "swift",
+  "website-domain",
+];

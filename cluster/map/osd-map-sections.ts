@@ -118,7 +118,7 @@ function singleEntry<V>(value: Codec<V>) {
 const UNDOABLE = true;
 const NOT_UNDOABLE = false;
 
-const REWEIGHTS_ID = 2;
+export const REWEIGHTS_ID = 2;
 const POOL_SETTINGS_ID = 4;
 const UPMAP_ID = 8;
 export const UPMAP_ITEMS_ID = 9;

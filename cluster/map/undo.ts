@@ -11,7 +11,7 @@ import { type Epoch, epoch, type OsdId } from "../base/ids.ts";
 import { bytes, list, optional, record, type TypeOf, u8 } from "../wire/codec.ts";
 import { MAX_ENTRY_COUNT, sectionOf, withEntries } from "./incremental.ts";
 import type { OsdMap } from "./osd-map.ts";
-import { OWNED_SECTIONS } from "./osd-map-sections.ts";
+import { OWNED_SECTIONS, REWEIGHTS_ID, UPMAP_ITEMS_ID } from "./osd-map-sections.ts";
 import { formatPgId, type PgId } from "./pg-id.ts";
 import { pgEntries, pgEntry } from "./pg-table.ts";
 import type { EntryChange } from "./section.ts";
@@ -50,6 +50,12 @@ export function isReversible(entries: UndoEntries): boolean {
   const isLifecycleChange = ({ section, before, after }: UndoEntries[number]): boolean =>
     OWNED_SECTIONS.includes(section) && (before === undefined || after === undefined);
   return entries.length > 0 && !entries.some(isLifecycleChange);
+}
+
+/** Whether the entries only reweight OSDs or mark them in or out, with the upmaps planned for that. */
+export function isReweighting(entries: UndoEntries): boolean {
+  const changes = entries.filter(({ section }) => section !== UPMAP_ITEMS_ID);
+  return isReversible(changes) && changes.every(({ section }) => section === REWEIGHTS_ID);
 }
 
 export type UndoResult =

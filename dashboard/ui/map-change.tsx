@@ -8,18 +8,13 @@ import type { Epoch } from "../../cluster/base/ids.ts";
 import type { Command, CommandName, Impact } from "../../cluster/message/command.ts";
 import { describeError, RequestError, request } from "../client/api.ts";
 import { type Query, useQuery } from "../client/use-query.ts";
-import { ChangeButton, Checkbox, Spinner } from "./controls.tsx";
+import { ChangeButton, Spinner } from "./controls.tsx";
 import { Facts, Notice } from "./layout.tsx";
 import { FormDialog, type FormDialogProps, openDialog, showToast } from "./overlays.tsx";
 
 /** The preview is requested when the input has not changed for this long. */
 const PREVIEW_DELAY_MS = 250;
-const IRREVERSIBLE_COMMANDS = new Set<CommandName | undefined>([
-  "poolCreate",
-  "poolDelete",
-  "osdDestroy",
-  "osdPurge",
-]);
+const UNDOABLE_COMMANDS: readonly CommandName[] = ["osdIn", "osdOut", "osdReweight"];
 
 type PreviewRoute = Extract<RouteName, `POST /previews/${string}`>;
 
@@ -37,7 +32,7 @@ export function usePreview<R extends PreviewRoute, const I>(
   });
 }
 
-/** Omits the controller's advice to add --force: the dialog has a checkbox for that. */
+/** Omits the controller's advice to add --force, which only the CLI has. */
 function describeRejection(error: unknown): string {
   return describeError(error).replace("; nothing was changed, add --force to override", "");
 }
@@ -78,28 +73,23 @@ export function CommandDialog({
   children,
   ...props
 }: CommandDialogProps) {
-  const [isForced, setForced] = useState(false);
-  const input = command && ({ body: command, force: isForced ? "true" : undefined } as const);
+  const input = command && { body: command };
   const preview = usePreview("POST /previews/command", input);
   const isUnsafe = preview.error instanceof RequestError && preview.error.code === "UNSAFE";
-  const canForce = command?.type !== "poolDelete";
   const submit = async (): Promise<void> => {
     if (input === undefined) return;
     const { epoch, text, isChanged } = await request("POST /commands", input);
-    const isFinal = !isChanged || IRREVERSIBLE_COMMANDS.has(command?.type);
+    const isFinal = !isChanged || !UNDOABLE_COMMANDS.includes(input.body.type);
     showToast(text, "good", isFinal ? undefined : <UndoButton epoch={epoch} />);
   };
   return (
     <FormDialog {...props} canSubmit={canSubmit && preview.data !== undefined} onSubmit={submit}>
       {children}
       {command !== undefined && <ImpactPreview preview={preview} />}
-      {isUnsafe && !canForce && (
+      {isUnsafe && (
         <p>
           To force this, use the <code>kelp</code> command.
         </p>
-      )}
-      {(isUnsafe || isForced) && canForce && (
-        <Checkbox label="Force this change" checked={isForced} onChange={setForced} />
       )}
     </FormDialog>
   );

@@ -3171,48 +3171,6 @@ paths:
             application/json:
               schema:
                 $ref: "#/components/schemas/Failure"
-  /v1/alerts/{name}:
-    delete:
-      summary: Remove a destination of alerts, and tell it so
-      parameters:
-        - schema:
-            type: string
-          in: path
-          name: name
-          required: true
-      x-operation: alert.remove
-      x-audience: admin
-      responses:
-        "200":
-          description: Default Response
-          content:
-            application/json:
-              schema:
-                type: object
-                required:
-                  - name
-                  - kind
-                  - target
-                properties:
-                  name:
-                    type: string
-                  kind:
-                    enum:
-                      - mail
-                      - slack
-                      - ntfy
-                      - webhook
-                      - heartbeat
-                  target:
-                    type: string
-                  warning:
-                    type: string
-        default:
-          description: Default Response
-          content:
-            application/json:
-              schema:
-                $ref: "#/components/schemas/Failure"
   /v1/remotes:
     get:
       summary: List remotes
@@ -9103,7 +9061,7 @@ paths:
           in: query
           name: force
           required: false
-          description: Proceed even if a pool could become unavailable.
+          description: "Refused: only the CLI can force a change."
       x-operation: map.change
       x-audience: admin
       responses:
@@ -10146,7 +10104,7 @@ paths:
           in: query
           name: force
           required: false
-          description: Proceed even if a pool could become unavailable.
+          description: "Refused: only the CLI can force a change."
       x-audience: admin
       responses:
         "200":
@@ -10535,6 +10493,7 @@ paths:
                     - causes
                     - isConfiguration
                     - isUndoable
+                    - undoNeedsCli
                   properties:
                     epoch:
                       type: integer
@@ -10563,6 +10522,8 @@ paths:
                     isUndoable:
                       type: boolean
                       description: An undo may still conflict with a later epoch.
+                    undoNeedsCli:
+                      type: boolean
         default:
           description: Default Response
           content:
@@ -10595,6 +10556,7 @@ paths:
                   - causes
                   - isConfiguration
                   - isUndoable
+                  - undoNeedsCli
                   - requests
                   - rowCount
                   - rows
@@ -10627,6 +10589,8 @@ paths:
                   isUndoable:
                     type: boolean
                     description: An undo may still conflict with a later epoch.
+                  undoNeedsCli:
+                    type: boolean
                   requests:
                     type: array
                     items:

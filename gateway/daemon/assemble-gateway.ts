@@ -114,6 +114,7 @@ export function assembleGateway(
     readers,
     reportDamage: roots.reportDamage,
     keys: new KeyStore({ ...index, clock, keyring, randomBytes }),
+    maxRetentionMs: () => config.values.retentionMax,
     findClassPool: (className) => findClassPool({ config, map: client.map, pools }, className),
   };
   const objects = new ObjectService(storage);

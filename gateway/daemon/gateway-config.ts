@@ -64,6 +64,12 @@ export const gatewayConfig = defineConfig({
     max: "1d",
     runtime: true,
   }),
+  retentionMax: duration({
+    about: "The longest object lock retention, 100 years by default. Existing locks do not change.",
+    default: "36525d",
+    min: "1d",
+    runtime: true,
+  }),
   storageClasses: setting(classPools, {
     about: "The data pool of each storage class. Change it with kelp gateway class.",
     runtime: true,

@@ -18,7 +18,7 @@ import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
 import { encode } from "../../cluster/wire/codec.ts";
 import { privateAcl } from "../s3/access/acl.ts";
 import { storedAcl } from "../s3/handlers/stored-settings.ts";
-import { withDefaultRetention } from "../service/object-lock.ts";
+import { capRetention, withDefaultRetention } from "../service/object-lock.ts";
 import { partMetadata, uploadMetadata } from "../service/object-metadata.ts";
 import type { ObjectServiceOptions } from "../service/object-service.ts";
 import { SegmentCopier } from "../service/segment-copier.ts";
@@ -119,7 +119,8 @@ export class VersionWriter {
     const { summary, details, extras, copy } = this.#version;
     if (copy !== undefined) return { summary, details, extras, copy };
     const { owner } = current;
-    const lock = withDefaultRetention(extras?.lock, current, this.#gateway.clock.wallMs());
+    const wanted = withDefaultRetention(extras?.lock, current, this.#gateway.clock.wallMs());
+    const lock = capRetention(wanted, this.#gateway);
     return {
       summary: { ...summary, owner },
       details: { ...details, acl: encode(storedAcl, privateAcl(owner)) },

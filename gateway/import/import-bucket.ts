@@ -34,7 +34,12 @@ import { checkBucketAcl, importLifecycle, prepareBucket, readGrantees } from "./
 /** The source counts as down once this many versions in a row have used up their retries. */
 const MAX_CONSECUTIVE_FAILURES = MAX_CONCURRENT_KEYS;
 /** The local errors that concern one version. Others, such as a full cluster, end the import. */
-const VERSION_ERRORS = ["COPY_REJECTED", "OBJECT_LOCKED", "MASTER_KEY_DISABLED"] as const;
+const VERSION_ERRORS = [
+  "COPY_REJECTED",
+  "OBJECT_LOCKED",
+  "MASTER_KEY_DISABLED",
+  "RETENTION_TOO_LONG",
+] as const;
 
 type Versions = KeyVersions<ListedVersion, LocalEntry>;
 

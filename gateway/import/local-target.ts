@@ -49,6 +49,7 @@ export class LocalTarget implements VersionTarget<ImportedVersion> {
   async put(version: ImportedVersion, read: ReadRange): Promise<string> {
     const { key, id, modifiedAtMs, orderTimeMs } = version;
     checkKey(key);
+    this.#job.objects.checkRetention(version.lock);
     const copy = { id: toLocalId(id), modifiedAtMs, orderTimeMs };
     if (!version.isDeleteMarker) return formatVersionId(await this.#putData(version, copy, read));
     const marker = { selector: { type: "current" }, condition: undefined, copy } as const;
@@ -59,8 +60,9 @@ export class LocalTarget implements VersionTarget<ImportedVersion> {
     return formatVersionId(assertDefined(added.version, "the delete marker"));
   }
 
-  update({ key, tags, lock }: ImportedVersion, id: string): Promise<boolean> {
-    return this.#job.objects.updateCopy(this.#guard, key, {
+  async update({ key, tags, lock }: ImportedVersion, id: string): Promise<boolean> {
+    this.#job.objects.checkRetention(lock);
+    return await this.#job.objects.updateCopy(this.#guard, key, {
       id,
       tags: encode(storedTags, tags),
       lock,

@@ -23,6 +23,7 @@ const SERVICE_ERRORS: Record<ServiceErrorCode, { code: S3ErrorCode; keepsMessage
   OBJECT_LOCKED: { code: "AccessDenied", keepsMessage: true },
   LOCK_NEEDS_VERSIONING: { code: "InvalidBucketState", keepsMessage: true },
   COPY_REJECTED: { code: "InvalidRequest", keepsMessage: true },
+  RETENTION_TOO_LONG: { code: "InvalidRetentionPeriod", keepsMessage: true },
   MANIFEST_NOT_LOCKABLE: { code: "InvalidBucketState", keepsMessage: true },
   REPLICA_READ_ONLY: { code: "AccessDenied", keepsMessage: true },
   INVALID_REPLICATION_STATE: { code: "InvalidBucketState", keepsMessage: true },

@@ -9,7 +9,12 @@ import { ServiceError } from "../service-error.ts";
 import type { Bucket, Buckets } from "../store/buckets.ts";
 import { isIndexError, toServiceError } from "../store/operation.ts";
 import type { DataOptions } from "./object-data.ts";
-import { checkCopiedLock, type LockMinimum, withMinimumRetention } from "./object-lock.ts";
+import {
+  capRetention,
+  checkCopiedLock,
+  type LockMinimum,
+  withMinimumRetention,
+} from "./object-lock.ts";
 import { type ObjectMetadata, objectMetadata } from "./object-metadata.ts";
 
 export interface CopiedState extends LockMinimum {
@@ -34,11 +39,12 @@ export interface CopiedState extends LockMinimum {
 
 /** Returns false if the bucket lacks the version. Call it within `ObjectService.commit`. */
 export async function applyCopiedState(
-  { buckets, quotas, users, clock }: DataOptions & { readonly buckets: Buckets },
+  options: DataOptions & { readonly buckets: Buckets },
   current: Bucket,
   key: string,
   { id, revision, etag, modifiedAtMs, tags, lock, headers, expiresAtMs, ...rest }: CopiedState,
 ): Promise<boolean> {
+  const { buckets, quotas, users, clock } = options;
   if (id !== "null" && !isValidVersionId(id)) return false;
   checkCopiedLock(current, lock);
   const selector = id === "null" ? ({ type: "null" } as const) : ({ type: "id", id } as const);
@@ -50,6 +56,7 @@ export async function applyCopiedState(
     const state = { sequence, revision, tags, lock, clearsExpiry: expiresAtMs === undefined };
     if (rest.hasMinimumLock && version.extras?.lock?.hasLegalHold && lock?.hasLegalHold === false)
       state.lock = withMinimumRetention(lock, current, clock.wallMs());
+    state.lock = capRetention(state.lock, options);
     if (stored !== undefined && !equalBytes(tags, stored.details.tags))
       await quotas.checkAllowance(users.byId(current.owner), current);
     if (stored !== undefined) await buckets.mutate(current, indexClass.updateCopy, key, state);

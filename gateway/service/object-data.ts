@@ -60,6 +60,7 @@ export interface DataOptions {
   readonly log: Log;
   /** Returns an ID that is unique across all gateways. */
   readonly newId: () => string;
+  readonly maxRetentionMs?: () => number;
 }
 
 /** A request body, or the source of a copy. */

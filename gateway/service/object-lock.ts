@@ -1,4 +1,6 @@
 /** A bucket's object lock configuration. The index enforces the locks (invariant G12). */
+
+import type { CopiedVersion } from "../../client/class/bucket-index/index-class.ts";
 import {
   type ObjectLock,
   RETENTION_MODES,
@@ -10,6 +12,7 @@ import { oneOf, optional, record, type TypeOf, u32 } from "../../cluster/wire/co
 import { versioned } from "../../cluster/wire/versioned.ts";
 import { ServiceError } from "../service-error.ts";
 import { type Bucket, readSetting } from "../store/buckets.ts";
+import type { DataOptions } from "./object-data.ts";
 
 /** A replicate grant can lock a version for this long, or for the default retention. */
 const MAX_GRANTED_LOCK_DAYS = 366;
@@ -55,10 +58,17 @@ export function withDefaultRetention(
 ): ObjectLock | undefined {
   const rule = readSetting(bucket, "objectLock", lockConfiguration)?.defaultRetention;
   if (rule === undefined || requested?.retention !== undefined) return requested;
+  return { ...requested, retention: toRetention(rule, nowMs) };
+}
+
+export function toRetention(
+  rule: NonNullable<LockConfiguration["defaultRetention"]>,
+  nowMs: number,
+) {
   const { mode, unit, count } = rule;
   const until = new Date(unit === "Days" ? nowMs + count * DAY_MS : nowMs);
   if (unit === "Years") until.setUTCFullYear(until.getUTCFullYear() + count);
-  return { ...requested, retention: { mode, untilMs: until.getTime() } };
+  return { mode, untilMs: until.getTime() };
 }
 
 export interface LockMinimum {
@@ -80,6 +90,35 @@ export function limitRetention(lock: ObjectLock | undefined, bucket: Bucket, now
   const defaultMs = withDefaultRetention(undefined, bucket, nowMs)?.retention?.untilMs ?? 0;
   // The extra day allows for a source with the same default and another clock.
   const untilMs = Math.max(Math.floor(nowMs) + MAX_GRANTED_LOCK_DAYS * DAY_MS, defaultMs) + DAY_MS;
+  return cutRetention(lock, untilMs);
+}
+
+/** Returns `lock` itself unless it is longer than the setting retention-max (invariant G52). */
+export function capRetention(lock: ObjectLock | undefined, { clock, maxRetentionMs }: DataOptions) {
+  return maxRetentionMs ? cutRetention(lock, Math.floor(clock.wallMs()) + maxRetentionMs()) : lock;
+}
+
+export function checkRetention(lock: ObjectLock | undefined, options: DataOptions): void {
+  if (capRetention(lock, options) === lock) return;
+  const maxDays = Math.floor((options.maxRetentionMs?.() ?? 0) / DAY_MS);
+  const message = `The retention exceeds ${maxDays} days. An operator can raise the setting retention-max.`;
+  throw new ServiceError("RETENTION_TOO_LONG", message);
+}
+
+/** Returns the lock with which a version is committed. An import keeps the original one. */
+export function resolveLock(
+  version: { extras?: VersionExtras | undefined; copy?: (CopiedVersion & LockMinimum) | undefined },
+  current: Bucket,
+  options: DataOptions,
+) {
+  const { extras, copy } = version;
+  if (copy !== undefined) checkCopiedLock(current, extras?.lock);
+  if (copy !== undefined && copy.sequence === undefined) return extras?.lock;
+  const withRetention = copy?.hasMinimumLock ? withMinimumRetention : withDefaultRetention;
+  return capRetention(withRetention(extras?.lock, current, options.clock.wallMs()), options);
+}
+
+function cutRetention(lock: ObjectLock | undefined, untilMs: number) {
   if (lock?.retention === undefined || lock.retention.untilMs <= untilMs) return lock;
   return { ...lock, retention: { ...lock.retention, untilMs } };
 }

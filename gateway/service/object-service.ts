@@ -22,6 +22,7 @@ import {
   type IndexedVersion,
   isExpired,
   type ObjectData,
+  type ObjectLock,
   type Segment,
   type StartedUpload,
   usageOfUpload,
@@ -76,12 +77,11 @@ import {
   withQuota,
 } from "./object-data.ts";
 import {
-  checkCopiedLock,
   checkNotManifest,
+  checkRetention,
   hasObjectLock,
   type LockMinimum,
-  withDefaultRetention,
-  withMinimumRetention,
+  resolveLock,
 } from "./object-lock.ts";
 import {
   type Envelope,
@@ -219,6 +219,10 @@ export class ObjectService {
   checkAlgorithm(algorithm: ChecksumAlgorithm | undefined): void {
     if (algorithm && needsAdditions(algorithm) && !this.#options.buckets.hasS3Additions)
       throw additionsDisabled(`The checksum ${algorithm}`);
+  }
+
+  checkRetention(lock: ObjectLock | undefined): void {
+    checkRetention(lock, this.#options);
   }
 
   /** Throws CUSTOMER_KEY_INVALID like `read`, for requests that return only metadata. */
@@ -604,16 +608,12 @@ export class ObjectService {
   ) {
     const { size, etag, tags, condition, extras, copy } = version;
     const metadata = withEnvelope(limitPartChecksums(version.metadata), envelope);
-    const { clock } = this.#options;
     if (hasObjectLock(current)) checkNotManifest(metadata.headers, extras);
     const { owner, acl } = version.resolveAcl(current);
     const { algorithm, type } = metadata.checksum ?? {};
     this.checkAlgorithm(algorithm);
     const checksum = algorithm === undefined ? "" : `${algorithm} ${type}`;
-    if (copy !== undefined) checkCopiedLock(current, extras?.lock);
-    const isImport = copy !== undefined && copy.sequence === undefined;
-    const withRetention = copy?.hasMinimumLock ? withMinimumRetention : withDefaultRetention;
-    const lock = isImport ? extras?.lock : withRetention(extras?.lock, current, clock.wallMs());
+    const lock = resolveLock(version, current, this.#options);
     return {
       summary: { size, etag, owner, storageClass, checksum },
       details: { metadata: encode(objectMetadata, metadata), acl, tags },

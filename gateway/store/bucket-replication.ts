@@ -111,7 +111,7 @@ const STORAGE_METHODS = ["beginUpload", "putPart", "abortUpload", "expireUpload"
 export function isAllowedOnReplica(method: string, input: MutationInput): boolean {
   if (input.copy?.sequence !== undefined || STORAGE_METHODS.includes(method)) return true;
   if (method === "updateCopy") return input.revision !== undefined;
-  if (method === "raiseVersion") return true;
+  if (method === "raiseVersion" || method === "destroyVersion") return true;
   // The successor of a retiring bucket might not learn of the removal (invariant G44).
   if (method === "remove" && !input.replication?.isReplica) return false;
   const isRemoval = method === "remove" || method === "expireVersion";

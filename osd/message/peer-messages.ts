@@ -302,6 +302,9 @@ export const osdRegistry = createRegistry(
   // The dispatcher also checks the pool of an object operation, which needs the map.
   ({ role }, request) => {
     const { type } = request;
+    // Only the role monitor, which skips these checks, may override object lock (invariant G12).
+    const steps = type === "operate" ? request.steps : [];
+    if (steps.some((step) => "method" in step && step.method === "destroyVersion")) return false;
     if (role === "osd") return Object.hasOwn(PEER_MESSAGES, type);
     if (role === "admin") return Object.hasOwn(CLIENT_MESSAGES, type);
     if (type === "operate" || type === "readFragment")

@@ -303,7 +303,7 @@ test.each([
   ["DELETE", "/v1/osds/7", undefined, 404, "NOT_FOUND"],
   ["POST", "/v1/osds", { host: "default" }, 409, "Rejected"],
   ["POST", "/v1/s3/presigned-urls", { method: "GET", query: { "a\n": 1 } }, 400, "INVALID"],
-  ["PUT", "/v1/config/controller/down-out-interval", { text: "soon" }, 400, "INVALID"],
+  ["PUT", "/v1/config/controller/balancer-interval", { text: "soon" }, 400, "INVALID"],
   ["GET", "/v1/znodes?path=kelp", undefined, 400, "INVALID"],
   ["GET", "/v1/buckets/a%2Fb", undefined, 400, "INVALID"],
 ])(
@@ -351,11 +351,11 @@ test("a preview changes nothing, and each change is in the cluster log with its 
   expect([isChanged, repeated.isChanged]).toEqual([true, false]);
   const [newest] = json(await request("GET", `/v1/epochs?to=${epoch}`));
   expect(newest).toMatchObject({ epoch, isUndoable: true, causes: [{ author: "root@127.0.0.1" }] });
-  await request("PUT", "/v1/config/controller/down-out-interval", { text: "1h" });
+  await request("PUT", "/v1/config/controller/balancer-interval", { text: "1h" });
   await request("PUT", "/v1/health/mutes/OSD_DOWN", {});
   await request("PATCH", "/v1/users/bob", { bucketsMax: 70 });
   await request("POST", "/v1/s3/bucket-changes", { method: "PUT", bucket: "three", user: "bob" });
-  const changes = ["noout", "down-out-interval to 1h", "OSD_DOWN", "bucketsMax", "bucket three"];
+  const changes = ["noout", "balancer-interval to 1h", "OSD_DOWN", "bucketsMax", "bucket three"];
   const listUnlogged = async () => {
     const lines = JSON.parse(await cluster.kelp("log", "--json")) as { text: string }[];
     const own = lines.filter(({ text }) => text.includes("root@127.0.0.1"));

@@ -204,10 +204,8 @@ describeInBrowser("the dashboard", () => {
     await page.getByLabel("Parity fragments").fill("1");
     await page.getByRole("region", { name: "Preview" }).getByText(/^67%/).waitFor();
     await expectPresentable(page, "pools-erasure");
-    await confirm(page, "Create");
-    await chooseAction(page, "coded", "Edit");
     await page.getByLabel("Failure domain").selectOption("osd");
-    await confirm(page, "Save");
+    await confirm(page, "Create");
     expect(await query("pool", "ls", "--detail")).toContainEqual(
       expect.objectContaining({ name: "coded", erasure: { k: 2, m: 1 }, failureDomain: "osd" }),
     );

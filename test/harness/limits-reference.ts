@@ -98,6 +98,7 @@ A request that exceeds a limit fails, unless noted. Connections and memory are
 | Storage classes | ${count("gateway/daemon/gateway-config.ts", "MAX_STORAGE_CLASSES")} |
 | Versions of a master key | ${count("gateway/store/key-store.ts", "MAX_KEY_VERSIONS")} |
 | Webhooks | ${count("gateway/webhooks/webhook.ts", "MAX_WEBHOOKS")}, each with ${count("gateway/webhooks/webhook.ts", "MAX_BACKLOG")} undelivered events; then writes get \`SlowDown\` |
+| Announcements | ${count("cluster/coordination/announcements.ts", "MAX_ANNOUNCEMENTS_PER_TOPIC")} per topic and week; further ones may be merged |
 | Alert destinations | ${count("admin/alerts/destination.ts", "MAX_DESTINATIONS")} |
 | Remotes | ${count("gateway/remotes/remote.ts", "MAX_REMOTES")}, with ${count("gateway/remotes/remote.ts", "MAX_REMOTE_GRANTS")} grants each |
 | Import | ${count("admin/operations/import.ts", "MAX_IMPORTED_BUCKETS")} buckets at a time, and the newest ${count("gateway/replication/copy.ts", "MAX_VERSIONS_PER_KEY")} versions of a key |

@@ -21,14 +21,8 @@ import { MAX_BACKUPS } from "../../backup/series.ts";
 import { attempt } from "../../doctor/probes.ts";
 import { backupScheduleView } from "../../view/backup-schemas.ts";
 import { count, json, text } from "../../view/json-schema.ts";
-import {
-  checkLockedUrl,
-  checkTarget,
-  checkUnshared,
-  requirePlan,
-  toScheduleView,
-  withStore,
-} from "../backups.ts";
+import { seriesToTarget } from "../../view/protection.ts";
+import { checkTarget, checkUnshared, requirePlan, toScheduleView, withStore } from "../backups.ts";
 import type { OperationContext } from "../context.ts";
 import { defineOperation } from "../operation.ts";
 import { findKeyExposure, hideRemoteKey, SECOND_REMOTE_HINT } from "../remotes.ts";
@@ -97,11 +91,10 @@ export const enableBackups = defineOperation({
     const { value: bytes } = await attempt(measureScope(context, scope), MEASURE_TIMEOUT_MS);
     // The admin API cannot ask, so it locks only on request.
     let isLocked = coversAll && (input.isLocked ?? old.isLocked ?? (confirm && true));
-    guardBackupLocks(context, old, { isLocked, keepMs, target });
+    guardBackupLocks(context, old, { isLocked, keepMs });
     const amount = bytes === undefined ? "" : ` (now ${formatBytes(bytes)})`;
     const warning = `object lock makes each backup${amount} undeletable for ${formatDuration(keepMs)} to ${formatDuration(2 * keepMs)}, even for you; --no-lock avoids that, but lets an intruder delete them`;
     const url = await withStore(context, target, async (store) => {
-      if (old.isLocked && context.caller.role === "apiAdmin") checkLockedUrl(old, store);
       // A full remote would fail the probes, and so prevent the shorter retention that frees it.
       if (isLocked && (isNew || !old.isLocked || keepMs > old.keepMs))
         isLocked = (await prepareLocks(store, () => confirm?.(warning))) || undefined;
@@ -130,13 +123,35 @@ export const enableBackups = defineOperation({
         changedMs: Math.floor(client.clock.wallMs()),
       };
     });
+    const schedule = toScheduleView(await requirePlan(context));
+    if ("changedMs" in old && isWeaker(schedule, toScheduleView(old)))
+      await context.announce("protection", `changed to ${describeSchedule(schedule)}`);
     if (isNewKey || target !== old.target) await updateProgress(client, () => NO_PROGRESS);
     await hideRemoteKey(context, parseRemotePath(target).remote);
-    return { ...toScheduleView(await requirePlan(context)), bytes };
+    return { ...schedule, bytes };
   },
-  audit: ({ isNewKey }, { target, intervalMs, keepMs, isLocked }) =>
-    `scheduled backups to ${target} every ${formatDuration(intervalMs)}, ${isLocked ? "locked" : "kept"} for ${formatDuration(keepMs)}${isNewKey ? ", with a new key" : ""}`,
+  audit: ({ isNewKey }, schedule) =>
+    `scheduled ${describeSchedule(schedule)}${isNewKey ? ", with a new key" : ""}`,
 });
+
+type Schedule = ReturnType<typeof toScheduleView>;
+
+function describeSchedule({ target, intervalMs, keepMs, isLocked, excluded }: Schedule): string {
+  const names = excluded.map(seriesToTarget).join(", ");
+  return `backups to ${target} every ${formatDuration(intervalMs)}, ${isLocked ? "locked" : "kept"} for ${formatDuration(keepMs)}${names && `, excluding ${excluded.length}: ${names}`}`;
+}
+
+function isWeaker(next: Schedule, old: Schedule) {
+  return (
+    next.target !== old.target ||
+    next.intervalMs > old.intervalMs ||
+    next.verifyMs > old.verifyMs ||
+    next.keepMs < old.keepMs ||
+    (old.isLocked && !next.isLocked) ||
+    next.excluded.some((name) => !old.excluded.includes(name)) ||
+    old.included?.some((name) => !next.included?.includes(name))
+  );
+}
 
 async function checkKeyUnshared(context: OperationContext, target: string): Promise<void> {
   const exposure = await findKeyExposure(context, parseRemotePath(target).remote);

@@ -87,6 +87,7 @@ export const setHistory = defineOperation({
       const age = periodMs === 0 ? "" : ` that is older than ${views.formatPeriod(periodMs)}`;
       context.caller.confirm?.(`this permanently erases the history of ${target}${age}`);
       await context.audit(`started to erase the history of ${target}${age}`);
+      await context.announce("protection", `is erasing the history of ${target}${age}`);
       await provider.setPeriod(name, periodMs, () => {});
     }
   },
@@ -96,6 +97,7 @@ export const setHistory = defineOperation({
 export const purgeHistory = defineOperation({
   name: "history.purge",
   summary: "Erase history",
+  announce: () => "deletion",
   allow: [],
   input: { target, beforeMs: json.optional(time) },
   output: "internal",

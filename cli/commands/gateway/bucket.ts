@@ -1,5 +1,6 @@
 /** `kelp bucket`: creates, configures and shares buckets, through the S3 API or as an administrator. */
 import { type Command, InvalidArgumentError, Option } from "@commander-js/extra-typings";
+import { destroyBucket } from "../../../admin/operations/bucket-destroy.ts";
 import {
   getBucket,
   grantAccess,
@@ -23,7 +24,7 @@ import {
 import { usageError } from "../../../cluster/base/operation-error.ts";
 import { isServiceError } from "../../../gateway/service-error.ts";
 import { parseCount, parseSize } from "../../args/parsers.ts";
-import { subcommand } from "../../args/subcommand.ts";
+import { addConfirmOption, subcommand } from "../../args/subcommand.ts";
 import { addOsdOptions, perform, withContext } from "../../connect/controller.ts";
 import { print } from "../../output/output.ts";
 import {
@@ -84,6 +85,13 @@ export function registerBucket(program: Command): void {
       print(flags, await perform(flags, getBucket, { bucket }), formatBucket),
   );
   registerSet(group);
+  const destroy = addBucketCommand(group, "destroy", "erase a bucket despite object lock");
+  addConfirmOption(destroy).action(async (bucket, flags) =>
+    print(flags, await perform(flags, destroyBucket, { bucket }), ({ deleted }) => [
+      `destroyed bucket ${bucket} and ${formatQuantity(deleted, "version")}\n`,
+      "To free its space at once, run kelp gateway gc --now.\n",
+    ]),
+  );
   registerConvert(group);
   registerGrants(group);
   registerReplication(group);

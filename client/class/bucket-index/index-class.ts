@@ -479,6 +479,8 @@ export const indexClass = declareClass("bucket-index", {
     },
     { version: optional(versionRef) },
   ),
+  /** Removes a version despite its lock. Needs the cluster key and "safe-recovery" (invariant G12). */
+  destroyVersion: cleanup({ ...mutationFields, selector: versionSelector }, {}),
   /** Replaces the ACL, the tags, or both. */
   amend: mutation(
     { ...amendFields, acl: optional(bytes), tags: optional(bytes), ...eventFields },

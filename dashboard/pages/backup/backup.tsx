@@ -57,6 +57,7 @@ const COLUMNS: readonly Column<ProtectionItem & { kind: string }>[] = [
 export function BackupPage() {
   usePolledListings(POLL_INTERVAL_MS);
   const query = useApiListing("GET /protection", {});
+  const schedule = query.data?.schedule;
   return (
     <Page title="Backup" description="What would survive the loss of this cluster.">
       <Loaded query={query}>
@@ -67,7 +68,7 @@ export function BackupPage() {
           </>
         )}
       </Loaded>
-      <RemotesCard />
+      <RemotesCard lockedTarget={schedule?.isLocked ? schedule.target : undefined} />
     </Page>
   );
 }
@@ -94,7 +95,9 @@ function ScheduleCard({ error, schedule, running, problems, risks }: ProtectionV
   const description = schedule
     ? `To ${schedule.target} every ${formatDuration(schedule.intervalMs)}, kept for ${formatDuration(schedule.keepMs)}.`
     : "Encrypted copies of all buckets, volumes, file systems, users and keys.";
-  const actions = (
+  const actions = schedule?.isLocked ? (
+    <Badge>Change with kelp backup</Badge>
+  ) : (
     <>
       <ChangeButton onClick={edit}>
         {schedule ? "Change schedule" : "Schedule backups"}
@@ -158,7 +161,7 @@ function ScheduleDialog(props: Pick<ProtectionView, "schedule"> & { onClose: () 
       <Checkbox
         checked={isLocked ?? false}
         onChange={setLocked}
-        label={`Use object lock if the remote has it. Backups are then undeletable for ${days.value} to ${2 * Number(days.value)} days.`}
+        label={`Use object lock if the remote has it. Backups are then undeletable for ${days.value} to ${2 * Number(days.value)} days, and only kelp backup can change the schedule.`}
       />
     </FormDialog>
   );

@@ -13,7 +13,7 @@ const edit = (remote?: RemoteView) =>
   openDialog((close) => <RemoteDialog remote={remote} onClose={close} />);
 const remove = (name: string) => change(`Removed ${name}.`, "DELETE /remotes/:name", { name });
 
-const COLUMNS: readonly Column<RemoteView>[] = [
+const listColumns = (lockedTarget = ""): readonly Column<RemoteView>[] => [
   { title: "Name", cell: ({ name }) => name },
   { title: "URL", kind: "secondary", cell: ({ url }) => url },
   {
@@ -24,18 +24,22 @@ const COLUMNS: readonly Column<RemoteView>[] = [
   {
     title: "Actions",
     kind: "actions",
-    cell: (remote) => (
-      <>
-        <ChangeButton onClick={() => edit(remote)}>Edit</ChangeButton>{" "}
-        <ConfirmButton label="Remove" onConfirm={() => remove(remote.name)}>
-          Replication and backups to {remote.name} stop. The data on it remains.
-        </ConfirmButton>
-      </>
-    ),
+    cell: (remote) =>
+      lockedTarget.startsWith(`${remote.name}/`) ? (
+        "Use kelp remote"
+      ) : (
+        <>
+          <ChangeButton onClick={() => edit(remote)}>Edit</ChangeButton>{" "}
+          <ConfirmButton label="Remove" onConfirm={() => remove(remote.name)}>
+            Replication and backups to {remote.name} stop. The data on it remains.
+          </ConfirmButton>
+        </>
+      ),
   },
 ];
 
-export function RemotesCard() {
+export function RemotesCard({ lockedTarget }: { lockedTarget: string | undefined }) {
+  const columns = listColumns(lockedTarget);
   return (
     <Card
       title="Remotes"
@@ -45,7 +49,7 @@ export function RemotesCard() {
       <Loaded query={useRemotes()}>
         {(rows) =>
           rows.length > 0 && (
-            <Table label="Remotes" columns={COLUMNS} rows={rows} keyOf={({ name }) => name} />
+            <Table label="Remotes" columns={columns} rows={rows} keyOf={({ name }) => name} />
           )
         }
       </Loaded>

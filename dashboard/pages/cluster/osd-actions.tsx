@@ -1,18 +1,6 @@
 /** What an operator can do to an OSD. Actions that move data show a preview first. */
-import {
-  Bug,
-  CircleMinus,
-  CirclePlus,
-  HardDrive,
-  Play,
-  Power,
-  Scale,
-  Trash2,
-  Weight,
-  Zap,
-} from "lucide";
+import { Bug, CircleMinus, CirclePlus, HardDrive, Play, Power, Scale, Trash2, Zap } from "lucide";
 import type { ComponentType } from "preact";
-import { useState } from "preact/hooks";
 import type { OsdAction } from "../../../admin/view/schemas.ts";
 import type { OsdId } from "../../../cluster/base/ids.ts";
 import type { Command } from "../../../cluster/message/command.ts";
@@ -20,7 +8,7 @@ import type { OsdDfRow } from "../../../cluster/message/query.ts";
 import { request, session } from "../../client/api.ts";
 import { live } from "../../client/live.ts";
 import { useApi } from "../../client/use-query.ts";
-import { Checkbox, Field, Menu, useInput } from "../../ui/controls.tsx";
+import { Field, Menu, useInput } from "../../ui/controls.tsx";
 import { change } from "../../ui/forms.tsx";
 import { CommandDialog, ImpactPreview, usePreview } from "../../ui/map-change.tsx";
 import { FormDialog, openDialog, showError, showToast } from "../../ui/overlays.tsx";
@@ -58,7 +46,6 @@ export function OsdMenu({ row, path }: { row: OsdDfRow; path?: string | undefine
       ? { label: "Mark out", icon: CircleMinus, onSelect: open(OutDialog) }
       : { label: "Mark in", icon: CirclePlus, onSelect: open(InDialog) },
     { label: "Reweight", icon: Scale, onSelect: open(ReweightDialog) },
-    { label: "Set CRUSH weight", icon: Weight, onSelect: open(CrushWeightDialog) },
     ...(canManage && isUp
       ? [
           { label: "Stop", icon: Power, onSelect: () => openStopDialog(osd, "stop") },
@@ -89,16 +76,10 @@ function findOsd(osd: OsdId): OsdDfRow | undefined {
 }
 
 export function OutDialog({ osd, onClose }: OsdDialogProps) {
-  const [reduceRedundancy, setReduced] = useState(false);
-  const command: Command = { type: "osdOut", osds: [osd], reduceRedundancy };
+  const command: Command = { type: "osdOut", osds: [osd] };
   return (
     <CommandDialog title={`Mark osd.${osd} out`} submitLabel="Mark out" {...{ command, onClose }}>
       <p>Its PGs move to other OSDs. It stays out until you mark it in.</p>
-      <Checkbox
-        label="Reduce redundancy if too few hosts or disks remain"
-        checked={reduceRedundancy}
-        onChange={setReduced}
-      />
     </CommandDialog>
   );
 }
@@ -152,41 +133,15 @@ function RemoveDialog({ osd, name, onClose }: DiskDialogProps) {
   );
 }
 
-/** `weight` is undefined while the input is empty. The controller checks the range. */
-function useWeight(initial = 0) {
-  const input = useInput(`${Number(initial.toFixed(5))}`);
-  return { input, weight: input.value === "" ? undefined : Number(input.value) };
-}
-
 function ReweightDialog({ osd, onClose }: OsdDialogProps) {
-  const { input, weight } = useWeight(findOsd(osd)?.reweight);
+  const input = useInput(`${Number((findOsd(osd)?.reweight ?? 0).toFixed(5))}`);
+  const weight = input.value === "" ? undefined : Number(input.value);
   const command =
     weight === undefined ? undefined : ({ type: "osdReweight", osd, weight } as const);
   return (
     <CommandDialog title={`Reweight osd.${osd}`} submitLabel="Reweight" {...{ command, onClose }}>
       <Field label="Reweight" hint="The fraction of its PGs that the OSD keeps, from 0 to 1.">
         <input type="number" required min={0} max={1} step="any" {...input} />
-      </Field>
-    </CommandDialog>
-  );
-}
-
-function CrushWeightDialog({ osd, onClose }: OsdDialogProps) {
-  const { input, weight } = useWeight(findOsd(osd)?.crushWeight);
-  const item = `osd.${osd}`;
-  const command =
-    weight === undefined ? undefined : ({ type: "crushReweight", item, weight } as const);
-  return (
-    <CommandDialog
-      title={`Set the CRUSH weight of ${item}`}
-      submitLabel="Set weight"
-      {...{ command, onClose }}
-    >
-      <Field
-        label="CRUSH weight"
-        hint="OSDs receive data in proportion to this. It is usually the disk size in TiB, and 0 drains the OSD."
-      >
-        <input type="number" required min={0} step="any" {...input} />
       </Field>
     </CommandDialog>
   );

@@ -14,7 +14,6 @@ export type Pool = PoolsView["pools"][number];
 
 export interface PoolDialogProps {
   readonly pool: Pool;
-  readonly rules: readonly string[];
   readonly onClose: () => void;
 }
 
@@ -25,92 +24,41 @@ export function quotaOf({ quotaBytes, quotaObjects }: Pool): Quota {
 const toNumber = ({ value }: { value: string }) => (value === "" ? undefined : Number(value));
 const ifChanged = <T,>(value: T, old: T) => (value === old ? undefined : value);
 
-/**
- * The controller chooses the values of empty fields. It rejects size 1 without `confirm`; the form
- * always sets `confirm`, and asks for the confirmation itself.
- */
-function useReplicationFields(rules: readonly string[], pool?: Pool) {
-  const sizeInput = useInput(pool && String(pool.size));
-  const minSizeInput = useInput();
-  const ruleInput = useInput(pool?.rule);
-  const [isRiskAccepted, setRiskAccepted] = useState(false);
-  const size = ifChanged(toNumber(sizeInput), pool?.size);
-  const rule = ifChanged(ruleInput.value || undefined, pool?.rule);
-  const keptMinSize = size === undefined ? pool?.minSize : undefined;
-  const minSize = ifChanged(toNumber(minSizeInput), keptMinSize);
+/** The admin API can only add replicas (invariant A5). If the field is empty, the controller chooses. */
+function useReplicationFields(pool?: Pool) {
+  const size = useInput(pool && String(pool.size));
+  const meaning =
+    pool?.isAutomatic === false
+      ? "Copies of each object."
+      : "Follows the hardware until you change it.";
+  const fields = (
+    <Field label="Replicas (size)" hint={`${meaning} For fewer, use kelp pool set.`}>
+      <input
+        type="number"
+        min={pool?.size ?? 3}
+        placeholder={String(pool?.size ?? "Default")}
+        {...size}
+      />
+    </Field>
+  );
+  return { fields, settings: { size: ifChanged(toNumber(size), pool?.size) } };
+}
+
+function useErasureFields() {
+  const [k, m, domain] = [useInput("4"), useInput("2"), useInput()];
   const fields = (
     <>
       <div class="fields">
-        <Field
-          label="Replicas (size)"
-          hint={
-            pool?.isAutomatic
-              ? "Follows the hardware until you change it."
-              : "Copies of each object."
-          }
-        >
-          <input
-            type="number"
-            min={1}
-            placeholder={String(pool?.size ?? "Default")}
-            {...sizeInput}
-          />
+        <Field label="Data fragments (K)" hint="Each object is cut into this many.">
+          <input type="number" required min={2} max={MAX_DATA_FRAGMENTS} {...k} />
         </Field>
-        <Field label="Minimum (min_size)" hint="With fewer copies, I/O blocks.">
-          <input
-            type="number"
-            min={1}
-            placeholder={String(keptMinSize ?? "Automatic")}
-            {...minSizeInput}
-          />
+        <Field label="Parity fragments (M)" hint="This many fragments may be lost.">
+          <input type="number" required min={1} max={MAX_PARITY_FRAGMENTS} {...m} />
         </Field>
       </div>
-      {size === 1 && (
-        <Checkbox
-          label="I accept that any disk failure loses data"
-          hint="A pool with one replica has no redundancy."
-          checked={isRiskAccepted}
-          onChange={setRiskAccepted}
-        />
-      )}
-      <Field label="CRUSH rule" hint="Decides which OSDs may hold the copies.">
-        <select {...ruleInput}>
-          {pool?.rule === undefined && <option value="">Default</option>}
-          {pool?.isAutomatic === false && (
-            <option value="auto">Automatic, including the size</option>
-          )}
-          {rules.map((name) => (
-            <option key={name} value={name}>
-              {name}
-            </option>
-          ))}
-        </select>
-      </Field>
-    </>
-  );
-  return { fields, settings: { size, minSize, rule }, canSubmit: size !== 1 || isRiskAccepted };
-}
-
-/** A pool's profile is fixed, but the placement of its fragments can change. */
-function useErasureFields(pool?: Pool) {
-  const [k, m] = [useInput("4"), useInput("2")];
-  const domain = useInput(pool?.failureDomain);
-  const domains = new Set([pool?.failureDomain ?? "", "osd", "host", "rack"]);
-  const fields = (
-    <>
-      {pool === undefined && (
-        <div class="fields">
-          <Field label="Data fragments (K)" hint="Each object is cut into this many.">
-            <input type="number" required min={2} max={MAX_DATA_FRAGMENTS} {...k} />
-          </Field>
-          <Field label="Parity fragments (M)" hint="This many fragments may be lost.">
-            <input type="number" required min={1} max={MAX_PARITY_FRAGMENTS} {...m} />
-          </Field>
-        </div>
-      )}
       <Field label="Failure domain" hint="Fragments are spread over these as evenly as possible.">
         <select {...domain}>
-          {Array.from(domains, (name) => (
+          {["", "osd", "host", "rack"].map((name) => (
             <option key={name} value={name}>
               {name || "Default"}
             </option>
@@ -120,18 +68,18 @@ function useErasureFields(pool?: Pool) {
     </>
   );
   const settings = {
-    erasure: pool ? undefined : { k: Number(k.value), m: Number(m.value) },
-    failureDomain: ifChanged(domain.value || undefined, pool?.failureDomain),
+    erasure: { k: Number(k.value), m: Number(m.value) },
+    failureDomain: domain.value || undefined,
   };
-  return { fields, settings, canSubmit: true };
+  return { fields, settings };
 }
 
-export function CreatePoolDialog({ rules, onClose }: Omit<PoolDialogProps, "pool">) {
+export function CreatePoolDialog({ onClose }: Omit<PoolDialogProps, "pool">) {
   const nameInput = useInput();
   const pgNum = useInput();
   const [isErasure, setErasure] = useState(false);
-  const [replication, erasure] = [useReplicationFields(rules), useErasureFields()];
-  const { fields, settings, canSubmit } = isErasure ? erasure : replication;
+  const [replication, erasure] = [useReplicationFields(), useErasureFields()];
+  const { fields, settings } = isErasure ? erasure : replication;
   const name = nameInput.value.trim();
   const command: Command = {
     type: "poolCreate",
@@ -146,7 +94,6 @@ export function CreatePoolDialog({ rules, onClose }: Omit<PoolDialogProps, "pool
       title="Create a pool"
       submitLabel="Create"
       command={name === "" ? undefined : command}
-      canSubmit={canSubmit}
       onClose={onClose}
     >
       <div class="fields">
@@ -168,9 +115,8 @@ export function CreatePoolDialog({ rules, onClose }: Omit<PoolDialogProps, "pool
   );
 }
 
-export function EditPoolDialog({ pool, rules, onClose }: PoolDialogProps) {
-  const [replication, erasure] = [useReplicationFields(rules, pool), useErasureFields(pool)];
-  const { fields, settings, canSubmit } = pool.erasure ? erasure : replication;
+export function EditPoolDialog({ pool, onClose }: PoolDialogProps) {
+  const { fields, settings } = useReplicationFields(pool);
   const { fields: quotaFields, quota } = useQuotaFields(quotaOf(pool));
   const [nodelete, setNodelete] = useState(pool.nodelete);
   // Only changed settings are sent, so that concurrent changes to the others are kept.
@@ -188,10 +134,9 @@ export function EditPoolDialog({ pool, rules, onClose }: PoolDialogProps) {
       command={
         isReady ? { type: "poolSet", name: pool.name, ...changes, confirm: true } : undefined
       }
-      canSubmit={canSubmit}
       onClose={onClose}
     >
-      {fields}
+      {!pool.erasure && fields}
       {quotaFields}
       {!pool.nodelete && (
         <Checkbox

@@ -60,7 +60,7 @@ const COLUMNS: readonly Column<Pool>[] = [
   { title: "Quota", kind: "secondary", cell: (pool) => describeQuota(quotaOf(pool)) },
 ];
 
-function PoolList({ pools, rules }: PoolsView) {
+function PoolList({ pools }: PoolsView) {
   const { input, matches, footer } = useSearch({
     label: "Search pools",
     items: pools,
@@ -69,9 +69,9 @@ function PoolList({ pools, rules }: PoolsView) {
   const menu: Column<Pool> = {
     title: "Actions",
     kind: "actions",
-    cell: (pool) => <PoolMenu pool={pool} rules={rules} />,
+    cell: (pool) => <PoolMenu pool={pool} />,
   };
-  const create = () => openDialog((close) => <CreatePoolDialog rules={rules} onClose={close} />);
+  const create = () => openDialog((close) => <CreatePoolDialog onClose={close} />);
   const actions = (
     <>
       <div>{input}</div>
@@ -156,7 +156,11 @@ function PoolMenu(props: Omit<PoolDialogProps, "onClose">) {
   const items = [
     { label: "Edit", icon: Pencil, onSelect: opener(EditPoolDialog) },
     { label: "Placement groups", icon: Split, onSelect: opener(ScalePoolDialog) },
-    { label: "Rename", icon: TextCursorInput, onSelect: opener(RenamePoolDialog) },
+    !props.pool.application && {
+      label: "Rename",
+      icon: TextCursorInput,
+      onSelect: opener(RenamePoolDialog),
+    },
     { label: "Delete", icon: Trash2, isDangerous: true, onSelect: opener(DeletePoolDialog) },
   ];
   return <Menu label={`Actions for ${props.pool.name}`} items={items} />;

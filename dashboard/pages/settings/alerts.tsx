@@ -1,9 +1,8 @@
 /** The destinations that are told about incidents. */
-import { useState } from "preact/hooks";
 import type { AlertView } from "../../../admin/operations/alerts.ts";
 import { useApiListing, usePolledListings } from "../../client/use-listing.ts";
-import { ChangeButton, Checkbox, Field, useInput } from "../../ui/controls.tsx";
-import { ConfirmButton, change } from "../../ui/forms.tsx";
+import { ChangeButton, Field, useInput } from "../../ui/controls.tsx";
+import { change } from "../../ui/forms.tsx";
 import { Badge, Card, type Column, Loaded, Table } from "../../ui/layout.tsx";
 import { FormDialog, openDialog, showError } from "../../ui/overlays.tsx";
 
@@ -14,7 +13,6 @@ const URL_HINT =
 
 const add = () => openDialog((close) => <DestinationDialog onClose={close} />);
 const test = (name: string) => change("Sent a test message.", "POST /alerts/:name/test", { name });
-const remove = (name: string) => change(`Removed ${name}.`, "DELETE /alerts/:name", { name });
 
 const COLUMNS: readonly Column<AlertView>[] = [
   { title: "Name", cell: ({ name }) => name },
@@ -24,12 +22,7 @@ const COLUMNS: readonly Column<AlertView>[] = [
     title: "Actions",
     kind: "actions",
     cell: ({ name }) => (
-      <>
-        <ChangeButton onClick={() => test(name).catch(showError)}>Test</ChangeButton>{" "}
-        <ConfirmButton label="Remove" onConfirm={() => remove(name)}>
-          The destination {name} gets one last message.
-        </ConfirmButton>
-      </>
+      <ChangeButton onClick={() => test(name).catch(showError)}>Test</ChangeButton>
     ),
   },
 ];
@@ -39,7 +32,7 @@ export function AlertSettings() {
   return (
     <Card
       title="Alerts"
-      description="Kelp sends a message when an incident opens, gets worse or ends."
+      description="Kelp sends a message when an incident opens, gets worse or ends. To remove a destination, run kelp alert rm."
       actions={<ChangeButton onClick={add}>Add destination</ChangeButton>}
     >
       <Loaded query={useApiListing("GET /alerts", {})}>
@@ -55,14 +48,12 @@ export function AlertSettings() {
 
 function DestinationDialog({ onClose }: { onClose: () => void }) {
   const [name, url, password, ca] = [useInput(), useInput(), useInput(), useInput()];
-  const [replace, setReplace] = useState(false);
   const submit = () =>
     change("Sent a test message and added the destination.", "POST /alerts", {
       name: name.value.trim(),
       url: url.value.trim(),
       password: password.value,
       ca: ca.value.trim() || undefined,
-      replace,
     });
   return (
     <FormDialog title="Destination" submitLabel="Test and add" onSubmit={submit} onClose={onClose}>
@@ -78,7 +69,6 @@ function DestinationDialog({ onClose }: { onClose: () => void }) {
       <Field label="CA certificate" hint="Optional, in PEM format.">
         <textarea rows={2} {...ca} />
       </Field>
-      <Checkbox label="Replace an existing destination" checked={replace} onChange={setReplace} />
     </FormDialog>
   );
 }

@@ -2,11 +2,11 @@
 import { Pencil, RotateCcw } from "lucide";
 import type { ConfigView } from "../../../admin/view/schemas.ts";
 import {
+  API_SETTINGS,
   type CentralEntry,
   daemonTypeOf,
   findOverrides,
   GLOBAL,
-  GUARDED_SETTINGS,
   resolveSetting,
 } from "../../../cluster/coordination/config-scopes.ts";
 import { capitalize, isReadOnly, RequestError, request } from "../../client/api.ts";
@@ -89,7 +89,7 @@ function SettingRow(props: SettingProps) {
         <div class="row">
           <strong>{name}</strong>
           {!isRuntime && <Badge tone="warning">Needs a restart</Badge>}
-          {GUARDED_SETTINGS.includes(name) && <Badge>Only with kelp config</Badge>}
+          {!API_SETTINGS.includes(name) && <Badge>Only with kelp config</Badge>}
         </div>
         <p class="muted">{about}</p>
         <div class="row">
@@ -108,7 +108,7 @@ function SettingRow(props: SettingProps) {
         kind="quiet"
         icon={Pencil}
         label={`Edit ${name} for ${describeScope(kind)}`}
-        disabled={GUARDED_SETTINGS.includes(name)}
+        disabled={!API_SETTINGS.includes(name)}
         onClick={edit}
       />
     </li>
@@ -131,7 +131,7 @@ function StoredValue({ entry, onChange }: { entry: CentralEntry; onChange: () =>
         kind="quiet"
         icon={RotateCcw}
         label={`Reset ${subject}`}
-        disabled={GUARDED_SETTINGS.includes(entry.name)}
+        disabled={!API_SETTINGS.includes(entry.name)}
         onClick={reset}
       />
     </span>

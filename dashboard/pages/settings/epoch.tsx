@@ -45,7 +45,7 @@ function EpochDetails(view: EpochView) {
     <>
       <Card
         title={`Epoch ${view.epoch}`}
-        actions={view.isUndoable && <UndoButton epoch={view.epoch} />}
+        actions={!view.undoNeedsCli && <UndoButton epoch={view.epoch} />}
       >
         <Facts
           rows={[
@@ -81,7 +81,9 @@ function EpochDetails(view: EpochView) {
   );
 }
 
-function describeUndo({ isUndoable, isConfiguration, isInverseKept }: EpochView): string {
+function describeUndo(view: EpochView): string {
+  const { epoch, isUndoable, undoNeedsCli, isConfiguration, isInverseKept } = view;
+  if (isUndoable && undoNeedsCli) return `Only with kelp map undo ${epoch}.`;
   if (isUndoable) return "Possible, unless a later epoch changed the same entries.";
   if (!isConfiguration) return "Nothing to undo: no configuration changed.";
   if (!isInverseKept) return "Not possible: the previous values are no longer retained.";

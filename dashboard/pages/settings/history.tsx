@@ -38,7 +38,7 @@ const COLUMNS: readonly Column<EpochSummary>[] = [
   {
     title: "Actions",
     kind: "actions",
-    cell: ({ epoch, isUndoable }) => isUndoable && <UndoButton epoch={epoch} />,
+    cell: ({ epoch, undoNeedsCli }) => !undoNeedsCli && <UndoButton epoch={epoch} />,
   },
 ];
 

@@ -11,7 +11,7 @@ import type { XmlNode } from "../../../client/s3/protocol/xml-writer.ts";
 import { decodeUtf8 } from "../../../cluster/base/bytes.ts";
 import { type Codec, encode } from "../../../cluster/wire/codec.ts";
 import { encryptionRule, toRequest } from "../../service/encryption.ts";
-import { lockConfiguration } from "../../service/object-lock.ts";
+import { lockConfiguration, toRetention } from "../../service/object-lock.ts";
 import type { BucketSetting } from "../../store/bucket-record.ts";
 import { type Bucket, getNotificationRules, readSetting } from "../../store/buckets.ts";
 import { type NotificationRule, storedNotification } from "../../store/notification-rules.ts";
@@ -55,7 +55,7 @@ interface Setting<T> {
   readonly codec: Codec<T>;
   /** Maximum size of the document, if lower than the general limit for XML. */
   readonly maxBytes?: number;
-  read(body: XmlElement, bucket: Bucket): T;
+  read(body: XmlElement, bucket: Bucket, call: ApiCall): T;
   write(value: T): XmlNode;
   /** The error returned if the bucket has no such configuration. */
   readonly notFoundCode: S3ErrorCode;
@@ -71,7 +71,7 @@ function settingHandlers<T>({ name, codec, maxBytes, read, write, notFoundCode }
     async put(call: ApiCall): Promise<S3Response> {
       await call.authorizeBucket();
       const body = await call.readXml(maxBytes);
-      await commitSetting(call, name, (bucket) => encode(codec, read(body, bucket)));
+      await commitSetting(call, name, (bucket) => encode(codec, read(body, bucket, call)));
       return OK;
     },
     remove: (call: ApiCall) => removeSetting(call, name),
@@ -172,7 +172,13 @@ export const publicAccessBlock = settingHandlers({
 export const bucketObjectLock = settingHandlers({
   name: "objectLock",
   codec: lockConfiguration,
-  read: readLockConfiguration,
+  read(body, _, { gateway }) {
+    const { defaultRetention: rule } = readLockConfiguration(body);
+    gateway.objects.checkRetention(
+      rule && { retention: toRetention(rule, gateway.clock.wallMs()) },
+    );
+    return { defaultRetention: rule };
+  },
   write: lockConfigurationXml,
   notFoundCode: "ObjectLockConfigurationNotFoundError",
 });

@@ -69,6 +69,7 @@ function changeLock(
       action,
     );
     requireObjectLock(bucket);
+    gateway.objects.checkRetention(lock);
     if (isLocked(lock, call.options.nowMs)) checkNotManifest(metadata.headers, version.extras);
     const input = { sequence: version.sequence, expected: details, change: getChange(bucket) };
     await gateway.buckets.mutate(bucket, indexClass.setLock, key, input);
@@ -80,6 +81,7 @@ export function authorizeLock(call: ApiCall, bucket: Bucket, lock: ObjectLock): 
   requireObjectLock(bucket);
   if (lock.retention !== undefined) call.authorize(bucket, "s3:PutObjectRetention");
   if (lock.hasLegalHold !== undefined) call.authorize(bucket, "s3:PutObjectLegalHold");
+  call.gateway.objects.checkRetention(lock);
 }
 
 /** Ignores the bypass header without the permission, because clients send it with every delete. */

@@ -99,6 +99,8 @@ export async function putReplica(call: ApiCall): Promise<S3Response> {
   else if (upload !== undefined) await completeUpload(call, version, upload);
   else if (!(await updateCopy(call, version)))
     throw new S3Error(content.type === "upload" ? "NoSuchUpload" : "NoSuchVersion");
+  // The copy is stored with the longest retention allowed, and the source reports the error.
+  call.gateway.objects.checkRetention(granted);
   if (granted === lock) return acknowledge(call);
   const message = "The copy got a shorter retention. Allow the sender s3:PutObjectRetention.";
   throw new S3Error("AccessDenied", message);

@@ -11,6 +11,8 @@ import { confirmedTimeMs, failWith } from "./shard.ts";
 export interface LockOverride {
   /** Set if the requester has asked to bypass governance retention and is allowed to. */
   readonly bypassesGovernance?: boolean | undefined;
+  /** Set only by `destroyVersion`. */
+  readonly ignoresLock?: boolean;
 }
 
 type Request = Pick<KeyMutation, "gatewayTimeMs"> & LockOverride;
@@ -21,7 +23,7 @@ export function checkDeletable(
   request: Request,
 ): void {
   const lock = extras?.lock;
-  if (lock === undefined) return;
+  if (lock === undefined || request.ignoresLock) return;
   if (lock.hasLegalHold) failWith(context, "LOCKED", "it has a legal hold");
   const binding = findBindingRetention(context, lock, request);
   if (binding !== undefined) failRetained(context, binding);

@@ -133,6 +133,15 @@ export const objectMethods = {
     return { version };
   },
 
+  async destroyVersion(context, request) {
+    const omap = openForMutation(context, request);
+    const versions = await KeyVersions.read(omap);
+    const version = await versions.find(request.selector);
+    if (version !== undefined) await versions.remove(version, { ignoresLock: true, ...request });
+    omap.shard.save();
+    return {};
+  },
+
   async amend(context, { acl, tags, ...request }) {
     const { omap, versions, version, stored } = await openVersion(context, request);
     const { details } = stored;

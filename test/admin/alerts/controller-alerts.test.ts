@@ -48,12 +48,11 @@ async function setUp(url = "https://example.com") {
       ...session,
       jobs,
       observe: async () => view,
-      async sendMessage({ name }, { incidents }) {
+      async sendMessage({ name }, { incidents, announcements = [] }) {
         if (name === "a") attempts.push(incidents.map(({ event, id }) => `${event} ${id}`).join());
         if (receivers.get(name) === "fails") throw new Error("refused");
         if (receivers.get(name) === "hangs") await new Promise(() => {});
-        for (const { event, headline } of incidents)
-          if (name === "b" && event === "announced") announced.push(headline);
+        if (name === "b") announced.push(...announcements.map(({ headline }) => headline));
       },
     });
   };

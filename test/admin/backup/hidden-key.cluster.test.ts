@@ -1,10 +1,11 @@
 import { randomBytes } from "node:crypto";
 import { expect, onTestFinished, test } from "vitest";
-import { readProgress, updatePlan } from "../../../admin/backup/plan.ts";
+import { readPlan, readProgress, updatePlan } from "../../../admin/backup/plan.ts";
 import { exportState } from "../../../admin/backup/state/export.ts";
 import { restoreState } from "../../../admin/backup/state/restore.ts";
 import { enableBackups } from "../../../admin/operations/backup/enable.ts";
 import { runBackups } from "../../../admin/operations/backup/run.ts";
+import { disableBackups } from "../../../admin/operations/backups.ts";
 import { OperationContext, type Session } from "../../../admin/operations/context.ts";
 import { openIndex } from "../../../admin/operations/gateway.ts";
 import { createRemote, removeRemote, updateRemote } from "../../../admin/operations/remotes.ts";
@@ -13,6 +14,7 @@ import { resolveCluster } from "../../../cli/connect/coordinator.ts";
 import { Keyring } from "../../../cluster/auth/keyring.ts";
 import { deriveGatewaySecrets } from "../../../cluster/auth/secrets.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
+import { readAnnouncements } from "../../../cluster/coordination/announcements.ts";
 import { openCoordinator } from "../../../cluster/coordination/identity.ts";
 import { DEFAULT_MACHINE } from "../../../cluster/runtime/machine.ts";
 import { RemoteStore } from "../../../gateway/remotes/remote-store.ts";
@@ -116,9 +118,35 @@ test("only the operator can point locked backups at another server", async () =>
   const vault = { name: "safe", url, ...(await createKeys("safe")) };
   await createRemote.run(admin, vault);
   await enableBackups.run(admin, { target: "safe/locked", isLocked: true });
-  await updateRemote.run(api, { ...vault, url: url.replace("127.0.0.1", "localhost") });
+  await updateRemote.run(admin, { ...vault, url: url.replace("127.0.0.1", "localhost") });
   expect(await runBackups.run(admin, {})).toEqual({ backups: [], problems: [expect.any(String)] });
-  await expect(enableBackups.run(api, {})).rejects.toMatchObject({ code: "REJECTED" });
+  await expect(enableBackups.run(api, {})).rejects.toMatchObject({ code: "DENIED" });
   await enableBackups.run(admin, {});
   expect((await runBackups.run(admin, {})).problems).toEqual([]);
+}, 120_000);
+
+test("A5: only the CLI excludes, starves or stops locked backups, which is announced", async () => {
+  const session = await openSession();
+  const api = new OperationContext(session, { role: "apiAdmin", author: "eve" });
+  const plan = await readPlan(session.client);
+  expect(plan?.isLocked).toBe(true);
+  for (const attempt of [
+    () => enableBackups.run(api, { excluded: ["s3://photos"] }),
+    () => enableBackups.run(api, { intervalMs: plan?.keepMs }),
+    () => updateRemote.run(api, { name: "safe", bytesPerSecond: 1 }),
+    () => removeRemote.run(api, { name: "safe" }),
+    () => disableBackups.run(api, {}),
+  ])
+    await expect(attempt()).rejects.toMatchObject({ code: "DENIED" });
+  expect(await readPlan(session.client)).toEqual(plan);
+
+  const { length } = (await readAnnouncements(session.client)).entries;
+  await cluster.kelp("backup", "enable", "--exclude", "s3://photos");
+  await cluster.kelp("backup", "disable");
+  const { entries } = await readAnnouncements(session.client);
+  expect(entries.slice(length)).toMatchObject([
+    { text: expect.stringContaining("s3://photos") },
+    {},
+  ]);
+  expect(await cluster.kelp("log", "--security", "--json")).toContain("s3://photos");
 }, 120_000);

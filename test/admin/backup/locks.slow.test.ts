@@ -223,7 +223,6 @@ test.each([{ isLocked: false }, { keepMs: DAY_MS }, { keepMs: 91 * DAY_MS }, { t
       guardBackupLocks({ caller: { role } } as OperationContext, old, { ...old, ...next });
     expect(() => guard("apiAdmin", change)).toThrow(expect.objectContaining({ code: "DENIED" }));
     guard("admin", change);
-    guard("apiAdmin", { keepMs: 90 * DAY_MS });
   },
 );
 
@@ -248,4 +247,12 @@ test("B26: a removed subject keeps its pinned backup, however many losses follow
   for (let id = 2; id <= 20; id++) await remote.runDay(id, { isAbsent: true, causes: [`${id}`] });
   expect((await series.readNewest()).newest?.pins?.[0]).toMatchObject({ cause: "2", id: 1 });
   expect(await restore(store, 99)).toEqual(["day 1", ""]);
+});
+
+test("the admin API can lock new backups for at most 90 days", () => {
+  const context = { caller: { role: "apiAdmin" } } as OperationContext;
+  const lock = (days: number) =>
+    guardBackupLocks(context, undefined, { isLocked: true, keepMs: days * DAY_MS });
+  lock(90);
+  expect(() => lock(91)).toThrow(expect.objectContaining({ code: "DENIED" }));
 });

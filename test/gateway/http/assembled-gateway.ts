@@ -71,6 +71,7 @@ export interface AssemblyOptions<Client extends CollectorOptions["client"] & Dat
   readonly reportDamage?: ReportDamage;
   readonly keystone?: SwiftOptions["keystone"];
   readonly readDefaultHistory?: () => Promise<number>;
+  readonly maxRetentionMs?: () => number;
   readonly reservedIds?: number;
   readonly features?: ReadonlySet<Feature>;
 }
@@ -98,6 +99,7 @@ export function assembleGateway<Client extends CollectorOptions["client"] & Data
   reservedIds = RESERVED_IDS,
   features,
   readDefaultHistory = async () => 0,
+  maxRetentionMs = () => Infinity,
   marker = createMemoryMarker(),
   reportDamage = (subject, error) => log.error(`${subject.name} is damaged`, { error }),
 }: AssemblyOptions<Client>): AssembledGateway<Client> {
@@ -131,6 +133,7 @@ export function assembleGateway<Client extends CollectorOptions["client"] & Data
     quotas: new Quotas(buckets, clock),
     stripes: { client, pool: pools.data },
     reservations: new Reservations({ ...index, clock, log, newId, batchSize: reservedIds }),
+    maxRetentionMs,
     findClassPool: (storageClass: string) => classPools?.get(storageClass),
     reportDamage,
     keys: new KeyStore({ ...index, clock, keyring: KEYRING, randomBytes }),

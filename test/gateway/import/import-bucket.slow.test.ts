@@ -170,6 +170,19 @@ test("copies versions with their identity and metadata, and then only changes", 
   }
 });
 
+test("G52: imports a longer retention only once the maximum is raised", async () => {
+  await enableLock();
+  await there.put("/bucket/a", "a", {
+    "x-amz-object-lock-mode": "COMPLIANCE",
+    "x-amz-object-lock-retain-until-date": "2100-01-01T00:00:00Z",
+  });
+  target.maxRetentionMs = 86_400_000;
+  expect(await run()).toEqual({ omitted: ["a"] });
+  target.maxRetentionMs = Infinity;
+  expect(await run()).toEqual({ copied: ["a"] });
+  await expectIdentical();
+});
+
 test("keeps newer versions, tags and legal holds from Kelp's clients", async () => {
   await enableLock();
   await there.put("/bucket/a", "a", { "x-amz-object-lock-legal-hold": "OFF" });

@@ -50,8 +50,8 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
     name: "admin/no-audit",
     invariant: "A2: every change is recorded in the cluster log.",
     file: "admin/operations/operation.ts",
-    find: "if (change !== undefined) await",
-    replace: 'if (change === "") await',
+    find: "if (change === undefined) return",
+    replace: 'if (change !== "") return',
     killedBy: { test: "test/admin/operations/operation.slow.test.ts", title: "records a change" },
   },
   {

@@ -84,4 +84,15 @@ export const ALERT_MUTANTS: readonly Mutant[] = [
     replace: "true",
     killedBy: { test: controller, title: "an announcement once" },
   },
+  {
+    name: "alerts/silent-promotion",
+    invariant: "A15: a new admin is announced.",
+    file: "admin/operations/users.ts",
+    find: 'if (old.role !== "admin")',
+    replace: 'if (old.role === "read-only")',
+    killedBy: {
+      test: "test/admin/operations/safeguards.slow.test.ts",
+      title: "announces new admins",
+    },
+  },
 ];

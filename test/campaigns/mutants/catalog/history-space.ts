@@ -17,10 +17,10 @@ export const HISTORY_SPACE_MUTANTS: readonly Mutant[] = [
     name: "history-space/default-unguarded",
     invariant: "The admin API cannot lower the default period (A5).",
     file: "cluster/coordination/config-scopes.ts",
-    find: ', "default-history"]',
-    replace: "]",
+    find: "API_SETTINGS = [",
+    replace: 'API_SETTINGS = ["default-history",',
     killedBy: {
-      test: "test/admin/operations/safeguards.test.ts",
+      test: "test/admin/operations/safeguards.slow.test.ts",
       title: "cannot lower the default history",
     },
   },

@@ -64,17 +64,20 @@ export const IDENTITY_MUTANTS: readonly Mutant[] = [
     name: "identity/undo-unprotects",
     invariant: "A5: the admin API cannot undo a pool's protection.",
     file: "admin/operations/safeguards.ts",
-    find: "await guardUndo(context, command)",
-    replace: "return",
-    killedBy: { test: "test/admin/operations/safeguards.test.ts", title: "cannot unprotect" },
+    find: "!isReweighting(record?.undoEntries ?? [])",
+    replace: "!record && !isReweighting([])",
+    killedBy: { test: "test/admin/operations/safeguards.slow.test.ts", title: "cannot unprotect" },
   },
   {
     name: "identity/removes-needed-osd",
     invariant: "A5: the admin API cannot give up an OSD's data.",
     file: "admin/operations/osds.ts",
-    find: "await requireSafeToDestroy(context, osd);\n  return await destroyOsd",
-    replace: "return await destroyOsd",
-    killedBy: { test: "test/admin/operations/safeguards.test.ts", title: "cannot remove an OSD" },
+    find: "await requireSafeToDestroy(context, osd);\n  if (countUndrainablePgs",
+    replace: "if (countUndrainablePgs",
+    killedBy: {
+      test: "test/admin/operations/safeguards.slow.test.ts",
+      title: "cannot remove an OSD",
+    },
   },
   {
     name: "identity/any-audience",
@@ -140,5 +143,16 @@ export const IDENTITY_MUTANTS: readonly Mutant[] = [
     find: "id === DEFAULT_USER ||",
     replace: "id === DEFAULT_USER || id !== owner ||",
     killedBy: { test: "test/admin/backup/state/plan.test.ts", title: "and the senders" },
+  },
+  {
+    name: "identity/allows-unlisted-command",
+    invariant: "A5: the admin API refuses a command that is not listed.",
+    file: "admin/operations/safeguards.ts",
+    find: "allowed === undefined",
+    replace: "allowed === undefined) return false;\n  if (!allowed",
+    killedBy: {
+      test: "test/admin/operations/safeguards.slow.test.ts",
+      title: "cannot lower redundancy",
+    },
   },
 ];

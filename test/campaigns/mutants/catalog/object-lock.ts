@@ -71,4 +71,23 @@ export const OBJECT_LOCK_MUTANTS: readonly Mutant[] = [
     replace: '["cors", "tags", "website", "objectLock",',
     killedBy: { test, title: "has cached the bucket" },
   },
+  {
+    name: "object-lock/unlimited-retention",
+    invariant: "G52: no new lock exceeds the maximum.",
+    file: "gateway/service/object-lock.ts",
+    find: "+ maxRetentionMs()",
+    replace: "+ 2 * maxRetentionMs()",
+    killedBy: { test: "test/gateway/s3/handlers/object-lock.test.ts", title: "maximum retention" },
+  },
+  {
+    name: "object-lock/gateway-destroys",
+    invariant: "G12: only the cluster key overrides a lock.",
+    file: "osd/message/peer-messages.ts",
+    find: "steps.some(",
+    replace: "steps.length > 0 && steps.every(",
+    killedBy: {
+      test: "test/gateway/s3/handlers/object-lock.test.ts",
+      title: "role of the cluster key",
+    },
+  },
 ];

@@ -459,10 +459,10 @@ describe("object lock", () => {
       id,
       ...more,
     ];
-    await succeed(...onOld("lock", ...GOVERNANCE, "--until", "2140-01-01"));
+    await succeed(...onOld("lock", ...GOVERNANCE, "--until", "2100-01-01"));
     await succeed(...onOld("hold"));
     expect(await succeed(...onOld("info"))).toMatch(
-      /Retention +governance mode until 2140-01-01 00:00:00 UTC\nLegal hold +on\n/,
+      /Retention +governance mode until 2100-01-01 00:00:00 UTC\nLegal hold +on\n/,
     );
     expect(await succeed("info", url)).toMatch(/Retention +none\nLegal hold +off\n/);
     expect(await succeed("rm", url)).toContain("its versions are kept");
@@ -611,8 +611,8 @@ test.each([
   ["cp s3://bucket/a b --sse", 2, "need a target that starts with s3://"],
   ["lock bucket --days 1", 2, "specify --mode"],
   ["lock bucket/key", 2, "specify --mode"],
-  ["lock bucket --mode governance --until 2140-01-01", 2, "only to objects"],
-  ["lock bucket/key --mode governance --until 2140-13-01", 2, "Expected a date"],
+  ["lock bucket --mode governance --until 2100-01-01", 2, "only to objects"],
+  ["lock bucket/key --mode governance --until 2100-13-01", 2, "Expected a date"],
   ["lock bucket/key --mode compliance --days 1", 3, "--yes"],
   ["notify bucket", 2, "specify a webhook"],
   ["notify bucket none", 3, "Webhook none does not exist"],

@@ -58,6 +58,7 @@ export class GatewayFixture<Time extends Clock = FakeClock> {
   /** Receives the bucket notifications of all gateways. */
   post: NotifierOptions["sender"]["post"] = () => Promise.reject(new Error("no receiver"));
   defaultHistoryMs = 0;
+  maxRetentionMs = Infinity;
   readonly #users = createUserIndex(USERS);
   #gatewayCount = 0;
 
@@ -80,6 +81,7 @@ export class GatewayFixture<Time extends Clock = FakeClock> {
       classPools: this.classPools,
       keystone,
       readDefaultHistory: async () => this.defaultHistoryMs,
+      maxRetentionMs: () => this.maxRetentionMs,
       marker: this.cluster.marker,
       reportDamage: ({ kind, name }) => this.damaged.add(`${kind} ${name}`),
     });

@@ -1,4 +1,7 @@
 import { describe, expect, test } from "vitest";
+import { indexClass } from "../../../../client/class/bucket-index/index-class.ts";
+import { ROLES } from "../../../../cluster/base/principal.ts";
+import { type OsdMessage, osdRegistry } from "../../../../osd/message/peer-messages.ts";
 import { exactTime } from "../../../osd/op/fake-object.ts";
 import {
   DAY_MS,
@@ -266,4 +269,45 @@ test.each([
 ])("rejects PUT %s %s %j", async (path, body, headers, code) => {
   const { alice } = await start();
   expect((await alice.put(path, body, headers)).outcome).toBe(`400 ${code}`);
+});
+
+describe("G52: the maximum retention", () => {
+  const byDefault = (days: number) =>
+    configurationXml(`<Mode>COMPLIANCE</Mode><Days>${days}</Days>`);
+
+  test.each([
+    [10, "200"],
+    [11, "400 InvalidRetentionPeriod"],
+  ])("answers requests for %i days with %s", async (days, expected) => {
+    const { fixture, alice } = await start();
+    fixture.maxRetentionMs = 10 * DAY_MS;
+    const lock = retain("COMPLIANCE", days);
+    const responses = [
+      await alice.put("/bucket/new", "data", lock),
+      await alice.put("/bucket/copy", "", { "x-amz-copy-source": "bucket/key", ...lock }),
+      await alice.post("/bucket/parts?uploads", "", lock),
+      await alice.put("/bucket/key?retention", retentionXml("COMPLIANCE", days)),
+      await alice.put("/bucket?object-lock", byDefault(days)),
+    ];
+    expect(responses.map(({ outcome }) => outcome)).toEqual(responses.map(() => expected));
+  });
+
+  test("cuts an earlier default, but no existing lock", async () => {
+    const { fixture, alice, path } = await start(retain("COMPLIANCE", 50));
+    await alice.put("/bucket?object-lock", byDefault(50));
+    fixture.maxRetentionMs = 10 * DAY_MS;
+    await alice.put("/bucket/new", "data");
+    expect((await alice.get("/bucket/new?retention")).one("RetainUntilDate")).toBe(day(10));
+    fixture.clock.advance(20 * DAY_MS);
+    expect((await alice.delete(path)).outcome).toBe(DENIED);
+  });
+});
+
+test("G12: an OSD lets only the role of the cluster key destroy a locked version", () => {
+  const steps = [{ type: "stat" }, { ...indexClass.destroyVersion, type: "call" }];
+  const request = { type: "operate", object: "shard", steps } as unknown as OsdMessage;
+  const principal = { name: "a", pools: [], keyId: "", isSelfIssued: false };
+  expect(ROLES.filter((role) => osdRegistry.permits({ role, ...principal }, request))).toEqual([
+    "monitor",
+  ]);
 });

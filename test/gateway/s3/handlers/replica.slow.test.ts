@@ -310,6 +310,16 @@ describe("a replicate grant", () => {
     expect(await readLock()).toBe("GOVERNANCE 1");
   });
 
+  test("G52: stores a copy with the maximum retention, and tells the source", async () => {
+    const { fixture, alice, send, lockFor, readLock } = await startLocked(1);
+    fixture.maxRetentionMs = 10 * DAY_MS;
+    const lock = lockFor(50);
+    for (const version of [{ lock }, { ...UPDATE, lock }]) {
+      expect(await send(version, { caller: alice })).toBe("400 InvalidRetentionPeriod");
+      expect(await readLock()).toBe("GOVERNANCE 10");
+    }
+  });
+
   test("cannot make a version deletable by releasing its hold", async () => {
     const { fixture, send, readLock } = await startLocked(30);
     await send({ lock: { hasLegalHold: true } });

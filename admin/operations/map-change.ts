@@ -1,0 +1,39 @@
+/** Runs an operator's map command, and announces any loss of protection (invariant A15). */
+import type { PoolId } from "../../cluster/base/ids.ts";
+import type { OsdMap } from "../../cluster/map/osd-map.ts";
+import { placementOf } from "../../cluster/map/osd-map-placement.ts";
+import { isOsd } from "../../cluster/map/placement.ts";
+import type { Command } from "../../cluster/message/command.ts";
+import { samplePgs } from "../../controller/commands/pool-hazards.ts";
+import type { OperationContext } from "./context.ts";
+import { guardCommand } from "./safeguards.ts";
+
+export async function applyMapChange(context: OperationContext, command: Command, force?: boolean) {
+  await guardCommand(context, command, force);
+  // A daemon's credential can neither reduce protection nor store an announcement.
+  if (!context.session.keyring.hasClusterKey) return await context.execute(command, { force });
+  const before = await context.map();
+  const result = await context.execute(command, { force });
+  const after = await context.map();
+  const names = [...before.poolSettings].flatMap(([pool, { name }]) => {
+    const [old, now] = [measureProtection(before, pool), measureProtection(after, pool)];
+    return old.some((value, index) => (now[index] ?? 0) < value) ? [name] : [];
+  });
+  if (names.length > 0)
+    await context.announce(
+      "protection",
+      `reduced the protection of ${names.join(", ")}: ${result.text}`,
+    );
+  return result;
+}
+
+/** In each position, more is safer. Measuring the placement covers rules, weights and CRUSH edits. */
+function measureProtection(map: OsdMap, pool: PoolId): number[] {
+  const settings = map.poolSettings.get(pool);
+  if (settings === undefined) return [];
+  const sets = samplePgs(map, pool).map((pg) => placementOf(map).pgToRaw(pg).osds.filter(isOsd));
+  const hosts = sets.map((osds) => new Set(osds.map((osd) => map.osds.get(osd)?.host)).size);
+  const disks = sets.map((osds) => osds.length);
+  const { size, minSize, nodelete } = settings;
+  return [size, minSize, Number(nodelete), Math.min(...hosts), Math.min(...disks)];
+}
