@@ -1,11 +1,11 @@
 import { expect, test } from "vitest";
 import type { OperationContext } from "../../../admin/operations/context.ts";
 import { Demand, requireSpace } from "../../../admin/operations/restore-space.ts";
+import { EMPTY_MAP } from "../../../cluster/map/incremental.ts";
 
 function check(bytes: number, row: object) {
-  const map = { osds: new Map(), pools: new Map(), poolSettings: new Map() };
   const response = { rows: [{ pool: 1, name: "data", ...row }], status: { totalBytes: 0 } };
-  const context = { map: async () => map, request: async () => response };
+  const context = { map: async () => EMPTY_MAP, request: async () => response };
   return requireSpace(context as unknown as OperationContext, new Demand().add("data", bytes));
 }
 
