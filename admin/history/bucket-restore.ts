@@ -23,12 +23,11 @@ import type { NewBucket } from "../../gateway/store/bucket-record.ts";
 import type { Bucket, Usage } from "../../gateway/store/buckets.ts";
 import { type DataPool, poolOfStripes } from "../../gateway/store/stripes.ts";
 import type { User } from "../../gateway/users/user.ts";
-import { ignoreNotFound } from "../operations/bucket-settings.ts";
 import { describeAccountKeys } from "../operations/compromised-key.ts";
 import type { OperationContext } from "../operations/context.ts";
 import { openObjects } from "../operations/objects.ts";
 import { Demand, requirePathSpace, type Selection } from "../operations/restore-space.ts";
-import { openUsers } from "../operations/users.ts";
+import { findUser } from "../operations/users.ts";
 import { parseBucketName } from "../view/buckets.ts";
 import { describeExposure } from "../view/exposure.ts";
 import { formatInstant, PATH_HINT } from "../view/history.ts";
@@ -57,9 +56,7 @@ export async function restoreBucket(
   let target = await findDestination(visible, past.source, input);
   const notes = target && isDeleted(target) ? [REVIVAL_NOTE] : [];
   // The admin API's session is long-lived, so its own copy of the users is stale.
-  const owner = await openUsers(context)
-    .get((target ?? past.source).owner)
-    .catch(ignoreNotFound);
+  const owner = await findUser(context, (target ?? past.source).owner);
   await confirmExposure(context, input, { ...past, target });
   const gateway = { ...(await openObjects(context)).storage, users: { byId: () => owner } };
   const toFraction = (keys: number): number => keys / total;
@@ -111,11 +108,8 @@ export function tallyCopies({ pool }: DataPool, prefix?: string) {
   const demand = new Demand();
   const onCopy: NonNullable<RestoreRequest["onCopy"]> = (key, { data, summary }) => {
     const stripes = data.type === "striped" ? data.segments[0]?.stripes : undefined;
-    demand.add(
-      poolOfStripes(stripes ?? "") ?? pool,
-      summary.size,
-      key.slice((prefix ?? key).length),
-    );
+    const path = prefix === undefined ? undefined : key.slice(prefix.length);
+    demand.add(poolOfStripes(stripes ?? "") ?? pool, summary.size, path);
   };
   return { demand, onCopy };
 }
@@ -158,7 +152,7 @@ export async function confirmExposure(
   { source, target, atMs }: Pick<RestoreRequest, "source" | "target" | "atMs">,
 ): Promise<void> {
   const { owner: id } = target ?? source;
-  const owner = await openUsers(context).get(id).catch(ignoreNotFound);
+  const owner = await findUser(context, id);
   const changes = [
     ...(target ? describeExposure(target, owner, input.atMs || atMs) : []),
     ...(await describeAccountKeys(context, id)),

@@ -80,8 +80,10 @@ export function openFileAdapter(options: ConnectionOptions): HistoryAdapter {
     const own = restores?.filter(({ subject }) => subject === `fs:${formerNameOf(record)}`);
     // The source of an unfinished restore is neither thinned nor expired (invariant H16).
     const dropped = expired.filter(({ atMs }) => !own?.some(({ usedMs }) => usedMs === atMs));
-    if (record.removedAtMs && dropped.length === timeline.points.length)
-      return void (await fileSystems.erase(record, signal));
+    if (record.removedAtMs && dropped.length === timeline.points.length) {
+      await fileSystems.erase(record, signal);
+      return undefined;
+    }
     for (const point of dropped) {
       signal.throwIfAborted();
       await timeline.drop(point).catch((error: unknown) => {

@@ -18,7 +18,7 @@ import { versioned } from "../../cluster/wire/versioned.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { readNode, updateNode } from "../../cluster/zookeeper/recipe/update-node.ts";
 import type { OperationContext } from "../operations/context.ts";
-import { type PathRestore, requirePathSpace } from "../operations/restore-space.ts";
+import { type PathRestore, requirePathSpace, toFolder } from "../operations/restore-space.ts";
 import { formatTarget } from "../view/history.ts";
 
 /** A restore counts as abandoned this long after its last attempt, which leaves time to buy disks. */
@@ -45,10 +45,11 @@ export async function beginRestore(
   restore: PathRestore,
   { usedMs, expiresMs }: { usedMs: number; expiresMs?: number },
 ): Promise<void> {
-  const [{ client }, { name, path, isDryRun }] = [context.session, restore.input];
+  const { client } = context.session;
+  const { name, path, isDryRun } = restore.input;
   const subject = formatTarget({ kind: restore.kind, name });
   const untilMs = client.clock.wallMs() + ABANDON_MS;
-  const added = { subject, path: toFolder(path), usedMs, untilMs };
+  const added = { subject, path: toStoredPath(path), usedMs, untilMs };
   const isOther = (each: Entry) =>
     each.subject !== subject || each.path !== added.path || each.usedMs !== usedMs;
   const add = () => update(client, (entries) => [...entries.filter(isOther), added]);
@@ -64,14 +65,13 @@ export async function beginRestore(
 /** Forgets the restores at or below `path`, unless they need a state from before `usedMs`. */
 export function endRestores(client: ZooKeeperClient, subject: string, path: string, usedMs = 0) {
   const isCovered = (each: Entry) =>
-    each.subject === subject && each.path.startsWith(toFolder(path)) && each.usedMs >= usedMs;
+    each.subject === subject && each.path.startsWith(toStoredPath(path)) && each.usedMs >= usedMs;
   return update(client, (all) =>
-    all.some(isCovered) ? all.filter((e) => !isCovered(e)) : undefined,
+    all.some(isCovered) ? all.filter((each) => !isCovered(each)) : undefined,
   );
 }
 
-const toFolder = (path: string) =>
-  toWellFormed(path.replace(/[^/]$/, "$&/").slice(0, MAX_PATH_LENGTH));
+const toStoredPath = (path: string) => toWellFormed(toFolder(path).slice(0, MAX_PATH_LENGTH));
 
 function decodeEntries({ clock }: ZooKeeperClient, data: Uint8Array | undefined) {
   const entries = data ? tryDecode(unfinishedRestores, data) : [];

@@ -7,11 +7,7 @@ import { S3Error } from "../../client/s3/protocol/s3-error.ts";
 import { encodeXml } from "../../client/s3/protocol/xml-writer.ts";
 import { EMPTY_BYTES, equalBytes } from "../../cluster/base/bytes.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
-import {
-  isOperationError,
-  OperationError,
-  usageError,
-} from "../../cluster/base/operation-error.ts";
+import { OperationError, usageError } from "../../cluster/base/operation-error.ts";
 import { encode } from "../../cluster/wire/codec.ts";
 import { isPublicBucket } from "../../gateway/s3/access/authorize.ts";
 import {
@@ -65,7 +61,14 @@ import { readClasses } from "./config.ts";
 import type { OperationContext } from "./context.ts";
 import { openIndex } from "./gateway.ts";
 import { defineOperation } from "./operation.ts";
-import { checkPrefix, findGrantee, mergeQuota, openUsers } from "./users.ts";
+import {
+  checkPrefix,
+  findGrantee,
+  findUser,
+  ignoreNotFound,
+  mergeQuota,
+  openUsers,
+} from "./users.ts";
 
 const PAGE_SIZE = 20;
 
@@ -188,11 +191,6 @@ export function ignoreUnavailable(error: unknown): undefined {
   return undefined;
 }
 
-export function ignoreNotFound(error: unknown): undefined {
-  if (!isOperationError(error, "NOT_FOUND")) throw error;
-  return undefined;
-}
-
 async function describeSettings(
   context: OperationContext,
   bucket: Bucket,
@@ -203,9 +201,7 @@ async function describeSettings(
     grants.push({ ...grant, isOrphaned: current?.granteeId !== granteeId });
   }
   const tags = readSetting(bucket, "tags", storedTags) ?? [];
-  const owner =
-    bucket.settings.get("swift") &&
-    (await openUsers(context).get(bucket.owner).catch(ignoreNotFound));
+  const owner = bucket.settings.has("swift") ? await findUser(context, bucket.owner) : undefined;
   return {
     tempUrlKeys: listValidKeys(owner, getContainerSettings(bucket)).length || undefined,
     grants,

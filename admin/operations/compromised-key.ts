@@ -7,11 +7,10 @@ import { formatIdentity, type User } from "../../gateway/users/user.ts";
 import { describeExposure } from "../view/exposure.ts";
 import { formatInstant } from "../view/history.ts";
 import { json, text } from "../view/json-schema.ts";
-import { ignoreNotFound } from "./bucket-settings.ts";
 import type { OperationContext } from "./context.ts";
 import { openAccounts, openIndex } from "./gateway.ts";
 import { defineOperation } from "./operation.ts";
-import { editUser, getUser, openUsers, readUser, throwNoSuchKey } from "./users.ts";
+import { editUser, findUser, getUser, openUsers, readUser, throwNoSuchKey } from "./users.ts";
 
 const OBJECT_NOTE = "the ACLs, locks and expiry times of single objects, which are not listed";
 const API_KEY_NOTES = [
@@ -83,7 +82,7 @@ async function reviewStorage(context: OperationContext, user: User, review: stri
 
 /** Counts the temporary URL keys that work in all buckets of a user or a Keystone project. */
 export async function countAccountKeys(context: OperationContext, id: string) {
-  const user = await openUsers(context).get(id).catch(ignoreNotFound);
+  const user = await findUser(context, id);
   return listValidKeys(user, await (await openAccounts(context)).get(id)).length;
 }
 

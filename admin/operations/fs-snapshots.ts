@@ -89,12 +89,9 @@ export const cloneFileSystem = defineOperation({
       throw errorWithHint("REJECTED", "clones need a finished upgrade", "See kelp versions.");
     const source = { record, snapshot: snapshots.require(snapshot) };
     const dataPool = pool ?? client.map?.poolSettings.get(record.dataPool)?.name;
+    const demand = new Demand().add(pool ?? record.dataPool, source.snapshot.usedBytes);
     // A repeated request must still fail with EXISTS.
-    if (!(await snapshots.fileSystems.catalog.read(clone)))
-      await requireSpace(
-        context,
-        new Demand().add(pool ?? record.dataPool, source.snapshot.usedBytes),
-      );
+    if (!(await snapshots.fileSystems.catalog.read(clone))) await requireSpace(context, demand);
     const historyMs = await readDefaultHistory(context);
     const options = { source, settings, dataPool, historyMs, author: context.caller.author };
     return await describeResult(context, (fileSystems) => fileSystems.create(clone, options));

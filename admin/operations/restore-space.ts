@@ -82,6 +82,9 @@ export async function requirePathSpace(context: OperationContext, restore: PathR
   await requireSpace(context, demand, (fits) => findPath(restore, demand, fits));
 }
 
+/** Appends a slash, unless the path is empty or ends with one. */
+export const toFolder = (path: string) => path.replace(/[^/]$/, "$&/");
+
 /** Starts at the largest sample that fits, and ascends its folders for as long as they fit. */
 async function findPath({ kind, input, measure }: PathRestore, { samples }: Demand, fits: Fits) {
   for (const { pool, bytes, path } of samples.sort((left, right) => right.bytes - left.bytes)) {
@@ -89,9 +92,7 @@ async function findPath({ kind, input, measure }: PathRestore, { samples }: Dema
     const folders = [...path.matchAll(/\//g)].map(({ index }) => path.slice(0, index + 1));
     let part: Part | undefined;
     for (const below of [path, ...folders.slice(0, MAX_PART_DEPTH).reverse()]) {
-      const descend = ({ name, path }: Target) => {
-        return { kind, name, path: path.replace(/[^/]$/, "$&/") + below };
-      };
+      const descend = ({ name, path }: Target) => ({ kind, name, path: toFolder(path) + below });
       const [source, to] = [descend(input), input.to && descend(input.to)];
       // A part that cannot be measured is not offered, and must not hide the refusal.
       if (!(await measure({ ...source, to }).then(fits, () => false))) break;

@@ -309,6 +309,15 @@ export function openUsers({ session }: Pick<OperationContext, "session">): UserS
   return new UserStore({ client, seal: new UserSeal(keyring), randomBytes });
 }
 
+export function findUser(context: OperationContext, id: string): Promise<User | undefined> {
+  return openUsers(context).get(id).catch(ignoreNotFound);
+}
+
+export function ignoreNotFound(error: unknown): undefined {
+  if (!isOperationError(error, "NOT_FOUND")) throw error;
+  return undefined;
+}
+
 /** The error suggests no similar names, because ordinary users must not be able to list users. */
 export async function findGrantee(
   context: OperationContext,

@@ -29,11 +29,8 @@ export function retainChanges(volume: VolumeRecord, atMs: number): VolumeRecord 
 export function keepUnchanged(before: VolumeRecord, after: VolumeRecord): VolumeRecord {
   const last = timelineOf(before).points.at(-1);
   if (last === undefined || !isUnchangedSince(before, last)) return after;
-  return addPoint(
-    hideSnapshots(after, [last]),
-    last.isScheduled ? "scheduled" : "saved",
-    last.atMs,
-  );
+  const kind = last.isScheduled ? "scheduled" : "saved";
+  return addPoint(hideSnapshots(after, [last]), kind, last.atMs);
 }
 
 export function requirePoint({ snapshots }: VolumeRecord, name: string | undefined): Snapshot {

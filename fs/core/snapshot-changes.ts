@@ -17,7 +17,7 @@ import { contains } from "../store/versions.ts";
 import { type SnapshotSource, scanTable } from "./snapshot-source.ts";
 import type { SnapshotView } from "./snapshot-view.ts";
 
-/** Each takes a read, so further extents count as whole objects. */
+/** Measuring an extent takes a read, so extents beyond this number count as whole objects. */
 const MAX_MEASURED_EXTENTS = 1_000;
 
 /** An inode, directory entry, extent or extended attribute. */

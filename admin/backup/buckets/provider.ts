@@ -18,14 +18,12 @@ import {
   confirmExposure,
   createTally,
   restoreBucket,
-  tallyCopies,
 } from "../../history/bucket-restore.ts";
 import { hasAny, VisibleBuckets } from "../../history/visible-buckets.ts";
-import { ignoreNotFound } from "../../operations/bucket-settings.ts";
 import type { OperationContext } from "../../operations/context.ts";
 import { openObjects } from "../../operations/objects.ts";
 import { Demand, requirePathSpace } from "../../operations/restore-space.ts";
-import { openUsers } from "../../operations/users.ts";
+import { findUser } from "../../operations/users.ts";
 import { parseBucketName } from "../../view/buckets.ts";
 import { PATH_HINT } from "../../view/history.ts";
 import { checkSettings } from "../state/export.ts";
@@ -33,7 +31,7 @@ import type { BackupProvider } from "../subjects/provider.ts";
 import { damagedBackup, TreeReader } from "../tree.ts";
 import { savedBucketHeader } from "./format.ts";
 import { listServed } from "./reader.ts";
-import { rebuildBucket } from "./rebuild.ts";
+import { measureRebuilds, rebuildBucket } from "./rebuild.ts";
 import { listBuckets } from "./subjects.ts";
 
 /** The other settings that a deleted bucket keeps refer to the original cluster. */
@@ -92,24 +90,15 @@ export async function openBucketBackups(context: OperationContext): Promise<Back
         bucket = await buckets.get(bucket);
         return bucket;
       };
-      if (!rebuild)
-        return await restoreBucket(context, visible, input, {
-          source: bucket,
-          atMs,
-          listExternal,
-          create,
-        });
+      const backup = { source: bucket, atMs, listExternal, create };
+      if (!rebuild) return await restoreBucket(context, visible, input, backup);
       // A bucket with another ID got its settings from the restore of the cluster's state.
       if (live?.id === record.id)
         await confirmExposure(context, input, { source: live, target: live, atMs });
       const { counts, items, onKey } = createTally(context, isDryRun, (_, bytes) => bytes / size);
       const keepsAcls = !hasPolicy || bucket.settings.has("policy");
       const request = { ...rebuild, bucket, keepsAcls, isDryRun, signal, onKey };
-      const measure = async () => {
-        const { demand, onCopy } = tallyCopies(storage.stripes);
-        await rebuildBucket(storage, reader, { ...request, isDryRun: true, onKey() {}, onCopy });
-        return demand;
-      };
+      const measure = () => measureRebuilds(storage, reader, [request]);
       const bound = await boundCopies(context, size);
       await requirePathSpace(context, { kind: "bucket", input, bound, measure });
       await create();
@@ -138,6 +127,6 @@ export function readBucketHeader({ tree }: TreeReader) {
 
 /** A user that is newer than the backup only has the same ID. */
 async function findOwner(context: OperationContext, id: string, atMs: number) {
-  const user = await openUsers(context).get(id).catch(ignoreNotFound);
+  const user = await findUser(context, id);
   return user !== undefined && user.createdMs <= atMs ? id : undefined;
 }

@@ -16,6 +16,7 @@ import type { ObjectServiceOptions as Gateway } from "../../../gateway/service/o
 import { retryOnConflict, ServiceError } from "../../../gateway/service-error.ts";
 import type { Bucket } from "../../../gateway/store/buckets.ts";
 import { isIndexError, toServiceError } from "../../../gateway/store/operation.ts";
+import { tallyCopies } from "../../history/bucket-restore.ts";
 import { mapAcl } from "../state/bucket-plan.ts";
 import type { TreeReader } from "../tree.ts";
 import { MAX_EMBEDDED_BYTES } from "./format.ts";
@@ -33,6 +34,14 @@ export interface Rebuild extends Pick<RestoreRequest, "isDryRun" | "signal" | "o
   /** Adds only these keys, and none of their versions that a client has superseded (invariant C31). */
   readonly lostRange?: KeyRange;
   mapUserId(id: string): string | undefined;
+}
+
+/** Returns the bytes that the rebuilds would add. */
+export async function measureRebuilds(gateway: Gateway, reader: TreeReader, requests: Rebuild[]) {
+  const { demand, onCopy } = tallyCopies(gateway.stripes);
+  for (const request of requests)
+    await rebuildBucket(gateway, reader, { ...request, isDryRun: true, onKey() {}, onCopy });
+  return demand;
 }
 
 export async function rebuildBucket(gateway: Gateway, reader: TreeReader, request: Rebuild) {

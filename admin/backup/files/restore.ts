@@ -81,10 +81,8 @@ export async function estimateFiles(
   const restore = await openRestore(context, series, manifest);
   const existing = await restore.fileSystems.catalog.read(name);
   if (existing && !existing.isCloning && !isUnused(existing)) return new Demand();
-  return new Demand().add(
-    restore.pool,
-    restore.totals.bytes - (await measureLoaded(restore, existing)),
-  );
+  const loadedBytes = await measureLoaded(restore, existing);
+  return new Demand().add(restore.pool, restore.totals.bytes - loadedBytes);
 }
 
 async function measureLoaded({ fileSystems }: Restore, record: FileSystemRecord | undefined) {
@@ -200,7 +198,7 @@ async function openRestore(context: OperationContext, series: Series, manifest: 
   const { id, createdMs: usedMs, size } = manifest.backup;
   const reader = new FileTreeReader(new TreeReader(series, manifest));
   const header = reader.readHeader();
-  const { record: saved, nextIno, pool } = header;
+  const { record: saved, nextIno } = header;
   const origin = {
     name: `backup ${id}`,
     id: BACKUP_ORIGIN_PREFIX + saved.id,
@@ -209,7 +207,7 @@ async function openRestore(context: OperationContext, series: Series, manifest: 
   };
   const { poolSettings } = await context.map();
   const { author, signal, progress } = context.caller;
-  const dataPool = [...poolSettings.values()].find(({ name }) => name === pool)?.name;
+  const dataPool = [...poolSettings.values()].find(({ name }) => name === header.pool)?.name;
   const onProgress: LoadOptions["onProgress"] = ({ usedBytes }) => {
     signal?.throwIfAborted();
     progress?.showFraction("Downloading", Math.min(1, usedBytes / size), formatBytes(usedBytes));
@@ -221,13 +219,6 @@ async function openRestore(context: OperationContext, series: Series, manifest: 
   const totals = { restored: header.inodeCount, bytes: size };
   const { newId } = environment;
   const source = { series, reader, saved, origin, usedMs, totals };
-  return {
-    ...source,
-    context,
-    fileSystems,
-    pool: dataPool ?? FS_SERVICE.poolName,
-    create,
-    fill,
-    newId,
-  };
+  const pool = dataPool ?? FS_SERVICE.poolName;
+  return { ...source, context, fileSystems, pool, create, fill, newId };
 }

@@ -241,7 +241,8 @@ async function requireTotalSpace(context: OperationContext, input: RestoreInput,
     const options = { name: input.as ?? name, pool: input.pool };
     return await (await PROVIDERS[kind](context)).estimate(history.series, manifest, options);
   };
-  const [total, parts] = [new Demand(), [] as { target: string; demand: Demand }[]];
+  const total = new Demand();
+  const parts: { target: string; demand: Demand }[] = [];
   for (const history of all.filter(({ name }) => name !== STATE)) {
     context.caller.signal?.throwIfAborted();
     // One damaged backup must not stop the others. Its own restore checks again, or reports it.

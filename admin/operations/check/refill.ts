@@ -21,13 +21,12 @@ import { getClassSetting } from "../../../gateway/service/storage-classes.ts";
 import { readReplication, selectsAllObjects } from "../../../gateway/store/bucket-replication.ts";
 import type { Bucket } from "../../../gateway/store/buckets.ts";
 import { readBucketHeader } from "../../backup/buckets/provider.ts";
-import { rebuildBucket } from "../../backup/buckets/rebuild.ts";
+import { measureRebuilds, rebuildBucket } from "../../backup/buckets/rebuild.ts";
 import { findLossPin, listPinnedIds } from "../../backup/pins.ts";
 import { readPlan } from "../../backup/plan.ts";
 import type { Repository } from "../../backup/repository.ts";
 import { listKept, Series } from "../../backup/series.ts";
 import { damagedBackup, TreeReader } from "../../backup/tree.ts";
-import { tallyCopies } from "../../history/bucket-restore.ts";
 import { parseBucketName } from "../../view/buckets.ts";
 import { parseTarget } from "../../view/history.ts";
 import { withRepository, withStore } from "../backups.ts";
@@ -104,10 +103,7 @@ async function copyBackups(refill: Refill, repository: Repository, name: string)
     if (readBucketHeader(reader).record.createdMs !== bucket.createdMs) continue;
     note(`reading the backup of ${formatTime(createdMs)} UTC`);
     const parts = losses.map((loss) => ({ ...request, ...asPrivate, lostRange: rangeOf(loss) }));
-    const { demand, onCopy } = tallyCopies(storage.stripes);
-    for (const part of parts)
-      await rebuildBucket(storage, reader, { ...part, isDryRun: true, onKey() {}, onCopy });
-    await requireSpace(context, demand);
+    await requireSpace(context, await measureRebuilds(storage, reader, parts));
     for (const part of parts) await rebuildBucket(storage, reader, part);
     isComplete ||= findLossPin(manifest) === undefined;
   }

@@ -36,7 +36,7 @@ export async function restoreLatest(
     return true;
   };
   const snapshotTime = formatInstant(point.atMs);
-  const backupMs = await askRemote(context, kind, input, notes);
+  const backupMs = await findUsableBackupTime(context, kind, input, notes);
   if (backupMs > provenMs) {
     const hasWarned = warnIfStale(`backup of ${formatInstant(backupMs)}`, backupMs);
     // The download can be slow or fail, and the snapshot's own time never needs the remote.
@@ -61,7 +61,7 @@ export async function restoreLatest(
 }
 
 /** Returns 0 if no backup can be used. If one may still exist, adds the reason to `notes`. */
-async function askRemote(
+async function findUsableBackupTime(
   context: OperationContext,
   kind: HistoryKind,
   input: RestoreInput,
