@@ -126,12 +126,8 @@ export async function recordIfRevertible(
   subject: Subject,
   location?: Location,
 ): Promise<void> {
-  if (isLost(pool, object))
-    await recordLoss(
-      subject,
-      "part of it was in a lost PG, and may be missing or outdated",
-      location,
-    );
+  const message = "part of it was in a lost PG, and may be missing or outdated";
+  if (isLost(pool, object)) await recordLoss(subject, message, location);
 }
 
 export function isUnavailable(error: unknown): error is ClusterError & { code: "UNAVAILABLE" } {

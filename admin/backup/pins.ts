@@ -40,6 +40,7 @@ export function updatePins(
   const id = history.findLast((each) => each.kind === "complete")?.id;
   for (const cause of causes)
     if (!pins.some((pin) => pin.cause === cause)) pins.push({ cause, id, supersededMs });
+  // The oldest pin precedes all losses, so an overflow drops the next ones.
   return pins.toSpliced(1, Math.max(0, pins.length - MAX_PINS));
 }
 

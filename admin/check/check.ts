@@ -132,7 +132,8 @@ export class CheckPass {
         if ((pg ?? options.subject) !== undefined) return;
         const range = location?.type === "key-range" ? location : undefined;
         const loss = { target: formatLossTarget(subject), message, range };
-        const [id, recordedMs] = [JSON.stringify(loss), Math.floor(zookeeper.clock.wallMs())];
+        const id = JSON.stringify(loss);
+        const recordedMs = Math.floor(zookeeper.clock.wallMs());
         if (!this.#recordedLosses.has(id))
           this.#recordedLosses.set(id, addLoss(zookeeper, { ...loss, recordedMs }));
         await this.#recordedLosses.get(id);

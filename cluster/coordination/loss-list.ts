@@ -25,13 +25,13 @@ const lossRecord = record({
 export type Loss = TypeOf<typeof lossRecord>;
 const lossList = versioned(1, record({ losses: list(lossRecord, { max: MAX_LOSSES }) }));
 
-/** Returns the most recently recorded loss last. */
-export function decodeLosses(data: Uint8Array | undefined): readonly Loss[] {
+function decodeLosses(data: Uint8Array | undefined): readonly Loss[] {
   if (data === undefined) return [];
   const message = "the list of losses is damaged, so any data may be incomplete";
   return tryDecode(lossList, data)?.losses ?? [{ target: WHOLE_CLUSTER, message, recordedMs: 0 }];
 }
 
+/** Returns the most recently recorded loss last. */
 export async function readLosses(client: ZooKeeperClient): Promise<readonly Loss[]> {
   return decodeLosses((await readNode(client, LOSSES_PATH))?.data);
 }

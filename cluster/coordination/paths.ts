@@ -46,6 +46,9 @@
  *   /kelp/off-site-results/<id>    the newest off-site backup of each subject and of the state
  *   /kelp/off-site-lock/...   lock of a backup run
  *   /kelp/restore-lock/...    locks of the file systems in which restores stage their files
+ *   /kelp/unfinished-restores    the restores from history that were refused or have not finished
+ *   /kelp/history-idle/<kind>/<id>    how long a volume or file system equalled each snapshot
+ *   /kelp/losses              the losses that are neither restored nor accepted
  *   /kelp/check               progress of an unfinished `kelp check`
  *   /kelp/repair              lock of `kelp check --repair`
  *   /kelp/replace/...         lock of `kelp disk replace`

@@ -7,6 +7,7 @@ import { randomBytes } from "node:crypto";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { type PeerName, peerName } from "../../cluster/base/ids.ts";
 import type { Log } from "../../cluster/base/log.ts";
+import { Latch } from "../../cluster/base/waiters.ts";
 import { type Config, loadConfig } from "../../cluster/config/config.ts";
 import { createAlertPublisher } from "../../cluster/coordination/alert-publisher.ts";
 import { registerControllerBuild } from "../../cluster/coordination/build-survey.ts";
@@ -174,10 +175,7 @@ function startLeaderJobs(
   const { machine = DEFAULT_MACHINE, client, coordinator, keyring, startLeaderJob } = context;
   controller.submit({ type: "monitorPollStarted" });
   // The first poll releases the first health report, which must have the losses (invariant C30).
-  let onDamageRead = (): void => {};
-  const damageRead = new Promise<void>((resolve) => {
-    onDamageRead = resolve;
-  });
+  const damageRead = new Latch();
   const quorum = new QuorumWatch({
     get servers() {
       // Apache ZooKeeper's server lines name its plaintext ports, which a TLS client cannot use.
@@ -188,7 +186,7 @@ function startLeaderJobs(
     network: coordinatorNetwork(machine.network, keyring),
     clock: machine.clock,
     onStatus: (monitors) =>
-      void damageRead.then(() => controller.submit({ type: "monitorsPolled", monitors })),
+      void damageRead.released.then(() => controller.submit({ type: "monitorsPolled", monitors })),
   });
   const map = (): OsdMap | undefined => controller.state.leader?.pipeline.published;
   const publish = createAlertPublisher(context, context.name);
@@ -200,7 +198,7 @@ function startLeaderJobs(
     ...context,
     onChange: (damage, losses) => {
       controller.submit({ type: "damageChanged", damage, losses });
-      onDamageRead();
+      damageRead.release();
     },
   });
   const common = [jobs, quorum, damageWatch, new ExpiryWatch(client, jobs, context.fail)];

@@ -79,9 +79,8 @@ class Repair {
       const inspection = await this.#inspect(record);
       if (inspection === undefined) return;
       const { journalProblem, shards, metadata } = inspection;
-      const hasLostItems = [...metadata.losses, ...metadata.trees.losses].some(
-        (each) => each.repair,
-      );
+      const losses = [...metadata.losses, ...metadata.trees.losses];
+      const hasLostItems = losses.some((each) => each.repair);
       if (journalProblem || hasLostItems || [...shards.values()].includes("missing"))
         await this.#context.recordLoss({ kind: "file-system", name }, "some metadata was lost");
       canRelease = false;

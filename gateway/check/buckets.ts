@@ -28,12 +28,12 @@ import { findDependency, type Scan } from "./scan.ts";
 import {
   fillGaps,
   findUnlinkedShards,
-  ifLive,
   mergeUnlinkedShards,
   rebuildDirectory,
   searchShards,
   surveyShards,
   toKeyRange,
+  toRefillRange,
   toShardProblem,
 } from "./shards.ts";
 import { VersionCheck } from "./versions.ts";
@@ -89,12 +89,8 @@ export async function checkIndex(
       report(range, findDependency(scan, item.object));
       if ("header" in item) {
         const address = { pool: scan.pool, object: item.object };
-        await recordIfRevertible(
-          scan.context,
-          address,
-          bucketSubject(bucket),
-          ifLive(bucket, range),
-        );
+        const refillable = toRefillRange(bucket, range);
+        await recordIfRevertible(scan.context, address, bucketSubject(bucket), refillable);
       }
       const problem =
         "header" in item

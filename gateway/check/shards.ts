@@ -234,7 +234,8 @@ export async function fillGaps(scan: Scan, bucket: StoredBucket): Promise<void> 
   for await (const gap of walk(scan, id, search)) {
     if ("header" in gap) continue;
     ignoreMissingShard(gap.error);
-    const range = ifLive(bucket, toKeyRange({ from: gap.from, to: gap.successor?.header.from }));
+    const lost = toKeyRange({ from: gap.from, to: gap.successor?.header.from });
+    const range = toRefillRange(bucket, lost);
     const message = range ? "a range of keys was lost" : "a deleted bucket's history was lost";
     await scan.context.recordLoss(bucketSubject(bucket), message, range);
     // The garbage collector would delete these split targets, or a gateway would open them.
@@ -270,7 +271,7 @@ export async function fillGaps(scan: Scan, bucket: StoredBucket): Promise<void> 
 }
 
 /** The keys of a deleted bucket must not be refilled into the next bucket with its name. */
-export function ifLive(bucket: StoredBucket, range: Location): Location | undefined {
+export function toRefillRange(bucket: StoredBucket, range: Location): Location | undefined {
   return readHistory(bucket).deletedAtMs === undefined ? range : undefined;
 }
 

@@ -175,6 +175,7 @@ async function restartHistory({ id: bucket, index }: Bucket, loss: Loss): Promis
     ({ end: from } = await index.callAt(indexClass.restartHistory, from, { bucket, from, until }));
 }
 
-function rangeOf({ range: { from, until } = { from: "" } }: Loss): KeyRange {
+function rangeOf({ range }: Loss): KeyRange {
+  const { from = "", until } = range ?? {};
   return { from: positionOfKey(from), until: until ? positionOfKey(until) : undefined };
 }

@@ -35,6 +35,7 @@ function overlaps(loss: Loss, path: string): boolean {
   return hasKey(loss, path) || (isPrefix(path) && loss.range?.from.startsWith(path) === true);
 }
 
-export function hasKey({ range: { from, until } = { from: "" } }: Loss, key: string): boolean {
-  return !isBefore(key, from) && (!until || isBefore(key, until));
+export function hasKey({ range }: Loss, key: string): boolean {
+  if (range === undefined) return true;
+  return !isBefore(key, range.from) && (!range.until || isBefore(key, range.until));
 }
