@@ -82,11 +82,8 @@ export function formatLoss({ target, message, range, recordedMs }: Loss): string
   const text = wrapText(escapeControls(`${target}: ${message}${keys}`), 78).join("\n  ");
   if (!/^(?:volume|fs):/.test(target)) return [text];
   const command = `kelp restore ${target} --at ${formatInstant(recordedMs)} --from-backup`;
-  return [
-    text,
-    "  To return all of it to a backup, which also undoes later writes:",
-    `  ${command}`,
-  ];
+  const advice = "To return all of it to a backup, which also undoes later writes:";
+  return [text, `  ${advice}`, `  ${command}`];
 }
 
 function formatLocation(location: Location): string {

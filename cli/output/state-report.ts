@@ -1,7 +1,6 @@
 /** Formats the result of restoring the cluster's state. */
 import type { RestoreReport } from "../../admin/backup/state/archive.ts";
-import { sanitize } from "../../cluster/base/format.ts";
-import { wrapHanging } from "./text.ts";
+import { wrapLine } from "./text.ts";
 
 /** Lists every item except those that are unchanged. */
 export function formatRestoreReport({ isDryRun, items, omissions }: RestoreReport): string[] {
@@ -21,7 +20,5 @@ export function formatRestoreReport({ isDryRun, items, omissions }: RestoreRepor
     return `${label} ${selected.length}`;
   });
   const missing = omissions.map((text) => `missing from the backup: ${text}`);
-  return [...lines, ...missing, `state: ${totals.join(", ")}`].map(
-    (line) => `${wrapHanging(sanitize(line), 80)}\n`,
-  );
+  return [...lines, ...missing, `state: ${totals.join(", ")}`].map(wrapLine);
 }

@@ -1,5 +1,6 @@
 /** Colors, wrapping and truncation of terminal text. */
 import { styleText } from "node:util";
+import { sanitize } from "../../cluster/base/format.ts";
 
 const STYLES = {
   good: "green",
@@ -60,6 +61,11 @@ export function wrapHanging(line: string, columns: number): string {
     current = `${indent}${word}`;
   }
   return [...lines, current].join("\n");
+}
+
+/** Sanitizes a line, wraps it to the terminal's width, and ends it with a newline. */
+export function wrapLine(line: string): string {
+  return `${wrapHanging(sanitize(line), process.stdout.columns || 80)}\n`;
 }
 
 /** Truncates to `width` visible columns, keeping all escape sequences so that colors are reset. */

@@ -31,7 +31,6 @@ import {
   formatQuota,
   formatRateLimit,
   formatTime,
-  sanitize,
 } from "../../../cluster/base/format.ts";
 import {
   isOperationError,
@@ -54,7 +53,7 @@ import {
   tabulate,
   textColumn,
 } from "../../output/table.ts";
-import { wrapHanging } from "../../output/text.ts";
+import { wrapLine } from "../../output/text.ts";
 import { registerOidc } from "./oidc.ts";
 
 /** `kelp user info` must also work while OSDs are down. */
@@ -315,11 +314,9 @@ function registerRemoval(key: Command, noun: string, remove: typeof removeAccess
       const lines = [
         `User ${user} no longer has key ${accessKey} or its earlier temporary URL keys.`,
         "Review what else the thief may have added or changed:",
-        ...report.review.map((item) => `- ${sanitize(item)}`),
+        ...report.review.map((item) => `- ${item}`),
       ];
-      await print(flags, report, () =>
-        lines.map((line) => `${wrapHanging(line, process.stdout.columns || 80)}\n`),
-      );
+      await print(flags, report, () => lines.map(wrapLine));
       if (!report.isComplete)
         throw new OperationError("FAILED", "the list is incomplete; check kelp health and repeat");
     });

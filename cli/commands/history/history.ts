@@ -5,7 +5,7 @@ import * as operations from "../../../admin/operations/history/history.ts";
 import { runOperation } from "../../../admin/operations/operation.ts";
 import { NoSpaceError } from "../../../admin/operations/restore-space.ts";
 import * as views from "../../../admin/view/history.ts";
-import { formatBytes, formatDuration, sanitize } from "../../../cluster/base/format.ts";
+import { formatBytes, formatDuration } from "../../../cluster/base/format.ts";
 import {
   errorWithHint,
   isOperationError,
@@ -22,7 +22,7 @@ import {
 import { print, printLine } from "../../output/output.ts";
 import { formatRestoreCommand } from "../../output/restore-command.ts";
 import { numberColumn, tabulate, textColumn } from "../../output/table.ts";
-import { wrapHanging } from "../../output/text.ts";
+import { wrapLine } from "../../output/text.ts";
 import { printPages } from "../s3/list.ts";
 
 const { formatInstant, TARGET_SYNTAX } = views;
@@ -157,10 +157,6 @@ function formatCommand(target: string, flags: RestoreFlags): string {
   const { to, versionId, fromBackup } = flags;
   const options = { "version-id": versionId, to, delete: flags.delete, "from-backup": fromBackup };
   return formatRestoreCommand(["restore", target], options, flags);
-}
-
-function wrapLine(line: string): string {
-  return `${wrapHanging(sanitize(line), process.stdout.columns || 80)}\n`;
 }
 
 function formatAge(wallMs: number): string {
