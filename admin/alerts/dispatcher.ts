@@ -26,7 +26,7 @@ import { composeMessage, type sendMessage } from "./send.ts";
 export const JOURNAL = "journal";
 export const OBSERVE_INTERVAL_MS = 5_000;
 const MIN_MESSAGE_GAP_MS = 30_000;
-/** This many fit in a chat message without truncation. */
+/** Keeps a chat message short enough to avoid truncation. */
 const ANNOUNCEMENTS_PER_MESSAGE = 3;
 const HEARTBEAT_INTERVAL_MS = MINUTE_MS;
 const FIRST_RETRY_MS = 10_000;

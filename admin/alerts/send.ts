@@ -29,7 +29,7 @@ export interface Message {
   readonly title: string;
   readonly text: string;
   readonly incidents: readonly Notice[];
-  /** Separate from the incidents, whose end a webhook may wait for. */
+  /** Announcements are never resolved, so a webhook must not take them for incidents. */
   readonly announcements?: readonly Notice[];
 }
 

@@ -72,7 +72,7 @@ export const createAlert = defineOperation({
   audit: (_, { name, kind, target }) => `set alert destination ${name} to ${kind} ${target}`,
 });
 
-/** Not for API admins, whose later changes would go unannounced (invariant A15). */
+/** API admins cannot do this, or their later changes would go unannounced (invariant A15). */
 export const removeAlert = defineOperation({
   name: "alert.remove",
   summary: "Remove a destination of alerts, and tell it so",

@@ -19,15 +19,12 @@ export async function applyMapChange(context: OperationContext, command: Command
     const [old, now] = [measureProtection(before, pool), measureProtection(after, pool)];
     return old.some((value, index) => (now[index] ?? 0) < value) ? [name] : [];
   });
-  if (names.length > 0)
-    await context.announce(
-      "protection",
-      `reduced the protection of ${names.join(", ")}: ${result.text}`,
-    );
+  const change = `reduced the protection of ${names.join(", ")}: ${result.text}`;
+  if (names.length > 0) await context.announce("protection", change);
   return result;
 }
 
-/** In each position, more is safer. Measuring the placement covers rules, weights and CRUSH edits. */
+/** Returns measures for which higher is safer. The placement reflects rules, weights and CRUSH edits. */
 function measureProtection(map: OsdMap, pool: PoolId): number[] {
   const settings = map.poolSettings.get(pool);
   if (settings === undefined) return [];

@@ -52,7 +52,8 @@ export const SECRET_REGISTRY: Readonly<Record<RegisteredName, Treatment>> = {
   webhooks: async (session) => await (await openWebhooks({ session })).records.reseal(),
   remotes: async (session) => await (await openRemotes({ session })).reseal(),
   async tempUrlKeys(session) {
-    const [accounts, seal] = [await openAccounts({ session }), await openTempUrlSeal({ session })];
+    const accounts = await openAccounts({ session });
+    const seal = await openTempUrlSeal({ session });
     await resealTempUrlKeys({ ...(await openIndex({ session })), accounts, seal });
   },
   async chapSecrets(session) {

@@ -1,5 +1,5 @@
 /** How much can be stored so that a failed disk can be rebuilt. The active controller writes it. */
-import { f64, optional, record, tryDecode } from "../wire/codec.ts";
+import { f64, optional, record, type TypeOf, tryDecode } from "../wire/codec.ts";
 import { versioned } from "../wire/versioned.ts";
 import type { ZooKeeperClient } from "../zookeeper/client/client.ts";
 import { readNode } from "../zookeeper/recipe/update-node.ts";
@@ -10,10 +10,9 @@ export const rebuildLimit = versioned(
   1,
   record({ bytes: optional(f64), lastNearDay: optional(f64) }),
 );
+type RebuildLimit = TypeOf<typeof rebuildLimit>;
 
-export async function readRebuildLimit(client: ZooKeeperClient) {
+export async function readRebuildLimit(client: ZooKeeperClient): Promise<RebuildLimit> {
   const node = await readNode(client, REBUILD_LIMIT_PATH);
-  return (
-    (node && tryDecode(rebuildLimit, node.data)) ?? { bytes: undefined, lastNearDay: undefined }
-  );
+  return (node && tryDecode(rebuildLimit, node.data)) ?? {};
 }

@@ -1,8 +1,8 @@
 /**
  * Estimates how much a cluster can store and still rebuild a failed disk (invariant C32).
  *
- * The estimate uses weights, so it maps no PGs. It stops at the nearfull
- * ratio, which leaves the space up to backfillfull for CRUSH's uneven choices.
+ * The estimate uses weights, so it maps no PGs. It stops at the nearfull ratio, which leaves the
+ * space up to backfillfull for CRUSH's uneven choices.
  */
 import { osdId, type PoolId } from "../../cluster/base/ids.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";

@@ -61,11 +61,9 @@ export function withDefaultRetention(
   return { ...requested, retention: toRetention(rule, nowMs) };
 }
 
-export function toRetention(
-  rule: NonNullable<LockConfiguration["defaultRetention"]>,
-  nowMs: number,
-) {
-  const { mode, unit, count } = rule;
+type DefaultRetention = NonNullable<LockConfiguration["defaultRetention"]>;
+
+export function toRetention({ mode, unit, count }: DefaultRetention, nowMs: number) {
   const until = new Date(unit === "Days" ? nowMs + count * DAY_MS : nowMs);
   if (unit === "Years") until.setUTCFullYear(until.getUTCFullYear() + count);
   return { mode, untilMs: until.getTime() };

@@ -27,18 +27,14 @@ const ifChanged = <T,>(value: T, old: T) => (value === old ? undefined : value);
 /** The admin API can only add replicas (invariant A5). If the field is empty, the controller chooses. */
 function useReplicationFields(pool?: Pool) {
   const size = useInput(pool && String(pool.size));
+  const placeholder = String(pool?.size ?? "Default");
   const meaning =
     pool?.isAutomatic === false
       ? "Copies of each object."
       : "Follows the hardware until you change it.";
   const fields = (
     <Field label="Replicas (size)" hint={`${meaning} For fewer, use kelp pool set.`}>
-      <input
-        type="number"
-        min={pool?.size ?? 3}
-        placeholder={String(pool?.size ?? "Default")}
-        {...size}
-      />
+      <input type="number" min={pool?.size ?? 3} placeholder={placeholder} {...size} />
     </Field>
   );
   return { fields, settings: { size: ifChanged(toNumber(size), pool?.size) } };

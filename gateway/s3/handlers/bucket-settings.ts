@@ -174,9 +174,8 @@ export const bucketObjectLock = settingHandlers({
   codec: lockConfiguration,
   read(body, _, { gateway }) {
     const { defaultRetention: rule } = readLockConfiguration(body);
-    gateway.objects.checkRetention(
-      rule && { retention: toRetention(rule, gateway.clock.wallMs()) },
-    );
+    const retention = rule && toRetention(rule, gateway.clock.wallMs());
+    gateway.objects.checkRetention({ retention });
     return { defaultRetention: rule };
   },
   write: lockConfigurationXml,
