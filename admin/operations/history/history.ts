@@ -97,7 +97,6 @@ export const setHistory = defineOperation({
 export const purgeHistory = defineOperation({
   name: "history.purge",
   summary: "Erase history",
-  announce: () => "deletion",
   allow: [],
   input: { target, beforeMs: json.optional(time) },
   output: "internal",
@@ -109,22 +108,27 @@ export const purgeHistory = defineOperation({
       const reason = age
         ? `any snapshot${age} is still needed for later times`
         : "it has no snapshots";
-      return { bytes: 0, summary: `Nothing of ${target} was purged or freed: ${reason}.` };
+      const summary = `Nothing of ${target} was purged or freed: ${reason}.`;
+      return { isPurged: false, bytes: 0, summary };
     }
     const isMeasured = ranges.every((each) => each.bytes !== undefined);
     const bytes = isMeasured ? ranges.reduce((sum, each) => sum + (each.bytes ?? 0), 0) : undefined;
     const heading = `this permanently erases history of ${target}. You can no longer restore:`;
     const losses = ranges.map((each) => `- ${describeRange(each)}`);
-    const [{ client }, subject] = [context.session, views.formatTarget({ ...source, path: "" })];
+    const { client } = context.session;
+    const subject = views.formatTarget({ ...source, path: "" });
     if ((await listUnfinishedRestores(client))?.some((each) => each.subject === subject))
       losses.push("A restore from this history is unfinished, and may need that data.");
     context.caller.confirm?.([heading, ...losses, describeFreed(bytes)].join("\n  "));
-    await context.audit(`started to purge the history of ${redact(target)}${age}`);
+    const change = `started to purge the history of ${redact(target)}${age}`;
+    await context.audit(change);
+    await context.announce("deletion", change);
     await provider.purge(source, beforeMs ?? Infinity);
     if (beforeMs === undefined) await endRestores(client, subject, source.path);
-    return { bytes, summary: `Purged. ${describeFreed(bytes)}` };
+    return { isPurged: true, bytes, summary: `Purged. ${describeFreed(bytes)}` };
   },
-  audit: ({ target }) => `purged the history of ${redact(target)}`,
+  audit: ({ target }, { isPurged }) =>
+    `${isPurged ? "purged" : "found nothing to purge in"} the history of ${redact(target)}`,
 });
 
 export const restore = defineOperation({

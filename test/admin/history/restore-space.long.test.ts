@@ -4,6 +4,7 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { S3 } from "@aws-sdk/client-s3";
 import { expect, onTestFinished, test } from "vitest";
+import { readAnnouncements } from "../../../cluster/coordination/announcements.ts";
 import { GATEWAY_POOL_NAMES } from "../../../cluster/map/pool-info.ts";
 import { runNfsServer } from "../../../fs/daemon/nfs-process.ts";
 import { runGateway } from "../../../gateway/daemon/gateway-process.ts";
@@ -133,6 +134,17 @@ test("deleted files return in parts, and their snapshot is neither advertised no
   expect(await json(restore)).toMatchObject({ bytes: 2 * MIB });
   expect(await count()).toBe(4);
   expect((await kelp("history purge fs:share")).err).not.toContain("unfinished");
+});
+
+test("a purge is announced only if it erases history", async () => {
+  const { cluster, fillShare } = await start();
+  await fillShare();
+  const listDeletions = async () =>
+    (await readAnnouncements(cluster.client)).entries.filter(({ topic }) => topic === "deletion");
+  await json("history purge fs:share --before yesterday");
+  expect(await listDeletions()).toHaveLength(0);
+  await json("history purge fs:share --yes");
+  expect(await listDeletions()).toHaveLength(1);
 });
 
 test("a file needs space only for its changed data, and must fit in the quotas", async () => {

@@ -56,8 +56,8 @@ export const HISTORY_ACCESS_MUTANTS: readonly Mutant[] = [
     name: "history-access/purge-not-audited-first",
     invariant: "H13: an interrupted purge is audited.",
     file: OPERATIONS,
-    find: "await context.audit(`started to purge",
-    replace: "String(`started to purge",
+    find: "await context.audit(change)",
+    replace: "String(change)",
     killedBy: { test, title: "erasing needs the operator" },
   },
   {
