@@ -1,5 +1,4 @@
 /** The interface between `kelp check` and the checkers of buckets, volumes and file systems. */
-
 import { type ClusterError, isClusterError } from "../cluster/base/error.ts";
 import type { PoolId } from "../cluster/base/ids.ts";
 import type { ErasureProfile } from "../cluster/erasure/profile.ts";

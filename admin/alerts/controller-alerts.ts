@@ -1,5 +1,4 @@
 /** Sends the incidents of the active controller, which keeps its delivery records in znodes. */
-
 import { markAnnounced, readAnnouncements } from "../../cluster/coordination/announcements.ts";
 import {
   ALERT_DELIVERY_PATH,

@@ -4,7 +4,6 @@
  * The dashboard never holds a secret key. It asks for a URL for each S3 request (see s3-relay.ts).
  * Changes to a bucket itself are operations, so that the security log names the person who is signed in.
  */
-
 import { hostname } from "node:os";
 import { presignUrl } from "../../client/s3/protocol/signing.ts";
 import { PromiseCache } from "../../cluster/base/cache.ts";

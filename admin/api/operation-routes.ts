@@ -1,5 +1,4 @@
 /** The routes that run operations. Those for map commands and OSDs are in cluster-routes.ts. */
-
 import type { VolumeRecord } from "../../block/volume/record.ts";
 import { readRegistrations } from "../../cluster/coordination/registration.ts";
 import type { FileSystemRecord } from "../../fs/catalog/record.ts";

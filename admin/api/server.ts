@@ -1,5 +1,4 @@
 /** The HTTP server of the admin API, which also serves the dashboard's files. */
-
 import { once } from "node:events";
 import type { IncomingMessage } from "node:http";
 import type { Socket } from "node:net";

@@ -1,5 +1,4 @@
 /** Selects the backups that a series keeps because they precede a loss (invariant B26). */
-
 import { concerns, type Loss } from "../../cluster/coordination/loss-list.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { pgEntries } from "../../cluster/map/pg-table.ts";

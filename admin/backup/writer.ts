@@ -5,7 +5,6 @@
  * index and with the remote's listing. That one step finds the changes, resumes an interrupted
  * backup, and replaces objects that have disappeared or changed on the remote.
  */
-
 import { readAhead } from "../../block/transfer/changes.ts";
 import { findNonZero } from "../../block/volume/writer.ts";
 import { equalBytes } from "../../cluster/base/bytes.ts";

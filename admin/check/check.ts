@@ -2,7 +2,6 @@
  * `kelp check`: runs the checkers of all services, and records the outcome for `kelp health`.
  * Findings are passed on as they appear, so memory use does not depend on their number.
  */
-
 import { CheckClient, type CheckClientOptions } from "../../client/check-client.ts";
 import type { ClusterClient } from "../../client/cluster-client.ts";
 import {

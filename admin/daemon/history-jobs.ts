@@ -1,5 +1,4 @@
 /** Starts the snapshot schedules in the active controller. Their libraries load on first use. */
-
 import { volumeRecord } from "../../block/volume/record.ts";
 import type { ConnectionOptions } from "../../client/service-connection.ts";
 import type { ServiceRole } from "../../cluster/coordination/paths.ts";

@@ -1,5 +1,4 @@
 /** Finds the causes of the health checks, and publishes them for clients and for the next controller. */
-
 import { decodeUtf8Lossy } from "../../cluster/base/bytes.ts";
 import { INCIDENTS_PATH, PATHS, RESTART_PATH } from "../../cluster/coordination/paths.ts";
 import { DEFAULT_GRACE_MS } from "../../cluster/jobs/job-runner.ts";

@@ -1,5 +1,4 @@
 /** The history of buckets. */
-
 import { retainedVersionOf } from "../../client/class/bucket-index/history-class.ts";
 import {
   positionAfterKey,

@@ -1,5 +1,4 @@
 /** Remembers which restores from history were refused or have not finished (invariant H16). */
-
 import { toWellFormed } from "../../cluster/base/bytes.ts";
 import { formatTime } from "../../cluster/base/format.ts";
 import { isOperationError } from "../../cluster/base/operation-error.ts";

@@ -2,7 +2,6 @@
  * Lists, configures and shares the buckets of any owner, directly in the index pool. An ordinary
  * user can change only its own buckets, and cannot change their quotas (invariant G22).
  */
-
 import { S3Error } from "../../client/s3/protocol/s3-error.ts";
 import { encodeXml } from "../../client/s3/protocol/xml-writer.ts";
 import { EMPTY_BYTES, equalBytes } from "../../cluster/base/bytes.ts";

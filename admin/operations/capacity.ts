@@ -1,5 +1,4 @@
 /** The capacity of a pool, for the schedulers of Kubernetes and Cinder. */
-
 import { BLOCK_SERVICE } from "../../block/volume/environment.ts";
 import { findPool } from "../../client/service-pools.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";

@@ -1,5 +1,4 @@
 /** Operations that the controller or a PG's primary executes. */
-
 import { AssertionError } from "../../cluster/base/assert.ts";
 import { formatDuration } from "../../cluster/base/format.ts";
 import { OperationError, usageError } from "../../cluster/base/operation-error.ts";

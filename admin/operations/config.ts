@@ -1,5 +1,4 @@
 /** Operations on the central configuration, including the storage classes that it defines. */
-
 import {
   errorWithHint,
   type OperationError,

@@ -1,5 +1,4 @@
 /** What an operation runs with: the connections of its process, and its caller. */
-
 import { randomBytes } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";
 import type { ConnectionOptions, ServiceConnection } from "../../client/service-connection.ts";

@@ -2,7 +2,6 @@
  * Operations on credentials and join tokens. None is open to API admins, because a credential or a
  * token can yield the cluster key.
  */
-
 import { randomBytes } from "node:crypto";
 import { keyIdOf } from "../../cluster/auth/certificate.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";

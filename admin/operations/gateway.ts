@@ -1,5 +1,4 @@
 /** Operations on the gateways' index pool: master keys, webhooks and garbage collection. */
-
 import { randomBytes, randomUUID } from "node:crypto";
 import { hostname } from "node:os";
 import { deriveGatewaySecrets } from "../../cluster/auth/secrets.ts";

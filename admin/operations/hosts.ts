@@ -2,7 +2,6 @@
  * Operations on hosts. A host is known by the name that its OSDs and its agent report. Monitors
  * report no host name, so they are matched by address.
  */
-
 import { lookup } from "node:dns/promises";
 import { networkInterfaces } from "node:os";
 import { formatQuantity, sanitize } from "../../cluster/base/format.ts";

@@ -2,7 +2,6 @@
  * Management operations. Each is declared once, and both the CLI and the admin API call it through
  * `runOperation` (invariant A2). CONTRIBUTING.md shows how to add one.
  */
-
 import { errorWithHint, usageError } from "../../cluster/base/operation-error.ts";
 import { describePrincipal } from "../../cluster/base/principal.ts";
 import type { Topic } from "../../cluster/coordination/announcements.ts";

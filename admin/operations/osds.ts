@@ -1,5 +1,4 @@
 /** Operations on OSD processes and their data, which the agent of each host carries out. */
-
 import { setTimeout as delay } from "node:timers/promises";
 import { messageOf } from "../../cluster/base/error.ts";
 import { formatDuration, formatPercent, formatQuantity } from "../../cluster/base/format.ts";

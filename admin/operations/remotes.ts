@@ -1,5 +1,4 @@
 /** Operations on remotes. None returns or logs a secret key (invariant S17). */
-
 import { randomBytes } from "node:crypto";
 import { S3ClientError } from "../../client/s3/client-error.ts";
 import { listBuckets } from "../../client/s3/listing.ts";

@@ -4,7 +4,6 @@
  * A new secret does not compile until it is listed here. If it protects stored data, its readers
  * must try each of `Keyring.secrets`, and its entry must encrypt that data again.
  */
-
 import { resealChapSecrets } from "../../block/volume/initiators.ts";
 import type { GatewaySecretName, SecretName } from "../../cluster/auth/secrets.ts";
 import { isOperationError } from "../../cluster/base/operation-error.ts";

@@ -1,5 +1,4 @@
 /** Operations on S3 users, their access keys, their policies and their quotas. */
-
 import { randomBytes, randomUUID } from "node:crypto";
 import { S3Error } from "../../client/s3/protocol/s3-error.ts";
 import { utf8Size } from "../../cluster/base/bytes.ts";

@@ -2,7 +2,6 @@
  * Operations on volumes. Each returns the catalog record once the change is committed. The caller
  * then finishes the record's pending work: the CLI waits for it, and the admin API queues it.
  */
-
 import { BlockConnection } from "../../block/connect/connect.ts";
 import { importDiff } from "../../block/transfer/import-diff.ts";
 import { importImage } from "../../block/transfer/import-image.ts";

@@ -2,7 +2,6 @@
  * The map history as `kelp map history` and the admin API show it: the map entries that an epoch
  * changed, with their previous values if the undo record still exists.
  */
-
 import { toHex } from "../../cluster/base/bytes.ts";
 import type { EpochRecord, UndoRecord } from "../../cluster/map/epoch-record.ts";
 import { EMPTY_MAP, sectionOf, withEntries } from "../../cluster/map/incremental.ts";

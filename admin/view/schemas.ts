@@ -3,7 +3,6 @@
  * document and give the dashboard its types. Controller responses are passed through unchanged, as
  * the CLI's `--json` does, so their schemas come from the wire codecs.
  */
-
 import { USER_ROLES } from "../../cluster/base/principal.ts";
 import { erasureProfileCodec, poolSettings } from "../../cluster/map/pool-info.ts";
 import { commandCodec, impactWithDuration } from "../../cluster/message/command.ts";

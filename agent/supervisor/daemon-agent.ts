@@ -2,7 +2,6 @@
  * Base class of the agent of `kelp up` and of a joined host. It serves agent requests, and
  * starts, stops, restarts and removes daemons. Layout changes are serialized.
  */
-
 import { generateKeyPairSync } from "node:crypto";
 import { rm } from "node:fs/promises";
 import { join } from "node:path";

@@ -2,7 +2,6 @@
  * Cost of the controller's statistics for 1,000 OSDs and 100,000 PGs. No step may delay the 50 ms
  * tick. The incremental summary is compared with a full scan.
  */
-
 import { type OsdId, osdId, type PoolId } from "../../cluster/base/ids.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { placementOf } from "../../cluster/map/osd-map-placement.ts";

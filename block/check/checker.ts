@@ -1,5 +1,4 @@
 /** Checks and repairs the volume catalog and the volumes, for `kelp check`. */
-
 import { CatalogChecker } from "../../client/catalog-checker.ts";
 import type { CheckContext, Checker } from "../../client/damage.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";

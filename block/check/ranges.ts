@@ -2,7 +2,6 @@
  * Finds the byte ranges of a volume and its snapshots that a client cannot read. It resolves each
  * page as a reader does, and then asks for the status of every data object that the page refers to.
  */
-
 import type { ObjectAddress } from "../../client/cluster-client.ts";
 import {
   type CheckContext,

@@ -1,5 +1,4 @@
 /** A volume's entry in the catalog, and the limits on its fields. */
-
 import { createChecks } from "../../client/service.ts";
 import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
 import { formatBytes } from "../../cluster/base/format.ts";

@@ -6,7 +6,6 @@
  * atomic, and a snapshot is crash-consistent. Operations that leave data to copy or delete return
  * before that work is done; see `finishPendingWork`.
  */
-
 import { withFailFast } from "../../client/fencing.ts";
 import type { Target } from "../../client/record-catalog.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";

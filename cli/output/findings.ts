@@ -1,5 +1,4 @@
 /** Prints the findings of a check as they arrive, as text or as one JSON document. */
-
 import type { CheckSummary } from "../../admin/check/check.ts";
 import { formatInstant } from "../../admin/view/history.ts";
 import { type Finding, formatSubject, type Location } from "../../client/damage.ts";

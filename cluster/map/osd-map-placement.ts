@@ -1,5 +1,4 @@
 /** Builds a `Placement` from an OSD map, caching the parts that consecutive epochs share. */
-
 import type { CrushMap } from "../../crush/map/types.ts";
 import { type OsdId, osdId, type PoolId } from "../base/ids.ts";
 import type { Fullness } from "./osd-info.ts";

@@ -2,7 +2,6 @@
  * The sections of the OSD map: its collections, each stored as key-value entries (see section.ts).
  * Section IDs are stored on disk and must never change.
  */
-
 import { MAX_BUCKETS } from "../../crush/map/limits.ts";
 import { type CrushMap, NONE } from "../../crush/map/types.ts";
 import { osdId } from "../base/ids.ts";

@@ -11,7 +11,6 @@
  *   command --> applyCommand --------+--> pending map --> publish --> responses
  *   tick -----> down, out, balancer -+
  */
-
 import { assert } from "../../cluster/base/assert.ts";
 import type { PeerName } from "../../cluster/base/ids.ts";
 import { ALL_FEATURES } from "../../cluster/map/features.ts";

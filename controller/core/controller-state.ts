@@ -1,5 +1,4 @@
 /** The events, effects and state of the controller's state machine (controller-core.ts). */
-
 import type { UpmapChanges } from "../../cluster/balancer/upmap-changes.ts";
 import type { Epoch, OsdId, PeerName, PoolId } from "../../cluster/base/ids.ts";
 import type { DaemonBuild } from "../../cluster/map/build.ts";

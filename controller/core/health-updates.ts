@@ -2,7 +2,6 @@
  * Recomputes health at election, every second and soon after a change. Logs the changes and expires
  * mutes.
  */
-
 import type { HealthCheck, HealthReport } from "../../cluster/message/query.ts";
 import { healthChecks, sortChecks } from "../health/health.ts";
 import { HEALTH_CHECK_PREFIX } from "../health/health-codes.ts";

@@ -1,5 +1,4 @@
 /** The controller's observers of the quorum, the daemons' builds and the services' damage lists. */
-
 import { AdaptiveTimeout } from "../../cluster/base/adaptive-timeout.ts";
 import { type Clock, STALL_THRESHOLD_MS, type Timer } from "../../cluster/base/clock.ts";
 import { surveyBuilds } from "../../cluster/coordination/build-survey.ts";

@@ -1,5 +1,4 @@
 /** A snapshot of everything that the health checks read. */
-
 import type { Epoch, OsdId, PoolId } from "../../cluster/base/ids.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import type { JobAlert } from "../../cluster/message/job-report.ts";

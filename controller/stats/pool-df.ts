@@ -1,5 +1,4 @@
 /** Pool usage and available space, computed as in `ceph df`. */
-
 import { addTargets } from "../../cluster/balancer/targets.ts";
 import type { OsdId, PoolId } from "../../cluster/base/ids.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";

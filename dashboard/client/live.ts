@@ -1,5 +1,4 @@
 /** The cluster's live state, from the admin API's event stream. */
-
 import { formatRequest } from "../../admin/api/requests.ts";
 import { HEARTBEAT_INTERVAL_MS, type LiveTopics } from "../../admin/view/live.ts";
 import type { ClusterState } from "../../admin/view/recovery.ts";

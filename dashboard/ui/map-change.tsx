@@ -1,5 +1,4 @@
 /** Dialogs that show the predicted effect of a map change before they ask for confirmation. */
-
 import { Undo2 } from "lucide";
 import { useState } from "preact/hooks";
 import type { Input, RouteName } from "../../admin/api/requests.ts";

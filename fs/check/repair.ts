@@ -4,7 +4,6 @@
  * The repair takes the file system from its server group, and commits all its changes as one
  * journal transaction. It deletes no data object.
  */
-
 import type { CheckContext } from "../../client/damage.ts";
 import type { LockClient } from "../../client/fencing.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";

@@ -4,7 +4,6 @@
  * Every change is durable before its call returns. A FileError is a final result. After any other
  * error the outcome is unknown, and the client must retransmit the call.
  */
-
 import type { ByteRange } from "../../client/striping.ts";
 import { ClusterError } from "../../cluster/base/error.ts";
 import { TransientMap } from "../../cluster/base/transient-map.ts";

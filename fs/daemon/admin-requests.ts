@@ -5,7 +5,6 @@
  * The caller creates the ephemeral znode /kelp/nfs-request/<server>.<id>, and the server replaces
  * its data with the response. Only the cluster key and admin credentials can create such a znode.
  */
-
 import { sleep } from "../../cluster/base/clock.ts";
 import { messageOf } from "../../cluster/base/error.ts";
 import { formatDuration } from "../../cluster/base/format.ts";

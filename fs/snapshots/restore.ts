@@ -1,5 +1,4 @@
 /** Feeds a snapshot to the tree copier, to fill a clone or to restore a path. */
-
 import { formatBytes } from "../../cluster/base/format.ts";
 import { errorWithHint, OperationError } from "../../cluster/base/operation-error.ts";
 import type { Origin } from "../catalog/record.ts";

@@ -1,5 +1,4 @@
 /** Checks and repairs one bucket: its record, its index shards and its versions. */
-
 import { type Location, type Problem, recordIfRevertible } from "../../client/damage.ts";
 import { compareBytes, utf8 } from "../../cluster/base/bytes.ts";
 import type { ObjectStep } from "../../cluster/message/osd-op.ts";

@@ -6,7 +6,6 @@
  * single exclusive creation restores the chain and changes no surviving shard, so it cannot conflict
  * with writes, splits or another repair.
  */
-
 import { indexClass } from "../../client/class/bucket-index/index-class.ts";
 import {
   type IndexPosition,

@@ -2,7 +2,6 @@
  * Assembles and starts a gateway process (the counterpart of radosgw). Gateways are stateless, so
  * any number of them can start and stop at any time.
  */
-
 import { randomBytes } from "node:crypto";
 import { ClusterClient } from "../../client/cluster-client.ts";
 import { createDamageReporter } from "../../client/damage-reports.ts";

@@ -4,7 +4,6 @@
  * An import keeps no journal. It compares the two listings and copies the missing versions, so
  * resuming and repeating are the same thing.
  */
-
 import { createHash } from "node:crypto";
 import { S3ClientError } from "../../client/s3/client-error.ts";
 import { S3Error } from "../../client/s3/protocol/s3-error.ts";

@@ -1,5 +1,4 @@
 /** Stores the versions of another server's bucket in a local bucket. */
-
 import { hash } from "node:crypto";
 import type { CopiedVersion } from "../../client/class/bucket-index/index-class.ts";
 import { formatVersionId, isValidVersionId } from "../../client/class/bucket-index/version-id.ts";

@@ -1,5 +1,4 @@
 /** Translates protocol-neutral errors into S3 errors. http/respond.ts writes the response. */
-
 import { S3Error, type S3ErrorCode } from "../../client/s3/protocol/s3-error.ts";
 import { type ClusterErrorCode, isClusterError } from "../../cluster/base/error.ts";
 import { ServiceError, type ServiceErrorCode } from "../service-error.ts";

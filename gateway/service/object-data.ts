@@ -7,7 +7,6 @@
  * the stripes through that intent (invariant G4). A body that fits in memory is written as one
  * stripe, usually under a reserved ID, which needs no intent (invariant G26).
  */
-
 import { indexClass, MAX_INLINE_BYTES } from "../../client/class/bucket-index/index-class.ts";
 import { omapKey, positionOfKey } from "../../client/class/bucket-index/index-keys.ts";
 import {

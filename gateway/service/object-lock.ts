@@ -1,5 +1,4 @@
 /** A bucket's object lock configuration. The index enforces the locks (invariant G12). */
-
 import type { CopiedVersion } from "../../client/class/bucket-index/index-class.ts";
 import {
   type ObjectLock,

@@ -8,7 +8,6 @@
  * the caller passes a CommitGuard, which is run against the current bucket settings just before
  * the commit. The index rejects the commit if those settings have changed since (invariant G1).
  */
-
 import {
   type CopiedVersion,
   type IndexCondition,

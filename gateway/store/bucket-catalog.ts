@@ -13,7 +13,6 @@
  * pending at first, and becomes a copy by compare-and-swap after the bucket was seen to be open.
  * DeleteBucket marks the record as closing, removes the entry, and only then removes the record.
  */
-
 import { indexClass } from "../../client/class/bucket-index/index-class.ts";
 import { call } from "../../client/class/class-method.ts";
 import type { ObjectAddress } from "../../client/cluster-client.ts";

@@ -13,7 +13,6 @@
  * garbage collector find the record. The deletion can still fail after that, so the bucket counts
  * as deleted only once the record is missing or has another ID.
  */
-
 import { indexClass } from "../../client/class/bucket-index/index-class.ts";
 import { VERSIONING } from "../../client/class/bucket-index/index-values.ts";
 import { call } from "../../client/class/class-method.ts";

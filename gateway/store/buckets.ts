@@ -6,7 +6,6 @@
  * record is the source of truth and changes by compare-and-swap. Its generation is copied to the
  * shards, which reject mutations that were authorized against older settings (invariant G1).
  */
-
 import { createHash } from "node:crypto";
 import type { KeyMutation } from "../../client/class/bucket-index/index-class.ts";
 import { positionOfKey } from "../../client/class/bucket-index/index-keys.ts";

@@ -1,5 +1,4 @@
 /** Creates, configures, lists and deletes containers. A container is a bucket. */
-
 import { indexClass } from "../../client/class/bucket-index/index-class.ts";
 import { MAX_PAGE_ITEMS } from "../../client/class/bucket-index/index-values.ts";
 import { formatVersionId } from "../../client/class/bucket-index/version-id.ts";

@@ -1,5 +1,4 @@
 /** The state that the Swift API adds to a gateway. */
-
 import type { Generations } from "../../cluster/auth/secrets.ts";
 import type { TextSeal } from "../../cluster/auth/text-seal.ts";
 import type { ContainerAcls, Gateway } from "../s3/handlers/gateway.ts";

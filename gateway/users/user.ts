@@ -5,7 +5,6 @@
  * to the name but can be set, for example to match a system being migrated. The ID of a tenant's
  * user is `tenant$id`, as in RGW.
  */
-
 import { hash } from "node:crypto";
 import { USER_ROLES } from "../../cluster/base/principal.ts";
 import { Secret } from "../../cluster/config/config-value.ts";

@@ -2,7 +2,6 @@
  * The OSD daemon. Connects cluster membership, the object store and the PGs, and runs the periodic
  * work: lease renewal, statistics reports, the disk watchdog and space reclamation.
  */
-
 import type { Timer } from "../../cluster/base/clock.ts";
 import { isClusterError } from "../../cluster/base/error.ts";
 import { type Epoch, epoch, type OsdId } from "../../cluster/base/ids.ts";

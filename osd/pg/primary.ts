@@ -5,7 +5,6 @@
  * clients, and then drives recovery, backfill and scrub. It is cancelled when the interval ends.
  * This corresponds to the Primary states of Ceph's PeeringState.
  */
-
 import { assert, assertDefined } from "../../cluster/base/assert.ts";
 import type { OsdId } from "../../cluster/base/ids.ts";
 import { ObjectLocks } from "../../cluster/base/object-locks.ts";

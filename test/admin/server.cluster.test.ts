@@ -1,5 +1,4 @@
 /** The admin API as a script uses it, with a key in each request. */
-
 import { randomUUID } from "node:crypto";
 import { once } from "node:events";
 import { readdir, readlink } from "node:fs/promises";

@@ -1,5 +1,4 @@
 /** The Overview and Cluster pages. The tests share one cluster and run in order. */
-
 import { randomBytes } from "node:crypto";
 import { buffer } from "node:stream/consumers";
 import { S3 } from "@aws-sdk/client-s3";

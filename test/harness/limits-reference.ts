@@ -1,5 +1,4 @@
 /** Generates docs/reference/limits.md from the constants and settings that enforce the limits. */
-
 import { readFileSync } from "node:fs";
 import { runInThisContext } from "node:vm";
 import { describeSettings } from "../../admin/view/settings.ts";

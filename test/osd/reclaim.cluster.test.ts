@@ -1,5 +1,4 @@
 /** Disk space reclamation in clusters of real processes. */
-
 import { execFile } from "node:child_process";
 import { symlink } from "node:fs/promises";
 import { join } from "node:path";

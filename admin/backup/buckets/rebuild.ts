@@ -1,5 +1,4 @@
 /** Adds every version of a backup to a bucket, as a copy with its ID, time and lock (invariant B24). */
-
 import { indexClass } from "../../../client/class/bucket-index/index-class.ts";
 import type { IndexedVersion } from "../../../client/class/bucket-index/index-values.ts";
 import { formatVersionId } from "../../../client/class/bucket-index/version-id.ts";

@@ -2,7 +2,6 @@
  * Restores files from a backup. NFS servers never get its key: this process fills a new file system,
  * which is either the result or the source of the server's copy (invariant H9).
  */
-
 import { sleep } from "../../../cluster/base/clock.ts";
 import { formatBytes } from "../../../cluster/base/format.ts";
 import { errorWithHint } from "../../../cluster/base/operation-error.ts";

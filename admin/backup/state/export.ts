@@ -5,7 +5,6 @@
  * secrets in plaintext, and the caller must encrypt it. Records are read one by one, so a change
  * during the export may be only partly included.
  */
-
 import { hash } from "node:crypto";
 import { S3Error } from "../../../client/s3/protocol/s3-error.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";

@@ -1,5 +1,4 @@
 /** Lists and restores volumes for the backup operations. */
-
 import { BLOCK_SERVICE } from "../../../block/volume/environment.ts";
 import { assert } from "../../../cluster/base/assert.ts";
 import { OperationError } from "../../../cluster/base/operation-error.ts";

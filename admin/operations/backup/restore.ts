@@ -1,5 +1,4 @@
 /** Lists and restores off-site backups. */
-
 import { checkName } from "../../../block/volume/record.ts";
 import { messageOf } from "../../../cluster/base/error.ts";
 import {

@@ -1,5 +1,4 @@
 /** One run of the off-site backups, by the scheduler or by `kelp backup run`. */
-
 import { randomUUID } from "node:crypto";
 import type { Catalog } from "../../../block/volume/catalog.ts";
 import { EMPTY_BYTES } from "../../../cluster/base/bytes.ts";

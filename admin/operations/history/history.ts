@@ -1,5 +1,4 @@
 /** Operations on the history of buckets, volumes and file systems (invariant H13). */
-
 import { MAX_TIME_MS } from "../../../client/class/bucket-index/index-values.ts";
 import { formatBytes, shellQuote } from "../../../cluster/base/format.ts";
 import {

@@ -1,5 +1,4 @@
 /** `kelp check`: lists damaged data, and salvages what survived. */
-
 import { type Command, Option } from "@commander-js/extra-typings";
 import type { CheckSummary } from "../../../admin/check/check.ts";
 import { checkData, repairData } from "../../../admin/operations/check/check.ts";

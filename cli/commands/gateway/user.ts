@@ -1,5 +1,4 @@
 /** `kelp user`: manages S3 users, their access keys, their policies and their quotas. */
-
 import { readFileSync } from "node:fs";
 import { Argument, type Command, Option } from "@commander-js/extra-typings";
 import { assignToProvisioner } from "../../../admin/operations/assignment.ts";

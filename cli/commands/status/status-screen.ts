@@ -1,5 +1,4 @@
 /** Renders the screens of `kelp status` and `kelp watch`. */
-
 import type { NfsServerEntry } from "../../../admin/view/file-system-schemas.ts";
 import { countDegraded } from "../../../admin/view/fragments.ts";
 import type { Incident } from "../../../admin/view/incidents.ts";

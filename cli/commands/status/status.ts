@@ -1,5 +1,4 @@
 /** `kelp status`, `health` and `log`. */
-
 import { type Command, Option } from "@commander-js/extra-typings";
 import { muteHealthCheck, unmuteHealthCheck } from "../../../admin/operations/cluster.ts";
 import { readHealth, readIncidents } from "../../../admin/operations/incidents.ts";

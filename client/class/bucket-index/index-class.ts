@@ -6,7 +6,6 @@
  * An intent is the record of an upload whose stripes (data objects) are not committed yet. A
  * deferred delete is an entry in the GC queue.
  */
-
 import {
   bool,
   bytes,

@@ -1,5 +1,4 @@
 /** The Backup page: protection status, backup schedule and remotes. */
-
 import { useState } from "preact/hooks";
 import {
   listScheduleNotes,

@@ -1,5 +1,4 @@
 /** The epochs of the cluster map, newest first. `#/settings/history/12` shows one epoch. */
-
 import { History } from "lucide";
 import { useRef } from "preact/hooks";
 import type { EpochListView } from "../../../admin/view/schemas.ts";

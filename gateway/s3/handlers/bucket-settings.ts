@@ -1,5 +1,4 @@
 /** Handlers for bucket configurations: ACL, policy, CORS, lifecycle and so on. */
-
 import { isUtf8 } from "node:buffer";
 import {
   invalidArgument,

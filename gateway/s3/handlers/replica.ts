@@ -1,5 +1,4 @@
 /** The receiving side of replication between Kelp clusters (service/replica-protocol.ts). */
-
 import { MAX_TIME_MS } from "../../../client/class/bucket-index/index-values.ts";
 import {
   formatVersionId,

@@ -1,5 +1,4 @@
 /** The index methods that read, write and delete one S3 object. */
-
 import type {
   IndexCondition,
   indexClass,

@@ -5,7 +5,6 @@
  * a temporary object and then swapped in, so that neither a reader nor a crash can expose half an
  * object (invariant O7).
  */
-
 import type { Write } from "../../../cluster/kv/store.ts";
 import { isSameVersion, type ObjectVersion } from "../../../cluster/message/object-version.ts";
 import type { OsdMessageOf, RecoveryChunk } from "../../message/peer-messages.ts";

@@ -5,7 +5,6 @@
  * Callers hold the object's lock, so the object cannot change during a transfer. Recovery that a
  * client is waiting for bypasses the background scheduler.
  */
-
 import { concatBytes } from "../../../cluster/base/bytes.ts";
 import type { OsdId } from "../../../cluster/base/ids.ts";
 import type { ObjectLocks } from "../../../cluster/base/object-locks.ts";

@@ -2,7 +2,6 @@
  * Stores a whole replica on every member (Ceph's ReplicatedBackend). To recover an object, the
  * primary pulls it if necessary, and then pushes it to its peers.
  */
-
 import type { OsdId } from "../../../cluster/base/ids.ts";
 import { compareVersions, type ObjectVersion } from "../../../cluster/message/object-version.ts";
 import type { RecoveryCursor } from "../../message/peer-messages.ts";

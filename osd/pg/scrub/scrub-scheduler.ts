@@ -8,7 +8,6 @@
  * Also maintains the PG's scrub errors on all members. An error is cleared only by a deep comparison
  * of its object, which is repeated whenever the object may have changed (invariant O13).
  */
-
 import type { OsdId } from "../../../cluster/base/ids.ts";
 import type { Position } from "../../store/object-store.ts";
 import { rangeOfObject } from "../backend/chunk.ts";

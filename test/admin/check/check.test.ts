@@ -1,5 +1,4 @@
 /** The check and repair drivers, with a checker whose volumes are lists of object names. */
-
 import { describe, expect, test, vi } from "vitest";
 import { type CheckAccess, checkCluster } from "../../../admin/check/check.ts";
 import { repairCluster } from "../../../admin/check/repair.ts";

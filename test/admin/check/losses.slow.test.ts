@@ -1,5 +1,4 @@
 /** What the S3 checker records as lost, and what a refill adds (invariants C30 and C31). */
-
 import { expect, test, vi } from "vitest";
 import type { OperationContext } from "../../../admin/operations/context.ts";
 import { accountForLosses } from "../../../admin/operations/history/losses.ts";

@@ -1,5 +1,4 @@
 /** Fuzzes the admin API. Each session works on a user, a bucket and volumes of its own. */
-
 import { RELAY_PATH } from "../../../admin/api/bucket-routes.ts";
 import { forkPrng, randomChance, randomPick } from "../../../cluster/base/prng.ts";
 import { basicHeader } from "../../admin/api-client.ts";

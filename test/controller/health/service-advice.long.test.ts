@@ -1,5 +1,4 @@
 /** Provokes the health checks of servers and their background jobs, and follows their advice. */
-
 import { createServer } from "node:net";
 import { S3 } from "@aws-sdk/client-s3";
 import { describe, expect, onTestFinished, test, vi } from "vitest";

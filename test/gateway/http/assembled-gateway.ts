@@ -1,5 +1,4 @@
 /** Assembles a gateway over any cluster client, and S3 clients that call it without a socket. */
-
 import { randomBytes } from "node:crypto";
 import { Readable } from "node:stream";
 import type { ReportDamage } from "../../../client/damage.ts";

@@ -1,7 +1,6 @@
 /**
  * One OSD of a PgCluster: real PGs, dispatcher and object store, without membership or heartbeats.
  */
-
 import { ClusterError } from "../../../cluster/base/error.ts";
 import { type Epoch, type OsdId, type PeerName, peerName } from "../../../cluster/base/ids.ts";
 import { type Log, SILENT_LOG } from "../../../cluster/base/log.ts";

@@ -1,5 +1,4 @@
 /** Gateways over an in-memory cluster, with S3 clients that call them without a socket. */
-
 import { Readable } from "node:stream";
 import { indexClass } from "../../../../client/class/bucket-index/index-class.ts";
 import { positionOfKey } from "../../../../client/class/bucket-index/index-keys.ts";
