@@ -2,10 +2,12 @@
  * A daemon's HTTP monitoring endpoint: `/metrics` for Prometheus, `/healthz` (liveness), `/readyz`
  * (readiness) and any daemon-specific JSON pages.
  */
+
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
 import type { Socket } from "node:net";
 import { assert } from "../base/assert.ts";
 import { ClusterError } from "../base/error.ts";
+import { ConnectionTable } from "../net/connection-table.ts";
 import { formatAddress, parseAddress } from "../net/tcp.ts";
 import type { Metrics } from "./metrics.ts";
 import type { Shutdown } from "./shutdown.ts";
@@ -54,7 +56,15 @@ export class HttpServer {
         );
       },
     );
-    this.#server.maxConnections = MAX_CONNECTIONS;
+    // Refusing connections at the limit would let any client fail the probes (invariant R11).
+    const table = new ConnectionTable<Socket>({
+      capacity: MAX_CONNECTIONS,
+      close: (socket) => socket.destroy(),
+    });
+    this.#server.on("connection", (socket: Socket) => {
+      table.add(socket, socket.remoteAddress);
+      socket.once("close", () => table.delete(socket));
+    });
   }
 
   /** Resolves with the bound address, or rejects with CANNOT_LISTEN. */

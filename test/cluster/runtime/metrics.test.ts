@@ -1,5 +1,6 @@
 import { once } from "node:events";
 import { get as httpGet } from "node:http";
+import { connect } from "node:net";
 import { afterEach, beforeEach, describe, expect, expectTypeOf, test } from "vitest";
 import { AssertionError } from "../../../cluster/base/assert.ts";
 import { HttpPort } from "../../../cluster/runtime/http-port.ts";
@@ -274,6 +275,18 @@ describe("HttpPort", () => {
       return response.resume().statusCode;
     });
     expect(await Promise.all(statuses)).toEqual([403, 200, 200]);
+  });
+
+  test("idle connections are evicted instead of failing a probe", async () => {
+    const port = new HttpPort({ metrics, whyNotReady: () => undefined });
+    ports.push(port);
+    const url = new URL(`http://${await port.listen("127.0.0.1:0")}/healthz`);
+    const idle = Array.from({ length: 100 }, () =>
+      connect(Number(url.port), url.hostname).on("error", () => {}),
+    );
+    await Promise.all(idle.map((socket) => once(socket, "connect")));
+    expect((await fetch(url)).status).toBe(200);
+    await expect.poll(() => idle.filter(({ closed }) => !closed).length).toBeLessThan(64);
   });
 
   test("rejects unknown paths and methods", async () => {
