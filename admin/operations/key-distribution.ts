@@ -90,6 +90,8 @@ export async function requireEntitledHosts(context: OperationContext, hosts: rea
     const foreign = request.credentials.find(({ name, role }) => {
       if (role === "client") return name !== `agent.${host}`;
       if (role !== "osd") return name !== `${role}.${host}` || !record.roles.includes(role);
+      // Any other name would work for all OSDs, or be another spelling of a foreign OSD's ID.
+      if (!/^osd\.(?:0|[1-9]\d*)$/.test(name)) return true;
       // An OSD that was purged, or has never booted, has no host.
       return osdHosts.get(name) ? osdHosts.get(name) !== host : !record.roles.includes(role);
     });

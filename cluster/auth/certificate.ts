@@ -6,6 +6,7 @@
  */
 import { createHash, type KeyObject, type X509Certificate } from "node:crypto";
 import { isIP } from "node:net";
+import { usageError } from "../base/operation-error.ts";
 import { type Principal, ROLES } from "../base/principal.ts";
 
 const URI_PREFIX = "URI:kelp://";
@@ -16,6 +17,8 @@ export const BACKDATE_MS = 3_600_000;
 
 export function formatPrincipalUri(principal: Omit<Principal, "keyId">): string {
   const { role, name, pools, isSelfIssued } = principal;
+  // The name is not escaped, here or in the subject, so it could otherwise add parameters.
+  if (!/^[\w.-]+$/.test(name)) throw usageError(`invalid credential name ${JSON.stringify(name)}`);
   const query = [...pools.map((pool) => `pool=${pool}`), ...(isSelfIssued ? ["self-issued"] : [])];
   return `kelp://${role}/${name}${query.length === 0 ? "" : `?${query.join("&")}`}`;
 }
@@ -28,6 +31,7 @@ export function readPrincipal(certificate: X509Certificate): Principal | undefin
   const role = ROLES.find((each) => each === roleName);
   if (role === undefined || name === undefined) return undefined;
   const parameters = new URLSearchParams(query);
+  if (parameters.has("self-issued") && role !== "monitor") return undefined;
   return {
     role,
     name,

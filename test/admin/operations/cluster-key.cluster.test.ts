@@ -296,6 +296,11 @@ test("a rotation that starts again with another key keeps running daemons valid"
 test.each([
   { claim: "the cluster key", hasClusterKey: true, daemons: [] },
   { claim: "a role that it lacks", hasClusterKey: false, daemons: [{ name: "gateway.host9" }] },
+  {
+    claim: "an alias of a foreign OSD",
+    hasClusterKey: false,
+    daemons: [{ name: "osd.00", host: "host9" }],
+  },
   { claim: "another host's server", hasClusterKey: false, daemons: [{ name: "nfs.host1" }] },
   {
     claim: "another host's OSD",

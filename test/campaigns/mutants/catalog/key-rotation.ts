@@ -125,4 +125,12 @@ export const KEY_ROTATION_MUTANTS: readonly Mutant[] = [
     replace: "path <= own.path",
     killedBy: { test: STAGES, title: "distributes another key" },
   },
+  {
+    name: "key-rotation/name-with-parameters",
+    invariant: "S9: a name cannot add parameters to a certificate.",
+    file: "cluster/auth/certificate.ts",
+    find: "/^[\\w.-]+$/",
+    replace: "/^[\\w.-]+/",
+    killedBy: { test: "test/cluster/auth/certificate.test.ts", title: "the CA refuses the name" },
+  },
 ];
