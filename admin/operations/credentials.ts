@@ -56,6 +56,7 @@ const name = json.matching(CREDENTIAL_NAME);
 const hosts = json.optional(json.array(text, { maxItems: MAX_HOSTS }));
 const pools = json.array(text, { maxItems: MAX_POOLS });
 const lifetimeMs = json.integer({ minimum: MIN_LIFETIME_MS, maximum: MAX_LIFETIME_MS });
+const terms = { hosts, lifetimeMs: json.optional(lifetimeMs) };
 const graceMs = json.integer({ minimum: 0, maximum: MAX_LIFETIME_MS });
 
 /** Saves a new key durably before the cluster records it, so that a crash cannot lose the key. */
@@ -89,13 +90,7 @@ export const createCredential = defineOperation({
   name: "credential.create",
   summary: "Issue a credential",
   allow: [],
-  input: {
-    name,
-    role: json.enum(ROLES),
-    pools,
-    hosts,
-    lifetimeMs: json.optional(lifetimeMs),
-  },
+  input: { name, role: json.enum(ROLES), pools, ...terms },
   output: "internal",
   async run(context, input, save: SaveKey) {
     const { name, role, hosts = [], lifetimeMs = DEFAULT_LIFETIME_MS } = input;
@@ -136,15 +131,16 @@ export const rotateCredential = defineOperation({
   name: "credential.rotate",
   summary: "Replace the key of a credential",
   allow: [],
-  input: { name, graceMs, role: json.optional(json.enum(ROLES)), pools },
+  input: { name, graceMs, role: json.optional(json.enum(ROLES)), pools, ...terms },
   output: "internal",
-  async run(context, { name, graceMs, role, pools }, save: SaveKey) {
+  async run(context, { name, graceMs, role, pools, ...given }, save: SaveKey) {
     const store = new CredentialStore(context.session);
     const previous = await readCredential(context.session.client, name);
     if (previous === undefined) throw notFound(name, "List credentials with kelp auth ls.");
     const map = await context.map();
     const { record } = previous;
-    if (role || pools.length > 0 || !hasTrustedRights(context.session.keyring, name, record)) {
+    const isTrusted = hasTrustedRights(context.session.keyring, name, record);
+    if (role || pools.length > 0 || !isTrusted) {
       const confirmed = pools.map((pool) => findPool(map, pool));
       if (role !== record.role || record.pools.some((id) => !confirmed.includes(id))) {
         throw refusalError(
@@ -154,7 +150,17 @@ export const rotateCredential = defineOperation({
         );
       }
     }
-    const prepared = await store.prepare(name, record, previous);
+    const { hosts = record.hosts, lifetimeMs = record.lifetimeMs } = given;
+    const usesRecord =
+      (!given.hosts && hosts.length > 0) ||
+      (!given.lifetimeMs && lifetimeMs !== DEFAULT_LIFETIME_MS);
+    if (usesRecord && !isTrusted) {
+      throw refusalError(
+        `an old cluster key may have altered the host names or lifetime of "${name}"`,
+        "Set them with --host and --lifetime, or revoke the credential and create it again.",
+      );
+    }
+    const prepared = await store.prepare(name, { ...record, hosts, lifetimeMs }, previous);
     const entry = toEntry(name, await commit(store, prepared, save, graceMs), map);
     return { entry, hasWrappedKey: record.wrappedKey !== undefined };
   },

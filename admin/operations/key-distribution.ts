@@ -9,7 +9,7 @@ import {
 } from "../../cluster/coordination/agent-requests.ts";
 import type { ControllerAccess } from "../../cluster/coordination/client-messenger.ts";
 import { loadRevocations } from "../../cluster/coordination/credential-renewal.ts";
-import { CredentialStore } from "../../cluster/coordination/credential-store.ts";
+import { CredentialStore, readCredential } from "../../cluster/coordination/credential-store.ts";
 import { readJoinedHosts } from "../../cluster/coordination/host-store.ts";
 import { coordinatorNetwork, digestOf } from "../../cluster/coordination/identity.ts";
 import {
@@ -148,7 +148,11 @@ export async function issueHostFiles(
         "Do not trust this host.",
       );
     }
-    const hosts = role === "gateway" || role === "nbd" ? [needs.address] : [];
+    // The old key can alter recorded names. Only kelp up, which is on loopback, has further ones.
+    const local =
+      needs.address === "127.0.0.1" ? await readCredential(session.client, name) : undefined;
+    const servesTls = role === "gateway" || role === "nbd";
+    const hosts = servesTls ? (local?.record.hosts ?? [needs.address]) : [];
     files.set(name, await new CredentialStore(session).reissue(name, role, hosts));
   }
   // A command does not watch the revocation list, and its copy would reject the agent's new key.

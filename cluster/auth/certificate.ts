@@ -25,7 +25,8 @@ export function formatPrincipalUri(principal: Omit<Principal, "keyId">): string 
 
 /** Returns the principal that the certificate claims, without verifying the certificate. */
 export function readPrincipal(certificate: X509Certificate): Principal | undefined {
-  const entry = certificate.subjectAltName?.split(", ").find((name) => name.startsWith(URI_PREFIX));
+  const altNames = certificate.subjectAltName?.split(", ") ?? [];
+  const entry = altNames.find((name) => name.startsWith(URI_PREFIX));
   const [path = "", query] = entry?.slice(URI_PREFIX.length).split("?") ?? [];
   const [roleName, name] = path.split("/");
   const role = ROLES.find((each) => each === roleName);
@@ -38,6 +39,10 @@ export function readPrincipal(certificate: X509Certificate): Principal | undefin
     pools: parameters.getAll("pool").map(Number),
     keyId: keyIdOf(certificate.publicKey),
     isSelfIssued: parameters.has("self-issued"),
+    terms: {
+      hosts: altNames.flatMap((each) => /^(?:DNS|IP Address):(.+)$/.exec(each)?.[1] ?? []),
+      lifetimeMs: expiryOf(certificate) - Date.parse(certificate.validFrom) - BACKDATE_MS,
+    },
   };
 }
 

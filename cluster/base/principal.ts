@@ -18,6 +18,8 @@ export interface Principal {
    * the monitor role and cannot be revoked.
    */
   readonly isSelfIssued: boolean;
+  /** The host names and lifetime in the certificate. They grant nothing inside the cluster. */
+  readonly terms?: { readonly hosts: readonly string[]; readonly lifetimeMs: number };
 }
 
 /** The prefixes of the peer names that each role may use. An OSD joins under a client name. */

@@ -85,7 +85,7 @@ export const credentialRecord = extendedRecord(
     generation: optional(str),
   },
   {
-    /** Authenticates the role and pools with the key of `generation`. */
+    /** Authenticates the `CredentialSpec` with the key of `generation`. */
     rightsMac: optional(str),
   },
 );
@@ -96,13 +96,16 @@ export function wrappedKeysOf({ keyId, wrappedKey }: CredentialRecord): WrappedK
   return wrappedKey === undefined ? [] : [{ id: keyId, wrapped: wrappedKey }];
 }
 
-function signRights(keyring: Keyring, name: string, { role, pools }: CredentialSpec): string {
-  const rights = JSON.stringify([name, role, pools]);
+function signRights(keyring: Keyring, name: string, spec: CredentialSpec, isLegacy = false) {
+  const { role, pools, hosts, lifetimeMs } = spec;
+  const rights = JSON.stringify([name, role, pools, ...(isLegacy ? [] : [hosts, lifetimeMs])]);
   return createHmac("sha256", keyring.secret("credentialRights")).update(rights).digest("hex");
 }
 
-/** False if an earlier cluster key may have written the record's role or pools (invariant S9). */
+/** False if an earlier cluster key may have written the record's `CredentialSpec` (invariant S9). */
 export function hasTrustedRights({ newest }: Keyring, name: string, record: CredentialRecord) {
+  // The shorter MAC of older builds allows no downgrade, because it too needs the newest key.
+  if (record.rightsMac === signRights(newest, name, record, true)) return true;
   return !isRotatedKey(newest.clusterKey) || record.rightsMac === signRights(newest, name, record);
 }
 
@@ -161,12 +164,11 @@ export class CredentialStore {
   /**
    * Returns a daemon's file for the keyring's generations. Its private key is derived from the
    * newest cluster key, so a repeated call does not invalidate a file that is already in use.
-   * `defaultHosts` apply if the credential has no record.
    */
-  async reissue(name: string, role: Role, defaultHosts: readonly string[]): Promise<string> {
+  async reissue(name: string, role: Role, hosts: readonly string[]): Promise<string> {
     for (;;) {
       const previous = await readCredential(this.#client, name);
-      const { hosts = defaultHosts, createdMs = this.#wallMs() } = previous?.record ?? {};
+      const createdMs = previous?.record.createdMs ?? this.#wallMs();
       const spec = { role, pools: [], hosts, lifetimeMs: DEFAULT_LIFETIME_MS };
       const signed = await this.#sign(name, spec, { previous, sharedKeyMs: createdMs });
       // The replaced key stays valid until its CA is retired.
@@ -192,7 +194,7 @@ export class CredentialStore {
    * Returns the file of a shared credential, and creates the credential if necessary. Its private
    * key is derived from the cluster key, so any number of replicas can obtain it without a place to
    * store it. Returns undefined if the name belongs to another role or to an ordinary credential.
-   * If `hosts` is given, it replaces the credential's host names.
+   * If `hosts` is given, it replaces the credential's host names. Untrusted ones are dropped.
    */
   async getOrCreate(
     name: string,
@@ -201,8 +203,9 @@ export class CredentialStore {
   ): Promise<(PreparedCredential & { readonly isNew: boolean }) | undefined> {
     for (;;) {
       const existing = (await readCredential(this.#client, name))?.record;
-      const base = existing ?? { role, pools: [], hosts: [], lifetimeMs: DEFAULT_LIFETIME_MS };
-      const spec = { ...base, hosts: hosts ?? base.hosts };
+      const recorded =
+        existing && hasTrustedRights(this.#keyring, name, existing) ? existing.hosts : [];
+      const spec = { role, pools: [], hosts: hosts ?? recorded, lifetimeMs: DEFAULT_LIFETIME_MS };
       const sharedKeyMs = existing?.createdMs ?? this.#wallMs();
       const signed = await this.#sign(name, spec, { sharedKeyMs });
       if (existing === undefined) {
@@ -213,7 +216,7 @@ export class CredentialStore {
       if (existing.keyId !== signed.record.keyId) await this.reissue(name, role, spec.hosts);
       // Record the new expiry. A conflict means that another replica has just done so.
       const principal = { ...signed.record, name, isSelfIssued: false };
-      await ignoreError("BADVERSION", this.#renew(principal, true, hosts));
+      await ignoreError("BADVERSION", this.#renew(principal, true, spec));
       return { ...signed, isNew: false };
     }
   }
@@ -339,7 +342,7 @@ export class CredentialStore {
   async #renew(
     principal: Principal,
     willSave: boolean,
-    hosts?: readonly string[],
+    spec?: CredentialSpec,
   ): Promise<X509Certificate> {
     const { name, keyId, isSelfIssued } = principal;
     const stored = isSelfIssued ? undefined : await readCredential(this.#client, name);
@@ -348,7 +351,8 @@ export class CredentialStore {
       throw new ClusterError("FORBIDDEN", `cannot renew the certificate: ${problem}`);
     }
     const { version } = stored;
-    const record = { ...stored.record, hosts: hosts ?? stored.record.hosts };
+    const update = spec && { ...spec, rightsMac: signRights(this.#keyring.newest, name, spec) };
+    const record = { ...stored.record, ...update };
     const key = Buffer.from(record.publicKey);
     const publicKey = createPublicKey({ key, type: "spki", format: "der" });
     if (keyIdOf(publicKey) !== keyId) {
@@ -359,7 +363,7 @@ export class CredentialStore {
     const request = {
       ...record,
       ...principal,
-      hosts: record.hosts,
+      ...(!hasTrustedRights(this.#keyring, name, record) && principal.terms),
       publicKey,
       issuedAtMs: this.#wallMs(),
     };
@@ -417,7 +421,9 @@ export class CredentialStore {
   ): Revocation[] {
     const nowMs = this.#wallMs();
     const existing = entries.find((entry) => entry.name === name);
-    const lifetimeMs = replaced?.lifetimeMs ?? (existing === undefined ? MAX_LIFETIME_MS : 0);
+    let lifetimeMs = replaced?.lifetimeMs ?? (existing === undefined ? MAX_LIFETIME_MS : 0);
+    // A forged lifetime would end the revocation while the certificate is still valid.
+    if (replaced && !hasTrustedRights(this.#keyring, name, replaced)) lifetimeMs = MAX_LIFETIME_MS;
     const keepUntilMs = Math.max(
       existing?.keepUntilMs ?? 0,
       nowMs + lifetimeMs + REVOCATION_MARGIN_MS,

@@ -100,11 +100,13 @@ export function registerAuth(program: Command): void {
       new Option("--role <role>", "expected role; needed once per new cluster key").choices(ROLES),
     )
     .option("--pool <name>", "expected pool of a client (repeatable)", collect)
+    .option("--host <name>", HOST_HELP, collectHost)
+    .option("--lifetime <duration>", "validity of each certificate", parseLifetime)
     .action(async (name, flags) => {
       const { out, role, pool: pools = [], grace: graceMs = DEFAULT_GRACE_MS } = flags;
       const { entry, hasWrappedKey } = await withContext(flags, async (context) => {
         await requireReplaceable(name, out, context.session);
-        const input = { name, graceMs, role, pools };
+        const input = { name, graceMs, role, pools, hosts: flags.host, lifetimeMs: flags.lifetime };
         return await runOperation(context, rotateCredential, input, saveTo(out));
       });
       const until = `${formatTime(Date.now() + graceMs)} UTC`;

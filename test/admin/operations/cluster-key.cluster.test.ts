@@ -1,4 +1,5 @@
 /** Key rotation with daemons in this process, and a thief of the old key (invariants S9 and S10). */
+
 import { randomBytes, randomInt } from "node:crypto";
 import { copyFileSync, existsSync, mkdirSync, rmSync, writeFileSync } from "node:fs";
 import fc from "fast-check";
@@ -10,6 +11,7 @@ import { admitHost, handleJoin } from "../../../agent/host/admission.ts";
 import { writeLayout } from "../../../agent/layout/data-directory.ts";
 import { credentialPath, keyPath, type Layout } from "../../../agent/layout/layout.ts";
 import { newLayout } from "../../../agent/local/local-layout.ts";
+import { expiryOf } from "../../../cluster/auth/certificate.ts";
 import { Keyring } from "../../../cluster/auth/keyring.ts";
 import { checkRevocation } from "../../../cluster/auth/revocations.ts";
 import { assert, assertDefined } from "../../../cluster/base/assert.ts";
@@ -22,8 +24,11 @@ import { createAlertPublisher } from "../../../cluster/coordination/alert-publis
 import { readCluster } from "../../../cluster/coordination/cluster-node.ts";
 import { loadRevocations } from "../../../cluster/coordination/credential-renewal.ts";
 import {
+  type CredentialRecord,
   CredentialStore,
   credentialRecord,
+  DEFAULT_LIFETIME_MS,
+  MAX_LIFETIME_MS,
 } from "../../../cluster/coordination/credential-store.ts";
 import { enrollOsd } from "../../../cluster/coordination/host-osds.ts";
 import { AGENT_PORT } from "../../../cluster/coordination/host-store.ts";
@@ -136,7 +141,7 @@ test("without agents, each stage waits until the operator has restarted the daem
   await deploy();
   await kelp(share);
   await kelp("auth ls", 0, "leaver");
-  await kelp("auth rotate alice --role admin --out ~alice");
+  await kelp("auth rotate alice --role admin --lifetime 90d --out ~alice");
   rmSync(cluster.pathOf("new"));
   expect(JSON.parse((await kelp(`${ROTATE} --json`)).out).oldCredentials).toEqual(["leaver"]);
   await kelp(`${ROTATE} --retire`, REJECTED);
@@ -418,22 +423,73 @@ test("the command accepts the new key of an agent whose key was replaced before"
   expect(checkRevocation(session.keyring.revocations(), principal, Date.now())).toBeUndefined();
 });
 
-test.each([{ role: "admin" }, { pools: [1] }] as const)(
-  "a record that was altered to %o is not issued again",
-  async (change) => {
-    await cluster.issue("app", "client");
-    await restartWith(rotationStages(cluster.owner.keyring).switched);
-    const rotate = "auth rotate app --out ~app";
-    await kelp(rotate, REJECTED);
-    await kelp(`${rotate} --role client`);
-    await kelp(rotate);
-    const [record] = (await new CredentialStore(cluster.owner).list()).values();
-    const altered = encode(credentialRecord, { ...assertDefined(record, "app"), ...change });
-    await cluster.owner.client.setData(`${CREDENTIALS_PATH}/app`, altered);
-    await kelp(rotate, REJECTED);
-    await kelp(`${rotate} --role client`, REJECTED);
+test.each([
+  { role: "admin" },
+  { pools: [1] },
+  { hosts: ["evil.test"] },
+  { hosts: ["evil.test"], rightsMac: undefined },
+  { lifetimeMs: MAX_LIFETIME_MS },
+] as const)("a record that was altered to %o is not issued again", async (change) => {
+  await cluster.issue("app", "client", { lifetimeMs: DEFAULT_LIFETIME_MS });
+  await restartWith(rotationStages(cluster.owner.keyring).switched);
+  const rotate = "auth rotate app --out ~app";
+  await kelp(rotate, REJECTED);
+  await kelp(`${rotate} --role client`);
+  await kelp(rotate);
+  await alterRecord("app", change);
+  await kelp(rotate, REJECTED);
+  await kelp(`${rotate} --role client`, REJECTED);
+});
+
+async function alterRecord(name: string, change: Partial<CredentialRecord>): Promise<void> {
+  const record = assertDefined((await new CredentialStore(cluster.owner).list()).get(name), name);
+  const altered = encode(credentialRecord, { ...record, ...change });
+  await cluster.owner.client.setData(`${CREDENTIALS_PATH}/${name}`, altered);
+}
+
+test.each([{}, { rightsMac: undefined }])(
+  "altered host names and lifetimes reach no certificate (%o)",
+  async (mac) => {
+    const name = "gateway.host9";
+    const { address } = APPLICANT;
+    const alter = () =>
+      alterRecord(name, { hosts: ["evil.test"], lifetimeMs: MAX_LIFETIME_MS, ...mac });
+    const parse = (text = "") => assertDefined(Keyring.parse(name, text).credential, name);
+    const { switched, retire } = rotationStages(cluster.owner.keyring);
+    await cluster.issue(name, "gateway", { hosts: [address] });
+    await restartWith(switched);
+    await alter();
+    const credentials = [{ name, role: "gateway" }] as const;
+    const needs = { host: "host9", address, hasClusterKey: false, credentials };
+    const { certificate, principal } = parse(
+      (await issueHostFiles(cluster.owner, needs)).get(name),
+    );
+
+    await alter();
+    const store = new CredentialStore({ ...cluster.owner, keyring: retire });
+    const renewed = await store.renew(principal, true);
+    await kelp(`auth rotate ${name} --role gateway --host ${address} --lifetime 1d --out ~rotated`);
+    const rotated = assertDefined((await cluster.open("rotated")).credential, name).certificate;
+    for (const each of [certificate, renewed, rotated]) expect(each.checkIP(address)).toBe(address);
+
+    await alter();
+    const shared = parse((await store.getOrCreate(name, "gateway"))?.text).certificate;
+    for (const each of [certificate, renewed, rotated, shared]) {
+      expect(each.checkHost("evil.test")).toBeUndefined();
+      expect(expiryOf(each)).toBeLessThanOrEqual(Date.now() + DEFAULT_LIFETIME_MS);
+    }
   },
 );
+
+test("an altered lifetime does not shorten a revocation", async () => {
+  await restartWith(rotationStages(cluster.owner.keyring).switched);
+  await cluster.issue("app", "client");
+  await alterRecord("app", { lifetimeMs: 1 });
+  await kelp("auth revoke app");
+  await loadRevocations(cluster.owner);
+  const revocation = cluster.owner.keyring.revocations()?.get("app");
+  expect(revocation?.keepUntilMs).toBeGreaterThan(Date.now() + DEFAULT_LIFETIME_MS);
+});
 
 test("a rotation takes over znodes whose ACLs exclude the cluster key", async () => {
   const acl = [{ perms: 31, id: { scheme: "digest", id: "thief:hash" } }];

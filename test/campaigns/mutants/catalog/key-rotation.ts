@@ -133,4 +133,12 @@ export const KEY_ROTATION_MUTANTS: readonly Mutant[] = [
     replace: "/^[\\w.-]+/",
     killedBy: { test: "test/cluster/auth/certificate.test.ts", title: "the CA refuses the name" },
   },
+  {
+    name: "key-rotation/altered-hosts",
+    invariant: "S9: the old key cannot choose the host names of a new certificate.",
+    file: "cluster/coordination/credential-store.ts",
+    find: "[] : [hosts, lifetimeMs]",
+    replace: "[hosts, lifetimeMs] : []",
+    killedBy: { test: STAGES, title: "altered host names and lifetimes" },
+  },
 ];
