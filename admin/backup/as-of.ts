@@ -54,9 +54,7 @@ export class AsOfStore implements ObjectStore {
 
   async *getVersions(name: string): AsyncGenerator<Uint8Array | undefined> {
     const directory = directoryOf(name);
-    for await (const version of this.#store.scan(directory, {
-      initial: name.slice(directory.length),
-    })) {
+    for await (const version of scanAll(this.#store, directory, name.slice(directory.length))) {
       if (version.isDeleteMarker || directory + version.name !== name) continue;
       // A server that finds the version corrupt fails the request as it does in an outage.
       yield await readVersion(this.#store, directory, version).catch((error: unknown) => {
@@ -95,6 +93,11 @@ export class AsOfStore implements ObjectStore {
       return new Map([...selected].filter(([, { isDeleteMarker }]) => !isDeleteMarker));
     });
   }
+}
+
+/** An intruder can add and lock any number of objects, which must only delay a restore. */
+function scanAll(store: S3Store, directory: string, initial = "") {
+  return store.scan(directory, { initial, isUnlimited: true });
 }
 
 /** The remote returns 400 for a version that an intruder has encrypted with SSE-C. */
@@ -140,10 +143,10 @@ export async function isMinio(store: S3Store): Promise<boolean> {
  * longer prefixes if the object `a/` also exists, so this creates that empty object.
  */
 async function* scanRevealing(store: S3Store, directory: string): AsyncGenerator<StoredVersion> {
-  if ((yield* store.scan(directory)) > 0 || !(await isMinio(store))) return;
+  if ((yield* scanAll(store, directory)) > 0 || !(await isMinio(store))) return;
   const marker = await ignoreStatus(store.put(directory, EMPTY_BYTES), ...REFUSALS);
   let count = 0;
-  for (const initial of INITIALS) count += yield* store.scan(directory, { initial });
+  for (const initial of INITIALS) count += yield* scanAll(store, directory, initial);
   if (marker && count === 0)
     await ignoreStatus(store.send({ method: "DELETE", key: directory }), ...REFUSALS);
 }

@@ -137,12 +137,13 @@ export class S3Store implements ObjectStore {
   /** Yields the subdirectories and each name's versions, newest first. Returns their number. */
   async *scan(
     directory: string,
-    { includesDeleted = true, initial = "" } = {},
+    { includesDeleted = true, initial = "", isUnlimited = false } = {},
   ): AsyncGenerator<StoredVersion, number> {
     const list = includesDeleted && (await this.isVersioned()) ? listVersionEntries : listEntries;
     let [count, pageCount] = [0, 0];
     for await (const page of list(this.client, this.#locate(directory + initial), "/")) {
-      if (++pageCount > MAX_LISTING_PAGES) throw tooManyObjects(directory);
+      if (!isUnlimited || page.length === 0) pageCount += 1;
+      if (pageCount > MAX_LISTING_PAGES) throw tooManyObjects(directory);
       for (const entry of page) {
         const { etag = "", modified = "", versionId }: Partial<VersionEntry> = entry;
         const { isDeleteMarker = false, isLatest = true }: Partial<VersionEntry> = entry;
