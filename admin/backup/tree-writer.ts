@@ -61,8 +61,11 @@ export interface TreeSource {
 export interface Slice {
   /** The `resumeKey` of the base, if this run has just written the base from the same source. */
   readonly from?: ByteString | undefined;
-  /** Receives the size of the blobs so far. Returns true to end the slice, or throws to abandon it. */
-  isOver(doneBytes: number): boolean;
+  /**
+   * Receives the size of the blobs so far, and whether this slice has begun to read new ones.
+   * Returns true to end the slice, or throws to abandon it.
+   */
+  isOver(doneBytes: number, isCopying: boolean): boolean;
 }
 
 interface BlobLoad {
@@ -119,9 +122,9 @@ export class TreeWriter {
         const { key, value, read, size = 0 } = item;
         if (key < from) continue;
         const old = await this.#base.take(key);
-        const isOver =
-          this.#slice.isOver(this.#totals.size) || this.#heap.addedChunks >= MAX_SLICE_CHUNKS;
-        if (isOver && this.#hasRead) {
+        const isDue = this.#slice.isOver(this.#totals.size, this.#hasRead || this.#reads.count > 0);
+        const isFull = this.#heap.addedChunks >= MAX_SLICE_CHUNKS;
+        if ((isDue || isFull) && this.#hasRead) {
           // This item also keeps an unfinished list of children from being reused (invariant B20).
           await this.#enqueue({ item: { ...(old ?? createGap(key)), flaw: "stale" } });
           return key;

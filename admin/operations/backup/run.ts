@@ -362,8 +362,10 @@ class BackupRun {
     const hooks = { onProgress, onPage, getTimeline: () => this.#getTimeline(subject) };
     let writer = await this.#openWriter(series, hooks, task);
     for (let from: string | undefined; ; ) {
-      const endMs = client.clock.nowMs() + Math.min(SLICE_MS, this.#plan.intervalMs);
-      const isOver = (doneBytes: number) => {
+      let endMs = Infinity;
+      const isOver = (doneBytes: number, isCopying: boolean) => {
+        // Rereading what is already saved does not count, because it can take longer than a slice.
+        if (!isCopying) endMs = client.clock.nowMs() + Math.min(SLICE_MS, this.#plan.intervalMs);
         onProgress(doneBytes / (bytes || 1));
         return client.clock.nowMs() >= endMs;
       };

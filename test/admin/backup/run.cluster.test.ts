@@ -292,6 +292,33 @@ test("disabling releases what an abandoned run has left", async () => {
   await json("check");
 });
 
+test("the time until a slice finds new data does not shorten it", async () => {
+  const { listItems } = scriptFileSystem("large", 3);
+  const items = listItems();
+  await on(async ({ session, caller }) => {
+    // Only the run sees the time jump, so that its session does not expire.
+    let skippedMs = 0;
+    const { clock } = session.client;
+    const skipping = { ...clock, nowMs: () => clock.nowMs() + skippedMs };
+    const client = new Proxy(session.client, {
+      get(target, name) {
+        const value = name === "clock" ? skipping : Reflect.get(target, name);
+        return typeof value === "function" ? value.bind(target) : value;
+      },
+    });
+    listItems.mockClear().mockImplementation(() => {
+      skippedMs += 16 * 60_000;
+      return items;
+    });
+    const { backups } = await runBackups.run(
+      new OperationContext({ ...session, client }, caller),
+      {},
+    );
+    expect(backups).toContainEqual(expect.objectContaining({ name: "fs:large", size: 12 }));
+  });
+  expect(listItems).toHaveBeenCalledTimes(1);
+});
+
 test("a long backup is stored in slices, between which the others keep their schedule", async () => {
   const { read, listItems } = scriptFileSystem("slow", 3);
   const counts: number[] = [];
