@@ -83,6 +83,12 @@ export function issueDaemonCredential(
   return new CredentialStore(access).issue(`${role}.${id}`, role, servesTls ? hosts : []);
 }
 
+/** Without the feature "safe-recovery", a retry has no result. osdNew is idempotent, so this repeats it. */
+export async function obtainOsdId(runOsdNew: () => Promise<string | undefined>) {
+  const json = (await runOsdNew()) ?? (await runOsdNew());
+  return osdId(JSON.parse(json ?? "{}").osd);
+}
+
 /** A second call with the same UUID returns the same ID and replaces the credential. */
 export async function enrollOsd(
   access: ControllerAccess,
@@ -90,8 +96,7 @@ export async function enrollOsd(
   uuid: string,
 ): Promise<EnrolledOsd> {
   await requireNoRotation(access, "add an OSD");
-  const json = await executeCommand(access, host, { type: "osdNew", uuid });
-  const osd = osdId(JSON.parse(json ?? "{}").osd);
+  const osd = await obtainOsdId(() => executeCommand(access, host, { type: "osdNew", uuid }));
   return { osd, uuid, credential: await issueDaemonCredential(access, "osd", `${osd}`) };
 }
 

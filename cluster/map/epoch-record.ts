@@ -2,9 +2,9 @@
  * The stored record of one epoch: the incremental (the map's changed key-value entries),
  * its authors, and the requests it completed.
  */
-import { list, record, str, type TypeOf, u53, u64 } from "../wire/codec.ts";
+import { list, optional, record, str, type TypeOf, u53, u64 } from "../wire/codec.ts";
 import { CodecError } from "../wire/codec-error.ts";
-import { versioned } from "../wire/versioned.ts";
+import { extendedRecord, versioned } from "../wire/versioned.ts";
 import { applyIncremental, incrementalEntries, nextEpoch, sectionOf } from "./incremental.ts";
 import { epochCodec } from "./osd-info.ts";
 import type { OsdMap } from "./osd-map.ts";
@@ -12,9 +12,11 @@ import { undoEntries } from "./undo.ts";
 
 export const MAX_REQUESTS_PER_EPOCH = 4_096;
 
-export const epochRecord = versioned(
-  1,
-  record({
+const requestResult = record({ text: str, json: optional(str) });
+export type RequestResult = TypeOf<typeof requestResult>;
+
+export const epochRecord = extendedRecord(
+  {
     epoch: epochCodec,
     /** The controller's wall clock. */
     wallMs: u53,
@@ -28,7 +30,11 @@ export const epochRecord = versioned(
     entries: incrementalEntries,
     /** Digest of the resulting map. */
     digest: u64,
-  }),
+  },
+  {
+    /** The result of each of `requests`. Needs the feature "safe-recovery". */
+    results: optional(list(requestResult, { max: MAX_REQUESTS_PER_EPOCH })),
+  },
 );
 export type EpochRecord = TypeOf<typeof epochRecord>;
 

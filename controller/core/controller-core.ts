@@ -186,7 +186,7 @@ function onElected(
 ): void {
   assert(state.leader === undefined, "an elected event must not arrive while already leading");
   const recent = new RecentRequests();
-  for (const { ids, epoch } of requests) recent.add(ids, epoch);
+  for (const each of requests) recent.add(each);
   const leader: LeaderState = {
     electedAtMs: nowMs,
     pipeline: createPipeline(map),
@@ -351,7 +351,7 @@ function publish(state: ControllerState, leader: LeaderState, nowMs: number): vo
   for (const { callId, response } of completions) sendResponse(state, callId, response);
   if (publication === undefined) return;
   const { record, undoEntries, map, logLines } = publication;
-  leader.requests.add(record.requests, record.epoch);
+  leader.requests.add(record);
   leader.publishing = { logLines, wallMs };
   state.out.push({ type: "publish", map, record, undoEntries });
 }

@@ -26,7 +26,7 @@ import type { AutoscalerSettings } from "../stats/pg-num-recommendation.ts";
 import type { PgStatsTable } from "../stats/pg-stats.ts";
 import type { Progress } from "../stats/progress.ts";
 import type { MapPipeline } from "./pending-map.ts";
-import type { RecentRequests } from "./recent-requests.ts";
+import type { EpochRequests, RecentRequests } from "./recent-requests.ts";
 
 /** Declared in daemon/controller-config.ts. Times are in milliseconds. */
 export interface ControllerSettings extends MembershipOptions, CommandSettings, AutoscalerSettings {
@@ -81,8 +81,8 @@ export type ControllerEvent =
   | {
       readonly type: "elected";
       readonly map: OsdMap;
-      /** The request IDs in the stored history, oldest first. */
-      readonly requests: readonly { readonly ids: readonly string[]; readonly epoch: Epoch }[];
+      /** The requests in the stored history, oldest first. */
+      readonly requests: readonly EpochRequests[];
       readonly oldestEpoch: Epoch;
       readonly mutes: readonly Mute[];
     }

@@ -36,7 +36,7 @@ import type {
   PendingCommand,
 } from "./controller-state.ts";
 import { formatAuthor, formatChange } from "./log-text.ts";
-import { attachToPendingRequest, pendingMapOf } from "./pending-map.ts";
+import { attachToPendingRequest, pendingMapOf, resultOf } from "./pending-map.ts";
 import { PLAN_TIMEOUT_MS, planChange } from "./planning.ts";
 import { queuePreview } from "./previews.ts";
 import { acknowledgment, proposeEdit, sendRejection, sendResponse } from "./propose-edit.ts";
@@ -91,7 +91,7 @@ export function retryCommands(state: ControllerState, leader: LeaderState, nowMs
 
 /**
  * Returns false if the command must wait for a plan. A retried command is not executed again; it
- * returns its original epoch (invariant C2).
+ * returns its original result (invariant C2).
  */
 function tryCommand(
   state: ControllerState,
@@ -103,14 +103,14 @@ function tryCommand(
   const duplicateResponse = (epoch: Epoch): ControllerMessage => ({
     type: "commandDone",
     epoch,
-    text: `already applied in epoch ${epoch}`,
+    ...(leader.requests.find(requestId)?.result ?? { text: `already applied in epoch ${epoch}` }),
   });
   const isInProgress = attachToPendingRequest(leader.pipeline, requestId, {
     callId,
     respond: duplicateResponse,
   });
   if (isInProgress) return true;
-  const appliedEpoch = leader.requests.epochOf(requestId);
+  const appliedEpoch = leader.requests.find(requestId)?.epoch;
   if (appliedEpoch !== undefined) {
     sendResponse(state, callId, duplicateResponse(appliedEpoch));
     return true;
@@ -131,12 +131,7 @@ function tryCommand(
     () => result,
     { author: formatAuthor(author, from), requestId, callId },
     nowMs,
-    (epoch, { description, reply }) => ({
-      type: "commandDone",
-      epoch,
-      text: description,
-      ...(reply !== undefined && { json: JSON.stringify(reply) }),
-    }),
+    (epoch, edit) => ({ type: "commandDone", epoch, ...resultOf(edit) }),
   );
   return true;
 }

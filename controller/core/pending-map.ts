@@ -8,7 +8,11 @@
  */
 import { assert } from "../../cluster/base/assert.ts";
 import type { Epoch } from "../../cluster/base/ids.ts";
-import { type EpochRecord, MAX_REQUESTS_PER_EPOCH } from "../../cluster/map/epoch-record.ts";
+import {
+  type EpochRecord,
+  MAX_REQUESTS_PER_EPOCH,
+  type RequestResult,
+} from "../../cluster/map/epoch-record.ts";
 import { diffMaps, toIncremental } from "../../cluster/map/incremental.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { selectUndoEntries, type UndoEntries } from "../../cluster/map/undo.ts";
@@ -43,6 +47,7 @@ interface PendingEpoch<Reply> {
   readonly causes: Cause[];
   readonly logLines: string[];
   readonly requests: string[];
+  readonly results: RequestResult[];
   readonly waiters: Waiter<Reply>[];
   readonly openedAtMs: number;
 }
@@ -107,6 +112,7 @@ export function propose<Reply>(
     causes: [],
     logLines: [],
     requests: [],
+    results: [],
     waiters: [],
     openedAtMs: nowMs,
   };
@@ -120,10 +126,17 @@ export function propose<Reply>(
   // descriptions of other edits already name the OSD.
   const line = requestId === undefined ? edit.description : formatChange(edit.description, author);
   if (edit.isRoutine !== true) pending.logLines.push(line);
-  if (requestId !== undefined) pending.requests.push(requestId);
+  if (requestId !== undefined) {
+    pending.requests.push(requestId);
+    pending.results.push(resultOf(edit));
+  }
   if (waiter !== undefined) pending.waiters.push(waiter);
   pipeline.pending = pending;
   return [];
+}
+
+export function resultOf({ description, reply }: Edit & { reply?: unknown }): RequestResult {
+  return { text: description, ...(reply !== undefined && { json: JSON.stringify(reply) }) };
 }
 
 /** Waits for the newest unpublished epoch, or completes at once if there is none. */
@@ -165,7 +178,7 @@ export function startPublication<Reply>(
     return { completions: pending.waiters.map((waiter) => complete(waiter, published.epoch)) };
   }
   const { map, changes } = edited;
-  const { waiters, requests, causes, logLines } = pending;
+  const { waiters, requests, results, causes, logLines } = pending;
   pipeline.inFlight = { map, waiters, requests };
   const { epoch, digest } = map;
   const record: EpochRecord = {
@@ -176,6 +189,7 @@ export function startPublication<Reply>(
     requests,
     entries: toIncremental(changes),
     digest,
+    ...(results.length > 0 && published.features.has("safe-recovery") && { results }),
   };
   return {
     publication: { record, undoEntries: selectUndoEntries(changes), map, logLines },

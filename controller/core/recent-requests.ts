@@ -3,6 +3,7 @@
  * loads them from the map history.
  */
 import type { Epoch } from "../../cluster/base/ids.ts";
+import type { EpochRecord, RequestResult } from "../../cluster/map/epoch-record.ts";
 
 /**
  * Number of request IDs remembered. A retry is executed again if more requests than this have
@@ -10,23 +11,26 @@ import type { Epoch } from "../../cluster/base/ids.ts";
  */
 const MAX_RECENT_REQUESTS = 65_536;
 
+export type EpochRequests = Pick<EpochRecord, "epoch" | "requests" | "results">;
+
 export class RecentRequests {
-  readonly #epochs = new Map<string, Epoch>();
+  readonly #completed = new Map<string, { epoch: Epoch; result: RequestResult | undefined }>();
   readonly #max: number;
 
   constructor(max = MAX_RECENT_REQUESTS) {
     this.#max = max;
   }
 
-  add(requests: readonly string[], epoch: Epoch): void {
-    for (const request of requests) this.#epochs.set(request, epoch);
-    for (const oldest of this.#epochs.keys()) {
-      if (this.#epochs.size <= this.#max) break;
-      this.#epochs.delete(oldest);
+  add({ epoch, requests, results }: EpochRequests): void {
+    for (const [index, request] of requests.entries())
+      this.#completed.set(request, { epoch, result: results?.[index] });
+    for (const oldest of this.#completed.keys()) {
+      if (this.#completed.size <= this.#max) break;
+      this.#completed.delete(oldest);
     }
   }
 
-  epochOf(request: string): Epoch | undefined {
-    return this.#epochs.get(request);
+  find(request: string) {
+    return this.#completed.get(request);
   }
 }

@@ -49,6 +49,7 @@ import { withRetries } from "../../cluster/zookeeper/recipe/retry.ts";
 import { MemberList } from "../../cluster/zookeeper/recipe/service-registry.ts";
 import type { ControllerEvent, CoordinatorEffect } from "../core/controller-state.ts";
 import { formatChange, toLogText } from "../core/log-text.ts";
+import type { EpochRequests } from "../core/recent-requests.ts";
 import { formatMutes, type Mute, parseMutes } from "../health/mutes.ts";
 import type { Registration } from "../membership/membership.ts";
 
@@ -169,17 +170,14 @@ export class ControllerTerm {
     };
   }
 
-  /** Loads the request IDs of recent epochs, to deduplicate retries (invariant C2). */
-  async #readHistory(newest: Epoch): Promise<{
-    requests: { ids: readonly string[]; epoch: Epoch }[];
-    oldestEpoch: Epoch;
-  }> {
+  /** Loads the requests of recent epochs, to deduplicate retries (invariant C2). */
+  async #readHistory(newest: Epoch): Promise<{ requests: EpochRequests[]; oldestEpoch: Epoch }> {
     const { client } = this.#options;
-    const requests: { ids: readonly string[]; epoch: Epoch }[] = [];
+    const requests: EpochRequests[] = [];
     const [oldestEpoch = newest] = await listChildEpochs(client, PATHS.mapInc);
     const from = epoch(Math.max(0, newest - HISTORY_EPOCHS));
     for await (const record of readHistory(client, { from, to: newest })) {
-      requests.push({ ids: record.requests, epoch: record.epoch });
+      requests.push({ epoch: record.epoch, requests: record.requests, results: record.results });
     }
     return { requests, oldestEpoch };
   }

@@ -239,7 +239,7 @@ export class Controller {
       if (source === "admin") return await this.#serve(request);
       return { message: acknowledgment(leader.pipeline.published.epoch) };
     }
-    const isApplied = () => leader.requests.epochOf(message.requestId) !== undefined;
+    const isApplied = () => leader.requests.find(message.requestId) !== undefined;
     const isRetry = isApplied();
     const response = await this.#serve(request);
     if (response.message.type === "commandDone" && !isRetry && isApplied())

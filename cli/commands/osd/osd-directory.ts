@@ -1,16 +1,18 @@
 /** `kelp osd mkfs`, `fsck` and `extract`: offline operations on an OSD's data directory. */
+
 import { join } from "node:path";
 import type { Command } from "@commander-js/extra-typings";
 import { changeMap } from "../../../admin/operations/cluster.ts";
 import { runOperation } from "../../../admin/operations/operation.ts";
 import { withDirectoryErrors } from "../../../agent/layout/data-directory.ts";
 import { formatBytes, formatQuantity, sanitize } from "../../../cluster/base/format.ts";
-import { type OsdId, osdId } from "../../../cluster/base/ids.ts";
+import type { OsdId } from "../../../cluster/base/ids.ts";
 import {
   isOperationError,
   OperationError,
   toUsageError,
 } from "../../../cluster/base/operation-error.ts";
+import { obtainOsdId } from "../../../cluster/coordination/host-osds.ts";
 import { createDirectory } from "../../../cluster/kv/durable-directory.ts";
 import { becomeUser } from "../../../cluster/kv/path-owner.ts";
 import {
@@ -158,10 +160,8 @@ async function createOsd(
   { dir, osd, metadataDir, isEmpty }: MkfsFlags & { readonly isEmpty: boolean },
 ): Promise<OsdId> {
   try {
-    const { json = "{}" } = await runOperation(context, changeMap, {
-      command: { type: "osdNew", uuid: identity.uuid, osd },
-    });
-    const id = osdId(JSON.parse(json).osd);
+    const input = { command: { type: "osdNew", uuid: identity.uuid, osd } } as const;
+    const id = await obtainOsdId(async () => (await runOperation(context, changeMap, input)).json);
     if (metadataDir !== undefined) await attachMetadataDevice(dir, identity, metadataDir);
     const { openLevelObjectStore } = await import("../../../osd/store/level-object-store.ts");
     const directory = storeDirectory(dir);

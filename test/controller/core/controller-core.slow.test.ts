@@ -198,10 +198,7 @@ describe("a retried request", () => {
     harness.commit();
     expect(harness.responseTo(first)).toMatchObject(commandDone(2));
     for (const callId of [pendingCall, inFlight]) {
-      expect(harness.responseTo(callId)).toEqual({
-        ...commandDone(2),
-        text: "already applied in epoch 2",
-      });
+      expect(harness.responseTo(callId)).toEqual(harness.responseTo(first));
     }
     expect(harness.publishAll()).toBe(0);
   });
@@ -213,7 +210,7 @@ describe("a retried request", () => {
     harness.publishAll();
     expect(harness.execute(NOOUT, "mine")).toMatchObject(commandDone(2));
     const next = new ControllerHarness({
-      elected: { map: harness.map, requests: [{ ids: ["mine"], epoch: epoch(2) }] },
+      elected: { map: harness.map, requests: [{ requests: ["mine"], epoch: epoch(2) }] },
     });
     expect(next.execute(NOOUT, "mine")).toMatchObject(commandDone(2));
     expect([harness.map.flags.size, next.map.flags.size]).toEqual([0, 0]);

@@ -77,6 +77,8 @@ describe("batching", () => {
       ],
       requests: ["request 1", "request 2"],
     });
+    // The map has no features, so older daemons must be able to read the record.
+    expect(publication?.record.results).toBeUndefined();
     const map = applyIncremental(EMPTY_MAP, publication?.record.entries ?? []);
     expect([...map.osds.keys()]).toEqual([1, 2]);
     expect([map.digest, computeDigest(map)]).toEqual(Array(2).fill(publication?.record.digest));
@@ -171,7 +173,7 @@ test("an edit without a call ID sends no response", () => {
 
 test("RecentRequests evicts the oldest requests", () => {
   const requests = new RecentRequests(2);
-  requests.add(["a", "b"], epoch(1));
-  requests.add(["c"], epoch(2));
-  expect(["a", "b", "c"].map((id) => requests.epochOf(id))).toEqual([undefined, 1, 2]);
+  requests.add({ requests: ["a", "b"], epoch: epoch(1) });
+  requests.add({ requests: ["c"], epoch: epoch(2) });
+  expect(["a", "b", "c"].map((id) => requests.find(id)?.epoch)).toEqual([undefined, 1, 2]);
 });

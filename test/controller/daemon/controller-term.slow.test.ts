@@ -100,7 +100,7 @@ describe("a new controller term", () => {
     const running = await startLoadedTerm();
     const [elected] = eventsOf(running, "elected");
     expect(elected).toMatchObject({ map: { epoch: 3, digest: third.map.digest }, oldestEpoch: 1 });
-    expect(elected?.requests.at(-1)).toEqual({ ids: ["r1", "r2"], epoch: 3 });
+    expect(elected?.requests.at(-1)).toEqual({ requests: ["r1", "r2"], epoch: 3 });
     expect(elected?.mutes).toMatchObject([mute]);
   });
 

@@ -41,18 +41,24 @@ describe("a controller", () => {
     const first = await fixture.leader();
     const second = await fixture.run(SECOND);
     const operator = fixture.createClient();
-    const command = { type: "command", requestId: "mine", author: "ops", command: NOOUT } as const;
+    const command = {
+      type: "command",
+      requestId: "mine",
+      author: "ops",
+      command: { type: "osdNew", uuid: "a" },
+    } as const;
     const done = await fixture.until(operator.request(command));
+    expect(done).toMatchObject({ epoch: 2, json: '{"osd":0}' });
+    expect(await fixture.until(operator.request(command))).toEqual(done);
     fixture.networkOf(first.client).close();
     fixture.server.expire(first.client.sessionId);
     await fixture.untilTrue(() => second.controller.isLeading);
-    expect(await fixture.until(operator.request(command))).toEqual({
-      ...done,
-      text: "already applied in epoch 2",
-    });
-    expect(await fixture.sendCommand(operator, UNSET)).toMatchObject({ epoch: 3 });
+    expect(await fixture.until(operator.request(command))).toEqual(done);
+    expect(await fixture.sendCommand(operator, NOOUT)).toMatchObject({ epoch: 3 });
     fixture.networkOf(first.client).open();
     await fixture.untilTrue(() => !first.controller.isLeading);
+    // The deposed controller may have answered the earlier retry from its memory.
+    expect(await fixture.until(operator.request(command))).toEqual(done);
     expect([first.failures, second.failures]).toEqual([[], []]);
   });
 
@@ -89,7 +95,7 @@ describe("a controller", () => {
       return true;
     };
     const response = await fixture.sendCommand(operator, NOOUT);
-    expect(response).toMatchObject({ epoch: 2, text: "already applied in epoch 2" });
+    expect(response).toMatchObject({ epoch: 2, text: expect.stringContaining("noout") });
     expect(second.controller.isLeading).toBe(true);
     expect(second.controller.state.leader?.pipeline.published.flags).toEqual(new Set(["noout"]));
   });

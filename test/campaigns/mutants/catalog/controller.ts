@@ -72,8 +72,8 @@ export const CONTROLLER_MUTANTS: readonly Mutant[] = [
     name: "controller/retry-runs-again",
     invariant: "A retried command takes effect once (C2).",
     file: "controller/core/operator-messages.ts",
-    find: "requests.epochOf(requestId)",
-    replace: "requests.epochOf(author)",
+    find: "requests.find(requestId)?.epoch",
+    replace: "requests.find(author)?.epoch",
     killedBy: {
       test: "test/controller/core/controller-core.slow.test.ts",
       title: "returns its original epoch, even from a new controller",
@@ -348,6 +348,17 @@ export const CONTROLLER_MUTANTS: readonly Mutant[] = [
     killedBy: {
       test: "test/controller/core/ssd-placement.test.ts",
       title: "moves only the index pool",
+    },
+  },
+  {
+    name: "controller/retry-without-result",
+    invariant: "A retried command returns its original result (C2).",
+    file: "controller/daemon/controller-term.ts",
+    find: "results: record.results",
+    replace: "results: undefined",
+    killedBy: {
+      test: "test/controller/daemon/controller.slow.test.ts",
+      title: "takes over after session expiry",
     },
   },
 ];
