@@ -30,6 +30,7 @@ import { joinNames, probeMember } from "../../cluster/coordination/monitor-probe
 import { ADDRESS_PATH, SERVICE_ROLES, type ServiceRole } from "../../cluster/coordination/paths.ts";
 import { readChildNodes } from "../../cluster/coordination/read-many.ts";
 import { readRegistrations } from "../../cluster/coordination/registration.ts";
+import { listHostOsds } from "../../cluster/map/osd-hosts.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import type { AgentMessage } from "../../cluster/message/agent.ts";
 import type { Command, Impact } from "../../cluster/message/command.ts";
@@ -423,6 +424,21 @@ export async function previewDrain(
   const impact = await context.preview({ commands: [{ type: "osdOut", osds, reduceRedundancy }] });
   requireRoom(map, impact, `host ${name}`);
   return impact;
+}
+
+/**
+ * Throws REJECTED if clients would lose service without the host. A host in maintenance is checked
+ * too, because another may have failed since it entered.
+ */
+export async function requireOkToStop(context: OperationContext, name: string): Promise<void> {
+  const [host, map] = [await readHost(context, name), await context.map()];
+  const risk = await whyMonitorsCannotStop(context.session, map, host);
+  if (risk !== undefined) throw new OperationError("REJECTED", risk);
+  if (!host.osds.some((osd) => map.osds.get(osd)?.up)) return;
+  const osds = listHostOsds(map, new Set([name, ...map.maintenance]));
+  const result = await context.execute({ type: "osdOkToStop", osds });
+  const pools: string[] | undefined = JSON.parse(result.json ?? "{}").readOnlyPools;
+  if (pools) throw new OperationError("REJECTED", `writes to pool ${formatList(pools)} would fail`);
 }
 
 /** Returns the reason that stopping the host's monitors would end the quorum, or undefined. */

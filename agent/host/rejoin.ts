@@ -152,7 +152,7 @@ export async function requireStoppedMonitors(hosts: Hosts, force = false): Promi
   if (running) {
     const hint =
       "If kelp status works there, rejoin this host with a token from kelp host add --host. " +
-      "Otherwise run kelp down on every host first.";
+      "Otherwise run kelp down --yes on every host first.";
     throw refusalError(`a monitor is still running on ${running}`, hint);
   }
   if (!unreachable || force) return;

@@ -305,7 +305,8 @@ async function planSetup(
   const owners = paths.map(findDiskOwner);
   const disks: string[] = [];
   for (const [index, uuid] of deriveStores(applicant).entries()) {
-    const check = () => checkDisk(resolve(paths[index] ?? ""), { directory, others: disks, uuid });
+    const context = { directory, others: disks, uuid, isNewHost: true };
+    const check = () => checkDisk(resolve(paths[index] ?? ""), context);
     disks.push(await asUser(owners[index], check));
   }
   let { metadataDisk } = options;

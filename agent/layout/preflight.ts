@@ -147,6 +147,8 @@ export interface DiskContext {
   readonly uuid?: string | undefined;
   /** True for a metadata disk, which may already hold the metadata of other OSDs. */
   readonly isMetadata?: boolean;
+  /** True during a setup. A running host must not be advised to rejoin, which would stop it. */
+  readonly isNewHost?: boolean;
 }
 
 export function holdsOnlyMetadata(names: readonly string[]): boolean {
@@ -177,9 +179,10 @@ export async function checkDisk(disk: string, context: DiskContext): Promise<str
     }
     const identity = await readIdentity(path);
     if (identity === undefined || identity.uuid === context.uuid) return path;
-    throw problem(
-      "it holds the data of another OSD; to rejoin a host with its OSDs, see kelp host add --host",
-    );
+    const advice = context.isNewHost
+      ? "to rejoin a host with its OSDs, see kelp host add --host"
+      : "put it back where that OSD ran, and use an empty disk here";
+    throw problem(`it holds the data of another OSD; ${advice}`);
   } catch (error) {
     if (isClusterError(error, "CONFIG_INVALID")) throw problem("it is not empty");
     if (!isSystemError(error)) throw error;

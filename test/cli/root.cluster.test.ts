@@ -62,7 +62,7 @@ describe.runIf(isRoot() && canServiceRunKelp())("root", { timeout: 300_000 }, ()
     await lockDirectory(host, lock.signal);
     fs.writeFileSync(join(host, "agent.pid"), `${victim.pid}`);
     fs.chownSync(join(host, "agent.pid"), uid, uid);
-    await expect(kelp("down")).rejects.toThrow("EPERM");
+    await expect(kelp("down --yes")).rejects.toThrow("EPERM");
     expect(victim.signalCode).toBeNull();
   });
 });

@@ -272,6 +272,14 @@ test("OSDs share a metadata disk, and osd rm works if either disk has failed", a
   expect(readdirSync(diskOf(5))).toEqual([]);
 });
 
+test("disk add does not advise a running host to rejoin for another host's disk", async () => {
+  await addHost("h3", ["osd"]);
+  await startAgent([3]);
+  await claimDirectory(diskOf(2), CLUSTER_ID, uuidOf(2));
+  const { exitCode, err } = await kelp.run("disk", "add", `h3:${diskOf(2)}`);
+  expect([exitCode, err]).toEqual([3, expect.not.stringMatching(/kelp\s+(?:host|down|join)/)]);
+});
+
 test("osd kill is recorded even if the agent does not confirm it", async () => {
   await addHost("h3", ["osd"]);
   expect(await kelp.run("osd", "kill", "3")).toMatchObject({ exitCode: 75 });

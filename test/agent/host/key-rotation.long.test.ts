@@ -134,7 +134,7 @@ longTest(
         Keyring.open(first.pathOf(path)),
       ),
     );
-    await host(5).run("kelp down");
+    await host(5).run("kelp down --yes");
     await first.run("kelp osd out 4");
 
     expect((await first.try(ROTATE)).err).toContain("--confirm");

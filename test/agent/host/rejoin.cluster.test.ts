@@ -26,7 +26,7 @@ const addressOf = (number: number): string => `127.84.${process.pid % 250}.${num
 
 function createHost(number: number): Machine {
   const host = new Machine({ name: `host${number}`, root, script: KELP_SCRIPT });
-  onCleanup(async () => void (await host.try("kelp down")));
+  onCleanup(async () => void (await host.try("kelp down --yes")));
   return host;
 }
 
@@ -60,7 +60,7 @@ const waitForThreeVoters = (host: Machine) =>
 
 /** Boots the copy of a system disk in /mnt/old, whose monitor must exit with advice. */
 async function expectOldDiskRefused(host: Machine): Promise<void> {
-  await host.run("kelp down; rm -r /var/lib/kelp /mnt/old/log; mv /mnt/old /var/lib/kelp");
+  await host.run("kelp down --yes; rm -r /var/lib/kelp /mnt/old/log; mv /mnt/old /var/lib/kelp");
   await host.run("kelp agent --detach");
   const log = "cat /var/lib/kelp/log/mon.*.log";
   await waitForOutput(host, log, (out) => /exited with|following mon/.test(out));
@@ -100,13 +100,13 @@ async function expireCredentials(host: Machine, keyFile: string): Promise<void> 
 describe.skipIf(checkNamespaceSupport())("returning hosts", { timeout: TIMEOUT_MS }, () => {
   test("a single server survives expired credentials and the loss of its system disk", async () => {
     const host = await bootstrap();
-    await host.run("kelp down");
+    await host.run("kelp down --yes");
     await expireCredentials(host, host.pathOf("mnt/kelp.key"));
     await host.run("kelp agent --detach");
     await waitForObject(host);
 
     await takeSnapshot(host, 7);
-    await host.run("kelp down");
+    await host.run("kelp down --yes");
     // A failed rejoin leaves this marker behind, which must not stand in for --force.
     await host.run("head -c 16 /dev/urandom > /var/lib/kelp/join.pending");
     expect((await host.try(RECOVER)).isSuccess).toBe(false);
@@ -123,7 +123,7 @@ describe.skipIf(checkNamespaceSupport())("returning hosts", { timeout: TIMEOUT_M
     // The second host is not confirmed, so the rotation stops in its first stage.
     expect((await first.try(`${ROTATE} /mnt/new.key`)).isSuccess).toBe(false);
     await takeSnapshot(first, 7);
-    for (const host of [second, first]) await host.run("kelp down; rm -r /var/lib/kelp");
+    for (const host of [second, first]) await host.run("kelp down --yes; rm -r /var/lib/kelp");
 
     await first.run(`kelp cluster recover --key-file /mnt/new.key ${DISK} --no-nfs`);
     expect((await first.try("kelp token create --host host2")).isSuccess).toBe(false);
@@ -150,7 +150,7 @@ describe.skipIf(checkNamespaceSupport())("returning hosts", { timeout: TIMEOUT_M
     await witness.run(`kelp join ${await token("--roles monitor")} --address ${addressOf(3)}`);
     await waitForThreeVoters(first);
     await takeSnapshot(first, 7);
-    await Promise.all([first, second, witness].map((host) => host.run("kelp down")));
+    await Promise.all([first, second, witness].map((host) => host.run("kelp down --yes")));
 
     // The first host loses only its monitor, the second everything, and the witness nothing.
     await witness.run("cp -a /var/lib/kelp /mnt/old");
@@ -168,22 +168,22 @@ describe.skipIf(checkNamespaceSupport())("returning hosts", { timeout: TIMEOUT_M
     await waitForObject(first);
 
     await expectOldDiskRefused(witness);
-    await witness.run(`kelp down; kelp join ${await token("--host host3")}`);
+    await witness.run(`kelp down --yes; kelp join ${await token("--host host3")}`);
     await waitForThreeVoters(first);
 
     // A voter returns without its store. Once the witness stops, the quorum depends on it.
-    await second.run("kelp down; mv /var/lib/kelp /mnt/old");
+    await second.run("kelp down --yes; mv /var/lib/kelp /mnt/old");
     await second.run(`kelp join ${await token("--host host2")} ${DISK}`);
     await waitForThreeVoters(first);
     await expectOldDiskRefused(second);
-    await second.run(`kelp down; kelp join ${await token("--host host2")}`);
+    await second.run(`kelp down --yes; kelp join ${await token("--host host2")}`);
     await waitForThreeVoters(first);
-    await witness.run("kelp down");
+    await witness.run("kelp down --yes");
     await takeSnapshot(second, 6);
 
     const keyless = createHost(4);
     await keyless.run(`kelp join ${await token("--roles osd")} --address ${addressOf(4)} ${DISK}`);
-    await keyless.run("kelp down");
+    await keyless.run("kelp down --yes");
     await expireCredentials(keyless, first.pathOf("mnt/kelp.key"));
     await keyless.run(`kelp join ${await token("--host host4")}`);
     await waitForObject(first);

@@ -25,7 +25,7 @@ function createMachine(name: string): Machine {
     mounts: { "/mnt/kelp": process.cwd() },
   });
   onCleanup(async () => {
-    await machine.try("kelp down");
+    await machine.try("kelp down --yes");
     machine.kill();
   });
   return machine;
@@ -50,7 +50,7 @@ interopTool(APACHE_TOOL)("--coordinator", () => {
     expect(await second.run("kelp s3 ls s3://photos")).toContain("passwd");
     const { daemons } = await second.json("kelp restart --rolling --dry-run --force");
     expect(daemons.slice(0, 3)).toEqual(["controller.host1", "controller.host2", "osd.0"]);
-    await first.run("kelp down");
+    await first.run("kelp down --yes");
     expect((await second.json("kelp status")).controller.name).toBe("controller.host2");
   });
 });

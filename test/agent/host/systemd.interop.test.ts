@@ -91,7 +91,7 @@ describe.skipIf(checkNamespaceSupport())("as root", { timeout: TIMEOUT_MS }, () 
     });
 
     test("S8: kelp agent starts the service instead of running the daemons as root", async () => {
-      await run("kelp down; kelp agent --detach");
+      await run("kelp down --yes; kelp agent --detach");
       await waitForService();
       expect(await run("stat -c %U /proc/$(cat /var/lib/kelp/agent.pid)/")).toBe("kelp");
       for (const role of SERVICE_ROLES) await vi.waitFor(() => pidOf(role), WAIT);

@@ -80,5 +80,5 @@ export async function createHostData(hosts: SampleHosts): Promise<void> {
   );
   await hosts.waitUntil("kelp backup status | grep 'photos  *protected'");
   await hosts.waitUntil("kelp osd ok-to-stop 0");
-  for (const number of [2, 1]) await hosts.run(number, "kelp down");
+  for (const number of [2, 1]) await hosts.run(number, "kelp down --yes");
 }

@@ -134,4 +134,12 @@ export const JOIN_MUTANTS: readonly Mutant[] = [
     replace: '? "stopped" : "stopped"',
     killedBy: { test: JOIN, title: "recovery needs --force" },
   },
+  {
+    name: "join/down-ignores-maintenance",
+    invariant: "S23: kelp down asks unless the cluster can spare the host.",
+    file: "admin/operations/hosts.ts",
+    find: "[name, ...map.maintenance]",
+    replace: "[name]",
+    killedBy: { test: "test/cli/commands/cluster/down.long.test.ts", title: "asks first if" },
+  },
 ];
