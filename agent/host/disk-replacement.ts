@@ -1,4 +1,5 @@
 /** An agent's checks of new disks. admin/operations/replace-osd.ts describes a whole replacement. */
+
 import { realpath } from "node:fs/promises";
 import { usageError } from "../../cluster/base/operation-error.ts";
 import type { AgentMessage } from "../../cluster/message/agent.ts";
@@ -9,6 +10,7 @@ import { detectDeviceClass } from "../../osd/store/device-class.ts";
 import { DiskSpace } from "../../osd/store/disk-space.ts";
 import { type Layout, listMetadataDisks, withoutDaemon } from "../layout/layout.ts";
 import { checkDisk } from "../layout/preflight.ts";
+import { hasUnit, requirePersistent } from "./systemd.ts";
 
 export interface OsdDisks {
   readonly disk: string;
@@ -21,6 +23,7 @@ export async function checkOsdDisks(
   layout: Layout,
   requested: OsdDisks & { readonly uuid?: string },
 ): Promise<OsdDisks> {
+  if (hasUnit(directory)) await requirePersistent([requested.disk, requested.metadataDisk]);
   const dataDisks = layout.daemons.flatMap((entry) => entry.disk ?? []);
   const others = [...dataDisks, ...listMetadataDisks(layout)];
   const disk = await checkDisk(requested.disk, { directory, others, uuid: requested.uuid });

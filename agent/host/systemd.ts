@@ -1,9 +1,10 @@
 /** `--systemd`: runs a host's daemons as a sandboxed service, and each server under its own user. */
+
 import { type SpawnSyncOptions, spawnSync } from "node:child_process";
 import { constants, existsSync, readFileSync } from "node:fs";
-import { lstat, open, readdir } from "node:fs/promises";
+import { lstat, open, readdir, realpath } from "node:fs/promises";
 import { isIPv6 } from "node:net";
-import { dirname, join } from "node:path";
+import { dirname, join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 import { errorWithHint, OperationError, usageError } from "../../cluster/base/operation-error.ts";
 import { SERVICE_ROLES, type ServiceRole } from "../../cluster/coordination/paths.ts";
@@ -11,6 +12,7 @@ import { WORLD_READABLE, writeDurableFile } from "../../cluster/kv/durable-file.
 import { formatAddress, HTTPS_PORT } from "../../cluster/net/tcp.ts";
 import { locateInstalledFile } from "../../cluster/runtime/installation.ts";
 import { IDENTITY_FILE } from "../../osd/daemon/data-directory.ts";
+import { findMount } from "../../osd/store/block-devices.ts";
 import { isMetadataName } from "../../osd/store/metadata-device.ts";
 import { CLEANUP_FILE, KEEPER_NAME, KEEPER_SOCKET } from "../address/keeper-client.ts";
 import { DISK_HELPER_SOCKET } from "../disks/helper.ts";
@@ -39,14 +41,19 @@ const SERVER_USERS = SERVICE_ROLES.map(serverNameOf);
 const DISK_HELPER = "kelp-disk";
 /** The service's sandbox makes these read-only. Disks elsewhere can come and go while it runs. */
 const PROTECTED_PATH = /^\/(?:usr|boot|efi|etc|home|root)\//;
+/** The sandbox replaces these with private directories, which systemd deletes when it stops. */
+const PRIVATE_PATH = /^\/(?:tmp|var\/tmp|dev)(?:\/|$)/;
+const MEMORY_FILE_SYSTEMS = ["tmpfs", "ramfs"];
 const NOBODY = 65_534;
 const FIRST_UNPRIVILEGED_PORT = 1_024;
 
 const canManageUnits = () => process.getuid?.() === 0 && existsSync("/run/systemd/system");
 
+export const hasUnit = (directory: string) => readInstalledUnit()?.directory === directory;
+
 /** If true, daemons that this process started itself would run as root, outside their sandbox. */
 export function mustUseSystemd(directory: string): boolean {
-  return canManageUnits() && readInstalledUnit()?.directory === directory;
+  return canManageUnits() && hasUnit(directory);
 }
 
 /** A package with its own Node uses systemd, unless the unit belongs to another directory. */
@@ -92,8 +99,26 @@ export function requireSystemd(): void {
   throw errorWithHint("INVALID", `the user ${USER} could not run ${program.join(" ")}`, hint);
 }
 
+/** Throws if the service would lose the contents of a directory (invariant S22). */
+export async function requirePersistent(paths: readonly (string | undefined)[]): Promise<void> {
+  for (const path of paths.filter((each) => each !== undefined)) {
+    const real = await resolveExisting(resolve(path));
+    const { type = "", source = "" } = (await findMount(real)) ?? {};
+    const isInMemory = MEMORY_FILE_SYSTEMS.includes(type) || /^\/dev\/z?ram\d/.test(source);
+    if (!isInMemory && !PRIVATE_PATH.test(real) && !PRIVATE_PATH.test(resolve(path))) continue;
+    const cause = isInMemory ? "a reboot" : `a restart of ${UNIT}`;
+    throw usageError(`cannot use ${path}: ${cause} would erase it; use a disk mounted below /mnt`);
+  }
+}
+
+/** Returns the real path of the directory, or of its nearest parent that exists. */
+function resolveExisting(path: string): Promise<string> {
+  return realpath(path).catch(() => resolveExisting(dirname(path)));
+}
+
 /** Installs or updates the units, and starts the service unless it is running. */
 export async function installUnit(directory: string, layout: Layout): Promise<void> {
+  await requirePersistent([directory, ...listDisks(layout)]);
   const isActive = isServiceActive();
   if (!isActive && (await findServicePid(directory)) !== undefined) {
     throw usageError("the daemons are running outside systemd; stop them with kelp down first");

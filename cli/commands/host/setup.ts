@@ -9,10 +9,16 @@ import { listReminders } from "../../../admin/operations/reminders.ts";
 import { listPools } from "../../../admin/view/pools.ts";
 import { DEFAULT_TOKEN_LIFETIME_MS } from "../../../agent/host/admission.ts";
 import { findServicePid } from "../../../agent/host/service.ts";
-import { bootstrapHost, joinHost, waitForDaemons } from "../../../agent/host/setup.ts";
+import {
+  bootstrapHost,
+  joinHost,
+  type SetupOptions,
+  waitForDaemons,
+} from "../../../agent/host/setup.ts";
 import {
   installUnit,
   mustUseSystemd,
+  requirePersistent,
   requireSystemd,
   usesSystemdByDefault,
 } from "../../../agent/host/systemd.ts";
@@ -179,14 +185,19 @@ async function readToken(argument: string | undefined, tokenFile?: string): Prom
 
 /** Sets the host up, starts its daemons unless they are running, and waits until they are ready. */
 export async function startHost(
-  flags: { readonly dir?: string | undefined; systemd?: boolean },
+  flags: Pick<SetupOptions, "disk" | "metadataDisk"> & {
+    dir?: string | undefined;
+    systemd?: boolean;
+  },
   setUp: (directory: string) => Promise<JoinedLayout>,
   { isRejoin = false } = {},
 ) {
   const directory = resolveDirectory(flags.dir, DEFAULT_HOST_DIRECTORY);
   flags.systemd ??= usesSystemdByDefault(directory);
-  if (flags.systemd) requireSystemd();
-  else if (mustUseSystemd(directory))
+  if (flags.systemd) {
+    await requirePersistent([directory, ...(flags.disk ?? []), flags.metadataDisk]);
+    requireSystemd();
+  } else if (mustUseSystemd(directory))
     throw usageError("this host runs as kelp.service; omit --no-systemd");
   const layout = await withDirectoryErrors(directory, () => setUp(directory));
   const disks = layout.daemons.flatMap(({ disk }) => disk ?? []);

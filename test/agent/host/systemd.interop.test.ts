@@ -72,6 +72,20 @@ describe.skipIf(checkNamespaceSupport())("as root", { timeout: TIMEOUT_MS }, () 
   interopTool({ command: "systemd-nspawn", debianPackage: "systemd-container" })("systemd", () => {
     useContainer();
 
+    test("S22: bootstrap refuses directories that a restart erases", async () => {
+      await run(`mkdir -p /var/tmp/disk /mnt/memory; ln -s /var/tmp /mnt/link
+        mount -t tmpfs none /mnt/memory`);
+      for (const options of [
+        "/mnt/link/disk",
+        "/mnt/disk1 --metadata-disk /mnt/memory",
+        "/mnt/disk1 --dir /mnt/link/host",
+      ]) {
+        const bootstrap = run(`kelp bootstrap --address ${ADDRESS} --systemd --disk ${options}`);
+        await expect(bootstrap).rejects.toMatchObject({ code: 2 });
+      }
+      expect(await run("find /var/tmp/disk /mnt/disk1 /mnt/memory -mindepth 1")).toBe("");
+    });
+
     test("resumes a killed bootstrap, and serves S3 on a privileged port", async () => {
       const bootstrap = `kelp bootstrap --name host1 --address ${ADDRESS} --port 443 --disk /mnt/disk1 --metadata-disk /mnt/ssd --systemd`;
       await run(`${bootstrap} & until [ -e /var/lib/kelp/mon.1/kelp ]; do kill -0 $!; sleep 0.05; done
@@ -88,6 +102,22 @@ describe.skipIf(checkNamespaceSupport())("as root", { timeout: TIMEOUT_MS }, () 
       await run(`${analyze} --threshold=20 $(ls ./kelp*.service | grep -v address)`);
       // The network capabilities and packet sockets account for the difference.
       await run(`${analyze} --threshold=24 ./kelp-address.service`);
+    });
+
+    test("S22: the agent refuses directories that a restart erases", async () => {
+      await run("install -d -o kelp /mnt/spare");
+      for (const command of [
+        "add host1:/var/tmp",
+        "add host1:/mnt/link",
+        "add host1:/mnt/spare --metadata-disk /mnt/memory",
+        "replace 0 --disk /var/tmp --force",
+      ])
+        await expect(run(`kelp disk ${command}`)).rejects.toThrow("erase");
+    });
+
+    test("S23: kelp down asks before it stops the only monitor", async () => {
+      await expect(run("kelp down")).rejects.toMatchObject({ code: 3 });
+      await run("systemctl is-active kelp");
     });
 
     test("S8: kelp agent starts the service instead of running the daemons as root", async () => {

@@ -9,6 +9,7 @@ import {
   formatServerUnits,
   formatUnit,
   openOsdDisks,
+  requirePersistent,
 } from "../../../agent/host/systemd.ts";
 import { newLayout } from "../../../agent/local/local-layout.ts";
 import { claimDirectory } from "../../../osd/daemon/data-directory.ts";
@@ -83,3 +84,15 @@ test("the unit names only the disks that its sandbox would make read-only", () =
   const unit = formatUnit(["kelp"], "/kelp", layoutOf("/mnt/a", "/home/b"));
   expect(unit).toContain("ReadWritePaths=/kelp -/home/b\n");
 });
+
+test.runIf(process.platform === "linux")(
+  "S22: refuses directories that a restart erases",
+  async () => {
+    // /proc/self/root is a symbolic link to /.
+    for (const path of ["/tmp", "/var/tmp/a/b", "/dev/shm", "/proc/self/root/var/tmp/a"])
+      await expect(requirePersistent(["/var/lib/kelp", path])).rejects.toMatchObject({
+        code: "INVALID",
+      });
+    await requirePersistent(["/var/lib/kelp", "/var/tmp2", "/mnt/tmp", undefined]);
+  },
+);

@@ -142,4 +142,15 @@ export const JOIN_MUTANTS: readonly Mutant[] = [
     replace: "[name]",
     killedBy: { test: "test/cli/commands/cluster/down.long.test.ts", title: "asks first if" },
   },
+  {
+    name: "join/link-to-private-directory",
+    invariant: "S22: the service accepts no directory that a restart erases.",
+    file: "agent/host/systemd.ts",
+    find: " && !PRIVATE_PATH.test(real)",
+    replace: "",
+    killedBy: {
+      test: "test/agent/host/systemd.test.ts",
+      title: "refuses directories that a restart erases",
+    },
+  },
 ];
