@@ -54,12 +54,12 @@ const newOsd = json.partial({
   host: json.string({ description: "By default, the one with the fewest working OSDs." }),
   disk: json.string({
     maxLength: 1024,
-    description: "An empty directory on the host. Not for kelp up.",
+    description: "The mount point of an empty disk on the host. Not for kelp up.",
   }),
   metadataDisk: json.string({
     maxLength: 1024,
     description:
-      "A directory on an SSD of the host for the journal and metadata. OSDs can share it.",
+      "The mount point of an SSD of the host for the journal and metadata. OSDs can share it.",
   }),
 });
 
@@ -71,6 +71,7 @@ export const addOsd = defineOperation({
   output: osdResultView,
   async run(context, { host, disk, metadataDisk }) {
     const agent = await findAgentForNewOsd(context, { host, disk, metadataDisk });
+    if (disk !== undefined) await guardNewDisks(context, agent, { disk, metadataDisk });
     const { osd, text } =
       disk === undefined || host === undefined
         ? await runAgentCommand(agent, { type: "addOsd", host })
@@ -127,6 +128,21 @@ export async function locateOsd(context: OperationContext, id: number) {
   const { client, keyring } = context.session;
   const { osd, info } = requireOsd(await context.map(), id);
   return { osd, agent: { ...findAgent(info.host, await readAgents(client)), keyring } };
+}
+
+/** An API admin must not put data in a directory that something else may erase (invariant S22). */
+export async function guardNewDisks(
+  context: OperationContext,
+  agent: AgentEndpoint,
+  paths: { readonly disk: string; readonly metadataDisk: string | undefined },
+): Promise<void> {
+  if (context.caller.role !== "apiAdmin") return;
+  const hint = "To use the directory anyway, run kelp disk add or kelp disk replace.";
+  if (!(await context.map()).features.has("safe-recovery"))
+    throw errorWithHint("DENIED", "cannot check a new disk until the upgrade is finished.", hint);
+  const response = await requestAgent(agent, { type: "checkMounts", ...paths });
+  if (response?.type === "agentError") throw errorWithHint("DENIED", `${response.message}.`, hint);
+  requireDone(response, agent);
 }
 
 async function findAgentForNewOsd(

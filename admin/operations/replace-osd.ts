@@ -43,7 +43,13 @@ import { type ReplacementView, replacementView } from "../view/schemas.ts";
 import { type OperationContext, waitUntil } from "./context.ts";
 import { queryAllDisks, queryDisks, whyWrongDisk } from "./disks.ts";
 import { defineOperation } from "./operation.ts";
-import { countUndersizedWithout, destroyOsd, requireOsd, whyRejected } from "./osds.ts";
+import {
+  countUndersizedWithout,
+  destroyOsd,
+  guardNewDisks,
+  requireOsd,
+  whyRejected,
+} from "./osds.ts";
 
 const REPORT_TIMEOUT_MS = 30_000;
 
@@ -53,7 +59,7 @@ const newPath = json.optional(
 const replacementOptions = {
   disk: newPath,
   metadataDisk: newPath,
-  /** Accept a new disk that is too small, or that is not a separate mount point. */
+  /** Accept a new disk that is too small, or, in the CLI, one that is not a separate mount point. */
   force: optionalFlag,
   /** Allow a disk that may still work to be taken out of service before it has a successor. */
   confirm: optionalFlag,
@@ -142,6 +148,7 @@ async function checkNewDisk(target: Target) {
     // A working disk whose store has never booted is the new one of an interrupted replacement.
     if (old.state !== "unmounted" && !(info.born === 0 && isWorking(old))) return undefined;
   }
+  await guardNewDisks(context, agent, { disk, metadataDisk });
   const expected = keepsOld ? successorUuidOf(info) : info.born === 0 ? info.uuid : "";
   const request = { osd, disk, metadataDisk, uuid: expected, keepsOld, force };
   const response = await requestAgent(agent, { type: "checkReplacement", ...request });

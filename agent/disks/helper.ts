@@ -72,6 +72,12 @@ async function transferOwnership(requested: string, user: string): Promise<strin
   }
 }
 
+/** Excludes bind mounts, which can be another name for a system directory. */
+export function isDiskRoot(path: string, mount?: Pick<Mount, "point" | "subtree" | "type">) {
+  if (mount?.point !== path || mount.subtree !== "/") return false;
+  return DISK_FILE_SYSTEMS.includes(mount.type);
+}
+
 export function whyNotTransferable(directory: {
   readonly path: string;
   readonly mount: Pick<Mount, "point" | "subtree" | "type"> | undefined;
@@ -81,9 +87,7 @@ export function whyNotTransferable(directory: {
   const { path, mount, owner, names } = directory;
   if (!DISK_PARENTS.some((parent) => path.startsWith(parent)))
     return `it is not below ${DISK_PARENTS.join(" or ")}`;
-  // A bind mount can be another name for a system directory.
-  if (mount?.point !== path || mount.subtree !== "/" || !DISK_FILE_SYSTEMS.includes(mount.type))
-    return "no disk is mounted there";
+  if (!isDiskRoot(path, mount)) return "no disk is mounted there";
   if (owner !== 0) return "it belongs to another user";
   return names.every((name) => name === LOST_AND_FOUND) ? undefined : "it is not empty";
 }

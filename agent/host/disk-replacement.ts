@@ -8,6 +8,7 @@ import { readIdentity } from "../../osd/daemon/data-directory.ts";
 import { findMount } from "../../osd/store/block-devices.ts";
 import { detectDeviceClass } from "../../osd/store/device-class.ts";
 import { DiskSpace } from "../../osd/store/disk-space.ts";
+import { isDiskRoot } from "../disks/helper.ts";
 import { type Layout, listMetadataDisks, withoutDaemon } from "../layout/layout.ts";
 import { checkDisk } from "../layout/preflight.ts";
 import { hasUnit, requirePersistent } from "./systemd.ts";
@@ -51,6 +52,17 @@ export async function checkReplacement(
   const { totalBytes: bytes } = await new DiskSpace(disk).readUsage();
   const [identity, deviceClass] = [await readIdentity(disk), await detectDeviceClass(disk)];
   return { type: "newDisk", uuid: identity?.uuid, bytes, deviceClass };
+}
+
+/** Throws unless each directory is a disk of its own, or a metadata disk that is already in use. */
+export async function checkMounts({ disk, metadataDisk }: OsdDisks, inUse: readonly DiskReport[]) {
+  const isShared = inUse.some((each) => each.path === metadataDisk && isWorking(each));
+  for (const directory of metadataDisk === undefined || isShared ? [disk] : [disk, metadataDisk]) {
+    const path = await realpath(directory).catch(() => directory);
+    const mount = await findMount(path);
+    if (!isDiskRoot(path, mount) || mount?.isSystemDisk)
+      throw usageError(`no disk is mounted at ${directory}`);
+  }
 }
 
 /** The mount point of an unmounted disk looks like an empty disk (invariant O14). */

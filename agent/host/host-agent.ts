@@ -81,7 +81,7 @@ import {
 } from "../supervisor/daemon-agent.ts";
 import { handleJoin } from "./admission.ts";
 import { createCertificateJob } from "./certificate-renewal.ts";
-import { checkOsdDisks, checkReplacement, type OsdDisks } from "./disk-replacement.ts";
+import { checkMounts, checkOsdDisks, checkReplacement, type OsdDisks } from "./disk-replacement.ts";
 import { describeShortfall, planMonitors } from "./growth.ts";
 import { JOIN_PORT } from "./join-protocol.ts";
 import { JoinServer } from "./join-server.ts";
@@ -190,6 +190,11 @@ export class HostAgent extends DaemonAgent<JoinedLayout> {
         return refuse("an OSD on a host needs a disk; run kelp disk add HOST:PATH");
       case "checkDisk":
         return await this.enqueue(async () => done((await this.#checkDisks(message)).disk));
+      case "checkMounts":
+        return await this.enqueue(async () => {
+          await checkMounts(message, this.#disks.list());
+          return done(message.disk);
+        });
       case "addDisk":
         return await this.enqueue(() => this.#addDisk(message));
       case "queryDisks": {

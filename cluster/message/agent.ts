@@ -83,6 +83,8 @@ export const agentRegistry = createRegistry(
     restartDaemon: { id: 0x0609, body: messageBody({ name: str }) },
     /** Checks that `addDisk` would accept the directory. */
     checkDisk: { id: 0x060a, body: messageBody(osdDisks) },
+    /** Checks that a disk is mounted at each directory. Needs the feature "safe-recovery". */
+    checkMounts: { id: 0x0677, body: messageBody(osdDisks) },
     /** Runs an OSD whose ID and credential the sender has obtained. */
     addDisk: { id: 0x060b, body: newOsd },
     /** With `osd`, probes and reports only that OSD's disks. */

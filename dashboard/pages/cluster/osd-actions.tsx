@@ -237,12 +237,12 @@ function AddDiskDialog({ onClose }: { onClose: () => void }) {
           ))}
         </select>
       </Field>
-      <Field label="Disk" hint="An empty directory on that host, such as /mnt/disk2.">
+      <Field label="Disk" hint="The mount point of an empty disk, such as /mnt/disk2.">
         <input required spellcheck={false} {...disk} />
       </Field>
       <Field
         label="Metadata SSD"
-        hint="Optional. A directory for the journal and metadata of a hard disk. OSDs can share it."
+        hint="Optional. A mount point for the journal and metadata of a hard disk. OSDs can share it."
       >
         <input spellcheck={false} {...metadataDisk} />
       </Field>

@@ -1,4 +1,5 @@
 /** Changing and removing hosts, with a real controller and a host agent that runs no processes. */
+
 import { readdirSync } from "node:fs";
 import { mkdir, rename, rm, symlink } from "node:fs/promises";
 import { createServer } from "node:net";
@@ -6,12 +7,15 @@ import { join } from "node:path";
 import { beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
 import { DiskChecks } from "../../../admin/daemon/disk-checks.ts";
 import { OperationContext } from "../../../admin/operations/context.ts";
+import { addOsd } from "../../../admin/operations/osds.ts";
+import { replaceOsd } from "../../../admin/operations/replace-osd.ts";
 import { DiskMonitor } from "../../../agent/disks/disk-monitor.ts";
 import * as replacement from "../../../agent/host/disk-replacement.ts";
 import { HostAgent } from "../../../agent/host/host-agent.ts";
 import { listDaemons } from "../../../agent/layout/daemons.ts";
 import { readLayout } from "../../../agent/layout/data-directory.ts";
 import { type JoinedLayout, LAYOUT_FORMAT } from "../../../agent/layout/layout.ts";
+import { withContext } from "../../../cli/connect/controller.ts";
 import { osdId, peerName } from "../../../cluster/base/ids.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import { createAlertPublisher } from "../../../cluster/coordination/alert-publisher.ts";
@@ -278,6 +282,26 @@ test("disk add does not advise a running host to rejoin for another host's disk"
   await claimDirectory(diskOf(2), CLUSTER_ID, uuidOf(2));
   const { exitCode, err } = await kelp.run("disk", "add", `h3:${diskOf(2)}`);
   expect([exitCode, err]).toEqual([3, expect.not.stringMatching(/kelp\s+(?:host|down|join)/)]);
+});
+
+test("S22: an API admin cannot use a directory that is not a disk", async () => {
+  await addHost("h3", ["osd"]);
+  await startAgent([3]);
+  await mkdir(diskOf(4));
+  await withContext({}, async ({ session, caller }) => {
+    const context = new OperationContext(session, { ...caller, role: "apiAdmin" });
+    const expectDenial = async (disk: string) => {
+      const denied = { code: "DENIED" };
+      await expect(addOsd.run(context, { host: "h3", disk })).rejects.toMatchObject(denied);
+      await expect(replaceOsd.run(context, { osd: 3, disk, force: true })).rejects.toMatchObject(
+        denied,
+      );
+    };
+    for (const disk of [diskOf(4), "/proc", "/"]) await expectDenial(disk);
+    vi.spyOn(context, "map").mockResolvedValue({ ...kelp.map, features: new Set() });
+    await expectDenial(diskOf(4));
+  });
+  expect([kelp.map.osds.size, readdirSync(diskOf(4))]).toEqual([4, []]);
 });
 
 test("osd kill is recorded even if the agent does not confirm it", async () => {

@@ -217,7 +217,7 @@ async function addAndRemoveStorageHost(guide: Guide): Promise<void> {
   await guide.host(3).run(`kelp osd kill ${osd}`);
   expect(await postToDashboard(guide, `/osds/${osd}/start`, {})).toContain(`osd.${osd} started`);
   const disk = { host: "host5", disk: "/mnt/disk3" };
-  expect(await postToDashboard(guide, "/osds", disk)).toContain("added on host5");
+  expect(await postToDashboard(guide, "/osds", disk)).toContain("no disk is mounted");
   await timed("drain and remove host5", () => guide.follow("Remove a host"));
   await waitFor("host5 has stopped", () => host.listPids().length === 0, { intervalMs: 200 });
   const listed = ["mnt/disk1", "mnt/disk2", "var/lib/kelp"].map((path) => host.pathOf(path));

@@ -394,3 +394,21 @@ s.send(b"""{"claim": "/mnt/link"}"""); s.shutdown(socket.SHUT_WR); assert s.recv
     expect(await run("stat -c %U /var/spool")).toBe("root");
   });
 });
+
+describe.skipIf(!KELP_LONG || checkNamespaceSupport())("admin API", { timeout: TIMEOUT_MS }, () => {
+  useContainer();
+
+  test("S22: adds a mounted disk, which may share the metadata directory", async () => {
+    await run(`kelp bootstrap --name host1 --address ${ADDRESS} --disk /mnt/disk1 --metadata-disk /mnt/ssd --no-nbd --no-nfs --systemd
+      install -d -o kelp /mnt/spare`);
+    await mountDisk("/mnt/disk2");
+    const key = await run("kelp user api-key create default | grep -o '[^ ]*$' | paste -sd:");
+    const add = (disk: string, metadataDisk?: string) =>
+      run(`curl -sS -o /dev/null -w '%{http_code}' --cacert /var/lib/kelp/tls/ca.pem --user '${key}' \\
+        --json '${JSON.stringify({ host: "host1", disk, metadataDisk })}' https://${ADDRESS}:9080/v1/osds`);
+    await expect.poll(() => add("/var/tmp"), WAIT).toBe("403");
+    expect(await add("/mnt/disk2", "/mnt/spare")).toBe("403");
+    // The agent may have last probed the metadata directory before osd.0 had started.
+    await expect.poll(() => add("/mnt/disk2", "/mnt/ssd"), WAIT).toMatch(/^20/);
+  });
+});

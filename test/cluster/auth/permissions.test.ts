@@ -55,7 +55,7 @@ const AGENT: Table = {
     startOsd killOsd addOsd shutdown queryAgent removeOsd stopOsd corruptReplica
     queryDaemons restartDaemon checkDisk addDisk leaveCluster checkServer addServer removeServer
     queryDisks disks checkReplacement newDisk replaceDisk forgetOsd resetOsd
-    checkAddress setDemoLoad queryDemoLoad demoLoad
+    checkAddress checkMounts setDemoLoad queryDemoLoad demoLoad
     queryKeys installKeys advanceKeys keyStatus agentDone agentError agent daemons`,
 };
 const BACKUP: Table = { "monitor admin": "readBackup backupChunk" };

@@ -153,4 +153,15 @@ export const JOIN_MUTANTS: readonly Mutant[] = [
       title: "refuses directories that a restart erases",
     },
   },
+  {
+    name: "join/api-adds-any-directory",
+    invariant: "S22: an API admin can add only a disk of its own.",
+    file: "agent/host/disk-replacement.ts",
+    find: "!isDiskRoot(path, mount) ||",
+    replace: "!isDiskRoot(path, mount) &&",
+    killedBy: {
+      test: "test/agent/host/host-agent.long.test.ts",
+      title: "an API admin cannot use a directory",
+    },
+  },
 ];
