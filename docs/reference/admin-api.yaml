@@ -7637,11 +7637,11 @@ paths:
                 disk:
                   type: string
                   maxLength: 1024
-                  description: An empty directory on the host. Not for kelp up.
+                  description: The mount point of an empty disk on the host. Not for kelp up.
                 metadataDisk:
                   type: string
                   maxLength: 1024
-                  description: A directory on an SSD of the host for the journal and metadata.
+                  description: The mount point of an SSD of the host for the journal and metadata.
                     OSDs can share it.
       x-operation: osd.add
       x-audience: admin
@@ -10136,11 +10136,11 @@ paths:
                 disk:
                   type: string
                   maxLength: 1024
-                  description: An empty directory on the host. Not for kelp up.
+                  description: The mount point of an empty disk on the host. Not for kelp up.
                 metadataDisk:
                   type: string
                   maxLength: 1024
-                  description: A directory on an SSD of the host for the journal and metadata.
+                  description: The mount point of an SSD of the host for the journal and metadata.
                     OSDs can share it.
       x-audience: admin
       responses:
