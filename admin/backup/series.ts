@@ -211,13 +211,11 @@ export class Series {
     );
   }
 
-  /** Returns the size of the chunks that `readChunks` would yield, from the indexes alone. */
-  async measureChunks({ pages }: Manifest, from = 0): Promise<number> {
-    let bytes = 0;
+  /** Yields the entries of the chunks that `readChunks` would yield, from the indexes alone. */
+  async *listChunks({ pages }: Manifest, from = 0) {
     for await (const entries of readAhead([...pages], (page) => this.readIndex(...page)))
       for (const { position, object } of entries ?? [])
-        if (object !== undefined && position * CHUNK_SIZE >= from) bytes += CHUNK_SIZE;
-    return bytes;
+        if (object !== undefined && position * CHUNK_SIZE >= from) yield { position, object };
   }
 
   /** Yields the chunks at or after offset `from`. Without `onDamage`, a damaged one is an error. */

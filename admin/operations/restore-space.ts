@@ -18,6 +18,7 @@ type Pool = PoolId | string;
 type Target = Readonly<{ name: string; path: string }>;
 export type Selection = Target & { readonly to?: Target | undefined };
 type Part = Readonly<{ target: string; to?: string | undefined }>;
+type Bound = Readonly<{ bytes: number; pools: readonly Pool[] }>;
 type Fits = (demand: Demand) => boolean;
 
 /** The bytes that a restore adds to each pool, before replication. */
@@ -65,19 +66,21 @@ export interface PathRestore {
   readonly kind: HistoryKind;
   readonly input: Selection & { readonly isDryRun: boolean };
   /** An upper bound of the demand. If it fits in each of these pools, nothing is measured. */
-  readonly bound?: { readonly bytes: number; readonly pools: readonly Pool[] } | undefined;
+  readonly bound?: Bound | undefined;
   measure(part: Selection): Promise<Demand>;
+}
+
+/** Returns false if the free space is unknown, because the restore may turn out to need none. */
+export function fitsBound(context: OperationContext, { bytes, pools }: Bound): Promise<boolean> {
+  return readSpace(context)
+    .then((findShortage) => !pools.some((pool) => findShortage(new Demand().add(pool, bytes))))
+    .catch(() => false);
 }
 
 /** Like `requireSpace`, for a restore whose parts are folders, files or objects. */
 export async function requirePathSpace(context: OperationContext, restore: PathRestore) {
   const { bound, input, measure } = restore;
-  const fitsBound = async (bytes: number, pools: readonly Pool[]) => {
-    const findShortage = await readSpace(context);
-    return !pools.some((pool) => findShortage(new Demand().add(pool, bytes)));
-  };
-  // Unknown free space is an error only if the restore turns out to need any.
-  if (bound && (await fitsBound(bound.bytes, bound.pools).catch(() => false))) return;
+  if (bound && (await fitsBound(context, bound))) return;
   const demand = await measure(input);
   await requireSpace(context, demand, (fits) => findPath(restore, demand, fits));
 }

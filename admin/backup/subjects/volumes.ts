@@ -1,13 +1,14 @@
 /** Lists and restores volumes for the backup operations. */
 import { BLOCK_SERVICE } from "../../../block/volume/environment.ts";
+import { findNonZero } from "../../../block/volume/writer.ts";
 import { assert } from "../../../cluster/base/assert.ts";
 import { OperationError } from "../../../cluster/base/operation-error.ts";
 import type { OperationContext } from "../../operations/context.ts";
-import { Demand, requireSpace } from "../../operations/restore-space.ts";
+import { Demand, fitsBound, requireSpace } from "../../operations/restore-space.ts";
 import { openVolumes } from "../../operations/volumes.ts";
 import { needsBackup } from "../plan.ts";
 import type { Repository } from "../repository.ts";
-import type { Manifest } from "../series.ts";
+import { CHUNK_SIZE, type Manifest, PAGE_CHUNKS, type Series } from "../series.ts";
 import {
   findResumableId,
   removeBackupSnapshots,
@@ -15,6 +16,8 @@ import {
   withVolumeSource,
 } from "../volumes.ts";
 import type { BackupProvider } from "./provider.ts";
+
+const MAX_SAMPLED_CHUNKS = 256;
 
 export async function openVolumeBackups(
   context: OperationContext,
@@ -28,9 +31,14 @@ export async function openVolumeBackups(
   const estimate: BackupProvider["estimate"] = async (series, manifest, input) => {
     const current = await volumes.catalog.read(input.name);
     const isResumed = findResumableId(series, current) === manifest.backup.id;
-    const bytes = await series.measureChunks(manifest, isResumed ? current?.transfer?.offset : 0);
-    const pool = current ? poolSettings.get(current.pool)?.name : input.pool;
-    return new Demand().add(pool ?? choosePool(manifest) ?? BLOCK_SERVICE.poolName, bytes);
+    const list = () => series.listChunks(manifest, isResumed ? current?.transfer?.offset : 0);
+    const named = current ? poolSettings.get(current.pool)?.name : input.pool;
+    const pool = named ?? choosePool(manifest) ?? BLOCK_SERVICE.poolName;
+    let count = 0;
+    for await (const _ of list()) count += 1;
+    const bytes = count * CHUNK_SIZE;
+    if (await fitsBound(context, { bytes, pools: [pool] })) return new Demand().add(pool, bytes);
+    return new Demand().add(pool, await sampleDataBytes(series, list(), count));
   };
   return {
     async *listSubjects() {
@@ -84,4 +92,21 @@ export async function openVolumeBackups(
       return { ...report, notes: [`The replaced data is in the snapshot ${name}@${undo.name}.`] };
     },
   };
+}
+
+/** Estimates the bytes that a restore stores. It skips runs of zeros, which the indexes do not show. */
+async function sampleDataBytes(
+  series: Series,
+  chunks: ReturnType<Series["listChunks"]>,
+  count: number,
+): Promise<number> {
+  // An odd stride does not keep hitting the same place in a guest file system's block groups.
+  const stride = Math.ceil(count / MAX_SAMPLED_CHUNKS) | 1;
+  let [index, bytes] = [0, 0];
+  for await (const chunk of chunks) {
+    if (index++ % stride !== 0) continue;
+    const data = await series.readChunk(Math.floor(chunk.position / PAGE_CHUNKS), chunk);
+    for (const { length } of data ? findNonZero(data) : []) bytes += length * stride;
+  }
+  return bytes;
 }

@@ -224,6 +224,18 @@ test("restores from backups count staging copies, and the pools that share a dis
   expect((await s3.listObjectsV2({ Bucket })).KeyCount).toBe(4);
 });
 
+test("a sparse volume needs space only for its data", async () => {
+  const { setFree, backUp } = await start();
+  const [file, image] = [join(temporaryDirectory(), "image"), Buffer.alloc(8 * MIB)];
+  for (let offset = 0; offset < image.length; offset += MIB) DATA.copy(image, offset, 0, 4096);
+  writeFileSync(file, image);
+  await json(`volume import ${file} disk`);
+  await backUp();
+  await json("volume rm disk --yes");
+  await setFree(2);
+  await json("backup restore volume:disk");
+});
+
 test("lost data fails a restore from history, and returns from the backup", async () => {
   const { cluster, s3, backUp, fillShare, fillVolume, fillBucket } = await start();
   const { count } = await fillShare();
