@@ -148,7 +148,7 @@ async function checkQuotas(
 /** Asks before objects are restored under settings that an intruder may have made (invariant H18). */
 export async function confirmExposure(
   context: OperationContext,
-  input: RestoreInput,
+  input: Pick<RestoreInput, "atMs" | "confirm">,
   { source, target, atMs }: Pick<RestoreRequest, "source" | "target" | "atMs">,
 ): Promise<void> {
   const { owner: id } = target ?? source;

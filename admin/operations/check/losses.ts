@@ -3,12 +3,17 @@ import { messageOf } from "../../../cluster/base/error.ts";
 import { sanitize } from "../../../cluster/base/format.ts";
 import { OperationError } from "../../../cluster/base/operation-error.ts";
 import { type Loss, readLosses, removeLosses } from "../../../cluster/coordination/loss-list.ts";
+import { confirmExposure } from "../../history/bucket-restore.ts";
+import { parseBucketName } from "../../view/buckets.ts";
+import { parseTarget } from "../../view/history.ts";
 import { optionalText } from "../../view/json-schema.ts";
+import type { OperationContext } from "../context.ts";
+import { openIndex } from "../gateway.ts";
 import { defineOperation } from "../operation.ts";
 import { refillBucket } from "./refill.ts";
 
 const REFILL_WARNING =
-  "deleted keys may return, and changes that no backup or replica has stay lost; refilled objects are private, and the history of their range starts again";
+  "deleted keys may return, and changes that no backup or replica has stay lost; refilled objects get a private ACL, and the history of their range starts again";
 
 /** Shows the losses before the confirmation. */
 type ShowLosses = (losses: readonly Loss[]) => void;
@@ -46,8 +51,9 @@ export const refillLosses = defineOperation({
     const { confirm, progress, signal } = context.caller;
     const all = await readLosses(client);
     show(all);
-    for (const target of new Set(all.flatMap((each) => (each.range ? each.target : [])))) {
-      confirm?.(REFILL_WARNING);
+    const targets = new Set(all.flatMap((each) => (each.range ? each.target : [])));
+    if (targets.size > 0) confirm?.(await describeRefill(context, targets));
+    for (const target of targets) {
       await context.audit(`started to refill ${target}`);
       const losses = all.filter((each) => each.range && each.target === target);
       try {
@@ -62,3 +68,16 @@ export const refillLosses = defineOperation({
   },
   audit: (_, remaining) => `finished a refill; recorded losses left: ${remaining.length}`,
 });
+
+/** Names every setting that exposes the objects, because their age is not yet known (invariant H18). */
+async function describeRefill(context: OperationContext, targets: Iterable<string>) {
+  const { buckets } = await openIndex(context);
+  const lines = [REFILL_WARNING];
+  const input = { atMs: 0, confirm: (...warnings: string[]) => void lines.push(...warnings) };
+  for (const name of targets)
+    await buckets
+      .get(parseBucketName(parseTarget(name).name))
+      .then((target) => confirmExposure(context, input, { source: target, target, atMs: 0 }))
+      .catch((error) => lines.push(`cannot review the settings of ${name}: ${messageOf(error)}`));
+  return lines.join("\n  ");
+}

@@ -112,7 +112,9 @@ test("lost keys are refilled from a locked backup that is past its retention", a
   expect(await exitCodeOf(`backup restore s3://photos --id ${id} --dry-run`)).toBe(0);
   expect(await json(`${restore} --dry-run`)).toMatchObject({ restored: 2, failed: 0 });
 
-  expect(await exitCodeOf("check --refill")).toBe(3);
+  await s3.putBucketAcl({ Bucket, ACL: "public-read" });
+  const err = expect.stringContaining("s3://photos: ACL");
+  expect(await attempt("check --refill")).toMatchObject({ exitCode: 3, err });
   await followAdvice(kelp, "DATA_LOST", { confirm: true });
   await expectRefilled();
 });
