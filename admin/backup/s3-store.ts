@@ -142,6 +142,7 @@ export class S3Store implements ObjectStore {
     const list = includesDeleted && (await this.isVersioned()) ? listVersionEntries : listEntries;
     let [count, pageCount] = [0, 0];
     for await (const page of list(this.client, this.#locate(directory + initial), "/")) {
+      // Empty pages always count, so that a faulty server cannot stall an unlimited scan.
       if (!isUnlimited || page.length === 0) pageCount += 1;
       if (pageCount > MAX_LISTING_PAGES) throw tooManyObjects(directory);
       for (const entry of page) {

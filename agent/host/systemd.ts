@@ -1,5 +1,4 @@
 /** `--systemd`: runs a host's daemons as a sandboxed service, and each server under its own user. */
-
 import { type SpawnSyncOptions, spawnSync } from "node:child_process";
 import { constants, existsSync, readFileSync } from "node:fs";
 import { lstat, open, readdir, realpath } from "node:fs/promises";

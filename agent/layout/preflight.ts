@@ -1,5 +1,4 @@
 /** Checks that a host's address, ports and disks are usable. Only the owner of an empty disk may change. */
-
 import { randomInt } from "node:crypto";
 import { createSocket } from "node:dgram";
 import { constants } from "node:fs";

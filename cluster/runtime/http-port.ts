@@ -2,7 +2,6 @@
  * A daemon's HTTP monitoring endpoint: `/metrics` for Prometheus, `/healthz` (liveness), `/readyz`
  * (readiness) and any daemon-specific JSON pages.
  */
-
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
 import type { Socket } from "node:net";
 import { assert } from "../base/assert.ts";

@@ -5,7 +5,6 @@
  * A term starts by loading the newest map and the recent history. Every write is fenced by a check
  * of the election znode, so a deposed controller cannot change anything (invariant C2).
  */
-
 import { isClusterError } from "../../cluster/base/error.ts";
 import { type Epoch, epoch, type OsdId, osdId } from "../../cluster/base/ids.ts";
 import type { Log } from "../../cluster/base/log.ts";

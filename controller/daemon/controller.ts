@@ -2,7 +2,6 @@
  * The I/O driver of the controller. It runs the election and connects the state machine in core/ to
  * the coordinator, OSDs and operators. All decisions are made in core/.
  */
-
 import type { UpmapChanges } from "../../cluster/balancer/upmap-changes.ts";
 import { unreachable } from "../../cluster/base/assert.ts";
 import { USER_AUTHOR_PREFIX } from "../../cluster/base/author.ts";

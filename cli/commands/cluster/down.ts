@@ -1,5 +1,4 @@
 /** `kelp down`: stops the cluster that `kelp up` started, or the daemons of a joined host. */
-
 import { setTimeout as delay } from "node:timers/promises";
 import type { Command } from "@commander-js/extra-typings";
 import { requireOkToStop } from "../../../admin/operations/hosts.ts";

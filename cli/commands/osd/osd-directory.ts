@@ -1,5 +1,4 @@
 /** `kelp osd mkfs`, `fsck` and `extract`: offline operations on an OSD's data directory. */
-
 import { join } from "node:path";
 import type { Command } from "@commander-js/extra-typings";
 import { changeMap } from "../../../admin/operations/cluster.ts";

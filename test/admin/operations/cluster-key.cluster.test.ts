@@ -1,5 +1,4 @@
 /** Key rotation with daemons in this process, and a thief of the old key (invariants S9 and S10). */
-
 import { randomBytes, randomInt } from "node:crypto";
 import { copyFileSync, existsSync, mkdirSync, rmSync, writeFileSync } from "node:fs";
 import fc from "fast-check";

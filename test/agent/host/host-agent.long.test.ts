@@ -1,5 +1,4 @@
 /** Changing and removing hosts, with a real controller and a host agent that runs no processes. */
-
 import { readdirSync } from "node:fs";
 import { mkdir, rename, rm, symlink } from "node:fs/promises";
 import { createServer } from "node:net";

@@ -1,5 +1,4 @@
 /** Root installs the unit from a host.json that the unprivileged service can write. */
-
 import { randomUUID } from "node:crypto";
 import { realpathSync, symlinkSync } from "node:fs";
 import { chmod, chown, mkdir } from "node:fs/promises";
