@@ -1,12 +1,14 @@
 /** The changes that an admin may make through the admin API. All others need the CLI (invariant A5). */
-import { errorWithHint } from "../../cluster/base/operation-error.ts";
+import { errorWithHint, OperationError } from "../../cluster/base/operation-error.ts";
 import { DAY_MS } from "../../cluster/base/units.ts";
 import { API_SETTINGS } from "../../cluster/coordination/config-scopes.ts";
 import { readUndo } from "../../cluster/coordination/map-reader.ts";
-import type { MapFlag } from "../../cluster/map/osd-map.ts";
-import { isReweighting } from "../../cluster/map/undo.ts";
+import type { MapFlag, OsdMap } from "../../cluster/map/osd-map.ts";
+import { isReweighting, undo } from "../../cluster/map/undo.ts";
 import type { Command, CommandName, CommandOf } from "../../cluster/message/command.ts";
+import { countOsds, samplePgs } from "../../controller/commands/pool-hazards.ts";
 import { DEFAULT_SIZE } from "../../controller/commands/replication.ts";
+import { WEIGHT_ONE } from "../../crush/map/weight.ts";
 import type { User } from "../../gateway/users/user.ts";
 import type { OperationContext } from "./context.ts";
 
@@ -81,20 +83,22 @@ async function findRefusal(context: OperationContext, command: Command): Promise
   if (allowed === undefined) return `run ${type}`;
   for (const [field, value] of Object.entries(fields))
     if (value !== undefined && !allowed.includes(field)) return `set ${field} in ${type}`;
-  const findPool = async (name: string) =>
-    [...(await context.map()).poolSettings.values()].find((pool) => pool.name === name);
-  const checkPlacement = async () =>
-    (await context.preview({ commands: [command] })).undersizedCount > 0 &&
-    "leave PGs with too few OSDs";
+  const map = await context.map();
+  const findPool = (name: string) =>
+    [...map.poolSettings.values()].find((pool) => pool.name === name);
   switch (command.type) {
     case "osdOut":
-      return command.reduceRedundancy ? "reduce redundancy" : await checkPlacement();
+      if (command.reduceRedundancy) return "reduce redundancy";
+      return checkPlacement(map, withWeight(map, command.osds, 0));
     case "osdReweight":
-      return await checkPlacement();
+      return checkPlacement(map, withWeight(map, [command.osd], command.weight));
     case "undo": {
       const record = await readUndo(context.session.client, command.epoch);
       if (!isReweighting(record?.undoEntries ?? [])) return `undo epoch ${command.epoch}`;
-      return await checkPlacement();
+      const result = undo(map, record?.undoEntries ?? []);
+      if (result.type === "undone") return checkPlacement(map, result.map);
+      const problem = `cannot undo epoch ${command.epoch}: ${result.conflicts[0]}`;
+      throw new OperationError("REJECTED", problem, { reason: "IN_USE" });
     }
     case "flagSet":
       return command.flags.some((flag) => !API_FLAGS.includes(flag)) && `set ${command.flags}`;
@@ -102,14 +106,28 @@ async function findRefusal(context: OperationContext, command: Command): Promise
       return (command.size ?? DEFAULT_SIZE) < DEFAULT_SIZE && `choose size ${command.size}`;
     case "poolRename":
       // A concurrent rename could also swap the pool whose size poolSet has checked.
-      return Boolean((await findPool(command.from))?.application) && "rename a pool that is in use";
+      return Boolean(findPool(command.from)?.application) && "rename a pool that is in use";
     case "poolSet": {
       const { name, size = Infinity, nodelete } = command;
       if (nodelete === false) return "clear a pool's nodelete flag";
       // Setting the current size would stop an automatic pool from growing with the hardware.
-      return size <= ((await findPool(name))?.size ?? 0) && "lower or pin a pool's size";
+      return size <= (findPool(name)?.size ?? 0) && "lower or pin a pool's size";
     }
     default:
       return false;
   }
+}
+
+/** Counts down OSDs too, because an API admin can stop one before marking it out. */
+function checkPlacement(before: OsdMap, after: OsdMap) {
+  const pgs = [...before.pools.keys()].flatMap((pool) => samplePgs(before, pool));
+  const isReduced = pgs.some((pg) => countOsds(after, pg) < countOsds(before, pg));
+  return isReduced && "leave PGs with too few OSDs";
+}
+
+function withWeight(map: OsdMap, osds: readonly number[], fraction: number): OsdMap {
+  const [reweights, weight] = [new Map(map.reweights), Math.trunc(fraction * WEIGHT_ONE)];
+  for (const [osd, old] of reweights)
+    if (osds.includes(osd)) reweights.set(osd, { ...old, weight });
+  return { ...map, reweights };
 }

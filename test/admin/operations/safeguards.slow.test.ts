@@ -1,5 +1,5 @@
 /** The changes that need the cluster key or an admin credential (invariant A5). */
-import { beforeAll, expect, test } from "vitest";
+import { beforeAll, expect, onTestFinished, test } from "vitest";
 import { createAlert, removeAlert } from "../../../admin/operations/alerts.ts";
 import { changeMap } from "../../../admin/operations/cluster.ts";
 import { removeSetting, setSetting } from "../../../admin/operations/config.ts";
@@ -108,6 +108,19 @@ test("the admin API cannot lower redundancy, directly or indirectly", async () =
   const reweighted = JSON.parse(await cluster.out("osd", "reweight", "0", "0.9", "--json"));
   await send({ type: "undo", epoch: reweighted.epoch });
   expect(cluster.map.reweights).toEqual(reweights);
+});
+
+test("the admin API cannot take further OSDs from PGs that are already undersized", async () => {
+  await cluster.out("osd", "out", "1");
+  const { epoch } = await send({ type: "osdIn", osds: [1] });
+  await cluster.out("osd", "out", "0");
+  onTestFinished(async () => void (await cluster.out("osd", "in", "0", "1")));
+  for (const command of [
+    { type: "osdOut", osds: [1] },
+    { type: "osdReweight", osd: 1, weight: 0.01 },
+    { type: "undo", epoch },
+  ])
+    await expect(send(command), command.type).rejects.toMatchObject(DENIED);
 });
 
 test.each([
