@@ -15,7 +15,10 @@ import { editUser, findUser, getUser, openUsers, readUser, throwNoSuchKey } from
 const OBJECT_NOTE = "the ACLs, locks and expiry times of single objects, which are not listed";
 const API_KEY_NOTES = [
   "share links: replace each user's oldest access key, which signs them",
-  "kelp log --security, for changes to alerts, backups, sign-in and iSCSI grants",
+  "the dashboard's URL, before you open a sign-in link: kelp endpoint info",
+  "OIDC providers and NFS clients: kelp user oidc ls, kelp fs info NAME",
+  "alerts and mutes: kelp alert ls, kelp health",
+  "backups and all other changes: kelp backup status, kelp log --security",
 ];
 
 export const revokeCompromisedKey = defineOperation({
@@ -54,15 +57,16 @@ export const revokeCompromisedKey = defineOperation({
 function revoke({ caller }: OperationContext, user: User, accessKey: string): User {
   const keys = user.keys.filter((key) => key.accessKey !== accessKey);
   const apiKeys = user.apiKeys.filter((key) => key.accessKey !== accessKey);
+  const tempUrlEpoch = randomUUID();
   const isS3Key = keys.length < user.keys.length;
   if (!isS3Key && apiKeys.length === user.apiKeys.length) {
-    if (user.compromisedKey?.accessKey === accessKey) return user;
+    if (user.compromisedKey?.accessKey === accessKey) return { ...user, tempUrlEpoch };
     // The ID may be mistyped, or the thief may have removed the key.
     if (caller.confirm === undefined) throwNoSuchKey(user, accessKey);
     caller.confirm(`${user.name} has no key ${accessKey}, so this revokes only temporary URL keys`);
   }
   const compromisedKey = { accessKey, isApiKey: !isS3Key };
-  return { ...user, keys, apiKeys, compromisedKey, tempUrlEpoch: randomUUID() };
+  return { ...user, keys, apiKeys, compromisedKey, tempUrlEpoch };
 }
 
 function describeCredentials({ name, role, keys, apiKeys, oidc }: User): string[] {

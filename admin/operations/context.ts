@@ -215,8 +215,10 @@ export class OperationContext<
   }
 
   /** Tells the alert destinations about a change and its author (invariant A14). */
-  announce(topic: Topic, text: string): Promise<void> {
-    return announce(this.session.client, topic, `${this.caller.author} ${text}`);
+  async announce(topic: Topic, text: string): Promise<void> {
+    // A daemon's credential cannot store an announcement.
+    if (!this.session.keyring.hasClusterKey) return;
+    await announce(this.session.client, topic, `${this.caller.author} ${text}`);
   }
 
   async #explainRejection(

@@ -84,10 +84,13 @@ export const setEndpoint = defineOperation({
     });
     return { endpoint: describeEndpoint(session, endpoint) };
   },
-  audit: ({ cert }, { endpoint: { s3Url, address, proxies } }) =>
+  // `kelp dashboard` puts an admin's sign-in token in a link to the dashboard's URL.
+  announce: ({ name, dashboardUrl }) => Boolean(name || dashboardUrl) && "access",
+  audit: ({ cert }, { endpoint: { s3Url, address, dashboardUrl, proxies } }) =>
     [
       `set the endpoint to ${s3Url}`,
       address && `at ${address}`,
+      dashboardUrl && `(dashboard ${dashboardUrl})`,
       proxies.length > 0 && `behind ${proxies.join(", ")}`,
       cert && "with a new certificate",
     ]

@@ -142,6 +142,7 @@ export const updateMasterKey = defineOperation({
   output: masterKeyView,
   run: (context, { name, isEnabled }) =>
     changeKey(context, name, (keys) => keys.setEnabled(name, isEnabled)),
+  announce: ({ isEnabled }) => !isEnabled && "protection",
   audit: ({ name, isEnabled }) => `${isEnabled ? "enabled" : "disabled"} master key ${name}`,
 });
 

@@ -10,8 +10,6 @@ import { guardCommand } from "./safeguards.ts";
 
 export async function applyMapChange(context: OperationContext, command: Command, force?: boolean) {
   await guardCommand(context, command, force);
-  // A daemon's credential can neither reduce protection nor store an announcement.
-  if (!context.session.keyring.hasClusterKey) return await context.execute(command, { force });
   const before = await context.map();
   const result = await context.execute(command, { force });
   const after = await context.map();

@@ -96,6 +96,8 @@ export const startReplication = defineOperation({
     await withTarget(context, target, (opened) => replicateTo(context, bucket, opened, rule));
     return await describeReplication(context, bucket);
   },
+  // Another target or prefix ends the earlier replication.
+  announce: () => "protection",
   audit: (_, { bucket, target }) => `started replicating bucket ${bucket} to ${target}`,
 });
 
@@ -153,6 +155,7 @@ export const failOver = defineOperation({
     await sleep(CACHE_TTL_MS);
     return await describeReplication(context, name);
   },
+  announce: () => "protection",
   audit: (_, { bucket, term }) => `failed over bucket ${bucket}, which is now in term ${term}`,
 });
 

@@ -178,6 +178,7 @@ export const createAccessKey = defineOperation({
     const updated = await editUser(context, input.user, add);
     return { ...updated, accessKey: key.accessKey, secretKey: key.secretKey.reveal() };
   },
+  announce: ({ readsAllBuckets = false }) => readsAllBuckets && "access",
   audit: ({ readsAllBuckets }, { name, accessKey }) =>
     `added access key ${accessKey} to user ${name}${readsAllBuckets ? "; it reads all buckets" : ""}`,
 });

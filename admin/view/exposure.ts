@@ -13,16 +13,19 @@ import { formatInstant } from "./history.ts";
 /** Changing or removing one of these can widen what the other settings allow. */
 const RESTRICTIONS: readonly BucketSetting[] = ["ownership", "policy", "publicAccessBlock"];
 
-/** Lists the settings that are not proven to be older than `sinceMs` (invariant H18). */
+/**
+ * Lists the settings that are not proven to be older than `sinceMs` (invariant H18). Without a time,
+ * it also lists the changes that expose nothing, such as the removal of a default retention.
+ */
 export function describeExposure(bucket: Bucket, owner: User | undefined, sinceMs = 0): string[] {
   const active = [...TRACKED_SETTINGS.keys()].filter((name) => isActive(bucket, owner, name));
-  if (active.length === 0) return [];
+  const relevant = active.length > 0 ? [...active, ...RESTRICTIONS] : [];
   return [...TRACKED_SETTINGS].flatMap(([name, title]) => {
     const changedMs = bucket.changedMs?.get(name);
     const subject = `s3://${formatBucketName(bucket)}: ${title}`;
     if (changedMs === undefined)
       return active.includes(name) ? `${subject} set at an unknown time` : [];
-    if (changedMs < sinceMs || !(active.includes(name) || RESTRICTIONS.includes(name))) return [];
+    if (changedMs < sinceMs || (sinceMs > 0 && !relevant.includes(name))) return [];
     const verb = bucket.settings.has(name) ? "changed" : "removed";
     return `${subject} ${verb} at ${formatInstant(changedMs)}`;
   });

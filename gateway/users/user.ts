@@ -101,7 +101,7 @@ export const userRecord = extended(
     ...fieldsV3,
     /** A random ID. Replacing it revokes all of the user's TempURL keys (invariant G50). */
     tempUrlEpoch: optional(str),
-    /** The last key that was revoked as stolen, which makes that operation idempotent. */
+    /** The last key that was revoked as stolen, so that the operation can be repeated. */
     compromisedKey: optional(record({ accessKey: str, isApiKey: bool })),
   }),
   (user) => user.tempUrlEpoch !== undefined,

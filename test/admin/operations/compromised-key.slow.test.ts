@@ -10,8 +10,18 @@ import {
   revokeCompromisedKey,
 } from "../../../admin/operations/compromised-key.ts";
 import { OperationContext, type Session } from "../../../admin/operations/context.ts";
-import { openAccounts, openIndex, openTempUrlSeal } from "../../../admin/operations/gateway.ts";
+import { removeEndpoint, setEndpoint } from "../../../admin/operations/endpoint.ts";
+import {
+  createMasterKey,
+  openAccounts,
+  openIndex,
+  openTempUrlSeal,
+  updateMasterKey,
+} from "../../../admin/operations/gateway.ts";
 import { restore, setHistory } from "../../../admin/operations/history/history.ts";
+import { runOperation } from "../../../admin/operations/operation.ts";
+import { createRemote } from "../../../admin/operations/remotes.ts";
+import { failOver, startReplication } from "../../../admin/operations/replication.ts";
 import { SECRET_REGISTRY } from "../../../admin/operations/secret-registry.ts";
 import * as users from "../../../admin/operations/users.ts";
 import { LocalDaemons } from "../../../agent/testing/local-daemons.ts";
@@ -19,6 +29,7 @@ import { createMemoryStorage } from "../../../agent/testing/storage.ts";
 import { assert } from "../../../cluster/base/assert.ts";
 import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import { DAY_MS } from "../../../cluster/base/units.ts";
+import { readAnnouncements } from "../../../cluster/coordination/announcements.ts";
 import { openCoordinator } from "../../../cluster/coordination/identity.ts";
 import { DEFAULT_MACHINE } from "../../../cluster/runtime/machine.ts";
 import { encode } from "../../../cluster/wire/codec.ts";
@@ -175,9 +186,39 @@ test("revoking a stolen key ends its temporary URL keys, lists the rest, and can
   await expect(createOwnKey.run(inFlight, {})).rejects.toMatchObject({ code: "DENIED" });
 
   await setKeys("new", "SECOND");
-  await revoke("alice");
-  expect(await countKeys()).toEqual([1, 1]);
   expect(await tryKeys("alice", "new")).toEqual([201, 201]);
+  // The thief may have set these with a second key, and then removed that key.
+  await revoke("alice");
+  await expect.poll(() => tryKeys("alice", "new"), POLL).toEqual([401, 401]);
+});
+
+test("the review lists the protections that were removed from a private bucket", async () => {
+  const [{ s3 }, Bucket] = [await createVictim("heidi"), "heidi"];
+  const PublicAccessBlockConfiguration = { IgnorePublicAcls: true };
+  await s3.putPublicAccessBlock({ Bucket, PublicAccessBlockConfiguration });
+  await s3.deletePublicAccessBlock({ Bucket });
+  const input = { user: "heidi", accessKey: "heidi" };
+  const { review } = await revokeCompromisedKey.run(site.context, input);
+  expect(review).toEqual(mentioning("s3://heidi: public access block"));
+});
+
+test("A15: announces the changes that divert sign-ins, copy data or make it unreadable", async () => {
+  await createVictim("ivan");
+  const { session } = site.context;
+  const api = new OperationContext(session, { role: "apiAdmin", author: "eve" });
+  const remote = { name: "far", url: site.endpoint, accessKey: "ivan", secretKey: SECRET };
+  await createRemote.run(api, remote);
+  await createMasterKey.run(api, { name: "ledgers" });
+  const dashboardUrl = "https://thief.example";
+  await runOperation(api, setEndpoint, { name: "s3.example.com", dashboardUrl });
+  await removeEndpoint.run(api, {});
+  const key = { user: "ivan", accessKey: "READER", secretKey: SECRET, readsAllBuckets: true };
+  await runOperation(api, users.createAccessKey, key);
+  await runOperation(api, updateMasterKey, { name: "ledgers", isEnabled: false });
+  await runOperation(api, startReplication, { bucket: "ivan", target: "far/loot" });
+  await runOperation(api, failOver, { bucket: "loot" });
+  const texts = (await readAnnouncements(session.client)).entries.map(({ text }) => text);
+  expect(texts).toEqual(mentioning(dashboardUrl, "READER", "ledgers", "far/loot", "bucket loot"));
 });
 
 test("revoked keys do not return with the ID of a removed user", async () => {

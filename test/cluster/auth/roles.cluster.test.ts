@@ -1,5 +1,6 @@
 /** What each role can do to running daemons (invariants S2 and S3). */
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
+import { OperationContext, type Session } from "../../../admin/operations/context.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { epoch, osdId, type PoolId } from "../../../cluster/base/ids.ts";
 import { ROLES, type Role } from "../../../cluster/base/principal.ts";
@@ -67,6 +68,12 @@ async function rolesThatCan(
 
 const EVERYONE = "monitor admin osd gateway client nbd nfs";
 const OWNERS = "monitor admin";
+
+test("a change does not fail because its author's credential cannot announce it", async () => {
+  const caller = { role: "gateway", author: "test" } as const;
+  const session = sessions.gateway as Session;
+  await new OperationContext(session, caller).announce("protection", "removed remote far");
+});
 
 describe("znodes", () => {
   const OSDS = "monitor admin osd";
