@@ -1,10 +1,15 @@
 /** Recovery from the theft of an access key or an API key (invariant G50). */
 import { randomUUID } from "node:crypto";
+import { indexClass } from "../../client/class/bucket-index/index-class.ts";
 import { messageOf } from "../../cluster/base/error.ts";
 import { errorWithHint, isOperationError } from "../../cluster/base/operation-error.ts";
+import { listLocalVersions } from "../../gateway/replication/local-source.ts";
+import type { Bucket } from "../../gateway/store/buckets.ts";
+import { isIndexError } from "../../gateway/store/operation.ts";
 import { listValidKeys } from "../../gateway/swift/temp-url-keys.ts";
 import { formatIdentity, type User } from "../../gateway/users/user.ts";
-import { describeExposure } from "../view/exposure.ts";
+import { formatBucketName } from "../view/buckets.ts";
+import { describeExposure, isShared } from "../view/exposure.ts";
 import { formatInstant } from "../view/history.ts";
 import { json, text } from "../view/json-schema.ts";
 import type { OperationContext } from "./context.ts";
@@ -12,7 +17,9 @@ import { openAccounts, openIndex } from "./gateway.ts";
 import { defineOperation } from "./operation.ts";
 import { editUser, findUser, getUser, openUsers, readUser, throwNoSuchKey } from "./users.ts";
 
-const OBJECT_NOTE = "the ACLs, locks and expiry times of single objects, which are not listed";
+/** The search for shared objects must end before a request to the admin API times out. */
+const SEARCH_MS = 25_000;
+const OBJECT_NOTE = "new objects, locks and expiry times, which are not listed";
 const API_KEY_NOTES = [
   "share links: replace each user's oldest access key, which signs them",
   "the dashboard's URL, before you open a sign-in link: kelp endpoint info",
@@ -38,6 +45,7 @@ export const revokeCompromisedKey = defineOperation({
     const user = await readUser(context, name);
     const { isApiKey } = user.compromisedKey ?? {};
     const report = { review: [] as string[], isComplete: true };
+    const timeout = AbortSignal.timeout(SEARCH_MS);
     const onFailure = (error: unknown) => {
       if (isOperationError(error, "NO_GATEWAY")) return;
       report.review.push(`not checked: ${messageOf(error)}`);
@@ -46,7 +54,8 @@ export const revokeCompromisedKey = defineOperation({
     // An admin's API key can act as any user, and can change its own user's role afterwards.
     for (const each of isApiKey ? await openUsers(context).list(onFailure) : [user]) {
       report.review.push(...describeCredentials(each));
-      if (report.isComplete) await reviewStorage(context, each, report.review).catch(onFailure);
+      if (report.isComplete)
+        await reviewStorage(context, each, report.review, timeout).catch(onFailure);
     }
     report.review.push(OBJECT_NOTE, ...(isApiKey ? API_KEY_NOTES : []));
     return report;
@@ -77,11 +86,39 @@ function describeCredentials({ name, role, keys, apiKeys, oidc }: User): string[
   ].map((credential) => `${role} ${name}: ${credential}`);
 }
 
-async function reviewStorage(context: OperationContext, user: User, review: string[]) {
+async function reviewStorage(
+  context: OperationContext,
+  user: User,
+  review: string[],
+  timeout: AbortSignal,
+) {
   const { buckets } = await openIndex(context);
   review.push(...(await describeAccountKeys(context, user.id)));
-  for await (const owned of buckets.listOwnedBy(user.id))
-    review.push(...describeExposure(await buckets.reload(owned), user));
+  for await (const owned of buckets.listOwnedBy(user.id)) {
+    const bucket = await buckets.reload(owned);
+    review.push(...describeExposure(bucket, user));
+    const shared = await findSharedObject(bucket, timeout);
+    if (shared) review.push(`s3://${formatBucketName(bucket)}: ${shared}`);
+  }
+}
+
+/** History omits the change of an ACL, so no restore reverts it. It does raise the revision. */
+async function findSharedObject(bucket: Bucket, timeout: AbortSignal) {
+  for await (const page of listLocalVersions(bucket)) {
+    for (const { key, sequence, revision } of page) {
+      if (timeout.aborted) return "object ACLs not checked, because there are too many objects";
+      if (revision === 0) continue;
+      const selector = { type: "sequence", sequence } as const;
+      const live = await bucket.index
+        .callByKey(indexClass.get, key, { selector })
+        .catch((error) => {
+          if (!isIndexError(error, "NO_VERSION")) throw error;
+        });
+      if (isShared(live?.stored?.details.acl, bucket.owner))
+        return `ACLs share objects, such as ${key}`;
+    }
+  }
+  return undefined;
 }
 
 /** Counts the temporary URL keys that work in all buckets of a user or a Keystone project. */

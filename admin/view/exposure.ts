@@ -1,4 +1,5 @@
 /** Describes the settings through which an intruder could still reach a bucket's objects. */
+import { decode } from "../../cluster/wire/codec.ts";
 import { storedAcl } from "../../gateway/s3/handlers/stored-settings.ts";
 import { lockConfiguration } from "../../gateway/service/object-lock.ts";
 import { TRACKED_SETTINGS } from "../../gateway/store/bucket-changes.ts";
@@ -31,13 +32,16 @@ export function describeExposure(bucket: Bucket, owner: User | undefined, sinceM
   });
 }
 
+export function isShared(acl: Uint8Array | undefined, owner: string): boolean {
+  const grants = acl ? decode(storedAcl, acl).grants : [];
+  return grants.some(({ grantee }) => grantee.type !== "user" || grantee.id !== owner);
+}
+
 /** Whether the setting can share, copy, delete or lock an object. */
 function isActive(bucket: Bucket, owner: User | undefined, name: BucketSetting): boolean {
   switch (name) {
-    case "acl": {
-      const { grants = [] } = readSetting(bucket, name, storedAcl) ?? {};
-      return grants.some(({ grantee }) => grantee.type !== "user" || grantee.id !== bucket.owner);
-    }
+    case "acl":
+      return isShared(bucket.settings.get(name), bucket.owner);
     case "swift": {
       const settings = swift.getContainerSettings(bucket);
       const hasKeys = listValidKeys(owner, settings).length > 0;

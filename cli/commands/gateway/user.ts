@@ -311,7 +311,7 @@ function registerRemoval(key: Command, noun: string, remove: typeof removeAccess
         return await print(flags, await perform(flags, remove, input), formatUser);
       const report = await perform(flags, revokeCompromisedKey, input);
       const lines = [
-        `User ${user} no longer has key ${accessKey} or its earlier temporary URL keys.`,
+        `${user} no longer has key ${accessKey} or any temporary URL key.`,
         "Review what else the thief may have added or changed:",
         ...report.review.map((item) => `- ${item}`),
       ];

@@ -127,7 +127,11 @@ async function createVictim(name: string) {
     logIn,
     publish: () => s3.putBucketPolicy({ Bucket: name, Policy: JSON.stringify({ Statement }) }),
     /** Returns a time strictly between the earlier and the later requests. */
-    markTime: () => nextTime().finally(nextTime),
+    async markTime() {
+      const timeMs = await nextTime();
+      await nextTime();
+      return timeMs;
+    },
     async setKeys(prefix: string, accessKey = name) {
       const headers = {
         "x-auth-token": await logIn(accessKey),
@@ -200,6 +204,19 @@ test("the review lists the protections that were removed from a private bucket",
   const input = { user: "heidi", accessKey: "heidi" };
   const { review } = await revokeCompromisedKey.run(site.context, input);
   expect(review).toEqual(mentioning("s3://heidi: public access block"));
+});
+
+test("the review finds an object that the thief has published, and disabling ACLs hides it", async () => {
+  const [{ s3 }, Bucket, Key] = [await createVictim("judy"), "judy", "payroll"];
+  await s3.putObjectAcl({ Bucket, Key: "a", ACL: "private" });
+  await s3.putObject({ Bucket, Key, Body: "x" });
+  await s3.putObjectAcl({ Bucket, Key, ACL: "public-read" });
+  const { accessKey } = await users.createAccessKey.run(site.context, { user: "judy" });
+  const { review } = await revokeCompromisedKey.run(site.context, { user: "judy", accessKey });
+  expect(review).toEqual(mentioning(Key));
+  const Rules = [{ ObjectOwnership: "BucketOwnerEnforced" } as const];
+  await s3.putBucketOwnershipControls({ Bucket, OwnershipControls: { Rules } });
+  expect((await fetch(`${site.endpoint}/${Bucket}/${Key}`)).status).toBe(403);
 });
 
 test("A15: announces the changes that divert sign-ins, copy data or make it unreadable", async () => {
