@@ -1,7 +1,8 @@
 /** Selects the backups that a series keeps because they precede a loss (invariant B26). */
-import { concerns, type Loss } from "../../cluster/coordination/loss-list.ts";
+import { addLoss, concerns, type Loss, readLossList } from "../../cluster/coordination/loss-list.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { pgEntries } from "../../cluster/map/pg-table.ts";
+import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { seriesToTarget } from "../view/protection.ts";
 import { type BackupSummary, MAX_PINS, type Manifest, type Pin, STATE } from "./series.ts";
 
@@ -10,21 +11,40 @@ const FLAWED = "flawed";
 
 /** Identifies the latest losses that concern a series. Read the map before the losses. */
 export function listPinCauses(
-  { name, backup, tree }: Manifest,
+  manifest: Manifest,
   { lostPgs }: Pick<OsdMap, "lostPgs">,
   losses: readonly Loss[],
 ): string[] {
-  // The loss of a catalog concerns the state, and any subject that seems to have been removed.
-  const dependsOnCatalogs = name === STATE || backup.kind === "absent";
-  const loss = losses.findLast(
-    (each) =>
-      concerns(each, seriesToTarget(name)) || (dependsOnCatalogs && !each.target.includes(":")),
-  );
+  const { backup, tree } = manifest;
+  const loss = findLatestLoss(manifest, losses);
   const epoch = [...pgEntries(lostPgs)].reduce((max, [, pg]) => Math.max(max, pg.epoch), 0);
   const causes = backup.kind === "complete" && tree?.missingCount ? [FLAWED] : [];
   if (epoch > 0) causes.push(`epoch ${epoch}`);
   if (loss) causes.push(`loss ${loss.recordedMs}`);
   return causes;
+}
+
+function findLatestLoss({ name, backup }: Manifest, losses: readonly Loss[]) {
+  // The loss of a catalog concerns the state, and any subject that seems to have been removed.
+  const dependsOnCatalogs = name === STATE || backup.kind === "absent";
+  return losses.findLast(
+    (each) =>
+      concerns(each, seriesToTarget(name)) || (dependsOnCatalogs && !each.target.includes(":")),
+  );
+}
+
+/** Records a pin's loss again if it has vanished without ending, as in a recovery of the monitors. */
+export async function reopenForgottenLosses(client: ZooKeeperClient, newest: Manifest) {
+  const { losses, ended } = await readLossList(client);
+  if (findLatestLoss(newest, losses)) return;
+  const target = newest.name === STATE ? "cluster state" : seriesToTarget(newest.name);
+  const range = target.startsWith("s3:") ? { from: "" } : undefined;
+  const message = "its backups show a loss that was neither restored nor accepted";
+  for (const { cause } of newest.pins ?? []) {
+    const recordedMs = Number(/^loss (\d+)$/.exec(cause)?.[1]);
+    if (recordedMs >= 0 && !ended.includes(recordedMs))
+      await addLoss(client, { target, message, range, recordedMs });
+  }
 }
 
 /** Each new cause pins the last complete backup. All pins stay until no cause is left. */

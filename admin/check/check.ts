@@ -20,7 +20,7 @@ import {
   MAX_DAMAGE_ENTRIES,
   updateDamageList,
 } from "../../cluster/coordination/damage-list.ts";
-import { addLoss, concerns, type Loss, readLosses } from "../../cluster/coordination/loss-list.ts";
+import { addLoss, concerns, dateLoss, type Loss, readLosses } from "../../cluster/coordination/loss-list.ts";
 import type { ServiceRole } from "../../cluster/coordination/paths.ts";
 import { isInLostPg, wasInLostPg } from "../../cluster/map/lost-pgs.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
@@ -132,9 +132,9 @@ export class CheckPass {
         const range = location?.type === "key-range" ? location : undefined;
         const loss = { target: formatLossTarget(subject), message, range };
         const id = JSON.stringify(loss);
-        const recordedMs = Math.floor(zookeeper.clock.wallMs());
+        const add = (recordedMs: number) => addLoss(zookeeper, { ...loss, recordedMs });
         if (!this.#recordedLosses.has(id))
-          this.#recordedLosses.set(id, addLoss(zookeeper, { ...loss, recordedMs }));
+          this.#recordedLosses.set(id, dateLoss(zookeeper).then(add));
         await this.#recordedLosses.get(id);
       },
       resume: (_, check) => check(),

@@ -14,6 +14,7 @@ import {
   CREDENTIALS_PATH,
   ENDPOINT_PATH,
   HOSTS_PATH,
+  LOSSES_PATH,
   PATHS,
 } from "../../cluster/coordination/paths.ts";
 import { DEFAULT_GRACE_MS, type Job } from "../../cluster/jobs/job-runner.ts";
@@ -46,7 +47,7 @@ export class SnapshotScheduler implements Job {
   readonly #context: LeaderJobContext;
   /** The newest snapshot in `pool`, once that pool has been listed. */
   #known: { readonly pool: PoolId; readonly newest: StoredSnapshot | undefined } | undefined;
-  /** The zxid of the last change to hosts, users, credentials or settings. Cleared when a watch fires. */
+  /** The zxid of the last change to hosts, users, credentials, losses or settings. Cleared when a watch fires. */
   #changedZxid: Promise<number> | undefined;
   readonly #openOsds: () => Promise<ClusterClient>;
 
@@ -95,6 +96,7 @@ export class SnapshotScheduler implements Job {
       this.#watchChanges(HOSTS_PATH, 0),
       this.#watchChanges(ENDPOINT_PATH, 0),
       this.#watchChanges(BACKUP_PLAN_PATH, 0),
+      this.#watchChanges(LOSSES_PATH, 0),
       this.#watchChanges(ALERT_DESTINATIONS_PATH, 0),
       this.#watchChanges(PATHS.user, 0),
       this.#watchChanges(PATHS.config, 2),

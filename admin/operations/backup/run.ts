@@ -12,7 +12,7 @@ import {
   OperationError,
 } from "../../../cluster/base/operation-error.ts";
 import { pause, Semaphore } from "../../../cluster/base/waiters.ts";
-import { readLosses } from "../../../cluster/coordination/loss-list.ts";
+import { type Loss, readLosses } from "../../../cluster/coordination/loss-list.ts";
 import { BACKUP_LOCK_PATH, BACKUP_RESULTS_PATH } from "../../../cluster/coordination/paths.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { MAX_HEALTH_DETAILS } from "../../../cluster/message/query.ts";
@@ -22,7 +22,7 @@ import { currentLeader } from "../../../cluster/zookeeper/recipe/leader-election
 import { deleteIfExists, tryWithLock } from "../../../cluster/zookeeper/recipe/protected-node.ts";
 import { updateNode } from "../../../cluster/zookeeper/recipe/update-node.ts";
 import { LockingStore, removeSuperseded } from "../../backup/locks.ts";
-import { listPinCauses, listPinnedIds, updatePins } from "../../backup/pins.ts";
+import { listPinCauses, listPinnedIds, reopenForgottenLosses, updatePins } from "../../backup/pins.ts";
 import {
   ageOf,
   backupResult,
@@ -126,7 +126,8 @@ export async function listRetiredSeries(
 }
 
 type RunOptions = Shape<typeof input> & { readonly lockId: string };
-type Task = ListedSubject & { readonly bytes: number };
+/** `losses` were open before the subject was held, so they count even if they end meanwhile. */
+type Task = ListedSubject & { readonly bytes: number; readonly losses?: readonly Loss[] };
 type Job = Omit<Task, "subject"> & { readonly subject: Pick<BackupSubject, "withSource" | "hold"> };
 
 const isSmall = ({ name, bytes }: Job) => name.includes(":") && bytes < SMALL_BYTES;
@@ -263,6 +264,7 @@ class BackupRun {
     // A new subject needs a new backup of the state, which a mere retry does not make.
     const isRetry = !this.#needsBackup(STATE, STATE) && this.#plan.changedMs <= stateMs;
     const tasks: Task[] = [];
+    const losses = await readLosses(this.#context.session.client);
     await forEach((await this.#list(repository)).all, async (listed) => {
       const { id, name, exclusion, subject } = listed;
       const queued = this.#tasks.get(id);
@@ -273,7 +275,8 @@ class BackupRun {
       const error = await this.#catch(async () => {
         if (listed.error !== undefined) throw new OperationError("IO", listed.error);
         // The size only affects the order and the progress, so an unknown one counts as large.
-        const task = { ...listed, bytes: await subject.measure().catch(() => Number.MAX_VALUE) };
+        const bytes = await subject.measure().catch(() => Number.MAX_VALUE);
+        const task = { ...listed, bytes, losses };
         await subject.hold?.();
         this.#tasks.set(id, task);
         tasks.push(task);
@@ -381,7 +384,7 @@ class BackupRun {
       await onPage();
       // The first slice has done the scrub, and has marked what must be read again.
       const next = { ...hooks, base: manifest, scrubCycle: 0, verify: undefined };
-      writer = await this.#openWriter(series, next);
+      writer = await this.#openWriter(series, next, undefined, task.losses);
       Object.assign(writer.counts, counts);
     }
   }
@@ -423,12 +426,13 @@ class BackupRun {
     await writer.prune(manifest);
   }
 
-  async #openWriter(series: Series, options: Partial<WriteOptions>, task?: Job) {
+  async #openWriter(series: Series, options: Partial<WriteOptions>, task?: Job, earlierLosses = task?.losses ?? []) {
     const { intervalMs, verifyMs = DEFAULT_VERIFY_MS } = this.#plan;
     const { newestMs, error, retriedMs, isSuspect } = (task && this.#results.get(task.id)) ?? {};
     const base = options.base ?? (await series.readNewest()).newest;
     // The counter is behind after a slice, or a restore of the monitors from a snapshot or image.
     if (base !== undefined && base.backup.id >= this.#id) await this.#issueId(base.backup.id);
+    if (base?.pins) await reopenForgottenLosses(this.#context.session.client, base);
     // This client has used the OSDs of a held subject, so its map has any loss (invariant C24).
     const client = task?.subject.hold && (await openIndex(this.#context)).client;
     const readMap = async () => client?.map ?? (await this.#context.map());
@@ -446,10 +450,11 @@ class BackupRun {
       scrubCycle: error === undefined || retriedMs ? Math.ceil(verifyMs / intervalMs) : 0,
       verify: this.#options.verify || isSuspect ? "all" : hasLoss ? "source" : undefined,
       checkLock: () => this.#checkLock(),
-      listPinCauses: async (manifest) =>
-        features.has("safe-recovery")
-          ? listPinCauses(manifest, await readMap(), await readLosses(this.#context.session.client))
-          : [],
+      listPinCauses: async (manifest) => {
+        const [map, losses] = [await readMap(), await readLosses(this.#context.session.client)];
+        if (!features.has("safe-recovery")) return [];
+        return listPinCauses(manifest, map, [...earlierLosses, ...losses]);
+      },
       ...options,
     });
     if (task && newestMs && !listKept(base).some((each) => each.createdMs === newestMs)) {

@@ -1,8 +1,9 @@
 /** Ends recorded losses, by refilling the keys of buckets or by accepting them (invariant C30). */
 import { messageOf } from "../../../cluster/base/error.ts";
 import { sanitize } from "../../../cluster/base/format.ts";
-import { OperationError } from "../../../cluster/base/operation-error.ts";
+import { OperationError, usageError } from "../../../cluster/base/operation-error.ts";
 import { type Loss, readLosses, removeLosses } from "../../../cluster/coordination/loss-list.ts";
+import type { ZooKeeperClient } from "../../../cluster/zookeeper/client/client.ts";
 import { confirmExposure } from "../../history/bucket-restore.ts";
 import { parseBucketName } from "../../view/buckets.ts";
 import { parseTarget } from "../../view/history.ts";
@@ -18,6 +19,14 @@ const REFILL_WARNING =
 /** Shows the losses before the confirmation. */
 type ShowLosses = (losses: readonly Loss[]) => void;
 
+async function selectLosses(client: ZooKeeperClient, target: string | undefined) {
+    const all = await readLosses(client);
+    const losses = all.filter((each) => target === undefined || each.target === target);
+    if (losses.length === 0 && target !== undefined)
+      throw new OperationError("NOT_FOUND", `${target} has no recorded loss; see kelp health`);
+return losses;
+}
+
 export const acceptLosses = defineOperation({
   name: "data.loss.accept",
   summary: "Give up lost data",
@@ -26,10 +35,7 @@ export const acceptLosses = defineOperation({
   output: "internal",
   async run(context, { target }, show: ShowLosses) {
     const { client } = context.session;
-    const all = await readLosses(client);
-    const losses = all.filter((each) => target === undefined || each.target === target);
-    if (losses.length === 0 && target !== undefined)
-      throw new OperationError("NOT_FOUND", `${target} has no recorded loss; see kelp health`);
+    const losses = await selectLosses(client, target);
     show(losses);
     if (losses.length > 0)
       context.caller.confirm?.("this gives up the data above, and lets its last backups expire");
@@ -44,14 +50,16 @@ export const refillLosses = defineOperation({
   name: "data.loss.refill",
   summary: "Add the lost keys of buckets from their backups and replicas",
   allow: [],
-  input: { from: optionalText },
+  input: { target: optionalText, from: optionalText },
   output: "internal",
-  async run(context, { from }, show: ShowLosses) {
+  async run(context, { target: selected, from }, show: ShowLosses) {
     const { client } = context.session;
     const { confirm, progress, signal } = context.caller;
-    const all = await readLosses(client);
+    const all = await selectLosses(client, selected);
     show(all);
     const targets = new Set(all.flatMap((each) => (each.range ? each.target : [])));
+    if (targets.size > 1 && from?.includes("/"))
+      throw usageError(`several buckets lost keys; name the one that ${from} is a copy of, as in --refill s3://photos`);
     if (targets.size > 0) confirm?.(await describeRefill(context, targets));
     for (const target of targets) {
       await context.audit(`started to refill ${target}`);

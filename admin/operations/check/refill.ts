@@ -67,11 +67,15 @@ export async function refillBucket(
     counts.failed += 1;
     note(messageOf(error));
   };
+  // Without versioning, the first copy of a key stays, and only a backup reports an outdated one.
+  const isReplicaFirst = bucket.versioning === "off";
+  let hasReplica = isReplicaFirst && (await copyReplica(refill, from).catch(fail));
   const hasBackup =
+    counts.failed === 0 &&
     (await readPlan(context.session.client))?.coversAll &&
     (await withRepository(context, {}, (all) => copyBackups(refill, all, target)).catch(fail));
-  const hasReplica =
-    !context.caller.signal?.aborted && (await copyReplica(refill, from).catch(fail));
+  if (!isReplicaFirst && !context.caller.signal?.aborted)
+    hasReplica = await copyReplica(refill, from).catch(fail);
   // The history shows refilled keys as new, so a restore would omit them, or even delete them.
   for (const loss of counts.restored > 0 ? losses : []) await restartHistory(bucket, loss);
   note(`added ${formatQuantity(counts.restored, "version")}`);

@@ -38,7 +38,7 @@ type CheckFlags = FlagsOf<typeof declareCheck>;
 
 export function registerCheck(program: Command): void {
   declareCheck(program).action(async (flags) => {
-    if (flags.refill || flags.acceptLoss !== undefined) return await resolveLosses(flags);
+    if ((flags.refill ?? flags.acceptLoss) !== undefined) return await resolveLosses(flags);
     if (flags.yes && !flags.repair)
       throw usageError("--yes requires --repair, --refill or --accept-loss");
     await runCheck(flags);
@@ -46,7 +46,7 @@ export function registerCheck(program: Command): void {
 }
 
 function declareCheck(program: Command) {
-  const refill = new Option("--refill", "list losses, and add lost keys from backups and replicas");
+  const refill = new Option("--refill [name]", "list losses, and add lost keys from their copies");
   const accept = new Option("--accept-loss [name]", "give up all lost data, or e.g. s3://photos");
   return addConfirmOption(
     addQueryOptions(
@@ -111,10 +111,10 @@ async function resolveLosses(flags: CheckFlags): Promise<void> {
   const show = (losses: readonly Loss[]): void => {
     for (const line of json ? [] : losses.flatMap(formatLoss)) process.stdout.write(`${line}\n`);
   };
-  const target = acceptLoss === true ? undefined : acceptLoss;
+  const target = [refill, acceptLoss].find((each) => typeof each === "string");
   const losses = await withInterrupt({ ...flags, timeout: CONTROLLER_TIMEOUT_MS }, (context) =>
-    refill
-      ? runOperation(context, refillLosses, { from }, show)
+    refill !== undefined
+      ? runOperation(context, refillLosses, { target, from }, show)
       : runOperation(context, acceptLosses, { target }, show),
   );
   const left = `${formatQuantity(losses.length, "loss record")} left.`;

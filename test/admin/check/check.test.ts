@@ -441,6 +441,17 @@ describe("C30: the list of losses", () => {
     expect(targets.filter((target) => !losses.some((loss) => concerns(loss, target)))).toEqual([]);
   });
 
+  test("is dated by the monitors, whatever the clock of the check", async () => {
+    const { fixture, access, checker, check } = await setUp();
+    const startMs = Math.floor(fixture.clock.wallMs());
+    const clock = new Proxy(fixture.clock, {
+      get: (real, name) => (name === "wallMs" ? () => 1 : Reflect.get(real, name).bind(real)),
+    });
+    Object.assign(access.zookeeper, { clock });
+    checker.check = (subject, { recordLoss }) => recordLoss(subject, "lost");
+    expect((await check()).losses?.[0]?.recordedMs).toBeGreaterThanOrEqual(startMs);
+  });
+
   test("concerns everything if it is damaged", async () => {
     const { fixture, client, add, read } = await start();
     await fixture.until(client.create(LOSSES_PATH, new Uint8Array()));

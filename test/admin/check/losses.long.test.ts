@@ -3,8 +3,10 @@ import { readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { S3 } from "@aws-sdk/client-s3";
 import { expect, onTestFinished, test, vi } from "vitest";
+import { Repository } from "../../../admin/backup/repository.ts";
 import { S3Store } from "../../../admin/backup/s3-store.ts";
 import { DAY_MS } from "../../../cluster/base/units.ts";
+import { LOSSES_PATH } from "../../../cluster/coordination/paths.ts";
 import { JobRunner } from "../../../cluster/jobs/job-runner.ts";
 import { GATEWAY_POOL_NAMES } from "../../../cluster/map/pool-info.ts";
 import { runGateway } from "../../../gateway/daemon/gateway-process.ts";
@@ -200,4 +202,63 @@ test("a rebuilt catalog is reported until it is accepted", async () => {
     confirm: true,
   });
   expect((await s3.listObjectsV2({ Bucket })).KeyCount).toBe(2);
+});
+
+test("the backups bring back a loss that the monitors have forgotten, but not one that has ended", async () => {
+  const { cluster, run, s3, lose, expectRefilled } = await start();
+  await run("backup enable vault/backups --every 1m --keep 1m --no-lock --yes");
+  await run("backup run");
+  await lose();
+  await s3.putObject({ Bucket, Key: "b", Body: "new" });
+  await run("backup run");
+  await cluster.client.delete(LOSSES_PATH);
+  for (let round = 0; round < 2; round++) {
+    await skipTime(61_000);
+    await run("backup run");
+  }
+  await run("check --refill --yes");
+  await run("backup run");
+  await expectRefilled();
+});
+
+test("a refill covers two losses of a range, and a backup that began before it stays marked", async () => {
+  const { run, s3, find, lose, expectRefilled } = await start();
+  await run("backup enable vault/backups --no-lock --yes");
+  await run("backup run");
+  await lose();
+  await s3.putObject({ Bucket, Key: "b", Body: "new" });
+  await run("backup run");
+  await lose("gateway.index", await find("gateway.index", "index."));
+  vi.spyOn(Repository.prototype, "write").mockImplementationOnce(async function (
+    this: Repository,
+    ...parameters
+  ) {
+    await skipTime(2_000);
+    await attempt("check --refill --yes");
+    return await this.write(...parameters);
+  });
+  await run("backup run");
+  await expectRefilled();
+  expect(await exitCodeOf("backup restore s3://photos --dry-run")).toBe(1);
+  await run("backup run");
+  expect(await exitCodeOf("backup restore s3://photos --dry-run")).toBe(0);
+});
+
+test("a named copy refills only one bucket, and wins over an older backup", async () => {
+  const { cluster, run, json, s3, remote, lose, expectRefilled } = await start();
+  await s3.createBucket({ Bucket: "other" });
+  const objects: { name: string }[] = await json("object ls gateway.index");
+  const [first, second] = objects.filter(({ name }) => name.startsWith("index."));
+  await run("backup enable vault/backups --no-lock --yes");
+  await run("backup run");
+  await skipTime(2_000);
+  await remote.createBucket({ Bucket: "copy" });
+  await remote.putObject({ Bucket: "copy", Key: "b", Body: "new" });
+  await cluster.operate("gateway.index", first?.name ?? "", [{ type: "remove" }]);
+  await lose("gateway.index", second?.name);
+  expect.soft(await exitCodeOf("check --refill --from vault/copy --yes")).toBe(2);
+  await attempt("check --refill s3://photos --from vault/copy --yes");
+  await run("check --refill --yes");
+  expect.soft((await s3.listObjectsV2({ Bucket: "other" })).KeyCount).toBe(0);
+  await expectRefilled();
 });

@@ -21,8 +21,8 @@ export const LOSS_MUTANTS: readonly Mutant[] = [
     name: "loss/damaged-list-is-empty",
     invariant: "C30: A damaged list concerns the whole cluster.",
     file: "cluster/coordination/loss-list.ts",
-    find: "if (data === undefined) return [];",
-    replace: "if (!data?.length) return [];",
+    find: "if (data === undefined) return {",
+    replace: "if (!data?.length) return {",
     killedBy: { test: "test/admin/check/check.test.ts", title: "concerns everything" },
   },
   {
@@ -40,6 +40,14 @@ export const LOSS_MUTANTS: readonly Mutant[] = [
     find: "if (hasSameId && version.modifiedAtMs >= saved.modifiedAtMs) return true;",
     replace: "if (hasSameId) break;",
     killedBy: { test: "test/admin/check/losses.slow.test.ts", title: "only the lost range" },
+  },
+  {
+    name: "loss/forgotten-counts-as-ended",
+    invariant: "B26: Only a loss that has provably ended releases its pin.",
+    file: "admin/backup/pins.ts",
+    find: "!ended.includes(recordedMs)",
+    replace: "ended.includes(recordedMs)",
+    killedBy: { test: "test/admin/check/losses.long.test.ts", title: "have forgotten" },
   },
   {
     name: "loss/pinned-chunks-pruned",

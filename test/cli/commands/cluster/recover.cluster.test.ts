@@ -6,6 +6,7 @@ import { join } from "node:path";
 import { promisify } from "node:util";
 import { S3 } from "@aws-sdk/client-s3";
 import { beforeEach, expect, test } from "vitest";
+import { addLoss } from "../../../../cluster/coordination/loss-list.ts";
 import type { ConnectionInfo } from "../../../../agent/local/local-cluster.ts";
 import { withCluster } from "../../../../cli/connect/coordinator.ts";
 import { type Acl, PERMS } from "../../../../cluster/zookeeper/protocol/acl.ts";
@@ -143,6 +144,17 @@ test("every object survives the loss of all three monitors", async ({ annotate }
   expect(await kelp("object", "get", "late", "key", "-")).toHaveLength(65);
   await causeSnapshot();
 }, 600_000);
+
+test("a recorded loss causes a snapshot", async () => {
+  await up("--monitors", "1", "--osds", "1");
+  await causeSnapshot();
+  const stat = await withCluster({ dir }, async ({ client }) => {
+    await addLoss(client, { target: "volume:a", message: "lost", recordedMs: 1 });
+    return await client.exists("/kelp/losses");
+  });
+  const isStored = async () => (await json("cluster", "snapshots"))[0]?.zxid >= Number(stat?.mzxid);
+  await waitFor("a snapshot includes the loss", isStored, POLL);
+});
 
 test("SNAPSHOT_STALE is raised while snapshots fail, and old snapshots are removed", async () => {
   await up("--monitors", "1", "--osds", "1");
