@@ -1,5 +1,10 @@
 /** Selects the backups that a series keeps because they precede a loss (invariant B26). */
-import { addLoss, concerns, type Loss, readLossList } from "../../cluster/coordination/loss-list.ts";
+import {
+  addLoss,
+  concerns,
+  type Loss,
+  readLossList,
+} from "../../cluster/coordination/loss-list.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { pgEntries } from "../../cluster/map/pg-table.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";

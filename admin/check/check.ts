@@ -20,7 +20,13 @@ import {
   MAX_DAMAGE_ENTRIES,
   updateDamageList,
 } from "../../cluster/coordination/damage-list.ts";
-import { addLoss, concerns, dateLoss, type Loss, readLosses } from "../../cluster/coordination/loss-list.ts";
+import {
+  addLoss,
+  concerns,
+  dateLoss,
+  type Loss,
+  readLosses,
+} from "../../cluster/coordination/loss-list.ts";
 import type { ServiceRole } from "../../cluster/coordination/paths.ts";
 import { isInLostPg, wasInLostPg } from "../../cluster/map/lost-pgs.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";

@@ -1,4 +1,4 @@
-/** Remembers which restores from history were refused or have not finished (invariant H16). */
+/** Remembers which restores that need history were refused or have not finished (invariant H16). */
 import { toWellFormed } from "../../cluster/base/bytes.ts";
 import { formatTime } from "../../cluster/base/format.ts";
 import { isOperationError } from "../../cluster/base/operation-error.ts";
@@ -47,18 +47,27 @@ export async function beginRestore(
   const { client } = context.session;
   const { name, path, isDryRun } = restore.input;
   const subject = formatTarget({ kind: restore.kind, name });
-  const untilMs = client.clock.wallMs() + ABANDON_MS;
-  const added = { subject, path: toStoredPath(path), usedMs, untilMs };
-  const isOther = (each: Entry) =>
-    each.subject !== subject || each.path !== added.path || each.usedMs !== usedMs;
-  const add = () => update(client, (entries) => [...entries.filter(isOther), added]);
+  const add = () => recordRestore(client, subject, path, usedMs);
   if (!isDryRun) await add();
   await requirePathSpace(context, restore).catch(async (error: unknown) => {
     if (!isOperationError(error, "FULL")) throw error;
     if (isDryRun) await add();
-    error.message += `\n  Do not purge the history of ${subject}, which has the data.\n  It can expire after ${formatTime(expiresMs ?? untilMs)} UTC.`;
+    error.message += `\n  Do not purge the history of ${subject}, which has the data.\n  It can expire after ${formatTime(expiresMs ?? client.clock.wallMs() + ABANDON_MS)} UTC.`;
     throw error;
   });
+}
+
+export function recordRestore(
+  client: ZooKeeperClient,
+  subject: string,
+  path: string,
+  usedMs: number,
+) {
+  const untilMs = client.clock.wallMs() + ABANDON_MS;
+  const added = { subject, path: toStoredPath(path), usedMs, untilMs };
+  const isOther = (each: Entry) =>
+    each.subject !== subject || each.path !== added.path || each.usedMs !== usedMs;
+  return update(client, (entries) => [...entries.filter(isOther), added]);
 }
 
 /** Forgets the restores at or below `path`, unless they need a state from before `usedMs`. */

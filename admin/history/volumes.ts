@@ -1,6 +1,7 @@
 /** The history of volumes. A restore is one catalog transaction, and copies no data. */
 import {
   addPoint,
+  findUndoTime,
   isUnchangedSince,
   requirePoint,
   timelineOf,
@@ -129,7 +130,7 @@ export class VolumeHistory implements HistoryProvider {
     let undoMs: number | undefined;
     await this.#volumes.changeDated({ ...volume, signal }, (current, nowMs) => {
       const restored = returnToPoint(current, point, nowMs);
-      undoMs = isDryRun || current.transfer ? undefined : nowMs;
+      if (!isDryRun) undoMs = current.transfer ? findUndoTime(current) : nowMs;
       return isDryRun ? current : restored;
     });
     return { ...report, undoMs };

@@ -33,6 +33,12 @@ export function keepUnchanged(before: VolumeRecord, after: VolumeRecord): Volume
   return addPoint(hideSnapshots(after, [last]), kind, last.atMs);
 }
 
+/** Returns the time of the state that an unfinished restore from a backup has begun to replace. */
+export function findUndoTime(volume: VolumeRecord | undefined): number | undefined {
+  if (!volume?.transfer?.source.startsWith("backup:")) return undefined;
+  return timelineOf(volume).points.at(-1)?.atMs;
+}
+
 export function requirePoint({ snapshots }: VolumeRecord, name: string | undefined): Snapshot {
   const point = snapshots.find((each) => each.name === name);
   if (point !== undefined) return point;

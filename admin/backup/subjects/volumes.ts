@@ -1,8 +1,10 @@
 /** Lists and restores volumes for the backup operations. */
 import { BLOCK_SERVICE } from "../../../block/volume/environment.ts";
+import { findUndoTime } from "../../../block/volume/history.ts";
 import { findNonZero } from "../../../block/volume/writer.ts";
 import { assert } from "../../../cluster/base/assert.ts";
 import { OperationError } from "../../../cluster/base/operation-error.ts";
+import { recordRestore } from "../../history/unfinished-restores.ts";
 import type { OperationContext } from "../../operations/context.ts";
 import { Demand, fitsBound, requireSpace } from "../../operations/restore-space.ts";
 import { openVolumes } from "../../operations/volumes.ts";
@@ -79,6 +81,9 @@ export async function openVolumeBackups(
       const report = { ...counts, usedMs: createdMs, items: [], notes: [] };
       await requireSpace(context, await estimate(series, manifest, { ...input, name }));
       if (input.isDryRun) return report;
+      // Until the download ends, only the history has a complete state of the volume. A restore to
+      // any time completes it again.
+      if (replaces) await recordRestore(context.session.client, `volume:${name}`, "", Infinity);
       const owner = isCopy ? undefined : manifest.owner && rebuild?.mapUserId(manifest.owner);
       const undo = await restoreVolume(volumes, series, manifest, {
         ...{ name, owner, signal, replaces, onDamage },
@@ -88,7 +93,8 @@ export async function openVolumeBackups(
         pool: await ensurePools(author, input.pool ?? choosePool(manifest)),
         onProgress: (done) => progress?.showFraction(`Restoring ${name}`, done / size),
       });
-      if (undo === undefined || current?.historyMs) return { ...report, undoMs: undo?.createdMs };
+      if (undo === undefined || current?.historyMs)
+        return { ...report, undoMs: undo?.createdMs ?? findUndoTime(current) };
       return { ...report, notes: [`The replaced data is in the snapshot ${name}@${undo.name}.`] };
     },
   };

@@ -22,7 +22,12 @@ import { currentLeader } from "../../../cluster/zookeeper/recipe/leader-election
 import { deleteIfExists, tryWithLock } from "../../../cluster/zookeeper/recipe/protected-node.ts";
 import { updateNode } from "../../../cluster/zookeeper/recipe/update-node.ts";
 import { LockingStore, removeSuperseded } from "../../backup/locks.ts";
-import { listPinCauses, listPinnedIds, reopenForgottenLosses, updatePins } from "../../backup/pins.ts";
+import {
+  listPinCauses,
+  listPinnedIds,
+  reopenForgottenLosses,
+  updatePins,
+} from "../../backup/pins.ts";
 import {
   ageOf,
   backupResult,
@@ -128,6 +133,7 @@ export async function listRetiredSeries(
 type RunOptions = Shape<typeof input> & { readonly lockId: string };
 /** `losses` were open before the subject was held, so they count even if they end meanwhile. */
 type Task = ListedSubject & { readonly bytes: number; readonly losses?: readonly Loss[] };
+type WriterOptions = Partial<WriteOptions> & Pick<Task, "losses">;
 type Job = Omit<Task, "subject"> & { readonly subject: Pick<BackupSubject, "withSource" | "hold"> };
 
 const isSmall = ({ name, bytes }: Job) => name.includes(":") && bytes < SMALL_BYTES;
@@ -348,7 +354,7 @@ class BackupRun {
   async #write(series: Series, task: Job, source: Source | OpenTree) {
     const { caller } = this.#context;
     const { client } = this.#context.session;
-    const { name, bytes, subject } = task;
+    const { name, bytes, subject, losses = [] } = task;
     const title = describeSeries(name);
     let fraction = 0;
     const onProgress = (done: number) => {
@@ -362,7 +368,7 @@ class BackupRun {
       await updateProgress(client, () => ({ activity: `${title}, ${formatPercent(fraction)}` }));
     };
     if (!isSmall(task)) await updateProgress(client, () => ({ activity: title }));
-    const hooks = { onProgress, onPage, getTimeline: () => this.#getTimeline(subject) };
+    const hooks = { losses, onProgress, onPage, getTimeline: () => this.#getTimeline(subject) };
     let writer = await this.#openWriter(series, hooks, task);
     for (let from: string | undefined; ; ) {
       let endMs = Infinity;
@@ -384,7 +390,7 @@ class BackupRun {
       await onPage();
       // The first slice has done the scrub, and has marked what must be read again.
       const next = { ...hooks, base: manifest, scrubCycle: 0, verify: undefined };
-      writer = await this.#openWriter(series, next, undefined, task.losses);
+      writer = await this.#openWriter(series, next);
       Object.assign(writer.counts, counts);
     }
   }
@@ -426,7 +432,7 @@ class BackupRun {
     await writer.prune(manifest);
   }
 
-  async #openWriter(series: Series, options: Partial<WriteOptions>, task?: Job, earlierLosses = task?.losses ?? []) {
+  async #openWriter(series: Series, options: WriterOptions, task?: Job) {
     const { intervalMs, verifyMs = DEFAULT_VERIFY_MS } = this.#plan;
     const { newestMs, error, retriedMs, isSuspect } = (task && this.#results.get(task.id)) ?? {};
     const base = options.base ?? (await series.readNewest()).newest;
@@ -453,7 +459,7 @@ class BackupRun {
       listPinCauses: async (manifest) => {
         const [map, losses] = [await readMap(), await readLosses(this.#context.session.client)];
         if (!features.has("safe-recovery")) return [];
-        return listPinCauses(manifest, map, [...earlierLosses, ...losses]);
+        return listPinCauses(manifest, map, [...(options.losses ?? []), ...losses]);
       },
       ...options,
     });

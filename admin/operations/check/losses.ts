@@ -20,11 +20,11 @@ const REFILL_WARNING =
 type ShowLosses = (losses: readonly Loss[]) => void;
 
 async function selectLosses(client: ZooKeeperClient, target: string | undefined) {
-    const all = await readLosses(client);
-    const losses = all.filter((each) => target === undefined || each.target === target);
-    if (losses.length === 0 && target !== undefined)
-      throw new OperationError("NOT_FOUND", `${target} has no recorded loss; see kelp health`);
-return losses;
+  const all = await readLosses(client);
+  const losses = all.filter((each) => target === undefined || each.target === target);
+  if (losses.length === 0 && target !== undefined)
+    throw new OperationError("NOT_FOUND", `${target} has no recorded loss; see kelp health`);
+  return losses;
 }
 
 export const acceptLosses = defineOperation({
@@ -59,7 +59,9 @@ export const refillLosses = defineOperation({
     show(all);
     const targets = new Set(all.flatMap((each) => (each.range ? each.target : [])));
     if (targets.size > 1 && from?.includes("/"))
-      throw usageError(`several buckets lost keys; name the one that ${from} is a copy of, as in --refill s3://photos`);
+      throw usageError(
+        `several buckets lost keys; name the one that ${from} is a copy of, as in --refill s3://photos`,
+      );
     if (targets.size > 0) confirm?.(await describeRefill(context, targets));
     for (const target of targets) {
       await context.audit(`started to refill ${target}`);

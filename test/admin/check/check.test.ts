@@ -443,13 +443,12 @@ describe("C30: the list of losses", () => {
 
   test("is dated by the monitors, whatever the clock of the check", async () => {
     const { fixture, access, checker, check } = await setUp();
-    const startMs = Math.floor(fixture.clock.wallMs());
     const clock = new Proxy(fixture.clock, {
-      get: (real, name) => (name === "wallMs" ? () => 1 : Reflect.get(real, name).bind(real)),
+      get: (real, name) => (name === "wallMs" ? () => 2 ** 40 : Reflect.get(real, name).bind(real)),
     });
     Object.assign(access.zookeeper, { clock });
     checker.check = (subject, { recordLoss }) => recordLoss(subject, "lost");
-    expect((await check()).losses?.[0]?.recordedMs).toBeGreaterThanOrEqual(startMs);
+    expect((await check()).losses?.[0]?.recordedMs).toBeLessThanOrEqual(fixture.clock.wallMs());
   });
 
   test("concerns everything if it is damaged", async () => {

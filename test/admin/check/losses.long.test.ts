@@ -5,6 +5,8 @@ import { S3 } from "@aws-sdk/client-s3";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { Repository } from "../../../admin/backup/repository.ts";
 import { S3Store } from "../../../admin/backup/s3-store.ts";
+import { Series } from "../../../admin/backup/series.ts";
+import { listUnfinishedRestores } from "../../../admin/history/unfinished-restores.ts";
 import { DAY_MS } from "../../../cluster/base/units.ts";
 import { LOSSES_PATH } from "../../../cluster/coordination/paths.ts";
 import { JobRunner } from "../../../cluster/jobs/job-runner.ts";
@@ -223,12 +225,13 @@ test("the backups bring back a loss that the monitors have forgotten, but not on
 
 test("a refill covers two losses of a range, and a backup that began before it stays marked", async () => {
   const { run, s3, find, lose, expectRefilled } = await start();
+  const prefix = (await find("gateway.index", "index.")).replace(/\d+$/, "");
   await run("backup enable vault/backups --no-lock --yes");
   await run("backup run");
   await lose();
   await s3.putObject({ Bucket, Key: "b", Body: "new" });
   await run("backup run");
-  await lose("gateway.index", await find("gateway.index", "index."));
+  await lose("gateway.index", await find("gateway.index", prefix));
   vi.spyOn(Repository.prototype, "write").mockImplementationOnce(async function (
     this: Repository,
     ...parameters
@@ -247,6 +250,7 @@ test("a refill covers two losses of a range, and a backup that began before it s
 test("a named copy refills only one bucket, and wins over an older backup", async () => {
   const { cluster, run, json, s3, remote, lose, expectRefilled } = await start();
   await s3.createBucket({ Bucket: "other" });
+  await s3.putObject({ Bucket: "other", Key: "own", Body: OLD });
   const objects: { name: string }[] = await json("object ls gateway.index");
   const [first, second] = objects.filter(({ name }) => name.startsWith("index."));
   await run("backup enable vault/backups --no-lock --yes");
@@ -259,6 +263,33 @@ test("a named copy refills only one bucket, and wins over an older backup", asyn
   expect.soft(await exitCodeOf("check --refill --from vault/copy --yes")).toBe(2);
   await attempt("check --refill s3://photos --from vault/copy --yes");
   await run("check --refill --yes");
-  expect.soft((await s3.listObjectsV2({ Bucket: "other" })).KeyCount).toBe(0);
+  expect.soft((await s3.listObjectsV2({ Bucket: "other" })).KeyCount).toBe(1);
   await expectRefilled();
+});
+
+test("a volume whose download fails keeps its history, and the resumed restore can be undone", async () => {
+  const { cluster, run, json } = await start();
+  const path = join(temporaryDirectory(), "image");
+  await writeFile(path, Buffer.alloc(1 << 20, 7));
+  await run("pool create volumes 1 --size 1 --yes");
+  await run(`volume import ${path} disk`);
+  await run("backup enable vault/backups --no-lock --yes");
+  await run("backup run");
+  await skipTime(2_000);
+  const restore = `restore volume:disk --at ${new Date().toISOString()}`;
+  for (const isRemoteBack of [true, false]) {
+    await skipTime(2_000);
+    const startMs = Date.now();
+    vi.spyOn(Series.prototype, "readChunk").mockRejectedValueOnce(new Error("remote is down"));
+    expect(await exitCodeOf(`${restore} --from-backup`)).not.toBe(0);
+    expect(await listUnfinishedRestores(cluster.client)).toMatchObject([
+      { subject: "volume:disk" },
+    ]);
+    if (!isRemoteBack) vi.spyOn(S3Store.prototype, "send").mockRejectedValue(new Error("down"));
+    const resume = isRemoteBack
+      ? `${restore} --from-backup`
+      : `restore volume:disk --at ${new Date(startMs).toISOString()}`;
+    expect((await json(resume)).undoMs).toBeGreaterThanOrEqual(startMs);
+    expect(await listUnfinishedRestores(cluster.client)).toEqual([]);
+  }
 });
