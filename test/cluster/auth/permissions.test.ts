@@ -95,7 +95,7 @@ test.each<[string, Registry<unknown>, Table]>([
   const expected = Object.entries(table).flatMap(([roles, types]) =>
     (types.match(/\w+/g) ?? []).map((type) => [type, roles]),
   );
-  const fields = { object: "name", command: { type: "poolDelete" } };
+  const fields = { object: "name", steps: [], command: { type: "poolDelete" } };
   const actual = listTypes(registry).map((type) => [
     type,
     permittedRoles(registry, { type, ...fields }),
