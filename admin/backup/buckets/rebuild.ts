@@ -32,6 +32,7 @@ export interface Rebuild extends Pick<RestoreRequest, "isDryRun" | "signal" | "o
   readonly keepsAcls: boolean;
   /** Adds only these keys, and none of their versions that a client has superseded (invariant C31). */
   readonly lostRange?: KeyRange;
+  beforeAdd?(): Promise<void>;
   mapUserId(id: string): string | undefined;
 }
 
@@ -56,6 +57,7 @@ export async function rebuildBucket(gateway: Gateway, reader: TreeReader, reques
     if (mustLookUp && (await hasVersion(gateway, bucket, key, version))) return false;
     if (isDryRun && stored) request.onCopy?.(key, stored);
     if (isDryRun) return true;
+    await request.beforeAdd?.();
     const { modifiedAtMs } = version;
     const copy = { id: formatVersionId(version), modifiedAtMs, orderTimeMs, revision: 0 };
     const owner = mapUserId(version.summary.owner) ?? bucket.owner;

@@ -40,6 +40,7 @@ interface Refill {
   readonly losses: readonly Loss[];
   /** Later backups and versions have none of the lost data. */
   readonly beforeMs: number;
+  beforeAdd(): Promise<void>;
   note(text: string): void;
   onKey(result: KeyResult): void;
 }
@@ -62,7 +63,11 @@ export async function refillBucket(
     if (problem) note(`${key}: ${problem}`);
   };
   const beforeMs = Math.max(...losses.map(({ recordedMs }) => recordedMs));
-  const refill = { context, bucket, losses, beforeMs, note, onKey };
+  // The history shows refilled keys as new, so a restore would omit them, or even delete them.
+  // It restarts first, because a repeated refill cannot tell which keys a killed one has added.
+  let restarted: Promise<void> | undefined;
+  const beforeAdd = () => (restarted ??= restartHistory(bucket, losses));
+  const refill = { context, bucket, losses, beforeMs, beforeAdd, note, onKey };
   const fail = (error: unknown) => {
     counts.failed += 1;
     note(messageOf(error));
@@ -76,8 +81,6 @@ export async function refillBucket(
     (await withRepository(context, {}, (all) => copyBackups(refill, all, target)).catch(fail));
   if (!isReplicaFirst && !context.caller.signal?.aborted)
     hasReplica = await copyReplica(refill, from).catch(fail);
-  // The history shows refilled keys as new, so a restore would omit them, or even delete them.
-  for (const loss of counts.restored > 0 ? losses : []) await restartHistory(bucket, loss);
   note(`added ${formatQuantity(counts.restored, "version")}`);
   context.caller.signal?.throwIfAborted();
   if (counts.failed > 0) throw new OperationError("FAILED", "fix the errors above, and repeat it");
@@ -88,7 +91,7 @@ export async function refillBucket(
 /** Returns whether one of the backups predates all losses. The newest goes first, and so wins. */
 async function copyBackups(refill: Refill, repository: Repository, name: string) {
   const series = Series.named(repository, name);
-  const { context, bucket, losses, beforeMs, note, onKey } = refill;
+  const { context, bucket, losses, beforeMs, beforeAdd, note, onKey } = refill;
   const { storage } = await openObjects(context);
   const { newest, damaged } = await series.readNewest();
   if (damaged.length > 0) throw damagedBackup(`backup ${damaged[0]}`);
@@ -96,7 +99,7 @@ async function copyBackups(refill: Refill, repository: Repository, name: string)
     ({ kind, createdMs }) => kind === "complete" && createdMs < beforeMs,
   );
   const wanted = [earlier.at(-1)?.id, ...listPinnedIds(newest?.pins)];
-  const request = { bucket, onKey, signal: context.caller.signal, isDryRun: false };
+  const request = { bucket, beforeAdd, onKey, signal: context.caller.signal, isDryRun: false };
   const asPrivate = { keepsAcls: false, mapUserId: () => undefined };
   let isComplete = false;
   for (const { id, createdMs } of earlier.filter((each) => wanted.includes(each.id)).reverse()) {
@@ -145,6 +148,7 @@ async function copyReplica(refill: Refill, from: string | undefined): Promise<bo
     await requireSpace(context, demand);
     await forEachMissing(async (version) => {
       const { key, size: bytes } = version;
+      await refill.beforeAdd();
       if (await copier.copy(version)) onKey({ key, outcome: "restored", bytes });
       else omit(key, `${key} has disappeared`);
     });
@@ -172,10 +176,10 @@ async function* listMissing(bucket: Bucket, { key, source, target }: copying.Key
   }
 }
 
-async function restartHistory({ id: bucket, index }: Bucket, loss: Loss): Promise<void> {
-  const { from: start, until } = rangeOf(loss);
-  for (let from: Uint8Array | undefined = start; from !== undefined; )
-    ({ end: from } = await index.callAt(indexClass.restartHistory, from, { bucket, from, until }));
+async function restartHistory({ id: bucket, index }: Bucket, losses: readonly Loss[]) {
+  for (const { from: start, until } of losses.map(rangeOf))
+    for (let from: Uint8Array | undefined = start; from !== undefined; )
+      ({ end: from } = await index.callAt(indexClass.restartHistory, from, { bucket, from, until }));
 }
 
 function rangeOf({ range }: Loss): KeyRange {

@@ -7,11 +7,13 @@ import { Repository } from "../../../admin/backup/repository.ts";
 import { S3Store } from "../../../admin/backup/s3-store.ts";
 import { Series } from "../../../admin/backup/series.ts";
 import { listUnfinishedRestores } from "../../../admin/history/unfinished-restores.ts";
+import { indexClass } from "../../../client/class/bucket-index/index-class.ts";
 import { DAY_MS } from "../../../cluster/base/units.ts";
 import { LOSSES_PATH } from "../../../cluster/coordination/paths.ts";
 import { JobRunner } from "../../../cluster/jobs/job-runner.ts";
 import { GATEWAY_POOL_NAMES } from "../../../cluster/map/pool-info.ts";
 import { runGateway } from "../../../gateway/daemon/gateway-process.ts";
+import { BucketIndex } from "../../../gateway/store/bucket-index.ts";
 import { runInProcess } from "../../cli/kelp-command.ts";
 import { ANY_PORT, FaultyCluster, skipTime } from "../../controller/health/faulty-cluster.ts";
 import { waitFor } from "../../harness/cluster/wait.ts";
@@ -123,7 +125,7 @@ test("lost keys are refilled from a locked backup that is past its retention", a
   await expectRefilled();
 });
 
-test("lost keys are refilled from the replica", async () => {
+test("lost keys are refilled from the replica, also after an interruption", async () => {
   const { kelp, run, s3, lose, expectRefilled } = await start();
   await run("bucket replicate photos vault/copy");
   const waitForCopy = (Key: string) =>
@@ -132,9 +134,20 @@ test("lost keys are refilled from the replica", async () => {
       return (await s3.headObject({ Bucket, Key })).ReplicationStatus === "COMPLETED";
     });
   for (const key of ["a", "b"]) await waitForCopy(key);
+  const restore = `restore s3://photos/a --at ${new Date().toISOString()} --delete --yes`;
   await lose();
   await s3.putObject({ Bucket, Key: "b", Body: "new" });
+  const { callAt } = BucketIndex.prototype;
+  const spy = vi.spyOn(BucketIndex.prototype, "callAt");
+  spy.mockImplementation(async function (this: BucketIndex, ...args) {
+    if (Object.is(args[0], indexClass.restartHistory)) throw new Error("interrupted");
+    return await callAt.apply(this, args);
+  });
+  expect(await exitCodeOf("check --refill --yes")).toBe(1);
+  spy.mockRestore();
+  await expect(s3.headObject({ Bucket, Key: "a" })).rejects.toMatchObject({ name: "NotFound" });
   await followAdvice(kelp, "DATA_LOST", { confirm: true });
+  expect(await exitCodeOf(restore)).not.toBe(0);
   await expectRefilled();
   await waitForCopy("a");
 });

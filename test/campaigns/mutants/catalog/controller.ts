@@ -361,4 +361,12 @@ export const CONTROLLER_MUTANTS: readonly Mutant[] = [
       title: "takes over after session expiry",
     },
   },
+  {
+    name: "controller/advice-names-no-subject",
+    invariant: "C34: The command of an incident works as printed.",
+    file: "admin/view/advice.ts",
+    find: "command && fill(command)",
+    replace: "command",
+    killedBy: { test: "test/admin/view/incidents.test.ts", title: "suits the deployment" },
+  },
 ];

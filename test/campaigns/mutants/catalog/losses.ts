@@ -10,6 +10,14 @@ export const LOSS_MUTANTS: readonly Mutant[] = [
     killedBy: { test: "test/admin/check/losses.slow.test.ts", title: "cannot be recorded" },
   },
   {
+    name: "loss/refill-keeps-history",
+    invariant: "C31: The history of a range starts again before the first copy.",
+    file: "admin/operations/check/refill.ts",
+    find: "await refill.beforeAdd();",
+    replace: "",
+    killedBy: { test: "test/admin/check/losses.long.test.ts", title: "after an interruption" },
+  },
+  {
     name: "loss/revert-forgotten",
     invariant: "C30: An object that survived in a lost PG counts as a loss.",
     file: "client/damage.ts",
