@@ -3,6 +3,9 @@ import { randomUUID } from "node:crypto";
 import { indexClass } from "../../client/class/bucket-index/index-class.ts";
 import { messageOf } from "../../cluster/base/error.ts";
 import { errorWithHint, isOperationError } from "../../cluster/base/operation-error.ts";
+import { PATHS } from "../../cluster/coordination/paths.ts";
+import { readNode } from "../../cluster/zookeeper/recipe/update-node.ts";
+import { parseMutes } from "../../controller/health/mutes.ts";
 import { listLocalVersions } from "../../gateway/replication/local-source.ts";
 import type { Bucket } from "../../gateway/store/buckets.ts";
 import { isIndexError } from "../../gateway/store/operation.ts";
@@ -24,7 +27,7 @@ const API_KEY_NOTES = [
   "share links: replace each user's oldest access key, which signs them",
   "the dashboard's URL, before you open a sign-in link: kelp endpoint info",
   "OIDC providers and NFS clients: kelp user oidc ls, kelp fs info NAME",
-  "alerts and mutes: kelp alert ls, kelp health",
+  "alert destinations: kelp alert ls",
   "backups and all other changes: kelp backup status, kelp log --security",
 ];
 
@@ -57,6 +60,7 @@ export const revokeCompromisedKey = defineOperation({
       if (report.isComplete)
         await reviewStorage(context, each, report.review, timeout).catch(onFailure);
     }
+    if (isApiKey) report.review.push(...(await describeMutes(context)));
     report.review.push(OBJECT_NOTE, ...(isApiKey ? API_KEY_NOTES : []));
     return report;
   },
@@ -84,6 +88,13 @@ function describeCredentials({ name, role, keys, apiKeys, oidc }: User): string[
     ...apiKeys.map((key) => `API key ${key.accessKey}, created ${formatInstant(key.createdMs)}`),
     ...(oidc ? [`OIDC identity ${formatIdentity(oidc)}`] : []),
   ].map((credential) => `${role} ${name}: ${credential}`);
+}
+
+/** `kelp health` shows a mute only while its check is raised. */
+async function describeMutes({ session }: OperationContext): Promise<string[]> {
+  const node = await readNode(session.client, PATHS.mutes);
+  const mutes = (node && parseMutes(Buffer.from(node.data).toString())) ?? [];
+  return mutes.map(({ code }) => `a muted alert: kelp health unmute ${code}`);
 }
 
 async function reviewStorage(

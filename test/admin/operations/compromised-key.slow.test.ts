@@ -31,6 +31,7 @@ import { SILENT_LOG } from "../../../cluster/base/log.ts";
 import { DAY_MS } from "../../../cluster/base/units.ts";
 import { readAnnouncements } from "../../../cluster/coordination/announcements.ts";
 import { openCoordinator } from "../../../cluster/coordination/identity.ts";
+import { PATHS } from "../../../cluster/coordination/paths.ts";
 import { DEFAULT_MACHINE } from "../../../cluster/runtime/machine.ts";
 import { encode } from "../../../cluster/wire/codec.ts";
 import { BucketCatalog } from "../../../gateway/store/bucket-catalog.ts";
@@ -254,12 +255,17 @@ test("revoked keys do not return with the ID of a removed user", async () => {
   expect(await tryKeys("bob", "planted")).toEqual([401, 401]);
 });
 
-test("the review after a stolen API key covers other users", async () => {
+test("the review after a stolen API key covers other users and inactive mutes", async () => {
   await (await createVictim("carol")).setKeys("planted");
+  await site.context.request({ type: "mute", code: "OSD_DOWN", isSticky: true }, "health");
+  const readMutes = async () => (await site.context.session.client.getData(PATHS.mutes)).data;
+  await expect
+    .poll(async () => Buffer.from(await readMutes()).includes("OSD_DOWN"), POLL)
+    .toBe(true);
   const user = "default";
   const { accessKey } = await users.createApiKey.run(site.context, { user });
   const { review } = await revokeCompromisedKey.run(site.context, { user, accessKey });
-  expect(review).toEqual(mentioning("account carol", "s3://carol"));
+  expect(review).toEqual(mentioning("account carol", "s3://carol", "OSD_DOWN"));
   expect((await users.getUser.run(site.context, { user })).apiKeys).toEqual([]);
 });
 
