@@ -10,6 +10,8 @@ import { wrapText } from "./text.ts";
 const MAX_PRINTED_FINDINGS = 100;
 const INDENT = " ".repeat("  unavailable  ".length);
 const MIN_WIDTH = 40;
+const SNAPSHOT_ADVICE =
+  "A restore cannot repair snapshots. Remove the named ones once you no longer need them; history expires by itself.";
 
 /** A `planned` finding is one that a running repair is about to act on. */
 export type PrintedFinding = Omit<Finding, "state"> & {
@@ -40,11 +42,14 @@ export function createTextPrinter(write: (text: string) => void, columns: number
   };
   let section: { heading: string; plain: number; repairable: number; omitted: number } | undefined;
   let restore: string | undefined;
+  let hasDamagedSnapshot = false;
   const endSection = (): void => {
     if (section?.omitted)
       writeLine(`and ${formatCount(section.omitted)} more; use --json to list all`, "  ");
     if (restore) writeLine(`restore: kelp restore ${restore} --at TIME --from-backup`, "  ");
+    else if (hasDamagedSnapshot) writeLine(SNAPSHOT_ADVICE, "  ");
     restore = undefined;
+    hasDamagedSnapshot = false;
     if (section !== undefined) write("\n");
   };
   return {
@@ -56,8 +61,9 @@ export function createTextPrinter(write: (text: string) => void, columns: number
         writeLine(heading);
       }
       const isDamaged = state === "damaged" || state === "planned";
-      if (isDamaged && subject.kind === "volume") restore = `volume:${subject.name}`;
-      if (isDamaged && subject.kind === "file-system") restore = `fs:${subject.name}/PATH`;
+      if (isInSnapshot(location)) hasDamagedSnapshot ||= state === "damaged" && !repair;
+      else if (isDamaged && subject.kind === "volume") restore = `volume:${subject.name}`;
+      else if (isDamaged && subject.kind === "file-system") restore = `fs:${subject.name}/PATH`;
       if (++section[repair === undefined ? "plain" : "repairable"] > MAX_PRINTED_FINDINGS) {
         section.omitted += 1;
         return;
@@ -83,6 +89,11 @@ export function formatLoss({ target, message, range, recordedMs }: Loss): string
   const command = `kelp restore ${target} --at ${formatInstant(recordedMs)} --from-backup`;
   const advice = "To return all of it to a backup, which also undoes later writes:";
   return [text, `  ${advice}`, `  ${command}`];
+}
+
+function isInSnapshot(location: Location): boolean {
+  if (location.type === "path") return location.path.startsWith("/.snapshot/");
+  return location.type === "byte-range" && location.snapshot !== undefined;
 }
 
 function formatLocation(location: Location): string {

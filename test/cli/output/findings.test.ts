@@ -62,3 +62,11 @@ test("names the restore of each damaged volume and file system once", () => {
   const text = render(createTextPrinter, [volume, volume, FINDING, files, unknown]);
   expect(text.match(/(?<=kelp restore )\S+/g)).toEqual(["volume:v", "fs:f/PATH"]);
 });
+
+test.each([
+  { kind: "volume", location: { type: "byte-range", offset: 0, length: 1, snapshot: "s" } },
+  { kind: "file-system", location: { type: "path", path: "/.snapshot/s/a" } },
+] as const)("does not advise rolling back a $kind for a damaged snapshot", ({ kind, location }) => {
+  const finding = { ...FINDING, subject: { kind, name: "a" }, location };
+  expect(render(createTextPrinter, [finding])).not.toContain("kelp restore");
+});
