@@ -1,14 +1,29 @@
 /** Runs an operator's map command, and announces any loss of protection (invariant A15). */
+
+import { randomUUID } from "node:crypto";
 import type { PoolId } from "../../cluster/base/ids.ts";
+import { OperationError } from "../../cluster/base/operation-error.ts";
+import { REPLACE_LOCK_PATH } from "../../cluster/coordination/paths.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import { placementOf } from "../../cluster/map/osd-map-placement.ts";
 import { isOsd } from "../../cluster/map/placement.ts";
 import type { Command } from "../../cluster/message/command.ts";
+import { tryWithLock } from "../../cluster/zookeeper/recipe/protected-node.ts";
 import { samplePgs } from "../../controller/commands/pool-hazards.ts";
 import type { OperationContext } from "./context.ts";
 import { guardCommand } from "./safeguards.ts";
 
 export async function applyMapChange(context: OperationContext, command: Command, force?: boolean) {
+  const apply = () => checkAndApply(context, command, force);
+  if (context.caller.role !== "apiAdmin") return await apply();
+  // Two changes that are each allowed could together lower the redundancy (invariant A5).
+  const lock = { directory: REPLACE_LOCK_PATH, id: randomUUID() };
+  const result = await tryWithLock(context.session.client, lock, apply);
+  if (result !== undefined) return result;
+  throw new OperationError("BUSY", "another change of the cluster is in progress; try again");
+}
+
+async function checkAndApply(context: OperationContext, command: Command, force?: boolean) {
   await guardCommand(context, command, force);
   const before = await context.map();
   const result = await context.execute(command, { force });

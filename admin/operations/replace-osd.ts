@@ -50,6 +50,7 @@ import {
   requireOsd,
   whyRejected,
 } from "./osds.ts";
+import { requireCli } from "./safeguards.ts";
 
 const REPORT_TIMEOUT_MS = 30_000;
 
@@ -59,7 +60,7 @@ const newPath = json.optional(
 const replacementOptions = {
   disk: newPath,
   metadataDisk: newPath,
-  /** Accept a new disk that is too small, or, in the CLI, one that is not a separate mount point. */
+  /** In the CLI, accept a new disk that is too small, or that is not a separate mount point. */
   force: optionalFlag,
   /** Allow a disk that may still work to be taken out of service before it has a successor. */
   confirm: optionalFlag,
@@ -76,6 +77,7 @@ export const replaceOsd = defineOperation({
   input: { osd: count, ...replacementOptions },
   output: replacementView,
   async run(context, input): Promise<ReplacementView> {
+    if (input.force) requireCli(context, "force a replacement");
     // Concurrent steps could each rely on the OSD that the other one is about to stop.
     const lock = { directory: REPLACE_LOCK_PATH, id: randomUUID() };
     const result = await tryWithLock(context.session.client, lock, () => runStep(context, input));

@@ -51,7 +51,7 @@
  *   /kelp/losses              the losses that are neither restored nor accepted
  *   /kelp/check               progress of an unfinished `kelp check`
  *   /kelp/repair              lock of `kelp check --repair`
- *   /kelp/replace/...         lock of `kelp disk replace`
+ *   /kelp/replace/...         lock of `kelp disk replace` and of the admin API's map changes
  *   /kelp/mutes               muted health checks
  *   /kelp/incidents           the causes of the current health checks
  *   /kelp/usage-history       daily samples for the capacity forecast

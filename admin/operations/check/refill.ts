@@ -179,7 +179,11 @@ async function* listMissing(bucket: Bucket, { key, source, target }: copying.Key
 async function restartHistory({ id: bucket, index }: Bucket, losses: readonly Loss[]) {
   for (const { from: start, until } of losses.map(rangeOf))
     for (let from: Uint8Array | undefined = start; from !== undefined; )
-      ({ end: from } = await index.callAt(indexClass.restartHistory, from, { bucket, from, until }));
+      ({ end: from } = await index.callAt(indexClass.restartHistory, from, {
+        bucket,
+        from,
+        until,
+      }));
 }
 
 function rangeOf({ range }: Loss): KeyRange {

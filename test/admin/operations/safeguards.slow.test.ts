@@ -1,5 +1,5 @@
 /** The changes that need the cluster key or an admin credential (invariant A5). */
-import { beforeAll, expect, onTestFinished, test } from "vitest";
+import { beforeAll, expect, onTestFinished, test, vi } from "vitest";
 import { createAlert, removeAlert } from "../../../admin/operations/alerts.ts";
 import { changeMap } from "../../../admin/operations/cluster.ts";
 import { removeSetting, setSetting } from "../../../admin/operations/config.ts";
@@ -39,6 +39,19 @@ test("the admin API cannot allow pool deletion", async () => {
   );
   await expect(callApi(removeSetting, { who: "controller", name })).rejects.toMatchObject(DENIED);
   expect(await cluster.out("config", "get", "controller", name)).toBe("false\n");
+});
+
+test("the admin API checks no map change while another is in flight", async () => {
+  const command = { type: "osdIn", osds: [0] };
+  const { execute } = OperationContext.prototype;
+  const spy = vi.spyOn(OperationContext.prototype, "execute");
+  onTestFinished(() => spy.mockRestore());
+  spy.mockImplementationOnce(async function (this: OperationContext, ...args) {
+    await expect(send(command)).rejects.toMatchObject({ code: "BUSY" });
+    return await execute.apply(this, args);
+  });
+  await send(command);
+  expect(spy).toHaveBeenCalledOnce();
 });
 
 test("the admin API cannot lower the default history", async () => {

@@ -292,11 +292,11 @@ test("S22: an API admin cannot use a directory that is not a disk", async () => 
     const expectDenial = async (disk: string) => {
       const denied = { code: "DENIED" };
       await expect(addOsd.run(context, { host: "h3", disk })).rejects.toMatchObject(denied);
-      await expect(replaceOsd.run(context, { osd: 3, disk, force: true })).rejects.toMatchObject(
-        denied,
-      );
+      await expect(replaceOsd.run(context, { osd: 3, disk })).rejects.toMatchObject(denied);
     };
     for (const disk of [diskOf(4), "/proc", "/"]) await expectDenial(disk);
+    const forced = replaceOsd.run(context, { osd: 3, force: true });
+    await expect(forced).rejects.toMatchObject({ code: "DENIED" });
     vi.spyOn(context, "map").mockResolvedValue({ ...kelp.map, features: new Set() });
     await expectDenial(diskOf(4));
   });
