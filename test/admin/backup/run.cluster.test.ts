@@ -293,6 +293,7 @@ test("disabling releases what an abandoned run has left", async () => {
 });
 
 test("the time until a slice finds new data does not shorten it", async () => {
+  await changePlan("enable");
   const { listItems } = scriptFileSystem("large", 3);
   const items = listItems();
   await on(async ({ session, caller }) => {
