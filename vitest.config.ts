@@ -26,7 +26,7 @@ const PRODUCT =
 
 /** These files of the cluster tier mock product modules, so they must load them from source. */
 const MOCKING = [
-  "test/admin/operations/mutations.cluster.test.ts",
+  "test/admin/core/mutations.cluster.test.ts",
   "test/agent/host/host-agent.long.test.ts",
   "test/agent/local/replica-corruption.long.test.ts",
   "test/crush/simd/simd.long.test.ts",

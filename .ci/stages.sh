@@ -25,7 +25,7 @@ stage_generated() {
   npm run kernels -- --check || status=1
   # Other stages count these tests, so they write no report here.
   npx vitest run --reporter=default test/docs.test.ts || status=1
-  npx vitest run --reporter=default test/admin/server.cluster -t admin-api.yaml || status=1
+  npx vitest run --reporter=default test/admin/api/server.cluster -t admin-api.yaml || status=1
   return "$status"
 }
 

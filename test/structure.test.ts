@@ -206,7 +206,7 @@ describe("the repository", () => {
     expect(writers.filter((path) => !FILE_WRITERS.some((each) => each.test(path)))).toEqual([]);
   });
 
-  test("keeps the daemons' stores out of commands, which use admin/operations", () => {
+  test("keeps the daemons' stores out of commands, which use operations", () => {
     const isInternal = (path: string) =>
       DAEMONS.some((daemon) => path.startsWith(`${daemon}/`)) &&
       !DAEMON_DEFINITIONS.some((each) => each.test(path));

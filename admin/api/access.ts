@@ -18,7 +18,7 @@ import { isEncrypted } from "../../gateway/http/https.ts";
 import { toHttpRequest } from "../../gateway/http/listen.ts";
 import { Authenticator, type Identity } from "../../gateway/s3/auth/authenticator.ts";
 import { hashSecretKey } from "../../gateway/users/user.ts";
-import { findRefusal, roleOf, type SignIn } from "../operations/sign-ins.ts";
+import { findRefusal, roleOf, type SignIn } from "../s3/sign-ins.ts";
 import type { AdminContext } from "./context.ts";
 
 /**

@@ -22,19 +22,19 @@ import { formatWebsiteUrl } from "../../gateway/s3/protocol/website.ts";
 import { STANDARD } from "../../gateway/service/storage-classes.ts";
 import type { Bucket } from "../../gateway/store/buckets.ts";
 import { allowsOwner } from "../../gateway/webhooks/webhook.ts";
-import * as buckets from "../operations/bucket-settings.ts";
+import { runOperation } from "../core/operation.ts";
+import * as buckets from "../s3/bucket-settings.ts";
 import {
   changeBucket,
   credentialsOf,
   gatewayError,
   PRESIGNED_SECONDS,
   type S3Access,
-} from "../operations/buckets.ts";
-import { countAccountKeys } from "../operations/compromised-key.ts";
-import { openIndex, openMasterKeys, openWebhooks } from "../operations/gateway.ts";
-import { runOperation } from "../operations/operation.ts";
-import * as replication from "../operations/replication.ts";
-import { getUser } from "../operations/users.ts";
+} from "../s3/buckets.ts";
+import { openIndex, openMasterKeys, openWebhooks } from "../s3/gateway.ts";
+import * as replication from "../s3/replication.ts";
+import { getUser } from "../s3/users.ts";
+import { countAccountKeys } from "../security/compromised-key.ts";
 import type { TotalUsage } from "../view/bucket-schemas.ts";
 import { count, json } from "../view/json-schema.ts";
 import { locateObject } from "../view/object-location.ts";

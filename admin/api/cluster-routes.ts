@@ -9,12 +9,12 @@ import { placementMapOf, poolRuleIdOf } from "../../cluster/map/osd-map-placemen
 import { HEALTH_STATUSES, healthCheck } from "../../cluster/message/query.ts";
 import { withRetries } from "../../cluster/zookeeper/recipe/retry.ts";
 import { encodeBinary } from "../../crush/format/binary.ts";
-import { changeMap } from "../operations/cluster.ts";
-import { runDemoAction } from "../operations/demo.ts";
-import { readHealth } from "../operations/incidents.ts";
-import { previewOperation, runOperation } from "../operations/operation.ts";
-import { addOsd, controlOsd, removeOsd, requireOsd } from "../operations/osds.ts";
-import { replaceOsd } from "../operations/replace-osd.ts";
+import { changeMap } from "../cluster/cluster.ts";
+import { runDemoAction } from "../cluster/demo.ts";
+import { addOsd, controlOsd, removeOsd, requireOsd } from "../cluster/osds.ts";
+import { replaceOsd } from "../cluster/replace-osd.ts";
+import { previewOperation, runOperation } from "../core/operation.ts";
+import { readHealth } from "../incidents/operations.ts";
 import { incidentCodec } from "../view/incidents.ts";
 import { json } from "../view/json-schema.ts";
 import { listPools } from "../view/pools.ts";

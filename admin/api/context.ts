@@ -22,8 +22,8 @@ import { ServedEndpoint } from "../../gateway/http/served-endpoint.ts";
 import { type Issuers, openIssuers } from "../../gateway/oidc/issuers.ts";
 import { UserDirectory } from "../../gateway/users/user-directory.ts";
 import { UserSeal } from "../../gateway/users/user-seal.ts";
-import { OperationContext } from "../operations/context.ts";
-import { SignIns } from "../operations/sign-ins.ts";
+import { OperationContext } from "../core/context.ts";
+import { SignIns } from "../s3/sign-ins.ts";
 import { quorumIncident } from "../view/incidents.ts";
 import { VolumeService } from "./volume-service.ts";
 

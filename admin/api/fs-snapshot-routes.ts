@@ -1,8 +1,8 @@
 /** The routes for file system snapshots. Downloads follow the rules of the S3 relay (invariant S20). */
 import { pipeline } from "node:stream/promises";
 import { openJson, sealJson } from "../../gateway/http/dashboard-access.ts";
-import * as fs from "../operations/fs-snapshots.ts";
-import { runOperation } from "../operations/operation.ts";
+import { runOperation } from "../core/operation.ts";
+import * as fs from "../files/fs-snapshots.ts";
 import { json, optionalText, type Shape, text } from "../view/json-schema.ts";
 import { DOWNLOAD_POLICY } from "./access.ts";
 import type { AdminContext } from "./context.ts";

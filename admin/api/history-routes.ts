@@ -2,9 +2,9 @@
 import { randomUUID } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";
 import { OperationError } from "../../cluster/base/operation-error.ts";
-import { OperationContext } from "../operations/context.ts";
-import { browseHistory, listHistory, restore, setHistory } from "../operations/history/history.ts";
-import { runOperation } from "../operations/operation.ts";
+import { OperationContext } from "../core/context.ts";
+import { runOperation } from "../core/operation.ts";
+import { browseHistory, listHistory, restore, setHistory } from "../restore/operations.ts";
 import { type RestoreView, restoreView } from "../view/history.ts";
 import { json, text } from "../view/json-schema.ts";
 import type { Caller } from "./access.ts";

@@ -12,8 +12,8 @@ import { messageOf } from "../../cluster/base/error.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
 import { checkEndpoint, fetchFromProvider, type Issuers } from "../../gateway/oidc/issuers.ts";
 import { openClientSecret, readProviders } from "../../gateway/oidc/provider.ts";
-import type { OperationContext } from "../operations/context.ts";
-import { randomToken, type SignIn } from "../operations/sign-ins.ts";
+import type { OperationContext } from "../core/context.ts";
+import { randomToken, type SignIn } from "../s3/sign-ins.ts";
 import { CALLBACK_PATH, type OidcResponse, type OidcStart } from "../view/oidc-schemas.ts";
 import { admitPerson } from "./oidc-users.ts";
 

@@ -11,8 +11,8 @@ import type { UserRole } from "../../cluster/base/principal.ts";
 import { PATHS } from "../../cluster/coordination/paths.ts";
 import type { Provider } from "../../gateway/oidc/provider.ts";
 import { formatIdentity, isGroupName, newUser, type User } from "../../gateway/users/user.ts";
-import type { OperationContext } from "../operations/context.ts";
-import { openSignIns, openUsers } from "../operations/users.ts";
+import type { OperationContext } from "../core/context.ts";
+import { openSignIns, openUsers } from "../s3/users.ts";
 
 /** A sign-in creates no user once the cluster has this many. */
 const MAX_USERS = 10_000;

@@ -3,8 +3,8 @@
 /// <reference types="@fastify/rate-limit" />
 import type { FastifyInstance, FastifyReply, FastifyRequest, RouteShorthandOptions } from "fastify";
 import { OperationError } from "../../cluster/base/operation-error.ts";
-import type { OperationContext } from "../operations/context.ts";
-import { type Operation, runOperation } from "../operations/operation.ts";
+import type { OperationContext } from "../core/context.ts";
+import { type Operation, runOperation } from "../core/operation.ts";
 import {
   type Fields,
   json,

@@ -10,7 +10,7 @@ import type { Duplex } from "node:stream";
 import type { FastifyPluginAsync, FastifyRequest } from "fastify";
 import { OperationError, usageError } from "../../cluster/base/operation-error.ts";
 import { openJson } from "../../gateway/http/dashboard-access.ts";
-import { sendToGateway } from "../operations/buckets.ts";
+import { sendToGateway } from "../s3/buckets.ts";
 import { accessDenied, DOWNLOAD_POLICY } from "./access.ts";
 import { RELAY_PATH, type RelayTicket, selectS3Access } from "./bucket-routes.ts";
 import { abortOnClose, type RouteContext } from "./routing.ts";

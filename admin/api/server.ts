@@ -24,7 +24,7 @@ import { realClock } from "../../cluster/runtime/real-clock.ts";
 import { resolveClient } from "../../gateway/http/client-address.ts";
 import { acceptHttps, tcpSocketOf } from "../../gateway/http/https.ts";
 import { readDocument } from "../../gateway/s3/body/upload-body.ts";
-import { API_ROLES, OperationContext } from "../operations/context.ts";
+import { API_ROLES, OperationContext } from "../core/context.ts";
 import { findProblem, json, type Schema } from "../view/json-schema.ts";
 import { SHARED_SCHEMAS } from "../view/schemas.ts";
 import { Access } from "./access.ts";

@@ -4,7 +4,7 @@ import type { FastifyInstance } from "fastify";
 import { OperationError } from "../../cluster/base/operation-error.ts";
 import { s3UrlOf } from "../../cluster/coordination/endpoint.ts";
 import { httpUrlOf, type RegistrationWatch } from "../../cluster/coordination/registration.ts";
-import { LIFETIME_MS, randomToken, type SignIn } from "../operations/sign-ins.ts";
+import { LIFETIME_MS, randomToken, type SignIn } from "../s3/sign-ins.ts";
 import { json } from "../view/json-schema.ts";
 import { CALLBACK_PATH, oidcStartView, providerName } from "../view/oidc-schemas.ts";
 import {

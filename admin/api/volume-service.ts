@@ -4,10 +4,10 @@ import type { Volumes } from "../../block/volume/volumes.ts";
 import { OperationError } from "../../cluster/base/operation-error.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
-import type { OperationContext } from "../operations/context.ts";
-import { openVolumes } from "../operations/volumes.ts";
+import type { OperationContext } from "../core/context.ts";
 import type { VolumeDetail, VolumeEntry, VolumePage, VolumeUsage } from "../view/volume-schemas.ts";
 import { describeUsage, describeVolume, summarizeVolume } from "../view/volumes.ts";
+import { openVolumes } from "../volumes/volumes.ts";
 import { MAX_JOBS, VolumeWorkQueue } from "./volume-work.ts";
 
 const PAGE_SIZE = 50;

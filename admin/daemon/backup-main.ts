@@ -9,11 +9,11 @@ import { protectTlsClients } from "../../cluster/net/peer-certificate.ts";
 import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
 import { createLog } from "../../cluster/runtime/pino-log.ts";
 import { EXIT_FAILED, Shutdown } from "../../cluster/runtime/shutdown.ts";
-import { runBackups } from "../operations/backup/run.ts";
-import { OperationContext } from "../operations/context.ts";
-import { runOperation } from "../operations/operation.ts";
+import { runBackups } from "../backup/run.ts";
+import type { RunnerSettings } from "../backup/scheduler.ts";
+import { OperationContext } from "../core/context.ts";
+import { runOperation } from "../core/operation.ts";
 import { CHILD_DRAIN_MS } from "./admin-port.ts";
-import type { RunnerSettings } from "./backup-scheduler.ts";
 
 const SESSION_TIMEOUT_MS = 10_000;
 

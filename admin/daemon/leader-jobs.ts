@@ -17,9 +17,9 @@ import { clientRegistry } from "../../cluster/message/osd-op.ts";
 import type { LeaderJobContext } from "../../controller/daemon/controller-process.ts";
 import { startAlerts } from "../alerts/controller-alerts.ts";
 import { sendMessage } from "../alerts/send.ts";
+import { BackupScheduler } from "../backup/scheduler.ts";
 import type { CatalogCopier } from "../recovery/catalog-copier.ts";
 import { SnapshotScheduler } from "../recovery/snapshot-scheduler.ts";
-import { BackupScheduler } from "./backup-scheduler.ts";
 
 /** The pause between copies of a catalog is ten times the last one's duration, within these bounds. */
 const PAUSE_FACTOR = 10;
@@ -59,10 +59,10 @@ export class LeaderJobs {
     await pause(context.client.clock, MIN_PAUSE_MS, signal);
     if (signal.aborted) return;
     const { BACKUP_SOURCES, CatalogCopier } = await import("../recovery/catalog-copier.ts");
-    const { ServerChecks } = await import("./server-checks.ts");
-    const { DiskChecks } = await import("./disk-checks.ts");
-    const { IncidentTracker } = await import("./incident-tracker.ts");
-    const { startHistory } = await import("./history-jobs.ts");
+    const { ServerChecks } = await import("../incidents/server-checks.ts");
+    const { DiskChecks } = await import("../incidents/disk-checks.ts");
+    const { IncidentTracker } = await import("../incidents/incident-tracker.ts");
+    const { startHistory } = await import("../history/jobs.ts");
     if (signal.aborted) return;
     const servers = new ServerChecks(context);
     const disks = new DiskChecks(context);
@@ -117,7 +117,7 @@ export class LeaderJobs {
       return "the old cluster key has not been retired";
     if (!isRotatedKey(keyring.clusterKey)) return undefined;
     // A host that has missed only the last stage returns with both keys.
-    const { listOutdatedDaemons } = await import("../operations/key-distribution.ts");
+    const { listOutdatedDaemons } = await import("../security/key-distribution.ts");
     const [name] = await listOutdatedDaemons(this.#context);
     return name && `${name} still accepts the old cluster key`;
   }

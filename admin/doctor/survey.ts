@@ -18,8 +18,8 @@ import {
 } from "../../cluster/message/doctor.ts";
 import type { HealthReport } from "../../cluster/message/query.ts";
 import { formatAddress, parseAddress } from "../../cluster/net/tcp.ts";
+import { type Attempt, type EndpointSample, STEP_TIMEOUT_MS } from "../cluster/probes.ts";
 import type { ProtectionView } from "../view/protection.ts";
-import { type Attempt, type EndpointSample, STEP_TIMEOUT_MS } from "./probes.ts";
 
 /** Longer than the timeouts of an agent's own probes. */
 export const REQUEST_TIMEOUT_MS = 2 * STEP_TIMEOUT_MS;

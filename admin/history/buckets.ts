@@ -14,9 +14,9 @@ import { changeHistory, type HistoryStore, purgeHistory } from "../../gateway/hi
 import { checkKeySize } from "../../gateway/s3/protocol/names.ts";
 import { historyPolicyOf, readHistory, readIndexTime } from "../../gateway/store/bucket-history.ts";
 import type { Bucket } from "../../gateway/store/buckets.ts";
-import type { OperationContext } from "../operations/context.ts";
-import { openIndex } from "../operations/gateway.ts";
-import { openUsers } from "../operations/users.ts";
+import type { OperationContext } from "../core/context.ts";
+import { openIndex } from "../s3/gateway.ts";
+import { openUsers } from "../s3/users.ts";
 import { formatBucketName, parseBucketName } from "../view/buckets.ts";
 import { PATH_HINT, type PastEntry } from "../view/history.ts";
 import { restoreBucket } from "./bucket-restore.ts";

@@ -15,10 +15,10 @@ import { SnapshotView } from "../../fs/core/snapshot-view.ts";
 import { INDEX_NAMES } from "../../fs/nfs/file-identity.ts";
 import { escapePath, splitPath, unescapePath, walkPath } from "../../fs/snapshots/files.ts";
 import { isHistorySnapshot, type Snapshot } from "../../fs/store/schema.ts";
-import type { OperationContext } from "../operations/context.ts";
-import { openFileSystems } from "../operations/file-systems.ts";
-import { listDirectory, openCaches, rethrowFileError } from "../operations/fs-snapshots.ts";
-import { Demand, requirePathSpace, type Selection } from "../operations/restore-space.ts";
+import { Demand, requirePathSpace, type Selection } from "../cluster/restore-space.ts";
+import type { OperationContext } from "../core/context.ts";
+import { openFileSystems } from "../files/file-systems.ts";
+import { listDirectory, openCaches, rethrowFileError } from "../files/fs-snapshots.ts";
 import {
   dateSnapshot,
   type FileTimeline,

@@ -1,6 +1,6 @@
 /** Opens the history of each kind of storage. A provider's modules load on first use. */
 import { isOperationError, OperationError } from "../../cluster/base/operation-error.ts";
-import type { OperationContext } from "../operations/context.ts";
+import type { OperationContext } from "../core/context.ts";
 import {
   formatTarget,
   HISTORY_KINDS,

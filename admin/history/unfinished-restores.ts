@@ -16,8 +16,8 @@ import {
 import { versioned } from "../../cluster/wire/versioned.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { readNode, updateNode } from "../../cluster/zookeeper/recipe/update-node.ts";
-import type { OperationContext } from "../operations/context.ts";
-import { type PathRestore, requirePathSpace, toFolder } from "../operations/restore-space.ts";
+import { type PathRestore, requirePathSpace, toFolder } from "../cluster/restore-space.ts";
+import type { OperationContext } from "../core/context.ts";
 import { formatTarget } from "../view/history.ts";
 
 /** A restore counts as abandoned this long after its last attempt, which leaves time to buy disks. */

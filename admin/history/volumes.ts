@@ -23,8 +23,8 @@ import {
   refusalError,
 } from "../../cluster/base/operation-error.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";
-import type { OperationContext } from "../operations/context.ts";
-import { openVolumes } from "../operations/volumes.ts";
+import type { OperationContext } from "../core/context.ts";
+import { openVolumes } from "../volumes/volumes.ts";
 import type { HistoryProvider, HistoryTarget, RestoreInput, RestoreReport } from "./provider.ts";
 import { choosePoint, rangeOfPurged, selectPurged } from "./timeline.ts";
 

@@ -4,7 +4,7 @@ import { constants, open, statfs } from "node:fs/promises";
 import { freemem, release } from "node:os";
 import { basename, join } from "node:path";
 import { promisify } from "node:util";
-import { attempt, probePorts, STEP_TIMEOUT_MS } from "../../admin/doctor/probes.ts";
+import { attempt, probePorts, STEP_TIMEOUT_MS } from "../../admin/cluster/probes.ts";
 import { expiryOf } from "../../cluster/auth/certificate.ts";
 import { Keyring } from "../../cluster/auth/keyring.ts";
 import { checkRevocation, type Revocations } from "../../cluster/auth/revocations.ts";

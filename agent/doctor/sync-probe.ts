@@ -1,7 +1,7 @@
 /** Measures sync latency in a child process, so that a hung disk cannot block the agent's threads. */
 import { spawn } from "node:child_process";
 import { createInterface } from "node:readline";
-import { attempt } from "../../admin/doctor/probes.ts";
+import { attempt } from "../../admin/cluster/probes.ts";
 import type { SyncSample } from "../../cluster/message/doctor.ts";
 
 type Outcome = Pick<SyncSample, "medianMs" | "error">;

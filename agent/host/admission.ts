@@ -3,7 +3,7 @@
  * write, and every later step is idempotent, so a join is refused cleanly or can be repeated.
  */
 
-import { isExpected } from "../../admin/operations/context.ts";
+import { isExpected } from "../../admin/core/context.ts";
 import { toHex } from "../../cluster/base/bytes.ts";
 import { formatTime } from "../../cluster/base/format.ts";
 import {

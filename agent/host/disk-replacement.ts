@@ -1,4 +1,4 @@
-/** An agent's checks of new disks. admin/operations/replace-osd.ts describes a whole replacement. */
+/** An agent's checks of new disks. admin/cluster/replace-osd.ts describes a whole replacement. */
 import { realpath } from "node:fs/promises";
 import { usageError } from "../../cluster/base/operation-error.ts";
 import type { AgentMessage } from "../../cluster/message/agent.ts";

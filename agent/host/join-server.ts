@@ -5,7 +5,7 @@
 import { once } from "node:events";
 import { type AddressInfo, createServer, type Socket } from "node:net";
 import { createSecureContext, type SecureContext, TLSSocket } from "node:tls";
-import { isExpected } from "../../admin/operations/context.ts";
+import { isExpected } from "../../admin/core/context.ts";
 import { formatPrivateKey } from "../../cluster/auth/credential.ts";
 import type { Keyring, OwnCertificate } from "../../cluster/auth/keyring.ts";
 import { ClusterError } from "../../cluster/base/error.ts";

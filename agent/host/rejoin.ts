@@ -8,7 +8,7 @@
 import { randomBytes } from "node:crypto";
 import { existsSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
-import { probePorts } from "../../admin/doctor/probes.ts";
+import { probePorts } from "../../admin/cluster/probes.ts";
 import type { RecoveredCluster, TreeEdit } from "../../admin/recovery/recover.ts";
 import { Keyring } from "../../cluster/auth/keyring.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";

@@ -11,7 +11,7 @@ import { realpath, rm, rmdir } from "node:fs/promises";
 import { hostname } from "node:os";
 import { join, resolve } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
-import { type WaitOptions, waitUntil } from "../../admin/operations/context.ts";
+import { type WaitOptions, waitUntil } from "../../admin/core/context.ts";
 import { keyIdOf } from "../../cluster/auth/certificate.ts";
 import { createKeyFile } from "../../cluster/auth/key-file.ts";
 import { Keyring } from "../../cluster/auth/keyring.ts";

@@ -5,7 +5,7 @@
 import { randomBytes, randomInt } from "node:crypto";
 import { hostname } from "node:os";
 import { setTimeout as delay } from "node:timers/promises";
-import { isExpected } from "../../admin/operations/context.ts";
+import { isExpected } from "../../admin/core/context.ts";
 import { isClusterError, messageOf } from "../../cluster/base/error.ts";
 import { type OsdId, osdId } from "../../cluster/base/ids.ts";
 import { SILENT_LOG } from "../../cluster/base/log.ts";

@@ -6,7 +6,7 @@
  */
 
 import { setTimeout as delay } from "node:timers/promises";
-import { formatSignInLink, SignIns } from "../../admin/operations/sign-ins.ts";
+import { formatSignInLink, SignIns } from "../../admin/s3/sign-ins.ts";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { errorWithHint } from "../../cluster/base/operation-error.ts";
 import {

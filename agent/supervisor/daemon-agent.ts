@@ -5,7 +5,7 @@
 import { generateKeyPairSync } from "node:crypto";
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
-import { isExpected } from "../../admin/operations/context.ts";
+import { isExpected } from "../../admin/core/context.ts";
 import type { Keyring } from "../../cluster/auth/keyring.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import type { OsdId } from "../../cluster/base/ids.ts";

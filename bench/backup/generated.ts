@@ -7,11 +7,11 @@
 import { hash } from "node:crypto";
 import { rebuildBucket } from "../../admin/backup/buckets/rebuild.ts";
 import { BucketSource } from "../../admin/backup/buckets/source.ts";
-import { Repository } from "../../admin/backup/repository.ts";
-import { S3Store } from "../../admin/backup/s3-store.ts";
-import { Series } from "../../admin/backup/series.ts";
-import { TreeReader } from "../../admin/backup/tree.ts";
-import { BackupWriter } from "../../admin/backup/writer.ts";
+import { Repository } from "../../admin/repository/repository.ts";
+import { S3Store } from "../../admin/repository/s3-store.ts";
+import { Series } from "../../admin/repository/series.ts";
+import { TreeReader } from "../../admin/repository/tree.ts";
+import { BackupWriter } from "../../admin/repository/writer.ts";
 import { positionOfKey } from "../../client/class/bucket-index/index-keys.ts";
 import { assert, assertDefined } from "../../cluster/base/assert.ts";
 import { decodeUtf8 } from "../../cluster/base/bytes.ts";

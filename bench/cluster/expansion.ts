@@ -3,7 +3,7 @@
  * the balancer run with their default settings. BENCH_MIB sets the amount of stored data.
  */
 import { setTimeout as delay } from "node:timers/promises";
-import { storeUsage } from "../../admin/operations/osds.ts";
+import { storeUsage } from "../../admin/cluster/osds.ts";
 import type { PoolEntry } from "../../admin/view/pools.ts";
 import { GATEWAY_POOL_NAMES } from "../../cluster/map/pool-info.ts";
 import type { OsdDf } from "../../cluster/message/query.ts";

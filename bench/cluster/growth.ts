@@ -1,6 +1,6 @@
 /** How memory use, balance and recovery hold up as a bucket grows. */
 
-import { storeUsage } from "../../admin/operations/osds.ts";
+import { storeUsage } from "../../admin/cluster/osds.ts";
 import { osdId } from "../../cluster/base/ids.ts";
 import type { OsdDf } from "../../cluster/message/query.ts";
 import { TestCluster } from "../../test/harness/cluster/test-cluster.ts";

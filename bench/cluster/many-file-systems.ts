@@ -3,7 +3,7 @@
  * that an NFSv4.1 client has opened, locked and written. The agent restarts the killed server.
  */
 import { randomBytes } from "node:crypto";
-import { openFileSystems } from "../../admin/operations/file-systems.ts";
+import { openFileSystems } from "../../admin/files/file-systems.ts";
 import { assertDefined } from "../../cluster/base/assert.ts";
 import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
 import { Semaphore } from "../../cluster/base/waiters.ts";

@@ -1,4 +1,4 @@
-import { OperationContext, type Session } from "../../admin/operations/context.ts";
+import { OperationContext, type Session } from "../../admin/core/context.ts";
 import { connectStringOf } from "../../agent/layout/daemons.ts";
 import { readLayout } from "../../agent/layout/data-directory.ts";
 import { openKeyring } from "../../agent/layout/keyring.ts";

@@ -1,18 +1,14 @@
 /** Runs management operations in the command's own process, as the holder of its key file. */
 
 import { hostname, userInfo } from "node:os";
-import { changeMap, OSD_TIMEOUT_MS } from "../../admin/operations/cluster.ts";
+import { changeMap, OSD_TIMEOUT_MS } from "../../admin/cluster/cluster.ts";
 import {
   type OperationCaller,
   OperationContext,
   openOsds,
   type Session,
-} from "../../admin/operations/context.ts";
-import {
-  type Operation,
-  previewOperation,
-  runOperation,
-} from "../../admin/operations/operation.ts";
+} from "../../admin/core/context.ts";
+import { type Operation, previewOperation, runOperation } from "../../admin/core/operation.ts";
 import type { Fields, Shape } from "../../admin/view/json-schema.ts";
 import type { ClusterClient } from "../../client/cluster-client.ts";
 import { isClusterError } from "../../cluster/base/error.ts";

@@ -1,7 +1,7 @@
 /**
  * The secrets that are derived from the cluster key with HKDF, and the roles whose credentials
  * contain them (invariant S2). The labels must never change.
- * admin/operations/secret-registry.ts says what happens to each secret when the key is rotated.
+ * admin/security/secret-registry.ts says what happens to each secret when the key is rotated.
  */
 import {
   createCipheriv,

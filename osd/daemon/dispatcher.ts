@@ -24,12 +24,12 @@ import type {
   RequestContext,
   TransportHandler,
 } from "../../cluster/net/transport.ts";
-import type { OsdMessage, OsdMessageOf } from "../message/peer-messages.ts";
 import { IntervalEnded } from "../pg/backend/interval.ts";
 import type { PgHost } from "../pg/backend/pg-host.ts";
 import { readFragment } from "../pg/backend/stored-fragment.ts";
 import { checkBlocklist } from "../pg/client-operations.ts";
 import { serveFragmentPull } from "../pg/erasure/fragment-queries.ts";
+import type { OsdMessage, OsdMessageOf } from "../pg/message/peer-messages.ts";
 import { respondWithoutPg } from "../pg/peer-queries.ts";
 import type { Pg } from "../pg/pg.ts";
 import type { Primary } from "../pg/primary.ts";

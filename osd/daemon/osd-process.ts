@@ -26,7 +26,7 @@ import { Metrics } from "../../cluster/runtime/metrics.ts";
 import type { Shutdown } from "../../cluster/runtime/shutdown.ts";
 import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
 import { osdConfig } from "../config/osd-config.ts";
-import { osdRegistry } from "../message/peer-messages.ts";
+import { osdRegistry } from "../pg/message/peer-messages.ts";
 import type { ObjectStore, StoreSpace } from "../store/object-store.ts";
 import { OBJECT_CLASSES } from "./object-classes.ts";
 import { Osd, type OsdOptions } from "./osd.ts";

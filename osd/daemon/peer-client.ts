@@ -15,9 +15,9 @@ import { EMPTY_MAP } from "../../cluster/map/incremental.ts";
 import { osdIdOfPeer } from "../../cluster/map/osd-info.ts";
 import type { OsdMap } from "../../cluster/map/osd-map.ts";
 import type { Transport } from "../../cluster/net/transport.ts";
-import type { OsdMessage, OsdMessageOf, Sender } from "../message/peer-messages.ts";
 import type { Interval } from "../pg/backend/interval.ts";
 import type { PeerResponse } from "../pg/backend/pg-host.ts";
+import type { OsdMessage, OsdMessageOf, Sender } from "../pg/message/peer-messages.ts";
 
 const REQUEST_TIMEOUT_MS = 15_000;
 const RETRY_MS = 50;

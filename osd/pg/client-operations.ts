@@ -27,12 +27,12 @@ import {
 } from "../../cluster/message/object-version.ts";
 import type { Failure } from "../../cluster/message/osd-op.ts";
 import type { OutboundMessage } from "../../cluster/net/transport.ts";
-import type { OsdMessage, OsdMessageOf } from "../message/peer-messages.ts";
 import type { ListedObject, ObjectHead, OpenObject, Position } from "../store/object-store.ts";
 import { type PositionRange, positionOf } from "../store/position.ts";
 import type { LogEntry, ObjectRef } from "../types/log-entry.ts";
 import { findCorruptHeads } from "./backend/chunk.ts";
 import type { BackendPlan, ClientRequest } from "./backend/pg-backend.ts";
+import type { OsdMessage, OsdMessageOf } from "./message/peer-messages.ts";
 import { openReadable } from "./recovery/push-builder.ts";
 import type { ActiveContext } from "./recovery/recovery.ts";
 import { isRolledBack, mayHaveBeenDiscarded } from "./recovery/unfound.ts";

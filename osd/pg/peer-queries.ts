@@ -4,14 +4,14 @@
  */
 import { isSameVersion } from "../../cluster/message/object-version.ts";
 import { type Codec, encode } from "../../cluster/wire/codec.ts";
+import type { ObjectStore } from "../store/object-store.ts";
+import { logEntry } from "../types/log-entry.ts";
+import type { PgWriter } from "./backend/pg-writer.ts";
 import {
   MAX_ENTRIES_PER_PAGE,
   type OsdMessage,
   type OsdMessageOf,
-} from "../message/peer-messages.ts";
-import type { ObjectStore } from "../store/object-store.ts";
-import { logEntry } from "../types/log-entry.ts";
-import type { PgWriter } from "./backend/pg-writer.ts";
+} from "./message/peer-messages.ts";
 import { buildRecoveryChunk, type OutgoingChunk, openReadable } from "./recovery/push-builder.ts";
 import { duplicate, MAX_DUPLICATES } from "./state/duplicates.ts";
 import type { LocalPg } from "./state/local-pg.ts";

@@ -21,7 +21,6 @@ import { childSeedsOf } from "../../cluster/map/pool.ts";
 import { MAX_PG_COUNT } from "../../cluster/map/validate.ts";
 import { VERSION_ZERO } from "../../cluster/message/object-version.ts";
 import type { OutboundMessage } from "../../cluster/net/transport.ts";
-import type { OsdMessage, OsdMessageOf, ScrubbedObject } from "../message/peer-messages.ts";
 import { positionsOfPg } from "../store/position.ts";
 import { scan } from "./backend/chunk.ts";
 import { Interval, IntervalEnded } from "./backend/interval.ts";
@@ -29,6 +28,7 @@ import { type PgContext, recordDamage, requestHeader, runInTurn } from "./backen
 import type { PgHost } from "./backend/pg-host.ts";
 import { PgWriter } from "./backend/pg-writer.ts";
 import { invalidateOtherPositions } from "./erasure/fragment-queries.ts";
+import type { OsdMessage, OsdMessageOf, ScrubbedObject } from "./message/peer-messages.ts";
 import {
   type QueryContext,
   readLogPage,

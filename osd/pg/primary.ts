@@ -15,7 +15,6 @@ import type { Mark } from "../../cluster/message/object-mark.ts";
 import { compareVersions } from "../../cluster/message/object-version.ts";
 import type { PgCommand } from "../../cluster/message/osd-op.ts";
 import type { OutboundMessage } from "../../cluster/net/transport.ts";
-import type { OsdMessage, OsdMessageOf } from "../message/peer-messages.ts";
 import type { BackgroundKind } from "../scheduler/scheduler.ts";
 import type { PositionRange } from "../store/position.ts";
 import type { ObjectRef } from "../types/log-entry.ts";
@@ -28,6 +27,7 @@ import { PgPeer } from "./backend/pg-peer.ts";
 import { Replication } from "./backend/replication.ts";
 import { ClientOperations } from "./client-operations.ts";
 import { ErasureBackend } from "./erasure/erasure-backend.ts";
+import type { OsdMessage, OsdMessageOf } from "./message/peer-messages.ts";
 import { chooseFinalActing, isComplete } from "./peering/authoritative-log.ts";
 import {
   type PeeringBlocker,

@@ -15,6 +15,8 @@ export const PATH_RULES: Readonly<Record<string, readonly string[]>> = {
   "admin/backup/": ["off-site"],
   "admin/history/": ["/history"],
   "admin/recovery/": ["/recover.", "/rejoin."],
+  "admin/repository/": ["off-site"],
+  "admin/restore/": ["/history"],
   "agent/": ["test/agent/", "commands/cluster/", "commands/host/", "/story/", "/upgrade/"],
   "bench/": ["test/bench/", "commands/bench/", "dashboard/placement"],
   "block/": ["test/block/", "/volume", "vm/qemu", "vm/iscsi", "vm/libvirt"],

@@ -1,7 +1,7 @@
 import { setTimeout as delay } from "node:timers/promises";
 import type { Page } from "playwright-core";
 import { expect, onTestFinished, test } from "vitest";
-import { createUser, signingClient } from "../admin/api-client.ts";
+import { createUser, signingClient } from "../admin/api/api-client.ts";
 import { NfsClient } from "../fs/nfs/nfs-client.ts";
 import { useLocalCluster } from "../harness/cluster/local-cluster.ts";
 import { describeInBrowser, expectPresentable, useBrowser } from "./browser.ts";

@@ -12,7 +12,7 @@ import { expect, onTestFinished } from "vitest";
 import type { OsdTree } from "../../cli/commands/osd/osd-tree.ts";
 import { sendFourLetterWord } from "../../cluster/coordination/four-letter-word.ts";
 import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
-import { CookieClient } from "../admin/api-client.ts";
+import { CookieClient } from "../admin/api/api-client.ts";
 import { waitFor } from "../harness/cluster/wait.ts";
 import { run, type Shell } from "./containers.ts";
 

@@ -100,7 +100,7 @@ A request that exceeds a limit fails, unless noted. Connections and memory are
 | Announcements | ${count("cluster/coordination/announcements.ts", "MAX_ANNOUNCEMENTS_PER_TOPIC")} per topic and week; further ones may be merged |
 | Alert destinations | ${count("admin/alerts/destination.ts", "MAX_DESTINATIONS")} |
 | Remotes | ${count("gateway/remotes/remote.ts", "MAX_REMOTES")}, with ${count("gateway/remotes/remote.ts", "MAX_REMOTE_GRANTS")} grants each |
-| Import | ${count("admin/operations/import.ts", "MAX_IMPORTED_BUCKETS")} buckets at a time, and the newest ${count("gateway/replication/copy.ts", "MAX_VERSIONS_PER_KEY")} versions of a key |
+| Import | ${count("admin/s3/import.ts", "MAX_IMPORTED_BUCKETS")} buckets at a time, and the newest ${count("gateway/replication/copy.ts", "MAX_VERSIONS_PER_KEY")} versions of a key |
 | Restores through the admin API per monitor | ${count("admin/api/history-routes.ts", "MAX_RESTORES")}, and half of that for one user |
 | Dashboard transfers per user and monitor | ${count("admin/api/s3-relay.ts", "MAX_RELAYS_PER_USER")} |
 | Connections per gateway process | ${count("gateway/http/admission.ts", "CONNECTIONS.capacity")} |
@@ -126,7 +126,7 @@ A request that exceeds a limit fails, unless noted. Connections and memory are
 | Snapshots per volume | ${count("block/volume/record.ts", "MAX_SNAPSHOTS")} |
 | Chain of clones | ${count("block/volume/record.ts", "MAX_LINEAGE")} volumes; then cloning must wait for flattening |
 | Attachments and grants per volume | ${count("block/volume/record.ts", "MAX_ATTACHMENTS")} and ${count("block/volume/record.ts", "MAX_GRANTS")} |
-| Off-site backups per bucket, volume or file system | ${count("admin/backup/series.ts", "MAX_BACKUPS")} |
+| Off-site backups per bucket, volume or file system | ${count("admin/repository/series.ts", "MAX_BACKUPS")} |
 | Loss records | ${count("cluster/coordination/loss-list.ts", "MAX_LOSSES")}; further ones are merged |
 | Volumes of all provisioners | ${count("block/volume/catalog.ts", "MAX_PROVISIONED_VOLUMES")}, less the other volumes |
 | NBD connections per server | ${count("block/nbd/server.ts", "MAX_CONNECTIONS - NEGOTIATION_RESERVE")}, to ${count("block/nbd/exports.ts", "MAX_OPEN_EXPORTS")} volumes and snapshots |

@@ -4,7 +4,7 @@
  */
 import { setTimeout as delay } from "node:timers/promises";
 import { expect, test } from "vitest";
-import type { OperationContext } from "../../admin/operations/context.ts";
+import type { OperationContext } from "../../admin/core/context.ts";
 import { withLocalContext } from "../../bench/load/local-context.ts";
 import { withLocalKelp } from "../../bench/load/local-kelp.ts";
 import { createBucket } from "../../bench/load/steady-clients.ts";

@@ -13,6 +13,8 @@ import { lockConfiguration } from "../../../gateway/service/object-lock.ts";
 import { STANDARD } from "../../../gateway/service/storage-classes.ts";
 import { KEPT_SETTINGS, readHistory, withHistory } from "../../../gateway/store/bucket-history.ts";
 import type { Bucket } from "../../../gateway/store/buckets.ts";
+import { Demand, requirePathSpace } from "../../cluster/restore-space.ts";
+import type { OperationContext } from "../../core/context.ts";
 import {
   boundCopies,
   confirmExposure,
@@ -20,15 +22,13 @@ import {
   restoreBucket,
 } from "../../history/bucket-restore.ts";
 import { hasAny, VisibleBuckets } from "../../history/visible-buckets.ts";
-import type { OperationContext } from "../../operations/context.ts";
-import { openObjects } from "../../operations/objects.ts";
-import { Demand, requirePathSpace } from "../../operations/restore-space.ts";
-import { findUser } from "../../operations/users.ts";
+import { damagedBackup, TreeReader } from "../../repository/tree.ts";
+import { openObjects } from "../../s3/objects.ts";
+import { findUser } from "../../s3/users.ts";
 import { parseBucketName } from "../../view/buckets.ts";
 import { PATH_HINT } from "../../view/history.ts";
 import { checkSettings } from "../state/export.ts";
 import type { BackupProvider } from "../subjects/provider.ts";
-import { damagedBackup, TreeReader } from "../tree.ts";
 import { savedBucketHeader } from "./format.ts";
 import { listServed } from "./reader.ts";
 import { measureRebuilds, rebuildBucket } from "./rebuild.ts";

@@ -23,8 +23,8 @@ import { resolveStorageClass, STANDARD } from "../../../gateway/service/storage-
 import { isServiceError } from "../../../gateway/service-error.ts";
 import type { Bucket } from "../../../gateway/store/buckets.ts";
 import { stripesIdInPool } from "../../../gateway/store/stripes.ts";
-import { listKept, type Series } from "../series.ts";
-import { damagedBackup, type TreeItem, TreeReader } from "../tree.ts";
+import { listKept, type Series } from "../../repository/series.ts";
+import { damagedBackup, type TreeItem, TreeReader } from "../../repository/tree.ts";
 import * as format from "./format.ts";
 
 const MAX_SEGMENT_BYTES = 2 ** 43;

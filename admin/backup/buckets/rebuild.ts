@@ -16,8 +16,8 @@ import { retryOnConflict, ServiceError } from "../../../gateway/service-error.ts
 import type { Bucket } from "../../../gateway/store/buckets.ts";
 import { isIndexError, toServiceError } from "../../../gateway/store/operation.ts";
 import { tallyCopies } from "../../history/bucket-restore.ts";
+import type { TreeReader } from "../../repository/tree.ts";
 import { mapAcl } from "../state/bucket-plan.ts";
-import type { TreeReader } from "../tree.ts";
 import { MAX_EMBEDDED_BYTES } from "./format.ts";
 import { listKeys, openVersion } from "./reader.ts";
 

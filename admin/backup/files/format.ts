@@ -22,7 +22,7 @@ import { MAX_INO } from "../../../fs/check/repair.ts";
 import { hashName, KEYS_PER_HASH } from "../../../fs/core/directories.ts";
 import * as limits from "../../../fs/core/types.ts";
 import { byteString, inodeCodec, measureXattr, OBJECT_SIZE } from "../../../fs/store/schema.ts";
-import { damagedBackup, type TreeItem, type TreeReader } from "../tree.ts";
+import { damagedBackup, type TreeItem, type TreeReader } from "../../repository/tree.ts";
 
 export const MAX_PAGE_ENTRIES = 1_024;
 

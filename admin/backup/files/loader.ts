@@ -16,7 +16,7 @@ import * as schema from "../../../fs/store/schema.ts";
 import type { MetadataTransaction } from "../../../fs/store/transaction.ts";
 import { nextStamp, writeSnapshots } from "../../../fs/store/versions.ts";
 import { MAX_REPORTED_ITEMS, type RestoredItem } from "../../history/provider.ts";
-import type { TreeItem } from "../tree.ts";
+import type { TreeItem } from "../../repository/tree.ts";
 import * as format from "./format.ts";
 import type { openLocalCopies } from "./local-copies.ts";
 

@@ -5,7 +5,7 @@ import { hashName } from "../../../fs/core/directories.ts";
 import { splitPath } from "../../../fs/snapshots/files.ts";
 import { checkResult } from "../../../fs/store/objects.ts";
 import * as schema from "../../../fs/store/schema.ts";
-import type { Series } from "../series.ts";
+import type { Series } from "../../repository/series.ts";
 
 export async function openLocalCopies(
   fileSystems: FileSystems,

@@ -11,9 +11,9 @@ import { SUPERUSER } from "../../../fs/core/types.ts";
 import { listXattrs } from "../../../fs/core/xattrs.ts";
 import { DamageError, FileError, ignoring } from "../../../fs/store/errors.ts";
 import * as schema from "../../../fs/store/schema.ts";
+import type { TreeReader } from "../../repository/tree.ts";
+import type { SourceItem } from "../../repository/tree-writer.ts";
 import type { Sample } from "../subjects/provider.ts";
-import type { TreeReader } from "../tree.ts";
-import type { SourceItem } from "../tree-writer.ts";
 import * as format from "./format.ts";
 
 const { formatKey, entryPage, MAX_PAGE_ENTRIES } = format;

@@ -49,18 +49,18 @@ import { KEY_STORE_OBJECT } from "../../../gateway/store/roots.ts";
 import { chargedSettingsBytes } from "../../../gateway/store/settings-limit.ts";
 import { mapKeys } from "../../../gateway/swift/temp-url-keys.ts";
 import { readDestinations } from "../../alerts/destination-store.ts";
-import type { OperationContext } from "../../operations/context.ts";
-import { openFileSystems } from "../../operations/file-systems.ts";
+import type { OperationContext } from "../../core/context.ts";
+import { openFileSystems } from "../../files/file-systems.ts";
+import { decodeBackup, loadBackup } from "../../recovery/catalog-backup.ts";
 import {
   openAccounts,
   openIndex,
   openMasterKeys,
   openTempUrlSeal,
   openWebhooks,
-} from "../../operations/gateway.ts";
-import { openRemotes } from "../../operations/remotes.ts";
-import { openUsers } from "../../operations/users.ts";
-import { decodeBackup, loadBackup } from "../../recovery/catalog-backup.ts";
+} from "../../s3/gateway.ts";
+import { openRemotes } from "../../s3/remotes.ts";
+import { openUsers } from "../../s3/users.ts";
 import { isStaging } from "../files/staging.ts";
 import { type ClusterState, clusterState, type SavedBucket } from "./archive.ts";
 

@@ -32,18 +32,18 @@ import {
 import { MAX_WEBHOOKS, webhookRecord } from "../../../gateway/webhooks/webhook.ts";
 import { alertDestination } from "../../alerts/destination.ts";
 import { updateDestinations, withDestination } from "../../alerts/destination-store.ts";
-import { readClasses } from "../../operations/config.ts";
-import type { OperationContext } from "../../operations/context.ts";
-import { openFileSystems } from "../../operations/file-systems.ts";
+import type { OperationContext } from "../../core/context.ts";
+import { openFileSystems } from "../../files/file-systems.ts";
+import { readClasses } from "../../s3/config.ts";
 import {
   openAccounts,
   openIndex,
   openMasterKeys,
   openTempUrlSeal,
   openWebhooks,
-} from "../../operations/gateway.ts";
-import { hideRemoteKey, openRemotes } from "../../operations/remotes.ts";
-import { openUsers } from "../../operations/users.ts";
+} from "../../s3/gateway.ts";
+import { hideRemoteKey, openRemotes } from "../../s3/remotes.ts";
+import { openUsers } from "../../s3/users.ts";
 import { formatBucketName } from "../../view/buckets.ts";
 import {
   type ClusterState,

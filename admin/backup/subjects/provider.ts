@@ -1,12 +1,12 @@
 /** What backups need from buckets, volumes and file systems. */
 import type { ByteString } from "../../../fs/store/schema.ts";
+import type { Demand } from "../../cluster/restore-space.ts";
 import type { RestoreInput, RestoreReport } from "../../history/provider.ts";
-import type { Demand } from "../../operations/restore-space.ts";
-import type { Manifest, Series } from "../series.ts";
-import type { TreeItem, TreeReader } from "../tree.ts";
-import type { TreeSource } from "../tree-writer.ts";
-import type { RestoreOptions } from "../volumes.ts";
-import type { Source } from "../writer.ts";
+import type { Manifest, Series } from "../../repository/series.ts";
+import type { TreeItem, TreeReader } from "../../repository/tree.ts";
+import type { TreeSource } from "../../repository/tree-writer.ts";
+import type { Source } from "../../repository/writer.ts";
+import type { RestoreOptions } from "./volume-images.ts";
 
 /** Long methods report to the caller's `progress`, and stop at its `signal`. */
 export interface BackupProvider {

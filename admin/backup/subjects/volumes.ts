@@ -4,20 +4,20 @@ import { findUndoTime } from "../../../block/volume/history.ts";
 import { findNonZero } from "../../../block/volume/writer.ts";
 import { assert } from "../../../cluster/base/assert.ts";
 import { OperationError } from "../../../cluster/base/operation-error.ts";
+import { Demand, fitsBound, requireSpace } from "../../cluster/restore-space.ts";
+import type { OperationContext } from "../../core/context.ts";
 import { recordRestore } from "../../history/unfinished-restores.ts";
-import type { OperationContext } from "../../operations/context.ts";
-import { Demand, fitsBound, requireSpace } from "../../operations/restore-space.ts";
-import { openVolumes } from "../../operations/volumes.ts";
-import { needsBackup } from "../plan.ts";
-import type { Repository } from "../repository.ts";
-import { CHUNK_SIZE, type Manifest, PAGE_CHUNKS, type Series } from "../series.ts";
+import { needsBackup } from "../../repository/plan.ts";
+import type { Repository } from "../../repository/repository.ts";
+import { CHUNK_SIZE, type Manifest, PAGE_CHUNKS, type Series } from "../../repository/series.ts";
+import { openVolumes } from "../../volumes/volumes.ts";
+import type { BackupProvider } from "./provider.ts";
 import {
   findResumableId,
   removeBackupSnapshots,
   restoreVolume,
   withVolumeSource,
-} from "../volumes.ts";
-import type { BackupProvider } from "./provider.ts";
+} from "./volume-images.ts";
 
 const MAX_SAMPLED_CHUNKS = 256;
 

@@ -3,6 +3,7 @@ import { existsSync } from "node:fs";
 import { rm } from "node:fs/promises";
 import { isIP } from "node:net";
 import { type Command, InvalidArgumentError, Option } from "@commander-js/extra-typings";
+import { runOperation } from "../../../admin/core/operation.ts";
 import {
   CREDENTIAL_NAME,
   type CredentialEntry,
@@ -13,8 +14,7 @@ import {
   rotateCredential,
   type SaveKey,
   shareCredential,
-} from "../../../admin/operations/credentials.ts";
-import { runOperation } from "../../../admin/operations/operation.ts";
+} from "../../../admin/security/credentials.ts";
 import { openKeyring } from "../../../agent/layout/keyring.ts";
 import { createKeyFile } from "../../../cluster/auth/key-file.ts";
 import { Keyring } from "../../../cluster/auth/keyring.ts";

@@ -2,7 +2,7 @@
 import { existsSync } from "node:fs";
 import { realpath } from "node:fs/promises";
 import type { Command } from "@commander-js/extra-typings";
-import { runOperation } from "../../../admin/operations/operation.ts";
+import { runOperation } from "../../../admin/core/operation.ts";
 import { findHostOwner, findLayout } from "../../../agent/layout/data-directory.ts";
 import { fingerprintPath, listKeyNeeds, prepareKeyFiles } from "../../../agent/layout/key-files.ts";
 import { openKeyring } from "../../../agent/layout/keyring.ts";
@@ -43,7 +43,7 @@ import {
 import { print, printLine } from "../../output/output.ts";
 
 /** Loaded on demand, because containers run other `kelp auth` commands at every start. */
-const loadOperations = () => import("../../../admin/operations/cluster-key.ts");
+const loadOperations = () => import("../../../admin/security/cluster-key.ts");
 
 const STAGE_TITLES = {
   accept: "Stage 1 of 3: accept the new key",
@@ -57,7 +57,7 @@ export function registerClusterKey(auth: Command): void {
     .action(async (file, flags) => {
       const copy = withUsageErrors(() => Keyring.parse(file, readInput(file).toString()));
       if (file !== "-") await requireSeparateFile(file, flags);
-      const { checkClusterKey } = await import("../../../admin/operations/reminders.ts");
+      const { checkClusterKey } = await import("../../../admin/doctor/reminders.ts");
       await withContext(flags, (context) => runOperation(context, checkClusterKey, {}, copy));
       await printLine(flags, {}, "The key is correct. Keep it away from these servers.");
     });

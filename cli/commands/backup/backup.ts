@@ -1,17 +1,13 @@
 /** `kelp backup`: encrypted off-site backups of the whole cluster. */
 import type { Command } from "@commander-js/extra-typings";
-import { type KeptBackup, STATE } from "../../../admin/backup/series.ts";
-import { enableBackups } from "../../../admin/operations/backup/enable.ts";
-import { listBackups, restoreBackup } from "../../../admin/operations/backup/restore.ts";
-import { runBackups } from "../../../admin/operations/backup/run.ts";
-import { describeSeries } from "../../../admin/operations/backup/subjects.ts";
-import {
-  checkBackupKey,
-  disableBackups,
-  exportBackupKey,
-} from "../../../admin/operations/backups.ts";
-import { previewOperation, runOperation } from "../../../admin/operations/operation.ts";
-import { NoSpaceError } from "../../../admin/operations/restore-space.ts";
+import { checkBackupKey, disableBackups, exportBackupKey } from "../../../admin/backup/access.ts";
+import { enableBackups } from "../../../admin/backup/enable.ts";
+import { listBackups, restoreBackup } from "../../../admin/backup/restore.ts";
+import { runBackups } from "../../../admin/backup/run.ts";
+import { describeSeries } from "../../../admin/backup/subjects.ts";
+import { NoSpaceError } from "../../../admin/cluster/restore-space.ts";
+import { previewOperation, runOperation } from "../../../admin/core/operation.ts";
+import { type KeptBackup, STATE } from "../../../admin/repository/series.ts";
 import { listScheduleNotes, seriesToTarget } from "../../../admin/view/protection.ts";
 import { formatBytes, formatDuration, formatTime, sanitize } from "../../../cluster/base/format.ts";
 import { OperationError } from "../../../cluster/base/operation-error.ts";

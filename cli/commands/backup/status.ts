@@ -1,6 +1,6 @@
 /** `kelp backup status`: what has an off-site copy, and how old that is. */
 import type { Command } from "@commander-js/extra-typings";
-import { getProtection } from "../../../admin/operations/backup/status.ts";
+import { getProtection } from "../../../admin/backup/status.ts";
 import { listScheduleNotes, type ProtectionView } from "../../../admin/view/protection.ts";
 import { formatDuration, formatQuantity, sanitize } from "../../../cluster/base/format.ts";
 import { OperationError } from "../../../cluster/base/operation-error.ts";

@@ -1,6 +1,6 @@
 /** `kelp alert`: manages the destinations that are told about incidents. */
 import type { Command } from "@commander-js/extra-typings";
-import * as alerts from "../../../admin/operations/alerts.ts";
+import * as alerts from "../../../admin/alerts/operations.ts";
 import { readInput, readSecret } from "../../args/map-file.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import { perform } from "../../connect/controller.ts";

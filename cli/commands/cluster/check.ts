@@ -1,9 +1,9 @@
 /** `kelp check`: lists damaged data, and salvages what survived. */
 import { type Command, Option } from "@commander-js/extra-typings";
 import type { CheckSummary } from "../../../admin/check/check.ts";
-import { checkData, repairData } from "../../../admin/operations/check/check.ts";
-import { acceptLosses, refillLosses } from "../../../admin/operations/check/losses.ts";
-import { runOperation } from "../../../admin/operations/operation.ts";
+import { acceptLosses, refillLosses } from "../../../admin/check/losses.ts";
+import { checkData, repairData } from "../../../admin/check/operations.ts";
+import { runOperation } from "../../../admin/core/operation.ts";
 import { formatSubject } from "../../../client/damage.ts";
 import {
   formatCount,

@@ -5,7 +5,7 @@ import {
   requireTable,
   setSetting,
   unknownSettingError,
-} from "../../../admin/operations/config.ts";
+} from "../../../admin/s3/config.ts";
 import {
   CONFIG_TABLES,
   describeSettings,

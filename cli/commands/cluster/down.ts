@@ -1,7 +1,7 @@
 /** `kelp down`: stops the cluster that `kelp up` started, or the daemons of a joined host. */
 import { setTimeout as delay } from "node:timers/promises";
 import type { Command } from "@commander-js/extra-typings";
-import { requireOkToStop } from "../../../admin/operations/hosts.ts";
+import { requireOkToStop } from "../../../admin/cluster/hosts.ts";
 import { findServicePid, SERVICE_STOP_TIMEOUT_MS } from "../../../agent/host/service.ts";
 import {
   DEFAULT_DIRECTORY,

@@ -2,8 +2,8 @@
 import { lookup } from "node:dns/promises";
 import { resolve } from "node:path";
 import type { Command } from "@commander-js/extra-typings";
-import { getEndpoint, removeEndpoint, setEndpoint } from "../../../admin/operations/endpoint.ts";
-import { runOperation } from "../../../admin/operations/operation.ts";
+import { getEndpoint, removeEndpoint, setEndpoint } from "../../../admin/cluster/endpoint.ts";
+import { runOperation } from "../../../admin/core/operation.ts";
 import { describeHolders } from "../../../admin/view/address-holders.ts";
 import type { EndpointStatus, EndpointView } from "../../../admin/view/endpoint-schemas.ts";
 import {

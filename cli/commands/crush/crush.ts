@@ -4,8 +4,8 @@
  */
 
 import { type Command, InvalidArgumentError, Option } from "@commander-js/extra-typings";
-import { changeMap } from "../../../admin/operations/cluster.ts";
-import { runOperation } from "../../../admin/operations/operation.ts";
+import { changeMap } from "../../../admin/cluster/cluster.ts";
+import { runOperation } from "../../../admin/core/operation.ts";
 import { sanitize } from "../../../cluster/base/format.ts";
 import { usageError } from "../../../cluster/base/operation-error.ts";
 import type { Command as ControllerCommand } from "../../../cluster/message/command.ts";

@@ -1,7 +1,7 @@
 /** `kelp fs clients`, `evict` and `revoke`. */
 import type { Command } from "@commander-js/extra-typings";
-import { revokeFileSystem } from "../../../admin/operations/file-systems.ts";
-import { evictNfsClient, listNfsClients } from "../../../admin/operations/nfs-clients.ts";
+import { revokeFileSystem } from "../../../admin/files/file-systems.ts";
+import { evictNfsClient, listNfsClients } from "../../../admin/files/nfs-clients.ts";
 import type { NfsClientList } from "../../../admin/view/file-system-schemas.ts";
 import { describeOmissions, listLockRows } from "../../../admin/view/nfs-clients.ts";
 import { formatCount, formatDuration, formatQuantity } from "../../../cluster/base/format.ts";

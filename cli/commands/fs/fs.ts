@@ -1,5 +1,6 @@
 /** `kelp fs`: creates, inspects, changes and removes file systems. */
 import { type Command, InvalidArgumentError, Option } from "@commander-js/extra-typings";
+import { runOperation } from "../../../admin/core/operation.ts";
 import {
   createFileSystem,
   describeResult,
@@ -8,9 +9,8 @@ import {
   openFileSystems,
   removeFileSystem,
   updateFileSystem,
-} from "../../../admin/operations/file-systems.ts";
-import { removeFsSnapshot } from "../../../admin/operations/fs-snapshots.ts";
-import { runOperation } from "../../../admin/operations/operation.ts";
+} from "../../../admin/files/file-systems.ts";
+import { removeFsSnapshot } from "../../../admin/files/fs-snapshots.ts";
 import type { FileSystemEntry } from "../../../admin/view/file-system-schemas.ts";
 import { formatPeriod } from "../../../admin/view/history.ts";
 import {

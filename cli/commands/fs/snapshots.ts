@@ -1,7 +1,7 @@
 /** The `kelp fs` commands that take, read, compare and clone snapshots. */
 import type { Command } from "@commander-js/extra-typings";
-import * as operations from "../../../admin/operations/fs-snapshots.ts";
-import { runOperation } from "../../../admin/operations/operation.ts";
+import { runOperation } from "../../../admin/core/operation.ts";
+import * as operations from "../../../admin/files/fs-snapshots.ts";
 import type { ListedFile } from "../../../admin/view/file-system-schemas.ts";
 import { formatBytes, formatCount, formatTime } from "../../../cluster/base/format.ts";
 import { usageError } from "../../../cluster/base/operation-error.ts";

@@ -1,15 +1,15 @@
 /** `kelp bucket convert`. The gateways move the data; the command starts and watches them. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { type Command, Option } from "@commander-js/extra-typings";
+import type { OperationContext } from "../../../admin/core/context.ts";
+import { runOperation } from "../../../admin/core/operation.ts";
 import {
   cancelConversion,
   convertBucket,
   getBucket,
   ignoreUnavailable,
-} from "../../../admin/operations/bucket-settings.ts";
-import type { OperationContext } from "../../../admin/operations/context.ts";
-import { openIndex } from "../../../admin/operations/gateway.ts";
-import { runOperation } from "../../../admin/operations/operation.ts";
+} from "../../../admin/s3/bucket-settings.ts";
+import { openIndex } from "../../../admin/s3/gateway.ts";
 import type { ConversionView } from "../../../admin/view/bucket-schemas.ts";
 import { formatBucketName, formatConversion } from "../../../admin/view/buckets.ts";
 import { formatBytes, sanitize } from "../../../cluster/base/format.ts";

@@ -7,7 +7,7 @@ import {
   startReplication,
   stopReplication,
   verifyReplication,
-} from "../../../admin/operations/replication.ts";
+} from "../../../admin/s3/replication.ts";
 import type { ReplicationView } from "../../../admin/view/replication-schemas.ts";
 import {
   formatBytes,

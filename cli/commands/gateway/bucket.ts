@@ -1,6 +1,8 @@
 /** `kelp bucket`: creates, configures and shares buckets, through the S3 API or as an administrator. */
 import { type Command, InvalidArgumentError, Option } from "@commander-js/extra-typings";
-import { destroyBucket } from "../../../admin/operations/bucket-destroy.ts";
+import type { OperationContext } from "../../../admin/core/context.ts";
+import { runOperation } from "../../../admin/core/operation.ts";
+import { destroyBucket } from "../../../admin/s3/bucket-destroy.ts";
 import {
   getBucket,
   grantAccess,
@@ -8,9 +10,7 @@ import {
   listBuckets,
   revokeAccess,
   updateBucket,
-} from "../../../admin/operations/bucket-settings.ts";
-import type { OperationContext } from "../../../admin/operations/context.ts";
-import { runOperation } from "../../../admin/operations/operation.ts";
+} from "../../../admin/s3/bucket-settings.ts";
 import type { BucketEntry, BucketView, GrantView } from "../../../admin/view/bucket-schemas.ts";
 import { createCorsRule, formatBucketName, formatConversion } from "../../../admin/view/buckets.ts";
 import { formatPeriod } from "../../../admin/view/history.ts";

@@ -1,12 +1,12 @@
 /** `kelp bucket import`: copies buckets from another S3 server. */
 import type { Command } from "@commander-js/extra-typings";
+import { runOperation } from "../../../admin/core/operation.ts";
 import {
   type ImportReporter,
   type ImportSummary,
   importBuckets,
   type Omission,
-} from "../../../admin/operations/import.ts";
-import { runOperation } from "../../../admin/operations/operation.ts";
+} from "../../../admin/s3/import.ts";
 import {
   formatBytes,
   formatCount,

@@ -5,7 +5,7 @@ import {
   listMasterKeys,
   rotateMasterKey,
   updateMasterKey,
-} from "../../../admin/operations/gateway.ts";
+} from "../../../admin/s3/gateway.ts";
 import type { MasterKeyView } from "../../../admin/view/schemas.ts";
 import { formatTime } from "../../../cluster/base/format.ts";
 import { subcommand } from "../../args/subcommand.ts";

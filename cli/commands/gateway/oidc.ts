@@ -6,7 +6,7 @@ import {
   putProvider,
   removeProvider,
   unbindIdentity,
-} from "../../../admin/operations/oidc.ts";
+} from "../../../admin/s3/oidc.ts";
 import type { ProviderView } from "../../../admin/view/oidc-schemas.ts";
 import { readInput } from "../../args/map-file.ts";
 import { addConfirmOption, subcommand } from "../../args/subcommand.ts";

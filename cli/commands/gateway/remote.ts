@@ -5,7 +5,7 @@ import {
   listRemotes,
   removeRemote,
   updateRemote,
-} from "../../../admin/operations/remotes.ts";
+} from "../../../admin/s3/remotes.ts";
 import { formatGrants, parseGrants } from "../../../admin/view/remote-grants.ts";
 import type { RemoteView } from "../../../admin/view/remote-schemas.ts";
 import { formatBytes } from "../../../cluster/base/format.ts";

@@ -1,10 +1,6 @@
 /** `kelp gateway class` and `kelp gateway gc`. */
 import type { Command } from "@commander-js/extra-typings";
-import {
-  readClasses,
-  removeStorageClass,
-  setStorageClass,
-} from "../../../admin/operations/config.ts";
+import { readClasses, removeStorageClass, setStorageClass } from "../../../admin/s3/config.ts";
 import { formatBytes, sanitize } from "../../../cluster/base/format.ts";
 import { OperationError } from "../../../cluster/base/operation-error.ts";
 import { subcommand } from "../../args/subcommand.ts";
@@ -48,7 +44,7 @@ export function registerStorageClass(gateway: Command): void {
 }
 
 export async function runGc(flags: ControllerFlags & { readonly now?: true }): Promise<void> {
-  const { runGarbageCollection } = await import("../../../admin/operations/gateway.ts");
+  const { runGarbageCollection } = await import("../../../admin/s3/gateway.ts");
   const input = { skipGracePeriod: flags.now };
   const { errors, ...result } = await perform(flags, runGarbageCollection, input);
   const { collectedBytes, pendingBytes, silentGateways } = result;

@@ -1,12 +1,7 @@
 /** `kelp user`: manages S3 users, their access keys, their policies and their quotas. */
 import { readFileSync } from "node:fs";
 import { Argument, type Command, Option } from "@commander-js/extra-typings";
-import { assignToProvisioner } from "../../../admin/operations/assignment.ts";
-import { putBucketKey } from "../../../admin/operations/bucket-key.ts";
-import {
-  countAccountKeys,
-  revokeCompromisedKey,
-} from "../../../admin/operations/compromised-key.ts";
+import { putBucketKey } from "../../../admin/s3/bucket-key.ts";
 import {
   createAccessKey,
   createApiKey,
@@ -22,7 +17,9 @@ import {
   setPolicy,
   throwNoSuchKey,
   updateUser,
-} from "../../../admin/operations/users.ts";
+} from "../../../admin/s3/users.ts";
+import { assignToProvisioner } from "../../../admin/security/assignment.ts";
+import { countAccountKeys, revokeCompromisedKey } from "../../../admin/security/compromised-key.ts";
 import type { KeyView, UserChange, UserView } from "../../../admin/view/schemas.ts";
 import { messageOf } from "../../../cluster/base/error.ts";
 import {

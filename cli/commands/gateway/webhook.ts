@@ -1,11 +1,6 @@
 /** `kelp bucket webhook`: manages the destinations of bucket notifications. */
 import type { Command } from "@commander-js/extra-typings";
-import {
-  listWebhooks,
-  putWebhook,
-  removeWebhook,
-  testWebhook,
-} from "../../../admin/operations/gateway.ts";
+import { listWebhooks, putWebhook, removeWebhook, testWebhook } from "../../../admin/s3/gateway.ts";
 import type { WebhookView } from "../../../admin/view/schemas.ts";
 import { formatCount, formatDuration, sanitize } from "../../../cluster/base/format.ts";
 import { readInput } from "../../args/map-file.ts";

@@ -1,9 +1,9 @@
 /** `kelp history`, `kelp restore`, and the --history option of the `set` commands. */
 import type { Command } from "@commander-js/extra-typings";
+import { NoSpaceError } from "../../../admin/cluster/restore-space.ts";
+import { runOperation } from "../../../admin/core/operation.ts";
 import type { HistoryEntry } from "../../../admin/history/provider.ts";
-import * as operations from "../../../admin/operations/history/history.ts";
-import { runOperation } from "../../../admin/operations/operation.ts";
-import { NoSpaceError } from "../../../admin/operations/restore-space.ts";
+import * as operations from "../../../admin/restore/operations.ts";
 import * as views from "../../../admin/view/history.ts";
 import { formatBytes, formatDuration } from "../../../cluster/base/format.ts";
 import {

@@ -1,12 +1,12 @@
 /** `kelp doctor`: checks the hosts, and writes a bug report archive. It works without a quorum. */
 import type { Command } from "@commander-js/extra-typings";
+import { attempt } from "../../../admin/cluster/probes.ts";
+import { isExpected } from "../../../admin/core/context.ts";
+import { runOperation } from "../../../admin/core/operation.ts";
 import { fetchHostFiles, formatBundle } from "../../../admin/doctor/bundle.ts";
 import { diagnose } from "../../../admin/doctor/diagnose.ts";
-import { attempt } from "../../../admin/doctor/probes.ts";
+import { readBundleState, surveyCluster } from "../../../admin/doctor/operations.ts";
 import { LOCAL_HOST, type Survey, surveyHosts } from "../../../admin/doctor/survey.ts";
-import { isExpected } from "../../../admin/operations/context.ts";
-import { readBundleState, surveyCluster } from "../../../admin/operations/doctor/doctor.ts";
-import { runOperation } from "../../../admin/operations/operation.ts";
 import type { Diagnosis } from "../../../admin/view/diagnosis.ts";
 import { readCredentials, readHostFiles } from "../../../agent/doctor/host-inspector.ts";
 import { readPeerCache } from "../../../agent/doctor/peer-cache.ts";

@@ -1,6 +1,6 @@
 /** `kelp host`: lists, adds, drains and removes hosts, and puts them into maintenance. */
 import type { Command } from "@commander-js/extra-typings";
-import { removeHost, SETTLE_TIMEOUT_MS } from "../../../admin/operations/host-removal.ts";
+import { removeHost, SETTLE_TIMEOUT_MS } from "../../../admin/cluster/host-removal.ts";
 import {
   cancelDrain,
   drainHost,
@@ -9,9 +9,9 @@ import {
   type HostReport,
   listHosts,
   setHostServers,
-} from "../../../admin/operations/hosts.ts";
-import { previewOperation, runOperation } from "../../../admin/operations/operation.ts";
-import { waitUntilDrained } from "../../../admin/operations/osds.ts";
+} from "../../../admin/cluster/hosts.ts";
+import { waitUntilDrained } from "../../../admin/cluster/osds.ts";
+import { previewOperation, runOperation } from "../../../admin/core/operation.ts";
 import { formatBytes, formatPercent, formatQuantity } from "../../../cluster/base/format.ts";
 import { parseDuration } from "../../args/parsers.ts";
 import { subcommand } from "../../args/subcommand.ts";

@@ -1,7 +1,7 @@
 /** `kelp restart --rolling`. */
 import type { Command } from "@commander-js/extra-typings";
-import { previewOperation, runOperation } from "../../../admin/operations/operation.ts";
-import { restartDaemons } from "../../../admin/operations/restart.ts";
+import { restartDaemons } from "../../../admin/cluster/restart.ts";
+import { previewOperation, runOperation } from "../../../admin/core/operation.ts";
 import { formatDuration, formatQuantity } from "../../../cluster/base/format.ts";
 import { parseDuration } from "../../args/parsers.ts";
 import { withInterrupt } from "../../connect/controller.ts";

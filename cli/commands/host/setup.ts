@@ -2,10 +2,10 @@
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { type Command, InvalidArgumentError, Option } from "@commander-js/extra-typings";
-import { createJoinToken } from "../../../admin/operations/credentials.ts";
-import { readDefaultHistory } from "../../../admin/operations/default-period.ts";
-import { runOperation } from "../../../admin/operations/operation.ts";
-import { listReminders } from "../../../admin/operations/reminders.ts";
+import { runOperation } from "../../../admin/core/operation.ts";
+import { listReminders } from "../../../admin/doctor/reminders.ts";
+import { readDefaultHistory } from "../../../admin/s3/default-period.ts";
+import { createJoinToken } from "../../../admin/security/credentials.ts";
 import { listPools } from "../../../admin/view/pools.ts";
 import { DEFAULT_TOKEN_LIFETIME_MS } from "../../../agent/host/admission.ts";
 import { findServicePid } from "../../../agent/host/service.ts";

@@ -1,12 +1,12 @@
 /** `kelp host add` and `kelp host token`: create, list and revoke the tokens with which hosts join. */
 import { type Command, InvalidArgumentError, Option } from "@commander-js/extra-typings";
+import { runOperation } from "../../../admin/core/operation.ts";
 import {
   createJoinToken,
   MAX_TOKEN_LIFETIME_MS,
   removeJoinToken,
   suggestHostRoles,
-} from "../../../admin/operations/credentials.ts";
-import { runOperation } from "../../../admin/operations/operation.ts";
+} from "../../../admin/security/credentials.ts";
 import { DEFAULT_TOKEN_LIFETIME_MS } from "../../../agent/host/admission.ts";
 import { formatQuantity, formatTime } from "../../../cluster/base/format.ts";
 import {

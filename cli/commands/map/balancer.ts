@@ -1,7 +1,7 @@
 /** `kelp pg balancer`: toggles the controller's `balancer` setting and reports PG distribution. */
 
 import type { Command } from "@commander-js/extra-typings";
-import { setSetting } from "../../../admin/operations/config.ts";
+import { setSetting } from "../../../admin/s3/config.ts";
 import { listPools, type PoolEntry } from "../../../admin/view/pools.ts";
 import { CONFIG_TABLES, resolveSettings } from "../../../admin/view/settings.ts";
 import { addTargets } from "../../../cluster/balancer/targets.ts";

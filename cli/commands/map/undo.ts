@@ -1,7 +1,7 @@
 /** `kelp map undo`: reverts a change to the cluster map (invariant C8). */
 import type { Command } from "@commander-js/extra-typings";
-import { changeMap } from "../../../admin/operations/cluster.ts";
-import { previewOperation, runOperation } from "../../../admin/operations/operation.ts";
+import { changeMap } from "../../../admin/cluster/cluster.ts";
+import { previewOperation, runOperation } from "../../../admin/core/operation.ts";
 import { sanitize } from "../../../cluster/base/format.ts";
 import { type Epoch, epoch } from "../../../cluster/base/ids.ts";
 import { errorWithHint } from "../../../cluster/base/operation-error.ts";

@@ -1,15 +1,15 @@
 /** `kelp monitor add` and `kelp monitor rm`: change the members with a `reconfig` request. */
 
 import type { Command } from "@commander-js/extra-typings";
-import type { OperationContext } from "../../../admin/operations/context.ts";
 import {
   addMonitors,
   type MembershipChange,
   parseAdditions,
   parseRemovals,
   removeMonitors,
-} from "../../../admin/operations/monitors.ts";
-import { runOperation } from "../../../admin/operations/operation.ts";
+} from "../../../admin/cluster/monitors.ts";
+import type { OperationContext } from "../../../admin/core/context.ts";
+import { runOperation } from "../../../admin/core/operation.ts";
 import { openKeyring } from "../../../agent/layout/keyring.ts";
 import { decodeUtf8Lossy } from "../../../cluster/base/bytes.ts";
 import { errorWithHint } from "../../../cluster/base/operation-error.ts";

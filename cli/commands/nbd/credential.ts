@@ -3,7 +3,7 @@ import { existsSync } from "node:fs";
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import type { Command } from "@commander-js/extra-typings";
-import { issueNbdCredential, type SaveKey } from "../../../admin/operations/credentials.ts";
+import { issueNbdCredential, type SaveKey } from "../../../admin/security/credentials.ts";
 import { openKeyring } from "../../../agent/layout/keyring.ts";
 import { isNbdClient } from "../../../block/nbd/negotiation.ts";
 import { formatPrivateKey, parseCredential } from "../../../cluster/auth/credential.ts";

@@ -1,7 +1,7 @@
 /** `kelp object`: reads and writes raw objects in a pool, like Ceph's `rados` tool. */
 
 import type { Command } from "@commander-js/extra-typings";
-import { guardVolumeData } from "../../../admin/operations/volumes.ts";
+import { guardVolumeData } from "../../../admin/volumes/volumes.ts";
 import type { ClusterClient } from "../../../client/cluster-client.ts";
 import type { ListCursor, ListedObject, ListedPage } from "../../../client/list-page.ts";
 import type { OperationResult } from "../../../client/pg-queue.ts";

@@ -1,12 +1,12 @@
 /** `kelp disk`: manages OSDs by the host and mount point of their disks. */
 import { posix } from "node:path";
 import { type Command, InvalidArgumentError } from "@commander-js/extra-typings";
-import { type OperationContext, waitUntil } from "../../../admin/operations/context.ts";
-import { listDisks } from "../../../admin/operations/disks.ts";
-import { readHosts, requireHost } from "../../../admin/operations/hosts.ts";
-import { runOperation } from "../../../admin/operations/operation.ts";
-import { addOsd, removeOsd, waitUntilDrained } from "../../../admin/operations/osds.ts";
-import { replaceOsd } from "../../../admin/operations/replace-osd.ts";
+import { listDisks } from "../../../admin/cluster/disks.ts";
+import { readHosts, requireHost } from "../../../admin/cluster/hosts.ts";
+import { addOsd, removeOsd, waitUntilDrained } from "../../../admin/cluster/osds.ts";
+import { replaceOsd } from "../../../admin/cluster/replace-osd.ts";
+import { type OperationContext, waitUntil } from "../../../admin/core/context.ts";
+import { runOperation } from "../../../admin/core/operation.ts";
 import type { Shape } from "../../../admin/view/json-schema.ts";
 import type { DiskView } from "../../../admin/view/schemas.ts";
 import { formatBytes } from "../../../cluster/base/format.ts";

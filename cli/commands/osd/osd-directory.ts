@@ -1,8 +1,8 @@
 /** `kelp osd mkfs`, `fsck` and `extract`: offline operations on an OSD's data directory. */
 import { join } from "node:path";
 import type { Command } from "@commander-js/extra-typings";
-import { changeMap } from "../../../admin/operations/cluster.ts";
-import { runOperation } from "../../../admin/operations/operation.ts";
+import { changeMap } from "../../../admin/cluster/cluster.ts";
+import { runOperation } from "../../../admin/core/operation.ts";
 import { withDirectoryErrors } from "../../../agent/layout/data-directory.ts";
 import { formatBytes, formatQuantity, sanitize } from "../../../cluster/base/format.ts";
 import type { OsdId } from "../../../cluster/base/ids.ts";

@@ -2,13 +2,8 @@
 
 import { randomUUID } from "node:crypto";
 import { Argument, type Command } from "@commander-js/extra-typings";
-import { runOperation } from "../../../admin/operations/operation.ts";
-import {
-  controlOsd,
-  locateOsd,
-  storeUsage,
-  unknownOsdError,
-} from "../../../admin/operations/osds.ts";
+import { controlOsd, locateOsd, storeUsage, unknownOsdError } from "../../../admin/cluster/osds.ts";
+import { runOperation } from "../../../admin/core/operation.ts";
 import type { OsdAction } from "../../../admin/view/schemas.ts";
 import { formatBytes, formatDecimalWeight, formatPercent } from "../../../cluster/base/format.ts";
 import type { OsdId } from "../../../cluster/base/ids.ts";

@@ -3,7 +3,7 @@
  * map.
  */
 
-import { checkPg, unknownPgError } from "../../../admin/operations/cluster.ts";
+import { checkPg, unknownPgError } from "../../../admin/cluster/cluster.ts";
 import { osdId } from "../../../cluster/base/ids.ts";
 import type { OsdMap } from "../../../cluster/map/osd-map.ts";
 import { placementOf } from "../../../cluster/map/osd-map-placement.ts";

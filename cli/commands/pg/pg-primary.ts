@@ -1,6 +1,6 @@
 /** The `kelp pg` subcommands that are sent to the PG's primary OSD: query, scrub and repair. */
 import type { Command } from "@commander-js/extra-typings";
-import { changeMap, checkPg, commandPg } from "../../../admin/operations/cluster.ts";
+import { changeMap, checkPg, commandPg } from "../../../admin/cluster/cluster.ts";
 import { formatPosition } from "../../../admin/view/fragments.ts";
 import { formatBytes, formatCount, formatQuantity } from "../../../cluster/base/format.ts";
 import { type ErasureProfile, formatProfile } from "../../../cluster/erasure/profile.ts";

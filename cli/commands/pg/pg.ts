@@ -1,7 +1,7 @@
 /** `kelp pg`: inspects, scrubs and repairs placement groups. */
 
 import { type Command, Option } from "@commander-js/extra-typings";
-import { unknownOsdError } from "../../../admin/operations/osds.ts";
+import { unknownOsdError } from "../../../admin/cluster/osds.ts";
 import { formatUnknownName } from "../../../admin/view/did-you-mean.ts";
 import { formatBytes, formatCount, formatDuration } from "../../../cluster/base/format.ts";
 import { usageError } from "../../../cluster/base/operation-error.ts";

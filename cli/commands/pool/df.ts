@@ -1,7 +1,7 @@
 /** `kelp df`: stored data, the disk space it uses, and the space that is yet to be reclaimed. */
 import type { Command } from "@commander-js/extra-typings";
-import { measureStored } from "../../../admin/operations/gateway.ts";
-import { storeUsage } from "../../../admin/operations/osds.ts";
+import { storeUsage } from "../../../admin/cluster/osds.ts";
+import { measureStored } from "../../../admin/s3/gateway.ts";
 import { formatBytes, formatPercent } from "../../../cluster/base/format.ts";
 import type { PoolDfRow } from "../../../cluster/message/query.ts";
 import { subcommand } from "../../args/subcommand.ts";

@@ -1,9 +1,9 @@
 /** `kelp pool`: creates, configures and deletes pools. */
 import type { Command } from "@commander-js/extra-typings";
-import { guardClones } from "../../../admin/operations/volumes.ts";
 import { formatUnknownName } from "../../../admin/view/did-you-mean.ts";
 import { describeErasure } from "../../../admin/view/impact.ts";
 import { listPools, type PoolEntry } from "../../../admin/view/pools.ts";
+import { guardClones } from "../../../admin/volumes/volumes.ts";
 import { usageError } from "../../../cluster/base/operation-error.ts";
 import { formatProfile } from "../../../cluster/erasure/profile.ts";
 import type { CommandOf } from "../../../cluster/message/command.ts";

@@ -1,7 +1,7 @@
 /** `kelp s3 locate`: shows the PGs and OSDs of an S3 object. It reads the bucket index directly. */
 import type { Command } from "@commander-js/extra-typings";
-import type { OperationContext } from "../../../admin/operations/context.ts";
-import { openIndex } from "../../../admin/operations/gateway.ts";
+import type { OperationContext } from "../../../admin/core/context.ts";
+import { openIndex } from "../../../admin/s3/gateway.ts";
 import { describeMissingFragments, listHolders } from "../../../admin/view/fragments.ts";
 import { locateObject } from "../../../admin/view/object-location.ts";
 import type { ObjectLocation, ObjectPiece } from "../../../admin/view/schemas.ts";

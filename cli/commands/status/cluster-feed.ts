@@ -1,7 +1,7 @@
 /** Polls cluster status continuously, across controller failovers and cluster restarts. */
 import { setTimeout as delay } from "node:timers/promises";
-import { readActivity } from "../../../admin/operations/activity.ts";
-import { readIncidents } from "../../../admin/operations/incidents.ts";
+import { readActivity } from "../../../admin/cluster/activity.ts";
+import { readIncidents } from "../../../admin/incidents/operations.ts";
 import {
   ClusterLogFollower,
   type NumberedEvent,

@@ -1,6 +1,6 @@
 /** `kelp dashboard`: prints a one-time sign-in link. */
 import type { Command } from "@commander-js/extra-typings";
-import { createSignInLink } from "../../../admin/operations/users.ts";
+import { createSignInLink } from "../../../admin/s3/users.ts";
 import { subcommand } from "../../args/subcommand.ts";
 import { perform } from "../../connect/controller.ts";
 import { addQueryOptions } from "../../connect/coordinator.ts";

@@ -1,7 +1,7 @@
 /** `kelp status`, `health` and `log`. */
 import { type Command, Option } from "@commander-js/extra-typings";
-import { muteHealthCheck, unmuteHealthCheck } from "../../../admin/operations/cluster.ts";
-import { readHealth, readIncidents } from "../../../admin/operations/incidents.ts";
+import { muteHealthCheck, unmuteHealthCheck } from "../../../admin/cluster/cluster.ts";
+import { readHealth, readIncidents } from "../../../admin/incidents/operations.ts";
 import { formatUnknownName } from "../../../admin/view/did-you-mean.ts";
 import { listNfsServers } from "../../../admin/view/file-systems.ts";
 import { quorumIncident } from "../../../admin/view/incidents.ts";

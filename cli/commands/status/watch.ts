@@ -5,7 +5,7 @@
 
 import type { ReadStream, WriteStream } from "node:tty";
 import type { Command } from "@commander-js/extra-typings";
-import { runDemoAction } from "../../../admin/operations/demo.ts";
+import { runDemoAction } from "../../../admin/cluster/demo.ts";
 import { quorumIncident } from "../../../admin/view/incidents.ts";
 import {
   formatCount,

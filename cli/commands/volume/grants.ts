@@ -1,8 +1,8 @@
 /** `kelp volume grant` and `revoke`, for NBD clients and iSCSI initiators. */
 import type { Command } from "@commander-js/extra-typings";
-import { grantInitiator, revokeInitiator } from "../../../admin/operations/initiators.ts";
-import { runOperation } from "../../../admin/operations/operation.ts";
-import { setVolumeGrant } from "../../../admin/operations/volumes.ts";
+import { runOperation } from "../../../admin/core/operation.ts";
+import { grantInitiator, revokeInitiator } from "../../../admin/volumes/initiators.ts";
+import { setVolumeGrant } from "../../../admin/volumes/volumes.ts";
 import { type IscsiAccess, isInitiatorName } from "../../../block/volume/initiators.ts";
 import { perform, withInterrupt } from "../../connect/controller.ts";
 import { print, printLine } from "../../output/output.ts";

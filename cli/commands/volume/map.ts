@@ -1,8 +1,8 @@
 /** `kelp volume map` and `unmap`: attach a volume to this host over iSCSI. */
 import type { Command } from "@commander-js/extra-typings";
-import { grantInitiator, revokeInitiator } from "../../../admin/operations/initiators.ts";
-import { runOperation } from "../../../admin/operations/operation.ts";
-import { openVolumes } from "../../../admin/operations/volumes.ts";
+import { runOperation } from "../../../admin/core/operation.ts";
+import { grantInitiator, revokeInitiator } from "../../../admin/volumes/initiators.ts";
+import { openVolumes } from "../../../admin/volumes/volumes.ts";
 import { Initiator } from "../../../block/initiator/initiator.ts";
 import { parseTargetName, targetNameOf } from "../../../block/volume/initiators.ts";
 import { messageOf } from "../../../cluster/base/error.ts";

@@ -1,6 +1,5 @@
 /** `kelp volume ls`, `info` and `du`. */
 import { type Command, Option } from "@commander-js/extra-typings";
-import { openVolumes } from "../../../admin/operations/volumes.ts";
 import { formatPeriod } from "../../../admin/view/history.ts";
 import {
   describeVolume,
@@ -8,6 +7,7 @@ import {
   type VolumeDetails,
   type VolumeSummary,
 } from "../../../admin/view/volumes.ts";
+import { openVolumes } from "../../../admin/volumes/volumes.ts";
 import {
   formatSpec,
   isRemoved,

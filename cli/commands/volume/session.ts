@@ -1,8 +1,8 @@
 /** The arguments, options and connection that the `kelp volume` commands share. */
 
 import type { Command } from "@commander-js/extra-typings";
-import { openVolumes } from "../../../admin/operations/volumes.ts";
 import { summarizeVolume } from "../../../admin/view/volumes.ts";
+import { openVolumes } from "../../../admin/volumes/volumes.ts";
 import type { VolumeRecord } from "../../../block/volume/record.ts";
 import {
   checkSize,

@@ -1,7 +1,7 @@
 /** `kelp volume import`, `export`, `import-diff` and `export-diff`. */
 import type { Command } from "@commander-js/extra-typings";
-import { runOperation } from "../../../admin/operations/operation.ts";
-import { importVolume, importVolumeDiff, openVolumes } from "../../../admin/operations/volumes.ts";
+import { runOperation } from "../../../admin/core/operation.ts";
+import { importVolume, importVolumeDiff, openVolumes } from "../../../admin/volumes/volumes.ts";
 import { type ExportSource, withExport } from "../../../block/transfer/export.ts";
 import type { Input, TransferOptions } from "../../../block/transfer/transfer.ts";
 import {

@@ -1,6 +1,7 @@
 /** `kelp volume`: creates, changes and removes volumes and their snapshots. */
 import type { Command } from "@commander-js/extra-typings";
-import { runOperation } from "../../../admin/operations/operation.ts";
+import { runOperation } from "../../../admin/core/operation.ts";
+import { formatPeriod } from "../../../admin/view/history.ts";
 import {
   cloneVolume,
   createSnapshot,
@@ -10,8 +11,7 @@ import {
   removeVolume,
   resizeVolume,
   rollBackVolume,
-} from "../../../admin/operations/volumes.ts";
-import { formatPeriod } from "../../../admin/view/history.ts";
+} from "../../../admin/volumes/volumes.ts";
 import { formatSpec, parseSpec, requireSnapshot } from "../../../block/volume/record.ts";
 import { formatBytes } from "../../../cluster/base/format.ts";
 import { usageError } from "../../../cluster/base/operation-error.ts";

@@ -1,5 +1,5 @@
 /** The destinations that are told about incidents. */
-import type { AlertView } from "../../../admin/operations/alerts.ts";
+import type { AlertView } from "../../../admin/alerts/operations.ts";
 import { useApiListing, usePolledListings } from "../../client/use-listing.ts";
 import { ChangeButton, Field, useInput } from "../../ui/controls.tsx";
 import { change } from "../../ui/forms.tsx";

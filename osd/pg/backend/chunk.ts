@@ -7,10 +7,10 @@
 
 import { assert } from "../../../cluster/base/assert.ts";
 import { successorOf } from "../../../cluster/base/bytes.ts";
-import type { ScannedObject } from "../../message/peer-messages.ts";
 import type { ListedObject, ObjectRange, ObjectStore, Position } from "../../store/object-store.ts";
 import { isWithin, type PositionRange, positionOf } from "../../store/position.ts";
 import type { ObjectRef } from "../../types/log-entry.ts";
+import type { ScannedObject } from "../message/peer-messages.ts";
 import type { LocalPg } from "../state/local-pg.ts";
 import type { Replication } from "./replication.ts";
 

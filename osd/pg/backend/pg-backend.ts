@@ -6,10 +6,10 @@
 import type { OsdId, PeerName } from "../../../cluster/base/ids.ts";
 import type { ObjectVersion } from "../../../cluster/message/object-version.ts";
 import type { Failure, ObjectStep, Operate } from "../../../cluster/message/osd-op.ts";
-import type { ScrubbedObject } from "../../message/peer-messages.ts";
 import type { Plan } from "../../op/plan.ts";
 import type { ListedObject, OpenObject, ReadMode } from "../../store/object-store.ts";
 import type { ObjectRef } from "../../types/log-entry.ts";
+import type { ScrubbedObject } from "../message/peer-messages.ts";
 import type { MissingObject } from "../state/missing-set.ts";
 import type { PgPeer } from "./pg-peer.ts";
 import type { PlannedWrite } from "./replication.ts";

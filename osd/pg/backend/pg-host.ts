@@ -7,10 +7,10 @@ import type { PgId } from "../../../cluster/map/pg-id.ts";
 import type { PgMapping } from "../../../cluster/map/pg-interval.ts";
 import { MAX_POOL_SIZE } from "../../../cluster/map/validate.ts";
 import type { OsdSettings } from "../../config/osd-config.ts";
-import type { OsdMessage, OsdMessageOf, Sender } from "../../message/peer-messages.ts";
 import type { OperationPlanner } from "../../op/plan.ts";
 import type { BackgroundKind, Turn } from "../../scheduler/scheduler.ts";
 import type { ObjectStore } from "../../store/object-store.ts";
+import type { OsdMessage, OsdMessageOf, Sender } from "../message/peer-messages.ts";
 import type { Interval } from "./interval.ts";
 
 export interface PeerResponse<Type extends OsdMessage["type"]> {

@@ -11,11 +11,11 @@
 import { assert, assertDefined } from "../../../cluster/base/assert.ts";
 import { concatBytes, EMPTY_BYTES } from "../../../cluster/base/bytes.ts";
 import type { OsdId } from "../../../cluster/base/ids.ts";
-import { MAX_BATCH_WRITES, type OsdMessageOf } from "../../message/peer-messages.ts";
 import { resultSize } from "../../op/plan.ts";
 import type { OpenObject } from "../../store/object-store.ts";
 import type { LogEntry } from "../../types/log-entry.ts";
 import type { ObjectChange } from "../../types/object-change.ts";
+import { MAX_BATCH_WRITES, type OsdMessageOf } from "../message/peer-messages.ts";
 import { type LocalPg, TRIM_STEP } from "../state/local-pg.ts";
 import { type Interval, IntervalEnded } from "./interval.ts";
 import { requestHeader } from "./pg-context.ts";

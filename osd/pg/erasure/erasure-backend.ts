@@ -14,7 +14,6 @@ import { computeFragments } from "../../../cluster/erasure/reed-solomon.ts";
 import type { ObjectVersion } from "../../../cluster/message/object-version.ts";
 import { type Failure, MAX_ATTRIBUTES, type ObjectStep } from "../../../cluster/message/osd-op.ts";
 import { decode, encode, u64 } from "../../../cluster/wire/codec.ts";
-import type { ScrubbedObject } from "../../message/peer-messages.ts";
 import type { DraftedChange } from "../../op/object-draft.ts";
 import type { Plan } from "../../op/plan.ts";
 import type { ListedObject, OpenObject } from "../../store/object-store.ts";
@@ -36,6 +35,7 @@ import {
   readFragment,
   type StoredFragment,
 } from "../backend/stored-fragment.ts";
+import type { ScrubbedObject } from "../message/peer-messages.ts";
 import type { Recovery } from "../recovery/recovery.ts";
 import { isVoteFor } from "../recovery/version-vote.ts";
 import type { MissingObject } from "../state/missing-set.ts";

@@ -5,9 +5,9 @@
 
 import { HEADER_ONLY } from "../../../cluster/erasure/fragment.ts";
 import { isSameVersion, VERSION_ZERO } from "../../../cluster/message/object-version.ts";
-import type { OsdMessageOf, ScannedObject } from "../../message/peer-messages.ts";
 import type { ObjectStore } from "../../store/object-store.ts";
 import { readFragment, WHOLE_FRAGMENT } from "../backend/stored-fragment.ts";
+import type { OsdMessageOf, ScannedObject } from "../message/peer-messages.ts";
 import type { LocalPg } from "../state/local-pg.ts";
 import { type LostLog, mayHaveLostObjects } from "../state/pg-damage.ts";
 

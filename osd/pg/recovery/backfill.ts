@@ -24,7 +24,6 @@ import {
   type ObjectVersion,
   VERSION_ZERO,
 } from "../../../cluster/message/object-version.ts";
-import type { ScannedObject } from "../../message/peer-messages.ts";
 import type { BackgroundKind, Turn } from "../../scheduler/scheduler.ts";
 import type { ListedObject, Position } from "../../store/object-store.ts";
 import {
@@ -40,6 +39,7 @@ import { countChunkObjects, positionAfter } from "../backend/chunk.ts";
 import { requestHeader, runInTurn } from "../backend/pg-context.ts";
 import type { PgHost } from "../backend/pg-host.ts";
 import type { PgPeer } from "../backend/pg-peer.ts";
+import type { ScannedObject } from "../message/peer-messages.ts";
 import type { MissingObject } from "../state/missing-set.ts";
 import type { ActiveContext } from "./recovery.ts";
 import { isVoteFor, readStoredVersion } from "./version-vote.ts";

@@ -3,8 +3,8 @@
  * share the next request, which the peer stores as one transaction. A lone push never waits.
  */
 import type { OsdId } from "../../../cluster/base/ids.ts";
-import { MAX_BATCH_WRITES } from "../../message/peer-messages.ts";
 import { type PgContext, requestHeader } from "../backend/pg-context.ts";
+import { MAX_BATCH_WRITES } from "../message/peer-messages.ts";
 import { isWholeObject, type OutgoingChunk } from "./push-builder.ts";
 import type { PushResult } from "./push-receiver.ts";
 

@@ -10,9 +10,9 @@
  */
 import { EMPTY_BYTES, successorOf } from "../../../cluster/base/bytes.ts";
 import { isClusterError } from "../../../cluster/base/error.ts";
-import type { RecoveryChunk, RecoveryCursor } from "../../message/peer-messages.ts";
 import type { ObjectHead, ObjectKey, ObjectStore, OpenObject } from "../../store/object-store.ts";
 import { EMPTY_CHANGE, type ObjectChange } from "../../types/object-change.ts";
+import type { RecoveryChunk, RecoveryCursor } from "../message/peer-messages.ts";
 
 /** Maximum data per chunk. Each chunk costs a sync, so most objects should fit in one. */
 const MAX_CHUNK_DATA_BYTES = 4 << 20;

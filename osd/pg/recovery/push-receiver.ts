@@ -7,9 +7,9 @@
  */
 import type { Write } from "../../../cluster/kv/store.ts";
 import { isSameVersion, type ObjectVersion } from "../../../cluster/message/object-version.ts";
-import type { OsdMessageOf, RecoveryChunk } from "../../message/peer-messages.ts";
 import type { Change, ObjectKey, ObjectStore, OpenObject } from "../../store/object-store.ts";
 import { IGNORE_CORRUPTION, type PgWriter } from "../backend/pg-writer.ts";
+import type { OsdMessageOf, RecoveryChunk } from "../message/peer-messages.ts";
 import type { LocalPg } from "../state/local-pg.ts";
 import { isWholeObject, withoutOldAttributes } from "./push-builder.ts";
 

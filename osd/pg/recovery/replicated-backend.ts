@@ -4,7 +4,6 @@
  */
 import type { OsdId } from "../../../cluster/base/ids.ts";
 import { compareVersions, type ObjectVersion } from "../../../cluster/message/object-version.ts";
-import type { RecoveryCursor } from "../../message/peer-messages.ts";
 import type { ListedObject, OpenObject } from "../../store/object-store.ts";
 import type { ObjectRef } from "../../types/log-entry.ts";
 import type {
@@ -17,6 +16,7 @@ import type {
 } from "../backend/pg-backend.ts";
 import { requestHeader } from "../backend/pg-context.ts";
 import type { PgPeer } from "../backend/pg-peer.ts";
+import type { RecoveryCursor } from "../message/peer-messages.ts";
 import type { MissingObject } from "../state/missing-set.ts";
 import { buildRecoveryChunk, openReadable } from "./push-builder.ts";
 import { RETRY_MS, type Recovery, type RecoveryContext } from "./recovery.ts";

@@ -23,7 +23,6 @@ import {
 } from "../../../cluster/message/object-version.ts";
 import { xxh64, xxh64OfChunks } from "../../../cluster/wire/checksum.ts";
 import { decode, u64 } from "../../../cluster/wire/codec.ts";
-import { MAX_SCAN_OBJECTS, type ScrubbedObject } from "../../message/peer-messages.ts";
 import { OPERATION_COST_BYTES } from "../../scheduler/scheduler.ts";
 import type {
   ListedObject,
@@ -39,6 +38,7 @@ import type { ObjectCopies } from "../backend/pg-backend.ts";
 import { requestHeader, runInTurn } from "../backend/pg-context.ts";
 import type { PgHost } from "../backend/pg-host.ts";
 import { parseFragmentHead } from "../backend/stored-fragment.ts";
+import { MAX_SCAN_OBJECTS, type ScrubbedObject } from "../message/peer-messages.ts";
 import type { ActiveContext } from "../recovery/recovery.ts";
 import type { LocalPg } from "../state/local-pg.ts";
 import { type InconsistentObject, MAX_LISTED_INCONSISTENT } from "../state/pg-damage.ts";

@@ -12,8 +12,8 @@ import {
   updateDestinations,
   withDestination,
 } from "../../../admin/alerts/destination-store.ts";
-import type { Session } from "../../../admin/operations/context.ts";
-import { SECRET_REGISTRY } from "../../../admin/operations/secret-registry.ts";
+import type { Session } from "../../../admin/core/context.ts";
+import { SECRET_REGISTRY } from "../../../admin/security/secret-registry.ts";
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import { OperationError } from "../../../cluster/base/operation-error.ts";
 import { ALERT_DESTINATIONS_PATH } from "../../../cluster/coordination/paths.ts";

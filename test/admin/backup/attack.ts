@@ -1,7 +1,11 @@
 /** What an intruder with the backup key and the remote's key can do to a repository. */
-import { backupInventory, type ObjectStore, Repository } from "../../../admin/backup/repository.ts";
-import { directoryOf, lockHeaders, REFUSALS, S3Store } from "../../../admin/backup/s3-store.ts";
-import { backupManifest } from "../../../admin/backup/series.ts";
+import {
+  backupInventory,
+  type ObjectStore,
+  Repository,
+} from "../../../admin/repository/repository.ts";
+import { directoryOf, lockHeaders, REFUSALS, S3Store } from "../../../admin/repository/s3-store.ts";
+import { backupManifest } from "../../../admin/repository/series.ts";
 import { ignoreStatus } from "../../../client/s3/client-error.ts";
 import { BYPASS_HEADERS } from "../../../client/s3/deletion.ts";
 import type { S3ClientOptions } from "../../../client/s3/s3-client.ts";

@@ -4,8 +4,12 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { open } from "node:fs/promises";
 import { join } from "node:path";
 import { beforeAll, expect, onTestFinished, test } from "vitest";
-import { type ObjectStore, parseBackupKey, Repository } from "../../../admin/backup/repository.ts";
-import { Series } from "../../../admin/backup/series.ts";
+import {
+  type ObjectStore,
+  parseBackupKey,
+  Repository,
+} from "../../../admin/repository/repository.ts";
+import { Series } from "../../../admin/repository/series.ts";
 import { resolveCluster } from "../../../cli/connect/coordinator.ts";
 import { fetchBounded } from "../../../cluster/net/bounded-fetch.ts";
 import { NbdClient } from "../../block/nbd/nbd-client.ts";
@@ -15,7 +19,7 @@ import { type LocalCluster, useLocalCluster } from "../../harness/cluster/local-
 import { waitFor } from "../../harness/cluster/wait.ts";
 import { followAdvice, waitForCheck } from "../../harness/health-advice.ts";
 import { useTemporaryDirectory } from "../../harness/temporary-directory.ts";
-import { apiClient, apiKeyOf, basicHeader, createUser } from "../api-client.ts";
+import { apiClient, apiKeyOf, basicHeader, createUser } from "../api/api-client.ts";
 
 const MIB = 1 << 20;
 const { KELP_LONG } = process.env;

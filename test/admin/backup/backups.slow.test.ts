@@ -1,7 +1,14 @@
 import { randomBytes } from "node:crypto";
 import { describe, expect, test, vi } from "vitest";
-import { findLoss, readHistories, selectBackup } from "../../../admin/backup/history.ts";
-import { backupInventory, Repository } from "../../../admin/backup/repository.ts";
+import { listRetiredSeries } from "../../../admin/backup/run.ts";
+import { proveBackup } from "../../../admin/backup/subjects/proof.ts";
+import {
+  findResumableId,
+  restoreVolume,
+  withVolumeSource,
+} from "../../../admin/backup/subjects/volume-images.ts";
+import { findLoss, readHistories, selectBackup } from "../../../admin/repository/listing.ts";
+import { backupInventory, Repository } from "../../../admin/repository/repository.ts";
 import {
   backupManifest,
   CHUNK_SIZE,
@@ -10,11 +17,8 @@ import {
   type Manifest,
   PAGE_SIZE,
   Series,
-} from "../../../admin/backup/series.ts";
-import { proveBackup } from "../../../admin/backup/subjects/proof.ts";
-import { findResumableId, restoreVolume, withVolumeSource } from "../../../admin/backup/volumes.ts";
-import { BackupWriter, type Source, type WriteOptions } from "../../../admin/backup/writer.ts";
-import { listRetiredSeries } from "../../../admin/operations/backup/run.ts";
+} from "../../../admin/repository/series.ts";
+import { BackupWriter, type Source, type WriteOptions } from "../../../admin/repository/writer.ts";
 import { RESTORED_LAYER_GAP } from "../../../block/volume/layers.ts";
 import { MAX_SNAPSHOTS } from "../../../block/volume/record.ts";
 import { addSnapshot } from "../../../block/volume/snapshots.ts";

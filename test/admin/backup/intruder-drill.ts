@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { Upload } from "@aws-sdk/lib-storage";
 import { beforeAll, expect, test } from "vitest";
-import { parseBackupKey } from "../../../admin/backup/repository.ts";
+import { parseBackupKey } from "../../../admin/repository/repository.ts";
 import { NbdClient } from "../../block/nbd/nbd-client.ts";
 import { NfsClient } from "../../fs/nfs/nfs-client.ts";
 import { waitFor } from "../../harness/cluster/wait.ts";

@@ -1,9 +1,13 @@
 /** Small backups to an S3 server, and an in-process Kelp gateway to serve as one. */
-import { LockingStore, removeSuperseded } from "../../../admin/backup/locks.ts";
-import { backupInventory, type ObjectStore, Repository } from "../../../admin/backup/repository.ts";
-import type { S3Store } from "../../../admin/backup/s3-store.ts";
-import { CHUNK_SIZE, listKept, Series } from "../../../admin/backup/series.ts";
-import { BackupWriter } from "../../../admin/backup/writer.ts";
+import { LockingStore, removeSuperseded } from "../../../admin/repository/locks.ts";
+import {
+  backupInventory,
+  type ObjectStore,
+  Repository,
+} from "../../../admin/repository/repository.ts";
+import type { S3Store } from "../../../admin/repository/s3-store.ts";
+import { CHUNK_SIZE, listKept, Series } from "../../../admin/repository/series.ts";
+import { BackupWriter } from "../../../admin/repository/writer.ts";
 import type { HttpResponse, S3Transport } from "../../../client/s3/transport.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { decodeUtf8, utf8 } from "../../../cluster/base/bytes.ts";

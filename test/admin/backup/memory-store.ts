@@ -1,6 +1,6 @@
 /** The objects of a backup repository, in memory. */
 import { hash } from "node:crypto";
-import type { ObjectStore } from "../../../admin/backup/repository.ts";
+import type { ObjectStore } from "../../../admin/repository/repository.ts";
 import { OperationError } from "../../../cluster/base/operation-error.ts";
 
 export class MemoryStore implements ObjectStore {

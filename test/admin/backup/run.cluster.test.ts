@@ -3,19 +3,24 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { beforeAll, expect, onTestFinished, test, vi } from "vitest";
-import { readPlan, readProgress, updatePlan, updateProgress } from "../../../admin/backup/plan.ts";
-import { Repository } from "../../../admin/backup/repository.ts";
-import { S3Store } from "../../../admin/backup/s3-store.ts";
+import { runBackups } from "../../../admin/backup/run.ts";
 import { EMPTY_BUCKET_NOTE } from "../../../admin/backup/state/bucket-plan.ts";
 import type { BackupSubject, OpenTree } from "../../../admin/backup/subjects/provider.ts";
-import { damagedBackup } from "../../../admin/backup/tree.ts";
-import { BackupWriter } from "../../../admin/backup/writer.ts";
-import { runBackups } from "../../../admin/operations/backup/run.ts";
-import { listSubjects, PROVIDERS } from "../../../admin/operations/backup/subjects.ts";
-import { openCopies } from "../../../admin/operations/check/copies.ts";
-import { type CallerRole, OperationContext } from "../../../admin/operations/context.ts";
-import { openIndex, openMasterKeys } from "../../../admin/operations/gateway.ts";
-import { restore } from "../../../admin/operations/history/history.ts";
+import { listSubjects, PROVIDERS } from "../../../admin/backup/subjects.ts";
+import { openCopies } from "../../../admin/check/copies.ts";
+import { type CallerRole, OperationContext } from "../../../admin/core/context.ts";
+import {
+  readPlan,
+  readProgress,
+  updatePlan,
+  updateProgress,
+} from "../../../admin/repository/plan.ts";
+import { Repository } from "../../../admin/repository/repository.ts";
+import { S3Store } from "../../../admin/repository/s3-store.ts";
+import { damagedBackup } from "../../../admin/repository/tree.ts";
+import { BackupWriter } from "../../../admin/repository/writer.ts";
+import { restore } from "../../../admin/restore/operations.ts";
+import { openIndex, openMasterKeys } from "../../../admin/s3/gateway.ts";
 import { type CommandContext, withContext } from "../../../cli/connect/controller.ts";
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import { BACKUP_PLAN_PATH } from "../../../cluster/coordination/paths.ts";

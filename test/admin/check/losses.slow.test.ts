@@ -1,7 +1,7 @@
 /** What the S3 checker records as lost, and what a refill adds (invariants C30 and C31). */
 import { expect, test, vi } from "vitest";
-import type { OperationContext } from "../../../admin/operations/context.ts";
-import { accountForLosses } from "../../../admin/operations/history/losses.ts";
+import type { OperationContext } from "../../../admin/core/context.ts";
+import { accountForLosses } from "../../../admin/restore/losses.ts";
 import { positionOfKey } from "../../../client/class/bucket-index/index-keys.ts";
 import type { CheckContext } from "../../../client/damage.ts";
 import { start } from "../../gateway/check/check-fixture.ts";

@@ -10,7 +10,7 @@ import { createServer as createTlsServer } from "node:tls";
 import { gunzipSync } from "node:zlib";
 import { beforeEach, expect, onTestFinished, test, vi } from "vitest";
 import { diagnose } from "../../../admin/doctor/diagnose.ts";
-import { surveyCluster } from "../../../admin/operations/doctor/doctor.ts";
+import { surveyCluster } from "../../../admin/doctor/operations.ts";
 import type { Diagnosis } from "../../../admin/view/diagnosis.ts";
 import { HostInspector } from "../../../agent/doctor/host-inspector.ts";
 import { PeerCache } from "../../../agent/doctor/peer-cache.ts";

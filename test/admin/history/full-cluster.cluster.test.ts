@@ -1,14 +1,14 @@
 /** History on a nearly full, and then a full cluster (invariants H14 and H15). The tests run in order. */
 import { expect, onTestFinished, test } from "vitest";
+import { openFileSystems } from "../../../admin/files/file-systems.ts";
 import { IdleSpans } from "../../../admin/history/idle-spans.ts";
-import { openFileSystems } from "../../../admin/operations/file-systems.ts";
-import { openVolumes } from "../../../admin/operations/volumes.ts";
+import { openVolumes } from "../../../admin/volumes/volumes.ts";
 import { EXIT_CODE } from "../../../cli/args/errors.ts";
 import { withContext } from "../../../cli/connect/controller.ts";
 import { runInProcess } from "../../cli/kelp-command.ts";
 import { NfsClient } from "../../fs/nfs/nfs-client.ts";
 import { useLocalCluster } from "../../harness/cluster/local-cluster.ts";
-import { apiClient, createUser } from "../api-client.ts";
+import { apiClient, createUser } from "../api/api-client.ts";
 
 const home = useLocalCluster("--monitors", "1", "--osds", "1", "--no-nbd");
 const away = useLocalCluster("--monitors", "1", "--osds", "1", "--no-nbd", "--no-nfs");

@@ -5,7 +5,7 @@ import {
   MAX_MAINTENANCE_MS,
   MAX_OUTAGES,
   SETTLING_MS,
-} from "../../../admin/daemon/outages.ts";
+} from "../../../admin/incidents/outages.ts";
 import {
   type Cause,
   findingsRecord,

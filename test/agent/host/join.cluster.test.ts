@@ -5,7 +5,7 @@ import { mkdirSync, readdirSync, rmSync, symlinkSync, writeFileSync } from "node
 import { connect, createServer } from "node:net";
 import { join } from "node:path";
 import { afterAll, beforeAll, beforeEach, describe, expect, onTestFinished, test } from "vitest";
-import { createToken } from "../../../admin/operations/credentials.ts";
+import { createToken } from "../../../admin/security/credentials.ts";
 import { admitHost, handleJoin } from "../../../agent/host/admission.ts";
 import { findOwnAddress, requestJoin } from "../../../agent/host/join-client.ts";
 import type { Applicant, Grant, JoinResult } from "../../../agent/host/join-protocol.ts";

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
-import { readActivity } from "../../../admin/operations/activity.ts";
-import { runDemoAction } from "../../../admin/operations/demo.ts";
-import { runOperation } from "../../../admin/operations/operation.ts";
+import { readActivity } from "../../../admin/cluster/activity.ts";
+import { runDemoAction } from "../../../admin/cluster/demo.ts";
+import { runOperation } from "../../../admin/core/operation.ts";
 import { readLayout } from "../../../agent/layout/data-directory.ts";
 import { withLocalContext } from "../../../bench/load/local-context.ts";
 import { withLocalKelp } from "../../../bench/load/local-kelp.ts";

@@ -1,7 +1,7 @@
 /** Fuzzes the admin API. Each session works on a user, a bucket and volumes of its own. */
 import { RELAY_PATH } from "../../../admin/api/bucket-routes.ts";
 import { forkPrng, randomChance, randomPick } from "../../../cluster/base/prng.ts";
-import { basicHeader } from "../../admin/api-client.ts";
+import { basicHeader } from "../../admin/api/api-client.ts";
 import { PUBLIC_KEYS } from "../../gateway/oidc/fake-issuer.ts";
 import type { Credentials } from "../../gateway/s3/auth/signer.ts";
 import { HttpConnection, type WireRequest } from "./http-connection.ts";

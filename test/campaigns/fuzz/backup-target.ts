@@ -1,10 +1,11 @@
 /** Fuzzes the objects of a backup repository, before and after their encryption. */
 import { deepStrictEqual } from "node:assert";
-import { AsOfStore, findTampering } from "../../../admin/backup/as-of.ts";
-import { findLoss, readHistories, selectBackup } from "../../../admin/backup/history.ts";
-import { lockReceipt } from "../../../admin/backup/locks.ts";
-import { probeRemote } from "../../../admin/backup/probe.ts";
-import { backupInventory, Repository } from "../../../admin/backup/repository.ts";
+import { restoreVolume } from "../../../admin/backup/subjects/volume-images.ts";
+import { AsOfStore, findTampering } from "../../../admin/repository/as-of.ts";
+import { findLoss, readHistories, selectBackup } from "../../../admin/repository/listing.ts";
+import { lockReceipt } from "../../../admin/repository/locks.ts";
+import { probeRemote } from "../../../admin/repository/probe.ts";
+import { backupInventory, Repository } from "../../../admin/repository/repository.ts";
 import {
   backupIndex,
   backupManifest,
@@ -12,10 +13,9 @@ import {
   LOCK_RECEIPT,
   Series,
   STATE,
-} from "../../../admin/backup/series.ts";
-import { TreeReader, treeNode } from "../../../admin/backup/tree.ts";
-import { restoreVolume } from "../../../admin/backup/volumes.ts";
-import { BackupWriter } from "../../../admin/backup/writer.ts";
+} from "../../../admin/repository/series.ts";
+import { TreeReader, treeNode } from "../../../admin/repository/tree.ts";
+import { BackupWriter } from "../../../admin/repository/writer.ts";
 import { assert, assertDefined } from "../../../cluster/base/assert.ts";
 import { equalBytes } from "../../../cluster/base/bytes.ts";
 import { OperationError } from "../../../cluster/base/operation-error.ts";

@@ -3,7 +3,7 @@ import { deepStrictEqual, ok } from "node:assert";
 import { hash } from "node:crypto";
 import * as format from "../../../admin/backup/buckets/format.ts";
 import { readBucketHeader } from "../../../admin/backup/buckets/provider.ts";
-import type { SourceItem } from "../../../admin/backup/tree-writer.ts";
+import type { SourceItem } from "../../../admin/repository/tree-writer.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { OperationError } from "../../../cluster/base/operation-error.ts";
 import { randomChance, randomPick } from "../../../cluster/base/prng.ts";

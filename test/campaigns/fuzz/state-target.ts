@@ -5,17 +5,12 @@ import { updateDestinations } from "../../../admin/alerts/destination-store.ts";
 import { clusterState } from "../../../admin/backup/state/archive.ts";
 import { exportState } from "../../../admin/backup/state/export.ts";
 import { restoreState } from "../../../admin/backup/state/restore.ts";
-import { grantAccess } from "../../../admin/operations/bucket-settings.ts";
-import { OperationContext, type Session } from "../../../admin/operations/context.ts";
-import { createFileSystem } from "../../../admin/operations/file-systems.ts";
-import {
-  openAccounts,
-  openIndex,
-  openMasterKeys,
-  putWebhook,
-} from "../../../admin/operations/gateway.ts";
-import { openRemotes } from "../../../admin/operations/remotes.ts";
-import { createUser } from "../../../admin/operations/users.ts";
+import { OperationContext, type Session } from "../../../admin/core/context.ts";
+import { createFileSystem } from "../../../admin/files/file-systems.ts";
+import { grantAccess } from "../../../admin/s3/bucket-settings.ts";
+import { openAccounts, openIndex, openMasterKeys, putWebhook } from "../../../admin/s3/gateway.ts";
+import { openRemotes } from "../../../admin/s3/remotes.ts";
+import { createUser } from "../../../admin/s3/users.ts";
 import { LocalDaemons } from "../../../agent/testing/local-daemons.ts";
 import { createMemoryStorage } from "../../../agent/testing/storage.ts";
 import { utf8 } from "../../../cluster/base/bytes.ts";

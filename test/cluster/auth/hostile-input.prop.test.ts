@@ -27,7 +27,7 @@ import { type Codec, decode, encode, tryDecode } from "../../../cluster/wire/cod
 import { CodecError } from "../../../cluster/wire/codec-error.ts";
 import { Reader } from "../../../cluster/wire/reader.ts";
 import type { RunningOsd } from "../../../osd/daemon/osd-process.ts";
-import { osdRegistry } from "../../../osd/message/peer-messages.ts";
+import { osdRegistry } from "../../../osd/pg/message/peer-messages.ts";
 import { waitFor } from "../../harness/cluster/wait.ts";
 import { credentialText, newClusterKeyring } from "./credential-fixture.ts";
 import { SecureCluster } from "./secure-cluster.ts";

@@ -11,7 +11,7 @@ import type { CodecError } from "../../../cluster/wire/codec-error.ts";
 import { FIRST_MESSAGE_ID, type Registry } from "../../../cluster/wire/registry.ts";
 import { backupRegistry } from "../../../monitor/backup/backup-service.ts";
 import { monitorRegistry } from "../../../monitor/message/registry.ts";
-import { osdRegistry } from "../../../osd/message/peer-messages.ts";
+import { osdRegistry } from "../../../osd/pg/message/peer-messages.ts";
 
 /** Message types, separated by white space, under the roles that may send them. */
 type Table = Readonly<Record<string, string>>;

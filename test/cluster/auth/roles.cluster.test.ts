@@ -1,6 +1,6 @@
 /** What each role can do to running daemons (invariants S2 and S3). */
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
-import { OperationContext, type Session } from "../../../admin/operations/context.ts";
+import { OperationContext, type Session } from "../../../admin/core/context.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { epoch, osdId, type PoolId } from "../../../cluster/base/ids.ts";
 import { ROLES, type Role } from "../../../cluster/base/principal.ts";
@@ -22,7 +22,7 @@ import { ensurePath } from "../../../cluster/zookeeper/recipe/ensure-path.ts";
 import { backupRegistry } from "../../../monitor/backup/backup-service.ts";
 import { monitorRegistry } from "../../../monitor/message/registry.ts";
 import type { RunningOsd } from "../../../osd/daemon/osd-process.ts";
-import { osdRegistry } from "../../../osd/message/peer-messages.ts";
+import { osdRegistry } from "../../../osd/pg/message/peer-messages.ts";
 import { waitFor } from "../../harness/cluster/wait.ts";
 import { expectRejection } from "../../harness/expect-rejection.ts";
 import { SecureCluster } from "./secure-cluster.ts";

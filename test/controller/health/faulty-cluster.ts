@@ -150,9 +150,9 @@ export class FaultyCluster {
   static async start(osds: number, monitors: 1 | 3 = 1): Promise<FaultyCluster> {
     // The leader jobs load these on demand, which would take minutes of skipped time.
     await import("../../../admin/recovery/catalog-copier.ts");
-    await import("../../../admin/daemon/server-checks.ts");
-    await import("../../../admin/daemon/disk-checks.ts");
-    await import("../../../admin/daemon/incident-tracker.ts");
+    await import("../../../admin/incidents/server-checks.ts");
+    await import("../../../admin/incidents/disk-checks.ts");
+    await import("../../../admin/incidents/incident-tracker.ts");
     await import("../../../client/cluster-client.ts");
     vi.useFakeTimers({
       toFake: ["setTimeout", "clearTimeout", "Date", "performance"],

@@ -2,7 +2,7 @@
 import { mkdir, rename, symlink } from "node:fs/promises";
 import { join } from "node:path";
 import { expect } from "vitest";
-import { queryDisks } from "../../../admin/operations/disks.ts";
+import { queryDisks } from "../../../admin/cluster/disks.ts";
 import { HostAgent } from "../../../agent/host/host-agent.ts";
 import { readLayout } from "../../../agent/layout/data-directory.ts";
 import { LAYOUT_FORMAT } from "../../../agent/layout/layout.ts";

@@ -1,7 +1,7 @@
 /** A replicated bucket and its target, in two in-memory clusters that share a fake clock. */
 import { hash } from "node:crypto";
 import { expect } from "vitest";
-import { rateBucket } from "../../../admin/operations/backup/status.ts";
+import { rateBucket } from "../../../admin/backup/status.ts";
 import type { HttpResponse, SignedRequest } from "../../../client/s3/transport.ts";
 import { REPLICA_HEADER } from "../../../gateway/service/replica-protocol.ts";
 import { DAY_MS, ENABLE_VERSIONING, type GatewayFixture } from "../s3/handlers/gateway-fixture.ts";

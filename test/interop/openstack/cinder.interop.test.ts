@@ -9,7 +9,7 @@ import { readFileSync } from "node:fs";
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test, vi } from "vitest";
-import { apiClient, apiKeyOf, createUser } from "../../admin/api-client.ts";
+import { apiClient, apiKeyOf, createUser } from "../../admin/api/api-client.ts";
 import { useLocalCluster } from "../../harness/cluster/local-cluster.ts";
 import { freePorts } from "../../harness/free-ports.ts";
 import { interopTool } from "../../harness/interop.ts";

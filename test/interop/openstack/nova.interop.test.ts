@@ -9,7 +9,7 @@ import { createReadStream } from "node:fs";
 import { join } from "node:path";
 import { buffer } from "node:stream/consumers";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { apiKeyOf, createUser } from "../../admin/api-client.ts";
+import { apiKeyOf, createUser } from "../../admin/api/api-client.ts";
 import { spawnKelp } from "../../harness/cluster/daemon.ts";
 import { type LocalCluster, useLocalCluster } from "../../harness/cluster/local-cluster.ts";
 import { NetHosts } from "../../harness/cluster/net-hosts.ts";

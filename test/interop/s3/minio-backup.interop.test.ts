@@ -1,8 +1,8 @@
 /** Locked backups on a real MinIO, whose listings and dates differ from those of S3. */
 import { join } from "node:path";
 import { beforeAll, expect, onTestFinished, test, vi } from "vitest";
-import { AsOfStore, findTampering } from "../../../admin/backup/as-of.ts";
-import { prepareLocks, probeRemote } from "../../../admin/backup/probe.ts";
+import { AsOfStore, findTampering } from "../../../admin/repository/as-of.ts";
+import { prepareLocks, probeRemote } from "../../../admin/repository/probe.ts";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import {
   attackRepository,

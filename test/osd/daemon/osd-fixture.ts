@@ -23,7 +23,7 @@ import { osdConfig } from "../../../osd/config/osd-config.ts";
 import { OBJECT_CLASSES } from "../../../osd/daemon/object-classes.ts";
 import { Osd, type OsdOptions } from "../../../osd/daemon/osd.ts";
 import { buildPgStat } from "../../../osd/daemon/pg-status.ts";
-import { osdRegistry } from "../../../osd/message/peer-messages.ts";
+import { osdRegistry } from "../../../osd/pg/message/peer-messages.ts";
 import type { ObjectStore } from "../../../osd/store/object-store.ts";
 import { KelpCluster } from "../../cli/kelp-cluster.ts";
 import { uuidOf } from "../../harness/uuid-of.ts";

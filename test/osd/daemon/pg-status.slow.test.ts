@@ -5,7 +5,7 @@ import { epoch } from "../../../cluster/base/ids.ts";
 import { messageSize } from "../../../cluster/net/transport.ts";
 import { withOsds } from "../../../controller/edit/osd-edits.ts";
 import { buildPgStat, describePg } from "../../../osd/daemon/pg-status.ts";
-import { osdRegistry } from "../../../osd/message/peer-messages.ts";
+import { osdRegistry } from "../../../osd/pg/message/peer-messages.ts";
 import { PgCluster, pgStatus, primaryPg, type ThreeOsds, type TwoOsds } from "../pg/pg-cluster.ts";
 
 test("a PG goes from degraded through backfilling to clean when an OSD is replaced", async () => {

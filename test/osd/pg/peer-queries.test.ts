@@ -2,9 +2,9 @@ import { describe, expect, test } from "vitest";
 import { utf8 } from "../../../cluster/base/bytes.ts";
 import { epoch } from "../../../cluster/base/ids.ts";
 import { messageSize } from "../../../cluster/net/transport.ts";
-import { type OsdMessageOf, osdRegistry } from "../../../osd/message/peer-messages.ts";
 import { scan } from "../../../osd/pg/backend/chunk.ts";
 import { PgWriter } from "../../../osd/pg/backend/pg-writer.ts";
+import { type OsdMessageOf, osdRegistry } from "../../../osd/pg/message/peer-messages.ts";
 import {
   readLogPage,
   readMissingPage,

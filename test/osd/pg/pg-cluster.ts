@@ -34,7 +34,7 @@ import type { PgStat } from "../../../cluster/message/osd-report.ts";
 import { movePgs, splitPgs } from "../../../controller/edit/pg-split.ts";
 import type { OsdSettings } from "../../../osd/config/osd-config.ts";
 import { buildPgStat, type PrimaryPg } from "../../../osd/daemon/pg-status.ts";
-import type { OsdMessage } from "../../../osd/message/peer-messages.ts";
+import type { OsdMessage } from "../../../osd/pg/message/peer-messages.ts";
 import type { Pg } from "../../../osd/pg/pg.ts";
 import type { Primary } from "../../../osd/pg/primary.ts";
 import { objectKey } from "../../../osd/store/meta-keys.ts";

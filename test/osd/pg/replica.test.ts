@@ -3,7 +3,7 @@ import { assertDefined } from "../../../cluster/base/assert.ts";
 import { EMPTY_BYTES, utf8 } from "../../../cluster/base/bytes.ts";
 import type { OsdId } from "../../../cluster/base/ids.ts";
 import type { ObjectStep } from "../../../cluster/message/osd-op.ts";
-import type { OsdMessage } from "../../../osd/message/peer-messages.ts";
+import type { OsdMessage } from "../../../osd/pg/message/peer-messages.ts";
 import { APPEND, PgCluster, type ThreeOsds } from "./pg-cluster.ts";
 
 /** Delivers the last request of the given type again, as a delayed duplicate. */

@@ -14,7 +14,7 @@ import { KvBlobStore } from "../../../osd/blob/kv-blob-store.ts";
 import { type OsdSettings, osdConfig } from "../../../osd/config/osd-config.ts";
 import { OBJECT_CLASSES } from "../../../osd/daemon/object-classes.ts";
 import { Osd } from "../../../osd/daemon/osd.ts";
-import { type OsdMessage, osdRegistry } from "../../../osd/message/peer-messages.ts";
+import { type OsdMessage, osdRegistry } from "../../../osd/pg/message/peer-messages.ts";
 import { openObjectStore } from "../../../osd/store/kv-object-store.ts";
 import type { ObjectStore } from "../../../osd/store/object-store.ts";
 import { storedJournalFile } from "../../osd/store/stored-journal-file.ts";

@@ -7,8 +7,8 @@
 import { formatPgId } from "../../../cluster/map/pg-id.ts";
 import type { TransportHandler } from "../../../cluster/net/transport.ts";
 import { OBJECT_CLASSES } from "../../../osd/daemon/object-classes.ts";
-import type { OsdMessage } from "../../../osd/message/peer-messages.ts";
 import { isMutation } from "../../../osd/op/plan.ts";
+import type { OsdMessage } from "../../../osd/pg/message/peer-messages.ts";
 import type { OsdNode } from "./daemons.ts";
 
 interface ServingPrimary {

@@ -7,10 +7,10 @@ import { encodeObject, type Fragment } from "../../../cluster/erasure/fragment.t
 import { SNAPSHOT_OBJECT_PREFIX } from "../../../cluster/map/pool-info.ts";
 import { VERSION_ZERO } from "../../../cluster/message/object-version.ts";
 import type { ObjectStep } from "../../../cluster/message/osd-op.ts";
-import { type OsdMessage, osdRegistry } from "../../../osd/message/peer-messages.ts";
 import { MAX_CHUNK_OBJECTS } from "../../../osd/pg/backend/chunk.ts";
 import { removalChange } from "../../../osd/pg/backend/pg-writer.ts";
 import { fragmentChange, HEADER_XATTR } from "../../../osd/pg/backend/stored-fragment.ts";
+import { type OsdMessage, osdRegistry } from "../../../osd/pg/message/peer-messages.ts";
 import { Backfill } from "../../../osd/pg/recovery/backfill.ts";
 import { PgCluster, pgStatus } from "../../osd/pg/pg-cluster.ts";
 import { findWrongFragment } from "../erasure/fragments.ts";

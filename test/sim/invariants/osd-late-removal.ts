@@ -3,7 +3,7 @@ import { expect, vi } from "vitest";
 import { assertDefined } from "../../../cluster/base/assert.ts";
 import { EMPTY_BYTES } from "../../../cluster/base/bytes.ts";
 import { type OsdId, peerName } from "../../../cluster/base/ids.ts";
-import type { OsdMessageOf } from "../../../osd/message/peer-messages.ts";
+import type { OsdMessageOf } from "../../../osd/pg/message/peer-messages.ts";
 import { PgCluster, type TwoOsds } from "../../osd/pg/pg-cluster.ts";
 
 export interface LateRemoval {

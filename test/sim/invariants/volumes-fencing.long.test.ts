@@ -8,7 +8,7 @@ import { membersOf } from "../../../cluster/map/pg-interval.ts";
 import type { Command } from "../../../cluster/message/command.ts";
 import type { Operate } from "../../../cluster/message/osd-op.ts";
 import { monitorName } from "../../../monitor/daemon/monitor.ts";
-import type { OsdMessage } from "../../../osd/message/peer-messages.ts";
+import type { OsdMessage } from "../../../osd/pg/message/peer-messages.ts";
 import { CONTROLLER, type OsdNodeOptions, SINGLE_MONITOR } from "../cluster/daemons.ts";
 import { connectZooKeeper, osdName, sendCommand } from "../controller/daemons.ts";
 import { HOT_RANGES, OBJECT_SIZE } from "../volumes/actor.ts";

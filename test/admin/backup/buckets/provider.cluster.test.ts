@@ -1,14 +1,14 @@
 import { S3 } from "@aws-sdk/client-s3";
 import { expect, test } from "vitest";
 import { openBucketBackups } from "../../../../admin/backup/buckets/provider.ts";
-import { Repository } from "../../../../admin/backup/repository.ts";
-import { Series } from "../../../../admin/backup/series.ts";
 import type {
   BackupRestoreInput,
   BackupSubject,
   OpenTree,
 } from "../../../../admin/backup/subjects/provider.ts";
-import { BackupWriter } from "../../../../admin/backup/writer.ts";
+import { Repository } from "../../../../admin/repository/repository.ts";
+import { Series } from "../../../../admin/repository/series.ts";
+import { BackupWriter } from "../../../../admin/repository/writer.ts";
 import { withContext } from "../../../../cli/connect/controller.ts";
 import { OperationError } from "../../../../cluster/base/operation-error.ts";
 import { useLocalCluster } from "../../../harness/cluster/local-cluster.ts";

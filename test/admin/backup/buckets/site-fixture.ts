@@ -2,12 +2,12 @@ import { randomBytes } from "node:crypto";
 import { listServed } from "../../../../admin/backup/buckets/reader.ts";
 import { type Rebuild, rebuildBucket } from "../../../../admin/backup/buckets/rebuild.ts";
 import { listBuckets } from "../../../../admin/backup/buckets/subjects.ts";
-import { Repository } from "../../../../admin/backup/repository.ts";
-import { Series } from "../../../../admin/backup/series.ts";
 import type { BackupSubject, OpenTree } from "../../../../admin/backup/subjects/provider.ts";
-import { TreeReader } from "../../../../admin/backup/tree.ts";
-import type { TreeSource } from "../../../../admin/backup/tree-writer.ts";
-import { BackupWriter } from "../../../../admin/backup/writer.ts";
+import { Repository } from "../../../../admin/repository/repository.ts";
+import { Series } from "../../../../admin/repository/series.ts";
+import { TreeReader } from "../../../../admin/repository/tree.ts";
+import type { TreeSource } from "../../../../admin/repository/tree-writer.ts";
+import { BackupWriter } from "../../../../admin/repository/writer.ts";
 import { Keyring } from "../../../../cluster/auth/keyring.ts";
 import {
   BucketRestore,

@@ -9,11 +9,11 @@ import {
 } from "../../../../admin/backup/files/format.ts";
 import type { LoadOptions } from "../../../../admin/backup/files/loader.ts";
 import { SnapshotItems } from "../../../../admin/backup/files/source.ts";
-import { Repository } from "../../../../admin/backup/repository.ts";
-import { Series } from "../../../../admin/backup/series.ts";
-import { TreeReader } from "../../../../admin/backup/tree.ts";
-import type { SourceItem } from "../../../../admin/backup/tree-writer.ts";
-import { BackupWriter } from "../../../../admin/backup/writer.ts";
+import { Repository } from "../../../../admin/repository/repository.ts";
+import { Series } from "../../../../admin/repository/series.ts";
+import { TreeReader } from "../../../../admin/repository/tree.ts";
+import type { SourceItem } from "../../../../admin/repository/tree-writer.ts";
+import { BackupWriter } from "../../../../admin/repository/writer.ts";
 import { assertDefined } from "../../../../cluster/base/assert.ts";
 import { epoch } from "../../../../cluster/base/ids.ts";
 import { decode } from "../../../../cluster/wire/codec.ts";

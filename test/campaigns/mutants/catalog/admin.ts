@@ -1,6 +1,6 @@
 import type { Mutant } from "../mutant.ts";
 
-const test = "test/admin/sessions.cluster.test.ts";
+const test = "test/admin/api/sessions.cluster.test.ts";
 
 export const ADMIN_MUTANTS: readonly Mutant[] = [
   {
@@ -22,7 +22,7 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
   {
     name: "admin/read-only-sees-paths",
     invariant: "The role read-only does not see the paths of locked files (A4).",
-    file: "admin/operations/nfs-clients.ts",
+    file: "admin/files/nfs-clients.ts",
     find: 'context.caller.role !== "apiReadOnly"',
     replace: "true",
     killedBy: { test: "test/cli/commands/fs/fs.cluster.test.ts", title: "the holder of a lock" },
@@ -33,35 +33,35 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
     file: "admin/api/access.ts",
     find: " && timingSafeEqual(actual, expected)",
     replace: " && timingSafeEqual(actual, actual)",
-    killedBy: { test: "test/admin/server.cluster.test.ts", title: "the Prometheus token" },
+    killedBy: { test: "test/admin/api/server.cluster.test.ts", title: "the Prometheus token" },
   },
   {
     name: "admin/any-role",
     invariant: "A2: an operation runs only for the roles that it lists.",
-    file: "admin/operations/operation.ts",
+    file: "admin/core/operation.ts",
     find: "!isAllowed",
     replace: "allow.length === 0",
     killedBy: {
-      test: "test/admin/operations/operation.slow.test.ts",
+      test: "test/admin/core/operation.slow.test.ts",
       title: "authorizes and validates",
     },
   },
   {
     name: "admin/no-audit",
     invariant: "A2: every change is recorded in the cluster log.",
-    file: "admin/operations/operation.ts",
+    file: "admin/core/operation.ts",
     find: "if (change === undefined) return",
     replace: 'if (change !== "") return',
-    killedBy: { test: "test/admin/operations/operation.slow.test.ts", title: "records a change" },
+    killedBy: { test: "test/admin/core/operation.slow.test.ts", title: "records a change" },
   },
   {
     name: "admin/silent-audit-failure",
     invariant: "A2: a change that cannot be recorded causes a warning.",
-    file: "admin/operations/context.ts",
+    file: "admin/core/context.ts",
     find: "log.warn(",
     replace: "log.debug(",
     killedBy: {
-      test: "test/admin/operations/operation.slow.test.ts",
+      test: "test/admin/core/operation.slow.test.ts",
       title: "without a controller",
     },
   },
@@ -294,6 +294,6 @@ export const ADMIN_MUTANTS: readonly Mutant[] = [
     file: "admin/api/requests.ts",
     find: "{0,2}",
     replace: "{0,1}",
-    killedBy: { test: "test/admin/requests.test.ts", title: "cannot select another route" },
+    killedBy: { test: "test/admin/api/requests.test.ts", title: "cannot select another route" },
   },
 ];

@@ -31,10 +31,10 @@ export const ALERT_MUTANTS: readonly Mutant[] = [
   {
     name: "alerts/trusts-old-restart-marker",
     invariant: "C29: a restart that never finishes does not hide an outage.",
-    file: "admin/daemon/incident-tracker.ts",
+    file: "admin/incidents/incident-tracker.ts",
     find: "< MAX_RESTART_MS",
     replace: "< Infinity",
-    killedBy: { test: "test/admin/daemon/incident-tracker.long.test.ts", title: "left behind" },
+    killedBy: { test: "test/admin/incidents/incident-tracker.long.test.ts", title: "left behind" },
   },
   {
     name: "alerts/forgets-undelivered",
@@ -87,11 +87,11 @@ export const ALERT_MUTANTS: readonly Mutant[] = [
   {
     name: "alerts/silent-promotion",
     invariant: "A15: a new admin is announced.",
-    file: "admin/operations/users.ts",
+    file: "admin/s3/users.ts",
     find: 'if (old.role !== "admin")',
     replace: 'if (old.role === "read-only")',
     killedBy: {
-      test: "test/admin/operations/safeguards.slow.test.ts",
+      test: "test/admin/core/safeguards.slow.test.ts",
       title: "announces new admins",
     },
   },

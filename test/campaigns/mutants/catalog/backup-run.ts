@@ -15,15 +15,15 @@ export const BACKUP_RUN_MUTANTS: readonly Mutant[] = [
   {
     name: "backup/protected-without-proof",
     invariant: "B21: A subject is protected only after a restore test.",
-    file: "admin/operations/backup/status.ts",
+    file: "admin/backup/status.ts",
     find: "proofAgeMs === undefined",
     replace: "proofAgeMs === -1",
-    killedBy: { test: "test/admin/operations/protection.test.ts", title: "a backup is" },
+    killedBy: { test: "test/admin/backup/protection.test.ts", title: "a backup is" },
   },
   {
     name: "backup/partial-hides-complete",
     invariant: "B11: A partial backup hides no complete one.",
-    file: "admin/backup/history.ts",
+    file: "admin/repository/listing.ts",
     find: "findFinished(candidates)",
     replace: "candidates.at(-1)",
     killedBy: { test, title: "trailing partial backup" },
@@ -31,7 +31,7 @@ export const BACKUP_RUN_MUTANTS: readonly Mutant[] = [
   {
     name: "backup/emptied-bucket-excluded",
     invariant: "B24: A bucket that has a backup stays covered.",
-    file: "admin/operations/backup/subjects.ts",
+    file: "admin/backup/subjects.ts",
     find: " || scope?.results?.get(id)?.newestMs",
     replace: "",
     killedBy: { test: RUN, title: "but not one that has a backup" },
@@ -39,7 +39,7 @@ export const BACKUP_RUN_MUTANTS: readonly Mutant[] = [
   {
     name: "backup/protected-without-remote",
     invariant: "B21: Nothing is protected while the remote is unusable.",
-    file: "admin/operations/backup/status.ts",
+    file: "admin/backup/status.ts",
     find: 'state: "behind", detail: failure',
     replace: "detail: failure",
     killedBy: { test: RUN, title: "could not use the remote" },

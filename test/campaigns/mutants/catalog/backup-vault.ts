@@ -1,7 +1,7 @@
 import type { Mutant } from "../mutant.ts";
 
-const TREE = "test/admin/backup/tree.slow.test.ts";
-const LOCKS = "test/admin/backup/locks.slow.test.ts";
+const TREE = "test/admin/repository/tree.slow.test.ts";
+const LOCKS = "test/admin/repository/locks.slow.test.ts";
 const REMOTES = "test/gateway/remotes/remote.test.ts";
 const HIDDEN_KEY = "test/admin/backup/hidden-key.cluster.test.ts";
 
@@ -9,7 +9,7 @@ export const BACKUP_VAULT_MUTANTS: readonly Mutant[] = [
   {
     name: "backup/lost-node-skipped",
     invariant: "B19: An unreadable node appears as a gap.",
-    file: "admin/backup/tree.ts",
+    file: "admin/repository/tree.ts",
     find: "if (items === undefined || !fitsBounds(items, bounds))",
     replace: "if (items === undefined) return;\n    if (!fitsBounds(items, bounds))",
     killedBy: { test: TREE, title: "the loss of any object fails a restore" },
@@ -17,7 +17,7 @@ export const BACKUP_VAULT_MUTANTS: readonly Mutant[] = [
   {
     name: "backup/scope-ignored",
     invariant: "B20: Values are compared only within a scope.",
-    file: "admin/backup/writer.ts",
+    file: "admin/repository/writer.ts",
     find: "base?.tree?.scope === scope",
     replace: "base?.tree",
     killedBy: { test: TREE, title: "unless its scope has changed" },
@@ -25,7 +25,7 @@ export const BACKUP_VAULT_MUTANTS: readonly Mutant[] = [
   {
     name: "backup/lost-pack-reused",
     invariant: "B20: A tree reuses only intact chunks.",
-    file: "admin/backup/chunk-heap.ts",
+    file: "admin/repository/chunk-heap.ts",
     find: "isIntact ? size : 0",
     replace: "isIntact ? size : size",
     killedBy: { test: TREE, title: "the loss of any object fails a restore" },
@@ -33,7 +33,7 @@ export const BACKUP_VAULT_MUTANTS: readonly Mutant[] = [
   {
     name: "backup/lock-not-extended",
     invariant: "B22: A shared chunk is locked for each backup's retention.",
-    file: "admin/backup/locks.ts",
+    file: "admin/repository/locks.ts",
     find: "untilMs > minMs",
     replace: "untilMs > minMs - this.#keepMs",
     killedBy: { test: LOCKS, title: "extends a shared chunk" },
@@ -41,7 +41,7 @@ export const BACKUP_VAULT_MUTANTS: readonly Mutant[] = [
   {
     name: "backup/refused-lock-counts",
     invariant: "B22: A backup counts only once it is locked.",
-    file: "admin/backup/locks.ts",
+    file: "admin/repository/locks.ts",
     find: "(await this.#store.readLock(name, versionId)) >= untilMs",
     replace: "untilMs > 0",
     killedBy: { test: LOCKS, title: "if a lock is refused" },
@@ -49,7 +49,7 @@ export const BACKUP_VAULT_MUTANTS: readonly Mutant[] = [
   {
     name: "backup/forged-version-locked",
     invariant: "B22: The locked version is the one that the index records.",
-    file: "admin/backup/locks.ts",
+    file: "admin/repository/locks.ts",
     find: "(etags.get(name) ?? etag) === etag",
     replace: "etag",
     killedBy: { test: LOCKS, title: "a chunk was replaced" },
@@ -57,7 +57,7 @@ export const BACKUP_VAULT_MUTANTS: readonly Mutant[] = [
   {
     name: "backup/any-date-trusted",
     invariant: "B22: One wrong clock cannot lock data for years.",
-    file: "admin/backup/s3-store.ts",
+    file: "admin/repository/s3-store.ts",
     find: "<= MAX_CLOCK_SKEW_MS",
     replace: "<= MAX_CLOCK_SKEW_MS * Infinity",
     killedBy: { test: LOCKS, title: "locks nothing if" },
@@ -65,7 +65,7 @@ export const BACKUP_VAULT_MUTANTS: readonly Mutant[] = [
   {
     name: "backup/inventory-pruned-early",
     invariant: "B22: A newer version does not expire a good one.",
-    file: "admin/backup/locks.ts",
+    file: "admin/repository/locks.ts",
     find: "successor.modifiedMs < expiredMs",
     replace: "expiredMs > 0",
     killedBy: { test: LOCKS, title: "pruning keeps good versions" },
@@ -73,7 +73,7 @@ export const BACKUP_VAULT_MUTANTS: readonly Mutant[] = [
   {
     name: "backup/later-version-restored",
     invariant: "B23: A restore ignores versions after its time.",
-    file: "admin/backup/as-of.ts",
+    file: "admin/repository/as-of.ts",
     find: "modifiedMs < this.#timeMs",
     replace: "this.#timeMs > 0",
     killedBy: { test: LOCKS, title: "survives an intruder" },
@@ -81,7 +81,7 @@ export const BACKUP_VAULT_MUTANTS: readonly Mutant[] = [
   {
     name: "backup/forged-chunk-restored",
     invariant: "B11: A chunk must have the hash in its name.",
-    file: "admin/backup/repository.ts",
+    file: "admin/repository/repository.ts",
     find: "data && matches(data)",
     replace: "data",
     killedBy: { test: LOCKS, title: "skips forged chunks" },
@@ -89,7 +89,7 @@ export const BACKUP_VAULT_MUTANTS: readonly Mutant[] = [
   {
     name: "backup/overwritten-manifest-restored",
     invariant: "B23: A restore refuses a manifest whose versions differ.",
-    file: "admin/backup/as-of.ts",
+    file: "admin/repository/as-of.ts",
     find: "!this.#allowsConflicts",
     replace: "this.#allowsConflicts",
     killedBy: { test: LOCKS, title: "refuses an overwritten manifest" },
@@ -105,7 +105,7 @@ export const BACKUP_VAULT_MUTANTS: readonly Mutant[] = [
   {
     name: "backup/shared-remote-accepted",
     invariant: "B22: A new schedule refuses a key that gateways need.",
-    file: "admin/operations/backup/enable.ts",
+    file: "admin/backup/enable.ts",
     find: "if (exposure === undefined) return;",
     replace: 'if (exposure !== "") return;',
     killedBy: { test: HIDDEN_KEY, title: "share no key" },
@@ -113,7 +113,7 @@ export const BACKUP_VAULT_MUTANTS: readonly Mutant[] = [
   {
     name: "backup/reserved-remote-shared",
     invariant: "B22: Replication and grants cannot use the backups' remote.",
-    file: "admin/operations/remotes.ts",
+    file: "admin/s3/remotes.ts",
     find: "if (isKeyHidden) throw",
     replace: 'if (isKeyHidden && name === "") throw',
     killedBy: { test: HIDDEN_KEY, title: "share no key" },
@@ -121,7 +121,7 @@ export const BACKUP_VAULT_MUTANTS: readonly Mutant[] = [
   {
     name: "backup/hidden-key-duplicated",
     invariant: "B22: No other remote exposes the backups' key.",
-    file: "admin/operations/remotes.ts",
+    file: "admin/s3/remotes.ts",
     find: "isKeyHidden === remote.isKeyHidden",
     replace: "isKeyHidden || !remote.isKeyHidden",
     killedBy: { test: HIDDEN_KEY, title: "share no key" },

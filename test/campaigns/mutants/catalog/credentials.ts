@@ -47,9 +47,9 @@ export const CREDENTIAL_MUTANTS: readonly Mutant[] = [
   {
     name: "credentials/scoped-admin-key",
     invariant: "The admin API does not accept a key that has a policy.",
-    file: "admin/operations/sign-ins.ts",
+    file: "admin/s3/sign-ins.ts",
     find: "!isScoped && ",
     replace: "",
-    killedBy: { test: "test/admin/sessions.cluster.test.ts", title: "a policy ends" },
+    killedBy: { test: "test/admin/api/sessions.cluster.test.ts", title: "a policy ends" },
   },
 ];

@@ -55,17 +55,17 @@ export const CSI_MUTANTS: readonly Mutant[] = [
   {
     name: "csi/backup-omits-written-clone",
     invariant: "Backups omit a snapshot only while it has no data of its own.",
-    file: "admin/backup/plan.ts",
+    file: "admin/repository/plan.ts",
     find: " && pages?.length === 0",
     replace: "",
-    killedBy: { test: "test/admin/backup/plan.test.ts", title: "only resembles one" },
+    killedBy: { test: "test/admin/repository/plan.test.ts", title: "only resembles one" },
   },
   {
     name: "csi/backup-omits-last-copy",
     invariant: "A snapshot that outlives its source is backed up.",
-    file: "admin/backup/plan.ts",
+    file: "admin/repository/plan.ts",
     find: " || isRemoved(source)",
     replace: "",
-    killedBy: { test: "test/admin/backup/plan.test.ts", title: "outlives its source" },
+    killedBy: { test: "test/admin/repository/plan.test.ts", title: "outlives its source" },
   },
 ];

@@ -48,7 +48,7 @@ export const DISK_REPLACEMENT_MUTANTS: readonly Mutant[] = [
   {
     name: "disk-replacement/stops-before-copy",
     invariant: "O14: a working disk runs until its successor has the data.",
-    file: "admin/operations/replace-osd.ts",
+    file: "admin/cluster/replace-osd.ts",
     find: "if (!(await isDrained(context, osd))) continue;",
     replace: "",
     killedBy: { test: AGENT, title: "until its successor" },
@@ -94,7 +94,7 @@ export const DISK_REPLACEMENT_MUTANTS: readonly Mutant[] = [
   {
     name: "disk-replacement/runs-concurrently",
     invariant: "O14: only one command at a time stops an OSD for a replacement.",
-    file: "admin/operations/replace-osd.ts",
+    file: "admin/cluster/replace-osd.ts",
     find: "tryWithLock(context.session.client, lock, () => runStep(context, input))",
     replace: "runStep(context, input)",
     killedBy: { test: AGENT, title: "another replacement" },
@@ -102,7 +102,7 @@ export const DISK_REPLACEMENT_MUTANTS: readonly Mutant[] = [
   {
     name: "disk-replacement/counts-on-failed-disk",
     invariant: "O14: copies on a failed disk do not count, even if its OSD is up.",
-    file: "admin/operations/replace-osd.ts",
+    file: "admin/cluster/replace-osd.ts",
     find: "|| isWorking(disk) ||",
     replace: "|| true ||",
     killedBy: { test: AGENT, title: "outlived its disk" },
@@ -110,7 +110,7 @@ export const DISK_REPLACEMENT_MUTANTS: readonly Mutant[] = [
   {
     name: "disk-replacement/silent-agent-trusted",
     invariant: "O14: the disks of a silent agent are not assumed to work.",
-    file: "admin/operations/disks.ts",
+    file: "admin/cluster/disks.ts",
     find: "silentHosts.add(host)",
     replace: "silentHosts.delete(host)",
     killedBy: { test: AGENT, title: "agent is silent" },

@@ -95,10 +95,10 @@ export const DISK_MUTANTS: readonly Mutant[] = [
   {
     name: "disk/rebuild-limit-repeated",
     invariant: "C32: the rebuild limit is announced once.",
-    file: "admin/daemon/capacity-checks.ts",
+    file: "admin/incidents/capacity-checks.ts",
     find: "today - lastNearDay > REARM_DAYS",
     replace: "REARM_DAYS > 0",
-    killedBy: { test: "test/admin/daemon/rebuild-limit.long.test.ts", title: "announced once" },
+    killedBy: { test: "test/admin/incidents/rebuild-limit.long.test.ts", title: "announced once" },
   },
   {
     name: "disk/recovers-onto-full-osd",

@@ -1,6 +1,6 @@
 import type { Mutant } from "../mutant.ts";
 
-const test = "test/admin/operations/endpoint.slow.test.ts";
+const test = "test/admin/cluster/endpoint.slow.test.ts";
 
 export const ENDPOINT_MUTANTS: readonly Mutant[] = [
   {
@@ -46,7 +46,7 @@ export const ENDPOINT_MUTANTS: readonly Mutant[] = [
   {
     name: "endpoint/dashboard-on-bucket-origin",
     invariant: "S12: the dashboard shares no origin with a bucket.",
-    file: "admin/operations/endpoint.ts",
+    file: "admin/cluster/endpoint.ts",
     find: ".endsWith(s3UrlOf",
     replace: ".startsWith(s3UrlOf",
     killedBy: { test, title: "bad input changes nothing" },
@@ -65,7 +65,7 @@ export const ENDPOINT_MUTANTS: readonly Mutant[] = [
     file: "admin/api/s3-relay.ts",
     find: 'MEDIA_TYPE.exec(type)?.[0] ?? "application/octet-stream"',
     replace: "MEDIA_TYPE.exec(type)?.[0] ?? type",
-    killedBy: { test: "test/admin/s3-relay.cluster.test.ts", title: "as an inert attachment" },
+    killedBy: { test: "test/admin/api/s3-relay.cluster.test.ts", title: "as an inert attachment" },
   },
   {
     name: "endpoint/relay-as-client",
@@ -73,6 +73,6 @@ export const ENDPOINT_MUTANTS: readonly Mutant[] = [
     file: "gateway/http/dashboard-access.ts",
     find: "{ ...original, headers }",
     replace: "{ ...original, headers, remoteAddress: request.remoteAddress }",
-    killedBy: { test: "test/admin/s3-relay.cluster.test.ts", title: "policies see" },
+    killedBy: { test: "test/admin/api/s3-relay.cluster.test.ts", title: "policies see" },
   },
 ];

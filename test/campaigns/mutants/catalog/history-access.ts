@@ -1,7 +1,7 @@
 import type { Mutant } from "../mutant.ts";
 
-const test = "test/admin/history/operations.cluster.test.ts";
-const OPERATIONS = "admin/operations/history/history.ts";
+const test = "test/admin/restore/operations.cluster.test.ts";
+const OPERATIONS = "admin/restore/operations.ts";
 
 export const HISTORY_ACCESS_MUTANTS: readonly Mutant[] = [
   {
@@ -66,6 +66,6 @@ export const HISTORY_ACCESS_MUTANTS: readonly Mutant[] = [
     file: "admin/view/exposure.ts",
     find: "bucket.changedMs?.get(name);",
     replace: "bucket.changedMs?.get(name) ?? 0;",
-    killedBy: { test: "test/admin/operations/compromised-key.slow.test.ts", title: "unknown age" },
+    killedBy: { test: "test/admin/security/compromised-key.slow.test.ts", title: "unknown age" },
   },
 ];

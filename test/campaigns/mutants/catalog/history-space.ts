@@ -1,7 +1,7 @@
 import type { Mutant } from "../mutant.ts";
 
 const SPACE = "test/gateway/history/space.slow.test.ts";
-const RESTORE = "test/admin/history/restore-space.long.test.ts";
+const RESTORE = "test/admin/cluster/restore-space.long.test.ts";
 const CHECK = "test/gateway/check/history.slow.test.ts";
 
 export const HISTORY_SPACE_MUTANTS: readonly Mutant[] = [
@@ -20,7 +20,7 @@ export const HISTORY_SPACE_MUTANTS: readonly Mutant[] = [
     find: "API_SETTINGS = [",
     replace: 'API_SETTINGS = ["default-history",',
     killedBy: {
-      test: "test/admin/operations/safeguards.slow.test.ts",
+      test: "test/admin/core/safeguards.slow.test.ts",
       title: "cannot lower the default history",
     },
   },
@@ -107,7 +107,7 @@ export const HISTORY_SPACE_MUTANTS: readonly Mutant[] = [
   {
     name: "history-space/pools-not-shared",
     invariant: "Pools on the same disks share their free space (H16).",
-    file: "admin/operations/restore-space.ts",
+    file: "admin/cluster/restore-space.ts",
     find: "sum + each.load",
     replace: "Math.max(sum, each.load)",
     killedBy: { test: RESTORE, title: "count staging copies" },
@@ -115,7 +115,7 @@ export const HISTORY_SPACE_MUTANTS: readonly Mutant[] = [
   {
     name: "history-space/source-advertised",
     invariant: "No incident suggests purging the source of an unfinished restore (H16).",
-    file: "admin/daemon/capacity-checks.ts",
+    file: "admin/incidents/capacity-checks.ts",
     find: "sizes.delete(name)",
     replace: "sizes.has(name)",
     killedBy: { test: RESTORE, title: "return in parts" },

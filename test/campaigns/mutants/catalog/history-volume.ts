@@ -91,7 +91,7 @@ export const VOLUME_HISTORY_MUTANTS: readonly Mutant[] = [
     find: "return isIdle ?",
     replace: "return isIdle || run.isNearlyFull ?",
     killedBy: {
-      test: "test/admin/history/restore-source.test.ts",
+      test: "test/admin/restore/restore-source.test.ts",
       title: "makes later times stale",
     },
   },
@@ -101,6 +101,6 @@ export const VOLUME_HISTORY_MUTANTS: readonly Mutant[] = [
     file: "admin/history/idle-spans.ts",
     find: "?? pointMs",
     replace: "?? Infinity",
-    killedBy: { test: "test/admin/history/restore-source.test.ts", title: "the proof is damaged" },
+    killedBy: { test: "test/admin/restore/restore-source.test.ts", title: "the proof is damaged" },
   },
 ];

@@ -137,7 +137,7 @@ export const JOIN_MUTANTS: readonly Mutant[] = [
   {
     name: "join/down-ignores-maintenance",
     invariant: "S23: kelp down asks unless the cluster can spare the host.",
-    file: "admin/operations/hosts.ts",
+    file: "admin/cluster/hosts.ts",
     find: "[name, ...map.maintenance]",
     replace: "[name]",
     killedBy: { test: "test/cli/commands/cluster/down.long.test.ts", title: "asks first if" },

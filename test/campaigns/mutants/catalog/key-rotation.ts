@@ -1,14 +1,14 @@
 /** Mutants of the rotation of the cluster key. */
 import type { Mutant } from "../mutant.ts";
 
-const STAGES = "test/admin/operations/cluster-key.cluster.test.ts";
+const STAGES = "test/admin/security/cluster-key.cluster.test.ts";
 const KEY_STORE = "test/gateway/store/key-store.test.ts";
 
 export const KEY_ROTATION_MUTANTS: readonly Mutant[] = [
   {
     name: "key-rotation/unconfirmed-host",
     invariant: "S9: only confirmed hosts receive new keys.",
-    file: "admin/operations/key-distribution.ts",
+    file: "admin/security/key-distribution.ts",
     find: "if (unconfirmed.length === 0) return;",
     replace: "if (unconfirmed.length >= 0) return;",
     killedBy: { test: STAGES, title: "unless its whole request is confirmed" },
@@ -72,7 +72,7 @@ export const KEY_ROTATION_MUTANTS: readonly Mutant[] = [
   {
     name: "key-rotation/stage-does-not-wait",
     invariant: "S10: a stage ends only when every running daemon has reached it.",
-    file: "admin/operations/key-distribution.ts",
+    file: "admin/security/key-distribution.ts",
     find: "owners.join() === expected",
     replace: "owners.length > 0",
     killedBy: { test: STAGES, title: "each stage waits" },
@@ -96,7 +96,7 @@ export const KEY_ROTATION_MUTANTS: readonly Mutant[] = [
   {
     name: "key-rotation/host-claims-key",
     invariant: "S9: a host gets only the keys of its recorded roles.",
-    file: "admin/operations/key-distribution.ts",
+    file: "admin/security/key-distribution.ts",
     find: 'record.roles.includes("monitor")',
     replace: "request.hasClusterKey",
     killedBy: { test: STAGES, title: "a confirmed host cannot claim" },
@@ -104,7 +104,7 @@ export const KEY_ROTATION_MUTANTS: readonly Mutant[] = [
   {
     name: "key-rotation/lost-master-key",
     invariant: "S10: the old key is kept while a master key exists only in its backup.",
-    file: "admin/operations/cluster-key.ts",
+    file: "admin/security/cluster-key.ts",
     find: "if (!copies.next().done) return",
     replace: "if (copies.next() === undefined) return",
     killedBy: { test: STAGES, title: "the old key is kept while" },

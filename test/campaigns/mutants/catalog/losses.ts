@@ -12,7 +12,7 @@ export const LOSS_MUTANTS: readonly Mutant[] = [
   {
     name: "loss/refill-keeps-history",
     invariant: "C31: The history of a range starts again before the first copy.",
-    file: "admin/operations/check/refill.ts",
+    file: "admin/check/refill.ts",
     find: "await refill.beforeAdd();",
     replace: "",
     killedBy: { test: "test/admin/check/losses.long.test.ts", title: "after an interruption" },
@@ -52,7 +52,7 @@ export const LOSS_MUTANTS: readonly Mutant[] = [
   {
     name: "loss/forgotten-counts-as-ended",
     invariant: "B26: Only a loss that has provably ended releases its pin.",
-    file: "admin/backup/pins.ts",
+    file: "admin/repository/pins.ts",
     find: "!ended.includes(recordedMs)",
     replace: "ended.includes(recordedMs)",
     killedBy: { test: "test/admin/check/losses.long.test.ts", title: "have forgotten" },
@@ -60,9 +60,12 @@ export const LOSS_MUTANTS: readonly Mutant[] = [
   {
     name: "loss/pinned-chunks-pruned",
     invariant: "B26: Pruning spares the objects of a pinned backup.",
-    file: "admin/backup/series.ts",
+    file: "admin/repository/series.ts",
     find: "Math.max(0, ...pinnedIds)",
     replace: "0",
-    killedBy: { test: "test/admin/backup/locks.slow.test.ts", title: "outlive their retention" },
+    killedBy: {
+      test: "test/admin/repository/locks.slow.test.ts",
+      title: "outlive their retention",
+    },
   },
 ];

@@ -82,7 +82,7 @@ export const OBJECT_LOCK_MUTANTS: readonly Mutant[] = [
   {
     name: "object-lock/gateway-destroys",
     invariant: "G12: only the cluster key overrides a lock.",
-    file: "osd/message/peer-messages.ts",
+    file: "osd/pg/message/peer-messages.ts",
     find: "steps.some(",
     replace: "steps.length > 0 && steps.every(",
     killedBy: {

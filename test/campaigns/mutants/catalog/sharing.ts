@@ -127,9 +127,9 @@ export const SHARING_MUTANTS: readonly Mutant[] = [
   {
     name: "sharing/bucket-key-of-other-rights",
     invariant: "G16: a request for a bucket key never returns a key with other rights.",
-    file: "admin/operations/bucket-key.ts",
+    file: "admin/s3/bucket-key.ts",
     find: "hasSameRights && hasSameSecret",
     replace: "hasSameRights || hasSameSecret",
-    killedBy: { test: "test/admin/operations/bucket-key.cluster.test.ts", title: "refuses" },
+    killedBy: { test: "test/admin/s3/bucket-key.cluster.test.ts", title: "refuses" },
   },
 ];

@@ -180,7 +180,7 @@ export const SWIFT_MUTANTS: readonly Mutant[] = [
     find: "this.#seal.seal(key)",
     replace: "key",
     killedBy: {
-      test: "test/admin/operations/compromised-key.slow.test.ts",
+      test: "test/admin/security/compromised-key.slow.test.ts",
       title: "onto another cluster",
     },
   },

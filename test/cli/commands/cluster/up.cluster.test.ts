@@ -18,7 +18,7 @@ import { assertDefined } from "../../../../cluster/base/assert.ts";
 import { sendFourLetterWord } from "../../../../cluster/coordination/four-letter-word.ts";
 import { fetchBounded } from "../../../../cluster/net/bounded-fetch.ts";
 import { DEFAULT_MACHINE } from "../../../../cluster/runtime/machine.ts";
-import { signingClient } from "../../../admin/api-client.ts";
+import { signingClient } from "../../../admin/api/api-client.ts";
 import { spawnKelp } from "../../../harness/cluster/daemon.ts";
 import { KELP_SCRIPT } from "../../../harness/kelp-script.ts";
 import { useTemporaryDirectory } from "../../../harness/temporary-directory.ts";

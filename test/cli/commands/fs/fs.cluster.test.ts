@@ -1,8 +1,8 @@
 /** `kelp fs` and the admin API's routes, against a cluster from `kelp up`. The tests run in order. */
 import { expect, onTestFinished, test } from "vitest";
-import { openFileSystems } from "../../../../admin/operations/file-systems.ts";
+import { openFileSystems } from "../../../../admin/files/file-systems.ts";
 import { withContext } from "../../../../cli/connect/controller.ts";
-import { apiClient, createUser } from "../../../admin/api-client.ts";
+import { apiClient, createUser } from "../../../admin/api/api-client.ts";
 import { NfsClient } from "../../../fs/nfs/nfs-client.ts";
 import { Nfs4Client } from "../../../fs/nfs4/nfs4-client.ts";
 import { useLocalCluster } from "../../../harness/cluster/local-cluster.ts";

@@ -1,7 +1,7 @@
 /** File system snapshots in the CLI and the admin API. The tests run in order. */
 import { randomBytes } from "node:crypto";
 import { expect, onTestFinished, test } from "vitest";
-import { apiKeyOf, basicHeader, CookieClient, createUser } from "../../../admin/api-client.ts";
+import { apiKeyOf, basicHeader, CookieClient, createUser } from "../../../admin/api/api-client.ts";
 import { NfsClient } from "../../../fs/nfs/nfs-client.ts";
 import { useLocalCluster } from "../../../harness/cluster/local-cluster.ts";
 import { runInProcess } from "../../kelp-command.ts";

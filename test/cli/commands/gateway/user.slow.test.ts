@@ -1,6 +1,6 @@
 import { randomBytes } from "node:crypto";
 import { beforeEach, describe, expect, test } from "vitest";
-import { toUserView } from "../../../../admin/operations/users.ts";
+import { toUserView } from "../../../../admin/s3/users.ts";
 import { formatUser, formatUsers } from "../../../../cli/commands/gateway/user.ts";
 import { Secret } from "../../../../cluster/config/config-value.ts";
 import { newUser } from "../../../../gateway/users/user.ts";

@@ -1,5 +1,5 @@
 import { beforeEach, describe, expect, test } from "vitest";
-import { readHosts, whyMonitorsCannotStop } from "../../../../admin/operations/hosts.ts";
+import { readHosts, whyMonitorsCannotStop } from "../../../../admin/cluster/hosts.ts";
 import { withContext } from "../../../../cli/connect/controller.ts";
 import { assertDefined } from "../../../../cluster/base/assert.ts";
 import { osdId } from "../../../../cluster/base/ids.ts";

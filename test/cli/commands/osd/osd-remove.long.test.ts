@@ -2,7 +2,7 @@ import { existsSync } from "node:fs";
 import { mkdir } from "node:fs/promises";
 import { join } from "node:path";
 import { beforeEach, describe, expect, test } from "vitest";
-import { countUndersizedWithout } from "../../../../admin/operations/osds.ts";
+import { countUndersizedWithout } from "../../../../admin/cluster/osds.ts";
 import { newLayout } from "../../../../agent/local/local-layout.ts";
 import { osdId } from "../../../../cluster/base/ids.ts";
 import { readLatestMap } from "../../../../cluster/coordination/map-reader.ts";

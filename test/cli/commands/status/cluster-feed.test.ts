@@ -1,6 +1,6 @@
 import { beforeEach, expect, onTestFinished, test, vi } from "vitest";
-import { readActivity } from "../../../../admin/operations/activity.ts";
-import { runDemoAction } from "../../../../admin/operations/demo.ts";
+import { readActivity } from "../../../../admin/cluster/activity.ts";
+import { runDemoAction } from "../../../../admin/cluster/demo.ts";
 import { DEMO_ACTIONS } from "../../../../admin/view/recovery.ts";
 import {
   followCluster,

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { indexClass } from "../../../../client/class/bucket-index/index-class.ts";
 import { ROLES } from "../../../../cluster/base/principal.ts";
-import { type OsdMessage, osdRegistry } from "../../../../osd/message/peer-messages.ts";
+import { type OsdMessage, osdRegistry } from "../../../../osd/pg/message/peer-messages.ts";
 import { exactTime } from "../../../osd/op/fake-object.ts";
 import {
   DAY_MS,

@@ -3,7 +3,6 @@ import fc from "fast-check";
 import { beforeEach, describe, expect, test } from "vitest";
 import { EMPTY_BYTES } from "../../../../cluster/base/bytes.ts";
 import { epoch, type OsdId, osdId } from "../../../../cluster/base/ids.ts";
-import { MAX_BATCH_WRITES } from "../../../../osd/message/peer-messages.ts";
 import { Interval, IntervalEnded } from "../../../../osd/pg/backend/interval.ts";
 import type { PgHost } from "../../../../osd/pg/backend/pg-host.ts";
 import { PgPeer } from "../../../../osd/pg/backend/pg-peer.ts";
@@ -13,6 +12,7 @@ import {
   type ReplicatedWrite,
   Replication,
 } from "../../../../osd/pg/backend/replication.ts";
+import { MAX_BATCH_WRITES } from "../../../../osd/pg/message/peer-messages.ts";
 import { LocalPg } from "../../../../osd/pg/state/local-pg.ts";
 import { NOTHING_BACKFILLED } from "../../../../osd/pg/state/pg-info.ts";
 import type { OpenObject } from "../../../../osd/store/object-store.ts";

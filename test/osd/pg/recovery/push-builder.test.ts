@@ -1,8 +1,8 @@
 import { describe, expect, test } from "vitest";
 import { utf8 } from "../../../../cluster/base/bytes.ts";
 import { MESSAGE_LIMITS } from "../../../../cluster/net/transport.ts";
-import type { RecoveryCursor } from "../../../../osd/message/peer-messages.ts";
 import { PgWriter } from "../../../../osd/pg/backend/pg-writer.ts";
+import type { RecoveryCursor } from "../../../../osd/pg/message/peer-messages.ts";
 import { buildRecoveryChunk, openReadable } from "../../../../osd/pg/recovery/push-builder.ts";
 import { PushReceiver } from "../../../../osd/pg/recovery/push-receiver.ts";
 import { LocalPg } from "../../../../osd/pg/state/local-pg.ts";

@@ -1,8 +1,8 @@
 import { beforeEach, describe, expect, test } from "vitest";
 import { EMPTY_BYTES, utf8 } from "../../../../cluster/base/bytes.ts";
 import { xxh64 } from "../../../../cluster/wire/checksum.ts";
-import type { RecoveryChunk } from "../../../../osd/message/peer-messages.ts";
 import { PgWriter } from "../../../../osd/pg/backend/pg-writer.ts";
+import type { RecoveryChunk } from "../../../../osd/pg/message/peer-messages.ts";
 import type { IncomingChunk } from "../../../../osd/pg/recovery/push-receiver.ts";
 import { PushReceiver } from "../../../../osd/pg/recovery/push-receiver.ts";
 import { LocalPg } from "../../../../osd/pg/state/local-pg.ts";

@@ -1,7 +1,7 @@
 import { describe, expect, test, vi } from "vitest";
 import { assertDefined } from "../../../../cluster/base/assert.ts";
 import type { OsdId } from "../../../../cluster/base/ids.ts";
-import type { OsdMessage } from "../../../../osd/message/peer-messages.ts";
+import type { OsdMessage } from "../../../../osd/pg/message/peer-messages.ts";
 import { MAX_OVERLAYS_PER_CHUNK } from "../../../../osd/store/object-data.ts";
 import { positionsOfPg } from "../../../../osd/store/position.ts";
 import { PgCluster, type ThreeOsds, type TwoOsds } from "../pg-cluster.ts";

@@ -3,7 +3,7 @@ import { EMPTY_BYTES } from "../../../../cluster/base/bytes.ts";
 import { type OsdId, osdId } from "../../../../cluster/base/ids.ts";
 import type { PgCommand } from "../../../../cluster/message/osd-op.ts";
 import { messageSize } from "../../../../cluster/net/transport.ts";
-import { osdRegistry, type ScrubbedObject } from "../../../../osd/message/peer-messages.ts";
+import { osdRegistry, type ScrubbedObject } from "../../../../osd/pg/message/peer-messages.ts";
 import {
   buildScrubMap,
   compareCopies,

@@ -1,0 +1,189 @@
+/** Sets the schedule, scope and locks of off-site backups. */
+import { randomBytes, randomUUID } from "node:crypto";
+import { forEachConcurrently } from "../../cluster/base/concurrency.ts";
+import { formatBytes, formatDuration } from "../../cluster/base/format.ts";
+import { refusalError, usageError } from "../../cluster/base/operation-error.ts";
+import { DAY_MS } from "../../cluster/base/units.ts";
+import { Semaphore } from "../../cluster/base/waiters.ts";
+import { parseRemotePath } from "../../gateway/remotes/remote.ts";
+import { attempt } from "../cluster/probes.ts";
+import type { OperationContext } from "../core/context.ts";
+import { defineOperation } from "../core/operation.ts";
+import { guardBackupLocks, guardBackupRetention } from "../core/safeguards.ts";
+import {
+  MAX_EXCLUDED,
+  type Plan,
+  readPlan,
+  sealBackupKey,
+  updatePlan,
+  updateProgress,
+} from "../repository/plan.ts";
+import { prepareLocks, probeRemote } from "../repository/probe.ts";
+import { BACKUP_KEY_SIZE } from "../repository/repository.ts";
+import type { S3Store } from "../repository/s3-store.ts";
+import { MAX_BACKUPS } from "../repository/series.ts";
+import { findKeyExposure, hideRemoteKey, SECOND_REMOTE_HINT } from "../s3/remotes.ts";
+import { backupScheduleView } from "../view/backup-schemas.ts";
+import { count, json, text } from "../view/json-schema.ts";
+import { seriesToTarget } from "../view/protection.ts";
+import { checkTarget, checkUnshared, requirePlan, toScheduleView, withStore } from "./access.ts";
+import { listKinds, listSubjects, parseSeriesName, type Scope } from "./subjects.ts";
+
+const DEFAULTS = {
+  coversAll: undefined,
+  included: [],
+  isLocked: undefined,
+  isEnabled: false,
+  target: "",
+  intervalMs: DAY_MS,
+  keepMs: 30 * DAY_MS,
+  excluded: [],
+};
+const NO_PROGRESS = { protectedMs: undefined, problems: [], risks: undefined };
+const MIN_INTERVAL_MS = 1_000;
+const MEASURE_TIMEOUT_MS = 20_000;
+const names = json.array(text, {
+  maxItems: MAX_EXCLUDED,
+  description: "s3://BUCKET, volume:NAME or fs:NAME",
+});
+
+export const enableBackups = defineOperation({
+  name: "backup.enable",
+  summary: "Schedule off-site backups, or change the given settings",
+  allow: ["apiAdmin"],
+  input: json.partial({
+    target: json.string({ maxLength: 512, description: "REMOTE/BUCKET[/PREFIX]" }),
+    intervalMs: count,
+    keepMs: count,
+    verifyMs: count,
+    isNewKey: json.boolean({ description: "Only in the CLI, which can reveal the new key." }),
+    excluded: names,
+    included: names,
+    isLocked: json.boolean({ description: "Use object lock, if the remote has it." }),
+  }),
+  output: backupScheduleView,
+  async run(context, { isNewKey, ...input }) {
+    const { client, keyring } = context.session;
+    const old = (await readPlan(client)) ?? DEFAULTS;
+    const { intervalMs = old.intervalMs, keepMs = old.keepMs } = input;
+    const target = checkTarget(input.target ?? old.target);
+    const { confirm } = context.caller;
+    const { features } = await context.map();
+    const coversAll = features.has("full-backup") || undefined;
+    const toSeries = (name: string) => parseSeriesName(name).series;
+    const excluded = (input.excluded ?? old.excluded).map(toSeries);
+    const included = coversAll && (input.included ?? old.included)?.map(toSeries);
+    const scope = { coversAll, excluded, included };
+    if (intervalMs < MIN_INTERVAL_MS) throw usageError("the interval must be at least 1s");
+    if (keepMs < intervalMs || keepMs / intervalMs >= MAX_BACKUPS) {
+      const problem = `cannot keep a backup of every ${formatDuration(intervalMs)} for ${formatDuration(keepMs)}`;
+      throw usageError(`${problem}: keep them for 1 to ${MAX_BACKUPS - 1} intervals`);
+    }
+    if (isNewKey) {
+      if (confirm === undefined) throw usageError("only kelp backup enable can replace the key");
+      confirm(
+        "a new key uploads everything again, and only your copy of the old key opens the earlier backups",
+      );
+    }
+    const isNew = !old.isEnabled || target !== old.target;
+    await checkUnshared(context, target);
+    if (coversAll && (isNew || !old.coversAll)) await checkKeyUnshared(context, target);
+    const { value: bytes } = await attempt(measureScope(context, scope), MEASURE_TIMEOUT_MS);
+    // The admin API cannot ask, so it locks only on request.
+    let isLocked = coversAll && (input.isLocked ?? old.isLocked ?? (confirm && true));
+    guardBackupLocks(context, old, { isLocked, keepMs });
+    const amount = bytes === undefined ? "" : ` (now ${formatBytes(bytes)})`;
+    const warning = `object lock makes each backup${amount} undeletable for ${formatDuration(keepMs)} to ${formatDuration(2 * keepMs)}, even for you; --no-lock avoids that, but lets an intruder delete them`;
+    const url = await withStore(context, target, async (store) => {
+      // A full remote would fail the probes, and so prevent the shorter retention that frees it.
+      if (isLocked && (isNew || !old.isLocked || keepMs > old.keepMs))
+        isLocked = (await prepareLocks(store, () => confirm?.(warning))) || undefined;
+      if (!isLocked && isNew) {
+        await store.ensureBucket();
+        await probeRemote(store, false);
+      }
+      return store.client.url.href;
+    });
+    const settings = { isEnabled: true, target, intervalMs, keepMs, isLocked, ...scope };
+    const sealedKey = sealBackupKey(keyring, randomBytes(BACKUP_KEY_SIZE));
+    const recordsRetention = features.has("safeguards");
+    await updatePlan(client, (plan) => {
+      guardBackupLocks(context, plan, settings);
+      const isShorter = keepMs < (plan?.keepMs ?? 0);
+      if (isShorter && !recordsRetention) guardBackupRetention(context);
+      const kept = isNewKey ? undefined : plan;
+      return {
+        ...(kept ?? { sealedKey, isKeySaved: false }),
+        ...settings,
+        lockedUrl: isLocked ? url : undefined,
+        verifyMs: input.verifyMs ?? plan?.verifyMs,
+        legacyKeepMs:
+          kept?.legacyKeepMs ?? (isShorter && recordsRetention ? kept?.keepMs : undefined),
+        repositoryId: kept?.target === target ? kept.repositoryId : randomUUID(),
+        changedMs: Math.floor(client.clock.wallMs()),
+      };
+    });
+    const schedule = toScheduleView(await requirePlan(context));
+    if ("changedMs" in old && isWeaker(schedule, toScheduleView(old)))
+      await context.announce("protection", `changed to ${describeSchedule(schedule)}`);
+    if (isNewKey || target !== old.target) await updateProgress(client, () => NO_PROGRESS);
+    await hideRemoteKey(context, parseRemotePath(target).remote);
+    return { ...schedule, bytes };
+  },
+  audit: ({ isNewKey }, schedule) =>
+    `scheduled ${describeSchedule(schedule)}${isNewKey ? ", with a new key" : ""}`,
+});
+
+type Schedule = ReturnType<typeof toScheduleView>;
+
+function describeSchedule({ target, intervalMs, keepMs, isLocked, excluded }: Schedule): string {
+  const names = excluded.map(seriesToTarget).join(", ");
+  return `backups to ${target} every ${formatDuration(intervalMs)}, ${isLocked ? "locked" : "kept"} for ${formatDuration(keepMs)}${names && `, excluding ${excluded.length}: ${names}`}`;
+}
+
+function isWeaker(next: Schedule, old: Schedule) {
+  return (
+    next.target !== old.target ||
+    next.intervalMs > old.intervalMs ||
+    next.verifyMs > old.verifyMs ||
+    next.keepMs < old.keepMs ||
+    (old.isLocked && !next.isLocked) ||
+    next.excluded.some((name) => !old.excluded.includes(name)) ||
+    old.included?.some((name) => !next.included?.includes(name))
+  );
+}
+
+async function checkKeyUnshared(context: OperationContext, target: string): Promise<void> {
+  const exposure = await findKeyExposure(context, parseRemotePath(target).remote);
+  if (exposure === undefined) return;
+  const problem = `gateways could read the key for the backups, because ${exposure}`;
+  throw refusalError(problem, SECOND_REMOTE_HINT);
+}
+
+async function measureScope(context: OperationContext, scope: Scope): Promise<number> {
+  let total = 0;
+  for (const kind of listKinds(scope)) {
+    const subjects = await listSubjects(context, kind, scope);
+    await forEachConcurrently(subjects, new Semaphore(16), async ({ exclusion, subject }) => {
+      const bytes = exclusion ? 0 : await subject.measure();
+      total += bytes;
+    });
+  }
+  return total;
+}
+
+/** Tests what an intruder could do to the backups, and records that for the status. */
+export async function assessRemote(context: OperationContext, store: S3Store, plan: Plan) {
+  if (!(await context.map()).features.has("full-backup")) return;
+  const exposure = await hideRemoteKey(context, parseRemotePath(plan.target).remote);
+  const { deletion, canBackdate } = await probeRemote(store, plan.isLocked ?? false);
+  const risks = [
+    deletion === "allowed" && "this cluster's key for the remote can destroy the backups",
+    canBackdate &&
+      "the remote accepts MinIO's replication headers, so this cluster's key can forge backups and destroy locked ones",
+    exposure && `gateways can read the key for the remote, because ${exposure}`,
+  ].flatMap((risk) => risk || []);
+  await updateProgress(context.session.client, () => ({ risks }));
+  if (plan.isLocked && deletion !== "locked")
+    throw refusalError("the remote no longer enforces object lock", "Check its bucket.");
+}

@@ -1,0 +1,330 @@
+/** Lists and restores off-site backups. */
+import { checkName } from "../../block/volume/record.ts";
+import { messageOf } from "../../cluster/base/error.ts";
+import {
+  errorWithHint,
+  flattenMessage,
+  isOperationError,
+  OperationError,
+  usageError,
+} from "../../cluster/base/operation-error.ts";
+import { concerns, readLosses } from "../../cluster/coordination/loss-list.ts";
+import { withDeadline } from "../../cluster/runtime/real-clock.ts";
+import { Demand, requireSpace } from "../cluster/restore-space.ts";
+import type { OperationContext } from "../core/context.ts";
+import { defineOperation } from "../core/operation.ts";
+import { findTampering, isMinio } from "../repository/as-of.ts";
+import {
+  findFinished,
+  findLoss,
+  type History,
+  readHistories,
+  selectBackup,
+} from "../repository/listing.ts";
+import { findLossPin } from "../repository/pins.ts";
+import type { Repository } from "../repository/repository.ts";
+import { type KeptBackup, type Manifest, PAGE_SIZE, Series, STATE } from "../repository/series.ts";
+import { formatInstant, type HistoryKind } from "../view/history.ts";
+import { count, json, optionalFlag, optionalText, type Shape } from "../view/json-schema.ts";
+import { seriesToTarget } from "../view/protection.ts";
+import { openVolumes } from "../volumes/volumes.ts";
+import { withRepository } from "./access.ts";
+import type { RestoreReport } from "./state/archive.ts";
+import { EMPTY_BUCKET_NOTE } from "./state/bucket-plan.ts";
+import { restoreState } from "./state/restore.ts";
+import type { BackupRestoreInput } from "./subjects/provider.ts";
+import { findResumableId } from "./subjects/volume-images.ts";
+import { describeSeries, formatSeriesName, PROVIDERS, parseSeriesName } from "./subjects.ts";
+
+/** `from` and `key` default to this cluster's. Without `state` and `name`, everything is selected. */
+const selection = {
+  from: optionalText,
+  key: optionalText,
+  state: optionalFlag,
+  name: optionalText,
+  atMs: json.optional(count),
+};
+const restoreInput = {
+  ...selection,
+  id: json.optional(count),
+  as: optionalText,
+  pool: optionalText,
+  allowDamage: optionalFlag,
+};
+type RestoreInput = Shape<typeof restoreInput>;
+type NamedBackup = KeptBackup & { readonly name: string };
+
+/** How long a restore from history waits for the remote to show a newer backup. */
+const LOOKUP_TIMEOUT_MS = 10_000;
+const AFTER_LOSS = "the backup was made after a loss, and may lack data";
+const DAMAGE_HINT = "; try an earlier --id, or for a volume --allow-damage";
+const MINIO_WARNING = "MinIO lets clients backdate backups, so --at cannot rule out a forged one.";
+
+export const listBackups = defineOperation({
+  name: "backup.list",
+  summary: "List the backups on the remote",
+  allow: [],
+  input: selection,
+  output: "internal",
+  run: (context, input) =>
+    withHistories(context, input, async ({ histories }) => ({
+      backups: histories.flatMap(({ name, backups }) =>
+        backups.flatMap((backup) => (backup.kind === "absent" ? [] : { name, ...backup })),
+      ),
+      problems: histories.flatMap((history) => [
+        ...history.damaged.map((id) => `${describeSeries(history.name)}: backup ${id} is damaged`),
+        ...(history.expectedMs ? describeLoss(history) : []),
+      ]),
+    })),
+  audit: "read-only",
+});
+
+export const restoreBackup = defineOperation({
+  name: "backup.restore",
+  summary: "Merge the cluster state and the data from backups",
+  allow: [],
+  input: restoreInput,
+  output: "internal",
+  run: (context, input) => restore(context, input, false),
+  dryRun: (context, input) => restore(context, input, true),
+  audit: (_, { restored }) => `finished restoring ${restored.length} off-site backups`,
+});
+
+/** Returns the time of the backup that `restorePath` would use, or 0. Throws if it is flawed. */
+export function findBackupTime(
+  context: OperationContext,
+  kind: HistoryKind,
+  { name, atMs }: BackupRestoreInput,
+): Promise<number> {
+  const find = async (repository: Repository) => {
+    const [history] = (await readHistories(repository, [formatSeriesName(kind, name)])).histories;
+    if (!history?.damaged.length && !history?.backups.some((each) => each.kind === "complete"))
+      return 0;
+    const manifest = (await selectBackup(history, { isNamed: true })) as Manifest;
+    const { id, doubt, createdMs } = describeBackup(history, manifest);
+    if (doubt === "suspect" || manifest.tree?.missingCount)
+      throw new OperationError("IO", `backup ${id} is suspect or incomplete`);
+    return createdMs <= atMs ? createdMs : 0;
+  };
+  return withRepository(context, { atMs }, async (repository) => {
+    const timeMs = await withDeadline(find(repository), LOOKUP_TIMEOUT_MS);
+    if (timeMs !== undefined) return timeMs;
+    throw new OperationError("TIMEOUT", `no response within ${LOOKUP_TIMEOUT_MS / 1_000} s`);
+  });
+}
+
+/** Serves `kelp restore` from a backup. Returns undefined if no backup is that old. */
+export async function restorePath(
+  context: OperationContext,
+  kind: HistoryKind,
+  input: BackupRestoreInput,
+) {
+  return await withRepository(context, { atMs: input.atMs }, async (repository) => {
+    const [history] = (await readHistories(repository, [formatSeriesName(kind, input.name)]))
+      .histories;
+    if (!history?.damaged.length && !history?.backups.length) return undefined;
+    const manifest = (await selectBackup(history, { isNamed: true })) as Manifest;
+    const pin = findLossPin(manifest);
+    const advice = pin?.id
+      ? `\n  For an earlier one, use --at ${formatInstant(pin.supersededMs)}`
+      : "";
+    if (pin) input.confirm?.(AFTER_LOSS + advice);
+    const report = await (await PROVIDERS[kind](context)).restore(history.series, manifest, input);
+    const { id, doubt } = describeBackup(history, manifest);
+    const source = `The source is off-site backup ${id}${doubt ? `, which is ${doubt}` : ""}.`;
+    const notes = [source, ...describeLoss(history), ...report.notes];
+    return { ...report, notes, precedesLosses: pin === undefined };
+  });
+}
+
+async function restore(context: OperationContext, input: RestoreInput, isDryRun: boolean) {
+  const isNamed = input.name !== undefined;
+  if (input.as !== undefined && (!input.name || parseSeriesName(input.name).kind !== "volume"))
+    throw usageError("--as needs the name of a volume");
+  const to = input.as === undefined ? undefined : { name: checkName("volume", input.as), path: "" };
+  const [restored, deleted]: [NamedBackup[], NamedBackup[]] = [[], []];
+  const [existing, problems, notes]: [string[], string[], string[]] = [[], [], []];
+  // The restore of a single subject reads the state only to identify its users.
+  const mergesState = input.state || !isNamed;
+  let merge: Awaited<ReturnType<typeof restoreState>> | undefined;
+
+  const mergeState = async (history: History, all: readonly History[]) => {
+    const manifest = await selectState(history, input.id, mergesState);
+    const data = await readArchive(history.series, manifest);
+    const deferred = all.flatMap(({ name, backups }) =>
+      name.startsWith("fs:") && findFinished(backups, input.id)?.kind === "complete"
+        ? parseSeriesName(name).name
+        : [],
+    );
+    merge = await restoreState(context, data, { isDryRun: isDryRun || !mergesState, deferred });
+    if (mergesState) restored.push(describeBackup(history, manifest));
+  };
+
+  const restoreOne = async (history: History, fail: (problem: string) => void) => {
+    const { series } = history;
+    const { volume, manifest } = await selectSource(context, input, history);
+    if (manifest === undefined) {
+      const last = history.backups.findLast(
+        ({ kind, id }) => kind === "complete" && id <= (input.id ?? id),
+      );
+      return void (last && deleted.push({ name: history.name, ...last }));
+    }
+    const { kind, name } = parseSeriesName(history.name);
+    if (kind === "bucket" && !merge) return fail("its owner and keys need the cluster state");
+    const exists = kind === "bucket" ? merge?.survivors.includes(name) : volume && !volume.transfer;
+    if (exists && !isNamed) return void existing.push(history.name);
+    const backup = { ...describeBackup(history, manifest), name: input.as ?? history.name };
+    for (const doubt of listDoubts(backup, manifest)) fail(doubt);
+    if (isDryRun && mergesState && kind !== "volume") return void restored.push(backup);
+    const report = await (await PROVIDERS[kind](context)).restore(series, manifest, {
+      ...{ name, path: "", to, atMs: backup.createdMs, deletesNewer: false, isDryRun },
+      pool: input.pool,
+      confirm(...warnings) {
+        if (!isDryRun && warnings.length > 0) context.caller.confirm?.(warnings.join("\n  "));
+        notes.push(...warnings);
+      },
+      onDamage: input.allowDamage ? fail : undefined,
+      rebuild: { mapUserId: (id) => merge?.mapUserId(id) },
+    });
+    restored.push(backup);
+    notes.push(...report.notes.map((note) => `${history.name}: ${note}`));
+    const failed = report.items.filter(({ outcome }) => outcome === "failed");
+    for (const { path, problem } of failed) fail(`${path}: ${problem}`);
+    if (report.failed > failed.length) fail(`${report.failed - failed.length} more are missing`);
+  };
+
+  const selected = { ...input, state: input.state || (isNamed && !to) };
+  await withHistories(context, selected, async ({ histories, lacksInventory, advice }) => {
+    if (lacksInventory)
+      problems.push("the inventory is missing or damaged; check that nothing is left out");
+    if (mergesState) await requireTotalSpace(context, input, histories);
+    if (!isDryRun) await context.audit("started restoring off-site backups");
+    for (const history of histories) {
+      const isState = history.name === STATE;
+      const list = isState && !mergesState ? notes : problems;
+      const fail = (problem: string) =>
+        void list.push(`${describeSeries(history.name)}: ${problem}`);
+      list.push(...describeLoss(history));
+      await (isState ? mergeState(history, histories) : restoreOne(history, fail)).catch(
+        (error: unknown) => {
+          context.caller.signal?.throwIfAborted();
+          if (isOperationError(error, "UNCONFIRMED")) throw error;
+          const isDamage = isOperationError(error) && error.reason === "DamagedBackup";
+          fail(flattenMessage(messageOf(error)) + (isDamage ? DAMAGE_HINT : ""));
+        },
+      );
+    }
+    if (problems.length > 0 && advice) notes.push(advice);
+  });
+  problems.push(...(await describeSkippedLosses(context, existing)));
+  const items = omitEmptyNotes(merge?.items ?? [], restored);
+  const state = mergesState && merge ? { isDryRun, items, omissions: merge.omissions } : undefined;
+  return { state, restored, existing, deleted, notes, problems };
+}
+
+async function selectSource(context: OperationContext, input: RestoreInput, history: History) {
+  const { catalog } = (await openVolumes(context)).volumes;
+  const volume = history.name.includes(":")
+    ? undefined
+    : await catalog.read(input.as ?? history.name);
+  const resumedId = findResumableId(history.series, volume);
+  const manifest = await selectBackup(history, { id: input.id, resumedId, isNamed: !!input.name });
+  return { volume, manifest };
+}
+
+async function requireTotalSpace(context: OperationContext, input: RestoreInput, all: History[]) {
+  const estimate = async (history: History) => {
+    const { volume, manifest } = await selectSource(context, input, history);
+    if (manifest === undefined || (volume && !volume.transfer)) return undefined;
+    const { kind, name } = parseSeriesName(history.name);
+    const options = { name: input.as ?? name, pool: input.pool };
+    return await (await PROVIDERS[kind](context)).estimate(history.series, manifest, options);
+  };
+  const total = new Demand();
+  const parts: { target: string; demand: Demand }[] = [];
+  for (const history of all.filter(({ name }) => name !== STATE)) {
+    context.caller.signal?.throwIfAborted();
+    // One damaged backup must not stop the others. Its own restore checks again, or reports it.
+    const demand = await estimate(history).catch(() => undefined);
+    for (const [pool, bytes] of demand?.pools ?? []) total.add(pool, bytes);
+    if (demand?.bytes) parts.push({ target: seriesToTarget(history.name), demand });
+  }
+  parts.sort((left, right) => right.demand.bytes - left.demand.bytes);
+  await requireSpace(context, total, async (fits) => parts.find(({ demand }) => fits(demand)));
+}
+
+/** The state's report calls each new bucket empty, which is wrong once its objects are restored. */
+function omitEmptyNotes(items: RestoreReport["items"], restored: readonly NamedBackup[]) {
+  const filled = new Set(restored.map(({ name }) => name));
+  return items.map((item) => {
+    if (!filled.has(formatSeriesName("bucket", item.name))) return item;
+    return { ...item, notes: item.notes.filter((note) => note !== EMPTY_BUCKET_NOTE) };
+  });
+}
+
+/** A pinned backup can be older than every backup of the state, whose users it needs. */
+async function selectState(history: History, id: number | undefined, isExact: boolean) {
+  const oldestId = isExact ? 0 : (history.backups[0]?.id ?? 0);
+  return (await selectBackup(history, { id: id && Math.max(id, oldestId) })) as Manifest;
+}
+
+function* listDoubts({ id, doubt }: KeptBackup, manifest: Manifest): Generator<string> {
+  if (doubt === "suspect") yield `backup ${id} is suspect; check the data before you use it`;
+  const pin = findLossPin(manifest);
+  if (pin) yield AFTER_LOSS + (pin.id ? `; --id ${pin.id} selects an earlier one` : "");
+}
+
+async function describeSkippedLosses({ session }: OperationContext, skipped: readonly string[]) {
+  const losses = await readLosses(session.client);
+  return skipped
+    .filter((name) => losses.some((loss) => concerns(loss, seriesToTarget(name))))
+    .map((name) => `${describeSeries(name)}: it has lost data; see kelp check --refill`);
+}
+
+async function readArchive(series: Series, manifest: Manifest): Promise<Uint8Array> {
+  if (manifest.backup.size > PAGE_SIZE) throw new OperationError("IO", "the backup is too large");
+  const data = new Uint8Array(manifest.backup.size);
+  for await (const chunk of series.readChunks(manifest)) data.set(chunk.data, chunk.offset);
+  return data;
+}
+
+function describeBackup({ name, backups }: History, { backup }: Manifest): NamedBackup {
+  return { name, ...backup, doubt: backups.find(({ id }) => id === backup.id)?.doubt };
+}
+
+function describeLoss(history: History): string[] {
+  const loss = findLoss(history);
+  return loss === undefined ? [] : [`${describeSeries(history.name)}: ${loss}`];
+}
+
+function withHistories<T>(
+  context: OperationContext,
+  input: Shape<typeof selection>,
+  body: (found: { histories: History[]; lacksInventory: boolean; advice: string }) => Promise<T>,
+): Promise<T> {
+  const names = input.name === undefined ? [] : [parseSeriesName(input.name).series];
+  if (input.state || names.length === 0) names.unshift(STATE);
+  return withRepository(context, input, async (repository, store) => {
+    const isLatest = input.atMs === undefined;
+    if (!isLatest && (await isMinio(store))) context.caller.progress?.printLine(MINIO_WARNING);
+    const signs = isLatest ? await findTampering(store, repository) : undefined;
+    const time = signs?.suggestedMs && formatInstant(signs.suggestedMs);
+    const advice = time ? `After a break-in, add --at ${time} or an earlier time.` : "";
+    if (signs?.isTampered)
+      throw errorWithHint("IO", "backups were overwritten or deleted on the remote", advice);
+    const all = await Series.list(repository);
+    if (all.length === 0) {
+      const hint = "Check the bucket and prefix. Another cluster's backups need its --backup-key.";
+      throw errorWithHint("NOT_FOUND", "the remote has no backups for this key", advice || hint);
+    }
+    const isAll = !input.state && !input.name;
+    const { histories, hasInventory } = await readHistories(
+      repository,
+      names,
+      isAll ? all : undefined,
+    );
+    // Without versioning, only the last run's inventory exists.
+    const lacksInventory = isAll && !hasInventory && (isLatest || (await store.isVersioned()));
+    return await body({ histories, lacksInventory, advice });
+  });
+}

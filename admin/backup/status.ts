@@ -1,0 +1,180 @@
+/** Reports what would survive the loss of the cluster. Contacts no remote. */
+import { formatQuantity } from "../../cluster/base/format.ts";
+import type { StoredBucket } from "../../gateway/store/bucket-record.ts";
+import {
+  readReplication,
+  readSite,
+  selectsAllObjects,
+} from "../../gateway/store/bucket-replication.ts";
+import { readRecordedPools } from "../../gateway/store/pools.ts";
+import {
+  MAX_LAG_MS,
+  ReplicationBoard,
+  type ReplicationReport,
+  STALE_STATUS_MS,
+} from "../../gateway/store/replication-status.ts";
+import { attempt } from "../cluster/probes.ts";
+import type { OperationContext, Session } from "../core/context.ts";
+import { defineOperation } from "../core/operation.ts";
+import { ageOf, type Result, readPlan, readResults } from "../repository/plan.ts";
+import { STATE } from "../repository/series.ts";
+import { openIndex } from "../s3/gateway.ts";
+import type { BackupStatusView } from "../view/backup-schemas.ts";
+import { formatBucketName } from "../view/buckets.ts";
+import {
+  PROTECTION_STATES,
+  type ProtectionItem,
+  type ProtectionView,
+  protectionView,
+} from "../view/protection.ts";
+import { getBackupStatus, toScheduleView } from "./access.ts";
+import { listSubjects } from "./subjects.ts";
+
+const MAX_ITEMS_PER_KIND = 100;
+const TIMEOUT_MS = 20_000;
+
+type Rating = Omit<ProtectionItem, "name">;
+
+/** A read can outlive its request while OSDs are down, so later requests join it. */
+function shareInFlight<T>(read: (context: OperationContext) => Promise<T>): typeof read {
+  const inFlight = new WeakMap<Session, Promise<T>>();
+  return (context) => {
+    const { session } = context;
+    const result = inFlight.get(session) ?? read(context).finally(() => inFlight.delete(session));
+    inFlight.set(session, result);
+    return result;
+  };
+}
+
+const readBackups = shareInFlight((context) => getBackupStatus.run(context, {}));
+const readBuckets = shareInFlight(listBuckets);
+const readFileSystems = shareInFlight((context) => rateSubjects(context, "fs"));
+
+export const getProtection = defineOperation({
+  name: "protection.get",
+  summary: "Show what has an off-site copy, and how old that is",
+  allow: ["apiAdmin"],
+  input: {},
+  output: protectionView,
+  run: (context) => readProtection(context, TIMEOUT_MS),
+  audit: "read-only",
+});
+
+export async function readProtection(
+  context: OperationContext,
+  timeoutMs: number,
+): Promise<ProtectionView> {
+  const nowMs = Math.floor(context.session.client.clock.wallMs());
+  const [{ value: status, error }, buckets, fileSystems] = await Promise.all([
+    attempt(readBackups(context), timeoutMs),
+    attempt(readBuckets(context), timeoutMs),
+    attempt(readFileSystems(context), timeoutMs),
+  ]);
+  const { schedule, running, risks, problems = [] } = status ?? {};
+  const state = status && [{ name: "state", ...rateBackup(status.state, schedule, nowMs) }];
+  const volumes = status?.volumes.map(({ name, isExcluded, ...result }) => {
+    const exclusion = isExcluded ? "by the schedule" : undefined;
+    return { name, ...rateBackup({ ...result, exclusion }, schedule, nowMs) };
+  });
+  // A run that cannot use the remote ends before it records a failure for any subject.
+  const failure = problems.find((problem) => problem.startsWith(`${schedule?.target}: `));
+  const demote = (item: ProtectionItem): ProtectionItem =>
+    failure && item.state === "protected" ? { ...item, state: "behind", detail: failure } : item;
+  const groups = [
+    summarize("cluster", state?.map(demote), error),
+    summarize("bucket", buckets.value?.map(demote), buckets.error),
+    summarize("volume", volumes?.map(demote), error),
+    summarize("file system", fileSystems.value?.map(demote), fileSystems.error),
+  ];
+  return { error, schedule, running, problems, risks, groups };
+}
+
+/** A listing that fails becomes one unknown item, so that it does not look like an empty one. */
+function summarize<const Kind>(kind: Kind, listing: ProtectionItem[] | undefined, error = "") {
+  const all = listing ?? [{ name: "*", state: "unknown", detail: error }];
+  const rank = ({ state }: ProtectionItem) => PROTECTION_STATES.indexOf(state);
+  const atRisk = all.filter((item) => rank(item) < PROTECTION_STATES.indexOf("excluded")).length;
+  const items = all.sort((left, right) => rank(left) - rank(right)).slice(0, MAX_ITEMS_PER_KIND);
+  return { kind, total: all.length, atRisk, items };
+}
+
+export function rateBackup(
+  { newestMs, provenMs, error, exclusion }: Partial<Result> & { exclusion?: string | undefined },
+  schedule: BackupStatusView["schedule"],
+  nowMs: number,
+): Rating {
+  const [ageMs, proofAgeMs] = [newestMs, provenMs].map((timeMs) => timeMs && ageOf(timeMs, nowMs));
+  const rate = (state: Rating["state"], detail: string) => ({ state, ageMs, proofAgeMs, detail });
+  if (!schedule) return rate("unprotected", "backups are off");
+  if (exclusion) return rate("excluded", exclusion);
+  if (ageMs === undefined) return rate(error ? "unprotected" : "pending", error ?? "no backup yet");
+  if (error !== undefined || Math.max(ageMs, proofAgeMs ?? 0) > 2 * schedule.intervalMs)
+    return rate("behind", error ?? "overdue");
+  if (!schedule.isKeySaved) return rate("unprotected", "the backup key is not saved");
+  if (proofAgeMs === undefined) return rate("pending", "no restore test yet");
+  return rate("protected", schedule.target);
+}
+
+async function rateSubjects(context: OperationContext, kind: "bucket" | "fs") {
+  const { client } = context.session;
+  const plan = await readPlan(client);
+  const results = await readResults(client, plan);
+  const schedule = plan?.isEnabled && plan.coversAll ? toScheduleView(plan) : undefined;
+  // Finding the excluded buckets lists the index of each that has no backup.
+  if (kind === "bucket" && !schedule) return [];
+  const lacksState = kind === "bucket" && results.get(STATE)?.error !== undefined;
+  const stateError = lacksState ? "the backup of its owner and keys has failed" : undefined;
+  const subjects = await listSubjects(context, kind, plan && { ...plan, results });
+  return subjects.map(({ id, exclusion, error = stateError, subject }) => {
+    const result = { ...results.get(id), error: results.get(id)?.error ?? error, exclusion };
+    return {
+      name: subject.name,
+      ...rateBackup(result, schedule, Math.floor(client.clock.wallMs())),
+    };
+  });
+}
+
+async function listBuckets(context: OperationContext): Promise<ProtectionItem[]> {
+  if ((await readRecordedPools(context.session.client)) === undefined) return [];
+  const { buckets, index } = await openIndex(context);
+  const reports = await new ReplicationBoard(index).readAll();
+  const nowMs = Math.floor(index.clock.wallMs());
+  const backups = new Map((await rateSubjects(context, "bucket")).map((each) => [each.name, each]));
+  const items: ProtectionItem[] = [];
+  for await (const bucket of buckets.listAll()) {
+    const name = formatBucketName(bucket);
+    const backup = backups.get(name);
+    const replica = rateBucket(bucket, reports.get(bucket.id), nowMs);
+    const isBackedUp = backup?.state === "protected" || backup?.state === "behind";
+    const showsBackup =
+      replica.state === "unprotected" || (isBackedUp && replica.state !== "behind");
+    // No restore has been tested from a replica.
+    const state = replica.state === "protected" ? "replicated" : replica.state;
+    items.push(backup && showsBackup ? backup : { name, ...replica, state });
+  }
+  return items;
+}
+
+export function rateBucket(
+  bucket: Pick<StoredBucket, "settings">,
+  report: ReplicationReport | undefined,
+  nowMs: number,
+): Rating {
+  const replication = readReplication(bucket);
+  if (readSite(bucket)?.role === "replica" && !report?.versions)
+    return { state: "replica", detail: "the source shows its lag" };
+  if (!replication?.rules.length) return { state: "unprotected", detail: "no backup or replica" };
+  if (report?.epoch !== replication.epoch || Math.abs(nowMs - report.checkedAtMs) > STALE_STATUS_MS)
+    return { state: "unknown", detail: "no recent status from a gateway" };
+  const { problem, failed, versions, backfilledAtMs, oldestMs = report.checkedAtMs } = report;
+  // The versions that a backfill or a scrub has queued are older than the queue suggests.
+  const requeuedAtMs = Math.max(backfilledAtMs ?? 0, report.scrub?.lostAtMs ?? 0);
+  const isFirstCopy = backfilledAtMs === undefined || (versions > 0 && oldestMs <= requeuedAtMs);
+  const ageMs = isFirstCopy ? undefined : Math.max(0, nowMs - oldestMs);
+  const pending = `${formatQuantity(failed || versions, "version")} ${failed ? "failed" : "pending"}`;
+  if (problem || failed || (ageMs ?? Infinity) > MAX_LAG_MS)
+    return { state: "behind", ageMs, detail: problem?.message ?? pending };
+  const isWhole = selectsAllObjects(replication);
+  const detail = `${replication.remote.name}/${replication.bucket}${versions ? `, ${pending}` : ""}`;
+  return { state: isWhole ? "protected" : "partial", ageMs, detail };
+}

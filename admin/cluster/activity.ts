@@ -1,0 +1,61 @@
+/** Reads the state of recovery and of the demo load, for clients that poll them. */
+import { isClusterError } from "../../cluster/base/error.ts";
+import {
+  type AgentEndpoint,
+  connectAgents,
+  readAgents,
+} from "../../cluster/coordination/agent-requests.ts";
+import { type OperationContext, perSession, type Session } from "../core/context.ts";
+import type { Activity } from "../view/recovery.ts";
+
+const LOOKUP_INTERVAL_MS = 10_000;
+const LOAD_TIMEOUT_MS = 1_000;
+
+/** Returns the agent of `kelp up`. The agent of a joined host has the host's name as its UUID. */
+export async function findLocalAgent({
+  client,
+  keyring,
+}: Session): Promise<AgentEndpoint | undefined> {
+  const agents = [...(await readAgents(client))];
+  const agent = agents.some(([host, { uuid }]) => host === uuid) ? undefined : agents[0]?.[1];
+  return agent && { ...agent, keyring };
+}
+
+const openSources = perSession(async ({ keyring, onClose }) => {
+  const agents = connectAgents(keyring);
+  onClose(agents.close);
+  return {
+    agents,
+    agent: undefined as AgentEndpoint | undefined,
+    hasFeature: false,
+    expiresAtMs: 0,
+  };
+});
+
+export async function readActivity(
+  context: OperationContext,
+  timeoutMs?: number,
+): Promise<Activity> {
+  const sources = await openSources(context);
+  if (performance.now() >= sources.expiresAtMs) {
+    sources.hasFeature ||= (await context.map()).features.has("rebalancing");
+    sources.agent = await findLocalAgent(context.session);
+    sources.expiresAtMs = performance.now() + LOOKUP_INTERVAL_MS;
+  }
+  const { agents, agent, hasFeature } = sources;
+  const isLocal = agent !== undefined;
+  if (!hasFeature) return { isLocal, markOuts: [] };
+  const [{ episode, markOuts }, response] = await Promise.all([
+    context.request({ type: "queryEpisode" }, "episode", timeoutMs),
+    agent &&
+      agents.request(agent, { type: "queryDemoLoad" }, LOAD_TIMEOUT_MS).catch((error: unknown) => {
+        if (!isClusterError(error)) throw error;
+      }),
+  ]);
+  return {
+    isLocal,
+    episode,
+    markOuts,
+    load: response?.type === "demoLoad" ? response.load : undefined,
+  };
+}

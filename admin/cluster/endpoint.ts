@@ -1,0 +1,216 @@
+/** Operations on the cluster's endpoint. Every check precedes the one write of its record. */
+import { X509Certificate } from "node:crypto";
+import { isIP, SocketAddress } from "node:net";
+import { expiryOf } from "../../cluster/auth/certificate.ts";
+import type { CertificatePaths } from "../../cluster/auth/certificate-files.ts";
+import { EMPTY_BYTES } from "../../cluster/base/bytes.ts";
+import { usageError, withUsageErrors } from "../../cluster/base/operation-error.ts";
+import {
+  type Endpoint,
+  MAX_PROXIES,
+  readEndpoint,
+  s3UrlOf,
+  updateEndpoint,
+} from "../../cluster/coordination/endpoint.ts";
+import {
+  coversBuckets,
+  issueClusterCertificate,
+  MAX_PEM_LENGTH,
+  parseOperatorCertificate,
+  sealCertificate,
+  unsealCertificate,
+} from "../../cluster/coordination/endpoint-certificates.ts";
+import { ENDPOINT_PATH, PATHS } from "../../cluster/coordination/paths.ts";
+import { readRegistrations } from "../../cluster/coordination/registration.ts";
+import { parseIpRange } from "../../cluster/net/ip-range.ts";
+import { ignoreError, withRetries } from "../../cluster/zookeeper/recipe/retry.ts";
+import { formatPublicUrl, parsePublicUrl } from "../../gateway/s3/protocol/request.ts";
+import type { Session } from "../core/context.ts";
+import { defineOperation } from "../core/operation.ts";
+import { type EndpointView, endpointStatus } from "../view/endpoint-schemas.ts";
+import { json, type Shape } from "../view/json-schema.ts";
+import { checkFloatingAddress, readCandidates } from "./floating-address.ts";
+
+const removable = (description: string, maxLength = 300) =>
+  json.string({ maxLength, description: `${description} An empty string removes it.` });
+
+const changes = json.partial({
+  // A bucket name and a dot must fit in the 253 characters of a DNS name.
+  name: json.string({ maxLength: 189 }),
+  address: removable("The floating address, as IP/PREFIX."),
+  port: json.integer({ minimum: 1, maximum: 65_535, description: "The port in the S3 URL." }),
+  dashboardUrl: removable("The origin at which browsers open the dashboard."),
+  proxies: json.array(json.string({ maxLength: 64 }), { maxItems: MAX_PROXIES }),
+  cert: removable("A PEM certificate chain.", MAX_PEM_LENGTH),
+  key: json.string({ maxLength: MAX_PEM_LENGTH, description: "The PEM private key of cert." }),
+});
+type EndpointChanges = Shape<typeof changes>;
+
+/** The files that `cert` and `key` were read from. The admin API cannot make an agent read files. */
+export interface CertificateOrigin extends CertificatePaths {
+  /** The host whose agent will watch them, if any. */
+  readonly host: string | undefined;
+}
+
+export const getEndpoint = defineOperation({
+  name: "endpoint.get",
+  summary: "Get the name, address and certificate that clients use",
+  allow: ["apiAdmin"],
+  input: {},
+  output: endpointStatus,
+  async run({ session }) {
+    const endpoint = await readEndpoint(session.client);
+    const candidates = await readCandidates(session, endpoint?.address);
+    return { endpoint: endpoint && { ...describeEndpoint(session, endpoint), candidates } };
+  },
+  audit: "read-only",
+});
+
+export const setEndpoint = defineOperation({
+  name: "endpoint.set",
+  summary: "Set the endpoint, or change some of its fields",
+  allow: ["apiAdmin"],
+  input: changes,
+  output: endpointStatus,
+  async run({ session }, input, origin?: CertificateOrigin) {
+    const endpoint = await updateEndpoint(session.client, async (old) => {
+      const name = parseName(input.name ?? old?.name);
+      const address = parseFloatingAddress(input.address ?? old?.address);
+      const certificate = planCertificate(session, { ...input, name }, old, origin);
+      const urls = await planUrls(session, { ...input, name }, old);
+      if (address && address !== old?.address) await checkFloatingAddress(session, address);
+      const clusterCertificate = await issueClusterCertificate(session.keyring, { name, address });
+      return { name, address, clusterCertificate, ...certificate, ...urls };
+    });
+    return { endpoint: describeEndpoint(session, endpoint) };
+  },
+  // `kelp dashboard` puts an admin's sign-in token in a link to the dashboard's URL.
+  announce: ({ name, dashboardUrl }) => Boolean(name || dashboardUrl) && "access",
+  audit: ({ cert }, { endpoint: { s3Url, address, dashboardUrl, proxies } }) =>
+    [
+      `set the endpoint to ${s3Url}`,
+      address && `at ${address}`,
+      dashboardUrl && `(dashboard ${dashboardUrl})`,
+      proxies.length > 0 && `behind ${proxies.join(", ")}`,
+      cert && "with a new certificate",
+    ]
+      .filter(Boolean)
+      .join(" "),
+});
+
+export const removeEndpoint = defineOperation({
+  name: "endpoint.remove",
+  summary: "Remove the endpoint, with its floating address and certificates",
+  allow: ["apiAdmin"],
+  input: {},
+  output: "internal",
+  async run({ session: { client }, caller }) {
+    if (!(await withRetries(client, () => client.exists(ENDPOINT_PATH)))) return { removed: false };
+    caller.confirm?.("removing the endpoint cuts off the clients that use its name or address");
+    // The write to the configuration makes a snapshot due, so a recovery does not undo the removal.
+    const remove = () =>
+      client.transaction().delete(ENDPOINT_PATH).setData(PATHS.config, EMPTY_BYTES).commit();
+    await withRetries(client, () => ignoreError("NONODE", remove()));
+    return { removed: true };
+  },
+  audit: (_, { removed }) => (removed ? "removed the endpoint" : undefined),
+});
+
+function parseName(text: string | undefined): string {
+  if (text === undefined) throw usageError("no endpoint is set yet; specify its name with --name");
+  const name = text.toLowerCase();
+  const isLabel = (label: string) => /^[a-z\d][a-z\d-]{0,62}$/.test(label) && !label.endsWith("-");
+  const isDomain = name.split(".").every(isLabel) && /\.[a-z][^.]{0,62}$/.test(name);
+  if (isDomain && URL.canParse(`https://${name}`)) return name;
+  throw usageError(`invalid name "${text}"; expected a DNS name such as s3.example.com`);
+}
+
+function parseFloatingAddress(text: string | undefined): string | undefined {
+  if (!text) return undefined;
+  const [, ip = "", prefix] = /^([\d.]+|[\da-f:]+)\/([1-9]\d{0,2})$/i.exec(text) ?? [];
+  if (isIP(ip) === 0 || parseIpRange(text) === undefined)
+    throw usageError(`invalid address "${text}"; expected IP/PREFIX, such as 10.0.0.100/24`);
+  const { address } = new SocketAddress({ address: ip, family: isIP(ip) === 4 ? "ipv4" : "ipv6" });
+  return `${address}/${prefix}`;
+}
+
+function planCertificate(
+  { keyring }: Session,
+  { name, cert, key }: EndpointChanges & { name: string },
+  old: Endpoint | undefined,
+  origin: CertificateOrigin | undefined,
+): Pick<Endpoint, "operatorCertificate" | "certificateFiles"> {
+  if (cert && key) {
+    const pem = withUsageErrors(() => parseOperatorCertificate(name, { cert, key }, origin));
+    const certificateFiles = origin?.host ? { ...origin, host: origin.host } : undefined;
+    return { operatorCertificate: sealCertificate(keyring, pem), certificateFiles };
+  }
+  if (cert || key || origin) throw usageError("the certificate or its key is missing or empty");
+  if (cert === "" || old === undefined) return {};
+  const { operatorCertificate, certificateFiles } = old;
+  const kept = unsealCertificate(keyring, operatorCertificate);
+  if (kept && name !== old.name) withUsageErrors(() => parseOperatorCertificate(name, kept));
+  return { operatorCertificate, certificateFiles };
+}
+
+async function planUrls(
+  session: Session,
+  input: EndpointChanges & { name: string },
+  old: Endpoint | undefined,
+): Promise<Pick<Endpoint, "proxies" | "port" | "dashboardUrl">> {
+  const { name, proxies = old?.proxies ?? [] } = input;
+  const invalid = proxies.find((text) => parseIpRange(text) === undefined);
+  if (invalid !== undefined)
+    throw usageError(`invalid proxy "${invalid}"; expected an IP address or a CIDR range`);
+  const hasProxy = proxies.length > 0;
+  // The URLs return to their defaults when a proxy is put in front or taken away.
+  let defaults: Partial<Endpoint> = { port: 443 };
+  if (old && old.proxies.length > 0 === hasProxy) {
+    const dashboardUrl = old.dashboardUrl?.replace(`//${old.name}:`, `//${name}:`);
+    defaults = { port: old.port, dashboardUrl };
+  } else if (!hasProxy) defaults = await findDirectUrls(session, name);
+  const { port = defaults.port, dashboardUrl = defaults.dashboardUrl } = input;
+  if (port === undefined)
+    throw usageError("no gateway is running, or their ports differ; name the S3 port with --port");
+  return { proxies, port, dashboardUrl: parseDashboardUrl(dashboardUrl, { name, port }) };
+}
+
+async function findDirectUrls({ client }: Session, name: string): Promise<Partial<Endpoint>> {
+  const listPorts = async (kind: "gateway" | "dashboard") => {
+    const daemons = [...(await readRegistrations(client, kind)).values()];
+    const ports = daemons.flatMap(({ address }) => /:(\d{1,5})$/.exec(address)?.[1] ?? []);
+    return [...new Set(ports)].toSorted();
+  };
+  const [ports, [dashboardPort]] = [await listPorts("gateway"), await listPorts("dashboard")];
+  // Without agents, as on Kubernetes, the name leads only to the gateways.
+  const hasAgents = (await readRegistrations(client, "agent")).size > 0;
+  return {
+    ...(ports.length === 1 && { port: Number(ports[0]) }),
+    ...(hasAgents && dashboardPort && { dashboardUrl: `https://${name}:${dashboardPort}` }),
+  };
+}
+
+function parseDashboardUrl(text: string | undefined, s3: Pick<Endpoint, "name" | "port">) {
+  if (!text) return undefined;
+  const url = parsePublicUrl(text);
+  if (!url?.isSecure || url.pathPrefix !== "")
+    throw usageError(`invalid dashboard URL "${text}"; expected https://HOST or https://HOST:PORT`);
+  // A page in a bucket could read the dashboard's session (invariant S12).
+  if (`.${url.host}`.endsWith(s3UrlOf(s3).replace("https://", ".")))
+    throw usageError(`${text} serves buckets; give the dashboard another host name or port`);
+  return formatPublicUrl(url);
+}
+
+function describeEndpoint({ keyring }: Session, endpoint: Endpoint): EndpointView {
+  const { clusterCertificate: _, operatorCertificate, ...settings } = endpoint;
+  const view = { ...settings, s3Url: s3UrlOf(endpoint) };
+  const pem = unsealCertificate(keyring, operatorCertificate);
+  if (pem === undefined) return view;
+  const leaf = new X509Certificate(pem.cert);
+  const certificate = {
+    issuer: `${leaf.issuer}`.replaceAll("\n", ", "),
+    expiresMs: expiryOf(leaf),
+    coversBuckets: coversBuckets(pem, endpoint.name),
+  };
+  return { ...view, certificate };
+}

@@ -1,0 +1,53 @@
+/** Checks a floating address before it is set, and finds the host that holds it. */
+import { sanitize } from "../../cluster/base/format.ts";
+import { errorWithHint } from "../../cluster/base/operation-error.ts";
+import { requestAgent } from "../../cluster/coordination/agent-requests.ts";
+import { floatingIpOf } from "../../cluster/coordination/endpoint.ts";
+import {
+  type CandidateStatus,
+  describeCandidates,
+  selectCandidates,
+} from "../../cluster/coordination/floating-address.ts";
+import { AGENT_PORT, readJoinedHosts } from "../../cluster/coordination/host-store.ts";
+import { ADDRESS_PATH } from "../../cluster/coordination/paths.ts";
+import { readChildNodes } from "../../cluster/coordination/read-many.ts";
+import { formatAddress } from "../../cluster/net/tcp.ts";
+import type { Session } from "../core/context.ts";
+
+const CHECK_TIMEOUT_MS = 15_000;
+
+/** Throws unless the address is unused and every candidate could hold it. */
+export async function checkFloatingAddress({ client, keyring }: Session, address: string) {
+  const refuse = (problem: string, hint: string) =>
+    errorWithHint("REJECTED", `cannot use ${address}: ${problem}`, hint);
+  const hosts = await readJoinedHosts(client);
+  const [owner] = [...hosts].find(([, host]) => host.address === floatingIpOf({ address })) ?? [];
+  if (owner !== undefined)
+    throw refuse(`it is already in use by ${owner}`, "Choose an unused address of its subnet.");
+  const candidates = selectCandidates(hosts);
+  if (candidates.size === 0) {
+    const hint = "A floating address needs kelp bootstrap. On Kubernetes, use a Service.";
+    throw refuse("no joined host has the monitor and gateway roles", hint);
+  }
+  const checks = Array.from(candidates, async ([uuid, host]) => {
+    const agent = { keyring, uuid, address: formatAddress(host.address, AGENT_PORT) };
+    const response = await requestAgent(agent, { type: "checkAddress", address }, CHECK_TIMEOUT_MS);
+    const problem = response?.type === "agentError" ? response.message : "the agent is down";
+    return response?.type === "agentDone" ? [] : [{ uuid, problem }];
+  });
+  const failures = (await Promise.all(checks)).flat();
+  const problems = Array.from(new Set(failures.map(({ problem }) => problem)), (problem) => {
+    const names = failures.flatMap((each) => (each.problem === problem ? each.uuid : []));
+    return `${names.join(", ")}: ${sanitize(problem)}`;
+  });
+  if (problems.length > 0) throw refuse(problems.join("; "), "Nothing was changed.");
+}
+
+export async function readCandidates(
+  { client }: Pick<Session, "client">,
+  address: string | undefined,
+): Promise<CandidateStatus[] | undefined> {
+  if (address === undefined) return undefined;
+  const hosts = await readJoinedHosts(client);
+  return describeCandidates(address, hosts, await readChildNodes(client, ADDRESS_PATH));
+}

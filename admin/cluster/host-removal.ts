@@ -1,0 +1,213 @@
+/**
+ * Permanently removes a host that is drained or dead. Nothing is deleted until its
+ * OSDs are safe to destroy. The host record is deleted last, so an interrupted run can be repeated.
+ */
+import type { OsdId } from "../../cluster/base/ids.ts";
+import { errorWithHint, refusalError } from "../../cluster/base/operation-error.ts";
+import {
+  type AgentEndpoint,
+  listAgentOsds,
+  readAgents,
+  requestAgent,
+  runAgentCommand,
+} from "../../cluster/coordination/agent-requests.ts";
+import { CredentialStore } from "../../cluster/coordination/credential-store.ts";
+import { findHostOsds } from "../../cluster/coordination/host-osds.ts";
+import {
+  deleteHost,
+  type HostRecord,
+  type Hosts,
+  hostCredentials,
+  readJoinedHosts,
+  updateHost,
+} from "../../cluster/coordination/host-store.ts";
+import { readRegistrations } from "../../cluster/coordination/registration.ts";
+import { listEmptyHosts } from "../../cluster/map/osd-hosts.ts";
+import { isInState } from "../../cluster/map/pg-state.ts";
+import { readEnsembleConfig } from "../../cluster/zookeeper/client/ensemble-config.ts";
+import { type OperationContext, type WaitOptions, waitUntil } from "../core/context.ts";
+import { defineOperation } from "../core/operation.ts";
+import { count, json, optionalFlag, text } from "../view/json-schema.ts";
+import { previewDrain } from "./hosts.ts";
+import { applyMapChange } from "./map-change.ts";
+import { destroyOsd, whyRejected } from "./osds.ts";
+
+const DEFAULT_TIMEOUT_MS = 86_400_000;
+/** Long enough for a controller failover and for the host's OSDs to be marked down. */
+export const SETTLE_TIMEOUT_MS = 60_000;
+const PROBE_TIMEOUT_MS = 5_000;
+
+interface RemovalOptions {
+  readonly timeoutMs?: number | undefined;
+  readonly reduceRedundancy?: boolean | undefined;
+}
+
+export const removeHost = defineOperation({
+  name: "host.remove",
+  summary: "Permanently remove a drained or dead host",
+  allow: [],
+  input: { host: text, timeoutMs: json.optional(count), reduceRedundancy: optionalFlag },
+  output: "internal",
+  run: (context, { host, ...options }) => remove(context, host, options),
+  dryRun: async (context, { host, ...options }) =>
+    (await planRemoval(context, host, options)).result,
+  audit: ({ host }) => `removed host ${host}`,
+});
+
+async function planRemoval(
+  context: OperationContext,
+  name: string,
+  { timeoutMs = DEFAULT_TIMEOUT_MS, reduceRedundancy }: RemovalOptions,
+) {
+  const { client, keyring } = context.session;
+  client.followEnsemble();
+  const hosts = await readJoinedHosts(client);
+  const host = hosts.get(name);
+  const listOsds = async () => findHostOsds(await context.map(), name, host);
+  const osds = [...(await listOsds()).keys()];
+  const hasBucket = async () => listEmptyHosts((await context.map()).crush).includes(name);
+  if (host === undefined && osds.length === 0 && !(await hasBucket())) {
+    throw refusalError(`host ${name} does not exist`, "List the hosts with kelp host ls.");
+  }
+  requireAnotherKeyHolder(hosts, await readRegistrations(client, "agent"), name);
+  const location = (await readAgents(client)).get(name);
+  const endpoint = location && { ...location, keyring };
+  const reply =
+    endpoint && (await requestAgent(endpoint, { type: "queryAgent" }, PROBE_TIMEOUT_MS));
+  const agent = reply === undefined ? undefined : endpoint;
+  if (osds.length > 0) {
+    const settleMs = Math.min(timeoutMs, SETTLE_TIMEOUT_MS);
+    await previewDrain(context, { name, osds }, reduceRedundancy);
+    if (agent === undefined) await requireDataElsewhere(context, name, osds, settleMs);
+    else await requireDrained(context, name, osds);
+  }
+  const keepsKey = agent === undefined && host?.roles.includes("monitor") === true;
+  return { host, agent, listOsds, hasBucket, result: { host: name, osds, keepsKey } };
+}
+
+async function remove(context: OperationContext, name: string, options: RemovalOptions) {
+  const { timeoutMs = DEFAULT_TIMEOUT_MS, reduceRedundancy } = options;
+  const { host, agent, listOsds, hasBucket, result } = await planRemoval(context, name, options);
+  const { osds } = result;
+  context.caller.signal?.throwIfAborted();
+  await context.audit(`started removing host ${name}`);
+  const hint = `Check kelp status, then run kelp host rm ${name} again.`;
+  const wait = { ...context.caller, timeoutMs, hint };
+  if (osds.length > 0) await applyMapChange(context, { type: "osdOut", osds, reduceRedundancy });
+  // Replace the monitor first: recovery can take hours, and another failure would end the quorum.
+  if (host !== undefined) await retireMonitor(context, name, host, wait);
+  if (osds.length > 0) {
+    context.caller.progress?.printLine(`waiting until no data depends on ${name}`);
+    await waitUntil(() => whyRejected(context, { type: "osdSafeToDestroy", osds }), wait);
+  }
+  const remaining = await listOsds();
+  const added = [...remaining.keys()].find((osd) => !osds.includes(osd));
+  if (added !== undefined) {
+    const problem = `osd.${added} was added to ${name} during its removal, and may hold data`;
+    throw errorWithHint("REJECTED", problem, hint);
+  }
+  for (const [osd, info] of remaining) {
+    const text = await destroyOsd(context, osd, info, agent);
+    if (agent !== undefined) context.caller.progress?.printLine(text);
+  }
+  if (agent !== undefined) await stopStrayOsds(context, agent);
+  if (await hasBucket()) await context.execute({ type: "crushRemove", item: name });
+  if ((await context.map()).maintenance.has(name)) {
+    await context.execute({ type: "maintenanceExit", host: name });
+  }
+  if (host !== undefined) await forgetHost(context, name, agent);
+  return result;
+}
+
+/** The other host must be running, because its agent takes over the monitor and admits hosts. */
+function requireAnotherKeyHolder(
+  hosts: Hosts,
+  running: ReadonlyMap<string, unknown>,
+  name: string,
+): void {
+  const holders = [...hosts].filter(([, host]) => host.roles.includes("monitor"));
+  const hasOther = holders.some(
+    ([other, host]) => other !== name && !host.isLeaving && running.has(other),
+  );
+  if (hasOther || !holders.some(([other]) => other === name)) return;
+  throw refusalError("no other host with the monitor role is running", "Start or join one first.");
+}
+
+/** Throws unless the other hosts have the data of a host whose agent does not respond. */
+async function requireDataElsewhere(
+  context: OperationContext,
+  name: string,
+  osds: readonly OsdId[],
+  timeoutMs: number,
+): Promise<void> {
+  // This waits, because a host that has just lost power is still up in the map for a few seconds.
+  const findRisk = async (): Promise<string | undefined> => {
+    const map = await context.map();
+    const up = osds.find((osd) => map.osds.get(osd)?.up);
+    if (up !== undefined) return `osd.${up} is up, but no agent responds on ${name}`;
+    const { status } = await context.request({ type: "queryStatus" }, "status");
+    const isServed = (state: number) => isInState(state, "active") && !isInState(state, "stale");
+    const isComplete = status.pgStates.every(({ state, count }) => count === 0 || isServed(state));
+    if (isComplete && status.unfound === 0) return undefined;
+    return `some data is unavailable, and ${name} may have its only copy`;
+  };
+  await waitUntil(findRisk, {
+    ...context.caller,
+    timeoutMs,
+    hint: "Nothing was changed. See kelp health --detail.",
+  });
+}
+
+async function requireDrained(context: OperationContext, name: string, osds: readonly OsdId[]) {
+  const { reweights } = await context.map();
+  if (osds.every((osd) => reweights.get(osd)?.weight === 0)) return;
+  if ((await whyRejected(context, { type: "osdSafeToDestroy", osds })) === undefined) return;
+  throw refusalError(`${name} still holds data`, `Run kelp host drain ${name} first.`);
+}
+
+/** Marks the host as leaving, and waits until the agents have replaced its monitor. */
+async function retireMonitor(
+  { session: { client } }: OperationContext,
+  name: string,
+  host: HostRecord,
+  wait: WaitOptions,
+): Promise<void> {
+  await updateHost(client, name, (current) => ({ ...current, isLeaving: true }));
+  await waitUntil(async () => {
+    await client.sync();
+    const { servers } = readEnsembleConfig(await client.getConfig());
+    const isOwn = (server: (typeof servers)[number]): boolean =>
+      server.id === host.id && server.address?.includes(host.address) === true;
+    return servers.some(isOwn) ? `mon.${host.id} has not been replaced` : undefined;
+  }, wait);
+}
+
+/**
+ * Stops the OSDs that the agent still tries to run, such as one that was purged while the host was
+ * down. The agent would otherwise refuse to leave. Nothing has checked their data, so it is kept.
+ */
+async function stopStrayOsds(context: OperationContext, agent: AgentEndpoint): Promise<void> {
+  for (const osd of await listAgentOsds(agent)) {
+    const info = (await context.map()).osds.get(osd);
+    if (info?.host === agent.uuid) continue;
+    await runAgentCommand(agent, { type: "killOsd", osd });
+    context.caller.progress?.printLine(
+      `stopped osd.${osd}, which the map does not list here; its data is kept`,
+    );
+  }
+}
+
+async function forgetHost(
+  context: OperationContext,
+  name: string,
+  agent: AgentEndpoint | undefined,
+): Promise<void> {
+  const { session } = context;
+  if (agent !== undefined) await runAgentCommand(agent, { type: "leaveCluster" });
+  const store = new CredentialStore(session);
+  const issued = await store.list();
+  for (const credential of hostCredentials(name)) {
+    if (issued.has(credential)) await store.revoke(credential);
+  }
+  await deleteHost(session.client, name);
+}

@@ -1,0 +1,472 @@
+/**
+ * Operations on hosts. A host is known by the name that its OSDs and its agent report. Monitors
+ * report no host name, so they are matched by address.
+ */
+import { lookup } from "node:dns/promises";
+import { networkInterfaces } from "node:os";
+import { formatQuantity, sanitize } from "../../cluster/base/format.ts";
+import type { OsdId } from "../../cluster/base/ids.ts";
+import { errorWithHint, OperationError, usageError } from "../../cluster/base/operation-error.ts";
+import {
+  type AgentEndpoint,
+  readAgents,
+  requestAgent,
+  runAgentCommand,
+} from "../../cluster/coordination/agent-requests.ts";
+import { CredentialStore, readCredential } from "../../cluster/coordination/credential-store.ts";
+import { addressReport } from "../../cluster/coordination/floating-address.ts";
+import { issueDaemonCredential } from "../../cluster/coordination/host-osds.ts";
+import {
+  AGENT_PORT,
+  HOST_ROLES,
+  type HostRole,
+  readJoinedHosts,
+  updateHost,
+} from "../../cluster/coordination/host-store.ts";
+import { coordinatorNetwork } from "../../cluster/coordination/identity.ts";
+import { requireNoRotation } from "../../cluster/coordination/key-rotation.ts";
+import { type MonitorAddress, readMonitors } from "../../cluster/coordination/monitor-list.ts";
+import { joinNames, probeMember } from "../../cluster/coordination/monitor-probe.ts";
+import { ADDRESS_PATH, SERVICE_ROLES, type ServiceRole } from "../../cluster/coordination/paths.ts";
+import { readChildNodes } from "../../cluster/coordination/read-many.ts";
+import { readRegistrations } from "../../cluster/coordination/registration.ts";
+import { listHostOsds } from "../../cluster/map/osd-hosts.ts";
+import type { OsdMap } from "../../cluster/map/osd-map.ts";
+import type { AgentMessage } from "../../cluster/message/agent.ts";
+import type { Command, Impact } from "../../cluster/message/command.ts";
+import { peakUtilization } from "../../cluster/message/osd-report.ts";
+import type { OsdDfRow } from "../../cluster/message/query.ts";
+import { formatAddress, isLoopbackHost } from "../../cluster/net/tcp.ts";
+import { DEFAULT_MACHINE } from "../../cluster/runtime/machine.ts";
+import { tryDecode } from "../../cluster/wire/codec.ts";
+import { withRetries } from "../../cluster/zookeeper/recipe/retry.ts";
+import { formatList } from "../../controller/commands/format.ts";
+import type { OperationContext, Session } from "../core/context.ts";
+import { defineOperation } from "../core/operation.ts";
+import { count, json, optionalFlag, type Shape, text } from "../view/json-schema.ts";
+import { hostView } from "../view/schemas.ts";
+import { applyMapChange } from "./map-change.ts";
+import { countUndrainablePgs, REDUCTION_HINT, requireRoom, storeUsage } from "./osds.ts";
+
+const AGENT_PROBE_TIMEOUT_MS = 3_000;
+const PROBE_TIMEOUT_MS = 2_000;
+const VOTING_MODES = ["leader", "follower", "standalone"];
+
+export interface Host {
+  readonly name: string;
+  /** The IP addresses or DNS names of its OSDs and its agent. */
+  readonly addresses: readonly string[];
+  /** Excludes destroyed OSDs. */
+  readonly osds: readonly OsdId[];
+  readonly monitors: readonly MonitorAddress[];
+  /** The kind of each running gateway, block and NFS server. */
+  readonly servers: readonly ServiceRole[];
+  readonly hasAgent: boolean;
+}
+
+export const listHosts = defineOperation({
+  name: "host.list",
+  summary: "List the hosts, their daemons and usage",
+  allow: ["apiAdmin"],
+  input: {},
+  output: json.array(hostView),
+  run: readHostReports,
+  audit: "read-only",
+});
+
+const serverChanges = {
+  host: text,
+  gateway: optionalFlag,
+  nbd: optionalFlag,
+  nfs: optionalFlag,
+  nfsListen: json.optional(text),
+};
+
+/** A role is recorded before its credential is issued and until it is revoked, so this can be repeated. */
+export const setHostServers = defineOperation({
+  name: "host.set",
+  summary: "Add or remove the S3, block or NFS server of a joined host",
+  allow: [],
+  input: serverChanges,
+  output: "internal",
+  async run(context, input) {
+    const { session } = context;
+    await requireNoRotation(session, "change the servers of a host");
+    const { address, send, changes } = await planServers(context, input);
+    for (const { role, name, isWanted, listen } of changes) {
+      const record = () =>
+        updateHost(session.client, input.host, (host) => ({
+          ...host,
+          roles: HOST_ROLES.filter((each) =>
+            each === role ? isWanted : host.roles.includes(each),
+          ),
+        }));
+      await context.audit(`started ${isWanted ? "adding" : "removing"} server ${name}`);
+      if (isWanted) {
+        await record();
+        const credential = await issueDaemonCredential(session, role, input.host, [address]);
+        await send({ type: "addServer", role, listen, credential });
+      } else {
+        await send({ type: "removeServer", role });
+        await new CredentialStore(session).revoke(name);
+        await record();
+      }
+    }
+    return {
+      changes: changes.map(({ name, isWanted }) => `${isWanted ? "started" : "removed"} ${name}`),
+    };
+  },
+  audit: (_, { changes }) => changes.join(", ") || undefined,
+});
+
+/** Returns the changes that are needed. Throws if one of them is impossible. */
+async function planServers(
+  { session: { client, keyring } }: OperationContext,
+  { host: hostName, nfsListen, ...requested }: Shape<typeof serverChanges>,
+) {
+  const wanted = { ...requested, ...(nfsListen !== undefined && { nfs: requested.nfs ?? true }) };
+  const roles = SERVICE_ROLES.filter((role) => wanted[role] !== undefined);
+  if (roles.length === 0) throw usageError("nothing to change; name a server to add or remove");
+  const host = (await readJoinedHosts(client)).get(hostName);
+  if (host === undefined || host.isLeaving) {
+    const problem = `host ${sanitize(hostName)} has not joined with kelp join, or is being removed`;
+    throw errorWithHint("NOT_FOUND", problem, "List the hosts with kelp host ls.");
+  }
+  const agent = { keyring, uuid: hostName, address: formatAddress(host.address, AGENT_PORT) };
+  const send = (message: AgentMessage) => runAgentCommand(agent, message);
+  const response = await requestAgent(agent, { type: "queryDaemons" });
+  if (response?.type !== "daemons")
+    throw errorWithHint(
+      "TIMEOUT",
+      `no response from the agent of ${hostName}`,
+      "Start it with kelp agent.",
+    );
+  const changes = [];
+  for (const role of roles) {
+    const name = `${role}.${hostName}`;
+    const listen = role === "nfs" ? nfsListen : undefined;
+    const [isWanted, hasRole] = [wanted[role], host.roles.includes(role)];
+    const daemon = response.daemons.find((each) => each.name === name);
+    const hasCredential = (await readCredential(client, name)) !== undefined;
+    const isOwn = hasRole || daemon !== undefined;
+    const isRunning = hasRole && hasCredential && daemon?.isRunning;
+    if (isWanted ? isRunning && listen === undefined : !isOwn) continue;
+    if (hasCredential && !isOwn)
+      throw errorWithHint(
+        "EXISTS",
+        `credential "${name}" already exists`,
+        "Stop its server, and revoke it first.",
+      );
+    if (isWanted) await send({ type: "checkServer", role, listen });
+    changes.push({ role, name, isWanted, listen });
+  }
+  return { address: host.address, send, changes };
+}
+
+/** The host may be down. `waitUntilDrained` waits until its OSDs are safe to destroy. */
+export const drainHost = defineOperation({
+  name: "host.drain",
+  summary: "Start moving all data off a host",
+  allow: ["apiAdmin"],
+  input: { host: text, reduceRedundancy: optionalFlag },
+  output: json.object({ host: text, osds: json.array(count) }),
+  async run(context, { host, reduceRedundancy }) {
+    const osds = await requireOsds(context, host);
+    await previewDrain(context, { name: host, osds }, reduceRedundancy);
+    await applyMapChange(context, { type: "osdOut", osds, reduceRedundancy });
+    return { host, osds };
+  },
+  dryRun: async (context, { host, reduceRedundancy }) =>
+    await previewDrain(
+      context,
+      { name: host, osds: await requireOsds(context, host) },
+      reduceRedundancy,
+    ),
+  audit: ({ host }) => `started draining host ${host}`,
+});
+
+export const cancelDrain = defineMapChange(
+  "host.drain.cancel",
+  "Mark a host's OSDs in again",
+  async (context, { host }) => ({ type: "osdIn", osds: await requireOsds(context, host) }),
+);
+
+/** The controller checks the OSDs, atomically with the change. Hosts in maintenance count as stopped. */
+export const enterMaintenance = defineMapChange(
+  "host.maintenance.enter",
+  "Keep a host's OSDs in while they are down",
+  async (context, { host, force }) => {
+    const [found, map] = [await readHost(context, host), await context.map()];
+    const isExempt = force || map.maintenance.has(host);
+    const risk = isExempt ? undefined : await whyMonitorsCannotStop(context.session, map, found);
+    if (risk === undefined) return { type: "maintenanceEnter", host };
+    if ((await readHosts(context.session, map)).length === 1) {
+      const problem = `${host} is the only host, so it needs no maintenance mode`;
+      const hint = "Reboot or shut it down. That is safe, but clients have no service meanwhile.";
+      throw errorWithHint("REJECTED", problem, hint);
+    }
+    const message = `host ${host} is not ok to stop: ${risk}; add --force to override`;
+    throw new OperationError("REJECTED", message);
+  },
+);
+
+export const exitMaintenance = defineMapChange(
+  "host.maintenance.exit",
+  "End the maintenance of a host",
+  async (context, { host }) => ({
+    type: "maintenanceExit",
+    host: (await readHost(context, host)).name,
+  }),
+);
+
+/** Defines an operation on a host that amounts to one map command. */
+function defineMapChange(
+  name: string,
+  summary: string,
+  toCommand: (
+    context: OperationContext,
+    input: { host: string; force?: boolean | undefined },
+  ) => Promise<Command>,
+) {
+  return defineOperation({
+    name,
+    summary,
+    allow: ["apiAdmin"],
+    input: { host: text, force: optionalFlag },
+    output: json.object({ epoch: count, text }),
+    async run(context, input) {
+      const command = await toCommand(context, input);
+      const { epoch, text } = await context.execute(command, input);
+      // Maintenance suppresses the alerts about a host, so an intruder could use it as a mute.
+      if (command.type === "maintenanceEnter" && context.caller.role === "apiAdmin")
+        await context.announce("mute", `put host ${input.host} in maintenance`);
+      return { epoch, text };
+    },
+    dryRun: async (context, input) =>
+      await context.preview({ commands: [await toCommand(context, input)], force: input.force }),
+    audit: "controller",
+  });
+}
+
+async function readHost(context: OperationContext, name: string): Promise<Host> {
+  return requireHost(await readHosts(context.session, await context.map()), name);
+}
+
+async function requireOsds(context: OperationContext, name: string): Promise<readonly OsdId[]> {
+  const { osds } = await readHost(context, name);
+  if (osds.length > 0) return osds;
+  throw new OperationError("REJECTED", `host ${name} has no OSDs`);
+}
+
+/** Returns the hosts in the order of their names. */
+export async function readHosts(session: Session, map: OsdMap): Promise<Host[]> {
+  const { client } = session;
+  const agents = await readAgents(client);
+  const { monitors } = await withRetries(client, () => readMonitors(session));
+  const drafts = new Map<string, { addresses: Set<string>; osds: OsdId[] }>();
+  const add = (name: string, address = "") => {
+    const draft = drafts.get(name) ?? { addresses: new Set(), osds: [] };
+    if (address !== "") draft.addresses.add(hostPartOf(address));
+    drafts.set(name, draft);
+    return draft;
+  };
+  for (const [name, { address }] of agents) add(name, address);
+  for (const [osd, { host, address, destroyed }] of map.osds) {
+    if (host !== "" && !destroyed) add(host, address).osds.push(osd);
+  }
+  for (const name of map.maintenance) add(name);
+  const findOwner = await createOwnerLookup(drafts);
+  const monitorHosts = await Promise.all(monitors.map(({ address }) => findOwner(address)));
+  const servers: { role: ServiceRole; owner: string | undefined }[] = [];
+  for (const role of SERVICE_ROLES) {
+    for (const { host, address } of (await readRegistrations(client, role)).values()) {
+      servers.push({ role, owner: drafts.has(host) ? host : await findOwner(address) });
+    }
+  }
+  return [...drafts]
+    .map(([name, { addresses, osds }]) => ({
+      name,
+      addresses: [...addresses],
+      osds: osds.toSorted((left, right) => left - right),
+      monitors: monitors.filter((_, index) => monitorHosts[index] === name),
+      servers: servers.flatMap(({ role, owner }) => (owner === name ? role : [])),
+      hasAgent: agents.has(name),
+    }))
+    .sort((left, right) => left.name.localeCompare(right.name, "en", { numeric: true }));
+}
+
+/** Throws an OperationError if there is no such host. */
+export function requireHost(hosts: readonly Host[], name: string): Host {
+  const host = hosts.find((candidate) => candidate.name === name);
+  if (host !== undefined) return host;
+  const names = formatList(hosts.map((known) => sanitize(known.name)));
+  const hint = hosts.length === 0 ? "The cluster has no hosts." : `Hosts: ${names}`;
+  throw errorWithHint("NOT_FOUND", `host ${sanitize(name)} does not exist`, hint);
+}
+
+/**
+ * Returns a function that finds the host of a `host:port` address. An address that several hosts
+ * share, as the simulated hosts of `kelp up` do, belongs to none of them.
+ */
+async function createOwnerLookup(
+  hosts: ReadonlyMap<string, { readonly addresses: ReadonlySet<string> }>,
+): Promise<(address: string) => Promise<string | undefined>> {
+  const resolved = await Promise.all(
+    [...hosts].map(async ([name, { addresses }]) => {
+      const aliases = await Promise.all([...addresses].map(listAliases));
+      return { name, aliases: [name, ...aliases.flat()] };
+    }),
+  );
+  return async (address) => {
+    const host = hostPartOf(address);
+    const wanted = [...(await listAliases(host)), ...(isLoopbackHost(host) ? listLocalIps() : [])];
+    const owners = resolved.filter(({ aliases }) => aliases.some((each) => wanted.includes(each)));
+    return owners.length === 1 ? owners[0]?.name : undefined;
+  };
+}
+
+/** Returns the host and its IP addresses. A name that does not resolve has no addresses. */
+async function listAliases(host: string): Promise<string[]> {
+  const found = await lookup(host, { all: true }).catch(() => []);
+  return [host, ...found.map(({ address }) => address)];
+}
+
+function listLocalIps(): string[] {
+  const entries = Object.values(networkInterfaces()).flatMap((list) => list ?? []);
+  return entries.filter(({ internal }) => !internal).map(({ address }) => address);
+}
+
+/** Unlike `parseAddress`, accepts any text that a daemon may have reported. */
+function hostPartOf(address: string): string {
+  const [first = ""] = address.split(",");
+  return first.slice(0, first.lastIndexOf(":")).replace(/^\[(.*)\]$/, "$1") || "unknown";
+}
+
+export interface HostReport extends Host {
+  readonly state: "maintenance" | "down" | "degraded" | "draining" | "drained" | "up";
+  readonly upOsdCount: number;
+  /** IP/PREFIX, if the host holds the floating address. */
+  readonly floatingAddress: string | undefined;
+  readonly dataBytes: number;
+  /** The utilization of the host's fullest disk. Undefined if no OSD has reported one. */
+  readonly utilization: number | undefined;
+  /** The roles of a joined host. Undefined if it was set up in another way. */
+  readonly roles: readonly HostRole[] | undefined;
+  /** The daemons that the agent of a joined host is failing to run; "agent" if the agent is down. */
+  readonly failedDaemons: readonly string[];
+}
+
+async function listFailedDaemons(agent: AgentEndpoint): Promise<string[]> {
+  const response = await requestAgent(agent, { type: "queryDaemons" }, AGENT_PROBE_TIMEOUT_MS);
+  if (response?.type !== "daemons") return ["agent"];
+  return response.daemons.flatMap(({ name, isRunning }) => (isRunning ? [] : [sanitize(name)]));
+}
+
+async function readHostReports(context: OperationContext): Promise<HostReport[]> {
+  const map = await context.map();
+  const { df } = await context.request({ type: "queryOsdDf" }, "osdDf");
+  const rowsByOsd = new Map(df.rows.map((row) => [row.osd, row]));
+  const { client, keyring } = context.session;
+  const [joined, agents] = [await readJoinedHosts(client), await readAgents(client)];
+  const addressReports = await readChildNodes(client, ADDRESS_PATH);
+  const reports = (await readHosts(context.session, map)).map(async (host) => {
+    const roles = joined.get(host.name)?.roles;
+    const agent = roles && agents.get(host.name);
+    const failedDaemons = agent ? await listFailedDaemons({ ...agent, keyring }) : [];
+    const isAgentDown = failedDaemons.includes("agent");
+    const rows = host.osds.flatMap((osd) => rowsByOsd.get(osd) ?? []);
+    const reported = rows.filter(({ isHeard }) => isHeard).map(peakUtilization);
+    const floating = tryDecode(addressReport, addressReports.get(host.name) ?? new Uint8Array());
+    return {
+      ...host,
+      roles,
+      floatingAddress: floating?.isHolder && !isAgentDown ? floating.address : undefined,
+      failedDaemons,
+      hasAgent: host.hasAgent && !isAgentDown,
+      state: map.maintenance.has(host.name)
+        ? ("maintenance" as const)
+        : deriveState(rows, agent && !isAgentDown),
+      upOsdCount: rows.filter(({ isUp }) => isUp).length,
+      dataBytes: rows.reduce((bytes, row) => bytes + storeUsage(row), 0),
+      utilization: reported.length === 0 ? undefined : Math.max(...reported),
+    };
+  });
+  return await Promise.all(reports);
+}
+
+/** `isAgentUp` is undefined unless the host has joined. */
+function deriveState(
+  osds: readonly OsdDfRow[],
+  isAgentUp: boolean | undefined,
+): HostReport["state"] {
+  if (osds.length === 0) return isAgentUp === false ? "down" : "up";
+  if (!isAgentUp && osds.every(({ isUp }) => !isUp)) return "down";
+  if (osds.some(({ isUp }) => !isUp)) return "degraded";
+  if (osds.some(({ reweight }) => reweight > 0)) return "up";
+  return osds.some(({ pgCount }) => pgCount > 0) ? "draining" : "drained";
+}
+
+/** Returns the effect of a drain. Throws if the other hosts cannot hold the replicas or the data. */
+export async function previewDrain(
+  context: OperationContext,
+  host: Pick<Host, "name" | "osds">,
+  reduceRedundancy?: boolean,
+): Promise<Impact> {
+  const { name, osds } = host;
+  const map = await context.map();
+  const undersizedCount = countUndrainablePgs(map, osds, reduceRedundancy);
+  if (undersizedCount > 0) {
+    const problem = `cannot drain host ${name}: ${formatQuantity(undersizedCount, "PG")} would have too few hosts for all replicas or fragments`;
+    const coded =
+      map.erasureProfiles.size > 0 ? " For an erasure-coded pool, raise fragments_per_domain." : "";
+    throw errorWithHint("REJECTED", problem, `Add a host first. ${REDUCTION_HINT}${coded}`);
+  }
+  const impact = await context.preview({ commands: [{ type: "osdOut", osds, reduceRedundancy }] });
+  requireRoom(map, impact, `host ${name}`);
+  return impact;
+}
+
+/**
+ * Throws REJECTED if clients would lose service without the host. A host in maintenance is checked
+ * too, because another may have failed since it entered.
+ */
+export async function requireOkToStop(context: OperationContext, name: string): Promise<void> {
+  const [host, map] = [await readHost(context, name), await context.map()];
+  const risk = await whyMonitorsCannotStop(context.session, map, host);
+  if (risk !== undefined) throw new OperationError("REJECTED", risk);
+  if (!host.osds.some((osd) => map.osds.get(osd)?.up)) return;
+  const osds = listHostOsds(map, new Set([name, ...map.maintenance]));
+  const result = await context.execute({ type: "osdOkToStop", osds });
+  const pools: string[] | undefined = JSON.parse(result.json ?? "{}").readOnlyPools;
+  if (pools) throw new OperationError("REJECTED", `writes to pool ${formatList(pools)} would fail`);
+}
+
+/** Returns the reason that stopping the host's monitors would end the quorum, or undefined. */
+export async function whyMonitorsCannotStop(
+  session: Session,
+  map: OsdMap,
+  host: Host,
+): Promise<string | undefined> {
+  const own = host.monitors.filter(({ isObserver }) => !isObserver);
+  if (own.length === 0) return undefined;
+  const stopped = (await readHosts(session, map))
+    .filter(({ name }) => name === host.name || map.maintenance.has(name))
+    .flatMap(({ monitors }) => monitors.map(({ address }) => address));
+  const { monitors, unlistedCount } = await withRetries(session.client, () =>
+    readMonitors(session),
+  );
+  const voters = monitors.filter(({ isObserver }) => !isObserver);
+  const network = coordinatorNetwork(DEFAULT_MACHINE.network, session.keyring);
+  const others = await Promise.all(
+    voters
+      .filter(({ address }) => !stopped.includes(address))
+      .map((monitor) => probeMember(monitor, PROBE_TIMEOUT_MS, network)),
+  );
+  const remainingCount = others.filter(({ report }) =>
+    VOTING_MODES.includes(report?.mode ?? ""),
+  ).length;
+  const voterCount = voters.length + unlistedCount;
+  if (2 * remainingCount > voterCount) return undefined;
+  const remaining = `${remainingCount} of ${formatQuantity(voterCount, "monitor")}`;
+  return `without ${joinNames(own)}, ${remaining} would remain, which is not a quorum`;
+}

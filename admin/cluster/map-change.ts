@@ -1,0 +1,49 @@
+/** Runs an operator's map command, and announces any loss of protection (invariant A15). */
+
+import { randomUUID } from "node:crypto";
+import type { PoolId } from "../../cluster/base/ids.ts";
+import { OperationError } from "../../cluster/base/operation-error.ts";
+import { REPLACE_LOCK_PATH } from "../../cluster/coordination/paths.ts";
+import type { OsdMap } from "../../cluster/map/osd-map.ts";
+import { placementOf } from "../../cluster/map/osd-map-placement.ts";
+import { isOsd } from "../../cluster/map/placement.ts";
+import type { Command } from "../../cluster/message/command.ts";
+import { tryWithLock } from "../../cluster/zookeeper/recipe/protected-node.ts";
+import { samplePgs } from "../../controller/commands/pool-hazards.ts";
+import type { OperationContext } from "../core/context.ts";
+import { guardCommand } from "../core/safeguards.ts";
+
+export async function applyMapChange(context: OperationContext, command: Command, force?: boolean) {
+  const apply = () => checkAndApply(context, command, force);
+  if (context.caller.role !== "apiAdmin") return await apply();
+  // Two changes that are each allowed could together lower the redundancy (invariant A5).
+  const lock = { directory: REPLACE_LOCK_PATH, id: randomUUID() };
+  const result = await tryWithLock(context.session.client, lock, apply);
+  if (result !== undefined) return result;
+  throw new OperationError("BUSY", "another change of the cluster is in progress; try again");
+}
+
+async function checkAndApply(context: OperationContext, command: Command, force?: boolean) {
+  await guardCommand(context, command, force);
+  const before = await context.map();
+  const result = await context.execute(command, { force });
+  const after = await context.map();
+  const names = [...before.poolSettings].flatMap(([pool, { name }]) => {
+    const [old, now] = [measureProtection(before, pool), measureProtection(after, pool)];
+    return old.some((value, index) => (now[index] ?? 0) < value) ? [name] : [];
+  });
+  const change = `reduced the protection of ${names.join(", ")}: ${result.text}`;
+  if (names.length > 0) await context.announce("protection", change);
+  return result;
+}
+
+/** Returns measures for which higher is safer. The placement reflects rules, weights and CRUSH edits. */
+function measureProtection(map: OsdMap, pool: PoolId): number[] {
+  const settings = map.poolSettings.get(pool);
+  if (settings === undefined) return [];
+  const sets = samplePgs(map, pool).map((pg) => placementOf(map).pgToRaw(pg).osds.filter(isOsd));
+  const hosts = sets.map((osds) => new Set(osds.map((osd) => map.osds.get(osd)?.host)).size);
+  const disks = sets.map((osds) => osds.length);
+  const { size, minSize, nodelete } = settings;
+  return [size, minSize, Number(nodelete), Math.min(...hosts), Math.min(...disks)];
+}

@@ -1,0 +1,378 @@
+/** Operations on OSD processes and their data, which the agent of each host carries out. */
+import { setTimeout as delay } from "node:timers/promises";
+import { messageOf } from "../../cluster/base/error.ts";
+import { formatDuration, formatPercent, formatQuantity } from "../../cluster/base/format.ts";
+import type { OsdId } from "../../cluster/base/ids.ts";
+import {
+  errorWithHint,
+  isOperationError,
+  OperationError,
+  usageError,
+} from "../../cluster/base/operation-error.ts";
+import {
+  type AgentEndpoint,
+  type AgentLocation,
+  listAgentOsds,
+  readAgents,
+  requestAgent,
+  requireDone,
+  runAgentCommand,
+  selectAgent,
+} from "../../cluster/coordination/agent-requests.ts";
+import { CredentialStore, readCredential } from "../../cluster/coordination/credential-store.ts";
+import { addDisk } from "../../cluster/coordination/host-osds.ts";
+import { readJoinedHosts } from "../../cluster/coordination/host-store.ts";
+import { DEFAULT_REWEIGHT, type OsdInfo, osdIdCodec } from "../../cluster/map/osd-info.ts";
+import type { OsdMap } from "../../cluster/map/osd-map.ts";
+import { placementOf } from "../../cluster/map/osd-map-placement.ts";
+import { countPgKinds } from "../../cluster/map/pg-state.ts";
+import { isOsd } from "../../cluster/map/placement.ts";
+import type {
+  CommandOf,
+  Command as ControllerCommand,
+  Impact,
+} from "../../cluster/message/command.ts";
+import type { OsdDfRow } from "../../cluster/message/query.ts";
+import type { OperationContext } from "../core/context.ts";
+import { defineOperation } from "../core/operation.ts";
+import { requireCli } from "../core/safeguards.ts";
+import { count, json, optionalFlag, type Shape } from "../view/json-schema.ts";
+import { OSD_ACTIONS, osdResultView } from "../view/schemas.ts";
+import { applyMapChange } from "./map-change.ts";
+
+const POLL_INTERVAL_MS = 1_000;
+const NOT_JOINED_HINT =
+  "See kelp host ls. Under kelp up, omit the path. Under Helm, raise osd.replicas instead.";
+const AGENT_MESSAGES = {
+  start: "startOsd",
+  stop: "stopOsd",
+  kill: "killOsd",
+  corrupt: "corruptReplica",
+} as const;
+
+const newOsd = json.partial({
+  host: json.string({ description: "By default, the one with the fewest working OSDs." }),
+  disk: json.string({
+    maxLength: 1024,
+    description: "The mount point of an empty disk on the host. Not for kelp up.",
+  }),
+  metadataDisk: json.string({
+    maxLength: 1024,
+    description:
+      "The mount point of an SSD of the host for the journal and metadata. OSDs can share it.",
+  }),
+});
+
+export const addOsd = defineOperation({
+  name: "osd.add",
+  summary: "Add an OSD through an agent",
+  allow: ["apiAdmin"],
+  input: newOsd,
+  output: osdResultView,
+  async run(context, { host, disk, metadataDisk }) {
+    const agent = await findAgentForNewOsd(context, { host, disk, metadataDisk });
+    if (disk !== undefined) await guardNewDisks(context, agent, { disk, metadataDisk });
+    const { osd, text } =
+      disk === undefined || host === undefined
+        ? await runAgentCommand(agent, { type: "addOsd", host })
+        : requireDone(await addDisk(context.session, agent, { host, disk, metadataDisk }), agent);
+    return { osd, text };
+  },
+  async dryRun(context, input) {
+    await findAgentForNewOsd(context, input);
+    return await context.preview({ commands: [], addOsd: { host: input.host } });
+  },
+  audit: (_, { text }) => text.replaceAll("\n", "; "),
+});
+
+export const controlOsd = defineOperation({
+  name: "osd.control",
+  summary: "Start, stop or kill an OSD, or under kelp up corrupt one of its replicas",
+  allow: ["apiAdmin"],
+  input: { osd: count, action: json.enum(OSD_ACTIONS) },
+  output: osdResultView,
+  async run(context, input) {
+    const { osd, agent } = await locateOsd(context, input.osd);
+    const type = AGENT_MESSAGES[input.action];
+    const done = await runAgentCommand(agent, { type, osd }).catch(async (error: unknown) => {
+      // The agent may have acted before it failed, or may still act after a timeout.
+      await context.audit(`tried to ${input.action} osd.${osd}: ${messageOf(error)}`);
+      throw error;
+    });
+    return { osd: done.osd, text: done.text };
+  },
+  audit: (_, { text }) => text.replaceAll("\n", "; "),
+});
+
+type RemovalOptions = Partial<Record<"drain" | "reduceRedundancy", boolean | undefined>>;
+
+/** Can be repeated after an interruption. Nothing is deleted until the OSD is safe to destroy. */
+export const removeOsd = defineOperation({
+  name: "osd.remove",
+  summary: "Permanently remove an OSD on which no data depends",
+  allow: ["apiAdmin"],
+  input: { osd: json.fromCodec(osdIdCodec), drain: optionalFlag, reduceRedundancy: optionalFlag },
+  output: osdResultView,
+  run: async (context, { osd, ...options }) => ({ osd, text: await remove(context, osd, options) }),
+  dryRun: (context, { osd, ...options }) => previewRemoval(context, osd, options),
+  audit: ({ osd }) => `removed osd.${osd}`,
+});
+
+export function requireOsd(map: OsdMap, id: number) {
+  for (const [osd, info] of map.osds) if (osd === id) return { osd, info };
+  throw unknownOsdError(id);
+}
+
+/** Throws unless the OSD exists and its host has an agent. */
+export async function locateOsd(context: OperationContext, id: number) {
+  const { client, keyring } = context.session;
+  const { osd, info } = requireOsd(await context.map(), id);
+  return { osd, agent: { ...findAgent(info.host, await readAgents(client)), keyring } };
+}
+
+/** An API admin must not put data in a directory that something else may erase (invariant S22). */
+export async function guardNewDisks(
+  context: OperationContext,
+  agent: AgentEndpoint,
+  paths: { readonly disk: string; readonly metadataDisk: string | undefined },
+): Promise<void> {
+  if (context.caller.role !== "apiAdmin") return;
+  const hint = "To use the directory anyway, run kelp disk add or kelp disk replace.";
+  if (!(await context.map()).features.has("safe-recovery"))
+    throw errorWithHint("DENIED", "cannot check a new disk until the upgrade is finished.", hint);
+  const response = await requestAgent(agent, { type: "checkMounts", ...paths });
+  if (response?.type === "agentError") throw errorWithHint("DENIED", `${response.message}.`, hint);
+  requireDone(response, agent);
+}
+
+async function findAgentForNewOsd(
+  { session: { client, keyring } }: OperationContext,
+  { host, disk, metadataDisk }: Shape<typeof newOsd>,
+) {
+  if (metadataDisk !== undefined && disk === undefined)
+    throw usageError("a metadata disk needs a data disk");
+  if (disk !== undefined && host === undefined) throw usageError("a disk needs a host");
+  if (disk !== undefined && !(await readJoinedHosts(client)).has(host ?? ""))
+    throw errorWithHint("NOT_FOUND", `host ${host} has not joined the cluster`, NOT_JOINED_HINT);
+  return { ...findAgent(host, await readAgents(client)), keyring };
+}
+
+/** Purging lowers the CRUSH weight of the OSD's host, which moves more data unless it is planned. */
+async function previewRemoval(
+  context: OperationContext,
+  osd: OsdId,
+  { drain, reduceRedundancy }: RemovalOptions,
+): Promise<Impact> {
+  const map = await context.map();
+  if (!map.osds.has(osd)) throw unknownOsdError(osd);
+  if (drain === true) await requireDrainable(context, osd, reduceRedundancy);
+  else await requireSafeToDestroy(context, osd);
+  const commands: ControllerCommand[] = [
+    ...(drain === true ? [{ type: "osdOut", osds: [osd], reduceRedundancy } as const] : []),
+    { type: "osdDown", osds: [osd] },
+    { type: "osdPurge", osd, confirm: true },
+  ];
+  return await context.preview({ commands, isStaged: true });
+}
+
+export const REDUCTION_HINT =
+  "To continue with less redundancy, lower any fixed pool sizes and add --reduce-redundancy.";
+
+/** Ignores temporary failures, and the pools that `reduceRedundancy` fits to the remaining OSDs. */
+export function countUndrainablePgs(map: OsdMap, drained: readonly OsdId[], reduces = false) {
+  const osds = new Map([...map.osds].map(([osd, info]) => [osd, { ...info, up: !info.destroyed }]));
+  const pools = new Map([...map.pools].filter(([id]) => !(reduces && map.automaticPools.get(id))));
+  return countUndersizedWithout({ ...map, osds, pools }, ...drained);
+}
+
+async function requireDrainable(
+  context: OperationContext,
+  osd: OsdId,
+  reduceRedundancy?: boolean,
+): Promise<void> {
+  const map = await context.map();
+  const undersizedCount = countUndrainablePgs(map, [osd], reduceRedundancy);
+  if (undersizedCount > 0) {
+    const problem = `cannot drain osd.${osd}: its data has nowhere to go (${formatQuantity(undersizedCount, "PG")} would become undersized)`;
+    const hint = `Add a disk first with kelp disk add, or swap this one with kelp disk replace. ${REDUCTION_HINT}`;
+    throw errorWithHint("REJECTED", problem, hint);
+  }
+  const commands = [{ type: "osdOut", osds: [osd], reduceRedundancy }] as const;
+  requireRoom(map, await context.preview({ commands }), `osd.${osd}`);
+}
+
+/** Throws if a drain with this impact would stall, because an OSD would refuse more backfill. */
+export function requireRoom(map: OsdMap, { fullest, bytes }: Impact, drained: string): void {
+  if (bytes === 0 || fullest === undefined || fullest.utilization < map.ratios.backfillfull) return;
+  const problem = `cannot drain ${drained}: osd.${fullest.osd} would be ${formatPercent(fullest.utilization)} full`;
+  throw errorWithHint("REJECTED", problem, "Add disks or delete data first.");
+}
+
+async function requireSafeToDestroy(context: OperationContext, osd: OsdId): Promise<void> {
+  const reason = await whyRejected(context, { type: "osdSafeToDestroy", osds: [osd] });
+  if (reason === undefined) return;
+  const hint = `Run kelp osd rm ${osd} --drain to migrate its data first.`;
+  const isDown = (await context.map()).osds.get(osd)?.up === false;
+  const reuse = ` To give it a new disk instead, run kelp disk replace ${osd}.`;
+  throw errorWithHint("REJECTED", reason, isDown ? hint + reuse : hint);
+}
+
+async function remove(
+  context: OperationContext,
+  osd: OsdId,
+  { drain, reduceRedundancy }: RemovalOptions,
+): Promise<string> {
+  const { client, keyring } = context.session;
+  const map = await context.map();
+  const info = map.osds.get(osd);
+  const agents = await readAgents(client);
+  const endpoints = new Map(
+    [...agents.values()].map((agent) => [agent.uuid, { ...agent, keyring }]),
+  );
+  const removal = { type: "removeOsd", osd } as const;
+  if (info === undefined) {
+    // An earlier run may have purged the OSD, and left its data on a host that is now unknown.
+    const responses = await Promise.all(
+      [...endpoints.values()].map((agent) => requestAgent(agent, removal)),
+    );
+    for (const response of responses) if (response?.type === "agentDone") return response.text;
+    throw unknownOsdError(osd);
+  }
+  if (drain === true) {
+    await requireDrainable(context, osd, reduceRedundancy);
+    await applyMapChange(context, { type: "osdOut", osds: [osd], reduceRedundancy });
+    context.caller.progress?.printLine(
+      `marked osd.${osd} out and draining it; to cancel, run kelp osd in ${osd}`,
+    );
+    await waitUntilDrained(context, [osd], `osd.${osd}`);
+  }
+  // An OSD that has never booted has no host in the map.
+  const agent =
+    info.host === "" ? await findAgentOf(osd, [...endpoints.values()]) : agents.get(info.host);
+  await requireSafeToDestroy(context, osd);
+  if (countUndrainablePgs(await context.map(), [osd]) > 0)
+    requireCli(context, `remove osd.${osd}, because no other OSD can take its place`);
+  return await destroyOsd(context, osd, info, agent && { ...agent, keyring });
+}
+
+async function findAgentOf(osd: OsdId, agents: readonly AgentEndpoint[]) {
+  const lists = await Promise.all(agents.map(listAgentOsds));
+  return agents.find((_, index) => lists[index]?.includes(osd));
+}
+
+/** Purges an OSD that is safe to destroy, and has its agent, if it has one, delete the data. */
+export async function destroyOsd(
+  context: OperationContext,
+  osd: OsdId,
+  { up, host }: OsdInfo,
+  agent: AgentEndpoint | undefined,
+): Promise<string> {
+  if (agent !== undefined) await runAgentCommand(agent, { type: "killOsd", osd });
+  else if (up) {
+    const hint = "stop its process or pod, and run this command again";
+    throw new OperationError(
+      "REJECTED",
+      `osd.${osd} is running on ${host}, which has no agent; ${hint}`,
+    );
+  }
+  await context.execute({ type: "osdDown", osds: [osd] });
+  // Revoke the credential first: after the purge, a joining host may get the same ID and name.
+  const { session } = context;
+  const hasJoinedHosts = (await readJoinedHosts(session.client)).size > 0;
+  if (hasJoinedHosts && (await readCredential(session.client, `osd.${osd}`)) !== undefined) {
+    await new CredentialStore(session).revoke(`osd.${osd}`);
+  }
+  await context.execute({ type: "osdPurge", osd, confirm: true });
+  if (agent === undefined) {
+    return `purged osd.${osd}; delete its data directory on ${host || "its host"} manually`;
+  }
+  return (await runAgentCommand(agent, { type: "removeOsd", osd })).text;
+}
+
+/** Runs a safety check. Returns the reason that it failed, or undefined if it passed. */
+export async function whyRejected(
+  context: OperationContext,
+  check: CommandOf<"osdSafeToDestroy" | "osdOkToStop">,
+): Promise<string | undefined> {
+  try {
+    await context.execute(check);
+    return undefined;
+  } catch (error) {
+    if (isOperationError(error, "REJECTED")) return error.message;
+    throw error;
+  }
+}
+
+/** Shows progress until the OSDs, which must be out, are safe to destroy. */
+export async function waitUntilDrained(
+  context: OperationContext,
+  osds: readonly OsdId[],
+  title: string,
+): Promise<void> {
+  const { progress, signal } = context.caller;
+  let total = 0;
+  while ((await whyRejected(context, { type: "osdSafeToDestroy", osds })) !== undefined) {
+    signal?.throwIfAborted();
+    const { reweights } = await context.map();
+    const osd = osds.find((id) => reweights.get(id)?.weight !== 0);
+    if (osd !== undefined) {
+      throw new OperationError(
+        "REJECTED",
+        `osd.${osd} was marked in or removed by another command; drain cancelled`,
+      );
+    }
+    const { status } = await context.request({ type: "queryStatus" }, "status");
+    const uncleanCount = status.pgCount - countPgKinds(status.pgStates).clean;
+    total = Math.max(total, uncleanCount);
+    const etasMs = status.progress.flatMap(({ unit, etaMs }) => (unit === "copies" ? [etaMs] : []));
+    const eta = etasMs[0] === undefined ? "" : `, ${formatDuration(etasMs[0])} left`;
+    const label = `${formatQuantity(uncleanCount, "PG")} to go${eta}`;
+    if (total > 0) progress?.showFraction(title, 1 - uncleanCount / total, label);
+    await delay(POLL_INTERVAL_MS);
+  }
+}
+
+export function unknownOsdError(osd: number): OperationError {
+  return new OperationError("NOT_FOUND", `osd.${osd} does not exist; see kelp osd ls`);
+}
+
+/** Disk space used by the OSD's store, or the size of its objects for an in-memory OSD. */
+export function storeUsage({ isHeard, storeBytes, dataBytes }: OsdDfRow): number {
+  return isHeard ? (storeBytes ?? dataBytes) : 0;
+}
+
+function findAgent(
+  host: string | undefined,
+  agents: ReadonlyMap<string, AgentLocation>,
+): AgentLocation {
+  const found = selectAgent(host, agents);
+  if (found !== undefined) return found;
+  const problem =
+    host === undefined
+      ? "cannot choose a host; name one, as in kelp disk add HOST:PATH"
+      : `no agent is running on ${host}`;
+  const hint =
+    "This command needs kelp up or kelp join. Under Helm, change osd.replicas. Otherwise, start and stop kelp osd run yourself.";
+  throw errorWithHint("REJECTED", problem, hint);
+}
+
+/**
+ * Counts the PGs that have fewer replicas with these OSDs out than in, because CRUSH finds no
+ * replacement. This happens, for example, when there are only as many hosts as replicas.
+ */
+export function countUndersizedWithout(map: OsdMap, ...osds: OsdId[]): number {
+  const placements = [DEFAULT_REWEIGHT.weight, 0].map((weight) => {
+    const changes = osds.map((osd) => [osd, { ...DEFAULT_REWEIGHT, weight }] as const);
+    return placementOf({ ...map, reweights: new Map([...map.reweights, ...changes]) });
+  });
+  let count = 0;
+  for (const [pool, { pgNum }] of map.pools) {
+    for (let seed = 0; seed < pgNum; seed++) {
+      const [before, after] = placements.map(
+        (placement) => placement.pgToUp({ pool, seed }).osds.filter(isOsd).length,
+      );
+      if ((after ?? 0) < (before ?? 0)) count += 1;
+    }
+  }
+  return count;
+}

@@ -1,0 +1,330 @@
+/**
+ * `kelp disk replace` (invariant O14).
+ *
+ *   old disk   new disk      what happens
+ *   dead       any path      The OSD gets an empty store and keeps its ID, so no other data moves.
+ *   works      another path  A successor OSD takes over. The old one is purged once it is drained.
+ *   works      same path     The OSD is drained if there is room, and stopped for the swap.
+ *
+ * No progress is stored. Each call derives the next step from the map and the agent, so it can be
+ * repeated after any interruption. The old data disk of a joined host is never written to.
+ */
+import { createHash, randomUUID } from "node:crypto";
+import { resolve } from "node:path";
+import { formatBytes, formatPercent, shellQuote } from "../../cluster/base/format.ts";
+import type { OsdId } from "../../cluster/base/ids.ts";
+import {
+  errorWithHint,
+  isOperationError,
+  OperationError,
+  usageError,
+} from "../../cluster/base/operation-error.ts";
+import {
+  agentFailure,
+  readAgents,
+  requestAgent,
+  runAgentCommand,
+} from "../../cluster/coordination/agent-requests.ts";
+import { CredentialStore } from "../../cluster/coordination/credential-store.ts";
+import { enrollOsd, issueDaemonCredential } from "../../cluster/coordination/host-osds.ts";
+import { readJoinedHosts } from "../../cluster/coordination/host-store.ts";
+import { requireNoRotation } from "../../cluster/coordination/key-rotation.ts";
+import { REPLACE_LOCK_PATH } from "../../cluster/coordination/paths.ts";
+import type { OsdInfo } from "../../cluster/map/osd-info.ts";
+import type { OsdMap } from "../../cluster/map/osd-map.ts";
+import { type DiskReport, describeDisk, isWorking } from "../../cluster/message/disk.ts";
+import { tryWithLock } from "../../cluster/zookeeper/recipe/protected-node.ts";
+import { itemNameOf, parentsOf } from "../../controller/edit/crush-ancestry.ts";
+import { crushWeightForSize } from "../../controller/edit/crush-location.ts";
+import { findOsdByUuid } from "../../controller/membership/boot.ts";
+import { deviceWeights } from "../../controller/stats/osd-df.ts";
+import { type OperationContext, waitUntil } from "../core/context.ts";
+import { defineOperation } from "../core/operation.ts";
+import { requireCli } from "../core/safeguards.ts";
+import { count, json, optionalFlag, type Shape } from "../view/json-schema.ts";
+import { type ReplacementView, replacementView } from "../view/schemas.ts";
+import { queryAllDisks, queryDisks, whyWrongDisk } from "./disks.ts";
+import {
+  countUndersizedWithout,
+  destroyOsd,
+  guardNewDisks,
+  requireOsd,
+  whyRejected,
+} from "./osds.ts";
+
+const REPORT_TIMEOUT_MS = 30_000;
+
+const newPath = json.optional(
+  json.string({ maxLength: 1024, description: "A mount point. By default, the old one." }),
+);
+const replacementOptions = {
+  disk: newPath,
+  metadataDisk: newPath,
+  /** In the CLI, accept a new disk that is too small, or that is not a separate mount point. */
+  force: optionalFlag,
+  /** Allow a disk that may still work to be taken out of service before it has a successor. */
+  confirm: optionalFlag,
+};
+
+type Input = Shape<typeof replacementOptions> & { readonly osd: number };
+type Target = Awaited<ReturnType<typeof inspectOsd>>;
+type NewDisk = NonNullable<Awaited<ReturnType<typeof checkNewDisk>>>;
+
+export const replaceOsd = defineOperation({
+  name: "osd.replace",
+  summary: "Replace an OSD's disk, or continue its replacement",
+  allow: ["apiAdmin"],
+  input: { osd: count, ...replacementOptions },
+  output: replacementView,
+  async run(context, input): Promise<ReplacementView> {
+    if (input.force) requireCli(context, "force a replacement");
+    // Concurrent steps could each rely on the OSD that the other one is about to stop.
+    const lock = { directory: REPLACE_LOCK_PATH, id: randomUUID() };
+    const result = await tryWithLock(context.session.client, lock, () => runStep(context, input));
+    if (result !== undefined) return result;
+    throw new OperationError("BUSY", "another command is replacing a disk; try again in a minute");
+  },
+  async dryRun(context, input) {
+    const target = await inspectOsd(context, input);
+    const { osd, info } = target;
+    if (!info.up) await context.preview({ commands: [{ type: "osdReplace", osd }] });
+    const commands = [{ type: "osdOut", osds: [osd] }] as const;
+    const newDisk = await checkNewDisk(target);
+    return newDisk?.impact ?? (await context.preview({ commands, force: true }));
+  },
+  audit: ({ osd }, { step }) => `replacement of osd.${osd}: ${step}`,
+});
+
+async function inspectOsd(context: OperationContext, input: Input) {
+  const { client, keyring } = context.session;
+  const map = await context.map();
+  const { osd, info } = requireOsd(map, input.osd);
+  const location = (await readAgents(client)).get(info.host);
+  const agent = location && { ...location, keyring };
+  const disks = agent ? await queryDisks(agent, osd) : [];
+  if (disks === undefined) {
+    const hint = "Start it with kelp agent. If the host is dead, see kelp host rm.";
+    throw errorWithHint("TIMEOUT", `no response from the agent of ${info.host}`, hint);
+  }
+  const isJoined = (await readJoinedHosts(client)).has(info.host);
+  if (!isJoined && (input.disk ?? input.metadataDisk) !== undefined)
+    throw usageError(`osd.${osd} is not on a joined host; omit the disk`);
+  const isInService = info.up && disks.every(isWorking);
+  return { ...input, context, map, osd, info, agent, disks, isJoined, isInService };
+}
+
+async function runStep(context: OperationContext, input: Input): Promise<ReplacementView> {
+  const target = await inspectOsd(context, input);
+  const { map, osd, info, agent, disks, isJoined, isInService } = target;
+  if (isJoined) await requireNoRotation(context.session, "replace a disk");
+  const successor = findOsdByUuid(map, successorUuidOf(info));
+  if (agent && successor !== undefined && (await queryDisks(agent, successor))?.length)
+    return await handOver(target, successor);
+  const newDisk = await checkNewDisk(target);
+  if (newDisk) return await (isInService ? addSuccessor : rebuild)(target, newDisk);
+  const draining = isInService ? await drain(target) : undefined;
+  if (draining) return draining;
+  await takeOutOfService(target);
+  const [data, metadata] = disks;
+  if (agent === undefined || data === undefined) return await retireUnmanaged(target);
+  if (isJoined)
+    return awaitSwap(osd, describeSwap(info.host, data, metadata), `${info.host}:${data.path}`);
+  // An OSD of `kelp up` has a directory instead of a disk, so there is nothing to swap.
+  const uuid = randomUUID();
+  await context.execute({ type: "osdReplace", osd, store: { uuid } });
+  await runAgentCommand(agent, { type: "resetOsd", osd, uuid });
+  return rebuilding(osd, "a new directory");
+}
+
+/** Returns undefined unless the OSD is on a joined host, and the old disk is out of the way. */
+async function checkNewDisk(target: Target) {
+  const { context, map, osd, info, agent, isInService: keepsOld, force = false } = target;
+  if (agent === undefined || !target.isJoined) return undefined;
+  const [old, metadata] = target.disks;
+  const { disk = old?.path, metadataDisk = metadata?.path } = target;
+  if (disk === undefined || (old === undefined && info.up))
+    throw usageError(`the agent of ${info.host} does not run osd.${osd}; stop it, and add --disk`);
+  if (old?.path === resolve("/", disk)) {
+    const problem = whyWrongDisk(map, old);
+    if (problem !== undefined) throw new OperationError("REJECTED", problem);
+    // A working disk whose store has never booted is the new one of an interrupted replacement.
+    if (old.state !== "unmounted" && !(info.born === 0 && isWorking(old))) return undefined;
+  }
+  await guardNewDisks(context, agent, { disk, metadataDisk });
+  const expected = keepsOld ? successorUuidOf(info) : info.born === 0 ? info.uuid : "";
+  const request = { osd, disk, metadataDisk, uuid: expected, keepsOld, force };
+  const response = await requestAgent(agent, { type: "checkReplacement", ...request });
+  if (response?.type !== "newDisk") throw agentFailure(response, agent);
+  // Reusing a UUID only where it already is ensures that no two stores get the same one.
+  const { uuid = keepsOld ? expected : randomUUID(), bytes, deviceClass } = response;
+  const impact = await context.preview({ commands: [], newDisk: { osd, bytes } });
+  const { osd: fullest, utilization = 0 } = impact.fullest ?? {};
+  // A cluster that is nearly full must still be able to replace a disk with an equal one.
+  const isSmaller = crushWeightForSize(bytes) < (deviceWeights(map.crush).get(osd) || Infinity);
+  if (isSmaller && utilization >= map.ratios.backfillfull && !force) {
+    const problem = `${disk} has only ${formatBytes(bytes)}, so osd.${fullest} would be ${formatPercent(utilization)} full`;
+    throw errorWithHint("REJECTED", problem, "Use a larger disk, or kelp disk replace --force.");
+  }
+  return { agent, paths: { disk, metadataDisk }, store: { uuid, bytes, deviceClass }, impact };
+}
+
+async function rebuild(target: Target, { agent, paths, store }: NewDisk): Promise<ReplacementView> {
+  const { context, osd, info, force } = target;
+  await takeOutOfService(target);
+  await context.execute({ type: "osdReplace", osd, store }, { force });
+  const credential = await issueDaemonCredential(context.session, "osd", `${osd}`);
+  const { uuid } = store;
+  await runAgentCommand(agent, { type: "replaceDisk", osd, uuid, credential, ...paths });
+  return rebuilding(osd, `${paths.disk} on ${info.host}`);
+}
+
+/** A metadata disk that only lacks this OSD's files may be new, and already serve other OSDs. */
+function describeSwap(host: string, data: DiskReport, metadata: DiskReport | undefined): string {
+  const swap = `osd.${data.osd} is stopped (kelp osd start ${data.osd} undoes that), and no PG needs it. On ${host}, unmount ${describeDisk(data)}, and mount an empty file system there.`;
+  if (metadata === undefined || isWorking(metadata) || metadata.state === "unmounted") return swap;
+  return `${swap} Swap its metadata disk ${describeDisk(metadata)} once this command has stopped every OSD that shares it.`;
+}
+
+/** Without an agent, as on Kubernetes, this frees the ID for an OSD that the operator starts. */
+async function retireUnmanaged({ context, osd, info, confirm }: Target): Promise<ReplacementView> {
+  const swap = "Start its process on an empty disk; on Kubernetes, delete its claims and its pod.";
+  const isEmpty = await isDrained(context, osd);
+  if (info.up && isEmpty) return awaitSwap(osd, `Stop osd.${osd}. ${swap}`);
+  // Only once the OSD is down do its PGs show whether they need it.
+  if (info.up) {
+    const hint = "Add another OSD, or stop this one and keep its disk. Then repeat this command.";
+    throw errorWithHint("REJECTED", `no other OSD can take the data of osd.${osd}`, hint);
+  }
+  if (!confirm && !isEmpty)
+    throw new OperationError("UNCONFIRMED", `osd.${osd} would be purged, even if its disk works`);
+  // Unlike the purge, this gives up the store atomically with the check.
+  await context.execute({ type: "osdReplace", osd, store: { uuid: randomUUID() } });
+  await destroyOsd(context, osd, info, undefined);
+  return {
+    osd,
+    step: "done",
+    text: `osd.${osd} is purged. An OSD on an empty disk can take its place and its ID, so do not repeat this command.`,
+  };
+}
+
+function awaitSwap(osd: OsdId, instructions: string, name = `${osd}`): ReplacementView {
+  const text = `${instructions}\nThen run: kelp disk replace ${shellQuote(name)}`;
+  return { osd, step: "swap", text };
+}
+
+function rebuilding(osd: OsdId, place: string): ReplacementView {
+  const text = `osd.${osd} now uses ${place}.\nIts data is being rebuilt; follow that with kelp status.`;
+  return { osd, step: "done", text };
+}
+
+async function isDrained(context: OperationContext, osd: OsdId): Promise<boolean> {
+  return (await whyRejected(context, { type: "osdSafeToDestroy", osds: [osd] })) === undefined;
+}
+
+/** Returns undefined once the OSD is drained, or if the other OSDs cannot take its data. */
+async function drain({ context, map, osd, confirm }: Target): Promise<ReplacementView | undefined> {
+  const isOut = map.reweights.get(osd)?.weight === 0;
+  if (isOut && (await isDrained(context, osd))) return undefined;
+  const out = { type: "osdOut", osds: [osd] } as const;
+  const { fullest, bytes } = await context.preview({ commands: [out], force: true });
+  const hasRoom =
+    countUndersizedWithout(map, osd) === 0 &&
+    (bytes === 0 || (fullest?.utilization ?? 0) < map.ratios.backfillfull);
+  if (!confirm && !(isOut && hasRoom)) {
+    const effect = hasRoom
+      ? "its data would move to the other OSDs, and then it would be stopped"
+      : "no other OSD can take its data, so redundancy would be reduced until the new disk is filled";
+    throw new OperationError("UNCONFIRMED", `osd.${osd} still works; ${effect}`);
+  }
+  if (!hasRoom) return undefined;
+  await context.execute(out);
+  const text = `Moving the data of osd.${osd} to the other OSDs. To cancel, run kelp osd in ${osd}.`;
+  return { osd, step: "draining", text };
+}
+
+/** Stops the OSD if an agent runs it. Throws if a PG needs it, and then leaves it as it was. */
+async function takeOutOfService({ context, map, osd, info, agent, disks }: Target): Promise<void> {
+  // An idle OSD outlives its disk for a while, and its PGs still count its copies.
+  const { reports, silentHosts } = await queryAllDisks(context, map);
+  for (const disk of reports) {
+    if (disk.osd === osd || isWorking(disk) || !map.osds.get(disk.osd)?.up) continue;
+    const hint = `Run kelp osd kill ${disk.osd}, and repeat this command.`;
+    throw errorWithHint("REJECTED", `osd.${disk.osd} is up, but its disk does not work`, hint);
+  }
+  const unchecked = [...map.osds.values()].find(({ up, host }) => up && silentHosts.has(host));
+  if (unchecked && !(await isDrained(context, osd))) {
+    const problem = `cannot check the disks of ${unchecked.host}: no response from its agent`;
+    throw errorWithHint(
+      "REJECTED",
+      problem,
+      "Find the cause with kelp doctor, and repeat this command.",
+    );
+  }
+  const check = { type: "osdReplace", osd } as const;
+  const { text } = await context.execute(info.up ? { type: "osdOkToStop", osds: [osd] } : check);
+  if (info.up) context.caller.progress?.printLine(text);
+  if (agent === undefined || disks.length === 0) return;
+  await runAgentCommand(agent, { type: "killOsd", osd });
+  await context.execute({ type: "osdDown", osds: [osd] });
+  await context.execute(check).catch(async (error: unknown) => {
+    if (info.up) await requestAgent(agent, { type: "startOsd", osd });
+    throw error;
+  });
+}
+
+/** A successor's UUID is derived from the old one, so that the map itself records the pair. */
+function successorUuidOf({ uuid }: OsdInfo): string {
+  const hex = createHash("sha256").update(`successor of ${uuid}`).digest("hex");
+  return hex.slice(0, 32).replace(/^(.{8})(.{4})(.{4})(.{4})/, "$1-$2-$3-$4-");
+}
+
+async function addSuccessor(target: Target, { agent, paths, store }: NewDisk) {
+  const { context, map, osd, info } = target;
+  const earlier = findOsdByUuid(map, store.uuid);
+  if (earlier !== undefined && map.osds.get(earlier)?.born !== 0)
+    throw usageError(`osd.${earlier} already replaces osd.${osd}, but no agent reports it`);
+  const enrolled = await enrollOsd(context.session, info.host, store.uuid);
+  const [bucket] = parentsOf(map.crush, osd);
+  const parent = bucket === undefined ? info.host : itemNameOf(map.crush, bucket);
+  await context.execute({ type: "crushAdd", osd: enrolled.osd, weight: 0, parent });
+  await runAgentCommand(agent, { type: "addDisk", ...paths, ...enrolled });
+  return await handOver(target, enrolled.osd);
+}
+
+async function handOver(target: Target, successor: OsdId): Promise<ReplacementView> {
+  const { context, osd, force } = target;
+  let bytes = 0;
+  const readSize = async () => {
+    const { df } = await context.request({ type: "queryOsdDf" }, "osdDf");
+    bytes = df.rows.find((row) => row.osd === successor && row.isUp)?.totalBytes ?? 0;
+    return bytes > 0 ? undefined : `osd.${successor}, the successor of osd.${osd}, is not up`;
+  };
+  const hint = `Start it, or remove it with kelp osd rm ${successor}, and repeat this command.`;
+  await waitUntil(readSize, { ...context.caller, timeoutMs: REPORT_TIMEOUT_MS, hint });
+  await context.execute({ type: "osdHandOver", osd, successor, bytes }, { force });
+  const text = `Copying osd.${osd} to osd.${successor} in the background. osd.${osd} is removed afterwards.`;
+  return { osd, step: "copying", successor, text };
+}
+
+/** Purges the drained OSDs that have a successor. The active controller calls this periodically. */
+export async function finishReplacements(context: OperationContext, map: OsdMap): Promise<void> {
+  for (const [osd, info] of map.osds) {
+    if (map.reweights.get(osd)?.weight !== 0) continue;
+    const successor = findOsdByUuid(map, successorUuidOf(info));
+    if (successor === undefined || map.osds.get(successor)?.host !== info.host) continue;
+    if (!(await isDrained(context, osd))) continue;
+    // An unreachable agent must not delay the replacements on other hosts.
+    const target = await inspectOsd(context, { osd }).catch((error: unknown) => {
+      if (!isOperationError(error, "TIMEOUT")) throw error;
+    });
+    if (!target?.agent || target.info.uuid !== info.uuid) continue;
+    const { agent, disks } = target;
+    await takeOutOfService(target);
+    await runAgentCommand(agent, { type: "forgetOsd", osd });
+    await new CredentialStore(context.session).revoke(`osd.${osd}`);
+    // The purge comes last, because it removes the record of the replacement.
+    await context.execute({ type: "osdPurge", osd, confirm: true });
+    const old = disks[0] ? describeDisk(disks[0]) : "its disk";
+    await context.audit(`osd.${successor} replaced osd.${osd}; remove ${old} from ${info.host}`);
+  }
+}

@@ -1,0 +1,165 @@
+/** Operations on file systems. */
+
+import { tryReadEndpoint } from "../../cluster/coordination/endpoint.ts";
+import { readRegistrations } from "../../cluster/coordination/registration.ts";
+import { FS_SERVICE } from "../../fs/catalog/environment.ts";
+import type { FileSystems } from "../../fs/catalog/file-systems.ts";
+import type { FileSystemRecord } from "../../fs/catalog/record.ts";
+import { type GroupRecord, ServerGroup } from "../../fs/catalog/server-group.ts";
+import { FileSystemConnection } from "../../fs/connect/connect.ts";
+import { type OperationContext, openService, perSession } from "../core/context.ts";
+import { defineOperation } from "../core/operation.ts";
+import { guardPool, provisionerOf } from "../core/provisioners.ts";
+import { readDefaultHistory } from "../s3/default-period.ts";
+import { fileSystemChanges, fileSystemEntry, fileSystemList } from "../view/file-system-schemas.ts";
+import { describeFileSystem } from "../view/file-systems.ts";
+import { count, json, noExtraProperties, optionalText, text } from "../view/json-schema.ts";
+
+/** Each entry of a page costs one read of its usage. */
+const PAGE_SIZE = 64;
+
+const allow = ["apiAdmin", "apiProvisioner", "nfs"] as const;
+const name = json.string({ minLength: 1, maxLength: 128 });
+const partialName = json.optional(json.string({ maxLength: 128 }));
+const root = json.object(json.partial({ uid: count, gid: count, mode: count }), {
+  ...noExtraProperties,
+  description: "The owner and mode of the root directory.",
+});
+
+const openConnection = perSession((session) => openService(session, FileSystemConnection));
+
+/** Returns the file systems that the caller may use (invariant A8). */
+export async function openFileSystems(context: OperationContext) {
+  const { client, environment, fileSystems: all } = await openConnection(context);
+  const owner = provisionerOf(context);
+  return { client, environment, fileSystems: owner === undefined ? all : all.restrictTo(owner) };
+}
+
+export const listFileSystems = defineOperation({
+  name: "fs.list",
+  summary: "List file systems",
+  allow,
+  input: { prefix: partialName, after: partialName },
+  output: fileSystemList,
+  async run(context, { prefix = "", after = "" }) {
+    const { fileSystems } = await openFileSystems(context);
+    const describe = await createDescriber(context);
+    const { records, next } = await fileSystems.catalog.listPage(prefix, after, PAGE_SIZE);
+    const entries = await Promise.all(records.filter((each) => !each.removedAtMs).map(describe));
+    return { fileSystems: entries, next: next?.startsWith("~") ? undefined : next };
+  },
+  audit: "read-only",
+});
+
+export const getFileSystem = defineOperation({
+  name: "fs.get",
+  summary: "Get a file system",
+  allow,
+  input: { name },
+  output: fileSystemEntry,
+  run: (context, { name }) => describeResult(context, (fileSystems) => fileSystems.require(name)),
+  audit: "read-only",
+});
+
+export const createFileSystem = defineOperation({
+  name: "fs.create",
+  summary: "Create a file system",
+  allow,
+  input: { name, ...fileSystemChanges, pool: optionalText, root: json.optional(root) },
+  output: fileSystemEntry,
+  async run(context, { name, pool: dataPool, root = {}, ...settings }) {
+    await guardPool(context, FS_SERVICE, dataPool);
+    const historyMs = await readDefaultHistory(context);
+    const options = { settings, root, dataPool, historyMs, author: context.caller.author };
+    return await describeResult(context, (fileSystems) => fileSystems.create(name, options));
+  },
+  audit: ({ name }) => `created file system ${name}`,
+});
+
+export const updateFileSystem = defineOperation({
+  name: "fs.update",
+  summary: "Change a file system",
+  allow,
+  input: { name, ...fileSystemChanges },
+  output: fileSystemEntry,
+  run: (context, { name, ...changes }) =>
+    describeResult(context, (fileSystems) => fileSystems.set(name, changes)),
+  audit: ({ name, clients, ...changes }) =>
+    `changed file system ${name}: ${JSON.stringify({ ...changes, clients })}`,
+});
+
+export const grantFileSystem = defineOperation({
+  name: "fs.grant",
+  summary: "Give a host access to a file system",
+  allow,
+  input: { name, host: name, addresses: json.array(text) },
+  output: "internal",
+  run: async (context, { name, host, addresses }) =>
+    await (await openFileSystems(context)).fileSystems.grant(
+      name,
+      host,
+      addresses,
+      context.caller.signal,
+    ),
+  audit: ({ name, host, addresses }) =>
+    `gave ${host} access to file system ${name} from ${addresses.join(", ")}`,
+});
+
+export const revokeFileSystem = defineOperation({
+  name: "fs.revoke",
+  summary: "Revoke a host's grant, and wait until the servers apply the change",
+  allow,
+  input: { name, host: name },
+  output: "internal",
+  run: async (context, { name, host }) => ({
+    hadGrant: await (await openFileSystems(context)).fileSystems.revoke(
+      name,
+      host,
+      context.caller.signal,
+    ),
+  }),
+  audit: ({ name, host }) => `revoked the access of ${host} to file system ${name}`,
+});
+
+/** The caller passes the result to `finishRemoval`. Repeating it resumes an interrupted removal. */
+export const removeFileSystem = defineOperation({
+  name: "fs.remove",
+  summary: "Start removing a file system with all its files and snapshots",
+  allow,
+  input: { name },
+  output: "internal",
+  async run(context, { name }) {
+    const { fileSystems } = await openFileSystems(context);
+    await fileSystems.checkNotCopied(await fileSystems.require(name));
+    const loss = `removing file system ${name} deletes all its files and snapshots, even if it is mounted`;
+    const outage = `removing file system ${name} breaks its mounts, and its files expire with its history`;
+    return await fileSystems.startRemoval(name, ({ isRemoving }) =>
+      context.caller.confirm?.(isRemoving ? loss : outage),
+    );
+  },
+  audit: ({ name }) => `removed file system ${name}`,
+});
+
+export async function describeResult(
+  context: OperationContext,
+  produce: (fileSystems: FileSystems) => Promise<FileSystemRecord>,
+) {
+  const { fileSystems } = await openFileSystems(context);
+  const describe = await createDescriber(context);
+  return await describe(await produce(fileSystems));
+}
+
+/** The returned function reads the servers once, however many file systems it describes. */
+async function createDescriber(context: Pick<OperationContext, "session">) {
+  const connection = await openConnection(context);
+  const servers = await readRegistrations(context.session.client, "nfs");
+  const endpoint = await tryReadEndpoint(context.session.client);
+  const groups = new Map<string, Promise<GroupRecord | undefined>>();
+  return async (record: FileSystemRecord) => {
+    const { group } = record.settings;
+    if (!groups.has(group))
+      groups.set(group, new ServerGroup(connection.environment, group).read());
+    const tenure = (await groups.get(group))?.tenure;
+    return await describeFileSystem(connection, servers, record, { endpoint, tenure });
+  };
+}

@@ -1,0 +1,182 @@
+/** Forecasts when the cluster will be full, and finds out what uses its space. */
+import { formatBytes, formatQuantity } from "../../cluster/base/format.ts";
+import { DAY_MS } from "../../cluster/base/units.ts";
+import { announce } from "../../cluster/coordination/announcements.ts";
+import { REBUILD_LIMIT_PATH, USAGE_HISTORY_PATH } from "../../cluster/coordination/paths.ts";
+import { readRebuildLimit, rebuildLimit } from "../../cluster/coordination/rebuild-limit.ts";
+import type { JobAlerts } from "../../cluster/jobs/job-alerts.ts";
+import { isPoolNearlyFull } from "../../cluster/map/osd-map-placement.ts";
+import { countPgKinds } from "../../cluster/map/pg-state.ts";
+import type { ClusterStatus } from "../../cluster/message/query.ts";
+import {
+  encode,
+  f64,
+  list,
+  optional,
+  record,
+  type TypeOf,
+  tryDecode,
+} from "../../cluster/wire/codec.ts";
+import { versioned } from "../../cluster/wire/versioned.ts";
+import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
+import { updateNode } from "../../cluster/zookeeper/recipe/update-node.ts";
+import type { LeaderState } from "../../controller/core/controller-state.ts";
+import { summarizePgs } from "../../controller/stats/pg-stats.ts";
+import { computeRebuildLimit } from "../../controller/stats/rebuild-limit.ts";
+import type { OperationContext } from "../core/context.ts";
+import { listUnfinishedRestores, MAX_UNFINISHED_RESTORES } from "../history/unfinished-restores.ts";
+import { formatBucketName } from "../view/buckets.ts";
+import { codesOf } from "../view/incidents.ts";
+import { describeRebuildLimit } from "../view/rebuild-limit.ts";
+
+const MIN_SAMPLES = 8;
+const MAX_SAMPLES = 15;
+/** The warning begins with RAISE_DAYS left, and ends only with more than CLEAR_DAYS. */
+const [RAISE_DAYS, CLEAR_DAYS] = [30, 45];
+/** The rebuild limit can be announced again after this many days below this share of it. */
+const [REARM_DAYS, REARM_SHARE] = [30, 0.9];
+/** A smaller relative change of the rebuild limit is not worth a write. */
+const MIN_LIMIT_CHANGE = 0.002;
+const MAX_MEASURED_BUCKETS = 200;
+const CONTENTS = new Map(Object.entries({ s3: "buckets", block: "volumes", fs: "file systems" }));
+
+/** One sample per day, oldest first. `daysLeft` is set while the warning is raised. */
+const samples = list(record({ wallMs: f64, bytes: f64 }), { max: MAX_SAMPLES });
+export const usageHistory = versioned(1, record({ samples, daysLeft: optional(f64) }));
+type History = TypeOf<typeof usageHistory>;
+
+/**
+ * Samples count stored bytes, which rebalancing does not change. The median daily growth ignores a
+ * single upload or clock step, and the mean accounts for periodic deletion.
+ */
+export function updateForecast(history: History, status: ClusterStatus, wallMs: number): History {
+  const { storedBytes: bytes, usable, tolerance, pgStates, pgCount } = status;
+  if (tolerance === undefined || usable === undefined) return history;
+  let samples = history.samples.filter((sample) => sample.wallMs <= wallMs);
+  if (wallMs - (samples.at(-1)?.wallMs ?? -Infinity) >= DAY_MS)
+    samples = [...samples, { wallMs, bytes }].slice(-MAX_SAMPLES);
+  // While data moves, it takes space on both its old and its new disk.
+  if (countPgKinds(pgStates).clean < pgCount) return { ...history, samples };
+  const growth = (from = { wallMs, bytes }, to = { wallMs, bytes }) =>
+    ((to.bytes - from.bytes) * DAY_MS) / (to.wallMs - from.wallMs);
+  const rates = samples.slice(1).map((sample, at) => growth(samples[at], sample));
+  const median = rates.sort((left, right) => left - right)[(rates.length - 1) >> 1] ?? 0;
+  const bytesPerDay = samples.length < MIN_SAMPLES ? 0 : Math.min(median, growth(samples[0]));
+  const daysLeft = bytesPerDay > 0 ? Math.ceil(usable.bytes / bytesPerDay) : Infinity;
+  const maxDays = history.daysLeft === undefined ? RAISE_DAYS : CLEAR_DAYS;
+  return daysLeft <= maxDays ? { samples, daysLeft } : { samples };
+}
+
+/** A damaged history starts over. */
+export async function checkForecast(
+  client: ZooKeeperClient,
+  status: ClusterStatus,
+  leader: LeaderState | undefined,
+  alerts: JobAlerts,
+) {
+  let history: History = { samples: [] };
+  await updateNode(client, USAGE_HISTORY_PATH, (data) => {
+    const stored = (data && tryDecode(usageHistory, data)) ?? { samples: [] };
+    history = updateForecast(stored, status, client.clock.wallMs());
+    const changed = encode(usageHistory, history);
+    return Buffer.compare(changed, encode(usageHistory, stored)) === 0 ? undefined : changed;
+  });
+  const days = history.daysLeft && formatQuantity(history.daysLeft, "day");
+  const limit = leader && (await checkRebuildLimit(client, status, leader));
+  const note = limit === undefined ? "" : ` ${describeRebuildLimit(limit, status.storedBytes)}.`;
+  if (days)
+    alerts.raise("CAPACITY_FORECAST", `At this rate, it will be full in about ${days}.${note}`);
+}
+
+/** Publishes the rebuild limit, and announces once that it has been passed (invariant C32). */
+async function checkRebuildLimit(
+  client: ZooKeeperClient,
+  { storedBytes, pgStates, pgCount }: ClusterStatus,
+  { pipeline: { published: map }, osds, pgs }: LeaderState,
+): Promise<number | undefined> {
+  if (!map.features.has("safe-recovery")) return undefined;
+  const isClean = countPgKinds(pgStates).clean === pgCount;
+  const bytes = isClean ? computeRebuildLimit(osds, map, summarizePgs(pgs, map)) : undefined;
+  const old = await readRebuildLimit(client);
+  const today = Math.floor(client.clock.wallMs() / DAY_MS);
+  let { lastNearDay } = old;
+  if (lastNearDay !== undefined) {
+    if (storedBytes >= (bytes ?? 0) * REARM_SHARE) lastNearDay = today;
+    else if (today - lastNearDay > REARM_DAYS) lastNearDay = undefined;
+  } else if (bytes !== undefined && storedBytes > bytes) {
+    const advice = "Add disks, delete data, or keep a spare disk ready";
+    await announce(client, "capacity", `${describeRebuildLimit(bytes, storedBytes)}. ${advice}`);
+    lastNearDay = today;
+  }
+  const isSimilar =
+    bytes && old.bytes ? Math.abs(bytes / old.bytes - 1) < MIN_LIMIT_CHANGE : bytes === old.bytes;
+  if (!isSimilar || lastNearDay !== old.lastNearDay)
+    await updateNode(client, REBUILD_LIMIT_PATH, () =>
+      encode(rebuildLimit, { bytes, lastNearDay }),
+    );
+  return bytes;
+}
+
+/** Runs only during a capacity incident, because it measures everything that has history. */
+export async function describeUsage(context: OperationContext, leader: LeaderState | undefined) {
+  if (!leader?.health.checks.some(({ code }) => codesOf("capacity").includes(code))) return [];
+  const map = leader.pipeline.published;
+  const sizes = new Map<string, number>();
+  for (const [pool, { sums }] of summarizePgs(leader.pgs, map).pools) {
+    const { name, application = "" } = map.poolSettings.get(pool) ?? {};
+    const label = CONTENTS.get(application) ?? `pool ${name}`;
+    sizes.set(label, (sizes.get(label) ?? 0) + sums.bytes);
+  }
+  const limit = `Writes stop when any disk is ${Math.round(100 * map.ratios.full)}% full, whatever fills it.`;
+  const lines = [`${limit} Stored: ${formatLargest(sizes)}.`];
+  if (sizes.get("buckets"))
+    lines.push(await describeBuckets(context).catch(() => "The buckets cannot be measured."));
+  if (!map.features.has("history")) return lines;
+  const isNearlyFull = [...map.pools.keys()].some((pool) => isPoolNearlyFull(map, pool));
+  const history = describeHistory(context, isNearlyFull);
+  return lines.concat(await history.catch(() => "History cannot be measured; see kelp history."));
+}
+
+async function describeHistory(context: OperationContext, isNearlyFull: boolean) {
+  const subjects = await (await import("../history/providers.ts")).listAllSubjects(context);
+  const sizes = new Map<string, number>();
+  for (const { target, bytes } of subjects)
+    if (bytes) sizes.set(target, (sizes.get(target) ?? 0) + bytes);
+  const total = formatBytes([...sizes.values()].reduce((sum, bytes) => sum + bytes, 0));
+  const lines = sizes.size > 0 ? [`History uses ${total}.`] : [];
+  const restores = await listUnfinishedRestores(context.session.client);
+  const sources = new Map(
+    [...sizes].filter(([name]) => restores?.some(({ subject }) => subject === name)),
+  );
+  for (const name of sources.keys()) sizes.delete(name);
+  if (sources.size > 0) lines.push(`Unfinished restores need ${formatLargest(sources)}; keep it.`);
+  // A damaged or full record may omit a restore (invariant H16).
+  if (sizes.size > 0 && restores && restores.length < MAX_UNFINISHED_RESTORES)
+    lines.push(
+      `kelp history purge TARGET would free ${formatLargest(sizes)}. That permanently erases the deleted and overwritten data.`,
+    );
+  if (isNearlyFull && subjects.some(({ target }) => !target.startsWith("s3:")))
+    lines.push("In nearly full pools, most snapshots are skipped. History still expires.");
+  return lines;
+}
+
+async function describeBuckets(context: OperationContext): Promise<string> {
+  const { buckets } = await (await import("../s3/gateway.ts")).openIndex(context);
+  const sizes = new Map<string, number>();
+  for await (const bucket of buckets.listAll()) {
+    if (sizes.size === MAX_MEASURED_BUCKETS)
+      return `Largest of the first ${sizes.size} buckets: ${formatLargest(sizes)}.`;
+    const { bytes } = await buckets.usage({
+      ...bucket,
+      index: buckets.getIndex(bucket.id, bucket),
+    });
+    const note = bucket.versioning === "off" ? "" : " with its old versions";
+    sizes.set(formatBucketName(bucket) + note, bytes);
+  }
+  return `Largest buckets: ${formatLargest(sizes)}.`;
+}
+
+function formatLargest(sizes: ReadonlyMap<string, number>): string {
+  const largest = [...sizes].sort((left, right) => right[1] - left[1]).slice(0, 3);
+  return largest.map(([name, bytes]) => `${formatBytes(bytes)} in ${name}`).join(", ") || "none";
+}

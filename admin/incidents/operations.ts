@@ -1,0 +1,27 @@
+/** Reads the causes that the active controller has published, and derives the incidents. */
+import { INCIDENTS_PATH, PATHS } from "../../cluster/coordination/paths.ts";
+import type { ClusterStatus, HealthReport } from "../../cluster/message/query.ts";
+import { tryDecode } from "../../cluster/wire/codec.ts";
+import { currentLeader } from "../../cluster/zookeeper/recipe/leader-election.ts";
+import { readNode } from "../../cluster/zookeeper/recipe/update-node.ts";
+import type { OperationContext } from "../core/context.ts";
+import { findingsRecord, groupIncidents } from "../view/incidents.ts";
+
+/** Ignores the record of an earlier controller, because an older build would never replace it. */
+export async function readIncidents({ session }: OperationContext, status: ClusterStatus) {
+  const node = await readNode(session.client, INCIDENTS_PATH);
+  const stored = node && tryDecode(findingsRecord, node.data);
+  const leader = await currentLeader(session.client, PATHS.controller);
+  return groupIncidents(status, stored?.term === leader?.path ? stored : undefined);
+}
+
+/** Adds the incidents to `report`, or to the current report. A gateway may read only the checks. */
+export async function readHealth(context: OperationContext, report?: HealthReport) {
+  if (context.caller.role === "gateway") {
+    const { health } = await context.request({ type: "queryHealth" }, "health");
+    return { ...health, incidents: groupIncidents({ health }) };
+  }
+  const { status } = await context.request({ type: "queryStatus" }, "status");
+  const health = report ?? status.health;
+  return { ...health, incidents: await readIncidents(context, { ...status, health }) };
+}

@@ -1,0 +1,239 @@
+/** Operations on the history of buckets, volumes and file systems (invariant H13). */
+import { MAX_TIME_MS } from "../../client/class/bucket-index/index-values.ts";
+import { formatBytes, shellQuote } from "../../cluster/base/format.ts";
+import {
+  errorWithHint,
+  isOperationError,
+  OperationError,
+  usageError,
+} from "../../cluster/base/operation-error.ts";
+import { decodeDamageList } from "../../cluster/coordination/damage-list.ts";
+import { checkHistoryPeriod } from "../../cluster/coordination/history-clock.ts";
+import { readLosses } from "../../cluster/coordination/loss-list.ts";
+import { BACKUP_PLAN_PATH, damagePath } from "../../cluster/coordination/paths.ts";
+import { readNode } from "../../cluster/zookeeper/recipe/update-node.ts";
+import { restorePath } from "../backup/restore.ts";
+import type { OperationContext } from "../core/context.ts";
+import { defineOperation } from "../core/operation.ts";
+import type { HistoryEntry, HistoryProvider, PurgedRange } from "../history/provider.ts";
+import { listAllSubjects, openProvider } from "../history/providers.ts";
+import { endRestores, listUnfinishedRestores } from "../history/unfinished-restores.ts";
+import * as views from "../view/history.ts";
+import { count, json, optionalFlag, optionalText, timeMs } from "../view/json-schema.ts";
+import { accountForLosses } from "./losses.ts";
+import { mayUseBackups, restoreLatest } from "./restore-source.ts";
+
+const allow = ["apiAdmin", "apiUser"] as const;
+const target = json.string({ maxLength: 16_384, description: views.TARGET_SYNTAX });
+const time = json.integer({ ...timeMs, minimum: 0, maximum: MAX_TIME_MS });
+
+export const listHistory = defineOperation({
+  name: "history.list",
+  summary: "List what keeps history, including removed buckets, volumes and file systems",
+  allow,
+  input: { kind: json.optional(json.enum(views.HISTORY_KINDS)), name: optionalText },
+  output: json.array(views.subjectView),
+  run: (context, { kind, name }) => listAllSubjects(context, kind, name),
+  audit: "read-only",
+});
+
+export const listHistoryEntries = defineOperation({
+  name: "history.entry.list",
+  summary: "List the earlier states of a path",
+  allow: [],
+  input: { target },
+  output: "internal",
+  async run(context, { target }, consume: (all: AsyncIterable<HistoryEntry>) => Promise<void>) {
+    const { provider, ...source } = await openTarget(context, target);
+    await consume(provider.listEntries(source));
+  },
+  audit: "read-only",
+});
+
+export const browseHistory = defineOperation({
+  name: "history.browse",
+  summary: "List a folder of a bucket or a file system as it was at an earlier time",
+  allow,
+  input: { target, atMs: json.matching(/^[0-9]{1,15}$/), after: optionalText },
+  output: views.pastPageView,
+  async run(context, { target, atMs, after }) {
+    const { provider, ...source } = await openTarget(context, target);
+    if (provider.browse === undefined) throw usageError(`${target} has no folders`);
+    return await provider.browse(source, Number(atMs), after);
+  },
+  // Names are user data, so this is not declared read-only (invariant A4).
+  audit: () => undefined,
+});
+
+export const setHistory = defineOperation({
+  name: "history.set",
+  summary: "Turn history on, or extend it",
+  allow: ["apiAdmin"],
+  input: { target, periodMs: count },
+  output: "internal",
+  async run(context, { target, periodMs }) {
+    checkHistoryPeriod(periodMs);
+    const { provider, name, path } = await openTarget(context, target);
+    if (path !== "") throw usageError(`cannot set a period for a path; use the name ${name}`);
+    const hint = "Use the kelp command with the cluster key or an admin credential.";
+    const refusal = errorWithHint("DENIED", "the admin API cannot shorten history", hint);
+    try {
+      await provider.setPeriod(name, periodMs, () => {
+        throw refusal;
+      });
+    } catch (error) {
+      if (error !== refusal || context.caller.role === "apiAdmin") throw error;
+      const age = periodMs === 0 ? "" : ` that is older than ${views.formatPeriod(periodMs)}`;
+      context.caller.confirm?.(`this permanently erases the history of ${target}${age}`);
+      await context.audit(`started to erase the history of ${target}${age}`);
+      await context.announce("protection", `is erasing the history of ${target}${age}`);
+      await provider.setPeriod(name, periodMs, () => {});
+    }
+  },
+  audit: ({ target, periodMs }) => `set history of ${target} to ${views.formatPeriod(periodMs)}`,
+});
+
+export const purgeHistory = defineOperation({
+  name: "history.purge",
+  summary: "Erase history",
+  allow: [],
+  input: { target, beforeMs: json.optional(time) },
+  output: "internal",
+  async run(context, { target, beforeMs }) {
+    const { provider, ...source } = await openTarget(context, target);
+    const age = beforeMs === undefined ? "" : ` before ${views.formatInstant(beforeMs)}`;
+    const ranges = await provider.previewPurge(source, beforeMs ?? Infinity);
+    if (ranges.length === 0) {
+      const reason = age
+        ? `any snapshot${age} is still needed for later times`
+        : "it has no snapshots";
+      const summary = `Nothing of ${target} was purged or freed: ${reason}.`;
+      return { isPurged: false, bytes: 0, summary };
+    }
+    const isMeasured = ranges.every((each) => each.bytes !== undefined);
+    const bytes = isMeasured ? ranges.reduce((sum, each) => sum + (each.bytes ?? 0), 0) : undefined;
+    const heading = `this permanently erases history of ${target}. You can no longer restore:`;
+    const losses = ranges.map((each) => `- ${describeRange(each)}`);
+    const { client } = context.session;
+    const subject = views.formatTarget({ ...source, path: "" });
+    if ((await listUnfinishedRestores(client))?.some((each) => each.subject === subject))
+      losses.push("A restore from this history is unfinished, and may need that data.");
+    context.caller.confirm?.([heading, ...losses, describeFreed(bytes)].join("\n  "));
+    const change = `started to purge the history of ${redact(target)}${age}`;
+    await context.audit(change);
+    await context.announce("deletion", change);
+    await provider.purge(source, beforeMs ?? Infinity);
+    if (beforeMs === undefined) await endRestores(client, subject, source.path);
+    return { isPurged: true, bytes, summary: `Purged. ${describeFreed(bytes)}` };
+  },
+  audit: ({ target }, { isPurged }) =>
+    `${isPurged ? "purged" : "found nothing to purge in"} the history of ${redact(target)}`,
+});
+
+export const restore = defineOperation({
+  name: "history.restore",
+  summary: "Start or preview a restore",
+  allow,
+  input: {
+    target,
+    ...json.partial({ atMs: time, versionId: json.string({ maxLength: 128 }), to: target }),
+    deletesNewer: optionalFlag,
+    isDryRun: optionalFlag,
+    confirm: json.optional(json.boolean({ description: "Accepts the warnings of the dry run." })),
+    fromBackup: json.optional(json.boolean({ description: "Only in the CLI." })),
+  },
+  output: views.restoreView,
+  async run(context, { target, versionId, deletesNewer = false, isDryRun = false, ...input }) {
+    if ((input.atMs === undefined) === (versionId === undefined))
+      throw usageError('specify either a time, as in --at "2h ago", or a version ID');
+    const { provider, kind, ...source } = await openTarget(context, target);
+    if (versionId !== undefined && (kind !== "bucket" || deletesNewer))
+      throw usageError("a version ID needs an object, and cannot be combined with --delete");
+    const to = input.to === undefined ? undefined : views.parseTarget(input.to);
+    if (to && to.kind !== kind) throw usageError(`cannot restore ${target} to a ${to.kind}`);
+    if (to) to.path ||= source.path;
+    if (!isDryRun) await context.audit(`requested a restore of ${redact(target)}`);
+    const options = { atMs: input.atMs ?? 0, versionId, to, deletesNewer, isDryRun };
+    const warnings: string[] = [];
+    const confirm = (...added: string[]) => {
+      warnings.push(...added);
+      if (warnings.length > 0 && !isDryRun && !input.confirm)
+        throw new OperationError("UNCONFIRMED", warnings.join("\n  "));
+    };
+    const checksData = await mayHaveLostData(context, kind);
+    const request = { ...source, ...options, confirm, checksData };
+    const mayUseBackup = mayUseBackups(context);
+    const useBackup = async (failure: OperationError) => {
+      if (versionId !== undefined || !(await context.session.client.exists(BACKUP_PLAN_PATH)))
+        throw failure;
+      const report = mayUseBackup ? await restorePath(context, kind, request) : undefined;
+      if (report !== undefined) return report;
+      const command = `kelp restore ${shellQuote(target)} --at ${views.formatInstant(options.atMs)}`;
+      const hint = mayUseBackup
+        ? "No backup of it was finished by then; see kelp backup ls."
+        : `An admin can run ${command}${input.to ? ` --to ${shellQuote(input.to)}` : ""} --dry-run to try the off-site backups.`;
+      const { code, message, reason } = failure;
+      throw new OperationError(code, `${message}\n  ${hint}`, reason ? { reason } : {});
+    };
+    const fallBack = async (error: unknown) => {
+      if (!isOperationError(error) || !(await isBeyondHistory(provider, source.name, error)))
+        throw error;
+      return await useBackup(error);
+    };
+    const problem = `cannot restore ${target} from a backup of that time`;
+    const losses = await readLosses(context.session.client);
+    const report = input.fromBackup
+      ? await useBackup(new OperationError("NOT_FOUND", problem))
+      : await restoreLatest(context, kind, provider, request).catch(fallBack);
+    const subject = views.formatTarget({ kind, name: source.name });
+    if (!isDryRun && report.failed === 0)
+      await endRestores(context.session.client, subject, source.path, report.usedMs);
+    const destination = views.formatTarget({ kind, ...(report.destination ?? to ?? source) });
+    const accounted = await accountForLosses(context, losses, { ...request, kind }, report);
+    return { ...accounted, destination, warnings };
+  },
+  audit({ target, isDryRun }, { destination, usedMs }) {
+    const source = `${redact(target)} as of ${views.formatInstant(usedMs)}`;
+    return isDryRun ? undefined : `restored ${redact(destination)} from ${source}`;
+  },
+});
+
+function describeRange({ fromMs, untilMs, removedAtMs = Infinity }: PurgedRange): string {
+  const from = fromMs ? ` from ${views.formatInstant(fromMs)}` : "";
+  if (untilMs < removedAtMs) return `its states${from} until ${views.formatInstant(untilMs)}`;
+  if (removedAtMs === Infinity) return `its states${from} until now`;
+  return `any of its data from before its removal at ${views.formatInstant(removedAtMs)}`;
+}
+
+function describeFreed(bytes: number | undefined): string {
+  if (bytes === undefined) return "The space that this frees cannot be measured; see kelp check.";
+  if (bytes > 0) return `This frees up to ${formatBytes(bytes)} of data, in the background.`;
+  return "This frees nothing: current data, later history, snapshots or clones use the same space.";
+}
+
+async function isBeyondHistory(provider: HistoryProvider, name: string, error: OperationError) {
+  if (error.reason === "BEFORE_HISTORY") return true;
+  if (error.code !== "NOT_FOUND") return false;
+  for await (const _ of provider.listSubjects(name)) return false;
+  return true;
+}
+
+/** Checking all data would make every restore as slow as `kelp check` (invariant H17). */
+async function mayHaveLostData(context: OperationContext, kind: views.HistoryKind) {
+  const role = ({ bucket: "gateway", volume: "nbd", fs: "nfs" } as const)[kind];
+  const node = await readNode(context.session.client, damagePath(role));
+  return !node || decodeDamageList(node.data).length > 0 || (await context.map()).lostPgs.size > 0;
+}
+
+async function openTarget(context: OperationContext, text: string) {
+  const target = views.parseTarget(text);
+  if (!(await context.map()).features.has("history"))
+    throw errorWithHint("REJECTED", "history needs a finished upgrade", "See kelp versions.");
+  return { provider: await openProvider(context, target.kind), ...target };
+}
+
+/** Omits the path, because the role read-only sees the security log. */
+function redact(text: string): string {
+  const target = views.parseTarget(text);
+  return views.formatTarget({ ...target, path: target.path && "..." });
+}

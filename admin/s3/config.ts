@@ -1,0 +1,195 @@
+/** Operations on the central configuration, including the storage classes that it defines. */
+import {
+  errorWithHint,
+  type OperationError,
+  toUsageError,
+  usageError,
+} from "../../cluster/base/operation-error.ts";
+import type { ConfigTable } from "../../cluster/config/config-value.ts";
+import {
+  hasSetting,
+  listCentralConfig,
+  removeCentral,
+  setCentralConfig,
+} from "../../cluster/coordination/central-config.ts";
+import {
+  API_SETTINGS,
+  daemonTypeOf,
+  findOverrides,
+  GLOBAL,
+} from "../../cluster/coordination/config-scopes.ts";
+import { readLatestMap } from "../../cluster/coordination/map-reader.ts";
+import { GATEWAY_APPLICATION } from "../../cluster/map/pool-info.ts";
+import type { ZooKeeperClient } from "../../cluster/zookeeper/client/client.ts";
+import { gatewayConfig } from "../../gateway/daemon/gateway-config.ts";
+import { BUILT_IN_CLASSES } from "../../gateway/service/storage-classes.ts";
+import { storedClass } from "../../gateway/store/bucket-class.ts";
+import { readSetting } from "../../gateway/store/buckets.ts";
+import { readRecordedPools } from "../../gateway/store/pools.ts";
+import type { OperationContext } from "../core/context.ts";
+import { defineOperation } from "../core/operation.ts";
+import { guardSetting } from "../core/safeguards.ts";
+import { formatBucketName } from "../view/buckets.ts";
+import { formatUnknownName } from "../view/did-you-mean.ts";
+import { json, text } from "../view/json-schema.ts";
+import { listPools } from "../view/pools.ts";
+import { CONFIG_TABLES, describeSettings, resolveSettings } from "../view/settings.ts";
+
+const CLASSES_KEY = { who: "gateway", name: "storage-classes" } as const;
+const CLASSES = gatewayConfig.storageClasses;
+
+const who = json.string({
+  description:
+    "global, a daemon type (controller, osd, gateway, monitor, nfs) or a daemon (osd.3).",
+});
+
+export const setSetting = defineOperation({
+  name: "config.set",
+  summary: "Set a setting",
+  allow: ["apiAdmin"],
+  input: { who, name: text, text: json.string({ maxLength: 1_024 }) },
+  output: "internal",
+  async run(context, { who, name, text }) {
+    const { client } = context.session;
+    if (!hasSetting(requireTable(who), name)) throw unknownSettingError(name);
+    guardSetting(context, name);
+    if (name === CLASSES_KEY.name) {
+      throw usageError(
+        `cannot set ${name} directly; use kelp gateway class, which checks the pool`,
+      );
+    }
+    const pools = name === "snapshot-pool" ? listPools(await context.map()) : [];
+    if (pools.some((pool) => pool.name === text && pool.erasure))
+      throw usageError(`pool ${text} is erasure-coded; snapshots need a replicated pool`);
+    await setCentralConfig(client, CONFIG_TABLES, { who, name, text }).catch((error: unknown) => {
+      throw toUsageError(error);
+    });
+    const covered = findOverrides(await listCentralConfig(client), { who, name });
+    return { who, name, value: text, covered };
+  },
+  announce: ({ name }) => !API_SETTINGS.includes(name) && "protection",
+  audit: ({ who, name, text }) => `set ${name} to ${text} for ${who}`,
+});
+
+export const removeSetting = defineOperation({
+  name: "config.remove",
+  summary: "Remove a setting",
+  allow: ["apiAdmin"],
+  input: { who, name: text },
+  output: "internal",
+  async run(context, { who, name }) {
+    const { client } = context.session;
+    guardSetting(context, name);
+    const isRemoved = await removeCentral(client, { who, name });
+    const settings = resolveSettings(findTable(who) ?? {}, await listCentralConfig(client), who);
+    const { value, source } = settings.find((each) => each.name === name) ?? {};
+    return { who, name, isRemoved, value, source };
+  },
+  announce: ({ name }) => !API_SETTINGS.includes(name) && "protection",
+  audit: ({ who, name }, { isRemoved }) =>
+    isRemoved ? `removed the setting ${name} for ${who}` : undefined,
+});
+
+export const setStorageClass = defineOperation({
+  name: "storage-class.set",
+  summary: "Store new objects of a class in a pool",
+  allow: [],
+  input: { name: text, pool: text },
+  output: "internal",
+  async run(context, { name, pool }) {
+    const { client } = context.session;
+    const map = await readLatestMap(client);
+    const [id, settings] = [...map.poolSettings].find(([, each]) => each.name === pool) ?? [];
+    if (settings === undefined) {
+      const hint = "Create it first with kelp pool create.";
+      throw errorWithHint("REJECTED", `pool "${pool}" does not exist`, hint);
+    }
+    const isFree = settings.application === "" || settings.application === GATEWAY_APPLICATION;
+    if (!isFree || id === (await readRecordedPools(client))?.index) {
+      const problem = `pool "${pool}" holds ${isFree ? "the bucket index" : `${settings.application} data`}`;
+      throw errorWithHint("REJECTED", problem, "Use another pool.");
+    }
+    const classes = (await readClasses(client)).set(name, pool);
+    if (CLASSES.parse(CLASSES.format(classes))?.get(name) !== pool) {
+      throw usageError(`cannot define storage class "${name}": expected ${CLASSES.expects}`);
+    }
+    // The application tag lets gateways use the pool. Renaming or deleting it then needs --force.
+    await context.execute({
+      type: "poolSet",
+      name: pool,
+      application: GATEWAY_APPLICATION,
+      confirm: false,
+    });
+    await writeClasses(client, classes);
+    return { name, pool };
+  },
+  // Every bucket owner can then move data to the pool, which may be less redundant.
+  announce: () => "protection",
+  audit: ({ name, pool }) => `set storage class ${name} to pool ${pool}`,
+});
+
+export const removeStorageClass = defineOperation({
+  name: "storage-class.remove",
+  summary: "Remove a storage class",
+  allow: [],
+  input: { name: text },
+  output: "internal",
+  async run(context, { name }) {
+    const { client } = context.session;
+    const classes = await readClasses(client);
+    const noun = { kind: "class", plural: "classes" };
+    if (!classes.delete(name)) throw usageError(formatUnknownName(noun, name, [...classes.keys()]));
+    await checkNotDefault(context, name);
+    await writeClasses(client, classes);
+    return { name };
+  },
+  audit: ({ name }) => `removed storage class ${name}`,
+});
+
+/** Uploads to a bucket fail if its default class does not exist. */
+async function checkNotDefault(context: OperationContext, name: string): Promise<void> {
+  if (BUILT_IN_CLASSES.includes(name) || !(await readRecordedPools(context.session.client))) return;
+  const { openIndex } = await import("./gateway.ts");
+  for await (const bucket of (await openIndex(context)).buckets.listAll()) {
+    if (readSetting(bucket, "storageClass", storedClass)?.name !== name) continue;
+    const problem = `${name} is the default class of bucket ${formatBucketName(bucket)}`;
+    throw errorWithHint("REJECTED", problem, "Change that first with kelp bucket set --class.");
+  }
+}
+
+export async function readClasses(client: ZooKeeperClient): Promise<Map<string, string>> {
+  const entries = await listCentralConfig(client);
+  const entry = entries.find(
+    ({ who, name }) => who === CLASSES_KEY.who && name === CLASSES_KEY.name,
+  );
+  return new Map(entry && CLASSES.parse(entry.text));
+}
+
+async function writeClasses(client: ZooKeeperClient, classes: ReadonlyMap<string, string>) {
+  if (classes.size === 0) await removeCentral(client, CLASSES_KEY);
+  else
+    await setCentralConfig(client, CONFIG_TABLES, {
+      ...CLASSES_KEY,
+      text: CLASSES.format(classes),
+    });
+}
+
+function findTable(who: string): ConfigTable | undefined {
+  const tables: Readonly<Record<string, ConfigTable>> = CONFIG_TABLES;
+  const kind = daemonTypeOf(who);
+  return Object.hasOwn(tables, kind) ? tables[kind] : undefined;
+}
+
+export function requireTable(who: string): ConfigTable {
+  // A global setting applies to every daemon type that defines it.
+  if (who === GLOBAL) return Object.assign({}, ...Object.values(CONFIG_TABLES));
+  const table = findTable(who);
+  if (table !== undefined) return table;
+  const known = [GLOBAL, ...Object.keys(CONFIG_TABLES)];
+  throw usageError(formatUnknownName({ kind: "daemon type", plural: "types" }, who, known));
+}
+
+export function unknownSettingError(name: string): OperationError {
+  const known = describeSettings(CONFIG_TABLES).map((help) => help.name);
+  return usageError(formatUnknownName({ kind: "setting" }, name, known));
+}

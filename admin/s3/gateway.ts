@@ -1,0 +1,323 @@
+/** Operations on the gateways' index pool: master keys, webhooks and garbage collection. */
+import { randomBytes, randomUUID } from "node:crypto";
+import { hostname } from "node:os";
+import { deriveGatewaySecrets } from "../../cluster/auth/secrets.ts";
+import { TextSeal } from "../../cluster/auth/text-seal.ts";
+import { isClusterError } from "../../cluster/base/error.ts";
+import { formatBytes, sanitize } from "../../cluster/base/format.ts";
+import {
+  errorWithHint,
+  isOperationError,
+  OperationError,
+  usageError,
+} from "../../cluster/base/operation-error.ts";
+import { loadConfig } from "../../cluster/config/config.ts";
+import { Secret } from "../../cluster/config/config-value.ts";
+import { listCentralConfig } from "../../cluster/coordination/central-config.ts";
+import { GLOBAL } from "../../cluster/coordination/config-scopes.ts";
+import { readLatestMap } from "../../cluster/coordination/map-reader.ts";
+import { JobAlerts } from "../../cluster/jobs/job-alerts.ts";
+import { GATEWAY_APPLICATION } from "../../cluster/map/pool-info.ts";
+import type { PoolDfRow } from "../../cluster/message/query.ts";
+import { realClock } from "../../cluster/runtime/real-clock.ts";
+import { gatewayConfig } from "../../gateway/daemon/gateway-config.ts";
+import { surveyReads } from "../../gateway/jobs/read-survey.ts";
+import { isServiceError } from "../../gateway/service-error.ts";
+import { BucketCatalog } from "../../gateway/store/bucket-catalog.ts";
+import { Buckets } from "../../gateway/store/buckets.ts";
+import {
+  type CollectorOptions,
+  collectGarbage,
+  collectUnpinned,
+  measureGarbage,
+} from "../../gateway/store/collector.ts";
+import { KeyStore } from "../../gateway/store/key-store.ts";
+import { CLUSTER_TIMEOUT_MS } from "../../gateway/store/operation.ts";
+import { createRootMarker, readRecordedPools } from "../../gateway/store/pools.ts";
+import { AccountStore } from "../../gateway/swift/account-store.ts";
+import {
+  isWebhookName,
+  summarizeWebhook,
+  validateWebhook,
+} from "../../gateway/webhooks/webhook.ts";
+import { WebhookClient } from "../../gateway/webhooks/webhook-client.ts";
+import { WebhookStore } from "../../gateway/webhooks/webhook-store.ts";
+import { OperationContext, openOsds, perSession } from "../core/context.ts";
+import { defineOperation } from "../core/operation.ts";
+import { unknownNameError } from "../view/did-you-mean.ts";
+import { json, optionalFlag, text } from "../view/json-schema.ts";
+import { type MasterKeyView, masterKeyName, masterKeyView, webhookView } from "../view/schemas.ts";
+
+const allow = ["apiAdmin", "gateway"] as const;
+
+/** Returns an ID in the gateways' format, which jobs parse to find the bucket of a shard. */
+export function newId(): string {
+  return `${randomBytes(8).toString("hex")}.${randomBytes(4).toString("hex")}`;
+}
+
+/** Opens the bucket metadata. */
+export const openIndex = perSession(async (session) => {
+  const { client: zookeeper, timeoutMs = CLUSTER_TIMEOUT_MS } = session;
+  const pools = await readRecordedPools(zookeeper);
+  const map = await readLatestMap(zookeeper);
+  if (pools === undefined || !map.pools.has(pools.index)) {
+    const message = "this cluster has no gateway pools; start a gateway with kelp gateway run";
+    throw new OperationError("NO_GATEWAY", message);
+  }
+  const client = await openOsds({ session });
+  const timed: CollectorOptions["client"] = {
+    operate: (at, steps) => client.operate(at, steps, { timeoutMs }),
+    mayHaveReverted: (pool) => client.mayHaveReverted(pool),
+    list: (pool, options) => client.list(pool, { timeoutMs, ...options }),
+  };
+  const marker = createRootMarker(zookeeper, pools.index);
+  const index = { client: timed, pool: pools.index, marker, clock: zookeeper.clock };
+  const audit = (text: string, author = `kelp@${hostname()}`) =>
+    new OperationContext(session, { role: "admin", author }).audit(text);
+  const features = () => client.map?.features;
+  const readDefaultHistory = async () =>
+    (await readGatewayConfig({ session })).values.defaultHistory;
+  const buckets = new Buckets({ ...index, newId, audit, features, readDefaultHistory });
+  const collector: CollectorOptions = { ...index, stripes: { client: timed, pool: pools.data } };
+  return { client, pools, index, buckets, collector };
+});
+
+export const openMasterKeys = perSession(async (session) => {
+  const { index } = await openIndex({ session });
+  return new KeyStore({ ...index, keyring: session.keyring, randomBytes });
+});
+
+export const openWebhooks = perSession(async (session) => {
+  const { index } = await openIndex({ session });
+  return new WebhookStore(index, deriveGatewaySecrets(session.keyring, "webhooks"), randomBytes);
+});
+
+export async function openAccounts(context: Pick<OperationContext, "session">) {
+  const { index } = await openIndex(context);
+  return new AccountStore(new BucketCatalog(index).ownerLists, index.clock);
+}
+
+export const openTempUrlSeal = perSession(async (session) => {
+  const { client } = await openIndex({ session });
+  await client.ready();
+  const secrets = deriveGatewaySecrets(session.keyring, "tempUrlKeys");
+  return new TextSeal(secrets, () => client.map?.features);
+});
+
+export const listMasterKeys = defineOperation({
+  name: "kms.list",
+  summary: "List master keys",
+  allow,
+  input: {},
+  output: json.array(masterKeyView),
+  run: async (context) => await (await openMasterKeys(context)).list(),
+  audit: "read-only",
+});
+
+export const createMasterKey = defineOperation({
+  name: "kms.create",
+  summary: "Create a master key",
+  allow,
+  input: { name: masterKeyName },
+  output: masterKeyView,
+  run: (context, { name }) => changeKey(context, name, (keys) => keys.create(name)),
+  audit: ({ name }) => `created master key ${name}`,
+});
+
+export const rotateMasterKey = defineOperation({
+  name: "kms.rotate",
+  summary: "Rotate a master key",
+  allow,
+  input: { name: masterKeyName },
+  output: masterKeyView,
+  run: (context, { name }) => changeKey(context, name, (keys) => keys.rotate(name)),
+  audit: ({ name }) => `rotated master key ${name}`,
+});
+
+export const updateMasterKey = defineOperation({
+  name: "kms.update",
+  summary: "Enable or disable a master key",
+  allow,
+  input: { name: masterKeyName, isEnabled: json.boolean() },
+  output: masterKeyView,
+  run: (context, { name, isEnabled }) =>
+    changeKey(context, name, (keys) => keys.setEnabled(name, isEnabled)),
+  announce: ({ isEnabled }) => !isEnabled && "protection",
+  audit: ({ name, isEnabled }) => `${isEnabled ? "enabled" : "disabled"} master key ${name}`,
+});
+
+async function changeKey(
+  context: OperationContext,
+  name: string,
+  change: (keys: KeyStore) => Promise<MasterKeyView>,
+) {
+  const keys = await openMasterKeys(context);
+  return await change(keys).catch(async (error: unknown) => {
+    if (!isOperationError(error, "NOT_FOUND")) throw error;
+    const names = (await keys.list()).map((key) => key.name);
+    throw unknownNameError("key", name, names);
+  });
+}
+
+export const listWebhooks = defineOperation({
+  name: "webhook.list",
+  summary: "List webhooks",
+  allow,
+  input: {},
+  output: json.array(webhookView),
+  async run(context) {
+    const states = (await (await openWebhooks(context)).list()) ?? [];
+    return states.map(({ webhook, backlog }) => summarizeWebhook(webhook, backlog));
+  },
+  audit: "read-only",
+});
+
+/** Not for API admins, who could make the gateways send requests to any address in their network. */
+export const putWebhook = defineOperation({
+  name: "webhook.put",
+  summary: "Add a webhook, or replace its settings",
+  allow: ["gateway"],
+  input: {
+    name: text,
+    url: text,
+    owners: json.array(text),
+    ...json.partial({ token: text, signingSecret: text, ca: text, replace: json.boolean() }),
+  },
+  output: webhookView,
+  async run(context, { replace, token, signingSecret, ...input }) {
+    const { name } = input;
+    const hide = (value: string | undefined) => (value === undefined ? value : new Secret(value));
+    const settings = { ...input, token: hide(token), signingSecret: hide(signingSecret) };
+    const problem = validateWebhook(settings);
+    if (problem !== undefined) throw usageError(problem);
+    const store = await openWebhooks(context);
+    const added = replace ? await store.replace(settings) : await store.add(settings);
+    if (added !== undefined) return summarizeWebhook(added, (await store.get(name))?.backlog);
+    if (replace) throw await unknownWebhook(store, name);
+    throw errorWithHint(
+      "EXISTS",
+      `webhook ${name} already exists`,
+      "Pass --replace to change its settings.",
+    );
+  },
+  audit: ({ name, replace }, { origin }) =>
+    `${replace ? "replaced" : "added"} webhook ${name} for ${origin}`,
+});
+
+export const testWebhook = defineOperation({
+  name: "webhook.test",
+  summary: "Post a test event to a webhook",
+  allow: ["gateway"],
+  input: { name: text },
+  output: "internal",
+  async run(context, { name }) {
+    const store = await openWebhooks(context);
+    const found = await store.get(name);
+    if (found === undefined) throw await unknownWebhook(store, name);
+    const event = { Service: "Amazon S3", Event: "s3:TestEvent", Time: new Date().toISOString() };
+    const client = new WebhookClient(realClock);
+    await client
+      .post(found.webhook, { id: randomUUID(), body: JSON.stringify(event) })
+      .catch((cause: Error) => {
+        const message = `webhook ${name} did not accept the test event: ${sanitize(cause.message)}`;
+        throw new OperationError("FAILED", message, { cause });
+      })
+      .finally(() => client.close());
+    return { name };
+  },
+  audit: "read-only",
+});
+
+export const removeWebhook = defineOperation({
+  name: "webhook.remove",
+  summary: "Remove a webhook and discard its undelivered events",
+  allow,
+  input: { name: text },
+  output: "internal",
+  async run(context, { name }) {
+    context.caller.confirm?.(`removing webhook ${name} discards its undelivered events`);
+    const store = await openWebhooks(context);
+    if (isWebhookName(name) && (await store.remove(name))) return { name, removed: true };
+    throw await unknownWebhook(store, name);
+  },
+  audit: ({ name }) => `removed webhook ${name}`,
+});
+
+async function unknownWebhook(store: WebhookStore, name: string): Promise<OperationError> {
+  const names = ((await store.list()) ?? []).map(({ webhook }) => webhook.name);
+  return unknownNameError("webhook", name, names);
+}
+
+export const runGarbageCollection = defineOperation({
+  name: "gateway.gc",
+  summary: "Collect deleted S3 data, concurrently with the gateways",
+  allow: ["gateway"],
+  input: { skipGracePeriod: optionalFlag },
+  output: "internal",
+  async run(context, { skipGracePeriod }) {
+    const { progress, signal = new AbortController().signal } = context.caller;
+    const { client, collector } = await openIndex(context);
+    await client.ready();
+    if (client.mayHaveReverted(collector.pool)) {
+      const problem =
+        "garbage collection is paused, because a PG of the index pool was declared lost";
+      throw errorWithHint("REJECTED", problem, "Run kelp check.");
+    }
+    const alerts = new JobAlerts();
+    const measure = () => measureGarbage({ ...collector, alerts });
+    let collectedBytes = 0;
+    let silentGateways: readonly string[] = [];
+    const findPinned = async () => {
+      if (silentGateways.length > 0) return undefined;
+      const survey = await surveyReads(context.session.client, collector, randomUUID());
+      silentGateways = survey.unresponsive;
+      return silentGateways.length === 0 ? survey.pinned : undefined;
+    };
+    const garbageBytes = await measure();
+    const onDeleted = (bytes: number): void => {
+      collectedBytes += bytes;
+      const total = Math.max(garbageBytes, collectedBytes, 1);
+      const label = `${formatBytes(collectedBytes)} of ${formatBytes(total)}`;
+      progress?.showFraction("collecting", collectedBytes / total, label);
+    };
+    const gracePeriodMs = (await readGatewayConfig(context)).values.gcGracePeriod;
+    const options = { ...collector, alerts, onDeleted, gracePeriodMs };
+    // The regular pass comes first: it turns the uploads of deleted buckets into deferred deletes.
+    await collectGarbage(options, signal);
+    if (skipGracePeriod) await collectUnpinned(options, findPinned);
+    const pendingBytes = await measure();
+    const errors = [...new Set(alerts.all.flatMap(({ details }) => details))];
+    return { collectedBytes, pendingBytes, silentGateways, errors };
+  },
+  audit: (_, { collectedBytes }) => `collected ${formatBytes(collectedBytes)} of deleted S3 data`,
+});
+
+export async function readGatewayConfig({ session }: Pick<OperationContext, "session">) {
+  const entries = await listCentralConfig(session.client);
+  const applicable = [GLOBAL, "gateway"].flatMap((target) =>
+    entries.filter(({ who }) => who === target),
+  );
+  const config = loadConfig(gatewayConfig, {});
+  config.updateCentral(Object.fromEntries(applicable.map(({ name, text }) => [name, text])));
+  return config;
+}
+
+/** S3 data is summed from the indexes: pool statistics include garbage and metadata. */
+export async function measureStored(context: OperationContext, pools: readonly PoolDfRow[]) {
+  const sum = (rows: typeof pools) => rows.reduce((bytes, row) => bytes + row.storedBytes, 0);
+  try {
+    const { collector, buckets } = await openIndex(context);
+    const { bytes: storedBytes, historyBytes } = await buckets.totalUsage();
+    const garbageBytes = await measureGarbage(collector);
+    const { poolSettings } = await context.map();
+    const others = pools.filter(
+      ({ pool }) => poolSettings.get(pool)?.application !== GATEWAY_APPLICATION,
+    );
+    return { storedBytes: storedBytes + sum(others), historyBytes, pendingGcBytes: garbageBytes };
+  } catch (error) {
+    if (isOperationError(error, "NO_GATEWAY"))
+      return { storedBytes: sum(pools), pendingGcBytes: 0 };
+    if (!isClusterError(error) && !isServiceError(error, "DATA_DAMAGED")) throw error;
+    return { storedBytes: sum(pools), pendingGcBytes: undefined };
+  }
+}

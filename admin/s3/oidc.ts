@@ -1,0 +1,190 @@
+/** Operations on OpenID Connect providers, and on the identities of users. */
+import { createPublicKey, X509Certificate } from "node:crypto";
+import { messageOf } from "../../cluster/base/error.ts";
+import { errorWithHint, OperationError, usageError } from "../../cluster/base/operation-error.ts";
+import { tryReadEndpoint } from "../../cluster/coordination/endpoint.ts";
+import { httpUrlOf, readRegistrations } from "../../cluster/coordination/registration.ts";
+import { fetchDiscovery } from "../../gateway/oidc/issuers.ts";
+import {
+  type Provider,
+  readProviders,
+  sealClientSecret,
+  updateProviders,
+} from "../../gateway/oidc/provider.ts";
+import { arnOf } from "../../gateway/s3/access/condition-keys.ts";
+import type { OperationContext } from "../core/context.ts";
+import { defineOperation } from "../core/operation.ts";
+import { unknownNameError } from "../view/did-you-mean.ts";
+import { json, text } from "../view/json-schema.ts";
+import {
+  CALLBACK_PATH,
+  type ProviderView,
+  providerFields,
+  providerView,
+} from "../view/oidc-schemas.ts";
+import { userView } from "../view/schemas.ts";
+import { editUser, getUser, openSignIns } from "./users.ts";
+
+export const listProviders = defineOperation({
+  name: "oidc.list",
+  summary: "List OIDC providers",
+  allow: ["apiAdmin"],
+  input: {},
+  output: json.array(providerView),
+  async run(context) {
+    const providers = await readProviders(context.session.client);
+    return await Promise.all(providers.map((provider) => toView(context, provider)));
+  },
+  audit: "read-only",
+});
+
+export const putProvider = defineOperation({
+  name: "oidc.put",
+  summary: "Add an OIDC provider, or replace one and end its dashboard sessions",
+  allow: ["apiAdmin"],
+  input: providerFields,
+  output: providerView,
+  async run(context, { clientSecret, replace, ...input }) {
+    const { client, keyring } = context.session;
+    const { name, issuer } = input;
+    if (!replace && (await readProviders(client)).some((each) => each.name === name)) {
+      const hint = "To replace all of its settings, add --replace (admin API: replace).";
+      throw errorWithHint("EXISTS", `OIDC provider ${name} already exists`, hint);
+    }
+    const provider: Provider = {
+      ...input,
+      sealedSecret:
+        clientSecret === undefined ? undefined : sealClientSecret(keyring, issuer, clientSecret),
+      audiences: input.audiences ?? [],
+      scopes: input.scopes ?? [],
+      groupsClaim: input.groupsClaim ?? "groups",
+      groupPrefix: input.groupPrefix ?? "",
+      adminGroups: input.adminGroups ?? [],
+      readOnlyGroups: input.readOnlyGroups ?? [],
+      userGroups: input.userGroups ?? [],
+    };
+    await checkProvider(provider);
+    await updateProviders(client, (all) => {
+      const others = all.filter((each) => each.name !== name);
+      const rival = others.find((each) => each.issuer === issuer);
+      if (rival === undefined) return [...others, provider];
+      throw new OperationError(
+        "EXISTS",
+        `OIDC provider ${rival.name} already has the issuer ${issuer}`,
+      );
+    });
+    await endSessions(context, name);
+    return await toView(context, provider);
+  },
+  // Even without admin groups, the provider's keys can sign in as any admin bound to its issuer.
+  announce: () => "access",
+  audit: (_, { name, issuer, adminGroups }) =>
+    `set OIDC provider ${name} to ${issuer}, with the admin groups ${JSON.stringify(adminGroups)}`,
+});
+
+export const removeProvider = defineOperation({
+  name: "oidc.remove",
+  summary: "Remove an OIDC provider and end its dashboard sessions, but keep its users",
+  allow: ["apiAdmin"],
+  input: { name: text },
+  output: "internal",
+  async run(context, { name }) {
+    await readProvider(context, name);
+    context.caller.confirm?.(`removing ${name} locks out the people and workloads that use it`);
+    await updateProviders(context.session.client, (all) =>
+      all.filter((each) => each.name !== name),
+    );
+    await endSessions(context, name);
+    return { name, removed: true };
+  },
+  audit: ({ name }) => `removed OIDC provider ${name}`,
+});
+
+export const bindIdentity = defineOperation({
+  name: "oidc.bind",
+  summary: "Let a subject of an OIDC provider act as a user",
+  allow: ["apiAdmin"],
+  input: { ...getUser.input, provider: text, subject: text },
+  output: json.object({ roleArn: text }),
+  async run(context, { user, provider, subject }) {
+    const { issuer } = await readProvider(context, provider);
+    const bound = await editUser(context, user, (old) => ({ ...old, oidc: { issuer, subject } }));
+    return { roleArn: arnOf(bound).replace(":user/", ":role/") };
+  },
+  audit: ({ user, provider, subject }) => `bound user ${user} to ${provider} subject ${subject}`,
+});
+
+export const unbindIdentity = defineOperation({
+  name: "oidc.unbind",
+  summary: "Remove a user's OIDC identity, which ends its sessions and temporary credentials",
+  allow: ["apiAdmin"],
+  input: getUser.input,
+  output: userView,
+  run: (context, { user }) => editUser(context, user, (old) => ({ ...old, oidc: undefined })),
+  audit: (_, { name }) => `removed the OIDC identity of user ${name}`,
+});
+
+async function readProvider({ session }: OperationContext, name: string): Promise<Provider> {
+  const providers = await readProviders(session.client);
+  const found = providers.find((each) => each.name === name);
+  if (found !== undefined) return found;
+  const names = providers.map((each) => each.name);
+  throw unknownNameError("provider", name, names);
+}
+
+function endSessions(context: OperationContext, name: string): Promise<void> {
+  return openSignIns(context).removeAll(
+    ({ method, source }) => method === "oidc" && source === name,
+  );
+}
+
+/** Contacts the provider, so that a mistake shows now instead of at the first sign-in. */
+async function checkProvider(provider: Provider): Promise<void> {
+  const { issuer, clientId, audiences, adminGroups, readOnlyGroups, ca, jwks } = provider;
+  if (clientId === undefined && audiences.length === 0) {
+    throw usageError("specify a client ID for the dashboard, or an audience for workloads");
+  }
+  if ([...adminGroups, ...readOnlyGroups].includes("*")) {
+    throw usageError("only the role user can be given to everyone with *; name a group instead");
+  }
+  const check = async (problem: string, attempt: () => unknown) => {
+    try {
+      await attempt();
+    } catch (cause) {
+      throw usageError(`${problem}: ${messageOf(cause)}`, cause);
+    }
+  };
+  if (ca !== undefined) await check("invalid CA certificate", () => new X509Certificate(ca));
+  if (jwks !== undefined) await check("invalid key set", () => checkPublicKeys(jwks));
+  await check(`cannot use the issuer ${issuer}`, () => fetchDiscovery(provider));
+}
+
+/** Gateways can read the keys, so a private key would let them forge an admin's token. */
+function checkPublicKeys(jwks: string): void {
+  const { keys } = JSON.parse(jwks);
+  if (!Array.isArray(keys) || keys.length === 0) throw new Error("it has no keys");
+  for (const key of keys) {
+    createPublicKey({ key, format: "jwk" });
+    if ("d" in key) throw new Error("it contains a private key");
+  }
+}
+
+async function toView(
+  { session }: OperationContext,
+  { sealedSecret, ca, jwks, ...shown }: Provider,
+): Promise<ProviderView> {
+  const dashboards =
+    shown.clientId === undefined
+      ? []
+      : (await readRegistrations(session.client, "dashboard")).values();
+  const named = shown.clientId && (await tryReadEndpoint(session.client))?.dashboardUrl;
+  const origins = [...dashboards].map((each) => httpUrlOf(each)).concat(named || []);
+  const uris = origins.map((origin) => `${origin}${CALLBACK_PATH}/${shown.name}`);
+  return {
+    ...shown,
+    hasClientSecret: sealedSecret !== undefined,
+    hasCa: ca !== undefined,
+    hasStaticKeys: jwks !== undefined,
+    redirectUris: [...new Set(uris)].toSorted(),
+  };
+}

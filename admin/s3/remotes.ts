@@ -1,0 +1,293 @@
+/** Operations on remotes. None returns or logs a secret key (invariant S17). */
+import { randomBytes } from "node:crypto";
+import { S3ClientError } from "../../client/s3/client-error.ts";
+import { listBuckets } from "../../client/s3/listing.ts";
+import { DEFAULT_REGION } from "../../client/s3/protocol/signing.ts";
+import { deriveGatewaySecrets, isSameSecret } from "../../cluster/auth/secrets.ts";
+import { messageOf } from "../../cluster/base/error.ts";
+import { errorWithHint, refusalError, usageError } from "../../cluster/base/operation-error.ts";
+import { Secret } from "../../cluster/config/config-value.ts";
+import {
+  allowsTarget,
+  checkRemote,
+  connectRemote,
+  coversBucket,
+  findForeignGrant,
+  isRemoteName,
+  MAX_REMOTE_GRANTS,
+  parseRemotePath,
+  type Remote,
+  type RemoteSettings,
+} from "../../gateway/remotes/remote.ts";
+import { RemoteStore } from "../../gateway/remotes/remote-store.ts";
+import { readReplication } from "../../gateway/store/bucket-replication.ts";
+import { type OperationContext, perSession } from "../core/context.ts";
+import { defineOperation } from "../core/operation.ts";
+import { requireCli } from "../core/safeguards.ts";
+import { readPlan } from "../repository/plan.ts";
+import { formatBucketName } from "../view/buckets.ts";
+import { unknownNameError } from "../view/did-you-mean.ts";
+import { count, json, text } from "../view/json-schema.ts";
+import { type RemoteView, remoteGrantView, remoteView } from "../view/remote-schemas.ts";
+import { openIndex } from "./gateway.ts";
+import { findGrantee, openUsers } from "./users.ts";
+
+const TEST_TIMEOUT_MS = 10_000;
+export const SECOND_REMOTE_HINT =
+  "Create a second remote with kelp remote create, and give it another user's key.";
+
+const allow = ["apiAdmin", "gateway"] as const;
+const requiredFields = { url: text, accessKey: text, secretKey: text };
+const optionalFields = json.partial({
+  region: text,
+  ca: json.string({ description: "PEM certificates. An empty string selects the default CAs." }),
+  grants: json.array(remoteGrantView, { maxItems: MAX_REMOTE_GRANTS }),
+  bytesPerSecond: { ...count, description: "0 for no limit." },
+});
+
+type Grant = Remote["grants"][number];
+type Connected = Pick<OperationContext, "session">;
+
+export const openRemotes = perSession(async (session) => {
+  const { index } = await openIndex({ session });
+  const { keyring } = session;
+  const adminSecrets = keyring.hasClusterKey ? keyring.secrets("backupKey") : undefined;
+  const secrets = deriveGatewaySecrets(keyring, "remotes");
+  return new RemoteStore(index, secrets, randomBytes, adminSecrets);
+});
+
+export function requireRemote(context: Connected, name: string): Promise<Remote> {
+  return accessRemote(context, name, (store) => store.get(name));
+}
+
+/** Hides the secret key from the gateways. Returns the reason if they can still read it. */
+export async function hideRemoteKey(context: OperationContext, name: string) {
+  if (!(await context.map()).features.has("full-backup")) return "the upgrade is not finished";
+  const store = await openRemotes(context);
+  const hide = async (remote: Remote) =>
+    (await findGatewayUse(context, remote)) ? remote : { ...remote, isKeyHidden: true };
+  if (!(await requireRemote(context, name)).isKeyHidden) await store.update(name, hide);
+  return await findKeyExposure(context, name);
+}
+
+/** Returns the reason why the secret key cannot be hidden from the gateways, if there is one. */
+export async function findKeyExposure(context: OperationContext, name: string) {
+  const remote = await requireRemote(context, name);
+  const twin = (await listTwins(context, remote)).find((each) => !each.isKeyHidden);
+  if (twin) return `remote ${twin.name} has the same key`;
+  return remote.isKeyHidden ? undefined : await findGatewayUse(context, remote);
+}
+
+async function findGatewayUse(context: OperationContext, { id, name, grants }: Remote) {
+  if (grants.length > 0) return `users may replicate to remote ${name}`;
+  for await (const bucket of (await openIndex(context)).buckets.listAll())
+    if (readReplication(bucket)?.remote.id === id) return `replication also uses remote ${name}`;
+  return undefined;
+}
+
+/** Lists the other remotes with the same key. Unrelated servers can have equal access keys. */
+async function listTwins(context: Connected, remote: RemoteSettings): Promise<Remote[]> {
+  return (await (await openRemotes(context)).list()).filter(
+    ({ name, accessKey, secretKey }) =>
+      name !== remote.name &&
+      accessKey === remote.accessKey &&
+      isSameSecret(secretKey.reveal(), remote.secretKey.reveal()),
+  );
+}
+
+/** Throws if the remote's key is hidden from the gateways, which need it for replication. */
+export function checkUnreserved({ name, isKeyHidden }: RemoteSettings): void {
+  if (isKeyHidden) throw refusalError(`remote ${name} is reserved for backups`, SECOND_REMOTE_HINT);
+}
+
+/** Throws if gateways could read a hidden key from another remote's record. */
+async function checkTwins(context: Connected, remote: RemoteSettings): Promise<void> {
+  for (const { name, isKeyHidden } of await listTwins(context, remote)) {
+    if (isKeyHidden === remote.isKeyHidden) continue;
+    const problem = `remote ${name} has the same key, so gateways could read the key for backups`;
+    throw refusalError(problem, "Use another user's key.");
+  }
+}
+
+/** Whether the schedule names the remote. A server's credential cannot read the schedule. */
+async function isBackupRemote({ session }: Connected, name: string): Promise<boolean> {
+  const plan = session.keyring.hasClusterKey ? await readPlan(session.client) : undefined;
+  return Boolean(plan?.isEnabled && plan.coversAll && parseRemotePath(plan.target).remote === name);
+}
+
+/** Another key or a low bandwidth limit would stop the backups (invariant A5). */
+async function guardBackupRemote(context: OperationContext, name: string): Promise<void> {
+  const plan =
+    context.caller.role === "apiAdmin" ? await readPlan(context.session.client) : undefined;
+  if (plan?.isLocked && parseRemotePath(plan.target).remote === name)
+    requireCli(context, `change remote ${name}, which holds locked backups`);
+}
+
+export const listRemotes = defineOperation({
+  name: "remote.list",
+  summary: "List remotes",
+  allow,
+  input: {},
+  output: json.array(remoteView),
+  run: async (context) => (await (await openRemotes(context)).list()).map(toRemoteView),
+  audit: "read-only",
+});
+
+export const createRemote = defineOperation({
+  name: "remote.create",
+  summary: "Test a remote S3 server and store its credentials",
+  allow,
+  input: { name: text, ...requiredFields, ...optionalFields },
+  output: remoteView,
+  async run(context, input) {
+    const settings = {
+      ...input,
+      region: input.region ?? DEFAULT_REGION,
+      ca: input.ca || undefined,
+      secretKey: new Secret(input.secretKey),
+      grants: await resolveGrants(context, input.grants ?? []),
+      bytesPerSecond: input.bytesPerSecond || undefined,
+      isKeyHidden: (await isBackupRemote(context, input.name)) || undefined,
+    };
+    checkRemote(settings);
+    if (settings.grants.length > 0) checkUnreserved(settings);
+    await checkTwins(context, settings);
+    await testConnection(settings);
+    const added = await (await openRemotes(context)).add(settings);
+    if (added !== undefined) return toRemoteView(added);
+    const hint = "Change it with kelp remote set.";
+    throw errorWithHint("EXISTS", `remote ${input.name} already exists`, hint);
+  },
+  audit: (_, { name, url }) => `created remote ${name} for ${url}`,
+});
+
+export const updateRemote = defineOperation({
+  name: "remote.update",
+  summary: "Change a remote",
+  allow,
+  input: { name: text, ...json.partial(requiredFields), ...optionalFields },
+  output: remoteView,
+  async run(context, { name, grants, bytesPerSecond, ...connection }) {
+    await guardBackupRemote(context, name);
+    const { url, region, ca, accessKey, secretKey } = connection;
+    // A signed request lets its recipient guess a weak secret key offline.
+    if (url !== undefined && secretKey === undefined) {
+      throw usageError("to change the URL, give the secret key again");
+    }
+    const change = async (old: Remote): Promise<Remote> => {
+      if (old.isKeyHidden) context.session.keyring.requireClusterKey();
+      const remote = {
+        ...old,
+        url: url ?? old.url,
+        region: region ?? old.region,
+        ca: (ca ?? old.ca) || undefined,
+        accessKey: accessKey ?? old.accessKey,
+        secretKey: secretKey === undefined ? old.secretKey : new Secret(secretKey),
+        grants: grants === undefined ? old.grants : await resolveGrants(context, grants),
+        bytesPerSecond: (bytesPerSecond ?? old.bytesPerSecond) || undefined,
+      };
+      checkRemote(remote);
+      await checkAddedGrants(context, old, remote);
+      if (grants?.length) checkUnreserved(remote);
+      if (remote.accessKey !== old.accessKey || secretKey) await checkTwins(context, remote);
+      // Grants and the bandwidth limit can be changed while the server is down.
+      if (listChanged(connection).length > 0) await testConnection(remote);
+      return remote;
+    };
+    return toRemoteView(await accessRemote(context, name, (store) => store.update(name, change)));
+  },
+  announce: ({ url }) => url !== undefined && "protection",
+  audit: ({ name, ...change }, { url }) =>
+    `changed remote ${name} for ${url}: ${listChanged(change).join(", ")}`,
+});
+
+export const removeRemote = defineOperation({
+  name: "remote.remove",
+  summary: "Remove a remote, but not the data on it",
+  allow,
+  input: { name: text },
+  output: "internal",
+  async run(context, { name }) {
+    await guardBackupRemote(context, name);
+    context.caller.confirm?.(`removing remote ${name} stops all replication and backups to it`);
+    return { name, removed: await accessRemote(context, name, (store) => store.remove(name)) };
+  },
+  announce: () => "protection",
+  audit: ({ name }) => `removed remote ${name}`,
+});
+
+/** Throws NOT_FOUND if `access` returns undefined or false. */
+async function accessRemote<T>(
+  context: Connected,
+  name: string,
+  access: (store: RemoteStore) => Promise<T | undefined | false>,
+): Promise<T> {
+  const store = await openRemotes(context);
+  const result = isRemoteName(name) && (await access(store));
+  if (result) return result;
+  const names = (await store.list()).map((remote) => remote.name);
+  throw unknownNameError("remote", name, names);
+}
+
+function listChanged(change: object): string[] {
+  return Object.entries(change).flatMap(([field, value]) => (value === undefined ? [] : [field]));
+}
+
+function resolveGrants(context: OperationContext, grants: RemoteView["grants"]) {
+  return Promise.all(
+    grants.map(async (grant) => ({ ...grant, ...(await findGrantee(context, grant)) })),
+  );
+}
+
+/** A new grant must not cover the backups, or the plain S3 replica of another user's bucket. */
+async function checkAddedGrants(context: OperationContext, old: Remote, { grants }: Remote) {
+  const idOf = ({ granteeId, buckets }: Grant) => `${granteeId} ${buckets}`;
+  const added = grants.filter((grant) => !old.grants.map(idOf).includes(idOf(grant)));
+  if (added.length === 0) return;
+  const refuse = ({ type, name }: Grant, bucket: string, content: string) => {
+    const problem = `${type} ${name} could overwrite ${content} in ${old.name}/${bucket}`;
+    return errorWithHint("REJECTED", problem, "Allow other bucket names. Nothing was changed.");
+  };
+  const plan = await readPlan(context.session.client);
+  const backups = plan && parseRemotePath(plan.target);
+  if (backups?.remote === old.name) {
+    const grant = added.find((each) => coversBucket(each, backups.bucket));
+    if (grant) throw refuse(grant, backups.bucket, "the backups");
+  }
+  for await (const source of (await openIndex(context)).buckets.listAll()) {
+    const replication = readReplication(source);
+    if (replication?.remote.id !== old.id || replication.targetId !== undefined) continue;
+    const { bucket, isByOperator } = replication;
+    for (const grant of added) {
+      const remote = { ...old, grants: [grant] };
+      if (!findForeignGrant(remote, source.owner, bucket)) continue;
+      // The owner's own configuration can depend on the grant of one of the owner's groups.
+      const owner = !isByOperator && (await openUsers(context).get(source.owner));
+      if (owner && allowsTarget(remote, owner, bucket)) continue;
+      throw refuse(grant, bucket, `the copy of bucket ${formatBucketName(source)}`);
+    }
+  }
+}
+
+async function testConnection(remote: RemoteSettings): Promise<void> {
+  const client = connectRemote(remote);
+  const timer = setTimeout(() => client.close(), TEST_TIMEOUT_MS);
+  try {
+    await listBuckets(client).next();
+  } catch (cause) {
+    // The server has accepted the signature of a key that is limited to certain buckets.
+    if (cause instanceof S3ClientError && cause.s3Code === "AccessDenied") return;
+    const timeout = `${remote.url} did not respond within ${TEST_TIMEOUT_MS / 1_000} s`;
+    const problem = client.signal.aborted ? timeout : messageOf(cause);
+    throw errorWithHint("REJECTED", problem, "Nothing was changed.", cause as Error);
+  } finally {
+    clearTimeout(timer);
+    client.close();
+  }
+}
+
+function toRemoteView(remote: Remote): RemoteView {
+  const { name, url, region, accessKey, ca, bytesPerSecond } = remote;
+  const grants = remote.grants.map(({ granteeId: _, ...grant }) => grant);
+  return { name, url, region, accessKey, hasCa: ca !== undefined, grants, bytesPerSecond };
+}

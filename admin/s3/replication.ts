@@ -1,0 +1,439 @@
+/** Starts, stops and reverses a bucket's replication. The gateways copy the data. */
+import { randomBytes } from "node:crypto";
+import { setTimeout as sleep } from "node:timers/promises";
+import {
+  type IndexPosition,
+  positionOfPrefix,
+} from "../../client/class/bucket-index/index-keys.ts";
+import { MAX_PAGE_ITEMS } from "../../client/class/bucket-index/index-values.ts";
+import { ignoreStatus } from "../../client/s3/client-error.ts";
+import { createBucket } from "../../client/s3/create-bucket.ts";
+import { listEntries } from "../../client/s3/listing.ts";
+import { encodeXml } from "../../client/s3/protocol/xml-writer.ts";
+import { type S3Client, textOf } from "../../client/s3/s3-client.ts";
+import { formatBytes, formatQuantity } from "../../cluster/base/format.ts";
+import { errorWithHint, usageError } from "../../cluster/base/operation-error.ts";
+import { encode } from "../../cluster/wire/codec.ts";
+import {
+  connectRemote,
+  findForeignGrant,
+  parseRemotePath,
+  type Remote,
+} from "../../gateway/remotes/remote.ts";
+import { CUSTOMER_KEY_ERROR } from "../../gateway/replication/versions.ts";
+import { versioningXml } from "../../gateway/s3/protocol/bucket-xml.ts";
+import {
+  getLifecycleRules,
+  MAX_LIFECYCLE_RULES,
+  storedLifecycle,
+} from "../../gateway/s3/protocol/lifecycle.ts";
+import { encodeReplicationXml } from "../../gateway/s3/protocol/replication-xml.ts";
+import { hasObjectLock } from "../../gateway/service/object-lock.ts";
+import { REPLICA_HEADER, sendHandshake } from "../../gateway/service/replica-protocol.ts";
+import {
+  configureReplication,
+  ensureSource,
+  handOver,
+  removeReplication,
+  roleOf,
+  type SiteOptions,
+  startTerm,
+} from "../../gateway/service/sites.ts";
+import { readGrants } from "../../gateway/store/bucket-grants.ts";
+import {
+  checkWritable,
+  type ReplicationRule,
+  readReplication,
+  readSite,
+} from "../../gateway/store/bucket-replication.ts";
+import { type Bucket, CACHE_TTL_MS } from "../../gateway/store/buckets.ts";
+import { listPending, readBacklog } from "../../gateway/store/pending-versions.ts";
+import { ReplicationBoard, STALE_STATUS_MS } from "../../gateway/store/replication-status.ts";
+import type { OperationContext } from "../core/context.ts";
+import { defineOperation } from "../core/operation.ts";
+import { formatBucketName } from "../view/buckets.ts";
+import { json } from "../view/json-schema.ts";
+import { type ReplicationView, replicationView } from "../view/replication-schemas.ts";
+import { fullBucketName } from "../view/schemas.ts";
+import { editBucket, openManagedBucket } from "./bucket-settings.ts";
+import { checkUnreserved, openRemotes, requireRemote } from "./remotes.ts";
+import { checkPrefix } from "./users.ts";
+
+const POLL_INTERVAL_MS = 500;
+/** A failback gives up if only failing versions have been left for this long. */
+const FAILURE_TIMEOUT_MS = 30_000;
+/** A failback stops writes once the backlog is this small, which keeps the outage short. */
+const HANDOVER_BACKLOG = { versions: 1_000, bytes: 64 << 20 };
+const EXPIRY = { id: "expire-old-versions", noncurrentDays: 30, removesDeleteMarkers: true };
+const ALL_OBJECTS = { isEnabled: true, filter: { prefix: "", tags: [] }, hasLegacyPrefix: false };
+
+const target = json.string({ maxLength: 400, description: "REMOTE/BUCKET" });
+const common = {
+  allow: ["apiAdmin"],
+  input: { bucket: fullBucketName },
+  output: replicationView,
+} as const;
+
+export const getReplication = defineOperation({
+  ...common,
+  name: "bucket.replication.get",
+  summary: "Get a bucket's role, target and backlog",
+  run: (context, { bucket }) => describeReplication(context, bucket),
+  audit: "read-only",
+});
+
+export const startReplication = defineOperation({
+  ...common,
+  name: "bucket.replication.start",
+  summary: "Prepare a bucket on a remote, and replicate to it",
+  input: {
+    bucket: fullBucketName,
+    target,
+    ...json.partial({ prefix: json.string(), copiesDeleteMarkers: json.boolean() }),
+  },
+  async run(context, { bucket, target, prefix, copiesDeleteMarkers = true }) {
+    const rule = { prefix: checkPrefix(prefix), tags: [], copiesDeleteMarkers };
+    await withTarget(context, target, (opened) => replicateTo(context, bucket, opened, rule));
+    return await describeReplication(context, bucket);
+  },
+  // Another target or prefix ends the earlier replication.
+  announce: () => "protection",
+  audit: (_, { bucket, target }) => `started replicating bucket ${bucket} to ${target}`,
+});
+
+export const stopReplication = defineOperation({
+  ...common,
+  name: "bucket.replication.stop",
+  summary: "Stop replicating a bucket, and keep its copy",
+  async run(context, { bucket }) {
+    await editSite(context, bucket, removeReplication);
+    return await describeReplication(context, bucket);
+  },
+  announce: () => "protection",
+  audit: (_, { bucket }) => `stopped replicating bucket ${bucket}`,
+});
+
+export const verifyReplication = defineOperation({
+  name: "bucket.replication.verify",
+  summary: "Compare a bucket with its copy, and queue the versions that differ",
+  allow: [],
+  input: common.input,
+  output: "internal",
+  async run(context, { bucket: name }) {
+    const { verifyReplica } = await import("../../gateway/replication/verify.ts");
+    const { openObjects } = await import("./objects.ts");
+    const { index, buckets, bucket } = await openManagedBucket(context, name);
+    const { objects } = await openObjects(context);
+    const options = { index, objects, remotes: await openRemotes(context), clock: index.clock };
+    const { objects: total } = await buckets.usage(bucket);
+    const { signal, progress } = context.caller;
+    return await verifyReplica(options, bucket, {
+      signal,
+      onProgress: ({ checked }) =>
+        progress?.showFraction(
+          "Comparing",
+          checked / Math.max(total, checked, 1),
+          formatQuantity(checked, "version"),
+        ),
+    });
+  },
+  audit: ({ bucket }, { missing, different }) =>
+    `verified the copy of bucket ${bucket}: ${missing} missing, ${different} different`,
+});
+
+export const failOver = defineOperation({
+  ...common,
+  name: "bucket.failover",
+  summary: "Make a replica writable, and refuse further changes from its source",
+  async run(context, { bucket: name }) {
+    await editSite(context, name, (options, bucket) => startTerm(options, bucket, "source"));
+    for (const grant of readGrants((await openManagedBucket(context, name)).bucket)) {
+      const warning = `The ${grant.type} ${grant.name} can still read ${name}. After a break-in, run kelp bucket revoke.`;
+      if (grant.access === "replicate") context.caller.progress?.printLine(warning);
+    }
+    // Gateways refuse writes until their cached record expires.
+    await sleep(CACHE_TTL_MS);
+    return await describeReplication(context, name);
+  },
+  announce: () => "protection",
+  audit: (_, { bucket, term }) => `failed over bucket ${bucket}, which is now in term ${term}`,
+});
+
+/** Stores no progress: the bucket's role and configuration determine the next step. */
+export const failBack = defineOperation({
+  name: "bucket.failback",
+  summary: "Copy a bucket to another Kelp cluster, and make that cluster its source",
+  allow: [],
+  input: { bucket: fullBucketName, target },
+  output: "internal",
+  async run(context, { bucket: name, target }) {
+    const { role, target: oldTarget = target } = await describeReplication(context, name);
+    if (role === "replica") {
+      const hint = "Any failback from here has finished. Start a new one on the bucket's source.";
+      throw errorWithHint("REJECTED", `bucket ${name} is already a replica`, hint);
+    }
+    if (oldTarget !== target) {
+      const hint = "Name that target, or first run kelp bucket replicate --stop.";
+      throw errorWithHint("REJECTED", `bucket ${name} replicates to ${oldTarget}`, hint);
+    }
+    await withTarget(context, target, async (opened) => {
+      if (role !== "retiring") {
+        const rule = { prefix: "", tags: [], copiesDeleteMarkers: true };
+        await replicateTo(context, name, { ...opened, isFailback: true }, rule);
+        await context.audit(`started failing back bucket ${name} to ${target}`);
+        await waitForHandover(context, name);
+      }
+      await editSite(context, name, (options, bucket) => startTerm(options, bucket, "retiring"));
+      context.caller.progress?.printLine(
+        `Bucket ${name} is now read-only here. If this command fails, repeat it, or undo it with kelp bucket failover.`,
+      );
+      const drain = () => waitForBacklog(context, name, { versions: 0, bytes: 0 });
+      await editSite(context, name, (options, bucket) =>
+        handOver(options, bucket, opened.client, drain),
+      );
+    });
+    await sleep(CACHE_TTL_MS);
+    return await describeReplication(context, name);
+  },
+  audit: ({ target }, { bucket }) => `failed back bucket ${bucket} to ${target}`,
+});
+
+/** Also waits for an attempt at each queued version, so that failures show before writes stop. */
+async function waitForHandover(context: OperationContext, name: string): Promise<void> {
+  for (let untried: Set<string> | undefined; ; ) {
+    await waitForBacklog(context, name, HANDOVER_BACKLOG);
+    if (untried?.size === 0) return;
+    const left = new Set<string>();
+    for await (const { key, sequence, error } of iteratePending(context, name)) {
+      const id = `${sequence} ${key}`;
+      if (error === undefined && (untried?.has(id) ?? true)) left.add(id);
+    }
+    untried = left;
+    if (left.size > 0) await sleep(POLL_INTERVAL_MS);
+  }
+}
+
+async function waitForBacklog(
+  context: OperationContext,
+  name: string,
+  max: typeof HANDOVER_BACKLOG,
+) {
+  const { progress, signal } = context.caller;
+  let [total, lastProblem, progressAtMs] = [1, "", performance.now()];
+  for (;;) {
+    signal?.throwIfAborted();
+    const startedAtMs = performance.now();
+    const view = await describeReplication(context, name);
+    // The successor has already taken over.
+    if (view.target === undefined && ["retiring", "replica"].includes(view.role)) return;
+    const isNearlyDone = view.pendingVersions - view.failedVersions <= max.versions;
+    const rest = isNearlyDone && view.failedVersions > 0 && (await countCopyable(context, name));
+    const { pendingVersions, pendingBytes, failedVersions, problem = "" } = { ...view, ...rest };
+    if (failedVersions === 0 || !isNearlyDone) progressAtMs = startedAtMs;
+    if (view.target === undefined || startedAtMs - progressAtMs > FAILURE_TIMEOUT_MS) {
+      const hint = `See kelp bucket replicate ${name}, and then repeat this command.`;
+      throw errorWithHint("FAILED", `some versions of bucket ${name} were not copied`, hint);
+    }
+    const isSmall = pendingVersions <= max.versions && pendingBytes <= max.bytes;
+    const isFlowing = failedVersions === 0 && (problem === "" || pendingVersions === 0);
+    if (isSmall && isFlowing && !view.isCounting) return;
+    if (problem !== "" && problem !== lastProblem) progress?.printLine(`Waiting: ${problem}`);
+    [total, lastProblem] = [Math.max(total, pendingBytes), problem];
+    const label = `${formatQuantity(pendingVersions, "version")}, ${formatBytes(pendingBytes)} left`;
+    progress?.showFraction("Copying", 1 - pendingBytes / total, label);
+    // Each poll reads every shard, so a large bucket is polled less often.
+    await sleep(POLL_INTERVAL_MS + 4 * (performance.now() - startedAtMs));
+  }
+}
+
+async function* iteratePending(context: OperationContext, name: string) {
+  const { bucket } = await openManagedBucket(context, name);
+  for (let from: IndexPosition | undefined = positionOfPrefix(""); from !== undefined; ) {
+    const { items, end, to } = await listPending(bucket, { from, limit: MAX_PAGE_ITEMS });
+    yield* items;
+    from = end ?? to;
+  }
+}
+
+/** Counts the backlog without its SSE-C versions, which the operator must agree to leave behind. */
+async function countCopyable(context: OperationContext, name: string) {
+  const counts = { pendingVersions: 0, pendingBytes: 0, failedVersions: 0 };
+  for await (const { key, size, error } of iteratePending(context, name)) {
+    if (error === CUSTOMER_KEY_ERROR) {
+      context.caller.confirm?.(
+        `SSE-C versions, such as that of ${JSON.stringify(key)}, stay only on this cluster, and the other one may serve older versions of their keys`,
+      );
+      continue;
+    }
+    // Any other failure blocks the failback, so the rest of the queue does not matter.
+    if (error !== undefined) return undefined;
+    counts.pendingVersions += 1;
+    counts.pendingBytes += size;
+  }
+  return counts;
+}
+
+interface Target {
+  readonly remote: Remote;
+  readonly client: S3Client;
+  readonly bucket: string;
+  readonly isFailback?: boolean;
+}
+
+async function withTarget(
+  context: OperationContext,
+  path: string,
+  use: (target: Target) => Promise<void>,
+) {
+  const { remote: name, bucket, prefix } = parseRemotePath(path);
+  if (bucket === "" || prefix !== "") throw usageError(`the target ${path} must be REMOTE/BUCKET`);
+  const remote = await requireRemote(context, name);
+  const client = connectRemote(remote);
+  await use({ remote, client, bucket }).finally(() => client.close());
+}
+
+async function replicateTo(
+  context: OperationContext,
+  name: string,
+  target: Target,
+  rule: ReplicationRule,
+) {
+  const { remote, client, bucket: targetName } = target;
+  checkUnreserved(remote);
+  let targetId: string | undefined;
+  await editSite(context, name, async (options, bucket) => {
+    checkWritable(bucket);
+    if (!(await prepareTarget(target, bucket))) return;
+    const site = await ensureSource(options, bucket);
+    const response = await sendHandshake(client, targetName, { senderId: bucket.id, site });
+    targetId = response.targetId;
+    if (target.isFailback && !response.allowsHandover) {
+      const hint = `Give the remote a key of that bucket's owner with kelp remote set ${remote.name}.`;
+      throw errorWithHint("REJECTED", `a grant cannot make ${targetName} a source`, hint);
+    }
+  });
+  await enableVersioning(context, name);
+  // The backups may have reserved the remote while the target was prepared.
+  checkUnreserved(await requireRemote(context, remote.name));
+  const document = encodeReplicationXml({ remote: remote.name, bucket: targetName }, rule);
+  const replication = { remote, bucket: targetName, targetId, rules: [rule], document };
+  await editSite(context, name, (options, bucket) =>
+    configureReplication(options, bucket, { isByOperator: true, ...replication }),
+  );
+}
+
+/** Only a bucket that has never had versioning gets a rule, which then expires nothing that it kept. */
+async function enableVersioning(context: OperationContext, name: string): Promise<void> {
+  const say = (text: string) => context.caller.progress?.printLine(text);
+  const { id, noncurrentDays: days } = EXPIRY;
+  // The rule comes first, because a repeated command could not tell who had enabled versioning.
+  await editBucket(context, name, async (buckets, bucket) => {
+    const rules = getLifecycleRules(bucket);
+    if (rules.some((rule) => rule.noncurrentDays !== undefined || rule.id === id)) return;
+    if (bucket.versioning !== "off" || rules.length >= MAX_LIFECYCLE_RULES)
+      return say(`To expire old versions: kelp bucket lifecycle ${name} --version-days ${days}`);
+    const added = { ...EXPIRY, ...ALL_OBJECTS, minimumSize: rules[0]?.minimumSize };
+    await buckets.set(bucket, "lifecycle", encode(storedLifecycle, [...rules, added]));
+    say(`Old versions in ${name} expire after ${days} days; see kelp bucket lifecycle ${name}.`);
+  });
+  await editBucket(context, name, async (buckets, bucket) => {
+    if (bucket.versioning === "enabled") return;
+    await buckets.setVersioning(bucket, "enabled");
+    say(`Enabled versioning on ${name}. The target needs its own rule to expire old versions.`);
+  });
+}
+
+function checkPlainTarget({ remote, bucket, isFailback }: Target, { owner }: Bucket): void {
+  if (isFailback) {
+    const hint = "Copy to it with kelp bucket replicate.";
+    throw errorWithHint("REJECTED", `${remote.name}/${bucket} is not on a Kelp cluster`, hint);
+  }
+  // Unlike a Kelp replica, a plain S3 target accepts versions from every user of the remote.
+  const grant = findForeignGrant(remote, owner, bucket);
+  if (grant === undefined) return;
+  const problem = `${grant.type} ${grant.name} may write to ${remote.name}/${bucket}`;
+  const hint = "Choose another bucket, or change the grant with kelp remote set.";
+  throw errorWithHint("REJECTED", problem, hint);
+}
+
+/** Creates the target and enables its versioning if necessary. Returns whether Kelp serves it. */
+async function prepareTarget(target: Target, source: Bucket): Promise<boolean> {
+  const needsLock = hasObjectLock(source);
+  const { remote, client, bucket } = target;
+  const refuse = (problem: string, hint: string) =>
+    errorWithHint("REJECTED", `${remote.name}/${bucket} ${problem}`, hint);
+  const get = (setting: string) => ({ method: "GET", bucket, query: { [setting]: "" } }) as const;
+  const versioning = get("versioning");
+  const existing = await ignoreStatus(client.send(versioning), 404);
+  const probe = existing ?? (await ignoreStatus(client.send({ method: "GET" }), 403));
+  if (!(probe && REPLICA_HEADER in probe.headers)) checkPlainTarget(target, source);
+  if (existing === undefined)
+    await createBucket(client, bucket, { hasObjectLock: needsLock, declinesHistory: true });
+  const isKelp = REPLICA_HEADER in (await client.send(versioning)).headers;
+  if (needsLock && (await ignoreStatus(client.send(get("object-lock")), 404)) === undefined)
+    throw refuse("cannot store locked objects", "Enable its object lock, or choose a new bucket.");
+  const status = await client.sendForXml(versioning, "VersioningConfiguration", (root) =>
+    textOf(root, "Status"),
+  );
+  if (status === "Enabled") return isKelp;
+  // The handshake would refuse this bucket, but versioning could not be turned off again.
+  if (isKelp && status === "" && (await listEntries(client, { bucket, key: "" }).next()).value?.[0])
+    throw refuse("is not empty", "Choose a new bucket.");
+  const request = {
+    ...versioning,
+    method: "PUT",
+    body: [encodeXml(versioningXml("Enabled"))],
+  } as const;
+  if (await ignoreStatus(client.send(request), 403)) return isKelp;
+  throw refuse("needs versioning", "Enable it there; the remote's credential may not.");
+}
+
+async function editSite(
+  context: OperationContext,
+  name: string,
+  edit: (options: SiteOptions, bucket: Bucket) => Promise<void>,
+): Promise<void> {
+  await editBucket(context, name, (buckets, bucket) => edit({ buckets, randomBytes }, bucket));
+  const { index, bucket } = await openManagedBucket(context, name);
+  await new ReplicationBoard(index).wake(bucket);
+}
+
+/** The counts come from the shards, so they include every write that has been acknowledged. */
+async function describeReplication(
+  context: OperationContext,
+  name: string,
+): Promise<ReplicationView> {
+  const { index, bucket } = await openManagedBucket(context, name);
+  const replication = readReplication(bucket);
+  const backlog = replication && (await readBacklog(bucket));
+  const report =
+    replication && (await new ReplicationBoard(index).read(bucket.id, replication.epoch));
+  const nowMs = Date.now();
+  const isStale = report !== undefined && nowMs - report.checkedAtMs > STALE_STATUS_MS;
+  const { rules = [] } = replication ?? {};
+  // The role read-only may not see the names of objects (invariant A4).
+  const failures = context.caller.role === "apiReadOnly" ? [] : (report?.failures ?? []);
+  return {
+    bucket: formatBucketName(bucket),
+    role: roleOf(bucket),
+    term: readSite(bucket)?.term ?? 0,
+    target: replication && `${replication.remote.name}/${replication.bucket}`,
+    rules: rules.map(describeRule),
+    copiesDeleteMarkers: rules.some((rule) => rule.copiesDeleteMarkers),
+    pendingVersions: backlog?.versions ?? 0,
+    pendingBytes: backlog?.bytes ?? 0,
+    failedVersions: backlog?.failed ?? 0,
+    isCounting: backlog?.isBackfilling ?? false,
+    lagMs: backlog?.versions && report?.oldestMs && Math.max(0, nowMs - report.oldestMs),
+    problem: isStale ? "no gateway is replicating; see kelp health" : report?.problem?.message,
+    failures: failures.map(({ key, reason }) => ({ key, error: reason })),
+  };
+}
+
+function describeRule({ prefix, tags, copiesDeleteMarkers }: ReplicationRule): string {
+  return [
+    prefix === "" ? "all objects" : `objects under ${prefix}`,
+    ...tags.map(({ key, value }) => `tagged ${key}=${value}`),
+    `${copiesDeleteMarkers ? "with" : "without"} delete markers`,
+  ].join(", ");
+}

@@ -1,0 +1,481 @@
+/** Operations on S3 users, their access keys, their policies and their quotas. */
+import { randomBytes, randomUUID } from "node:crypto";
+import { S3Error } from "../../client/s3/protocol/s3-error.ts";
+import { utf8Size } from "../../cluster/base/bytes.ts";
+import {
+  errorWithHint,
+  isOperationError,
+  OperationError,
+  usageError,
+} from "../../cluster/base/operation-error.ts";
+import { tryReadEndpoint } from "../../cluster/coordination/endpoint.ts";
+import { httpUrlOf, readRegistrations } from "../../cluster/coordination/registration.ts";
+import { formatAccessPolicy } from "../../gateway/s3/access/grants.ts";
+import { compactIdentityPolicy } from "../../gateway/s3/access/identity-policy.ts";
+import {
+  type BucketGrant,
+  groupGranteeId,
+  MAX_GRANT_PREFIX_BYTES,
+  userGranteeId,
+} from "../../gateway/store/bucket-grants.ts";
+import {
+  createKeyPair,
+  hashSecretKey,
+  isGroupName,
+  MAX_KEY_POLICY_BYTES,
+  MAX_USER_POLICY_BYTES,
+  newUser,
+  type User,
+  withoutKey,
+  withPolicy,
+} from "../../gateway/users/user.ts";
+import { readUserNames } from "../../gateway/users/user-journal.ts";
+import { UserSeal } from "../../gateway/users/user-seal.ts";
+import { UserStore } from "../../gateway/users/user-store.ts";
+import type { OperationContext } from "../core/context.ts";
+import { defineOperation } from "../core/operation.ts";
+import { guardUser } from "../core/safeguards.ts";
+import { parseBucketName } from "../view/buckets.ts";
+import { unknownNameError } from "../view/did-you-mean.ts";
+import { json, optionalFlag, optionalText, type Shape, text } from "../view/json-schema.ts";
+import {
+  createdUserView,
+  editableUserFields,
+  type KeyScope,
+  keyScope,
+  keyView,
+  newKeyFields,
+  newUserFields,
+  policyText,
+  type UserChange,
+  type UserView,
+  userView,
+} from "../view/schemas.ts";
+import { findRefusal, formatSignInLink, SignIns } from "./sign-ins.ts";
+
+const user = json.string({ description: "User name or ID." });
+
+export const listUsers = defineOperation({
+  name: "user.list",
+  summary: "List users",
+  allow: ["apiAdmin", "gateway"],
+  input: {},
+  output: json.array(userView),
+  async run(context) {
+    const users = await openUsers(context).list(({ message }) =>
+      context.session.log.error(message),
+    );
+    return users.map(toUserView);
+  },
+  audit: "read-only",
+});
+
+export const getUser = defineOperation({
+  name: "user.get",
+  summary: "Get a user",
+  allow: ["apiAdmin", "gateway"],
+  input: { user },
+  output: userView,
+  run: async (context, { user }) => toUserView(await readUser(context, user)),
+  audit: "read-only",
+});
+
+export const revealUser = defineOperation({
+  name: "user.reveal",
+  summary: "Get a user with its secret keys",
+  allow: ["gateway"],
+  input: { user },
+  output: "internal",
+  async run(context, input) {
+    const found = await readUser(context, input.user);
+    const keys = found.keys.map((key) => ({ ...key, secretKey: key.secretKey.reveal() }));
+    return { ...toUserView(found), keys };
+  },
+  audit: "read-only",
+});
+
+export const createUser = defineOperation({
+  name: "user.create",
+  summary: "Create a user with one key pair",
+  allow: ["apiAdmin"],
+  input: newUserFields,
+  output: createdUserView,
+  async run(context, input) {
+    const key = createKey(input);
+    const policy = checkPolicy(input.policy, MAX_USER_POLICY_BYTES);
+    const limits = mergeLimits({}, input);
+    let draft = newUser({ ...input, ...limits, policy, createdMs: key.createdMs, keys: [key] });
+    // Without an epoch, the TempURL keys that the removed user had revoked would work again.
+    if (input.reuseId && (await context.map()).features.has("safe-recovery"))
+      draft = { ...draft, tempUrlEpoch: randomUUID() };
+    const created = await openUsers(context).create(draft, { reuseId: input.reuseId === true });
+    return { ...toUserView(created), accessKey: key.accessKey, secretKey: key.secretKey.reveal() };
+  },
+  announce: (_, { role }) => role === "admin" && "access",
+  audit: (_, { name, role }) => `created ${role === "user" ? "" : `${role} `}user ${name}`,
+});
+
+export const updateUser = defineOperation({
+  name: "user.update",
+  summary: "Update a user",
+  allow: ["apiAdmin"],
+  input: { user, ...editableUserFields },
+  output: userView,
+  async run(context, { user, ...changes }) {
+    const updated = await editUser(context, user, (current) => ({
+      ...current,
+      ...Object.fromEntries(Object.entries(changes).filter(([, value]) => value !== undefined)),
+      ...mergeLimits(current, changes),
+    }));
+    // Otherwise, resuming the user would revive its sessions.
+    if (changes.isSuspended)
+      await openSignIns(context).removeAll(({ userId }) => userId === updated.id);
+    return updated;
+  },
+  audit: ({ user: _, displayName, email, groups, ...access }, { name }) =>
+    // Free text comes last, so that it cannot push a change of access out of a truncated record.
+    `changed user ${name}: ${JSON.stringify({ ...access, groups, email, displayName })}`,
+});
+
+export const removeUser = defineOperation({
+  name: "user.remove",
+  summary: "Delete a user and its keys, but not its buckets",
+  allow: ["apiAdmin"],
+  input: { user },
+  output: "internal",
+  async run(context, { user }) {
+    const { name } = await readUser(context, user);
+    context.caller.confirm?.(
+      `removing ${name} deletes its keys and orphans its buckets, unlike kelp user suspend`,
+    );
+    await openUsers(context).remove(user);
+    return { name, removed: true };
+  },
+  audit: (_, { name }) => `removed user ${name}`,
+});
+
+export const createAccessKey = defineOperation({
+  name: "user.key.create",
+  summary: "Add a key pair to a user",
+  allow: ["apiAdmin"],
+  input: {
+    user,
+    ...newKeyFields,
+    scope: json.optional(keyScope),
+    readsAllBuckets: json.optional(
+      json.boolean({ description: "The key can read every owner's buckets, and write nothing." }),
+    ),
+  },
+  output: keyView,
+  async run(context, input) {
+    const { scope, readsAllBuckets } = input;
+    if (scope !== undefined && (input.policy !== undefined || readsAllBuckets))
+      throw usageError("a key for one bucket cannot also have a policy or read all buckets");
+    const document = scope ? formatScope(await readUser(context, input.user), scope) : input.policy;
+    const policy = checkPolicy(document, MAX_KEY_POLICY_BYTES);
+    const key = { ...createKey(input), policy, readsAllBuckets };
+    const add = (current: User) => ({ ...current, keys: [...current.keys, key] });
+    const updated = await editUser(context, input.user, add);
+    return { ...updated, accessKey: key.accessKey, secretKey: key.secretKey.reveal() };
+  },
+  announce: ({ readsAllBuckets = false }) => readsAllBuckets && "access",
+  audit: ({ readsAllBuckets }, { name, accessKey }) =>
+    `added access key ${accessKey} to user ${name}${readsAllBuckets ? "; it reads all buckets" : ""}`,
+});
+
+function formatScope(holder: User, { bucket, access, prefix }: KeyScope): string {
+  const name = parseBucketName(bucket);
+  // In a policy, an empty tenant means the user's own.
+  if (name.tenant === "" && holder.tenant !== "")
+    throw usageError(`name the bucket with its tenant, as in ${holder.tenant}:${name.name}`);
+  return formatAccessPolicy(name, { access, prefix: checkPrefix(prefix) });
+}
+
+export function checkPrefix(prefix = ""): string {
+  if (utf8Size(prefix) <= MAX_GRANT_PREFIX_BYTES && !/[\p{Cc}\p{Cs}]/u.test(prefix)) return prefix;
+  throw usageError(
+    `the prefix must have at most ${MAX_GRANT_PREFIX_BYTES} bytes and no control characters`,
+  );
+}
+
+export const createApiKey = defineOperation({
+  name: "user.api-key.create",
+  summary: "Add a key pair that has the user's role in the admin API",
+  allow: ["apiAdmin"],
+  input: { user },
+  output: keyView,
+  async run(context, input) {
+    const { accessKey, secretKey, createdMs } = createKey({});
+    const key = { accessKey, secretHash: hashSecretKey(secretKey.reveal()), createdMs };
+    await editUser(context, input.user, (old) => ({ ...old, apiKeys: [...old.apiKeys, key] }));
+    return { accessKey, secretKey: secretKey.reveal() };
+  },
+  audit: ({ user }) => `added an API key to user ${user}`,
+});
+
+/** Idempotent, so that a deployment can run it at every start. */
+export const putProvisioner = defineOperation({
+  name: "user.provisioner.put",
+  summary: "Create a provisioner if necessary, and set its only API key",
+  allow: [],
+  input: { name: text, accessKey: text, secretKey: text, reuseId: optionalFlag },
+  output: "internal",
+  async run(context, { name, accessKey, secretKey, reuseId = false }) {
+    if (!/^[!-~]{32,128}$/.test(secretKey))
+      throw usageError(
+        "the secret key must be 32 to 128 random printable ASCII characters without spaces",
+      );
+    const key = { accessKey, secretHash: hashSecretKey(secretKey), createdMs: Date.now() };
+    const draft = newUser({ name, role: "provisioner", createdMs: key.createdMs, apiKeys: [key] });
+    const users = openUsers(context);
+    try {
+      return { user: toUserView(await users.create(draft, { reuseId })), isChanged: true };
+    } catch (error) {
+      if (!isOperationError(error, "EXISTS")) throw error;
+      // If there is no such user, the conflict was over the access key.
+      await users.get(name).catch((cause: unknown) => {
+        throw isOperationError(cause, "NOT_FOUND") ? error : cause;
+      });
+    }
+    let isChanged = false;
+    const user = await editUser(context, name, (old) => {
+      if (old.role !== "provisioner")
+        throw new OperationError(
+          "EXISTS",
+          `user ${name} has the role ${old.role}; choose another name`,
+        );
+      const [{ accessKey: oldKey, secretHash } = key] = old.apiKeys;
+      isChanged = old.apiKeys.length !== 1 || oldKey !== accessKey || secretHash !== key.secretHash;
+      return isChanged ? { ...old, apiKeys: [key] } : old;
+    });
+    return { user, isChanged };
+  },
+  audit: ({ name, accessKey }, { isChanged }) =>
+    isChanged ? `set API key ${accessKey} of provisioner ${name}` : undefined,
+});
+
+export const removeApiKey = defineOperation({
+  name: "user.api-key.remove",
+  summary: "Revoke an API key",
+  allow: ["apiAdmin"],
+  input: { user, accessKey: text },
+  output: "internal",
+  run: (context, { user, accessKey }) =>
+    editUser(context, user, (old) => {
+      const apiKeys = old.apiKeys.filter((key) => key.accessKey !== accessKey);
+      if (apiKeys.length < old.apiKeys.length) return { ...old, apiKeys };
+      return throwNoSuchKey({ ...old, keys: old.apiKeys }, accessKey);
+    }),
+  audit: ({ accessKey }, { name }) => `revoked API key ${accessKey} of user ${name}`,
+});
+
+export const removeAccessKey = defineOperation({
+  name: "user.key.remove",
+  summary: "Revoke an access key",
+  allow: ["apiAdmin"],
+  input: { user, accessKey: text },
+  output: "internal",
+  run: (context, { user, accessKey }) =>
+    editUser(context, user, (old) => withoutKey(old, accessKey) ?? throwNoSuchKey(old, accessKey)),
+  audit: ({ accessKey }, { name }) => `revoked access key ${accessKey} of user ${name}`,
+});
+
+export const setPolicy = defineOperation({
+  name: "user.policy.set",
+  summary: "Set the policy of a user or an access key",
+  allow: ["apiAdmin"],
+  input: { user, accessKey: optionalText, policy: policyText },
+  output: userView,
+  run: (context, input) => replacePolicy(context, input, input.policy),
+  audit: ({ accessKey }, { name }) => `set the policy of ${describeHolder(name, accessKey)}`,
+});
+
+export const removePolicy = defineOperation({
+  name: "user.policy.remove",
+  summary: "Remove the policy of a user or an access key",
+  allow: ["apiAdmin"],
+  input: { user, accessKey: optionalText },
+  output: userView,
+  run: (context, input) => replacePolicy(context, input, undefined),
+  audit: ({ accessKey }, { name }) => `removed the policy of ${describeHolder(name, accessKey)}`,
+});
+
+export function openSignIns({ session: { client, keyring } }: OperationContext): SignIns {
+  return new SignIns(client, keyring);
+}
+
+export function openUsers({ session }: Pick<OperationContext, "session">): UserStore {
+  const { client, keyring } = session;
+  return new UserStore({ client, seal: new UserSeal(keyring), randomBytes });
+}
+
+export function findUser(context: OperationContext, id: string): Promise<User | undefined> {
+  return openUsers(context).get(id).catch(ignoreNotFound);
+}
+
+export function ignoreNotFound(error: unknown): undefined {
+  if (!isOperationError(error, "NOT_FOUND")) throw error;
+  return undefined;
+}
+
+/** The error suggests no similar names, because ordinary users must not be able to list users. */
+export async function findGrantee(
+  context: OperationContext,
+  { type, name }: Pick<BucketGrant, "type" | "name">,
+) {
+  if (type === "user") {
+    const user = await openUsers(context).get(name);
+    return { type, name: user.name, granteeId: userGranteeId(user) };
+  }
+  if (!isGroupName(name)) throw usageError(`${JSON.stringify(name)} is not a valid group name`);
+  return { type, name, granteeId: groupGranteeId(name) };
+}
+
+export async function readUser(context: OperationContext, name: string): Promise<User> {
+  try {
+    return await openUsers(context).get(name);
+  } catch (error) {
+    throw isOperationError(error, "NOT_FOUND")
+      ? unknownNameError("user", name, await readUserNames(context.session))
+      : error;
+  }
+}
+
+export async function editUser(
+  context: OperationContext,
+  name: string,
+  edit: (user: User) => User,
+) {
+  await readUser(context, name); // Its error suggests similar names.
+  const { userId, accessKey } = context.caller;
+  let grant: string | undefined;
+  const updated = await openUsers(context).update(name, (current) => {
+    // A request in flight must not replace its own key after that was revoked (invariant G50).
+    const hasKey = [...current.keys, ...current.apiKeys].some((key) => key.accessKey === accessKey);
+    if (accessKey !== undefined && current.id === userId && !hasKey)
+      throw new OperationError("DENIED", `key ${accessKey} has been revoked`);
+    const next = guardUser(context, current, edit(current));
+    grant ??= describeAdminGrant(current, next);
+    return next;
+  });
+  if (grant) await context.announce("access", grant);
+  return toUserView(updated);
+}
+
+/** Describes an edit that opens a new way to act as an admin (invariant A15). */
+function describeAdminGrant(old: User, { name, role, apiKeys, oidc, isSuspended }: User) {
+  if (role !== "admin") return undefined;
+  if (old.role !== "admin") return `made user ${name} an admin`;
+  if (apiKeys.some((key) => !old.apiKeys.includes(key))) return `gave admin ${name} a new API key`;
+  if (oidc && oidc !== old.oidc) return `bound admin ${name} to an identity at ${oidc.issuer}`;
+  return old.isSuspended && !isSuspended ? `resumed admin ${name}` : undefined;
+}
+
+function replacePolicy(
+  context: OperationContext,
+  { user, accessKey }: { user: string; accessKey?: string | undefined },
+  document: string | undefined,
+) {
+  const maxBytes = accessKey === undefined ? MAX_USER_POLICY_BYTES : MAX_KEY_POLICY_BYTES;
+  const policy = checkPolicy(document, maxBytes);
+  const edit = (old: User) => withPolicy(old, accessKey, policy) ?? throwNoSuchKey(old, accessKey);
+  return editUser(context, user, edit);
+}
+
+/** Returns the text to store. */
+function checkPolicy(document: string | undefined, maxBytes: number): string | undefined {
+  try {
+    return document === undefined ? undefined : compactIdentityPolicy(document, maxBytes);
+  } catch (cause) {
+    throw cause instanceof S3Error ? policyError(cause) : cause;
+  }
+}
+
+/** A change to 0 removes a limit, as it does for pools and file systems. A stored 0 allows nothing. */
+function mergeLimit(current: number | undefined, change: number | undefined): number | undefined {
+  return change === 0 ? undefined : (change ?? current);
+}
+
+export function mergeQuota(current: User["quota"] | undefined, change: UserChange["quota"]) {
+  return {
+    bytesMax: mergeLimit(current?.bytesMax, change?.bytesMax),
+    objectsMax: mergeLimit(current?.objectsMax, change?.objectsMax),
+  };
+}
+
+function mergeLimits({ quota, rateLimit }: Partial<User>, change: UserChange) {
+  const rates = {
+    requestsPerSecond: mergeLimit(
+      rateLimit?.requestsPerSecond,
+      change.rateLimit?.requestsPerSecond,
+    ),
+    bytesPerSecond: mergeLimit(rateLimit?.bytesPerSecond, change.rateLimit?.bytesPerSecond),
+  };
+  const isLimited = rates.requestsPerSecond || rates.bytesPerSecond;
+  return { quota: mergeQuota(quota, change.quota), rateLimit: isLimited ? rates : undefined };
+}
+
+export function throwNoSuchKey({ name, keys }: UserView, accessKey: string | undefined): never {
+  const known = keys.map((key) => key.accessKey).join(", ") || "none";
+  throw new OperationError("NOT_FOUND", `${name} has no access key ${accessKey}; keys: ${known}`);
+}
+
+function describeHolder(name: string, accessKey: string | undefined): string {
+  return `${accessKey === undefined ? "" : `access key ${accessKey} of `}user ${name}`;
+}
+
+function createKey({ accessKey, secretKey }: Shape<typeof newKeyFields>) {
+  return createKeyPair({ accessKey, secretKey, createdMs: Date.now(), randomBytes });
+}
+
+/** Omits the secret keys. */
+export function toUserView(stored: User): UserView {
+  const { keys, apiKeys, tempUrlEpoch: _epoch, compromisedKey: _key, ...user } = stored;
+  return {
+    ...user,
+    keys: keys.map(({ secretKey: _, ...key }) => key),
+    apiKeys: apiKeys.map(({ secretHash: _, ...key }) => key),
+  };
+}
+
+export const createSignInLink = defineOperation({
+  name: "user.sign-in-link",
+  summary: "Create a one-time link that signs in to the dashboard",
+  allow: [],
+  input: { user: optionalText },
+  output: "internal",
+  async run(context, input) {
+    const { client } = context.session;
+    const dashboards = [...(await readRegistrations(client, "dashboard")).values()];
+    const [url] = dashboards.map((daemon) => httpUrlOf(daemon)).toSorted();
+    if (url === undefined) {
+      const hint = "Set kelp.dashboardPort on a monitor, or pass --dashboard to kelp controller.";
+      throw errorWithHint("REJECTED", "no dashboard is running", hint);
+    }
+    const user = await (input.user === undefined
+      ? findOldestAdmin(context)
+      : readUser(context, input.user));
+    const signIn = { user, method: "link", source: "" } as const;
+    const refusal = findRefusal(signIn);
+    if (refusal !== undefined) throw new OperationError("REJECTED", refusal);
+    const token = await openSignIns(context).create("link", signIn);
+    const origin = (await tryReadEndpoint(client))?.dashboardUrl ?? url;
+    return { dashboard: formatSignInLink(origin, token), user: user.name };
+  },
+  audit: (_, { user }) => `created a sign-in link for user ${user}`,
+});
+
+async function findOldestAdmin(context: OperationContext): Promise<User> {
+  const users = await openUsers(context).list(() => {});
+  const admin = users
+    .toSorted((left, right) => left.createdMs - right.createdMs)
+    .find(({ role, isSuspended }) => role === "admin" && !isSuspended);
+  if (admin !== undefined) return admin;
+  const hint = "Create one with kelp user create NAME --admin.";
+  throw errorWithHint("REJECTED", "no admin user can sign in", hint);
+}
+
+function policyError(cause: S3Error): OperationError {
+  const message = `invalid policy: ${cause.message}`;
+  return new OperationError("INVALID", message, { cause, reason: cause.code });
+}

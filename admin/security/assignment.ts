@@ -1,0 +1,57 @@
+/** Hands an existing volume or file system to a provisioner, for example after a restore. */
+
+import { setTimeout as delay } from "node:timers/promises";
+import { checkComplete } from "../../block/volume/record.ts";
+import { OperationError, usageError } from "../../cluster/base/operation-error.ts";
+import { LEASE_WAIT_MS } from "../../fs/catalog/record.ts";
+import { defineOperation } from "../core/operation.ts";
+import { openFileSystems } from "../files/file-systems.ts";
+import { openUsers } from "../s3/users.ts";
+import { json, text } from "../view/json-schema.ts";
+import { openVolumes } from "../volumes/volumes.ts";
+
+export const assignToProvisioner = defineOperation({
+  name: "user.provisioner.assign",
+  summary: "Let a provisioner manage a volume or a file system",
+  allow: [],
+  input: { user: text, kind: json.enum(["volume", "fs"]), name: text },
+  output: "internal",
+  async run(context, { user, kind, name }) {
+    const { id: owner, role } = await openUsers(context).get(user);
+    if (role !== "provisioner") throw usageError(`user ${user} is not a provisioner`);
+    if (kind === "fs") {
+      const { catalog } = (await openFileSystems(context)).fileSystems;
+      const seen = await catalog.require({ name });
+      if (seen.provisioner === owner) return { name, owner };
+      if (seen.provisioner && seen.grants?.size) throw attachedError(kind, name);
+      // A revocation takes effect within one lease.
+      if (seen.provisioner && seen.grants) await delay(LEASE_WAIT_MS);
+      await catalog.update(seen, (record) => {
+        if (record.provisioner && record.revision !== seen.revision)
+          throw new OperationError("BUSY", `file system ${name} changed meanwhile; try again`);
+        return { ...record, provisioner: owner };
+      });
+      return { name, owner };
+    }
+    await (await openVolumes(context)).volumes.catalog.update({ name }, (volume) => {
+      if (volume.owner === owner) return volume;
+      checkComplete(volume);
+      if (volume.owner && volume.initiators?.size) throw attachedError(kind, name);
+      // A provisioner must be able to read the records of all ancestors of its volumes.
+      if (volume.parent !== undefined || volume.snapshots.some(({ cloneCount }) => cloneCount > 0))
+        throw new OperationError(
+          "BUSY",
+          `volume ${name} is a clone or has clones; flatten them first`,
+        );
+      return { ...volume, owner };
+    });
+    return { name, owner };
+  },
+  audit: ({ kind, name }, { owner }) => `assigned ${kind} ${name} to provisioner ${owner}`,
+});
+
+/** The old provisioner's detach would find nothing to revoke, and report success (invariant K2). */
+function attachedError(kind: string, name: string): OperationError {
+  const hint = `detach it through its current provisioner, or run kelp ${kind} revoke`;
+  return new OperationError("BUSY", `${name} still has grants; ${hint}`);
+}

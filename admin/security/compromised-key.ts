@@ -1,0 +1,144 @@
+/** Recovery from the theft of an access key or an API key (invariant G50). */
+import { randomUUID } from "node:crypto";
+import { indexClass } from "../../client/class/bucket-index/index-class.ts";
+import { messageOf } from "../../cluster/base/error.ts";
+import { errorWithHint, isOperationError } from "../../cluster/base/operation-error.ts";
+import { PATHS } from "../../cluster/coordination/paths.ts";
+import { readNode } from "../../cluster/zookeeper/recipe/update-node.ts";
+import { parseMutes } from "../../controller/health/mutes.ts";
+import { listLocalVersions } from "../../gateway/replication/local-source.ts";
+import type { Bucket } from "../../gateway/store/buckets.ts";
+import { isIndexError } from "../../gateway/store/operation.ts";
+import { listValidKeys } from "../../gateway/swift/temp-url-keys.ts";
+import { formatIdentity, type User } from "../../gateway/users/user.ts";
+import type { OperationContext } from "../core/context.ts";
+import { defineOperation } from "../core/operation.ts";
+import { openAccounts, openIndex } from "../s3/gateway.ts";
+import { editUser, findUser, getUser, openUsers, readUser, throwNoSuchKey } from "../s3/users.ts";
+import { formatBucketName } from "../view/buckets.ts";
+import { describeExposure, isShared } from "../view/exposure.ts";
+import { formatInstant } from "../view/history.ts";
+import { json, text } from "../view/json-schema.ts";
+
+/** The search for shared objects must end before a request to the admin API times out. */
+const SEARCH_MS = 25_000;
+const OBJECT_NOTE = "new objects, locks and expiry times, which are not listed";
+const API_KEY_NOTES = [
+  "share links: replace each user's oldest access key, which signs them",
+  "the dashboard's URL, before you open a sign-in link: kelp endpoint info",
+  "OIDC providers and NFS clients: kelp user oidc ls, kelp fs info NAME",
+  "alert destinations: kelp alert ls",
+  "backups and all other changes: kelp backup status, kelp log --security",
+];
+
+export const revokeCompromisedKey = defineOperation({
+  name: "user.compromised-key.revoke",
+  summary: "Revoke a stolen key and its user's temporary URL keys, and list what to review",
+  allow: ["apiAdmin"],
+  input: { ...getUser.input, accessKey: json.string({ maxLength: 128 }) },
+  output: json.object({ review: json.array(text), isComplete: json.boolean() }),
+  async run(context, { user: name, accessKey }) {
+    if (!(await context.map()).features.has("safe-recovery")) {
+      const hint = `Run kelp user suspend ${name} until then; see kelp versions.`;
+      throw errorWithHint("REJECTED", "nothing was revoked: this needs a finished upgrade", hint);
+    }
+    await editUser(context, name, (user) => revoke(context, user, accessKey));
+    // The review waits for OSDs, and may be interrupted.
+    await context.audit(`revoked stolen key ${accessKey} and the temporary URL keys of ${name}`);
+    const user = await readUser(context, name);
+    const { isApiKey } = user.compromisedKey ?? {};
+    const report = { review: [] as string[], isComplete: true };
+    const timeout = AbortSignal.timeout(SEARCH_MS);
+    const onFailure = (error: unknown) => {
+      if (isOperationError(error, "NO_GATEWAY")) return;
+      report.review.push(`not checked: ${messageOf(error)}`);
+      report.isComplete = false;
+    };
+    // An admin's API key can act as any user, and can change its own user's role afterwards.
+    for (const each of isApiKey ? await openUsers(context).list(onFailure) : [user]) {
+      report.review.push(...describeCredentials(each));
+      if (report.isComplete)
+        await reviewStorage(context, each, report.review, timeout).catch(onFailure);
+    }
+    if (isApiKey) report.review.push(...(await describeMutes(context)));
+    report.review.push(OBJECT_NOTE, ...(isApiKey ? API_KEY_NOTES : []));
+    return report;
+  },
+  audit: ({ user, accessKey }) => `listed what stolen key ${accessKey} of ${user} may have changed`,
+});
+
+function revoke({ caller }: OperationContext, user: User, accessKey: string): User {
+  const keys = user.keys.filter((key) => key.accessKey !== accessKey);
+  const apiKeys = user.apiKeys.filter((key) => key.accessKey !== accessKey);
+  const tempUrlEpoch = randomUUID();
+  const isS3Key = keys.length < user.keys.length;
+  if (!isS3Key && apiKeys.length === user.apiKeys.length) {
+    if (user.compromisedKey?.accessKey === accessKey) return { ...user, tempUrlEpoch };
+    // The ID may be mistyped, or the thief may have removed the key.
+    if (caller.confirm === undefined) throwNoSuchKey(user, accessKey);
+    caller.confirm(`${user.name} has no key ${accessKey}, so this revokes only temporary URL keys`);
+  }
+  const compromisedKey = { accessKey, isApiKey: !isS3Key };
+  return { ...user, keys, apiKeys, compromisedKey, tempUrlEpoch };
+}
+
+function describeCredentials({ name, role, keys, apiKeys, oidc }: User): string[] {
+  return [
+    ...keys.map((key) => `access key ${key.accessKey}, created ${formatInstant(key.createdMs)}`),
+    ...apiKeys.map((key) => `API key ${key.accessKey}, created ${formatInstant(key.createdMs)}`),
+    ...(oidc ? [`OIDC identity ${formatIdentity(oidc)}`] : []),
+  ].map((credential) => `${role} ${name}: ${credential}`);
+}
+
+/** `kelp health` shows a mute only while its check is raised. */
+async function describeMutes({ session }: OperationContext): Promise<string[]> {
+  const node = await readNode(session.client, PATHS.mutes);
+  const mutes = (node && parseMutes(Buffer.from(node.data).toString())) ?? [];
+  return mutes.map(({ code }) => `a muted alert: kelp health unmute ${code}`);
+}
+
+async function reviewStorage(
+  context: OperationContext,
+  user: User,
+  review: string[],
+  timeout: AbortSignal,
+) {
+  const { buckets } = await openIndex(context);
+  review.push(...(await describeAccountKeys(context, user.id)));
+  for await (const owned of buckets.listOwnedBy(user.id)) {
+    const bucket = await buckets.reload(owned);
+    review.push(...describeExposure(bucket, user));
+    const shared = await findSharedObject(bucket, timeout);
+    if (shared) review.push(`s3://${formatBucketName(bucket)}: ${shared}`);
+  }
+}
+
+/** History omits the change of an ACL, so no restore reverts it. It does raise the revision. */
+async function findSharedObject(bucket: Bucket, timeout: AbortSignal) {
+  for await (const page of listLocalVersions(bucket)) {
+    for (const { key, sequence, revision } of page) {
+      if (timeout.aborted) return "object ACLs not checked, because there are too many objects";
+      if (revision === 0) continue;
+      const selector = { type: "sequence", sequence } as const;
+      const live = await bucket.index
+        .callByKey(indexClass.get, key, { selector })
+        .catch((error) => {
+          if (!isIndexError(error, "NO_VERSION")) throw error;
+        });
+      if (isShared(live?.stored?.details.acl, bucket.owner))
+        return `ACLs share objects, such as ${key}`;
+    }
+  }
+  return undefined;
+}
+
+/** Counts the temporary URL keys that work in all buckets of a user or a Keystone project. */
+export async function countAccountKeys(context: OperationContext, id: string) {
+  const user = await findUser(context, id);
+  return listValidKeys(user, await (await openAccounts(context)).get(id)).length;
+}
+
+export async function describeAccountKeys(context: OperationContext, id: string) {
+  const hasKeys = (await countAccountKeys(context, id)) > 0;
+  return hasKeys ? [`account ${id}: temporary URL keys set at an unknown time`] : [];
+}

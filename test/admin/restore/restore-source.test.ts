@@ -1,0 +1,94 @@
+/** When a restore warns of skipped snapshots (invariant H15). */
+import { expect, test, vi } from "vitest";
+import type { OperationContext } from "../../../admin/core/context.ts";
+import { IdleSpans } from "../../../admin/history/idle-spans.ts";
+import { maintainVolume } from "../../../admin/history/volume-schedule.ts";
+import { VolumeHistory } from "../../../admin/history/volumes.ts";
+import { restoreLatest } from "../../../admin/restore/restore-source.ts";
+import { DAY_MS, HOUR_MS } from "../../../cluster/base/units.ts";
+import { realClock } from "../../../cluster/runtime/real-clock.ts";
+import { DamageFixture } from "../../block/check/fixture.ts";
+import { createMemoryCoordinator } from "../history/memory-coordinator.ts";
+
+/** Times are in hours. Volume a has a snapshot at hour 1. */
+async function setUp() {
+  const site = new DamageFixture();
+  const { client, nodes } = createMemoryCoordinator(realClock);
+  const context = { session: { client }, caller: { role: "admin" } } as OperationContext;
+  const history = new VolumeHistory(site.volumes);
+  const ref = { name: "a", id: await site.create("a", "abc") };
+  const setHour = (hour: number) => {
+    const wallMs = hour * HOUR_MS;
+    site.cluster.objects.readTime = () => ({ wallMs, earliestMs: wallMs, isConfirmed: true });
+  };
+  setHour(1);
+  await history.setPeriod("a", 7 * DAY_MS, () => {});
+  const runAt = async (hour: number, isNearlyFull = false) => {
+    setHour(hour);
+    const historyClock = { runningMs: hour * HOUR_MS, steps: [{ runningMs: 0, wallMs: 0 }] };
+    const input = { historyClock, isNearlyFull, signal: new AbortController().signal };
+    const idle = await maintainVolume(site.volumes, realClock, ref, input);
+    if (idle) await new IdleSpans(client, "volume").record(ref.id, idle);
+  };
+  const warnsAt = async (hour: number) => {
+    const warnings: string[] = [];
+    await restoreLatest(context, "volume", history, {
+      ...{ name: "a", path: "", atMs: hour * HOUR_MS, deletesNewer: false, isDryRun: true },
+      confirm: (warning) => warnings.push(warning),
+    });
+    return warnings.length > 0;
+  };
+  return { site, context, history, ref, nodes, setHour, runAt, warnsAt };
+}
+
+test("an old snapshot of idle data is not stale, unless the proof is damaged", async () => {
+  const { site, nodes, setHour, runAt, warnsAt } = await setUp();
+  setHour(50);
+  expect(await warnsAt(49)).toBe(false);
+  await runAt(100);
+  await site.write("a", "X");
+  expect(await warnsAt(99)).toBe(false);
+  for (const hour of [100.25, 100.5]) await runAt(hour);
+  expect([await warnsAt(99), await warnsAt(100.2)]).toEqual([false, false]);
+  for (const path of nodes.keys()) nodes.set(path, Uint8Array.of(255));
+  expect(await warnsAt(99)).toBe(true);
+});
+
+test.each(["full", "paused"])("a %s schedule makes later times stale", async (state) => {
+  const { site, runAt, warnsAt } = await setUp();
+  await runAt(5);
+  await site.write("a", "X");
+  if (state === "full") await runAt(10, true);
+  await runAt(12);
+  expect([await warnsAt(4), await warnsAt(9), await warnsAt(12)]).toEqual([false, true, false]);
+});
+
+test("a stale and damaged snapshot gets both warnings before the user is asked", async () => {
+  const { site, context, history, ref, setHour } = await setUp();
+  await site.write("a", "X");
+  await site.lose(`data.${ref.id}.0.1`);
+  setHour(9);
+  const confirm = vi.fn(() => expect.unreachable("unconfirmed"));
+  const input = { name: "a", path: "", atMs: 9 * HOUR_MS, deletesNewer: false, isDryRun: false };
+  const result = restoreLatest(context, "volume", history, { ...input, checksData: true, confirm });
+  await expect(result).rejects.toThrow("unconfirmed");
+  expect(confirm).toHaveBeenCalledTimes(2);
+  expect(await site.read("a")).toBe("Xbc...");
+});
+
+test("a backup's snapshot does not count as a change", async () => {
+  const { site, runAt, warnsAt } = await setUp();
+  await site.volumes.snapshot("a", "kelp-backup-1.tmp");
+  await site.volumes.removeSnapshot("a", "kelp-backup-1.tmp");
+  await runAt(10, true);
+  await site.write("a", "X");
+  await runAt(20, true);
+  expect([await warnsAt(9), await warnsAt(19)]).toEqual([false, true]);
+});
+
+test("the last snapshot of a removed volume is never stale", async () => {
+  const { site, setHour, warnsAt } = await setUp();
+  await site.remove("a");
+  setHour(50);
+  expect(await warnsAt(50)).toBe(false);
+});
