@@ -121,7 +121,7 @@ describe("C34: the advice of incidents", () => {
 
   test("names no other command, except to inspect the cluster or to replace a host", () => {
     const code = [...tree]
-      .filter(([path]) => /^admin\/(?:daemon\/|view\/incidents)/.test(path))
+      .filter(([path]) => /^admin\/(?:incidents\/|view\/incidents)/.test(path))
       .flatMap(([, text]) => text.split("\n").filter((line) => !/^\s*[/*]/.test(line)));
     const commands = [...code, ...Object.values(TOPICS)].join("\n").match(/\bkelp(?: [a-z]+)+/g);
     expect(new Set(commands)).toEqual(

@@ -58,6 +58,21 @@ const LAYERS: Layers = {
   cli: ["agent", "csi", "admin", "bench/placement", "bench/s3-load", ...DAEMONS, ...LIBRARIES],
 };
 
+/** A folder of admin/ may import only the folders in earlier rows. */
+const ADMIN_ROWS = [
+  "view",
+  "core repository recovery znodes",
+  "cluster s3 alerts",
+  "volumes files",
+  "security",
+  "history",
+  "backup incidents",
+  "restore",
+  "check doctor",
+  "api",
+  "daemon",
+].map((row) => row.split(" ").map((name) => `admin/${name}`));
+
 const PRODUCT_ENTRY_POINTS = [
   "admin/daemon/main.ts",
   "admin/daemon/backup-main.ts",
@@ -166,6 +181,15 @@ describe("the repository", () => {
     expect(findLayerViolations(product, LAYERS)).toEqual([]);
   });
 
+  test("respects the layers within admin/", () => {
+    const { admin: outside = [], ...others } = LAYERS;
+    const folders = ADMIN_ROWS.flatMap((row, index) =>
+      row.map((folder) => [folder, [...outside, ...ADMIN_ROWS.slice(0, index).flat()]]),
+    );
+    const layers = { ...others, ...Object.fromEntries(folders) };
+    expect(findLayerViolations(select(/^admin\//), layers)).toEqual([]);
+  });
+
   test("has no import cycles between folders outside test/", () => {
     expect(findFolderCycles(select(/^(?!test\/)/))).toEqual([]);
   });
@@ -262,7 +286,18 @@ describe("the checks", () => {
   });
 
   test("detect a folder cycle that is not a file cycle", () => {
-    expect(findFolderCycles(graph)).toEqual(["a -> b -> a"]);
+    expect(findFolderCycles(graph)).toEqual(["a/ -> b/ -> a/"]);
+  });
+
+  test("detect a cycle that passes through different subfolders", () => {
+    const imports = (from: string) =>
+      new Map([
+        ["a/b/high/one.ts", [from]],
+        [from, ["a/b/low/three.ts"]],
+      ]);
+    expect(findFolderCycles(imports("a/c/two.ts"))).toEqual(["a/b/ -> a/c/ -> a/b/"]);
+    expect(findFolderCycles(imports("a/two.ts"))).toEqual(["a/b/ -> a/*.ts -> a/b/"]);
+    expect(findFolderCycles(imports("a/b/two.ts"))).toEqual([]);
   });
 
   test("detect an unreachable file", () => {

@@ -67,14 +67,17 @@ export function findLayerViolations(graph: ImportGraph, layers: Layers): string[
   });
 }
 
-/** A folder and its sub-folder count as two folders. */
+/**
+ * Finds cycles among the parts of each folder. The parts are its subfolders, with everything below
+ * them, and its own files as one more part.
+ */
 export function findFolderCycles(graph: ImportGraph): string[] {
   const edges = new Map<string, Set<string>>();
   for (const [path, imports] of graph) {
-    const folder = posix.dirname(path);
-    const targets = new Set([...(edges.get(folder) ?? []), ...imports.map(posix.dirname)]);
-    targets.delete(folder);
-    edges.set(folder, targets);
+    for (const target of imports) {
+      const [from, to] = [findPart(path, target), findPart(target, path)];
+      if (from !== to) edges.set(from, (edges.get(from) ?? new Set<string>()).add(to));
+    }
   }
   const visited = new Set<string>();
   const visit = (folder: string, stack: readonly string[]): string[] => {
@@ -85,6 +88,16 @@ export function findFolderCycles(graph: ImportGraph): string[] {
     return [...(edges.get(folder) ?? [])].flatMap((next) => visit(next, [...stack, folder]));
   };
   return [...edges.keys()].flatMap((folder) => visit(folder, []));
+}
+
+/** Returns the part that holds `path`, in the deepest folder that also holds `other`. */
+function findPart(path: string, other: string): string {
+  let prefix = "";
+  for (const name of path.split("/").slice(0, -1)) {
+    prefix += `${name}/`;
+    if (!other.startsWith(prefix)) return prefix;
+  }
+  return `${prefix}*.ts`;
 }
 
 /** Returns the files that cannot be reached from any root. */
